@@ -5,7 +5,7 @@
 
 cd "$top"
 if [ -z "${REPORT:-}" ]; then
-    "$top/plugin/dev/setup.sh" test
+    "$top/plugin/dev/setup.sh" campaign
     "$top/plugin/build-cli.sh"
     "$top/plugin/release.sh" --folder
 fi

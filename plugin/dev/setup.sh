@@ -1,6 +1,6 @@
 #!/bin/sh
 # Installs missing Debian packages and npm packages. Never starts, stops or restarts a service.
-# usage: setup.sh npm | build | up | test     each includes the packages of the ones before it
+# usage: setup.sh npm | build | up | test | campaign     each includes the packages of the ones before it
 . "$(dirname "$0")/../lib.sh"
 
 kind=${1:-test}
@@ -67,6 +67,11 @@ want_test() {
     want 'ls /usr/lib/*/faketime/libfaketime.so.1' libfaketime 'tests with a wrong clock'
 }
 
+want_campaign() {
+    want 'have caddy' caddy 'tests docs/caddy.md'
+    want 'test -x /usr/sbin/haproxy' haproxy 'tests docs/haproxy.md'
+}
+
 # Debian starts a service when its package is installed, unless this file forbids it.
 policy=/usr/sbin/policy-rc.d
 mark='# written by openebs: remove this file'
@@ -106,7 +111,7 @@ install_missing() {
     let_services_start
     trap - EXIT INT TERM
     # On a systemd host, the services of the packages for tests would start at the next boot.
-    for unit in etcd docker-registry; do
+    for unit in etcd docker-registry caddy haproxy; do
         case " $missing " in *" $unit"*) ! [ -d /run/systemd/system ] || systemctl -q disable "$unit" || true ;; esac
     done
 }
@@ -153,7 +158,8 @@ npm) ;;
 build) want_build ;;
 up) want_build; want_up ;;
 test) want_build; want_up; want_test ;;
-*) die "setup.sh does not support '$kind'" 'usage: setup.sh npm | build | up | test' ;;
+campaign) want_build; want_up; want_test; want_campaign ;;
+*) die "setup.sh does not support '$kind'" 'usage: setup.sh npm | build | up | test | campaign' ;;
 esac
 # Removes duplicates.
 # shellcheck disable=SC2086 # one word per package
@@ -161,4 +167,4 @@ missing=$(printf '%s\n' $missing | sort -u | sed 's/^/ /' | tr -d '\n')
 case $missing in ' ') missing= ;; esac
 install_missing
 install_npm
-[ "$kind" != test ] || fetch_consul
+case $kind in test | campaign) fetch_consul ;; esac
