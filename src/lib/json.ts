@@ -15,3 +15,14 @@ export function asObject(value: unknown): JsonObject {
 export function asText(value: unknown): string {
   return typeof value === 'string' ? value : '';
 }
+
+/** Sorts the fields of all objects, so that equal content has the same JSON. */
+export function withSortedFields(value: unknown): unknown {
+  if (Array.isArray(value)) return value.map(withSortedFields);
+  if (typeof value !== 'object' || value === null) return value;
+  const entries = Object.entries(value).map(([name, one]): [string, unknown] => [
+    name,
+    withSortedFields(one),
+  ]);
+  return Object.fromEntries(entries.toSorted(([a], [b]) => (a < b ? -1 : 1)));
+}

@@ -73,12 +73,12 @@ async function connectLocal({ paths, roles }: SharedStateParts): Promise<SharedS
 async function connectExternal(ctx: Ctx, { etcd }: Config, paths: HostPaths): Promise<SharedState> {
   const { endpoints, user, passwordFile } = etcd;
   let tls = await readTls(etcd, paths);
-  const password = await readSettingFile(paths, passwordFile);
+  const reread = async () => (await readSettingFile(paths, passwordFile))?.toString('utf8').trim();
+  const password = await reread();
   const state = createEtcdState({
     ...{ endpoints, log: ctx.log },
     ...(tls && { tls }),
-    ...(user !== undefined &&
-      password && { auth: { username: user, password: password.toString('utf8').trim() } }),
+    ...(user !== undefined && password !== undefined && { auth: { username: user, password, reread } }),
   });
   return {
     state,

@@ -15,6 +15,7 @@ import { ClaimKeeper } from '../../src/registrator/backends/etcd/keeper.js';
 import { createEtcdState } from '../../src/state/etcd/etcd-state.js';
 import { startConsul, type TestConsul, whyNoConsul } from '../support/consul.js';
 import { filesIn, startEtcd } from '../support/etcd.js';
+import { eventually } from '../support/eventually.js';
 import { type BackendWorld, describeRegistryBackend, silent } from './registry-backend-contract.js';
 
 describeRegistryBackend('etcd', () => etcdWorld(false));
@@ -309,5 +310,62 @@ describe.skipIf(whyNoConsul !== null)('on a real Consul agent,', () => {
     await expect.poll(() => backend.stats().writes, { timeout: 20_000 }).toBe(1);
     await backend.close('withdraw');
     expect(backend.stats().writes).toBe(2);
+  }, 90_000);
+
+  it('the catalog follows the services after their token was replaced and revoked', async () => {
+    const master = '7c1e1d47-1f9b-4d5c-a1a2-3b7c0d1e2f30';
+    const acl = { enabled: true, default_policy: 'deny', tokens: { master, agent: master } };
+    await using consul = await startConsul({ acl });
+    const ask = async (method: string, path: string, body?: object): Promise<unknown> => {
+      const headers = { 'X-Consul-Token': master };
+      const response = await fetch(`${consul.address}/v1/${path}`, {
+        method,
+        headers,
+        body: body ? JSON.stringify(body) : null,
+      });
+      const text = await response.text();
+      if (!response.ok) throw new Error(text);
+      return text === '' ? null : JSON.parse(text);
+    };
+    let token = { AccessorID: '', SecretID: '' };
+    const replaceToken = async () => {
+      const former = token.AccessorID;
+      token = (await ask('PUT', 'acl/token', { Policies: [{ Name: 'global-management' }] })) as typeof token;
+      if (former !== '') await ask('DELETE', `acl/token/${former}`);
+    };
+    const start = (...ids: string[]) => {
+      const reread = () => Promise.resolve({ token: token.SecretID });
+      const agent = new ConsulAgent({ address: consul.address, token: token.SecretID, reread });
+      const backend = new ConsulBackend({ agent, owner: 'one', log: silent, resyncMs: 300 });
+      const value = JSON.stringify({ Name: 'web', Check: { TTL: '1h', Status: 'passing' } });
+      for (const id of ids)
+        backend.want(`consul:/${id}`, { value, merge: 'min', overwrite: false, source: 'test' });
+      backend.complete();
+      return backend;
+    };
+    const catalog = () =>
+      expect.poll(
+        async () =>
+          ((await ask('GET', 'health/checks/web')) as { ServiceID: string; Status: string }[]).map(
+            ({ ServiceID, Status }) => `${ServiceID} ${Status}`,
+          ),
+        { timeout: 30_000 },
+      );
+    await eventually(replaceToken, 30_000);
+    const first = start('a', 'b', 'c');
+    await catalog().toEqual(['a passing', 'b passing', 'c passing']);
+    await first.close('hand-over');
+
+    await replaceToken();
+    const second = start('a', 'b');
+    await second.settled();
+    await ask('PUT', 'agent/check/fail/service:a');
+    await catalog().toEqual(['a critical', 'b passing']);
+
+    await replaceToken();
+    second.want('consul:/b', null);
+    await catalog().toEqual(['a critical']);
+    await second.close('withdraw');
+    await catalog().toEqual([]);
   }, 90_000);
 });

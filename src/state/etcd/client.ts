@@ -35,7 +35,12 @@ export interface EtcdOptions {
     /** Name in the server's certificate, if it differs from the endpoint. */
     readonly serverName?: string;
   };
-  readonly auth?: { readonly username: string; readonly password: string };
+  readonly auth?: {
+    readonly username: string;
+    readonly password: string;
+    /** Reads the password before each login, because users change it. If that fails, `password` counts. */
+    readonly reread?: () => Promise<string | undefined>;
+  };
 }
 
 export type CallOptions = NonNullable<Parameters<KVClient['range']>[1]>;
@@ -169,12 +174,10 @@ export class EtcdClient {
     return this.#etcd;
   }
 
-  async #authenticate(etcd: Etcd3, auth: { username: string; password: string }): Promise<string> {
+  async #authenticate(etcd: Etcd3, auth: NonNullable<EtcdOptions['auth']>): Promise<string> {
+    const password = (await auth.reread?.().catch(() => undefined)) ?? auth.password;
     const deadline = Date.now() + Math.max(shortestTryMs, this.#timeoutMs * shareOfOneTry);
-    const { token } = await etcd.auth.authenticate(
-      { name: auth.username, password: auth.password },
-      { deadline },
-    );
+    const { token } = await etcd.auth.authenticate({ name: auth.username, password }, { deadline });
     this.#token = token;
     return token;
   }

@@ -1,7 +1,9 @@
 /** Calls the API of a Consul agent for services. Each call has a deadline. */
+import { hash } from 'node:crypto';
 import http from 'node:http';
 import https from 'node:https';
 import { urlToHttpOptions } from 'node:url';
+import { isDeepStrictEqual } from 'node:util';
 import { z } from 'zod';
 import { type Ctx, withDeadline } from '../../../context.js';
 import { AppError } from '../../../errors.js';
@@ -9,12 +11,17 @@ import { callHttp, type HttpAnswer } from '../../../lib/http-call.js';
 import { parseJson } from '../../../lib/json.js';
 import { type AgentService, agentService, type Registration } from './registration.js';
 
-export interface AgentOptions {
+export interface Credentials {
+  readonly token?: string | undefined;
+  /** In PEM format. */
+  readonly tls?: Partial<Readonly<Record<'ca' | 'certificate' | 'key', Buffer | undefined>>> | undefined;
+}
+
+export interface AgentOptions extends Credentials {
   /** `http://host:8500`, `https://host:8501` or `unix:///path`. */
   readonly address: string;
-  readonly token?: string;
-  /** In PEM format. */
-  readonly tls?: Partial<Readonly<Record<'ca' | 'certificate' | 'key', Buffer | undefined>>>;
+  /** Reads the credentials again, because users replace their files. */
+  readonly reread?: () => Promise<Credentials>;
 }
 
 export const SIDE_BY_SIDE = 8;
@@ -36,29 +43,47 @@ const listed = z.record(
 /** All calls throw AppError: `unavailable` if the agent does not answer, `deadline_exceeded` after 5 s. */
 export class ConsulAgent {
   readonly #address: string;
-  readonly #request: typeof http.request;
-  readonly #target: https.RequestOptions;
-  readonly #connections: http.Agent;
+  readonly #url: URL;
+  readonly #reread: AgentOptions['reread'];
+  #credentials: Credentials;
+  #connections: http.Agent;
 
   /** @throws AppError `invalid_argument` for an invalid address */
-  constructor({ address, token, tls }: AgentOptions) {
-    const url = parseAddress(address);
-    const isTls = url.protocol === 'https:';
+  constructor({ address, token, tls, reread }: AgentOptions) {
+    this.#url = parseAddress(address);
     this.#address = address;
-    this.#request = isTls ? https.request : http.request;
-    const pool = { keepAlive: true, maxSockets: SIDE_BY_SIDE };
-    this.#connections = isTls
-      ? new https.Agent({ ...pool, ca: tls?.ca, cert: tls?.certificate, key: tls?.key })
-      : new http.Agent(pool);
-    this.#target = {
-      ...targetOf(url),
-      agent: this.#connections,
-      headers: token === undefined ? {} : { 'X-Consul-Token': token },
-    };
+    this.#reread = reread;
+    this.#credentials = { token, tls };
+    this.#connections = this.#connect();
   }
 
-  /** All services of the agent, by ID. */
+  /** Identifies the token without revealing it. Undefined: there is none. */
+  get tokenDigest(): string | undefined {
+    const { token } = this.#credentials;
+    return token ? hash('sha256', `openebs ${token}`).slice(0, 16) : undefined;
+  }
+
+  #connect(): http.Agent {
+    const { tls } = this.#credentials;
+    const pool = { keepAlive: true, maxSockets: SIDE_BY_SIDE };
+    return this.#url.protocol === 'https:'
+      ? new https.Agent({ ...pool, ca: tls?.ca, cert: tls?.certificate, key: tls?.key })
+      : new http.Agent(pool);
+  }
+
+  /** Keeps the former credentials while a file is missing, and the former token while its file is empty. */
+  async #renewCredentials(): Promise<void> {
+    const before = this.#credentials;
+    const { token, tls } = (await this.#reread?.().catch(() => null)) ?? before;
+    this.#credentials = { token: token === '' ? before.token : token, tls };
+    if (isDeepStrictEqual(tls, before.tls)) return;
+    this.#connections.destroy();
+    this.#connections = this.#connect();
+  }
+
+  /** All services of the agent, by ID. Also reads the credentials again. */
   async services(ctx: Ctx): Promise<ReadonlyMap<string, AgentService>> {
+    await this.#renewCredentials();
     const { status, text } = await this.#call(ctx, 'GET', '/v1/agent/services');
     const parsed = status === 200 ? listed.safeParse(parseJson(text)) : undefined;
     if (!parsed?.success) {
@@ -90,10 +115,12 @@ export class ConsulAgent {
 
   async #call(ctx: Ctx, method: 'GET' | 'PUT', path: string, body?: string): Promise<HttpAnswer> {
     const { signal } = withDeadline(ctx, CALL_MS);
+    const { token } = this.#credentials;
+    const headers = token ? { 'X-Consul-Token': token } : {};
     try {
       return await callHttp(
-        this.#request,
-        { ...this.#target, method, path, signal },
+        this.#url.protocol === 'https:' ? https.request : http.request,
+        { ...targetOf(this.#url), agent: this.#connections, headers, method, path, signal },
         { body, maxBytes: MAX_ANSWER_BYTES },
       );
     } catch (cause) {

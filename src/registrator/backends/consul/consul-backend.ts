@@ -22,7 +22,7 @@ import {
 } from './registration.js';
 
 export interface ConsulBackendOptions extends StoreBackendOptions {
-  readonly agent: Pick<ConsulAgent, 'services' | 'register' | 'deregister' | 'close'>;
+  readonly agent: Pick<ConsulAgent, 'services' | 'register' | 'deregister' | 'close' | 'tokenDigest'>;
   /** Identifies this registrator. Unique among all programs that use the agent, and the same after a restart. */
   readonly owner: string;
   /** Recognizes services of another registrator, to take them over. Missing: those services stay unchanged. */
@@ -41,10 +41,12 @@ export class ConsulBackend extends StoreBackend {
   /** Services that this process has registered or found up to date. */
   readonly #registered = new Set<string>();
   readonly #resync: NodeJS.Timeout;
+  #tokenDigest: string | undefined;
 
   constructor(options: ConsulBackendOptions) {
     super('Consul', options);
     this.#options = options;
+    this.#tokenDigest = options.agent.tokenDigest;
     this.#resync = setInterval(() => {
       this.checkAll();
     }, options.resyncMs ?? RESYNC_MS).unref();
@@ -67,6 +69,9 @@ export class ConsulBackend extends StoreBackend {
       this.checkAll();
       throw reason;
     });
+    const isNewToken = this.#tokenDigest !== this.#options.agent.tokenDigest;
+    if (isNewToken) this.checkAll();
+    this.#tokenDigest = this.#options.agent.tokenDigest;
     const all = due.includes(ALL) ? [...this.wanted.keys(), ...this.#leftovers(services)] : [];
     const changed = new Set([...due, ...all].filter((key) => key !== ALL));
     await eachOf([...changed], SIDE_BY_SIDE, (key) => this.#updateService(ctx, key, services));
@@ -94,10 +99,13 @@ export class ConsulBackend extends StoreBackend {
     const isReturning = there === undefined && this.#registered.has(key);
     if (wanted === null) this.#registered.delete(key);
     try {
-      const step = planService(id, wanted, { ...this.#options, there, isReturning });
-      let refusal: string | null = null;
-      if (step.kind === 'register') refusal = await this.#options.agent.register(ctx, step.registration);
-      if (step.kind === 'deregister') refusal = await this.#options.agent.deregister(ctx, id);
+      const step = planService(id, wanted, {
+        ...this.#options,
+        there,
+        isReturning,
+        tokenDigest: this.#tokenDigest,
+      });
+      const refusal = await this.#execute(ctx, id, step);
       if (refusal === null) this.#recordSuccess(key, wanted, step);
       else this.#reject(key, refusal);
     } catch (reason) {
@@ -105,6 +113,16 @@ export class ConsulBackend extends StoreBackend {
       if (!hasCode(reason, 'invalid_argument', 'deadline_exceeded')) throw reason;
       this.#reject(key, reason.message);
     }
+  }
+
+  /** Returns the reason if the agent refuses, or null. */
+  async #execute(ctx: Ctx, id: string, step: ConsulStep): Promise<string | null> {
+    const { agent } = this.#options;
+    if (step.kind === 'register') return agent.register(ctx, step.registration);
+    if (step.kind !== 'deregister') return null;
+    // If the agent refuses this, the removal may still work.
+    if (step.first) await agent.register(ctx, step.first);
+    return agent.deregister(ctx, id);
   }
 
   #recordSuccess(key: string, wanted: WantedValue | null, { kind }: ConsulStep): void {

@@ -8,10 +8,18 @@ import { createHash } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import { z } from 'zod';
 import { AppError } from '../../../errors.js';
+import { withSortedFields } from '../../../lib/json.js';
 import type { WantedValue } from '../common.js';
 
 /** Our entries in the Meta of a service. */
-export const marks = { owner: 'openebs-owner', source: 'openebs-source', digest: 'openebs-digest' } as const;
+export const marks = {
+  ...{ owner: 'openebs-owner', source: 'openebs-source', digest: 'openebs-digest' },
+  /**
+   * Tells which token has registered the service. The agent uses that token for all later changes of the catalog, even for the
+   * removal, and fails without a word when it is revoked. So a service has to be registered again with each new token.
+   */
+  token: 'openebs-login',
+} as const;
 
 export type AgentService = ReturnType<typeof agentService>;
 
@@ -35,7 +43,8 @@ export type Registration = ReturnType<typeof registrationOf>;
 export type ConsulStep =
   | { readonly kind: 'none' }
   | { readonly kind: 'register'; readonly registration: Registration }
-  | { readonly kind: 'deregister' }
+  /** `first`: register this before, to give the service the current token. */
+  | { readonly kind: 'deregister'; readonly first?: Registration }
   /** Another program has registered the service. It stays. */
   | { readonly kind: 'foreign' };
 
@@ -58,6 +67,8 @@ export const MAX_META_VALUE = 512;
 export interface Found {
   readonly there: AgentService | undefined;
   readonly owner: string;
+  /** Digest of the current token. Undefined: there is none. */
+  readonly tokenDigest?: string | undefined;
   /** Recognizes services of another registrator. They have no mark, but count as ours. */
   readonly isFormer?: IsFormer | undefined;
   /** True if this process registered the service and Consul has removed it since. */
@@ -91,27 +102,36 @@ export function isOurs(id: string, { there, owner, isFormer }: Found, isWanted: 
 export function planService(id: string, wanted: WantedValue | null, found: Found): ConsulStep {
   const { there } = found;
   const isOwn = isOurs(id, found, wanted !== null);
-  if (!wanted) return { kind: isOwn ? 'deregister' : 'none' };
+  if (!wanted) return isOwn ? planRemoval(id, found) : { kind: 'none' };
   if (there && !isOwn && !wanted.overwrite) return { kind: 'foreign' };
   const registration = registrationOf(id, wanted, found);
   return there && isSame(there, registration.service) ? { kind: 'none' } : { kind: 'register', registration };
 }
 
+function planRemoval(id: string, { there, owner, tokenDigest }: Found): ConsulStep {
+  if (!there || there.meta[marks.token] === tokenDigest) return { kind: 'deregister' };
+  const { name: Name, port: Port, address: Address } = there;
+  const value = JSON.stringify({ Name, Port, Address, Check: { TTL: '24h', Status: 'critical' } });
+  const first = registrationOf(id, { value, source: there.meta[marks.source] ?? '' }, { owner, tokenDigest });
+  return { kind: 'deregister', first };
+}
+
 /** @throws AppError `invalid_argument` */
 export function registrationOf(
   id: string,
-  { value, source }: WantedValue,
-  { owner, isReturning = false }: Pick<Found, 'owner' | 'isReturning'>,
+  { value, source }: Pick<WantedValue, 'value' | 'source'>,
+  { owner, isReturning = false, tokenDigest }: Pick<Found, 'owner' | 'isReturning' | 'tokenDigest'>,
 ) {
   const given = parseService(value);
   const digest = createHash('sha256')
-    .update(JSON.stringify(sorted(given)))
+    .update(JSON.stringify(withSortedFields(given)))
     .digest('base64url');
   const meta = {
     ...given.Meta,
     [marks.owner]: owner,
     [marks.source]: cutToBytes(source, MAX_META_VALUE),
     [marks.digest]: digest,
+    ...(tokenDigest !== undefined && { [marks.token]: tokenDigest }),
   };
   return {
     id,
@@ -155,14 +175,6 @@ function parseJson(value: string): unknown {
   } catch (cause) {
     throw new AppError('invalid_argument', 'invalid Consul service: the value is not JSON', { cause });
   }
-}
-
-/** Sorts the fields of all objects, so that equal content has the same digest. */
-function sorted(value: unknown): unknown {
-  if (Array.isArray(value)) return value.map(sorted);
-  if (typeof value !== 'object' || value === null) return value;
-  const entries = Object.entries(value).map(([name, one]): [string, unknown] => [name, sorted(one)]);
-  return Object.fromEntries(entries.toSorted(([a], [b]) => (a < b ? -1 : 1)));
 }
 
 function isSame(there: AgentService, wanted: AgentService): boolean {

@@ -100,7 +100,7 @@ describe("a service's Meta", () => {
     const many = Object.fromEntries(
       Array.from({ length: 100 }, (_, index) => [`m${String(100 + index)}`, 'x']),
     );
-    expect(Object.keys(metaOf(many))).toEqual(Object.keys(many).slice(0, 61));
+    expect(Object.keys(metaOf(many))).toEqual(Object.keys(many).slice(0, 60));
   });
 });
 
