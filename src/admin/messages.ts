@@ -67,6 +67,17 @@ export interface RegistryMessage {
   readonly ready: boolean;
   readonly backends: Readonly<Record<string, BackendMessage>>;
   readonly policies: readonly PolicyMessage[];
+  /** Why something is not registered. Missing if the plugin is older than the command. */
+  readonly problems?: readonly ProblemMessage[];
+}
+
+export interface ProblemMessage {
+  /** Null: it concerns all policies. */
+  readonly policy: string | null;
+  readonly object: string;
+  readonly problem: string;
+  /** True if nothing is wrong: the container is paused, for example. */
+  readonly expected: boolean;
 }
 
 export interface BackendMessage {

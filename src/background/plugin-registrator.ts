@@ -87,6 +87,7 @@ async function start(
       ...(config.cluster === 'none' && consul !== null && { presets: { services: { layout: 'consul' } } }),
       directory: createPolicyDirectory(paths.view(directory), directory),
     },
+    directory: { path: paths.view(paths.run), shown: paths.run, instance: 'plugin' },
     log: ctx.log,
     evaluated,
   });
@@ -106,16 +107,14 @@ async function connectConsul(
   isFormer: IsFormer | undefined,
 ): Promise<RegistryBackend | null> {
   if (consul.address === undefined) return null;
-  const [ca, certificate, key, token] = await Promise.all(
-    [consul.caFile, consul.certFile, consul.keyFile, consul.tokenFile].map((file) =>
-      readSettingFile(paths, file),
-    ),
-  );
-  const agent = new ConsulAgent({
-    address: consul.address,
-    ...(token ? { token: token.toString('utf8').trim() } : {}),
-    tls: { ca, certificate, key },
-  });
+  const files = [consul.caFile, consul.certFile, consul.keyFile, consul.tokenFile];
+  const reread = async () => {
+    const [ca, certificate, key, token] = await Promise.all(
+      files.map((file) => readSettingFile(paths, file)),
+    );
+    return { token: token?.toString('utf8').trim(), tls: { ca, certificate, key } };
+  };
+  const agent = new ConsulAgent({ address: consul.address, ...(await reread()), reread });
   return new ConsulBackend({ agent, owner: identity.node, isFormer, log });
 }
 
@@ -152,7 +151,7 @@ export function withTargetFacts(objects: EngineObjects, roles: Pick<RoleContaine
 
   /** The engine's objects. The inspection of a target also contains its `VsmFacts`. */
   const withFacts: EngineObjects = {
-    list: (ctx, kind) => objects.list(ctx, kind),
+    ...objects,
     async inspect(ctx, kind, id) {
       const inspected = await objects.inspect(ctx, kind, id);
       const name = kind === 'container' && inspected ? targetNameOf(inspected) : null;

@@ -159,7 +159,7 @@ export class DatabaseUpkeep {
 }
 
 const prefixes = [
-  ...[keys.events, keys.objects, keys.services, keys.vsms, keys.registry],
+  ...[keys.events, keys.objects, keys.services, keys.vsms, keys.routes, keys.registry],
   ...[keys.volumes, keys.targets, keys.attachments, keys.policies, keys.inventories],
 ];
 const REMEDY =

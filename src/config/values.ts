@@ -126,7 +126,7 @@ export function labels(value: string): Readonly<Record<string, string>> {
 }
 
 /** The policies in registrator/policies/built-in/. */
-export const builtInNames = ['objects', 'services', 'vsm', 'skydns', 'loadbalancer'] as const;
+export const builtInNames = ['objects', 'services', 'vsm', 'skydns', 'loadbalancer', 'traefik'] as const;
 export type BuiltInName = (typeof builtInNames)[number];
 
 /** Null: no policies at all, not even those of the user. */

@@ -1,6 +1,10 @@
 /** Lists and inspects the objects of an engine, by kind. */
+import type { Readable } from 'node:stream';
 import type Docker from 'dockerode';
 import type { Ctx } from '../context.js';
+import { asObject, asText } from '../lib/json.js';
+import { linesOf } from '../lib/lines.js';
+import { type DockerEvent, parseDockerEvent } from './docker-event.js';
 import { call, openEngine, orAbsent, request } from './engine-call.js';
 import { saysNoManager } from './swarm.js';
 
@@ -31,26 +35,59 @@ export function objectKeyOf({ kind, id }: ObjectName): string {
 /** As the engine's API returns it. */
 export type Inspected = Readonly<Record<string, unknown>>;
 
-/** Limit for one call: an object whose driver does not answer delays the others by no more than this. */
 const TIMEOUT_MS = 15_000;
+const PAST_EVENTS_MS = 3_000;
+const MAX_EVENT_CHARS = 4 * 2 ** 20;
 
-export type EngineObjects = ReturnType<typeof createEngineObjects>;
+export interface EngineObjects {
+  /** IDs; for volumes, names. Empty for swarm's kinds if the engine is not a manager. @throws AppError `unavailable` */
+  list(ctx: Ctx, kind: ObjectKind): Promise<string[]>;
+  /**
+   * Null if the object is gone. A container that was started by the ID of its image also has the field `ImageTags`.
+   * @throws AppError `unavailable`; `internal` if the engine fails to inspect it.
+   */
+  inspect(ctx: Ctx, kind: ObjectKind, id: string): Promise<Inspected | null>;
+  /** The events `kill` among the last 256 events of the engine. Empty if it does not tell them. */
+  pastSignals?(ctx: Ctx): Promise<DockerEvent[]>;
+}
 
-export function createEngineObjects(socketPath: string, timeoutMs = TIMEOUT_MS) {
+export function createEngineObjects(socketPath: string, timeoutMs = TIMEOUT_MS): EngineObjects {
   const docker = openEngine(socketPath);
   return {
-    /** IDs; for volumes, names. Empty for swarm's kinds if the engine is not a manager. @throws AppError `unavailable` */
-    list(ctx: Ctx, kind: ObjectKind): Promise<string[]> {
+    list(ctx, kind) {
       const run = (signal: AbortSignal) => list(docker, kind, signal).catch(unlessManager(kind, []));
       return call(ctx, `list the objects of the kind ${kind}`, run, timeoutMs);
     },
-    /** Null if the object is gone. @throws AppError `unavailable`; `internal` if the engine fails to inspect it. */
-    inspect(ctx: Ctx, kind: ObjectKind, id: string): Promise<Inspected | null> {
+    inspect(ctx, kind, id) {
       const run = (signal: AbortSignal) =>
         orAbsent(() => inspect(docker, { kind, id }, signal), null).catch(unlessManager(kind, null));
       return call(ctx, `inspect ${kind} ${id}`, run, timeoutMs);
     },
+    pastSignals: (ctx) =>
+      call(ctx, 'read past events', (signal) => pastSignals(docker, signal), PAST_EVENTS_MS).catch(() => []),
   };
+}
+
+async function pastSignals(docker: Docker, abortSignal: AbortSignal): Promise<DockerEvent[]> {
+  const filters = { type: ['container' as const], event: ['kill'] };
+  const period = { since: 1, until: Date.now() / 1000 };
+  // The cast: dockerode's type does not say that this stream is the response of node:http.
+  const response = (await docker.getEvents({ ...period, filters, abortSignal })) as unknown as Readable;
+  const events: DockerEvent[] = [];
+  for await (const line of linesOf(response, MAX_EVENT_CHARS)) {
+    const event = parseDockerEvent(line ?? '');
+    // Without the other attributes, which are all labels of the container.
+    if (event?.action === 'kill')
+      events.push({ ...event, attributes: { signal: event.attributes['signal'] ?? '' } });
+  }
+  return events;
+}
+
+/** The ID of a container's image, if the container was started by this ID or its beginning instead of a name. */
+export function imageIdOf(container: Inspected): string | null {
+  const id = asText(container['Image']);
+  const given = asText(asObject(container['Config'])['Image']).replace(/^sha256:/, '');
+  return given !== '' && id.startsWith(`sha256:${given}`) ? id : null;
 }
 
 /** Returns `otherwise` for swarm's kinds if the engine is not a manager, or is no longer one. */
@@ -91,5 +128,9 @@ async function inspect(
     return info['ID'] === id ? info : null;
   }
   const path = ['container', 'image', 'plugin'].includes(kind) ? `/${kind}s/${id}/json` : `/${kind}s/${id}`;
-  return (await request(docker, path, signal)) as Inspected;
+  const inspected = (await request(docker, path, signal)) as Inspected;
+  const imageId = kind === 'container' ? imageIdOf(inspected) : null;
+  if (imageId === null) return inspected;
+  const image = await orAbsent(() => inspect(docker, { kind: 'image', id: imageId }, signal), null);
+  return { ...inspected, ImageTags: image?.['RepoTags'] ?? [] };
 }

@@ -9,9 +9,18 @@
  */
 import { type Inspected, objectKeyOf, type ObjectKind, type ObjectName } from '../docker/objects.js';
 import { AppError, hasCode } from '../errors.js';
+import { asText } from '../lib/json.js';
 import type { Log } from '../log.js';
-import { keysOf, type NodeOfSubject, type Policy, type Subject, subjectOf } from './policies/policy.js';
-import type { Registry } from './registry.js';
+import {
+  keysOf,
+  type NodeOfSubject,
+  type Policy,
+  type Remarks,
+  type Subject,
+  subjectOf,
+} from './policies/policy.js';
+import type { Problem } from './problems.js';
+import type { Fallback, Registry } from './registry.js';
 
 export interface EvaluationOptions {
   readonly registry: Registry;
@@ -37,12 +46,16 @@ const NO_KEYS: ReadonlyMap<string, string> = new Map();
 const SLOW_LIMIT = 5;
 /** Each successful call lowers the count of slow calls by this much. */
 const SLOW_FORGIVEN = 0.2;
+/** For one policy and object. A container can have thousands of ports with the same mistake. */
+const MAX_REMARKS = 10;
 
 /** A policy and the history of its calls, by object. */
 interface PolicyState {
   readonly policy: Policy;
   /** The last error, until a call succeeds. */
   readonly problems: Map<string, { readonly object: string; readonly problem: string }>;
+  /** What the last successful call has not registered, and why. */
+  readonly remarks: Map<string, readonly Problem[]>;
   readonly slowCalls: Map<string, number>;
   /** Objects whose current keys are unknown, because the policy failed or was skipped. */
   readonly unknown: Set<string>;
@@ -75,6 +88,19 @@ export class Evaluation {
     });
   }
 
+  /** All failures and remarks of all policies. */
+  allProblems(): Problem[] {
+    return [...this.#policies].flatMap(([policy, { problems, remarks }]) => [
+      ...[...problems.values()].map((failure) => ({ policy, ...failure, expected: false })),
+      ...[...remarks.values()].flat(),
+    ]);
+  }
+
+  /** `container web` for a running container; otherwise the kind and the ID. */
+  describe({ kind, id }: ObjectName): string {
+    return objectKeyOf({ kind, id: this.#running.get(id) ?? id });
+  }
+
   /** True if the current keys for this object are unknown. Then earlier keys stay, also those of an earlier process. */
   isUnknown(policy: string, kind: ObjectKind, id: string): boolean {
     return this.#policies.get(policy)?.unknown.has(objectKeyOf({ kind, id })) === true;
@@ -87,8 +113,8 @@ export class Evaluation {
   /** Adds a policy, or replaces the one with the same name. The caller must then call `onChange` for all objects again. */
   add(policy: Policy): void {
     const unknown = this.#policies.get(policy.name)?.unknown ?? new Set();
-    const state = { policy, problems: new Map(), slowCalls: new Map(), unknown, wasInTime: false };
-    this.#policies.set(policy.name, state);
+    const history = { problems: new Map(), remarks: new Map(), slowCalls: new Map() };
+    this.#policies.set(policy.name, { policy, ...history, unknown, wasInTime: false });
   }
 
   remove(name: string): void {
@@ -125,8 +151,8 @@ export class Evaluation {
   }
 
   #forget(object: string): void {
-    for (const { problems, slowCalls, unknown } of this.#policies.values())
-      for (const objects of [problems, slowCalls, unknown]) objects.delete(object);
+    for (const { problems, remarks, slowCalls, unknown } of this.#policies.values())
+      for (const objects of [problems, remarks, slowCalls, unknown]) objects.delete(object);
   }
 
   /** @throws AppError with a code of `TEMPORARY` */
@@ -135,9 +161,10 @@ export class Evaluation {
     const startMs = performance.now();
     let failed = false;
     try {
-      const keys = keysOf(await policy.run(subject), policy.maxKeys);
+      const remarks = new CollectedRemarks(policy.name, subject);
+      const keys = keysOf(await policy.run(subject, remarks), policy.maxKeys);
       if (!this.#isCurrent(state)) return;
-      this.#setKeys(state, subject, keys);
+      this.#setKeys(state, subject, keys, remarks);
       state.wasInTime = true;
       const key = objectKeyOf(subject);
       problems.delete(key);
@@ -160,12 +187,20 @@ export class Evaluation {
   }
 
   #setKeys(
-    { policy, unknown }: PolicyState,
+    { policy, unknown, remarks }: PolicyState,
     { kind, id }: ObjectName,
     keys: ReadonlyMap<string, string>,
+    collected?: CollectedRemarks,
   ): void {
-    this.#options.registry.set(policy, { kind, id }, keys);
-    unknown.delete(objectKeyOf({ kind, id }));
+    const key = objectKeyOf({ kind, id });
+    this.#options.registry.set(policy, { kind, id }, keys, collected?.fallbacks);
+    unknown.delete(key);
+    const found = collected?.problems ?? [];
+    for (const { object, problem, expected } of found)
+      if (!expected && remarks.get(key)?.some((known) => known.problem === problem) !== true)
+        this.#options.log.warn({ policy: policy.name, object, problem }, 'not everything is registered');
+    if (found.length > 0) remarks.set(key, found);
+    else remarks.delete(key);
   }
 
   /** False if the policy was removed or replaced during its call. */
@@ -191,6 +226,36 @@ export class Evaluation {
         { policy: policy.name, object, problem },
         'policy failed; its earlier registrations stay',
       );
+  }
+}
+
+class CollectedRemarks implements Remarks {
+  readonly problems: Problem[] = [];
+  readonly fallbacks = new Map<string, Fallback>();
+  readonly #about: Pick<Problem, 'policy' | 'object'>;
+  readonly #createdMs: number;
+
+  constructor(policy: string, { kind, name, inspect }: Subject) {
+    this.#about = { policy, object: `${kind} ${name}` };
+    this.#createdMs = Date.parse(asText(inspect['Created'])) || 0;
+  }
+
+  problem(text: string): void {
+    this.#add(text, false);
+  }
+
+  expected(text: string): void {
+    this.#add(text, true);
+  }
+
+  ifTaken(key: string, entry: Fallback['entry']): void {
+    this.fallbacks.set(key, { entry, createdMs: this.#createdMs });
+  }
+
+  #add(problem: string, expected: boolean): void {
+    const sameKind = this.problems.filter((known) => known.expected === expected);
+    if (sameKind.length < MAX_REMARKS && sameKind.every((known) => known.problem !== problem))
+      this.problems.push({ ...this.#about, problem, expected });
   }
 }
 

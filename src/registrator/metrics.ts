@@ -272,10 +272,13 @@ const groups: readonly MetricGroup[] = [
         'Time since the last successful renewal of the oldest lease. Registrations expire when it reaches the lease time.',
     },
     read: ({ registrator }) =>
-      mapped(registrator?.backends, ({ conflicts, foreign, leaseAgeSeconds, ...counts }) => ({
-        ...counts,
-        ...{ conflicts: conflicts.length, foreign: foreign.length, lease_age_seconds: leaseAgeSeconds },
-      })),
+      mapped(
+        registrator?.backends,
+        ({ conflicts, foreign, leaseAgeSeconds, wanted, pending, writes, failures }) => ({
+          ...{ wanted, pending, writes, failures },
+          ...{ conflicts: conflicts.length, foreign: foreign.length, lease_age_seconds: leaseAgeSeconds },
+        }),
+      ),
   },
   {
     prefix: '',

@@ -5,14 +5,19 @@
  * other closely cause one inspection. Inspections of one object never overlap, so its changes are reported in order. All
  * objects are listed and inspected every few minutes, and when events may be missing (docker/event-stream.ts reports a gap).
  *
- * An object that cannot be inspected, for example because a driver hangs, is retried with growing pauses and delays no other
- * object. Only a digest of each object is kept, because a thousand inspections need tens of megabytes.
+ * An event that takes a container out of service is reported at once, on the basis of the last inspection (container-life.ts).
+ *
+ * An object that cannot be inspected, for example because a driver hangs, is retried with growing pauses. It delays other objects
+ * by at most `slowMs`. Only a digest of each object is kept, because a thousand inspections need tens of megabytes; for running
+ * containers also the compressed inspection.
  */
 import { createHash } from 'node:crypto';
+import { deflateRawSync, inflateRawSync } from 'node:zlib';
 import type { Ctx } from '../context.js';
 import type { EventStream } from '../docker/event-stream.js';
 import {
   type EngineObjects,
+  imageIdOf,
   type Inspected,
   objectKeyOf,
   type ObjectKind,
@@ -21,8 +26,8 @@ import {
 import { AppError } from '../errors.js';
 import { asObject } from '../lib/json.js';
 import type { Log } from '../log.js';
-import { constants } from 'node:os';
-import { actionName, type DockerEvent, routineActions, type StreamItem } from '../docker/docker-event.js';
+import { actionName, type DockerEvent, routineActions } from '../docker/docker-event.js';
+import { afterEvents, isRunning, StoppingContainers, takesOutOfService } from './container-life.js';
 
 export interface ObservedObjectsOptions {
   readonly stream: Pick<EventStream, 'subscribe'>;
@@ -30,6 +35,7 @@ export interface ObservedObjectsOptions {
   readonly log: Log;
   /** Called in order for each object; null: the object was removed. If it throws, the object is reported again later. */
   readonly onChange: (kind: ObjectKind, id: string, object: Inspected | null) => Promise<void>;
+  readonly stopping?: StoppingContainers;
   readonly limits?: Partial<ObjectLimits>;
 }
 
@@ -40,6 +46,8 @@ const objectDefaults = {
   debounceMs: 50,
   /** Maximum number of parallel queries. */
   sideBySide: 8,
+  /** A query that has waited this long for the engine no longer counts as one of them. */
+  slowMs: 200,
   reconcileEveryMs: 300_000,
   retryMinMs: 250,
   retryMaxMs: 60_000,
@@ -51,6 +59,8 @@ export type ObjectLimits = typeof objectDefaults;
  * the start, so one driver that hangs must not delay the removal forever.
  */
 const GIVE_UP_AFTER = 3;
+/** Larger inspections are not kept. */
+const MAX_KEPT_CHARS = 256 * 1024;
 
 /** A query of the engine that is repeated on request: the inspection of an object, or the list of all objects of a kind. */
 interface Query extends Affected {
@@ -63,6 +73,16 @@ interface Query extends Affected {
   isDue: boolean;
   /** Number of failures since the last success. */
   failures: number;
+  /** Why the last attempt has failed. */
+  problem?: string;
+  /** Of a running container: what the listener knows, as compressed JSON. */
+  last?: Uint8Array | null;
+  /** Of a container that was started by the ID of its image: that ID. */
+  image?: string | null;
+  /** Events since the running inspection began, which its result may lack. */
+  heard?: DockerEvent[];
+  /** The last report to the listener. Never rejects. */
+  reporting?: Promise<void>;
   /** Begins the query after a pause, or requests it again. */
   timer?: NodeJS.Timeout;
 }
@@ -72,16 +92,18 @@ export class ObservedObjects {
   readonly #limits: ObjectLimits;
   readonly #queries = new Map<string, Query>();
   readonly #lists: readonly Query[];
-  /** Queries that can begin when fewer others run. */
-  readonly #ready = new Set<Query>();
+  /** Queries that can begin when fewer others run. The last one begins first, so an event does not wait for a whole list. */
+  readonly #ready: Query[] = [];
   readonly #running = new Map<Query, Promise<void>>();
+  /** Running queries that count against `sideBySide`. */
+  readonly #counted = new Set<Query>();
   /** The queries that have to succeed before the start is complete. */
   readonly #initial = new Set<Query>();
   readonly #complete = Promise.withResolvers<undefined>();
   /** Resolves when each object that existed at the start is reported. Does not wait for those that cannot be inspected. */
   readonly complete = this.#complete.promise;
   readonly #closing = new AbortController();
-  readonly #stopping = new StoppingContainers();
+  readonly #stopping: StoppingContainers;
   #reportRounds = 0;
   #subscription: { close(): void } | null = null;
   #timer: NodeJS.Timeout | undefined;
@@ -90,12 +112,13 @@ export class ObservedObjects {
   constructor(options: ObservedObjectsOptions) {
     this.#options = options;
     this.#limits = { ...objectDefaults, ...options.limits };
+    this.#stopping = options.stopping ?? new StoppingContainers();
     this.#lists = objectKinds.map((kind) => this.#queryOf({ kind, id: null }));
   }
 
   start(): void {
     this.#subscription = this.#options.stream.subscribe((item) => {
-      this.#stopping.hear(item);
+      if (item.kind === 'event') this.#hear(item.event);
       for (const affected of item.kind === 'gap' ? this.#lists : affectedBy(item.event))
         this.request(affected);
     });
@@ -107,16 +130,15 @@ export class ObservedObjects {
   /** Queries the engine soon. Also for changes that cause no event. */
   request(affected: Affected): void {
     const query = this.#queryOf(affected);
-    if (query.isDue || this.#closing.signal.aborted) return;
+    if (this.#closing.signal.aborted) return;
+    if (query.isDue) {
+      const place = this.#ready.indexOf(query);
+      if (place >= 0) this.#ready.push(...this.#ready.splice(place, 1));
+      return;
+    }
     query.isDue = true;
-    clearTimeout(query.timer);
-    query.timer = setTimeout(
-      () => {
-        this.#ready.add(query);
-        this.#begin();
-      },
-      query.id === null ? 0 : this.#limits.debounceMs,
-    ).unref();
+    // `#finish` continues: queries of one object never overlap, so its changes are reported in order.
+    if (!this.#running.has(query)) this.#beginSoon(query);
   }
 
   /** True until the object is inspected, and while its inspection fails. If `id` is null: true if any object is unknown. */
@@ -144,12 +166,30 @@ export class ObservedObjects {
     return { known, pending, ...this.#counts };
   }
 
+  /** The queries that fail. */
+  failing(): (Affected & { readonly problem: string })[] {
+    const all = [...this.#queries.values()].filter(({ failures }) => failures > 0);
+    return all.map(({ kind, id, problem = '' }) => ({ kind, id, problem }));
+  }
+
   async close(): Promise<void> {
     this.#closing.abort();
     this.#subscription?.close();
     clearInterval(this.#timer);
     for (const { timer } of this.#queries.values()) clearTimeout(timer);
+    this.#stopping.save();
     await Promise.all(this.#running.values());
+    await Promise.all(this.#objects().flatMap(({ reporting }) => reporting ?? []));
+  }
+
+  #hear(event: DockerEvent): void {
+    this.#stopping.hear(event);
+    const query = this.#queries.get(nameOf({ kind: 'container', id: event.actorId }));
+    if (!query || !takesOutOfService(event)) return;
+    if (this.#running.has(query)) query.heard?.push(event);
+    const read = () => (query.last ? afterEvents(uncompress(query.last), [event]) : undefined);
+    // If the listener fails, the inspection that follows each event reports the container again.
+    this.#report(query, event.actorId, read).catch(() => undefined);
   }
 
   #requestLists(): void {
@@ -176,19 +216,43 @@ export class ObservedObjects {
     return query;
   }
 
-  /** Begins the queries that are ready. Queries of one object never overlap, so its changes are reported in order. */
+  #beginSoon(query: Query): void {
+    clearTimeout(query.timer);
+    query.timer = setTimeout(
+      () => {
+        this.#ready.push(query);
+        this.#begin();
+      },
+      query.id === null ? 0 : this.#limits.debounceMs,
+    ).unref();
+  }
+
   #begin(): void {
-    for (const query of this.#ready) {
-      if (this.#running.size >= this.#limits.sideBySide || this.#closing.signal.aborted) return;
-      if (this.#running.has(query)) continue;
-      this.#ready.delete(query);
+    while (this.#counted.size < this.#limits.sideBySide && !this.#closing.signal.aborted) {
+      const query = this.#ready.pop();
+      if (!query) return;
       query.isDue = false;
+      this.#counted.add(query);
       const running = this.#run(query).finally(() => {
         this.#running.delete(query);
+        this.#counted.delete(query);
         this.#finish(query);
         this.#begin();
       });
       this.#running.set(query, running);
+    }
+  }
+
+  /** Waits for the engine, and lets another query begin if that takes long. */
+  async #answerTo<T>(query: Query, answer: Promise<T>): Promise<T> {
+    const slow = setTimeout(() => {
+      this.#counted.delete(query);
+      this.#begin();
+    }, this.#limits.slowMs).unref();
+    try {
+      return await answer;
+    } finally {
+      clearTimeout(slow);
     }
   }
 
@@ -209,6 +273,7 @@ export class ObservedObjects {
       if (signal.aborted) return;
       this.#counts.failures += 1;
       query.failures += 1;
+      query.problem = AppError.from(reason).message;
       if (failures === 0)
         log.warn({ err: AppError.from(reason), what }, 'registration update failed; retrying');
     }
@@ -219,8 +284,8 @@ export class ObservedObjects {
     const { id, digest, isDue, failures } = query;
     if (failures === 0 || failures >= GIVE_UP_AFTER) this.#initial.delete(query);
     if (this.#initial.size === 0) this.#complete.resolve(undefined);
-    if (isDue) return;
-    if (failures > 0) {
+    if (isDue) this.#beginSoon(query);
+    else if (failures > 0) {
       const { retryMinMs, retryMaxMs } = this.#limits;
       const pauseMs = Math.min(retryMinMs * 2 ** Math.min(failures - 1, 20), retryMaxMs);
       this.#requestAfter(query, pauseMs);
@@ -236,36 +301,73 @@ export class ObservedObjects {
 
   async #list(ctx: Ctx, list: Query): Promise<void> {
     const { kind } = list;
-    const existing = await this.#options.objects.list(ctx, kind);
-    const known = this.#objects().filter((query) => query.kind === kind);
-    for (const { id } of [...existing.map((one) => ({ id: one })), ...known]) this.request({ kind, id });
+    const { objects } = this.#options;
+    if (kind === 'container')
+      for (const event of (await objects.pastSignals?.(ctx)) ?? []) this.#stopping.hear(event);
+    const existing = await this.#answerTo(list, objects.list(ctx, kind));
+    const known = this.#objects().flatMap((query) => (query.kind === kind ? [query.id] : []));
+    const signalled = kind === 'container' ? this.#stopping.ids : [];
+    for (const id of new Set([...existing, ...known, ...signalled])) this.request({ kind, id });
     list.digest = '';
     if (!this.#lists.some((other) => other !== list && this.#isPending(other))) this.#counts.reconciles += 1;
   }
 
   async #inspect(ctx: Ctx, query: Query, id: string): Promise<void> {
-    const { kind } = query;
     this.#counts.inspections += 1;
-    const inspected = await this.#options.objects.inspect(ctx, kind, id);
-    if (inspected === null) {
-      if (query.digest === null) return;
-      await this.#options.onChange(kind, id, null);
-      query.digest = null;
-    } else {
-      const stoppingMs = kind === 'container' ? this.#stopping.leftMs(id, inspected) : 0;
-      const object = stablePart(kind, stoppingMs > 0 ? withStopping(inspected) : inspected);
-      if (stoppingMs > 0 && !query.isDue) this.#requestAfter(query, stoppingMs);
-      const digest = digestOf(object);
-      if (query.digest === digest) return;
-      const round = this.#reportRounds;
-      // Clear the digest before the call: a listener that fails may have processed part of the object.
-      query.digest = '';
-      await this.#options.onChange(kind, id, object);
-      // Keep the digest empty if `reportAllAgain` was called during `onChange`: the listener has to evaluate this object again.
-      query.digest = round === this.#reportRounds ? digest : '';
-    }
+    const heard = (query.heard = []);
+    const inspected = await this.#answerTo(query, this.#options.objects.inspect(ctx, query.kind, id));
+    await this.#report(query, id, () => afterEvents(inspected, heard));
+  }
+
+  /** Reports an object after its earlier reports. @param read returns its inspection then; undefined: there is none */
+  #report(query: Query, id: string, read: () => Inspected | null | undefined): Promise<void> {
+    const report = (query.reporting ?? Promise.resolve()).then(async () => {
+      const object = read();
+      if (object === null) await this.#reportRemoval(query, id);
+      else if (object) await this.#reportChange(query, id, object);
+    });
+    query.reporting = report.catch(() => undefined);
+    return report;
+  }
+
+  async #reportRemoval(query: Query, id: string): Promise<void> {
+    if (query.kind === 'container') this.#stopping.forget(id);
+    query.last = null;
+    if (query.digest === null) return;
+    await this.#options.onChange(query.kind, id, null);
+    query.digest = null;
     this.#counts.changes += 1;
   }
+
+  async #reportChange(query: Query, id: string, inspected: Inspected): Promise<void> {
+    const { kind } = query;
+    const object = stablePart(kind, kind === 'container' ? this.#stopping.mark(id, inspected) : inspected);
+    const text = JSON.stringify(object);
+    const digest = createHash('sha1').update(text).digest('base64');
+    if (query.digest === digest) return;
+    if (kind === 'container') {
+      query.last = isRunning(object) && text.length <= MAX_KEPT_CHARS ? compress(text) : null;
+      query.image = imageIdOf(object);
+    }
+    // The inspection of such a container has the tags of the image.
+    if (kind === 'image') for (const user of this.#objects()) if (user.image === id) this.request(user);
+    const round = this.#reportRounds;
+    // Clear the digest before the call: a listener that fails may have processed part of the object.
+    query.digest = '';
+    await this.#options.onChange(kind, id, object);
+    // Keep the digest empty if `reportAllAgain` was called during `onChange`: the listener has to evaluate this object again.
+    query.digest = round === this.#reportRounds ? digest : '';
+    this.#counts.changes += 1;
+  }
+}
+
+/** Copies the result, because zlib returns a part of a larger buffer. */
+function compress(text: string): Uint8Array {
+  return new Uint8Array(deflateRawSync(text, { level: 1 }));
+}
+
+function uncompress(bytes: Uint8Array): Inspected {
+  return JSON.parse(inflateRawSync(bytes).toString()) as Inspected;
 }
 
 function nameOf({ kind, id }: Affected): string {
@@ -287,10 +389,6 @@ export function stablePart(kind: ObjectKind, inspected: Inspected): Inspected {
   if (!state['Health']) return inspected;
   const health = without(asObject(state['Health']), ['Log', 'FailingStreak']);
   return { ...inspected, State: { ...state, Health: health } };
-}
-
-function digestOf(object: Inspected): string {
-  return createHash('sha1').update(JSON.stringify(object)).digest('base64');
 }
 
 const volatileOfDaemon = [
@@ -344,76 +442,4 @@ function namesOneObject(event: DockerEvent, kind: ObjectKind): boolean {
   if (kind === 'image') return actorId.startsWith('sha256:') && !taggingActions.has(actionName(event));
   // The event for the pull of a plugin contains the plugin's name and tag instead of its ID.
   return kind !== 'plugin' || /^[0-9a-f]{64}$/.test(actorId);
-}
-
-/** Added to the container's own stop timeout, because `docker stop -t` can set a longer one. */
-const GRACE_MS = 60_000;
-const DEFAULT_STOP_SECONDS = 10;
-const KILL = 9;
-/** The first real-time signal, as numbered by the C library on Linux. */
-const SIGRTMIN = 34;
-
-interface InspectedContainer {
-  readonly State?: { readonly Running?: boolean };
-  readonly Config?: { readonly StopSignal?: string; readonly StopTimeout?: number };
-}
-
-/**
- * Knows the containers that are being stopped. The engine's inspection reports such a container as running until it exits, but
- * clients must stop sending it requests earlier: from the event of the stop signal until the container exits or starts again,
- * but for no longer than the container's stop timeout plus one minute.
- */
-export class StoppingContainers {
-  /** By container: all signals that it got, and the time of the last one by the monotonic clock. */
-  readonly #signals = new Map<string, { readonly numbers: ReadonlySet<number>; readonly atMs: number }>();
-  readonly #graceMs: number;
-
-  constructor(graceMs = GRACE_MS) {
-    this.#graceMs = graceMs;
-  }
-
-  hear(item: StreamItem): void {
-    if (item.kind === 'gap') {
-      // The containers may have started again meanwhile.
-      if (item.gap.reason !== 'renewed') this.#signals.clear();
-      return;
-    }
-    const { type, actorId, attributes } = item.event;
-    if (type !== 'container') return;
-    const action = actionName(item.event);
-    if (['die', 'start', 'destroy'].includes(action)) this.#signals.delete(actorId);
-    const number = action === 'kill' ? signalNumber(attributes['signal'] ?? '') : null;
-    if (number === null) return;
-    const numbers = new Set([...(this.#signals.get(actorId)?.numbers ?? []), number]);
-    this.#signals.set(actorId, { numbers, atMs: performance.now() });
-  }
-
-  /** For how long the container still counts as being stopped. 0: it is not being stopped. */
-  leftMs(id: string, inspected: Inspected): number {
-    const { State: state, Config: config } = inspected as InspectedContainer;
-    const { numbers, atMs = 0 } = this.#signals.get(id) ?? {};
-    const gotSignal = [KILL, stopSignalOf(config)].some((number) => numbers?.has(number) === true);
-    if (state?.Running !== true || !gotSignal) return 0;
-    const stopMs = (config?.StopTimeout ?? DEFAULT_STOP_SECONDS) * 1000;
-    return Math.max(0, atMs + stopMs + this.#graceMs - performance.now());
-  }
-}
-
-/** Only the inspection tells which signal is the stop signal. */
-function stopSignalOf(config: InspectedContainer['Config']): number {
-  return signalNumber(config?.StopSignal ?? '') ?? constants.signals.SIGTERM;
-}
-
-function withStopping(inspected: Inspected): Inspected {
-  return { ...inspected, State: { ...(inspected['State'] as object), Stopping: true } };
-}
-
-/** Reads `15`, `TERM`, `SIGTERM` and `SIGRTMIN+3`; null if the text is not a signal. */
-function signalNumber(text: string): number | null {
-  if (/^\d{1,2}$/.test(text)) return Number(text);
-  const [, name = '', plus = ''] =
-    /^(?:SIG)?([A-Z][A-Z0-9]*)(?:\+(\d{1,2}))?$/.exec(text.toUpperCase()) ?? [];
-  if (name === 'RTMIN') return SIGRTMIN + Number(plus);
-  const known: Readonly<Record<string, number>> = constants.signals;
-  return known[`SIG${name}`] ?? null;
 }

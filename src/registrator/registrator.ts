@@ -8,19 +8,25 @@
  * 3. policies: each one returns the keys and values for this object (evaluation.ts; policies/library.ts loads them).
  * 4. wanted registrations: keys that several policies or objects return are merged (registry.ts).
  * 5. backend: writes what is wanted to etcd (backends/etcd/keeper.ts) or Consul, and restores it if it changes there.
+ *
+ * For Traefik, traefik/files.ts then reads what all hosts have registered, and writes it to a file.
  */
 import type { EventStream } from '../docker/event-stream.js';
 import type { EngineObjects, ObjectKind } from '../docker/objects.js';
-import { isAborted } from '../lib/sleep.js';
+import { isAborted, sleep } from '../lib/sleep.js';
 import type { Log } from '../log.js';
 import type { State } from '../state/state.js';
 import type { Backends, CloseMode } from './backends/backend.js';
+import { signalsNote, StoppingContainers } from './container-life.js';
+import { openNote, type RunDirectory } from './notes.js';
 import { type PolicyCall, Evaluation } from './evaluation.js';
 import { type ObjectLimits, ObservedObjects } from './observed-objects.js';
 import { PolicyLibrary, type PolicyLibraryOptions, type PolicyStatus } from './policies/library.js';
 import { Sandbox } from './policies/sandbox.js';
 import type { NodeOfSubject } from './policies/policy.js';
+import type { Problem } from './problems.js';
 import { parseSource, Registry } from './registry.js';
+import { TraefikFiles } from './traefik/files.js';
 
 export interface RegistratorOptions {
   /** Shared state with configurations of policies for all hosts. Null: only files configure policies. */
@@ -30,6 +36,8 @@ export interface RegistratorOptions {
   readonly node: NodeOfSubject;
   readonly backends: Backends;
   readonly policies: PolicySources;
+  /** For notes and the files for Traefik. Missing: this registrator writes no files. */
+  readonly directory?: RunDirectory | undefined;
   readonly log: Log;
   /** Called after each policy call, for metrics. */
   readonly evaluated?: ((evaluation: PolicyCall) => void) | undefined;
@@ -44,7 +52,9 @@ export class Registrator {
   readonly #options: RegistratorOptions;
   readonly #sandbox = new Sandbox();
   readonly #observed: ObservedObjects;
+  readonly #registry: Registry;
   readonly #evaluation: Evaluation;
+  readonly #traefik: TraefikFiles | undefined;
   readonly #library: PolicyLibrary;
   readonly #ready = Promise.withResolvers<undefined>();
   /** Resolves when all objects that existed at the start are registered. */
@@ -54,23 +64,36 @@ export class Registrator {
   readonly #closing = new AbortController();
 
   constructor(options: RegistratorOptions) {
-    const { state, stream, objects, node, backends, policies, log, evaluated, limits } = options;
+    const { state, stream, objects, node, backends, policies, directory, log, evaluated, limits } = options;
     this.#options = options;
     // The five stages, from the last to the first, because each one calls the next.
-    const registry = new Registry(backends, log);
-    this.#evaluation = new Evaluation({ registry, node, log, evaluated });
+    this.#registry = new Registry(backends, log);
+    this.#evaluation = new Evaluation({ registry: this.#registry, node, log, evaluated });
     this.#observed = new ObservedObjects({
       stream,
       objects,
       log,
       onChange: (kind, id, object) => this.#evaluation.onChange(kind, id, object),
+      stopping: new StoppingContainers(directory && openNote(directory, 'signals', signalsNote, log)),
       ...(limits ? { limits } : {}),
     });
+    const started = Promise.race([this.ready, sleep(START_MS, this.#closing.signal)]);
+    this.#traefik =
+      state && directory ? new TraefikFiles({ state, directory, node: node.id, started, log }) : undefined;
     this.#library = new PolicyLibrary({
       ...policies,
       state,
       sandbox: this.#sandbox,
-      evaluation: this.#evaluation,
+      evaluation: {
+        add: (policy) => {
+          this.#evaluation.add(policy);
+          this.#traefik?.add(policy);
+        },
+        remove: (name) => {
+          this.#evaluation.remove(name);
+          this.#traefik?.remove(name);
+        },
+      },
       changed: () => {
         this.#observed.reportAllAgain();
       },
@@ -113,6 +136,7 @@ export class Registrator {
    */
   #withdrawUnwanted(): void {
     this.#options.backends.complete((source) => this.#isUnknown(source));
+    this.#traefik?.removeLeftovers((name) => this.#library.hasNeverRun(name));
     this.#withdrawTimer ??= setInterval(() => {
       this.#withdrawUnwanted();
     }, WITHDRAW_EVERY_MS).unref();
@@ -138,6 +162,8 @@ export class Registrator {
       objects: this.#observed.stats(),
       backends: this.#options.backends.stats(),
       policies: this.#policies(),
+      /** Why something is not registered. What is wrong comes before what is expected. */
+      problems: this.#problems().toSorted((a, b) => Number(a.expected) - Number(b.expected)),
     };
   }
 
@@ -164,6 +190,48 @@ export class Registrator {
     // In parallel: the objects may wait for a policy call, which ends only when the sandbox closes.
     await Promise.all([this.#library.close(), this.#observed.close(), this.#sandbox.close()]);
     await this.#options.backends.close(closeMode);
+    this.#traefik?.close();
+  }
+
+  /** In the order of the stages. */
+  #problems(): Problem[] {
+    const { backends } = this.#options;
+    const wrong = (policy: string | null, object: string, problem: string) => ({
+      policy,
+      object,
+      problem,
+      expected: false,
+    });
+    const ofKeys = [...this.#registry.problems(), ...backends.problems()].map(({ source, problem }) => {
+      const { policy, ...object } = parseSource(source);
+      return source === ''
+        ? wrong(null, 'a former registration', problem)
+        : wrong(policy, this.#evaluation.describe(object), problem);
+    });
+    const ofStores = Object.entries(backends.stats()).flatMap(([name, { failure, pending }]) => {
+      if (failure !== undefined)
+        return [wrong(null, name, `registrations cannot be updated; retrying: ${failure}`)];
+      const waiting = { ...wrong(null, name, 'the initial registration waits for it'), expected: true };
+      return pending > 0 && !this.#isReady ? [waiting] : [];
+    });
+    return [
+      ...this.#observed
+        .failing()
+        .map(({ kind, id, problem }) =>
+          wrong(
+            null,
+            id === null ? `each ${kind}` : this.#evaluation.describe({ kind, id }),
+            `${problem}; retrying`,
+          ),
+        ),
+      ...this.#library
+        .status()
+        .flatMap(({ name, from, problem }) => (problem === null ? [] : [wrong(name, from, problem)])),
+      ...this.#evaluation.allProblems(),
+      ...ofKeys,
+      ...ofStores,
+      ...(this.#traefik?.problems() ?? []),
+    ];
   }
 
   #policies(): PolicyStatus[] {
@@ -178,3 +246,5 @@ export class Registrator {
 }
 
 const WITHDRAW_EVERY_MS = 60_000;
+/** The files for Traefik wait no longer for the initial registration. */
+const START_MS = 10_000;

@@ -3,16 +3,32 @@
  *
  * A source of a key is a policy together with the object for which it returns the key. A key stays until it has no source. If
  * sources on this host want different values, the merge rule of their policies decides, as it does between hosts.
+ *
+ * A source can have a fallback: then it uses another key while an older container, or another host, has the key.
  */
 import { objectKeyOf, type ObjectKind, type ObjectName } from '../docker/objects.js';
 import { AppError } from '../errors.js';
+import { attempt } from '../lib/attempt.js';
 import type { Log } from '../log.js';
 import type { RegistryBackend } from './backends/backend.js';
 import { type Candidate, isConflict, mergedValue, ProblemKeys, type WantedValue } from './backends/common.js';
-import type { Policy } from './policies/policy.js';
+import { keysOf, type Policy } from './policies/policy.js';
+import type { KeyProblem } from './problems.js';
 
-interface SourceValue extends Candidate {
-  readonly overwrite: boolean;
+export interface Fallback {
+  readonly entry: () => readonly [key: string, value: unknown];
+  /** When the container was created. So the same one gets the key after a restart of the registrator. */
+  readonly createdMs: number;
+}
+
+interface GivenValue extends Pick<Policy, 'merge' | 'overwrite'> {
+  readonly value: string;
+  readonly fallback?: Fallback | undefined;
+}
+
+interface SourceValue extends Candidate, GivenValue {
+  /** The key of the fallback, while it is in use. */
+  movedTo?: string | undefined;
 }
 
 /** Limit for all keys and values together. The process has about 500 MB of memory and keeps about four copies of each. */
@@ -29,6 +45,8 @@ export class Registry {
   readonly #byKey = new Map<string, Map<string, SourceValue>>();
   /** Policy -> object -> its keys. */
   readonly #byPolicy = new Map<string, Map<string, readonly string[]>>();
+  /** Keys with a fallback that another host has. */
+  readonly #takenElsewhere = new Set<string>();
   readonly #conflicts: ProblemKeys;
   readonly #maxChars: number;
   #chars = 0;
@@ -47,7 +65,12 @@ export class Registry {
    * Replaces the keys of this policy for this object.
    * @throws AppError `no_space` if all keys and values together would exceed the limit. Then nothing changes.
    */
-  set(policy: Policy, object: ObjectName, keys: ReadonlyMap<string, string>): void {
+  set(
+    policy: Policy,
+    object: ObjectName,
+    keys: ReadonlyMap<string, string>,
+    fallbacks?: ReadonlyMap<string, Fallback>,
+  ): void {
     const objectName = objectKeyOf(object);
     const source = sourceOf(policy.name, objectName);
     const objects = this.#byPolicy.get(policy.name) ?? new Map<string, readonly string[]>();
@@ -58,7 +81,22 @@ export class Registry {
     if (objects.size > 0) this.#byPolicy.set(policy.name, objects);
     else this.#byPolicy.delete(policy.name);
     for (const key of before) if (!keys.has(key)) this.#removeSource(key, source);
-    for (const [key, value] of keys) this.#setSource(key, source, policy, value);
+    const { merge, overwrite } = policy;
+    for (const [key, value] of keys) {
+      const fallback = fallbacks?.get(key);
+      // With `first`, the host that has the key keeps it.
+      this.#setSource(key, source, { value, merge: fallback ? 'first' : merge, overwrite, fallback });
+    }
+  }
+
+  /** The sources whose value is not registered, because another source on this host has the key. */
+  problems(): KeyProblem[] {
+    return this.#conflicts.keys.flatMap((key) => {
+      const competing = competitorsOf([...(this.#byKey.get(key)?.values() ?? [])]);
+      const { value, source } = wantedOf(competing);
+      const problem = `the key ${key} has another value, from the policy ${parseSource(source).policy}: make the values equal, or use different keys`;
+      return competing.filter((one) => one.value !== value).map(({ owner }) => ({ source: owner, problem }));
+    });
   }
 
   #checkRoom(before: readonly string[], source: string, keys: ReadonlyMap<string, string>): void {
@@ -92,35 +130,73 @@ export class Registry {
     }
   }
 
-  #setSource(key: string, source: string, policy: Policy, value: string): void {
+  #setSource(key: string, source: string, given: GivenValue): void {
     const sources = this.#byKey.get(key) ?? new Map<string, SourceValue>();
     const before = sources.get(source);
-    const { merge, overwrite } = policy;
+    const { value, merge, overwrite } = given;
     if (before?.value === value && before.merge === merge && before.overwrite === overwrite) return;
     const createRevision = before?.createRevision ?? (this.#sequence += 1);
     this.#chars += key.length + value.length - this.#charsOf(key, before);
-    sources.set(source, { owner: source, value, merge, overwrite, createRevision });
+    sources.set(source, { ...given, owner: source, createRevision, movedTo: before?.movedTo });
     this.#byKey.set(key, sources);
-    this.#updateBackend(key, sources);
+    this.#updateBackend(key);
   }
 
   #removeSource(key: string, source: string): void {
     const sources = this.#byKey.get(key);
-    this.#chars -= this.#charsOf(key, sources?.get(source));
-    if (!sources?.delete(source)) return;
-    if (sources.size === 0) this.#byKey.delete(key);
-    this.#updateBackend(key, sources);
+    const removed = sources?.get(source);
+    if (!sources || !removed) return;
+    this.#chars -= this.#charsOf(key, removed);
+    sources.delete(source);
+    if (sources.size === 0) {
+      this.#byKey.delete(key);
+      this.#takenElsewhere.delete(key);
+    }
+    this.#updateBackend(key);
+    if (removed.movedTo !== undefined) this.#removeSource(removed.movedTo, source);
   }
 
-  #updateBackend(key: string, sources: ReadonlyMap<string, SourceValue>): void {
-    this.#backend.want(key, sources.size === 0 ? null : wantedOf(sources));
-    if (isConflict([...sources.values()])) this.#conflicts.add(key, { sources: [...sources.keys()] });
+  #updateBackend(key: string): void {
+    const all = [...(this.#byKey.get(key)?.values() ?? [])];
+    const competing = competitorsOf(all);
+    const canMove = competing.some(({ fallback }) => fallback);
+    const onTaken = (isTaken: boolean) => {
+      if (isTaken === this.#takenElsewhere.has(key) || !this.#byKey.has(key)) return;
+      if (isTaken) this.#takenElsewhere.add(key);
+      else this.#takenElsewhere.delete(key);
+      this.#updateBackend(key);
+    };
+    this.#backend.want(
+      key,
+      all.length === 0 ? null : { ...wantedOf(competing), ...(canMove && { onTaken }) },
+    );
+    if (isConflict(competing)) this.#conflicts.add(key, { sources: competing.map(({ owner }) => owner) });
     else this.#conflicts.delete(key);
+    for (const one of all) this.#move(one, this.#takenElsewhere.has(key) || !competing.includes(one));
+  }
+
+  /** Begins or ends the use of a fallback. */
+  #move(source: SourceValue, isNeeded: boolean): void {
+    const { owner, overwrite, fallback, movedTo } = source;
+    const checked = () => [...keysOf(Object.fromEntries(fallback ? [fallback.entry()] : []))][0];
+    const [key, value = ''] = (isNeeded ? attempt(checked) : undefined) ?? [];
+    source.movedTo = key;
+    if (key !== undefined) this.#setSource(key, owner, { value, merge: 'min', overwrite });
+    if (movedTo !== undefined && movedTo !== key) this.#removeSource(movedTo, owner);
   }
 }
 
-function wantedOf(sources: ReadonlyMap<string, SourceValue>): WantedValue {
-  const all = [...sources.values()];
+/** Of the sources with a fallback, only those of the oldest container compete for the key. */
+function competitorsOf(all: readonly SourceValue[]): readonly SourceValue[] {
+  if (all.length < 2) return all;
+  const byAge = (a: SourceValue, b: SourceValue) =>
+    (a.fallback?.createdMs ?? 0) - (b.fallback?.createdMs ?? 0) || (a.owner < b.owner ? -1 : 1);
+  const [oldest] = all.toSorted(byAge);
+  const { id } = parseSource(oldest?.owner ?? '');
+  return all.filter(({ fallback, owner }) => !fallback || parseSource(owner).id === id);
+}
+
+function wantedOf(all: readonly SourceValue[]): WantedValue {
   const value = mergedValue(all);
   const giving = all.filter((one) => one.value === value);
   const [first] = (giving.length > 0 ? giving : all).map(({ owner }) => owner).toSorted();

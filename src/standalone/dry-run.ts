@@ -36,10 +36,10 @@ export async function dryRun(ctx: Ctx, settings: StandaloneSettings) {
     state: state && recordingState(state, changes),
     agent: agent && recordingAgent(agent, changes),
   };
-  const running = await startRegistrator(ctx, { ...settings, AT_STOP: 'hand-over' }, stores);
+  const running = await startRegistrator(ctx, { ...settings, AT_STOP: 'hand-over', RUN_DIR: null }, stores);
   try {
     await Promise.race([running.registrator.ready, failAtDeadline(ctx)]);
-    const { backends, policies } = running.registrator.stats();
+    const { backends, problems } = running.registrator.stats();
     const services = await agent?.services(ctx);
     const read = async (key: string) => {
       if (!key.startsWith(CONSUL_SCHEME)) return (await state?.get(ctx, key))?.value ?? null;
@@ -54,7 +54,9 @@ export async function dryRun(ctx: Ctx, settings: StandaloneSettings) {
       differences,
       /** Number of keys that already have the right value. */
       unchanged: wanted - differences.filter(({ then }) => then !== null).length,
-      problems: policies.flatMap(({ name, problem }) => (problem === null ? [] : [{ name, problem }])),
+      problems: problems.flatMap(({ policy, object, problem, expected }) =>
+        expected ? [] : [{ name: policy ?? 'all', object, problem }],
+      ),
     };
   } finally {
     await running.close();
@@ -119,6 +121,7 @@ function recordingAgent(agent: Agent, changes: Changes): Agent {
     return Promise.resolve(null);
   };
   return {
+    tokenDigest: agent.tokenDigest,
     services: (ctx) => agent.services(ctx),
     register: (_ctx, { id, body }) => record(id, body),
     deregister: (_ctx, id) => record(id, null),

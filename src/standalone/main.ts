@@ -71,7 +71,15 @@ async function runPolicyTest({ settings, flags }: CommandLine, policy: string): 
     hostname: hostname(),
     address: settings.ADDRESS ?? '127.0.0.1',
   };
-  const found = await testPolicy({ policy, input, config: textOf('config'), kind: textOf('kind'), node });
+  const remark = (text: string) => void process.stderr.write(`${text}\n`);
+  const found = await testPolicy({
+    policy,
+    input,
+    config: textOf('config'),
+    kind: textOf('kind'),
+    node,
+    remark,
+  });
   return print(showKeys(found, formatOf(flags)));
 }
 
@@ -132,17 +140,12 @@ function showDryRun(found: DryRun, format: Format): string {
     if (then === null) return `- ${key} = ${now ?? ''}`;
     return now === null ? `+ ${key} = ${then}` : `~ ${key} = ${now} -> ${then}`;
   });
-  const problems = found.problems.map(({ name, problem }) => `  ${name}: ${problem}`);
+  const problems = found.problems.map(({ name, object, problem }) => `  ${name}: ${object}: ${problem}`);
   const count = (sign: string) => changes.filter((line) => line.startsWith(sign)).length;
   const summary =
     `${String(count('+'))} to create, ${String(count('~'))} to change, ${String(count('-'))} to remove, ` +
     `${String(count('!'))} not written, because they belong to other programs; ${String(found.unchanged)} up to date`;
-  return [
-    ...changes,
-    ...(problems.length > 0 ? ['policies with problems:', ...problems] : []),
-    summary,
-    '',
-  ].join('\n');
+  return [...changes, ...(problems.length > 0 ? ['problems:', ...problems] : []), summary, ''].join('\n');
 }
 
 process.on('unhandledRejection', (reason) => {

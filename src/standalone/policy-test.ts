@@ -28,6 +28,8 @@ export interface PolicyTest {
   /** Undefined: the kind is recognized from the object. */
   readonly kind: string | undefined;
   readonly node: NodeOfSubject;
+  /** Gets each reason why something is not registered. */
+  readonly remark: (text: string) => void;
 }
 
 /** Returns the keys and values for all objects of the input together. @throws AppError `invalid_argument` */
@@ -41,7 +43,13 @@ export async function testPolicy(test: PolicyTest): Promise<ReadonlyMap<string, 
     for (const object of objects) {
       const kind = kindOf(object, test.kind, policy);
       const id = asText(object['Id']) || asText(object['ID']) || asText(object['Name']);
-      const keys = keysOf(await policy.run(subjectOf(kind, id, object, test.node)));
+      const subject = subjectOf(kind, id, object, test.node);
+      const say = (text: string) => {
+        test.remark(`${kind} ${subject.name}: ${text}`);
+      };
+      const keys = keysOf(
+        await policy.run(subject, { problem: say, expected: say, ifTaken: () => undefined }),
+      );
       for (const [key, value] of keys) found.set(key, value);
     }
     return found;

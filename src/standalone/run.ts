@@ -2,6 +2,7 @@
 import { once } from 'node:events';
 import { readFile } from 'node:fs/promises';
 import { createServer, type Server } from 'node:http';
+import { isDeepStrictEqual } from 'node:util';
 import express from 'express';
 import type { Ctx } from '../context.js';
 import { readInfo } from '../docker/about-engine.js';
@@ -20,7 +21,7 @@ import { followHostAddress, hostAddress } from '../registrator/host-address.js';
 import { createMetrics } from '../registrator/metrics.js';
 import type { NodeOfSubject } from '../registrator/policies/policy.js';
 import { createPolicyDirectory } from '../registrator/policies/user-policies.js';
-import { type PolicySources, Registrator } from '../registrator/registrator.js';
+import { type PolicySources, Registrator, type RegistratorStats } from '../registrator/registrator.js';
 import { createEtcdState } from '../state/etcd/etcd-state.js';
 import type { State } from '../state/state.js';
 import type { SettingName, StandaloneSettings } from './settings.js';
@@ -59,6 +60,7 @@ export async function startRegistrator(ctx: Ctx, settings: StandaloneSettings, {
     backends: createBackends({ etcd, consul }, log),
     objects: createEngineObjects(settings.DOCKER_SOCKET),
     policies: policiesOf(settings),
+    directory: directoryOf(settings),
     limits: { reconcileEveryMs: settings.RESYNC },
   });
   if (settings.ADDRESS === undefined)
@@ -75,6 +77,10 @@ export async function startRegistrator(ctx: Ctx, settings: StandaloneSettings, {
       await state?.close();
     },
   };
+}
+
+function directoryOf({ RUN_DIR: path, INSTANCE: instance }: StandaloneSettings) {
+  return path === null ? undefined : { path, shown: path, instance };
 }
 
 function policiesOf(settings: StandaloneSettings): PolicySources {
@@ -105,37 +111,54 @@ export async function connectStores(settings: StandaloneSettings, log: Log): Pro
 
 async function connectEtcd(settings: StandaloneSettings, log: Log): Promise<State | null> {
   if (settings.ETCD_ENDPOINTS.length === 0) return null;
-  const [ca, certificate, key, password] = await readFiles(settings, [
-    'ETCD_CA_FILE',
-    'ETCD_CERT_FILE',
-    'ETCD_KEY_FILE',
-    'ETCD_PASSWORD_FILE',
-  ]);
+  const readTls = async () => {
+    const [ca, certificate, key] = await readFiles(settings, [
+      'ETCD_CA_FILE',
+      'ETCD_CERT_FILE',
+      'ETCD_KEY_FILE',
+    ]);
+    return ca && { ca, ...(certificate && { certificate }), ...(key && { key }) };
+  };
+  const readPassword = async () =>
+    (await readFiles(settings, ['ETCD_PASSWORD_FILE']))[0]?.toString('utf8').trim() ?? '';
+  let tls = await readTls();
   const username = settings.ETCD_USER;
-  return createEtcdState({
+  const auth = username !== undefined && { username, password: await readPassword(), reread: readPassword };
+  const state = createEtcdState({
     endpoints: settings.ETCD_ENDPOINTS,
     log,
-    ...(ca ? { tls: { ca, ...(certificate ? { certificate } : {}), ...(key ? { key } : {}) } } : {}),
-    ...(username !== undefined && password
-      ? { auth: { username, password: password.toString('utf8').trim() } }
-      : {}),
+    ...(tls && { tls }),
+    ...(auth && { auth }),
   });
+  const renew = async () => {
+    // One of the files may be missing while the user replaces them.
+    const found = await readTls().catch(() => undefined);
+    if (!found || isDeepStrictEqual(found, tls)) return;
+    tls = found;
+    state.renew(found);
+    log.info('using the new certificates for etcd');
+  };
+  if (tls) setInterval(() => void renew(), REREAD_MS).unref();
+  return state;
 }
+
+const REREAD_MS = 10_000;
 
 async function connectConsul(settings: StandaloneSettings): Promise<ConsulAgent | null> {
   if (settings.CONSUL_ADDRESS === undefined) return null;
-  const [ca, certificate, key, token] = await readFiles(settings, [
-    'CONSUL_CA_FILE',
-    'CONSUL_CERT_FILE',
-    'CONSUL_KEY_FILE',
-    'CONSUL_TOKEN_FILE',
-  ]);
-  const secret = token?.toString('utf8').trim() ?? settings.CONSUL_HTTP_TOKEN;
-  return new ConsulAgent({
-    address: settings.CONSUL_ADDRESS,
-    ...(secret ? { token: secret } : {}),
-    tls: { ca, certificate, key },
-  });
+  const reread = async () => {
+    const [ca, certificate, key, token] = await readFiles(settings, [
+      'CONSUL_CA_FILE',
+      'CONSUL_CERT_FILE',
+      'CONSUL_KEY_FILE',
+      'CONSUL_TOKEN_FILE',
+    ]);
+    return {
+      token: token?.toString('utf8').trim() ?? settings.CONSUL_HTTP_TOKEN,
+      tls: { ca, certificate, key },
+    };
+  };
+  return new ConsulAgent({ address: settings.CONSUL_ADDRESS, ...(await reread()), reread });
 }
 
 function readFiles(
@@ -170,6 +193,14 @@ export async function serveHttp(
   return server;
 }
 
+/** Why the registrator is not ready. Undefined: it is. */
+function obstacleOf(stats: RegistratorStats | undefined): string | undefined {
+  if (stats?.ready !== true) return 'not everything is registered yet';
+  const notRunning = stats.policies.find(({ running }) => !running);
+  if (notRunning) return `${notRunning.name}: ${notRunning.problem ?? ''}`;
+  return Object.values(stats.backends).find(({ failure }) => failure !== undefined)?.failure;
+}
+
 function router(current: Current) {
   const app = express();
   app.disable('x-powered-by').disable('etag');
@@ -178,12 +209,7 @@ function router(current: Current) {
     response.type('text').send('ok\n');
   });
   app.get('/readyz', (_request, response) => {
-    const stats = current()?.registrator.stats();
-    const notRunning = stats?.policies.find(({ running }) => !running);
-    const obstacle =
-      stats?.ready !== true
-        ? 'not everything is registered yet'
-        : notRunning && `${notRunning.name}: ${notRunning.problem ?? ''}`;
+    const obstacle = obstacleOf(current()?.registrator.stats());
     response
       .status(obstacle === undefined ? 200 : 503)
       .type('text')

@@ -1,4 +1,5 @@
 /** The settings of the stand-alone registrator. Each is a flag or an environment variable: `--log-level` is LOG_LEVEL. */
+import path from 'node:path';
 import { parseArgs } from 'node:util';
 import { z } from 'zod';
 import {
@@ -70,6 +71,10 @@ export const settings = {
     'Options of the policy services, for example {"tags":"prod"}; a file services.json overrides them',
   ],
   POLICY_DIR: ['/etc/openebs/policies', 'Directory of your policies and their configuration'],
+  RUN_DIR: [
+    '',
+    'Directory for the files for Traefik, and for notes that survive a restart; empty: openebs beside DOCKER_SOCKET; none: write no files',
+  ],
   AT_STOP: [
     'hand-over',
     'What happens to the registrations at SIGTERM: hand-over (keys in etcd stay for the duration of LEASE, services at Consul until the registrator starts again) or withdraw (the registrator removes all)',
@@ -110,14 +115,15 @@ const schema = z
     POLICIES: text((value) => (value === '' ? undefined : policies(value))),
     SERVICES: text(servicesOptions),
     POLICY_DIR: z.string(),
+    RUN_DIR: z.string(),
     AT_STOP: z.enum(['hand-over', 'withdraw']),
     LEASE: duration('5s', '1h'),
     RESYNC: duration('10s', '1d'),
     LISTEN: text((value) => (value === 'none' ? null : listenAddress(value))),
   } satisfies Record<SettingName, z.ZodType<unknown, string>>)
   .superRefine((values, context) => {
-    const complain = (path: SettingName, message: string, wrong: boolean) => {
-      if (wrong) context.addIssue({ code: 'custom', path: [path], message });
+    const complain = (setting: SettingName, message: string, wrong: boolean) => {
+      if (wrong) context.addIssue({ code: 'custom', path: [setting], message });
     };
     const given = values.ETCD_ENDPOINTS ?? [];
     const secure = given.filter((url) => url.startsWith('https:')).length;
@@ -151,6 +157,10 @@ const schema = z
     return {
       ...values,
       ETCD_ENDPOINTS: etcd,
+      RUN_DIR:
+        values.RUN_DIR === 'none'
+          ? null
+          : values.RUN_DIR || path.join(path.dirname(values.DOCKER_SOCKET), 'openebs'),
       POLICIES: values.POLICIES === undefined ? defaults : values.POLICIES,
     };
   });

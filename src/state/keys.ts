@@ -74,12 +74,14 @@ export const keys = {
   sharedKeys: `${root}/registry/shared/`,
   registry: `${root}/registry/`,
   /**
-   * Below `root`, the registrator's policies may write only to `objects` (what exists on each host), `services` and `vsms` (the
-   * targets of volumes).
+   * Below `root`, the registrator's policies may write only to `objects` (what exists on each host), `services`, `vsms` (the
+   * targets of volumes) and `routes` (for Traefik, by instance of the policy).
    */
   objects: `${root}/objects/`,
   services: `${root}/services/`,
   vsms: `${root}/vsms/`,
+  routes: `${root}/traefik/`,
+  routesOf: (instance: string) => `${root}/traefik/${instance}/`,
   /** Configurations of policies, by policy and instance. Users write them. */
   policies: `${root}/policies/`,
   events: `${root}/events/`,

@@ -15,6 +15,7 @@ import type { PolicyDefinition } from '../../src/registrator/policies/policy.js'
 import { loadbalancer } from '../../src/registrator/policies/built-in/loadbalancer.js';
 import { services } from '../../src/registrator/policies/built-in/services.js';
 import { skydns } from '../../src/registrator/policies/built-in/skydns.js';
+import { traefik } from '../../src/registrator/policies/built-in/traefik.js';
 import { settings as registratorSettings } from '../../src/standalone/settings.js';
 import { optionTable } from '../../src/volume-options/options.js';
 
@@ -29,7 +30,7 @@ const maps = [
 const textOf = (page: string) => readFileSync(page, 'utf8');
 
 type Row = readonly string[];
-const code = (text: string) => (text === '' ? '' : `\`${text}\``);
+const code = (text: string) => (text === '' ? '' : text.includes('`') ? `\`\`${text}\`\`` : `\`${text}\``);
 
 function table(heads: Row, rows: readonly Row[]): string {
   const line = (cells: Row) => `| ${cells.map((cell) => cell.replaceAll('|', String.raw`\|`)).join(' | ')} |`;
@@ -104,6 +105,7 @@ async function tables(): Promise<Readonly<Record<string, string>>> {
     ),
     'command-options': optionsTable(),
     'policy-services': policyTable(services),
+    'policy-traefik': policyTable(traefik),
     'policy-skydns': policyTable(skydns),
     'policy-loadbalancer': policyTable(loadbalancer),
     metrics: await metricsTable(),

@@ -230,10 +230,27 @@ function* observationFindings({ observed }: HealthMessage): Generator<Finding> {
     const lost = `${count(journal.lost, 'event')} lost since the plugin started`;
     yield note('events', `${lost}, and not shown by "docker openebs events"`);
   }
-  if (registrator !== null) yield* registratorFindings(registrator);
+  if (registrator !== null)
+    yield* [...registratorFindings(registrator), ...unregisteredFindings(registrator)];
 }
 
-function* registratorFindings({ policies, backends, ready }: RegistryMessage): Generator<Finding> {
+const MOST_PROBLEMS = 5;
+
+/** Notes, because a mistake of one container is no fault of the host. */
+function* unregisteredFindings({ problems = [], policies }: RegistryMessage): Generator<Finding> {
+  const isShown = (text: string) => policies.some(({ problem }) => problem?.startsWith(text));
+  const found = problems.filter(({ expected, problem }) => !expected && !isShown(problem));
+  for (const { object, problem } of found.slice(0, MOST_PROBLEMS))
+    yield note('registrator', `${object}: ${problem}`);
+  if (found.length > MOST_PROBLEMS)
+    yield note(
+      'registrator',
+      count(found.length - MOST_PROBLEMS, 'more problem'),
+      'list them: sudo curl -s --unix-socket /run/openebs/admin.sock http://x/v1/registry',
+    );
+}
+
+function* registratorFindings({ policies, ready }: RegistryMessage): Generator<Finding> {
   for (const { name, from, running, problem } of policies) {
     if (problem === null) continue;
     const todo = 'correct the policy: the plugin reads it again within seconds';
@@ -244,19 +261,5 @@ function* registratorFindings({ policies, backends, ready }: RegistryMessage): G
     yield note(
       'registrator',
       'the initial registration is in progress: containers that were already running may not be registered yet',
-    );
-  const foreign = Object.values(backends).flatMap((backend) => backend.foreign);
-  if (foreign.length > 0)
-    yield note(
-      'registrator',
-      `other programs have written these keys, so the registrator does not change them: ${few(foreign)}`,
-      'remove these keys, or let your policy overwrite them: add "export const overwrite = true" to its file',
-    );
-  const conflicts = Object.values(backends).flatMap((backend) => backend.conflicts);
-  if (conflicts.length > 0)
-    yield note(
-      'registrator',
-      `hosts or policies want different values for these keys: ${few(conflicts)}`,
-      'make hosts and policies agree, or add a rule for such keys to the file of your policy, for example: export const merge = "union"',
     );
 }

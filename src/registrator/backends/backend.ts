@@ -5,6 +5,7 @@
  * Only `settled` and `close` wait for the store. No call throws.
  */
 import type { Log } from '../../log.js';
+import type { KeyProblem } from '../problems.js';
 import type { WantedValue } from './common.js';
 
 export interface RegistryBackend {
@@ -21,6 +22,8 @@ export interface RegistryBackend {
    */
   settled(): Promise<void>;
   stats(): BackendStats;
+  /** The wanted values that are not registered, each with the reason. */
+  problems(): KeyProblem[];
   /** `withdraw` removes the registrations. `hand-over` keeps them for the next process. In etcd they expire if none starts. */
   close(how: CloseMode): Promise<void>;
 }
@@ -34,6 +37,8 @@ export interface BackendStats {
   /** Successful transactions or calls that changed something. */
   readonly writes: number;
   readonly failures: number;
+  /** Why the store cannot be updated now. Missing while it can. */
+  readonly failure?: string;
   /** Keys whose owners want different values. */
   readonly conflicts: readonly string[];
   /** Keys that another program has written. They are not changed. */
@@ -82,20 +87,23 @@ export function createBackends(backends: ConfiguredBackends, log: Log): Backends
     backend ? [{ name, backend }] : [],
   );
   const reported = new Set<string>();
+  /** Keys for a backend that is not configured. */
+  const homeless = new Map<string, KeyProblem>();
   return {
     want(key, wanted) {
       const name = key.startsWith(CONSUL_SCHEME) ? 'consul' : 'etcd';
       const backend = backends[name];
       if (backend) backend.want(key, wanted);
-      else if (wanted && !reported.has(name)) {
-        reported.add(name);
+      else if (!wanted) homeless.delete(key);
+      else {
         const { source } = wanted;
-        log.warn(
-          { key, source },
-          `a policy registers keys in ${name}, which is not configured: set its address, or change the policy`,
-        );
+        const problem = `a policy registers keys in ${name}, which is not configured: set its address, or change the policy`;
+        homeless.set(key, { source, problem });
+        if (!reported.has(name)) log.warn({ key, source }, problem);
+        reported.add(name);
       }
     },
+    problems: () => [...homeless.values(), ...configured.flatMap(({ backend }) => backend.problems())],
     complete(keep) {
       for (const { backend } of configured) backend.complete(keep);
     },

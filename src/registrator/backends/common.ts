@@ -10,6 +10,8 @@ export interface WantedValue {
   readonly overwrite: boolean;
   /** Policy and object that gave the value. */
   readonly source: string;
+  /** For a value that has another key to fall back on: gets whether another host has this key. */
+  readonly onTaken?: (isTaken: boolean) => void;
 }
 
 /** The part of a claim that decides which value a key gets. It is the same on every host. */
@@ -104,6 +106,11 @@ export class ProblemKeys {
 
   get keys(): string[] {
     return [...this.#reasons.keys()];
+  }
+
+  /** Each key with its reason. */
+  get entries(): [key: string, reason: string][] {
+    return [...this.#reasons];
   }
 
   add(key: string, details: object = {}, reason = ''): void {

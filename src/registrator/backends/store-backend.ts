@@ -4,6 +4,7 @@ import { AppError } from '../../errors.js';
 import { createBackoff } from '../../lib/retry.js';
 import { sleep, unlessAborted } from '../../lib/sleep.js';
 import type { Log } from '../../log.js';
+import type { KeyProblem } from '../problems.js';
 import type { BackendStats, CloseMode, RegistryBackend } from './backend.js';
 import { ProblemKeys, type WantedValue } from './common.js';
 
@@ -35,6 +36,8 @@ export abstract class StoreBackend implements RegistryBackend {
   readonly #due = new Set<string>();
   #updating = 0;
   #failures = 0;
+  /** Why the last update has failed. */
+  #failure: string | null = null;
   readonly #backoff;
   readonly #settled: (() => void)[] = [];
   #wake: () => void = () => undefined;
@@ -79,7 +82,27 @@ export abstract class StoreBackend implements RegistryBackend {
       failures: this.#failures + this.rejections,
       conflicts: [],
       foreign: this.foreign.keys,
+      ...(this.#failure !== null && { failure: this.#failure }),
     };
+  }
+
+  problems(): KeyProblem[] {
+    const store = this.#store;
+    return [
+      ...this.describe(
+        this.foreign,
+        (key) =>
+          `another program has written ${key} to ${store}: remove it there, or let your policy "export const overwrite = true"`,
+      ),
+      ...this.describe(this.rejected, (key, reason) => `${store} rejects ${key}: ${reason}`),
+    ];
+  }
+
+  protected describe(keys: ProblemKeys, textOf: (key: string, reason: string) => string): KeyProblem[] {
+    return keys.entries.map(([key, reason]) => ({
+      source: this.wanted.get(key)?.source ?? '',
+      problem: textOf(key, reason),
+    }));
   }
 
   async close(how: CloseMode): Promise<void> {
@@ -119,22 +142,21 @@ export abstract class StoreBackend implements RegistryBackend {
 
   async #run(): Promise<void> {
     const { signal } = this.closing;
-    let isFailing = false;
     while (await this.#waitForWork()) {
       const due = [...this.#due];
       this.#due.clear();
       this.#updating = due.length;
       try {
         await this.update({ log: this.#log, signal, requestId: 'registry' }, due);
-        if (isFailing) this.#log.info(`registrations in ${this.#store} can be updated again`);
-        isFailing = false;
+        if (this.#failure !== null) this.#log.info(`registrations in ${this.#store} can be updated again`);
+        this.#failure = null;
         this.#backoff.reset();
       } catch (reason) {
         const err = AppError.from(reason);
         this.#failures += 1;
-        if (!isFailing && !signal.aborted)
+        if (this.#failure === null && !signal.aborted)
           this.#log.warn({ err }, `registrations in ${this.#store} cannot be updated; retrying`);
-        isFailing = true;
+        this.#failure = err.message;
         this.markDue(due);
         await sleep(this.#backoff.nextMs(), signal);
       }

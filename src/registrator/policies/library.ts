@@ -16,6 +16,7 @@ import { loadbalancer } from './built-in/loadbalancer.js';
 import { objects } from './built-in/objects.js';
 import { services } from './built-in/services.js';
 import { skydns } from './built-in/skydns.js';
+import { traefik } from './built-in/traefik.js';
 import { vsm } from './built-in/vsm.js';
 import {
   type FoundText,
@@ -311,7 +312,14 @@ function loadProblemOf(from: string, reason: unknown) {
 }
 
 /** The type requires a policy for each name that the settings accept. */
-const all: Readonly<Record<BuiltInName, PolicyDefinition>> = { objects, services, vsm, skydns, loadbalancer };
+const all: Readonly<Record<BuiltInName, PolicyDefinition>> = {
+  objects,
+  services,
+  vsm,
+  skydns,
+  loadbalancer,
+  traefik,
+};
 
 export function builtIn(name: string): PolicyDefinition | null {
   const known = builtInNames.find((one) => one === name);

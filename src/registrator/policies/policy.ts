@@ -1,6 +1,6 @@
 /** The contract of policies, built-in or written by users: for each kind of object, a function that returns keys and values. */
 import type { z } from 'zod';
-import type { Inspected, ObjectKind } from '../../docker/objects.js';
+import { imageIdOf, type Inspected, type ObjectKind } from '../../docker/objects.js';
 import { AppError } from '../../errors.js';
 import { asObject, asText, type JsonObject } from '../../lib/json.js';
 import { splitPair } from '../../lib/text.js';
@@ -20,8 +20,22 @@ export interface Policy {
   /** Limit for the keys of one object; missing: no limit. */
   readonly maxKeys?: number;
   /** Returns the policy's result for an object; `keysOf` checks it. @throws AppError `invalid_argument` if the policy fails. */
-  run(subject: Subject): Promise<unknown>;
+  run(subject: Subject, remarks?: Remarks): Promise<unknown>;
+  /** What the instance was created from. */
+  readonly origin?: { readonly definition: PolicyDefinition; readonly config: unknown };
 }
+
+/** What a built-in policy says about an object, besides its keys. */
+export interface Remarks {
+  /** Why something is not registered although the user probably wants it: cause and remedy. */
+  problem(text: string): void;
+  /** Why something is not registered, if that is how it should be: the container is paused, for example. */
+  expected(text: string): void;
+  /** Replicas may want the same key. The oldest container gets it; `other` returns the key and the value for each other one. */
+  ifTaken(key: string, other: () => readonly [key: string, value: unknown]): void;
+}
+
+const ignored: Remarks = { problem: () => undefined, expected: () => undefined, ifTaken: () => undefined };
 
 export const isMergeRule = (value: unknown): value is MergeRule => mergeRules.some((rule) => rule === value);
 
@@ -29,7 +43,7 @@ const MAX_KEY_CHARS = 1024;
 /** etcd accepts requests of up to 1.5 MiB, and one transaction has many values. */
 const MAX_VALUE_CHARS = 65_536;
 /** Policies may write only to these prefixes below `keys.root`. All others contain the plugin's own records. */
-const WRITABLE = [keys.objects, keys.services, keys.vsms];
+const WRITABLE = [keys.objects, keys.services, keys.vsms, keys.routes];
 
 /**
  * Checks a policy's result, and returns it as keys with values. Text is stored as it is, and other values as JSON. A key
@@ -60,8 +74,9 @@ function checkKey(key: string): string {
       `the key ${shown} is not of the form consul:/ID; the ID may have up to 256 of the characters A-Z a-z 0-9 _ . : -`,
     );
   }
-  if (!/^\/[^/]+\/./s.test(key))
-    throw invalidArgument(`the key ${shown} is not of the form /PREFIX/NAME or consul:/ID`);
+  // Traefik reads only keys without a leading slash. A colon there is a mistyped scheme.
+  if (!/^(\/[^/]+|[^/:]+)\/./s.test(key))
+    throw invalidArgument(`the key ${shown} is not of the form /PREFIX/NAME, PREFIX/NAME or consul:/ID`);
   if (key.length > MAX_KEY_CHARS)
     throw invalidArgument(
       `the key ${shown} has ${String(key.length)} characters; the limit is ${String(MAX_KEY_CHARS)}`,
@@ -120,7 +135,10 @@ export interface NodeOfSubject {
 
 export interface ContainerOfSubject {
   readonly hostname: string;
+  /** The name or the ID by which the container was started. */
   readonly image: string;
+  /** `image`, but for an ID the image's first tag. Empty if it has none. */
+  readonly imageName: string;
   readonly env: Readonly<Record<string, string>>;
   readonly running: boolean;
   readonly paused: boolean;
@@ -175,9 +193,12 @@ function labelsOf(inspect: Inspected): Record<string, string> {
 
 function containerOf(inspect: Inspected): ContainerOfSubject {
   const health = asText(at(inspect, 'State', 'Health', 'Status'));
+  const image = asText(at(inspect, 'Config', 'Image'));
   return {
     hostname: asText(at(inspect, 'Config', 'Hostname')),
-    image: asText(at(inspect, 'Config', 'Image')),
+    image,
+    imageName:
+      imageIdOf(inspect) === null ? image : (asList(inspect['ImageTags']).map(asText).toSorted()[0] ?? ''),
     // If a variable is set twice, the last value counts, as for the program in the container.
     env: Object.fromEntries(asList(at(inspect, 'Config', 'Env')).map((item) => splitPair(asText(item)))),
     // The engine reports both as true while it waits to restart a failed container.
@@ -223,7 +244,9 @@ function portsOf(inspect: Inspected): PortOfSubject[] {
 }
 
 /** A method type, so that a function for one type of configuration is also one for any: `createInstance` checks the value. */
-type PolicyFunction<Config> = { call(subject: Subject, config: Config): unknown }['call'];
+type PolicyFunction<Config> = {
+  call(subject: Subject, config: Config, remarks: Remarks, instance: string): unknown;
+}['call'];
 
 /** A policy, from which instances with different configurations are created. */
 export interface PolicyDefinition<Config = unknown> {
@@ -247,8 +270,10 @@ export function createInstance(definition: PolicyDefinition, instance: string, c
       `the configuration ${instance} of policy ${name} is invalid: ${issuesOf(parsed.error)}`,
     );
   const kinds = new Set(Object.keys(functions) as ObjectKind[]);
-  const run = (subject: Subject) => Promise.resolve(functions[subject.kind]?.(subject, parsed.data));
-  return { name: `${name}/${instance}`, merge, overwrite, kinds, maxKeys, run };
+  const run = (subject: Subject, remarks = ignored) =>
+    Promise.resolve(functions[subject.kind]?.(subject, parsed.data, remarks, instance));
+  const origin = { definition, config: parsed.data };
+  return { name: `${name}/${instance}`, merge, overwrite, kinds, maxKeys, run, origin };
 }
 
 /** All problems of a configuration, each with the name of its option. */

@@ -88,7 +88,7 @@ it('the registrator shows what a run would change, and what a policy registers f
     ...['exec', 'registrator', '/usr/bin/node', '/app/dist/standalone/main.js', '--dry-run'],
     ...['--policies', 'skydns', '--instance', 'another'],
   );
-  expect(other).toMatch(/^\+ \/skydns\/local\/skydns\/\w+ = \{"host":"/m);
+  expect(other).toMatch(/^\+ \/skydns\/local\/skydns\/\w+\/\w+ = \{"host":"/m);
   expect(await below('/skydns/')).toEqual({});
   const tested = await host.shellOk(
     'docker inspect web | docker run -i --rm openebs/registrator policy test services --input - --address 192.0.2.7',

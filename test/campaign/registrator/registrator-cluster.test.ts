@@ -1,4 +1,5 @@
 /** The registrators of two hosts with one external etcd: policies in etcd, and a start while etcd is unavailable. */
+import { dirname } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { type Cluster, startCluster } from '../../support/cluster.js';
 import { waitFor } from '../../support/exec.js';
@@ -66,8 +67,8 @@ it('a policy in etcd runs on all hosts until it is removed, and an invalid chang
   const address = (host: LabHost, name: string) =>
     host.ok('inspect', '--format', '{{.NetworkSettings.IPAddress}}', name);
   const hosts = {
-    'test-1': JSON.stringify({ host: await address(a, 'test-1'), ttl: 30 }),
-    'test-2': JSON.stringify({ host: await address(b, 'test-2'), ttl: 30 }),
+    'test-1': await address(a, 'test-1'),
+    'test-2': await address(b, 'test-2'),
   };
   const keysIn = (prefix: string) =>
     Object.fromEntries(Object.entries(hosts).map(([name, value]) => [`${prefix}/${name}`, value]));
@@ -76,7 +77,9 @@ it('a policy in etcd runs on all hosts until it is removed, and an invalid chang
   const settles = (what: string, expected: object) =>
     waitFor(what, async () => {
       const found = await valuesBelow('/skydns/');
-      const tests = Object.entries(found).filter(([key]) => /\/test-\d$/.test(key));
+      const tests = Object.entries(found)
+        .filter(([key]) => /\/test-\d\/\w{12}$/.test(key))
+        .map(([key, value]) => [dirname(key), (JSON.parse(value) as { host: string }).host]);
       return JSON.stringify(tests) === JSON.stringify(Object.entries(expected));
     });
 

@@ -115,12 +115,12 @@ describe('policies', () => {
     evaluation.add(createInstance(skydns, 'kontena-local', { domain: 'kontena.local' }));
     await two();
     expect(values()).toEqual({
-      '/skydns/local/kontena/test-1': '{"host":"172.18.0.2","ttl":30}',
-      '/skydns/local/kontena/test-2': '{"host":"172.18.0.3","ttl":30}',
+      '/skydns/local/kontena/test-1/1': '{"host":"172.18.0.2","ttl":30,"group":"test-1.kontena.local"}',
+      '/skydns/local/kontena/test-2/2': '{"host":"172.18.0.3","ttl":30,"group":"test-2.kontena.local"}',
     });
     // A stopped container has no address.
     await is('1', container('test-1', ''));
-    expect([...wanted.keys()]).toEqual(['/skydns/local/kontena/test-2']);
+    expect([...wanted.keys()]).toEqual(['/skydns/local/kontena/test-2/2']);
     expect(() => createInstance(skydns, 'bad', { domain: 7, more: 1 })).toThrow(
       /configuration bad of policy skydns .*domain.*more/s,
     );

@@ -6,6 +6,7 @@ import type { RegistratorStats } from '../../../src/registrator/registrator.js';
 
 const registrator: RegistratorStats = {
   ready: true,
+  problems: [],
   objects: {
     known: { container: 3, volume: 2 },
     pending: 1,

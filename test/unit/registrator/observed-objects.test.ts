@@ -62,7 +62,7 @@ function start(): void {
       },
     },
     onChange: (...change) => onChange(...change),
-    limits: { debounceMs: 5, retryMinMs: 5, retryMaxMs: 20 },
+    limits: { debounceMs: 5, retryMinMs: 5, retryMaxMs: 20, slowMs: 20 },
   });
   observed.start();
 }
@@ -339,6 +339,69 @@ describe('the observed objects of an engine', () => {
       expect(reports).toContain('image sha256:3 {"RepoTags":[]}');
     });
     expect(inspections).not.toContain('container a');
+  });
+
+  it('are reported while many inspections hang', async () => {
+    await begin();
+    for (let index = 0; index < 100; index += 1) {
+      hanging.set(`container h${String(index)}`, Promise.withResolvers<undefined>());
+      emit(event('container', 'rename', `h${String(index)}`));
+    }
+    engine.set('container a', { Id: 'a' });
+    emit(event('container', 'start', 'a'));
+    await eventually(() => {
+      expect(reports).toEqual(['container a {"Id":"a"}']);
+    });
+  });
+
+  it.each([
+    ['die', '"Running":false'],
+    ['kill', '"Stopping":true'],
+    ['pause', '"Paused":true'],
+    ['health_status: unhealthy', '"Status":"unhealthy"'],
+    ['destroy', 'gone'],
+  ])(
+    'are reported after the event %s without an inspection, and an older inspection does not undo that',
+    async (action, change) => {
+      engine.set('container a', { State: { Running: true } });
+      await begin();
+      const older = Promise.withResolvers<undefined>();
+      hanging.set('container a', older);
+      emit(event('container', 'update', 'a'));
+      await eventually(() => {
+        expect(inspections).toHaveLength(1);
+      });
+      hanging.set('container a', Promise.withResolvers<undefined>());
+      emit(event('container', action, 'a', { signal: '15' }));
+      await eventually(() => {
+        expect(reports).toEqual([expect.stringContaining(change)]);
+      });
+      older.resolve(undefined);
+      await eventually(() => {
+        expect(inspections).toHaveLength(2);
+      });
+      expect(reports).toHaveLength(1);
+    },
+  );
+
+  it('are not taken out of service by a late event of their former run', async () => {
+    engine.set('container a', { State: { Running: true, StartedAt: '2026-01-01T00:00:00Z' } });
+    await begin();
+    emit(event('container', 'kill', 'a', { signal: '15' }), event('container', 'die', 'a'));
+    await settled();
+    expect(reports).toEqual([]);
+  });
+
+  it('are inspected when the image changes by whose ID they were started', async () => {
+    engine
+      .set('container a', { Image: 'sha256:12', Config: { Image: '12' } })
+      .set('image sha256:12', { RepoTags: [] });
+    await begin();
+    engine.set('image sha256:12', { RepoTags: ['shop:1'] });
+    emit(event('image', 'tag', 'sha256:12'));
+    await eventually(() => {
+      expect(inspections).toContain('container a');
+    });
   });
 
   it('are all reported again on request', async () => {

@@ -1,22 +1,21 @@
 import { beforeEach, describe, expect, it } from 'vitest';
-import type { StreamItem } from '../../../src/docker/docker-event.js';
-import { StoppingContainers } from '../../../src/registrator/observed-objects.js';
+import type { DockerEvent } from '../../../src/docker/docker-event.js';
+import { StoppingContainers } from '../../../src/registrator/container-life.js';
 
-const GRACE_MS = 100;
 let stopping: StoppingContainers;
 
 beforeEach(() => {
-  stopping = new StoppingContainers(GRACE_MS);
+  stopping = new StoppingContainers();
 });
 
-function event(action: string, attributes: Record<string, string> = {}): StreamItem {
-  const event = { type: 'container', action, actorId: 'a', attributes, scope: 'local', timeNano: '1' };
-  return { kind: 'event', event };
+/** In the second 2 of 1970. */
+function event(action: string, attributes: Record<string, string> = {}): DockerEvent {
+  return { type: 'container', action, actorId: 'a', attributes, scope: 'local', timeNano: '2000000000' };
 }
 
-const running = { State: { Running: true }, Config: { StopTimeout: 0 } };
-const isStopping = (inspected: object = running) =>
-  stopping.leftMs('a', inspected as Record<string, unknown>) > 0;
+const running = { State: { Running: true, StartedAt: '1970-01-01T00:00:01.5Z' } };
+const isStopping = (inspected: Record<string, unknown> = running, id = 'a') =>
+  JSON.stringify(stopping.mark(id, inspected)).includes('"Stopping":true');
 
 describe('the mark of a container that is being stopped', () => {
   it.each([
@@ -40,20 +39,18 @@ describe('the mark of a container that is being stopped', () => {
   it('is not added to containers that received no stop signal', () => {
     expect(isStopping()).toBe(false);
     stopping.hear(event('kill', { signal: '15' }));
-    expect(stopping.leftMs('b', running)).toBe(0);
+    expect(isStopping(running, 'b')).toBe(false);
   });
 
-  it.each(['die', 'start', 'destroy'])('disappears after the event %s', (action) => {
+  it('disappears when the container ends', () => {
     stopping.hear(event('kill', { signal: '15' }));
-    stopping.hear(event(action));
-    expect(isStopping()).toBe(false);
+    stopping.hear(event('die'));
+    expect(stopping.ids).toEqual([]);
   });
 
-  it('disappears after a gap in the events, because the container may have started again', () => {
+  it('disappears if the container has started again, even if no event has said so', () => {
     stopping.hear(event('kill', { signal: '15' }));
-    const gap = { reason: 'reconnected', detail: '', sinceNano: '1', untilNano: '2' } as const;
-    stopping.hear({ kind: 'gap', gap });
-    expect(isStopping()).toBe(false);
+    expect(isStopping({ State: { Running: true, StartedAt: '1970-01-01T00:00:03.000000001Z' } })).toBe(false);
   });
 
   it('stays after another signal', () => {
@@ -67,16 +64,13 @@ describe('the mark of a container that is being stopped', () => {
     expect(isStopping({ State: { Running: false } })).toBe(false);
   });
 
-  it('disappears if the container keeps running', async () => {
-    stopping.hear(event('kill', { signal: '15' }));
+  it('is passed on to the next process', () => {
+    let saved = {};
+    const note = { read: () => saved, write: (value: typeof saved) => (saved = value) };
+    const first = new StoppingContainers(note);
+    first.hear(event('kill', { signal: '15' }));
+    first.save();
+    stopping = new StoppingContainers(note);
     expect(isStopping()).toBe(true);
-    await new Promise((resolve) => setTimeout(resolve, GRACE_MS + 50));
-    expect(isStopping()).toBe(false);
-  });
-
-  it('stays for the stop timeout of the container and the grace time', async () => {
-    stopping.hear(event('kill', { signal: '15' }));
-    await new Promise((resolve) => setTimeout(resolve, GRACE_MS + 50));
-    expect(isStopping({ ...running, Config: { StopTimeout: 5 } })).toBe(true);
   });
 });

@@ -8,9 +8,11 @@ import { type Ctx, withDeadline } from '../../../context.js';
 import { AppError, hasCode } from '../../../errors.js';
 import { eachOf } from '../../../lib/each-of.js';
 import { sleep } from '../../../lib/sleep.js';
+import { few } from '../../../lib/text.js';
 import type { Lease, State, Transaction } from '../../../state/state.js';
+import type { KeyProblem } from '../../problems.js';
 import type { BackendStats, CloseMode } from '../backend.js';
-import { isConflict, ProblemKeys, type WantedValue } from '../common.js';
+import { isConflict, mergedValue, ProblemKeys, type WantedValue } from '../common.js';
 import { StoreBackend, type StoreBackendOptions } from '../store-backend.js';
 import { isAbandoned, type KeyState, type KeyUpdate, planKeyUpdate } from './claims.js';
 import { readKeyState, RegistryView } from './view.js';
@@ -56,6 +58,12 @@ export class ClaimKeeper extends StoreBackend {
       conflicts: this.#conflicts.keys,
       ...(ages.length === 0 ? {} : { leaseAgeSeconds: Math.max(...ages) / 1000 }),
     };
+  }
+
+  override problems(): KeyProblem[] {
+    const textOf = (key: string, owners: string) =>
+      `${owners} and this host want different values for ${key}, so its merge rule decides: make the values equal, or use different keys`;
+    return [...super.problems(), ...this.describe(this.#conflicts, textOf)];
   }
 
   protected override get pending(): number {
@@ -109,12 +117,19 @@ export class ClaimKeeper extends StoreBackend {
     return update;
   }
 
-  #updateProblems(key: string, { claims }: KeyState, wanted: WantedValue | null, update: KeyUpdate): void {
+  #updateConflict(key: string, { claims }: KeyState, wanted: WantedValue | null): void {
     const { owner } = this.#options;
     const others = claims.filter((claim) => claim.owner !== owner);
-    if (wanted && isConflict([...others, { ...wanted, owner, createRevision: 0 }]))
-      this.#conflicts.add(key, { owners: others.map((claim) => claim.owner) });
+    const { createRevision = Number.MAX_SAFE_INTEGER } = claims.find((claim) => claim.owner === owner) ?? {};
+    const all = wanted ? [...others, { ...wanted, owner, createRevision }] : [];
+    const owners = others.map((claim) => claim.owner);
+    if (isConflict(all) && !wanted?.onTaken) this.#conflicts.add(key, { owners }, few(owners));
     else this.#conflicts.delete(key);
+    wanted?.onTaken?.(mergedValue(all) !== wanted.value);
+  }
+
+  #updateProblems(key: string, seen: KeyState, wanted: WantedValue | null, update: KeyUpdate): void {
+    this.#updateConflict(key, seen, wanted);
     if (wanted && update.isForeign) this.foreign.add(key);
     else this.foreign.delete(key);
     if (!update.transaction) this.rejected.delete(key);

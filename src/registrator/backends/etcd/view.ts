@@ -29,8 +29,7 @@ interface Watched {
 
 /** The prefix to watch for a key: its first segment, or its first two if the key is below the plugin's own root. */
 function prefixOf(key: string): string {
-  const segments = key.split('/');
-  return `${segments.slice(0, key.startsWith(keys.root) ? 3 : 2).join('/')}/`;
+  return key.slice(0, key.indexOf('/', key.startsWith(keys.root) ? keys.root.length : 1) + 1);
 }
 
 /** Reads the current state of a key, without a watch. */

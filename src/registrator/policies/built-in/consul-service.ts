@@ -10,6 +10,7 @@
  * - A service that Consul removed because of check_deregister_after is registered again while its container runs. It is
  *   critical until its check passes.
  */
+import { few } from '../../../lib/text.js';
 import { MAX_META_VALUE, marks } from '../../backends/consul/registration.js';
 import { consulKey } from '../../backends/backend.js';
 import type { Service } from './services.js';
@@ -43,6 +44,29 @@ export function consulEntry(service: Service, container: CheckedContainer): [str
     consulKey(id.replace(/[^A-Za-z0-9_.:-]/g, '-').slice(0, MAX_ID)),
     { Name: name, Tags: tags, Port: port, Address: address, Meta: meta, ...(check ? { Check: check } : {}) },
   ];
+}
+
+/** What the container asks for, but its registration does not have. */
+export function whatConsulLacks(
+  { checks, attributes }: Service,
+  { scripts }: { scripts: boolean },
+): string[] {
+  const [used, ...unused] = Object.keys(CHECK_KINDS).filter((name) => name in checks);
+  const meta = metaOf(attributes);
+  const tooLarge = Object.keys(attributes).filter(
+    (name) => !CHECK_ATTRIBUTES.has(name) && !Object.hasOwn(meta, metaName(name)),
+  );
+  const unknown = Object.keys(checks).filter((name) => !CHECK_ATTRIBUTES.has(name));
+  const texts = [
+    !scripts &&
+      COMMANDS.has(used ?? '') &&
+      'its service is always critical, because its check is a command: use another check, or set the option "scripts"',
+    unused.length > 0 && `a service has only one check, so ${few(unused)} is ignored: remove it`,
+    unknown.length > 0 && `${few(unknown)} is no option of a check: correct the name`,
+    tooLarge.length > 0 &&
+      `Consul's Meta has no room for ${few(tooLarge)}: it takes ${String(MAX_META_ENTRIES)} values of ${String(MAX_META_VALUE)} bytes, and no names that begin with consul- or openebs-`,
+  ];
+  return texts.filter((text) => text !== false);
 }
 
 /** Null if the container defines no check. */
@@ -134,8 +158,12 @@ function withoutEmpty(check: Check): Check {
 export function metaOf(attributes: Service['attributes']): Record<string, string> {
   const fitting = Object.entries(attributes)
     .filter(([name, value]) => !CHECK_ATTRIBUTES.has(name) && Buffer.byteLength(value) <= MAX_META_VALUE)
-    .map(([name, value]): [string, string] => [name.replace(/[^A-Za-z0-9_-]/g, '_'), value])
+    .map(([name, value]): [string, string] => [metaName(name), value])
     .filter(([name]) => name.length <= MAX_META_NAME && !/^(consul|openebs)-/.test(name))
     .toSorted(([a, one], [b, other]) => (a === b ? (one < other ? -1 : 1) : a < b ? -1 : 1));
   return Object.fromEntries([...new Map(fitting)].slice(0, MAX_META_ENTRIES));
+}
+
+function metaName(attribute: string): string {
+  return attribute.replace(/[^A-Za-z0-9_-]/g, '_');
 }

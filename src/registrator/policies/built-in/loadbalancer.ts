@@ -5,8 +5,16 @@
  * container's address on a Docker network.
  */
 import { z } from 'zod';
-import type { PolicyDefinition, ContainerOfSubject, Subject } from '../policy.js';
-import { addressOn, endpointOf, firstNetwork, isServing, servingOptions } from './serving.js';
+import type { PolicyDefinition, ContainerOfSubject, Remarks, Subject } from '../policy.js';
+import {
+  addressOn,
+  endpointOf,
+  firstNetwork,
+  notOnNetwork,
+  replicaId,
+  servingOptions,
+  whyNotServing,
+} from './serving.js';
 
 const config = z.strictObject({
   prefix: z
@@ -30,14 +38,27 @@ export const loadbalancer: PolicyDefinition<Config> = {
   functions: { container: entriesOf },
 };
 
-function entriesOf(subject: Subject, given: Config): Record<string, string | null> | null {
+function entriesOf(subject: Subject, given: Config, remarks: Remarks): Entries | null {
   const { container } = subject;
-  const label = (name: string) => subject.labels[`io.kontena.${name}`] ?? '';
-  const balancer = label('load_balancer.name');
-  const service = serviceOf(subject);
-  if (balancer === '' || service === '' || !container || !isServing(container, given)) return null;
+  if (labelOf(subject, 'load_balancer.name') === '' || container?.running !== true) return null;
+  const notServing = whyNotServing(subject, given);
   const address = addressOf(subject, container, given);
-  if (address === '') return null;
+  if (notServing !== null) remarks.expected(notServing);
+  else if (serviceOf(subject) === '')
+    remarks.problem('it names a load balancer, but no service: set the label io.kontena.service.name');
+  else if (address === '') remarks.problem(notOnNetwork(subject, given.network));
+  else return entriesAt(address, { ...subject, container }, given, remarks);
+  return null;
+}
+
+type Entries = Record<string, string | null>;
+
+const labelOf = ({ labels }: Subject, name: string) => labels[`io.kontena.${name}`] ?? '';
+
+function entriesAt(address: string, subject: Required<Subject>, given: Config, remarks: Remarks): Entries {
+  const { container } = subject;
+  const label = (name: string) => labelOf(subject, name);
+  const [balancer, service] = [label('load_balancer.name'), serviceOf(subject)];
   const isTcp = label('load_balancer.mode') === 'tcp';
   const path = `${given.prefix}/${balancer}/${isTcp ? 'tcp-services' : 'services'}/${service}`;
   const settings = {
@@ -49,11 +70,18 @@ function entriesOf(subject: Subject, given: Config): Record<string, string | nul
     `${path}/${name}`,
     value === '' ? null : value,
   ]);
-  return {
-    ...(Object.fromEntries(written) as Record<string, string | null>),
-    [`${path}/upstreams/${label('container.name') || subject.name}`]: endpointOf({ address, port }),
-  };
+  const name = label('container.name') || subject.name;
+  const upstream = endpointOf({ address, port });
+  const forReplica = [`${path}/upstreams/${replicaId(name, subject.id)}`, upstream] as const;
+  remarks.ifTaken(`${path}/upstreams/${name}`, constant(forReplica));
+  return { ...(Object.fromEntries(written) as Entries), [`${path}/upstreams/${name}`]: upstream };
 }
+
+/** A function that keeps nothing else in memory, unlike one that is written where it is used. */
+const constant =
+  <T>(value: T) =>
+  () =>
+    value;
 
 /** `STACK-SERVICE`, or only `SERVICE` in the default stack, whose name is `null`. */
 function serviceOf({ labels, container }: Subject): string {
@@ -63,10 +91,10 @@ function serviceOf({ labels, container }: Subject): string {
   return stack === '' || stack === 'null' || service === '' ? service : `${stack}-${service}`;
 }
 
-function addressOf({ labels }: Subject, { networks }: ContainerOfSubject, { network }: Config): string {
-  const [overlay = ''] = (labels['io.kontena.container.overlay_cidr'] ?? '').split('/');
+function addressOf(subject: Subject, { networks }: ContainerOfSubject, { network }: Config): string {
+  const [overlay = ''] = labelOf(subject, 'container.overlay_cidr').split('/');
   if (overlay !== '') return overlay;
-  return addressOn(network === '' ? firstNetwork(networks) : networks[network]);
+  return addressOn(subject, network || firstNetwork(networks));
 }
 
 function settingsOf({ env }: ContainerOfSubject, isTcp: boolean): Record<string, string> {

@@ -8,32 +8,48 @@
  * - A container is registered only while it is not paused and, if it has a health check, healthy.
  * - An ignored port has no influence on the names of the other services.
  * - Addresses may be IPv6.
+ * - A container that was started by the ID of its image gets the name of the image's tag, or else its own.
+ * - Containers of `docker compose run` are not registered.
+ * - A port that is not exposed is registered if it is reachable, and the container declares a service for it.
+ * - Replicas with the same SERVICE_ID are all registered.
  *
- * The option `compatible` restores the behaviour of gliderlabs/registrator for the bindings, the health and the ignored ports.
+ * The option `compatible` restores the behaviour of gliderlabs/registrator for all but IDs, IPv6 and replicas.
  */
-import { isIPv6 } from 'node:net';
 import { z } from 'zod';
 import { isLoopback } from '../../../lib/addresses.js';
-import { isSecret, isSecretName, withoutPassword } from '../../../lib/secrets.js';
+import { few } from '../../../lib/text.js';
 import { keys } from '../../../state/keys.js';
 import {
   type PolicyDefinition,
   type ContainerOfSubject,
   invalidArgument,
   type PortOfSubject,
+  type Remarks,
   type Subject,
 } from '../policy.js';
 import {
   addressOn,
-  dnsPath,
+  boundAddress,
+  dnsEntry,
   endpointOf,
   firstNetwork,
-  isServing,
+  NO_HOST_ADDRESS,
+  notOnNetwork,
+  reachableAt,
+  replicaId,
   servingOptions,
   ttlOption,
-  uniqueLabel,
+  whyNotServing,
 } from './serving.js';
-import { consulEntry } from './consul-service.js';
+import { consulEntry, whatConsulLacks } from './consul-service.js';
+import {
+  type DeclaredMetadata,
+  declaredPorts,
+  metadataOf,
+  readDeclaredMetadata,
+  type ServiceMetadata,
+  tagsOf,
+} from './service-labels.js';
 
 const config = z.strictObject({
   layout: z
@@ -100,46 +116,136 @@ const MAX_CHARS = 4 * 2 ** 20;
 const NAMES_PER_SERVICE = 4;
 
 /** If a SERVICE_ID applies to several ports, all services except the first get their port added to the ID. So none is lost. */
-function entriesOf(subject: Subject, given: ServicesConfig): Record<string, unknown> {
+function entriesOf(subject: Subject, given: ServicesConfig, remarks: Remarks): Record<string, unknown> {
   const entries = new Map<string, unknown>();
-  for (const service of servicesOf(subject, given)) {
-    const [key, value] = entryOf(subject, service, given);
-    if (!entries.has(key)) entries.set(key, value);
-    else {
-      // With a dash, because a colon could create the ID of another container.
-      const port = `${String(service.exposedPort)}${service.protocol === 'udp' ? '-udp' : ''}`;
-      entries.set(...entryOf(subject, { ...service, id: `${service.id}-${port}` }, given));
-    }
+  for (const found of servicesOf(subject, given, remarks)) {
+    // With a dash, because a colon could create the ID of another container.
+    const port = `${String(found.exposedPort)}${found.protocol === 'udp' ? '-udp' : ''}`;
+    const isFree = !entries.has(entryOf(subject.id, found, given)[0]);
+    const service = isFree ? found : { ...found, id: `${found.id}-${port}` };
+    const [key, value] = entryOf(subject.id, service, given);
+    entries.set(key, value);
+    remarks.ifTaken(key, asReplica(subject.id, service, given));
+    if (given.layout === 'consul') for (const text of whatConsulLacks(service, given)) remarks.problem(text);
   }
   return Object.fromEntries(entries);
 }
 
-function servicesOf(subject: Subject, given: ServicesConfig): Service[] {
+/** A function of its own, so that its result does not keep the whole inspection in memory. */
+function asReplica(containerId: string, service: Service, given: ServicesConfig) {
+  return () => entryOf(containerId, { ...service, id: replicaId(service.id, containerId) }, given);
+}
+
+function servicesOf(subject: Subject, given: ServicesConfig, remarks: Remarks): Service[] {
   const { container, labels } = subject;
-  if (!container || !(given.compatible ? container.running : isServing(container, given))) return [];
-  const endpoints = container.ports
-    .flatMap((port) => endpointsOf(subject, container, port, given))
-    .filter(({ address }) => address !== '');
+  if (container?.running !== true) return [];
   const declared = readDeclaredMetadata(container, labels);
+  const ports = portsOf(container, declared, given);
+  const endpoints = ports.flatMap((port) => endpointsOf(subject, container, port, given));
+  const missing = unreachableServices(endpoints, declared, container);
+  const notServing = given.compatible ? null : whyNotServing(subject, given);
+  if (notServing !== null) {
+    if (endpoints.length + missing.length > 0) remarks.expected(notServing);
+    return [];
+  }
   if (declared.chars > MAX_CHARS)
     throw invalidArgument(
       `the container's SERVICE_ labels and variables are too long: ${String(declared.chars)} characters, the limit is ${String(MAX_CHARS)}. ` +
         'Those for all ports count again for each port that has its own. Use fewer or shorter labels and variables',
     );
-  const byPort = new Map(container.ports.map((port) => [port, metadataOf(declared, port)]));
+  for (const text of missing) remarks.problem(text);
+  const byPort = new Map(ports.map((port) => [port, metadataOf(declared, port)]));
   const all = endpoints.map((endpoint) => ({
     endpoint,
     metadata: byPort.get(endpoint.port) ?? declared.shared,
   }));
-  const registered = all.filter(
-    ({ metadata }) => !metadata.ignore && (metadata.name !== '' || !given.explicit),
-  );
+  const registered = all.filter((one) => isRegistered(subject, one, given, remarks));
   checkSize(registered.map(({ metadata }) => metadata.chars + NAMES_PER_SERVICE * subject.name.length));
-  const counted = given.compatible ? all : registered;
-  const ports = new Set(counted.map(({ endpoint: { port } }) => `${String(port.port)}/${port.protocol}`));
+  const counted = new Set((given.compatible ? all : registered).map(({ endpoint }) => endpoint.port));
   return registered.map(({ endpoint, metadata }) =>
-    serviceOf(subject, endpoint, metadata, { given, isOnly: ports.size === 1 }),
+    serviceOf(subject, endpoint, metadata, { given, isOnly: counted.size === 1 }),
   );
+}
+
+interface Endpoint {
+  readonly port: PortOfSubject;
+  /** Empty: there is none. */
+  readonly address: string;
+  /** The port at that address. */
+  readonly number: number;
+  /** The network of the address. Missing for an address of the host. */
+  readonly network?: string;
+  /** True for all bindings of a port except the first. Their IDs end with the published port. */
+  readonly isFurther: boolean;
+}
+
+/** The exposed ports. Where no port has to be published, also those for which the container declares a service. */
+function portsOf(
+  { ports, hostNetwork }: ContainerOfSubject,
+  declared: DeclaredMetadata,
+  { internal, compatible }: ServicesConfig,
+): readonly PortOfSubject[] {
+  if (compatible || !(hostNetwork || internal)) return ports;
+  const more = notAmong(ports, declared).map(({ port, protocol }) => ({ port, protocol: protocol || 'tcp' }));
+  const distinct = new Map(more.map((one) => [nameOf(one), { ...one, published: [] }]));
+  return [...ports, ...distinct.values()];
+}
+
+const nameOf = ({ port, protocol }: Pick<PortOfSubject, 'port' | 'protocol'>) =>
+  `${String(port)}${protocol && '/'}${protocol}`;
+
+/** The declared ports that these ports do not include. */
+function notAmong(ports: readonly PortOfSubject[], declared: DeclaredMetadata) {
+  if (declared.byPort.size === 0) return [];
+  const names = new Set(ports.flatMap((port) => [nameOf(port), String(port.port)]));
+  return declaredPorts(declared).filter((port) => !names.has(nameOf(port)));
+}
+
+/** The problems of services that the container declares, but for which it has no port. */
+function unreachableServices(
+  endpoints: readonly Endpoint[],
+  declared: DeclaredMetadata,
+  { hostNetwork }: ContainerOfSubject,
+): string[] {
+  const { name, ignore } = declared.shared;
+  if (ignore) return [];
+  const remedy = hostNetwork ? 'expose the port, or name it as in SERVICE_80_NAME' : 'publish the port';
+  const missing = notAmong(
+    endpoints.map(({ port }) => port),
+    declared,
+  )
+    .filter((port) => !declared.byPort.get(port.port)?.some(({ key }) => key === 'ignore'))
+    .map((port) => `it declares a service at port ${nameOf(port)}, which is not reachable: ${remedy}`);
+  const hasNoPort = name !== '' && endpoints.length + missing.length === 0;
+  return hasNoPort ? [`it has a SERVICE_NAME, but no reachable port: ${remedy}`] : missing;
+}
+
+/** Also says why not, and what the registration lacks. */
+function isRegistered(
+  subject: Subject,
+  { endpoint, metadata }: { readonly endpoint: Endpoint; readonly metadata: ServiceMetadata },
+  given: ServicesConfig,
+  remarks: Remarks,
+): boolean {
+  const { ignore, name, id, secrets } = metadata;
+  const port = `port ${nameOf(endpoint.port)}`;
+  if (ignore) remarks.expected(`${port} has SERVICE_IGNORE`);
+  else if (name === '' && given.explicit)
+    remarks.expected(`${port} has no SERVICE_NAME, which the option "explicit" requires`);
+  else if (endpoint.address === '')
+    remarks.problem(
+      endpoint.network === undefined ? NO_HOST_ADDRESS : notOnNetwork(subject, endpoint.network),
+    );
+  else {
+    if (GENERATED_ID.test(id))
+      remarks.problem(
+        'its SERVICE_ID is not used, because IDs of the form HOST:NAME:PORT are reserved: choose another one',
+      );
+    if (secrets.length > 0)
+      remarks.expected(`attributes that look like secrets are left out: ${few(secrets)}`);
+    return true;
+  }
+  return false;
 }
 
 /** Protects the volume driver, which runs in the same process: no container may block it with thousands of long services. */
@@ -162,11 +268,13 @@ function endpointsOf(
   container: ContainerOfSubject,
   port: PortOfSubject,
   given: ServicesConfig,
-) {
+): Endpoint[] {
   const labeled = labeledAddress(subject, given);
   if (given.internal && !container.hostNetwork) {
-    const address = labeled || internalAddress(subject, container, given);
-    return [{ port, address, number: port.port, isFurther: false }];
+    const network = networkOf(subject, container, given);
+    return [
+      { port, address: labeled || addressOn(subject, network), network, number: port.port, isFurther: false },
+    ];
   }
   const fixed = labeled || (given.compatible ? given.ip : '');
   const host = labeled || given.ip || subject.node.address;
@@ -174,9 +282,8 @@ function endpointsOf(
   if (container.hostNetwork) return [{ port, address: host, number: port.port, isFurther: false }];
   return bindingsOf(host, port, given).map(({ ip, port: number }, index) => ({
     port,
-    address: fixed || (['', '0.0.0.0', '::'].includes(ip) ? host : ip),
+    address: fixed || boundAddress(host, ip),
     number,
-    /** True for all bindings of a port except the first. Their IDs end with the published port. */
     isFurther: index > 0,
   }));
 }
@@ -201,23 +308,13 @@ function oneOfEachPort(bindings: PortOfSubject['published']): PortOfSubject['pub
   return bindings.filter((binding) => chosen.get(binding.port) === binding);
 }
 
-/**
- * The bindings that are reachable at this address of the host. The port can differ between IPv4 and IPv6. So for an IPv4
- * address, a binding to `::` counts only if there is none to 0.0.0.0. For an IPv6 address it is the reverse.
- */
-function reachableAt(host: string, published: PortOfSubject['published']): PortOfSubject['published'] {
-  const [own, other] = isIPv6(host) ? ['::', '0.0.0.0'] : ['0.0.0.0', '::'];
-  if (!published.some(({ ip }) => ip === own)) return published;
-  return published.filter(({ ip }) => ip !== other);
-}
-
 /** The address in the label that `ipLabel` names. Some networks write it with a mask: `10.2.0.7/16`. */
 function labeledAddress({ labels }: Subject, { ipLabel }: ServicesConfig): string {
   const [address = ''] = (ipLabel === '' ? '' : (labels[ipLabel] ?? '')).split('/');
   return address;
 }
 
-function internalAddress(
+function networkOf(
   { labels }: Subject,
   { env, networks }: ContainerOfSubject,
   { network }: ServicesConfig,
@@ -225,17 +322,16 @@ function internalAddress(
   const chosen = [labels['SERVICE_NETWORK'] ?? '', env['SERVICE_NETWORK'] ?? '', network].find(
     (name) => name !== '',
   );
-  return addressOn(chosen === undefined ? (networks['bridge'] ?? firstNetwork(networks)) : networks[chosen]);
+  return chosen ?? (networks['bridge'] ? 'bridge' : firstNetwork(networks));
 }
 
 function serviceOf(
   { name: container, node, container: details }: Subject,
-  { port, address, number, isFurther }: ReturnType<typeof endpointsOf>[number],
+  { port, address, number, isFurther }: Endpoint,
   metadata: ServiceMetadata,
   { given, isOnly }: { given: ServicesConfig; isOnly: boolean },
 ) {
-  const image = imageName(details?.image ?? '');
-  const base = metadata.name === '' ? image : metadata.name;
+  const base = metadata.name || defaultName(details, given) || container;
   const udp = port.protocol === 'udp' ? ['udp'] : [];
   const further = isFurther ? [String(number)] : [];
   const id = [node.hostname, container, String(port.port), ...udp, ...further].join(':');
@@ -258,133 +354,24 @@ function isAllowedId(id: string): boolean {
   return id !== '' && !GENERATED_ID.test(id);
 }
 
-/** `redis` for `registry:5000/team/redis:7@sha256:...`. */
-function imageName(image: string): string {
+/** `redis` for the image `registry:5000/team/redis:7@sha256:...`. Empty for an image without a name. */
+function defaultName(container: Subject['container'], { compatible }: ServicesConfig): string {
+  const image = (compatible ? container?.image : container?.imageName) ?? '';
   const [, last = image] = /([^/]*)$/.exec(image.replace(/@.*$/, '')) ?? [];
   return last.replace(/:.*$/, '');
 }
 
 function entryOf(
-  subject: Subject,
+  containerId: string,
   { exposedPort, checks, ...service }: Service,
   { layout, prefix, domain, ttl, scripts }: ServicesConfig,
 ): [string, unknown] {
   const { id, name, address, port } = service;
   if (layout === 'consul')
-    return consulEntry({ ...service, exposedPort, checks }, { id: subject.id, scripts });
-  if (layout === 'skydns')
-    return [`${dnsPath(name, domain)}/${uniqueLabel(id)}`, { host: address, port, ttl }];
+    return consulEntry({ ...service, exposedPort, checks }, { id: containerId, scripts });
+  if (layout === 'skydns') return dnsEntry(`${name}.${domain}`, id, { host: address, port, ttl });
   // Without a prefix, a slash in a name or ID would let the container write any key.
   const part = (text: string) => (prefix === '' ? text.replaceAll('/', '-') : text);
   const key = `${prefix}/${part(name)}/${part(id)}`;
   return [key, layout === 'json' ? service : endpointOf(service)];
-}
-
-/** Keys that are fields of a service, not attributes. */
-const FIELDS = ['name', 'id', 'tags', 'ignore'];
-
-/**
- * Reads the metadata that a container declares for its services, by the rules of gliderlabs/registrator. Labels and environment
- * variables have the same names: SERVICE_NAME, SERVICE_TAGS, SERVICE_ID, SERVICE_IGNORE and any other SERVICE_KEY apply to all
- * ports, SERVICE_80_NAME to one port, and SERVICE_53_UDP_NAME to one port and protocol. The most specific one counts; among
- * equally specific ones, a label overrides a variable.
- */
-function readDeclaredMetadata(
-  { env }: Pick<ContainerOfSubject, 'env'>,
-  labels: Readonly<Record<string, string>>,
-) {
-  const items = [...Object.entries(env), ...Object.entries(labels)].flatMap(
-    ([name, value]) => parse(name, value) ?? [],
-  );
-  const common = items.filter(({ port }) => port === undefined);
-  const byPort = Map.groupBy(
-    items.filter((item) => item.port !== undefined),
-    ({ port = 0 }) => port,
-  );
-  // The common metadata counts once more for each port with metadata of its own, because it is processed again there.
-  const chars = charsOf(items) + byPort.size * charsOf(common);
-  // Thousands of ports without metadata of their own can share one object.
-  return { common, byPort, shared: metadataFrom(common), chars };
-}
-
-function metadataOf(
-  { common, byPort, shared: usual }: ReturnType<typeof readDeclaredMetadata>,
-  { port, protocol }: { readonly port: number; readonly protocol: string },
-): ServiceMetadata {
-  const own = (byPort.get(port) ?? []).filter((item) => (item.protocol ?? protocol) === protocol);
-  return own.length === 0 ? usual : metadataFrom([...common, ...own]);
-}
-
-type ServiceMetadata = ReturnType<typeof metadataFrom>;
-
-function metadataFrom(declared: readonly Item[]) {
-  // The map keeps the last item of each key, which is the most specific one. The sort is stable, so a label overrides an
-  // environment variable that is equally specific.
-  const all = new Map(
-    declared.toSorted((a, b) => specificity(a) - specificity(b)).map((item) => [item.key, item]),
-  );
-  const textOf = (key: string) => all.get(key)?.value ?? '';
-  const others = [...all.values()].filter(({ key, value }) => !FIELDS.includes(key) && value !== '');
-  return {
-    /** Limited, because the service of each port repeats them. */
-    chars: charsOf(declared),
-    name: textOf('name'),
-    id: textOf('id'),
-    tags: tagsOf(textOf('tags')),
-    // Any value counts, even "false", as in gliderlabs/registrator.
-    ignore: textOf('ignore') !== '',
-    /** True if the name was declared for this port alone. */
-    isNamedByPort: all.get('name')?.port !== undefined,
-    /** All other metadata, without secrets. */
-    attributes: Object.fromEntries(
-      others
-        .filter(({ key, value }) => (isCheck(key) && !isSecretName(key)) || !isSecret(key, value))
-        .map(({ key, value }) => [key, isCheck(key) ? withoutPassword(value) : value]),
-    ),
-    /** Including passwords: the check would fail without them. */
-    checks: Object.fromEntries(
-      others.filter(({ key }) => isCheck(key)).map(({ key, value }) => [key, value]),
-    ),
-  };
-}
-
-function charsOf(items: readonly Item[]): number {
-  return items.reduce((sum, { key, value }) => sum + key.length + value.length, 0);
-}
-
-function isCheck(key: string): boolean {
-  return key.startsWith('check_');
-}
-
-interface Item {
-  /** In lower case. */
-  readonly key: string;
-  readonly value: string;
-  /** Undefined: for all ports and protocols. */
-  readonly port?: number;
-  readonly protocol?: string;
-}
-
-function parse(name: string, value: string): Item | null {
-  const [, port, protocol, plain] = /^SERVICE_(?:(\d+)_)?(?:(tcp|udp|sctp)_)?(.+)$/i.exec(name) ?? [];
-  if (plain === undefined || !name.startsWith('SERVICE_')) return null;
-  // A protocol is only recognized after a port: SERVICE_TCP_X has the key `tcp_x`.
-  if (port === undefined) return { key: name.slice('SERVICE_'.length).toLowerCase(), value };
-  const key = plain.toLowerCase();
-  return protocol === undefined
-    ? { key, value, port: Number(port) }
-    : { key, value, port: Number(port), protocol: protocol.toLowerCase() };
-}
-
-function specificity({ port, protocol }: Item): number {
-  if (protocol !== undefined) return 2;
-  return port === undefined ? 0 : 1;
-}
-
-/** Splits at commas; `\,` is a comma within a tag. */
-export function tagsOf(text: string): string[] {
-  return text
-    .split(/(?<!\\),/)
-    .map((tag) => tag.replaceAll('\\,', ','))
-    .filter((tag) => tag !== '');
 }

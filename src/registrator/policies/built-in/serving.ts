@@ -2,7 +2,8 @@
 import { createHash } from 'node:crypto';
 import { isIPv6 } from 'node:net';
 import { z } from 'zod';
-import type { ContainerOfSubject } from '../policy.js';
+import { few, quote } from '../../../lib/text.js';
+import type { ContainerOfSubject, Subject } from '../policy.js';
 
 export const servingOptions = {
   healthyOnly: z
@@ -15,27 +16,78 @@ export const servingOptions = {
     .describe('remove the registration when the container gets its stop signal, not when it ends'),
 };
 
-export function isServing(
-  container: ContainerOfSubject,
+/** Why a container must not get requests now. Null: it may. */
+export function whyNotServing(
+  { container, labels }: Subject,
   { healthyOnly, drainOnStop }: Readonly<Record<keyof typeof servingOptions, boolean>>,
-): boolean {
-  const { running, paused, stopping, health } = container;
-  if (!running || paused || (stopping && drainOnStop)) return false;
-  return !(healthyOnly && ['starting', 'unhealthy'].includes(health));
+): string | null {
+  if (container?.running !== true) return 'it does not run';
+  if (isOneOff(labels)) return 'it was started by "docker compose run"';
+  if (container.paused) return 'it is paused';
+  if (container.stopping && drainOnStop)
+    return 'it has got its stop signal; if it is meant to keep running, restart it';
+  return healthyOnly ? (UNHEALTHY[container.health] ?? null) : null;
 }
+
+const UNHEALTHY: Partial<Record<ContainerOfSubject['health'], string>> = {
+  starting: 'its health check has not passed yet',
+  unhealthy: 'its health check fails',
+};
+
+/** Such a container has the labels, variables and host name of its service, but runs another command. */
+export function isOneOff(labels: Subject['labels']): boolean {
+  return labels['com.docker.compose.oneoff']?.toLowerCase() === 'true';
+}
+
+export const NO_HOST_ADDRESS =
+  'this host has no address that other hosts can reach: connect it, or set the address';
 
 type Networks = ContainerOfSubject['networks'];
 
 /** The first network by name. Swarm's network `ingress` counts only if there is no other: containers cannot use it. */
-export function firstNetwork(networks: Networks): Networks[string] | undefined {
+export function firstNetwork(networks: Networks): string {
   const names = Object.keys(networks);
-  return networks[names.find((name) => name !== 'ingress') ?? names[0] ?? ''];
+  return names.find((name) => name !== 'ingress') ?? names[0] ?? '';
 }
 
-/** The container's address on a network, IPv4 if it has both. Empty if the container is not on that network. */
-export function addressOn(network: ContainerOfSubject['networks'][string] | undefined): string {
+/**
+ * The container's address on a network, IPv4 if it has both. Empty if the container is not on that network.
+ * @param name as Docker or as the container's Compose file calls the network
+ */
+export function addressOn({ container, labels }: Subject, name: string): string {
+  const networks = new Map(Object.entries(container?.networks ?? {}));
+  const network = networks.get(name) ?? networks.get(`${labels['com.docker.compose.project'] ?? ''}_${name}`);
   if (!network) return '';
   return network.ip === '' ? network.ip6 : network.ip;
+}
+
+/** The problem if `addressOn` finds nothing. */
+export function notOnNetwork({ container }: Subject, name: string): string {
+  const names = Object.keys(container?.networks ?? {});
+  if (names.length === 0) return 'it has no address of its own on any network: connect it to one';
+  return `it is not on the network ${quote(name)}, only on ${few(names)}: connect it, or correct the name`;
+}
+
+type Bindings = ContainerOfSubject['ports'][number]['published'];
+
+/**
+ * The bindings that are reachable at this address of the host. The port can differ between IPv4 and IPv6. So for an IPv4
+ * address, a binding to `::` counts only if there is none to 0.0.0.0. For an IPv6 address it is the reverse.
+ */
+export function reachableAt(host: string, published: Bindings): Bindings {
+  const [own, other] = isIPv6(host) ? ['::', '0.0.0.0'] : ['0.0.0.0', '::'];
+  if (!published.some(({ ip }) => ip === own)) return published;
+  return published.filter(({ ip }) => ip !== other);
+}
+
+/** The address at which clients reach a binding. */
+export function boundAddress(host: string, ip: string): string {
+  return ['', '0.0.0.0', '::'].includes(ip) ? host : ip;
+}
+
+/** The ID for a replica, if another one has the ID that it wants. */
+export function replicaId(id: string, containerId: string): string {
+  return `${id.slice(0, 200)}-${containerId.slice(0, 12)}`;
 }
 
 export function endpointOf({ address, port }: { address: string; port: number | string }): string {
@@ -56,16 +108,25 @@ export const ttlOption = {
 };
 
 /**
- * Keys for CoreDNS and SkyDNS. These servers look up a DNS name under a path: its labels in reverse order and lower case. So
- * `web.shop.internal` is /skydns/internal/shop/web. A label has up to 63 characters.
+ * The key and the value of one address of a name, for CoreDNS and SkyDNS. These servers look up a name under a path: its labels
+ * in reverse order and lower case. So `web.shop.internal` is /skydns/internal/shop/web. A label has up to 63 characters.
+ *
+ * They answer with all keys below that path, also with those of `api.web.shop.internal`, unless these are of another group.
+ * @param id tells the addresses of one name apart
  */
-export function dnsPath(...names: readonly string[]): string {
-  const labels = names.flatMap((name) => name.split('.')).filter((label) => label !== '');
-  return `/skydns/${labels.toReversed().map(labelOf).join('/')}`;
+export function dnsEntry(name: string, id: string, value: object): [key: string, value: object] {
+  const labels = name
+    .split('.')
+    .filter((label) => label !== '')
+    .map(labelOf);
+  return [
+    `/skydns/${labels.toReversed().join('/')}/${uniqueLabel(id)}`,
+    { ...value, group: labels.join('.') },
+  ];
 }
 
 /** A label that clients never ask for by name, so it only has to be unique. */
-export function uniqueLabel(text: string): string {
+function uniqueLabel(text: string): string {
   return /^[a-z0-9_:]{1,63}$/.test(text) ? text.replaceAll(':', '-') : withHash(text);
 }
 

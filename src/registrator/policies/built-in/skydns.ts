@@ -1,10 +1,10 @@
 /**
  * DNS names for CoreDNS and SkyDNS: each running container under its hostname, as in Kontena's registrator. CoreDNS's plugin
- * etcd defines the layout: /skydns/<domain reversed>/<name> = {"host": address, "ttl": seconds}.
+ * etcd defines the layout: /skydns/<domain reversed>/<name>/<ID> = {"host": address, "ttl": seconds, "group": name}.
  */
 import { z } from 'zod';
 import type { PolicyDefinition } from '../policy.js';
-import { addressOn, dnsPath, ttlOption } from './serving.js';
+import { addressOn, dnsEntry, isOneOff, notOnNetwork, ttlOption } from './serving.js';
 
 const config = z.strictObject({
   domain: z.string().min(1).default('skydns.local').describe('DNS domain of the names'),
@@ -16,10 +16,17 @@ export const skydns: PolicyDefinition<z.infer<typeof config>> = {
   name: 'skydns',
   config,
   functions: {
-    container({ container }, { domain, network, ttl }) {
-      const host = addressOn(container?.networks[network]);
-      if (!container || host === '') return null;
-      return { [dnsPath(container.hostname, domain)]: { host, ttl } };
+    container(subject, { domain, network, ttl }, remarks) {
+      const { id, container, labels } = subject;
+      const host = addressOn(subject, network);
+      if (!container || (host === '' && !container.running)) return null;
+      if (host === '') remarks.expected(notOnNetwork(subject, network));
+      else if (isOneOff(labels)) remarks.expected('it was started by "docker compose run"');
+      else
+        return Object.fromEntries([
+          dnsEntry(`${container.hostname}.${domain}`, id.slice(0, 12), { host, ttl }),
+        ]);
+      return null;
     },
   },
 };

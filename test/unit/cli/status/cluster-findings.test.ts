@@ -241,13 +241,21 @@ const cases: readonly Case[] = [
     wrong: ['policy dns: it throws (/x/dns.js)'],
   },
   {
-    name: 'keys of other programs, and conflicts',
+    name: 'services are not registered',
     documents: withObserved({
-      registrator: { ...registrator, backends: { etcd: { ...backend, foreign: ['/a'], conflicts: ['/b'] } } },
+      registrator: {
+        ...registrator,
+        problems: Array.from('abcdefgh', (object) => ({
+          policy: null,
+          object,
+          problem: 'why',
+          expected: object === 'b',
+        })),
+      },
     }),
     notes: [
-      'registrator: other programs have written these keys, so the registrator does not change them: /a',
-      'registrator: hosts or policies want different values for these keys: /b',
+      ...Array.from('acdef', (object) => `registrator: ${object}: why`),
+      'registrator: 2 more problems',
     ],
   },
   {

@@ -25,6 +25,7 @@ function recording(): { readonly calls: unknown[]; readonly backend: RegistryBac
       return Promise.resolve();
     },
     stats: () => stats,
+    problems: () => [],
     close(how) {
       noted('close', how);
       return Promise.resolve();

@@ -106,7 +106,7 @@ describe('the library of policies', () => {
     await start({ defaults: ['objects', 'skydns'] });
     expect(names()).toEqual(['objects/objects', 'skydns/skydns']);
     expect(await resultOf('skydns/skydns')).toEqual({
-      '/skydns/local/kontena/web': { host: '10.0.0.2', ttl: 30 },
+      '/skydns/local/kontena/web/c1': { host: '10.0.0.2', ttl: 30, group: 'web.kontena.local' },
     });
     expect(library.status()).toContainEqual({
       name: 'skydns/skydns',
@@ -117,7 +117,7 @@ describe('the library of policies', () => {
     await rm(join(directory, 'skydns.json'));
     await eventually(async () => {
       expect(await resultOf('skydns/skydns')).toEqual({
-        '/skydns/local/skydns/web': { host: '10.0.0.2', ttl: 30 },
+        '/skydns/local/skydns/web/c1': { host: '10.0.0.2', ttl: 30, group: 'web.skydns.local' },
       });
     });
   });
@@ -126,8 +126,12 @@ describe('the library of policies', () => {
     await write('skydns/own.json', { domain: 'own' });
     await write('skydns/empty.json', {});
     await start({ presets: { skydns: { domain: 'preset' } } });
-    expect(await resultOf('skydns/own')).toEqual({ '/skydns/own/web': { host: '10.0.0.2', ttl: 30 } });
-    expect(await resultOf('skydns/empty')).toEqual({ '/skydns/preset/web': { host: '10.0.0.2', ttl: 30 } });
+    expect(await resultOf('skydns/own')).toEqual({
+      '/skydns/own/web/c1': { host: '10.0.0.2', ttl: 30, group: 'web.own' },
+    });
+    expect(await resultOf('skydns/empty')).toEqual({
+      '/skydns/preset/web/c1': { host: '10.0.0.2', ttl: 30, group: 'web.preset' },
+    });
     await write('skydns.js', named);
     await eventually(async () => {
       expect(await resultOf('skydns/empty')).toEqual({ '/test/local': 'web' });
@@ -142,7 +146,9 @@ describe('the library of policies', () => {
     await put('skydns/test', { domain: 'c.d' });
     await put('skydns/more', {});
     await eventually(async () => {
-      expect(await resultOf('skydns/test')).toEqual({ '/skydns/d/c/web': { host: '10.0.0.2', ttl: 30 } });
+      expect(await resultOf('skydns/test')).toEqual({
+        '/skydns/d/c/web/c1': { host: '10.0.0.2', ttl: 30, group: 'web.c.d' },
+      });
       expect(names()).toEqual(['skydns/kontena-local', 'skydns/more', 'skydns/test']);
     });
     await state.transact(ctx, { if: [], then: [{ delete: `${keys.policies}skydns/test` }] });
@@ -155,7 +161,9 @@ describe('the library of policies', () => {
     await write('skydns/x.json', { domain: 'file' });
     await put('skydns/x', { domain: 'state' });
     await start();
-    expect(await resultOf('skydns/x')).toEqual({ '/skydns/file/web': { host: '10.0.0.2', ttl: 30 } });
+    expect(await resultOf('skydns/x')).toEqual({
+      '/skydns/file/web/c1': { host: '10.0.0.2', ttl: 30, group: 'web.file' },
+    });
   });
 
   it('runs a policy from a file once for each of its configurations, or once if it takes no configuration', async () => {
@@ -207,7 +215,7 @@ describe('the library of policies', () => {
     await rm(join(directory, 'skydns.js'));
     await eventually(async () => {
       expect(await resultOf('skydns/skydns')).toEqual({
-        '/skydns/local/skydns/web': { host: '10.0.0.2', ttl: 30 },
+        '/skydns/local/skydns/web/c1': { host: '10.0.0.2', ttl: 30, group: 'web.skydns.local' },
       });
     });
   });

@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { createInstance, keysOf, subjectOf } from '../../../../../src/registrator/policies/policy.js';
-import { services, tagsOf } from '../../../../../src/registrator/policies/built-in/services.js';
+import { tagsOf } from '../../../../../src/registrator/policies/built-in/service-labels.js';
+import { services } from '../../../../../src/registrator/policies/built-in/services.js';
 
 const node = { id: 'n1', hostname: 'hostname', address: '192.168.1.102' };
 
@@ -14,7 +15,11 @@ interface Given {
   readonly networks?: Readonly<Record<string, object>>;
   readonly state?: object;
   readonly mode?: string;
+  readonly more?: object;
 }
+
+/** What the last call of `registered` has said. */
+let said: string[];
 
 async function registered(given: Given, config: object = {}): Promise<Record<string, unknown>> {
   const ports = given.ports ?? {};
@@ -33,6 +38,7 @@ async function registered(given: Given, config: object = {}): Promise<Record<str
       Labels: given.labels ?? {},
       ExposedPorts: Object.fromEntries(Object.keys(ports).map((port) => [port, {}])),
     },
+    ...given.more,
     State: given.state ?? { Running: true },
     HostConfig: { NetworkMode: given.mode ?? 'default' },
     NetworkSettings: {
@@ -41,7 +47,13 @@ async function registered(given: Given, config: object = {}): Promise<Record<str
     },
   };
   const policy = createInstance(services, 'test', config);
-  const keys = keysOf(await policy.run(subjectOf('container', 'c1', inspect, node)));
+  said = [];
+  const remarks = {
+    problem: (text: string) => said.push(`problem: ${text}`),
+    expected: (text: string) => said.push(`expected: ${text}`),
+    ifTaken: () => undefined,
+  };
+  const keys = keysOf(await policy.run(subjectOf('container', 'c1', inspect, node), remarks));
   return Object.fromEntries(
     [...keys].map(([key, value]) => [key, value.startsWith('{') ? JSON.parse(value) : value]),
   );
@@ -152,6 +164,102 @@ describe('services of containers', () => {
     expect(await registered(given, config)).toEqual({});
   });
 
+  const oneOff = { 'com.docker.compose.oneoff': 'True' };
+  const hostNetwork = { mode: 'host', networks: {} };
+
+  it.each<[Given, object, RegExp]>([
+    [{ ...redis, env: ['SERVICE_IGNORE=1'] }, {}, /^expected: .*SERVICE_IGNORE/],
+    [redis, { explicit: true }, /^expected: .*no SERVICE_NAME/],
+    [{ ...redis, labels: oneOff }, {}, /^expected: .*compose run/],
+    [{ ...redis, state: { Running: true, Paused: true } }, {}, /^expected: .*paused/],
+    [{ ...redis, state: { Running: true, Stopping: true } }, {}, /^expected: .*stop signal/],
+    [
+      { ...redis, state: { Running: true, Health: { Status: 'unhealthy' } } },
+      {},
+      /^expected: .*health check fails/,
+    ],
+    [{ ports: { '80/tcp': [] }, env: ['SERVICE_NAME=a'] }, {}, /^problem: .*no reachable port: publish/],
+    [{ env: ['SERVICE_NAME=a'], mode: 'container:abc' }, {}, /^problem: .*no reachable port/],
+    [{ ...hostNetwork, env: ['SERVICE_NAME=a'] }, {}, /^problem: .*SERVICE_80_NAME/],
+    [{ ports: { '53/tcp': [] }, env: ['SERVICE_53_UDP_NAME=a'] }, {}, /^problem: .*port 53\/udp/],
+    [{ ...redis, env: ['SERVICE_NETWORK=front'] }, { internal: true }, /^problem: .*"front", only on bridge/],
+    [{ ...redis, networks: {} }, { internal: true }, /^problem: .*no address of its own/],
+  ])('have a reason if they are not registered: %j %j', async (given, config, reason) => {
+    expect(await registered(given, config)).toEqual({});
+    expect(said).toEqual([expect.stringMatching(reason)]);
+  });
+
+  it.each([
+    ['SERVICE_443_NAME=tls', /^problem: .*port 443/],
+    ['SERVICE_ID=host:other:80', /^problem: .*SERVICE_ID is not used/],
+    ['SERVICE_TOKEN=x', /^expected: .*secrets.*token$/],
+    ['SERVICE_CHECK_SCRIPT=true', /^problem: .*always critical/],
+    ['SERVICE_CHECK_HTPP=/', /^problem: check_htpp is no option/],
+    [`SERVICE_LONG=${'x'.repeat(513)}`, /^problem: .*no room for long/],
+  ])('have a reason for each label without effect (%#)', async (variable, reason) => {
+    expect(Object.keys(await registered({ ...redis, env: [variable] }, { layout: 'consul' }))).toHaveLength(
+      1,
+    );
+    expect(said).toEqual([expect.stringMatching(reason)]);
+  });
+
+  it('have no reason if the container has no service, or does not run', async () => {
+    for (const given of [
+      { ports: { '80/tcp': [] }, env: ['SERVICE_1_URL=x'] },
+      { ...redis, state: {} },
+      redis,
+    ]) {
+      await registered(given);
+      expect(said).toEqual([]);
+    }
+  });
+
+  it('need no exposed port where none has to be published', async () => {
+    const env = [
+      'SERVICE_9042_NAME=cql',
+      'SERVICE_53_UDP_NAME=dns',
+      'SERVICE_1_URL=x',
+      'SERVICE_70000_NAME=x',
+    ];
+    expect(await registered({ ...hostNetwork, env }, plain)).toEqual({
+      '/p/cql/hostname:redis.0:9042': '192.168.1.102:9042',
+      '/p/dns/hostname:redis.0:53:udp': '192.168.1.102:53',
+    });
+    expect(Object.values(await registered({ env }, { ...plain, internal: true }))).toEqual([
+      '172.17.0.2:9042',
+      '172.17.0.2:53',
+    ]);
+  });
+
+  it('find a network by its name in the Compose file', async () => {
+    const labels = { 'com.docker.compose.project': 'shop', SERVICE_NETWORK: 'front' };
+    const networks = { shop_back: { IPAddress: '10.5.0.2' }, shop_front: { IPAddress: '10.6.0.2' } };
+    expect(
+      Object.values(await registered({ ...redis, labels, networks }, { ...plain, internal: true })),
+    ).toEqual(['10.6.0.2:6379']);
+  });
+
+  it('have the name of the tag, or of their container, if it was started by the ID of its image', async () => {
+    const id = 'ab12'.repeat(16);
+    const nameOf = async (image: string, ImageTags: string[], config = {}) => {
+      const found = await registered(
+        { ...redis, image, more: { Image: `sha256:${id}`, ImageTags } },
+        { ...plain, ...config },
+      );
+      return Object.keys(found)[0]?.split('/')[2];
+    };
+    for (const image of [`sha256:${id}`, id, id.slice(0, 12), `sha256:${id.slice(0, 5)}`]) {
+      expect(await nameOf(image, ['team/shop:2'])).toBe('shop');
+      expect(await nameOf(image, [])).toBe('redis.0');
+    }
+    expect(await nameOf('cafe', [])).toBe('cafe');
+    expect(await nameOf(`sha256:${id}`, ['shop:2'], { compatible: true })).toBe('sha256');
+  });
+
+  it('of "docker compose run" are registered with the option compatible', async () => {
+    expect(await registered({ ...redis, labels: oneOff }, { compatible: true })).not.toEqual({});
+  });
+
   it('do not contain secrets', async () => {
     const env = [
       'SERVICE_NAME=db',
@@ -258,6 +366,7 @@ describe('services of containers', () => {
         host: '192.168.1.102',
         port: 10000,
         ttl: 30,
+        group: 'redis.cluster.local',
       },
     });
   });

@@ -1,0 +1,147 @@
+/**
+ * What events say about a container before its inspection does, or instead of it.
+ *
+ * The engine does not answer an inspection while it stops or removes the container, or waits for its volume. And no inspection
+ * shows that a container is being stopped.
+ */
+import { constants } from 'node:os';
+import { z } from 'zod';
+import type { DockerEvent } from '../docker/docker-event.js';
+import type { Inspected } from '../docker/objects.js';
+import { asObject, asText } from '../lib/json.js';
+import type { Note } from './notes.js';
+
+const withState = (inspected: Inspected, change: object): Inspected => ({
+  ...inspected,
+  State: { ...asObject(inspected['State']), ...change },
+});
+
+/** By action: what the event changes. Only changes that take a container out of service: those cannot wait. */
+const changes = new Map<string, (inspected: Inspected) => Inspected | null>([
+  ['destroy', () => null],
+  ['die', asEnded],
+  // `StoppingContainers` knows the signal.
+  ['kill', (inspected) => inspected],
+  ['pause', (inspected) => withState(inspected, { Paused: true, Status: 'paused' })],
+  ['health_status: unhealthy', (inspected) => withState(inspected, { Health: { Status: 'unhealthy' } })],
+]);
+
+export function takesOutOfService({ type, action }: DockerEvent): boolean {
+  return type === 'container' && changes.has(action);
+}
+
+/** The inspection as it would be after these events. Null: the container was removed. */
+export function afterEvents(inspected: Inspected | null, events: readonly DockerEvent[]): Inspected | null {
+  return events.reduce((before, event) => {
+    if (before === null || isBeforeStart(timeOf(event), before)) return before;
+    const change = changes.get(event.action);
+    return change ? change(before) : before;
+  }, inspected);
+}
+
+/** Like the engine, removes the addresses and the published ports. */
+function asEnded(inspected: Inspected): Inspected {
+  const settings = asObject(inspected['NetworkSettings']);
+  const networks = Object.entries(asObject(settings['Networks'])).map(([name, network]): [string, object] => [
+    name,
+    { ...asObject(network), IPAddress: '', GlobalIPv6Address: '' },
+  ]);
+  const withoutAddresses = { IPAddress: '', GlobalIPv6Address: '', Networks: Object.fromEntries(networks) };
+  return {
+    ...withState(inspected, { Running: false, Paused: false, Stopping: undefined, Status: 'exited' }),
+    NetworkSettings: { ...settings, ...withoutAddresses, Ports: {} },
+  };
+}
+
+function timeOf({ timeNano }: DockerEvent): number {
+  return Number(BigInt(timeNano) / 1_000_000n);
+}
+
+/** True for an event that belongs to an earlier run of the container. */
+function isBeforeStart(timeMs: number, inspected: Inspected): boolean {
+  return timeMs < Date.parse(asText(asObject(inspected['State'])['StartedAt']));
+}
+
+const KILL = 9;
+/** The first real-time signal, as numbered by the C library on Linux. */
+const SIGRTMIN = 34;
+const SAVE_AFTER_MS = 100;
+
+/** By container and number of the signal: when it was last sent, in milliseconds since 1970. */
+export const signalsNote = z.record(z.string(), z.record(z.string(), z.number()));
+type Signals = z.infer<typeof signalsNote>;
+
+/**
+ * Knows the containers that are being stopped: from their stop signal until they exit. There is no time limit, because no
+ * inspection shows that of `docker stop -t`.
+ *
+ * The engine remembers only its last 256 events, so the signals are also in a note for the next process.
+ */
+export class StoppingContainers {
+  readonly #note: Note<Signals> | undefined;
+  readonly #signals: Map<string, Signals[string]>;
+  #saving: NodeJS.Timeout | undefined;
+
+  constructor(note?: Note<Signals>) {
+    this.#note = note;
+    this.#signals = new Map(Object.entries(note?.read() ?? {}));
+  }
+
+  /** The containers that have got any signal. */
+  get ids(): string[] {
+    return [...this.#signals.keys()];
+  }
+
+  hear(event: DockerEvent): void {
+    const { type, action, actorId, attributes } = event;
+    if (type !== 'container') return;
+    if (action === 'die') this.forget(actorId);
+    const number = action === 'kill' ? signalNumber(attributes['signal'] ?? '') : null;
+    const before = this.#signals.get(actorId);
+    if (number === null || (before?.[number] ?? -1) >= timeOf(event)) return;
+    this.#signals.set(actorId, { ...before, [number]: timeOf(event) });
+    this.#saveSoon();
+  }
+
+  forget(id: string): void {
+    if (this.#signals.delete(id)) this.#saveSoon();
+  }
+
+  /** Adds `State.Stopping` to the inspection of a container that is being stopped. */
+  mark(id: string, inspected: Inspected): Inspected {
+    const stopSignal = signalNumber(asText(asObject(inspected['Config'])['StopSignal']));
+    const isStopping = [KILL, stopSignal ?? constants.signals.SIGTERM].some((number) => {
+      const timeMs = this.#signals.get(id)?.[number];
+      return timeMs !== undefined && !isBeforeStart(timeMs, inspected);
+    });
+    return isStopping && isRunning(inspected) ? withState(inspected, { Stopping: true }) : inspected;
+  }
+
+  /** Writes what has changed to the note. */
+  save(): void {
+    if (this.#saving === undefined) return;
+    clearTimeout(this.#saving);
+    this.#saving = undefined;
+    this.#note?.write(Object.fromEntries(this.#signals));
+  }
+
+  #saveSoon(): void {
+    this.#saving ??= setTimeout(() => {
+      this.save();
+    }, SAVE_AFTER_MS).unref();
+  }
+}
+
+export function isRunning(inspected: Inspected): boolean {
+  return asObject(inspected['State'])['Running'] === true;
+}
+
+/** Reads `15`, `TERM`, `SIGTERM` and `SIGRTMIN+3`; null if the text is not a signal. */
+function signalNumber(text: string): number | null {
+  if (/^\d{1,2}$/.test(text)) return Number(text);
+  const [, name = '', plus = ''] =
+    /^(?:SIG)?([A-Z][A-Z0-9]*)(?:\+(\d{1,2}))?$/.exec(text.toUpperCase()) ?? [];
+  if (name === 'RTMIN') return SIGRTMIN + Number(plus);
+  const known: Readonly<Record<string, number>> = constants.signals;
+  return known[`SIG${name}`] ?? null;
+}

@@ -1,0 +1,50 @@
+/** What a registrator passes on to its next process: small files in a directory that a reboot empties. */
+import { mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import path from 'node:path';
+import type { z } from 'zod';
+import { attempt } from '../lib/attempt.js';
+import { parseJson } from '../lib/json.js';
+import type { Log } from '../log.js';
+
+export interface RunDirectory {
+  /** As this process sees it. */
+  readonly path: string;
+  /** Its path on the host, for messages. */
+  readonly shown: string;
+  /** Tells this registrator's notes from those of other registrators on the same host. */
+  readonly instance: string;
+}
+
+export interface Note<T> {
+  /** Undefined: there is none, or it is damaged. */
+  read(): T | undefined;
+  /** Never throws: the registrator also works without notes. */
+  write(value: T): void;
+}
+
+export function openNote<T>(directory: RunDirectory, name: string, shape: z.ZodType<T>, log: Log): Note<T> {
+  const file = path.join(directory.path, 'registrators', `${directory.instance}.${name}.json`);
+  let isReported = false;
+  return {
+    read: () => shape.safeParse(parseJson(attempt(() => readFileSync(file, 'utf8')) ?? '')).data,
+    write(value) {
+      try {
+        replaceFile(file, JSON.stringify(value));
+      } catch (err) {
+        if (!isReported)
+          log.warn({ err }, `cannot write to ${directory.shown}, so a restart loses the note "${name}"`);
+        isReported = true;
+      }
+    },
+  };
+}
+
+/** Readers find the old or the new content, never a part. Without a flush, because the directory is in memory. */
+export function replaceFile(file: string, content: string): void {
+  const temporary = `${file}.tmp`;
+  mkdirSync(path.dirname(file), { recursive: true, mode: 0o750 });
+  // A container that mounts the directory may have put a link there.
+  rmSync(temporary, { force: true });
+  writeFileSync(temporary, content, { flag: 'wx', mode: 0o640 });
+  renameSync(temporary, file);
+}

@@ -1,0 +1,92 @@
+/** The file for Traefik from made-up containers, through the policy and the merge, without Docker and etcd. */
+import { traefik } from '../../src/registrator/policies/built-in/traefik.js';
+import { createInstance, keysOf, subjectOf } from '../../src/registrator/policies/policy.js';
+import { publishedContainer, routesOf } from '../../src/registrator/traefik/container-routes.js';
+import { mergeRoutes } from '../../src/registrator/traefik/document.js';
+import type { Version } from '../../src/registrator/traefik/options.js';
+
+export interface MadeUp {
+  readonly name?: string;
+  /** The host `1` has the address 10.0.0.1. */
+  readonly host?: number;
+  readonly labels?: Readonly<Record<string, string>>;
+  /** By port: its bindings as `IP:PORT`. */
+  readonly ports?: Readonly<Record<string, readonly string[]>>;
+  readonly state?: object;
+  readonly mode?: string;
+}
+
+export const usualPorts = {
+  '80/tcp': ['0.0.0.0:8080'],
+  '443/tcp': ['0.0.0.0:8443'],
+  '53/udp': ['0.0.0.0:5353'],
+};
+
+export function inspectionOf({ name = 'web', labels = {}, ports = usualPorts, state, mode }: MadeUp) {
+  const bindingOf = (text: string) => ({
+    HostIp: text.replace(/:\d+$/, ''),
+    HostPort: text.replace(/.*:/, ''),
+  });
+  return {
+    Name: `/${name}`,
+    Config: { Labels: { 'traefik.enable': 'true', ...labels } },
+    State: { Running: true, ...state },
+    HostConfig: { NetworkMode: mode ?? 'default' },
+    NetworkSettings: {
+      Ports: Object.fromEntries(Object.entries(ports).map(([port, all]) => [port, all.map(bindingOf)])),
+      Networks: { lan: { IPAddress: '127.0.5.9' } },
+    },
+  };
+}
+
+type Section = Partial<
+  Record<'routers' | 'services' | 'middlewares', Record<string, Record<string, unknown>>>
+>;
+export type TraefikDocument = Partial<Record<'http' | 'tcp' | 'udp' | 'tls', Section>>;
+
+/** `problems` leaves out what is expected. */
+export async function fileFor(
+  containers: readonly MadeUp[],
+  config: { version?: Version } & Record<string, unknown> = {},
+) {
+  const policy = createInstance(traefik, 'traefik', config);
+  const problems: string[] = [];
+  const routed = [];
+  for (const container of containers) {
+    const { name = 'web', host = 1 } = container;
+    const node = { id: `n${String(host)}`, hostname: `h${String(host)}`, address: `10.0.0.${String(host)}` };
+    const remarks = {
+      problem: (text: string) => problems.push(`${name}: ${text}`),
+      expected: () => 0,
+      ifTaken: () => 0,
+    };
+    for (const value of keysOf(
+      await policy.run(subjectOf('container', name, inspectionOf(container), node), remarks),
+    ).values()) {
+      const published = publishedContainer.parse(JSON.parse(value));
+      const routes = routesOf(
+        published,
+        config.version ?? '3.7',
+        (transport, port) => published.endpoints[`${transport}/${port}`]!,
+      );
+      routed.push({ object: name, node: node.id, ...routes });
+    }
+  }
+  const { text, problems: merged } = mergeRoutes(routed);
+  problems.push(
+    ...merged.flatMap(({ object, problem, expected }) => (expected ? [] : `${object}: ${problem}`)),
+  );
+  return { text, document: JSON.parse(text) as TraefikDocument, problems };
+}
+
+/** By rule: the servers that get the requests of the HTTP routers. */
+export function serversByRule({ http }: TraefikDocument): Record<string, string[]> {
+  const found: Record<string, string[]> = {};
+  for (const { rule, service } of Object.values(http?.routers ?? {})) {
+    const { servers = [] } = (http?.services?.[String(service)]?.['loadBalancer'] ?? {}) as {
+      servers?: { url: string }[];
+    };
+    found[String(rule)] = [...(found[String(rule)] ?? []), ...servers.map(({ url }) => url)].toSorted();
+  }
+  return found;
+}
