@@ -45,11 +45,13 @@ export interface Settings {
   readonly socket: string;
   readonly etcd: string;
   readonly node: string;
+  /** Directory of policies, which is also that for the file for Traefik. */
+  readonly directory?: string;
 }
 
 export async function startRegistrator(
   { main }: Compiled,
-  { socket, etcd, node }: Settings,
+  { socket, etcd, node, directory }: Settings,
 ): Promise<RegistratorProcess> {
   const listen = `127.0.0.1:${String(await freePort())}`;
   const flags = ['--docker-socket', socket, '--etcd-endpoints', etcd, '--node-id', node, '--listen', listen];
@@ -63,8 +65,7 @@ export async function startRegistrator(
       'run',
       '--log-level',
       'warn',
-      '--policy-dir',
-      '/nowhere',
+      ...['--policy-dir', directory ?? '/nowhere', '--run-dir', directory ?? 'none'],
       ...flags,
     ],
     { stdio: ['ignore', 'pipe', 'pipe'], env: { ...process.env, MALLOC_ARENA_MAX: '2' } },

@@ -1,6 +1,10 @@
 /** Compares figures of the registrator with limits, as main.bench.ts does for volumes. */
 import { spawn } from 'node:child_process';
+import { mkdtempSync, readFileSync, statSync, writeFileSync } from 'node:fs';
+import { rm } from 'node:fs/promises';
 import { Agent, request } from 'node:http';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, test } from 'vitest';
 import type { Ctx } from '../../src/context.js';
 import { EventStream } from '../../src/docker/event-stream.js';
@@ -166,6 +170,46 @@ test('measures the time, memory and writes of a registrator for a thousand conta
     bar: withFew,
     unit: '',
     yardstick: 'the same with 10 objects',
+  });
+});
+
+test('measures how fast the file for Traefik follows a thousand containers', async () => {
+  const world = await fakeContainers(CONTAINERS);
+  const directory = mkdtempSync(join(tmpdir(), 'traefik-bench-'));
+  cleanups.push(() => rm(directory, { recursive: true }));
+  writeFileSync(join(directory, 'traefik.json'), '{"exposedByDefault":true,"ip":"192.0.2.1"}');
+  const file = join(directory, 'traefik/openebs.yml');
+  const waitForServers = (count: number) =>
+    waitFor(
+      `the file has ${String(count)} servers`,
+      () => readFileSync(file, 'utf8').split('"url"').length === count + 1,
+      { everyMs: 5 },
+    );
+  const startMs = performance.now();
+  const process = await startRegistrator(compiled, {
+    socket: world.engine.socketPath,
+    etcd: etcd.endpoint,
+    node: 'traefik',
+    directory,
+  });
+  cleanups.push(() => process.kill());
+  await waitForServers(CONTAINERS);
+  atMost('1,000 containers: start to all in the file for Traefik', (performance.now() - startMs) / 1000, {
+    bar: 10,
+    unit: 's',
+    yardstick: `fixed; in etcd after ${(process.readyMs / 1000).toFixed(1)} s; ${String(statSync(file).size)} bytes, ${process.rssMb().toFixed(0)} MB of memory`,
+  });
+  const tookMs: number[] = [];
+  for (let round = 0; round < sized(40, 2); round += 1) {
+    const id = world.ids[round >> 1] ?? '';
+    world.change(id);
+    world.engine.emit(world.event(round % 2 === 0 ? 'pause' : 'unpause', id));
+    tookMs.push(await timedMs(() => waitForServers(CONTAINERS - 1 + (round % 2))));
+  }
+  atMost('1,000 containers: event to the file for Traefik, slowest', Math.max(...tookMs), {
+    bar: 1000,
+    unit: 'ms',
+    yardstick: `fixed; median ${median(tookMs).toFixed(0)} ms`,
   });
 });
 

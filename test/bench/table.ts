@@ -77,6 +77,8 @@ const rowsOf = {
     '1,000 containers: memory',
     '1,000 containers: resync, writes',
     'evaluations per event, 1,000 objects',
+    '1,000 containers: start to all in the file for Traefik',
+    '1,000 containers: event to the file for Traefik, slowest',
     'memory after 100,000 more events',
     'the last event of these to all registered',
     'a policy in the sandbox, one container, median',

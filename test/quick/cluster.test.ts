@@ -1,5 +1,5 @@
 /** Three hosts form a cluster with the commands in README.md, share a volume, and keep working when one of them fails. */
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
@@ -8,6 +8,8 @@ import { waitFor } from '../support/exec.js';
 import { closeAll, GRACE, waitForVoters } from '../support/forming.js';
 import type { LabHost } from '../support/lab.js';
 import { repository } from '../support/lab-seed.js';
+import { blockOf } from '../support/pages.js';
+import { serversByRule, type TraefikDocument } from '../support/routes.js';
 import { createVolume, inside, runOn, startIdle, startProductHost, tryOn } from '../support/product.js';
 
 let hosts: LabHost[] = [];
@@ -78,6 +80,46 @@ test('docker commands on one host work for the containers of all hosts that allo
   expect(await ok('docker openebs logs web')).toBe('web@two | said');
   await ok('docker --context openebs rm -f beside web');
   await ok('docker --context openebs volume rm far');
+});
+
+test('each host has a file for Traefik with the containers of all hosts, and the status names a wrong label', async () => {
+  const run = (host: LabHost, name: string, port: number, label: string) =>
+    host.ok(
+      'run',
+      '-d',
+      '--name',
+      name,
+      '-p',
+      `${String(port)}:80`,
+      '-l',
+      'traefik.enable=true',
+      '-l',
+      label,
+      'lab',
+    );
+  const waitForServers = (...expected: LabHost[]) =>
+    waitFor('all files have the servers', () =>
+      hosts.every((host) => {
+        const document = JSON.parse(
+          readFileSync(join(host.run, 'openebs/traefik/openebs.yml'), 'utf8'),
+        ) as TraefikDocument;
+        return (
+          String(serversByRule(document)['Host(`shop`)'] ?? []) ===
+          String(expected.map(({ address }) => `http://${address}:8080`).toSorted())
+        );
+      }),
+    );
+  for (const host of hosts) await host.shellOk(blockOf('traefik', 'traefik.json').replaceAll('sudo ', ''));
+  await Promise.all([
+    ...[b, c].map((host) => run(host, 'shop', 8080, 'traefik.http.routers.shop.rule=Host(`shop`)')),
+    run(c, 'wrong', 8081, 'traefik.http.routers.shop.rul=x'),
+  ]);
+  await waitForServers(b, c);
+  await waitFor('the status names the label', async () =>
+    /container wrong on three: .*routers.shop.rul/.test((await openebs(a, 'status')).stdout),
+  );
+  await Promise.all([b.ok('rm', '-f', 'shop'), c.ok('rm', '-f', 'shop', 'wrong')]);
+  await waitForServers();
 });
 
 test('one Compose file works on every host, and Compose keeps the volume', async () => {

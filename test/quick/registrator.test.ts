@@ -31,6 +31,8 @@ const startWeb = () =>
     'SERVICE_NAME=web',
     '-l',
     'SERVICE_TAGS=a',
+    '-l',
+    'traefik.enable=true',
     'lab',
   );
 
@@ -83,7 +85,7 @@ test('the stand-alone image registers services in an existing etcd', async () =>
   await host.shellOk(`cd ${repository} && plugin/build-registrator.sh --import`, { env, timeoutMs: 180_000 });
   await startWeb();
   const run = ['run', '-d', '--name', 'registrator', '--net', 'host', '-v', '/var/run:/var/run'];
-  await host.ok(...run, 'openebs/registrator', '--etcd-endpoints', url);
+  await host.ok(...run, 'openebs/registrator', '--etcd-endpoints', url, '--policies', 'services,traefik');
   const readPrefix = (prefix: string) => {
     const base64 = (text: string) => Buffer.from(text).toString('base64');
     const input = JSON.stringify({ key: base64(prefix), range_end: base64(`${prefix.slice(0, -1)}0`) });
@@ -98,6 +100,9 @@ test('the stand-alone image registers services in an existing etcd', async () =>
   );
   const isReady = async () => (await host.shell('curl -sf http://127.0.0.1:9464/readyz')).code === 0;
   await waitFor('the registrator is ready', isReady);
+  await waitFor('the file for Traefik has the container', async () =>
+    (await host.shellOk('cat /run/openebs/traefik/openebs.yml')).includes(`http://${host.address}:18080`),
+  );
   await host.ok('rm', '-f', 'web');
   await waitFor('the service is removed', async () => (await services()).length === 0);
 });

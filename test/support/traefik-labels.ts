@@ -22,7 +22,7 @@ const meaningful: [RegExp, string][] = [
   [/domains?(\[0\])?\.sans$/, '*.a.example,b.example'],
   [/\.port$/, '80'],
   [/\.scheme$/, 'https'],
-  [/\.(url|address|authsigninurl)$/, 'http://192.0.2.1:8080'],
+  [/\.(url|address|authsigninurl)$/, 'http://127.0.0.1:1'],
   [/\.(path|prefix|prefixes|query)$/, '/a'],
   [/\.(sourcerange|excludedips)$/, '10.0.0.0/8,192.0.2.1'],
   [/\.(status|rejectstatuscode|responsecode|418)$/, '404'],
@@ -45,7 +45,7 @@ const serverLabels: Record<string, Example[]> = {
     ['port', '80', '3.0'],
     ['scheme', 'https', '3.0'],
     ['weight', '2', '3.0'],
-    ['url', 'http://192.0.2.1:8080', '3.4'],
+    ['url', 'http://127.0.0.1:1', '3.4'],
     ['preservepath', 'true', '3.4'],
   ],
   tcp: [
