@@ -29,6 +29,8 @@ interface GivenValue extends Pick<Policy, 'merge' | 'overwrite'> {
 interface SourceValue extends Candidate, GivenValue {
   /** The key of the fallback, while it is in use. */
   movedTo?: string | undefined;
+  /** Missing after the value has changed. */
+  isMoved?: boolean;
 }
 
 /** Limit for all keys and values together. The process has about 500 MB of memory and keeps about four copies of each. */
@@ -172,7 +174,11 @@ export class Registry {
     );
     if (isConflict(competing)) this.#conflicts.add(key, { sources: competing.map(({ owner }) => owner) });
     else this.#conflicts.delete(key);
-    for (const one of all) this.#move(one, this.#takenElsewhere.has(key) || !competing.includes(one));
+    for (const one of all) {
+      const isNeeded =
+        one.fallback !== undefined && (this.#takenElsewhere.has(key) || !competing.includes(one));
+      if (isNeeded !== one.isMoved) this.#move(one, isNeeded);
+    }
   }
 
   /** Begins or ends the use of a fallback. */
@@ -181,6 +187,7 @@ export class Registry {
     const checked = () => [...keysOf(Object.fromEntries(fallback ? [fallback.entry()] : []))][0];
     const [key, value = ''] = (isNeeded ? attempt(checked) : undefined) ?? [];
     source.movedTo = key;
+    source.isMoved = isNeeded;
     if (key !== undefined) this.#setSource(key, owner, { value, merge: 'min', overwrite });
     if (movedTo !== undefined && movedTo !== key) this.#removeSource(movedTo, owner);
   }
@@ -191,9 +198,9 @@ function competitorsOf(all: readonly SourceValue[]): readonly SourceValue[] {
   if (all.length < 2) return all;
   const byAge = (a: SourceValue, b: SourceValue) =>
     (a.fallback?.createdMs ?? 0) - (b.fallback?.createdMs ?? 0) || (a.owner < b.owner ? -1 : 1);
-  const [oldest] = all.toSorted(byAge);
-  const { id } = parseSource(oldest?.owner ?? '');
-  return all.filter(({ fallback, owner }) => !fallback || parseSource(owner).id === id);
+  const oldest = all.reduce((one, other) => (byAge(one, other) < 0 ? one : other));
+  const object = oldest.owner.slice(oldest.owner.indexOf(' '));
+  return all.filter(({ fallback, owner }) => !fallback || owner.endsWith(object));
 }
 
 function wantedOf(all: readonly SourceValue[]): WantedValue {

@@ -135,6 +135,12 @@ export abstract class StoreBackend implements RegistryBackend {
     this.#wake();
   }
 
+  /** True if a replica must not take this key yet: the one that had it before the restart may only not be inspected yet. */
+  protected isTooEarly(key: string, formerSource: string | undefined): boolean {
+    const { source, onTaken } = this.wanted.get(key) ?? {};
+    return !this.isComplete && onTaken !== undefined && (formerSource ?? source) !== source;
+  }
+
   /** Call this when nothing is registered under the key any more. */
   protected forgetRemoved(key: string): void {
     if (this.wanted.get(key) === null) this.wanted.delete(key);

@@ -46,14 +46,20 @@ export interface Definition {
   /** As in Traefik's file; for a service, without its servers. */
   readonly settings: JsonObject;
   readonly server?: JsonObject | undefined;
-  /** True for a router whose rule is not in the labels. */
-  readonly hasDefaultRule?: boolean;
+  /** For a service with a port for health checks: where that port is published, and whether it is the port of the server. */
+  readonly check?: { readonly port: unknown; readonly isOfServer: boolean } | undefined;
+  /** True for a router that the labels did not ask for, to a service that they did. It says nothing about who shares the service. */
+  readonly isIncidental?: boolean;
 }
 
 export interface ContainerRoutes {
   readonly definitions: Definition[];
   readonly problems: string[];
 }
+
+/** All hosts merge all containers after each change, in the process that also serves volumes. */
+const MAX_DEFINITIONS = 200;
+const MAX_PROBLEMS = 10;
 
 type Container = Omit<PublishedContainer, 'endpoints'>;
 
@@ -66,11 +72,19 @@ export function routesOf(container: Container, version: Version, find: FindEndpo
       routes.problems.push(
         `Traefik ignores ${few(ignored.map((label) => quote(label, 200)))}: correct or remove it`,
       );
-    for (const protocol of protocolsOf(tree))
-      addProtocol(routes, { container, protocol, find }, tree[protocol]);
+    for (const protocol of protocolsOf(tree)) {
+      addMiddlewares(routes, protocol, tree[protocol]);
+      if (protocol === 'http' || needsService(tree[protocol]))
+        addRoutersAndServices(routes, { container, protocol, find }, tree[protocol]);
+    }
     for (const [name, settings] of named(tree['tls'], 'stores'))
       routes.definitions.push({ protocol: 'tls', kind: 'stores', name, settings });
-    return routes;
+    if (routes.definitions.length > MAX_DEFINITIONS)
+      throw new AppError(
+        'invalid_argument',
+        `its labels define more than ${String(MAX_DEFINITIONS)} routers, services and middlewares`,
+      );
+    return { ...routes, problems: routes.problems.slice(0, MAX_PROBLEMS) };
   } catch (reason) {
     if (!hasCode(reason, 'invalid_argument')) throw reason;
     return { definitions: [], problems: [`it has no routes, because ${reason.message}`] };
@@ -102,17 +116,23 @@ interface Context {
   readonly find: FindEndpoint;
 }
 
-function addProtocol(routes: ContainerRoutes, context: Context, section: unknown): void {
-  const { container, protocol } = context;
+function addMiddlewares(routes: ContainerRoutes, protocol: Protocol, section: unknown): void {
   for (const [name, settings] of named(section, 'middlewares')) {
-    const types = Object.keys(settings);
-    if (types.length === 1) routes.definitions.push({ protocol, kind: 'middlewares', name, settings });
-    else
-      routes.problems.push(
-        `the middleware ${name} is left out: it needs exactly one type, but has ${few(types) || 'none'}`,
-      );
+    const mistake = mistakeIn(settings);
+    // An empty one makes its routers fail. Without it, they would use the middleware of another container with this name.
+    routes.definitions.push({
+      protocol,
+      kind: 'middlewares',
+      name,
+      settings: mistake === null ? settings : {},
+    });
+    if (mistake !== null)
+      routes.problems.push(`the routers with the middleware ${name} serve nothing, because ${mistake}`);
   }
-  if (protocol !== 'http' && !needsService(section)) return;
+}
+
+function addRoutersAndServices(routes: ContainerRoutes, context: Context, section: unknown): void {
+  const { container, protocol } = context;
   const orDefault = (found: [string, JsonObject][]): [string, JsonObject][] =>
     found.length > 0 ? found : [[container.defaultName, {}]];
   const services = new Map(
@@ -136,6 +156,17 @@ function addProtocol(routes: ContainerRoutes, context: Context, section: unknown
   }
 }
 
+/** Null if Traefik can build the middleware. */
+function mistakeIn(middleware: JsonObject): string | null {
+  const types = Object.keys(middleware);
+  if (types.length !== 1) return `it needs exactly one type, but has ${few(types) || 'none'}`;
+  // Traefik 3.7.1 crashes without users, and then ignores all changes. A variable that is not set is enough.
+  const { users = [], usersFile = '' } = asObject(middleware['basicAuth']);
+  return 'basicAuth' in middleware && usersFile === '' && Array.isArray(users) && users.length === 0
+    ? 'it has no users: set basicauth.users'
+    : null;
+}
+
 /** Names of the Docker provider, and of Redis for users of traefik-kop, are now in the same file. */
 export function withoutProvider(reference: string): string {
   return reference.replace(/@(docker|redis)$/, '');
@@ -157,51 +188,46 @@ function routerOf(
   if (protocol === 'udp' || settings['rule']) return router;
   if (protocol === 'tcp' || container.defaultRule === '')
     return `the router ${name} is left out: give it the label ${container.prefix}${protocol}.routers.${name}.rule`;
-  return { ...router, settings: { ...router.settings, rule: container.defaultRule }, hasDefaultRule: true };
+  return {
+    ...router,
+    settings: { ...router.settings, rule: container.defaultRule },
+    isIncidental: service !== container.defaultName,
+  };
 }
 
 /** A text is the reason why there is no service. */
 function serviceOf(name: string, given: JsonObject, context: Context): Definition | string {
   const { container, protocol } = context;
   const { server: labels, ...balancer } = asObject(given['loadBalancer']);
-  const found: Server | string = container.serving
-    ? serverOf(asObject(labels), asObject(balancer['healthCheck']), context)
-    : {};
+  const checkPort = asObject(balancer['healthCheck'])['port'];
+  const found = container.serving ? serverOf(asObject(labels), checkPort, context) : {};
   if (typeof found === 'string') return `the service ${name} and its routers are left out: ${found}`;
-  const check = { ...asObject(balancer['healthCheck']), port: found.checkPort };
-  // Traefik refuses an empty group, so one that had only the port gets a default.
-  const healthCheck =
-    protocol === 'http' && Object.keys(check).length === 1 ? { ...check, followRedirects: true } : check;
-  const loadBalancer = { ...balancer, ...('healthCheck' in balancer && { healthCheck }) };
-  return { protocol, kind: 'services', name, settings: { ...given, loadBalancer }, server: found.server };
+  return { protocol, kind: 'services', name, settings: { ...given, loadBalancer: balancer }, ...found };
 }
 
-interface Server {
-  readonly server?: JsonObject;
-  /** The port for health checks, if that is not the port of the server. */
-  readonly checkPort?: unknown;
-}
+type Server = Pick<Definition, 'server' | 'check'>;
 
-function serverOf(labels: JsonObject, check: JsonObject, { protocol, find }: Context): Server | string {
+function serverOf(labels: JsonObject, checkPort: unknown, { protocol, find }: Context): Server | string {
   const { url, port, scheme, ...more } = labels;
-  if (url) return serverAtUrl(labels, check);
+  if (url) return serverAtUrl(labels, checkPort);
   const transport = protocol === 'udp' ? 'udp' : 'tcp';
   const found = find(transport, asText(port));
   if ('problem' in found) return found.problem;
-  const checked = check['port'] ? find(transport, JSON.stringify(check['port'])) : found;
+  const checked = checkPort ? find(transport, JSON.stringify(checkPort)) : found;
   if ('problem' in checked) return `for its health check, ${checked.problem}`;
   const address = hostPort(found.address, found.port);
   const server = protocol === 'http' ? { url: `${asText(scheme) || 'http'}://${address}` } : { address };
   // One invalid URL would cost the whole service, also the servers of other containers.
   if (!/^[a-z][a-z\d+.-]*$|^$/i.test(asText(scheme)))
     return `${quote(asText(scheme))} is no scheme: use http, https or h2c`;
-  return { server: { ...server, ...more }, ...(checked.port !== found.port && { checkPort: checked.port }) };
+  const check = checkPort ? { port: checked.port, isOfServer: checked.port === found.port } : undefined;
+  return { server: { ...server, ...more }, check };
 }
 
-function serverAtUrl({ port, scheme, ...server }: JsonObject, check: JsonObject): Server | string {
+function serverAtUrl({ port, scheme, ...server }: JsonObject, checkPort: unknown): Server | string {
   if (port || scheme) return 'server.url cannot be combined with server.port or server.scheme: remove one';
   const url = asText(server['url']);
   if (!/^[a-z][a-z\d+.-]*:\/\/[!-~]+$/i.test(url) || !URL.canParse(url))
     return 'server.url is not a valid URL: correct it';
-  return { server, ...(check['port'] !== undefined && { checkPort: check['port'] }) };
+  return { server, check: checkPort ? { port: checkPort, isOfServer: false } : undefined };
 }

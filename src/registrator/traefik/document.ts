@@ -100,16 +100,26 @@ class Names {
   /** Names that labels use with `@file`: they belong to another file of the user, which Traefik merges with ours. */
   readonly #reserved = new Set<string>();
   /** By name, and by name and host: one member of each variant. */
-  readonly #choices = new Map<string, readonly Member[]>();
-
+  readonly #choices = new Map<string, Map<string, readonly Member[]>>();
+  /** By name: the names that may have to be separated when its variants change. */
+  readonly #dependents = new Map<string, Set<string>>();
   readonly #lengths = new Map<Member, number>();
 
   constructor(members: readonly Member[]) {
     this.#members = Map.groupBy(members, ({ definition }) => keyOf(definition));
+    const depend = (dependent: string, on: string) =>
+      this.#dependents.set(on, (this.#dependents.get(on) ?? new Set([on])).add(dependent));
     for (const { definition } of members)
-      for (const { kind, name } of referencesOf(definition))
-        if (name.endsWith('@file'))
-          this.#reserved.add(keyOf({ ...definition, kind, name: name.slice(0, -'@file'.length) }));
+      for (const { kind, name } of referencesOf(definition)) {
+        const [from, to] = [keyOf(definition), keyOf({ protocol: definition.protocol, kind, name })];
+        depend(from, to);
+        if (kind === 'services') depend(to, from);
+        if (name.endsWith('@file')) this.#reserved.add(to.slice(0, -'@file'.length));
+      }
+  }
+
+  isReserved({ definition }: Member): boolean {
+    return this.#reserved.has(keyOf(definition));
   }
 
   /** For each name its variants, each with its members. */
@@ -119,17 +129,20 @@ class Names {
 
   /** A difference can cause another one in what refers to it, so this repeats until nothing changes. */
   separateVariants(): void {
-    const shared = [...this.#members.values()].filter((members) => members.length > 1);
-    for (let isChanged = true; isChanged;) {
-      const changes = shared.flatMap(byVariant).flatMap((equal) => {
+    const due = new Set(this.#members.keys());
+    for (const key of due) {
+      due.delete(key);
+      const members = this.#members.get(key) ?? [];
+      const changes = (members.length > 1 ? byVariant(members) : []).flatMap((equal) => {
         const byReferences = Map.groupBy(equal, (member) => this.#referencedVariants(member));
         const groups = byReferences.size > 1 ? byReferences : byRouters(equal);
         return groups.size > 1 ? [...groups] : [];
       });
-      for (const [difference, members] of changes)
-        for (const member of members) member.variant = digestOf([member.variant, difference]);
-      this.#choices.clear();
-      isChanged = changes.length > 0;
+      for (const [difference, group] of changes)
+        for (const member of group) member.variant = digestOf([member.variant, difference]);
+      if (changes.length === 0) continue;
+      this.#choices.delete(key);
+      for (const dependent of this.#dependents.get(key) ?? [key]) due.add(dependent);
     }
   }
 
@@ -164,14 +177,14 @@ class Names {
   }
 
   #variantsOf(key: string, node?: string): readonly Member[] {
-    const place = `${node ?? ''}/${key}`;
-    const known = this.#choices.get(place);
+    const choices = this.#choices.get(key) ?? new Map<string, readonly Member[]>();
+    const known = choices.get(node ?? '');
     if (known) return known;
     const members = (this.#members.get(key) ?? []).filter(
       ({ container }) => (node ?? container.node) === container.node,
     );
     const found = byVariant(members).flatMap((equal) => equal.slice(0, 1));
-    this.#choices.set(place, found);
+    this.#choices.set(key, choices.set(node ?? '', found));
     return found;
   }
 
@@ -187,14 +200,14 @@ function byVariant(members: readonly Member[]): Member[][] {
   return [...Map.groupBy(members, ({ variant }) => variant).values()];
 }
 
-/** The routers of its own container that lead to a service by a rule of the labels. */
+/** The routers of its own container that lead to a service. */
 function routersOf({ definition, siblings }: Member): Member[] {
   return [...siblings.values()].filter(
-    ({ definition: { protocol, kind, settings, hasDefaultRule } }) =>
+    ({ definition: { protocol, kind, settings, isIncidental } }) =>
       kind === 'routers' &&
       protocol === definition.protocol &&
       settings['service'] === definition.name &&
-      !hasDefaultRule,
+      !isIncidental,
   );
 }
 
@@ -292,10 +305,27 @@ function settingsOf(
   if (definition.kind !== 'services') return settings;
   const servers = equal.flatMap(({ definition: { server } }) => (server ? [server] : []));
   const distinct = new Map(servers.map((server) => [server['url'] ?? server['address'], server]));
+  const balancer = asObject(settings['loadBalancer']);
+  const healthCheck = healthCheckOf(balancer['healthCheck'], equal);
+  if (healthCheck === null) {
+    const problem = `${describe(definition)} has no health check, because its containers publish healthcheck.port at different ports: publish it at the same one, or use the health check of Docker`;
+    problems.push({ object: container.object, problem, expected: false });
+  }
   return {
     ...settings,
-    loadBalancer: { ...asObject(settings['loadBalancer']), servers: [...distinct.values()] },
+    loadBalancer: { ...balancer, healthCheck: healthCheck ?? undefined, servers: [...distinct.values()] },
   };
+}
+
+/** Traefik has one port for the health checks of all servers, or else uses that of each server. Null: neither fits. */
+function healthCheckOf(given: unknown, equal: readonly Member[]): unknown {
+  const checks = equal.flatMap(({ definition: { check } }) => (check ? [check] : []));
+  const [port, ...others] = new Set(checks.map((check) => check.port));
+  if (port === undefined) return given;
+  if (others.length === 0) return { ...asObject(given), port };
+  if (!checks.every(({ isOfServer }) => isOfServer)) return null;
+  // 0 means that of the server, and keeps the group from being empty.
+  return { ...asObject(given), port: 0 };
 }
 
 const describe = ({ kind, name }: Pick<Definition, 'kind' | 'name'>) =>
@@ -303,8 +333,14 @@ const describe = ({ kind, name }: Pick<Definition, 'kind' | 'name'>) =>
 
 /** Says what became of a name that has several variants. */
 function conflictsOf(variants: readonly (readonly Member[])[], names: Names): MergeProblem[] {
-  if (variants.length < 2) return [];
   const firsts = variants.flatMap((equal) => equal.slice(0, 1));
+  const [first] = firsts;
+  if (first && names.isReserved(first)) {
+    const { name } = first.definition;
+    const problem = `${describe(first.definition)} has the name ${names.finalName(first)}, because a label asks for ${name}@file: remove @file there, or rename one of them`;
+    return [{ object: first.container.object, problem, expected: false }];
+  }
+  if (variants.length < 2) return [];
   const requestsOf = ({ definition: { settings } }: Member) =>
     JSON.stringify([settings['rule'], settings['entryPoints'], settings['priority'], 'tls' in settings]);
   const byRequests = Map.groupBy(firsts, requestsOf);

@@ -41,6 +41,9 @@ const LIMITS = {
   returnMs: 15_000,
 };
 
+/** For each container. */
+const MAX_PROBLEMS = 10;
+
 /** Each instance has a directory beside the others, because Traefik also reads subdirectories. */
 function fileOf(instance: string): string {
   return path.join(instance === 'traefik' ? 'traefik' : `traefik-${instance}`, 'openebs.yml');
@@ -110,6 +113,8 @@ export class TraefikFiles {
 interface ReadContainer extends RoutedContainer {
   readonly value: string;
   readonly problems: readonly string[];
+  /** Without labels, a container has not asked for routes. */
+  readonly expected: boolean;
 }
 
 class TraefikFile {
@@ -192,10 +197,10 @@ class TraefikFile {
       }
       // The policy reports those of this host.
       const ofOthers = containers.filter(({ node }) => node !== this.#options.node);
-      const own = ofOthers.flatMap(({ object, problems: texts }) =>
-        texts.map((problem) => ({ object, problem, expected: false })),
+      const theirs = ofOthers.flatMap(({ object, problems: texts, expected }) =>
+        texts.map((problem) => ({ object, problem, expected })),
       );
-      this.#setProblems([...own, ...problems]);
+      this.#setProblems([...theirs, ...problems]);
     } catch (reason) {
       this.#written.stamp = '';
       const object = `file ${path.join(this.#options.directory.shown, fileOf(this.#instance))}`;
@@ -225,7 +230,14 @@ class TraefikFile {
       const problems = [
         'its value is not from this version of the policy: upgrade all hosts, or delete the key',
       ];
-      return { object: `key ${keys.routesOf(this.#instance)}${key}`, node, value, definitions: [], problems };
+      return {
+        object: `key ${keys.routesOf(this.#instance)}${key}`,
+        node,
+        value,
+        definitions: [],
+        problems,
+        expected: false,
+      };
     }
     const unknown = { problem: 'its host has not published an address: upgrade all hosts' };
     const routes = routesOf(
@@ -233,7 +245,13 @@ class TraefikFile {
       this.version,
       (transport, port) => container.endpoints[`${transport}/${port}`] ?? unknown,
     );
-    return { object: `container ${container.name} on ${container.host}`, node, value, ...routes };
+    return {
+      object: `container ${container.name} on ${container.host}`,
+      node,
+      value,
+      ...routes,
+      expected: Object.keys(container.labels).length === 0,
+    };
   }
 
   /** Changes when the file does. Does not open it, because a container may have put a pipe there. */
@@ -242,7 +260,10 @@ class TraefikFile {
     return found ? `${String(found.ino)} ${String(found.mtimeMs)} ${String(found.size)}` : 'missing';
   }
 
-  #setProblems(found: readonly Omit<Problem, 'policy'>[]): void {
+  #setProblems(all: readonly Omit<Problem, 'policy'>[]): void {
+    const found = [...Map.groupBy(all, ({ object }) => object).values()].flatMap((ofOne) =>
+      ofOne.toSorted((a, b) => Number(a.expected) - Number(b.expected)).slice(0, MAX_PROBLEMS),
+    );
     const policy = `${traefik.name}/${this.#instance}`;
     const known = new Set(this.problems.map(({ object, problem }) => `${object} ${problem}`));
     for (const { object, problem, expected } of found)

@@ -17,6 +17,7 @@ interface Part {
 /** YAML allows 1,024 characters for a name, and the escape of one character takes six. */
 export const MAX_NAME = 150;
 const MAX_DEPTH = 24;
+const MAX_MIDDLEWARES = 50;
 /** Traefik reads labels that begin like this, and ignores all others. */
 const READ = /^(enable$|docker\.|http|tcp|udp|tls\.stores\.default)/i;
 
@@ -147,6 +148,8 @@ function readValue(part: Part, kind: keyof typeof valueTypes): unknown {
   const { read, wanted } = valueTypes[kind];
   const value = read(textOf(part));
   if (value === undefined) throw wrong(part, `its value must be ${wanted}, not ${quote(part.value ?? '')}`);
+  if (Array.isArray(value) && /^middlewares$/i.test(part.name) && value.length > MAX_MIDDLEWARES)
+    throw wrong(part, `it has more than ${String(MAX_MIDDLEWARES)} middlewares`);
   return value;
 }
 

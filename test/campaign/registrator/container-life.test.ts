@@ -40,14 +40,15 @@ it('replicas with one SERVICE_ID are all registered, and keep their IDs during a
   const { etcd, registrator } = await lab.begin(context);
   const same = registrator();
   const first = await same.start();
-  for (const name of ['a', 'b', 'c']) await lab.up(name, ...published('shop'), '-e', 'SERVICE_ID=one');
+  for (const name of ['first', 'second', 'third'])
+    await lab.up(name, ...published('shop'), '-e', 'SERVICE_ID=one');
   await lab.up('run', ...published('shop'), '-l', 'com.docker.compose.oneoff=True');
   await waitForNames(etcd, 'shop', 'shop', 'shop');
   const before = await services(etcd);
   await first.kill();
   await (await same.start()).ready();
   expect(await services(etcd)).toEqual(before);
-  await lab.host.ok('stop', 'a');
+  await lab.host.ok('stop', 'first');
   await waitForNames(etcd, 'shop', 'shop');
   expect(await services(etcd)).toContain('shop/one');
 });

@@ -2,13 +2,14 @@
  * Follows docs/dns.md, docs/caddy.md and docs/haproxy.md on two hosts, with the commands and configurations of these pages. Caddy
  * runs on the first host and HAProxy on the second. Lab hosts have no systemd, so the test starts the programs itself.
  */
-import { existsSync, readFileSync } from 'node:fs';
+import { existsSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { condaProgram, whyNoConda } from '../../support/conda.js';
 import { consulProgram, whyNoConsul } from '../../support/consul.js';
 import { waitFor } from '../../support/exec.js';
 import { type LabHost, type LabProcess, startLabHost } from '../../support/lab.js';
+import { blockOf } from '../../support/pages.js';
 import { webServer } from '../../support/web.js';
 
 const CADDY = '/usr/bin/caddy';
@@ -23,14 +24,6 @@ for (const reason of [whyNoProxies, whyNoConsul, whyNoConda])
   if (reason !== null) console.warn(`SKIPPED: ${reason}`);
 
 const fileOf = (path: string) => fileURLToPath(new URL(`../../../${path}`, import.meta.url));
-
-/** The one code block of a page that contains the text. */
-function blockOf(page: string, text: string): string {
-  const blocks = readFileSync(fileOf(`docs/${page}.md`), 'utf8').matchAll(/^```\w+\n([^]*?)^```$/gm);
-  const found = Array.from(blocks, ([, block = '']) => block).filter((block) => block.includes(text));
-  expect(found, `blocks with "${text}" in docs/${page}.md`).toHaveLength(1);
-  return found[0]!;
-}
 
 /** A host, and the page of the proxy that runs on it. */
 interface Site {

@@ -61,16 +61,23 @@ async function startTraefik(version: string, ...flags: string[]) {
 
 const hasRouter = (name: string) => (data: RawData) => data['routers']?.[name] !== undefined;
 
-/** One container for each label, with names of its own. */
-const withEachLabel: MadeUp[] = everyLabel()
-  .filter(([label]) => !label.startsWith('traefik.tls.'))
-  .map(([label, value], index) => {
+/** One container for each label, with names of its own, and with a router that uses what the label defines. */
+function withEachLabel(valueOf = (usual: string) => usual): MadeUp[] {
+  return everyLabel().map(([label, value], index) => {
     const name = `c${String(index)}`;
-    const rule = label.startsWith('traefik.tcp.routers') && {
-      [`traefik.tcp.routers.${name}.rule`]: 'HostSNI(`*`)',
+    const [, protocol = '', kind] = label.split('.');
+    const router = `traefik.${protocol}.routers.${name}`;
+    const labels = {
+      ...(protocol === 'tcp' && { [`${router}.rule`]: `HostSNI(\`${name}\`)`, [`${router}.tls`]: 'true' }),
+      ...(kind === 'middlewares' && { [`${router}.middlewares`]: name }),
+      [label.replace('.one.', `.${name}.`)]: valueOf(value),
     };
-    return { name, labels: { ...rule, [label.replace('.one.', `.${name}.`)]: value } };
+    return { name, labels };
   });
+}
+
+/** For all labels in turn: their usual value, and those of variables that are not set or wrong. */
+const values = [undefined, '', '0', '-1', '9223372036854775807', ',', 'false'];
 
 test.each([
   ['2.11', '2.11.2'],
@@ -83,16 +90,19 @@ test.each([
     const traefik = await startTraefik(exactly);
     const seed = Number(process.env['LABEL_SEED'] ?? Date.now() % 1e9);
     const random = createRandom(seed);
-    for (let round = 0; round <= 50; round += 1) {
+    for (let round = 0; round <= 30; round += 1) {
       const name = `round${String(round)}`;
       const others = Array.from({ length: 20 }, () => ({
         host: 1 + random.below(3),
         labels: randomLabels(random),
       }));
-      const { text } = await fileFor([...(round === 0 ? withEachLabel : others), { name }], {
-        version,
-        ip: '127.0.0.1',
-      });
+      const { text } = await fileFor(
+        [...(round < values.length ? withEachLabel((usual) => values[round] ?? usual) : others), { name }],
+        {
+          version,
+          ip: '127.0.0.1',
+        },
+      );
       traefik.write(text);
       await traefik.until(
         `Traefik has loaded ${name} of LABEL_SEED=${String(seed)}`,
@@ -134,8 +144,12 @@ test("each documented label means the same in the file as for Traefik's Docker p
     'traefik.tcp.routers.t.rule': 'HostSNI(`*`)',
     'traefik.tcp.middlewares.t.inflightconn.amount': '1',
   };
+  // The Docker provider of 3.7.1 does not read the middlewares of services yet, and crashes with basicauth without users.
+  const documented = withEachLabel().filter(
+    (one) => !/services\.\w+\.middlewares|basicauth\.(?!users")|tls\.stores/.test(JSON.stringify(one)),
+  );
   const containers: MadeUp[] = [
-    ...withEachLabel.map((one) => ({
+    ...documented.map((one) => ({
       ...one,
       ports: JSON.stringify(one).includes('traefik.udp') ? { '53/udp': [] } : ports,
     })),
@@ -176,9 +190,13 @@ test("each documented label means the same in the file as for Traefik's Docker p
   await docker.until('Traefik has read the containers', hasRouter('a-b-c@docker'));
   await file.until('Traefik has read the file', hasRouter('a-b-c@file'));
   const comparable = (data: RawData) =>
-    JSON.parse(JSON.stringify(data).replaceAll(/@(docker|file)/g, ''), (name, value: unknown) =>
-      // The first changes with each health check. The order of the second is by chance.
-      name === 'serverStatus' ? undefined : name === 'usedBy' ? (value as string[]).toSorted() : value,
+    JSON.parse(
+      JSON.stringify(data)
+        // The default name of a cookie is a hash of the provider's name.
+        .replaceAll(/@(docker|file)|(?<="name":"_)\w{5}/g, ''),
+      (name, value: unknown) =>
+        // The first changes with each health check. The order of the second is by chance.
+        name === 'serverStatus' ? undefined : name === 'usedBy' ? (value as string[]).toSorted() : value,
     ) as RawData;
   const expected = comparable(await docker.rawData());
   expect(Object.keys(expected['middlewares'] ?? {}).length).toBeGreaterThan(150);

@@ -106,6 +106,15 @@ withTraefik('Traefik also reads a file of the user, and follows changes beside i
   const denied = `${shopOn(two)}      traefik.http.routers.shop.middlewares: deny@file\n      traefik.http.routers.shop.priority: '1000'\n`;
   await compose(two, 'shop', denied, 'up', '-d');
   await waitForAnswers('Forbidden');
+  await compose(
+    two,
+    'shop',
+    `${denied.replace('@file', '')}      traefik.http.middlewares.deny.compress: 'true'\n`,
+    'up',
+    '-d',
+  );
+  await waitFor('the file has the middleware of the label', () => fileOn(one).includes('"compress"'));
+  await waitForAnswers('Forbidden');
   await compose(two, 'shop', denied, 'down');
   await waitForAnswers('alone', 'one');
   await compose(one, 'traefik', file, 'down');

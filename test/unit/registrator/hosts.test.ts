@@ -2,6 +2,7 @@
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import type { BuiltInName } from '../../../src/config/values.js';
 import type { EventListener } from '../../../src/docker/docker-event.js';
@@ -78,7 +79,8 @@ function createHost(number: number, policies: Record<string, string> = {}) {
         objects: {
           list: (_ctx, kind) =>
             Promise.resolve(kind === 'container' ? [...containers.keys()] : kind === 'daemon' ? [id] : []),
-          inspect(_ctx, kind, name) {
+          async inspect(_ctx, kind, name) {
+            if (name === 'c1') await delay(100);
             const found = kind === 'daemon' ? {} : (containers.get(name) ?? null);
             return found instanceof AppError ? Promise.reject(found) : Promise.resolve(found);
           },
@@ -138,6 +140,18 @@ describe('replicas', () => {
     await expect.poll(() => below('/s/shop/')).toEqual({ id: '10.0.0.2:4' });
     two.set('d', null);
     await expect.poll(() => below('/s/')).toEqual({});
+  });
+
+  it('keep their keys during a restart, whichever is inspected first', async () => {
+    const [one, two] = [createHost(1), createHost(2)];
+    for (const port of [1, 2, 3]) one.set(`c${String(port)}`, at(port, shop));
+    two.set('d', at(4, shop));
+    const registrators = [await one.start('services'), await two.start('services')];
+    await expect.poll(async () => Object.keys(await below('/s/'))).toHaveLength(4);
+    const before = await state.range(ctx, '/s/');
+    for (const registrator of registrators) await registrator.close('hand-over');
+    for (const host of [one, two]) await host.start('services');
+    expect(await state.range(ctx, '/s/')).toEqual(before);
   });
 
   it('with one name are all registered on hosts with one name', async () => {

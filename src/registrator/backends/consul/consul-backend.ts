@@ -74,7 +74,12 @@ export class ConsulBackend extends StoreBackend {
     this.#tokenDigest = this.#options.agent.tokenDigest;
     const all = due.includes(ALL) ? [...this.wanted.keys(), ...this.#leftovers(services)] : [];
     const changed = new Set([...due, ...all].filter((key) => key !== ALL));
-    await eachOf([...changed], SIDE_BY_SIDE, (key) => this.#updateService(ctx, key, services));
+    const sourceOf = (key: string) => services.get(serviceIdOf(key) ?? '')?.meta[marks.source];
+    await eachOf(
+      [...changed].filter((key) => !this.isTooEarly(key, sourceOf(key))),
+      SIDE_BY_SIDE,
+      (key) => this.#updateService(ctx, key, services),
+    );
   }
 
   /**

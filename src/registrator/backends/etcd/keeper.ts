@@ -84,6 +84,12 @@ export class ClaimKeeper extends StoreBackend {
 
   /** A full store still accepts deletes, so removals come first. */
   protected async update(ctx: Ctx, due: readonly string[]): Promise<void> {
+    // Whether a fallback is wanted follows from its main key, and has to be known before anything is removed.
+    for (const key of due) {
+      const wanted = this.wanted.get(key);
+      const seen = wanted?.onTaken && this.#view.stateOf(key);
+      if (seen) this.#updateConflict(key, seen, wanted);
+    }
     const isWanted = (key: string) => Number(Boolean(this.wanted.get(key)));
     const sorted = due.toSorted((a, b) => isWanted(a) - isWanted(b));
     for (let from = 0; from < sorted.length; from += BATCH_KEYS)
@@ -107,14 +113,18 @@ export class ClaimKeeper extends StoreBackend {
   #plan(key: string, seen: KeyState): KeyUpdate {
     const { owner } = this.#options;
     const own = seen.claims.find((claim) => claim.owner === owner);
-    const isKept = !this.wanted.has(key) && own !== undefined && this.keeps(own.source);
-    const wanted = isKept ? own : (this.wanted.get(key) ?? null);
+    const wanted = own && this.#stays(key, own.source) ? own : (this.wanted.get(key) ?? null);
     // Its owners may just be starting.
     if (!wanted && isAbandoned(seen) && !this.isComplete) return NOTHING_TO_DO;
     const update = planKeyUpdate(key, wanted, seen, owner);
     this.#updateProblems(key, seen, wanted, update);
     if (!wanted && !update.transaction) this.forgetRemoved(key);
     return update;
+  }
+
+  /** True if the claim of an earlier process stays as it is. */
+  #stays(key: string, source: string): boolean {
+    return this.wanted.has(key) ? this.isTooEarly(key, source) : this.keeps(source);
   }
 
   #updateConflict(key: string, { claims }: KeyState, wanted: WantedValue | null): void {

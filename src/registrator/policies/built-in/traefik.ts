@@ -10,7 +10,7 @@ import { keys } from '../../../state/keys.js';
 import { type Endpoint, type PublishedContainer, routesOf } from '../../traefik/container-routes.js';
 import { MAX_NAME, readBoolean } from '../../traefik/labels.js';
 import { versions } from '../../traefik/options.js';
-import type { PolicyDefinition, Remarks, Subject } from '../policy.js';
+import type { PolicyDefinition, PortOfSubject, Remarks, Subject } from '../policy.js';
 import {
   addressOn,
   boundAddress,
@@ -83,21 +83,15 @@ export const traefik: PolicyDefinition<TraefikConfig> = {
 };
 
 function publish(subject: Subject, given: TraefikConfig, remarks: Remarks): PublishedContainer | null {
-  const prefix = given.labelPrefix === '' ? 'traefik.' : `${given.labelPrefix}.traefik.`;
-  const own = Object.entries(subject.labels).filter(([name]) =>
-    name.toLowerCase().startsWith(prefix.toLowerCase()),
-  );
-  const labels = Object.fromEntries(own.map(([name, value]) => [name.slice(prefix.length), value]));
-  const flag = (wanted: string) =>
-    Object.entries(labels).find(([name]) => name.toLowerCase() === wanted)?.[1];
-  const staysWhenStopped = readBoolean(flag('docker.allownonrunning') ?? '') === true;
-  if (subject.container?.running !== true && !staysWhenStopped) return null;
-  if (!isSelected(subject, given, { prefix, enable: flag('enable'), hasLabels: own.length > 0 }, remarks))
+  const own = ownLabels(subject, given);
+  const { prefix, labels, staysWhenStopped } = own;
+  if (!(subject.container?.running === true || staysWhenStopped) || !isSelected(subject, given, own, remarks))
     return null;
   const notServing = whyNotServing(subject, given);
-  if (notServing !== null) remarks.expected(notServing);
-  if (notServing !== null && (isOneOff(subject.labels) || !(given.allowEmptyServices || staysWhenStopped)))
-    return null;
+  if (notServing !== null) {
+    remarks.expected(notServing);
+    if (isOneOff(subject.labels) || !(given.allowEmptyServices || staysWhenStopped)) return null;
+  }
   if (JSON.stringify(labels).length > MAX_CHARS) {
     remarks.problem(
       `it has no routes, because its labels ${prefix}* have more than ${String(MAX_CHARS)} characters: shorten them`,
@@ -114,17 +108,27 @@ function publish(subject: Subject, given: TraefikConfig, remarks: Remarks): Publ
   return withEndpoints({ ...about, ...defaultsOf(subject, given) }, subject, given, remarks);
 }
 
+/** The labels for this instance of the policy, without their prefix. */
+function ownLabels(subject: Subject, { labelPrefix }: TraefikConfig) {
+  const prefix = labelPrefix === '' ? 'traefik.' : `${labelPrefix}.traefik.`;
+  const own = Object.entries(subject.labels)
+    .filter(([name]) => name.toLowerCase().startsWith(prefix.toLowerCase()))
+    .map(([name, value]) => [name.slice(prefix.length), value] as const);
+  const valueOf = (wanted: string) => own.find(([name]) => name.toLowerCase() === wanted)?.[1];
+  const staysWhenStopped = readBoolean(valueOf('docker.allownonrunning') ?? '') === true;
+  return { prefix, labels: Object.fromEntries(own), enable: valueOf('enable'), staysWhenStopped };
+}
+
 function isSelected(
-  { labels }: Subject,
+  subject: Subject,
   { exposedByDefault, constraint }: TraefikConfig,
-  { prefix, enable, hasLabels }: { prefix: string; enable: string | undefined; hasLabels: boolean },
+  { prefix, enable, labels }: ReturnType<typeof ownLabels>,
   remarks: Remarks,
 ): boolean {
-  const [label, value] = splitPair(constraint);
   // The plugin's own containers serve volumes and etcd.
-  if (!hasLabels && (!exposedByDefault || 'openebs.role' in labels)) return false;
-  if (constraint !== '' && !(labels[label] ?? '').split(',').some((one) => one.trim() === value))
-    remarks.expected(`it does not have the label ${constraint}`);
+  if (Object.keys(labels).length === 0 && (!exposedByDefault || 'openebs.role' in subject.labels))
+    return false;
+  if (!meets(subject, constraint)) remarks.expected(`it does not have the label ${constraint}`);
   else if (enable === undefined && !exposedByDefault)
     remarks.problem(
       `it has labels for Traefik, but no routes: add the label ${prefix}enable=true, or ${prefix}enable=false`,
@@ -132,6 +136,16 @@ function isSelected(
   else if (readBoolean(enable ?? '') === false) remarks.expected(`it has the label ${prefix}enable=false`);
   else return true;
   return false;
+}
+
+function meets({ labels }: Subject, constraint: string): boolean {
+  const [label, value] = splitPair(constraint);
+  return (
+    constraint === '' ||
+    asText(labels[label])
+      .split(',')
+      .some((one) => one.trim() === value)
+  );
 }
 
 /** The service `web` of the Compose project `shop` has the name `web-shop`. */
@@ -173,26 +187,30 @@ function withEndpoints(
 /** @param label the container's port; empty: its lowest one */
 function endpointOf(subject: Subject, given: TraefikConfig, transport: string, label: string): Endpoint {
   const wanted = Number(label);
-  if (label !== '' && !(/^\d+$/.test(label) && wanted >= 1 && wanted <= 65_535))
+  if (!/^$|^[1-9]\d*$/.test(label) || wanted > 65_535)
     return { problem: `${quote(label)} is no port: use a number from 1 to 65535` };
   const host = given.ip || subject.node.address;
-  const mode = asText(asObject(subject.inspect['HostConfig'])['NetworkMode']);
-  // With container:X, this policy does not see what X publishes.
-  const usesHostPort = mode === 'host' || mode.startsWith('container:');
   const ports = (subject.container?.ports ?? []).filter(({ protocol }) => protocol === transport);
-  if (given.network === '' && !usesHostPort) return publishedEndpoint(ports, wanted, host, transport);
-  const address = usesHostPort ? host : addressOn(subject, given.network);
-  if (address === '')
-    return { problem: usesHostPort ? NO_HOST_ADDRESS : notOnNetwork(subject, given.network) };
+  // With container:X, this policy does not see what X publishes.
+  if (/^host$|^container:/.test(asText(asObject(subject.inspect['HostConfig'])['NetworkMode'])))
+    return host === '' ? { problem: NO_HOST_ADDRESS } : directEndpoint(ports, wanted, host);
+  if (given.network === '') return publishedEndpoint(ports, wanted, host, transport);
+  const address = addressOn(subject, given.network);
+  return address === ''
+    ? { problem: notOnNetwork(subject, given.network) }
+    : directEndpoint(ports, wanted, address);
+}
+
+/** @param wanted 0: the lowest exposed port */
+function directEndpoint(ports: readonly PortOfSubject[], wanted: number, address: string): Endpoint {
   const port = wanted || ports[0]?.port;
-  return port
-    ? { address, port }
-    : { problem: 'the container exposes no port: set the label loadbalancer.server.port of the service' };
+  const problem = 'the container exposes no port: set the label loadbalancer.server.port of the service';
+  return port ? { address, port } : { problem };
 }
 
 /** @param wanted a port of the container, or else of the host, as in labels for traefik-kop; 0: the lowest published one */
 function publishedEndpoint(
-  ports: NonNullable<Subject['container']>['ports'],
+  ports: readonly PortOfSubject[],
   wanted: number,
   host: string,
   transport: string,

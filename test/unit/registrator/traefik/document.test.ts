@@ -123,6 +123,14 @@ describe('the labels of one container', () => {
     expect([Object.keys(document.http ?? {}), problems]).toEqual([['middlewares', 'routers'], []]);
   });
 
+  it('give no middleware that asks for a password without users, which crashes Traefik', async () => {
+    const { document, problems } = await fileFor([{ labels: http('middlewares.auth.basicauth.users=') }]);
+    expect([document.http?.middlewares, problems]).toEqual([
+      { auth: {} },
+      [expect.stringContaining('no users')],
+    ]);
+  });
+
   it('cannot set what only files may set', async () => {
     const labels = {
       ...http('services.s.weighted.services[0].name=x'),
@@ -222,6 +230,45 @@ describe('several containers', () => {
       b: both,
     });
     expect((await serversOf([app(1, 'routers.r.rule=a'), app(2)]))['a']).toEqual([one, two]);
+  });
+
+  it('with one name stay apart if only one of them has a rule', async () => {
+    expect(await serversOf([{ labels: http('routers.r.rule=a') }, { host: 2 }])).toEqual({
+      a: [one],
+      'Host(`web`)': [two],
+    });
+  });
+
+  it('are balanced wherever the port for their health check is published', async () => {
+    const balancerFor = async (checked: string, ...published: [number, number][]) => {
+      const labels = { ...port('80'), ...http(`services.s.loadbalancer.healthcheck.port=${checked}`) };
+      const replicas = published.map(([main, check], host) => ({
+        host,
+        labels,
+        ports: { '80/tcp': [`:${String(main)}`], '81/tcp': [`:${String(check)}`] },
+      }));
+      const { document, problems } = await fileFor(replicas);
+      const { healthCheck, servers } = document.http?.services?.['s']?.['loadBalancer'] as {
+        healthCheck: unknown;
+        servers: unknown[];
+      };
+      return [healthCheck, servers.length, problems.length];
+    };
+    expect(await balancerFor('81', [1, 9], [2, 9])).toEqual([{ port: 9 }, 2, 0]);
+    expect(await balancerFor('80', [1, 8], [2, 9])).toEqual([{ port: 0 }, 2, 0]);
+    expect(await balancerFor('81', [1, 8], [2, 9])).toEqual([undefined, 2, 1]);
+  });
+
+  it('never get the middleware of another one because their own is wrong', async () => {
+    const wrong = app(
+      1,
+      'routers.r.middlewares=m',
+      'middlewares.m.basicauth.users=x',
+      'middlewares.m.compress=true',
+    );
+    const { routers, middlewares } =
+      (await fileFor([wrong, app(2, 'middlewares.m.compress=true')])).document.http ?? {};
+    expect(middlewares?.[String(routers?.['r']?.['middlewares'])]).toEqual({});
   });
 
   it('keep their own passwords, also behind equal chains', async () => {
