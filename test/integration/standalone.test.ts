@@ -1,5 +1,5 @@
 /** Runs the stand-alone registrator with a fake engine and real stores, and checks its health, metrics and errors. */
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { copyFileSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
@@ -149,9 +149,11 @@ describe('a stand-alone registrator that uses an etcd with TLS', () => {
     };
   }
 
-  it('registers the engine with a valid client certificate', async () => {
-    const { etcd, settings } = await startSecure();
-    const alone = await start(settings);
+  it('registers the engine with a valid client certificate, also if that replaces another one later', async () => {
+    const { etcd, settings, other } = await startSecure();
+    const alone = await start(other);
+    await waitForOutput(alone, /TLS connection fails/);
+    for (const name of ['ETCD_CERT_FILE', 'ETCD_KEY_FILE']) copyFileSync(settings[name]!, other[name]!);
     await alone.ready();
     const made = await ensureCertificates(join(directory, 'own'), { addresses: [] });
     const state = createEtcdState({
@@ -203,6 +205,8 @@ describe('a stand-alone registrator that uses an etcd with passwords', () => {
     await waitForOutput(wrong, /refuses the password of user registrator/);
     expect(await ask(wrong, '/readyz')).toEqual([503, 'not everything is registered yet\n']);
     expect(wrong.output()).not.toContain('"wrong"');
+    password('wrong', 'right');
+    await wrong.ready();
     await registrator.end();
 
     const nobody = await start(settings);
@@ -226,6 +230,32 @@ describe('a stand-alone registrator that uses an etcd with passwords', () => {
 });
 
 describe.skipIf(whyNoConsul !== null)('a stand-alone registrator that uses a Consul agent', () => {
+  it('is not ready while Consul refuses its token, and finds a new one in the file', async () => {
+    const master = '7c1e1d47-1f9b-4d5c-a1a2-3b7c0d1e2f30';
+    await using consul = await startConsul({
+      acl: { enabled: true, default_policy: 'deny', tokens: { master, agent: master } },
+    });
+    const world = await startFakeContainers(1);
+    const file = join(directory, 'token');
+    writeFileSync(file, master);
+    registrator = createRegistrator({
+      DOCKER_SOCKET: world.engine.socketPath,
+      CONSUL_ADDRESS: consul.address,
+      CONSUL_TOKEN_FILE: file,
+    });
+    const alone = await registrator.start();
+    await alone.ready();
+    writeFileSync(file, master.replace('7c', '00'));
+    world.engine.emit(world.event('start', world.add()));
+    await expect
+      .poll(() => ask(alone, '/readyz'), { timeout: 30_000 })
+      .toEqual([503, expect.stringContaining('ACL not found')]);
+    expect(await alone.stats()).toMatchObject({ problems: [{ object: 'consul' }] });
+    writeFileSync(file, `${master}\n`);
+    await expect.poll(() => ask(alone, '/readyz'), { timeout: 30_000 }).toEqual([200, 'ready\n']);
+    await world.engine.close();
+  });
+
   it('shows and registers services, and only needs the address of the agent', async () => {
     await using consul = await startConsul();
     const { engine: host } = await startFakeContainers(2);

@@ -60,7 +60,11 @@ export interface RegistryStats {
 
 /** A registrator with its settings. Each start is a new process with the same settings. */
 export interface Registrator {
-  readonly policies: { write(name: string, content: string): void; remove(name: string): void };
+  readonly policies: {
+    readonly directory: string;
+    write(name: string, content: string): void;
+    remove(name: string): void;
+  };
   /** Settings with an empty value are left out. */
   start(more?: Settings): Promise<RegistratorProcess>;
   /** Runs another command of the program and waits for its end. */
@@ -83,6 +87,7 @@ export function createRegistrator(
       .flatMap(([name, value]) => [`--${name.toLowerCase().replaceAll('_', '-')}`, value]);
   return {
     policies: {
+      directory: policies,
       write(name, content) {
         mkdirSync(dirname(join(policies, name)), { recursive: true });
         writeFileSync(join(policies, name), content);

@@ -1,14 +1,20 @@
-/** What people do with containers, on a real engine: image IDs, replicas, slow stops, and inspections that hang. */
+/** What people do with containers, on a real engine: image IDs, replicas, slow stops, names in DNS, and inspections that hang. */
+import { spawn } from 'node:child_process';
+import { Resolver } from 'node:dns/promises';
 import { once } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { createServer, request } from 'node:http';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, expect, it, onTestFinished } from 'vitest';
+import { condaProgram, whyNoConda } from '../../support/conda.js';
 import type { TestEtcd } from '../../support/etcd.js';
 import { waitFor } from '../../support/exec.js';
+import { freePort } from '../../support/free-ports.js';
 import { historyOf, keysIn, revisionOf } from '../../support/registrator.js';
 import { published, registratorLab } from '../../support/registrator-lab.js';
+
+if (whyNoConda !== null) console.warn(`SKIPPED, the test with CoreDNS: ${whyNoConda}`);
 
 const lab = registratorLab('habits');
 const SERVICES = '/openebs/services/';
@@ -94,6 +100,51 @@ it.for(['before', 'after'])(
     await stopping;
     await lab.host.ok('start', 'slow');
     await waitForNames(etcd, 'slow');
+  },
+);
+
+it.skipIf(whyNoConda !== null)(
+  'CoreDNS answers for each name with all its containers, and with no others',
+  async (context) => {
+    const { etcd, registrator } = await lab.begin(context);
+    const one = registrator();
+    one.policies.write('services.json', '{"layout":"skydns","domain":"test","internal":true}');
+    one.policies.write('skydns.json', '{"domain":"test"}');
+    one.policies.write(
+      'kv.js',
+      'export const container = ({ name }) => ({ [`traefik/http/routers/${name}/service`]: name });',
+    );
+    await one.start();
+    const port = String(await freePort());
+    one.policies.write(
+      'Corefile',
+      `test:${port} {\n bind 127.0.0.1\n etcd {\n endpoint ${etcd.endpoint}\n }\n}`,
+    );
+    const server = spawn(
+      await condaProgram('coredns', '1.8.4'),
+      ['-conf', join(one.policies.directory, 'Corefile')],
+      { stdio: 'ignore' },
+    );
+    onTestFinished(() => void server.kill('SIGKILL'));
+    const up = async (name: string, ...options: string[]) =>
+      lab.host.ok('inspect', '--format', '{{.NetworkSettings.IPAddress}}', await lab.up(name, ...options));
+    const service = (name: string) => ['--expose', '80', '-e', `SERVICE_NAME=${name}`];
+    const expected = {
+      app: [await up('app', ...service('app'))],
+      'client.app': [await up('client', ...service('client.app'))],
+      rabbit: [
+        await up('r1', '-h', 'rabbit'),
+        await up('r2', '-h', 'rabbit'),
+        await up('r3', ...service('rabbit')),
+      ],
+    };
+    const resolver = new Resolver({ timeout: 1000, tries: 1 });
+    resolver.setServers([`127.0.0.1:${port}`]);
+    for (const [name, addresses] of Object.entries(expected).toReversed())
+      await expect
+        .poll(async () => new Set(await resolver.resolve4(`${name}.test`)), { timeout: 60_000 })
+        .toEqual(new Set(addresses));
+    expect((await keysIn(etcd)).get('traefik/http/routers/app/service')?.value).toBe('app');
   },
 );
 
