@@ -36,7 +36,7 @@ export interface Answers {
 }
 
 /** No other host delays a call for longer. */
-const PATIENCE_MS = 1800;
+export const PATIENCE_MS = 1800;
 const SIZES_MS = 60_000;
 const VERSIONS_MS = 60_000;
 /** One command consists of several calls. Only the first one waits for a host that does not answer. */

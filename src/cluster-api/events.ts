@@ -3,11 +3,11 @@ import { hash } from 'node:crypto';
 import { once } from 'node:events';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { EngineHost } from '../cluster/engines/engines.js';
-import type { Ctx } from '../context.js';
+import { type Ctx, withDeadline } from '../context.js';
 import { linesOf } from '../lib/lines.js';
 import { RecentMap } from '../lib/recent-map.js';
 import { sleep } from '../lib/sleep.js';
-import type { EngineClient } from './engine-client.js';
+import { type EngineClient, PATIENCE_MS } from './engine-client.js';
 import type { Lookup } from './lookup.js';
 import type { ApiRequest } from './request.js';
 
@@ -55,11 +55,12 @@ function eventsSince({ query, version }: ApiRequest, since: string | null) {
 /** All events of the past, in the order of time. */
 async function sendPast(ctx: Ctx, merging: Merging, first: IncomingMessage): Promise<void> {
   const { client, request, response } = merging;
+  const limited = withDeadline(ctx, PATIENCE_MS);
   const lists = client.hosts().map(async (host) => {
     const events: { readonly time: bigint; readonly line: string }[] = [];
     try {
       const isOwn = host.peer === null;
-      const stream = isOwn ? first : await client.stream(ctx, host, eventsSince(request, null));
+      const stream = isOwn ? first : await client.stream(limited, host, eventsSince(request, null));
       for await (const line of linesOf(stream, MAX_LINE_CHARS)) {
         const time = BigInt(/"timeNano":(\d+)/.exec(line ?? '')?.[1] ?? 0);
         if (line !== null) events.push({ time, line: withHost(merging, host, line) });
@@ -88,7 +89,8 @@ async function followAll(ctx: Ctx, merging: Merging, first: IncomingMessage): Pr
     }
     if (isEndless) await sleep(PACE_MS, ctx.signal);
   } while (isEndless && !ctx.signal.aborted);
-  await Promise.all(following.values());
+  await following.get(client.own().node);
+  await Promise.race([Promise.all(following.values()), sleep(PATIENCE_MS, ctx.signal)]);
 }
 
 /** The events of one host. */
