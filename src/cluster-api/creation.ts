@@ -40,7 +40,9 @@ export async function createObject(
     return client.ask(ctx, await hostFor(ctx, deps, request, spec), toEngine(request, body));
   const host = await projects.find(ctx, project);
   const answer = await client.ask(ctx, host ?? client.own(), toEngine(request, body));
-  if (host === null) projects.noteNew(project, { collection: request.collection, body }, answer);
+  // Whoever creates a volume by hand may fill it before the project starts, so it must not be replaced by an empty one.
+  const isByHand = request.collection === 'volumes' && isDockerCommand(request);
+  if (host === null && !isByHand) projects.noteNew(project, { collection: request.collection, body }, answer);
   return answer;
 }
 

@@ -128,10 +128,12 @@ export class Projects {
     { collection, body }: Pick<NewObject, 'collection' | 'body'>,
     answer: HttpAnswer,
   ): void {
-    const { Driver, Id, Labels, Name } = asObject(parseJson(answer.text));
+    const { Driver, Id, Labels, Name, Options } = asObject(parseJson(answer.text));
     // The engine also answers with a volume that existed before. Volumes of other drivers are on all hosts.
     const isVolume = Driver === 'local' && asObject(Labels)[PROJECT_LABEL] === project;
-    if (answer.status !== 201 || (collection === 'volumes' && !isVolume)) return;
+    // Such a volume is a directory or a disk of this host. The device of NFS or CIFS names a server: `:/path`, `//server/share`.
+    const isOfThisHost = /^\/(?!\/)/.test(asText(asObject(Options)['device']));
+    if (answer.status !== 201 || (collection === 'volumes' && (!isVolume || isOfThisHost))) return;
     const name = asText(Name ?? asObject(parseJson(body))['Name']);
     const id = asText(Id ?? Name);
     if (this.isNew(project, id)) return;

@@ -85,7 +85,7 @@ async function serve(host: FakeHost, path: string): Promise<Server> {
       if (host.state !== 'available') return;
       const url = new URL(request.url ?? '', 'http://engine');
       const [status, answer] = answerOf(host, request.method ?? '', url, body);
-      response.writeHead(status).end(JSON.stringify(answer));
+      response.writeHead(status).end(`${JSON.stringify(answer)}\n`);
     });
   }).listen(path);
   await once(server, 'listening');
@@ -96,7 +96,11 @@ type Answer = readonly [status: number, answer: unknown];
 
 function answerOf(host: FakeHost, method: string, url: URL, body: string): Answer {
   const [, first = '', second = ''] = /^(?:\/v[\d.]+)?\/(\w+)(?:\/([^/]+))?/.exec(url.pathname) ?? [];
-  if (first === 'version') return [200, { ApiVersion: '1.43', MinAPIVersion: '1.24', Arch: 'amd64' }];
+  const fixed = {
+    events: { from: host.name },
+    version: { ApiVersion: '1.43', MinAPIVersion: '1.24', Arch: 'amd64' },
+  }[first];
+  if (fixed) return [200, fixed];
   const collection = first as Collection;
   const objects = host.objects[collection];
   const name = decodeURIComponent(second);
@@ -122,6 +126,7 @@ function create(host: FakeHost, objects: FakeObject[], url: URL, body: string): 
   const Id = `${host.name}${String(host.calls.length)}`;
   const spec = asObject(parseJson(body));
   objects.push({ Id, Name: url.searchParams.get('name') ?? '', ...spec });
+  if (url.pathname.endsWith('/volumes/create')) return [201, { Id, ...spec, Options: spec['DriverOpts'] }];
   return url.pathname.endsWith('/load') ? [200, {}] : [201, { Id }];
 }
 

@@ -29,8 +29,9 @@ afterEach(() => {
   cluster.close();
 });
 
-async function ask(method: string, path: string, body?: object) {
-  const options = { socketPath: cluster.socketPath, method, path, agent: false };
+async function ask(method: string, path: string, body?: object, userAgent = 'compose') {
+  const headers = { 'user-agent': userAgent };
+  const options = { socketPath: cluster.socketPath, method, path, headers, agent: false };
   const [answer] = (await once(request(options).end(JSON.stringify(body)), 'response')) as [IncomingMessage];
   return { status: answer.statusCode, body: JSON.parse((await text(answer)) || 'null') as never };
 }
@@ -78,6 +79,26 @@ it('Compose sees only the host of its project', async () => {
   expect(await ask('GET', `/containers/json?filters=${filters}`)).toMatchObject({
     body: [{ Names: ['/b'] }],
   });
+});
+
+it.each([
+  ['moves with the project if Compose has just created it', 'compose', {}, 'two'],
+  ['stays if somebody has created it by hand, and may have filled it', 'Docker-Client/28.2.2', {}, 'one'],
+  ['stays if it is a directory of this host', 'compose', { o: 'bind', device: '/srv/files' }, 'one'],
+  ['moves if it is on a file server', 'compose', { type: 'cifs', device: '//nas/files' }, 'two'],
+])('a local volume of a new project %s', async (_what, userAgent, DriverOpts, host) => {
+  const Labels = { 'com.docker.compose.project': 'shop' };
+  await ask('POST', '/volumes/create', { Name: 'files', Driver: 'local', DriverOpts, Labels }, userAgent);
+  await ask('POST', '/containers/create', { Labels, HostConfig: { Binds: ['files:/files', 'db:/data'] } });
+  const having = (collection: 'containers' | 'volumes') =>
+    [one, two].filter(({ objects }) => objects[collection].length > 0).map(({ name }) => name);
+  expect([having('volumes'), having('containers')]).toEqual([[host], [host]]);
+});
+
+it.each([-1, 1])('events until %i s from now end even if the engine of a host hangs', async (seconds) => {
+  two.state = 'slow';
+  const until = String(Date.now() / 1000 + seconds);
+  expect(await ask('GET', `/events?since=1&until=${until}`)).toEqual({ status: 200, body: { from: 'one' } });
 });
 
 it('two hosts cannot create containers with the same name at once, but without etcd they can', async () => {
