@@ -95,15 +95,21 @@ async function choose(ctx: Ctx, deps: PlacementDeps, { name, specs, given }: Wan
   const needs = [...given, ...found.flat()];
   const [first, ...more] = possibleHosts(client.hosts(), name, needs);
   const possible = [first, ...more];
+  const isInProject = given.length > 0;
   for (const spec of specs) {
     const placement = placementOf(spec);
     // Compose replaces a container while the old one still has its port and its memory.
-    const resources = given.length > 0 ? {} : resourcesOf(spec);
-    if (placement) return chooseByLabels(ctx, deps, { name, placement, resources, possible, needs });
+    const resources = isInProject ? {} : resourcesOf(spec);
+    if (placement)
+      return chooseByLabels(ctx, deps, { name, placement, resources, possible, needs, isInProject });
   }
   const why = needs[0]?.why ?? 'this host, because nothing demands another one';
-  return findData(deps, specs, possible) ?? { host: first, why };
+  return (usesLocalVolume(needs) ? null : findData(deps, specs, possible)) ?? { host: first, why };
 }
+
+/** Then this host is preferred: a volume with the same name on another host has other data. */
+const usesLocalVolume = (needs: readonly Need[]) =>
+  needs.some(({ localVolume }) => localVolume !== undefined);
 
 /** This host is the first one. @throws `conflict` if there is none, or if it is unclear which local volume is meant */
 function possibleHosts(
@@ -189,7 +195,12 @@ async function findNeeds(
   return needs;
 }
 
+const FIRST_DECIDES =
+  'The first container of a project decides its host. To choose another one, remove the project, and give each service the label';
+
 interface Labeled {
+  /** Its project has a host already. */
+  readonly isInProject: boolean;
   readonly name: string;
   readonly placement: Placement;
   readonly resources: Needs;
@@ -200,11 +211,12 @@ interface Labeled {
 async function chooseByLabels(
   ctx: Ctx,
   { client, scheduling }: PlacementDeps,
-  { name, placement, resources, possible, needs }: Labeled,
+  { name, placement, resources, possible, needs, isInProject }: Labeled,
 ): Promise<Choice> {
   const container = { name, ...placement, needs: resources };
   const ranked = await scheduling.rankForContainer(ctx, container, await usedPorts(ctx, client));
-  for (const { host: node, isPossible, reason } of ranked) {
+  const preferred = usesLocalVolume(needs) ? ranked.filter(({ host }) => host === client.own().node) : [];
+  for (const { host: node, isPossible, reason } of [...preferred, ...ranked]) {
     const host = possible.find((one) => one.node === node);
     if (host && isPossible) return { host, why: reason };
   }
@@ -214,7 +226,8 @@ async function chooseByLabels(
     const missing = needs.find((need) => !has(need, { node }));
     return `${hostname}: ${isPossible && missing ? `not possible, because ${describe(missing)}` : reason}`;
   });
-  throw new AppError('unavailable', `no host can run ${called(name)}:\n  ${reasons.join('\n  ')}`);
+  const lines = [`no host can run ${called(name)}:`, ...reasons, ...(isInProject ? [FIRST_DECIDES] : [])];
+  throw new AppError('unavailable', lines.join('\n  '));
 }
 
 async function usedPorts(ctx: Ctx, client: EngineClient) {

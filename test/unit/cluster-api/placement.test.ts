@@ -81,6 +81,13 @@ describe('a new container runs on', () => {
     expect(await explain(spec)).toMatch(/^one: /);
   });
 
+  it('this host if it has a local volume that others have too, even if the data or the scheduler prefer them', async () => {
+    for (const host of cluster.hosts) host.objects.volumes.push({ Id: '', Name: 'cache', Driver: 'local' });
+    const HostConfig = { Binds: ['cache:/cache', 'db:/data'] };
+    expect(await explain({ HostConfig })).toBe('one: local volume cache is there');
+    expect(await explain({ HostConfig, Labels: { 'openebs.strategy': 'spread' } })).toMatch(/^one: /);
+  });
+
   it('the host that the scheduler prefers, if it has labels for that', async () => {
     const Labels = { 'openebs.strategy': 'spread' };
     expect(await explain({ Labels })).toBe('two: it is two');
@@ -129,6 +136,13 @@ describe('a Compose project', () => {
     const late = { Labels: shop, HostConfig: { Binds: ['/srv/conf:/conf'] } };
     await expect(chooseHost(cluster.ctx, deps(), 'web', late)).rejects.toThrow(
       'no host has all that container web needs: project shop begins there (three); it mounts /srv/conf of this host (one)',
+    );
+  });
+
+  it('cannot get a container later whose labels demand another host', async () => {
+    three.objects.containers.push({ Id: '1', Name: 'db', Labels: shop });
+    await expect(explain({ Labels: { ...shop, 'openebs.node': 'two' } })).rejects.toThrow(
+      /two: not possible, because project shop is there \(three\)[^]*give each service the label/,
     );
   });
 
