@@ -87,7 +87,10 @@ export class Images {
   /** Null if the host has the image already, or if no host has it. */
   async #sourceFor(ctx: Ctx, image: string, to: EngineHost): Promise<Source | null> {
     const request = { path: `/images/${encodeURI(image)}/json`, version: '' };
-    const { found } = await this.#client.askAll(ctx, request);
+    const { found: prompt } = await this.#client.askAll(ctx, request);
+    // A host that is only slow may have the image, and a copy would replace it.
+    const isSlow = !prompt.some(({ host }) => host.node === to.node) && !this.#client.isUnavailable(to);
+    const found = isSlow ? [...prompt, await this.#client.ask(ctx, to, request)] : prompt;
     const having = found
       .filter(({ status }) => status === 200)
       .map(({ host, text }) => ({ host, image: asObject(parseJson(text)) }));

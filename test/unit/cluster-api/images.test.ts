@@ -45,6 +45,16 @@ it('this host decides which image a tag means, and the same image is not copied 
   expect(two.calls).toHaveLength(1);
 });
 
+it('a host that was slow a moment ago keeps its own image', async () => {
+  two.objects.images.push(image('2', 'own'));
+  cluster.hosts[2]!.objects.images.push(image('3', 'other'));
+  two.state = 'slow';
+  await cluster.client.askAll(cluster.ctx, { path: '/version', version: '' });
+  two.state = 'available';
+  await bring();
+  expect(two.calls).toEqual([]);
+});
+
 it('"docker run" sees the copy as a pull with progress', async () => {
   one.objects.images.push(image('1', 'a'));
   const pull = parseRequest('POST /v1.43/images/create?fromImage=lab&tag=latest HTTP/1.1');
