@@ -5,10 +5,12 @@ import { parseDuration } from '../lib/duration.js';
 import { CLUSTER_WARNING } from '../lib/engine-api.js';
 import { asObject, asText, parseJson } from '../lib/json.js';
 import { quote, splitPair } from '../lib/text.js';
-import { type Call, countIn, exitCodes, Failure, type Run } from './command.js';
+import { type Call, countIn, type ExitCode, exitCodes, Failure, type Run } from './command.js';
 import { askCluster } from './cluster-engine.js';
 
 const HOST = 'openebs.host';
+/** The plugin's own containers have it. Lists omit them, but events do not. */
+const ROLE = 'openebs.role';
 const PROJECT = 'com.docker.compose.project';
 
 export const showLogs: Run = async (call, context) => {
@@ -19,11 +21,31 @@ export const showLogs: Run = async (call, context) => {
   for (const warning of warnings.filter((one) => one.startsWith(CLUSTER_WARNING)))
     context.printError(`${warning}\n`);
   const format = call.text('format') === 'json' ? (line: LogLine) => JSON.stringify(line) : plainLine(call);
-  for await (const line of readLogs(ask, queryOf(call), signal)) await context.print(`${format(line)}\n`);
-  return { text: '' };
+  let exitCode: ExitCode = exitCodes.ok;
+  const fail = (problem: string) => {
+    context.printError(`${problem}\n`);
+    exitCode = exitCodes.failed;
+  };
+  const unseen = new Set(call.names);
+  const query: LogQuery = {
+    ...queryOf(call, unseen),
+    onIncomplete(container, reason) {
+      fail(`the log of ${container} is incomplete (${(reason as Error).message}): run the command again`);
+    },
+  };
+  // While the plugin restarts, no connection keeps this process alive.
+  const alive = setInterval(() => undefined, 60_000);
+  try {
+    for await (const line of readLogs(ask, query, signal)) await context.print(`${format(line)}\n`);
+  } finally {
+    clearInterval(alive);
+  }
+  for (const name of unseen) fail(`no container has the name ${quote(name)}`);
+  return { text: '', exitCode };
 };
 
-function queryOf(call: Call): LogQuery {
+/** @param unseen the query removes the names that it finds */
+function queryOf(call: Call, unseen: Set<string>): LogQuery {
   const wanted = {
     names: call.names,
     hosts: call.list('host'),
@@ -46,6 +68,9 @@ function queryOf(call: Call): LogQuery {
       const full = nameOf(container);
       const [name = '', host = ''] = full.split('@');
       const labels = asObject(container['Labels']);
+      if (ROLE in labels) return false;
+      unseen.delete(name);
+      unseen.delete(full);
       const hasLabel = (pair: string) => {
         const [label, value] = splitPair(pair);
         return label in labels && (!pair.includes('=') || labels[label] === value);

@@ -4,6 +4,7 @@
  * The log of a container can end or fall silent while it runs: its file is rotated, the engine restarts, or its host is cut off. So it is
  * read again from the last line.
  */
+import { hash } from 'node:crypto';
 import type { Readable } from 'node:stream';
 import { readText } from './http-call.js';
 import { asObject, asText, type JsonObject, parseJson } from './json.js';
@@ -32,6 +33,8 @@ export interface LogQuery {
   readonly positions?: ReadonlyMap<string, string>;
   readonly isWanted: (container: JsonObject) => boolean;
   readonly nameOf: (container: JsonObject) => string;
+  /** Gets the name of each container whose earlier lines `readLogs` cannot read completely. */
+  readonly onIncomplete?: (container: string, reason: unknown) => void;
 }
 
 /** What a line occupies in memory besides its text. */
@@ -51,9 +54,15 @@ const MAX_PAUSE_MS = 60_000;
 const RETRY_MS = 1000;
 /** A log that is silent for this time is opened again. */
 const SILENT_MS = 300_000;
+/** How often the log of a container that has ended is read again if it breaks off. */
+const LAST_RETRIES = 3;
+/** Errors that mean that there is nothing to read. */
+const NO_LOG = /no such container|marked for removal|does not support reading/i;
 const MAX_EVENT_CHARS = 2 ** 20;
 /** Containers whose last line is known, also of those that no longer exist. */
 const MOST_POSITIONS = 10_000;
+/** At least this number of the newest lines is recognized if the engine repeats them. */
+const RECENT_LINES = 30_000;
 
 export async function* readLogs(
   ask: AskEngine,
@@ -62,9 +71,10 @@ export async function* readLogs(
 ): AsyncGenerator<LogLine> {
   const now = String(Date.now() / 1000);
   const containers = await list(ask, query, signal, true);
-  const earlier = containers.map((container) =>
-    readOnce(ask, container, { since: query.since, until: now, tail: query.tail }, signal),
-  );
+  const earlier = containers.map((container) => {
+    const onFailure = (reason: unknown) => query.onIncomplete?.(container.name, reason);
+    return readOnce(ask, container, { since: query.since, until: now, tail: query.tail, onFailure }, signal);
+  });
   yield* inOrder(earlier);
   if (query.follow) yield* followLogs(ask, { ...query, since: now }, signal);
 }
@@ -133,6 +143,21 @@ export async function* followLogs(
   }
 }
 
+/** When it rotates a log, Docker 20.10 sends the first lines of the new file twice. An older time alone can also mean that the clock was set back. */
+class RecentLines {
+  #newer = new Set<string>();
+  #older = new Set<string>();
+
+  /** Also remembers the line. */
+  repeats({ id, time, text }: LogLine): boolean {
+    const digest = hash('sha1', `${id} ${time} ${text}`, 'base64');
+    if (this.#newer.has(digest) || this.#older.has(digest)) return true;
+    if (this.#newer.size === RECENT_LINES) [this.#newer, this.#older] = [new Set(), this.#newer];
+    this.#newer.add(digest);
+    return false;
+  }
+}
+
 class FollowedLogs {
   readonly #ask: AskEngine;
   readonly #query: LogQuery;
@@ -140,6 +165,7 @@ class FollowedLogs {
   readonly #open = new Set<string>();
   /** ID -> time of the last line. */
   readonly #last = new RecentMap<string, string>(MOST_POSITIONS);
+  readonly #recent = new RecentLines();
   #arrived: { readonly line: LogLine; readonly at: number }[] = [];
   #arrivedChars = 0;
   #hasScannedAll: boolean;
@@ -172,24 +198,32 @@ class FollowedLogs {
     if (this.#open.has(id)) return;
     this.#open.add(id);
     let pauseMs = RETRY_MS;
+    let retries = 0;
     while (!this.#signal.aborted) {
-      const hasNew = await this.#read(container);
-      if (await hasEnded(this.#ask, id, this.#signal)) break;
+      const { hasNew, hasFailed } = await this.#read(container);
+      if (await hasEnded(this.#ask, id, this.#signal)) {
+        // Its last lines often say why it has ended.
+        if (!hasFailed || retries === LAST_RETRIES) break;
+        retries += 1;
+      }
       pauseMs = hasNew ? RETRY_MS : Math.min(2 * pauseMs, MAX_PAUSE_MS);
       await sleep(pauseMs, this.#signal);
     }
     this.#open.delete(id);
   }
 
-  /** Returns true if the log had new lines. */
-  async #read(container: Container): Promise<boolean> {
+  async #read(container: Container): Promise<{ readonly hasNew: boolean; readonly hasFailed: boolean }> {
     const { id } = container;
     const before = this.#last.get(id) ?? '';
-    const range = { since: unixTime(before) ?? this.#query.since, follow: true };
+    let hasFailed = false;
+    const onFailure = () => {
+      hasFailed = true;
+    };
+    const range = { since: unixTime(before) ?? this.#query.since, follow: true, onFailure };
     let newest = before;
     for await (const line of readOnce(this.#ask, container, range, this.#signal)) {
       // Lines of stdout and stderr can be slightly out of order, so only the earlier ones are repeated.
-      if (line.time <= before) continue;
+      if (line.time <= before || this.#recent.repeats(line)) continue;
       if (line.time > newest) newest = line.time;
       this.#last.set(id, newest);
       this.#arrived.push({ line, at: performance.now() });
@@ -197,7 +231,7 @@ class FollowedLogs {
       while (this.#arrivedChars > MOST_WAITING_CHARS && !isAborted(this.#signal))
         await sleep(SETTLE_MS / 5, this.#signal);
     }
-    return newest !== before;
+    return { hasNew: newest !== before, hasFailed };
   }
 
   /** Removes the lines that have waited long enough, and returns them in the order of time. */
@@ -249,18 +283,23 @@ interface Range {
   readonly until?: string;
   readonly tail?: string;
   readonly follow?: boolean;
+  /** Called if the log breaks off. */
+  readonly onFailure: (reason: unknown) => void;
 }
 
 /** Ends when the log ends, also after an error. */
 async function* readOnce(
   ask: AskEngine,
   { id, name }: Pick<Container, 'id' | 'name'>,
-  { since, until = '', tail = '', follow = false }: Range,
+  { since, until = '', tail = '', follow = false, onFailure }: Range,
   signal: AbortSignal,
 ): AsyncGenerator<LogLine> {
   const silent = new AbortController();
+  let isWaitingForCaller = false;
   const timer = setTimeout(() => {
-    silent.abort();
+    // The log is not silent while a pager such as `less` reads no more.
+    if (isWaitingForCaller) timer.refresh();
+    else silent.abort();
   }, SILENT_MS).unref();
   try {
     const both = AbortSignal.any([signal, silent.signal]);
@@ -271,11 +310,13 @@ async function* readOnce(
     ] as [string, string][]);
     const stream = await ask(`/containers/${id}/logs?${query.toString()}`, both);
     for await (const line of readTimedLines(stream)) {
-      timer.refresh();
+      isWaitingForCaller = true;
       yield { ...line, id, container: name };
+      isWaitingForCaller = false;
+      timer.refresh();
     }
-  } catch {
-    // The caller reads again, if the container still runs.
+  } catch (reason) {
+    if (!NO_LOG.test(String(reason))) onFailure(reason);
   } finally {
     clearTimeout(timer);
   }

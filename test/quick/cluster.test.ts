@@ -78,6 +78,10 @@ test('docker commands on one host work for the containers of all hosts that allo
   // Without the containers of the plugin.
   expect(listed).toBe('beside on two\nweb on two');
   expect(await ok('docker openebs logs web')).toBe('web@two | said');
+  expect(await shell('docker openebs logs wep')).toMatchObject({
+    code: 1,
+    stderr: expect.stringContaining('no container has the name "wep"') as string,
+  });
   await ok('docker --context openebs rm -f beside web');
   await ok('docker --context openebs volume rm far');
 });
