@@ -6,7 +6,7 @@
  */
 import { readFile } from 'node:fs/promises';
 import { request } from 'node:http';
-import { connect, type Socket } from 'node:net';
+import { connect, isIP, type Socket } from 'node:net';
 import path from 'node:path';
 import { connect as connectTls } from 'node:tls';
 import type { Config } from '../config/config.js';
@@ -67,6 +67,8 @@ const MOST_WAITING_CHARS = 16 * 2 ** 20;
 /** Containers whose position is known, also of those that no longer exist. */
 const MOST_POSITIONS = 10_000;
 const SAVE_MS = 5000;
+/** A line reaches the queue within this time. */
+const READ_MS = 60_000;
 const CONNECT_MS = 10_000;
 const IDLE_MS = 100;
 /** The plugin's own containers have the first label. The second one is for users. */
@@ -81,6 +83,9 @@ export class SyslogSender {
   #waitingChars = 0;
   /** Container ID -> time of the last line that was sent or given up. The container that was last heard is last. */
   readonly #positions = new RecentMap<string, string>(MOST_POSITIONS);
+  /** Logs without a position are read from this time, in seconds since 1970. */
+  #since = 0;
+  readonly #startedAt = performance.now();
   #hasChanged = true;
   #lost = 0;
   #failure: string | null = null;
@@ -100,14 +105,14 @@ export class SyslogSender {
 
   /** Runs until the signal aborts. Never rejects. */
   async run(ctx: Ctx): Promise<void> {
-    const since = await this.#load();
-    await Promise.all([this.#read(ctx, since), this.#send(ctx), this.#keepSaving(ctx)]);
+    await this.#load();
+    await Promise.all([this.#read(ctx), this.#send(ctx), this.#keepSaving(ctx)]);
     await this.#save(ctx);
   }
 
-  async #read({ signal }: Ctx, since: string): Promise<void> {
+  async #read({ signal }: Ctx): Promise<void> {
     const query = {
-      ...{ since, tail: '', follow: true, isWanted, positions: this.#positions },
+      ...{ since: String(this.#since), tail: '', follow: true, isWanted, positions: this.#positions },
       nameOf: ({ Names }: { readonly Names?: unknown }) =>
         String(Array.isArray(Names) ? Names[0] : '').replace(/^\//, ''),
     };
@@ -161,7 +166,9 @@ export class SyslogSender {
   #open(): Socket {
     const { ca, to } = this.#deps;
     const { host, port } = to;
-    return to.isTls ? connectTls({ host, port, ca, servername: host }) : connect({ host, port });
+    if (!to.isTls) return connect({ host, port });
+    // TLS allows no address as the name of a server.
+    return connectTls({ host, port, ca, ...(isIP(host) === 0 && { servername: host }) });
   }
 
   async #connected(ctx: Ctx, socket: Socket, signal: AbortSignal): Promise<void> {
@@ -188,12 +195,11 @@ export class SyslogSender {
     }
   }
 
-  /** Returns the time from which logs are read that have no position, in seconds since 1970. */
-  async #load(): Promise<string> {
+  async #load(): Promise<void> {
     const saved = asObject(parseJson(await readFile(this.#deps.file, 'utf8').catch(() => '')));
     for (const [id, time] of Object.entries(asObject(saved['positions'])))
       this.#positions.set(id, asText(time));
-    return asText(saved['savedAt']) || String(Date.now() / 1000);
+    this.#since = Number(saved['savedAt']) || Date.now() / 1000;
   }
 
   async #keepSaving(ctx: Ctx): Promise<void> {
@@ -205,9 +211,10 @@ export class SyslogSender {
 
   async #save({ log }: Ctx): Promise<void> {
     this.#hasChanged = false;
-    // The first line of a container can still be waiting: then its log has no position.
-    const oldest = Date.parse(this.#waiting.first?.time ?? '');
-    const savedAt = String((Number.isNaN(oldest) ? Date.now() : oldest) / 1000);
+    // The first line of a container can still be waiting, or not be read yet: then its log has no position.
+    const oldest = Date.parse(this.#waiting.first?.time ?? '') || Date.now();
+    const isReading = performance.now() - this.#startedAt < READ_MS;
+    const savedAt = String(isReading ? this.#since : Math.max(this.#since, (oldest - READ_MS) / 1000));
     const text = JSON.stringify({ savedAt, positions: Object.fromEntries(this.#positions) });
     await writeFileAtomic(this.#deps.file, text).catch((err: unknown) => {
       log.debug({ err }, 'cannot save which logs were sent');

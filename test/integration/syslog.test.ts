@@ -5,8 +5,10 @@ import { createServer as createHttp } from 'node:http';
 import { type AddressInfo, createServer, type Server, type Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { createServer as createTlsServer } from 'node:tls';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import { SyslogSender } from '../../src/background/syslog.js';
+import { ensureCertificates } from '../../src/cluster/certificates/certificates.js';
 import { createLog } from '../../src/log.js';
 
 const directory = mkdtempSync(join(tmpdir(), 'syslog-'));
@@ -54,8 +56,8 @@ const say = (text: string) => {
   for (const more of followers) more();
 };
 
-async function listen(): Promise<void> {
-  receiver = createServer((socket) => {
+async function listen(create: (serve: (socket: Socket) => void) => Server = createServer): Promise<void> {
+  receiver = create((socket) => {
     connections.push(socket);
     socket.on('error', () => undefined).on('data', (chunk) => (received += String(chunk)));
   }).listen(port, '127.0.0.1');
@@ -63,11 +65,11 @@ async function listen(): Promise<void> {
   port = (receiver.address() as AddressInfo).port;
 }
 
-function start() {
+function start(isTls = false, ca?: Buffer) {
   stopping = new AbortController();
   const sender = new SyslogSender({
-    to: { url: `tcp://127.0.0.1:${String(port)}`, isTls: false, host: '127.0.0.1', port },
-    ...{ ca: undefined, hostname: 'one', engineSocket, file: join(directory, 'sent.json') },
+    to: { url: `tcp://127.0.0.1:${String(port)}`, isTls, host: '127.0.0.1', port },
+    ...{ ca, hostname: 'one', engineSocket, file: join(directory, 'sent.json') },
   });
   const done = sender.run({ log: createLog('silent'), signal: stopping.signal, requestId: 'test' });
   return { sender, stop: () => (stopping.abort(), done) };
@@ -102,6 +104,30 @@ it('sends each line once, also after a restart of the plugin', async () => {
   start();
   await expect.poll(texts).toEqual(['a', 'b', 'c']);
   expect(received).toMatch(/^\d+ <14>1 \d{4}-\S+Z one web c1 - - a\d/);
+});
+
+it('sends the first line of a container after a restart, if it was not read before', async () => {
+  const first = start();
+  await expect.poll(() => followers.length).toBe(1);
+  lines.push(`${new Date().toISOString()} a`);
+  await expect.poll(() => Date.now()).toBeGreaterThan(Date.now() + 1);
+  await first.stop();
+  start();
+  await expect.poll(texts).toEqual(['a']);
+});
+
+it('sends over TLS, but only to a receiver whose certificate is trusted', async () => {
+  const { ca, server } = await ensureCertificates(join(directory, 'certificates'), { addresses: [] });
+  receiver.close();
+  await listen((serve) => createTlsServer({ cert: server.certificate, key: server.key }, serve));
+  const distrusting = start(true);
+  await expect.poll(() => followers.length).toBe(1);
+  say('a');
+  await expect.poll(() => distrusting.sender.problem()).toMatch(/certificate.*1 lines wait/);
+  await distrusting.stop();
+  expect(received).toBe('');
+  start(true, ca);
+  await expect.poll(texts).toEqual(['a']);
 });
 
 it('sends the waiting lines when the receiver is back, and reports that it was away', async () => {
