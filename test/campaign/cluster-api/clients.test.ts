@@ -29,7 +29,7 @@ afterAll(async () => {
 it('200 short containers all end with their output', async () => {
   const run = 'docker run --rm --network none --label openebs.node=$1 lab echo said';
   const script = `run() { for i in $(seq 50); do ${run}; done; }
-    { run one & run two & run three & run two & wait; } | sort | uniq -c`;
+    { run one & run two & run three & run two & wait; } 2>&1 | sort | uniq -c`;
   expect(await docker(script, 900_000)).toBe('200 said');
 });
 
@@ -60,7 +60,7 @@ it('Compose starts, changes, uses and removes a project on another host', async 
   const labels = { 'openebs.node': 'two' };
   const write = (command: string) => {
     const web = { image: 'lab', command, labels, ports: ['8088:80'], volumes: ['data:/data'] };
-    const file = { version: '3.7', services: { web, db: { image: 'lab' } }, volumes: { data: {} } };
+    const file = { version: '3.7', services: { web, db: { image: 'lab', labels } }, volumes: { data: {} } };
     writeFileSync(join(folder, 'docker-compose.yml'), JSON.stringify(file));
   };
   write('sh -c "echo first; sleep 1000"');

@@ -114,6 +114,7 @@ it.each(faults)(
         start('wait', 'count-two'),
         start('attach', '--no-stdin', 'count-two'),
       ],
+      start('exec', '-t', 'count-two', 'sleep', '1000'),
       start('run', '--rm', '--label', 'openebs.node=two', 'lab', 'sleep', '1000'),
     ];
     const kept = start('logs', '-f', '--tail', '0', 'count-three');
@@ -148,6 +149,38 @@ async function checkLines(host: LabHost, output: string, { isSudden }: Fault): P
   const received = isSudden ? [...new Set(receivedOf(host.name))] : receivedOf(host.name);
   expect(received.slice(0, said.length).map((line) => line.split(' n ')[1])).toEqual(said);
 }
+
+it('events that a host has while it is cut off arrive afterwards, once', async () => {
+  const events = start('events', '--since', '1s', '--filter', 'event=create', '--filter', 'type=network');
+  const count = (name: string) => events.output().split(`name=${name}`).length - 1;
+  await two.ok('network', 'create', 'before');
+  await waitFor('the first event', () => count('before') > 0);
+  const waiting = start('logs', '-f', 'count-two');
+  await waitFor('the log is open', () => waiting.output() !== '');
+  await two.cut();
+  await waiting.ended;
+  await two.ok('network', 'create', 'during');
+  await two.mend();
+  await waitFor('the second event', () => count('during') > 0);
+  expect([count('before'), count('during')]).toEqual([1, 1]);
+  await events.stop();
+});
+
+it('all lines are shown once while a log file is rotated, and after the plugin of this host was lost', async () => {
+  const all = one.spawn('docker', ['openebs', 'logs', '-f', '--tail', '0']);
+  await waitFor('the first line', () => shownOf(all.output(), 'two').length > 0);
+  await one.killPlugin();
+  const says = 'for n in $(seq 1000); do echo "n $n"; sleep 0.01; done';
+  const rotated = ['--log-opt', 'max-size=10k', '--log-opt', 'max-file=20'];
+  await waitFor('the plugin', async () => (await onCluster(one, 'docker exec count-two true')).code === 0);
+  await one.ok('volume', 'create', '-d', 'openebs', '-o', 'size=200M', 'starts-a-target');
+  await two.ok('run', '--name', 'count-rotated', ...rotated, 'lab', 'sh', '-c', says);
+  const shown = () => numbersIn(all.output(), 'count-rotated@two \\|');
+  await waitFor('the last line', () => shown().includes('1000'));
+  expect(shown()).toEqual(Array.from({ length: 1000 }, (_, index) => String(index + 1)));
+  expect(all.output()).not.toContain('openebs-target');
+  await all.stop();
+});
 
 it('a project whose host is lost while it starts is completed there', async () => {
   const folder = mkdtempSync(join(tmpdir(), 'shop-'));
