@@ -84,9 +84,16 @@ export class Images {
     );
   }
 
+  /** The host from which a container on this host would get the image. This host if it has the image, or if none does. */
+  async hostOf(ctx: Ctx, image: string): Promise<EngineHost> {
+    const own = this.#client.own();
+    const { status } = await this.#client.ask(ctx, own, inspectionOf(image));
+    return (status === 404 ? (await this.#sourceFor(ctx, image, own))?.host : null) ?? own;
+  }
+
   /** Null if the host has the image already, or if no host has it. */
   async #sourceFor(ctx: Ctx, image: string, to: EngineHost): Promise<Source | null> {
-    const request = { path: `/images/${encodeURI(image)}/json`, version: '' };
+    const request = inspectionOf(image);
     const { found: prompt } = await this.#client.askAll(ctx, request);
     // A host that is only slow may have the image, and a copy would replace it.
     const isSlow = !prompt.some(({ host }) => host.node === to.node) && !this.#client.isUnavailable(to);
@@ -153,10 +160,7 @@ export class Images {
 
   async #copyWithProgress(copy: Copy, write: (line: object) => void): Promise<void> {
     const { image: id, from, to } = copy;
-    const { text } = await this.#client.ask(this.#ctx, from, {
-      path: `/images/${encodeURI(id)}/json`,
-      version: '',
-    });
+    const { text } = await this.#client.ask(this.#ctx, from, inspectionOf(id));
     const total = Number(asObject(parseJson(text))['Size'] ?? 0);
     write({ status: `Copying from host ${from.name} to host ${to.name}`, id });
     let current = 0;
@@ -203,6 +207,8 @@ export class Images {
     }
   }
 }
+
+const inspectionOf = (image: string) => ({ path: `/images/${encodeURI(image)}/json`, version: '' });
 
 const keyOf = ({ image, to }: Copy) => `${image} ${to.node}`;
 

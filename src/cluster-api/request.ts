@@ -72,6 +72,12 @@ export function formatTarget({ version, collection, name, action, query }: Targe
   return `/${path}${action}${text === '' ? '' : `?${text}`}`;
 }
 
+/** The image that a request inspects; null for any other request. Its name can have slashes. */
+export function inspectedImage({ method, collection, name, action }: ApiRequest): string | null {
+  const isInspection = method === 'GET' && collection === 'images' && action.endsWith('/json');
+  return isInspection ? `${name}${decode(action.slice(0, -'/json'.length))}` : null;
+}
+
 /** The Compose project to which a request restricts a list; empty: none. */
 export function projectIn({ query }: Pick<ApiRequest, 'query'>): string {
   const { label } = asObject(parseJson(query.get('filters') ?? ''));

@@ -15,7 +15,16 @@ import { Images } from './images.js';
 import { Lookup, type Place } from './lookup.js';
 import { nameLostHost } from './lost-host.js';
 import { Projects } from './projects.js';
-import { type ApiRequest, formatTarget, headFor, parseRequest, projectIn, readHead } from './request.js';
+import {
+  type ApiRequest,
+  formatTarget,
+  headFor,
+  inspectedImage,
+  isDockerCommand,
+  parseRequest,
+  projectIn,
+  readHead,
+} from './request.js';
 
 export interface ClusterApiDeps
   extends EngineClientDeps, Pick<CreationDeps, 'scheduling' | 'storedOn' | 'reserveName'> {
@@ -70,11 +79,24 @@ async function serve(ctx: Ctx, api: ClusterApi, socket: Socket): Promise<void> {
   }
 }
 
+/**
+ * Compose and other programs pull an image unless they can inspect it. So they see that of another host, and their container gets a
+ * copy of it. The command `docker` needs no help, and shows the images of this host.
+ */
+async function hostForOwn(
+  ctx: Ctx,
+  { client, images }: ClusterApi,
+  request: ApiRequest,
+): Promise<Place['host']> {
+  const image = isDockerCommand(request) ? null : inspectedImage(request);
+  return image === null ? client.own() : images.hostOf(ctx, image);
+}
+
 /** Returns the place to which the request goes, or else who answers it in this process. */
 async function findRoute(ctx: Ctx, api: ClusterApi, request: ApiRequest): Promise<Place | Answerer> {
   const { collection, kind, method, name, version } = request;
   const own = { host: api.client.own(), name };
-  if (kind === 'own') return own;
+  if (kind === 'own') return { host: await hostForOwn(ctx, api, request), name };
   if (kind === 'object')
     return api.lookup.find(ctx, {
       ...{ collection, reference: name, version },

@@ -222,6 +222,14 @@ describe('Compose', () => {
     for (const host of hosts) expect(await host.ok('volume', 'ls', '-q')).not.toContain('shop_data');
   });
 
+  it('runs an image that only another host has, without a registry', async () => {
+    await hosts[1]!.ok('tag', 'lab-content', 'team/elsewhere:1');
+    await up({ web: { ...service, image: 'team/elsewhere:1', network_mode: 'none' } });
+    expect(await hostsOfContainers()).toBe('"sleep 1000" one');
+    await down();
+    for (const host of hosts) await host.ok('rmi', 'team/elsewhere:1');
+  });
+
   it('mounts a directory beside the Compose file', async () => {
     mkdirSync(join(folder, 'conf'));
     writeFileSync(join(folder, 'conf/word'), 'hello');
