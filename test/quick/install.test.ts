@@ -42,7 +42,9 @@ afterAll(async () => {
   await host.close();
 });
 
-const sh = (script: string): Promise<Result> => host.shell(script, { timeoutMs: 240_000 });
+/** With a configuration of its own, because the host shares the home directory of this machine. */
+const sh = (script: string): Promise<Result> =>
+  host.shell(`export DOCKER_CONFIG=/run/docker-config; ${script}`, { timeoutMs: 240_000 });
 const upgrade = (...settings: string[]) =>
   sh(`/var/lib/release/docker-openebs install /var/lib/later ${settings.join(' ')}`);
 
@@ -54,10 +56,11 @@ async function runningVersion(): Promise<string> {
 }
 
 test('install.sh installs the plugin with the given settings, and volumes work', async () => {
-  const { code, stdout, stderr } = await sh('/var/lib/release/install.sh NODE_ID=rack-1');
+  const { code, stdout, stderr } = await sh('/var/lib/release/install.sh NODE_ID=rack-1 CLUSTER_API=on');
   expect(code, stdout + stderr).toBe(0);
   expect(stdout).toContain('docker volume create -d openebs');
   await createVolume(host, 'db');
+  expect((await sh('docker --context openebs volume ls -q')).stdout).toMatch(/^db$/m);
   await runOn(host, 'db', 'echo kept > /data/note');
   expect(await statusOf(host, 'db')).toMatchObject({ node: 'rack-1', error: '' });
   expect((await sh('docker openebs status')).stdout).toContain('All is well.');

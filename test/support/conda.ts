@@ -22,14 +22,14 @@ const install = `
   touch "$1/installed"`;
 
 /**
- * Returns the path of the program that has the name of its package, and installs the package at the first call. Several
+ * Returns the path of a program of a package, and installs the package at the first call. Several
  * processes may call it at once. The path is also valid on lab hosts.
  */
-export async function condaProgram(name: string, version: string): Promise<string> {
+export async function condaProgram(name: string, version: string, program = name): Promise<string> {
   const folder = join(cache, `conda-${name}-${version}`);
   mkdirSync(cache, { recursive: true });
   // One lock for all packages, because they share micromamba's downloads.
   const locked = [join(cache, 'conda.lock'), 'sh', '-ec', install, 'sh', folder, `${name}==${version}`];
   if (!existsSync(join(folder, 'installed'))) await execOk('flock', locked, { timeoutMs: 600_000 });
-  return join(folder, 'bin', name);
+  return join(folder, 'bin', program);
 }

@@ -1,10 +1,13 @@
 /** Clients that the lab hosts do not have: Compose 2 and 5, the command of Docker 29, and testcontainers-node. */
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { fromCondaForge, NEEDS_MICROMAMBA, withTestcontainers } from '../../support/clients.js';
+import { condaProgram, whyNoConda } from '../../support/conda.js';
+import { blockOf } from '../../support/pages.js';
+import { withTestcontainers } from '../../support/testcontainers.js';
 import { onClusterOk, startApiHosts } from '../../support/cluster-api.js';
+import { waitFor } from '../../support/exec.js';
 import { closeAll } from '../../support/forming.js';
 import type { LabHost } from '../../support/lab.js';
 
@@ -24,9 +27,9 @@ afterAll(async () => {
 });
 
 it.for(['2.40.1', '5.5.1'])('Compose %s keeps each project on its host', async (version, { skip }) => {
-  const programs = (await fromCondaForge('docker-compose', version)) ?? skip(NEEDS_MICROMAMBA);
-  const compose = (words: string) =>
-    onClusterOk(one, `cd ${folder}; ${programs}/docker-compose -p shop ${words}`);
+  if (whyNoConda !== null) skip(whyNoConda);
+  const program = await condaProgram('docker-compose', version);
+  const compose = (words: string) => onClusterOk(one, `cd ${folder}; ${program} -p shop ${words}`);
   const write = (services: object, volumes: object) => {
     writeFileSync(join(folder, 'compose.yml'), JSON.stringify({ services, volumes }));
   };
@@ -42,7 +45,7 @@ it.for(['2.40.1', '5.5.1'])('Compose %s keeps each project on its host', async (
   expect(first.split('\n')).toHaveLength(2);
   await compose('up -d');
   expect(await containersOn(two)).toBe(first);
-  await one.ok('tag', 'lab-content', 'changed');
+  await hosts[2]!.ok('tag', 'lab-content', 'changed');
   write(
     { db, web: { ...web, image: 'changed', command: 'sh -c "echo second; exec sleep 1000"' } },
     { data: {} },
@@ -65,7 +68,8 @@ it.for(['2.40.1', '5.5.1'])('Compose %s keeps each project on its host', async (
 });
 
 it('the command of Docker 29 shows and uses two containers with the same name', async ({ skip }) => {
-  const programs = (await fromCondaForge('docker-cli', '29.5.2')) ?? skip(NEEDS_MICROMAMBA);
+  if (whyNoConda !== null) skip(whyNoConda);
+  const programs = dirname(await condaProgram('docker-cli', '29.5.2', 'docker'));
   const docker = (script: string) => onClusterOk(one, `PATH=${programs}:$PATH; ${script}`);
   expect(await docker('docker --version')).toContain('29.5.2');
   for (const host of [one, two]) await host.ok('run', '-d', '--name', 'same', 'lab');
@@ -74,6 +78,37 @@ it('the command of Docker 29 shows and uses two containers with the same name', 
   await one.ok('commit', 'same', 'saved');
   expect(await docker('echo x | docker run -i --rm --label openebs.node=two saved cat')).toBe('x');
   await docker('docker rm -f same@one same@two');
+});
+
+it('a laptop uses all hosts over SSH, with the commands of the documentation', async ({ skip }) => {
+  if (whyNoConda !== null) skip(whyNoConda);
+  const programs = dirname(await condaProgram('docker-cli', '29.5.2', 'docker'));
+  // Not installed by setup.sh, because it would open this machine to logins.
+  if (!existsSync('/usr/sbin/sshd')) skip('sshd is missing: install openssh-server');
+  const key = join(folder, 'key');
+  await one.shellOk(`mkdir -p /run/sshd; ssh-keygen -q -t ed25519 -N '' -f ${key}`);
+  const options = [
+    `HostKey=${key}`,
+    `AuthorizedKeysFile=${key}.pub`,
+    'StrictModes=no',
+    'PermitRootLogin=yes',
+  ];
+  const server = one.spawn('/usr/sbin/sshd', [
+    '-De',
+    '-f',
+    '/dev/null',
+    ...options.map((option) => `-o${option}`),
+  ]);
+  await waitFor('the SSH server listens', () => server.output().includes('listening'));
+  const trusting = '-oStrictHostKeyChecking=no -oUserKnownHostsFile=/dev/null';
+  const ssh = `#!/bin/sh\nexec /usr/bin/ssh -i ${key} -oHostName=${one.address} ${trusting} "$@"`;
+  writeFileSync(join(folder, 'ssh'), ssh, { mode: 0o755 });
+  await two.ok('run', '-d', '--name', 'far', 'lab');
+  const script = `${blockOf('docker-api', 'ssh://')}echo typed | docker --context cluster exec -i far cat`;
+  const laptop = `unset DOCKER_HOST DOCKER_CONTEXT; export DOCKER_CONFIG=${folder} PATH=${folder}:${programs}:$PATH`;
+  expect(await hosts[2]!.shellOk(`${laptop}\n${script}`)).toMatch(/ far\ntyped/);
+  await two.ok('rm', '-f', 'far');
+  await server.stop();
 });
 
 it('testcontainers-node starts, uses and removes containers on this host and on another one', async () => {

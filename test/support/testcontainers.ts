@@ -1,0 +1,18 @@
+/** testcontainers-node, a client of Docker's API. It is installed into build/cache when a test first needs it. */
+import { mkdirSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { execOk } from './exec.js';
+import { cached, hashOf } from './lab-seed.js';
+
+/** Returns a folder in which a program can import the package. It is no dependency, because it brings 170 others. */
+export function withTestcontainers(): Promise<string> {
+  const wanted = 'testcontainers@12.2.2';
+  return cached('testcontainers', hashOf(wanted), async (cwd) => {
+    mkdirSync(cwd);
+    writeFileSync(join(cwd, 'package.json'), '{}');
+    await execOk('npm', ['install', '--ignore-scripts', '--no-audit', '--no-fund', wanted], {
+      timeoutMs: 600_000,
+      cwd,
+    });
+  });
+}
