@@ -33,19 +33,24 @@ export async function makeDirectories(ctx: Ctx, paths: HostPaths): Promise<void>
   await removeLeftoverMountpoints(paths);
 }
 
-/** The containers of the roles have no capabilities, so they can only use files of root. Somebody may have run "chown -R". */
+/**
+ * The containers of the roles have no capabilities, so they can only use files of root. Somebody may have run "chown -R". Keeps the
+ * owners of other files, for example of those that somebody has copied out of a volume.
+ */
 export async function keepOwnedByRoot(ctx: Ctx, paths: HostPaths): Promise<void> {
+  const own = new Set<unknown>(Object.values(paths).filter((one) => one !== paths.pools));
   const giveBack = async (directory: string, isOurs: (name: string) => boolean) => {
     const names = (await unlessMissing(readdir(paths.view(directory)))) ?? [];
     const files = names.filter(isOurs).map((name) => paths.view(path.join(directory, name)));
     const owners = await Promise.all(files.map((file) => lstat(file)));
-    if (owners.every(({ uid }) => uid === 0)) return;
+    const changed = files.filter((_file, index) => owners[index]?.uid !== 0);
+    if (changed.length === 0) return;
     ctx.log.warn(`the files in ${directory} do not belong to root: changing their owner`);
-    await mustRun(ctx, 'chown', ['-hR', '0:0', '--', ...files]);
+    await mustRun(ctx, 'chown', ['-hR', '0:0', '--', ...changed]);
   };
   const pools = (await unlessMissing(readdir(paths.view(paths.pools)))) ?? [];
   const all = [
-    giveBack(paths.state, (name) => name !== path.basename(paths.pools)),
+    giveBack(paths.state, (name) => own.has(path.join(paths.state, name))),
     ...pools.map((pool) => onPool(pool, () => giveBack(paths.pool(pool), (name) => VOLUME_ID.test(name)))),
   ];
   for (const result of await Promise.allSettled(all))

@@ -55,6 +55,18 @@ describe("the plugin's directories", () => {
     expect(logged).toEqual([]);
   });
 
+  it('keep the owners of files that somebody else has put there', async () => {
+    await make();
+    const files = [path.join(paths.state, 'rescued'), path.join(paths.pool('default'), 'v000000000/rescued')];
+    for (const file of files) await mkdir(paths.view(file), { recursive: true });
+    const other = paths.backingDirectory('default', 'v111111111');
+    await mkdir(paths.view(other));
+    execFileSync('chown', ['999', ...[...files, other, paths.cache].map(paths.view)]);
+    await make();
+    for (const file of files) expect((await stat(paths.view(file))).uid, file).toBe(999);
+    for (const file of [other, paths.cache]) expect((await stat(paths.view(file))).uid, file).toBe(0);
+  });
+
   it('contain no empty mount points of an earlier boot', async () => {
     for (const id of ['v1', 'v2']) await mkdir(paths.mountpoint(id), { recursive: true });
     await writeFile(path.join(paths.mountpoint('v2'), 'file'), '');
