@@ -20,6 +20,7 @@ export function findingsOf(documents: Documents): Finding[] {
     ...formationFindings(documents),
     ...taskFindings(documents),
     ...nodeFindings(documents),
+    ...removedHostFindings(documents),
     ...volumeFindings(documents),
     ...distanceFindings(documents),
     ...recordFindings(documents.health),
@@ -123,6 +124,21 @@ function unavailableNode(
     'start that host again: Docker must run there, and the plugin must be enabled. "docker openebs doctor" on that host shows problems',
     takeover,
   );
+}
+
+/** A host that was removed, or has left with --force, leaves the records of its volumes. */
+function* removedHostFindings({ cluster, nodes, volumes: { volumes } }: Documents): Generator<Finding> {
+  if (nodes.problem !== null) return;
+  const known = new Set(['', cluster.node, ...nodes.nodes.map(({ id }) => id)]);
+  for (const id of new Set(volumes.map(({ status }) => status.node ?? ''))) {
+    if (known.has(id)) continue;
+    const stored = volumes.filter(({ status }) => status.node === id).map(({ name }) => name);
+    yield wrong(
+      `host ${id}`,
+      `is not in the cluster any more, but stores ${count(stored.length, 'volume')}: ${few(stored)}`,
+      'to keep the data, let that host join again. To give it up, remove the containers of these volumes, then run "docker volume rm" for each',
+    );
+  }
 }
 
 function* volumeFindings(documents: Documents): Generator<Finding> {

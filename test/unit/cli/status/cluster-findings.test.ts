@@ -85,6 +85,11 @@ const withVolumes = (...volumes: Documents['volumes']['volumes'][number][]): Doc
 const cases: readonly Case[] = [
   { name: 'no problems', documents: well },
   {
+    name: 'a host that has left still stores volumes',
+    documents: withNodes(node('ID-A', 'a')),
+    wrong: ['host ID-B: is not in the cluster any more, but stores 1 volume: web'],
+  },
+  {
     name: 'removed hosts may know the password of a volume in use',
     documents: withVolumes(volume('db', { attachedTo: 'ID-A', admittedFrom: '10.0.0.2' })),
     notes: ['volume db: hosts that were removed from the cluster may know its iSCSI password'],
@@ -149,7 +154,7 @@ const cases: readonly Case[] = [
   },
   {
     name: 'this host has no heartbeat',
-    documents: withNodes(node('ID-A', 'a', { state: 'away', awaySeconds: 20 })),
+    documents: withNodes(node('ID-A', 'a', { state: 'away', awaySeconds: 20 }), node('ID-B', 'b')),
     wrong: ['this host: has written no heartbeat to etcd for at least 20 s'],
   },
   {
