@@ -22,7 +22,7 @@ import {
   rejectReplaced,
 } from './storage/backing-file.js';
 import { findOtherDevice } from './storage/other-devices.js';
-import { checkPool, checkPoolHasVolumes } from './storage/pools.js';
+import { checkPool, checkPoolHasVolumes, rejectFailedPool } from './storage/pools.js';
 
 /** The only initiator that may log in to a target, and its CHAP account. Each attachment of the volume has its own account. */
 export interface Admission {
@@ -84,6 +84,7 @@ function dataFiles({ mounter, paths }: TargetOptions) {
   return {
     checkPool: (pool: string) => checkPool(paths, pool),
     checkPoolHasVolumes: (pool: string) => checkPoolHasVolumes(paths, pool),
+    rejectFailedPool: (pool: string) => rejectFailedPool(paths, pool),
     createBacking: (ctx: Ctx, file: SizedFile) => createBacking(ctx, paths, file),
     allocateBacking: (ctx: Ctx, file: SizedFile) => allocateBacking(ctx, paths, file),
     checkBacking: (file: SizedFile) => checkBacking(paths, file),

@@ -150,6 +150,7 @@ export function createFakeDataPlane(hosting?: World): FakeDataPlane {
             new AppError('unavailable', 'pool default is empty, although volumes are recorded in it'),
           )
         : Promise.resolve(),
+    rejectFailedPool: () => Promise.resolve(),
     checkBacking: () => Promise.resolve(),
     rejectOtherDevice: () => Promise.resolve(),
     rejectReplaced: ({ volumeId }) =>

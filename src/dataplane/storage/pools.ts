@@ -1,8 +1,9 @@
-import { readdir, stat, statfs } from 'node:fs/promises';
+import { readdir, realpath, stat, statfs } from 'node:fs/promises';
 import { AppError } from '../../errors.js';
 import { onDisk } from '../../lib/on-disk.js';
 import { formatSize } from '../../lib/size.js';
 import { findLinkProblem, type HostPaths } from '../host-paths.js';
+import { readMounts } from '../mounts/mount-info.js';
 
 /** The ID of a volume, which is also the name of its directory in the pool. */
 export const VOLUME_ID = /^v[a-z0-9]{9}$/;
@@ -97,6 +98,22 @@ export async function requirePool(paths: HostPaths, pool: string): Promise<PoolS
     throw poolError(reason, pool);
   });
   return { sizeBytes: space.blocks * space.bsize, freeBytes: space.bavail * space.bsize };
+}
+
+/** How the kernel marks a file system that it has stopped after an error, or whose disk was removed. */
+const FAILED = new Set(['ro', 'emergency_ro', 'shutdown']);
+
+/** Such a pool still shows its files and its free space, from the cache. @throws `unavailable` if its file system has failed */
+export async function rejectFailedPool(paths: HostPaths, pool: string, read = readMounts): Promise<void> {
+  const directory = await onPool(pool, () => realpath(paths.view(paths.pool(pool))));
+  // A mount hides earlier ones at and below its mountpoint.
+  const mount = (await read()).findLast(({ mountpoint }) => `${directory}/`.startsWith(`${mountpoint}/`));
+  if (mount?.superOptions.some((option) => FAILED.has(option)) !== true) return;
+  throw new AppError(
+    'unavailable',
+    `the file system of pool ${pool} has failed or is read-only: check its disk (dmesg), stop the containers of its volumes, and repair it ` +
+      'as in "The file system of a pool fails" in troubleshooting.md',
+  );
 }
 
 /** Part of the message for a volume whose data may be lost. */

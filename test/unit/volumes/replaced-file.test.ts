@@ -31,6 +31,16 @@ afterEach(async () => {
   await host.close();
 });
 
+it('a volume in use reports that the file system of its pool has failed', async () => {
+  host.users = () => ['app'];
+  await mount('a');
+  vi.spyOn(host.plane.targets, 'rejectFailedPool').mockRejectedValue(
+    new AppError('unavailable', 'it has failed'),
+  );
+  await reconcile();
+  expect((await status()).error).toContain('it has failed');
+});
+
 it.each(['auto', 'iscsi'] as const)(
   'running containers keep their volume, and new ones are refused until somebody has decided (access: %s)',
   async (mode) => {
