@@ -266,13 +266,16 @@ export interface TargetObservation extends RoleObservation {
   readonly backingBytes: number | null;
   /** The target sees another data file than the plugin: since it started, the volume's directory or its disk was replaced. */
   readonly hasOtherFile?: boolean;
-  /** CHAP account that the target rejects, because this host may have lost writes made with it (Target.pm); null if none. */
+  /**
+   * CHAP account that must not write any more, because this host may have lost writes made with it (Target.pm), or because somebody
+   * has mounted the data file. Null if none.
+   */
   readonly lostAccount: string | null;
   /** CHAP account that the target admitted last; empty if there was none, null if that is unknown. */
   readonly lastAccount: string | null;
 }
 
-function observedTargets({ roles, paths, image, drainSeconds, bootId }: TargetOptions) {
+function observedTargets({ mounter, roles, paths, image, drainSeconds, bootId }: TargetOptions) {
   return {
     async observe(ctx: Ctx, pool: string, volumeId: string): Promise<TargetObservation> {
       const [role, backingBytes, file, served] = await Promise.all([
@@ -283,7 +286,12 @@ function observedTargets({ roles, paths, image, drainSeconds, bootId }: TargetOp
         roles.readNote(targetName(volumeId), 'served').catch(() => ''),
       ]);
       const hasOtherFile = file !== null && (role.status?.file ?? file) !== file;
-      return { ...role, backingBytes, hasOtherFile, ...readServed(served, bootId) };
+      const accounts = readServed(served, bootId);
+      // A second mount replays the journal, and empties it when it ends: later writes of the initiator would vanish without an error.
+      const isServed = file !== null && typeof role.status?.admitted === 'string';
+      const isMountedTwice = isServed && (await findOtherDevice(mounter, volumeId, file)) !== null;
+      const lostAccount = isMountedTwice ? accounts.lastAccount : accounts.lostAccount;
+      return { ...role, backingBytes, hasOtherFile, ...accounts, lostAccount };
     },
     readAdmission: (volumeId: string) => readAdmission(roles, volumeId),
     canRecreate: (observed: TargetObservation) => canRecreate(observed, image),

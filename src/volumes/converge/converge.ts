@@ -225,7 +225,7 @@ export class Converger {
   async #forfeit(ctx: Ctx, { wanted, device, options }: ConvergeSituation): Promise<void> {
     const { volume } = wanted;
     const why = wanted.isUsedHere
-      ? 'its last writes may be missing: another host took the volume over meanwhile, or the host that stores it lost power or got another data file'
+      ? 'its last writes may be missing: another host took the volume over meanwhile, the host that stores it lost power, or somebody changed or mounted its data file'
       : 'another host took the volume over';
     ctx.log.warn({ volume: volume.name }, `removing the device from this host because ${why}`);
     if (device !== null) await this.deadDevices.note(volume.id, device, `was removed because ${why}`);

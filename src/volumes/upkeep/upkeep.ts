@@ -1,6 +1,6 @@
 /** Maintains this host's volumes between driver calls: applies changes of the records, and checks all volumes regularly. */
 import { type Ctx, withDeadline } from '../../context.js';
-import { AppError } from '../../errors.js';
+import { AppError, hasCode } from '../../errors.js';
 import { eachOf } from '../../lib/each-of.js';
 import { unlessAborted } from '../../lib/sleep.js';
 import type { VolumeRecord } from '../../state/records.js';
@@ -101,15 +101,15 @@ export class Upkeep {
 
   async #checkDataFiles(ctx: Ctx): Promise<void> {
     const { records, work } = this.#deps;
-    const moved: VolumeRecord[] = [];
+    const endangered: VolumeRecord[] = [];
     for (const volume of records.volumes().filter(({ id }) => records.holder(id) !== undefined)) {
       const problem = await findReplacedFile(this.#deps, volume);
       // The regular check knows more: whether containers still use another file.
       if (problem !== null && !work.problems.has(volume.name)) work.problems.set(volume.name, problem);
-      if (await this.#hasOtherFile(volume)) moved.push(volume);
+      if ((await this.#hasOtherFile(volume)) || (await this.#isMountedTwice(volume))) endangered.push(volume);
     }
-    // The target of a volume whose directory or disk was replaced still has the former one: another host must not go on with it.
-    await eachOf(moved, RECONCILED_AT_ONCE, ({ id, name }) =>
+    // Another host must not go on with a former directory or disk, which the target still has, or with a file that is mounted here.
+    await eachOf(endangered, RECONCILED_AT_ONCE, ({ id, name }) =>
       this.#reconcileNamed(ctx, name, new Set([id]), 'all'),
     );
   }
@@ -120,6 +120,16 @@ export class Upkeep {
     const before = this.#files.get(id);
     if (now !== null) this.#files.set(id, now);
     return now !== null && before !== undefined && now !== before;
+  }
+
+  /** Whether somebody has mounted the data file here while another host uses the volume. */
+  async #isMountedTwice({ id, pool }: VolumeRecord): Promise<boolean> {
+    const { node, records, targets } = this.#deps;
+    if (records.readableTarget(id)?.node !== node || records.holder(id) === node) return false;
+    return targets.rejectOtherDevice({ pool, volumeId: id }).then(
+      () => false,
+      (reason: unknown) => hasCode(reason, 'conflict'),
+    );
   }
 
   /** `devices`: ids of the volumes that have a device here. Never throws: the volume's Status reports an unreadable record. */

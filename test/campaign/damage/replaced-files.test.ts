@@ -114,6 +114,23 @@ test('no container starts while somebody has mounted the data file, except read-
   await stores.shellOk('umount /mnt');
 });
 
+test('if somebody mounts the data file while another host uses it, that host gets I/O errors instead of losing synced writes', async () => {
+  await createVolume(stores, 'db', { size: '100M' });
+  await startIdle(uses, 'user', 'db');
+  await inside(uses, 'user', 'echo kept > /data/file; sync /data/file /data');
+  await stores.shellOk(`mount -o loop ${await directoryOf('db')}/disk.img /mnt`);
+  await waitFor(
+    'the other host has given up its device',
+    async () => (await statusOf(uses, 'db')).error.includes('mounted its data file'),
+    { timeoutMs: 60_000 },
+  );
+  await expect(inside(uses, 'user', 'echo lost > /data/late && sync /data/late')).rejects.toThrow();
+  const [, remedy = ''] = REMEDY.exec((await statusOf(stores, 'db')).error) ?? [];
+  await stores.shellOk(remedy);
+  await uses.ok('restart', '-t', '0', 'user');
+  expect(await inside(uses, 'user', 'cat /data/*')).toBe('kept');
+});
+
 test('a directory that was restored while no container used its volume is what the next container gets', async () => {
   for (const [index, host] of cluster.hosts.entries()) {
     const name = `db${String(index)}`;
