@@ -44,6 +44,8 @@ export interface World {
   emptyPool: boolean;
   /** Devices whose file system the kernel made read-only after an I/O error. */
   readonly readOnlyDevices: Set<string>;
+  /** Devices whose file system the plugin has shut down. */
+  readonly shutDownDevices: Set<string>;
   /** IDs of volumes whose data file somebody replaced while containers used it. */
   readonly replaced: Set<string>;
   /** Mountpoints whose mount was interrupted before the data directory was created. */
@@ -89,6 +91,7 @@ export function createFakeDataPlane(hosting?: World): FakeDataPlane {
     formatted: hosting?.formatted ?? new Map<never, never>(),
     heldDevices: new Set(),
     readOnlyDevices: new Set(),
+    shutDownDevices: new Set(),
     replaced: new Set(),
     takenPorts: new Set(),
     emptyPool: false,
@@ -256,7 +259,11 @@ export function createFakeDataPlane(hosting?: World): FakeDataPlane {
         world.mounts.delete(mountpoint);
         world.unprepared.delete(mountpoint);
       }),
-    shutDown: () => Promise.resolve(),
+    shutDown: (_ctx, mountpoint, dead) => {
+      const device = world.mounts.get(mountpoint) ?? dead?.device;
+      if (device !== undefined) world.shutDownDevices.add(device);
+      return Promise.resolve();
+    },
     isEmpty: () => Promise.resolve(false),
     restoreOwner: () => Promise.resolve(),
     measure: (mounts) => Promise.resolve(mounts.map(() => null)),

@@ -15,6 +15,7 @@ import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import { onDisk } from '../../lib/on-disk.js';
 import { unlessAborted } from '../../lib/sleep.js';
 import type { DirectoryOption, VolumeOptions, VolumeSpec } from '../../volume-options/options.js';
+import { isDeviceInUse, sequenceOf } from '../access/access.js';
 import { type MountEntry, readMounts } from '../mounts/mount-info.js';
 import type { Mounter } from '../mounts/mounter.js';
 import {
@@ -78,11 +79,15 @@ export function createFileSystems(mounter: Mounter) {
     unmount: (ctx: Ctx, mountpoint: string) =>
       locks.run(mountpoint, ctx.signal, () => unmount(ctx, mounter, mountpoint)),
     /**
-     * Call it when the device is gone: even reads of cached files fail then in the containers that still have it mounted.
+     * Call it when the device is gone: even reads of cached files fail then in the containers that still have it mounted. With
+     * `dead`, it also works if only they have mounted it, for example after a restart of the plugin. The caller unmounts it.
      * @throws `internal` if nothing is mounted there, or if the file system cannot do this
      */
-    shutDown: (ctx: Ctx, mountpoint: string) =>
-      locks.run(mountpoint, ctx.signal, () => mounter.shutDown(ctx, mountpoint)),
+    shutDown: (ctx: Ctx, mountpoint: string, dead?: DeadFileSystem) =>
+      locks.run(mountpoint, ctx.signal, async () => {
+        if (dead && !(await entryOf(mountpoint))) await mountDead(ctx, mounter, mountpoint, dead);
+        await mounter.shutDown(ctx, mountpoint);
+      }),
     async observe(mountpoint: string): Promise<MountObservation | null> {
       const entry = await entryOf(mountpoint);
       if (!entry) return null;
@@ -144,6 +149,32 @@ async function unmount(ctx: Ctx, mounter: Mounter, mountpoint: string): Promise<
   }
   await failPoint('before mountpoint remove');
   await removeMountpoint(mountpoint);
+}
+
+export interface DeadFileSystem {
+  readonly device: string;
+  /** Of the device while it worked: see `sequenceOf`. */
+  readonly sequence: string;
+  readonly type: FileSystem;
+}
+
+/** A second mount of a file system needs nothing from its device. Does nothing if no container has it mounted. */
+async function mountDead(
+  ctx: Ctx,
+  mounter: Mounter,
+  directory: string,
+  { device, sequence, type }: DeadFileSystem,
+): Promise<void> {
+  // While the device is open, another volume cannot get its name.
+  const handle = await open(device, 'r');
+  try {
+    if (sequence === '' || sequence !== (await sequenceOf(device)) || !(await isDeviceInUse(device))) return;
+    await mkdir(directory, { recursive: true, mode: 0o700 });
+    await mounter.mount(ctx, { device, directory, type, options: 'noatime' });
+  } finally {
+    await handle.close();
+    await removeMountpoint(directory);
+  }
 }
 
 /** Fails silently if something is still mounted there. */

@@ -24,6 +24,7 @@ import {
   DeadDevices,
   deleteData,
   detachByForce,
+  endCachedReads,
   rejectReplacedFile,
   rethrowWithPoolProblem,
 } from './problems.js';
@@ -213,10 +214,12 @@ export class Converger {
     });
   }
 
-  async #unmount(ctx: Ctx, { wanted, observed, mountedOn }: ConvergeSituation): Promise<void> {
+  async #unmount(ctx: Ctx, { wanted, observed, device, mountedOn }: ConvergeSituation): Promise<void> {
     const { fileSystems, paths, balloons } = this.#deps;
     const hasFailed = wanted.mounted && observed.mount?.current === false;
     if (hasFailed && mountedOn !== null) await this.deadDevices.note(wanted.volume.id, mountedOn);
+    const hasNewDevice = wanted.access === 'iscsi' && device !== null && device !== mountedOn;
+    if (hasNewDevice) await endCachedReads(ctx, this.#deps, wanted.volume.id);
     await fileSystems.unmount(ctx, paths.mountpoint(wanted.volume.id));
     balloons.unmounted();
   }
@@ -230,7 +233,8 @@ export class Converger {
     ctx.log.warn({ volume: volume.name }, `removing the device from this host because ${why}`);
     if (device !== null) await this.deadDevices.note(volume.id, device, `was removed because ${why}`);
     await this.#deps.counts.clear(volume.id, options.newMount);
-    await detachByForce(ctx, this.#deps, volume.id);
+    // From the note, because the device is unknown if an earlier attempt has already stopped its initiator.
+    await detachByForce(ctx, this.#deps, volume.id, this.deadDevices.fileSystemOf(volume));
   }
 
   /** Retries with other ports: another process may have taken the port while the target did not run. */

@@ -1,5 +1,6 @@
 /** Finds out why a volume does not work on this host: its data is not where the records say, or its device failed. */
 import type { Ctx } from '../../context.js';
+import type { DeadFileSystem } from '../../dataplane/file-systems/file-systems.js';
 import { FORGET } from '../../dataplane/storage/pools.js';
 import { AppError, hasCode } from '../../errors.js';
 import type { VolumeRecord } from '../../state/records.js';
@@ -157,17 +158,25 @@ function isStoredHere({ records, node }: Deps, volume: VolumeRecord): boolean {
   return records.storedOn(volume).includes(node);
 }
 
-/**
- * For a host that has lost the volume to another one. Containers that have it mounted get I/O errors, also when they read files that
- * this host has in its cache: those are outdated.
- */
+/** For a host that has lost the volume to another one. Containers that have it mounted get I/O errors. */
 export async function detachByForce(
   ctx: Ctx,
-  { access, fileSystems, paths }: Pick<VolumeDeps, 'access' | 'fileSystems' | 'paths'>,
+  deps: Pick<VolumeDeps, 'access' | 'fileSystems' | 'paths'>,
   volumeId: string,
+  dead?: DeadFileSystem,
 ): Promise<void> {
-  await access.detach(ctx, volumeId, { force: true });
-  await fileSystems.shutDown(ctx, paths.mountpoint(volumeId)).catch((err: unknown) => {
+  await deps.access.detach(ctx, volumeId, { force: true });
+  await endCachedReads(ctx, deps, volumeId, dead);
+}
+
+/** For a dead device: the files that this host has in its cache are outdated as soon as anybody writes through another device. */
+export async function endCachedReads(
+  ctx: Ctx,
+  { fileSystems, paths }: Pick<VolumeDeps, 'fileSystems' | 'paths'>,
+  volumeId: string,
+  dead?: DeadFileSystem,
+): Promise<void> {
+  await fileSystems.shutDown(ctx, paths.mountpoint(volumeId), dead).catch((err: unknown) => {
     ctx.log.debug({ volumeId, err }, 'containers may still read outdated files of the volume');
   });
 }
@@ -189,6 +198,11 @@ export class DeadDevices {
 
   async note(volumeId: string, device: string, what = 'failed'): Promise<void> {
     this.#devices.set(volumeId, { device, sequence: await sequenceOf(device), what });
+  }
+
+  fileSystemOf({ id, fs }: VolumeRecord): DeadFileSystem | undefined {
+    const dead = this.#devices.get(id);
+    return dead && { device: dead.device, sequence: dead.sequence, type: fs };
   }
 
   has(volumeId: string): boolean {

@@ -166,14 +166,17 @@ test('after a takeover from a disconnected host, no write of that host reaches t
 });
 
 test('after a takeover, containers on the former host cannot read the outdated files in its cache', async () => {
-  for (const fs of ['ext4', 'xfs']) {
-    await createVolume(a, fs, { fs, size: '400M' });
-    await startIdle(b, 'user', fs);
+  for (const name of ['ext4', 'xfs', 'restarted']) {
+    await createVolume(a, name, { fs: name === 'xfs' ? 'xfs' : 'ext4', size: '400M' });
+    await startIdle(b, 'user', name);
     await inside(b, 'user', 'echo b > /data/file; sync /data/file; cat /data/file');
     await b.cut();
-    await takeOver(c, fs);
+    await takeOver(c, name);
     await inside(c, 'next', 'echo c > /data/file; sync /data/file');
+    // The plugin's own mount ends with its process.
+    if (name === 'restarted') await disablePlugin(b);
     await b.mend();
+    if (name === 'restarted') await b.ok('plugin', 'enable', 'openebs');
     await waitFor(
       'the former host refuses to read',
       async () => (await b.docker('exec', 'user', 'cat', '/data/file')).stderr.includes('Input/output error'),
@@ -181,7 +184,7 @@ test('after a takeover, containers on the former host cannot read the outdated f
     );
     await b.ok('rm', '-f', 'user');
     await c.ok('rm', '-f', 'next');
-    expect(await runOn(b, fs, 'cat /data/file')).toBe('c');
+    expect(await runOn(b, name, 'cat /data/file')).toBe('c');
   }
 });
 

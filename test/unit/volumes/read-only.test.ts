@@ -53,6 +53,16 @@ it('the timer also moves a read-only volume from a dead device to a new device',
   expect([...host.plane.world.mounts.values()]).toEqual([device()]);
 });
 
+it('containers cannot read outdated files from the cache of a dead device once the volume has a new one', async () => {
+  const { world } = host.plane;
+  const dead = device();
+  world.devices.delete(id);
+  await mount('b');
+  await unmount('b');
+  await unmount('a');
+  expect([...world.shutDownDevices]).toEqual([dead]);
+});
+
 it('a read-only volume on a working device rejects new mounts with a remedy until its containers have stopped', async () => {
   const broken =
     /^the file system of volume db became read-only or shut down after an I\/O error.*stop all containers/;

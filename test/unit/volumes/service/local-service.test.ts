@@ -508,6 +508,15 @@ describe('the attachment of a node that is unavailable', () => {
     expect(admitted()?.chapUser).toMatch(/-2$/);
   });
 
+  it('ends reads from the cache on the node that returns, also if its plugin has restarted and lost its own mount', async () => {
+    const { one, two, away } = await abandoned();
+    unavailableMs.set('node-b', 300);
+    await one.mount(ctx, 'db', 'a');
+    away.world.mounts.clear();
+    await two.upkeep.reconcile(ctx);
+    expect([...away.world.shutDownDevices]).toEqual([fakeDevice(0)]);
+  });
+
   it('is not claimed again by the returned node unless a container mounts the volume there', async () => {
     const { one, two, away } = await abandoned();
     unavailableMs.set('node-b', 300);
