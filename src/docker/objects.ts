@@ -43,7 +43,8 @@ export interface EngineObjects {
   /** IDs; for volumes, names. Empty for swarm's kinds if the engine is not a manager. @throws AppError `unavailable` */
   list(ctx: Ctx, kind: ObjectKind): Promise<string[]>;
   /**
-   * Null if the object is gone. A container that was started by the ID of its image also has the field `ImageTags`.
+   * Null if the object is gone. A container that was started by the ID of its image also has the field `ImageTags`, and one
+   * that uses the network of another container has that one's network settings as `NetworkOwner`.
    * @throws AppError `unavailable`; `internal` if the engine fails to inspect it.
    */
   inspect(ctx: Ctx, kind: ObjectKind, id: string): Promise<Inspected | null>;
@@ -90,6 +91,11 @@ export function imageIdOf(container: Inspected): string | null {
   return given !== '' && id.startsWith(`sha256:${given}`) ? id : null;
 }
 
+/** The ID of the container whose network this one uses. */
+export function networkOwnerOf(container: Inspected): string | null {
+  return /^container:(.+)$/.exec(asText(asObject(container['HostConfig'])['NetworkMode']))?.[1] ?? null;
+}
+
 /** Returns `otherwise` for swarm's kinds if the engine is not a manager, or is no longer one. */
 function unlessManager<T>(kind: ObjectKind, otherwise: T): (reason: unknown) => T {
   return (reason) => {
@@ -129,8 +135,18 @@ async function inspect(
   }
   const path = ['container', 'image', 'plugin'].includes(kind) ? `/${kind}s/${id}/json` : `/${kind}s/${id}`;
   const inspected = (await request(docker, path, signal)) as Inspected;
-  const imageId = kind === 'container' ? imageIdOf(inspected) : null;
-  if (imageId === null) return inspected;
-  const image = await orAbsent(() => inspect(docker, { kind: 'image', id: imageId }, signal), null);
-  return { ...inspected, ImageTags: image?.['RepoTags'] ?? [] };
+  return kind === 'container' ? withRelated(docker, inspected, signal) : inspected;
+}
+
+async function withRelated(docker: Docker, container: Inspected, signal: AbortSignal): Promise<Inspected> {
+  const ask = async (path: string) => asObject(await orAbsent(() => request(docker, path, signal), null));
+  const [imageId, ownerId] = [imageIdOf(container), networkOwnerOf(container)];
+  const image = imageId === null ? null : await ask(`/images/${imageId}/json`);
+  const owner = ownerId === null ? null : await ask(`/containers/${encodeURIComponent(ownerId)}/json`);
+  const { HostConfig, NetworkSettings } = owner ?? {};
+  return {
+    ...container,
+    ...(image && { ImageTags: image['RepoTags'] ?? [] }),
+    ...(owner && { NetworkOwner: { HostConfig, NetworkSettings } }),
+  };
 }

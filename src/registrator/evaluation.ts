@@ -106,6 +106,10 @@ export class Evaluation {
     return this.#policies.get(policy)?.unknown.has(objectKeyOf({ kind, id })) === true;
   }
 
+  hasRunning(id: string): boolean {
+    return this.#running.has(id);
+  }
+
   isRunning(container: string): boolean {
     return [...this.#running.values()].includes(container);
   }
@@ -248,8 +252,8 @@ class CollectedRemarks implements Remarks {
     this.#add(text, true);
   }
 
-  ifTaken(key: string, entry: Fallback['entry']): void {
-    this.fallbacks.set(key, { entry, createdMs: this.#createdMs });
+  ifTaken(key: string, entry: Fallback['entry'], isFinal = false): void {
+    this.fallbacks.set(key, { entry, isFinal, createdMs: this.#createdMs });
   }
 
   #add(problem: string, expected: boolean): void {

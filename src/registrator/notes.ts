@@ -1,5 +1,15 @@
 /** What a registrator passes on to its next process: small files in a directory that a reboot empties. */
-import { mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  chmodSync,
+  closeSync,
+  fchmodSync,
+  mkdirSync,
+  openSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
 import path from 'node:path';
 import type { z } from 'zod';
 import { attempt } from '../lib/attempt.js';
@@ -13,6 +23,8 @@ export interface RunDirectory {
   readonly shown: string;
   /** Tells this registrator's notes from those of other registrators on the same host. */
   readonly instance: string;
+  /** For a dry run. */
+  readonly isReadOnly?: boolean;
 }
 
 export interface Note<T> {
@@ -29,7 +41,7 @@ export function openNote<T>(directory: RunDirectory, name: string, shape: z.ZodT
     read: () => shape.safeParse(parseJson(attempt(() => readFileSync(file, 'utf8')) ?? '')).data,
     write(value) {
       try {
-        replaceFile(file, JSON.stringify(value));
+        if (directory.isReadOnly !== true) replaceFile(file, JSON.stringify(value));
       } catch (err) {
         if (!isReported)
           log.warn({ err }, `cannot write to ${directory.shown}, so a restart loses the note "${name}"`);
@@ -42,9 +54,16 @@ export function openNote<T>(directory: RunDirectory, name: string, shape: z.ZodT
 /** Readers find the old or the new content, never a part. Without a flush, because the directory is in memory. */
 export function replaceFile(file: string, content: string): void {
   const temporary = `${file}.tmp`;
-  mkdirSync(path.dirname(file), { recursive: true, mode: 0o750 });
+  // The modes are set again, because the plugin's umask takes all rights from the group.
+  if (mkdirSync(path.dirname(file), { recursive: true, mode: 0o750 })) chmodSync(path.dirname(file), 0o750);
   // A container that mounts the directory may have put a link there.
   rmSync(temporary, { force: true });
-  writeFileSync(temporary, content, { flag: 'wx', mode: 0o640 });
+  const descriptor = openSync(temporary, 'wx', 0o600);
+  try {
+    fchmodSync(descriptor, 0o640);
+    writeFileSync(descriptor, content);
+  } finally {
+    closeSync(descriptor);
+  }
   renameSync(temporary, file);
 }

@@ -19,6 +19,7 @@ import {
   type EngineObjects,
   imageIdOf,
   type Inspected,
+  networkOwnerOf,
   objectKeyOf,
   type ObjectKind,
   objectKinds,
@@ -77,8 +78,8 @@ interface Query extends Affected {
   problem?: string;
   /** Of a running container: what the listener knows, as compressed JSON. */
   last?: Uint8Array | null;
-  /** Of a container that was started by the ID of its image: that ID. */
-  image?: string | null;
+  /** Of a container: IDs of the image and the container of which its inspection has a part. */
+  related?: readonly (string | null)[];
   /** Events since the running inspection began, which its result may lack. */
   heard?: DockerEvent[];
   /** The last report to the listener. Never rejects. */
@@ -330,6 +331,10 @@ export class ObservedObjects {
     return report;
   }
 
+  #requestRelated(id: string): void {
+    for (const query of this.#queries.values()) if (query.related?.includes(id)) this.request(query);
+  }
+
   async #reportRemoval(query: Query, id: string): Promise<void> {
     if (query.kind === 'container') this.#stopping.forget(id);
     query.last = null;
@@ -347,10 +352,9 @@ export class ObservedObjects {
     if (query.digest === digest) return;
     if (kind === 'container') {
       query.last = isRunning(object) && text.length <= MAX_KEPT_CHARS ? compress(text) : null;
-      query.image = imageIdOf(object);
+      query.related = [imageIdOf(object), networkOwnerOf(object)];
     }
-    // The inspection of such a container has the tags of the image.
-    if (kind === 'image') for (const user of this.#objects()) if (user.image === id) this.request(user);
+    this.#requestRelated(id);
     const round = this.#reportRounds;
     // Clear the digest before the call: a listener that fails may have processed part of the object.
     query.digest = '';

@@ -11,8 +11,9 @@
  *
  * For Traefik, traefik/files.ts then reads what all hosts have registered, and writes it to a file.
  */
+import { z } from 'zod';
 import type { EventStream } from '../docker/event-stream.js';
-import type { EngineObjects, ObjectKind } from '../docker/objects.js';
+import type { EngineObjects, Inspected, ObjectKind } from '../docker/objects.js';
 import { isAborted, sleep } from '../lib/sleep.js';
 import type { Log } from '../log.js';
 import type { State } from '../state/state.js';
@@ -59,27 +60,39 @@ export class Registrator {
   readonly #ready = Promise.withResolvers<undefined>();
   /** Resolves when all objects that existed at the start are registered. */
   readonly ready = this.#ready.promise;
+  /** Leaves time for the inspection that follows an event. */
+  readonly #withdrawSoon = setTimeout(() => {
+    if (this.#withdrawTimer) this.#withdrawUnwanted();
+  }, 500).unref();
   #withdrawTimer: NodeJS.Timeout | undefined;
   #isReady = false;
+  #knowsAllPolicies = false;
   readonly #closing = new AbortController();
 
   constructor(options: RegistratorOptions) {
     const { state, stream, objects, node, backends, policies, directory, log, evaluated, limits } = options;
     this.#options = options;
     // The five stages, from the last to the first, because each one calls the next.
-    this.#registry = new Registry(backends, log);
+    this.#registry = new Registry(
+      backends,
+      log,
+      undefined,
+      directory && openNote(directory, 'replicas', z.array(z.string()), log),
+    );
     this.#evaluation = new Evaluation({ registry: this.#registry, node, log, evaluated });
     this.#observed = new ObservedObjects({
       stream,
       objects,
       log,
-      onChange: (kind, id, object) => this.#evaluation.onChange(kind, id, object),
+      onChange: (kind, id, object) => this.#onChange(kind, id, object),
       stopping: new StoppingContainers(directory && openNote(directory, 'signals', signalsNote, log)),
       ...(limits ? { limits } : {}),
     });
     const started = Promise.race([this.ready, sleep(START_MS, this.#closing.signal)]);
     this.#traefik =
-      state && directory ? new TraefikFiles({ state, directory, node: node.id, started, log }) : undefined;
+      state && directory && !directory.isReadOnly
+        ? new TraefikFiles({ state, directory, node: node.id, started, log })
+        : undefined;
     this.#library = new PolicyLibrary({
       ...policies,
       state,
@@ -114,8 +127,10 @@ export class Registrator {
     const { log, backends } = this.#options;
     this.#observed.start();
     await this.#observed.complete;
+    // Dead services at Consul must not wait for etcd.
+    this.#withdrawUnwanted();
     await this.#library.loadedWithState;
-    if (isAborted(this.#closing.signal)) return;
+    this.#knowsAllPolicies = true;
     this.#withdrawUnwanted();
     await backends.settled();
     this.#isReady = true;
@@ -135,8 +150,9 @@ export class Registrator {
    * policies or objects may be unavailable.
    */
   #withdrawUnwanted(): void {
+    if (this.#closing.signal.aborted) return;
     this.#options.backends.complete((source) => this.#isUnknown(source));
-    this.#traefik?.removeLeftovers((name) => this.#library.hasNeverRun(name));
+    this.#traefik?.removeLeftovers((name) => this.#isMissing(name));
     this.#withdrawTimer ??= setInterval(() => {
       this.#withdrawUnwanted();
     }, WITHDRAW_EVERY_MS).unref();
@@ -148,11 +164,22 @@ export class Registrator {
    */
   #isUnknown(source: string): boolean {
     const { policy, kind, id } = parseSource(source);
-    return (
-      this.#library.hasNeverRun(policy) ||
-      this.#observed.isUnknown(kind, id) ||
-      this.#evaluation.isUnknown(policy, kind, id)
-    );
+    if (this.#observed.isUnknown(kind, id) || this.#evaluation.isUnknown(policy, kind, id)) return true;
+    // Whatever the policy would say: clients must not send requests to a stopped container.
+    return this.#isMissing(policy) && (kind !== 'container' || this.#evaluation.hasRunning(id));
+  }
+
+  #isMissing(policy: string): boolean {
+    return !this.#knowsAllPolicies || this.#library.hasNeverRun(policy);
+  }
+
+  async #onChange(kind: ObjectKind, id: string, object: Inspected | null): Promise<void> {
+    const wasRunning = this.#evaluation.hasRunning(id);
+    await this.#evaluation.onChange(kind, id, object);
+    if (!wasRunning || this.#evaluation.hasRunning(id) || this.#withdrawTimer === undefined) return;
+    // No policy removes what the container has from a missing one.
+    if (!this.#knowsAllPolicies || this.#library.status().some(({ running }) => !running))
+      this.#withdrawSoon.refresh();
   }
 
   stats() {

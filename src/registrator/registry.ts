@@ -12,6 +12,7 @@ import { attempt } from '../lib/attempt.js';
 import type { Log } from '../log.js';
 import type { RegistryBackend } from './backends/backend.js';
 import { type Candidate, isConflict, mergedValue, ProblemKeys, type WantedValue } from './backends/common.js';
+import type { Note } from './notes.js';
 import { keysOf, type Policy } from './policies/policy.js';
 import type { KeyProblem } from './problems.js';
 
@@ -19,6 +20,8 @@ export interface Fallback {
   readonly entry: () => readonly [key: string, value: unknown];
   /** When the container was created. So the same one gets the key after a restart of the registrator. */
   readonly createdMs: number;
+  /** True: whoever has the key or the fallback keeps it, regardless of age. */
+  readonly isFinal: boolean;
 }
 
 interface GivenValue extends Pick<Policy, 'merge' | 'overwrite'> {
@@ -31,6 +34,8 @@ interface SourceValue extends Candidate, GivenValue {
   movedTo?: string | undefined;
   /** Missing after the value has changed. */
   isMoved?: boolean;
+  /** It has moved to a fallback that is final, so it no longer competes for the key. */
+  hasYielded?: boolean | undefined;
 }
 
 /** Limit for all keys and values together. The process has about 500 MB of memory and keeps about four copies of each. */
@@ -49,12 +54,18 @@ export class Registry {
   readonly #byPolicy = new Map<string, Map<string, readonly string[]>>();
   /** Keys with a fallback that another host has. */
   readonly #takenElsewhere = new Set<string>();
+  /** `SOURCE KEY` of the sources that have yielded: now, and in the previous process. */
+  readonly #yielded = new Set<string>();
+  readonly #yieldedBefore: Set<string>;
+  readonly #note: Note<string[]> | undefined;
   readonly #conflicts: ProblemKeys;
   readonly #maxChars: number;
   #chars = 0;
   #sequence = 0;
 
-  constructor(backend: Pick<RegistryBackend, 'want'>, log: Log, maxChars = MAX_CHARS) {
+  constructor(backend: Pick<RegistryBackend, 'want'>, log: Log, maxChars = MAX_CHARS, note?: Note<string[]>) {
+    this.#note = note;
+    this.#yieldedBefore = new Set(note?.read());
     this.#backend = backend;
     this.#conflicts = new ProblemKeys(
       log,
@@ -139,7 +150,8 @@ export class Registry {
     if (before?.value === value && before.merge === merge && before.overwrite === overwrite) return;
     const createRevision = before?.createRevision ?? (this.#sequence += 1);
     this.#chars += key.length + value.length - this.#charsOf(key, before);
-    sources.set(source, { ...given, owner: source, createRevision, movedTo: before?.movedTo });
+    const { movedTo, hasYielded = this.#yieldedBefore.delete(`${source} ${key}`) } = before ?? {};
+    sources.set(source, { ...given, owner: source, createRevision, movedTo, hasYielded });
     this.#byKey.set(key, sources);
     this.#updateBackend(key);
   }
@@ -150,6 +162,7 @@ export class Registry {
     if (!sources || !removed) return;
     this.#chars -= this.#charsOf(key, removed);
     sources.delete(source);
+    if (this.#yielded.delete(`${source} ${key}`)) this.#note?.write([...this.#yielded]);
     if (sources.size === 0) {
       this.#byKey.delete(key);
       this.#takenElsewhere.delete(key);
@@ -170,20 +183,21 @@ export class Registry {
     };
     this.#backend.want(
       key,
-      all.length === 0 ? null : { ...wantedOf(competing), ...(canMove && { onTaken }) },
+      competing.length === 0 ? null : { ...wantedOf(competing), ...(canMove && { onTaken }) },
     );
     if (isConflict(competing)) this.#conflicts.add(key, { sources: competing.map(({ owner }) => owner) });
     else this.#conflicts.delete(key);
     for (const one of all) {
       const isNeeded =
         one.fallback !== undefined && (this.#takenElsewhere.has(key) || !competing.includes(one));
-      if (isNeeded !== one.isMoved) this.#move(one, isNeeded);
+      if (isNeeded !== one.isMoved) this.#move(key, one, isNeeded);
     }
   }
 
   /** Begins or ends the use of a fallback. */
-  #move(source: SourceValue, isNeeded: boolean): void {
+  #move(from: string, source: SourceValue, isNeeded: boolean): void {
     const { owner, overwrite, fallback, movedTo } = source;
+    if (isNeeded && fallback?.isFinal === true) this.#yield(from, source);
     const checked = () => [...keysOf(Object.fromEntries(fallback ? [fallback.entry()] : []))][0];
     const [key, value = ''] = (isNeeded ? attempt(checked) : undefined) ?? [];
     source.movedTo = key;
@@ -191,13 +205,20 @@ export class Registry {
     if (key !== undefined) this.#setSource(key, owner, { value, merge: 'min', overwrite });
     if (movedTo !== undefined && movedTo !== key) this.#removeSource(movedTo, owner);
   }
+
+  #yield(key: string, source: SourceValue): void {
+    source.hasYielded = true;
+    this.#note?.write([...this.#yielded.add(`${source.owner} ${key}`)]);
+  }
 }
 
-/** Of the sources with a fallback, only those of the oldest container compete for the key. */
-function competitorsOf(all: readonly SourceValue[]): readonly SourceValue[] {
+/** Of the sources with a fallback, only those of one container compete for the key. */
+function competitorsOf(sources: readonly SourceValue[]): readonly SourceValue[] {
+  const all = sources.filter(({ hasYielded, fallback }) => !(hasYielded && fallback?.isFinal));
   if (all.length < 2) return all;
-  const byAge = (a: SourceValue, b: SourceValue) =>
-    (a.fallback?.createdMs ?? 0) - (b.fallback?.createdMs ?? 0) || (a.owner < b.owner ? -1 : 1);
+  const rankOf = ({ fallback, createRevision }: SourceValue) =>
+    fallback?.isFinal ? createRevision : (fallback?.createdMs ?? 0);
+  const byAge = (a: SourceValue, b: SourceValue) => rankOf(a) - rankOf(b) || (a.owner < b.owner ? -1 : 1);
   const oldest = all.reduce((one, other) => (byAge(one, other) < 0 ? one : other));
   const object = oldest.owner.slice(oldest.owner.indexOf(' '));
   return all.filter(({ fallback, owner }) => !fallback || owner.endsWith(object));

@@ -36,7 +36,11 @@ export async function dryRun(ctx: Ctx, settings: StandaloneSettings) {
     state: state && recordingState(state, changes),
     agent: agent && recordingAgent(agent, changes),
   };
-  const running = await startRegistrator(ctx, { ...settings, AT_STOP: 'hand-over', RUN_DIR: null }, stores);
+  const running = await startRegistrator(
+    ctx,
+    { ...settings, AT_STOP: 'hand-over' },
+    { ...stores, isDryRun: true },
+  );
   try {
     await Promise.race([running.registrator.ready, failAtDeadline(ctx)]);
     const { backends, problems } = running.registrator.stats();

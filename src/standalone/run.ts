@@ -32,10 +32,16 @@ export type Running = Awaited<ReturnType<typeof startRegistrator>>;
 export interface Stores {
   readonly state: State | null;
   readonly agent: ConsulBackendOptions['agent'] | null;
+  /** True: it writes no files either. */
+  readonly isDryRun?: boolean;
 }
 
 /** Waits until the Docker engine answers, however long that takes. */
-export async function startRegistrator(ctx: Ctx, settings: StandaloneSettings, { state, agent }: Stores) {
+export async function startRegistrator(
+  ctx: Ctx,
+  settings: StandaloneSettings,
+  { state, agent, isDryRun = false }: Stores,
+) {
   const { log } = ctx;
   const node = await identify(ctx, settings);
   const owner = `${node.id}.${settings.INSTANCE}`;
@@ -60,7 +66,7 @@ export async function startRegistrator(ctx: Ctx, settings: StandaloneSettings, {
     backends: createBackends({ etcd, consul }, log),
     objects: createEngineObjects(settings.DOCKER_SOCKET),
     policies: policiesOf(settings),
-    directory: directoryOf(settings),
+    directory: directoryOf(settings, isDryRun),
     limits: { reconcileEveryMs: settings.RESYNC },
   });
   if (settings.ADDRESS === undefined)
@@ -79,8 +85,8 @@ export async function startRegistrator(ctx: Ctx, settings: StandaloneSettings, {
   };
 }
 
-function directoryOf({ RUN_DIR: path, INSTANCE: instance }: StandaloneSettings) {
-  return path === null ? undefined : { path, shown: path, instance };
+function directoryOf({ RUN_DIR: path, INSTANCE: instance }: StandaloneSettings, isReadOnly: boolean) {
+  return path === null ? undefined : { path, shown: path, instance, isReadOnly };
 }
 
 function policiesOf(settings: StandaloneSettings): PolicySources {

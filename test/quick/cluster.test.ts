@@ -119,6 +119,17 @@ test('each host has a file for Traefik with the containers of all hosts, and the
     run(c, 'wrong', 8081, 'traefik.http.routers.shop.rul=x'),
   ]);
   await waitForServers(b, c);
+  const asUser = [
+    'run',
+    '--rm',
+    '--user',
+    '1234',
+    '--group-add',
+    '0',
+    '-v',
+    '/run/openebs/traefik:/routes:ro',
+  ];
+  expect(await a.ok(...asUser, 'lab', 'cat', '/routes/openebs.yml')).toContain('shop');
   await waitFor('the status names the label', async () =>
     /container wrong on three: .*routers.shop.rul/.test((await openebs(a, 'status')).stdout),
   );

@@ -252,8 +252,18 @@ function* observationFindings({ observed }: HealthMessage): Generator<Finding> {
 
 const MOST_PROBLEMS = 5;
 
-/** Notes, because a mistake of one container is no fault of the host. */
-function* unregisteredFindings({ problems = [], policies }: RegistryMessage): Generator<Finding> {
+/** Mostly notes, because a mistake of one container is no fault of the host. */
+function* unregisteredFindings({ problems: all = [], policies }: RegistryMessage): Generator<Finding> {
+  // etcd has findings of its own.
+  const ofConsul = all.find(({ object, expected }) => object === 'consul' && !expected);
+  if (ofConsul)
+    yield wrong(
+      'Consul',
+      ofConsul.problem,
+      'check the agent, and the settings CONSUL_* of the plugin',
+      'its services can be outdated',
+    );
+  const problems = all.filter((problem) => problem !== ofConsul);
   const isShown = (text: string) => policies.some(({ problem }) => problem?.startsWith(text));
   const found = problems.filter(({ expected, problem }) => !expected && !isShown(problem));
   for (const { object, problem } of found.slice(0, MOST_PROBLEMS))
@@ -270,7 +280,7 @@ function* registratorFindings({ policies, ready }: RegistryMessage): Generator<F
   for (const { name, from, running, problem } of policies) {
     if (problem === null) continue;
     const todo = 'correct the policy: the plugin reads it again within seconds';
-    const impact = running ? 'its earlier registrations stay' : 'it registers nothing';
+    const impact = running ? 'its earlier registrations stay' : 'it registers nothing new';
     yield wrong(`policy ${name}`, `${problem} (${from})`, todo, impact);
   }
   if (!ready)

@@ -31,8 +31,11 @@ export interface Remarks {
   problem(text: string): void;
   /** Why something is not registered, if that is how it should be: the container is paused, for example. */
   expected(text: string): void;
-  /** Replicas may want the same key. The oldest container gets it; `other` returns the key and the value for each other one. */
-  ifTaken(key: string, other: () => readonly [key: string, value: unknown]): void;
+  /**
+   * Replicas may want the same key. The oldest container gets it; `other` returns the key and the value for each other one.
+   * @param isFinal true: the first one gets it, and no container changes its key while it is registered
+   */
+  ifTaken(key: string, other: () => readonly [key: string, value: unknown], isFinal?: boolean): void;
 }
 
 const ignored: Remarks = { problem: () => undefined, expected: () => undefined, ifTaken: () => undefined };

@@ -200,6 +200,24 @@ it('the files of all hosts follow containers that start, stop, die and change th
   );
 });
 
+it('a container in the network of another one gets the port that the other one publishes', async () => {
+  const [one] = hosts;
+  await one.ok('run', '-d', '--name', 'vpn', '-p', '9200:80', 'lab');
+  await one.ok(
+    'run',
+    '-d',
+    '--name',
+    'inner',
+    '--network',
+    'container:vpn',
+    ...labels.flatMap((label) => ['-l', `traefik.${label}`]),
+    'lab',
+  );
+  await waitInAllFiles('it is a server', (servers) => servers.join() === urlOf(one, 9200));
+  await one.ok('stop', 'vpn');
+  await waitInAllFiles('it is no server', (servers) => servers.length === 0);
+});
+
 it('the files stay as they are while etcd is unavailable, and lose no route when it returns', async () => {
   for (const host of hosts) for (const port of [9100, 9101]) await startServer(host, port);
   await waitInAllFiles('all servers are there', (servers) => servers.length === 6);

@@ -10,6 +10,11 @@ import type { Inspected } from '../../../src/docker/objects.js';
 import { AppError } from '../../../src/errors.js';
 import { createLog } from '../../../src/log.js';
 import { createBackends } from '../../../src/registrator/backends/backend.js';
+import {
+  ConsulBackend,
+  type ConsulBackendOptions,
+} from '../../../src/registrator/backends/consul/consul-backend.js';
+import type { AgentService } from '../../../src/registrator/backends/consul/registration.js';
 import { ClaimKeeper } from '../../../src/registrator/backends/etcd/keeper.js';
 import { createPolicyDirectory } from '../../../src/registrator/policies/user-policies.js';
 import { Registrator } from '../../../src/registrator/registrator.js';
@@ -35,7 +40,7 @@ afterEach(async () => {
   rmSync(top, { recursive: true });
 });
 
-function createHost(number: number, policies: Record<string, string> = {}) {
+function createHost(number: number, policies: Record<string, string> = {}, hasConsul = false) {
   const id = `n${String(number)}`;
   const directory = join(top, id);
   mkdirSync(directory);
@@ -43,8 +48,18 @@ function createHost(number: number, policies: Record<string, string> = {}) {
   const containers = new Map<string, Inspected | AppError>();
   let hear: EventListener = () => undefined;
   const file = join(directory, 'run/traefik/openebs.yml');
+  const services = new Map<string, AgentService>();
+  const agent: ConsulBackendOptions['agent'] = {
+    tokenDigest: undefined,
+    services: () => Promise.resolve(new Map(services)),
+    register: (_ctx, registration) =>
+      Promise.resolve(services.set(registration.id, registration.service)).then(() => null),
+    deregister: (_ctx, service) => Promise.resolve(services.delete(service)).then(() => null),
+    close: () => undefined,
+  };
   return {
-    file,
+    ...{ file, directory },
+    portsAtConsul: () => Object.fromEntries([...services].map(([service, { port }]) => [service, port])),
     set(name: string, container: (MadeUp & { created?: number }) | AppError | null) {
       if (container === null) containers.delete(name);
       else if (container instanceof AppError) containers.set(name, container);
@@ -87,7 +102,13 @@ function createHost(number: number, policies: Record<string, string> = {}) {
         },
         // All hosts have the same name, like clones.
         node: { id, hostname: 'host', address: `10.0.0.${String(number)}` },
-        backends: createBackends({ etcd: new ClaimKeeper({ state, owner: id, log }) }, log),
+        backends: createBackends(
+          {
+            etcd: new ClaimKeeper({ state, owner: id, log }),
+            consul: hasConsul ? new ConsulBackend({ agent, owner: id, log }) : null,
+          },
+          log,
+        ),
         policies: {
           defaults,
           presets: { services: { layout: 'address', prefix: '/s' } },
@@ -140,6 +161,20 @@ describe('replicas', () => {
     await expect.poll(() => below('/s/shop/')).toEqual({ id: '10.0.0.2:4' });
     two.set('d', null);
     await expect.poll(() => below('/s/')).toEqual({});
+  });
+
+  it('never change their IDs at Consul, which keeps their health by ID', async () => {
+    const host = createHost(1, { 'services.json': '{"layout":"consul"}' }, true);
+    host.set('b', at(2, shop));
+    const first = await host.start();
+    host.set('a', at(1, shop));
+    await expect.poll(host.portsAtConsul).toEqual({ id: 2, 'id-a': 1 });
+    host.set('b', null);
+    await expect.poll(host.portsAtConsul).toEqual({ 'id-a': 1 });
+    await first.close('hand-over');
+    await host.start();
+    host.set('c', at(3, shop));
+    await expect.poll(host.portsAtConsul).toEqual({ id: 3, 'id-a': 1 });
   });
 
   it('keep their keys during a restart, whichever is inspected first', async () => {
@@ -248,6 +283,16 @@ describe('the file for Traefik', () => {
     expect(one.servers()).toEqual(both);
     await one.start('services');
     expect(existsSync(one.file)).toBe(false);
+  });
+
+  it('loses the stopped containers of a host whose policy is invalid since its start', async () => {
+    const { one, two, second } = await startTwo();
+    await second.close('hand-over');
+    writeFileSync(join(two.directory, 'traefik.json'), '{"version":3.7}');
+    await two.start();
+    expect(Object.keys(await below('/openebs/traefik/traefik/n2/'))).toEqual(['host', 'web']);
+    two.set('web', null);
+    await expect.poll(one.servers).toEqual({ 'Host(`web`)': ['http://10.0.0.1:1'] });
   });
 
   it('is named in problems while it cannot be written', async () => {

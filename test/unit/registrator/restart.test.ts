@@ -96,6 +96,16 @@ async function registered(): Promise<string[]> {
   return entries.map(({ key }) => key);
 }
 
+it('a restart removes the registrations of removed containers, even while the policies in shared state are unknown', async () => {
+  isThere('a', 'b');
+  policy('own.js', 'export const container = ({ id }) => ({ ["/reg/" + id]: 1 });');
+  await start({ leaseMs: LONG_TTL_MS * 10 });
+  await stop();
+  engine.delete('b');
+  void start({ leaseMs: LONG_TTL_MS * 10, late: new Promise(() => undefined) });
+  await expect.poll(registered, { timeout: 25_000 }).toEqual(['/reg/a']);
+});
+
 it('a restart keeps the registrations of objects for which the policy now fails', async () => {
   isThere('a', 'b', 'c');
   policy('own.js', 'export const container = ({ id }) => ({ ["/reg/" + id]: 1 });');

@@ -125,7 +125,9 @@ function entriesOf(subject: Subject, given: ServicesConfig, remarks: Remarks): R
     const service = isFree ? found : { ...found, id: `${found.id}-${port}` };
     const [key, value] = entryOf(subject.id, service, given);
     entries.set(key, value);
-    remarks.ifTaken(key, asReplica(subject.id, service, given));
+    // Consul keeps the state of a check by ID, so a replica must not inherit the ID of another one.
+    const isFinal = given.layout === 'consul' && !GENERATED_ID.test(service.id);
+    remarks.ifTaken(key, asReplica(subject.id, service, given), isFinal);
     if (given.layout === 'consul') for (const text of whatConsulLacks(service, given)) remarks.problem(text);
   }
   return Object.fromEntries(entries);

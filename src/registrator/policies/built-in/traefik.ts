@@ -3,6 +3,7 @@
  * this policy merges those of all hosts into a file for Traefik: traefik/files.ts.
  */
 import { z } from 'zod';
+import { networkOwnerOf } from '../../../docker/objects.js';
 import { isLoopback } from '../../../lib/addresses.js';
 import { asObject, asText } from '../../../lib/json.js';
 import { few, quote, splitPair } from '../../../lib/text.js';
@@ -10,7 +11,13 @@ import { keys } from '../../../state/keys.js';
 import { type Endpoint, type PublishedContainer, routesOf } from '../../traefik/container-routes.js';
 import { MAX_NAME, readBoolean } from '../../traefik/labels.js';
 import { versions } from '../../traefik/options.js';
-import type { PolicyDefinition, PortOfSubject, Remarks, Subject } from '../policy.js';
+import {
+  type PolicyDefinition,
+  type PortOfSubject,
+  type Remarks,
+  type Subject,
+  subjectOf,
+} from '../policy.js';
 import {
   addressOn,
   boundAddress,
@@ -190,14 +197,34 @@ function endpointOf(subject: Subject, given: TraefikConfig, transport: string, l
   if (!/^$|^[1-9]\d*$/.test(label) || wanted > 65_535)
     return { problem: `${quote(label)} is no port: use a number from 1 to 65535` };
   const host = given.ip || subject.node.address;
-  const ports = (subject.container?.ports ?? []).filter(({ protocol }) => protocol === transport);
-  // With container:X, this policy does not see what X publishes.
-  if (/^host$|^container:/.test(asText(asObject(subject.inspect['HostConfig'])['NetworkMode'])))
+  const portsOf = ({ container }: Subject) =>
+    (container?.ports ?? []).filter(({ protocol }) => protocol === transport);
+  const { NetworkOwner: shared } = subject.inspect;
+  if (shared === undefined)
+    return endpointOn(subject, { ports: portsOf(subject), wanted, transport }, given, host);
+  // The other container has the address, and publishes the ports of both.
+  const owner = { ...subjectOf('container', '', asObject(shared), subject.node), labels: subject.labels };
+  return endpointOn(
+    owner,
+    { ports: portsOf(owner), wanted: wanted || (portsOf(subject)[0]?.port ?? 0), transport },
+    given,
+    host,
+  );
+}
+
+function endpointOn(
+  subject: Subject,
+  { ports, wanted, transport }: { ports: readonly PortOfSubject[]; wanted: number; transport: string },
+  { network }: TraefikConfig,
+  host: string,
+): Endpoint {
+  // Without the inspection of the other container, as in "policy test", its published port has to be the same.
+  if (subject.container?.hostNetwork === true || networkOwnerOf(subject.inspect) !== null)
     return host === '' ? { problem: NO_HOST_ADDRESS } : directEndpoint(ports, wanted, host);
-  if (given.network === '') return publishedEndpoint(ports, wanted, host, transport);
-  const address = addressOn(subject, given.network);
+  if (network === '') return publishedEndpoint(ports, wanted, host, transport);
+  const address = addressOn(subject, network);
   return address === ''
-    ? { problem: notOnNetwork(subject, given.network) }
+    ? { problem: notOnNetwork(subject, network) }
     : directEndpoint(ports, wanted, address);
 }
 

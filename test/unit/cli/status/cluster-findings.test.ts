@@ -264,6 +264,16 @@ const cases: readonly Case[] = [
     ],
   },
   {
+    name: 'Consul refuses the token',
+    documents: withObserved({
+      registrator: {
+        ...registrator,
+        problems: [{ policy: null, object: 'consul', problem: 'HTTP 403', expected: false }],
+      },
+    }),
+    wrong: ['Consul: HTTP 403'],
+  },
+  {
     name: 'older images and repairs',
     documents: withHealth({
       image: { current: 'image:2', older: [{ container: 'openebs-target-v1', image: 'image:1' }] },
