@@ -108,21 +108,24 @@ it.each(faults)(
   async (fault) => {
     const all = one.spawn('docker', ['openebs', 'logs', '-f', '--tail', '0']);
     const events = start('events', '--filter', 'event=exec_create');
-    const lost = [
-      ...[
-        start('logs', '-f', 'count-two'),
-        start('wait', 'count-two'),
-        start('attach', '--no-stdin', 'count-two'),
-      ],
-      start('exec', '-t', 'count-two', 'sleep', '1000'),
-      start('run', '--rm', '--label', 'openebs.node=two', 'lab', 'sleep', '1000'),
+    const waits = ['sh', '-c', 'echo begun; exec sleep 1000'];
+    const talking = [
+      start('logs', '-f', 'count-two'),
+      start('attach', '--no-stdin', 'count-two'),
+      start('exec', '-t', 'count-two', ...waits),
+      start('run', '--rm', '--label', 'openebs.node=two', 'lab', ...waits),
     ];
+    const lost = [...talking, start('wait', 'count-two')];
     const kept = start('logs', '-f', '--tail', '0', 'count-three');
     await waitFor('all hosts are shown', () => names.every((name) => shownOf(all.output(), name).length > 3));
+    await waitFor('all clients are connected', () =>
+      talking.every((command) => /^(n \d|begun)/m.test(command.output())),
+    );
     await fault.begin();
     for (const command of lost) {
       await command.ended;
-      expect(command.output()).toMatch(fault.error);
+      // Soft, so that the fault ends, and the next tests can run.
+      expect.soft(command.output()).toMatch(fault.error);
     }
     expect(await onClusterOk(one, 'docker exec count-three echo hello')).toBe('hello');
     const before = kept.output().length;
