@@ -119,7 +119,7 @@ it.each(faults)(
     const kept = start('logs', '-f', '--tail', '0', 'count-three');
     await waitFor('all hosts are shown', () => names.every((name) => shownOf(all.output(), name).length > 3));
     await waitFor('all clients are connected', () =>
-      talking.every((command) => /^(n \d|begun)/m.test(command.output())),
+      [...talking, kept].every((command) => /^(n \d|begun)/m.test(command.output())),
     );
     await fault.begin();
     for (const command of lost) {

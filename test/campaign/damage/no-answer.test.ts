@@ -49,10 +49,11 @@ test('while another host does not answer, its volumes block neither the plugin n
   await inside(here, 'unmounted', 'echo late >> /data/second');
   await here.ok('rm', '-f', 'unmounted');
   await useOthers();
-  const errorOf = async (name: string) => (await statusOf(here, name)).error;
-  await waitFor('the status names the cause', async () =>
-    (await errorOf('unmounted')).includes('wait for the host that stores its data'),
-  );
+  const error = async () => (await statusOf(here, 'unmounted')).error;
+  // The second text appears if the unmount already waits before it has removed the mount.
+  await expect
+    .poll(error, { timeout: 120_000, interval: 500 })
+    .toMatch(/(wait for|still waits for the disk or) the host that stores its data/);
   await other.mend();
   expect(await runOn(here, 'unmounted', 'cat /data/first /data/second')).toBe('synced\nsynced\nlate');
   expect(await inside(here, 'used', 'echo again > /data/x; sync /data/x; cat /data/first')).toBe('synced');
