@@ -50,7 +50,7 @@ test('while another host does not answer, its volumes block neither the plugin n
   await here.ok('rm', '-f', 'unmounted');
   await useOthers();
   const error = async () => (await statusOf(here, 'unmounted')).error;
-  // The second text appears if the unmount already waits before it has removed the mount.
+  // The second text is that of a mount: the plugin may still count the container, which Docker lists until its unmount has returned.
   await expect
     .poll(error, { timeout: 120_000, interval: 500 })
     .toMatch(/(wait for|still waits for the disk or) the host that stores its data/);
