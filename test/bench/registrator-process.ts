@@ -45,7 +45,7 @@ export interface Settings {
   readonly socket: string;
   readonly etcd: string;
   readonly node: string;
-  /** Directory of policies, which is also that for the file for Traefik. */
+  /** Directory of policies. The file for Traefik is below its `.run`. */
   readonly directory?: string;
 }
 
@@ -65,7 +65,12 @@ export async function startRegistrator(
       'run',
       '--log-level',
       'warn',
-      ...['--policy-dir', directory ?? '/nowhere', '--run-dir', directory ?? 'none'],
+      ...[
+        '--policy-dir',
+        directory ?? '/nowhere',
+        '--run-dir',
+        directory === undefined ? 'none' : join(directory, '.run'),
+      ],
       ...flags,
     ],
     { stdio: ['ignore', 'pipe', 'pipe'], env: { ...process.env, MALLOC_ARENA_MAX: '2' } },

@@ -178,7 +178,7 @@ test('measures how fast the file for Traefik follows a thousand containers', asy
   const directory = mkdtempSync(join(tmpdir(), 'traefik-bench-'));
   cleanups.push(() => rm(directory, { recursive: true }));
   writeFileSync(join(directory, 'traefik.json'), '{"exposedByDefault":true,"ip":"192.0.2.1"}');
-  const file = join(directory, 'traefik/openebs.yml');
+  const file = join(directory, '.run/traefik/openebs.yml');
   const waitForServers = (count: number) =>
     waitFor(
       `the file has ${String(count)} servers`,
