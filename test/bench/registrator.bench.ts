@@ -114,7 +114,7 @@ async function evaluationsPerEvent(world: FakeContainers, process: RegistratorPr
   for (let index = 0; index < events; index += 1) {
     const id = world.ids[index % world.ids.length] ?? '';
     world.change(id);
-    world.engine.emit(world.event('pause', id));
+    world.engine.emit(world.event('update', id));
     // Waits longer than the debounce: else the registrator handles several events of one container as one.
     if (index % 10 === 9) await sleep(4 * DEBOUNCE_MS);
   }
