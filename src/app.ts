@@ -33,6 +33,7 @@ import {
   readBoot,
   rejectWritesOfCopy,
 } from './background/duplicate-node.js';
+import { returnMemory } from './background/memory.js';
 import { startSyslog } from './background/syslog.js';
 import { type Maintenance, startMaintenance } from './background/maintenance.js';
 import { rejectLostState } from './startup/lost-state.js';
@@ -72,6 +73,7 @@ export function startApp(config: Config, service: StartingService, environment: 
   const stopping = new AbortController();
   const ctx: Ctx = { log: environment.log, signal: stopping.signal, requestId: 'start' };
   let running: { maintenance: Maintenance; admin: AdminServer } | null = null;
+  void returnMemory(ctx);
   void retryUntilDone(ctx, 'start', async () => {
     running = await start(ctx, config, environment, service);
   }).catch(() => undefined);

@@ -71,6 +71,8 @@ sub tick {
         # log, the database contains no acknowledged writes, so this deletes it.
         unlink "$DATA_DIR/member/snap/db" if !has_log();
         $self->{started_with} = $self->startup_input;
+        # By default, Go keeps as much garbage as data.
+        local $ENV{GOGC} = 40;
         $self->{etcd} = $self->spawn('etcd', @{ $self->{spec}{arg} });
     }
     # An open client port is not enough: etcd opens it before it creates its log, which fails on a full disk.

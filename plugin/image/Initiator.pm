@@ -8,20 +8,20 @@ package Initiator;
 #   and a mount of it would fail permanently.
 # - libiscsi reconnects for ever (timeout=0). So a restart of the target delays I/O, but causes no errors.
 # - On shutdown it detaches the loop device lazily, and keeps serving until the last user has closed the device.
-# - QEMU older than 10.0.13 is rejected: the FUSE export of 7.2 corrupts data under parallel direct writes.
 use strict;
 use warnings;
 use parent -norequire, 'Role';
 use Role qw(boot_id line_of now nap);
+use Socket qw(AF_INET AF_INET6 SOCK_STREAM SOL_SOCKET SO_SNDTIMEO inet_pton pack_sockaddr_in pack_sockaddr_in6);
 
 my $DEVICE_FILE = '/spec/device';    # notes the loop device that was attached last
 # Built from trim.c, reconnect.c and login.c.
 my $LIBRARIES = join ':', map { "/usr/local/lib/openebs/libopenebs-$_.so" } qw(trim reconnect login);
 my $LOOP_TRIES = 50;
-my @OLDEST_QEMU = (10, 0, 13);
 my $RETRY_SECONDS = 0.1;
 my $MAX_RETRY_SECONDS = 2;
 my $QUIT_SECONDS = 10;
+my $WAKE_SECONDS = 5;
 # Exit codes of QEMU if the target refuses it (login.h).
 my ($REPLACED, $IN_USE) = map { "exit $_" } 70, 71;
 my $SAME_ID = 'another host with the same node ID';    # the plugin adds the remedy (attach.ts)
@@ -35,7 +35,6 @@ sub apply_spec {
         my ($device, $module) = @{$need};
         -e $device or die "this host has no $device: load the kernel module $module (modprobe $module)\n";
     }
-    check_qemu();
     $self->detach_dead_device if !$self->{device};
     return;
 }
@@ -75,16 +74,21 @@ sub backing_device {
     return $number;
 }
 
-sub check_qemu {
-    my $text = `qemu-storage-daemon --version` // '';
-    my ($version) = $text =~ /version (\d+(?:\.\d+)+)/ or die "qemu-storage-daemon does not start\n";
-    my @have = split /\./, $version;
-    for my $i (0 .. $#OLDEST_QEMU) {
-        my $order = ($have[$i] // 0) <=> $OLDEST_QEMU[$i];
-        return if $order > 0;
-        die "the plugin's image contains QEMU $version, which corrupts data: 10.0.13 or newer is needed. Install another version of the plugin\n" if $order < 0;
-    }
-    return;
+# A target that was asleep starts at the same time as this role. A login that fails would cost a new QEMU and a pause.
+sub waits_for_target {
+    my ($self) = @_;
+    $self->{wait_until} //= now() + $WAKE_SECONDS;
+    return 0 if now() >= $self->{wait_until};
+    my ($address, $port) = $self->{spec}{portal} =~ /\A\[?(.*?)\]?:(\d+)\z/;
+    my $family = $address =~ /:/ ? AF_INET6 : AF_INET;
+    my $packed = inet_pton($family, $address) // return 0;
+    socket my $socket, $family, SOCK_STREAM, 0 or return 0;
+    # Limits the time of connect.
+    setsockopt $socket, SOL_SOCKET, SO_SNDTIMEO, pack 'l!l!', 0, 200_000;
+    my $peer = $family == AF_INET ? pack_sockaddr_in($port, $packed) : pack_sockaddr_in6($port, $packed);
+    return 1 if !connect($socket, $peer) && $!{ECONNREFUSED};
+    $self->{wait_until} = 0;
+    return 0;
 }
 
 # The path contains the volume's ID because mkfs.btrfs treats loop devices whose files have the same path as one device: it
@@ -169,6 +173,8 @@ sub tick {
     return if $self->{terminating} || $self->{abandoned} || $self->{refused};
     if (!$self->{qemu}) {
         return if now() < ($self->{retry_at} // 0);
+        $self->{tick_seconds} = 0.03;
+        return if $self->waits_for_target;
         $self->start_qemu;
     }
     if ($self->{device}) {

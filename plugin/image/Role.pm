@@ -30,6 +30,8 @@ my $SPEC_DIR = '/spec';
 # In the same folder as this file.
 my $MOUNTER = __FILE__ =~ s{[^/]+\z}{openebs-mounter}r;
 my $TICK_SECONDS = 0.1;
+# While a role is ready, signals and requests wake it. It still ticks at this pace, for the rare changes that do not.
+my $IDLE_SECONDS = 5;
 my $END_SECONDS = 1;
 my $MAX_COMMAND_BYTES = 16_384;
 my $TICKS_PER_SECOND = POSIX::sysconf(POSIX::_SC_CLK_TCK());
@@ -73,6 +75,7 @@ sub new {
         state => 'starting',
         error => '',
         spec => {},
+        children => {},
         terminating => 0,
         stop_at => undef,
     }, $class;
@@ -204,8 +207,8 @@ sub answer {
         $self->hold($client, split / /, $command);
         return;
     }
-    if ($command eq 'write' || $command eq 'sync') {
-        $self->try_disk($client, $command);
+    if ($command =~ /\A(?:write|sync)\b/) {
+        $self->try_disk($client, split / /, $command);
         return;
     }
     if ($command eq 'reload') {
@@ -242,18 +245,23 @@ sub answer {
 # waits for it. In the plugin, that process would prevent each stop and start.
 sub hold {
     my ($self, $client, @mount) = @_;
-    if ($self->is_holding) {
+    return $self->run_mounter($client, 'hold', 'hold', @mount);
+}
+
+# Lets openebs-mounter serve the client, unless the last child with this name still waits.
+sub run_mounter {
+    my ($self, $client, $name, @arguments) = @_;
+    if ($self->is_running($name)) {
         syswrite $client, "2 an earlier mount or unmount of the volume still waits for the disk or the host that stores its data\n";
         return;
     }
-    $self->{holder} = fork;
-    return if $self->{holder} || !defined $self->{holder};
+    return if !$self->is_new_child($name);
     $SIG{$_} = 'DEFAULT' for qw(TERM INT PIPE CHLD);
-    open STDIN, '<&', $client and open STDOUT, '>&', $client and exec {$MOUNTER} $MOUNTER, 'hold', @mount;
+    open STDIN, '<&', $client and open STDOUT, '>&', $client and exec {$MOUNTER} $MOUNTER, @arguments;
     POSIX::_exit(127);
 }
 
-sub is_holding { my ($self) = @_; return $self->is_running('holder') }
+sub is_holding { my ($self) = @_; return $self->is_running('hold') }
 
 # Before the plugin writes to a pool, it lets a target do so.
 sub try_disk {
@@ -262,8 +270,7 @@ sub try_disk {
         syswrite $client, "2 an earlier write still waits for the disk\n";
         return;
     }
-    $self->{$how} = fork;
-    return if $self->{$how} || !defined $self->{$how};
+    return if !$self->is_new_child($how);
     $self->write_to_disk($how);
     syswrite $client, "0 \n";
     POSIX::_exit(0);
@@ -271,10 +278,37 @@ sub try_disk {
 
 sub write_to_disk { return }
 
+# Forks, and returns true in the child.
+sub is_new_child {
+    my ($self, $name) = @_;
+    my $pid = fork // return 0;
+    $self->{children}{$name} = $pid if $pid;
+    return !$pid;
+}
+
 sub is_running {
-    my ($self, $child) = @_;
-    $self->{$child} = undef if $self->{$child} && $self->reaped($self->{$child});
-    return defined $self->{$child};
+    my ($self, $name) = @_;
+    my $children = $self->{children};
+    delete $children->{$name} if $children->{$name} && $self->reaped($children->{$name});
+    return exists $children->{$name};
+}
+
+sub running_children { my ($self) = @_; return scalar grep { $self->is_running($_) } keys %{ $self->{children} } }
+
+# Open files that end the pause between two ticks when they are readable.
+sub inputs { return () }
+
+sub pause_seconds {
+    my ($self) = @_;
+    return $self->{tick_seconds} // ($self->{state} eq 'ready' && !$self->{terminating} ? $IDLE_SECONDS : $TICK_SECONDS);
+}
+
+sub try_tick {
+    my ($self) = @_;
+    $self->{has_signal} = 0;
+    $self->running_children;
+    eval { $self->tick; 1 } or $self->set_state('error', trimmed($@));
+    return;
 }
 
 sub trimmed { my ($text) = @_; $text =~ s/\s+\z//; return $text }
@@ -283,21 +317,20 @@ sub trimmed { my ($text) = @_; $text =~ s/\s+\z//; return $text }
 sub run {
     my ($self) = @_;
     $| = 1;
-    # The handlers only set a flag, and the loop acts on it. The empty handler for CHLD makes select return when a child exits.
+    # The handlers only set a flag, and the loop acts on it. A signal also makes select return.
     $SIG{TERM} = $SIG{INT} = sub { $self->{terminating} = 1 };
-    $SIG{CHLD} = sub { };
+    $SIG{CHLD} = sub { $self->{has_signal} = 1 };
     $SIG{PIPE} = 'IGNORE';
     my $control = $self->open_control;
-    my $select = IO::Select->new($control);
     eval { $self->apply_spec; 1 } or $self->set_state('error', trimmed($@));
+    $self->try_tick;
     while (1) {
         # The plugin reaches this role only through the control socket. So this creates it again if somebody has deleted it.
-        if (!-S "$SPEC_DIR/ctl" && -d $SPEC_DIR && (my $new = eval { $self->open_control })) {
-            $select->remove($control);
-            $select->add($control = $new);
-        }
-        for my $ready ($select->can_read($self->{tick_seconds} // $TICK_SECONDS)) {
-            my $client = $control->accept or next;
+        $control = eval { $self->open_control } // $control if !-S "$SPEC_DIR/ctl" && -d $SPEC_DIR;
+        IO::Select->new($control, $self->inputs)->can_read($self->{has_signal} ? 0 : $self->pause_seconds);
+        if (my $client = $control->accept) {
+            # The last tick may be seconds old, and the answer must be true now.
+            $self->try_tick if $self->{state} eq 'ready';
             $client->blocking(1);
             $self->answer($client);
             close $client;
@@ -306,8 +339,7 @@ sub run {
             $self->{stop_at} = now() + ($self->{spec}{drain} // 90);
             $self->set_state('draining');
         }
-        $self->is_running($_) for qw(holder write sync);
-        eval { $self->tick; 1 } or $self->set_state('error', trimmed($@));
+        $self->try_tick;
         next if !defined $self->{stop_at};
         if ($self->drained) {
             $self->say_log('drained');

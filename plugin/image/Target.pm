@@ -47,7 +47,7 @@ my $STARTED_AT = now();
 my $MIN_RUN_SECONDS = 12;    # Docker restarts a container without delay if it has run for 10 s
 # Numbers of the system calls inotify_init1 and inotify_add_watch: perl-base has no module for them.
 my %INOTIFY = (x86_64 => [294, 254], aarch64 => [26, 27]);
-my ($IN_MODIFY, $IN_CLOSE_WRITE, $IN_CREATE) = (2, 8, 256);
+my $IN_CLOSE_WRITE = 8;
 my $INOTIFY_FLAGS = 0x80800;    # IN_CLOEXEC and IN_NONBLOCK
 # The kernel allows each user 128 instances of inotify. Targets leave this many to other programs of the host.
 my $SPARE_INSTANCES = 32;
@@ -63,7 +63,6 @@ sub apply_spec {
     if ($spec->{direct}) {
         $self->stop_tgtd if $self->{tgtd};
         $self->{data} = undef;
-        $self->watch($BACKING_DIR, $IN_MODIFY | $IN_CREATE);
         $self->set_state('ready') if !$self->{terminating};
         return;
     }
@@ -221,7 +220,7 @@ sub hold_file {
     $self->new_file if !$self->last_use;
     # This can fail, for example if the pool is full. Then only the number in the note identifies the file.
     link $self->disk, used_name($inode) if inode_of($self->disk) eq $inode;
-    $self->watch('/proc/self/fd/' . fileno($self->{data}), $IN_CLOSE_WRITE);
+    $self->watch_file;
     $self->note_served($self->{spec}{local} ? "- $user $inode" : "$user " . boot_id() . " $inode $device");
     return;
 }
@@ -235,39 +234,27 @@ sub release_file {
     return;
 }
 
-# Notices programs that write to the file, or to disk.img in the directory, while somebody may use it, for example a restore with cp.
+# Notices programs that write to the file while an initiator may use it, for example a restore with cp.
 # Does not watch thick volumes: the plugin itself writes to their files, to allocate again what the volume has discarded.
-sub watch {
-    my ($self, $path, $events) = @_;
+sub watch_file {
+    my ($self) = @_;
     $self->{watch} = undef;
     return if $self->{spec}{thick};
     my ($init, $add) = @{ $INOTIFY{ (POSIX::uname())[4] } // return };
     my ($watch, @spare) = map { IO::Handle->new_from_fd(syscall($init, $INOTIFY_FLAGS), 'r') // () } 0 .. $SPARE_INSTANCES;
     return if @spare < $SPARE_INSTANCES;
-    syscall $add, fileno $watch, $path, $events;
+    my $path = '/proc/self/fd/' . fileno $self->{data};
+    syscall $add, fileno $watch, $path, $IN_CLOSE_WRITE;
     $self->{watch} = $watch;
     return;
 }
 
-# Events in a directory name the file, between zero bytes. This host itself writes through the second name, if there is one (`holdFile`
-# in backing-file.ts). Changes before the creation of that name did no harm: nobody used the file yet.
+sub inputs { my ($self) = @_; return $self->{watch} // () }
+
 sub is_overwritten {
     my ($self) = @_;
-    return 0 if !$self->{watch} || !sysread $self->{watch}, my $events, 4096;
-    return 1 if !$self->{spec}{direct};
-    $events =~ s/.*\0used-\d+\.img\0//s;
-    return $events =~ /\0\Q$self->{spec}{file}\E\0/ && -e used_name(inode_of($self->disk)) && $self->is_locked;
+    return $self->{watch} && sysread $self->{watch}, my $events, 4096;
 }
-
-# True while this host uses the file.
-sub is_locked {
-    my ($self) = @_;
-    open my $file, '<', $self->disk or return 0;
-    return !flock $file, LOCK_SH | LOCK_NB;
-}
-
-# The next user is refused until somebody has restored the file (backing-file.ts). Returns false if the disk is full.
-sub note_overwritten { return open my $note, '>', "$BACKING_DIR/overwritten" }
 
 # Returns true if tgtd has opened the file that the path names now.
 sub serves_file {
@@ -491,11 +478,7 @@ sub tick {
         $self->set_state('error', "tgtd has stopped ($self->{exit_text}): restarting it");
         $self->reject('this host is in an earlier state, without the last writes of the initiator') if $self->{exit_text} eq $OUTDATED && $self->{admitted};
     }
-    if ($self->is_overwritten) {
-        $self->{is_unnoted} = $self->{spec}{direct};
-        $self->reject('another program has written to the data file while an initiator uses it') if $self->{admitted};
-    }
-    $self->{is_unnoted} = 0 if $self->{is_unnoted} && note_overwritten();
+    $self->reject('another program has written to the data file while an initiator uses it') if $self->is_overwritten && $self->{admitted};
     return if now() < ($self->{retry_at} // 0);
     if (!$self->{tgtd}) {
         $self->apply_spec if !$self->{spec}{direct} || $self->{state} ne 'ready';

@@ -1,6 +1,7 @@
 /*
  * Attaches, mounts and unmounts volumes for the plugin. Usage: openebs-mounter SOCKET
  *                                                              openebs-mounter hold [DEVICE TYPE OPTIONS [BYTES]]
+ *                                                              openebs-mounter write|sync
  *
  * Node needs about 15 ms to start a program, because the kernel first copies the page tables of the large process. This program
  * is small. It serves each connection in its own process, so a disk that does not answer does not delay other requests. It ends
@@ -9,7 +10,11 @@
  * A connection carries one request: the number of fields (one byte), then the fields, each with a zero byte at its end.
  *   attach FILE BYTES                     creates a block device for a volume's file, and answers with its path
  *   mount DEVICE DIRECTORY TYPE OPTIONS
- *   unmount DIRECTORY SOCKET...           answers when all data is on the device
+ *   guard FILE                            like attach, but the device is read-only and has only the first block (other-devices.ts)
+ *   unmount DIRECTORY SOCKET KEEPER SOCKET  answers when all data is on the device
+ *   try DIRECTORY write|sync KEEPER       lets the keeper write to the directory, and answers afterwards: with "done", or at once with
+ *                                         "busy" if its last write still waits, or with "absent"
+ *   watch                                 see watcher.c
  *   file DEVICE                           answers with the device and inode numbers of the file that a loop device uses, and with
  *                                         the name that the file's directory had at `attach`: the ID of the volume
  *   read DEVICE                           answers with the first bytes of the device, in hexadecimal
@@ -27,6 +32,7 @@
  * it, and the plugin could neither stop nor start again. So another container makes the first mount and the last unmount:
  * `hold` runs there (Role.pm), until its standard input is closed. With arguments it mounts the file system for itself.
  * Otherwise it receives a copy of the plugin's mount: SOCKET is the control socket of a container that can keep it.
+ * KEEPER is the socket of the one that does so for all volumes whose targets are asleep (Keeper.pm). `write` and `sync` run there too.
  * With BYTES, it sets the size of the balloon in that file system (balloon.ts), which can wait for the disk as well.
  */
 #define _GNU_SOURCE
@@ -56,7 +62,9 @@
 enum { SECTOR_BYTES = 512, TRIES = 100, FAILED = 1, LOCKED = 3, MOST_FIELDS = 5, REQUEST_BYTES = 16384, HAND_OVER_SECONDS = 10 };
 /* The first bytes cover the superblocks of ext4, xfs and btrfs. The plugin needs only some of them. */
 enum { HEAD_BYTES = 128 * 1024, ANSWERED_BYTES = 4096 };
-enum { LEAST_STEP_BYTES = 1024 * 1024 };
+enum { LEAST_STEP_BYTES = 1024 * 1024, GUARD_BYTES = 4096 };
+
+int watch(int connection);
 
 /* Mount options that are flags for the kernel. All others are passed to the file system. */
 static const struct {
@@ -216,6 +224,14 @@ static int attach(int connection, const char *name, const char *bytes)
     return fail(connection, "lock", name);
 }
 
+static int guard(int connection, const char *name)
+{
+    const int file = open(name, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
+    if (file < 0)
+        return fail(connection, "open", name);
+    return make_device(connection, file, GUARD_BYTES, "");
+}
+
 static int mount_device(int connection, const char *device, const char *directory, const char *type, char *options)
 {
     char rest[REQUEST_BYTES] = "";
@@ -282,51 +298,87 @@ static int receive_file(int connection)
 }
 
 /*
- * Gives a copy of the mount to another container. Returns the connection to it, or -1 if that container cannot take it.
- * `reply` is '2' if it has not ended its work for an earlier mount or unmount yet.
+ * Sends a request to another container. Returns the connection if that container now waits for an open file, otherwise -1.
+ * `reply` is '2' if it has not ended its work for an earlier request yet.
  */
-static int hand_over(const char *directory, const char *control_socket, char *reply)
+static int ask_container(const char *control_socket, const char *request, char *reply)
 {
     struct sockaddr_un address = {.sun_family = AF_UNIX};
     const struct timeval patience = {.tv_sec = HAND_OVER_SECONDS};
     const int connection = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    *reply = 0;
     if (connection < 0 || strlen(control_socket) >= sizeof address.sun_path)
         return -1;
     strcpy(address.sun_path, control_socket);
     setsockopt(connection, SOL_SOCKET, SO_RCVTIMEO, &patience, sizeof patience);
-    if (connect(connection, (struct sockaddr *)&address, sizeof address) == 0 && send(connection, "hold\n", 5, MSG_NOSIGNAL) == 5 &&
-        read(connection, reply, 1) == 1 && *reply == '0') {
-        const int copy = syscall(SYS_open_tree, AT_FDCWD, directory, OPEN_TREE_CLONE | OPEN_TREE_CLOEXEC);
-        const int is_sent = copy >= 0 && send_file(connection, copy);
-        close(copy);
-        if (is_sent)
-            return connection;
-    }
+    if (connect(connection, (struct sockaddr *)&address, sizeof address) == 0 && send(connection, request, strlen(request), MSG_NOSIGNAL) > 0 &&
+        read(connection, reply, 1) == 1 && *reply == '0')
+        return connection;
     close(connection);
     return -1;
 }
 
-static int unmount(int connection, const char *directory, char *control_sockets[], int count)
+static void wait_for_container(int connection)
 {
-    int holder = -1;
-    for (int at = 0; at < count && holder < 0; at++) {
-        char reply = '2';
-        for (int attempt = 0; attempt < TRIES && holder < 0 && reply == '2'; attempt++) {
-            usleep(attempt == 0 ? 0 : 10000);
-            reply = 0;
-            holder = hand_over(directory, control_sockets[at], &reply);
-        }
+    const struct timeval forever = {0};
+    setsockopt(connection, SOL_SOCKET, SO_RCVTIMEO, &forever, sizeof forever);
+    shutdown(connection, SHUT_WR);
+    wait_until_closed(connection);
+}
+
+/* Gives a copy of the mount to another container. Returns the connection to it, or -1 if that container cannot take it. */
+static int hand_over(const char *directory, const char *control_socket, const char *request)
+{
+    char reply;
+    int connection = ask_container(control_socket, request, &reply);
+    for (int attempt = 1; attempt < TRIES && reply == '2'; attempt++) {
+        usleep(10000);
+        connection = ask_container(control_socket, request, &reply);
     }
+    if (connection < 0)
+        return -1;
+    const int copy = syscall(SYS_open_tree, AT_FDCWD, directory, OPEN_TREE_CLONE | OPEN_TREE_CLOEXEC);
+    const int is_sent = copy >= 0 && send_file(connection, copy);
+    close(copy);
+    if (is_sent)
+        return connection;
+    close(connection);
+    return -1;
+}
+
+/* The name of the directory is the ID of the volume. */
+static int unmount(int connection, const char *directory, const char *initiator, const char *keeper, const char *target)
+{
+    char request[NAME_MAX + 16];
+    snprintf(request, sizeof request, "hold %s\n", basename(directory));
+    int holder = hand_over(directory, initiator, "hold\n");
+    if (holder < 0)
+        holder = hand_over(directory, keeper, request);
+    if (holder < 0)
+        holder = hand_over(directory, target, "hold\n");
     const int result = umount2(directory, UMOUNT_NOFOLLOW);
     const int reason = errno;
-    if (holder >= 0) {
-        const struct timeval forever = {0};
-        setsockopt(holder, SOL_SOCKET, SO_RCVTIMEO, &forever, sizeof forever);
-        shutdown(holder, SHUT_WR);
-        wait_until_closed(holder);
-    }
+    if (holder >= 0)
+        wait_for_container(holder);
     errno = reason;
     return result < 0 ? fail(connection, "unmount", directory) : answer(connection, 0, "");
+}
+
+/* The request names the disk, so that a write to a former disk of the pool does not count. */
+static int try_directory(int connection, const char *name, const char *how, const char *keeper)
+{
+    char request[64], reply;
+    struct stat found;
+    const int directory = open(name, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (directory < 0 || fstat(directory, &found) < 0)
+        return fail(connection, "open", name);
+    snprintf(request, sizeof request, "%.5s %llu\n", how, (unsigned long long)found.st_dev);
+    const int writer = ask_container(keeper, request, &reply);
+    if (writer < 0 || !send_file(writer, directory))
+        return answer(connection, 0, reply == '2' ? "busy" : "absent");
+    close(directory);
+    wait_for_container(writer);
+    return answer(connection, 0, "done");
 }
 
 static int answer_file(int connection, const char *device)
@@ -392,6 +444,13 @@ static int hold_copy(void)
     const int copy = receive_file(STDIN_FILENO);
     wait_until_closed(STDIN_FILENO);
     return close(copy) < 0 ? FAILED : 0;
+}
+
+static int write_to_directory(int syncs)
+{
+    answer(STDOUT_FILENO, 0, "");
+    const int directory = receive_file(STDIN_FILENO);
+    return futimens(directory, NULL) < 0 || (syncs && fsync(directory) < 0) ? FAILED : 0;
 }
 
 /* Like resizeBalloon in balloon.ts. */
@@ -461,8 +520,14 @@ static int serve(int connection)
         return attach(connection, fields[1], fields[2]);
     if (count == 5 && strcmp(fields[0], "mount") == 0)
         return mount_device(connection, fields[1], fields[2], fields[3], fields[4]) || answer(connection, 0, "");
-    if (count >= 2 && strcmp(fields[0], "unmount") == 0)
-        return unmount(connection, fields[1], fields + 2, count - 2);
+    if (count == 5 && strcmp(fields[0], "unmount") == 0)
+        return unmount(connection, fields[1], fields[2], fields[3], fields[4]);
+    if (count == 2 && strcmp(fields[0], "guard") == 0)
+        return guard(connection, fields[1]);
+    if (count == 4 && strcmp(fields[0], "try") == 0)
+        return try_directory(connection, fields[1], fields[2], fields[3]);
+    if (count == 1 && strcmp(fields[0], "watch") == 0)
+        return watch(connection);
     if (count == 2 && strcmp(fields[0], "file") == 0)
         return answer_file(connection, fields[1]);
     if (count == 2 && strcmp(fields[0], "read") == 0)
@@ -490,11 +555,13 @@ int main(int count, char **arguments)
 {
     if (count == 2 && strcmp(arguments[1], "hold") == 0)
         return hold_copy();
+    if (count == 2 && (strcmp(arguments[1], "write") == 0 || strcmp(arguments[1], "sync") == 0))
+        return write_to_directory(strcmp(arguments[1], "sync") == 0);
     /* The list of arguments ends with NULL. */
     if ((count == 5 || count == 6) && strcmp(arguments[1], "hold") == 0)
         return hold(arguments[2], arguments[3], arguments[4], arguments[5]);
     if (count != 2) {
-        fprintf(stderr, "usage: openebs-mounter SOCKET | hold [DEVICE TYPE OPTIONS [BYTES]]\n");
+        fprintf(stderr, "usage: openebs-mounter SOCKET | hold [DEVICE TYPE OPTIONS [BYTES]] | write | sync\n");
         return 2;
     }
     const int listener = start_listening(arguments[1]);

@@ -58,7 +58,7 @@ export function startClustering(ctx: Ctx, parts: ClusteringParts) {
       ...{ view: null, requests: null, isBeingTakenDown: () => false },
       close: () => Promise.resolve(),
     };
-  const hostname = async (caller: Ctx) => (await engine.info(caller)).hostname;
+  const hostname = rememberHostname(engine);
   const tunnels = new Tunnels();
   const formation = own.startFormation(ctx, {
     node: identity.node,
@@ -94,6 +94,18 @@ export function startClustering(ctx: Ctx, parts: ClusteringParts) {
     async close(): Promise<void> {
       await Promise.all([...loops, engines, formation?.stop()]);
     },
+  };
+}
+
+const HOSTNAME_MS = 60_000;
+
+/** The engine starts several programs to describe itself. */
+function rememberHostname(engine: ClusteringParts['engine']): (ctx: Ctx) => Promise<string> {
+  let known = { hostname: '', atMs: -Infinity };
+  return async (ctx) => {
+    if (performance.now() - known.atMs > HOSTNAME_MS)
+      known = { hostname: (await engine.info(ctx)).hostname, atMs: performance.now() };
+    return known.hostname;
   };
 }
 

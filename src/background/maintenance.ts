@@ -11,8 +11,8 @@ import {
 import type { RoleContainers } from '../dataplane/roles/role-container.js';
 import type { MountCheck } from '../dataplane/mounts/host-mounts.js';
 import { AppError } from '../errors.js';
-import { sleep } from '../lib/sleep.js';
-import { type ReporterDeps, recordCluster, startReporter } from './reporter.js';
+import { InterruptiblePause, sleep } from '../lib/sleep.js';
+import { type Reporter, type ReporterDeps, recordCluster, startReporter } from './reporter.js';
 import { findLostAddress } from './lost-address.js';
 import type { Scheduler } from '../scheduler/scheduler.js';
 import type { SharedState } from '../startup/shared-state.js';
@@ -34,7 +34,7 @@ export interface MaintenanceDeps extends Omit<ReporterDeps, 'etcdCheck' | 'state
   readonly upkeep: Upkeep;
   readonly use: Pick<VolumeUse, 'measure' | 'all' | 'pools'>;
   readonly hidden: Pick<HiddenVolumes, 'find'>;
-  readonly roles: Pick<RoleContainers, 'list' | 'observe' | 'noteForgotten'>;
+  readonly roles: Pick<RoleContainers, 'list' | 'observe' | 'isAsleep' | 'noteForgotten'>;
   readonly repairs: Pick<RepairLog, 'all'>;
   readonly findStrays: (ctx: Ctx) => Promise<Stray[]>;
   readonly seenMounts: MountCheck;
@@ -61,9 +61,14 @@ const STEP_TIMEOUT_MS = 180_000;
 const FIRST_PAUSE_MS = 200;
 const MEASURE_MS = 5000;
 const FILES_MS = 2000;
+/** After a change, two repair passes check all containers and directories: the second confirms what the first has found. */
+const QUIET_PASSES = 3;
+/** While nothing changes, each pass checks them for this many containers on average, but all at least once in `MOST_PASSES`. */
+const ROLES_PER_PASS = 4;
+const MOST_PASSES = 20;
 
 export function startMaintenance(ctx: Ctx, deps: MaintenanceDeps) {
-  const { shared, replica, pace = PACE } = deps;
+  const { shared, replica } = deps;
   const health = createHealth(ctx);
   const findings: Findings = { strays: [], older: [] };
   // Separate loops, so that none waits for another: volumes are repaired from the replica even while etcd is unavailable. The
@@ -86,11 +91,7 @@ export function startMaintenance(ctx: Ctx, deps: MaintenanceDeps) {
     isInUse: () => deps.upkeep.hasMounts(),
     isHealthy: () => hostHealth(health.problems, deps).healthy,
   });
-  const timers = [
-    every(ctx, pace.unmountStoppingMs, () => deps.upkeep.unmountStoppingDevices(ctx)),
-    every(ctx, MEASURE_MS, () => deps.use.measure(ctx)),
-    every(ctx, FILES_MS, () => deps.upkeep.checkDataFiles(ctx)),
-  ];
+  const timers = startTimers(ctx, deps, reporter);
   return {
     health: (): HealthReport => ({
       ...hostHealth(health.problems, deps),
@@ -113,6 +114,24 @@ export function startMaintenance(ctx: Ctx, deps: MaintenanceDeps) {
       await shared.state.close();
     },
   };
+}
+
+function startTimers(
+  ctx: Ctx,
+  { upkeep, use, pace = PACE }: MaintenanceDeps,
+  reporter: Reporter,
+): NodeJS.Timeout[] {
+  return [
+    every(ctx, pace.unmountStoppingMs, () => {
+      // Without Docker's events, anything may have happened.
+      if (!reporter.hearsEvents()) upkeep.changes.noteAll();
+      return upkeep.unmountStoppingDevices(ctx);
+    }),
+    every(ctx, MEASURE_MS, async () => {
+      for (const name of await use.measure(ctx)) upkeep.changes.note(name);
+    }),
+    every(ctx, FILES_MS, () => upkeep.checkDataFiles(ctx)),
+  ];
 }
 
 function every(ctx: Ctx, pauseMs: number, check: () => Promise<void>): NodeJS.Timeout {
@@ -165,19 +184,6 @@ function createHealth(ctx: Ctx) {
   };
 }
 
-class InterruptiblePause {
-  #pause = new AbortController();
-
-  request(): void {
-    this.#pause.abort();
-  }
-
-  async sleep(ms: number, signal: AbortSignal): Promise<void> {
-    await sleep(ms, AbortSignal.any([signal, this.#pause.signal]));
-    this.#pause = new AbortController();
-  }
-}
-
 async function maintainEtcd(
   ctx: Ctx,
   deps: MaintenanceDeps,
@@ -222,19 +228,20 @@ async function maintainVolumes(
   { findings, attempt }: { readonly findings: Findings; readonly attempt: Attempt },
 ): Promise<void> {
   const { image, pace = PACE, replica, roles, upkeep } = deps;
-  const steps: readonly Step[] = [
-    ['owners', (limited) => keepOwnedByRoot(limited, deps.paths)],
-    ['containers', createForgottenWatch(deps)],
-    ['volumes', () => upkeep.reconcile(ctx)],
+  const noteForgotten = (names: readonly string[]) => {
+    roles.noteForgotten(names);
+    if (names.length > 0) upkeep.changes.noteAll();
+  };
+  /** The third value: its cost grows with the number of volumes. */
+  const steps: readonly (readonly [...Step, isCostly?: true])[] = [
+    ['owners', (limited) => keepOwnedByRoot(limited, deps.paths), true],
+    ['containers', createForgottenWatch({ ...deps, roles: { ...roles, noteForgotten } }), true],
+    ['volumes', () => upkeep.reconcile(ctx, 'changed')],
+    ['keeper', (limited) => upkeep.maintainKeeper(limited)],
     ['hidden', (limited) => deps.hidden.find(limited)],
-    ['strays', (limited) => updateStrays(limited, deps, findings)],
-    ['leftovers', (limited) => removeLeftoverContainers(limited, deps.engine, deps.paths)],
-    [
-      'older',
-      async (limited) => {
-        findings.older = await findOlderRoles(limited, roles, image);
-      },
-    ],
+    ['strays', (limited) => updateStrays(limited, deps, findings), true],
+    ['leftovers', (limited) => removeLeftoverContainers(limited, deps.engine, deps.paths), true],
+    ['older', async (limited) => void (findings.older = await findOlderRoles(limited, roles, image)), true],
     ['scheduler', (limited) => deps.scheduler.check(limited)],
   ];
   let settled = false;
@@ -242,8 +249,14 @@ async function maintainVolumes(
   void replica.synced.then(() => upkeep.reconcile(ctx, 'urgent')).catch(() => undefined);
   await sleep(pace.settleMs, ctx.signal);
   settled = true;
-  while (!ctx.signal.aborted) {
-    for (const [what, step] of steps) await attempt(what, step);
+  for (let skipped = 0; !ctx.signal.aborted;) {
+    const count = (await roles.list().catch(() => [])).length;
+    const isQuiet = upkeep.changes.quietMs() > QUIET_PASSES * pace.healMs;
+    skipped = isQuiet && skipped + 1 < Math.min(MOST_PASSES, count / ROLES_PER_PASS) ? skipped + 1 : 0;
+    for (const [what, step, isCostly] of steps) {
+      // A failure counts as a change, so that the next pass retries.
+      if (!(isCostly && skipped > 0) && !(await attempt(what, step))) upkeep.changes.note();
+    }
     await sleep(pace.healMs, ctx.signal);
   }
 }

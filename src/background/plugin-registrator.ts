@@ -8,6 +8,7 @@ import type { RoleContainers } from '../dataplane/roles/role-container.js';
 import type { RoleObservation } from '../dataplane/roles/role-client.js';
 import type { EventStream } from '../docker/event-stream.js';
 import type { Engine } from '../docker/engine.js';
+import { ASLEEP } from '../docker/own-containers.js';
 import { createEngineObjects, type EngineObjects, type Inspected } from '../docker/objects.js';
 import { hostPort, isLoopback } from '../lib/addresses.js';
 import { sleep } from '../lib/sleep.js';
@@ -33,7 +34,7 @@ export interface PluginRegistratorDeps {
   readonly state: State;
   readonly stream: Pick<EventStream, 'subscribe'>;
   readonly paths: HostPaths;
-  readonly roles: Pick<RoleContainers, 'observe'>;
+  readonly roles: Pick<RoleContainers, 'observe' | 'isAsleep'>;
   readonly shared: Pick<SharedState, 'cluster'>;
   readonly evaluated: (evaluation: PolicyCall) => void;
 }
@@ -135,13 +136,13 @@ const TIMEOUT_MS = 2_000;
 const MAX_FAILURES = 3;
 
 /** Adds the state of each target to the inspections of the engine, which does not know it. No event tells of a change. */
-export function withTargetFacts(objects: EngineObjects, roles: Pick<RoleContainers, 'observe'>) {
+export function withTargetFacts(objects: EngineObjects, roles: PluginRegistratorDeps['roles']) {
   const targets = new Map<string, Target>();
 
   async function poll(ctx: Ctx, target: Target): Promise<string> {
     const observed = await roles.observe(withDeadline(ctx, TIMEOUT_MS), target.name).catch(() => null);
     target.failures = observed ? 0 : target.failures + 1;
-    if (observed) target.facts = factsOf(observed, target.name);
+    if (observed) target.facts = factsOf(observed, target.name, await roles.isAsleep(target.name));
     else if (target.facts && target.failures === MAX_FAILURES && target.facts.state !== 'down') {
       const error = 'the container that serves the volume does not answer';
       target.facts = { ...target.facts, state: 'down', error };
@@ -170,8 +171,10 @@ export function withTargetFacts(objects: EngineObjects, roles: Pick<RoleContaine
     /** Calls `changed` for each target whose facts have changed, until ctx.signal aborts. Never rejects. */
     async follow(ctx: Ctx, changed: (containerId: string) => void): Promise<void> {
       while (!ctx.signal.aborted) {
+        // Docker's event tells when a target wakes.
         for (const [id, target] of targets)
-          if ((await poll(ctx, target)) !== target.lastInspected) changed(id);
+          if (target.facts?.state !== 'asleep' && (await poll(ctx, target)) !== target.lastInspected)
+            changed(id);
         await sleep(POLL_MS, ctx.signal);
       }
     },
@@ -183,11 +186,17 @@ function targetNameOf(inspected: Inspected): string | null {
     Name?: string;
     Config?: { Labels?: Record<string, string> | null };
   };
-  return config?.Labels?.['openebs.role'] === 'target' && name ? name.replace(/^\//, '') : null;
+  if (config?.Labels?.['openebs.role'] !== 'target' || !name) return null;
+  const own = name.replace(/^\//, '');
+  return own.endsWith(ASLEEP) ? own.slice(0, -ASLEEP.length) : own;
 }
 
 /** Null for a user's container that has the labels of a target: the plugin has no directory for it. */
-function factsOf({ present, settings, status }: RoleObservation, name: string): VsmFacts | null {
+function factsOf(
+  { present, settings, status }: RoleObservation,
+  name: string,
+  isAsleep: boolean,
+): VsmFacts | null {
   if (!present) return null;
   const setting = (key: string) => settings.get(key) ?? '';
   return {
@@ -195,7 +204,7 @@ function factsOf({ present, settings, status }: RoleObservation, name: string): 
     iqn: setting('iqn'),
     portal: hostPort(setting('address'), Number(setting('port'))),
     sizeBytes: Number(setting('size')),
-    state: status?.state ?? 'down',
+    state: status?.state ?? (isAsleep ? 'asleep' : 'down'),
     error: status?.error ?? '',
     initiators: (status?.initiators ?? []).toSorted(),
   };

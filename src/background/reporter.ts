@@ -17,6 +17,7 @@ import { records } from '../state/records.js';
 import type { Replica } from '../state/replica/replica.js';
 import type { State } from '../state/state.js';
 import type { Liveness } from '../volumes/records/liveness.js';
+import type { Upkeep } from '../volumes/upkeep/upkeep.js';
 import type { VolumeUse } from '../volumes/upkeep/volume-use.js';
 
 export interface ReporterDeps
@@ -31,6 +32,7 @@ export interface ReporterDeps
   /** Ends the pause before the next check of etcd. Called when somebody has removed etcd's container. */
   readonly etcdCheck: { request(): void };
   readonly version: string;
+  readonly upkeep: Pick<Upkeep, 'hear'>;
 }
 
 export type Reporter = ReturnType<typeof startReporter>;
@@ -60,6 +62,7 @@ export function startReporter(ctx: Ctx, deps: ReporterDeps) {
   });
   stream.subscribe((item) => {
     metrics.event(item, Date.now());
+    deps.upkeep.hear(item);
     if (item.kind === 'event' && isEtcdRemoved(item.event)) deps.etcdCheck.request();
   });
   const registrator = startPluginRegistrator(ctx, { ...deps, stream, evaluated: metrics.evaluated });
@@ -69,6 +72,7 @@ export function startReporter(ctx: Ctx, deps: ReporterDeps) {
       journal: journal.stats(),
       registrator: registrator.stats(),
     }),
+    hearsEvents: () => stream.stats().connected,
     registry: () => registrator.stats(),
     metrics: async () => ({ contentType: metrics.contentType, text: await metrics.text() }),
     async close(): Promise<void> {

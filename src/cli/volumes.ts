@@ -96,6 +96,7 @@ function details({ name, usedBytes, hostMountpoint, createdAt, status }: Volume)
     ['pool', status.pool],
     ['target', status.target],
     ['iqn', status.iqn],
+    ['vsm', status.vsm],
     ['attached to', attachedTo === '' ? 'no host' : attachedTo],
     ['mounts here', mountsHere === undefined ? undefined : String(mountsHere)],
     ['mounted at', hostMountpoint],

@@ -191,6 +191,7 @@ const LEAST_FREE_BYTES = 64 * 2 ** 20;
 
 /** Names the cause if the disk of this host is full: etcd stops at its next write, and its callers only see no answer. */
 export function withFullDiskHint(state: State, paths: HostPaths, freeBytes = readFree): State {
+  const { readAll } = state;
   const explained = <T>(answer: Promise<T>): Promise<T> =>
     answer.catch(async (reason: unknown) => {
       if (!hasCode(reason, 'unavailable', 'deadline_exceeded')) throw reason;
@@ -202,6 +203,7 @@ export function withFullDiskHint(state: State, paths: HostPaths, freeBytes = rea
   return {
     get: (ctx, key) => explained(state.get(ctx, key)),
     range: (ctx, prefix) => explained(state.range(ctx, prefix)),
+    readAll: readAll && ((ctx, selections) => explained(readAll(ctx, selections))),
     transact: (ctx, transaction) => explained(state.transact(ctx, transaction)),
     watch: (prefix, listener) => state.watch(prefix, listener),
     lease: (ctx, ttlMs, id) => explained(state.lease(ctx, ttlMs, id)),

@@ -17,7 +17,7 @@ import { readJsonFile } from '../lib/files.js';
 import { sleep } from '../lib/sleep.js';
 import { keys } from '../state/keys.js';
 import { records, type TeardownRecord } from '../state/records.js';
-import type { Operation, State } from '../state/state.js';
+import { type Operation, pauseUntilChange, type State } from '../state/state.js';
 import { unchanged } from '../state/transaction.js';
 import { ETCD_CONTAINER } from './members/member-container.js';
 import { readable } from './readable.js';
@@ -163,6 +163,8 @@ export interface HostTeardownDeps {
 }
 
 const PACE_MS = 1000;
+/** Without a teardown, a watch tells of the next one. This is for a watch that has become silent. */
+const IDLE_MS = 60_000;
 const STEP_TIMEOUT_MS = 30_000;
 /** etcd keeps running for this time, so that all hosts and the command can read the result. */
 const LINGER_MS = 5000;
@@ -179,6 +181,7 @@ export class HostTeardown {
   readonly #deps: HostTeardownDeps;
   #current: TeardownRecord | null = null;
   #hasReported = false;
+  #isIdle = false;
   #lastProblem = '';
 
   constructor(deps: HostTeardownDeps) {
@@ -194,7 +197,9 @@ export class HostTeardown {
   async run(ctx: Ctx): Promise<void> {
     const { paceMs = PACE_MS, silenceMs = SILENCE_MS } = this.#deps;
     let answeredAt = performance.now();
+    const pause = pauseUntilChange(ctx, this.#deps.state, [keys.teardown]);
     while (!ctx.signal.aborted) {
+      this.#isIdle = false;
       try {
         const isDone = await this.#step(withDeadline(ctx, STEP_TIMEOUT_MS));
         answeredAt = performance.now();
@@ -206,8 +211,12 @@ export class HostTeardown {
         this.#logFailure(ctx, AppError.from(err));
         if (this.#hasReported && performance.now() - answeredAt > silenceMs) return this.#restart(ctx);
       }
-      await sleep(paceMs, ctx.signal);
+      await pause.sleep(this.#pauseMs(paceMs), ctx.signal);
     }
+  }
+
+  #pauseMs(paceMs: number): number {
+    return this.#isIdle ? IDLE_MS : paceMs;
   }
 
   async #step(ctx: Ctx): Promise<boolean> {
@@ -230,6 +239,7 @@ export class HostTeardown {
     if (!this.#hasReported) this.#current = null;
     const { paths } = this.#deps;
     await rm(paths.view(paths.finishedTeardown), { force: true });
+    this.#isIdle = !this.#hasReported;
     return false;
   }
 

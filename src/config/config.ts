@@ -125,6 +125,8 @@ function readVolumeSettings(read: Read) {
     },
     mountTimeoutMs: read('MOUNT_TIMEOUT', duration('1s', '110s')),
     drainTimeoutMs: read('DRAIN_TIMEOUT', duration('1s', '1h')),
+    /** Infinity: never. */
+    vsmIdleMs: read('VSM_IDLE', duration('1s', '365d', 'never')),
     failoverAfterMs: read('FAILOVER_AFTER', duration('1s', '365d')),
   };
 }

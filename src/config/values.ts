@@ -56,12 +56,14 @@ export function wholeNumber(min: number, max: number) {
   });
 }
 
-export function duration(shortest: string, longest: string) {
+export function duration(shortest: string, longest: string, infinite?: 'never') {
   const [minMs, maxMs] = [parseDuration(shortest) ?? 0, parseDuration(longest) ?? 0];
   return text((value) => {
+    if (value === infinite) return Infinity;
     const ms = parseDuration(value);
     if (ms !== undefined && ms >= minMs && ms <= maxMs) return ms;
-    throw notAllowed(value, `a duration from ${shortest} to ${longest}, with its unit: ms, s, m, h or d`);
+    const allowed = `a duration from ${shortest} to ${longest}, with its unit: ms, s, m, h or d`;
+    throw notAllowed(value, infinite ? `${infinite}, or ${allowed}` : allowed);
   });
 }
 

@@ -1,27 +1,35 @@
-/** The targets of this host, their ports, and the data files that they serve. */
-import { once } from 'node:events';
+/** The targets of this host, and the data files that they serve. */
 import { writeFile } from 'node:fs/promises';
-import net from 'node:net';
 import path from 'node:path';
 import type { Ctx } from '../context.js';
 import { AppError } from '../errors.js';
 import { BACKING_FILE, type HostPaths } from './host-paths.js';
+import { Keeper } from './keeper.js';
 import type { Mounter } from './mounts/mounter.js';
-import { generationOf, type RoleObservation, type RoleSpec, targetName } from './roles/role-client.js';
+import {
+  generationOf,
+  type RoleObservation,
+  type RoleSpec,
+  SLEEP_NOTE,
+  targetName,
+} from './roles/role-client.js';
 import type { RoleContainer, RoleContainers } from './roles/role-container.js';
 import {
   allocateBacking,
-  awaitPool,
   COPY_OUT,
   createBacking,
   deleteBacking,
   hasChangedSince,
   identifyBacking,
+  isUsedBy,
   markOutdated,
+  markOverwritten,
+  removeSecondName,
   readBackingSize,
   rejectReplaced,
 } from './storage/backing-file.js';
-import { findOtherDevice } from './storage/other-devices.js';
+import { createGuards, findOtherDevice } from './storage/other-devices.js';
+import { awaitPool, type Pools } from './storage/pool-trial.js';
 import { checkPool, checkPoolHasVolumes, rejectFailedPool } from './storage/pools.js';
 
 /** The only initiator that may log in to a target, and its CHAP account. Each attachment of the volume has its own account. */
@@ -57,8 +65,8 @@ export interface TargetSpec {
 
 export interface TargetOptions {
   readonly roles: RoleContainers;
-  readonly paths: HostPaths;
-  readonly mounter: Pick<Mounter, 'fileOf'>;
+  readonly paths: Pools;
+  readonly mounter: Pick<Mounter, 'fileOf' | 'guard'>;
   readonly cluster: string;
   /** Name of the image of this version of the plugin. */
   readonly image: string;
@@ -73,7 +81,12 @@ export interface TargetOptions {
 export type Targets = ReturnType<typeof createTargets>;
 
 export function createTargets(options: TargetOptions) {
-  return { ...dataFiles(options), ...observedTargets(options), ...changedTargets(options) };
+  return {
+    ...dataFiles(options),
+    ...observedTargets(options),
+    ...changedTargets(options),
+    ...sleepingTargets(options),
+  };
 }
 
 type DataFile = Pick<TargetSpec, 'pool' | 'volumeId'>;
@@ -81,6 +94,7 @@ type SizedFile = Pick<TargetSpec, 'pool' | 'volumeId' | 'sizeBytes'>;
 
 /** The data files of the volumes, and their pools (storage/). */
 function dataFiles({ mounter, paths }: TargetOptions) {
+  const setGuard = createGuards(mounter);
   return {
     checkPool: (pool: string) => checkPool(paths, pool),
     checkPoolHasVolumes: (pool: string) => checkPoolHasVolumes(paths, pool),
@@ -96,6 +110,16 @@ function dataFiles({ mounter, paths }: TargetOptions) {
       const device = identity && (await findOtherDevice(mounter, volumeId, identity));
       if (device) throw usedByDevice(paths.backingFile(pool, volumeId), device);
     },
+    /** Keeps mount(8) from mounting the data file. `file` null: allows that again. */
+    guard: (ctx: Ctx, volume: string, file: DataFile | null) =>
+      setGuard(ctx, volume, async () => {
+        const identity = file && (await identifyBacking(paths, file));
+        if (file === null || identity === null) return null;
+        return { file: paths.view(paths.backingFile(file.pool, file.volumeId)), identity };
+      }),
+    isUsedBy: (file: DataFile, openFile?: string) => isUsedBy(paths, file, openFile),
+    markOverwritten: (file: DataFile) => markOverwritten(paths, file),
+    removeSecondName: (file: DataFile) => removeSecondName(paths, file),
     rejectReplaced: (file: DataFile, openFile?: string) => rejectReplaced(paths, file, openFile),
     markOutdated: (file: DataFile, openFile: string) => noteOutdated(paths, file, openFile),
     /** Idempotent. The caller must check that the pool's disk is mounted: a missing file counts as deleted. */
@@ -173,14 +197,28 @@ function changedTargets(options: TargetOptions) {
   };
 }
 
-async function noteOutdated(paths: HostPaths, file: DataFile, openFile: string): Promise<void> {
+function sleepingTargets(options: TargetOptions) {
+  const { roles, paths, image } = options;
+  const keeper = new Keeper(options);
+  return {
+    /** Stops a target that admits no initiator, until the next `ensure`. Idempotent. */
+    async sleep(ctx: Ctx, spec: TargetSpec): Promise<void> {
+      // A target syncs its file when it stops.
+      await awaitPool(paths, spec.pool, 'sync');
+      await keeper.takeOver(ctx, () => roles.sleep(ctx, targetContainer(options, spec), image));
+    },
+    maintainKeeper: (ctx: Ctx) => keeper.maintain(ctx),
+  };
+}
+
+async function noteOutdated(paths: Pools, file: DataFile, openFile: string): Promise<void> {
   await awaitPool(paths, file.pool);
   await markOutdated(paths, file, openFile);
 }
 
 /** `status`: of the target that served the former disk. A complete copy of that disk can be used at once. */
 async function noteOlderDisk(
-  paths: HostPaths,
+  paths: Pools,
   spec: TargetSpec,
   status: TargetObservation['status'],
 ): Promise<void> {
@@ -235,6 +273,7 @@ function targetContainer(options: TargetOptions, spec: TargetSpec): RoleContaine
       deviceRules: [],
       securityOptions: ['label=disable', 'no-new-privileges'],
       stopTimeoutSeconds: options.drainSeconds + 5,
+      canSleep: true,
     },
     spec: targetRoleSpec(spec, options.drainSeconds),
   };
@@ -273,17 +312,20 @@ export interface TargetObservation extends RoleObservation {
   readonly lostAccount: string | null;
   /** CHAP account that the target admitted last; empty if there was none, null if that is unknown. */
   readonly lastAccount: string | null;
+  /** partly: it was put to sleep, but it runs, or its container is not yet the one that this plugin would start. */
+  readonly asleep: 'no' | 'partly' | 'yes';
 }
 
 function observedTargets({ mounter, roles, paths, image, drainSeconds, bootId }: TargetOptions) {
   return {
     async observe(ctx: Ctx, pool: string, volumeId: string): Promise<TargetObservation> {
-      const [role, backingBytes, file, served] = await Promise.all([
+      const [role, backingBytes, file, served, sleepNote] = await Promise.all([
         roles.observe(ctx, targetName(volumeId)),
         readBackingSize(paths, pool, volumeId),
         identifyBacking(paths, { pool, volumeId }),
         // Unreadable: the account is unknown, as in an empty note.
         roles.readNote(targetName(volumeId), 'served').catch(() => ''),
+        roles.readNote(targetName(volumeId), SLEEP_NOTE),
       ]);
       const hasOtherFile = file !== null && (role.status?.file ?? file) !== file;
       const accounts = readServed(served, bootId);
@@ -291,15 +333,16 @@ function observedTargets({ mounter, roles, paths, image, drainSeconds, bootId }:
       const isServed = file !== null && typeof role.status?.admitted === 'string';
       const isMountedTwice = isServed && (await findOtherDevice(mounter, volumeId, file)) !== null;
       const lostAccount = isMountedTwice ? accounts.lastAccount : accounts.lostAccount;
-      return { ...role, backingBytes, hasOtherFile, ...accounts, lostAccount };
+      const asleep = sleepOf(sleepNote, role, image);
+      return { ...role, backingBytes, hasOtherFile, ...accounts, lostAccount, asleep };
     },
     readAdmission: (volumeId: string) => readAdmission(roles, volumeId),
     canRecreate: (observed: TargetObservation) => canRecreate(observed, image),
     isReleased,
-    /** True if the target already serves this spec. For a direct spec, its container need not run. */
-    matches(spec: TargetSpec, { status, generation }: TargetObservation): boolean {
+    /** True if the target already serves this spec. For a direct spec, and with `mayRest`, its container need not run. */
+    matches(spec: TargetSpec, { status, generation }: TargetObservation, mayRest = false): boolean {
       const wanted = generationOf(targetRoleSpec(spec, drainSeconds));
-      if (spec.isDirect && status === null) return generation === wanted;
+      if ((spec.isDirect || mayRest) && status === null) return generation === wanted;
       // Compares both the spec that the target serves now and the one that it would serve after a restart.
       return status?.state === 'ready' && status.generation === wanted && generation === wanted;
     },
@@ -322,6 +365,15 @@ function canRecreate(observed: TargetObservation, image: string): CanRecreate {
   if (status?.state !== 'ready') return 'no';
   if (forgotten === true) return backingBytes === null ? 'no' : 'at once';
   return status.image !== image && isUnused(observed) ? 'when unused' : 'no';
+}
+
+function sleepOf(
+  note: string | null,
+  { status }: RoleObservation,
+  image: string,
+): TargetObservation['asleep'] {
+  if (note === null) return 'no';
+  return note === image && status === null ? 'yes' : 'partly';
 }
 
 /** Its initiator uses a deleted file. */
@@ -365,40 +417,4 @@ async function readAdmission(roles: RoleContainers, volumeId: string): Promise<A
   if (chapSecret === null) return null;
   const onlyFrom = /^from (\S+)$/m.exec(spec)?.[1];
   return { initiatorIqn, chapUser, chapSecret, epoch: Number(epoch), ...(onlyFrom && { onlyFrom }) };
-}
-
-export interface PortRange {
-  readonly first: number;
-  readonly last: number;
-}
-
-/**
- * Finds a port of the range that no program listens on, and that no volume of this host has in its record (`taken`). Another
- * program may still take the port before tgtd binds it: then the target reports a conflict, and the caller tries another port.
- * @throws `no_space` if no port is free, `unavailable` if this host does not have the address
- */
-export async function findFreePort(
-  address: string,
-  range: PortRange,
-  taken: ReadonlySet<number>,
-): Promise<number> {
-  for (let port = range.first; port <= range.last; port++) {
-    if (!taken.has(port) && (await canListen(address, port))) return port;
-  }
-  const text = `all ports from ${String(range.first)} to ${String(range.last)} on ${address} are in use: widen TARGET_PORTS`;
-  throw new AppError('no_space', text);
-}
-
-async function canListen(address: string, port: number): Promise<boolean> {
-  const server = net.createServer().listen(port, address);
-  try {
-    await once(server, 'listening');
-  } catch (cause) {
-    if ((cause as NodeJS.ErrnoException).code !== 'EADDRNOTAVAIL') return false;
-    const text = `TARGET_ADDRESS ${address} is not an address of this host: bring up its network interface, or change the setting`;
-    throw new AppError('unavailable', text, { cause });
-  }
-  server.close();
-  await once(server, 'close');
-  return true;
 }

@@ -104,6 +104,17 @@ export class DockerEngine extends OwnContainers {
     });
   }
 
+  /** The volumes that all containers have which have this volume and do not run. */
+  volumesBeside(ctx: Ctx, volume: string): Promise<ReadonlySet<string>> {
+    return call(ctx, `list the containers that use volume ${volume}`, async (abortSignal) => {
+      const filters = { volume: [volume], status: ['created', 'restarting', 'exited'] };
+      const found = await this.#docker.listContainers({ all: true, filters, abortSignal });
+      const all = found.map(({ Mounts }) => volumesOf(Mounts, (driver) => driver !== 'local'));
+      const [first = [], ...others] = all.filter((volumes) => volumes.includes(volume));
+      return new Set(first.filter((name) => others.every((volumes) => volumes.includes(name))));
+    });
+  }
+
   /** The volumes of Docker's own driver `local`, by name. */
   localVolumes(ctx: Ctx): Promise<ReadonlyMap<string, LocalVolume>> {
     return call(ctx, "list Docker's local volumes", async (abortSignal) => {

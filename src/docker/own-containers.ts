@@ -9,8 +9,8 @@ import { checkEngineVersion, readInfo } from './about-engine.js';
 import { call, CALL_TIMEOUT_MS, orAbsent, statusOf } from './engine-call.js';
 import type { OwnImage } from './own-image.js';
 
-/** running: the container was running. created: there was no container. replaced: a stopped container was replaced. */
-export type Ensured = 'running' | 'created' | 'replaced';
+/** running: the container was running. woken: it was asleep. created: there was none. replaced: a stopped one was replaced. */
+export type Ensured = 'running' | 'woken' | 'created' | 'replaced';
 
 export interface ContainerSpec {
   readonly name: string;
@@ -24,10 +24,15 @@ export interface ContainerSpec {
   readonly securityOptions: readonly string[];
   /** How long the engine waits for the container to stop, at `docker stop` and at its own shutdown. */
   readonly stopTimeoutSeconds: number;
+  /** It may exist under its name for sleep (`createAsleep`). */
+  readonly canSleep?: boolean;
 }
 
 /** Label with the name that the plugin gave the container. It stays the same if somebody renames the container. */
 export const NAME_LABEL = 'openebs.container';
+
+/** End of the name of a container that is asleep, so that `docker ps -a` shows why it does not run. */
+export const ASLEEP = '-asleep';
 
 type CreateOptions = Docker.ContainerCreateOptions & { readonly name: string };
 
@@ -52,11 +57,9 @@ export class OwnContainers {
    * does not run. Idempotent.
    */
   async ensureContainer(ctx: Ctx, spec: ContainerSpec): Promise<Ensured> {
-    if (!this.#isVersionChecked) checkEngineVersion((await readInfo(ctx, this.#docker)).version);
-    this.#isVersionChecked = true;
-    const image = { id: await this.#image.ensure(ctx), name: this.#image.reference };
-    const options = createOptions(spec, image, Math.min(OPEN_FILES, await openFilesLimit()));
+    const options = await this.#optionsOf(ctx, spec);
     return call(ctx, `run container ${spec.name}`, async (abortSignal) => {
+      if (spec.canSleep === true && (await this.#wake(spec, options, abortSignal))) return 'woken';
       const container = this.#docker.getContainer(spec.name);
       const found = await this.#create(options, abortSignal);
       if (found) {
@@ -71,6 +74,45 @@ export class OwnContainers {
       await container.start({ abortSignal });
       return found ? 'replaced' : 'created';
     });
+  }
+
+  /**
+   * Creates the container under its name for sleep, so that `ensureContainer` only has to start it. Despite its restart policy,
+   * the engine never starts a container that has not run before. Idempotent.
+   */
+  async createAsleep(ctx: Ctx, spec: ContainerSpec): Promise<void> {
+    const options = { ...(await this.#optionsOf(ctx, spec)), name: `${spec.name}${ASLEEP}` };
+    await call(ctx, `create container ${options.name}`, (signal) => this.#create(options, signal));
+  }
+
+  /** Returns false if there is no sleeping container. Removes one that is outdated, or that somebody else has started. */
+  async #wake(spec: ContainerSpec, options: CreateOptions, abortSignal: AbortSignal): Promise<boolean> {
+    const named = this.#docker.getContainer(`${spec.name}${ASLEEP}`);
+    const found = await orAbsent(() => named.inspect({ abortSignal }), null);
+    if (!found) return false;
+    const container = this.#docker.getContainer(found.Id);
+    const { StopTimeout } = found.Config as Pick<CreateOptions, 'StopTimeout'>;
+    const isCurrent = found.Image === options.Image && StopTimeout === options.StopTimeout;
+    try {
+      if (isCurrent && found.State.Status === 'created' && isCreatedByPlugin(found, spec)) {
+        await container.rename({ name: spec.name, abortSignal });
+        await failPoint('after container rename');
+        await container.start({ abortSignal });
+        return true;
+      }
+    } catch (reason) {
+      // For example, a prune has just removed it. If the reason stays, the start of a new container reports it.
+      if (statusOf(reason) === undefined) throw reason;
+    }
+    await stopAndRemove(container, 0, abortSignal);
+    return false;
+  }
+
+  async #optionsOf(ctx: Ctx, spec: ContainerSpec): Promise<CreateOptions> {
+    if (!this.#isVersionChecked) checkEngineVersion((await readInfo(ctx, this.#docker)).version);
+    this.#isVersionChecked = true;
+    const image = { id: await this.#image.ensure(ctx), name: this.#image.reference };
+    return createOptions(spec, image, Math.min(OPEN_FILES, await openFilesLimit()));
   }
 
   /**

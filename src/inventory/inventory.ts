@@ -106,7 +106,7 @@ export interface InventoryKeeperOptions {
 const PAUSE_MS = 1000;
 /** Logged after this number of failures in a row: at its first start, the host is not registered yet. */
 const FAILURES = 5;
-const REGULAR_MS = 60_000;
+const REGULAR_MS = 300_000;
 const REPORT_MS = 15_000;
 /** The process has 8.5 s for its whole shutdown. */
 const CLOSE_MS = 4000;
@@ -258,7 +258,7 @@ function isSame(one: InventoryRecord, other: InventoryRecord): boolean {
 
 /** Removals ask for a new list anyway. Events keep it right for placement, and for the time when this host is unavailable. */
 function mayChangeList(item: StreamItem): boolean {
-  if (item.kind === 'gap') return true;
+  if (item.kind === 'gap') return item.gap.reason !== 'renewed';
   const { type, action } = item.event;
   return ['container', 'volume'].includes(type) && ['create', 'destroy', 'rename'].includes(action);
 }

@@ -26,3 +26,20 @@ export async function unlessAborted<T>(promise: Promise<T>, signal: AbortSignal)
 export function isAborted(signal: AbortSignal): boolean {
   return signal.aborted;
 }
+
+/** The pause of a loop. A request ends the current pause, or else the next one. */
+export class InterruptiblePause {
+  #pause = new AbortController();
+
+  request(): void {
+    this.#pause.abort();
+  }
+
+  /** Returns true if a request has ended it. */
+  async sleep(ms: number, signal: AbortSignal): Promise<boolean> {
+    await sleep(ms, AbortSignal.any([signal, this.#pause.signal]));
+    const wasRequested = this.#pause.signal.aborted;
+    this.#pause = new AbortController();
+    return wasRequested;
+  }
+}

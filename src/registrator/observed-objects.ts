@@ -25,7 +25,8 @@ import {
   objectKinds,
 } from '../docker/objects.js';
 import { AppError } from '../errors.js';
-import { asObject } from '../lib/json.js';
+import { ASLEEP } from '../docker/own-containers.js';
+import { asObject, asText } from '../lib/json.js';
 import type { Log } from '../log.js';
 import { actionName, type DockerEvent, routineActions } from '../docker/docker-event.js';
 import { afterEvents, isRunning, StoppingContainers, takesOutOfService } from './container-life.js';
@@ -60,6 +61,8 @@ export type ObjectLimits = typeof objectDefaults;
  * the start, so one driver that hangs must not delay the removal forever.
  */
 const GIVE_UP_AFTER = 3;
+/** Only each of this many regular lists also inspects the dormant objects. */
+const DORMANT_ROUNDS = 12;
 /** Larger inspections are not kept. */
 const MAX_KEPT_CHARS = 256 * 1024;
 
@@ -72,6 +75,8 @@ interface Query extends Affected {
   digest: string | null;
   /** Requested, but not begun. */
   isDue: boolean;
+  /** A volume, or a target that is asleep. A host can have hundreds, and they rarely change without an event. */
+  isDormant?: boolean;
   /** Number of failures since the last success. */
   failures: number;
   /** Why the last attempt has failed. */
@@ -120,11 +125,13 @@ export class ObservedObjects {
   start(): void {
     this.#subscription = this.#options.stream.subscribe((item) => {
       if (item.kind === 'event') this.#hear(item.event);
-      for (const affected of item.kind === 'gap' ? this.#lists : affectedBy(item.event))
-        this.request(affected);
+      // The engine repeats the events since a silent connection was replaced.
+      else if (item.gap.reason !== 'renewed') this.#requestLists();
+      for (const affected of item.kind === 'gap' ? [] : affectedBy(item.event)) this.request(affected);
     });
+    let round = 0;
     this.#timer = setInterval(() => {
-      this.#requestLists();
+      this.#requestLists(++round % DORMANT_ROUNDS === 0);
     }, this.#limits.reconcileEveryMs).unref();
   }
 
@@ -193,7 +200,8 @@ export class ObservedObjects {
     this.#report(query, event.actorId, read).catch(() => undefined);
   }
 
-  #requestLists(): void {
+  #requestLists(withDormant = true): void {
+    if (withDormant) for (const query of this.#objects()) query.isDormant = false;
     for (const list of this.#lists) this.request(list);
   }
 
@@ -308,7 +316,11 @@ export class ObservedObjects {
     const existing = await this.#answerTo(list, objects.list(ctx, kind));
     const known = this.#objects().flatMap((query) => (query.kind === kind ? [query.id] : []));
     const signalled = kind === 'container' ? this.#stopping.ids : [];
-    for (const id of new Set([...existing, ...known, ...signalled])) this.request({ kind, id });
+    const dormant = new Set<string | null>(
+      existing.filter((id) => this.#queries.get(nameOf({ kind, id }))?.isDormant),
+    );
+    for (const id of new Set([...existing, ...known, ...signalled]))
+      if (!dormant.has(id)) this.request({ kind, id });
     list.digest = '';
     if (!this.#lists.some((other) => other !== list && this.#isPending(other))) this.#counts.reconciles += 1;
   }
@@ -317,6 +329,7 @@ export class ObservedObjects {
     this.#counts.inspections += 1;
     const heard = (query.heard = []);
     const inspected = await this.#answerTo(query, this.#options.objects.inspect(ctx, query.kind, id));
+    query.isDormant = query.kind === 'volume' || asText(inspected?.['Name']).endsWith(ASLEEP);
     await this.#report(query, id, () => afterEvents(inspected, heard));
   }
 

@@ -160,6 +160,8 @@ export const records = {
      * file, so that containers cannot write more than the pool can store (dataplane/storage/balloon.ts).
      */
     balloonBytes: z.int().nonnegative().optional(),
+    /** Its container does not run, because no other host needs it (VSM_IDLE). Only for showing: its host does not read it. */
+    isAsleep: z.boolean().optional(),
   }),
   attachment: codec('attachment', {
     volume: z.string(),

@@ -19,6 +19,7 @@ import type { Replica } from './replica/replica.js';
 import type {
   Entry,
   Lease,
+  Selection,
   Snapshot,
   State,
   Transaction,
@@ -53,6 +54,8 @@ export class SameClusterState implements State {
   }
 
   async get(ctx: Ctx, key: string): Promise<Entry | null> {
+    const [together] = (await this.#readVerified(ctx, [{ key }])) ?? [];
+    if (together) return together.entries[0] ?? null;
     await this.#verify(ctx);
     const entry = await this.#state.get(ctx, key);
     // Trusts "does not exist" only if the record of the cluster existed before and after that answer.
@@ -61,10 +64,23 @@ export class SameClusterState implements State {
   }
 
   async range(ctx: Ctx, prefix: string): Promise<Snapshot> {
+    const [together] = (await this.#readVerified(ctx, [{ prefix }])) ?? [];
+    if (together) return together;
     await this.#verify(ctx);
     const snapshot = await this.#state.range(ctx, prefix);
     await this.#verify(ctx);
     return snapshot;
+  }
+
+  /** Reads the record of the cluster in the same request. Null: the adapter cannot, or the record is not the known one. */
+  async #readVerified(ctx: Ctx, selections: readonly Selection[]): Promise<Snapshot[] | null> {
+    if (this.#known() === null || !this.#state.readAll) return null;
+    const snapshots = await this.#state.readAll(ctx, [...selections, { key: keys.cluster }]);
+    const found = snapshots.pop()?.entries[0] ?? null;
+    if (!mayBe(found, this.#known()?.id ?? '')) return null;
+    this.#found = found;
+    this.#lastLogged = '';
+    return snapshots;
   }
 
   async transact(ctx: Ctx, transaction: Transaction): Promise<TransactResult> {

@@ -1,4 +1,5 @@
 import type { Ctx } from '../context.js';
+import { InterruptiblePause } from '../lib/sleep.js';
 
 /**
  * The contract of shared state: five calls, with comparisons, leases and revisions, because a store without them cannot provide
@@ -14,6 +15,11 @@ export interface State {
   get(ctx: Ctx, key: string): Promise<Entry | null>;
   /** Linearizable read of all keys that start with prefix, at one revision, sorted by key. */
   range(ctx: Ctx, prefix: string): Promise<Snapshot>;
+  /**
+   * Optional, for stores where each call is a request: like several calls of `get` and `range`, but at one revision. Returns a
+   * snapshot for each selection. Use `readTogether`, which works with all adapters.
+   */
+  readAll?: ((ctx: Ctx, selections: readonly Selection[]) => Promise<Snapshot[]>) | undefined;
   /**
    * Carries out all operations, or none if a comparison does not hold. Never retries blindly: if the answer is lost, the
    * adapter reads back what the transaction would have written, and returns what really happened. So each value must be unique
@@ -38,6 +44,40 @@ export interface State {
   lease(ctx: Ctx, ttlMs: number, id?: string): Promise<Lease>;
   /** Ends watches and rejects calls. Leases are no longer kept alive: they count as lost, and expire. */
   close(): Promise<void>;
+}
+
+export type Selection = { readonly key: string } | { readonly prefix: string };
+
+/** The entries of each selection, in one request if the adapter can do that. */
+export async function readTogether(
+  ctx: Ctx,
+  state: Pick<State, 'get' | 'range' | 'readAll'>,
+  selections: readonly Selection[],
+): Promise<(readonly Entry[])[]> {
+  if (state.readAll) return (await state.readAll(ctx, selections)).map(({ entries }) => entries);
+  const read = async (one: Selection) =>
+    'prefix' in one
+      ? (await state.range(ctx, one.prefix)).entries
+      : [await state.get(ctx, one.key)].filter((entry) => entry !== null);
+  return Promise.all(selections.map(read));
+}
+
+/** Returns a pause that each change below these prefixes ends, so that a loop need not poll. Watches until ctx.signal aborts. */
+export function pauseUntilChange(
+  { signal }: Ctx,
+  state: Pick<State, 'watch'>,
+  prefixes: readonly string[],
+): InterruptiblePause {
+  const pause = new InterruptiblePause();
+  for (const prefix of signal.aborted ? [] : prefixes) {
+    const watch = state.watch(prefix, () => {
+      pause.request();
+    });
+    signal.addEventListener('abort', () => {
+      watch.close();
+    });
+  }
+  return pause;
 }
 
 export interface Entry {

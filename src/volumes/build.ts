@@ -10,6 +10,7 @@ import { createFileSystems } from '../dataplane/file-systems/file-systems.js';
 import { followHostMounts } from '../dataplane/mounts/host-mounts.js';
 import { createMounter } from '../dataplane/mounts/mounter.js';
 import type { RoleContainers } from '../dataplane/roles/role-container.js';
+import { createSensors } from '../dataplane/sensors.js';
 import { createPoolUse } from '../dataplane/storage/pool-use.js';
 import { readPools } from '../dataplane/storage/pools.js';
 import { createTargets } from '../dataplane/target.js';
@@ -51,6 +52,7 @@ export async function buildVolumes(ctx: Ctx, parts: VolumesParts) {
   const mounter = createMounter(ctx, paths);
   const dataPlane = {
     ...{ ...parts, bootId, mounter, recordsAreCurrent: () => replica.current },
+    paths: { ...paths, letKeeperWrite: mounter.letKeeperWrite },
     // Rounded up, because the engine accepts only whole seconds as a container's stop timeout.
     drainSeconds: Math.ceil(config.drainTimeoutMs / 1000),
   };
@@ -66,6 +68,7 @@ export async function buildVolumes(ctx: Ctx, parts: VolumesParts) {
   const deps: VolumeDeps = {
     ...{ ...config, ...parts, fileSystems, balloons, counts, use, hidden, scheduler },
     targets: createTargets(dataPlane),
+    sensors: createSensors(paths, mounter),
     access: createCombinedAccess({
       direct: createDirectAccess(dataPlane),
       iscsi: createIscsiAccess(dataPlane),

@@ -5,6 +5,7 @@ import type { Access } from '../dataplane/access/access.js';
 import type { FileSystems } from '../dataplane/file-systems/file-systems.js';
 import type { HostPaths } from '../dataplane/host-paths.js';
 import type { HostPathOf } from '../dataplane/mounts/host-mounts.js';
+import type { Sensors } from '../dataplane/sensors.js';
 import type { Targets } from '../dataplane/target.js';
 import type { Engine } from '../docker/engine.js';
 import type { Inventory } from '../inventory/inventory.js';
@@ -26,7 +27,8 @@ type Settings =
   | 'maxVolumes'
   | 'mountTimeoutMs'
   | 'targetAddress'
-  | 'targetPorts';
+  | 'targetPorts'
+  | 'vsmIdleMs';
 
 /** The settings of this host are as in config.json. */
 export interface VolumeDeps extends Pick<Config, Settings> {
@@ -39,10 +41,14 @@ export interface VolumeDeps extends Pick<Config, Settings> {
   readonly counts: MountCounts;
   readonly targets: Targets;
   readonly access: Access;
+  readonly sensors: Sensors;
   readonly fileSystems: FileSystems;
   readonly paths: HostPaths;
   readonly hostPathOf: HostPathOf;
-  readonly engine: Pick<Engine, 'answers' | 'volumeUsers' | 'mountsOf' | 'restartAfterFailedMount'>;
+  readonly engine: Pick<
+    Engine,
+    'answers' | 'volumeUsers' | 'volumesBeside' | 'mountsOf' | 'restartAfterFailedMount'
+  >;
   readonly balloons: Pick<Balloons, 'mounted' | 'unmounted'>;
   readonly use: Pick<VolumeUse, 'of' | 'howLong'>;
   readonly hidden: Pick<HiddenVolumes, 'of'>;

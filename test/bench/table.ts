@@ -53,6 +53,18 @@ const rowsOf = {
     'eight volumes: start of the container',
     'eight volumes: restart of the container',
   ],
+  idle: [
+    'no volumes: processor, plugin and etcd',
+    '100 idle volumes: processor',
+    '100 idle volumes: memory',
+    '100 mounted idle volumes: processor',
+    '100 mounted idle volumes: memory',
+    'plugin memory after these volumes and their events',
+    'mount on another host -> its VSM is awake',
+    'eight volumes of another host, VSMs asleep',
+    'eight volumes of another host, VSMs awake',
+    'host of a cluster: processor, plugin and etcd',
+  ],
   placement: ['choice of a host, 1,000 volumes on 30 hosts'],
   postgres: ['PostgreSQL, 1 client', 'PostgreSQL, 8 clients'],
   cluster: [

@@ -74,6 +74,7 @@ export const parts: readonly Part[] = [
   { name: 'damage', steps: [folder('damage')] },
   { name: 'hosts', steps: [{ ...folder('hosts'), previous: 'f09e875' }] },
   { name: 'members', steps: [folder('members')] },
+  { name: 'sleep', steps: [folder('sleep')] },
   { name: 'volumes', steps: [folder('volumes')] },
   { name: 'registrator', steps: [folder('registrator', { REGISTRATOR_KILLS: '60' })] },
   // Needs both processors, so it comes last.

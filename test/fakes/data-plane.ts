@@ -31,6 +31,8 @@ export interface World {
   /** volume id -> bytes */
   readonly backing: Map<string, number>;
   readonly targets: Map<string, TargetSpec>;
+  /** IDs of the volumes whose targets are asleep. */
+  readonly asleep: Set<string>;
   /** volume id -> how it was attached, and its block device */
   readonly devices: Map<string, DeviceSpec & { device: string }>;
   /** mountpoint -> device */
@@ -86,6 +88,7 @@ export function createFakeDataPlane(hosting?: World): FakeDataPlane {
   const world: World = {
     backing: hosting?.backing ?? new Map<never, never>(),
     targets: hosting?.targets ?? new Map<never, never>(),
+    asleep: hosting?.asleep ?? new Set<never>(),
     devices: new Map(),
     mounts: new Map(),
     formatted: hosting?.formatted ?? new Map<never, never>(),
@@ -134,6 +137,8 @@ export function createFakeDataPlane(hosting?: World): FakeDataPlane {
       const present = world.targets.has(volumeId);
       return Promise.resolve({
         ...observation(present),
+        ...(world.asleep.has(volumeId) && { status: null }),
+        asleep: world.asleep.has(volumeId) ? 'yes' : 'no',
         backingBytes: world.backing.get(volumeId) ?? null,
         lostAccount: null,
         lastAccount: world.targets.get(volumeId)?.admit?.chapUser ?? null,
@@ -161,6 +166,17 @@ export function createFakeDataPlane(hosting?: World): FakeDataPlane {
         ? Promise.reject(new AppError('conflict', 'the data file was replaced while containers used it'))
         : Promise.resolve(),
     markOutdated: () => Promise.resolve(),
+    guard: () => Promise.resolve(),
+    isUsedBy: () => Promise.resolve(false),
+    markOverwritten: () => Promise.resolve(),
+    removeSecondName: () => Promise.resolve(),
+    maintainKeeper: () => Promise.resolve(),
+    sleep: (_ctx, { volumeId }) => {
+      const { admit = null, isDirect } = world.targets.get(volumeId) ?? {};
+      if (admit !== null && isDirect !== true)
+        throw new Error('a target that admits an initiator fell asleep');
+      return effect(`sleep ${volumeId}`, () => world.asleep.add(volumeId));
+    },
     canRecreate: () => 'no',
     recreate: () => Promise.reject(new AppError('internal', 'the fake never recreates a target')),
     allocateBacking: () => Promise.resolve(),
@@ -179,7 +195,10 @@ export function createFakeDataPlane(hosting?: World): FakeDataPlane {
         const what = bytes === undefined ? 'is missing from its pool' : `has ${String(bytes)} bytes`;
         return Promise.reject(new AppError('unavailable', `the volume's data disk.img ${what}`));
       }
-      return effect(`serve ${spec.volumeId}`, () => world.targets.set(spec.volumeId, spec));
+      return effect(`serve ${spec.volumeId}`, () => {
+        world.targets.set(spec.volumeId, spec);
+        world.asleep.delete(spec.volumeId);
+      });
     },
     remove: (_ctx, volumeId) => effect(`removeTarget ${volumeId}`, () => world.targets.delete(volumeId)),
     deleteBacking: (_pool, volumeId) =>
@@ -216,6 +235,8 @@ export function createFakeDataPlane(hosting?: World): FakeDataPlane {
       const isSame = there !== undefined && (there.kind === 'direct' || isSameSession(spec, there));
       if (isSame && stateOf(spec.volumeId) === 'ready') return there.device;
       if (there && !isSame) await access.detach(ctx, spec.volumeId);
+      if (spec.kind === 'iscsi' && world.asleep.has(spec.volumeId))
+        throw new AppError('unavailable', 'the target is asleep');
       rejectUnlessAdmitted(world.targets.get(spec.volumeId), spec);
       const device = fakeDevice(devices++);
       await effect(`attach ${spec.volumeId}`, () => world.devices.set(spec.volumeId, { ...spec, device }));

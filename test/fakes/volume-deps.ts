@@ -12,6 +12,7 @@ export function engineWith(users: (volume: string) => string[]): VolumeDeps['eng
   return {
     answers: () => Promise.resolve(true),
     volumeUsers: (_ctx: Ctx, volume: string) => Promise.resolve(users(volume)),
+    volumesBeside: () => Promise.resolve(new Set()),
     mountsOf: () => Promise.resolve(1),
     restartAfterFailedMount: () => Promise.resolve({ started: [], failed: [] }),
   };
@@ -46,6 +47,12 @@ export function volumeDeps(
     mountTimeoutMs: 20_000,
     failoverAfterMs: 30_000,
     maxVolumes: 500,
+    vsmIdleMs: Infinity,
+    sensors: {
+      watch: () => Promise.resolve(true),
+      pulseOf: () => Promise.resolve(''),
+      lookAtHost: () => Promise.resolve({ hasPoolChanged: false, hasOtherChange: false, remounted: [] }),
+    },
     liveness: { unavailableMs: () => 0, isGoneSince: () => false },
     inventory: emptyInventory,
     repairs: { of: () => '' },

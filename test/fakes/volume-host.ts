@@ -23,6 +23,7 @@ import { openReplica } from '../../src/state/replica/replica.js';
 import type { State, Watch, WatchEvent } from '../../src/state/state.js';
 import { connectVolumes } from '../../src/volumes/build.js';
 import { loadMountCounts } from '../../src/volumes/converge/mount-counts.js';
+import type { VolumeDeps } from '../../src/volumes/deps.js';
 import type { LocalVolumeService } from '../../src/volumes/service/local-service.js';
 import type { Upkeep } from '../../src/volumes/upkeep/upkeep.js';
 import { VolumeRecords } from '../../src/volumes/records/volume-records.js';
@@ -54,6 +55,8 @@ export interface VolumeHost {
   readonly memory: State;
   /** Awaited before each call to the data plane and to shared state. */
   pause: (() => Promise<void>) | null;
+  /** What the next process gets instead of the defaults, for example settings. */
+  changed?: Partial<VolumeDeps>;
   start(): Promise<VolumeProcess>;
   storedKeys(): Promise<string[]>;
   /**
@@ -252,6 +255,7 @@ export function createVolumeHost(accessMode: AccessMode = 'iscsi', cluster?: Sha
         engine: engineWith((volume) => host.users(volume)),
         liveness: { unavailableMs: cluster?.unavailableMs ?? (() => 0), isGoneSince: () => false },
         background: ctx,
+        ...host.changed,
       });
       return {
         ...connectVolumes(deps),

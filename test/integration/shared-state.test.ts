@@ -25,6 +25,8 @@ const roles: RoleContainers = {
   forceRemove: unexpected,
   readNote: unexpected,
   list: unexpected,
+  sleep: unexpected,
+  isAsleep: unexpected,
   hasContainer: unexpected,
   noteForgotten: () => undefined,
 };

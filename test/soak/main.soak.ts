@@ -161,7 +161,7 @@ async function startHost(): Promise<void> {
   const bootScript = `
     [ -e ${disk} ] || { truncate -s 40G ${disk}; mkfs.ext4 -q ${disk}; }
     mkdir -p ${pool}; mount -o loop ${disk} ${pool}`;
-  host = await startProductHost({ name: 'soak', bootScript });
+  host = await startProductHost({ name: 'soak', bootScript }, { VSM_IDLE: '5s' });
   await importSoakImage(host);
   const idle = 'trap "exit 0" TERM; sleep 1000000 & wait';
   // `docker system prune` deletes unused images: two idle containers keep the images of the workloads in use.

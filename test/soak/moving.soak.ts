@@ -146,7 +146,7 @@ const only = process.env['FAULTS']?.split(',');
 const chosen = Object.entries(faults).filter(([name]) => only?.some((part) => name.includes(part)) ?? true);
 
 test(`volumes move between hosts for ${String(minutes)} minutes without data loss (seed ${String(seed)})`, async () => {
-  cluster = await startCluster(['one', 'two', 'etcd']);
+  cluster = await startCluster(['one', 'two', 'etcd'], () => ({ VSM_IDLE: '1s' }));
   const hosts = cluster.hosts.slice(0, 2);
   for (const host of hosts) await importSoakImage(host);
   for (const host of hosts) await createVolume(host, `own-${host.name}`, { size: '100M', node: host.name });

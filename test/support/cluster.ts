@@ -1,6 +1,6 @@
 /** Starts several hosts with the plugin that share one external etcd. */
 import { waitFor } from './exec.js';
-import { type LabHost, type LabProcess, startLabHost } from './lab.js';
+import { type LabHost, type LabOptions, type LabProcess, startLabHost } from './lab.js';
 import { installPlugin, recordsOf } from './product.js';
 
 export interface Cluster {
@@ -14,6 +14,7 @@ export interface Cluster {
 export async function startCluster(
   names: readonly string[],
   settingsOf: (host: LabHost) => Readonly<Record<string, string>> = () => ({}),
+  options: LabOptions = {},
 ): Promise<Cluster> {
   const hosts: LabHost[] = [];
   let etcd: LabProcess | undefined;
@@ -27,7 +28,7 @@ export async function startCluster(
     await Promise.all(hosts.map((host) => host.close()));
   };
   try {
-    for (const name of names) hosts.push(await startLabHost({ name, plugin: true }));
+    for (const name of names) hosts.push(await startLabHost({ ...options, name, plugin: true }));
     const etcdHost = hosts.at(-1)!;
     await startEtcd(etcdHost);
     for (const host of hosts) {

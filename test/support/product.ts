@@ -71,6 +71,7 @@ export interface Status {
   /** `address:port` */
   readonly target: string;
   readonly iqn: string;
+  readonly vsm: string;
   readonly attachedTo: string;
   /** How this host has attached the volume: `direct`, `iscsi`, or empty if it has not. */
   readonly access: string;
@@ -246,22 +247,26 @@ async function filesOf(host: LabHost): Promise<string[]> {
     if (!files.some((name) => name.endsWith('.tmp'))) break;
     await sleep(200);
   }
-  // A target keeps its notes about the last initiator.
-  return files.filter((name) => !/^\.\/containers\/.*\/(served|writer)$/.test(name));
+  // A target keeps its notes about the last initiator, and falls asleep at some time.
+  const changing = /^\.\/containers\/(openebs-keeper.*|.*\/(served|writer)|openebs-target-.*\/(asleep|ctl))$/;
+  return files.filter((name) => !changing.test(name));
 }
 
-/** Collects everything that a volume can leave behind. Leaves out what changes by itself: etcd's files and registrations. */
+/** Collects everything that a volume can leave behind. Leaves out what changes by itself: etcd's files, registrations, and whether VSMs sleep. */
 export async function tracesOf(host: LabHost): Promise<Traces> {
   const state = existsSync(join(host.lib, 'openebs'));
+  const names = await host.ok('ps', '-a', '--format', '{{.Names}}');
+  const targets = await recordsOf(host, '/openebs/targets/');
+  const ownPorts = targets.map(({ value }) => String((value as { port?: number } | null)?.port));
   return {
     volumes: linesOf(await host.ok('volume', 'ls', '--format', '{{.Driver}} {{.Name}}')),
-    containers: linesOf(await host.ok('ps', '-a', '--format', '{{.Names}}')),
+    containers: linesOf(names.replace(/-asleep$|^openebs-keeper$/gm, '')),
     files: state ? await filesOf(host) : [],
     keys: (await recordsOf(host))
       .map((entry) => entry.key)
       .filter((key) => !volumeIndependentKeys.test(key))
       .sort(),
-    ports: await listeningPorts(host),
+    ports: (await listeningPorts(host)).filter((port) => !ownPorts.includes(port)),
     loops: (await host.loops()).map((loop) => loop.name).sort(),
     mounts: await mountsOf(host),
   };

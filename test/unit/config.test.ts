@@ -67,6 +67,7 @@ describe('settings', () => {
       mountTimeoutMs: 25_000,
       drainTimeoutMs: 90_000,
       failoverAfterMs: 30_000,
+      vsmIdleMs: 60_000,
       memberGraceMs: 300_000,
       discovery: 'multicast',
       backup: { everyMs: 21_600_000, keep: 8 },

@@ -45,6 +45,7 @@ function summaryOf({ health, cluster, nodes, volumes: { volumes } }: Documents) 
       total: volumes.length,
       byState: Object.fromEntries(tally(volumes.map(stateOf))),
       attached: volumes.filter(isAttached).length,
+      asleep: volumes.filter(isAsleep).length,
     },
     records: { complete: health.recordsComplete ?? null, cache: health.cache ?? null },
     strays: health.strays ?? [],
@@ -104,7 +105,12 @@ function volumesLine(volumes: readonly VolumeMessage[]): string {
   const troubled = volumes.filter(({ status }) => (status.error ?? '') !== '').length;
   const problems = troubled === 0 ? '' : `; ${String(troubled)} with problems`;
   const attached = `${String(volumes.filter(isAttached).length)} attached`;
-  return `${String(volumes.length)}: ${listed(volumes.map(stateOf))}; ${attached}${problems}`;
+  const sleeping = volumes.filter(isAsleep).length;
+  const asleep =
+    sleeping === 0
+      ? ''
+      : `; ${count(sleeping, 'VSM')} asleep until another host needs ${sleeping === 1 ? 'it' : 'them'}`;
+  return `${String(volumes.length)}: ${listed(volumes.map(stateOf))}; ${attached}${problems}${asleep}`;
 }
 
 function stateOf({ status }: VolumeMessage): string {
@@ -113,6 +119,10 @@ function stateOf({ status }: VolumeMessage): string {
 
 function isAttached({ status }: VolumeMessage): boolean {
   return (status.attachedTo ?? '') !== '';
+}
+
+function isAsleep({ status }: VolumeMessage): boolean {
+  return (status.vsm ?? 'awake') !== 'awake';
 }
 
 function recordsLine({ recordsComplete, cache, strays = [] }: HealthMessage): string {

@@ -1,11 +1,13 @@
 /**
- * Manages etcd on a host in a cluster. Every two seconds it reads the member list and applies it to this host. With the manager
- * lock, it also changes the list, or repairs a full etcd: never both at once, because a member does not answer meanwhile.
+ * Manages etcd on a host in a cluster. Every two seconds it reads the member list and applies it to this host, less often while
+ * all is well. With the manager lock, it also changes the list, or repairs a full etcd: never both at once, because a member does not answer meanwhile.
  */
 import { type Ctx, withDeadline } from '../../context.js';
 import { AppError } from '../../errors.js';
-import { sleep } from '../../lib/sleep.js';
+import { type InterruptiblePause, sleep } from '../../lib/sleep.js';
+import { keys } from '../../state/keys.js';
 import type { EtcdMaintenance, MemberList, Members } from '../../state/members.js';
+import { pauseUntilChange, type State } from '../../state/state.js';
 import { DatabaseUpkeep, hasNoSpace, isUpkeepHost } from '../database-upkeep.js';
 import { type JoinServerParts, serveJoins } from '../join/server.js';
 import { LocalMember, type LocalMemberDeps } from './local-member.js';
@@ -14,11 +16,13 @@ import type { MemberContainer } from './member-container.js';
 import { createRestartLock, MemberRestart } from './member-restart.js';
 import { type ConnectionDeps, endpointsOf, EtcdConnection } from './membership.js';
 import { type MemberView, Observation, type ObservationDeps, type ObservedCluster } from './observation.js';
+import { planMembers } from './plan.js';
 
 export interface FormationParts
   extends ConnectionDeps, LocalMemberDeps, ObservationDeps, Omit<JoinServerParts, 'membership' | 'state'> {
   readonly state: ObservationDeps['state'] &
     LocalMemberDeps['state'] &
+    Pick<State, 'watch'> &
     Parameters<typeof createManagerLock>[1];
   readonly members: Members & EtcdMaintenance;
   readonly member: MemberContainer;
@@ -26,10 +30,15 @@ export interface FormationParts
 }
 
 const PACE_MS = 2000;
+/** After this many rounds in which all was well, the pause is longer. Changes of the records, and a look at the status, end that. */
+const CALM_ROUNDS = 15;
+const CALM_MS = 15_000;
+/** How long a look at the status waits for a new round. */
+const REFRESH_MS = 1000;
 const TURN_TIMEOUT_MS = 60_000;
 const SOON_MS = 100;
-/** How often to check whether a recovery has created a newer etcd: every 5 min, and first soon after the plugin starts. */
-const ROUNDS_PER_SEARCH = 150;
+/** How often to check whether a recovery has created a newer etcd: first soon after the plugin starts. */
+const SEARCH_MS = 5 * 60_000;
 const FIRST_SEARCH = 3;
 /** A learner that has not caught up after this time is removed, and another host gets a member. */
 const STALL_MS = 5 * 60_000;
@@ -46,6 +55,10 @@ export class Formation {
   #seen: ObservedCluster | null = null;
   #problem: string | null = null;
   #rounds = 0;
+  #searchedAt = -Infinity;
+  #calmRounds = 0;
+  #roundEnded = Promise.withResolvers<undefined>();
+  readonly #pause: InterruptiblePause;
 
   constructor(ctx: Ctx, parts: FormationParts) {
     const { graceMs, members, node, state } = parts;
@@ -65,6 +78,10 @@ export class Formation {
       ...{ local, observation, lock: createRestartLock(node, state) },
     });
     const running = { ...ctx, signal: AbortSignal.any([ctx.signal, this.#stopping.signal]) };
+    this.#pause = pauseUntilChange(running, state, [
+      ...[keys.peers, keys.duties, keys.allAlive, keys.allNodeSettings],
+      ...[keys.formation, keys.memberRestart, keys.manager],
+    ]);
     void serveJoins(running, parts);
     this.#ended = this.#run(running);
   }
@@ -80,12 +97,29 @@ export class Formation {
     await this.local.recall().catch(() => undefined);
     while (!ctx.signal.aborted) {
       const hasChanged = await this.#runRound(ctx);
-      await sleep(hasChanged ? SOON_MS : PACE_MS, ctx.signal);
+      this.#roundEnded.resolve(undefined);
+      this.#roundEnded = Promise.withResolvers();
+      this.#calmRounds = !hasChanged && this.#isWell() ? this.#calmRounds + 1 : 0;
+      const isCalm = this.#calmRounds >= CALM_ROUNDS;
+      if (!isCalm) await sleep(hasChanged ? SOON_MS : PACE_MS, ctx.signal);
+      if (await this.#pause.sleep(isCalm ? CALM_MS : 0, ctx.signal)) this.#calmRounds = 0;
     }
     await this.#manager.lock.release({ ...ctx, signal: AbortSignal.timeout(1000) }).catch(() => undefined);
   }
 
+  #isWell(): boolean {
+    const seen = this.#seen;
+    if (seen === null || this.#problem !== null || this.#memberRestart.view !== null) return false;
+    const isHealthy = seen.members.every(({ learner, unreachableMs }) => !learner && unreachableMs === 0);
+    return isHealthy && seen.alarms.length === 0 && planMembers(seen, this.#manager).kind === 'none';
+  }
+
   async view(ctx: Ctx): Promise<FormationView> {
+    if (this.#calmRounds >= CALM_ROUNDS) {
+      this.#pause.request();
+      await Promise.race([this.#roundEnded.promise, sleep(REFRESH_MS)]);
+    }
+    this.#calmRounds = 0;
     const { alarms, members, voters } = this.#seen ?? { alarms: [], members: [], voters: 0 };
     const { node = null, doing = '' } = (await this.#manager.lock.read(ctx).catch(() => null)) ?? {};
     return {
@@ -144,8 +178,8 @@ export class Formation {
     );
     const seen = (this.#seen = await observation.observe(ctx, list));
     this.#rounds += 1;
-    if (seen.hasStranger || this.#rounds % ROUNDS_PER_SEARCH === FIRST_SEARCH)
-      await this.#followRecovery(ctx);
+    const isSearchDue = this.#rounds >= FIRST_SEARCH && performance.now() - this.#searchedAt >= SEARCH_MS;
+    if (seen.hasStranger || isSearchDue) await this.#followRecovery(ctx);
     // A full etcd cannot store what the manager is about to do.
     if (hasNoSpace(seen)) return false;
     const hasChanged = await manage(ctx, this.#manager, seen);
@@ -155,6 +189,7 @@ export class Formation {
 
   /** Switches to a new etcd that a recovery has started on other hosts, which may have had no member before. */
   async #followRecovery(ctx: Ctx): Promise<void> {
+    this.#searchedAt = performance.now();
     await this.#connection.requireIncarnation(ctx, this.#connection.incarnation + 1).catch((err: unknown) => {
       ctx.log.debug({ err }, 'no known host has a newer etcd of this cluster');
     });

@@ -259,6 +259,8 @@ function configurationOf(
     'auto-compaction-mode': 'periodic',
     // Old revisions use up the quota. Nobody needs them: after a long interruption a watch lists all keys again.
     'auto-compaction-retention': '5m',
+    // In nanoseconds. The log has each write before it is acknowledged, so the database need not follow ten times a second.
+    'backend-batch-interval': 1e9,
     'quota-backend-bytes': QUOTA_BYTES,
     'log-level': 'warn',
   };

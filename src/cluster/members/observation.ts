@@ -4,10 +4,10 @@ import type { Codec } from '../../state/codec.js';
 import { keys } from '../../state/keys.js';
 import type { EtcdMaintenance, Member, MemberList, Members, MemberStatus } from '../../state/members.js';
 import { records } from '../../state/records.js';
-import type { Entry, State } from '../../state/state.js';
+import { type Entry, readTogether, type State } from '../../state/state.js';
 
 export interface ObservationDeps {
-  readonly state: Pick<State, 'get' | 'range'>;
+  readonly state: Pick<State, 'get' | 'range' | 'readAll'>;
   readonly members: Members & EtcdMaintenance;
   /** How long the node has had no heartbeat; 0 if it is alive, null if unknown. */
   readonly unavailableMs: (node: string) => number | null;
@@ -51,16 +51,23 @@ export class Observation {
 
   async observe(ctx: Ctx, { clusterId, members }: MemberList): Promise<ObservedCluster> {
     const { state } = this.#deps;
-    const [answers, peers, duties, settings, formation, memberRestart, alarms] = await Promise.all([
+    const [answers, found, alarms] = await Promise.all([
       Promise.all(members.map((member) => this.#ask(ctx, member))),
-      state.range(ctx, keys.peers),
-      state.range(ctx, keys.duties),
-      state.range(ctx, keys.allNodeSettings),
-      state.get(ctx, keys.formation),
-      state.get(ctx, keys.memberRestart),
+      readTogether(ctx, state, [
+        ...[keys.peers, keys.duties, keys.allNodeSettings].map((prefix) => ({ prefix })),
+        ...[keys.formation, keys.memberRestart].map((key) => ({ key })),
+      ]),
       this.#deps.members.alarms(ctx),
     ]);
-    const hosts = this.viewHosts(peers.entries, duties.entries, settings.entries);
+    const all = found.flat();
+    const [formation, memberRestart] = [keys.formation, keys.memberRestart].map((key) =>
+      all.find((one) => one.key === key),
+    );
+    const hosts = this.viewHosts(
+      all.filter(({ key }) => key.startsWith(keys.peers)),
+      all,
+      all,
+    );
     return {
       members: this.viewMembers(members, answers, hosts),
       hosts,

@@ -13,7 +13,6 @@ import { isDeepStrictEqual } from 'node:util';
 import { type Ctx, withDeadline } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { retryUntilDone } from '../../lib/retry.js';
-import { sleep } from '../../lib/sleep.js';
 import type { Codec } from '../../state/codec.js';
 import { keys } from '../../state/keys.js';
 import { revokeUnlessHeld } from '../../state/leases.js';
@@ -24,7 +23,7 @@ import {
   type RotationStep,
   rotationSteps,
 } from '../../state/records.js';
-import type { Operation, State } from '../../state/state.js';
+import { type Operation, pauseUntilChange, type State } from '../../state/state.js';
 import { unchanged } from '../../state/transaction.js';
 import { fingerprintOf, type RotationProgress } from '../certificates/authority.js';
 import { issueAuthority, newKeyPem } from '../certificates/issuer.js';
@@ -33,14 +32,15 @@ import type { MoveDeps } from '../requests/requests.js';
 
 export interface RotationDeps {
   readonly node: string;
-  readonly state: Pick<State, 'get' | 'range' | 'transact'>;
+  readonly state: Pick<State, 'get' | 'range' | 'transact' | 'watch'>;
   /** Reads from disk which rotation this host takes part in; null if none. */
   readonly recall: () => Promise<RotationProgress | null>;
   /** Takes the step on this host. False while the etcd member still waits for its turn to restart. Idempotent. */
   readonly take: (ctx: Ctx, rotation: RotationProgress) => Promise<boolean>;
 }
 
-const IDLE_MS = 5000;
+/** Without a rotation, the pause doubles up to the second value: a watch tells of the next one. */
+const [IDLE_MS, MAX_IDLE_MS] = [5000, 60_000];
 const BUSY_MS = 500;
 const TURN_TIMEOUT_MS = 180_000;
 /** Number of tokens that fit into one transaction. */
@@ -48,11 +48,13 @@ const MOST_TOKENS = 100;
 
 /** Runs until the signal aborts. Never rejects. */
 export async function followRotation(ctx: Ctx, deps: RotationDeps): Promise<void> {
-  while (!ctx.signal.aborted) {
+  const pause = pauseUntilChange(ctx, deps.state, [keys.authority]);
+  for (let idleMs = IDLE_MS; !ctx.signal.aborted;) {
     const isBusy = await retryUntilDone(ctx, 'rotate the certificate authority', () =>
       takeNextStep(withDeadline(ctx, TURN_TIMEOUT_MS), deps),
     ).catch(() => false);
-    await sleep(isBusy ? BUSY_MS : IDLE_MS, ctx.signal);
+    const hasChanged = await pause.sleep(isBusy ? BUSY_MS : idleMs, ctx.signal);
+    idleMs = isBusy || hasChanged ? IDLE_MS : Math.min(2 * idleMs, MAX_IDLE_MS);
   }
 }
 

@@ -71,8 +71,8 @@ export interface Access {
    * but its initiator's container remains.
    */
   detach(ctx: Ctx, volumeId: string, options?: DetachOptions): Promise<void>;
-  /** IDs of the volumes that have a device on this host, in any state. */
-  list(): Promise<string[]>;
+  /** IDs of the volumes that have a device on this host, in any state. `isQuick`: may include devices that have just gone. */
+  list(isQuick?: boolean): Promise<string[]>;
   /** True if somebody has removed the initiator's container, so a silent device never comes back. @throws `unavailable` */
   isInitiatorRemoved(ctx: Ctx, volumeId: string): Promise<boolean>;
 }
@@ -92,7 +92,7 @@ export function createCombinedAccess(adapters: Readonly<Record<AccessKind, Acces
       // Only if there is no direct device: removing an initiator needs the Docker engine, which may be unavailable.
       if (state === 'absent') await iscsi.detach(ctx, volumeId, options);
     },
-    list: async () => [...new Set([...(await direct.list()), ...(await iscsi.list())])],
+    list: async (isQuick) => [...new Set([...(await direct.list(isQuick)), ...(await iscsi.list())])],
     isInitiatorRemoved: (ctx, volumeId) => iscsi.isInitiatorRemoved(ctx, volumeId),
   };
 }

@@ -12,14 +12,16 @@ import { unlessMissing } from '../../lib/files.js';
 import { sleep } from '../../lib/sleep.js';
 import type { HostPaths } from '../host-paths.js';
 import type { Mounter, OpenDevice } from '../mounts/mounter.js';
-import { awaitPool, holdFile, isDataFile, releaseFile } from '../storage/backing-file.js';
+import { holdFile, isDataFile, releaseFile } from '../storage/backing-file.js';
+import { awaitPool, type Pools } from '../storage/pool-trial.js';
+import { GUARD_BYTES } from '../storage/other-devices.js';
 import { onPool } from '../storage/pools.js';
 import type { Access, Device, DeviceSpec } from './access.js';
 import { explainMissingDevice, sequenceOf, waitUntilUnused } from './access.js';
 
 export interface DirectAccessOptions {
   readonly mounter: Pick<Mounter, 'attach' | 'fileOf'>;
-  readonly paths: HostPaths;
+  readonly paths: Pools;
 }
 
 const BLOCK_DEVICES = '/sys/block';
@@ -68,7 +70,7 @@ export function createDirectAccess(options: DirectAccessOptions): Access {
       }
       await devices.release(volumeId);
     },
-    list: () => devices.list(),
+    list: (isQuick) => devices.list(isQuick),
     isInitiatorRemoved: () => Promise.resolve(false),
   };
 }
@@ -84,12 +86,14 @@ interface KnownDevice {
    * on one machine, each sees the loop devices of all.
    */
   pool: string | undefined;
+  /** The result of the last `find`. */
+  wasFound?: boolean;
 }
 
 /** Finds the direct devices of this host's volumes. */
 class KnownDevices {
   readonly #mounter: DirectAccessOptions['mounter'];
-  readonly #paths: HostPaths;
+  readonly #paths: Pools;
   /** By volume ID, also those that are gone, until `release`. Complete, because only this process creates such devices. */
   #all: Promise<Map<string, KnownDevice>> | null = null;
 
@@ -100,15 +104,19 @@ class KnownDevices {
 
   async find(volumeId: string): Promise<KnownDevice | null> {
     const known = (await this.#devices()).get(volumeId);
-    if (known === undefined || !(await this.#isStill(known, volumeId))) return null;
-    known.pool ??= await findPool(this.#paths, volumeId);
-    return known.pool === undefined ? null : known;
+    if (known === undefined) return null;
+    const exists = await this.#isStill(known, volumeId);
+    if (exists) known.pool ??= await findPool(this.#paths, volumeId);
+    known.wasFound = exists && known.pool !== undefined;
+    return known.wasFound ? known : null;
   }
 
-  async list(): Promise<string[]> {
-    const ids = [...(await this.#devices()).keys()];
+  async list(isQuick = false): Promise<string[]> {
+    const devices = await this.#devices();
+    const ids = [...devices.keys()];
+    const find = async (id: string) => (isQuick && devices.get(id)?.wasFound === true ? id : this.find(id));
     // If the pool does not answer, the device still exists.
-    const found = await Promise.all(ids.map((id) => this.find(id).catch(() => id)));
+    const found = await Promise.all(ids.map((id) => find(id).catch(() => id)));
     return ids.filter((_id, index) => found[index] !== null);
   }
 
@@ -245,7 +253,8 @@ async function readBacking(device: string): Promise<string> {
       if (GONE.has((reason as NodeJS.ErrnoException).code ?? '')) return '0';
       throw AppError.from(reason, 'unavailable', `cannot check ${device}`);
     });
-  return (await read('sizelimit')).trim() === '0' ? '' : (await read('backing_file')).trim();
+  const isOther = ['0', String(GUARD_BYTES)].includes((await read('sizelimit')).trim());
+  return isOther ? '' : (await read('backing_file')).trim();
 }
 
 /** Undefined if the path is not that of a volume's file. */

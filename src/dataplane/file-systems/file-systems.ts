@@ -17,7 +17,7 @@ import { unlessAborted } from '../../lib/sleep.js';
 import type { DirectoryOption, VolumeOptions, VolumeSpec } from '../../volume-options/options.js';
 import { isDeviceInUse, sequenceOf } from '../access/access.js';
 import { type MountEntry, readMounts } from '../mounts/mount-info.js';
-import type { Mounter } from '../mounts/mounter.js';
+import type { Mounter as AnyMounter } from '../mounts/mounter.js';
 import {
   limitUnwritten,
   makeBalloon,
@@ -26,6 +26,8 @@ import {
   resizeBalloon,
 } from '../storage/balloon.js';
 import { createFileSystemTools, makeBeforeFirstMount } from './tools.js';
+
+type Mounter = Omit<AnyMounter, 'guard' | 'letKeeperWrite' | 'connectWatcher'>;
 
 export interface MountObservation {
   /** Path of the block device at the time of the mount. */
@@ -124,6 +126,7 @@ function onVolume<T>(mountpoint: string, operation: () => Promise<T>): Promise<T
 async function measure(
   mounts: readonly { readonly mountpoint: string; readonly sizeBytes: number }[],
 ): Promise<(Measured | null)[]> {
+  if (mounts.length === 0) return [];
   const entries = new Map((await readMounts()).map((entry) => [entry.mountpoint, entry]));
   return Promise.all(
     mounts.map(async ({ mountpoint, sizeBytes }) => {

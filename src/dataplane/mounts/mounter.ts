@@ -5,7 +5,7 @@
  * The plugin never waits for a disk or for another host. While these do not answer, the kernel blocks each process that mounts
  * or unmounts the device. Not even SIGKILL ends such a process, and the plugin could neither stop nor start again. So another
  * container of the volume makes the last unmount, and an initiator also the first mount (`hold` in Role.pm, mounter.c). It also
- * resizes the balloon, for the same reason.
+ * resizes the balloon, for the same reason. While the target is asleep, the keeper does its part (keeper.ts).
  */
 import { type FileHandle, open } from 'node:fs/promises';
 import net from 'node:net';
@@ -16,7 +16,7 @@ import { AppError } from '../../errors.js';
 import { sleep, unlessAborted } from '../../lib/sleep.js';
 import { runCommand } from '../command.js';
 import type { HostPaths } from '../host-paths.js';
-import { initiatorName, targetName } from '../roles/role-client.js';
+import { initiatorName, KEEPER_NAME, targetName } from '../roles/role-client.js';
 
 export interface OpenDevice {
   readonly device: string;
@@ -45,31 +45,37 @@ export type Mounter = ReturnType<typeof createMounter>;
 
 /** @param life the program ends when this is aborted, or when this process ends */
 export function createMounter(life: Ctx, paths: Pick<HostPaths, 'view' | 'container'>) {
-  const ask = startOnDemand(life);
+  const connect = startOnDemand(life);
+  const ask = askWith(connect);
+  const socketOf = (name: string) => path.join(paths.view(paths.container(name)), 'ctl');
   /** The control sockets of the containers that can finish an unmount, in the order of preference. */
-  const keepersOf = (directory: string): [initiator: string, target: string] => {
-    const socketOf = (name: string) => path.join(paths.view(paths.container(name)), 'ctl');
+  const holdersOf = (directory: string): [initiator: string, keeper: string, target: string] => {
     const volumeId = path.basename(directory);
-    return [socketOf(initiatorName(volumeId)), socketOf(targetName(volumeId))];
+    return [socketOf(initiatorName(volumeId)), socketOf(KEEPER_NAME), socketOf(targetName(volumeId))];
   };
   return {
-    /** Makes a loop device from the file. @throws `in_use` if another program has locked the file */
-    attach: (ctx: Ctx, file: string, sizeBytes: number): Promise<OpenDevice> =>
-      // Until the connection closes, the program keeps the new device open.
-      ask(ctx, ['attach', file, String(sizeBytes)], async (device) => ({
-        device,
-        handle: await open(device, 'r'),
-      })),
+    ...deviceRequests(life, ask),
+    /** Lets the keeper write to the directory, however long that takes. busy: its last write to this disk still waits. */
+    letKeeperWrite: async (directory: string, how: 'write' | 'sync') =>
+      parseAnswer(await readLine(await connect(['try', directory, how, socketOf(KEEPER_NAME)]))),
+    /** For the protocol in plugin/image/watcher.c. */
+    connectWatcher: async () => (await connect(['watch'])).unref(),
     /** `options`: as for mount(8), separated by commas. */
     async mount(
       ctx: Ctx,
       { device, directory, type, options }: Mounted & { options: string },
     ): Promise<void> {
-      const [initiator, target] = keepersOf(directory);
-      // A target cannot mount, but it knows whether an earlier unmount still waits for the disk: this mount would wait as well.
-      const release =
-        (await hold(ctx, initiator, device, `hold ${device} ${type} ${options}`)) ??
-        (await hold(ctx, target, device, 'hold'));
+      const [initiator, keeper, target] = holdersOf(directory);
+      const release = await hold(ctx, initiator, device, `hold ${device} ${type} ${options}`);
+      if (release === null) {
+        // These cannot mount, but they know whether an earlier unmount still waits for the disk: this mount would wait as well.
+        await (
+          await hold(ctx, keeper, device, `hold ${path.basename(directory)}`)
+        )?.(ctx);
+        await (
+          await hold(ctx, target, device, 'hold')
+        )?.(ctx);
+      }
       try {
         await ask(ctx, ['mount', device, directory, type, options], done);
       } finally {
@@ -79,24 +85,39 @@ export function createMounter(life: Ctx, paths: Pick<HostPaths, 'view' | 'contai
     /** Resolves when all data is on the device. */
     async unmount(ctx: Ctx, { device, directory }: Omit<Mounted, 'type'>): Promise<void> {
       const limited = withDeadline(ctx, FLUSH_MS);
-      await ask(limited, ['unmount', directory, ...keepersOf(directory)], done).catch((reason: unknown) => {
+      await ask(limited, ['unmount', directory, ...holdersOf(directory)], done).catch((reason: unknown) => {
         throw limited.signal.aborted ? noAnswer(device, reason) : reason;
       });
     },
+    /** Sets the size of the balloon in a mounted file system (storage/balloon.ts). Returns false without an initiator. */
+    async resizeBalloon(ctx: Ctx, { device, directory, type }: Mounted, bytes: number): Promise<boolean> {
+      const [initiator] = holdersOf(directory);
+      // The file system is mounted already, so the option only affects this mount.
+      const release = await hold(ctx, initiator, device, `hold ${device} ${type} noatime ${String(bytes)}`);
+      await release?.(ctx);
+      return release !== null;
+    },
+  };
+}
+
+function deviceRequests(life: Ctx, ask: ReturnType<typeof askWith>) {
+  // Until the connection closes, the program keeps the new device open.
+  const openDevice = async (device: string): Promise<OpenDevice> => ({
+    device,
+    handle: await open(device, 'r'),
+  });
+  return {
+    /** Makes a loop device from the file. @throws `in_use` if another program has locked the file */
+    attach: (ctx: Ctx, file: string, sizeBytes: number) =>
+      ask(ctx, ['attach', file, String(sizeBytes)], openDevice),
+    /** Makes a read-only loop device from the first block of the file (storage/other-devices.ts). */
+    guard: (ctx: Ctx, file: string) => ask(ctx, ['guard', file], openDevice),
     /** Ends a file system whose device is gone: containers that have it mounted cannot even read cached files any more. */
     shutDown: (ctx: Ctx, directory: string): Promise<void> => ask(ctx, ['shutdown', directory], done),
     /** Returns what a loop device uses. */
     fileOf: (device: string) => ask(life, ['file', device], toLoopFile),
     /** Returns the first bytes of the device. */
     readHead: (ctx: Ctx, device: string) => ask(ctx, ['read', device], (text) => Buffer.from(text, 'hex')),
-    /** Sets the size of the balloon in a mounted file system (storage/balloon.ts). Returns false without an initiator. */
-    async resizeBalloon(ctx: Ctx, { device, directory, type }: Mounted, bytes: number): Promise<boolean> {
-      const [initiator] = keepersOf(directory);
-      // The file system is mounted already, so the option only affects this mount.
-      const release = await hold(ctx, initiator, device, `hold ${device} ${type} noatime ${String(bytes)}`);
-      await release?.(ctx);
-      return release !== null;
-    },
   };
 }
 
@@ -106,7 +127,7 @@ const TIMEOUT_MS = 60_000;
 /** How long to wait for the end of an aborted request, so that it does not interfere with the caller's cleanup. */
 const END_MS = 4000;
 
-/** Returns a function that sends a request to the program. Its parameter `use` gets the answer before the connection closes. */
+/** Returns a function that sends a request to the program, and returns the connection. */
 function startOnDemand(life: Ctx) {
   const socketPath = path.join(tmpdir(), `${PROGRAM}-${String(process.pid)}.sock`);
   let running: Promise<void> | null = null;
@@ -129,14 +150,22 @@ function startOnDemand(life: Ctx) {
     return promise;
   }
 
-  return async <T>(ctx: Ctx, request: readonly string[], use: (answer: string) => T | Promise<T>) => {
+  return async (request: readonly string[]): Promise<net.Socket> => {
     await (running ??= start());
-    const socket = net.connect(socketPath);
+    // `close` follows each error.
+    const socket = net.connect(socketPath).on('error', () => undefined);
+    const fields = request.map((field) => `${field}\0`).join('');
+    socket.write(Buffer.concat([Buffer.of(request.length), Buffer.from(fields)]));
+    return socket;
+  };
+}
+
+/** Returns a function for requests with one answer. Its parameter `use` gets the answer before the connection closes. */
+function askWith(connect: ReturnType<typeof startOnDemand>) {
+  return async <T>(ctx: Ctx, request: readonly string[], use: (answer: string) => T | Promise<T>) => {
+    const socket = await connect(request);
     try {
-      const answered = readLine(socket);
-      const fields = request.map((field) => `${field}\0`).join('');
-      socket.write(Buffer.concat([Buffer.of(request.length), Buffer.from(fields)]));
-      return await use(parseAnswer(await inTime(ctx, request[0] ?? '', answered)));
+      return await use(parseAnswer(await inTime(ctx, request[0] ?? '', readLine(socket))));
     } finally {
       socket.destroy();
     }
@@ -201,7 +230,7 @@ const POLL_MS = 50;
 /** Returns null if there is no such container. Repeats the request while it still works for an earlier one. */
 async function hold(ctx: Ctx, socketPath: string, device: string, request: string): Promise<Release | null> {
   for (let busy: AppError | null = null; ;) {
-    const { answer, release } = await askKeeper(ctx, socketPath, device, request).catch((reason: unknown) => {
+    const { answer, release } = await askHolder(ctx, socketPath, device, request).catch((reason: unknown) => {
       throw busy ?? reason;
     });
     if (answer.startsWith(HELD)) return release;
@@ -212,7 +241,7 @@ async function hold(ctx: Ctx, socketPath: string, device: string, request: strin
   }
 }
 
-async function askKeeper({ signal }: Ctx, socketPath: string, device: string, request: string) {
+async function askHolder({ signal }: Ctx, socketPath: string, device: string, request: string) {
   const socket = net.connect(socketPath);
   const closed = new Promise<void>((resolve) =>
     socket.once('close', () => {

@@ -2,6 +2,7 @@
 import { stat } from 'node:fs/promises';
 import type { Ctx } from '../../context.js';
 import type { Engine } from '../../docker/engine.js';
+import { ASLEEP } from '../../docker/own-containers.js';
 import { AppError } from '../../errors.js';
 import { eachOf } from '../../lib/each-of.js';
 import { unlessMissing } from '../../lib/files.js';
@@ -78,7 +79,7 @@ export async function removeLeftoverContainers(
 ): Promise<void> {
   if (!(await engine.answers(ctx))) return;
   const isLeftover = async (name: string, mounted: readonly string[]) => {
-    const directory = paths.container(name);
+    const directory = paths.container(name.endsWith(ASLEEP) ? name.slice(0, -ASLEEP.length) : name);
     // Labels and names prove nothing: a user's container can have them too.
     if (parseRoleName(name) === null || !mounted.includes(directory)) return false;
     return (await unlessMissing(stat(paths.view(directory))).catch(() => undefined)) === null;

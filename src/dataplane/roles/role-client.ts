@@ -21,8 +21,10 @@ export interface RoleSpec {
   readonly secrets: Readonly<Record<string, string>>;
 }
 
-/** Files in the directory that are not secrets. The role creates all of them except `spec`. */
-const NOT_SECRETS = new Set(['spec', 'ctl', 'device', 'peers', 'served', 'writer']);
+/** Exists while the role is asleep. Contains the image of its container, as soon as that is created. */
+export const SLEEP_NOTE = 'asleep';
+/** Files in the directory that are not secrets. The role creates all of them except the first two. */
+const NOT_SECRETS = new Set(['spec', SLEEP_NOTE, 'ctl', 'device', 'peers', 'served', 'writer']);
 
 export function generationOf(spec: RoleSpec): string {
   return createHash('sha256').update(JSON.stringify(spec)).digest('hex').slice(0, 16);
@@ -105,6 +107,8 @@ async function removeOthers(directory: string, keep: ReadonlySet<string>): Promi
     if (!keep.has(file)) await rm(path.join(directory, file), { recursive: true, force: true });
   }
 }
+
+export const KEEPER_NAME = 'openebs-keeper';
 
 export function targetName(volumeId: string): string {
   return `openebs-target-${volumeId}`;
@@ -269,6 +273,7 @@ export function createRoleObserver(paths: HostPaths, forgotten: ReadonlySet<stri
     },
     /** Reads a file that the role keeps beside its spec; null if it does not exist. @throws `internal` if it is unreadable */
     readNote: (name: string, file: string) => readText(path.join(directoryOf(name), file)),
+    isAsleep: (name: string) => exists(path.join(directoryOf(name), SLEEP_NOTE)),
     /** Names of all roles that are present. */
     list: async () => (await unlessMissing(readdir(paths.view(paths.containers)))) ?? [],
   };

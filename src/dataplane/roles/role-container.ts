@@ -1,11 +1,13 @@
 /**
- * Starts, changes and removes role containers. Each runs one part of the data plane: a target, an initiator or an etcd member.
+ * Starts, changes and removes role containers. Each runs one part of the data plane: a target, an initiator, the keeper or an etcd member.
  *
  * INVARIANTS
  * - The spec and its secrets are on disk before the container starts, so the Docker engine can restart the container after a
  *   crash or a reboot without the plugin.
  * - If a role already runs with the requested spec, only its control socket is needed, not the engine. So mounts work while the
  *   engine starts and its API does not answer.
+ * - The note that a role is asleep is written before its container stops, and removed after a new one runs. So a role that was
+ *   stopped on purpose is never reported as repaired, wherever the plugin is killed.
  * - `generation` is a hash of the rest of the spec. A role that reports it has applied exactly this spec.
  * - Roles of an older image read specs of this version. So a key never changes its meaning, and new settings get new keys.
  */
@@ -16,6 +18,7 @@ import type { Engine } from '../../docker/engine.js';
 import type { ContainerSpec, Ensured } from '../../docker/own-containers.js';
 import { AppError } from '../../errors.js';
 import { failPoint } from '../../lib/fail-points.js';
+import { exists, writeFileAtomic } from '../../lib/files.js';
 import { sleep } from '../../lib/sleep.js';
 import type { HostPaths } from '../host-paths.js';
 import {
@@ -26,6 +29,7 @@ import {
   createRoleObserver,
   generationOf,
   type RoleSpec,
+  SLEEP_NOTE,
   writeSpec,
 } from './role-client.js';
 
@@ -44,7 +48,12 @@ const REPAIRS = {
   replaced: 'container was not running: recreated',
   forgotten: 'the Docker engine reported the running container as exited: recreated',
 } as const;
+/** For each role that is starting: on a small host, the questions would otherwise delay the answers. */
 const POLL_MS = 10;
+const MAX_POLL_MS = 80;
+let starting = 0;
+/** An idle role only has to sync its file. */
+const SLEEP_SECONDS = 10;
 /** How long to wait for a role in the state `error`, which retries automatically. */
 const ERROR_PATIENCE_MS = 1500;
 const ENGINE_RETRY_MS = 100;
@@ -100,6 +109,12 @@ export function createRoleContainers(engine: Engine, paths: HostPaths, onRepair:
       };
       return ensure(ctx, wanted, { engine, paths, onRepair: report });
     },
+    /** Stops an unused role until the next `ensure`. Keeps its spec. Idempotent. */
+    sleep: (ctx: Ctx, wanted: RoleContainer, image: string) =>
+      fallAsleep(directoryOf(wanted.container.name), image, async () => {
+        await end(ctx, wanted.container.name, SLEEP_SECONDS);
+        await engine.createAsleep(ctx, withSpecDirectory(wanted, paths));
+      }),
     remove,
     /**
      * Like `remove`, but stops the role at once over its control socket, even if it is in use.
@@ -121,6 +136,18 @@ export function createRoleContainers(engine: Engine, paths: HostPaths, onRepair:
     /** True if the engine has the container, in any state, even if somebody has renamed it. @throws `unavailable` */
     hasContainer: async (ctx: Ctx, name: string) => (await engine.ownContainers(ctx)).has(name),
   };
+}
+
+async function fallAsleep(directory: string, image: string, replaceContainer: Work): Promise<void> {
+  const note = path.join(directory, SLEEP_NOTE);
+  await writeFileAtomic(note, '');
+  await replaceContainer();
+  await writeFileAtomic(note, image);
+}
+
+function withSpecDirectory({ container }: RoleContainer, paths: HostPaths): ContainerSpec {
+  const binds = [{ source: paths.container(container.name), target: '/spec' }, ...(container.binds ?? [])];
+  return { ...container, binds };
 }
 
 async function apply(ctx: Ctx, { container, spec }: RoleContainer, paths: HostPaths) {
@@ -147,18 +174,19 @@ async function ensure(
   wanted: RoleContainer,
   { engine, paths, onRepair }: { engine: Engine; paths: HostPaths; onRepair: OnRepair },
 ): Promise<RoleStatus> {
-  const { container } = wanted;
-  const { name } = container;
   const { generation, directory, existed, ...applied } = await apply(ctx, wanted, paths);
+  const note = path.join(directory, SLEEP_NOTE);
   let { status } = applied;
   for (let goneMs = GONE_MS; ; goneMs *= 2) {
+    const wasAsleep = await exists(note);
     if (!status) {
-      const binds = [{ source: paths.container(name), target: '/spec' }, ...(container.binds ?? [])];
-      const full: ContainerSpec = { ...container, binds };
+      const full = withSpecDirectory(wanted, paths);
       const done = await startContainer(ctx, engine, full, directory);
-      if (existed && done !== 'running') onRepair(full, REPAIRS[done]);
+      if (existed && !wasAsleep && done !== 'running' && done !== 'woken') onRepair(full, REPAIRS[done]);
     }
-    status = await waitReady(ctx, directory, generation, goneMs);
+    if (wasAsleep) await rm(note, { force: true });
+    starting += 1;
+    status = await waitReady(ctx, directory, generation, goneMs).finally(() => (starting -= 1));
     if (status) return status;
   }
 }
@@ -214,7 +242,7 @@ async function waitReady(
       answeredAt = performance.now();
       if (status.state === 'error') errorAt = Math.min(errorAt, answeredAt);
     }
-    await sleep(POLL_MS, ctx.signal);
+    await sleep(Math.min(POLL_MS * starting, MAX_POLL_MS), ctx.signal);
   }
   const code = ctx.signal.aborted ? 'deadline_exceeded' : 'unavailable';
   throw new AppError(code, `${path.basename(directory)} ${whyNotReady(last)}`);

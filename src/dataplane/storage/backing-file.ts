@@ -6,15 +6,11 @@ import { AppError } from '../../errors.js';
 import { failPoint } from '../../lib/fail-points.js';
 import { formatSize } from '../../lib/size.js';
 import { mustRun, mustSucceed, runCommand } from '../command.js';
-import { checkPool, onPool, poolError, requirePool, reserveOf } from './pools.js';
+import { awaitPool, type Pools } from './pool-trial.js';
+import { checkPool, identify, onPool, poolError, requirePool, reserveOf } from './pools.js';
 import path from 'node:path';
 import { exists, unlessMissing } from '../../lib/files.js';
-import { onDisk } from '../../lib/on-disk.js';
 import { BACKING_FILE, type HostPaths } from '../host-paths.js';
-import net from 'node:net';
-import { sleep } from '../../lib/sleep.js';
-import { readLine } from '../mounts/mounter.js';
-import { targetName } from '../roles/role-client.js';
 
 interface Backing {
   readonly pool: string;
@@ -52,7 +48,7 @@ async function overwriteInPlace(ctx: Ctx, directory: string): Promise<void> {
 
 export async function createBacking(
   ctx: Ctx,
-  paths: HostPaths,
+  paths: Pools,
   { pool, volumeId, sizeBytes }: Backing,
 ): Promise<void> {
   await checkPool(paths, pool);
@@ -97,7 +93,7 @@ export async function createBacking(
  */
 export async function allocateBacking(
   ctx: Ctx,
-  paths: HostPaths,
+  paths: Pools,
   { pool, volumeId, sizeBytes }: Backing,
 ): Promise<void> {
   const missing = async () => sizeBytes - ((await usedBytes(paths, pool, volumeId)) ?? 0);
@@ -158,7 +154,7 @@ export async function usedBytes(
 }
 
 export async function deleteBacking(
-  paths: HostPaths,
+  paths: Pools,
   { pool, volumeId }: Omit<Backing, 'sizeBytes'>,
 ): Promise<void> {
   await awaitPool(paths, pool);
@@ -189,7 +185,7 @@ const USED_FILE = /^used-(\d+)\.img$/;
  * was replaced with a copy.
  */
 const OUTDATED = 'outdated';
-/** Lies beside a data file into which another program has written while containers on this host used it (Target.pm). */
+/** Lies beside a data file into which another program has written while containers on this host used it. */
 const OVERWRITTEN = 'overwritten';
 /** Identity of a data file in use -> its last change at the last check, in ms. An older copy of its disk has an earlier one. */
 const lastChanges = new Map<string, number>();
@@ -199,19 +195,6 @@ const LATE_MS = 30_000;
 /** Whether a file with this name can have the data of a volume. */
 export function isDataFile(name: string): boolean {
   return name === BACKING_FILE || USED_FILE.test(name);
-}
-
-/**
- * Identifies a file until the next boot: the numbers of its device and its inode. Copies of a whole disk have the same inode
- * numbers. Null: there is no such file.
- */
-async function identify(file: string): Promise<string | null> {
-  const found = await lstat(file, { bigint: true }).catch((reason: unknown) => {
-    if ((reason as NodeJS.ErrnoException).code === 'ENOENT') return null;
-    throw AppError.from(reason, 'unavailable', `cannot check the data file ${file}`);
-  });
-  // Node.js takes large numbers for negative ones.
-  return found && `${String(found.dev)}:${String(BigInt.asUintN(64, found.ino))}`;
 }
 
 /** Identifies the data file of a volume. Null: there is none. */
@@ -276,6 +259,35 @@ export function markOutdated(
     const identity = await identify(file);
     if (identity !== null && identity !== openFile) await markIfOutdated(file, openFile, identity);
   });
+}
+
+/** Whether a device with this file (`openFile`) uses disk.img through its second name. Then writes to disk.img are not its own. */
+export function isUsedBy(
+  paths: HostPaths,
+  { pool, volumeId }: VolumeFile,
+  openFile?: string,
+): Promise<boolean> {
+  const file = paths.view(paths.backingFile(pool, volumeId));
+  return onPool(pool, async () => {
+    if (openFile === undefined || (await identify(file)) !== openFile) return false;
+    return (await identify(usedName(file, openFile))) === openFile;
+  });
+}
+
+/** The next user is refused until somebody has restored the file. Does nothing if the volume's directory is gone. */
+export async function markOverwritten(paths: Pools, { pool, volumeId }: VolumeFile): Promise<void> {
+  await awaitPool(paths, pool);
+  const note = path.join(paths.view(paths.backingDirectory(pool, volumeId)), OVERWRITTEN);
+  await onPool(pool, () => unlessMissing(writeFile(note, '')));
+}
+
+/** Removes a second name that is left from a crash. A running target does that itself. Nobody may use the volume. */
+export async function removeSecondName(paths: Pools, volume: VolumeFile): Promise<void> {
+  const file = paths.view(paths.backingFile(volume.pool, volume.volumeId));
+  const identity = await identifyBacking(paths, volume);
+  if (identity === null || !(await isUsedBy(paths, volume, identity))) return;
+  await awaitPool(paths, volume.pool);
+  await onPool(volume.pool, () => rm(usedName(file, identity), { force: true }));
 }
 
 async function markIfOutdated(file: string, lastFile: string, identity: string): Promise<void> {
@@ -378,94 +390,4 @@ function explain(file: string, used: string, isMissing: boolean): string {
   const way = `Their data is in ${used}. To keep it, run "ln -f ${used} ${file}"`;
   const other = isMissing ? '' : `. To use the other file instead, stop the containers and delete ${used}`;
   return `${what}. ${way}${other}`;
-}
-
-/**
- * Lets another process write to a pool before the plugin does.
- *
- * While a disk does not answer or its file system is frozen, the kernel blocks each process that writes to it. Not even SIGKILL ends
- * such a process, and the plugin could neither stop nor start again. So a target, which stores its volume in the same pool, writes first.
- */
-
-const VALID_MS = 2000;
-const ANSWER_MS = 1000;
-const POLL_MS = 100;
-const FIRST = 4;
-/** For a busy disk. Docker waits 30 s for a create. */
-const SYNC_MS = 20_000;
-/** What a target is asked to do: `sync` also waits until the disk has the change. */
-type Trial = 'write' | 'sync';
-/** Trial and pool -> time of the last success, as in performance.now(). */
-const succeeded = new Map<string, number>();
-
-/**
- * Call it before each write to a pool, with `sync` if you are going to sync.
- * @throws `unavailable` if the pool's disk does not answer
- */
-export async function awaitPool(paths: HostPaths, pool: string, trial: Trial = 'write'): Promise<void> {
-  const key = `${trial} ${pool}`;
-  if (performance.now() - (succeeded.get(key) ?? -Infinity) < VALID_MS) return;
-  // Apart from reads, which must go on while a write is slow.
-  const disk = trial === 'sync' ? `the disk of pool ${pool}` : `the file system of pool ${pool}`;
-  const limitMs = trial === 'sync' ? SYNC_MS : undefined;
-  if (await onDisk(disk, () => letTargetWrite(paths, pool, trial), limitMs))
-    succeeded.set(key, performance.now());
-}
-
-/** Returns false if the pool has no target that could write. */
-async function letTargetWrite(paths: HostPaths, pool: string, trial: Trial): Promise<boolean> {
-  const directory = paths.view(paths.pool(pool));
-  const volumes = (await unlessMissing(readdir(directory))) ?? [];
-  const disk = await identify(directory);
-  /** A write to the former disk may never end. */
-  const rejectIfReplaced = async () => {
-    if ((await identify(directory)) === disk) return;
-    throw new AppError('unavailable', `the disk of pool ${pool} was replaced meanwhile: try again`);
-  };
-  // Usually the first target answers. Many are silent if somebody has paused all containers.
-  for (const some of [volumes.slice(0, FIRST), volumes.slice(FIRST)]) {
-    const sockets = await Promise.all(some.map((volumeId) => findTarget(paths, { pool, volumeId })));
-    for (const socket of sockets.filter((one) => one !== null)) {
-      let answer = await askToWrite(socket, trial, rejectIfReplaced);
-      // An earlier trial still waits for the disk. Another target would only wait as well, and nothing could end it.
-      while (answer.startsWith('2 ')) {
-        await sleep(POLL_MS);
-        await rejectIfReplaced();
-        answer = await askToWrite(socket, trial, rejectIfReplaced);
-      }
-      if (answer.startsWith('0 ')) return true;
-    }
-  }
-  return false;
-}
-
-async function askToWrite(socket: string, trial: Trial, check: () => Promise<void>): Promise<string> {
-  const asked = ask(socket, trial);
-  for (;;) {
-    const answer = await Promise.race([asked, sleep(ANSWER_MS)]);
-    if (answer !== undefined) return answer;
-    await check();
-  }
-}
-
-/** Returns the socket of a target that answers and uses the disk that the pool has now, otherwise null. */
-async function findTarget(
-  paths: HostPaths,
-  volume: { readonly pool: string; readonly volumeId: string },
-): Promise<string | null> {
-  const socket = path.join(paths.view(paths.container(targetName(volume.volumeId))), 'ctl');
-  const status = await ask(socket, 'status', ANSWER_MS);
-  if (status === '') return null;
-  const file = await identify(paths.view(paths.backingFile(volume.pool, volume.volumeId))).catch(() => null);
-  return status.includes(`"file":"${file ?? ''}"`) ? socket : null;
-}
-
-/** Returns the answer of the container; empty if there is none. */
-async function ask(socketPath: string, request: string, limitMs = Infinity): Promise<string> {
-  const socket = net.connect(socketPath);
-  const answered = readLine(socket);
-  socket.write(`${request}\n`);
-  const answer = await (limitMs === Infinity ? answered : Promise.race([answered, sleep(limitMs)]));
-  socket.destroy();
-  return answer ?? '';
 }

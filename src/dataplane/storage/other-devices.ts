@@ -2,8 +2,11 @@
  * Finds loop devices that other programs have made from a volume's data file, for example because somebody has mounted disk.img to
  * look into it. Such a device holds no lock, and together with a container it destroys the file system.
  */
-import { readdirSync, readFileSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync } from 'node:fs';
+import type { FileHandle } from 'node:fs/promises';
 import path from 'node:path';
+import type { Ctx } from '../../context.js';
+import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import type { Mounter } from '../mounts/mounter.js';
 
 const BLOCK_DEVICES = '/sys/block';
@@ -13,6 +16,29 @@ let known: { readonly atMs: number; readonly files: ReadonlyMap<string, string> 
   atMs: -Infinity,
   files: new Map(),
 };
+
+/** Size of the devices of `createGuards` (mounter.c). */
+export const GUARD_BYTES = 4096;
+
+/**
+ * mount(8) refuses a file of which another loop device has a part. The device of direct access has that effect. While a target serves
+ * the file, a guard has it: a read-only device with the first block. It ends with this process.
+ *
+ * Returns a function that sets the guard of a volume. `find` returns its file; null: it needs no guard.
+ */
+export function createGuards(mounter: Pick<Mounter, 'guard'>) {
+  const guards = new Map<string, { readonly identity: string; readonly handle: FileHandle }>();
+  const turns = new KeyedMutex();
+  type Find = () => Promise<{ readonly file: string; readonly identity: string } | null>;
+  return (ctx: Ctx, volume: string, find: Find): Promise<void> =>
+    turns.run(volume, ctx.signal, async () => {
+      const [wanted, present] = [await find(), guards.get(volume)];
+      if (wanted?.identity === present?.identity) return;
+      guards.delete(volume);
+      await present?.handle.close();
+      if (wanted) guards.set(volume, { ...wanted, ...(await mounter.guard(ctx, wanted.file)) });
+    });
+}
 
 /** `identity`: of the data file (backing-file.ts). Returns the path of the device; null: there is none. */
 export async function findOtherDevice(
@@ -35,18 +61,19 @@ function listFiles(): ReadonlyMap<string, string> {
   const devices = readdirSync(BLOCK_DEVICES).filter((name) => name.startsWith('loop'));
   return new Map(
     devices.flatMap((name): [string, string][] => {
-      const file = read(name, 'loop/backing_file');
       // Only devices of the plugin have a size limit (mounter.c).
-      const isOther = file !== '' && read(name, 'loop/sizelimit') === '0' && read(name, 'ro') === '0';
-      return isOther ? [[`/dev/${name}`, file]] : [];
+      const isOther = read(name, 'loop/sizelimit') === '0' && read(name, 'ro') === '0';
+      return isOther ? [[`/dev/${name}`, read(name, 'loop/backing_file')]] : [];
     }),
   );
 }
 
 /** Empty if the device has no file, or does not exist any more. */
 function read(name: string, attribute: string): string {
+  const file = path.join(BLOCK_DEVICES, name, attribute);
   try {
-    return readFileSync(path.join(BLOCK_DEVICES, name, attribute), 'utf8').trim();
+    // The kernel keeps all devices that were ever used, and an error for each of them is slow.
+    return existsSync(file) ? readFileSync(file, 'utf8').trim() : '';
   } catch {
     return '';
   }

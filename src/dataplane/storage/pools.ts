@@ -1,4 +1,4 @@
-import { readdir, realpath, stat, statfs } from 'node:fs/promises';
+import { lstat, readdir, realpath, stat, statfs } from 'node:fs/promises';
 import { AppError } from '../../errors.js';
 import { onDisk } from '../../lib/on-disk.js';
 import { formatSize } from '../../lib/size.js';
@@ -26,6 +26,19 @@ export interface PoolDisk extends PoolSpace {
 /** Use it for each call to a pool: other pools still work if the disk of one does not answer. */
 export function onPool<T>(pool: string, operation: () => Promise<T>): Promise<T> {
   return onDisk(`pool ${pool}`, operation);
+}
+
+/**
+ * Identifies a file until the next boot: the numbers of its device and its inode. Copies of a whole disk have the same inode
+ * numbers. Null: there is no such file.
+ */
+export async function identify(file: string): Promise<string | null> {
+  const found = await lstat(file, { bigint: true }).catch((reason: unknown) => {
+    if ((reason as NodeJS.ErrnoException).code === 'ENOENT') return null;
+    throw AppError.from(reason, 'unavailable', `cannot check the data file ${file}`);
+  });
+  // Node.js takes large numbers for negative ones.
+  return found && `${String(found.dev)}:${String(BigInt.asUintN(64, found.ino))}`;
 }
 
 /** Returns the space of each pool of this host. Skips pools that cannot be read now. */

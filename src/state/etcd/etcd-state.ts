@@ -6,7 +6,7 @@ import { endOf, toEntry, toCompare, toRequest } from './codec.js';
 import { grantLease } from './lease.js';
 import { EtcdWatches } from './watch.js';
 import { EtcdMembers } from '../members.js';
-import type { Entry, Snapshot, State, Transaction, TransactResult } from '../state.js';
+import type { Entry, Selection, Snapshot, State, Transaction, TransactResult } from '../state.js';
 import { checkTransaction, holds, keyOf, mayBeSentTwice } from '../transaction.js';
 import { createBackoff } from '../../lib/retry.js';
 import type { Budget } from '../budget.js';
@@ -53,6 +53,7 @@ export function createEtcdState(options: EtcdStateOptions): EtcdState {
   return {
     get: async (ctx, key) => (await readKey(client, client.budget(ctx), key)) ?? null,
     range: (ctx, prefix) => range(client, ctx, prefix),
+    readAll: (ctx, selections) => readAll(client, ctx, selections),
     rangeInPages: (ctx, prefix, except) => rangeInPages(client, ctx, prefix, except),
     async transact(ctx, transaction) {
       checkTransaction(transaction);
@@ -83,6 +84,23 @@ async function range(client: EtcdClient, ctx: Ctx, prefix: string): Promise<Snap
     etcd.kv.range(request, options),
   );
   return { entries: answer.kvs.map(toEntry), revision: Number(answer.header.revision) };
+}
+
+/** A transaction without writes is as cheap as a read: it does not go through etcd's log. */
+async function readAll(client: EtcdClient, ctx: Ctx, selections: readonly Selection[]): Promise<Snapshot[]> {
+  const success = selections.map((one) => ({
+    request_range:
+      'key' in one
+        ? { key: Buffer.from(one.key) }
+        : { key: Buffer.from(one.prefix), range_end: endOf(one.prefix) },
+  }));
+  const [first = { key: 'nothing' }] = selections;
+  const doing = 'key' in first ? `reading ${first.key}` : `listing ${first.prefix}`;
+  const { header, responses } = await client.query(ctx, doing, (etcd, options) =>
+    etcd.kv.txn({ success }, options),
+  );
+  const revision = Number(header.revision);
+  return responses.map(({ response_range }) => ({ entries: response_range.kvs.map(toEntry), revision }));
 }
 
 async function rangeInPages(client: EtcdClient, ctx: Ctx, prefix: string, except: string): Promise<Snapshot> {

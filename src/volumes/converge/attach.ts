@@ -158,7 +158,7 @@ const SAME_ID = 'another host with the same node ID';
  * error says so: the initiator's own message does not.
  */
 async function attachOverIscsi(ctx: Ctx, deps: VolumeDeps, wanted: WantedVolume): Promise<void> {
-  await deps.access.attach(ctx, deviceSpec(wanted)).catch((reason: unknown) => {
+  await attachUnlessMoved(ctx, deps, wanted).catch((reason: unknown) => {
     const failure = AppError.from(reason);
     if (failure.message.includes(SAME_ID)) throw usedByCopyError(wanted.volume.name, deps.node);
     const { target, volume } = wanted;
@@ -167,6 +167,25 @@ async function attachOverIscsi(ctx: Ctx, deps: VolumeDeps, wanted: WantedVolume)
     const text = `volume ${volume.name} cannot be reached: ${problem} (${failure.message})`;
     throw new AppError(failure.code, text, { cause: reason });
   });
+}
+
+/** A target that wakes may find its port taken. Then this gives up, and the next plan attaches the device at the new port. */
+async function attachUnlessMoved(
+  ctx: Ctx,
+  { access, records }: VolumeDeps,
+  wanted: WantedVolume,
+): Promise<void> {
+  const moved = new AbortController();
+  const timer = setInterval(() => {
+    if (records.readableTarget(wanted.volume.id)?.port !== wanted.target?.port) moved.abort();
+  }, POLL_MS);
+  try {
+    await access.attach({ ...ctx, signal: AbortSignal.any([ctx.signal, moved.signal]) }, deviceSpec(wanted));
+  } catch (reason) {
+    if (!moved.signal.aborted || ctx.signal.aborted) throw reason;
+  } finally {
+    clearInterval(timer);
+  }
 }
 
 /** Null unless the node that stores the data is known to be unavailable. */

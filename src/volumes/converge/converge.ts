@@ -7,7 +7,7 @@
  */
 import { type Ctx, withDeadline } from '../../context.js';
 import type { AccessKind } from '../../dataplane/access/access.js';
-import { findFreePort } from '../../dataplane/target.js';
+import { findFreePort } from '../../dataplane/ports.js';
 import { AppError, hasCode } from '../../errors.js';
 import { failPoint } from '../../lib/fail-points.js';
 import type { VolumeRecord } from '../../state/records.js';
@@ -19,6 +19,7 @@ import {
   replaceAttachment,
   restoreAttachment,
 } from './attach.js';
+import { IdleTimes } from './idle-times.js';
 import { type ConvergeStep, planSteps, type WantedVolume } from './plan.js';
 import {
   DeadDevices,
@@ -47,6 +48,7 @@ const RELEASE_MS = 1500;
 
 export class Converger {
   readonly deadDevices = new DeadDevices();
+  readonly idle: IdleTimes;
   readonly #deps: VolumeDeps;
   readonly #observer: Observer;
   /** Volume id -> how its device was attached at the last observation. */
@@ -55,7 +57,8 @@ export class Converger {
 
   constructor(deps: VolumeDeps) {
     this.#deps = deps;
-    this.#observer = new Observer(deps);
+    this.idle = new IdleTimes(deps.vsmIdleMs);
+    this.#observer = new Observer(deps, this.idle);
     this.#execute = this.#createExecutors();
   }
 
@@ -160,17 +163,15 @@ export class Converger {
         // An earlier attempt may have recorded a file system that was deleted with its file.
         if (formatted !== volume.formatted) await this.#recordFormatted(ctx, volume, formatted);
       },
-      updateTarget: async (ctx, situation) => {
-        const spec = targetSpec(situation.wanted, situation.wanted.attachment);
-        if (spec.admit !== null && !spec.isDirect) await targets.rejectOtherDevice(spec);
-        const needsNoTarget = spec.isDirect && !situation.options.inBackground;
-        return needsNoTarget ? targets.release(ctx, spec) : this.#ensureTarget(ctx, situation);
-      },
+      updateTarget: (ctx, situation) => this.#updateTarget(ctx, situation),
       recreateTarget: (ctx, { wanted }) => targets.recreate(ctx, targetSpec(wanted, wanted.attachment)),
-      markReady: (ctx, { wanted }) =>
-        records.change(ctx, wanted.volume, (volume) =>
+      sleepTarget: (ctx, { wanted }) => targets.sleep(ctx, targetSpec(wanted, wanted.attachment)),
+      markReady: async (ctx, { wanted }) => {
+        await records.change(ctx, wanted.volume, (volume) =>
           volume.status === 'removing' ? volume : { ...volume, status: 'ready', failure: undefined },
-        ),
+        );
+        this.idle.note(wanted.volume.id, 'idle');
+      },
       acquireAttachment: (ctx, { wanted, observed }) =>
         wanted.access === 'direct'
           ? acquireDirectAttachment(ctx, this.#deps, wanted, observed.target.released)
@@ -183,14 +184,33 @@ export class Converger {
       unmountFileSystem: (ctx, situation) => this.#unmount(ctx, situation),
       detachDevice: (ctx, { wanted }) => access.detach(ctx, wanted.volume.id),
       admitNobody: (ctx, situation) => this.#ensureTarget(ctx, situation, null),
-      releaseAttachment: (ctx, { wanted, observed }) => {
-        const limited = observed.target.released ? withDeadline(ctx, RELEASE_MS) : ctx;
-        return records.release(limited, wanted.volume.id, node);
-      },
+      releaseAttachment: (ctx, situation) => this.#releaseAttachment(ctx, situation),
       removeTarget: (ctx, { wanted }) => targets.remove(ctx, wanted.volume.id, wanted.volume.pool),
       deleteBacking: (ctx, { wanted: { volume } }) => deleteData(ctx, this.#deps, volume),
       deleteRecords: (ctx, { wanted }) => records.delete(ctx, wanted.volume),
     };
+  }
+
+  async #updateTarget(ctx: Ctx, situation: ConvergeSituation): Promise<void> {
+    const { records, targets, targetAddress: address } = this.#deps;
+    const { wanted, observed, options } = situation;
+    const spec = targetSpec(wanted, wanted.attachment);
+    const admits = spec.admit !== null && !spec.isDirect;
+    if (admits) await targets.rejectOtherDevice(spec);
+    const needNotRun = observed.target.sleep !== undefined || (spec.isDirect && !options.inBackground);
+    if (admits || !needNotRun) return this.#ensureTarget(ctx, situation);
+    if (!hasOutdatedAddress(this.#deps, wanted.volume)) return targets.release(ctx, spec);
+    await targets.release(ctx, { ...spec, address });
+    await records.changeTarget(ctx, wanted.volume.id, { address });
+  }
+
+  async #releaseAttachment(ctx: Ctx, { wanted: { volume }, observed }: ConvergeSituation): Promise<void> {
+    const { records, targets, node } = this.#deps;
+    if (observed.target.sleep !== undefined && !observed.device.present)
+      await targets.removeSecondName({ pool: volume.pool, volumeId: volume.id }).catch((err: unknown) => {
+        ctx.log.debug({ volume: volume.name, err }, 'cannot remove the second name of the data file');
+      });
+    await records.release(observed.target.released ? withDeadline(ctx, RELEASE_MS) : ctx, volume.id, node);
   }
 
   async #mount(ctx: Ctx, { wanted, device }: ConvergeSituation): Promise<void> {
@@ -243,7 +263,7 @@ export class Converger {
     { wanted: { volume, access }, observed }: ConvergeSituation,
     admit?: null,
   ): Promise<void> {
-    const { records, targets, node, targetAddress: address } = this.#deps;
+    const { records, targets, targetAddress: address } = this.#deps;
     for (let attempt = 1; ; attempt++) {
       if (hasOutdatedAddress(this.#deps, volume)) await records.changeTarget(ctx, volume.id, { address });
       await this.#moveIntoPortRange(ctx, volume);
@@ -255,12 +275,19 @@ export class Converger {
       } catch (reason) {
         // The target does not know the file's path on the host.
         await rejectReplacedFile(this.#deps, volume);
+        if (attempt === PORT_ATTEMPTS || !hasCode(reason, 'conflict')) throw reason;
         // The port must not change while an initiator uses it: the initiator reconnects to the same port.
-        const isFixed = observed.mount !== null || records.isAttachedElsewhere(volume.id, node);
-        if (isFixed || attempt === PORT_ATTEMPTS || !hasCode(reason, 'conflict')) throw reason;
+        if (observed.mount !== null || (await this.#mayBeLoggedIn(ctx, wanted))) throw reason;
         await this.#changePort(ctx, wanted, reason);
       }
     }
+  }
+
+  /** False if the target has certainly never admitted the attachment of another host, for example because it was asleep. */
+  async #mayBeLoggedIn(ctx: Ctx, { volume, attachment, isUsedHere }: WantedVolume): Promise<boolean> {
+    if (attachment === null || isUsedHere) return false;
+    const { lastAccount } = await this.#deps.targets.observe(ctx, volume.pool, volume.id);
+    return attachment.admitted === true || lastAccount === null || lastAccount === attachment.chapUser;
   }
 
   /** Limits the resources that users can take from the host: each volume may need a container. @throws `no_space` */

@@ -29,13 +29,13 @@ export type MountCounts = Awaited<ReturnType<typeof loadMountCounts>>;
 /** Starts empty if the file is missing, damaged or from an earlier boot. */
 export async function loadMountCounts(file: string, bootId: string, log: Log) {
   const volumes = await read(file, bootId, log);
-  const { mountsOf, set, total } = countIn(volumes);
+  const { mountsOf, set, total, expected } = countIn(volumes);
   const save = createWriter(file, () => {
     const counted = Object.fromEntries([...volumes].map(([id, mounts]) => [id, Object.fromEntries(mounts)]));
     return JSON.stringify({ bootId, volumes: counted });
   });
   return {
-    total,
+    ...{ total, expected },
     /** Whether this process counted any of the mounts. */
     hasOwn: (volumeId: string) => [...mountsOf(volumeId).keys()].some((id) => id !== UNSEEN),
     volumes: () => [...volumes.keys()],
@@ -96,6 +96,8 @@ function countIn(volumes: Map<string, Mounts>) {
   const mountsOf = (volumeId: string): Mounts => volumes.get(volumeId) ?? new Map<string, number>();
   return {
     mountsOf,
+    /** IDs of the volumes that Docker is about to mount (service/preparation.ts). They are never saved. */
+    expected: new Set<string>(),
     total: (volumeId: string) => sum(mountsOf(volumeId).values()),
     set: (volumeId: string, mountId: string, count: number): void => {
       const others = [...mountsOf(volumeId)].filter(([id]) => id !== mountId);

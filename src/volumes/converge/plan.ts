@@ -16,6 +16,8 @@
  * - An upgrade of the plugin changes nothing that is in use. A target with an older image is replaced when no initiator is
  *   logged in, and an initiator with an older image at the next attach. A running target that the engine reports as exited is
  *   replaced at once, even in use, because nothing could stop it later.
+ * - A target falls asleep only after it admits no initiator, and wakes for each attachment that needs it. Only the records count:
+ *   a host that is idle or cut off keeps its target awake.
  * - Data files are created only for volumes that were never ready. If the file of a ready volume is missing, its data is lost,
  *   and an empty file would hide that.
  */
@@ -49,6 +51,8 @@ export interface ObservedVolume {
     readonly released: boolean;
     /** `no` also while the engine does not answer. */
     readonly canRecreate: CanRecreate;
+    /** No initiator has needed it for VSM_IDLE, so it need not run. `due`: it still does, and can be stopped now. */
+    readonly sleep?: 'due' | 'allowed' | undefined;
   };
   readonly device: {
     readonly present: boolean;
@@ -75,6 +79,7 @@ export type ConvergeStep =
   /** Starts or changes the target to match the records. For direct access, it closes the data file instead. */
   | 'updateTarget'
   | 'recreateTarget'
+  | 'sleepTarget'
   | 'markReady'
   | 'acquireAttachment'
   /** Gives the host that has the volume a new attachment, because its last writes may be lost. */
@@ -163,9 +168,14 @@ function planUnmount(
   return ['unmountFileSystem', 'detachDevice', 'releaseAttachment'];
 }
 
-function planTarget({ upToDate, canRecreate }: ObservedVolume['target'], isUnused: boolean): ConvergeStep[] {
-  if (canRecreate === 'at once' || (canRecreate === 'when unused' && isUnused)) return ['recreateTarget'];
-  return upToDate ? [] : ['updateTarget'];
+function planTarget(
+  { upToDate, canRecreate, sleep }: ObservedVolume['target'],
+  isUnused: boolean,
+): ConvergeStep[] {
+  if (canRecreate === 'at once' || (canRecreate === 'when unused' && isUnused && !sleep))
+    return ['recreateTarget'];
+  if (!upToDate) return ['updateTarget'];
+  return sleep === 'due' ? ['sleepTarget'] : [];
 }
 
 function planRemoval(

@@ -8,6 +8,7 @@ import { hostPort } from '../../lib/addresses.js';
 import { sleep } from '../../lib/sleep.js';
 import type { AttachmentRecord, VolumeRecord } from '../../state/records.js';
 import type { VolumeDeps } from '../deps.js';
+import type { IdleTimes } from './idle-times.js';
 import type { ObservedVolume, WantedVolume } from './plan.js';
 
 export interface ConvergeSituation {
@@ -27,7 +28,7 @@ export interface ConvergeOptions {
   readonly newMount?: string;
   /** The caller knows that the engine is not stopping: the device may be detached if the engine's API answers. */
   readonly detachNow?: boolean;
-  /** No caller waits, so a target is started even if direct access does not need it. */
+  /** No caller waits, so a target is started even if direct access does not need it, and an idle one is stopped. */
   readonly inBackground?: boolean;
 }
 
@@ -42,7 +43,7 @@ export function wantedOf(deps: VolumeDeps, name: string, access: AccessKind): Wa
     target: records.target(volume.id),
     attachment: records.attachment(volume.id),
     access,
-    mounted: counts.total(volume.id) > 0,
+    mounted: counts.total(volume.id) > 0 || counts.expected.has(volume.id),
   };
 }
 
@@ -65,13 +66,16 @@ export class Observer {
   /** Volume id -> since when its device is unavailable, by the monotonic clock. Until it works, is gone, or is mounted. */
   readonly #unavailableSince = new Map<string, number>();
 
-  constructor(deps: VolumeDeps) {
+  readonly #idle: IdleTimes;
+
+  constructor(deps: VolumeDeps, idle: IdleTimes) {
     this.#deps = deps;
+    this.#idle = idle;
   }
 
   /** Null: there is no such volume. */
   async observe(ctx: Ctx, name: string, options: ConvergeOptions): Promise<ConvergeSituation | null> {
-    const { targets, access, engine, fileSystems, paths, records } = this.#deps;
+    const { targets, access, fileSystems, paths, records } = this.#deps;
     const volume = records.volume(name);
     if (!volume) return null;
     // Only ready volumes can be attached.
@@ -83,8 +87,6 @@ export class Observer {
     ]);
     const wanted = wantedOf(this.#deps, name, accessOf(this.#deps, volume, device));
     if (!wanted) return null;
-    const canRecreate = targets.canRecreate(target);
-    const canRecreateNow = canRecreate !== 'no' && (await engine.answers(ctx));
     return {
       options,
       wanted,
@@ -93,18 +95,39 @@ export class Observer {
       mountedOn: mount?.device ?? null,
       observed: {
         hasBackingFile: hasBackingFile(volume, target),
-        target: {
-          present: target.present,
-          upToDate: isTargetUpToDate(this.#deps, { wanted, target, options }),
-          lostEpoch: lostEpochOf(wanted, target),
-          released: targets.isReleased(target),
-          canRecreate: canRecreateNow ? canRecreate : 'no',
-        },
+        target: await this.#observedTarget(ctx, { wanted, target, options }),
         device: observedDevice(wanted, device),
         detachable: await this.#mayDetach(ctx, wanted, device, options.detachNow),
         mount: mount && observedMount(mount, device.path),
       },
     };
+  }
+
+  async #observedTarget(ctx: Ctx, seen: SeenTarget): Promise<ObservedVolume['target']> {
+    const { targets, engine } = this.#deps;
+    const { wanted, target, options } = seen;
+    const mayRest = this.#mayRest(seen);
+    const canRecreate = targets.canRecreate(target);
+    const isBusy = options.inBackground !== true || target.status?.holding === 'yes';
+    const isDue = mayRest && target.asleep !== 'yes' && !isBusy && (await engine.answers(ctx));
+    return {
+      present: target.present,
+      upToDate: isTargetUpToDate(this.#deps, seen, mayRest),
+      lostEpoch: lostEpochOf(wanted, target),
+      released: targets.isReleased(target),
+      canRecreate: canRecreate !== 'no' && (await engine.answers(ctx)) ? canRecreate : 'no',
+      ...(mayRest && { sleep: isDue ? 'due' : 'allowed' }),
+    };
+  }
+
+  /** Whether the target is asleep and may stay so, or has been idle for long enough. */
+  #mayRest({ wanted, target }: SeenTarget): boolean {
+    const { records, vsmIdleMs } = this.#deps;
+    const { id } = wanted.volume;
+    const isNeeded = needsTarget(wanted) || vsmIdleMs === Infinity;
+    this.#idle.note(id, isNeeded ? 'needed' : target.asleep === 'no' ? 'idle' : 'asleep');
+    // Cached records may lack an attachment.
+    return !isNeeded && (target.asleep !== 'no' || (records.current && this.#idle.sleepsInMs(id) === 0));
   }
 
   /** False while the engine seems to be starting or stopping. `detachNow`: the caller knows that the engine is not stopping. */
@@ -140,6 +163,16 @@ export class Observer {
     // `answers` comes first, because a starting engine does not answer `isInitiatorRemoved`.
     return (await engine.answers(ctx)) && (await access.isInitiatorRemoved(ctx, volumeId).catch(() => false));
   }
+}
+
+interface SeenTarget extends Pick<ConvergeSituation, 'wanted' | 'options'> {
+  readonly target: TargetObservation;
+}
+
+/** Also true if this host cannot decide it, because it does not store the volume. */
+function needsTarget({ volume, attachment, access, isStoredHere, isUsedHere }: WantedVolume): boolean {
+  if (!isStoredHere || volume.status !== 'ready') return true;
+  return attachment !== null && !(isUsedHere && access === 'direct');
 }
 
 function isRunning({ state }: Device): boolean {
@@ -197,15 +230,20 @@ function lostEpochOf(
 
 function isTargetUpToDate(
   deps: VolumeDeps,
-  { wanted, target, options }: Pick<ConvergeSituation, 'wanted' | 'options'> & { target: TargetObservation },
+  { wanted, target, options }: SeenTarget,
+  mayRest: boolean,
 ): boolean {
   const { targets } = deps;
-  if (wanted.target === null) return false;
-  const matches = targets.matches(targetSpec(wanted, wanted.attachment), target);
+  if (wanted.target === null || hasOutdatedAddress(deps, wanted.volume)) return false;
+  const matches = targets.matches(targetSpec(wanted, wanted.attachment), target, mayRest);
   // The next container may use the data directly again, so a call does not wait for the target to start.
-  const mayStayReleased = !options.inBackground && wanted.attachment === null && targets.isReleased(target);
-  const isRunning = !options.inBackground || target.status !== null;
-  return (matches || mayStayReleased) && isRunning && !hasOutdatedAddress(deps, wanted.volume);
+  const needNotRun = mayRest || (!options.inBackground && !needsTarget(wanted));
+  if (needNotRun) return matches || (wanted.attachment === null && targets.isReleased(target));
+  return matches && isAwake(target);
+}
+
+function isAwake({ status, asleep }: TargetObservation): boolean {
+  return status !== null && asleep === 'no';
 }
 
 /** Whether TARGET_ADDRESS has changed. False while a host has the volume attached, because that host uses the old address. */

@@ -7,6 +7,7 @@ import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import type { VolumeRecord } from '../../state/records.js';
 import type { ServiceDeps } from '../deps.js';
 import { isCopyOfNode, rejectIfDuplicateNode } from '../volume-errors.js';
+import { Changes } from './changes.js';
 import { explainMissingData } from './problems.js';
 import type { ConvergeOptions } from './situation.js';
 
@@ -23,6 +24,9 @@ const MAX_STARTS = 3;
 
 export class VolumeWork {
   readonly locks = new VolumeLocks();
+  readonly changes = new Changes();
+  /** Runs at the end of each convergence of a driver call. Must not throw. */
+  afterCall: (name: string) => void = () => undefined;
   readonly #deps: Omit<ServiceDeps, 'work'>;
   /** Volume name -> when it was last mounted, by the monotonic clock. */
   readonly #mountedAt = new Map<string, number>();
@@ -57,6 +61,8 @@ export class VolumeWork {
         this.problems.set(name, failure.message);
       }
       throw failure;
+    } finally {
+      if (options.inBackground !== true) this.afterCall(name);
     }
   }
 

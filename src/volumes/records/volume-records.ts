@@ -135,7 +135,7 @@ export class VolumeRecords extends KnownVolumes {
   async changeTarget(
     ctx: Ctx,
     volumeId: string,
-    to: Partial<Pick<TargetRecord, 'address' | 'port' | 'balloonBytes'>>,
+    to: Partial<Pick<TargetRecord, 'address' | 'port' | 'balloonBytes' | 'isAsleep'>>,
   ): Promise<void> {
     const key = keys.target(volumeId, 0);
     await this.#retry(ctx, [key], () => {

@@ -22,6 +22,7 @@ import { parseVolumeName } from '../records/volume.js';
 import { mountFailure, beingRemovedError } from '../volume-errors.js';
 import { createVolume, waitUntilCreated } from './creation.js';
 import { KeptOwners } from './kept-owners.js';
+import { Preparation } from './preparation.js';
 import { isRemovedElsewhere, removalPending, removeVolume } from './removal.js';
 import type { VolumeService, VolumeView } from './volume-service.js';
 import { viewUnreadable, viewVolume } from './volume-view.js';
@@ -49,11 +50,13 @@ export class LocalVolumeService implements VolumeService {
   readonly #deps: ServiceDeps;
   readonly #work: VolumeWork;
   readonly #owners: KeptOwners;
+  readonly #preparation: Preparation;
 
   constructor(deps: ServiceDeps) {
     this.#deps = deps;
     this.#work = deps.work;
     this.#owners = new KeptOwners(deps);
+    this.#preparation = new Preparation(deps);
   }
 
   async create(caller: Ctx, name: string, options: Readonly<Record<string, string>>): Promise<void> {
@@ -75,7 +78,11 @@ export class LocalVolumeService implements VolumeService {
     caller.log.info({ volume: name }, 'volume removed');
   }
 
-  async mount(caller: Ctx, name: string, mountId: string): Promise<string> {
+  mount(caller: Ctx, name: string, mountId: string): Promise<string> {
+    return this.#preparation.during(name, () => this.#mount(caller, name, mountId));
+  }
+
+  async #mount(caller: Ctx, name: string, mountId: string): Promise<string> {
     const ctx = withDeadline(caller, this.#deps.mountTimeoutMs);
     const { counts, paths } = this.#deps;
     const answerBy = performance.now() + this.#deps.mountTimeoutMs + UNDO_MS;
@@ -83,6 +90,7 @@ export class LocalVolumeService implements VolumeService {
       const volume = await this.#waitForVolume(ctx, name);
       this.#work.noteMount(name);
       await counts.add(volume.id, mountId);
+      counts.expected.delete(volume.id);
       try {
         await this.#work.converge(ctx, name, { newMount: mountId });
         // The convergence can end without a mount, because the volume was removed at the same time.

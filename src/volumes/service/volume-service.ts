@@ -42,6 +42,8 @@ export interface VolumeStatus extends Partial<Omit<VolumeOptions, 'access'>> {
   /** `address:port` */
   readonly target?: string;
   readonly iqn?: string;
+  /** Whether the container of the target runs. */
+  readonly vsm?: 'awake' | 'asleep until another host mounts the volume';
   /** Node that has the volume attached; empty: none. */
   readonly attachedTo?: string;
   /** Until the next mount, the target accepts only this address: hosts that left the cluster may know the CHAP account. */

@@ -3,7 +3,7 @@ import { FORGET } from '../../dataplane/storage/pools.js';
 import { AppError } from '../../errors.js';
 import { hostPort } from '../../lib/addresses.js';
 import { formatSize } from '../../lib/size.js';
-import type { AttachmentRecord, VolumeRecord } from '../../state/records.js';
+import type { AttachmentRecord, TargetRecord, VolumeRecord } from '../../state/records.js';
 import { inspectedOptions } from '../../volume-options/options.js';
 import type { UnreadableVolume } from '../records/known-volumes.js';
 import type { HiddenVolumes } from '../upkeep/hidden-volumes.js';
@@ -35,6 +35,7 @@ export function viewVolume(deps: ServiceDeps, volume: VolumeRecord): VolumeView 
       ...(target
         ? { node: target.node, target: hostPort(target.address, target.port), iqn: target.iqn }
         : { node: '', target: '', iqn: '' }),
+      ...(target && { vsm: vsmOf(deps, target, attachment) }),
       attachedTo: attachment?.node ?? '',
       ...limitOf(deps, volume, attachment),
       access: deps.converger.accessOf(id),
@@ -54,6 +55,17 @@ function readRelated({ records, work }: ServiceDeps, { name, id }: VolumeRecord)
   } catch (reason) {
     return { target: null, attachment: null, problem: AppError.from(reason).message };
   }
+}
+
+/** The host of the target knows more than its record, which it writes a moment later. */
+function vsmOf(
+  { converger }: ServiceDeps,
+  { volumeId, node, isAsleep }: TargetRecord,
+  attachment: AttachmentRecord | null,
+): NonNullable<VolumeStatus['vsm']> {
+  const isNeeded = converger.accessOf(volumeId) === 'iscsi' || (attachment?.node ?? node) !== node;
+  const sleeps = !isNeeded && (converger.idle.isAsleep(volumeId) ?? isAsleep) === true;
+  return sleeps ? 'asleep until another host mounts the volume' : 'awake';
 }
 
 /** The restriction to one address applies only to iSCSI: a host that attaches its own volume directly uses no CHAP account. */

@@ -32,7 +32,13 @@ export interface BalloonsDeps {
   readonly node: string;
   readonly records: Pick<
     VolumeRecords,
-    'readableTarget' | 'targetsOn' | 'isAttachedElsewhere' | 'volumes' | 'changeTarget' | 'onChange'
+    | 'readableTarget'
+    | 'targetsOn'
+    | 'isAttachedElsewhere'
+    | 'holder'
+    | 'volumes'
+    | 'changeTarget'
+    | 'onChange'
   >;
   readonly liveness: Pick<Liveness, 'unavailableMs'>;
   readonly paths: Pick<HostPaths, 'mountpoint'>;
@@ -95,6 +101,8 @@ export class Balloons {
   readonly #plans = new Map<string, Plan>();
   /** Volumes were mounted or unmounted since the last check. */
   #hasChanged = false;
+  /** The pools that store volumes; null: find them again. */
+  #usedPools: ReadonlySet<string> | null = null;
 
   constructor(deps: BalloonsDeps) {
     this.#deps = deps;
@@ -119,6 +127,7 @@ export class Balloons {
   /** Called before a mount is answered. Fast while the disk has plenty of space. */
   async mounted(ctx: Ctx, volume: VolumeRecord): Promise<void> {
     const { records, node, pools } = this.#deps;
+    this.#usedPools = null;
     if (records.readableTarget(volume.id)?.node !== node) return this.#remote.mounted(ctx, volume);
     const disk = await pools.disk(volume.pool);
     const [space] = await this.#measure([volume]);
@@ -156,9 +165,10 @@ export class Balloons {
     const { pools } = this.#deps;
     const hasChanged = this.#hasChanged;
     this.#hasChanged = false;
-    const own = new Set(this.#ownVolumes().map(({ volume }) => volume.pool));
+    if (hasChanged || this.#usedPools === null)
+      this.#usedPools = new Set(this.#ownVolumes().map(({ volume }) => volume.pool));
     const disks = new Map<string, PoolDisk & { readonly pool: string }>();
-    for (const pool of own) {
+    for (const pool of this.#usedPools) {
       // Skips a missing pool: the Status of its volumes reports it.
       const disk = await pools.disk(pool).catch(() => null);
       if (disk) disks.set(disk.id, { ...disk, pool });

@@ -34,7 +34,7 @@ export class RemoteBalloons {
     const update = (names?: readonly string[]) => {
       this.#resetReleased(ctx);
       for (const volume of records.volumes()) {
-        if (names?.includes(volume.name) === false || records.isAttachedElsewhere(volume.id, node)) continue;
+        if (names?.includes(volume.name) === false || records.holder(volume.id) !== node) continue;
         if (records.readableTarget(volume.id)?.node !== node) void this.#apply(ctx, volume);
       }
     };

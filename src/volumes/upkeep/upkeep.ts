@@ -1,18 +1,26 @@
-/** Maintains this host's volumes between driver calls: applies changes of the records, and checks all volumes regularly. */
+/**
+ * Maintains this host's volumes between driver calls: applies changes of the records, and regularly checks the volumes to which
+ * something has happened (converge/changes.ts).
+ */
 import { type Ctx, withDeadline } from '../../context.js';
-import { AppError, hasCode } from '../../errors.js';
+import { actionName, routineActions, type StreamItem } from '../../docker/docker-event.js';
+import { AppError } from '../../errors.js';
 import { eachOf } from '../../lib/each-of.js';
+import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import { unlessAborted } from '../../lib/sleep.js';
 import type { VolumeRecord } from '../../state/records.js';
 import { recordAdmission, recordDirectAttachment } from '../converge/attach.js';
-import { findDataProblem, findReplacedFile } from '../converge/problems.js';
+import { findDataProblem } from '../converge/problems.js';
 import { hasOutdatedAddress, targetSpec, wantedOf } from '../converge/situation.js';
 import { STALE_MOUNT_MS } from '../converge/volume-work.js';
 import type { ServiceDeps } from '../deps.js';
 import { isCopyOfNode } from '../volume-errors.js';
+import { DataFiles } from './data-files.js';
 import { removeOrphans } from './orphans.js';
 
 const UNMOUNT_MS = 2000;
+/** Short, because a mount may wait for the volume's lock, and needs no etcd. */
+const RECORD_MS = 1000;
 /**
  * How long a device must be idle before the count of a mount without a container is removed. The engine copies an image's files
  * into a new volume before it lists the container. During that copy ext4 writes its journal every 5 s, and Linux writes other
@@ -21,44 +29,109 @@ const UNMOUNT_MS = 2000;
 const IDLE_MS: Readonly<Record<VolumeRecord['fs'], number>> = { ext4: 10_000, xfs: 40_000, btrfs: 40_000 };
 /** A stuck volume blocks only one of these slots until its timeout. */
 const RECONCILED_AT_ONCE = 4;
+/** Timers cannot wait for weeks. The regular check finds such a target. */
+const MAX_TIMER_MS = 2 ** 31 - 1;
 
 /** While the engine starts, only urgent volumes are handled (`#isUrgent`). */
 type Which = 'all' | 'urgent';
 
+/** Whether the mount counts match the containers. unknown: there is no count, and containers may use the volume. */
+type Users = 'counted' | 'uncertain' | 'unknown';
+
 export class Upkeep {
   readonly #deps: ServiceDeps;
-  #isCheckingFiles = false;
-  /** Volume ID -> identity of its data file at the last check. */
-  readonly #files = new Map<string, string>();
+  readonly #files: DataFiles;
+  /** Volume name -> timer that puts its target to sleep. */
+  readonly #sleepTimers = new Map<string, NodeJS.Timeout>();
+  /** One volume at a time waits for that, so that mounts of the others do not. */
+  readonly #sleepTurns = new KeyedMutex();
+  /** That of `follow`. */
+  #life: Ctx | null = null;
+  #passes = 0;
+  /** Names of the volumes whose check waits for their lock. */
+  readonly #waiting = new Set<string>();
 
   constructor(deps: ServiceDeps) {
     this.#deps = deps;
+    this.#files = new DataFiles(deps);
   }
 
-  /** Called by the timer: applies the requested state of all volumes. The Status of a volume shows why that failed. */
-  async reconcile(ctx: Ctx, which: Which = 'all'): Promise<void> {
+  get changes(): Pick<ServiceDeps['work']['changes'], 'note' | 'noteAll' | 'quietMs'> {
+    return this.#deps.work.changes;
+  }
+
+  /**
+   * Called by the timer: applies the requested state of the volumes. The Status of a volume shows why that failed.
+   * `changed`: leaves out settled volumes, except for one in turn, in case a change has gone unnoticed.
+   */
+  async reconcile(ctx: Ctx, which: Which | 'changed' = 'all'): Promise<void> {
     const { access, node, records, work } = this.#deps;
-    const devices = new Set(await access.list());
+    const devices = new Set(await access.list(which === 'changed'));
     const stored = new Set(records.targetsOn(node).map(({ volumeId }) => volumeId));
     const volumes = records.volumes();
     // First those that this host stores: the others may wait for their host.
     const ordered = [true, false].flatMap((isHere) => volumes.filter(({ id }) => stored.has(id) === isHere));
-    await eachOf(ordered, RECONCILED_AT_ONCE, async ({ name }) => {
-      if (!ctx.signal.aborted) await this.#reconcileNamed(ctx, name, devices, which);
+    work.changes.keepOnly(new Set(volumes.map(({ name }) => name)));
+    const settled = ordered.filter(({ name }) => work.changes.isSettled(name));
+    const inTurn = settled[this.#passes++ % settled.length];
+    await eachOf(ordered, RECONCILED_AT_ONCE, async (volume) => {
+      if (
+        ctx.signal.aborted ||
+        (which === 'changed' && volume !== inTurn && (await this.#isSettled(ctx, volume)))
+      )
+        return;
+      await this.#reconcileNamed(ctx, volume.name, devices, which === 'urgent' ? which : 'all');
     });
     // Not awaited: a container's start can wait for a volume on a host that is unavailable.
     void work.startWaitingContainers(ctx);
     // Last, because it waits for etcd.
-    if (which === 'all') await removeOrphans(ctx, this.#deps, devices);
+    if (which !== 'urgent') await removeOrphans(ctx, this.#deps, devices);
+  }
+
+  /** A container can fail without an event, so this asks those of the volume that run. */
+  async #isSettled(ctx: Ctx, { id, name }: VolumeRecord): Promise<boolean> {
+    const { sensors, work } = this.#deps;
+    const pulse = work.changes.pulseOf(name);
+    if (pulse === undefined || isCopyOfNode(this.#deps)) return false;
+    return pulse === '' || pulse === (await sensors.pulseOf(ctx, id));
+  }
+
+  /** @throws if the keeper does not start */
+  async maintainKeeper(ctx: Ctx): Promise<void> {
+    const { engine, isBeingTakenDown, targets } = this.#deps;
+    if (isBeingTakenDown?.() !== true && (await engine.answers(ctx))) await targets.maintainKeeper(ctx);
+  }
+
+  /** Notes which volumes a Docker event may concern. */
+  hear(item: StreamItem): void {
+    const { changes } = this.#deps.work;
+    if (item.kind === 'gap') {
+      if (item.gap.reason !== 'renewed') changes.noteAll();
+      return;
+    }
+    const { type, actorId, attributes } = item.event;
+    if (type === 'volume') changes.note(actorId);
+    else if ('openebs.role' in attributes && !routineActions.includes(actionName(item.event)))
+      changes.note(attributes['openebs.volume']);
   }
 
   /** Applies changes of the records at once, without waiting for the timer. */
   follow(ctx: Ctx, hasEngineStarted: () => boolean = () => true): void {
-    const { records, access } = this.#deps;
+    const { records, access, work } = this.#deps;
+    this.#life = ctx;
+    work.afterCall = (name) => {
+      work.changes.note(name);
+      const volume = records.volumes().find((one) => one.name === name);
+      if (volume) this.#followVolume(volume);
+    };
     const reconcile = async (names: readonly string[]): Promise<void> => {
-      const devices = new Set(await access.list());
+      if (names.length === 0) return;
+      for (const name of names) work.changes.note(name);
+      const devices = new Set(await access.list(true));
       const which = hasEngineStarted() ? 'all' : 'urgent';
-      await Promise.all(names.map((name) => this.#reconcileNamed(ctx, name, devices, which)));
+      // One that waits for its turn sees this change too.
+      const due = names.filter((name) => !this.#waiting.has(name));
+      await Promise.all(due.map((name) => this.#reconcileNamed(ctx, name, devices, which)));
     };
     records.onChange((names) => {
       reconcile(names).catch((err: unknown) => {
@@ -78,7 +151,11 @@ export class Upkeep {
   async unmountStoppingDevices(ctx: Ctx): Promise<void> {
     const { records, counts, converger, work, node } = this.#deps;
     // Includes attached volumes without a count: counts can be lost while the volume is still mounted.
-    const mounted = records.volumes().filter(({ id }) => counts.total(id) > 0 || records.holder(id) === node);
+    const isMounted = ({ id }: VolumeRecord) => counts.total(id) > 0 || records.holder(id) === node;
+    // Only an initiator stops, and Docker's event about that unsettles its volume.
+    const mayStop = ({ id, name }: VolumeRecord) =>
+      !work.changes.isSettled(name) && converger.accessOf(id) !== 'direct';
+    const mounted = records.volumes().filter((volume) => mayStop(volume) && isMounted(volume));
     await Promise.allSettled(
       mounted.map(({ name }) => {
         const limited = withDeadline(ctx, UNMOUNT_MS);
@@ -87,49 +164,29 @@ export class Upkeep {
     );
   }
 
-  /**
-   * Reports a data file that somebody replaced while containers use it, long before the next regular check. A timer calls this
-   * often. Does nothing while an earlier call still waits for a disk.
-   */
+  /** A timer calls this often (data-files.ts). */
   async checkDataFiles(ctx: Ctx): Promise<void> {
-    if (this.#isCheckingFiles) return;
-    this.#isCheckingFiles = true;
-    await this.#checkDataFiles(ctx).finally(() => {
-      this.#isCheckingFiles = false;
-    });
-  }
-
-  async #checkDataFiles(ctx: Ctx): Promise<void> {
-    const { records, work } = this.#deps;
-    const endangered: VolumeRecord[] = [];
-    for (const volume of records.volumes().filter(({ id }) => records.holder(id) !== undefined)) {
-      const problem = await findReplacedFile(this.#deps, volume);
-      // The regular check knows more: whether containers still use another file.
-      if (problem !== null && !work.problems.has(volume.name)) work.problems.set(volume.name, problem);
-      if ((await this.#hasOtherFile(volume)) || (await this.#isMountedTwice(volume))) endangered.push(volume);
-    }
-    // Another host must not go on with a former directory or disk, which the target still has, or with a file that is mounted here.
-    await eachOf(endangered, RECONCILED_AT_ONCE, ({ id, name }) =>
+    await eachOf(await this.#files.check(), RECONCILED_AT_ONCE, ({ id, name }) =>
       this.#reconcileNamed(ctx, name, new Set([id]), 'all'),
     );
   }
 
-  async #hasOtherFile({ id, pool }: VolumeRecord): Promise<boolean> {
-    if (this.#deps.records.readableTarget(id)?.node !== this.#deps.node) return false;
-    const now = await this.#deps.targets.identify(pool, id).catch(() => null);
-    const before = this.#files.get(id);
-    if (now !== null) this.#files.set(id, now);
-    return now !== null && before !== undefined && now !== before;
-  }
-
-  /** Whether somebody has mounted the data file here while another host uses the volume. */
-  async #isMountedTwice({ id, pool }: VolumeRecord): Promise<boolean> {
-    const { node, records, targets } = this.#deps;
-    if (records.readableTarget(id)?.node !== node || records.holder(id) === node) return false;
-    return targets.rejectOtherDevice({ pool, volumeId: id }).then(
-      () => false,
-      (reason: unknown) => hasCode(reason, 'conflict'),
-    );
+  /** Watches the volume's files, and sets the time at which its target falls asleep. */
+  #followVolume(volume: VolumeRecord): void {
+    const { name, id } = volume;
+    const [ctx, inMs] = [this.#life, this.#deps.converger.idle.sleepsInMs(id)];
+    clearTimeout(this.#sleepTimers.get(name));
+    this.#sleepTimers.delete(name);
+    // If the time is over, something has prevented the sleep: the regular check retries.
+    if (ctx !== null && inMs > 0 && inMs < MAX_TIMER_MS) {
+      const fallAsleep = () => {
+        this.#sleepTimers.delete(name);
+        const turn = () => this.#reconcileNamed(ctx, name, new Set(), 'all');
+        this.#sleepTurns.run('', ctx.signal, turn).catch(() => undefined);
+      };
+      this.#sleepTimers.set(name, setTimeout(fallAsleep, inMs + 1).unref());
+    }
+    void this.#files.watch(volume);
   }
 
   /** `devices`: ids of the volumes that have a device here. Never throws: the volume's Status reports an unreadable record. */
@@ -137,6 +194,7 @@ export class Upkeep {
     const { isBeingTakenDown, mountTimeoutMs, records, work } = this.#deps;
     try {
       const volume = records.volume(name);
+      void this.#files.guard(ctx, name, volume);
       if (isBeingTakenDown?.() === true || !volume) return;
       const isCopy = isCopyOfNode(this.#deps);
       if (!isCopy && which === 'urgent' && !this.#isUrgent(volume)) return;
@@ -145,15 +203,27 @@ export class Upkeep {
         work.problems.delete(name);
         return;
       }
-      const limited = withDeadline(ctx, mountTimeoutMs);
-      const turn = work.locks.run(limited, name, () =>
-        isCopy ? this.#stopServing(limited, volume) : this.#reconcileOne(limited, name),
-      );
-      // A call to a disk that hangs ignores the signal.
-      await unlessAborted(turn, limited.signal);
+      await this.#inTurn(withDeadline(ctx, mountTimeoutMs), volume, isCopy);
     } catch (err) {
       ctx.log.debug({ volume: name, err }, 'cannot apply the requested state of the volume yet: retrying');
     }
+  }
+
+  async #inTurn(ctx: Ctx, volume: VolumeRecord, isCopy: boolean): Promise<void> {
+    const { counts, work } = this.#deps;
+    const { id, name } = volume;
+    this.#waiting.add(name);
+    const turn = work.locks.run(ctx, name, async () => {
+      this.#waiting.delete(name);
+      if (isCopy) await this.#stopServing(ctx, volume);
+      // Otherwise its mount or its release follows in a moment.
+      else if (!counts.expected.has(id)) await this.#reconcileOne(ctx, name);
+    });
+    // A call to a disk that hangs ignores the signal.
+    await unlessAborted(turn, ctx.signal).catch((reason: unknown) => {
+      this.#waiting.delete(name);
+      throw reason;
+    });
   }
 
   /** For a copy of another host: it must not serve that host's volumes, because its data is outdated. */
@@ -190,33 +260,93 @@ export class Upkeep {
   }
 
   async #reconcileOne(ctx: Ctx, name: string): Promise<void> {
-    const { records, work, converger, counts, node } = this.#deps;
+    const { records, work } = this.#deps;
     const volume = records.volume(name);
     if (!volume) return;
+    const settle = await this.#beginCheck(ctx, volume);
+    const users = await this.#correctCounts(ctx, volume);
+    if (users === 'unknown') return;
+    try {
+      await work.converge(ctx, name, { inBackground: true });
+    } catch (reason) {
+      if (volume.status === 'creating') await this.#recordFailure(ctx, volume, reason);
+      throw reason;
+    } finally {
+      this.#followVolume(volume);
+    }
+    const isRecorded = await this.#recordTarget(ctx, volume);
+    const isWell = await this.#reportProblem(ctx, volume);
+    if (isWell && isRecorded && users === 'counted' && this.#isAtRest(volume)) settle();
+  }
+
+  /** Returns true if there is none. */
+  async #reportProblem(ctx: Ctx, volume: VolumeRecord): Promise<boolean> {
+    const { converger, work } = this.#deps;
+    const problem =
+      (await findDataProblem(ctx, this.#deps, volume)) ?? (await converger.deadDevices.problemOf(volume));
+    if (problem === null) work.problems.delete(volume.name);
+    else work.problems.set(volume.name, problem);
+    return problem === null;
+  }
+
+  /** Returns the function that settles the volume. It does nothing if a later change could go unnoticed. */
+  async #beginCheck(ctx: Ctx, volume: VolumeRecord): Promise<() => void> {
+    const settle = this.#deps.work.changes.beginCheck(volume.name);
+    if (settle === null || !(await this.#files.watch(volume))) return () => undefined;
+    const pulse = await this.#deps.sensors.pulseOf(ctx, volume.id);
+    return () => {
+      settle(pulse);
+    };
+  }
+
+  /** False while a step waits for the engine, for etcd or for time, and while the volume can change without notice. */
+  #isAtRest({ id, status, provision }: VolumeRecord): boolean {
+    const { converger, counts, node, records } = this.#deps;
+    const attachment = records.attachment(id);
+    const isMounted = counts.total(id) > 0;
+    const isAttached = [attachment?.node === node && !records.isAssumed(id), converger.accessOf(id) !== ''];
+    if (isAttached.some((one) => one !== isMounted) || converger.idle.sleepsInMs(id) === 0) return false;
+    // Another host may discard blocks of a thick volume, or get another address.
+    const isServed = records.isAttachedElsewhere(id, node);
+    return (
+      status === 'ready' && records.current && !(isServed && (provision === 'thick' || attachment?.onlyFrom))
+    );
+  }
+
+  /** Tells the other hosts whom the target has admitted, and whether it is asleep. Returns false if that failed. */
+  async #recordTarget(ctx: Ctx, volume: VolumeRecord): Promise<boolean> {
+    const { converger, node, records } = this.#deps;
+    try {
+      await recordAdmission(ctx, this.#deps, volume);
+      const [target, isAsleep] = [records.target(volume.id), converger.idle.isAsleep(volume.id) === true];
+      if (target?.node === node && (target.isAsleep === true) !== isAsleep)
+        await records.changeTarget(withDeadline(ctx, RECORD_MS), volume.id, { isAsleep });
+      return true;
+    } catch (err) {
+      ctx.log.debug(
+        { volume: volume.name, err },
+        'cannot record the state of the target in etcd yet: retrying',
+      );
+      return false;
+    }
+  }
+
+  async #correctCounts(ctx: Ctx, volume: VolumeRecord): Promise<Users> {
+    const { records, counts, node } = this.#deps;
+    const { name } = volume;
     if (counts.total(volume.id) > 0) {
       await recordDirectAttachment(ctx, this.#deps, volume).catch((err: unknown) => {
         ctx.log.debug({ volume: name, err }, 'cannot record the attachment in etcd yet: retrying');
       });
     }
     // If another node has the volume attached, the counts on this host are stale, except for a direct device.
-    if (!records.isAttachedElsewhere(volume.id, node)) {
-      if (!(await this.#recount(ctx, volume))) return;
-    } else if (counts.total(volume.id) > 0) {
+    if (!records.isAttachedElsewhere(volume.id, node)) return this.#recount(ctx, volume);
+    if (counts.total(volume.id) > 0) {
       // A direct device has the lock of the data file, so the other node cannot have written: this host keeps the volume.
       const { kind, state } = await this.#deps.access.observe(ctx, volume.id);
       if (kind !== 'direct' || state === 'absent') await counts.clear(volume.id);
     }
-    await work.converge(ctx, name, { inBackground: true }).catch(async (reason: unknown) => {
-      if (volume.status === 'creating') await this.#recordFailure(ctx, volume, reason);
-      throw reason;
-    });
-    await recordAdmission(ctx, this.#deps, volume).catch((err: unknown) => {
-      ctx.log.debug({ volume: name, err }, 'cannot record the admission in etcd yet: retrying');
-    });
-    const problem =
-      (await findDataProblem(ctx, this.#deps, volume)) ?? (await converger.deadDevices.problemOf(volume));
-    if (problem === null) work.problems.delete(name);
-    else work.problems.set(name, problem);
+    return 'counted';
   }
 
   /** Writes the failure to the volume's record, so that the requesting host chooses another host. */
@@ -232,23 +362,20 @@ export class Upkeep {
     );
   }
 
-  /**
-   * Compares the mount counts with the engine's containers. Removes counts that have no container, and adds missing counts.
-   * Returns false if the volume has no count and it is unknown whether containers use it.
-   */
-  async #recount(ctx: Ctx, volume: VolumeRecord): Promise<boolean> {
+  /** Compares the mount counts with the engine's containers. Removes counts that have no container, and adds missing counts. */
+  async #recount(ctx: Ctx, volume: VolumeRecord): Promise<Users> {
     const { records, counts, engine, node, work } = this.#deps;
     const isCounted = counts.total(volume.id) > 0;
-    if (!isCounted && records.usedBy(volume) !== node) return true;
+    if (!isCounted && records.usedBy(volume) !== node) return 'counted';
     // Does not ask a starting engine: it answers only after it has mounted the volumes of its containers, and these mounts
     // would wait for the volume's lock, which the caller holds.
     const users = (await engine.answers(ctx))
       ? await engine.volumeUsers(ctx, volume.name).catch(() => null)
       : null;
-    if (users === null) return isCounted;
+    if (users === null) return isCounted ? 'uncertain' : 'unknown';
     if (users.length > 0) work.countHolders(volume, users.length);
     else if (isCounted && (await this.#isStale(ctx, volume))) await work.clearStaleCounts(ctx, volume);
-    return true;
+    return users.length === counts.total(volume.id) ? 'counted' : 'uncertain';
   }
 
   async #isStale(ctx: Ctx, { id, name, fs }: VolumeRecord): Promise<boolean> {

@@ -58,21 +58,23 @@ export class VolumeUse {
     this.#deps = deps;
   }
 
-  /** Never throws. Does nothing while an earlier call still waits for a disk. */
-  async measure({ log }: Pick<Ctx, 'log'>): Promise<void> {
-    if (this.#isMeasuring) return;
+  /** Returns the names of the volumes that were read or written. Never throws. Does nothing while an earlier call still waits for a disk. */
+  async measure({ log }: Pick<Ctx, 'log'>): Promise<string[]> {
+    if (this.#isMeasuring) return [];
     this.#isMeasuring = true;
-    await this.#measure().catch((err: unknown) => {
+    const active = await this.#measure().catch((err: unknown) => {
       log.debug({ err }, 'cannot measure the mounted volumes: retrying');
+      return [];
     });
     this.#isMeasuring = false;
+    return active;
   }
 
-  async #measure(): Promise<void> {
+  async #measure(): Promise<string[]> {
     const { records, counts, paths, fileSystems } = this.#deps;
     this.#pools = await this.#deps.readPools();
-    await this.#readActivities();
     const mounted = records.volumes().filter(({ id }) => counts.total(id) > 0);
+    if (mounted.length > 0) await this.#readActivities();
     const activityOf = (device: string) => this.#activities.get(path.basename(device))?.activity;
     const changed = mounted.filter(({ id }) => {
       const known = this.#measured.get(id);
@@ -88,6 +90,7 @@ export class VolumeUse {
     }
     this.#measured = new Map([...measured].flatMap(([id, space]) => (space ? [[id, space]] : [])));
     this.#uses = new Map(mounted.flatMap((volume) => this.#useOf(volume)));
+    return changed.map(({ name }) => name);
   }
 
   #useOf({ id, name, pool, sizeBytes }: VolumeRecord): [string, Use][] {

@@ -27,7 +27,7 @@ let before: Traces;
 beforeAll(async () => {
   host = await startProductHost(
     { name: 'dead' },
-    { DRAIN_TIMEOUT: '10s', MOUNT_TIMEOUT: '8s', ACCESS: 'iscsi' },
+    { DRAIN_TIMEOUT: '10s', MOUNT_TIMEOUT: '8s', ACCESS: 'iscsi', VSM_IDLE: 'never' },
   );
   await createVolume(host, 'first');
   await host.ok('volume', 'rm', 'first');

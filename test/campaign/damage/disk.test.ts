@@ -264,7 +264,7 @@ describe('missing or damaged data is reported and never replaced by empty data',
   let state: string;
 
   beforeAll(async () => {
-    host = await startProductHost({ name: 'damage' });
+    host = await startProductHost({ name: 'damage' }, { VSM_IDLE: 'never' });
     state = join(host.lib, 'openebs');
   });
 

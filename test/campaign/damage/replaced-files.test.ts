@@ -114,11 +114,15 @@ test('no container starts while somebody has mounted the data file, except read-
   await stores.shellOk('umount /mnt');
 });
 
-test('if somebody mounts the data file while another host uses it, that host gets I/O errors instead of losing synced writes', async () => {
+test('while another host uses a volume, mount refuses its data file. If somebody gets round that, that host gets I/O errors instead of losing synced writes', async () => {
   await createVolume(stores, 'db', { size: '100M' });
   await startIdle(uses, 'user', 'db');
   await inside(uses, 'user', 'echo kept > /data/file; sync /data/file /data');
-  await stores.shellOk(`mount -o loop ${await directoryOf('db')}/disk.img /mnt`);
+  const file = `${await directoryOf('db')}/disk.img`;
+  for (const options of ['', '-o loop', '-o loop,rw,noatime'])
+    expect((await stores.shell(`mount ${options} ${file} /mnt`)).stderr).toContain('overlapping loop device');
+  await inside(uses, 'user', 'sync /data/file');
+  await stores.shellOk(`device=$(losetup --find --show ${file}) && mount $device /mnt && losetup -d $device`);
   await waitFor(
     'the other host has given up its device',
     async () => (await statusOf(uses, 'db')).error.includes('mounted its data file'),

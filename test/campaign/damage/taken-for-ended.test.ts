@@ -64,7 +64,7 @@ async function markAsExited(...names: string[]): Promise<void> {
 
 beforeAll(async () => {
   const engineArgs = liveRestore ? [] : ['--live-restore'];
-  host = await startProductHost({ name: 'ended', engineArgs }, { ACCESS: 'iscsi' });
+  host = await startProductHost({ name: 'ended', engineArgs }, { ACCESS: 'iscsi', VSM_IDLE: 'never' });
   await createVolume(host, 'first');
   await host.ok('volume', 'rm', 'first');
   before = await tracesOf(host);

@@ -62,7 +62,7 @@ async function runOnRole(...command: string[]): Promise<void> {
 
 describe('docker commands of users', () => {
   beforeAll(async () => {
-    host = await startProductHost({ name: 'habits' }, { DRAIN_TIMEOUT: '5s' });
+    host = await startProductHost({ name: 'habits' }, { DRAIN_TIMEOUT: '5s', VSM_IDLE: 'never' });
     await createVolume(host, 'first');
     await host.ok('volume', 'rm', 'first');
     before = await tracesOf(host);

@@ -18,6 +18,7 @@ import { keys } from '../../../src/state/keys.js';
 import { createMemoryState } from '../../fakes/memory-state.js';
 import type { Replica } from '../../../src/state/replica/replica.js';
 import type { State } from '../../../src/state/state.js';
+import { Changes } from '../../../src/volumes/converge/changes.js';
 import type { Stray } from '../../../src/volumes/upkeep/strays.js';
 import type { Upkeep } from '../../../src/volumes/upkeep/upkeep.js';
 import { eventually } from '../../support/eventually.js';
@@ -106,15 +107,18 @@ function start(duplicate: DuplicateNode = { host: null, isChecked: true }): Main
       follow: () => calls.push('follow'),
       unmountStoppingDevices: () => done('yield'),
       checkDataFiles: () => Promise.resolve(),
+      maintainKeeper: () => Promise.resolve(),
+      changes: new Changes(),
       hasMounts: () => false,
       // The cast: any other call would throw.
     } as unknown as Upkeep,
     paths: createHostPaths(root, '/mnt'),
     repairs: { all: () => [] },
-    use: { measure: () => Promise.resolve(), all: () => [], pools: () => ({}) },
+    use: { measure: () => Promise.resolve([]), all: () => [], pools: () => ({}) },
     troubles: () => ({}),
     roles: {
       list: () => Promise.resolve(['openebs-target-new', 'openebs-target-old', 'openebs-target-away']),
+      isAsleep: () => Promise.resolve(false),
       noteForgotten: (names) => calls.push(`forgotten ${names.join()}`),
       observe: (_ctx, name) => {
         const image = name.endsWith('new') ? 'image' : 'image:older';

@@ -54,6 +54,7 @@ beforeEach(() => {
   stopping = new AbortController();
   ctx = { log: createLog('silent'), signal: stopping.signal, requestId: 'test' };
   vsms = withTargetFacts(inner, {
+    isAsleep: () => Promise.resolve(false),
     observe(_ctx, name) {
       asked.push(name);
       const found = roles.get(name);

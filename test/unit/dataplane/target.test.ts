@@ -10,6 +10,7 @@ import { createTargets } from '../../../src/dataplane/target.js';
 import type { TargetSpec } from '../../../src/dataplane/target.js';
 import { createLog } from '../../../src/log.js';
 
+const notUsed = () => Promise.reject(new Error('not used'));
 const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
 
 const specOf = (epoch: number | null): TargetSpec => ({
@@ -46,7 +47,7 @@ function start(current = false, served: string | null = null) {
   const targets = createTargets({
     roles,
     paths,
-    mounter: { fileOf: () => Promise.reject(new Error('not used')) },
+    mounter: { fileOf: notUsed, guard: notUsed },
     image: 'image',
     cluster: 'c',
     drainSeconds: 1,
@@ -109,6 +110,7 @@ it.each([
       status,
       lostAccount: null,
       lastAccount: null,
+      asleep: 'no' as const,
     };
     expect(start().targets.canRecreate({ ...observed, forgotten, backingBytes })).toBe(renewable);
   },
@@ -117,7 +119,13 @@ it.each([
 it('a target with another file than the pool is recreated at once', () => {
   const status = { role: 'target', state: 'error' as const, error: '', generation: 'g', image: 'image' };
   const observed = { present: true, generation: 'g', settings: new Map<string, string>(), status };
-  const file = { backingBytes: 1, hasOtherFile: true, lostAccount: null, lastAccount: null };
+  const file = {
+    backingBytes: 1,
+    hasOtherFile: true,
+    lostAccount: null,
+    lastAccount: null,
+    asleep: 'no' as const,
+  };
   expect(start().targets.canRecreate({ ...observed, ...file })).toBe('at once');
   // Without its file, the target has the only copy of what its initiator wrote.
   const inUse = { ...observed, status: { ...status, file: '', admitted: 'iqn.a' } };
@@ -148,7 +156,7 @@ it('an unreadable note says nothing, and an unreadable spec is an error: neither
   const targets = createTargets({
     roles: createRoleObserver(paths, new Set()) as RoleContainers,
     ...{ paths, image: 'image', cluster: 'c', drainSeconds: 1, bootId: 'boot' },
-    mounter: { fileOf: () => Promise.reject(new Error('not used')) },
+    mounter: { fileOf: notUsed, guard: notUsed },
     recordsAreCurrent: () => true,
   });
   expect(await targets.observe(ctx, 'default', 'v1')).toMatchObject({ lastAccount: '' });

@@ -138,6 +138,9 @@ class World {
       this.#serve(node, this.attachment?.epoch ?? null);
       if (this.target) this.target.older = false;
     },
+    sleepTarget: () => {
+      expect.unreachable('no target of this world is idle for long');
+    },
     markReady: (_node, volume) => {
       expect(this.backing && this.target?.up, 'a ready volume is served').toBe(true);
       if (volume.status === 'creating') volume.status = 'ready';

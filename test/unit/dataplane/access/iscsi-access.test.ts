@@ -36,6 +36,8 @@ function fakeHost() {
     calls: [] as string[],
   };
   const roles: RoleContainers = {
+    sleep: () => Promise.reject(new AppError('internal', 'an initiator never sleeps')),
+    isAsleep: () => Promise.resolve(false),
     observe: () =>
       Promise.resolve({
         present: running !== null,

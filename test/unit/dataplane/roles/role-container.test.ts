@@ -102,6 +102,8 @@ function fakeEngine(given: Partial<Engine>): Engine {
     removeOlderImages: refuse('removeOlderImages'),
     ensureContainer: refuse('ensureContainer'),
     removeContainer: refuse('removeContainer'),
+    createAsleep: refuse('createAsleep'),
+    volumesBeside: refuse('volumesBeside'),
     containers: refuse('containers'),
     volumeUsers: refuse('volumeUsers'),
     localVolumes: refuse('localVolumes'),

@@ -182,14 +182,6 @@ it('a target notices programs that write to its file, but not those that read it
   ]);
 });
 
-it('while this host uses a file directly, its target notices other programs that write to it, but not a backup that was restored just before', () => {
-  const program = `$role->{spec}{direct} = 'yes'; my ($modify, $create) = (2, 256); $role->watch('${pool}', $modify | $create);
-    my $use = sub { system 'cd ${pool}; ln disk.img used-$(stat -c %i disk.img).img'; open my $file, '<', $role->disk; flock $file, 2; $file };
-    system 'echo restored >${pool}/disk.img'; my $device = $use->(); print $role->is_overwritten ? 'written ' : 'unchanged ';
-    system 'echo late >${pool}/disk.img'; print $role->is_overwritten ? 'written ' : 'unchanged '`;
-  expect(target('u-1', program)).toBe('unchanged written ');
-});
-
 it('a target watches its file only while an initiator may use it, and never that of a thick volume', () => {
   const watches = "print $role->{watch} ? 'watched ' : 'unwatched '";
   const program = `use_file($role->disk); ${watches}; $role->release_file; ${watches};

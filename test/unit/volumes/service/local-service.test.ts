@@ -108,6 +108,7 @@ async function start(node = 'node-a', here = plane): Promise<LocalVolumeService 
     maxVolumes: 20,
     engine: {
       answers: () => Promise.resolve(engineUp),
+      volumesBeside: () => Promise.resolve(new Set()),
       restartAfterFailedMount: (_ctx: Ctx, volumes: ReadonlySet<string>) => {
         if (!engineUp) return Promise.reject(new AppError('unavailable', 'the engine does not answer'));
         started.push(...volumes);

@@ -89,6 +89,7 @@ function start(node: string): Balloons {
       readableTarget: targetOf,
       targetsOn: (on) => (on === 'host' ? [...volumes.keys()].map(targetOf) : []),
       isAttachedElsewhere: (id, from) => (volumes.get(id)?.node ?? from) !== from,
+      holder: (id) => volumes.get(id)?.node ?? undefined,
       changeTarget(_ctx, id, { balloonBytes = 0 }) {
         if (!isEtcdAvailable) return new Promise(() => undefined);
         requested.set(id, balloonBytes);

@@ -1,0 +1,95 @@
+/*
+ * Reports changes in the directories of volumes, so that the plugin need not check idle volumes (sensors.ts). It is the
+ * request `watch` of openebs-mounter.
+ *
+ * fs.watch of Node cannot do this: it does not report that a file was opened, and it wakes the plugin for each write of a loop
+ * device that has no direct I/O.
+ *
+ * Each line from the plugin is a letter and a directory. The letter says what to report besides new, removed and renamed files:
+ *   o   files that are opened
+ *   m   files that are written to
+ * Each line to the plugin is a letter and the number of a directory:
+ *   +   the answer to its line. The number is -1 if the kernel cannot watch the directory
+ *   w   a program has written to disk.img
+ *   x   the directory does not exist any more
+ *   c   something else has changed. The number is -1 if events were lost
+ */
+#define _GNU_SOURCE
+#include <errno.h>
+#include <limits.h>
+#include <poll.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/inotify.h>
+#include <unistd.h>
+
+enum { NAMES = IN_CREATE | IN_DELETE | IN_MOVE | IN_ATTRIB | IN_DELETE_SELF | IN_MOVE_SELF | IN_ONLYDIR };
+/* Meanwhile the kernel merges equal events. */
+enum { PAUSE_MICROSECONDS = 10000 };
+
+/* Returns 0 at the end of the connection. */
+static int add_directory(int connection, int events)
+{
+    char line[PATH_MAX + 2];
+    size_t length = 0;
+    for (; length < sizeof line; length++) {
+        if (read(connection, line + length, 1) != 1)
+            return 0;
+        if (line[length] == '\n')
+            break;
+    }
+    if (length == 0 || length == sizeof line)
+        return 0;
+    line[length] = 0;
+    const int mask = NAMES | (line[0] == 'm' ? IN_MODIFY : IN_OPEN);
+    return dprintf(connection, "+%d\n", inotify_add_watch(events, line + 1, mask)) > 0;
+}
+
+/* Returns 0 for what the plugin does itself: it lists directories, and its devices write through the second name of disk.img. */
+static char letter_of(const struct inotify_event *event)
+{
+    const char *name = event->len > 0 ? event->name : "";
+    if (event->mask & IN_OPEN && event->mask & IN_ISDIR)
+        return 0;
+    if (event->mask & IN_IGNORED)
+        return 'x';
+    if (!(event->mask & IN_MODIFY))
+        return 'c';
+    if (strncmp(name, "used-", 5) == 0)
+        return 0;
+    return strcmp(name, "disk.img") == 0 ? 'w' : 'c';
+}
+
+static void report(int connection, int events)
+{
+    static char buffer[1 << 20] __attribute__((aligned(__alignof__(struct inotify_event))));
+    const ssize_t length = read(events, buffer, sizeof buffer);
+    int last_directory = 0;
+    char last_letter = 0;
+    for (ssize_t at = 0; at < length;) {
+        const struct inotify_event *event = (const struct inotify_event *)(buffer + at);
+        const char letter = letter_of(event);
+        at += sizeof *event + event->len;
+        if (!letter || (letter == last_letter && event->wd == last_directory))
+            continue;
+        dprintf(connection, "%c%d\n", letter, event->wd);
+        last_directory = event->wd;
+        last_letter = letter;
+    }
+    usleep(PAUSE_MICROSECONDS);
+}
+
+int watch(int connection)
+{
+    /* If this fails, poll ignores it, and the answer for each directory is -1. */
+    const int events = inotify_init1(IN_CLOEXEC | IN_NONBLOCK);
+    struct pollfd inputs[] = {{.fd = connection, .events = POLLIN}, {.fd = events, .events = POLLIN}};
+    for (;;) {
+        if (poll(inputs, 2, -1) < 0 && errno != EINTR)
+            return 1;
+        if (inputs[0].revents && !add_directory(connection, events))
+            return 0;
+        if (inputs[1].revents)
+            report(connection, events);
+    }
+}

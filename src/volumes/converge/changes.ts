@@ -1,0 +1,61 @@
+/**
+ * Knows which volumes need no check. A volume is settled after a check has found nothing to do, until something happens to it: a
+ * driver call, a change of its records, a Docker event, a change of its files or mounts, or reads and writes.
+ */
+
+/** A check this soon after a change settles nothing: a program that has opened a file, for example, may not have used it yet. */
+const CALM_MS = 5000;
+
+export class Changes {
+  /** Volume name -> state of its containers at its last check (`pulseOf` in dataplane/sensors.ts). */
+  readonly #settled = new Map<string, string>();
+  /** Volume name -> time of its last change, by the monotonic clock, like all times here. */
+  readonly #changedAt = new Map<string, number>();
+  #allChangedAt = -Infinity;
+  #anyChangeAt = performance.now();
+
+  /** Without a name: something has happened on the host that concerns no single volume. */
+  note(name?: string): void {
+    this.#anyChangeAt = performance.now();
+    if (name === undefined) return;
+    this.#settled.delete(name);
+    this.#changedAt.set(name, this.#anyChangeAt);
+  }
+
+  noteAll(): void {
+    this.#allChangedAt = this.#anyChangeAt = performance.now();
+    this.#settled.clear();
+    this.#changedAt.clear();
+  }
+
+  /** Call it before each check. Call the result if the check has found nothing to do. Null: it is too early for that. */
+  beginCheck(name: string): ((pulse: string) => void) | null {
+    const lastChange = () => Math.max(this.#allChangedAt, this.#changedAt.get(name) ?? -Infinity);
+    const before = lastChange();
+    this.#settled.delete(name);
+    if (performance.now() - before < CALM_MS) return null;
+    return (pulse) => {
+      if (lastChange() === before) this.#settled.set(name, pulse);
+    };
+  }
+
+  /** Undefined: the volume is not settled. */
+  pulseOf(name: string): string | undefined {
+    return this.#settled.get(name);
+  }
+
+  isSettled(name: string): boolean {
+    return this.#settled.has(name);
+  }
+
+  /** For how long nothing has changed. */
+  quietMs(): number {
+    return performance.now() - this.#anyChangeAt;
+  }
+
+  /** Forgets the volumes that do not exist any more. */
+  keepOnly(names: ReadonlySet<string>): void {
+    for (const known of [this.#settled, this.#changedAt])
+      for (const name of known.keys()) if (!names.has(name)) known.delete(name);
+  }
+}

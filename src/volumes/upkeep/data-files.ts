@@ -1,0 +1,114 @@
+/** Notices what other programs do to the data files of volumes in use, long before the next regular check. */
+import type { Ctx } from '../../context.js';
+import { hasCode } from '../../errors.js';
+import type { VolumeRecord } from '../../state/records.js';
+import { findReplacedFile } from '../converge/problems.js';
+import type { ServiceDeps } from '../deps.js';
+
+export class DataFiles {
+  readonly #deps: ServiceDeps;
+  #isChecking = false;
+  /** Volume ID -> identity of its data file at the last check. */
+  readonly #files = new Map<string, string>();
+  /** By ID: volumes into whose data file a program has written, until that is noted in the pool, which may be full. */
+  readonly #written = new Map<string, { readonly volume: VolumeRecord; isConfirmed: boolean }>();
+
+  constructor(deps: ServiceDeps) {
+    this.#deps = deps;
+  }
+
+  /** Returns false if the volume is stored here, and changes of its files would go unnoticed. Never rejects. */
+  async watch(volume: VolumeRecord): Promise<boolean> {
+    const { converger, node, records, sensors, work } = this.#deps;
+    const { id, name, pool, provision } = volume;
+    if (records.readableTarget(id)?.node !== node) return true;
+    const isDirect = converger.accessOf(id) === 'direct';
+    return sensors.watch({ volumeId: id, pool, isDirect }, (event) => {
+      work.changes.note(name);
+      // The plugin itself writes to the file of a thick volume, to allocate again what the volume has discarded.
+      if (event !== 'written' || provision === 'thick' || this.#written.has(id)) return;
+      this.#written.set(id, { volume, isConfirmed: false });
+      void this.#noteWritten(id);
+    });
+  }
+
+  /** Reports replaced files. Returns the volumes that need a check at once; none while an earlier call still waits for a disk. */
+  async check(): Promise<VolumeRecord[]> {
+    if (this.#isChecking) return [];
+    this.#isChecking = true;
+    return this.#check().finally(() => {
+      this.#isChecking = false;
+    });
+  }
+
+  /** Keeps people from mounting the data file while another host uses the volume. Never rejects. */
+  async guard(ctx: Ctx, name: string, volume: VolumeRecord | null): Promise<void> {
+    const { node, records, targets } = this.#deps;
+    const isServed =
+      volume &&
+      records.readableTarget(volume.id)?.node === node &&
+      records.isAttachedElsewhere(volume.id, node);
+    const file = isServed === true ? { pool: volume.pool, volumeId: volume.id } : null;
+    await targets.guard(ctx, name, file).catch((err: unknown) => {
+      ctx.log.debug({ volume: name, err }, 'cannot protect the data file from being mounted');
+    });
+  }
+
+  async #check(): Promise<VolumeRecord[]> {
+    const { records, sensors, work } = this.#deps;
+    const { hasPoolChanged, hasOtherChange, remounted } = await sensors.lookAtHost();
+    if (hasPoolChanged) work.changes.noteAll();
+    if (hasOtherChange) work.changes.note();
+    for (const [id, { isConfirmed }] of this.#written) if (isConfirmed) await this.#noteWritten(id);
+    const endangered: VolumeRecord[] = [];
+    for (const volume of records.volumes()) {
+      if (remounted.includes(volume.id)) work.changes.note(volume.name);
+      if (work.changes.isSettled(volume.name) || records.holder(volume.id) === undefined) continue;
+      if (await this.#isEndangered(volume)) endangered.push(volume);
+    }
+    return endangered;
+  }
+
+  /** Another host must not go on with a former directory or disk, which the target still has, or with a file that is mounted here. */
+  async #isEndangered(volume: VolumeRecord): Promise<boolean> {
+    const { node, records, work } = this.#deps;
+    if (records.readableTarget(volume.id)?.node !== node) return false;
+    const problem = await findReplacedFile(this.#deps, volume);
+    // The regular check knows more: whether containers still use another file.
+    if (problem !== null && !work.problems.has(volume.name)) work.problems.set(volume.name, problem);
+    return (await this.#hasOtherFile(volume)) || this.#isMountedTwice(volume);
+  }
+
+  async #hasOtherFile({ id, pool }: VolumeRecord): Promise<boolean> {
+    const now = await this.#deps.targets.identify(pool, id).catch(() => null);
+    const before = this.#files.get(id);
+    if (now !== null) this.#files.set(id, now);
+    return now !== null && before !== undefined && now !== before;
+  }
+
+  /** Whether somebody has mounted the data file here while another host uses the volume. */
+  async #isMountedTwice({ id, pool }: VolumeRecord): Promise<boolean> {
+    const { node, records, targets } = this.#deps;
+    if (records.holder(id) === node) return false;
+    return targets.rejectOtherDevice({ pool, volumeId: id }).then(
+      () => false,
+      (reason: unknown) => hasCode(reason, 'conflict'),
+    );
+  }
+
+  /** A write does no harm if it went to another file than that of the device, or if there is no device. Never rejects. */
+  async #noteWritten(id: string): Promise<void> {
+    const { access, background, targets } = this.#deps;
+    const written = this.#written.get(id);
+    if (!written) return;
+    const file = { pool: written.volume.pool, volumeId: id };
+    try {
+      written.isConfirmed ||= await targets.isUsedBy(file, (await access.observe(background, id)).file);
+      if (written.isConfirmed) await targets.markOverwritten(file);
+      this.#written.delete(id);
+    } catch (err) {
+      background.log.debug({ volume: written.volume.name, err }, 'cannot note a write to the data file');
+      if (!written.isConfirmed) this.#written.delete(id);
+    }
+  }
+}
