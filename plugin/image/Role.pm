@@ -177,6 +177,13 @@ sub end_child {
     return 0;
 }
 
+# After a downgrade and an upgrade, somebody can start a second container with the same directory. It must not take the socket.
+sub has_twin {
+    my $socket = IO::Socket::UNIX->new(Type => SOCK_STREAM, Peer => "$SPEC_DIR/ctl", Timeout => 1) or return 0;
+    syswrite $socket, "status\n";
+    return IO::Select->new($socket)->can_read(1) && sysread $socket, my $answer, 1;
+}
+
 sub open_control {
     my ($self) = @_;
     my $path = "$SPEC_DIR/ctl";
@@ -321,6 +328,11 @@ sub run {
     $SIG{TERM} = $SIG{INT} = sub { $self->{terminating} = 1 };
     $SIG{CHLD} = sub { $self->{has_signal} = 1 };
     $SIG{PIPE} = 'IGNORE';
+    while (has_twin()) {
+        $self->set_state('error', 'another container does the same work: remove this one');
+        nap($IDLE_SECONDS);
+        return if $self->{terminating};
+    }
     my $control = $self->open_control;
     eval { $self->apply_spec; 1 } or $self->set_state('error', trimmed($@));
     $self->try_tick;

@@ -60,6 +60,8 @@
 #include <unistd.h>
 
 enum { SECTOR_BYTES = 512, TRIES = 100, FAILED = 1, LOCKED = 3, MOST_FIELDS = 5, REQUEST_BYTES = 16384, HAND_OVER_SECONDS = 10 };
+/* A keeper that somebody has paused must not stop all volumes. */
+enum { KEEPER_SECONDS = 2 };
 /* The first bytes cover the superblocks of ext4, xfs and btrfs. The plugin needs only some of them. */
 enum { HEAD_BYTES = 128 * 1024, ANSWERED_BYTES = 4096 };
 enum { LEAST_STEP_BYTES = 1024 * 1024, GUARD_BYTES = 4096 };
@@ -301,16 +303,17 @@ static int receive_file(int connection)
  * Sends a request to another container. Returns the connection if that container now waits for an open file, otherwise -1.
  * `reply` is '2' if it has not ended its work for an earlier request yet.
  */
-static int ask_container(const char *control_socket, const char *request, char *reply)
+static int ask_container(const char *control_socket, const char *request, int seconds, char *reply)
 {
     struct sockaddr_un address = {.sun_family = AF_UNIX};
-    const struct timeval patience = {.tv_sec = HAND_OVER_SECONDS};
+    const struct timeval patience = {.tv_sec = seconds};
     const int connection = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
     *reply = 0;
     if (connection < 0 || strlen(control_socket) >= sizeof address.sun_path)
         return -1;
     strcpy(address.sun_path, control_socket);
     setsockopt(connection, SOL_SOCKET, SO_RCVTIMEO, &patience, sizeof patience);
+    setsockopt(connection, SOL_SOCKET, SO_SNDTIMEO, &patience, sizeof patience);
     if (connect(connection, (struct sockaddr *)&address, sizeof address) == 0 && send(connection, request, strlen(request), MSG_NOSIGNAL) > 0 &&
         read(connection, reply, 1) == 1 && *reply == '0')
         return connection;
@@ -327,13 +330,13 @@ static void wait_for_container(int connection)
 }
 
 /* Gives a copy of the mount to another container. Returns the connection to it, or -1 if that container cannot take it. */
-static int hand_over(const char *directory, const char *control_socket, const char *request)
+static int hand_over(const char *directory, const char *control_socket, const char *request, int seconds)
 {
     char reply;
-    int connection = ask_container(control_socket, request, &reply);
+    int connection = ask_container(control_socket, request, seconds, &reply);
     for (int attempt = 1; attempt < TRIES && reply == '2'; attempt++) {
         usleep(10000);
-        connection = ask_container(control_socket, request, &reply);
+        connection = ask_container(control_socket, request, seconds, &reply);
     }
     if (connection < 0)
         return -1;
@@ -351,11 +354,11 @@ static int unmount(int connection, const char *directory, const char *initiator,
 {
     char request[NAME_MAX + 16];
     snprintf(request, sizeof request, "hold %s\n", basename(directory));
-    int holder = hand_over(directory, initiator, "hold\n");
+    int holder = hand_over(directory, initiator, "hold\n", HAND_OVER_SECONDS);
     if (holder < 0)
-        holder = hand_over(directory, keeper, request);
+        holder = hand_over(directory, keeper, request, KEEPER_SECONDS);
     if (holder < 0)
-        holder = hand_over(directory, target, "hold\n");
+        holder = hand_over(directory, target, "hold\n", HAND_OVER_SECONDS);
     const int result = umount2(directory, UMOUNT_NOFOLLOW);
     const int reason = errno;
     if (holder >= 0)
@@ -373,7 +376,7 @@ static int try_directory(int connection, const char *name, const char *how, cons
     if (directory < 0 || fstat(directory, &found) < 0)
         return fail(connection, "open", name);
     snprintf(request, sizeof request, "%.5s %llu\n", how, (unsigned long long)found.st_dev);
-    const int writer = ask_container(keeper, request, &reply);
+    const int writer = ask_container(keeper, request, KEEPER_SECONDS, &reply);
     if (writer < 0 || !send_file(writer, directory))
         return answer(connection, 0, reply == '2' ? "busy" : "absent");
     close(directory);

@@ -32,11 +32,14 @@ export interface HostChanges {
 export type Sensors = ReturnType<typeof createSensors>;
 
 export function createSensors(paths: HostPaths, mounter: Pick<Mounter, 'connectWatcher'>) {
-  const watcher = new DirectoryWatcher(mounter);
+  /** By pool, because a watcher waits for the disk of each directory that it gets. */
+  const watchers = new Map<string, DirectoryWatcher>();
   return {
     /** Replaces the volume's earlier listener. Returns false if the kernel cannot watch it: then only checks find changes. */
     async watch(volume: WatchedVolume, listener: (event: FileEvent) => void): Promise<boolean> {
       const { volumeId, pool, isDirect } = volume;
+      const watcher = watchers.get(pool) ?? new DirectoryWatcher(mounter);
+      watchers.set(pool, watcher);
       const data = paths.view(paths.backingDirectory(pool, volumeId));
       const role = paths.view(paths.container(targetName(volumeId)));
       const add = () =>

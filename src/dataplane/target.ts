@@ -342,7 +342,9 @@ function observedTargets({ mounter, roles, paths, image, drainSeconds, bootId }:
     /** True if the target already serves this spec. For a direct spec, and with `mayRest`, its container need not run. */
     matches(spec: TargetSpec, { status, generation }: TargetObservation, mayRest = false): boolean {
       const wanted = generationOf(targetRoleSpec(spec, drainSeconds));
-      if ((spec.isDirect || mayRest) && status === null) return generation === wanted;
+      // A target that fails, for example because its port is taken, can fall asleep too.
+      const mayBeDown = spec.isDirect ? status === null : mayRest && status?.state !== 'ready';
+      if (mayBeDown) return generation === wanted;
       // Compares both the spec that the target serves now and the one that it would serve after a restart.
       return status?.state === 'ready' && status.generation === wanted && generation === wanted;
     },

@@ -2,7 +2,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import type { Ctx } from '../../src/context.js';
 import { createLog } from '../../src/log.js';
-import type { State, WatchEvent } from '../../src/state/state.js';
+import { readTogether, type State, type WatchEvent } from '../../src/state/state.js';
 
 export function context(signal: AbortSignal = new AbortController().signal): Ctx {
   return { log: createLog('silent'), signal, requestId: 'test' };
@@ -100,6 +100,20 @@ export function describeState(
       expect(entries.map(({ key }) => key)).toEqual(['a', 'a/b', 'b', 'ÿ'].map((key) => prefix + key));
       expect(revision).toBeGreaterThanOrEqual(last);
       expect((await state.range(ctx, freshPrefix())).entries).toEqual([]);
+    });
+
+    it('reads several keys and prefixes together', async () => {
+      const prefix = freshPrefix();
+      await state.transact(ctx, {
+        if: [],
+        then: ['a', 'ab', 'b'].map((key) => ({ put: prefix + key, value: key })),
+      });
+      const found = await readTogether(ctx, second, [
+        { key: `${prefix}a` },
+        { key: `${prefix}c` },
+        { prefix: `${prefix}a` },
+      ]);
+      expect(found.map((entries) => entries.map(({ value }) => value))).toEqual([['a'], [], ['a', 'ab']]);
     });
 
     it('lets exactly one of many parallel transactions create a key', async () => {

@@ -16,7 +16,7 @@ import { AppError } from '../../errors.js';
 import { sleep, unlessAborted } from '../../lib/sleep.js';
 import { runCommand } from '../command.js';
 import type { HostPaths } from '../host-paths.js';
-import { initiatorName, KEEPER_NAME, targetName } from '../roles/role-client.js';
+import { askRole, initiatorName, KEEPER_NAME, targetName } from '../roles/role-client.js';
 
 export interface OpenDevice {
   readonly device: string;
@@ -69,9 +69,10 @@ export function createMounter(life: Ctx, paths: Pick<HostPaths, 'view' | 'contai
       const release = await hold(ctx, initiator, device, `hold ${device} ${type} ${options}`);
       if (release === null) {
         // These cannot mount, but they know whether an earlier unmount still waits for the disk: this mount would wait as well.
-        await (
-          await hold(ctx, keeper, device, `hold ${path.basename(directory)}`)
-        )?.(ctx);
+        if (await isHolding(ctx, keeper))
+          await (
+            await hold(ctx, keeper, device, `hold ${path.basename(directory)}`)
+          )?.(ctx);
         await (
           await hold(ctx, target, device, 'hold')
         )?.(ctx);
@@ -226,6 +227,15 @@ type Release = (ctx: Ctx) => Promise<void>;
 /** First characters of the answers. */
 const [HELD, FAILED, BUSY] = ['0 ', '1 ', '2 '];
 const POLL_MS = 50;
+const SILENT_MS = 2000;
+
+/** False also for a container that somebody has paused. */
+async function isHolding(ctx: Ctx, socketPath: string): Promise<boolean> {
+  const status = await askRole(withDeadline(ctx, SILENT_MS), path.dirname(socketPath), 'status').catch(
+    () => null,
+  );
+  return status?.holding === 'yes';
+}
 
 /** Returns null if there is no such container. Repeats the request while it still works for an earlier one. */
 async function hold(ctx: Ctx, socketPath: string, device: string, request: string): Promise<Release | null> {

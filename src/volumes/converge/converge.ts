@@ -70,7 +70,7 @@ export class Converger {
       const isNew = situation.wanted.volume.status === 'creating';
       if (!isNew && (await this.#repairOrReject(ctx, situation))) continue;
       const steps = planSteps(situation.wanted, situation.observed);
-      await this.#executeAll(ctx, steps, situation);
+      if (!(await this.#tryAll(ctx, steps, situation))) return;
       // Nobody uses a new volume yet, so nothing follows the steps of a create, unless another host has removed it meanwhile.
       if (steps.length === 0 || (isNew && this.#deps.records.isReady(situation.wanted.volume))) return;
     }
@@ -85,6 +85,21 @@ export class Converger {
     if (options.newMount !== undefined && observed.device.present)
       await rejectReplacedFile(this.#deps, wanted.volume, openFile);
     return false;
+  }
+
+  /** Returns false if a target did not fall asleep. That is no problem of its volume, which works all the same. */
+  async #tryAll(ctx: Ctx, steps: readonly ConvergeStep[], situation: ConvergeSituation): Promise<boolean> {
+    try {
+      await this.#executeAll(ctx, steps, situation);
+      return true;
+    } catch (err) {
+      if (!steps.includes('sleepTarget')) throw err;
+      ctx.log.info(
+        { volume: situation.wanted.volume.name, err },
+        'cannot put the VSM to sleep yet: retrying',
+      );
+      return false;
+    }
   }
 
   async #executeAll(ctx: Ctx, steps: readonly ConvergeStep[], situation: ConvergeSituation): Promise<void> {

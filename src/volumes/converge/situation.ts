@@ -125,7 +125,7 @@ export class Observer {
     const { records, vsmIdleMs } = this.#deps;
     const { id } = wanted.volume;
     const isNeeded = needsTarget(wanted) || vsmIdleMs === Infinity;
-    this.#idle.note(id, isNeeded ? 'needed' : target.asleep === 'no' ? 'idle' : 'asleep');
+    this.#idle.note(id, isNeeded ? 'needed' : target.asleep === 'no' || target.status ? 'idle' : 'asleep');
     // Cached records may lack an attachment.
     return !isNeeded && (target.asleep !== 'no' || (records.current && this.#idle.sleepsInMs(id) === 0));
   }

@@ -61,8 +61,9 @@ export class Preparation {
     const isOther = (volume: VolumeRecord) => volume.name !== first && this.#canPrepare(volume);
     const volumes = records.volumes();
     // If the volume is mounted already, a running container may be the one that needs it (`docker cp`).
-    const isMounted = volumes.some(({ name, id }) => name === first && this.#deps.counts.total(id) > 0);
-    if (isMounted || !volumes.some(isOther)) return;
+    // If another host has it, the mount may wait for long.
+    const isAttached = volumes.some(({ name, id }) => name === first && records.holder(id) !== undefined);
+    if (isAttached || !volumes.some(isOther)) return;
     const needed = await engine.volumesBeside(withDeadline(background, LIST_MS), first);
     const others = records.volumes().filter((volume) => needed.has(volume.name) && isOther(volume));
     group.volumes.push(...others.slice(0, MOST_VOLUMES));

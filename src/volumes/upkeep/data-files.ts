@@ -1,6 +1,7 @@
 /** Notices what other programs do to the data files of volumes in use, long before the next regular check. */
 import type { Ctx } from '../../context.js';
 import { hasCode } from '../../errors.js';
+import { attempt } from '../../lib/attempt.js';
 import type { VolumeRecord } from '../../state/records.js';
 import { findReplacedFile } from '../converge/problems.js';
 import type { ServiceDeps } from '../deps.js';
@@ -42,8 +43,9 @@ export class DataFiles {
   }
 
   /** Keeps people from mounting the data file while another host uses the volume. Never rejects. */
-  async guard(ctx: Ctx, name: string, volume: VolumeRecord | null): Promise<void> {
+  async guard(ctx: Ctx, name: string): Promise<void> {
     const { node, records, targets } = this.#deps;
+    const volume = attempt(() => records.volume(name)) ?? null;
     const isServed =
       volume &&
       records.readableTarget(volume.id)?.node === node &&

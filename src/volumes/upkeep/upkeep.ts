@@ -5,6 +5,7 @@
 import { type Ctx, withDeadline } from '../../context.js';
 import { actionName, routineActions, type StreamItem } from '../../docker/docker-event.js';
 import { AppError } from '../../errors.js';
+import { attempt } from '../../lib/attempt.js';
 import { eachOf } from '../../lib/each-of.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import { unlessAborted } from '../../lib/sleep.js';
@@ -121,12 +122,16 @@ export class Upkeep {
     this.#life = ctx;
     work.afterCall = (name) => {
       work.changes.note(name);
-      const volume = records.volumes().find((one) => one.name === name);
+      void this.#files.guard(ctx, name);
+      const volume = attempt(() => records.volume(name));
       if (volume) this.#followVolume(volume);
     };
     const reconcile = async (names: readonly string[]): Promise<void> => {
       if (names.length === 0) return;
-      for (const name of names) work.changes.note(name);
+      for (const name of names) {
+        work.changes.note(name);
+        void this.#files.guard(ctx, name);
+      }
       const devices = new Set(await access.list(true));
       const which = hasEngineStarted() ? 'all' : 'urgent';
       // One that waits for its turn sees this change too.
@@ -194,7 +199,6 @@ export class Upkeep {
     const { isBeingTakenDown, mountTimeoutMs, records, work } = this.#deps;
     try {
       const volume = records.volume(name);
-      void this.#files.guard(ctx, name, volume);
       if (isBeingTakenDown?.() === true || !volume) return;
       const isCopy = isCopyOfNode(this.#deps);
       if (!isCopy && which === 'urgent' && !this.#isUrgent(volume)) return;
@@ -263,6 +267,7 @@ export class Upkeep {
     const { records, work } = this.#deps;
     const volume = records.volume(name);
     if (!volume) return;
+    void this.#files.guard(ctx, name);
     const settle = await this.#beginCheck(ctx, volume);
     const users = await this.#correctCounts(ctx, volume);
     if (users === 'unknown') return;

@@ -165,6 +165,19 @@ test('with sleeping VSMs, a frozen pool does not keep the plugin from stopping a
   await waitFor('the volume works again', read, { timeoutMs: 60_000 });
 });
 
+test('volumes work while the keeper is paused', async () => {
+  await createVolume(stores, 'db', SMALL);
+  await untilAsleep(stores, 'db');
+  await stores.ok('pause', 'openebs-keeper');
+  try {
+    await runOn(stores, 'db', 'echo kept > /data/file');
+    expect(await runOn(uses, 'db', 'cat /data/file')).toBe('kept');
+    expect((await statusOf(stores, 'db')).error).toBe('');
+  } finally {
+    await stores.ok('unpause', 'openebs-keeper');
+  }
+});
+
 test('volumes that were prepared for a container are released if Docker does not mount them', async () => {
   for (const name of ['first', 'second']) await createVolume(stores, name, SMALL);
   await untilAsleep(stores, 'first', 'second');

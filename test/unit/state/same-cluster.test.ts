@@ -2,13 +2,13 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { keys } from '../../../src/state/keys.js';
 import { createMemoryState } from '../../fakes/memory-state.js';
 import { records } from '../../../src/state/records.js';
 import { openReplica, type Replica } from '../../../src/state/replica/replica.js';
 import { SameClusterState } from '../../../src/state/same-cluster.js';
-import type { State } from '../../../src/state/state.js';
+import { readTogether, type State } from '../../../src/state/state.js';
 import { eventually } from '../../support/eventually.js';
 import { createLogLines } from '../../support/log-lines.js';
 import { createRandom } from '../../support/random.js';
@@ -210,4 +210,23 @@ describe('shared state that lost its data, or belongs to another cluster', () =>
       await replica!.close();
     }
   });
+});
+
+it('reads the record of the cluster in the same request if the adapter can, and still rejects another cluster', async () => {
+  inner = await etcdOf('ours', 'db');
+  await start();
+  await replica?.synced;
+  const get = vi.fn(address.get.bind(address));
+  const readAll = vi.fn<NonNullable<State['readAll']>>(async (caller, selections) =>
+    (await readTogether(caller, inner, selections)).map((entries) => ({ entries, revision: 1 })),
+  );
+  const state = new SameClusterState(
+    { ...address, get, readAll },
+    { log, stateName: 'etcd', replica: () => replica },
+  );
+  expect(await state.get(ctx(), keys.volume('none'))).toBeNull();
+  expect((await state.range(ctx(), keys.volumes)).entries).toHaveLength(1);
+  expect([readAll.mock.calls.length, get.mock.calls.length]).toEqual([2, 0]);
+  inner = await etcdOf('theirs');
+  await expect(state.get(ctx(), volume)).rejects.toThrow('belongs to cluster theirs');
 });
