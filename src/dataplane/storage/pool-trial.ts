@@ -20,7 +20,8 @@ import { identify } from './pools.js';
 /** The pools of this host. Without the way to the keeper, only targets write first. */
 export type Pools = HostPaths & Partial<Pick<Mounter, 'letKeeperWrite'>>;
 
-const VALID_MS = 2000;
+/** How long a success counts: a disk that fails within this time can still block the plugin. A sync is expensive. */
+const VALID_MS = { write: 250, sync: 2000 };
 const ANSWER_MS = 1000;
 const POLL_MS = 100;
 const FIRST = 4;
@@ -37,7 +38,7 @@ const succeeded = new Map<string, number>();
  */
 export async function awaitPool(paths: Pools, pool: string, trial: Trial = 'write'): Promise<void> {
   const key = `${trial} ${pool}`;
-  if (performance.now() - (succeeded.get(key) ?? -Infinity) < VALID_MS) return;
+  if (performance.now() - (succeeded.get(key) ?? -Infinity) < VALID_MS[trial]) return;
   // Apart from reads, which must go on while a write is slow.
   const disk = trial === 'sync' ? `the disk of pool ${pool}` : `the file system of pool ${pool}`;
   const limitMs = trial === 'sync' ? SYNC_MS : undefined;

@@ -149,6 +149,8 @@ test('with sleeping VSMs, a frozen pool does not keep the plugin from stopping a
   await startIdle(stores, 'user', 'used');
   await untilAsleep(stores, 'used', 'free');
   await inside(stores, 'user', 'echo kept > /data/file');
+  // The plugin trusts a pool for a moment after each write to it.
+  await sleep(2000);
   await stores.shellOk(`fsfreeze -f ${POOL}`);
   try {
     const stopping = stores.docker('stop', '-t', '0', 'user');
