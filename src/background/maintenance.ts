@@ -63,9 +63,9 @@ const MEASURE_MS = 5000;
 const FILES_MS = 2000;
 /** After a change, two repair passes check all containers and directories: the second confirms what the first has found. */
 const QUIET_PASSES = 3;
-/** While nothing changes, each pass checks them for this many containers on average, but all at least once in `MOST_PASSES`. */
+/** While nothing changes, only one in this many passes checks everything; with many containers up to the second number. */
+const [FEWEST_PASSES, MOST_PASSES] = [4, 20];
 const ROLES_PER_PASS = 4;
-const MOST_PASSES = 20;
 
 export function startMaintenance(ctx: Ctx, deps: MaintenanceDeps) {
   const { shared, replica } = deps;
@@ -204,8 +204,18 @@ async function maintainEtcd(
     pauseMs = isHealthy ? pace.healMs : Math.min(pauseMs * 2, pace.healMs);
     // If etcd's container cannot start, each attempt replaces the container. The removal event must not end the pause, or the
     // next attempt would follow at once.
-    await (isHealthy ? early.sleep(pauseMs, ctx.signal) : sleep(pauseMs, ctx.signal));
+    await (isHealthy ? pauseWhileQuiet(ctx, deps, early) : sleep(pauseMs, ctx.signal));
   }
+}
+
+async function pauseWhileQuiet(ctx: Ctx, deps: MaintenanceDeps, early: InterruptiblePause): Promise<void> {
+  const { pace = PACE } = deps;
+  for (let pass = 0; pass < FEWEST_PASSES; pass++)
+    if ((await early.sleep(pace.healMs, ctx.signal)) || !isQuiet(deps)) return;
+}
+
+function isQuiet({ upkeep, pace = PACE }: MaintenanceDeps): boolean {
+  return upkeep.changes.quietMs() > QUIET_PASSES * pace.healMs;
 }
 
 async function checkMounts(ctx: Ctx, deps: MaintenanceDeps, attempt: Attempt): Promise<void> {
@@ -232,13 +242,13 @@ async function maintainVolumes(
     roles.noteForgotten(names);
     if (names.length > 0) upkeep.changes.noteAll();
   };
-  /** The third value: its cost grows with the number of volumes. */
-  const steps: readonly (readonly [...Step, isCostly?: true])[] = [
+  /** The third value: an event tells when it has something to do. */
+  const steps: readonly (readonly [...Step, isRare?: true])[] = [
     ['owners', (limited) => keepOwnedByRoot(limited, deps.paths), true],
     ['containers', createForgottenWatch({ ...deps, roles: { ...roles, noteForgotten } }), true],
     ['volumes', () => upkeep.reconcile(ctx, 'changed')],
-    ['keeper', (limited) => upkeep.maintainKeeper(limited)],
-    ['hidden', (limited) => deps.hidden.find(limited)],
+    ['keeper', (limited) => upkeep.maintainKeeper(limited), true],
+    ['hidden', (limited) => deps.hidden.find(limited), true],
     ['strays', (limited) => updateStrays(limited, deps, findings), true],
     ['leftovers', (limited) => removeLeftoverContainers(limited, deps.engine, deps.paths), true],
     ['older', async (limited) => void (findings.older = await findOlderRoles(limited, roles, image)), true],
@@ -251,11 +261,11 @@ async function maintainVolumes(
   settled = true;
   for (let skipped = 0; !ctx.signal.aborted;) {
     const count = (await roles.list().catch(() => [])).length;
-    const isQuiet = upkeep.changes.quietMs() > QUIET_PASSES * pace.healMs;
-    skipped = isQuiet && skipped + 1 < Math.min(MOST_PASSES, count / ROLES_PER_PASS) ? skipped + 1 : 0;
-    for (const [what, step, isCostly] of steps) {
+    const passes = Math.min(MOST_PASSES, Math.max(FEWEST_PASSES, count / ROLES_PER_PASS));
+    skipped = isQuiet(deps) && skipped + 1 < passes ? skipped + 1 : 0;
+    for (const [what, step, isRare] of steps) {
       // A failure counts as a change, so that the next pass retries.
-      if (!(isCostly && skipped > 0) && !(await attempt(what, step))) upkeep.changes.note();
+      if (!(isRare && skipped > 0) && !(await attempt(what, step))) upkeep.changes.note();
     }
     await sleep(pace.healMs, ctx.signal);
   }

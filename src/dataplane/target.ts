@@ -30,7 +30,7 @@ import {
 } from './storage/backing-file.js';
 import { createGuards, findOtherDevice } from './storage/other-devices.js';
 import { awaitPool, type Pools } from './storage/pool-trial.js';
-import { checkPool, checkPoolHasVolumes, rejectFailedPool } from './storage/pools.js';
+import { checkPool, checkPoolHasVolumes, findPool, rejectFailedPool } from './storage/pools.js';
 
 /** The only initiator that may log in to a target, and its CHAP account. Each attachment of the volume has its own account. */
 export interface Admission {
@@ -134,11 +134,20 @@ function usedByDevice(file: string, device: string): AppError {
   return new AppError('conflict', text);
 }
 
+function movedToPool(paths: HostPaths, { pool, volumeId }: DataFile, other: string): AppError {
+  const text =
+    `the volume's data file ${paths.backingFile(pool, volumeId)} is missing, but pool ${other} has a directory of the volume. A volume cannot ` +
+    `change its pool. If somebody has moved it there, move it back: "mv ${paths.backingDirectory(other, volumeId)} ${paths.pool(pool)}/"`;
+  return new AppError('unavailable', text);
+}
+
 /** @throws `unavailable` if the backing file is missing, `conflict` if its size differs from the record */
 async function checkBacking(paths: HostPaths, { pool, volumeId, sizeBytes }: SizedFile): Promise<void> {
   const found = await readBackingSize(paths, pool, volumeId);
   if (found === sizeBytes) return;
   const file = paths.backingFile(pool, volumeId);
+  const other = found === null ? await findPool(paths, volumeId).catch(() => undefined) : undefined;
+  if (other !== undefined && other !== pool) throw movedToPool(paths, { pool, volumeId }, other);
   const problem =
     found === null ? 'is missing' : `has ${String(found)} bytes instead of ${String(sizeBytes)}`;
   throw new AppError(

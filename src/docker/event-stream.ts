@@ -187,7 +187,7 @@ export class EventStream {
 
   #watchForStalls(): NodeJS.Timeout {
     const { stallMs, stallSettleMs } = this.#limits;
-    const checkMs = stallMs / 4;
+    const checkMs = stallMs / 2;
     let checkedAt = performance.now();
     return setInterval(() => {
       const lateMs = performance.now() - checkedAt - checkMs;

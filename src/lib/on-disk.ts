@@ -1,5 +1,4 @@
-import { AppError, isTimeout } from '../errors.js';
-import { unlessAborted } from './sleep.js';
+import { AppError } from '../errors.js';
 
 const LIMIT_MS = 10_000;
 /** Disk -> number of its calls that have no answer after their time limit. */
@@ -18,11 +17,17 @@ export async function onDisk<T>(
 ): Promise<T> {
   if (stuck.has(disk)) throw noAnswer(disk);
   const running = operation();
-  return unlessAborted(running, AbortSignal.timeout(limitMs)).catch((reason: unknown) => {
-    if (!isTimeout(reason)) throw reason;
+  const late = Promise.withResolvers<never>();
+  // Not AbortSignal.timeout: it would wake the process for each call, long after its answer.
+  const timer = setTimeout(() => {
     noteStuck(disk, running);
-    throw noAnswer(disk);
-  });
+    late.reject(noAnswer(disk));
+  }, limitMs).unref();
+  try {
+    return await Promise.race([running, late.promise]);
+  } finally {
+    clearTimeout(timer);
+  }
 }
 
 function noteStuck(disk: string, running: Promise<unknown>): void {

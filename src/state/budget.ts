@@ -25,13 +25,19 @@ export function createBudget(ctx: Ctx, timeoutMs: number): Budget {
     signal,
     remainingMs,
     spent: () => signal.aborted || remainingMs() < 1,
-    race(promise, ms) {
-      const limit = AbortSignal.timeout(Math.ceil(Math.min(ms, remainingMs())));
-      const over = AbortSignal.any([signal, limit]);
-      return unlessAborted(promise, over).catch((reason: unknown) => {
-        if (reason === over.reason) throw noAnswer(ms);
-        throw reason;
-      });
+    async race(promise, ms) {
+      const late = Promise.withResolvers<never>();
+      const giveUp = () => {
+        late.reject(noAnswer(ms));
+      };
+      const timer = setTimeout(giveUp, Math.ceil(Math.min(ms, remainingMs()))).unref();
+      try {
+        return await unlessAborted(Promise.race([promise, late.promise]), signal);
+      } catch (reason) {
+        throw signal.aborted && reason === signal.reason ? noAnswer(ms) : reason;
+      } finally {
+        clearTimeout(timer);
+      }
     },
     pause: (ms) => sleep(Math.min(ms, remainingMs()), signal),
     failure(doing, last) {

@@ -4,18 +4,16 @@
  * INVARIANT: the device holds the exclusive lock of the file (plugin/image/mounter.c), so no target serves the file at the same
  * time. The kernel removes the device only after its last user has closed it, even if the plugin was killed or removed.
  */
-import { type FileHandle, readdir, readFile, stat } from 'node:fs/promises';
+import { type FileHandle, readdir, readFile } from 'node:fs/promises';
 import path from 'node:path';
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
-import { unlessMissing } from '../../lib/files.js';
 import { sleep } from '../../lib/sleep.js';
-import type { HostPaths } from '../host-paths.js';
 import type { Mounter, OpenDevice } from '../mounts/mounter.js';
 import { holdFile, isDataFile, releaseFile } from '../storage/backing-file.js';
 import { awaitPool, type Pools } from '../storage/pool-trial.js';
 import { GUARD_BYTES } from '../storage/other-devices.js';
-import { onPool } from '../storage/pools.js';
+import { findPool } from '../storage/pools.js';
 import type { Access, Device, DeviceSpec } from './access.js';
 import { explainMissingDevice, sequenceOf, waitUntilUnused } from './access.js';
 
@@ -207,23 +205,6 @@ function explainFailure(
     : '';
   const text = `the volume's data file ${hostFile} cannot be opened for writing: ${why}${remedy}`;
   return new AppError('unavailable', text, { cause: reason });
-}
-
-/** Returns the pool of this host that stores the volume. @throws `unavailable` if a pool that may store it does not answer */
-async function findPool(paths: HostPaths, volumeId: string): Promise<string | undefined> {
-  const pools = (await unlessMissing(readdir(paths.view(paths.pools)))) ?? [];
-  const absent = new Error(`no pool of this host has data of volume ${volumeId}`);
-  const search = async (pool: string) => {
-    const directory = paths.view(paths.backingDirectory(pool, volumeId));
-    if (await onPool(pool, () => unlessMissing(stat(directory)))) return pool;
-    throw absent;
-  };
-  return Promise.any(pools.map(search)).catch((reason: unknown) => {
-    const errors: readonly unknown[] = (reason as AggregateError).errors;
-    const failure = errors.find((error) => error !== absent);
-    if (failure === undefined) return undefined;
-    throw AppError.from(failure);
-  });
 }
 
 interface Inspected {

@@ -1,5 +1,6 @@
 import { lstat, readdir, realpath, stat, statfs } from 'node:fs/promises';
 import { AppError } from '../../errors.js';
+import { unlessMissing } from '../../lib/files.js';
 import { onDisk } from '../../lib/on-disk.js';
 import { formatSize } from '../../lib/size.js';
 import { findLinkProblem, type HostPaths } from '../host-paths.js';
@@ -56,6 +57,23 @@ export async function readPools(paths: HostPaths): Promise<Record<string, PoolSp
       }),
   );
   return Object.fromEntries(spaces.filter((entry) => entry !== null));
+}
+
+/** Returns the pool of this host that stores the volume. @throws `unavailable` if a pool that may store it does not answer */
+export async function findPool(paths: HostPaths, volumeId: string): Promise<string | undefined> {
+  const pools = (await unlessMissing(readdir(paths.view(paths.pools)))) ?? [];
+  const absent = new Error(`no pool of this host has data of volume ${volumeId}`);
+  const search = async (pool: string) => {
+    const directory = paths.view(paths.backingDirectory(pool, volumeId));
+    if (await onPool(pool, () => unlessMissing(stat(directory)))) return pool;
+    throw absent;
+  };
+  return Promise.any(pools.map(search)).catch((reason: unknown) => {
+    const errors: readonly unknown[] = (reason as AggregateError).errors;
+    const failure = errors.find((error) => error !== absent);
+    if (failure === undefined) return undefined;
+    throw AppError.from(failure);
+  });
 }
 
 /** Free space that a pool keeps for other programs, which may write between two checks. A pool with less free space is full. */

@@ -61,8 +61,7 @@ export async function findDataProblem(ctx: Ctx, deps: Deps, volume: VolumeRecord
       await deps.targets.checkPoolHasVolumes(pool);
       await deps.targets.checkBacking(backing);
     }
-    // For other volumes, the next mount reports it.
-    if (deps.records.holder(id) !== undefined) await deps.targets.rejectFailedPool(pool);
+    await deps.targets.rejectFailedPool(pool);
     if (status === 'ready' && provision === 'thick')
       await deps.targets
         .allocateBacking(ctx, backing)

@@ -168,3 +168,19 @@ it('an unreadable note says nothing, and an unreadable spec is an error: neither
   await expect(targets.readAdmission('v1')).rejects.toThrow('cannot read');
   rmSync(root, { recursive: true });
 });
+
+it('a volume whose directory was moved to another pool names the way back', async () => {
+  const root = mkdtempSync(join(tmpdir(), 'target-'));
+  const paths = createHostPaths(root, '/mnt');
+  for (const directory of [paths.pool('default'), paths.backingDirectory('fast', 'v1')])
+    mkdirSync(paths.view(directory), { recursive: true });
+  const targets = createTargets({
+    roles: createRoleObserver(paths, new Set()) as RoleContainers,
+    ...{ paths, image: 'image', cluster: 'c', drainSeconds: 1, bootId: 'boot' },
+    ...{ mounter: { fileOf: notUsed, guard: notUsed }, recordsAreCurrent: () => true },
+  });
+  await expect(targets.checkBacking({ pool: 'default', volumeId: 'v1', sizeBytes: 1 })).rejects.toThrow(
+    '"mv /var/lib/openebs/pools/fast/v1 /var/lib/openebs/pools/default/"',
+  );
+  rmSync(root, { recursive: true });
+});

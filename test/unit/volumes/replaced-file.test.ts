@@ -31,9 +31,7 @@ afterEach(async () => {
   await host.close();
 });
 
-it('a volume in use reports that the file system of its pool has failed', async () => {
-  host.users = () => ['app'];
-  await mount('a');
+it('a volume reports that the file system of its pool has failed, even if nobody uses it', async () => {
   vi.spyOn(host.plane.targets, 'rejectFailedPool').mockRejectedValue(
     new AppError('unavailable', 'it has failed'),
   );
