@@ -20,6 +20,7 @@ import {
   statusOf,
   verifyWritten,
 } from '../../support/product.js';
+import { untilAsleep } from '../../support/sleep.js';
 
 const previous = process.env['PREVIOUS_PLUGIN'];
 if (previous === undefined)
@@ -30,6 +31,7 @@ afterAll(() => host?.close());
 
 async function install(on: LabHost, folder: string): Promise<void> {
   await on.ok('plugin', 'create', 'openebs', folder);
+  if (folder === pluginFolder) await on.ok('plugin', 'set', 'openebs', 'VSM_IDLE=1s');
   await on.ok('plugin', 'enable', 'openebs');
   const isHealthy = () =>
     admin<{ healthy: boolean }>(on, 'GET', '/v1/health').then(
@@ -65,6 +67,7 @@ test.skipIf(previous === undefined)(
       await disablePlugin(on);
       await on.ok('plugin', 'rm', '-f', 'openebs');
       await install(on, folder);
+      if (folder === now) await untilAsleep(on, 'direct');
       for (const writer of writers) await writer.waitForPasses(1);
       for (const name of ['direct', 'iscsi'])
         expect(await statusOf(on, name)).toMatchObject({ error: '', state: 'ready' });
