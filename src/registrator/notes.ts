@@ -41,7 +41,7 @@ export function openNote<T>(directory: RunDirectory, name: string, shape: z.ZodT
     read: () => shape.safeParse(parseJson(attempt(() => readFileSync(file, 'utf8')) ?? '')).data,
     write(value) {
       try {
-        if (directory.isReadOnly !== true) replaceFile(file, JSON.stringify(value));
+        if (directory.isReadOnly !== true) replaceFile(file, JSON.stringify(value), 'owner');
       } catch (err) {
         if (!isReported)
           log.warn({ err }, `cannot write to ${directory.shown}, so a restart loses the note "${name}"`);
@@ -52,15 +52,16 @@ export function openNote<T>(directory: RunDirectory, name: string, shape: z.ZodT
 }
 
 /** Readers find the old or the new content, never a part. Without a flush, because the directory is in memory. */
-export function replaceFile(file: string, content: string): void {
+export function replaceFile(file: string, content: string, readers: 'owner' | 'group' = 'group'): void {
   const temporary = `${file}.tmp`;
+  const [directory, mode] = [path.dirname(file), readers === 'group' ? 0o750 : 0o700];
   // The modes are set again, because the plugin's umask takes all rights from the group.
-  if (mkdirSync(path.dirname(file), { recursive: true, mode: 0o750 })) chmodSync(path.dirname(file), 0o750);
+  if (mkdirSync(directory, { recursive: true, mode })) chmodSync(directory, mode);
   // A container that mounts the directory may have put a link there.
   rmSync(temporary, { force: true });
   const descriptor = openSync(temporary, 'wx', 0o600);
   try {
-    fchmodSync(descriptor, 0o640);
+    fchmodSync(descriptor, mode & 0o666);
     writeFileSync(descriptor, content);
   } finally {
     closeSync(descriptor);
