@@ -193,7 +193,14 @@ sub open_control {
         or die "cannot listen on $path: $!\n";
     umask $old;
     $socket->blocking(0);
+    $self->{control_inode} = (lstat $path)[1];
     return $socket;
+}
+
+# True if somebody has deleted the socket, or has replaced it with a copy, on which nothing listens.
+sub has_lost_control {
+    my ($self) = @_;
+    return -d $SPEC_DIR && ((lstat "$SPEC_DIR/ctl")[1] // 0) != $self->{control_inode} && !has_twin();
 }
 
 sub answer {
@@ -337,8 +344,8 @@ sub run {
     eval { $self->apply_spec; 1 } or $self->set_state('error', trimmed($@));
     $self->try_tick;
     while (1) {
-        # The plugin reaches this role only through the control socket. So this creates it again if somebody has deleted it.
-        $control = eval { $self->open_control } // $control if !-S "$SPEC_DIR/ctl" && -d $SPEC_DIR;
+        # The plugin reaches this role only through the control socket. So this creates it again if it is lost.
+        $control = eval { $self->open_control } // $control if $self->has_lost_control;
         IO::Select->new($control, $self->inputs)->can_read($self->{has_signal} ? 0 : $self->pause_seconds);
         if (my $client = $control->accept) {
             # The last tick may be seconds old, and the answer must be true now.

@@ -107,7 +107,8 @@ function dataFiles({ mounter, paths }: TargetOptions) {
     /** @throws `conflict` if another program has made a device from the data file, for example by mounting it */
     async rejectOtherDevice({ pool, volumeId }: DataFile): Promise<void> {
       const identity = await identifyBacking(paths, { pool, volumeId });
-      const device = identity && (await findOtherDevice(mounter, volumeId, identity));
+      const bytes = await readBackingSize(paths, pool, volumeId);
+      const device = identity && (await findOtherDevice(mounter, { volumeId, identity, bytes }));
       if (device) throw usedByDevice(paths.backingFile(pool, volumeId), device);
     },
     /** Keeps mount(8) from mounting the data file. `file` null: allows that again. */
@@ -340,7 +341,9 @@ function observedTargets({ mounter, roles, paths, image, drainSeconds, bootId }:
       const accounts = readServed(served, bootId);
       // A second mount replays the journal, and empties it when it ends: later writes of the initiator would vanish without an error.
       const isServed = file !== null && typeof role.status?.admitted === 'string';
-      const isMountedTwice = isServed && (await findOtherDevice(mounter, volumeId, file)) !== null;
+      const isMountedTwice =
+        isServed &&
+        (await findOtherDevice(mounter, { volumeId, identity: file, bytes: backingBytes })) !== null;
       const lostAccount = isMountedTwice ? accounts.lastAccount : accounts.lostAccount;
       const asleep = sleepOf(sleepNote, role, image);
       return { ...role, backingBytes, hasOtherFile, ...accounts, lostAccount, asleep };

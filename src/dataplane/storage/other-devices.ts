@@ -9,10 +9,18 @@ import type { Ctx } from '../../context.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import type { Mounter } from '../mounts/mounter.js';
 
+interface LoopFile {
+  /** As the program that has made the device saw it. */
+  readonly file: string;
+  readonly bytes: number;
+}
+
 const BLOCK_DEVICES = '/sys/block';
+/** Part of the path of an initiator's file (Initiator.pm). */
+const EXPORT = '/lun-';
 /** The check of many volumes reads the list of devices only once. */
 const VALID_MS = 1000;
-let known: { readonly atMs: number; readonly files: ReadonlyMap<string, string> } = {
+let known: { readonly atMs: number; readonly files: ReadonlyMap<string, LoopFile> } = {
   atMs: -Infinity,
   files: new Map(),
 };
@@ -43,27 +51,36 @@ export function createGuards(mounter: Pick<Mounter, 'guard'>) {
 /** `identity`: of the data file (backing-file.ts). Returns the path of the device; null: there is none. */
 export async function findOtherDevice(
   mounter: Pick<Mounter, 'fileOf'>,
-  volumeId: string,
-  identity: string,
+  {
+    volumeId,
+    identity,
+    bytes,
+  }: { readonly volumeId: string; readonly identity: string; readonly bytes: number | null },
 ): Promise<string | null> {
   if (performance.now() - known.atMs > VALID_MS) known = { atMs: performance.now(), files: listFiles() };
-  for (const [device, file] of known.files) {
-    // The numbers of the file tell it from copies, but they cost a process for each device.
-    if (!file.includes(`/${volumeId}/`)) continue;
+  for (const [device, loop] of known.files) {
+    // The numbers of the file decide, but they cost a process, which waits if the disk of that file does. The file has any path if it was
+    // reached through a link, a bind mount or a container.
+    const mayBeIt =
+      loop.file.includes(`/${volumeId}/`) || (loop.bytes === bytes && !loop.file.includes(EXPORT));
+    if (!mayBeIt) continue;
     const found = await mounter.fileOf(device).catch(() => undefined);
     if (found?.identity === identity) return device;
   }
   return null;
 }
 
-/** Device -> path of its file. Leaves out read-only devices, which do no harm. */
-function listFiles(): ReadonlyMap<string, string> {
+/** By device. Leaves out read-only devices, which do no harm. */
+function listFiles(): ReadonlyMap<string, LoopFile> {
   const devices = readdirSync(BLOCK_DEVICES).filter((name) => name.startsWith('loop'));
   return new Map(
-    devices.flatMap((name): [string, string][] => {
+    devices.flatMap((name): [string, LoopFile][] => {
       // Only devices of the plugin have a size limit (mounter.c).
       const isOther = read(name, 'loop/sizelimit') === '0' && read(name, 'ro') === '0';
-      return isOther ? [[`/dev/${name}`, read(name, 'loop/backing_file')]] : [];
+      if (!isOther) return [];
+      return [
+        [`/dev/${name}`, { file: read(name, 'loop/backing_file'), bytes: Number(read(name, 'size')) * 512 }],
+      ];
     }),
   );
 }

@@ -180,6 +180,9 @@ export async function endCachedReads(
   });
 }
 
+/** Part of the problem of a dead device. */
+export const STILL_USED = 'running containers that still use it get I/O errors';
+
 interface DeadDevice {
   readonly device: string;
   readonly sequence: string;
@@ -224,7 +227,7 @@ export class DeadDevices {
     if (!dead) return null;
     if (dead.sequence === (await sequenceOf(dead.device)) && (await isDeviceInUse(dead.device))) {
       return (
-        `the device of volume ${name} ${dead.what}; running containers that still use it get I/O errors: stop all containers ` +
+        `the device of volume ${name} ${dead.what}; ${STILL_USED}: stop all containers ` +
         'that use the volume. The next start gets a new device with a checked file system'
       );
     }

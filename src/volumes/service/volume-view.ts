@@ -5,6 +5,7 @@ import { hostPort } from '../../lib/addresses.js';
 import { formatSize } from '../../lib/size.js';
 import type { AttachmentRecord, TargetRecord, VolumeRecord } from '../../state/records.js';
 import { inspectedOptions } from '../../volume-options/options.js';
+import { STILL_USED } from '../converge/problems.js';
 import type { UnreadableVolume } from '../records/known-volumes.js';
 import type { HiddenVolumes } from '../upkeep/hidden-volumes.js';
 import { problemOf, type Use } from '../upkeep/volume-use.js';
@@ -98,7 +99,9 @@ export function problemsByVolume(
   hidden: Pick<HiddenVolumes, 'of'>,
 ): Record<string, string> {
   const problems = volumes.flatMap(({ name, status }): [string, string][] => {
-    const isHere = status.node === node || status.attachedTo === node;
+    // A host can have lost the attachment while its containers still have the device.
+    const isHere =
+      [status.node, status.attachedTo].includes(node) || status.error?.includes(STILL_USED) === true;
     return isHere && status.error && status.error !== hidden.of(name) ? [[name, status.error]] : [];
   });
   const isLost = ([, problem]: [string, string]) => problem.includes(FORGET);

@@ -114,6 +114,22 @@ test('no container starts while somebody has mounted the data file, except read-
   await stores.shellOk('umount /mnt');
 });
 
+test('a data file that is mounted under another path is noticed too', async () => {
+  await createVolume(stores, 'db', { size: '100M' });
+  const directory = await directoryOf('db');
+  for (const link of [
+    `mount --bind ${directory} /var/lib/other`,
+    `ln ${directory}/disk.img /var/lib/other`,
+  ]) {
+    await stores.shellOk(`mkdir -p /var/lib/other && ${link} && mount -o loop /var/lib/other/disk.img /mnt`);
+    expect((await tryOn(uses, 'db', 'true')).code).not.toBe(0);
+    expect((await statusOf(stores, 'db')).error).toMatch(REMEDY);
+    await stores.shellOk('umount /mnt; umount /var/lib/other || rm /var/lib/other/disk.img');
+    await isWell('db');
+  }
+  await runOn(uses, 'db', 'true');
+});
+
 test('while another host uses a volume, mount refuses its data file. If somebody gets round that, that host gets I/O errors instead of losing synced writes', async () => {
   await createVolume(stores, 'db', { size: '100M' });
   await startIdle(uses, 'user', 'db');
@@ -129,6 +145,12 @@ test('while another host uses a volume, mount refuses its data file. If somebody
     { timeoutMs: 60_000 },
   );
   await expect(inside(uses, 'user', 'echo lost > /data/late && sync /data/late')).rejects.toThrow();
+  await waitFor(
+    'all hosts know about the I/O errors',
+    async () =>
+      JSON.stringify(await recordsOf(stores, '/openebs/nodes/')).includes('still use it get I/O errors'),
+    { timeoutMs: 90_000 },
+  );
   const [, remedy = ''] = REMEDY.exec((await statusOf(stores, 'db')).error) ?? [];
   await stores.shellOk(remedy);
   await uses.ok('restart', '-t', '0', 'user');

@@ -167,6 +167,18 @@ test('with sleeping VSMs, a frozen pool does not keep the plugin from stopping a
   await waitFor('the volume works again', read, { timeoutMs: 60_000 });
 });
 
+test('VSMs sleep and wake after a copy of the directories of the containers was written over them', async () => {
+  for (const name of ['db', 'used']) await createVolume(stores, name, SMALL);
+  await startIdle(uses, 'user', 'used');
+  await untilAsleep(stores, 'db');
+  await stores.shellOk(
+    'cd /var/lib; cp -a openebs/containers copy; cp -a copy/. openebs/containers; rm -r copy',
+  );
+  await uses.ok('rm', '-f', 'user');
+  await runOn(uses, 'db', 'true');
+  await untilAsleep(stores, 'db', 'used');
+});
+
 test('volumes work while the keeper is paused', async () => {
   await createVolume(stores, 'db', SMALL);
   await untilAsleep(stores, 'db');
