@@ -91,7 +91,7 @@ test('measures a host with a hundred idle volumes', { timeout: 1_800_000 }, asyn
   for (const Name of VOLUMES) await driverCall(host, 'Unmount', { Name, ID: 'bench' });
 });
 
-/** Time from the attachment in etcd until the target is ready, by the events of its engine and by its log. */
+/** From the begin of the mount until the target notes whom it admits. */
 async function wakeMs(other: LabHost, Name: string): Promise<number> {
   await untilAsleep(host, Name);
   const target = `openebs-target-${(await statusOf(host, Name)).id}`;
@@ -130,6 +130,17 @@ test('measures mounts on another host', async () => {
   await waitFor('the targets have the address of their host', isReachable);
   const wake = await medianOf(() => wakeMs(other, 'idle-0'));
   atMost('mount on another host -> its VSM is awake', wake, { bar: 1000, unit: 'ms', yardstick: 'fixed' });
+  const runMs = await medianOf(() => timedMs(() => other.ok('run', '-d', '--rm', 'lab', 'true')));
+  const mount = await medianOf(async () => {
+    const ms = await timedMs(() => driverCall(other, 'Mount', { Name: 'idle-0', ID: 'bench' }));
+    await driverCall(other, 'Unmount', { Name: 'idle-0', ID: 'bench' });
+    return ms;
+  });
+  atMost('mount over iSCSI, VSM awake', mount, {
+    bar: 1.5 * runMs,
+    unit: 'ms',
+    yardstick: `1.5 x docker run -d (${runMs.toFixed(0)} ms)`,
+  });
   const local = await medianOf(() => startMs(host, true));
   const expected = {
     bar: 2 * local,
@@ -140,7 +151,7 @@ test('measures mounts on another host', async () => {
   atMost('eight volumes of another host, VSMs awake', await medianOf(() => startMs(other, false)), expected);
   const { own } = await measureIdle();
   atMost('host of a cluster: processor, plugin and etcd', own.cpu, {
-    bar: 2,
+    bar: 1.5,
     unit: '%',
     yardstick: 'fixed; 100 idle volumes',
   });

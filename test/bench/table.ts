@@ -61,6 +61,7 @@ const rowsOf = {
     '100 mounted idle volumes: memory',
     'plugin memory after these volumes and their events',
     'mount on another host -> its VSM is awake',
+    'mount over iSCSI, VSM awake',
     'eight volumes of another host, VSMs asleep',
     'eight volumes of another host, VSMs awake',
     'host of a cluster: processor, plugin and etcd',
