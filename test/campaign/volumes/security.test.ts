@@ -125,7 +125,10 @@ const asNobody = (script: string) =>
   host.shell(`exec setpriv --reuid=65534 --regid=65534 --clear-groups sh -c '${script}'`);
 
 beforeAll(async () => {
-  host = await startProductHost({ name: 'security' }, { LOG_LEVEL: 'debug', ACCESS: 'iscsi', VSM_IDLE: 'never' });
+  host = await startProductHost(
+    { name: 'security' },
+    { LOG_LEVEL: 'debug', ACCESS: 'iscsi', VSM_IDLE: 'never' },
+  );
 });
 
 afterEach(async () => {
