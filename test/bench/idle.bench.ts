@@ -1,6 +1,6 @@
 /** What volumes cost while nothing happens, and how long a container waits for volumes of another host. */
 import { readdirSync, readFileSync } from 'node:fs';
-import { afterAll, beforeAll, test } from 'vitest';
+import { afterAll, beforeAll, expect, test } from 'vitest';
 import { attempt } from '../../src/lib/attempt.js';
 import { eachOf } from '../../src/lib/each-of.js';
 import { sleep, waitFor } from '../support/exec.js';
@@ -13,7 +13,7 @@ import { atMost, median, report, sized, timedMs } from './table.js';
 const VOLUMES = Array.from({ length: sized(100, 2) }, (_, index) => `idle-${String(index)}`);
 const EIGHT = VOLUMES.slice(0, 8);
 /** The Docker engine and Node return unused memory after some minutes. */
-const SETTLE_MS = sized(180_000, 0);
+const SETTLE_MS = sized(150_000, 0);
 const MEASURE_MS = sized(60_000, 100);
 const ROUNDS = sized(5, 1);
 const SETTINGS = { VSM_IDLE: `${String(sized(10, 1))}s` };
@@ -43,22 +43,38 @@ function readProcess(pid: number) {
   const threads = readdirSync(`/proc/${String(pid)}/task`);
   const ownMs = threads.reduce((sum, id) => sum + parseInt(read(`task/${id}/schedstat`)) / 1e6, 0);
   const [user = 0, system = 0] = (read('stat').split(') ')[1] ?? '').split(' ').slice(13, 15).map(Number);
-  const isOwn = /\/app\/dist\/main|openebs-|^etcd/.test(read('cmdline'));
+  const name = read('comm').trim();
+  // Node calls its process MainThread.
+  const isOwn = /^(MainThread|etcd|openebs-.*)$/.test(name);
   return {
     pid,
+    name,
     isOwn,
     ms: ownMs + 10 * (user + system),
     mb: Number(/Pss: +(\d+)/.exec(read('smaps_rollup'))?.[1]) / 1024,
   };
 }
 
+/** Containers and the plugin have process namespaces of their own, below that of the host. */
+function withDescendants(pids: readonly number[]): number[] {
+  const all = new Set(pids);
+  for (const pid of all)
+    for (const id of attempt(() => readdirSync(`/proc/${String(pid)}/task`)) ?? []) {
+      const children = attempt(() => readFileSync(`/proc/${String(pid)}/task/${id}/children`, 'utf8')) ?? '';
+      for (const child of children.match(/\d+/g) ?? []) all.add(Number(child));
+    }
+  return [...all];
+}
+
 /** `own`: of the plugin and its containers. `all`: also of the engine. */
 async function measureIdle(): Promise<Record<'own' | 'all', Use>> {
-  const readAll = () => host.processes().flatMap((pid) => attempt(() => readProcess(pid)) ?? []);
+  const readAll = () =>
+    withDescendants(host.processes()).flatMap((pid) => attempt(() => readProcess(pid)) ?? []);
   await sleep(SETTLE_MS);
   const before = new Map(readAll().map(({ pid, ms }) => [pid, ms]));
   await sleep(MEASURE_MS);
   const after = readAll();
+  expect(after.map(({ name }) => name)).toEqual(expect.arrayContaining(['MainThread', 'etcd', 'dockerd']));
   const useOf = (some: typeof after): Use => ({
     cpu: (100 * some.reduce((sum, { pid, ms }) => sum + ms - (before.get(pid) ?? 0), 0)) / MEASURE_MS,
     mb: some.reduce((sum, { mb }) => sum + (mb || 0), 0),
@@ -67,6 +83,10 @@ async function measureIdle(): Promise<Record<'own' | 'all', Use>> {
 }
 
 test('measures a host with a hundred idle volumes', { timeout: 1_800_000 }, async () => {
+  // One container runs in each measurement, so that its own processes do not count.
+  const run = (...binds: string[]) =>
+    host.ok('run', '-d', '--name', 'user', '--network', 'none', ...binds, 'lab');
+  await run();
   const none = await measureIdle();
   atMost('no volumes: processor, plugin and etcd', none.own.cpu, { bar: 1.5, unit: '%', yardstick: 'fixed' });
   const compare = async (what: string) => {
@@ -78,8 +98,8 @@ test('measures a host with a hundred idle volumes', { timeout: 1_800_000 }, asyn
   await eachOf(VOLUMES, 2, (name) => createVolume(host, name, { size: '100M' }));
   await untilAsleep(host, ...VOLUMES);
   await compare('100 idle volumes');
-  // Without a container, whose own processes would count.
-  for (const Name of VOLUMES) await driverCall(host, 'Mount', { Name, ID: 'bench' });
+  await host.ok('rm', '-f', 'user');
+  await run(...VOLUMES.flatMap((name) => ['-v', `${name}:/${name}`]));
   await compare('100 mounted idle volumes');
   const status = await host.shellOk(`grep VmRSS /proc/${String(await host.pluginPid())}/status`);
   const mb = Number(/(\d+) kB/.exec(status)?.[1]) / 1024;
@@ -88,7 +108,7 @@ test('measures a host with a hundred idle volumes', { timeout: 1_800_000 }, asyn
     unit: 'MB',
     yardstick: 'fixed',
   });
-  for (const Name of VOLUMES) await driverCall(host, 'Unmount', { Name, ID: 'bench' });
+  await host.ok('rm', '-f', 'user');
 });
 
 /** From the begin of the mount until the target notes whom it admits. */
@@ -122,7 +142,7 @@ async function medianOf(measure: () => Promise<number>): Promise<number> {
   return median(times);
 }
 
-test('measures mounts on another host', async () => {
+test('measures mounts on another host', { timeout: 1_800_000 }, async () => {
   const other = await startProductHost({ name: 'idle-other' }, SETTINGS);
   hosts.push(other);
   await joinCluster(other, await initCluster(host));

@@ -44,7 +44,7 @@ function namespaceOf(pid: number, kind: string): string | undefined {
   return attempt(() => readlinkSync(`/proc/${String(pid)}/ns/${kind}`));
 }
 
-/** Lists all processes in the pid namespace of `init`, including those in containers. */
+/** Lists all processes in the pid namespace of `init`. Containers have namespaces of their own. */
 export function processesOf(init: number): number[] {
   const own = namespaceOf(init, 'pid');
   if (own === undefined) return [];
