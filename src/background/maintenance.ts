@@ -129,6 +129,8 @@ function startTimers(
     }),
     every(ctx, MEASURE_MS, async () => {
       for (const name of await use.measure(ctx)) upkeep.changes.note(name);
+      // A mount on another host names the problem if it knows it before its time is over.
+      if (!isQuiet({ upkeep, pace })) reporter.reportTroubles();
     }),
     every(ctx, FILES_MS, () => upkeep.checkDataFiles(ctx)),
   ];
@@ -214,7 +216,7 @@ async function pauseWhileQuiet(ctx: Ctx, deps: MaintenanceDeps, early: Interrupt
     if ((await early.sleep(pace.healMs, ctx.signal)) || !isQuiet(deps)) return;
 }
 
-function isQuiet({ upkeep, pace = PACE }: MaintenanceDeps): boolean {
+function isQuiet({ upkeep, pace = PACE }: Pick<MaintenanceDeps, 'upkeep' | 'pace'>): boolean {
   return upkeep.changes.quietMs() > QUIET_PASSES * pace.healMs;
 }
 

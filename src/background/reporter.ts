@@ -6,6 +6,7 @@ import type { Engine } from '../docker/engine.js';
 import type { DockerEvent } from '../docker/docker-event.js';
 import { EventStream } from '../docker/event-stream.js';
 import { InventoryKeeper } from '../inventory/inventory.js';
+import { attempt } from '../lib/attempt.js';
 import type { NodeIdentity } from '../startup/node-identity.js';
 import { Journal } from '../registrator/journal.js';
 import { createMetrics } from '../registrator/metrics.js';
@@ -72,6 +73,7 @@ export function startReporter(ctx: Ctx, deps: ReporterDeps) {
       journal: journal.stats(),
       registrator: registrator.stats(),
     }),
+    reportTroubles: whenChanged(deps.troubles, () => void node.refresh()),
     hearsEvents: () => stream.stats().connected,
     registry: () => registrator.stats(),
     metrics: async () => ({ contentType: metrics.contentType, text: await metrics.text() }),
@@ -79,6 +81,16 @@ export function startReporter(ctx: Ctx, deps: ReporterDeps) {
       stream.close();
       await Promise.all([journal.close(), node.close(), inventory.close(), registrator.close()]);
     },
+  };
+}
+
+/** Returns a function that calls `changed` if `read` returns something else than at its last call. */
+function whenChanged(read: () => object, changed: () => void): () => void {
+  let last = '{}';
+  return () => {
+    const before = last;
+    last = JSON.stringify(attempt(read) ?? {});
+    if (last !== before) changed();
   };
 }
 

@@ -105,10 +105,10 @@ function dataFiles({ mounter, paths }: TargetOptions) {
     /** Identifies the data file in the pool. Null: there is none. */
     identify: (pool: string, volumeId: string) => identifyBacking(paths, { pool, volumeId }),
     /** @throws `conflict` if another program has made a device from the data file, for example by mounting it */
-    async rejectOtherDevice({ pool, volumeId }: DataFile): Promise<void> {
+    async rejectOtherDevice({ pool, volumeId }: DataFile, isFresh = false): Promise<void> {
       const identity = await identifyBacking(paths, { pool, volumeId });
       const bytes = await readBackingSize(paths, pool, volumeId);
-      const device = identity && (await findOtherDevice(mounter, { volumeId, identity, bytes }));
+      const device = identity && (await findOtherDevice(mounter, { volumeId, identity, bytes }, isFresh));
       if (device) throw usedByDevice(paths.backingFile(pool, volumeId), device);
     },
     /** Keeps mount(8) from mounting the data file. `file` null: allows that again. */

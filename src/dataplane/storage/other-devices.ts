@@ -48,7 +48,7 @@ export function createGuards(mounter: Pick<Mounter, 'guard'>) {
     });
 }
 
-/** `identity`: of the data file (backing-file.ts). Returns the path of the device; null: there is none. */
+/** `identity`: of the data file (backing-file.ts). `isFresh`: lists the devices again. Returns the path of the device; null: there is none. */
 export async function findOtherDevice(
   mounter: Pick<Mounter, 'fileOf'>,
   {
@@ -56,8 +56,10 @@ export async function findOtherDevice(
     identity,
     bytes,
   }: { readonly volumeId: string; readonly identity: string; readonly bytes: number | null },
+  isFresh = false,
 ): Promise<string | null> {
-  if (performance.now() - known.atMs > VALID_MS) known = { atMs: performance.now(), files: listFiles() };
+  if (isFresh || performance.now() - known.atMs > VALID_MS)
+    known = { atMs: performance.now(), files: listFiles() };
   for (const [device, loop] of known.files) {
     // The numbers of the file decide, but they cost a process, which waits if the disk of that file does. The file has any path if it was
     // reached through a link, a bind mount or a container.

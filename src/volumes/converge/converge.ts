@@ -211,7 +211,7 @@ export class Converger {
     const { wanted, observed, options } = situation;
     const spec = targetSpec(wanted, wanted.attachment);
     const admits = spec.admit !== null && !spec.isDirect;
-    if (admits) await targets.rejectOtherDevice(spec);
+    if (admits) await targets.rejectOtherDevice(spec, true);
     const needNotRun = observed.target.sleep !== undefined || (spec.isDirect && !options.inBackground);
     if (admits || !needNotRun) return this.#ensureTarget(ctx, situation);
     if (!hasOutdatedAddress(this.#deps, wanted.volume)) return targets.release(ctx, spec);
