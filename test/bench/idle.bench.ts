@@ -37,7 +37,7 @@ interface Use {
   readonly mb: number;
 }
 
-/** Processor time includes that of children which have ended. Shared memory counts in proportion (PSS). */
+/** Processor time includes that of children which have ended. Memory leaves out mapped files, which the kernel drops at any time. */
 function readProcess(pid: number) {
   const read = (file: string) => readFileSync(`/proc/${String(pid)}/${file}`, 'utf8');
   const threads = readdirSync(`/proc/${String(pid)}/task`);
@@ -51,7 +51,7 @@ function readProcess(pid: number) {
     name,
     isOwn,
     ms: ownMs + 10 * (user + system),
-    mb: Number(/Pss: +(\d+)/.exec(read('smaps_rollup'))?.[1]) / 1024,
+    mb: Number(/Pss_Anon: +(\d+)/.exec(read('smaps_rollup'))?.[1]) / 1024,
   };
 }
 
