@@ -61,7 +61,7 @@ const STEP_TIMEOUT_MS = 180_000;
 const FIRST_PAUSE_MS = 200;
 const MEASURE_MS = 5000;
 const FILES_MS = 2000;
-/** After a change, two repair passes check all containers and directories: the second confirms what the first has found. */
+/** For this many passes after a change, each checks all containers and directories: some findings need a second look. */
 const QUIET_PASSES = 3;
 /** While nothing changes, only one in this many passes checks everything; with many containers up to the second number. */
 const [FEWEST_PASSES, MOST_PASSES] = [4, 20];
@@ -256,11 +256,11 @@ async function maintainVolumes(
     ['older', async (limited) => void (findings.older = await findOlderRoles(limited, roles, image)), true],
     ['scheduler', (limited) => deps.scheduler.check(limited)],
   ];
-  let settled = false;
-  upkeep.follow(ctx, () => settled);
+  let hasEngineStarted = false;
+  upkeep.follow(ctx, () => hasEngineStarted);
   void replica.synced.then(() => upkeep.reconcile(ctx, 'urgent')).catch(() => undefined);
   await sleep(pace.settleMs, ctx.signal);
-  settled = true;
+  hasEngineStarted = true;
   for (let skipped = 0; !ctx.signal.aborted;) {
     const count = (await roles.list().catch(() => [])).length;
     const passes = Math.min(MOST_PASSES, Math.max(FEWEST_PASSES, count / ROLES_PER_PASS));
