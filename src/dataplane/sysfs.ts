@@ -1,6 +1,28 @@
-import { writeFile } from 'node:fs/promises';
+import type { StatsFs } from 'node:fs';
+import { readFile, readlink, writeFile } from 'node:fs/promises';
+import path from 'node:path';
 import type { Ctx } from '../context.js';
 import { mustRun } from './command.js';
+
+/** The major and the minor number in the `dev` of stat(2). */
+export function deviceNumbers(device: bigint): [major: bigint, minor: bigint] {
+  return [(device >> 8n) & 0xfffn, (device & 0xffn) | ((device >> 12n) & 0xffffff00n)];
+}
+
+/**
+ * How many blocks root can still fill in an ext4. It keeps some free blocks even from root. Their number depends on the version of
+ * Linux, and can be changed, so only the kernel knows it. If it does not tell, returns what other users can fill.
+ * @param device the `dev` of stat(2)
+ */
+export async function ext4BlocksForRoot(device: bigint, { bavail, bfree }: StatsFs): Promise<number> {
+  try {
+    const name = path.basename(await readlink(`/sys/dev/block/${deviceNumbers(device).join(':')}`));
+    const kept = Number(await readFile(`/sys/fs/ext4/${name}/reserved_clusters`, 'utf8'));
+    return Math.max(bavail, bfree - kept);
+  } catch {
+    return bavail;
+  }
+}
 
 /** Changes a setting of the kernel in /sys, which the engine mounts read-only for each plugin. */
 export async function writeSetting(ctx: Ctx, file: string, value: string): Promise<void> {

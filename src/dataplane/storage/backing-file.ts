@@ -11,6 +11,7 @@ import { checkPool, identify, onPool, poolError, requirePool, reserveOf } from '
 import path from 'node:path';
 import { exists, unlessMissing } from '../../lib/files.js';
 import { BACKING_FILE, type HostPaths } from '../host-paths.js';
+import { deviceNumbers } from '../sysfs.js';
 
 interface Backing {
   readonly pool: string;
@@ -300,9 +301,7 @@ async function markIfOutdated(file: string, lastFile: string, identity: string):
 
 /** Whether it is the same file, on a disk that was disconnected and has got another device number. */
 async function hasReturned(file: string, former: string, now: string): Promise<boolean> {
-  const device = BigInt(former.split(':')[0] ?? 0);
-  const major = (device >> 8n) & 0xfffn;
-  const minor = (device & 0xffn) | ((device >> 12n) & 0xfff00n);
+  const [major, minor] = deviceNumbers(BigInt(former.split(':')[0] ?? 0));
   // btrfs and network file systems have no block device with their number.
   if (major === 0n || inodeOf(former) !== inodeOf(now)) return false;
   if (await exists(`/sys/dev/block/${String(major)}:${String(minor)}`)) return false;

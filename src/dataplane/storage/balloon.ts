@@ -10,7 +10,7 @@ import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { mustRun } from '../command.js';
 import type { MountEntry } from '../mounts/mount-info.js';
-import { writeSetting } from '../sysfs.js';
+import { ext4BlocksForRoot, writeSetting } from '../sysfs.js';
 
 /** The space of a mounted file system, in bytes. `free`, `balloon` and `used` add up to the size of its device, or less. */
 export interface Space {
@@ -37,8 +37,6 @@ export interface Files {
 const BALLOON = '.balloon';
 /** Does not follow links, because the disk image may come from an untrusted source. */
 const OPEN = constants.O_RDWR | constants.O_CREAT | constants.O_NOFOLLOW | constants.O_NONBLOCK;
-/** ext4 reserves 2 % of its blocks for metadata, but at most this number (reserved_clusters in sysfs). */
-const EXT4_RESERVED_BLOCKS = 4096;
 const MIN_STEP_BYTES = 2 ** 20;
 const BTRFS = '/sys/fs/btrfs';
 /**
@@ -140,10 +138,11 @@ export async function measureSpace(mount: MountEntry, deviceBytes: number): Prom
   const file = await lstat(path.join(mount.mountpoint, BALLOON)).catch(() => null);
   const balloon = (file?.blocks ?? 0) * 512;
   if (mount.type === 'btrfs') return measureBtrfs(mount, deviceBytes, balloon);
-  const { bfree, bsize, files, ffree } = await statfs(mount.mountpoint);
-  const reserved = mount.type === 'ext4' ? Math.min(EXT4_RESERVED_BLOCKS, deviceBytes / bsize / 50) : 0;
-  // Uses `bfree`, which includes the blocks that only root may use, because many containers run as root.
-  const free = Math.max(0, bfree - Math.floor(reserved)) * bsize;
+  const space = await statfs(mount.mountpoint);
+  const { bavail, bfree, bsize, files, ffree } = space;
+  // Includes the blocks that only root may use, because many containers run as root.
+  const { dev } = await lstat(mount.mountpoint, { bigint: true });
+  const free = (mount.type === 'ext4' ? await ext4BlocksForRoot(dev, space) : bavail) * bsize;
   const used = Math.max(0, deviceBytes - bfree * bsize - balloon);
   return { free, balloon, used, files: { used: files - ffree, free: ffree }, device: mount.source };
 }

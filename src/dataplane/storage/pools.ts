@@ -5,6 +5,7 @@ import { onDisk } from '../../lib/on-disk.js';
 import { formatSize } from '../../lib/size.js';
 import { findLinkProblem, type HostPaths } from '../host-paths.js';
 import { readMounts } from '../mounts/mount-info.js';
+import { ext4BlocksForRoot } from '../sysfs.js';
 
 /** The ID of a volume, which is also the name of its directory in the pool. */
 export const VOLUME_ID = /^v[a-z0-9]{9}$/;
@@ -20,7 +21,7 @@ export interface PoolSpace {
 export interface PoolDisk extends PoolSpace {
   /** Pools on the same file system have the same ID. */
   readonly id: string;
-  /** Also counts the blocks that ext4 keeps for root. Volumes can use them, because the kernel writes their files as root. */
+  /** On a full disk, also counts the blocks that ext4 keeps for root. Volumes can use them: the kernel writes their files as root. */
   readonly rootFreeBytes: number;
 }
 
@@ -83,20 +84,17 @@ export function reserveOf({ sizeBytes }: Pick<PoolSpace, 'sizeBytes'>): number {
 }
 
 const EXT4 = 0xef53;
-/** Not even root gets these blocks (reserved_clusters in sysfs). */
-const EXT4_SPARE_BLOCKS = 4096;
 
 /** @throws the error of Node.js if the pool cannot be read */
 export async function diskOf(paths: HostPaths, pool: string): Promise<PoolDisk> {
   const directory = paths.view(paths.pool(pool));
-  const [{ dev }, { type, blocks, bavail, bfree, bsize }] = await onPool(pool, () =>
-    Promise.all([stat(directory), statfs(directory)]),
-  );
+  const [{ dev }, space] = await onPool(pool, () => Promise.all([stat(directory), statfs(directory)]));
+  const { type, blocks, bavail, bsize } = space;
+  const found = { id: String(dev), sizeBytes: blocks * bsize, freeBytes: bavail * bsize };
+  const isFullExt4 = type === EXT4 && found.freeBytes < reserveOf(found);
   return {
-    id: String(dev),
-    sizeBytes: blocks * bsize,
-    freeBytes: bavail * bsize,
-    rootFreeBytes: Math.max(bavail, type === EXT4 ? bfree - EXT4_SPARE_BLOCKS : 0) * bsize,
+    ...found,
+    rootFreeBytes: (isFullExt4 ? await ext4BlocksForRoot(BigInt(dev), space) : bavail) * bsize,
   };
 }
 

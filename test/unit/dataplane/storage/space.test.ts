@@ -49,6 +49,7 @@ async function mountNew(
   });
   return {
     disk,
+    mountpoint,
     balloonFile: path.join(mountpoint, '.balloon'),
     measure: async () => {
       const [space] = await fileSystems.measure([{ mountpoint, sizeBytes }]);
@@ -113,6 +114,24 @@ it.each(types)('a balloon in %s takes free space, and gives all of it back', asy
   expect((await measure()).free).toBeLessThan(10 * MIB);
   await resize(0);
   expect((await stat(balloonFile)).blocks).toBe(0);
+});
+
+it.each<[type: Type, sizeBytes: number, mkfs: string[], keptBlocks?: number]>([
+  ['ext4', 100 * GIB, []],
+  ['ext4', 10 * GIB, ['-m', '5'], 200_000],
+  ['ext4', 10 * GIB, [], 0],
+  ['xfs', 2 * TIB, []],
+  ['btrfs', 100 * GIB, []],
+])('%s of %d bytes can store what its balloon leaves free %j', async (type, sizeBytes, mkfs, keptBlocks) => {
+  const { measure, write, sync, resize, mountpoint } = await mountNew(type, sizeBytes, mkfs);
+  if (keptBlocks !== undefined) {
+    const device = path.basename(await run('findmnt', '--noheadings', '--output', 'SOURCE', mountpoint));
+    await writeFile(`/sys/fs/ext4/${device}/reserved_clusters`, String(keptBlocks));
+  }
+  await resize((await measure()).free - 50 * MIB);
+  await write('file', 40 * MIB);
+  await sync();
+  await expect(write('more', 20 * MIB)).rejects.toThrow('no space left on device');
 });
 
 it.each(types)('a balloon in %s works again after somebody has changed its file', async (type) => {
