@@ -11,7 +11,6 @@ use strict;
 use warnings;
 use parent -norequire, 'Role';
 use Role qw(now);
-use IO::Socket::INET;
 
 my $DATA_DIR = '/data';
 my $RETRY_SECONDS = 1;
@@ -77,8 +76,7 @@ sub tick {
     }
     # An open client port is not enough: etcd opens it before it creates its log, which fails on a full disk.
     return if $self->{state} eq 'ready' || !has_log();
-    my $client = IO::Socket::INET->new(PeerAddr => '127.0.0.1', PeerPort => $self->{spec}{port}, Timeout => 1);
-    $self->set_state('ready') if $client;
+    $self->set_state('ready') if is_listening($self->{spec}{port}, $self->{spec}{port});
     return;
 }
 

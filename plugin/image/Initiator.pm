@@ -22,6 +22,7 @@ my $RETRY_SECONDS = 0.1;
 my $MAX_RETRY_SECONDS = 2;
 my $QUIT_SECONDS = 10;
 my $WAKE_SECONDS = 5;
+my $QUICK_SECONDS = 0.1;
 # Exit codes of QEMU if the target refuses it (login.h).
 my ($REPLACED, $IN_USE) = map { "exit $_" } 70, 71;
 my $SAME_ID = 'another host with the same node ID';    # the plugin adds the remedy (attach.ts)
@@ -176,6 +177,7 @@ sub tick {
         $self->{tick_seconds} = 0.03;
         return if $self->waits_for_target;
         $self->start_qemu;
+        $self->{started_at} = now();
     }
     if ($self->{device}) {
         return if $self->is_loop_attached;
@@ -184,8 +186,8 @@ sub tick {
         $self->set_state('starting', 'another program has detached the loop device: attaching a new one');
     }
     my $size = (stat $self->export_file)[7] // 0;
-    # Checks often while QEMU starts, because every mount waits for it.
-    $self->{tick_seconds} = 0.005;
+    # Checks often while QEMU starts, because every mount waits for it. If that takes long, the host is busy, and checks only delay it.
+    $self->{tick_seconds} = now() - $self->{started_at} < $QUICK_SECONDS ? 0.005 : 0.025;
     return if $size == 0;
     if ($size != $self->{spec}{size}) {
         $self->set_state('error', "the target serves $size bytes, but the volume's record says $self->{spec}{size} bytes");

@@ -8,6 +8,7 @@ package Role;
 # The control socket (/spec/ctl) accepts one command per connection and answers with one line of JSON. So the plugin can check
 # whether the role is running even if the Docker engine does not answer.
 #   status   report the state of the role
+#   wait     like status, but while the role is starting, answer only after a second
 #   reload   read the spec again and apply it, then answer like status
 #   abandon  initiator: stop at once, even if the device is in use, then answer like status
 #   hold     keep the file system of the volume mounted until the connection ends; answers like openebs-mounter (mounter.c)
@@ -18,12 +19,11 @@ package Role;
 # INVARIANT: a role reports `"state":"ready"` only while its service is usable, with the spec of the reported generation.
 use strict;
 use warnings;
-use Errno qw(EINTR);
-use IO::Select;
-use IO::Socket::UNIX;
-use POSIX qw(:sys_wait_h);
 
-our @EXPORT_OK = qw(boot_id line_of now nap);
+# POSIX and IO::Socket would double the memory of a role, and the time of its start. These numbers are equal on x86-64 and ARM64.
+my ($AF_UNIX, $SOCK_STREAM, $SOCK_NONBLOCK, $WNOHANG, $EINTR) = (1, 1, 0x800, 1, 4);
+
+our @EXPORT_OK = qw(boot_id connect_to line_of now nap);
 use Exporter qw(import);
 
 my $SPEC_DIR = '/spec';
@@ -34,7 +34,7 @@ my $TICK_SECONDS = 0.1;
 my $IDLE_SECONDS = 5;
 my $END_SECONDS = 1;
 my $MAX_COMMAND_BYTES = 16_384;
-my $TICKS_PER_SECOND = POSIX::sysconf(POSIX::_SC_CLK_TCK());
+my $WAIT_SECONDS = 1;
 
 # The allowed values. They become arguments of programs that run as root, and items in the lists of tgtd and QEMU, where a comma
 # or a space would start another item. Keys that are missing here come from a newer plugin; the role does not use them.
@@ -50,7 +50,7 @@ my %ALLOWED = (
 );
 
 # Seconds of a monotonic clock, in steps of 10 ms. perl-base has no Time::HiRes.
-sub now { return (POSIX::times())[0] / $TICKS_PER_SECOND }
+sub now { return (split ' ', line_of('/proc/uptime'))[0] }
 
 sub set_spec_dir { ($SPEC_DIR) = @_; return }    # for tests
 
@@ -68,6 +68,22 @@ sub line_of {
 
 sub boot_id { return line_of('/proc/sys/kernel/random/boot_id') }
 
+# Returns a connection to a Unix socket; undefined if nothing listens there.
+sub connect_to {
+    my ($path, $flags) = @_;
+    socket my $socket, $AF_UNIX, $SOCK_STREAM | ($flags // 0), 0 or return;
+    connect $socket, pack 'S Z108', $AF_UNIX, $path or return;
+    return $socket;
+}
+
+# Waits until one of the files is readable. Returns false after the time, and after a signal.
+sub can_read {
+    my ($seconds, @files) = @_;
+    my $bits = '';
+    vec($bits, fileno $_, 1) = 1 for @files;
+    return select($bits, undef, undef, $seconds) > 0;
+}
+
 sub new {
     my ($class) = @_;
     return bless {
@@ -76,6 +92,7 @@ sub new {
         error => '',
         spec => {},
         children => {},
+        waiting => [],
         terminating => 0,
         stop_at => undef,
     }, $class;
@@ -83,7 +100,8 @@ sub new {
 
 sub say_log {
     my ($self, $message) = @_;
-    printf "%s %s: %s\n", POSIX::strftime('%Y-%m-%dT%H:%M:%SZ', gmtime), $self->{role}, $message;
+    my ($second, $minute, $hour, $day, $month, $year) = gmtime;
+    printf "%d-%02d-%02dT%02d:%02d:%02dZ %s: %s\n", $year + 1900, $month + 1, $day, $hour, $minute, $second, $self->{role}, $message;
     return;
 }
 
@@ -149,7 +167,7 @@ sub spawn {
     my $pid = fork // die "cannot start $command[0]: $!\n";
     if ($pid == 0) {
         $SIG{$_} = 'DEFAULT' for qw(TERM INT PIPE CHLD);
-        exec { $command[0] } @command or POSIX::_exit(127);
+        exec { $command[0] } @command or exit 127;
     }
     return $pid;
 }
@@ -157,7 +175,7 @@ sub spawn {
 # Returns true if the child has exited, and then sets $self->{exit_text}.
 sub reaped {
     my ($self, $pid) = @_;
-    my $got = waitpid $pid, WNOHANG;
+    my $got = waitpid $pid, $WNOHANG;
     return 0 if $got == 0;
     $self->{exit_text} = $got < 0 ? 'unknown exit code' : $? & 127 ? 'signal ' . ($? & 127) : 'exit ' . ($? >> 8);
     return 1;
@@ -179,9 +197,9 @@ sub end_child {
 
 # After a downgrade and an upgrade, somebody can start a second container with the same directory. It must not take the socket.
 sub has_twin {
-    my $socket = IO::Socket::UNIX->new(Type => SOCK_STREAM, Peer => "$SPEC_DIR/ctl", Timeout => 1) or return 0;
+    my $socket = connect_to("$SPEC_DIR/ctl", $SOCK_NONBLOCK) or return 0;
     syswrite $socket, "status\n";
-    return IO::Select->new($socket)->can_read(1) && sysread $socket, my $answer, 1;
+    return can_read(1, $socket) && sysread $socket, my $answer, 1;
 }
 
 sub open_control {
@@ -189,10 +207,10 @@ sub open_control {
     my $path = "$SPEC_DIR/ctl";
     unlink $path;
     my $old = umask 0177;
-    my $socket = IO::Socket::UNIX->new(Type => SOCK_STREAM, Local => $path, Listen => 64)
-        or die "cannot listen on $path: $!\n";
+    my $socket;
+    my $is_bound = socket($socket, $AF_UNIX, $SOCK_STREAM | $SOCK_NONBLOCK, 0) && bind($socket, pack 'S Z108', $AF_UNIX, $path);
     umask $old;
-    $socket->blocking(0);
+    $is_bound and listen $socket, 64 or die "cannot listen on $path: $!\n";
     $self->{control_inode} = (lstat $path)[1];
     return $socket;
 }
@@ -206,15 +224,13 @@ sub has_lost_control {
 sub answer {
     my ($self, $client) = @_;
     my $command = '';
-    my $select = IO::Select->new($client);
     my $deadline = now() + 1;
     while ($command !~ /\n/ && length $command < $MAX_COMMAND_BYTES) {
         my $left = $deadline - now();
         last if $left <= 0;
-        # can_read also returns false after a signal, for example of a child that has exited.
-        next if !$select->can_read($left);
+        next if !can_read($left, $client);
         my $read = sysread $client, $command, $MAX_COMMAND_BYTES, length $command;
-        last if !$read && (defined $read || $! != EINTR);
+        last if !$read && (defined $read || $! != $EINTR);
     }
     chomp $command;
     if ($command =~ s/\Ahold\b ?//) {
@@ -223,6 +239,10 @@ sub answer {
     }
     if ($command =~ /\A(?:write|sync)\b/) {
         $self->try_disk($client, split / /, $command);
+        return;
+    }
+    if ($command eq 'wait') {
+        push @{ $self->{waiting} }, { client => $client, until => now() + $WAIT_SECONDS };
         return;
     }
     if ($command eq 'reload') {
@@ -241,12 +261,27 @@ sub answer {
         syswrite $client, json({ error => 'unknown command' }) . "\n";
         return;
     }
+    $self->tell_status($client);
+    return;
+}
+
+sub answer_waiting {
+    my ($self) = @_;
+    my $waiting = $self->{waiting};
+    $self->tell_status(shift(@{$waiting})->{client})
+        while @{$waiting} && ($self->{state} ne 'starting' || now() >= $waiting->[0]{until});
+    return;
+}
+
+sub tell_status {
+    my ($self, $client) = @_;
     my %status = (
         role => $self->{role},
         state => $self->{state},
         error => $self->{error},
         generation => $self->{spec}{generation} // '',
         image => $ENV{OPENEBS_IMAGE},
+        waits => 'yes',
         holding => $self->is_holding ? 'yes' : 'no',
         $self->status,
     );
@@ -272,7 +307,7 @@ sub run_mounter {
     return if !$self->is_new_child($name);
     $SIG{$_} = 'DEFAULT' for qw(TERM INT PIPE CHLD);
     open STDIN, '<&', $client and open STDOUT, '>&', $client and exec {$MOUNTER} $MOUNTER, @arguments;
-    POSIX::_exit(127);
+    exit 127;
 }
 
 sub is_holding { my ($self) = @_; return $self->is_running('hold') }
@@ -287,7 +322,7 @@ sub try_disk {
     return if !$self->is_new_child($how);
     $self->write_to_disk($how);
     syswrite $client, "0 \n";
-    POSIX::_exit(0);
+    exit 0;
 }
 
 sub write_to_disk { return }
@@ -346,19 +381,18 @@ sub run {
     while (1) {
         # The plugin reaches this role only through the control socket. So this creates it again if it is lost.
         $control = eval { $self->open_control } // $control if $self->has_lost_control;
-        IO::Select->new($control, $self->inputs)->can_read($self->{has_signal} ? 0 : $self->pause_seconds);
-        if (my $client = $control->accept) {
+        can_read($self->{has_signal} ? 0 : $self->pause_seconds, $control, $self->inputs);
+        if (accept my $client, $control) {
             # The last tick may be seconds old, and the answer must be true now.
             $self->try_tick if $self->{state} eq 'ready';
-            $client->blocking(1);
             $self->answer($client);
-            close $client;
         }
         if ($self->{terminating} && !defined $self->{stop_at}) {
             $self->{stop_at} = now() + ($self->{spec}{drain} // 90);
             $self->set_state('draining');
         }
         $self->try_tick;
+        $self->answer_waiting;
         next if !defined $self->{stop_at};
         if ($self->drained) {
             $self->say_log('drained');

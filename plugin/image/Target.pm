@@ -30,6 +30,7 @@ use strict;
 use warnings;
 use parent -norequire, 'Role';
 use Role qw(boot_id line_of now nap);
+use Config;
 use Fcntl qw(:flock F_SETFD);
 use IO::Handle;
 use Socket qw(AF_INET AF_INET6 inet_pton);
@@ -240,7 +241,7 @@ sub watch_file {
     my ($self) = @_;
     $self->{watch} = undef;
     return if $self->{spec}{thick};
-    my ($init, $add) = @{ $INOTIFY{ (POSIX::uname())[4] } // return };
+    my ($init, $add) = @{ $INOTIFY{ (split /-/, $Config{archname})[0] } // return };
     my ($watch, @spare) = map { IO::Handle->new_from_fd(syscall($init, $INOTIFY_FLAGS), 'r') // () } 0 .. $SPARE_INSTANCES;
     return if @spare < $SPARE_INSTANCES;
     my $path = '/proc/self/fd/' . fileno $self->{data};

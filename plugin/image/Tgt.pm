@@ -5,7 +5,7 @@ package Tgt;
 # (1.0.85), in the host's byte order.
 use strict;
 use warnings;
-use IO::Socket::UNIX;
+use Role qw(connect_to);
 
 my %MODE = (system => 0, target => 1, device => 2, portal => 3, lld => 4, session => 5, connection => 6, account => 7);
 my %OP = (new => 0, delete => 1, show => 2, bind => 3, unbind => 4, update => 5);
@@ -23,7 +23,7 @@ sub new { my ($class, $path) = @_; return bless { path => $path }, $class }
 
 sub alive {
     my ($self) = @_;
-    return defined IO::Socket::UNIX->new(Type => SOCK_STREAM, Peer => $self->{path});
+    return defined scalar connect_to($self->{path});
 }
 
 # Returns the text of a `show` request. Dies with tgtd's error.
@@ -34,8 +34,7 @@ sub call {
     my $request = pack 'l l Z64 L l Q Q L L L L L L',
         $MODE{$mode}, $OP{$op}, 'iscsi', $length, $with{tid} // 1, $with{sid} // 0, $with{lun} // 0, $with{cid} // 0,
         0, 0, $with{outgoing} // 0, 0, $with{force} // 0;
-    my $socket = IO::Socket::UNIX->new(Type => SOCK_STREAM, Peer => $self->{path})
-        or die "tgtd does not answer: $!\n";
+    my $socket = connect_to($self->{path}) or die "tgtd does not answer: $!\n";
     my $all = $request . $text;
     syswrite($socket, $all) == length $all or die "tgtd accepted only part of a request\n";
     my $answer = '';

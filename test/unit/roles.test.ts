@@ -223,6 +223,7 @@ describe('the roles', () => {
 
   it('report etcd as ready when it has a log, not when its port is open', () => {
     const program = `
+      use IO::Socket::INET;
       my $port = IO::Socket::INET->new(LocalAddr => '127.0.0.1', Listen => 1);
       my $role = EtcdMember->new;
       my $log = 0;
@@ -242,6 +243,7 @@ describe('the roles', () => {
 
   it('say why etcd has stopped if another program uses its port', () => {
     const program = `
+      use IO::Socket::INET;
       my $other = IO::Socket::INET->new(LocalAddr => '127.0.0.1', Listen => 1);
       my $port = $other->sockport;
       my $role = EtcdMember->new;

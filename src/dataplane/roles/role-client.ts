@@ -1,8 +1,10 @@
 /** The directory that a role container gets as /spec, with the socket on which it answers, also while the engine does not. */
 import { createHash } from 'node:crypto';
-import { mkdir, readdir, readFile, rm, stat } from 'node:fs/promises';
+import { readFile } from 'node:fs';
+import { mkdir, readdir, rm } from 'node:fs/promises';
 import net from 'node:net';
 import path from 'node:path';
+import { promisify } from 'node:util';
 import { z } from 'zod';
 import type { Ctx } from '../../context.js';
 import { AppError, hasCode } from '../../errors.js';
@@ -80,10 +82,9 @@ async function readSpec(directory: string): Promise<Map<string, string> | null> 
 
 async function readSecrets(directory: string): Promise<Map<string, string>> {
   const files = new Map<string, string>();
-  for (const name of await readdir(directory)) {
-    const file = path.join(directory, name);
-    if (!NOT_SECRETS.has(name) && (await stat(file).catch(() => null))?.isFile() === true)
-      files.set(name, (await readText(file)) ?? '');
+  for (const entry of await readdir(directory, { withFileTypes: true })) {
+    if (!NOT_SECRETS.has(entry.name) && entry.isFile())
+      files.set(entry.name, (await readText(path.join(directory, entry.name))) ?? '');
   }
   return files;
 }
@@ -93,9 +94,12 @@ function sumOf(text: string, files: ReadonlyMap<string, string>): string {
   return createHash('sha256').update(JSON.stringify(all)).digest('hex').slice(0, 16);
 }
 
+/** Takes half the processor time of the function in node:fs/promises, and each mount reads dozens of these files. */
+const readSmallFile = promisify(readFile);
+
 /** Null if the file does not exist. @throws `internal` if it is unreadable */
 async function readText(file: string): Promise<string | null> {
-  return readFile(file, 'utf8').catch((reason: unknown) => {
+  return readSmallFile(file, 'utf8').catch((reason: unknown) => {
     if ((reason as NodeJS.ErrnoException).code === 'ENOENT') return null;
     throw AppError.from(reason, 'internal', `cannot read ${file}`);
   });
@@ -149,6 +153,8 @@ const roleStatus = z.looseObject({
   device: z.string().nullish(),
   /** Initiator: `yes` while it mounts or unmounts the file system. */
   holding: z.string().optional(),
+  /** `yes` if it knows the command `wait`: roles of older images do not. */
+  waits: z.string().optional(),
 });
 export type RoleStatus = z.infer<typeof roleStatus>;
 
@@ -166,7 +172,7 @@ const MAX_ANSWER_BYTES = 65_536;
 export async function askRole(
   ctx: Ctx,
   directory: string,
-  command: 'status' | 'reload' | 'abandon' | 'end',
+  command: 'status' | 'wait' | 'reload' | 'abandon' | 'end',
 ): Promise<RoleStatus | null> {
   const socketPath = path.join(directory, 'ctl');
   const socket = net.connect(socketPath).setEncoding('utf8');
@@ -191,17 +197,21 @@ export async function askRole(
   }
 }
 
-async function readAnswer(socket: net.Socket, socketPath: string): Promise<string> {
-  let answer = '';
-  for await (const chunk of socket) {
-    answer += String(chunk);
-    if (answer.length > MAX_ANSWER_BYTES)
-      throw new AppError(
-        'internal',
-        `the answer from ${socketPath} exceeds ${String(MAX_ANSWER_BYTES)} bytes`,
-      );
-  }
-  return answer;
+/** Returns the first line; empty if the connection ends without one. */
+function readAnswer(socket: net.Socket, socketPath: string): Promise<string> {
+  return new Promise((resolve, reject) => {
+    let answer = '';
+    socket.on('data', (part: string) => {
+      answer += part;
+      if (answer.length > MAX_ANSWER_BYTES) {
+        const text = `the answer from ${socketPath} exceeds ${String(MAX_ANSWER_BYTES)} bytes`;
+        reject(new AppError('internal', text));
+      } else if (answer.endsWith('\n')) resolve(answer);
+    });
+    socket.on('error', reject).on('close', () => {
+      resolve(answer);
+    });
+  });
 }
 
 /**

@@ -233,19 +233,25 @@ async function waitReady(
   let last: RoleStatus | null = null;
   let answeredAt = performance.now();
   let errorAt = Infinity;
+  let command: 'status' | 'wait' = 'status';
   while (!ctx.signal.aborted && performance.now() - errorAt < ERROR_PATIENCE_MS) {
     if (performance.now() - answeredAt > goneMs) return null;
-    const status = await askRole(ctx, directory, 'status').catch(ignoreAfterAbort(ctx));
+    const status: RoleStatus | null = await askRole(ctx, directory, command).catch(ignoreAfterAbort(ctx));
+    command = nextCommand(status);
     if (status) {
       if (isReadyAt(status, generation)) return status;
       last = status;
       answeredAt = performance.now();
       if (status.state === 'error') errorAt = Math.min(errorAt, answeredAt);
     }
-    await sleep(Math.min(POLL_MS * starting, MAX_POLL_MS), ctx.signal);
+    if (command === 'status') await sleep(Math.min(POLL_MS * starting, MAX_POLL_MS), ctx.signal);
   }
   const code = ctx.signal.aborted ? 'deadline_exceeded' : 'unavailable';
   throw new AppError(code, `${path.basename(directory)} ${whyNotReady(last)}`);
+}
+
+function nextCommand(status: RoleStatus | null): 'wait' | 'status' {
+  return status?.state === 'starting' && status.waits === 'yes' ? 'wait' : 'status';
 }
 
 /** Ignores errors after the caller's time is over: the role's last status explains more than the aborted request. */
