@@ -61,6 +61,11 @@ const RECHECK_MS = 40;
 
 const ABSENT: Device = { kind: 'iscsi', state: 'absent', path: null, epoch: null, isFor: () => false };
 
+const NO_TARGET: TargetObservation = {
+  ...{ present: false, generation: null, settings: new Map(), status: null, asleep: 'no' },
+  ...{ backingBytes: null, lostAccount: null, lastAccount: '' },
+};
+
 export class Observer {
   readonly #deps: VolumeDeps;
   /** Volume id -> since when its device is unavailable, by the monotonic clock. Until it works, is gone, or is mounted. */
@@ -75,13 +80,15 @@ export class Observer {
 
   /** Null: there is no such volume. */
   async observe(ctx: Ctx, name: string, options: ConvergeOptions): Promise<ConvergeSituation | null> {
-    const { targets, access, fileSystems, paths, records } = this.#deps;
+    const { targets, access, fileSystems, node, paths, records } = this.#deps;
     const volume = records.volume(name);
     if (!volume) return null;
     // Only ready volumes can be attached.
     const isNew = volume.status === 'creating';
+    const hosts = records.storedOn(volume);
+    const isElsewhere = hosts.length > 0 && !hosts.includes(node);
     const [target, device, mount] = await Promise.all([
-      targets.observe(ctx, volume.pool, volume.id),
+      isElsewhere ? NO_TARGET : targets.observe(ctx, volume.pool, volume.id),
       isNew ? ABSENT : access.observe(ctx, volume.id),
       isNew ? null : fileSystems.observe(paths.mountpoint(volume.id)),
     ]);
@@ -136,7 +143,7 @@ export class Observer {
     const { id } = wanted.volume;
     const isAbsent = device.state === 'absent';
     if (wanted.mounted || isAbsent) this.#unavailableSince.delete(id);
-    if (wanted.mounted) return false;
+    if (wanted.mounted || (isAbsent && !wanted.isUsedHere)) return false;
     // A direct device may be detached even while the engine stops: attaching it again needs neither the engine nor etcd.
     if (device.kind === 'direct' && !isAbsent) return true;
     if (isAbsent || detachNow === true) return engine.answers(ctx);
