@@ -46,6 +46,8 @@ const objectDefaults = {
    * How long to wait after the first hint about an object before inspecting it. Further hints during this time have no effect.
    */
   debounceMs: 50,
+  /** The same for hints that come while a container waits for its volumes (`canWait`). */
+  lateDebounceMs: 2000,
   /** Maximum number of parallel queries. */
   sideBySide: 8,
   /** A query that has waited this long for the engine no longer counts as one of them. */
@@ -75,6 +77,8 @@ interface Query extends Affected {
   digest: string | null;
   /** Requested, but not begun. */
   isDue: boolean;
+  /** Only hints that can wait have requested it. */
+  canWait?: boolean;
   /** A volume, or a target that is asleep. A host can have hundreds, and they rarely change without an event. */
   isDormant?: boolean;
   /** Number of failures since the last success. */
@@ -127,7 +131,8 @@ export class ObservedObjects {
       if (item.kind === 'event') this.#hear(item.event);
       // The engine repeats the events since a silent connection was replaced.
       else if (item.gap.reason !== 'renewed') this.#requestLists();
-      for (const affected of item.kind === 'gap' ? [] : affectedBy(item.event)) this.request(affected);
+      if (item.kind === 'event')
+        for (const affected of affectedBy(item.event)) this.request(affected, canWait(item.event, affected));
     });
     let round = 0;
     this.#timer = setInterval(() => {
@@ -136,15 +141,16 @@ export class ObservedObjects {
   }
 
   /** Queries the engine soon. Also for changes that cause no event. */
-  request(affected: Affected): void {
+  request(affected: Affected, canWait = false): void {
     const query = this.#queryOf(affected);
     if (this.#closing.signal.aborted) return;
-    if (query.isDue) {
+    if (query.isDue && (canWait || query.canWait !== true)) {
       const place = this.#ready.indexOf(query);
       if (place >= 0) this.#ready.push(...this.#ready.splice(place, 1));
       return;
     }
     query.isDue = true;
+    query.canWait = canWait;
     // `#finish` continues: queries of one object never overlap, so its changes are reported in order.
     if (!this.#running.has(query)) this.#beginSoon(query);
   }
@@ -226,13 +232,15 @@ export class ObservedObjects {
   }
 
   #beginSoon(query: Query): void {
+    const { debounceMs, lateDebounceMs } = this.#limits;
     clearTimeout(query.timer);
     query.timer = setTimeout(
       () => {
+        query.canWait = false;
         this.#ready.push(query);
         this.#begin();
       },
-      query.id === null ? 0 : this.#limits.debounceMs,
+      query.id === null ? 0 : query.canWait === true ? lateDebounceMs : debounceMs,
     ).unref();
   }
 
@@ -449,6 +457,15 @@ function affectedBy(event: DockerEvent): Affected[] {
   const involved: Affected[] = container === '' ? [] : [{ kind: 'container', id: container }];
   const id = namesOneObject(event, kind) ? event.actorId : null;
   return [{ kind, id }, ...involved];
+}
+
+/** True for what happens while a container waits for its volumes: an inspection at once would take processor time from that. */
+function canWait(event: DockerEvent, { kind }: Affected): boolean {
+  if (event.type === 'volume') return kind === 'volume' && event.action === 'mount';
+  // The event for the start of the container follows.
+  if (event.type === 'network') return event.action === 'connect' && event.attributes['name'] === 'host';
+  const isStarting = ['create', 'start'].includes(event.action);
+  return isStarting && event.attributes['openebs.role'] === 'initiator';
 }
 
 function namesOneObject(event: DockerEvent, kind: ObjectKind): boolean {

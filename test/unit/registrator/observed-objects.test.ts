@@ -49,7 +49,7 @@ const settled = () =>
     expect(observed.stats().pending).toBe(0);
   });
 
-function start(): void {
+function start(lateDebounceMs = 5): void {
   const logged = createLogLines();
   logLines = logged.lines;
   observed = new ObservedObjects({
@@ -62,7 +62,7 @@ function start(): void {
       },
     },
     onChange: (...change) => onChange(...change),
-    limits: { debounceMs: 5, retryMinMs: 5, retryMaxMs: 20, slowMs: 20 },
+    limits: { debounceMs: 5, lateDebounceMs, retryMinMs: 5, retryMaxMs: 20, slowMs: 20 },
   });
   observed.start();
 }
@@ -105,6 +105,23 @@ describe('the observed objects of an engine', () => {
       'volume v {"Name":"v"}',
     ]);
     expect(observed.stats().known).toEqual({ container: 1, volume: 1, daemon: 1 });
+  });
+
+  it('are inspected later while volumes are being attached, unless another event follows', async () => {
+    await observed.close();
+    start(600_000);
+    await begin();
+    engine.set('container initiator', { Id: 'initiator' }).set('container user', { Id: 'user' });
+    const role = { 'openebs.role': 'initiator' };
+    emit(
+      event('container', 'create', 'initiator', role),
+      event('network', 'connect', 'n', { name: 'host', container: 'initiator' }),
+      event('container', 'start', 'initiator', role),
+      event('volume', 'mount', 'v', { container: 'user' }),
+    );
+    await expect.poll(() => inspections).toEqual(['container user']);
+    emit(event('container', 'die', 'initiator', role));
+    await expect.poll(() => inspections).toEqual(['container user', 'container initiator']);
   });
 
   it('are reported when they are created, changed and removed, with one inspection for events that arrive together', async () => {
