@@ -7,7 +7,6 @@ import { actionName, routineActions, type StreamItem } from '../../docker/docker
 import { AppError } from '../../errors.js';
 import { attempt } from '../../lib/attempt.js';
 import { eachOf } from '../../lib/each-of.js';
-import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import { unlessAborted } from '../../lib/sleep.js';
 import type { VolumeRecord } from '../../state/records.js';
 import { recordAdmission, recordDirectAttachment } from '../converge/attach.js';
@@ -18,6 +17,7 @@ import type { ServiceDeps } from '../deps.js';
 import { isCopyOfNode } from '../volume-errors.js';
 import { DataFiles } from './data-files.js';
 import { removeOrphans } from './orphans.js';
+import { SleepTimers } from './sleep-timers.js';
 
 const UNMOUNT_MS = 2000;
 /** Short, because a mount may wait for the volume's lock, and needs no etcd. */
@@ -30,8 +30,6 @@ const RECORD_MS = 1000;
 const IDLE_MS: Readonly<Record<VolumeRecord['fs'], number>> = { ext4: 10_000, xfs: 40_000, btrfs: 40_000 };
 /** A stuck volume blocks only one of these slots until its timeout. */
 const RECONCILED_AT_ONCE = 4;
-/** Timers cannot wait for weeks. The regular check finds such a target. */
-const MAX_TIMER_MS = 2 ** 31 - 1;
 
 /** While the engine starts, only urgent volumes are handled (`#isUrgent`). */
 type Which = 'all' | 'urgent';
@@ -42,12 +40,8 @@ type Users = 'counted' | 'uncertain' | 'unknown';
 export class Upkeep {
   readonly #deps: ServiceDeps;
   readonly #files: DataFiles;
-  /** Volume name -> timer that puts its target to sleep. */
-  readonly #sleepTimers = new Map<string, NodeJS.Timeout>();
-  /** One volume at a time waits for that, so that mounts of the others do not. */
-  readonly #sleepTurns = new KeyedMutex();
-  /** That of `follow`. */
-  #life: Ctx | null = null;
+  /** Null until `follow`. */
+  #sleepTimers: SleepTimers | null = null;
   #passes = 0;
   /** Names of the volumes whose check waits for their lock. */
   readonly #waiting = new Set<string>();
@@ -119,7 +113,9 @@ export class Upkeep {
   /** Applies changes of the records at once, without waiting for the timer. */
   follow(ctx: Ctx, hasEngineStarted: () => boolean = () => true): void {
     const { records, access, work } = this.#deps;
-    this.#life = ctx;
+    this.#sleepTimers = new SleepTimers(ctx.signal, (name) =>
+      this.#reconcileNamed(ctx, name, new Set(), 'all'),
+    );
     work.afterCall = (name) => {
       work.changes.note(name);
       void this.#files.guard(ctx, name);
@@ -178,19 +174,7 @@ export class Upkeep {
 
   /** Watches the volume's files, and sets the time at which its target falls asleep. */
   #followVolume(volume: VolumeRecord): void {
-    const { name, id } = volume;
-    const [ctx, inMs] = [this.#life, this.#deps.converger.idle.sleepsInMs(id)];
-    clearTimeout(this.#sleepTimers.get(name));
-    this.#sleepTimers.delete(name);
-    // If the time is over, something has prevented the sleep: the regular check retries.
-    if (ctx !== null && inMs > 0 && inMs < MAX_TIMER_MS) {
-      const fallAsleep = () => {
-        this.#sleepTimers.delete(name);
-        const turn = () => this.#reconcileNamed(ctx, name, new Set(), 'all');
-        this.#sleepTurns.run('', ctx.signal, turn).catch(() => undefined);
-      };
-      this.#sleepTimers.set(name, setTimeout(fallAsleep, inMs + 1).unref());
-    }
+    this.#sleepTimers?.set(volume.name, this.#deps.converger.idle.sleepsInMs(volume.id));
     void this.#files.watch(volume);
   }
 
