@@ -261,6 +261,8 @@ function configurationOf(
     'auto-compaction-retention': '5m',
     // In nanoseconds. The log has each write before it is acknowledged, so the database need not follow ten times a second.
     'backend-batch-interval': 1e9,
+    // etcd keeps each write since its last snapshot in memory. This is the default of version 3.6; that of 3.5 is ten times as much.
+    'snapshot-count': 10_000,
     'quota-backend-bytes': QUOTA_BYTES,
     'log-level': 'warn',
   };
