@@ -125,28 +125,41 @@ export const faults: readonly Fault[] = [
   { name: 'power lost', weight: 2, run: (host) => host.reboot() },
   {
     name: 'target killed',
+    remote: true,
     weight: 2,
     unnoticed: true,
     run: async (host, volume) => killMain(host, await role(host, volume, 'target')),
   },
   {
     name: 'target removed',
+    remote: true,
     weight: 2,
     unnoticed: true,
     run: async (host, volume) => host.ok('rm', '-f', await role(host, volume, 'target')),
   },
   {
     name: 'target restarted',
+    remote: true,
     weight: 1,
     unnoticed: true,
     run: async (host, volume) => await host.ok('restart', '-t', '1', await role(host, volume, 'target')),
   },
   {
     name: 'target paused',
+    remote: true,
     weight: 2,
     unnoticed: true,
     run: async (host, volume, random) =>
       pause(host, await role(host, volume, 'target'), 2000 + random.below(18_000)),
+  },
+  {
+    name: 'keeper removed, and a container restarted',
+    weight: 2,
+    async run(host, volume) {
+      // There is none in the first seconds.
+      await host.docker('rm', '-f', 'openebs-keeper');
+      await host.ok('restart', volume);
+    },
   },
   {
     name: 'initiator killed',
