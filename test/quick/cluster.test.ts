@@ -10,7 +10,17 @@ import type { LabHost } from '../support/lab.js';
 import { repository } from '../support/lab-seed.js';
 import { blockOf } from '../support/pages.js';
 import { serversByRule, type TraefikDocument } from '../support/routes.js';
-import { createVolume, inside, runOn, startIdle, startProductHost, tryOn } from '../support/product.js';
+import {
+  createVolume,
+  inside,
+  recordsOf,
+  runOn,
+  startIdle,
+  startProductHost,
+  statusOf,
+  tryOn,
+} from '../support/product.js';
+import { ASLEEP, targetsOf, untilAsleep } from '../support/sleep.js';
 
 let hosts: LabHost[] = [];
 let a: LabHost;
@@ -21,11 +31,12 @@ beforeAll(async () => {
   hosts = [];
   // Which volumes can be removed must not depend on what the registrator does.
   const settings = { ...GRACE, FAILOVER_AFTER: '5s', POLICIES: 'services' };
+  const sleepy = { CLUSTER_API: 'off', VSM_IDLE: '1s', POLICIES: 'services,vsm' };
   for (const name of ['one', 'two', 'three'])
     hosts.push(
       await startProductHost(
         { name, bootScript: withCli() },
-        { ...settings, CLUSTER_API: name === 'three' ? 'off' : 'on' },
+        { ...settings, ...(name === 'three' ? sleepy : { CLUSTER_API: 'on' }) },
       ),
     );
   [a, b, c] = hosts as [LabHost, LabHost, LabHost];
@@ -51,6 +62,41 @@ test('hosts join a cluster with the token that cluster init prints, and then use
   expect([refused.code, refused.stderr]).toEqual([1, expect.stringContaining('with 2 other host(s)')]);
   await runOn(c, 'db', 'echo word > /data/word');
   expect(await runOn(b, 'db', 'cat /data/word')).toBe('word');
+});
+
+const untilRegistered = (state: string) =>
+  waitFor(`the policy vsm says ${state}`, async () => {
+    const [entry] = await recordsOf(b, '/openebs/vsms/one');
+    return (entry?.value as { state: string } | undefined)?.state === state;
+  });
+
+test('a VSM sleeps, also while its own host uses the volume, and all places say so', async () => {
+  for (const name of ['one', 'two']) await createVolume(c, name, { size: '100M' });
+  await startIdle(c, 'user', 'one');
+  await untilAsleep(c, 'one', 'two');
+  await inside(c, 'user', 'echo kept > /data/file');
+  await c.ok('restart', '-t', '0', 'user');
+  expect(await targetsOf(c, 'one')).toBe('openebs-target-asleep created');
+  await waitFor('the other host knows it', async () => (await statusOf(b, 'one')).vsm === ASLEEP);
+  expect((await openebs(c, 'status')).stdout).toMatch(/\d VSMs asleep until another host needs them/);
+  await untilRegistered('asleep');
+  await c.ok('rm', '-f', 'user');
+});
+
+test('the mount of another host wakes it, also after a prune, and that is no repair', async () => {
+  const binds = ['-v', 'one:/one', '-v', 'two:/two'];
+  await b.ok('run', '-d', '--name', 'user', '--network', 'none', ...binds, 'lab');
+  expect(await inside(b, 'user', 'cat /one/file')).toBe('kept');
+  expect(await targetsOf(c, 'one')).toBe('openebs-target running');
+  expect((await statusOf(b, 'one')).vsm).toBe('awake');
+  await untilRegistered('ready');
+  await b.ok('rm', '-f', 'user');
+  await untilAsleep(c, 'one', 'two');
+  await c.ok('container', 'prune', '-f');
+  expect(await targetsOf(c, 'one')).toBe('');
+  expect(await runOn(b, 'one', 'cat /data/file')).toBe('kept');
+  expect(await statusOf(c, 'one')).toMatchObject({ repaired: '', error: '' });
+  await c.ok('volume', 'rm', 'one', 'two');
 });
 
 test('docker commands on one host work for the containers of all hosts that allow it', async () => {
