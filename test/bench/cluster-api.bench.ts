@@ -24,6 +24,7 @@ import type { AskingHost } from './cluster-api-process.js';
 import { inspectionOf } from './fake-containers.js';
 import { rssMb } from './registrator-process.js';
 import { atLeast, atMost, median, report, sized, timedMs } from './table.js';
+import { nodeOptions } from './node-options.js';
 
 const HOSTS = 10;
 /** On each host. */
@@ -73,10 +74,8 @@ async function startCluster(engines: readonly string[]) {
   const settings: AskingHost = {
     ...{ certificates: certificatesFolder, engineSocket: engines[0] ?? '', hostSockets, ports, socketPath },
   };
-  // As in config.json.
-  const flags = ['--max-semi-space-size=1', '--max-old-space-size=512'];
   const program = ['--import', import.meta.resolve('tsx'), resolve('test/bench/cluster-api-process.ts')];
-  const child = spawn(process.execPath, [...flags, ...program, JSON.stringify(settings)], {
+  const child = spawn(process.execPath, [...nodeOptions, ...program, JSON.stringify(settings)], {
     stdio: ['ignore', 'inherit', 'inherit'],
     env: { ...process.env, MALLOC_ARENA_MAX: '2' },
   });

@@ -7,6 +7,7 @@ import { join, resolve } from 'node:path';
 import type { RegistratorStats } from '../../src/registrator/registrator.js';
 import { execOk, waitFor } from '../support/exec.js';
 import { freePort } from '../support/free-ports.js';
+import { nodeOptions } from './node-options.js';
 
 export interface Compiled {
   readonly main: string;
@@ -59,8 +60,7 @@ export async function startRegistrator(
   const child = spawn(
     process.execPath,
     [
-      '--max-semi-space-size=1',
-      '--max-old-space-size=512',
+      ...nodeOptions,
       main,
       'run',
       '--log-level',
