@@ -15,6 +15,7 @@ use Role qw(now);
 my $DATA_DIR = '/data';
 my $RETRY_SECONDS = 1;
 my $QUIT_SECONDS = 10;
+my $LOOPBACK = sprintf '%08X', unpack 'L', pack 'C4', 127, 0, 0, 1;    # as in /proc/net/tcp
 my $LISTEN = '0A';    # state of a listening socket in /proc/net/tcp
 
 sub apply_spec {
@@ -76,7 +77,7 @@ sub tick {
     }
     # An open client port is not enough: etcd opens it before it creates its log, which fails on a full disk.
     return if $self->{state} eq 'ready' || !has_log();
-    $self->set_state('ready') if is_listening($self->{spec}{port}, $self->{spec}{port});
+    $self->set_state('ready') if is_listening($self->{spec}{port}, $self->{spec}{port}, $LOOPBACK);
     return;
 }
 
@@ -95,14 +96,14 @@ sub drained {
     return !is_listening(split /-/, $self->{spec}{after} // '1-0');
 }
 
-# True if a program on this host listens on one of these ports.
+# True if a program on this host listens on one of these ports, at any address or at the given one.
 sub is_listening {
-    my ($first, $last) = @_;
+    my ($first, $last, $address) = @_;
     for my $table ('/proc/net/tcp', '/proc/net/tcp6') {
         open my $file, '<', $table or next;
         while (my $line = <$file>) {
             my (undef, $local, undef, $state) = split ' ', $line;
-            next if $state ne $LISTEN;
+            next if $state ne $LISTEN || (defined $address && $local !~ /\A$address:/);
             my $port = hex((split /:/, $local)[1]);
             return 1 if $port >= $first && $port <= $last;
         }

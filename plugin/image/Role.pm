@@ -386,6 +386,8 @@ sub run {
             # The last tick may be seconds old, and the answer must be true now.
             $self->try_tick if $self->{state} eq 'ready';
             $self->answer($client);
+            # Closes the connection, unless it waits.
+            undef $client;
         }
         if ($self->{terminating} && !defined $self->{stop_at}) {
             $self->{stop_at} = now() + ($self->{spec}{drain} // 90);

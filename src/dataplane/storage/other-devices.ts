@@ -13,8 +13,6 @@ interface LoopFile {
   /** As the program that has made the device saw it. */
   readonly file: string;
   readonly bytes: number;
-  /** The kernel numbers each use of a device. Empty before Linux 5.15. */
-  readonly sequence: string;
 }
 
 const BLOCK_DEVICES = '/sys/block';
@@ -26,9 +24,6 @@ let known: { readonly atMs: number; readonly files: ReadonlyMap<string, LoopFile
   atMs: -Infinity,
   files: new Map(),
 };
-
-/** By `sequence`: the files that devices certainly have. Null: it is on a file system whose program has ended. */
-const identities = new Map<string, string | null>();
 
 /** Size of the devices of `createGuards` (mounter.c). */
 export const GUARD_BYTES = 4096;
@@ -63,48 +58,31 @@ export async function findOtherDevice(
   }: { readonly volumeId: string; readonly identity: string; readonly bytes: number | null },
   isFresh = false,
 ): Promise<string | null> {
-  if (isFresh || performance.now() - known.atMs > VALID_MS) listAgain();
+  if (isFresh || performance.now() - known.atMs > VALID_MS)
+    known = { atMs: performance.now(), files: listFiles() };
   for (const [device, loop] of known.files) {
     // The numbers of the file decide, but they cost a process, which waits if the disk of that file does. The file has any path if it was
     // reached through a link, a bind mount or a container.
     const mayBeIt =
       loop.file.includes(`/${volumeId}/`) || (loop.bytes === bytes && !loop.file.includes(EXPORT));
-    if (mayBeIt && (await identityOf(mounter, device, loop)) === identity) return device;
+    if (!mayBeIt) continue;
+    const found = await mounter.fileOf(device).catch(() => undefined);
+    if (found?.identity === identity) return device;
   }
   return null;
 }
 
-function listAgain(): void {
-  known = { atMs: performance.now(), files: listFiles() };
-  const sequences = new Set([...known.files.values()].map(({ sequence }) => sequence));
-  for (const sequence of identities.keys()) if (!sequences.has(sequence)) identities.delete(sequence);
-}
-
-async function identityOf(mounter: Pick<Mounter, 'fileOf'>, device: string, { sequence }: LoopFile) {
-  if (identities.has(sequence)) return identities.get(sequence);
-  const identity = await mounter.fileOf(device).then(
-    (found) => found.identity,
-    (reason: unknown) => (String(reason).includes('not connected') ? null : undefined),
-  );
-  const isSameUse = sequence !== '' && sequence === read(path.basename(device), 'diskseq');
-  if (identity !== undefined && isSameUse) identities.set(sequence, identity);
-  return identity;
-}
-
 /** By device. Leaves out read-only devices, which do no harm. */
 function listFiles(): ReadonlyMap<string, LoopFile> {
-  const former = known.files;
   const devices = readdirSync(BLOCK_DEVICES).filter((name) => name.startsWith('loop'));
   return new Map(
     devices.flatMap((name): [string, LoopFile][] => {
       // Only devices of the plugin have a size limit (mounter.c).
-      if (read(name, 'loop/sizelimit') !== '0') return [];
-      const [device, sequence] = [`/dev/${name}`, read(name, 'diskseq')];
-      const before = former.get(device);
-      if (before?.sequence === sequence && identities.has(sequence)) return [[device, before]];
-      if (read(name, 'ro') !== '0') return [];
-      const [file, bytes] = [read(name, 'loop/backing_file'), Number(read(name, 'size')) * 512];
-      return [[device, { file, bytes, sequence }]];
+      const isOther = read(name, 'loop/sizelimit') === '0' && read(name, 'ro') === '0';
+      if (!isOther) return [];
+      return [
+        [`/dev/${name}`, { file: read(name, 'loop/backing_file'), bytes: Number(read(name, 'size')) * 512 }],
+      ];
     }),
   );
 }
