@@ -42,8 +42,9 @@ sub apply_spec {
 
 # If this role was killed with SIGKILL, its loop device stays bound for ever to an export that does not exist any more. This
 # detaches the device that is noted in $DEVICE_FILE, but only if no other program has reused it since:
-# - The kernel numbers each use of a loop device (diskseq). The number and the boot must be those of the note.
-# - Linux before 5.15 has no such number: the backing device must be that of the note, or unreadable (ENOTCONN).
+# - The backing device must be that of the note, or unreadable (ENOTCONN).
+# - Since Linux 5.15, the kernel numbers each use of a loop device (diskseq). The number and the boot must be those of the note.
+#   That alone is not enough: some kernels before 6.5 never change the number.
 # - "wanted" in the note: the role was killed before it could note more. The device must be attached to this role's export.
 sub detach_dead_device {
     my ($self, $note) = @_;
@@ -54,9 +55,9 @@ sub detach_dead_device {
     return if ($device // '') !~ m{\A/dev/loop\d+\z} || !defined $noted;
     my $sys = '/sys/block/' . substr $device, 5;
     my $backing = backing_device($device);
+    my $is_same_use = !defined $boot || ($sequence eq line_of("$sys/diskseq") && $boot eq boot_id());
     my $is_ours = $noted eq 'wanted' ? $sequence eq boot_id() && $self->sits_on_export($sys)
-        : defined $boot ? $sequence eq line_of("$sys/diskseq") && $boot eq boot_id()
-        : $backing eq '' || $backing eq $noted;
+        : $is_same_use && ($backing eq '' || $backing eq $noted);
     if ($is_ours && is_bound($sys)) {
         system 'losetup', '--detach', $device;
         $self->say_log("detached $device, which a killed initiator had left behind");

@@ -119,7 +119,7 @@ export async function isDeviceInUse(device: string): Promise<boolean> {
 
 /**
  * The kernel reuses the names of devices at once. Since Linux 5.15, this number (diskseq) differs if a name belongs to a new
- * device. Empty on older kernels, and if there is no such device.
+ * device. Empty on older kernels, and if there is no such device. Some kernels before 6.5 never change it: so an equal number proves nothing.
  */
 export async function sequenceOf(device: string): Promise<string> {
   const text = await readFile(path.join('/sys/block', path.basename(device), 'diskseq'), 'utf8').catch(

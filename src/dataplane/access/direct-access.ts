@@ -154,11 +154,14 @@ class KnownDevices {
     return new Map((await Promise.all(found)).flat());
   }
 
-  /** Without a sequence number, the device has to name the volume. */
+  /** The device has to name the volume. The sequence number alone counts only if the device tells nothing, as on a dead disk. */
   async #isStill({ device, sequence }: KnownDevice, volumeId: string): Promise<boolean> {
     const now = await inspect(device);
     if (now.backing === '' || now.sequence !== sequence) return false;
-    return sequence !== '' || (await this.#identify(device, now.backing)).volumeId === volumeId;
+    if (sequence !== '' && volumeOf(now.backing) === volumeId) return true;
+    const found = await this.#identify(device, now.backing);
+    const isSilent = found.volumeId === undefined && found.identity === undefined;
+    return found.volumeId === volumeId || (isSilent && sequence !== '');
   }
 
   /** Returns no volume for devices of other programs. */

@@ -156,8 +156,8 @@ async function isOnExport(device: string, volumeId: string, boot: string | undef
 
 /**
  * True if the loop device is still the one in the note. The kernel reuses device names and numbers at once, but since Linux
- * 5.15 it gives each use of a device its own number (diskseq). On older kernels, this compares the device number of the backing
- * file's file system, and also accepts an empty number, because the kernel cannot read the number from a dead export.
+ * 5.15 it gives each use of a device its own number (`sequenceOf`). This also compares the device number of the backing
+ * file's file system, and accepts an empty number, because the kernel cannot read the number from a dead export.
  */
 async function isUnchanged(
   ctx: Ctx,
@@ -166,8 +166,8 @@ async function isUnchanged(
 ): Promise<boolean> {
   const sys = path.join('/sys/block', path.basename(device));
   if ((await read(path.join(sys, 'loop/backing_file'))) === null) return false;
-  if (sequence !== undefined)
-    return sequence === (await read(path.join(sys, 'diskseq'))) && boot === (await read(BOOT_ID));
+  const now = [await read(path.join(sys, 'diskseq')), await read(BOOT_ID)];
+  if (sequence !== undefined && (sequence !== now[0] || boot !== now[1])) return false;
   const listed = await runCommand(ctx, 'losetup', ['--noheadings', '--list', '--output', BACKING, device]);
   return listed.code === 0 && ['', backing].includes(listed.stdout.trim());
 }

@@ -5,7 +5,7 @@
  * empty: databases that require an empty directory fail there, and Docker does not copy the image's files into the volume.
  */
 import { constants } from 'node:fs';
-import { lstat, mkdir, open, opendir, rename, rmdir } from 'node:fs/promises';
+import { lstat, mkdir, open, opendir, readFile, rename, rmdir } from 'node:fs/promises';
 import path from 'node:path';
 import type { FileSystem } from '../../config/values.js';
 import type { Ctx } from '../../context.js';
@@ -172,6 +172,9 @@ async function mountDead(
   const handle = await open(device, 'r');
   try {
     if (sequence === '' || sequence !== (await sequenceOf(device)) || !(await isDeviceInUse(device))) return;
+    // The file of an initiator names its volume. After the end of the initiator, its path is `/`.
+    const file = await readFile(path.join('/sys/block', path.basename(device), 'loop/backing_file'), 'utf8');
+    if (!file.includes(path.basename(directory)) && !/^\/\s/.test(file)) return;
     await mkdir(directory, { recursive: true, mode: 0o700 });
     await mounter.mount(ctx, { device, directory, type, options: 'noatime' });
   } finally {

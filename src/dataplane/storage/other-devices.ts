@@ -13,12 +13,14 @@ interface LoopFile {
   /** As the program that has made the device saw it. */
   readonly file: string;
   readonly bytes: number;
+  /** Of its file, once somebody has asked. Undefined if the kernel does not tell. */
+  identity?: Promise<string | undefined>;
 }
 
 const BLOCK_DEVICES = '/sys/block';
 /** Part of the path of an initiator's file (Initiator.pm). */
 const EXPORT = '/lun-';
-/** The check of many volumes reads the list of devices only once. */
+/** The check of many volumes reads the list of devices, and asks for their files, only once. */
 const VALID_MS = 1000;
 let known: { readonly atMs: number; readonly files: ReadonlyMap<string, LoopFile> } = {
   atMs: -Infinity,
@@ -66,8 +68,11 @@ export async function findOtherDevice(
     const mayBeIt =
       loop.file.includes(`/${volumeId}/`) || (loop.bytes === bytes && !loop.file.includes(EXPORT));
     if (!mayBeIt) continue;
-    const found = await mounter.fileOf(device).catch(() => undefined);
-    if (found?.identity === identity) return device;
+    loop.identity ??= mounter.fileOf(device).then(
+      (found) => found.identity,
+      () => undefined,
+    );
+    if ((await loop.identity) === identity) return device;
   }
   return null;
 }

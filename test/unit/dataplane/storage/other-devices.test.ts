@@ -2,7 +2,7 @@
 import { execFileSync } from 'node:child_process';
 import { mkdtempSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { basename, join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { findOtherDevice } from '../../../../src/dataplane/storage/other-devices.js';
 
@@ -10,7 +10,7 @@ import { findOtherDevice } from '../../../../src/dataplane/storage/other-devices
 const BYTES = 512 * (20_000 + (process.pid % 10_000));
 const losetup = (...args: string[]) => execFileSync('losetup', args, { encoding: 'utf8' }).trim();
 
-it('asks once for the file of each use of a device, and again after a failure', async () => {
+it('finds a device that somebody has used again for the data file', async () => {
   const directory = mkdtempSync(join(tmpdir(), 'devices-'));
   const attach = (name: string) => {
     writeFileSync(join(directory, name), '');
@@ -22,16 +22,12 @@ it('asks once for the file of each use of a device, and again after a failure', 
     losetup('--detach', device);
     rmSync(directory, { recursive: true });
   });
-  const answers = [new Error('timeout'), 'other', 'data'];
-  const fileOf = () => {
-    const answer = answers.shift() ?? new Error('too many questions');
-    return typeof answer === 'string' ? Promise.resolve({ identity: answer }) : Promise.reject(answer);
-  };
+  const fileOf = (of: string) =>
+    Promise.resolve({ identity: basename(losetup('--noheadings', '--output', 'BACK-FILE', of)) });
   const find = () => findOtherDevice({ fileOf }, { volumeId: 'v1', identity: 'data', bytes: BYTES }, true);
 
-  for (let round = 0; round < 3; round++) expect(await find()).toBeNull();
-  expect(answers).toEqual(['data']);
+  expect(await find()).toBeNull();
   losetup('--detach', device);
   device = attach('data');
-  for (let round = 0; round < 2; round++) expect(await find()).toBe(device);
+  expect(await find()).toBe(device);
 });
