@@ -7,7 +7,7 @@ import { sleep } from '../lib/sleep.js';
 
 const CHECK_MS = 20_000;
 /** A collection stops the process for a tenth of a second, so it has to be worth it. */
-const GROWTH_BYTES = 3 * 2 ** 20;
+const GROWTH_BYTES = 8 * 2 ** 20;
 /** Share of one processor below which the process counts as idle. */
 const IDLE_SHARE = 0.03;
 
