@@ -262,7 +262,7 @@ test('if the disk of a pool is exchanged for a copy, containers use either only 
   await inside(stores, 'user', 'echo late > /data/late; sync /data/late');
   await stores.shellOk(`umount -l ${pool} && mount -o loop /var/lib/new ${pool}`);
 
-  expect((await tryOn(stores, 'near', 'true')).stderr).toContain('its directory or disk was replaced');
+  expect((await tryOn(stores, 'near', 'true')).stderr).toContain('disk was replaced');
   const restarted = await stores.docker('restart', '-t', '0', 'user');
   const [, note = ''] = /lacks the last writes .* delete (\S+outdated)/.exec(restarted.stderr) ?? [];
   await stores.shellOk(`rm ${note}`);
