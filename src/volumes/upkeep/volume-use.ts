@@ -32,6 +32,7 @@ export interface Use extends Omit<Measured, 'device'> {
   readonly stalledMs: number;
   /** The volume cannot store more, because its pool cannot. */
   readonly isPoolFull: boolean;
+  readonly isStoredHere: boolean;
 }
 
 /** What was measured, and the activity of its device before. */
@@ -98,17 +99,18 @@ export class VolumeUse {
     if (!found) return [];
     const { free, balloon, used, files, device } = found;
     const stalledMs = this.#howLong('stalled', device) ?? 0;
-    const isPoolFull = balloon > FULL_BYTES && this.#isPoolFull(id, pool);
-    return [[id, { volume: name, pool, sizeBytes, free, balloon, used, files, stalledMs, isPoolFull }]];
+    const isStoredHere = this.#deps.records.readableTarget(id)?.node === this.#deps.node;
+    const isPoolFull = balloon > FULL_BYTES && (!isStoredHere || this.#isPoolFull(pool));
+    const space = { sizeBytes, free, balloon, used, files };
+    return [[id, { volume: name, pool, ...space, stalledMs, isPoolFull, isStoredHere }]];
   }
 
   /**
    * Otherwise a volume without free space gets more within a second (balloons.ts). Unknown for the pool of another host: there,
    * the size of the balloon is the only sign.
    */
-  #isPoolFull(id: string, pool: string): boolean {
-    const { records, node } = this.#deps;
-    const disk = records.readableTarget(id)?.node === node ? this.#pools[pool] : undefined;
+  #isPoolFull(pool: string): boolean {
+    const disk = this.#pools[pool];
     return !disk || disk.freeBytes - reserveOf(disk) < 2 * FULL_BYTES * this.#measured.size;
   }
 
@@ -154,14 +156,17 @@ export class VolumeUse {
   }
 }
 
+function stalledText({ volume, pool, isStoredHere }: Use): string {
+  const remedy = isStoredHere
+    ? `check the disk of pool ${pool} (see dmesg). If its file system is frozen, thaw it (fsfreeze -u). When it works again`
+    : 'check the host that stores its data, and the network to it. When both work again';
+  return `reads and writes of volume ${volume} get no answer: ${remedy}, the reads and writes continue automatically`;
+}
+
 /** Null: no problem. The text must not change while the problem lasts, because each change is written into shared state. */
 export function problemOf(use: Use): string | null {
   const { volume, pool, sizeBytes, free, balloon, files, stalledMs, isPoolFull } = use;
-  if (stalledMs >= STALLED_MS)
-    return (
-      `reads and writes of volume ${volume} get no answer: check the host that stores its data, and the ` +
-      'network to it. When both work again, the reads and writes continue automatically'
-    );
+  if (stalledMs >= STALLED_MS) return stalledText(use);
   const isFull = free < Math.min(FULL_BYTES, sizeBytes / 100);
   if (isFull && isPoolFull)
     return `volume ${volume} is full, because pool ${pool} is full: free some space on the disk of the pool`;

@@ -109,7 +109,9 @@ it('reports reads and writes without an answer until one completes', async () =>
   vi.advanceTimersByTime(5000);
   expect(await problem()).toBeNull();
   vi.advanceTimersByTime(5000);
-  expect(await problem()).toContain('reads and writes of volume db get no answer');
+  expect(await problem()).toContain(
+    'reads and writes of volume db get no answer: check the disk of pool default',
+  );
   activity = { ended: '1 2', waiting: 2 };
   expect(await problem()).toBeNull();
 });
