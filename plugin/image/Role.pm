@@ -8,7 +8,7 @@ package Role;
 # The control socket (/spec/ctl) accepts one command per connection and answers with one line of JSON. So the plugin can check
 # whether the role is running even if the Docker engine does not answer.
 #   status   report the state of the role
-#   wait     like status, but while the role is starting, answer only after a second
+#   wait     like status, but answer only when the role is no longer starting, or after a second
 #   reload   read the spec again and apply it, then answer like status
 #   abandon  initiator: stop at once, even if the device is in use, then answer like status
 #   hold     keep the file system of the volume mounted until the connection ends; answers like openebs-mounter (mounter.c)

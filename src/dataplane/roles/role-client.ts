@@ -94,7 +94,7 @@ function sumOf(text: string, files: ReadonlyMap<string, string>): string {
   return createHash('sha256').update(JSON.stringify(all)).digest('hex').slice(0, 16);
 }
 
-/** Takes half the processor time of the function in node:fs/promises, and each mount reads dozens of these files. */
+/** Needs no FileHandle object, unlike the function in node:fs/promises: each mount reads dozens of these files. */
 const readSmallFile = promisify(readFile);
 
 /** Null if the file does not exist. @throws `internal` if it is unreadable */
