@@ -19,19 +19,20 @@ export function nameLostHost(
   let last: Buffer | null = null;
   /** The first bytes of the output tell whether it consists of frames. The last ones can be a part of a frame. */
   let start = '';
-  let hasKnownLength = false;
+  /** The engine may write it in several parts. */
+  let head = '';
   const finish = () => {
     for (const event of events) engine.off(event, finish);
     // Such an answer is complete, or the client notices that it is not.
-    if (!client.writable || hasKnownLength) return;
+    if (!client.writable || /^content-length:/im.test(head)) return;
     const text = last
       ? lastWords(`${collection}${action}`, { start, last, sentence, hasEnded: engine.readableEnded })
       : unavailable(sentence);
     client.write(text);
   };
   engine.on('data', (chunk: Buffer) => {
-    const [head, rest] = splitHead(chunk, last === null);
-    hasKnownLength ||= /^content-length:/im.test(head);
+    let rest: string;
+    [head, rest] = splitHead(head, chunk);
     start = `${start}${rest.slice(0, START_CHARS)}`.slice(0, START_CHARS);
     last = chunk;
   });
@@ -41,11 +42,15 @@ export function nameLostHost(
 /** The size of a chunk, and the beginning of a frame. */
 const START_CHARS = 20;
 
-function splitHead(chunk: Buffer, isFirst: boolean): readonly [head: string, rest: string] {
-  const text = chunk.toString('latin1');
-  if (!isFirst || !text.startsWith('HTTP/')) return ['', text];
-  const end = text.indexOf('\r\n\r\n');
-  return end < 0 ? [text, ''] : [text.slice(0, end), text.slice(end + 4)];
+const END_OF_HEAD = '\r\n\r\n';
+
+/** @param before the part of the head that has arrived so far */
+function splitHead(before: string, chunk: Buffer): readonly [head: string, rest: string] {
+  if (before.endsWith(END_OF_HEAD)) return [before, chunk.toString('latin1', 0, START_CHARS)];
+  const text = `${before}${chunk.toString('latin1')}`;
+  const end = text.indexOf(END_OF_HEAD);
+  if (end < 0) return [text, ''];
+  return [text.slice(0, end + END_OF_HEAD.length), text.slice(end + END_OF_HEAD.length)];
 }
 
 function unavailable(sentence: string): string {
