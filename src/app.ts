@@ -207,6 +207,8 @@ async function startServing(ctx: Ctx, parts: KnownParts, { restart }: AppEnviron
       ...hostProblem(parts, built.hidden.summary()),
     }),
   });
+  // In a cluster, other members may answer.
+  if (parts.isAlone && shared.location.own) service.waitsForEtcd(maintenance.etcdStart);
   ctx.log.info({ node: identity.node, cluster: identity.cluster }, 'started');
   const { requests, view: formation } = clustering;
   const nodeRequests = createNodeRequests(ctx, { node: identity.node, state });

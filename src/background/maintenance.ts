@@ -44,7 +44,7 @@ export interface MaintenanceDeps extends Omit<ReporterDeps, 'etcdCheck' | 'state
   readonly pace?: typeof PACE;
 }
 
-export type Maintenance = ReturnType<typeof startMaintenance>;
+export type Maintenance = Omit<ReturnType<typeof startMaintenance>, 'etcdStart'>;
 
 const PACE = {
   /** From the end of one repair pass to the start of the next. */
@@ -74,8 +74,9 @@ export function startMaintenance(ctx: Ctx, deps: MaintenanceDeps) {
   // Separate loops, so that none waits for another: volumes are repaired from the replica even while etcd is unavailable. The
   // loops run until the signal aborts. Errors after that do not matter.
   const etcdCheck = new InterruptiblePause();
+  const etcdStart = Promise.withResolvers<undefined>();
   const loops = Promise.all([
-    maintainEtcd(ctx, deps, health.attempt, etcdCheck),
+    maintainEtcd(ctx, deps, health.attempt, { early: etcdCheck, passed: etcdStart.resolve }),
     maintainVolumes(ctx, deps, { findings, attempt: health.attempt }),
     checkMounts(ctx, deps, health.attempt),
   ]).catch((err: unknown) => {
@@ -93,6 +94,8 @@ export function startMaintenance(ctx: Ctx, deps: MaintenanceDeps) {
   });
   const timers = startTimers(ctx, deps, reporter);
   return {
+    /** Resolves after the first attempt to start etcd. */
+    etcdStart: etcdStart.promise,
     health: (): HealthReport => ({
       ...hostHealth(health.problems, deps),
       recordsComplete: replica.complete,
@@ -190,7 +193,7 @@ async function maintainEtcd(
   ctx: Ctx,
   deps: MaintenanceDeps,
   attempt: Attempt,
-  early: InterruptiblePause,
+  { early, passed }: { readonly early: InterruptiblePause; readonly passed: (none: undefined) => void },
 ): Promise<void> {
   const { engine, shared, identity, pace = PACE } = deps;
   const steps: readonly Step[] = [
@@ -203,6 +206,7 @@ async function maintainEtcd(
   while (!ctx.signal.aborted) {
     let isHealthy = true;
     for (const [what, step] of steps) isHealthy &&= await attempt(what, step);
+    passed(undefined);
     pauseMs = isHealthy ? pace.healMs : Math.min(pauseMs * 2, pace.healMs);
     // If etcd's container cannot start, each attempt replaces the container. The removal event must not end the pause, or the
     // next attempt would follow at once.

@@ -95,7 +95,12 @@ export async function createVolume(
     '-o',
     `${key}=${value}`,
   ]);
-  await host.ok('volume', 'create', '--driver', 'openebs', ...list, name);
+  const create = () => host.docker('volume', 'create', '--driver', 'openebs', ...list, name);
+  let result = await create();
+  // As its message advises: on a busy machine, the first start of a plugin can take longer than Docker waits for a call.
+  for (let tries = 0; tries < 3 && result.stderr.includes('its etcd to start'); tries++)
+    result = await create();
+  if (result.code !== 0) throw new Error(failure(`docker volume create ${list.join(' ')} ${name}`, result));
 }
 
 /**

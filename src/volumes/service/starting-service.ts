@@ -17,6 +17,7 @@ export class StartingService implements VolumeService {
   #service: VolumeService | null = null;
   #waitingFor = 'the other parts of the plugin';
   #refusal: AppError | null = null;
+  #etcdStart: Promise<void> | null = null;
   /** Why creates and mounts are rejected now. */
   #paused: string | null = null;
   /** Names of the volumes that are being created or mounted. */
@@ -35,6 +36,15 @@ export class StartingService implements VolumeService {
     this.#refusal = refusal;
     this.#service = service;
     this.#real.resolve(service);
+  }
+
+  /**
+   * Creates wait for this too: on a slow host, the first start of its etcd takes longer than a call to etcd may. Volumes that
+   * exist can be mounted without etcd.
+   * @param start resolves after the first attempt, even if that has failed: then a create reports the cause
+   */
+  waitsForEtcd(start: Promise<void>): void {
+    this.#etcdStart = start.then(() => void (this.#etcdStart = null));
   }
 
   /**
@@ -60,7 +70,12 @@ export class StartingService implements VolumeService {
   }
 
   async create(ctx: Ctx, name: string, options: Readonly<Record<string, string>>): Promise<void> {
-    const service = await this.#waitForService(ctx);
+    const limited = withDeadline(ctx, START_TIMEOUT_MS);
+    const service = await this.#waitForService(limited);
+    if (this.#etcdStart)
+      await unlessAborted(this.#etcdStart, limited.signal).catch(() => {
+        throw stillStarting('its image to be imported and its etcd to start; try again');
+      });
     await this.#unlessPaused(name, () => service.create(ctx, name, options));
   }
 
@@ -83,7 +98,7 @@ export class StartingService implements VolumeService {
   }
 
   list(): readonly VolumeView[] {
-    if (!this.#service) throw this.#stillStarting();
+    if (!this.#service) throw stillStarting(this.#waitingFor);
     return this.#service.list().map((view) => this.#withRefusal(view));
   }
 
@@ -110,14 +125,14 @@ export class StartingService implements VolumeService {
     const { signal } = withDeadline(ctx, START_TIMEOUT_MS);
     const wait = () =>
       unlessAborted(this.#real.promise, signal).catch(() => {
-        throw this.#stillStarting();
+        throw stillStarting(this.#waitingFor);
       });
     const service = this.#service ?? (await wait());
     if (this.#refusal && why === 'to change') throw this.#refusal;
     return service;
   }
+}
 
-  #stillStarting(): AppError {
-    return new AppError('unavailable', `the driver is still starting: it waits for ${this.#waitingFor}`);
-  }
+function stillStarting(waitingFor: string): AppError {
+  return new AppError('unavailable', `the driver is still starting: it waits for ${waitingFor}`);
 }

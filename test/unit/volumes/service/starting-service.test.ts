@@ -48,6 +48,22 @@ describe('the service during the start', () => {
     expect(starting.waitingFor).toBeNull();
   });
 
+  it('delays only creates until etcd has started, and says what they wait for', async () => {
+    const starting = new StartingService();
+    const { service, calls } = realService();
+    const etcd = Promise.withResolvers<undefined>();
+    starting.ready(service);
+    starting.waitsForEtcd(etcd.promise);
+    const waiting = starting.create(caller(), 'db', {});
+    await expect(starting.create(caller(AbortSignal.timeout(5)), 'web', {})).rejects.toThrow(
+      'the driver is still starting: it waits for its image to be imported and its etcd to start; try again',
+    );
+    await starting.mount(caller(), 'old', 'a');
+    etcd.resolve(undefined);
+    await waiting;
+    expect(calls).toEqual(['mount old a', 'create db']);
+  });
+
   it('only lists volumes if the node ID was changed, with the reason in each volume', async () => {
     const starting = new StartingService();
     const { service, calls } = realService();
