@@ -11,8 +11,7 @@ package Initiator;
 use strict;
 use warnings;
 use parent -norequire, 'Role';
-use Role qw(boot_id line_of now nap);
-use Socket qw(AF_INET AF_INET6 SOCK_STREAM SOL_SOCKET SO_SNDTIMEO inet_pton pack_sockaddr_in pack_sockaddr_in6);
+use Role qw(boot_id is_port_closed line_of now nap);
 
 my $DEVICE_FILE = '/spec/device';    # notes the loop device that was attached last
 # Built from trim.c, reconnect.c and login.c.
@@ -81,14 +80,7 @@ sub waits_for_target {
     my ($self) = @_;
     $self->{wait_until} //= now() + $WAKE_SECONDS;
     return 0 if now() >= $self->{wait_until};
-    my ($address, $port) = $self->{spec}{portal} =~ /\A\[?(.*?)\]?:(\d+)\z/;
-    my $family = $address =~ /:/ ? AF_INET6 : AF_INET;
-    my $packed = inet_pton($family, $address) // return 0;
-    socket my $socket, $family, SOCK_STREAM, 0 or return 0;
-    # Limits the time of connect.
-    setsockopt $socket, SOL_SOCKET, SO_SNDTIMEO, pack 'l!l!', 0, 200_000;
-    my $peer = $family == AF_INET ? pack_sockaddr_in($port, $packed) : pack_sockaddr_in6($port, $packed);
-    return 1 if !connect($socket, $peer) && $!{ECONNREFUSED};
+    return 1 if is_port_closed($self->{spec}{portal} =~ /\A\[?(.*?)\]?:(\d+)\z/);
     $self->{wait_until} = 0;
     return 0;
 }

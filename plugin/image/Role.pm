@@ -20,10 +20,11 @@ package Role;
 use strict;
 use warnings;
 
-# POSIX and IO::Socket would double the memory of a role, and the time of its start. These numbers are equal on x86-64 and ARM64.
-my ($AF_UNIX, $SOCK_STREAM, $SOCK_NONBLOCK, $WNOHANG, $EINTR) = (1, 1, 0x800, 1, 4);
+# POSIX and Socket would double the memory of a role, and the time of its start. These numbers are equal on x86-64 and ARM64.
+my ($AF_UNIX, $AF_INET, $AF_INET6, $SOCK_STREAM, $SOCK_NONBLOCK, $WNOHANG, $EINTR) = (1, 2, 10, 1, 0x800, 1, 4);
+my ($SOL_SOCKET, $SO_SNDTIMEO, $ECONNREFUSED) = (1, 21, 111);
 
-our @EXPORT_OK = qw(boot_id connect_to line_of now nap);
+our @EXPORT_OK = qw(boot_id connect_to is_port_closed line_of now nap pack_address);
 use Exporter qw(import);
 
 my $SPEC_DIR = '/spec';
@@ -74,6 +75,27 @@ sub connect_to {
     socket my $socket, $AF_UNIX, $SOCK_STREAM | ($flags // 0), 0 or return;
     connect $socket, pack 'S Z108', $AF_UNIX, $path or return;
     return $socket;
+}
+
+# Returns the 4 or 16 bytes of an IP address; undefined if it is invalid.
+sub pack_address {
+    my ($address) = @_;
+    my @bytes = $address =~ /\A(\d+)\.(\d+)\.(\d+)\.(\d+)\z/;
+    return pack 'C4', @bytes if @bytes && !grep { $_ > 255 } @bytes;
+    require Socket;
+    return Socket::inet_pton($AF_INET6, $address);
+}
+
+# Returns true if the host at this address answers within 200 ms that nothing listens on the port.
+sub is_port_closed {
+    my ($address, $port) = @_;
+    my $packed = pack_address($address) // return 0;
+    my $family = length $packed == 4 ? $AF_INET : $AF_INET6;
+    socket my $socket, $family, $SOCK_STREAM, 0 or return 0;
+    # Limits the time of connect.
+    setsockopt $socket, $SOL_SOCKET, $SO_SNDTIMEO, pack 'l!l!', 0, 200_000;
+    my $peer = pack $family == $AF_INET ? 'S n a4 x8' : 'S n x4 a16 x4', $family, $port, $packed;
+    return !connect($socket, $peer) && $! == $ECONNREFUSED;
 }
 
 # Waits until one of the files is readable. Returns false after the time, and after a signal.

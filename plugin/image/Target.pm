@@ -29,11 +29,10 @@ package Target;
 use strict;
 use warnings;
 use parent -norequire, 'Role';
-use Role qw(boot_id line_of now nap);
+use Role qw(boot_id line_of now nap pack_address);
 use Config;
 use Fcntl qw(:flock F_SETFD);
 use IO::Handle;
-use Socket qw(AF_INET AF_INET6 inet_pton);
 use Tgt;
 
 my $SOCKET = '/run/tgtd';
@@ -449,7 +448,7 @@ sub connected {
 # Formats an address as in /proc/net/tcp: words of 32 bits in the host's byte order.
 sub in_table {
     my ($address) = @_;
-    my $packed = inet_pton($address =~ /:/ ? AF_INET6 : AF_INET, $address) // die "invalid address $address\n";
+    my $packed = pack_address($address) // die "invalid address $address\n";
     return join '', map { sprintf '%08X', $_ } unpack 'L*', $packed;
 }
 
