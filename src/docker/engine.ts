@@ -74,15 +74,17 @@ export class DockerEngine extends OwnContainers {
     return this.#image.removeOlder(ctx);
   }
 
-  /** All containers, also those that were never started. */
+  /** All containers, also those that were never started. Leaves out the plugin's own: a host can have hundreds. */
   containers(ctx: Ctx): Promise<ListedContainer[]> {
     return call(ctx, 'list all containers', async (abortSignal) => {
       const found = await this.#docker.listContainers({ all: true, abortSignal });
-      return found.map((container) => {
+      return found.flatMap((container) => {
+        const volumes = volumesOf(container.Mounts, (driver) => driver !== 'local');
+        // Anybody can set the label, and the plugin's containers have no volume.
+        if (volumes.length === 0 && NAME_LABEL in asObject(container.Labels)) return [];
         const project = asText(asObject(container.Labels)[PROJECT_LABEL]);
         return {
-          ...{ id: container.Id, name: nameOf(container), image: container.Image },
-          volumes: volumesOf(container.Mounts, (driver) => driver !== 'local'),
+          ...{ id: container.Id, name: nameOf(container), image: container.Image, volumes },
           ...(project !== '' && { project }),
         };
       });

@@ -10,6 +10,7 @@ import type { ListedContainer } from '../docker/containers.js';
 import type { StreamItem } from '../docker/docker-event.js';
 import type { EventStream } from '../docker/event-stream.js';
 import type { Engine } from '../docker/engine.js';
+import { NAME_LABEL } from '../docker/own-containers.js';
 import { AppError } from '../errors.js';
 import { createBackoff } from '../lib/retry.js';
 import { sleep } from '../lib/sleep.js';
@@ -259,6 +260,7 @@ function isSame(one: InventoryRecord, other: InventoryRecord): boolean {
 /** Removals ask for a new list anyway. Events keep it right for placement, and for the time when this host is unavailable. */
 function mayChangeList(item: StreamItem): boolean {
   if (item.kind === 'gap') return item.gap.reason !== 'renewed';
-  const { type, action } = item.event;
+  const { type, action, attributes } = item.event;
+  if (NAME_LABEL in attributes) return false;
   return ['container', 'volume'].includes(type) && ['create', 'destroy', 'rename'].includes(action);
 }

@@ -130,6 +130,22 @@ it('lists the volumes of a container, whatever the name of the plugin, and none 
   ]);
 });
 
+it("leaves the plugin's containers out of the list of all, but no container with a volume", async () => {
+  const Labels = { 'openebs.container': 'openebs-keeper' };
+  const listed = [
+    {
+      Id: 'c1',
+      Names: ['/openebs-keeper'],
+      Image: 'own',
+      Labels,
+      Mounts: [{ Type: 'bind', Source: '/spec' }],
+    },
+    { Id: 'c2', Names: ['/web'], Image: 'nginx', Labels, Mounts: [{ Name: 'db', Driver: 'openebs' }] },
+  ];
+  const found = await engineOf({ listContainers: () => Promise.resolve(listed) }).containers(ctx);
+  expect(found.map(({ name }) => name)).toEqual(['web']);
+});
+
 it("lists the plugin's containers by their original names, and prefers the running one", async () => {
   const listed = [
     ['a', 'running'],
