@@ -42,8 +42,11 @@ if [ -n "${ONLY:-}" ]; then
     case $found in *test/quick/* | *test/campaign/*) part build build_all || { node test/summary.ts "$reports"; exit 1; } ;; esac
     part tests run_tests tests --project '!bench' --project '!soak' "$ONLY" || true
 else
-    part check plugin/dev/check.sh || true
+    # These tests often wait, and the checks use that time.
+    part check nice -n 19 plugin/dev/check.sh >"$reports/check.log" 2>&1 &
     part code run_tests code --project unit --project contract --project integration || true
+    wait "$!" || true
+    cat "$reports/check.log"
     ! part build build_all || part quick run_tests quick --project quick || true
 fi
 step summary

@@ -16,6 +16,9 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { basename, dirname, join, resolve } from 'node:path';
+import { openEngine } from '../../src/docker/engine-call.js';
+import { OwnImage, type PackedImage, readPackedImage } from '../../src/docker/own-image.js';
+import { createLog } from '../../src/log.js';
 import { exec, execOk, waitFor } from './exec.js';
 import type { LabHost, LabProcess } from './lab.js';
 import { createImages, imageInputs } from './lab-images.js';
@@ -149,11 +152,13 @@ export async function installFromRegistry(host: LabHost, ...settings: string[]):
   await host.ok('plugin', 'install', ...how, registryName, ...settings);
 }
 
-/** Creates the images of test containers, as engine data. */
-async function makeImages(folder: string, options: SeedOptions): Promise<void> {
+/** Creates the images of test containers, as engine data. `own`: also the one that the plugin would import. */
+async function makeImages(folder: string, options: SeedOptions, own: PackedImage | null): Promise<void> {
   const host = await options.startBare('seed');
   try {
     await createImages(host);
+    const ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'seed' };
+    if (own) await new OwnImage(openEngine(host.socket), own).ensure(ctx);
     await host.stopEngine();
     await copyTree(join(host.lib, 'docker'), folder);
     rmSync(join(folder, 'engine-id'), { force: true }); // each host needs an engine ID of its own
@@ -197,11 +202,11 @@ async function engineIdentity(): Promise<string> {
 
 export async function seedEngineData(target: string, options: SeedOptions): Promise<void> {
   if (options.images) {
-    const hash = hashOf(await engineIdentity(), await imageInputs());
-    await copyTree(
-      await cached(`${kindPrefix}lab-images`, hash, (folder) => makeImages(folder, options)),
-      target,
-    );
+    const hasOwn = options.plugin && process.env['LAB_OWN_IMAGE'] === 'imported';
+    const own = hasOwn ? await readPackedImage(join(pluginFolder, 'rootfs/app')) : null;
+    const hash = hashOf(await engineIdentity(), await imageInputs(), JSON.stringify(own));
+    const kind = `${kindPrefix}lab-${own ? 'all-images' : 'images'}`;
+    await copyTree(await cached(kind, hash, (folder) => makeImages(folder, options, own)), target);
   }
   if (options.plugin) {
     const plugins = join(target, 'plugins');
