@@ -1,20 +1,21 @@
 /** What volumes cost while nothing happens, and how long a container waits for volumes of another host. */
 import { readdirSync, readFileSync } from 'node:fs';
 import { afterAll, beforeAll, expect, test } from 'vitest';
+import { openEngine } from '../../src/docker/engine-call.js';
 import { attempt } from '../../src/lib/attempt.js';
 import { eachOf } from '../../src/lib/each-of.js';
 import { sleep, waitFor } from '../support/exec.js';
 import { closeAll, initCluster, joinCluster } from '../support/forming.js';
-import type { LabHost } from '../support/lab.js';
+import { type LabHost, startLabHost } from '../support/lab.js';
 import { createVolume, driverCall, startProductHost, statusOf } from '../support/product.js';
 import { untilAsleep } from '../support/sleep.js';
-import { atMost, median, report, sized, timedMs } from './table.js';
+import { atMost, median, report, sized, timedMs, unlessShort } from './table.js';
 
 const VOLUMES = Array.from({ length: sized(100, 2) }, (_, index) => `idle-${String(index)}`);
 const EIGHT = VOLUMES.slice(0, 8);
 /** The Docker engine and Node return unused memory after some minutes. */
-const SETTLE_MS = sized(150_000, 0);
-const MEASURE_MS = sized(60_000, 100);
+const SETTLE_MS = sized(120_000, 0);
+const MEASURE_MS = sized(120_000, 100);
 const ROUNDS = sized(5, 1);
 const SETTINGS = { VSM_IDLE: `${String(sized(10, 1))}s` };
 const hosts: LabHost[] = [];
@@ -22,7 +23,7 @@ let host: LabHost;
 
 beforeAll(async () => {
   hosts.push((host = await startProductHost({ name: 'idle' }, SETTINGS)));
-  await waitFor('the first volume is created', () => createVolume(host, 'first').then(() => true));
+  await createVolume(host, 'first');
   await host.ok('volume', 'rm', 'first');
 });
 
@@ -67,14 +68,15 @@ function withDescendants(pids: readonly number[]): number[] {
 }
 
 /** `own`: of the plugin and its containers. `all`: also of the engine. */
-async function measureIdle(): Promise<Record<'own' | 'all', Use>> {
+async function measureIdle(on = host): Promise<Record<'own' | 'all', Use>> {
   const readAll = () =>
-    withDescendants(host.processes()).flatMap((pid) => attempt(() => readProcess(pid)) ?? []);
+    withDescendants(on.processes()).flatMap((pid) => attempt(() => readProcess(pid)) ?? []);
   await sleep(SETTLE_MS);
   const before = new Map(readAll().map(({ pid, ms }) => [pid, ms]));
   await sleep(MEASURE_MS);
   const after = readAll();
-  expect(after.map(({ name }) => name)).toEqual(expect.arrayContaining(['MainThread', 'etcd', 'dockerd']));
+  const expected = on === host ? ['MainThread', 'etcd', 'dockerd'] : ['dockerd'];
+  expect(after.map(({ name }) => name)).toEqual(expect.arrayContaining(expected));
   const useOf = (some: typeof after): Use => ({
     cpu: (100 * some.reduce((sum, { pid, ms }) => sum + ms - (before.get(pid) ?? 0), 0)) / MEASURE_MS,
     mb: some.reduce((sum, { mb }) => sum + (mb || 0), 0),
@@ -82,33 +84,58 @@ async function measureIdle(): Promise<Record<'own' | 'all', Use>> {
   return { own: useOf(after.filter(({ isOwn }) => isOwn)), all: useOf(after) };
 }
 
+/** One container runs in each measurement, so that its own processes do not count. */
+const runUser = (on: LabHost, ...binds: string[]) =>
+  on.ok('run', '-d', '--name', 'user', '--network', 'none', ...binds, 'lab');
+
+/** The least that VSMs ask of Docker: a container runs for each one, and is replaced. Stopped containers would take more memory. */
+async function runAndReplace(plain: LabHost): Promise<void> {
+  await eachOf(VOLUMES, 2, async (name) => {
+    await plain.ok('run', '-d', '--name', name, '--network', 'host', 'lab');
+  });
+  for (const name of VOLUMES) {
+    await plain.ok('rm', '-f', name);
+    await plain.ok('create', '--name', name, '--network', 'host', 'lab');
+  }
+}
+
 test('measures a host with a hundred idle volumes', { timeout: 1_800_000 }, async () => {
-  // One container runs in each measurement, so that its own processes do not count.
-  const run = (...binds: string[]) =>
-    host.ok('run', '-d', '--name', 'user', '--network', 'none', ...binds, 'lab');
-  await run();
-  const none = await measureIdle();
+  const plain = await unlessShort(() => startLabHost({ name: 'idle-plain' }));
+  if (plain) hosts.push(plain);
+  for (const one of hosts) await runUser(one);
+  const measureBoth = () =>
+    Promise.all([measureIdle(), plain ? measureIdle(plain).then(({ all }) => all.mb) : NaN]);
+  const [none, plainNone] = await measureBoth();
   atMost('no volumes: processor, plugin and etcd', none.own.cpu, { bar: 1.5, unit: '%', yardstick: 'fixed' });
-  const compare = async (what: string) => {
-    const { all } = await measureIdle();
-    const yardstick = `fixed; beyond a host without volumes (${none.all.cpu.toFixed(2)} %, ${none.all.mb.toFixed(0)} MB)`;
-    atMost(`${what}: processor`, all.cpu - none.all.cpu, { bar: 0.5, unit: '%', yardstick });
-    atMost(`${what}: memory`, all.mb - none.all.mb, { bar: 20, unit: 'MB', yardstick });
-  };
+  if (plain) await runAndReplace(plain);
   await eachOf(VOLUMES, 2, (name) => createVolume(host, name, { size: '100M' }));
   await untilAsleep(host, ...VOLUMES);
-  await compare('100 idle volumes');
+  const [idle, plainIdle] = await measureBoth();
+  await plain?.close();
+  const docker = plainIdle - plainNone;
+  const compare = (what: string, { cpu, mb }: Use) => {
+    const yardstick = `fixed; beyond a new host (${none.all.cpu.toFixed(2)} %, ${none.all.mb.toFixed(0)} MB)`;
+    atMost(`${what}: processor`, cpu - none.all.cpu, { bar: 0.5, unit: '%', yardstick });
+    const alone = `${yardstick}; Docker alone, for as many containers: ${docker.toFixed(0)} MB`;
+    atMost(`${what}: memory`, mb - none.all.mb, { bar: 20, unit: 'MB', yardstick: alone });
+  };
+  compare('100 idle volumes', idle.all);
   await host.ok('rm', '-f', 'user');
-  await run(...VOLUMES.flatMap((name) => ['-v', `${name}:/${name}`]));
-  await compare('100 mounted idle volumes');
+  await runUser(host, ...VOLUMES.flatMap((name) => ['-v', `${name}:/${name}`]));
+  const mounted = await measureIdle();
+  compare('100 mounted idle volumes', mounted.all);
   const status = await host.shellOk(`grep VmRSS /proc/${String(await host.pluginPid())}/status`);
   const mb = Number(/(\d+) kB/.exec(status)?.[1]) / 1024;
-  atMost('plugin memory after these volumes and their events', mb, {
-    bar: 120,
-    unit: 'MB',
-    yardstick: 'fixed',
-  });
+  const fixed = { unit: 'MB', yardstick: 'fixed' };
+  atMost('plugin memory after these volumes and their events', mb, { ...fixed, bar: 120 });
   await host.ok('rm', '-f', 'user');
+  await host.ok('volume', 'rm', ...VOLUMES);
+  await runUser(host);
+  const held = mounted.all.mb - (await measureIdle()).all.mb;
+  atMost('100 mounted idle volumes: memory, beyond the same host after their removal', held, {
+    ...fixed,
+    bar: 20,
+  });
 });
 
 /** From the begin of the mount until the target notes whom it admits. */
@@ -136,6 +163,30 @@ async function startMs(on: LabHost, areAsleep: boolean): Promise<number> {
   return ms;
 }
 
+/**
+ * The least that a start asks of Docker: the other host creates and starts a container for each volume, and then that of the user.
+ * `areAsleep`: meanwhile the host with the data starts as many, which exist.
+ */
+async function plainStartMs(other: LabHost, areAsleep: boolean): Promise<number> {
+  const [storing, using] = [openEngine(host.socket), openEngine(other.socket)];
+  const create = (engine: typeof using) =>
+    engine.createContainer({ Image: 'lab', HostConfig: { NetworkMode: 'host' } });
+  const containers = areAsleep ? await Promise.all(EIGHT.map(() => create(storing))) : [];
+  const ms = await timedMs(async () => {
+    const woken = containers.map((container) => container.start());
+    const started = EIGHT.map(async () => {
+      const container = await create(using);
+      containers.push(container);
+      await container.start();
+    });
+    await Promise.all([...woken, ...started]);
+    await other.ok('run', '-d', '--name', 'eight', 'lab');
+  });
+  await other.ok('rm', '-f', 'eight');
+  for (const container of containers) await container.remove({ force: true });
+  return ms;
+}
+
 async function medianOf(measure: () => Promise<number>): Promise<number> {
   const times: number[] = [];
   for (let round = 0; round < ROUNDS; round += 1) times.push(await measure());
@@ -146,8 +197,10 @@ test('measures mounts on another host', { timeout: 1_800_000 }, async () => {
   const other = await startProductHost({ name: 'idle-other' }, SETTINGS);
   hosts.push(other);
   await joinCluster(other, await initCluster(host));
-  const isReachable = async () => (await statusOf(other, 'idle-1')).target.startsWith(host.address);
-  await waitFor('the targets have the address of their host', isReachable);
+  const { own } = await measureIdle();
+  const fixed = { bar: 1.5, unit: '%', yardstick: 'fixed; no volumes' };
+  atMost('host of a cluster: processor, plugin and etcd', own.cpu, fixed);
+  for (const name of EIGHT) await createVolume(host, name, { size: '100M' });
   const wake = await medianOf(() => wakeMs(other, 'idle-0'));
   atMost('mount on another host -> its VSM is awake', wake, { bar: 1000, unit: 'ms', yardstick: 'fixed' });
   const runMs = await medianOf(() => timedMs(() => other.ok('run', '-d', '--rm', 'lab', 'true')));
@@ -162,17 +215,12 @@ test('measures mounts on another host', { timeout: 1_800_000 }, async () => {
     yardstick: `1.5 x docker run -d (${runMs.toFixed(0)} ms)`,
   });
   const local = await medianOf(() => startMs(host, true));
-  const expected = {
-    bar: 2 * local,
-    unit: 'ms',
-    yardstick: `2 x on their own host (${local.toFixed(0)} ms)`,
-  };
-  atMost('eight volumes of another host, VSMs asleep', await medianOf(() => startMs(other, true)), expected);
-  atMost('eight volumes of another host, VSMs awake', await medianOf(() => startMs(other, false)), expected);
-  const { own } = await measureIdle();
-  atMost('host of a cluster: processor, plugin and etcd', own.cpu, {
-    bar: 1.5,
-    unit: '%',
-    yardstick: 'fixed; 100 idle volumes',
-  });
+  for (const areAsleep of [true, false]) {
+    const ms = await medianOf(() => startMs(other, areAsleep));
+    const docker = await unlessShort(() => medianOf(() => plainStartMs(other, areAsleep)));
+    atMost(`eight volumes of another host, VSMs ${areAsleep ? 'asleep' : 'awake'}`, ms, {
+      ...{ bar: 2 * local, unit: 'ms' },
+      yardstick: `2 x on their own host (${local.toFixed(0)} ms); Docker alone, for as many containers: ${(docker ?? NaN).toFixed(0)} ms`,
+    });
+  }
 });

@@ -17,6 +17,9 @@ interface Expected extends Pick<Row, 'bar' | 'unit' | 'yardstick'> {
 
 /** BENCH=short measures everything, but so few times that the figures mean nothing. */
 const isShort = process.env['BENCH'] === 'short';
+/** For yardsticks that take long, and are no limit. */
+export const unlessShort = <T>(measure: () => Promise<T>): Promise<T | null> =>
+  isShort ? Promise.resolve(null) : measure();
 export const sized = (many: number, few: number): number => (isShort ? few : many);
 
 /** All figures of `make bench`. A bench fails if it measures other figures. */
@@ -60,6 +63,7 @@ const rowsOf = {
     '100 mounted idle volumes: processor',
     '100 mounted idle volumes: memory',
     'plugin memory after these volumes and their events',
+    '100 mounted idle volumes: memory, beyond the same host after their removal',
     'mount on another host -> its VSM is awake',
     'mount over iSCSI, VSM awake',
     'eight volumes of another host, VSMs asleep',
