@@ -11,7 +11,7 @@ import {
 import type { RoleContainers } from '../dataplane/roles/role-container.js';
 import type { MountCheck } from '../dataplane/mounts/host-mounts.js';
 import { AppError } from '../errors.js';
-import { InterruptiblePause, sleep } from '../lib/sleep.js';
+import { InterruptiblePause, sleep, sleepToBeat } from '../lib/sleep.js';
 import { type Reporter, type ReporterDeps, recordCluster, startReporter } from './reporter.js';
 import { findLostAddress } from './lost-address.js';
 import type { Scheduler } from '../scheduler/scheduler.js';
@@ -92,7 +92,7 @@ export function startMaintenance(ctx: Ctx, deps: MaintenanceDeps) {
     isInUse: () => deps.upkeep.hasMounts(),
     isHealthy: () => hostHealth(health.problems, deps).healthy,
   });
-  const timers = startTimers(ctx, deps, reporter);
+  startTimers(ctx, deps, reporter);
   return {
     /** Resolves after the first attempt to start etcd. */
     etcdStart: etcdStart.promise,
@@ -109,7 +109,6 @@ export function startMaintenance(ctx: Ctx, deps: MaintenanceDeps) {
     registry: (): RegistryMessage | null => reporter.registry(),
     metrics: () => reporter.metrics(),
     async close(): Promise<void> {
-      for (const timer of timers) clearInterval(timer);
       await reporter.close();
       await Promise.all([loops, deps.clustering.close(), deps.syslog.closed]);
       deps.liveness.close();
@@ -119,32 +118,31 @@ export function startMaintenance(ctx: Ctx, deps: MaintenanceDeps) {
   };
 }
 
-function startTimers(
-  ctx: Ctx,
-  { upkeep, use, pace = PACE }: MaintenanceDeps,
-  reporter: Reporter,
-): NodeJS.Timeout[] {
-  return [
-    every(ctx, pace.unmountStoppingMs, () => {
-      // Without Docker's events, anything may have happened.
-      if (!reporter.hearsEvents()) upkeep.changes.noteAll();
-      return upkeep.unmountStoppingDevices(ctx);
-    }),
-    every(ctx, MEASURE_MS, async () => {
-      for (const name of await use.measure(ctx)) upkeep.changes.note(name);
-      // A mount on another host names the problem if it knows it before its time is over.
-      if (!isQuiet({ upkeep, pace })) reporter.reportTroubles();
-    }),
-    every(ctx, FILES_MS, () => upkeep.checkDataFiles(ctx)),
-  ];
+/** They end when the signal aborts. */
+function startTimers(ctx: Ctx, { upkeep, use, pace = PACE }: MaintenanceDeps, reporter: Reporter): void {
+  const isHostQuiet = () => isQuiet({ upkeep, pace });
+  void every(ctx, pace.unmountStoppingMs, async () => {
+    // Without Docker's events, anything may have happened.
+    if (!reporter.hearsEvents()) upkeep.changes.noteAll();
+    if (!isHostQuiet()) await upkeep.unmountStoppingDevices(ctx);
+  });
+  void every(ctx, MEASURE_MS, async () => {
+    for (const name of await use.measure(ctx)) upkeep.changes.note(name);
+    // A mount on another host names the problem if it knows it before its time is over.
+    if (!isHostQuiet()) reporter.reportTroubles();
+  });
+  void every(ctx, FILES_MS, () => upkeep.checkDataFiles(ctx, isHostQuiet()));
 }
 
-function every(ctx: Ctx, pauseMs: number, check: () => Promise<void>): NodeJS.Timeout {
-  return setInterval(() => {
+/** Does not wait for a check: it may wait for one disk, while the next check finds a problem of another one. */
+async function every(ctx: Ctx, pauseMs: number, check: () => Promise<void>): Promise<void> {
+  for (;;) {
+    await sleepToBeat(pauseMs, ctx.signal);
+    if (ctx.signal.aborted) return;
     check().catch((err: unknown) => {
       ctx.log.warn({ err }, 'a regular check of the volumes has failed: repeating it');
     });
-  }, pauseMs).unref();
+  }
 }
 
 /** Reports another host with the same node ID as a problem too: this host then rejects all volumes. */

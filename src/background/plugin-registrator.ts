@@ -11,7 +11,7 @@ import type { Engine } from '../docker/engine.js';
 import { ASLEEP } from '../docker/own-containers.js';
 import { createEngineObjects, type EngineObjects, type Inspected } from '../docker/objects.js';
 import { hostPort, isLoopback } from '../lib/addresses.js';
-import { sleep } from '../lib/sleep.js';
+import { sleepToBeat } from '../lib/sleep.js';
 import { retryUntilDone } from '../lib/retry.js';
 import { createBackends, type RegistryBackend } from '../registrator/backends/backend.js';
 import { ConsulAgent } from '../registrator/backends/consul/agent.js';
@@ -175,7 +175,7 @@ export function withTargetFacts(objects: EngineObjects, roles: PluginRegistrator
         for (const [id, target] of targets)
           if (target.facts?.state !== 'asleep' && (await poll(ctx, target)) !== target.lastInspected)
             changed(id);
-        await sleep(POLL_MS, ctx.signal);
+        await sleepToBeat(POLL_MS, ctx.signal);
       }
     },
   };

@@ -5,6 +5,21 @@ export async function sleep(ms: number, signal?: AbortSignal): Promise<void> {
   await delay(ms, undefined, { ref: false, ...(signal ? { signal } : {}) }).catch(() => undefined);
 }
 
+/** A timer can end this much too early. */
+const EARLY_MS = 2;
+
+/**
+ * For regular checks: waits until the monotonic clock reaches the next multiple of `ms`. So they wake the process together, which costs
+ * less than one wake-up for each.
+ */
+export function sleepToBeat(ms: number, signal?: AbortSignal): Promise<void> {
+  return sleep(msToBeat(ms), signal);
+}
+
+export function msToBeat(ms: number): number {
+  return ms + EARLY_MS - ((performance.now() + EARLY_MS) % ms);
+}
+
 /** Settles like the promise, or rejects with the signal's reason if the signal aborts first. The promise itself continues. */
 export async function unlessAborted<T>(promise: Promise<T>, signal: AbortSignal): Promise<T> {
   // If the signal has already aborted, nobody awaits the promise. Without this handler, its rejection would end the process.

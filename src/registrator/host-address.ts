@@ -2,7 +2,7 @@
 import { networkInterfaces } from 'node:os';
 import type { Ctx } from '../context.js';
 import { type HostAddress, type Interfaces, reachableAddresses } from '../lib/addresses.js';
-import { sleep } from '../lib/sleep.js';
+import { sleepToBeat } from '../lib/sleep.js';
 
 const CHECK_EVERY_MS = 5000;
 /**
@@ -60,7 +60,7 @@ export async function followHostAddress(
 ): Promise<void> {
   const watch = new AddressWatch(first);
   for (;;) {
-    await sleep(CHECK_EVERY_MS, ctx.signal);
+    await sleepToBeat(CHECK_EVERY_MS, ctx.signal);
     if (ctx.signal.aborted) return;
     const address = watch.update(networkInterfaces(), performance.now());
     if (address === null) continue;

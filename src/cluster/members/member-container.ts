@@ -256,6 +256,8 @@ function configurationOf(
     'initial-cluster-token': token,
     'client-transport-security': security('server'),
     'peer-transport-security': security('peer'),
+    // In milliseconds. Each tick wakes etcd. This is the longest that it allows with its election timeout of a second.
+    'heartbeat-interval': 200,
     'auto-compaction-mode': 'periodic',
     // Old revisions use up the quota. Nobody needs them: after a long interruption a watch lists all keys again.
     'auto-compaction-retention': '5m',

@@ -8,7 +8,7 @@
  */
 import { type BuiltInName, builtInNames } from '../../config/values.js';
 import { AppError, hasCode } from '../../errors.js';
-import { sleep } from '../../lib/sleep.js';
+import { sleepToBeat } from '../../lib/sleep.js';
 import type { Log } from '../../log.js';
 import { keys } from '../../state/keys.js';
 import { changesOf, type State, type Watch, type WatchEvent } from '../../state/state.js';
@@ -165,7 +165,7 @@ export class PolicyLibrary {
           log.warn({ err }, 'cannot read policy files; the loaded policies keep running');
         lastReason = err.message;
       }
-      await sleep(pollMs, this.#closing.signal);
+      await sleepToBeat(pollMs, this.#closing.signal);
     }
   }
 

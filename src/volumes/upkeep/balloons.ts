@@ -16,6 +16,7 @@ import type { PoolUse } from '../../dataplane/storage/pool-use.js';
 import { type PoolDisk, reserveOf } from '../../dataplane/storage/pools.js';
 import { eachOf } from '../../lib/each-of.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
+import { msToBeat } from '../../lib/sleep.js';
 import type { TargetRecord, VolumeRecord } from '../../state/records.js';
 import type { Liveness } from '../records/liveness.js';
 import type { VolumeRecords } from '../records/volume-records.js';
@@ -157,7 +158,7 @@ export class Balloons {
       if (!ctx.signal.aborted) ctx.log.warn({ err }, 'cannot check the free space of the pools: retrying');
       return MAX_PAUSE_MS;
     });
-    this.#schedule(pauseMs);
+    this.#schedule(pauseMs === MAX_PAUSE_MS ? msToBeat(pauseMs) : pauseMs);
   }
 
   /** Reads only the free space of each disk while nothing changes. Returns the pause until the next check. */

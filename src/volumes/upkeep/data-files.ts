@@ -6,9 +6,15 @@ import type { VolumeRecord } from '../../state/records.js';
 import { findReplacedFile } from '../converge/problems.js';
 import type { ServiceDeps } from '../deps.js';
 
+/** While nothing happens on the host, and no other host uses its volumes, only one in this many checks runs. */
+const QUIET_CHECKS = 5;
+
 export class DataFiles {
   readonly #deps: ServiceDeps;
   #isChecking = false;
+  #skipped = 0;
+  /** Whether another host used a volume of this one at the last check. Its writes are no change on this host. */
+  #isServing = true;
   /** Volume ID -> identity of its data file at the last check. */
   readonly #files = new Map<string, string>();
   /** By ID: volumes into whose data file a program has written, until that is noted in the pool, which may be full. */
@@ -34,8 +40,9 @@ export class DataFiles {
   }
 
   /** Reports replaced files. Returns the volumes that need a check at once; none while an earlier call still waits for a disk. */
-  async check(): Promise<VolumeRecord[]> {
-    if (this.#isChecking) return [];
+  async check(isQuiet: boolean): Promise<VolumeRecord[]> {
+    this.#skipped = isQuiet && !this.#isServing ? (this.#skipped + 1) % QUIET_CHECKS : 0;
+    if (this.#isChecking || this.#skipped > 0) return [];
     this.#isChecking = true;
     return this.#check().finally(() => {
       this.#isChecking = false;
@@ -57,7 +64,10 @@ export class DataFiles {
   }
 
   async #check(): Promise<VolumeRecord[]> {
-    const { records, sensors, work } = this.#deps;
+    const { node, records, sensors, work } = this.#deps;
+    this.#isServing = records
+      .targetsOn(node)
+      .some(({ volumeId }) => records.isAttachedElsewhere(volumeId, node));
     const { hasPoolChanged, hasOtherChange, remounted } = await sensors.lookAtHost();
     if (hasPoolChanged) work.changes.noteAll();
     if (hasOtherChange) work.changes.note();

@@ -17,6 +17,7 @@ import type { ServiceDeps } from '../deps.js';
 import { isCopyOfNode } from '../volume-errors.js';
 import { DataFiles } from './data-files.js';
 import { removeOrphans } from './orphans.js';
+import { Requests } from './requests.js';
 import { SleepTimers } from './sleep-timers.js';
 
 const UNMOUNT_MS = 2000;
@@ -40,6 +41,7 @@ type Users = 'counted' | 'uncertain' | 'unknown';
 export class Upkeep {
   readonly #deps: ServiceDeps;
   readonly #files: DataFiles;
+  readonly #requests: Requests;
   /** Null until `follow`. */
   #sleepTimers: SleepTimers | null = null;
   #passes = 0;
@@ -49,6 +51,7 @@ export class Upkeep {
   constructor(deps: ServiceDeps) {
     this.#deps = deps;
     this.#files = new DataFiles(deps);
+    this.#requests = new Requests(deps.records);
   }
 
   get changes(): Pick<ServiceDeps['work']['changes'], 'note' | 'noteAll' | 'quietMs'> {
@@ -128,10 +131,12 @@ export class Upkeep {
         work.changes.note(name);
         void this.#files.guard(ctx, name);
       }
+      const changed = names.filter((name) => this.#requests.hasChanged(name));
+      if (changed.length === 0) return;
       const devices = new Set(await access.list(true));
       const which = hasEngineStarted() ? 'all' : 'urgent';
       // One that waits for its turn sees this change too.
-      const due = names.filter((name) => !this.#waiting.has(name));
+      const due = changed.filter((name) => !this.#waiting.has(name));
       await Promise.all(due.map((name) => this.#reconcileNamed(ctx, name, devices, which)));
     };
     records.onChange((names) => {
@@ -166,8 +171,8 @@ export class Upkeep {
   }
 
   /** A timer calls this often (data-files.ts). */
-  async checkDataFiles(ctx: Ctx): Promise<void> {
-    await eachOf(await this.#files.check(), RECONCILED_AT_ONCE, ({ id, name }) =>
+  async checkDataFiles(ctx: Ctx, isQuiet = false): Promise<void> {
+    await eachOf(await this.#files.check(isQuiet), RECONCILED_AT_ONCE, ({ id, name }) =>
       this.#reconcileNamed(ctx, name, new Set([id]), 'all'),
     );
   }

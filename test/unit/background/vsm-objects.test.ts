@@ -11,7 +11,7 @@ import { eventually } from '../../support/eventually.js';
 const sleepers = vi.hoisted(() => new Set<() => void>());
 
 vi.mock('../../../src/lib/sleep.js', () => ({
-  sleep: (_ms: number, signal?: AbortSignal) =>
+  sleepToBeat: (_ms: number, signal?: AbortSignal) =>
     new Promise<void>((wake) => {
       sleepers.add(wake);
       signal?.addEventListener('abort', () => {
