@@ -114,9 +114,10 @@ function planToMount(wanted: WantedVolume, observed: ObservedVolume): ConvergeSt
   if (mount && mustBeReplaced(mount, device)) return ['unmountFileSystem'];
   if (!wanted.isUsedHere) return planClaim(wanted, observed);
   const serve = wanted.isStoredHere ? planTarget(target, !device.present) : [];
-  if (serve.length > 0) return serve;
+  // Sleep comes last: it may fail, and the volume must work all the same.
+  if (serve.some((step) => step !== 'sleepTarget')) return serve;
   if (!device.usable) return ['attachDevice'];
-  return mount ? [] : planMount(wanted.volume);
+  return mount ? serve : planMount(wanted.volume);
 }
 
 /** For a free volume on the host that stores it, all steps fit into one plan: no other host can interfere. */

@@ -42,6 +42,18 @@ describe('a plan', () => {
   it.each<[what: string, wanted: Partial<Wanted>, observed: Partial<ObservedVolume>, steps: ConvergeStep[]]>([
     ['nothing if the state is as requested', {}, {}, []],
     [
+      'the mount before the sleep of its target',
+      { ...direct, ...attached },
+      { target: { ...released, sleep: 'due' }, device: usable },
+      ['mountFileSystem'],
+    ],
+    [
+      'the sleep of the target of a mounted volume',
+      { ...direct, ...attached },
+      { target: { ...released, sleep: 'due' }, device: usable, mount },
+      ['sleepTarget'],
+    ],
+    [
       'all steps of a direct mount',
       direct,
       {},
