@@ -3,6 +3,7 @@
  * volume, so a host needs the keeper only while one of its targets is asleep. mounts/mounter.ts says why the plugin must not wait.
  */
 import type { Ctx } from '../context.js';
+import { AppError } from '../errors.js';
 import { KeyedMutex } from '../lib/keyed-mutex.js';
 import { KEEPER_NAME } from './roles/role-client.js';
 import type { RoleContainer, RoleContainers } from './roles/role-container.js';
@@ -16,10 +17,14 @@ export interface KeeperOptions {
 
 /** How long the keeper waits for its last unmounts when it stops. */
 const DRAIN_SECONDS = 20;
+/** After the keeper has not started, targets stay awake for this long. Each attempt takes seconds, and mounts wait for it. */
+const RETRY_MS = 60_000;
 
 export class Keeper {
   readonly #options: KeeperOptions;
   readonly #turns = new KeyedMutex();
+  /** By the monotonic clock. */
+  #failedAt = -Infinity;
 
   constructor(options: KeeperOptions) {
     this.#options = options;
@@ -28,6 +33,8 @@ export class Keeper {
   /** Starts the keeper, and then lets `fallAsleep` stop a target. One target at a time. */
   takeOver(ctx: Ctx, fallAsleep: () => Promise<void>): Promise<void> {
     return this.#turns.run(KEEPER_NAME, ctx.signal, async () => {
+      if (performance.now() - this.#failedAt < RETRY_MS)
+        throw new AppError('unavailable', `${KEEPER_NAME} was not ready a moment ago`);
       await this.#ensure(ctx);
       await fallAsleep();
     });
@@ -45,6 +52,17 @@ export class Keeper {
   }
 
   async #ensure(ctx: Ctx): Promise<void> {
+    try {
+      await this.#start(ctx);
+      this.#failedAt = -Infinity;
+    } catch (reason) {
+      // A target that has waited long for its turn says nothing about the keeper.
+      if (!ctx.signal.aborted) this.#failedAt = performance.now();
+      throw reason;
+    }
+  }
+
+  async #start(ctx: Ctx): Promise<void> {
     const { roles, image } = this.#options;
     const { status, forgotten } = await roles.observe(ctx, KEEPER_NAME);
     const isOutdated = status?.holding === 'no' && (status.image !== image || forgotten === true);

@@ -192,6 +192,21 @@ test('volumes work while the keeper is paused', async () => {
   }
 });
 
+test('a paused keeper keeps targets awake, and delays no mount of their volumes', async () => {
+  await createVolume(stores, 'db', SMALL);
+  await untilAsleep(stores, 'db');
+  await stores.ok('pause', 'openebs-keeper');
+  const names = ['one', 'two', 'three', 'four', 'five', 'six', 'seven', 'eight'];
+  try {
+    await Promise.all(names.map((name) => createVolume(stores, name, SMALL)));
+    await waitFor('the targets give up at once', () => stores.log().includes('was not ready a moment ago'));
+    for (const name of names) await runOn(uses, name, 'echo kept > /data/file');
+  } finally {
+    await stores.ok('unpause', 'openebs-keeper');
+  }
+  await untilAsleep(stores, ...names);
+});
+
 test('volumes that were prepared for a container are released if Docker does not mount them', async () => {
   for (const name of ['first', 'second']) await createVolume(stores, name, SMALL);
   await untilAsleep(stores, 'first', 'second');
