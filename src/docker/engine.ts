@@ -16,7 +16,7 @@ import {
 } from './containers.js';
 import { parseDockerEvent } from './docker-event.js';
 import { call, openEngine, request, statusOf } from './engine-call.js';
-import { NAME_LABEL, OwnContainers } from './own-containers.js';
+import { isOwnContainer, NAME_LABEL, OwnContainers } from './own-containers.js';
 import { OwnImage, type PackedImage } from './own-image.js';
 
 /** What the plugin needs of the Docker engine. Only this folder imports dockerode. */
@@ -80,8 +80,7 @@ export class DockerEngine extends OwnContainers {
       const found = await this.#docker.listContainers({ all: true, abortSignal });
       return found.flatMap((container) => {
         const volumes = volumesOf(container.Mounts, (driver) => driver !== 'local');
-        // Anybody can set the label, and the plugin's containers have no volume.
-        if (volumes.length === 0 && NAME_LABEL in asObject(container.Labels)) return [];
+        if (volumes.length === 0 && isOwnContainer(nameOf(container), asObject(container.Labels))) return [];
         const project = asText(asObject(container.Labels)[PROJECT_LABEL]);
         return {
           ...{ id: container.Id, name: nameOf(container), image: container.Image, volumes },

@@ -34,6 +34,16 @@ export const NAME_LABEL = 'openebs.container';
 /** End of the name of a container that is asleep, so that `docker ps -a` shows why it does not run. */
 export const ASLEEP = '-asleep';
 
+/** By its labels and its name: anybody can set the label, for example in an image. False if somebody has renamed it. */
+export function isOwnContainer(name: string | undefined, labels: Readonly<Record<string, unknown>>): boolean {
+  const given = labels[NAME_LABEL];
+  return (
+    typeof given === 'string' &&
+    given.startsWith('openebs-') &&
+    [given, `${given}${ASLEEP}`].includes(name ?? '')
+  );
+}
+
 type CreateOptions = Docker.ContainerCreateOptions & { readonly name: string };
 
 /** Limit for the creation of a container: the engine may never answer it. */

@@ -10,7 +10,7 @@ import type { ListedContainer } from '../docker/containers.js';
 import type { StreamItem } from '../docker/docker-event.js';
 import type { EventStream } from '../docker/event-stream.js';
 import type { Engine } from '../docker/engine.js';
-import { NAME_LABEL } from '../docker/own-containers.js';
+import { isOwnContainer } from '../docker/own-containers.js';
 import { AppError } from '../errors.js';
 import { createBackoff } from '../lib/retry.js';
 import { sleep } from '../lib/sleep.js';
@@ -261,6 +261,6 @@ function isSame(one: InventoryRecord, other: InventoryRecord): boolean {
 function mayChangeList(item: StreamItem): boolean {
   if (item.kind === 'gap') return item.gap.reason !== 'renewed';
   const { type, action, attributes } = item.event;
-  if (NAME_LABEL in attributes) return false;
+  if (isOwnContainer(attributes['name'], attributes)) return false;
   return ['container', 'volume'].includes(type) && ['create', 'destroy', 'rename'].includes(action);
 }
