@@ -156,6 +156,7 @@ describe('the registrator', () => {
     const staying = await findPermanentKeys(etcd, 'stays');
     const taken = await findPermanentKeys(etcd, 'net1');
 
+    // With an etcd from before April 2024 this can fail on a busy machine: it may skip the notice of the compaction (docs/cluster.md).
     process.signal('SIGSTOP');
     // More data than fits into the buffers of etcd and the network while the watch does not read. So etcd must read the changes
     // from its history.
