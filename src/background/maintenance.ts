@@ -59,6 +59,7 @@ const PACE = {
 /** Long enough to import the image on a slow disk. */
 const STEP_TIMEOUT_MS = 180_000;
 const FIRST_PAUSE_MS = 200;
+/** While nothing happens, only every second measurement is made. */
 const MEASURE_MS = 5000;
 const FILES_MS = 2000;
 /** For this many passes after a change, each checks all containers and directories: some findings need a second look. */
@@ -126,7 +127,9 @@ function startTimers(ctx: Ctx, { upkeep, use, pace = PACE }: MaintenanceDeps, re
     if (!reporter.hearsEvents()) upkeep.changes.noteAll();
     if (!isHostQuiet()) await upkeep.unmountStoppingDevices(ctx);
   });
+  let measures = 0;
   void every(ctx, MEASURE_MS, async () => {
+    if (isHostQuiet() && ++measures % 2 === 1) return;
     for (const name of await use.measure(ctx)) upkeep.changes.note(name);
     // A mount on another host names the problem if it knows it before its time is over.
     if (!isHostQuiet()) reporter.reportTroubles();
@@ -203,8 +206,10 @@ async function maintainEtcd(
   let pauseMs = FIRST_PAUSE_MS;
   while (!ctx.signal.aborted) {
     let isHealthy = true;
-    for (const [what, step] of steps) isHealthy &&= await attempt(what, step);
-    passed(undefined);
+    for (const [what, step] of steps) {
+      isHealthy &&= await attempt(what, step);
+      if (what === 'etcd') passed(undefined);
+    }
     pauseMs = isHealthy ? pace.healMs : Math.min(pauseMs * 2, pace.healMs);
     // If etcd's container cannot start, each attempt replaces the container. The removal event must not end the pause, or the
     // next attempt would follow at once.

@@ -32,7 +32,7 @@ export interface FormationParts
 const PACE_MS = 2000;
 /** After this many rounds in which all was well, the pause is longer. Changes of the records, and a look at the status, end that. */
 const CALM_ROUNDS = 15;
-const CALM_MS = 15_000;
+const CALM_MS = 30_000;
 /** How long a look at the status waits for a new round. */
 const REFRESH_MS = 1000;
 const TURN_TIMEOUT_MS = 60_000;

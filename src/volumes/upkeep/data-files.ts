@@ -6,14 +6,14 @@ import type { VolumeRecord } from '../../state/records.js';
 import { findReplacedFile } from '../converge/problems.js';
 import type { ServiceDeps } from '../deps.js';
 
-/** While nothing happens on the host, and no other host uses its volumes, only one in this many checks runs. */
+/** While nothing happens on the host, and no initiator uses its targets, only one in this many checks runs. */
 const QUIET_CHECKS = 5;
 
 export class DataFiles {
   readonly #deps: ServiceDeps;
   #isChecking = false;
   #skipped = 0;
-  /** Whether another host used a volume of this one at the last check. Its writes are no change on this host. */
+  /** Whether an initiator used a target of this host at the last check. Its writes may be no change on this host. */
   #isServing = true;
   /** Volume ID -> identity of its data file at the last check. */
   readonly #files = new Map<string, string>();
@@ -64,10 +64,9 @@ export class DataFiles {
   }
 
   async #check(): Promise<VolumeRecord[]> {
-    const { node, records, sensors, work } = this.#deps;
-    this.#isServing = records
-      .targetsOn(node)
-      .some(({ volumeId }) => records.isAttachedElsewhere(volumeId, node));
+    const { converger, node, records, sensors, work } = this.#deps;
+    const isServed = (id: string) => records.holder(id) !== undefined && converger.accessOf(id) !== 'direct';
+    this.#isServing = records.targetsOn(node).some(({ volumeId }) => isServed(volumeId));
     const { hasPoolChanged, hasOtherChange, remounted } = await sensors.lookAtHost();
     if (hasPoolChanged) work.changes.noteAll();
     if (hasOtherChange) work.changes.note();
