@@ -192,7 +192,7 @@ test('volumes work while the keeper is paused', async () => {
   }
 });
 
-test('a paused keeper keeps targets awake, and delays no mount of their volumes', async () => {
+test('a paused keeper keeps targets awake, and other hosts can mount their volumes', async () => {
   await createVolume(stores, 'db', SMALL);
   await untilAsleep(stores, 'db');
   await stores.ok('pause', 'openebs-keeper');
