@@ -47,14 +47,15 @@ test.skipIf(previous === undefined)(
     const [before, now] = [previous ?? '', pluginFolder];
     const on = (host = await startLabHost({ name: 'versions' }));
     await install(on, before);
-    await createVolume(on, 'direct');
+    // Former versions do not wait for their etcd.
+    await waitFor('the first volume is created', () => createVolume(on, 'direct').then(() => true));
     await createVolume(on, 'iscsi', { access: 'iscsi' });
     await runOn(on, 'direct', 'echo kept > /data/note');
     const advertise = (await on.shellOk("hostname -I | cut -d' ' -f1")).trim();
     await admin(on, 'POST', '/v1/cluster/init', { advertise });
     const addressOf = () =>
       clusterOf(on).then(
-        ({ formation }) => formation?.advertise,
+        ({ formation }) => formation?.members[0]?.healthy === true && formation.advertise,
         () => undefined,
       );
     await waitFor('other hosts can join', async () => (await addressOf()) === advertise, {
