@@ -49,6 +49,7 @@ export async function startEngineCluster(...names: string[]) {
   const servers = await Promise.all(hosts.map((host) => serve(host, join(directory, host.name))));
   const fakeOf = (node: string) => hosts.find((host) => host.node === node)!;
   const engines = {
+    // The cast: TypeScript does not know that the list has a first host.
     hosts: () => hosts as unknown as Hosts,
     async open(_ctx: unknown, { name }: EngineHost) {
       const socket = connect(join(directory, name));

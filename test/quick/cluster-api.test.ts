@@ -44,6 +44,7 @@ beforeAll(async () => {
     peer: index === 0 ? null : ({} as never),
   }));
   const engines = {
+    // The cast: TypeScript does not know that the list has a first host.
     hosts: () => engineHosts as unknown as Hosts,
     async open(_ctx: unknown, { name }: EngineHost) {
       const socket = connect({ path: hosts[names.indexOf(name)]!.socket, allowHalfOpen: true });
