@@ -39,7 +39,15 @@ esac
 exec 9</var/lib
 ! have flock || flock -n 9 || die 'another install.sh or uninstall.sh is running' 'wait until it ends, then run the same command again'
 
-containers() { docker ps --all --quiet --filter "$@"; }
+# own_containers [ROLE]: prints the IDs of the plugin's containers. Any image can have the labels, but it cannot ask for a bind mount.
+own_containers() {
+    ids=$(docker ps --all --quiet --filter "label=openebs.role${1:+=$1}")
+    [ -n "$ids" ] || return 0
+    # shellcheck disable=SC2016 # a template for Docker
+    format='{{$id := .Id}}{{range .Mounts}}{{println $id .Type .Destination .Source}}{{end}}'
+    # shellcheck disable=SC2086 # one word per ID
+    docker inspect --format "$format" $ids 2>/dev/null | sed -n 's,^\([0-9a-f]*\) bind /spec /.*/containers/openebs-[^/]*$,\1,p'
+}
 
 # This script also removes files of this host. So it needs the engine that runs the plugin here.
 check_engine() {
@@ -57,7 +65,7 @@ check_engine() {
 # If the engine has neither the plugin nor its containers, it may be the wrong one: another engine may still run them.
 check_purge() {
     [ -n "$purge" ] && [ -e "$run_dir" ] || return 0
-    docker plugin inspect openebs >/dev/null 2>&1 || [ -n "$(containers label=openebs.role)" ] ||
+    docker plugin inspect openebs >/dev/null 2>&1 || [ -n "$(own_containers)" ] ||
         die "the plugin has run on this host, but the engine at $endpoint does not have the plugin or its containers" \
             "set DOCKER_HOST to the engine that runs the plugin. If the plugin was removed by hand, remove $run_dir. Then run the same command again"
 }
@@ -78,7 +86,7 @@ refuse_in_cluster() {
     if ! nodes=$("$command" node ls --format '{{.Self}}' 2>/dev/null); then
         # The whole cluster was taken down, or this host has neither the plugin nor its containers: nobody uses volumes of this host.
         [ ! -e "$state_dir/ended.json" ] || return 0
-        docker plugin inspect openebs >/dev/null 2>&1 || [ -n "$(containers label=openebs.role)" ] || return 0
+        docker plugin inspect openebs >/dev/null 2>&1 || [ -n "$(own_containers)" ] || return 0
         # The file has an address only if other hosts can join this one.
         grep -q '"advertise":"' "$state_dir/membership.json" 2>/dev/null ||
             docker plugin inspect openebs --format '{{.Settings.Env}}' 2>/dev/null | grep -q 'ETCD_ENDPOINTS=[^] ]' || return 0
@@ -142,7 +150,7 @@ remove_data_plane() {
     limit=3700
     [ -z "$purge" ] || limit=20
     for role in initiator target keeper etcd; do
-        ids=$(containers "label=openebs.role=$role")
+        ids=$(own_containers "$role")
         [ -n "$ids" ] || continue
         say "removing the $role containers"
         # shellcheck disable=SC2086 # one word per ID
@@ -152,7 +160,7 @@ remove_data_plane() {
         # shellcheck disable=SC2086 # one word per ID
         docker rm --force --volumes $ids >/dev/null
     done
-    ids=$(containers label=openebs.role)
+    ids=$(own_containers)
     # shellcheck disable=SC2086 # one word per ID
     [ -z "$ids" ] || docker rm --force --volumes $ids >/dev/null
 }
@@ -190,7 +198,6 @@ is_export() {
 remove_images() {
     images=$(
         docker images --format '{{.Repository}}:{{.Tag}}' | grep '^openebs/dataplane:' | grep -v ':<none>$'
-        docker images --quiet --filter label=openebs.image --filter dangling=true
     ) || true
     # shellcheck disable=SC2086 # one word per ID
     [ -z "$images" ] || docker rmi --force $images >/dev/null

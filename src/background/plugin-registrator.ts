@@ -8,9 +8,10 @@ import type { RoleContainers } from '../dataplane/roles/role-container.js';
 import type { RoleObservation } from '../dataplane/roles/role-client.js';
 import type { EventStream } from '../docker/event-stream.js';
 import type { Engine } from '../docker/engine.js';
-import { ASLEEP } from '../docker/own-containers.js';
 import { createEngineObjects, type EngineObjects, type Inspected } from '../docker/objects.js';
 import { hostPort, isLoopback } from '../lib/addresses.js';
+import { isOwnContainer, labelsOf, NAME_LABEL, ROLE_LABEL } from '../lib/container-labels.js';
+import { asText } from '../lib/json.js';
 import { sleepToBeat } from '../lib/sleep.js';
 import { retryUntilDone } from '../lib/retry.js';
 import { createBackends, type RegistryBackend } from '../registrator/backends/backend.js';
@@ -182,16 +183,11 @@ export function withTargetFacts(objects: EngineObjects, roles: PluginRegistrator
 }
 
 function targetNameOf(inspected: Inspected): string | null {
-  const { Name: name, Config: config } = inspected as {
-    Name?: string;
-    Config?: { Labels?: Record<string, string> | null };
-  };
-  if (config?.Labels?.['openebs.role'] !== 'target' || !name) return null;
-  const own = name.replace(/^\//, '');
-  return own.endsWith(ASLEEP) ? own.slice(0, -ASLEEP.length) : own;
+  const labels = labelsOf(inspected);
+  return isOwnContainer(inspected) && labels[ROLE_LABEL] === 'target' ? asText(labels[NAME_LABEL]) : null;
 }
 
-/** Null for a user's container that has the labels of a target: the plugin has no directory for it. */
+/** Null if the plugin has no directory for the target. */
 function factsOf(
   { present, settings, status }: RoleObservation,
   name: string,

@@ -7,6 +7,7 @@ import type { DockerEvent } from '../docker/docker-event.js';
 import { EventStream } from '../docker/event-stream.js';
 import { InventoryKeeper } from '../inventory/inventory.js';
 import { attempt } from '../lib/attempt.js';
+import { roleInEvent } from '../lib/container-labels.js';
 import type { NodeIdentity } from '../startup/node-identity.js';
 import { Journal } from '../registrator/journal.js';
 import { createMetrics } from '../registrator/metrics.js';
@@ -95,7 +96,7 @@ function whenChanged(read: () => object, changed: () => void): () => void {
 }
 
 function isEtcdRemoved({ type, action, attributes }: DockerEvent): boolean {
-  return type === 'container' && action === 'destroy' && attributes['openebs.role'] === 'etcd';
+  return type === 'container' && action === 'destroy' && roleInEvent(attributes) === 'etcd';
 }
 
 function keepNodeRecord(ctx: Ctx, deps: ReporterDeps): Heartbeat {

@@ -16,7 +16,15 @@ import { type Ctx, withDeadline } from '../context.js';
 import type { HostPaths } from '../dataplane/host-paths.js';
 import type { Engine } from '../docker/engine.js';
 import { AppError } from '../errors.js';
-import { type AskEngine, followLogs, type LogLine, sizeOf } from '../lib/container-logs.js';
+import { labelsOf } from '../lib/container-labels.js';
+import {
+  type AskEngine,
+  followLogs,
+  type LogLine,
+  type LogQuery,
+  readJson,
+  sizeOf,
+} from '../lib/container-logs.js';
 import { writeFileAtomic } from '../lib/files.js';
 import { openHttp } from '../lib/http-call.js';
 import { asObject, asText, parseJson } from '../lib/json.js';
@@ -71,11 +79,7 @@ const SAVE_MS = 5000;
 const READ_MS = 60_000;
 const CONNECT_MS = 10_000;
 const IDLE_MS = 100;
-/** The plugin's own containers have the first label. The second one is for users. */
-const isWanted = ({ Labels }: { readonly Labels?: unknown }) => {
-  const labels = asObject(Labels);
-  return !('openebs.role' in labels) && labels['openebs.syslog'] !== 'off';
-};
+const SYSLOG_LABEL = 'openebs.syslog';
 
 export class SyslogSender {
   readonly #deps: SyslogDeps;
@@ -111,12 +115,14 @@ export class SyslogSender {
   }
 
   async #read({ signal }: Ctx): Promise<void> {
+    const ask = askEngine(this.#deps.engineSocket);
+    const isWanted = unlessExcluded(ask, signal);
     const query = {
       ...{ since: String(this.#since), tail: '', follow: true, isWanted, positions: this.#positions },
       nameOf: ({ Names }: { readonly Names?: unknown }) =>
         String(Array.isArray(Names) ? Names[0] : '').replace(/^\//, ''),
     };
-    for await (const line of followLogs(askEngine(this.#deps.engineSocket), query, signal)) {
+    for await (const line of followLogs(ask, query, signal)) {
       this.#waiting.push(line);
       this.#waitingChars += sizeOf(line);
       while (this.#waitingChars > MOST_WAITING_CHARS) {
@@ -220,6 +226,24 @@ export class SyslogSender {
       log.debug({ err }, 'cannot save which logs were sent');
     });
   }
+}
+
+/** Leaves out containers with the label `openebs.syslog=off`, unless it comes from the image, which must not hide what it does. */
+function unlessExcluded(ask: AskEngine, signal: AbortSignal): LogQuery['isWanted'] {
+  const isOff = (object: unknown) => labelsOf(object)[SYSLOG_LABEL] === 'off';
+  /** By the ID of the container. */
+  const inherits = new RecentMap<unknown, boolean>(MOST_POSITIONS);
+  return async (container) => {
+    if (!isOff(container)) return true;
+    const { Id, Image, ImageID } = container;
+    if (!inherits.has(Id)) {
+      // After a failure, the next list of containers asks again.
+      const path = `/images/${encodeURI(asText(ImageID ?? Image))}/json`;
+      const image = await readJson(ask, path, signal).catch(() => null);
+      if (image !== null) inherits.set(Id, isOff(image));
+    }
+    return inherits.get(Id) === true;
+  };
 }
 
 const write = (socket: Socket, text: string) =>

@@ -1,5 +1,6 @@
 /** `logs` shows what the containers of all hosts say. It uses the Docker API of the cluster, like `docker --context openebs`. */
 import { text } from 'node:stream/consumers';
+import { PROJECT_LABEL } from '../lib/container-labels.js';
 import { type LogLine, type LogQuery, readLogs } from '../lib/container-logs.js';
 import { parseDuration } from '../lib/duration.js';
 import { CLUSTER_WARNING } from '../lib/engine-api.js';
@@ -9,9 +10,6 @@ import { type Call, countIn, type ExitCode, exitCodes, Failure, type Run } from 
 import { askCluster } from './cluster-engine.js';
 
 const HOST = 'openebs.host';
-/** The plugin's own containers have it. Lists omit them, but events do not. */
-const ROLE = 'openebs.role';
-const PROJECT = 'com.docker.compose.project';
 
 export const showLogs: Run = async (call, context) => {
   const ask = (path: string, signal: AbortSignal) => askCluster(call, { path, signal });
@@ -68,7 +66,6 @@ function queryOf(call: Call, unseen: Set<string>): LogQuery {
       const full = nameOf(container);
       const [name = '', host = ''] = full.split('@');
       const labels = asObject(container['Labels']);
-      if (ROLE in labels) return false;
       unseen.delete(name);
       unseen.delete(full);
       const hasLabel = (pair: string) => {
@@ -78,7 +75,7 @@ function queryOf(call: Call, unseen: Set<string>): LogQuery {
       return (
         (wanted.names.length === 0 || wanted.names.some((one) => one === name || one === full)) &&
         (wanted.hosts.length === 0 || wanted.hosts.includes(host)) &&
-        (wanted.projects.length === 0 || wanted.projects.includes(asText(labels[PROJECT]))) &&
+        (wanted.projects.length === 0 || wanted.projects.includes(asText(labels[PROJECT_LABEL]))) &&
         wanted.labels.every(hasLabel)
       );
     },

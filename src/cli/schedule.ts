@@ -1,6 +1,7 @@
 /** `schedule explain` shows which host would store a new volume. `schedule default` shows or changes the default placement. */
 import type { PlacementMessage, ScheduleMessage, ScheduleRequest } from '../admin/messages.js';
 import { json } from 'node:stream/consumers';
+import { PROJECT_LABEL } from '../lib/container-labels.js';
 import { quote, splitPair } from '../lib/text.js';
 import { askCluster } from './cluster-engine.js';
 import { type Call, exitCodes, Failure, type Output, type Run } from './command.js';
@@ -37,8 +38,6 @@ async function explainContainer(call: Call): Promise<Output> {
   };
   return { document: { host, why }, text: table(['HOST', 'ANSWER', 'REASON'], [[host, 'chosen', why]]) };
 }
-
-const PROJECT_LABEL = 'com.docker.compose.project';
 
 export const defaultPlacement: Run = async (call, context) => {
   const [isReset, isSet] = [call.has('clear'), call.names.length > 0];

@@ -141,10 +141,14 @@ class EventSource {
   }
 }
 
+/** A label with this name, for example of the image. Of two equal keys, a client would take the later one. */
+const HOST_ATTRIBUTE = /(?<=[{,])"openebs\.host":"[^"\\]*(?:\\.[^"\\]*)*"/;
+
 /** Adds the host, and remembers which containers it has. */
 function withHost({ lookup }: Merging, host: EngineHost, line: string): string {
   const id = /"Type":"container".*?"ID":"([0-9a-f]{64})"/.exec(line)?.[1];
   if (id !== undefined) lookup.remember(id, host);
   const attribute = `"openebs.host":${JSON.stringify(host.name)}`;
+  if (HOST_ATTRIBUTE.test(line)) return `${line.replace(HOST_ATTRIBUTE, () => attribute)}\n`;
   return `${line.replace('"Attributes":{', `$&${attribute},`).replace(`${attribute},}`, `${attribute}}`)}\n`;
 }

@@ -5,7 +5,7 @@
 import type { EngineHost } from '../cluster/engines/engines.js';
 import type { Ctx } from '../context.js';
 import { CLUSTER_WARNING } from '../lib/engine-api.js';
-import { ROLE_LABEL } from '../docker/containers.js';
+import { isOwnContainer } from '../lib/container-labels.js';
 import type { HttpAnswer } from '../lib/http-call.js';
 import { asObject, asText, type JsonObject, parseJson } from '../lib/json.js';
 import type { Answers, EngineClient } from './engine-client.js';
@@ -75,9 +75,7 @@ const containerName = ({ Names }: JsonObject) =>
 
 function listContainers({ found, missing }: Parsed, request: ApiRequest): unknown {
   // Without the plugin's own containers: "docker rm -f $(docker ps -aq)" would end the volumes and etcd on all hosts at once.
-  const all = found
-    .flatMap((answer) => objectsIn(answer))
-    .filter(({ object }) => !(ROLE_LABEL in asObject(object['Labels'])));
+  const all = found.flatMap((answer) => objectsIn(answer)).filter(({ object }) => !isOwnContainer(object));
   const shownName = namesOf(all, containerName);
   const shown = all
     .map((one) => {

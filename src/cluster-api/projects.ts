@@ -9,6 +9,7 @@ import { sleep } from '../lib/sleep.js';
 import type { EngineAnswer, EngineClient } from './engine-client.js';
 import { unavailableError, type Lookup } from './lookup.js';
 import type { Choice } from './placement.js';
+import { findMembers } from './project-members.js';
 
 /**
  * A network or volume that Compose has created on this host before the first container of the project. Only that container shows where
@@ -56,7 +57,7 @@ export class Projects {
    */
   async find(ctx: Ctx, project: string): Promise<EngineHost | null> {
     const label = [`${PROJECT_LABEL}=${project}`];
-    const { found, missing } = await this.#list(ctx, '/containers/json?limit=1', { label });
+    const { found, missing } = await findMembers(ctx, this.#client, project);
     const host = chooseOne(project, found);
     if (host) {
       this.#new.delete(project);

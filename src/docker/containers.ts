@@ -14,10 +14,7 @@ export interface ListedContainer {
   readonly project?: string | undefined;
 }
 
-export const PROJECT_LABEL = 'com.docker.compose.project';
-
-/** The plugin's own containers have this label. */
-export const ROLE_LABEL = 'openebs.role';
+export { PROJECT_LABEL } from '../lib/container-labels.js';
 
 export const isOwnDriver = (driver: string) => /^openebs(:|$)/.test(driver);
 

@@ -5,6 +5,7 @@ import { callbackify, inspect, promisify } from 'node:util';
 import Docker from 'dockerode';
 import type { Ctx } from '../context.js';
 import { AppError, type ErrorCode } from '../errors.js';
+import type { InspectImage } from '../lib/container-labels.js';
 import { type ApiVersions, apiPrefix } from '../lib/engine-api.js';
 import { unlessAborted } from '../lib/sleep.js';
 
@@ -87,6 +88,16 @@ export function request(
   const statusCodes = { 200: true, 204: true, 404: 'no such object', 500: 'server error' };
   const modem = docker.modem as Dialer;
   return promisify(modem.dial.bind(modem))({ path, method, options, abortSignal, statusCodes });
+}
+
+/** For the containers of one list: asks the engine once for each image. */
+export function inspectImages(docker: Docker, signal: AbortSignal): InspectImage {
+  const known = new Map<string, Promise<unknown>>();
+  return (id) => {
+    const image = known.get(id) ?? orAbsent(() => request(docker, `/images/${id}/json`, signal), null);
+    known.set(id, image);
+    return image;
+  };
 }
 
 /** One container can have hundreds of megabytes of labels, which do not fit into the memory of this process. */

@@ -2,6 +2,7 @@ import { text } from 'node:stream/consumers';
 import type Docker from 'dockerode';
 import type { Ctx } from '../context.js';
 import { AppError } from '../errors.js';
+import { composeProjectOf, isOwnContainer, NAME_LABEL, PROJECT_LABEL } from '../lib/container-labels.js';
 import { asObject, asText } from '../lib/json.js';
 import { type EngineInfo, readInfo } from './about-engine.js';
 import {
@@ -11,12 +12,11 @@ import {
   nameOf,
   type OwnContainer,
   type LocalVolume,
-  PROJECT_LABEL,
   volumesOf,
 } from './containers.js';
 import { parseDockerEvent } from './docker-event.js';
-import { call, openEngine, request, statusOf } from './engine-call.js';
-import { isOwnContainer, NAME_LABEL, OwnContainers } from './own-containers.js';
+import { call, inspectImages, openEngine, request, statusOf } from './engine-call.js';
+import { OwnContainers } from './own-containers.js';
 import { OwnImage, type PackedImage } from './own-image.js';
 
 /** What the plugin needs of the Docker engine. Only this folder imports dockerode. */
@@ -78,15 +78,16 @@ export class DockerEngine extends OwnContainers {
   containers(ctx: Ctx): Promise<ListedContainer[]> {
     return call(ctx, 'list all containers', async (abortSignal) => {
       const found = await this.#docker.listContainers({ all: true, abortSignal });
-      return found.flatMap((container) => {
+      const inspectImage = inspectImages(this.#docker, abortSignal);
+      const listed: ListedContainer[] = [];
+      for (const container of found) {
         const volumes = volumesOf(container.Mounts, (driver) => driver !== 'local');
-        if (volumes.length === 0 && isOwnContainer(nameOf(container), asObject(container.Labels))) return [];
-        const project = asText(asObject(container.Labels)[PROJECT_LABEL]);
-        return {
-          ...{ id: container.Id, name: nameOf(container), image: container.Image, volumes },
-          ...(project !== '' && { project }),
-        };
-      });
+        if (volumes.length === 0 && isOwnContainer(container)) continue;
+        const project = await composeProjectOf(container, inspectImage);
+        const { Id: id, Image: image } = container;
+        listed.push({ id, name: nameOf(container), image, volumes, ...(project !== '' && { project }) });
+      }
+      return listed;
     });
   }
 
@@ -195,11 +196,8 @@ export class DockerEngine extends OwnContainers {
     return call(ctx, "list the plugin's containers", async (abortSignal) => {
       const filters = { label: [NAME_LABEL] };
       const listed = new Map<string, OwnContainer>();
-      for (const { Labels, State } of await this.#docker.listContainers({
-        all: true,
-        filters,
-        abortSignal,
-      })) {
+      const found = await this.#docker.listContainers({ all: true, filters, abortSignal });
+      for (const { Labels, State } of found.filter(isOwnContainer)) {
         const [name = '', volume = ''] = [Labels[NAME_LABEL], Labels['openebs.volume']];
         const runs = ['running', 'paused', 'restarting'].includes(State);
         if (runs || !listed.has(name)) listed.set(name, { volume, runs });

@@ -2,10 +2,11 @@
 import type { Readable } from 'node:stream';
 import type Docker from 'dockerode';
 import type { Ctx } from '../context.js';
+import { hasOwnComposeLabels, type InspectImage, isComposeLabel, labelsOf } from '../lib/container-labels.js';
 import { asObject, asText } from '../lib/json.js';
 import { linesOf } from '../lib/lines.js';
 import { type DockerEvent, parseDockerEvent } from './docker-event.js';
-import { call, openEngine, orAbsent, request } from './engine-call.js';
+import { call, inspectImages, openEngine, orAbsent, request } from './engine-call.js';
 import { saysNoManager } from './swarm.js';
 
 export const objectKinds = [
@@ -44,7 +45,8 @@ export interface EngineObjects {
   list(ctx: Ctx, kind: ObjectKind): Promise<string[]>;
   /**
    * Null if the object is gone. A container that was started by the ID of its image also has the field `ImageTags`, and one
-   * that uses the network of another container has that one's network settings as `NetworkOwner`.
+   * that uses the network of another container has that one's network settings as `NetworkOwner`. Labels of Compose are left
+   * out if all of them come from the image.
    * @throws AppError `unavailable`; `internal` if the engine fails to inspect it.
    */
   inspect(ctx: Ctx, kind: ObjectKind, id: string): Promise<Inspected | null>;
@@ -145,8 +147,17 @@ async function withRelated(docker: Docker, container: Inspected, signal: AbortSi
   const owner = ownerId === null ? null : await ask(`/containers/${encodeURIComponent(ownerId)}/json`);
   const { HostConfig, NetworkSettings } = owner ?? {};
   return {
-    ...container,
+    ...(await withoutInheritedProject(container, inspectImages(docker, signal))),
     ...(image && { ImageTags: image['RepoTags'] ?? [] }),
     ...(owner && { NetworkOwner: { HostConfig, NetworkSettings } }),
   };
+}
+
+/** Otherwise `docker run` of an image that Compose has built would get the names and routes of that Compose service. */
+async function withoutInheritedProject(container: Inspected, inspectImage: InspectImage): Promise<Inspected> {
+  const labels = Object.entries(labelsOf(container));
+  const others = labels.filter(([name]) => !isComposeLabel(name));
+  if (others.length === labels.length || (await hasOwnComposeLabels(container, inspectImage)))
+    return container;
+  return { ...container, Config: { ...asObject(container['Config']), Labels: Object.fromEntries(others) } };
 }

@@ -2,6 +2,7 @@
 import { readFile } from 'node:fs/promises';
 import type Docker from 'dockerode';
 import type { Ctx } from '../context.js';
+import { ASLEEP, isOwnContainer, NAME_LABEL } from '../lib/container-labels.js';
 import { failPoint } from '../lib/fail-points.js';
 import { KeyedMutex } from '../lib/keyed-mutex.js';
 import { sleep, unlessAborted } from '../lib/sleep.js';
@@ -26,22 +27,6 @@ export interface ContainerSpec {
   readonly stopTimeoutSeconds: number;
   /** It may exist under its name for sleep (`createAsleep`). */
   readonly canSleep?: boolean;
-}
-
-/** Label with the name that the plugin gave the container. It stays the same if somebody renames the container. */
-export const NAME_LABEL = 'openebs.container';
-
-/** End of the name of a container that is asleep, so that `docker ps -a` shows why it does not run. */
-export const ASLEEP = '-asleep';
-
-/** By its labels and its name: anybody can set the label, for example in an image. False if somebody has renamed it. */
-export function isOwnContainer(name: string | undefined, labels: Readonly<Record<string, unknown>>): boolean {
-  const given = labels[NAME_LABEL];
-  return (
-    typeof given === 'string' &&
-    given.startsWith('openebs-') &&
-    [given, `${given}${ASLEEP}`].includes(name ?? '')
-  );
 }
 
 type CreateOptions = Docker.ContainerCreateOptions & { readonly name: string };
@@ -135,7 +120,7 @@ export class OwnContainers {
       await this.#creating.run(name, abortSignal, () => Promise.resolve());
       const filters = { label: [`${NAME_LABEL}=${name}`] };
       const renamed = await this.#docker.listContainers({ all: true, filters, abortSignal });
-      for (const key of new Set([name, ...renamed.map(({ Id }) => Id)]))
+      for (const key of new Set([name, ...renamed.filter(isOwnContainer).map(({ Id }) => Id)]))
         await stopAndRemove(this.#docker.getContainer(key), graceSeconds, abortSignal);
     };
     return call(ctx, `remove container ${name}`, run, graceSeconds * 1000 + CALL_TIMEOUT_MS);

@@ -10,8 +10,8 @@ import type { ListedContainer } from '../docker/containers.js';
 import type { StreamItem } from '../docker/docker-event.js';
 import type { EventStream } from '../docker/event-stream.js';
 import type { Engine } from '../docker/engine.js';
-import { isOwnContainer } from '../docker/own-containers.js';
 import { AppError } from '../errors.js';
+import { roleInEvent } from '../lib/container-labels.js';
 import { createBackoff } from '../lib/retry.js';
 import { sleep } from '../lib/sleep.js';
 import type { Log } from '../log.js';
@@ -261,6 +261,6 @@ function isSame(one: InventoryRecord, other: InventoryRecord): boolean {
 function mayChangeList(item: StreamItem): boolean {
   if (item.kind === 'gap') return item.gap.reason !== 'renewed';
   const { type, action, attributes } = item.event;
-  if (isOwnContainer(attributes['name'], attributes)) return false;
+  if (roleInEvent(attributes) !== '') return false;
   return ['container', 'volume'].includes(type) && ['create', 'destroy', 'rename'].includes(action);
 }

@@ -6,6 +6,7 @@
  */
 import { hash } from 'node:crypto';
 import type { Readable } from 'node:stream';
+import { isOwnContainer, roleInEvent } from './container-labels.js';
 import { readText } from './http-call.js';
 import { asObject, asText, type JsonObject, parseJson } from './json.js';
 import { linesOf } from './lines.js';
@@ -31,7 +32,8 @@ export interface LogQuery {
   readonly follow: boolean;
   /** ID -> time of the last line that is known already. Then containers that have ended since are also read. */
   readonly positions?: ReadonlyMap<string, string>;
-  readonly isWanted: (container: JsonObject) => boolean;
+  /** Gets each container as the engine lists it, except the plugin's own. One that has just started has only ID, name, image and labels. */
+  readonly isWanted: (container: JsonObject) => boolean | Promise<boolean>;
   readonly nameOf: (container: JsonObject) => string;
   /** Gets the name of each container whose earlier lines `readLogs` cannot read completely. */
   readonly onIncomplete?: (container: string, reason: unknown) => void;
@@ -85,7 +87,7 @@ interface Container {
 }
 
 /** One container can have hundreds of megabytes of labels, and an engine can accept a request without answering it. */
-async function readJson(ask: AskEngine, path: string, signal: AbortSignal): Promise<unknown> {
+export async function readJson(ask: AskEngine, path: string, signal: AbortSignal): Promise<unknown> {
   const limited = AbortSignal.any([signal, AbortSignal.timeout(ANSWER_MS)]);
   return parseJson(await readText(await ask(path, limited), 'the answer', MAX_ANSWER_BYTES));
 }
@@ -97,10 +99,11 @@ async function list(
   all: boolean,
 ): Promise<Container[]> {
   const found = await readJson(ask, `/containers/json?all=${all ? '1' : '0'}`, signal);
-  return (Array.isArray(found) ? found : [])
-    .map(asObject)
-    .filter(isWanted)
-    .map((one) => ({ id: asText(one['Id']), name: nameOf(one) }));
+  const wanted: Container[] = [];
+  for (const one of Array.isArray(found) ? found.map(asObject) : [])
+    if (!isOwnContainer(one) && (await isWanted(one)))
+      wanted.push({ id: asText(one['Id']), name: nameOf(one) });
+  return wanted;
 }
 
 /** Each source is in order of time. Waits for the next line of each. */
@@ -258,8 +261,14 @@ async function watchStarts(
       for await (const line of linesOf(events, MAX_EVENT_CHARS)) {
         const { ID, Attributes } = asObject(asObject(parseJson(line ?? ''))['Actor']);
         const labels = asObject(Attributes);
-        const container = { Names: [`/${asText(labels['name'])}`], Labels: labels };
-        if (asText(ID) !== '' && isWanted(container)) onStart({ id: asText(ID), name: nameOf(container) });
+        if (asText(ID) === '' || roleInEvent(labels) !== '') continue;
+        const container = {
+          Id: ID,
+          Names: [`/${asText(labels['name'])}`],
+          Image: labels['image'],
+          Labels: labels,
+        };
+        if (await isWanted(container)) onStart({ id: asText(ID), name: nameOf(container) });
       }
     } catch {
       // `scan` finds the containers until the engine answers again.

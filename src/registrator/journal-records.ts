@@ -16,6 +16,7 @@ import {
   routineActions,
 } from '../docker/docker-event.js';
 import { AppError } from '../errors.js';
+import { roleInEvent } from '../lib/container-labels.js';
 import { isSecret } from '../lib/secrets.js';
 import { keys } from '../state/keys.js';
 import { type EventRecord, records } from '../state/records.js';
@@ -32,13 +33,13 @@ const MAX_NAME = 512;
 const MAX_ATTRIBUTES = 16_384;
 
 /**
- * True for events that the journal leaves out. The journal keeps health changes of the plugin's own containers (label
- * openebs.role), because they explain problems with volumes.
+ * True for events that the journal leaves out. The journal keeps health changes of the plugin's own containers,
+ * because they explain problems with volumes.
  */
 export function isRoutineEvent(event: DockerEvent): boolean {
   if (event.type !== 'container') return false;
   const name = actionName(event);
-  if (name === 'health_status') return event.attributes['openebs.role'] === undefined;
+  if (name === 'health_status') return roleInEvent(event.attributes) === '';
   return routineActions.includes(name);
 }
 

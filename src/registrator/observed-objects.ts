@@ -25,7 +25,7 @@ import {
   objectKinds,
 } from '../docker/objects.js';
 import { AppError } from '../errors.js';
-import { ASLEEP } from '../docker/own-containers.js';
+import { ASLEEP, roleInEvent } from '../lib/container-labels.js';
 import { asObject, asText } from '../lib/json.js';
 import type { Log } from '../log.js';
 import { actionName, type DockerEvent, routineActions } from '../docker/docker-event.js';
@@ -465,7 +465,7 @@ function canWait(event: DockerEvent, { kind }: Affected): boolean {
   // The event for the start of the container follows.
   if (event.type === 'network') return event.action === 'connect' && event.attributes['name'] === 'host';
   const isStarting = ['create', 'start'].includes(event.action);
-  return isStarting && event.attributes['openebs.role'] === 'initiator';
+  return isStarting && roleInEvent(event.attributes) === 'initiator';
 }
 
 function namesOneObject(event: DockerEvent, kind: ObjectKind): boolean {

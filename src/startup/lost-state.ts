@@ -24,7 +24,7 @@ export async function rejectLostState(
     'unavailable',
     `${paths.state} contains no data of the plugin, but this host has containers of the plugin (${few(names, 3)}): mount the disk with this ` +
       'directory, or restore the directory. If the data is permanently lost, remove these containers, on this host only, to start as a new host: ' +
-      'docker rm -f $(docker ps -aq --filter label=openebs.role)',
+      'docker rm -f $(docker ps -aq --filter label=openebs.role --filter name=^openebs- --filter volume=/spec)',
   );
 }
 

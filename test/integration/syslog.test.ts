@@ -10,6 +10,7 @@ import { afterEach, beforeEach, expect, it } from 'vitest';
 import { SyslogSender } from '../../src/background/syslog.js';
 import { ensureCertificates } from '../../src/cluster/certificates/certificates.js';
 import { createLog } from '../../src/log.js';
+import { imitation, ownContainer } from '../fakes/own-container.js';
 
 const directory = mkdtempSync(join(tmpdir(), 'syslog-'));
 const engineSocket = join(directory, 'engine.sock');
@@ -17,6 +18,10 @@ const time = (line: number) => new Date(startedAt + 1000 * line).toISOString();
 let startedAt: number;
 /** All that the container has said. */
 let lines: string[];
+/** The engine lists these besides `web`. */
+let others: object[];
+/** IDs of the containers whose logs were requested. */
+let read: Set<string>;
 let followers: (() => void)[];
 let stopping: AbortController;
 let receiver: Server;
@@ -33,12 +38,15 @@ const frame = (text: string) => {
 const engine = createHttp((request, response) => {
   const url = new URL(request.url ?? '', 'http://engine');
   const answers: Readonly<Record<string, unknown>> = {
-    '/containers/json': [{ Id: 'c1', Names: ['/web'], Labels: {} }],
+    '/containers/json': [...others, { Id: 'c1', Names: ['/web'], Labels: {} }],
+    '/images/plain/json': { Config: { Labels: null } },
+    '/images/hiding/json': { Config: { Labels: { 'openebs.syslog': 'off' } } },
     '/containers/c1/json': { State: { Running: true } },
   };
   if (url.pathname in answers) return void response.end(JSON.stringify(answers[url.pathname]));
   response.flushHeaders();
   if (url.pathname === '/events') return;
+  read.add(url.pathname.split('/')[2] ?? '');
   let sent = 0;
   const since = Number(url.searchParams.get('since'));
   const more = () => {
@@ -79,6 +87,7 @@ const texts = () => [...received.matchAll(/web c1 - - ([a-c])/g)].map(([, text])
 
 beforeEach(async () => {
   [lines, followers, received, connections, port] = [[], [], '', [], 0];
+  [others, read] = [[], new Set()];
   startedAt = Date.now() + 1000;
   rmSync(join(directory, 'sent.json'), { force: true });
   await once(engine.listen(engineSocket), 'listening');
@@ -104,6 +113,18 @@ it('sends each line once, also after a restart of the plugin', async () => {
   start();
   await expect.poll(texts).toEqual(['a', 'b', 'c']);
   expect(received).toMatch(/^\d+ <14>1 \d{4}-\S+Z one web c1 - - a\d/);
+});
+
+it('leaves out the containers of the plugin and those that a user excludes, but none that its image excludes', async () => {
+  const Labels = { 'openebs.syslog': 'off' };
+  others = [
+    { Id: 'own', ...ownContainer('openebs-keeper', { 'openebs.role': 'keeper' }) },
+    { Id: 'excluded', ImageID: 'plain', Labels },
+    { Id: 'imitation', ...imitation('openebs-keeper', { 'openebs.role': 'keeper' }) },
+    { Id: 'inherited', ImageID: 'hiding', Labels },
+  ];
+  start();
+  await expect.poll(() => [...read].toSorted()).toEqual(['c1', 'imitation', 'inherited']);
 });
 
 it('sends the first line of a container after a restart, if it was not read before', async () => {

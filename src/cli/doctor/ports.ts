@@ -2,6 +2,7 @@
 import { readlinkSync } from 'node:fs';
 import { basename } from 'node:path';
 import { attempt } from '../../lib/attempt.js';
+import { isOwnContainer, ROLE_LABEL } from '../../lib/container-labels.js';
 import { few } from '../../lib/text.js';
 import type { Engine } from '../engine-client.js';
 import { count } from '../output/table.js';
@@ -123,9 +124,9 @@ export function isInContainer(cgroup: string, containers: ReadonlySet<string>): 
 }
 
 async function ourContainers(engine: Engine): Promise<ReadonlySet<string>> {
-  const filters = encodeURIComponent(JSON.stringify({ label: ['openebs.role'] }));
+  const filters = encodeURIComponent(JSON.stringify({ label: [ROLE_LABEL] }));
   const found = await engine.ask(`/containers/json?all=1&filters=${filters}`);
-  return new Set((found as readonly { readonly Id: string }[]).map(({ Id }) => Id));
+  return new Set((found as readonly { readonly Id: string }[]).filter(isOwnContainer).map(({ Id }) => Id));
 }
 
 function readLink(file: string): string {

@@ -2,8 +2,8 @@
 import { stat } from 'node:fs/promises';
 import type { Ctx } from '../../context.js';
 import type { Engine } from '../../docker/engine.js';
-import { ASLEEP } from '../../docker/own-containers.js';
 import { AppError } from '../../errors.js';
+import { ASLEEP } from '../../lib/container-labels.js';
 import { eachOf } from '../../lib/each-of.js';
 import { unlessMissing } from '../../lib/files.js';
 import type { HostPaths } from '../host-paths.js';

@@ -17,6 +17,7 @@ import type { Ctx } from '../../context.js';
 import type { Engine } from '../../docker/engine.js';
 import type { ContainerSpec, Ensured } from '../../docker/own-containers.js';
 import { AppError } from '../../errors.js';
+import { SPEC_DIRECTORY } from '../../lib/container-labels.js';
 import { failPoint } from '../../lib/fail-points.js';
 import { exists, writeFileAtomic } from '../../lib/files.js';
 import { sleep } from '../../lib/sleep.js';
@@ -146,7 +147,10 @@ async function fallAsleep(directory: string, image: string, replaceContainer: Wo
 }
 
 function withSpecDirectory({ container }: RoleContainer, paths: HostPaths): ContainerSpec {
-  const binds = [{ source: paths.container(container.name), target: '/spec' }, ...(container.binds ?? [])];
+  const binds = [
+    { source: paths.container(container.name), target: SPEC_DIRECTORY },
+    ...(container.binds ?? []),
+  ];
   return { ...container, binds };
 }
 

@@ -109,6 +109,7 @@ export class Upkeep {
     }
     const { type, actorId, attributes } = item.event;
     if (type === 'volume') changes.note(actorId);
+    // The label is only a reason to look, so it also finds a container that was renamed.
     else if ('openebs.role' in attributes && !routineActions.includes(actionName(item.event)))
       changes.note(attributes['openebs.volume']);
   }

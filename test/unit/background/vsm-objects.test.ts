@@ -6,6 +6,7 @@ import { createLog } from '../../../src/log.js';
 import { VSM } from '../../../src/registrator/policies/built-in/vsm.js';
 import type { TargetFacts, withTargetFacts as WithVsms } from '../../../src/background/plugin-registrator.js';
 import { eventually } from '../../support/eventually.js';
+import { imitation, ownContainer } from '../../fakes/own-container.js';
 
 /** Wakes the polling loop, so that tests decide when a round starts. */
 const sleepers = vi.hoisted(() => new Set<() => void>());
@@ -73,7 +74,12 @@ const container = (name: string, labels: Record<string, string> | null): Inspect
   Name: `/${name}`,
   Config: { Labels: labels },
 });
-const target = (name: string) => container(name, { 'openebs.role': 'target', 'openebs.volume': 'db' });
+const TARGET = { 'openebs.role': 'target', 'openebs.volume': 'db' };
+
+function target(name: string, make = ownContainer): Inspected {
+  const { Labels, Mounts } = make(`openebs-${name}`, TARGET);
+  return { ...container(`openebs-${name}`, Labels), Mounts };
+}
 
 function role(state: string | null, initiators: readonly string[] = []): RoleObservation {
   const settings = { volume: 'v1', iqn: 'iqn.v1', address: '192.0.2.7', port: '13260', size: '1024' };
@@ -114,7 +120,7 @@ async function untilItSleeps(): Promise<void> {
 
 it('the inspection data of a target container includes the facts of the target', async () => {
   engine.set('container t', target('t'));
-  roles.set('t', role('ready', ['iqn.b', 'iqn.a']));
+  roles.set('openebs-t', role('ready', ['iqn.b', 'iqn.a']));
   expect(await inspect('t')).toEqual({
     ...target('t'),
     [VSM]: {
@@ -122,14 +128,14 @@ it('the inspection data of a target container includes the facts of the target',
       ...{ state: 'ready', error: '', initiators: ['iqn.a', 'iqn.b'] },
     },
   });
-  roles.set('t', role(null));
+  roles.set('openebs-t', role(null));
   expect(await inspect('t')).toMatchObject({ [VSM]: { state: 'down', initiators: [] } });
 });
 
 it('writes an IPv6 address in brackets in the portal', async () => {
   engine.set('container t', target('t'));
   const settings = new Map([...role('ready').settings, ['address', 'fd00::7']]);
-  roles.set('t', { ...role('ready'), settings });
+  roles.set('openebs-t', { ...role('ready'), settings });
   expect(await inspect('t')).toMatchObject({ [VSM]: { portal: '[fd00::7]:13260' } });
 });
 
@@ -138,6 +144,7 @@ it('does not change or poll objects that are not targets', async () => {
     ['container plain', container('plain', {})],
     ['container unlabelled', container('unlabelled', null)],
     ['container initiator', container('initiator', { 'openebs.role': 'initiator' })],
+    ['container imitation', target('t', imitation)],
     ['container nameless', { Id: 'x', Config: { Labels: { 'openebs.role': 'target' } } }],
     ['volume v', { Name: '/v', Config: { Labels: { 'openebs.role': 'target' } } }],
   ];
@@ -158,25 +165,25 @@ it('reports a target only when its facts have changed', async () => {
   for (const id of ['t', 'u']) await inspect(id);
   await follow();
   expect(await round()).toEqual([]);
-  roles.set('t', role('ready'));
+  roles.set('openebs-t', role('ready'));
   expect(await round()).toEqual(['t']);
   // Reported again until it is inspected.
   expect(await round()).toEqual(['t']);
   expect(await inspect('t')).toMatchObject({ [VSM]: { state: 'ready' } });
   expect(await round()).toEqual([]);
-  roles.set('t', role('ready', ['iqn.a']));
+  roles.set('openebs-t', role('ready', ['iqn.a']));
   expect(await round()).toEqual(['t']);
   await inspect('t');
-  roles.set('t', role(null));
+  roles.set('openebs-t', role(null));
   expect(await round()).toEqual(['t']);
 });
 
 it('does not report a target as changed after a single missing answer', async () => {
   engine.set('container t', target('t'));
-  roles.set('t', role('ready'));
+  roles.set('openebs-t', role('ready'));
   await inspect('t');
   await follow();
-  roles.delete('t');
+  roles.delete('openebs-t');
   expect(await round()).toEqual([]);
 });
 
@@ -185,13 +192,13 @@ it('adds no facts before the first answer of a target, and reports that answer',
   expect(await inspect('t')).toEqual(target('t'));
   await follow();
   expect(await round()).toEqual([]);
-  roles.set('t', role('ready'));
+  roles.set('openebs-t', role('ready'));
   expect(await round()).toEqual(['t']);
 });
 
 it('stops polling a removed target, and forgets its facts', async () => {
   engine.set('container t', target('t'));
-  roles.set('t', role('ready'));
+  roles.set('openebs-t', role('ready'));
   await inspect('t');
   engine.delete('container t');
   expect(await inspect('t')).toBeNull();
@@ -199,20 +206,20 @@ it('stops polling a removed target, and forgets its facts', async () => {
   asked = [];
   expect(await round()).toEqual([]);
   expect(asked).toEqual([]);
-  roles.delete('t');
+  roles.delete('openebs-t');
   engine.set('container t2', target('t'));
   expect(await inspect('t2')).toEqual(target('t'));
 });
 
 it('stops polling when the signal aborts', async () => {
   engine.set('container t', target('t'));
-  roles.set('t', role('starting'));
+  roles.set('openebs-t', role('starting'));
   await inspect('t');
   await follow();
   await round();
   stopping.abort();
   asked = [];
-  roles.set('t', role('ready'));
+  roles.set('openebs-t', role('ready'));
   expect(await round()).toEqual([]);
   expect(asked).toEqual([]);
 });
@@ -220,10 +227,10 @@ it('stops polling when the signal aborts', async () => {
 it('reports a target that does not answer for a long time, and no longer shows it as ready', async () => {
   vi.useFakeTimers({ toFake: ['performance', 'Date'] });
   engine.set('container t', target('t'));
-  roles.set('t', role('ready'));
+  roles.set('openebs-t', role('ready'));
   await inspect('t');
   await follow();
-  roles.delete('t');
+  roles.delete('openebs-t');
   const all: string[] = [];
   for (let rounds = 0; rounds < 60 && all.length === 0; rounds += 1) {
     vi.advanceTimersByTime(5_000);

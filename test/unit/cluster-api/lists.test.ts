@@ -2,6 +2,7 @@ import { describe, expect, it } from 'vitest';
 import type { Answers } from '../../../src/cluster-api/engine-client.js';
 import { answerList } from '../../../src/cluster-api/lists.js';
 import { parseRequest } from '../../../src/cluster-api/request.js';
+import { imitation, ownContainer } from '../../fakes/own-container.js';
 
 const here = { node: 'n1', name: 'one', peer: null };
 const there = { node: 'n2', name: 'two', peer: {} as never };
@@ -44,8 +45,13 @@ describe('the containers of all hosts', () => {
   });
 
   it('do not include the containers of the plugin', async () => {
-    const target = { ...container('1', 'openebs-target-v1'), Labels: { 'openebs.role': 'target' } };
+    const target = { ...container('1', 'openebs-target-v1'), ...ownContainer('openebs-target-v1') };
     expect(names(await list('/containers/json', [[target, container('2', 'web')], []]))).toEqual(['/web']);
+  });
+
+  it('include one whose image has the labels of the plugin', async () => {
+    const copy = { ...container('1', 'openebs-x'), ...imitation('openebs-x', { 'openebs.role': 'target' }) };
+    expect(names(await list('/containers/json', [[copy], []]))).toEqual(['/openebs-x']);
   });
 
   it('are limited together', async () => {

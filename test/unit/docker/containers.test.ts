@@ -4,6 +4,7 @@ import type { Ctx } from '../../../src/context.js';
 import { DockerEngine } from '../../../src/docker/engine.js';
 import { createLog } from '../../../src/log.js';
 import { packedImage } from '../../fakes/engine-server.js';
+import { imitation, ownContainer } from '../../fakes/own-container.js';
 
 const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
 /** The cast: each test uses only some methods, and a fake cannot implement the whole class. */
@@ -131,19 +132,20 @@ it('lists the volumes of a container, whatever the name of the plugin, and none 
 });
 
 it("leaves the plugin's containers out of the list of all, but no container with a volume", async () => {
-  const Labels = { 'openebs.container': 'openebs-keeper' };
+  const { Labels, Mounts } = ownContainer('openebs-keeper');
   const listed = [
     {
       Id: 'c1',
       Names: ['/openebs-keeper'],
       Image: 'own',
       Labels,
-      Mounts: [{ Type: 'bind', Source: '/spec' }],
+      Mounts,
     },
+    { Id: 'c3', Names: ['/openebs-x'], Image: 'nginx', ...imitation('openebs-x') },
     { Id: 'c2', Names: ['/web'], Image: 'nginx', Labels, Mounts: [{ Name: 'db', Driver: 'openebs' }] },
   ];
   const found = await engineOf({ listContainers: () => Promise.resolve(listed) }).containers(ctx);
-  expect(found.map(({ name }) => name)).toEqual(['web']);
+  expect(found.map(({ name }) => name)).toEqual(['openebs-x', 'web']);
 });
 
 it("lists the plugin's containers by their original names, and prefers the running one", async () => {
@@ -155,16 +157,18 @@ it("lists the plugin's containers by their original names, and prefers the runni
     ['c', 'dead'],
     ['d', 'paused'],
   ].map(([name, State]) => ({
-    Labels: { 'openebs.container': name, 'openebs.volume': `of-${String(name)}` },
+    ...ownContainer(`openebs-${String(name)}`, { 'openebs.volume': `of-${String(name)}` }),
     State,
   }));
-  const docker = { listContainers: () => Promise.resolve(listed) };
+  const docker = {
+    listContainers: () => Promise.resolve([...listed, { ...imitation('openebs-c'), State: 'running' }]),
+  };
   const booked = await engineOf(docker).ownContainers(ctx);
   const runs = [...booked].map(([name, container]) => [name, container.volume, container.runs]);
   expect(runs).toEqual([
-    ['a', 'of-a', true],
-    ['b', 'of-b', true],
-    ['c', 'of-c', false],
-    ['d', 'of-d', true],
+    ['openebs-a', 'of-a', true],
+    ['openebs-b', 'of-b', true],
+    ['openebs-c', 'of-c', false],
+    ['openebs-d', 'of-d', true],
   ]);
 });

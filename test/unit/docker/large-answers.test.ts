@@ -9,6 +9,7 @@ import { openEngine } from '../../../src/docker/engine-call.js';
 import { createEngine } from '../../../src/docker/engine.js';
 import { createLog } from '../../../src/log.js';
 import { packedImage } from '../../fakes/engine-server.js';
+import { ownContainer } from '../../fakes/own-container.js';
 
 const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
 let directory: string;
@@ -23,7 +24,7 @@ beforeEach(async () => {
       Id: 'x',
       Names: ['/x'],
       State: 'running',
-      Labels: { 'openebs.container': 'x', big: '' },
+      ...ownContainer('openebs-x', { big: '' }),
     };
     const [before = '', after = ''] = JSON.stringify([container]).split('"big":"');
     response.setHeader('content-type', 'application/json');
@@ -43,7 +44,7 @@ afterEach(() => {
 it('reads an answer of 16 MiB from the engine, and rejects one of 48 MiB', async () => {
   const engine = createEngine(join(directory, 'docker.sock'), packedImage);
   size = 16 * 2 ** 20;
-  expect([...(await engine.ownContainers(ctx)).keys()]).toEqual(['x']);
+  expect([...(await engine.ownContainers(ctx)).keys()]).toEqual(['openebs-x']);
   size = 48 * 2 ** 20;
   await expect(engine.ownContainers(ctx)).rejects.toMatchObject({
     code: 'unavailable',

@@ -143,3 +143,22 @@ describe('objects of an engine', () => {
     await expect(objects.inspect(ctx, 'container', 'x')).rejects.toMatchObject({ code: 'unavailable' });
   });
 });
+
+it.each([
+  ['leaves out the labels of Compose if all come from the image', {}, false],
+  ['keeps them if Compose has created the container', { 'com.docker.compose.oneoff': 'False' }, true],
+])('the inspection of a container %s', async (_case, own, isKept) => {
+  const inherited = { 'com.docker.compose.project': 'shop', 'com.docker.compose.oneoff': 'True' };
+  const Labels = { ...inherited, SERVICE_NAME: 'web', ...own };
+  engine.handle('GET', '/images/sha256:1/json', (_request, response) => {
+    response.end(JSON.stringify({ Config: { Labels: { ...inherited, SERVICE_NAME: 'web' } } }));
+  });
+  engine.handle('GET', '/containers/x/json', (_request, response) => {
+    response.end(JSON.stringify({ Image: 'sha256:1', Config: { Image: 'shop-web', Labels } }));
+  });
+  const inspected = await createEngineObjects(engine.socketPath).inspect(ctx, 'container', 'x');
+  expect(inspected?.['Config']).toEqual({
+    Image: 'shop-web',
+    Labels: isKept ? Labels : { SERVICE_NAME: 'web' },
+  });
+});

@@ -5,6 +5,7 @@ import { AppError } from '../../../src/errors.js';
 import { ObservedObjects } from '../../../src/registrator/observed-objects.js';
 import { eventually } from '../../support/eventually.js';
 import { createLogLines } from '../../support/log-lines.js';
+import { ownAttributes } from '../../fakes/own-container.js';
 
 /** A fake engine: its objects, and which of its calls fail or hang. */
 const engine = new Map<string, Record<string, unknown>>();
@@ -112,7 +113,7 @@ describe('the observed objects of an engine', () => {
     start(600_000);
     await begin();
     engine.set('container initiator', { Id: 'initiator' }).set('container user', { Id: 'user' });
-    const role = { 'openebs.role': 'initiator' };
+    const role = ownAttributes('initiator');
     emit(
       event('container', 'create', 'initiator', role),
       event('network', 'connect', 'n', { name: 'host', container: 'initiator' }),

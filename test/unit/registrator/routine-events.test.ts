@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest';
 import type { DockerEvent } from '../../../src/docker/docker-event.js';
 import { isRoutineEvent } from '../../../src/registrator/journal-records.js';
+import { ownAttributes } from '../../fakes/own-container.js';
 
 function event(type: string, action: string, attributes = {}): DockerEvent {
   return { type, action, actorId: 'x', attributes, scope: 'local', timeNano: '1' };
@@ -35,7 +36,7 @@ test('an action that is routine for containers is not routine for other kinds of
 });
 
 test("keeps changes of health of the plugin's own containers, but not their probes", () => {
-  const ours = { 'openebs.role': 'target' };
+  const ours = ownAttributes('target');
   expect(isRoutineEvent(event('container', 'health_status: unhealthy', ours))).toBe(false);
   expect(isRoutineEvent(event('container', 'start', ours))).toBe(false);
   expect(isRoutineEvent(event('container', 'exec_create: probe', ours))).toBe(true);

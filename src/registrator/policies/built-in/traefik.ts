@@ -5,6 +5,7 @@
 import { z } from 'zod';
 import { networkOwnerOf } from '../../../docker/objects.js';
 import { isLoopback } from '../../../lib/addresses.js';
+import { isOwnContainer } from '../../../lib/container-labels.js';
 import { asObject, asText } from '../../../lib/json.js';
 import { few, quote, splitPair } from '../../../lib/text.js';
 import { keys } from '../../../state/keys.js';
@@ -133,7 +134,7 @@ function isSelected(
   remarks: Remarks,
 ): boolean {
   // The plugin's own containers serve volumes and etcd.
-  if (Object.keys(labels).length === 0 && (!exposedByDefault || 'openebs.role' in subject.labels))
+  if (Object.keys(labels).length === 0 && (!exposedByDefault || isOwnContainer(subject.inspect)))
     return false;
   if (!meets(subject, constraint)) remarks.expected(`it does not have the label ${constraint}`);
   else if (enable === undefined && !exposedByDefault)
