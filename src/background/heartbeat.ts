@@ -204,10 +204,7 @@ export class Heartbeat {
       then: [{ put: key, value }],
     });
     if (!result.ok)
-      throw new AppError(
-        'conflict',
-        `another process changed the record of host ${described.id} at the same time`,
-      );
+      throw new AppError('conflict', 'another process changed the record of this host at the same time');
   }
 
   /** Undefined if there are none, or if they are unknown because of a damaged record. */
@@ -294,10 +291,7 @@ export class Heartbeat {
       then: [{ put: key, value, lease: this.#lease }],
     });
     if (!result.ok)
-      throw new AppError(
-        'conflict',
-        `another process changed the heartbeat of host ${node} at the same time`,
-      );
+      throw new AppError('conflict', 'another process changed the heartbeat of this host at the same time');
     this.#noteWritten(result.revision);
   }
 

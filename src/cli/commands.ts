@@ -16,16 +16,17 @@ const confirm = {
 };
 const pretty = { '--pretty': 'Print the information in a human friendly format instead of JSON' };
 const asks = 'The command asks you to type the cluster ID.';
-const node = 'NODE is an ID, the start of an ID, or a host name.';
+const node = 'NODE is a name from "node ls", or a node ID.';
 
 export const commands: readonly Command[] = [
   {
-    usage: 'cluster status',
+    usage: 'cluster status [OPTIONS]',
     alias: 'status',
     summary: 'Show the state of the cluster, its problems and how to fix them',
     details:
       'Shows the cluster as this host sees it, with the volume problems that other hosts report. The exit\n' +
       'code is 0 if there are no problems, and 1 if there are some.',
+    options: { '-v, --verbose': 'Also show the cluster ID and the details of a healthy etcd' },
     load: async () => (await import('./status/cluster-status.js')).showStatus,
   },
   {
@@ -99,7 +100,7 @@ export const commands: readonly Command[] = [
     alias: 'node rm',
     summary: 'Remove a lost host from the cluster',
     details:
-      'NODE is an ID, the start of an ID, or a host name. The command fails if the host is alive. It also fails, and lists the\n' +
+      'NODE is a name from "node ls", or a node ID. The command fails if the host is alive. It also fails, and lists the\n' +
       'volumes, if volumes would lose their data.',
     options: { '--force': 'Remove the host even if volumes lose their data' },
     load: async () => (await import('./node-settings.js')).removeNode,

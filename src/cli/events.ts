@@ -22,7 +22,7 @@ export const showEvents: Run = async (call, context) => {
   const more = `showing only the newest ${count(events.length, 'event')}: use --until or a larger --limit to see older ones`;
   return {
     items: events,
-    text: table(['TIME', 'NODE', 'TYPE', 'ACTION', 'OBJECT', 'ATTRIBUTES'], rows),
+    text: table(['TIME', 'HOST', 'TYPE', 'ACTION', 'OBJECT', 'ATTRIBUTES'], rows),
     notes: [
       ...(truncated ? [more] : []),
       ...(damaged > 0 ? [`skipped ${count(damaged, 'event record')} that cannot be read`] : []),

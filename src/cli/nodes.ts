@@ -1,4 +1,5 @@
-import type { NodeMessage, NodesMessage } from '../admin/messages.js';
+import type { NodeMessage, NodesMessage, VolumeMessage } from '../admin/messages.js';
+import { type NameOf, namesOfHosts } from '../lib/host-names.js';
 import { few, quote } from '../lib/text.js';
 import { type CommandContext, exitCodes, Failure, type Run } from './command.js';
 import { notFound, showFound } from './inspect.js';
@@ -6,12 +7,14 @@ import { facts, size, span, table } from './output/table.js';
 
 export const listNodes: Run = async (call, context) => {
   const { nodes, problem } = await askNodes(context);
+  const nameOf = namesOfNodes(nodes);
+  const rows = nodes.map((node) => row(node, nameOf(node.id)));
   return {
     document: { nodes, problem },
     items: nodes,
     text: call.has('quiet')
       ? nodes.map(({ id }) => `${id}\n`).join('')
-      : table(['NODE', 'HOST', 'STATE', 'ADDRESS', 'ENGINE', 'PLUGIN', 'FREE'], nodes.map(row)),
+      : table(['HOST', 'STATE', 'ADDRESS', 'ENGINE', 'PLUGIN', 'FREE'], rows),
     notes: problem === null ? [] : [`the state of the hosts is unknown: ${problem}`],
   };
 };
@@ -26,33 +29,26 @@ export function askNodes({ admin }: Pick<CommandContext, 'admin'>): Promise<Node
   return admin.get<NodesMessage>('/v1/nodes');
 }
 
-/** Finds a node by ID, host name, or the start of its ID. Returns a Failure unless exactly one node matches. */
+/** Finds a node by its name, its ID, or the start of its ID. Returns a Failure unless exactly one node matches. */
 export function findNode(nodes: readonly NodeMessage[], name: string): NodeMessage | Failure {
-  const exact = nodes.find(({ id }) => id === name);
+  const nameOf = namesOfNodes(nodes);
+  const exact = nodes.find(({ id }) => id === name) ?? nodes.find(({ id }) => nameOf(id) === name);
   if (exact) return exact;
   const byHost = nodes.filter(({ hostname }) => hostname === name);
   const found = byHost.length > 0 ? byHost : nodes.filter(({ id }) => id.startsWith(name));
   const [only] = found;
   if (only && found.length === 1) return only;
-  const ids = few(found.map(({ id }) => id));
-  if (only)
-    return new Failure(
-      exitCodes.failed,
-      `${quote(name)} matches more than one node: use one of the IDs ${ids}`,
-    );
-  const names = nodes.flatMap(({ id, hostname }) => (hostname === '' ? [id] : [hostname, id]));
-  return notFound('node', name, names);
+  const namesOf = (some: readonly NodeMessage[]) => some.map(({ id }) => nameOf(id));
+  if (!only) return notFound('node', name, namesOf(nodes));
+  const text = `${quote(name)} matches more than one node: use one of ${few(namesOf(found))}`;
+  return new Failure(exitCodes.failed, text);
 }
 
-/** Returns a function from node ID to display name: the host name if it is unique, otherwise the ID. */
-export function namesOfNodes(nodes: readonly NodeMessage[]): (id: string) => string {
-  const names = new Map(
-    nodes.map(({ id, hostname }) => {
-      const isUnique = nodes.filter((other) => other.hostname === hostname).length === 1;
-      return [id, hostname !== '' && isUnique ? hostname : id];
-    }),
-  );
-  return (id) => names.get(id) ?? id;
+/** @param volumes they also know the names of removed hosts that still store them */
+export function namesOfNodes(nodes: readonly NodeMessage[], volumes: readonly VolumeMessage[] = []): NameOf {
+  const removed = new Map(volumes.map(({ status }) => [status.node, status.host]));
+  const nameOf = namesOfHosts(nodes);
+  return (id) => (nodes.some((node) => node.id === id) ? nameOf(id) : (removed.get(id) ?? id));
 }
 
 /** The API keeps the value `away`, which scripts and earlier versions of this command read. */
@@ -63,11 +59,11 @@ export function stateOf({ state, awaySeconds, drained, error }: NodeMessage): st
   return `${shownState(state)}${duration}${drained ? ', drained' : ''}${error === '' ? '' : ', no valid record'}`;
 }
 
-function row(node: NodeMessage): readonly string[] {
-  const { id, self, hostname, address, engineVersion, pluginVersion } = node;
+function row(node: NodeMessage, name: string): readonly string[] {
+  const { self, address, engineVersion, pluginVersion } = node;
   const free = Object.values(node.pools).reduce((sum, { freeBytes }) => sum + freeBytes, 0);
   const shown = Object.keys(node.pools).length === 0 ? '' : size(free);
-  return [self ? `${id} *` : id, hostname, stateOf(node), address, engineVersion, pluginVersion, shown];
+  return [self ? `${name} *` : name, stateOf(node), address, engineVersion, pluginVersion, shown];
 }
 
 function details(node: NodeMessage): string {
@@ -76,8 +72,8 @@ function details(node: NodeMessage): string {
   );
   const labels = Object.entries(node.labels).map(([name, value]) => `${name}=${value}`);
   return facts([
-    ['node', node.self ? `${node.id} (this host)` : node.id],
-    ['host', node.hostname],
+    ['host', node.self ? `${node.hostname} (this host)` : node.hostname],
+    ['node ID', node.id],
     ['state', node.since === null ? stateOf(node) : `${stateOf(node)}, plugin started ${node.since}`],
     ['address', node.address],
     ['engine', node.engineVersion],

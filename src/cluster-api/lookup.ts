@@ -262,9 +262,9 @@ export function ambiguousError(reference: string, matches: readonly Pick<Match, 
   return new AppError('conflict', `several hosts have ${reference}; use one of: ${names}`);
 }
 
-export function unavailableError(what: string, { name, node }: EngineHost): AppError {
+export function unavailableError(what: string, { name }: EngineHost): AppError {
   return new AppError(
     'unavailable',
-    `${what} is on host ${name}, which does not answer: start it or reconnect it. If it is lost, run "docker openebs node rm ${node}"`,
+    `${what} is on host ${name}, which does not answer: start it or reconnect it. If it is lost, run "docker openebs node rm ${name}"`,
   );
 }

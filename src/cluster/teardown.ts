@@ -16,6 +16,7 @@ import { failPoint } from '../lib/fail-points.js';
 import { readJsonFile } from '../lib/files.js';
 import { sleep } from '../lib/sleep.js';
 import { keys } from '../state/keys.js';
+import { readNames } from '../state/node-names.js';
 import { records, type TeardownRecord } from '../state/records.js';
 import { type Operation, pauseUntilChange, type State } from '../state/state.js';
 import { unchanged } from '../state/transaction.js';
@@ -108,12 +109,13 @@ async function decide(
 /** `alive`: node IDs. `away`: names for messages. */
 async function findHosts(ctx: Ctx, state: State): Promise<{ alive: string[]; away: string[] }> {
   const [nodes, living] = await Promise.all([state.range(ctx, keys.nodes), state.range(ctx, keys.allAlive)]);
+  const nameOf = await readNames(ctx, state);
   const aliveKeys = new Set(living.entries.map(({ key }) => key));
   const found: { alive: string[]; away: string[] } = { alive: [], away: [] };
   for (const entry of nodes.entries) {
     const node = entry.key.slice(keys.nodes.length);
     if (aliveKeys.has(keys.alive(node))) found.alive.push(node);
-    else found.away.push(`host ${records.node.decodeOrNull(entry)?.hostname ?? node} (${node})`);
+    else found.away.push(`host ${nameOf(node)}`);
   }
   return found;
 }
@@ -125,7 +127,8 @@ async function rejectIfInUse(ctx: Ctx, state: State, counts: (node: string) => b
     .map(({ key, value }) => records.attachment.decode(key, value))
     .filter(({ node }) => counts(node));
   if (used.length === 0) return;
-  const names = used.map(({ volume, node }) => `${volume} (on host ${node})`);
+  const nameOf = await readNames(ctx, state);
+  const names = used.map(({ volume, node }) => `${volume} (on host ${nameOf(node)})`);
   throw new AppError(
     'in_use',
     `containers use ${String(used.length)} volume(s): ${listNames(names, 20)}. Stop these containers first. Nothing was changed`,

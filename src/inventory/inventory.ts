@@ -216,14 +216,13 @@ export class InventoryKeeper {
     const { node, state } = this.#options;
     const key = keys.inventory(node);
     const member = await state.get(ctx, keys.node(node));
-    if (member === null)
-      throw new AppError('unavailable', `host ${node} is not registered in the cluster yet`);
+    if (member === null) throw new AppError('unavailable', 'this host is not registered in the cluster yet');
     const { ok } = await state.transact(ctx, {
       // A host that leaves the cluster, or is removed from it, must not leave a record.
       if: [unchanged(key, before), { key: keys.node(node), createRevision: member.createRevision }],
       then: [{ put: key, value: records.inventory.encode(now) }],
     });
-    if (!ok) throw new AppError('conflict', `another process has changed the records of host ${node}`);
+    if (!ok) throw new AppError('conflict', 'another process has changed the records of this host');
   }
 
   /** @param last has the list to use if the engine has stopped before the plugin, as when the host shuts down */

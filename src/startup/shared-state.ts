@@ -150,7 +150,7 @@ export async function openRecords(
     state,
     prefixes: [
       ...[keys.volumes, keys.targets, keys.attachments],
-      ...[keys.cluster, keys.nodes, keys.peers, keys.allNodeSettings, keys.placement],
+      ...[keys.cluster, keys.nodes, keys.formerNodes, keys.peers, keys.allNodeSettings, keys.placement],
     ],
     file: paths.view(paths.replicaFile),
     log: ctx.log,

@@ -50,6 +50,9 @@ export const keys = {
   containerName: (name: string) => `${root}/container-names/${name}`,
   node: (node: string) => `${root}/nodes/${node}`,
   nodes: `${root}/nodes/`,
+  /** The name of a host that was removed while records of volumes still refer to it. */
+  formerNode: (node: string) => `${root}/former-nodes/${node}`,
+  formerNodes: `${root}/former-nodes/`,
   alive: (node: string) => `${root}/alive/${node}`,
   allAlive: `${root}/alive/`,
   /** Exists while a copy of the node's host runs. */

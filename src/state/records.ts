@@ -211,6 +211,7 @@ export const records = {
      */
     troubles: z.object({ since: z.string(), volumes: z.record(z.string(), z.string()) }).optional(),
   }),
+  formerNode: codec('former node', { id: z.string(), hostname: z.string() }),
   alive: codec('alive', {
     node: z.string(),
     since: z.string(),

@@ -8,6 +8,7 @@ import {
   parsePlacementDefaults,
   type Placement,
 } from '../lib/placement.js';
+import { namesOfHosts } from '../lib/host-names.js';
 import { formatSize } from '../lib/size.js';
 import { hasName } from '../scheduler/built-in.js';
 import type { Host, Verdict, Workload } from '../scheduler/scheduler.js';
@@ -99,7 +100,7 @@ export async function chooseHost(
   const { node, records } = deps;
   const { name, spec } = volume;
   if (!isPlaced(deps, volume)) {
-    if (records.isDrained(node)) throw drainedNodeError(name, records.nodeName(node), node);
+    if (records.isDrained(node)) throw drainedNodeError(name, records.nodeName(node));
     return node;
   }
   const ranked = await rankHosts(ctx, deps, volume);
@@ -135,16 +136,18 @@ async function rankFor(
       'unavailable',
       'this host has not received the list of hosts yet: try again in a moment',
     );
-  const { node } = workload;
+  const nameOf = namesOfHosts(all);
+  // Schedulers know host names and IDs, but not the names that tell two hosts with one name apart.
+  const namesake = all.find(({ id, hostname }) => nameOf(id) === workload.node && hostname !== workload.node);
+  const node = namesake?.id ?? workload.node;
   const hosts = node === null ? all : all.filter((host) => hasName(host, node));
   if (hosts.length === 0) {
-    const names = all.map(({ hostname, id }) => hostname || id).join(', ');
+    const names = all.map(({ id }) => nameOf(id)).join(', ');
     const text = `option node: there is no host ${String(node)} in the cluster; the hosts are: ${names}`;
     throw new AppError('invalid_argument', text);
   }
-  const names = new Map(hosts.map(({ id, hostname }) => [id, hostname || id]));
-  const verdicts = await deps.scheduler.rank(ctx, workload, hosts);
-  return verdicts.map((verdict) => ({ ...verdict, hostname: names.get(verdict.host) ?? verdict.host }));
+  const verdicts = await deps.scheduler.rank(ctx, { ...workload, node }, hosts);
+  return verdicts.map((verdict) => ({ ...verdict, hostname: nameOf(verdict.host) }));
 }
 
 async function hostsOf(

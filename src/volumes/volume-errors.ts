@@ -25,12 +25,11 @@ export function beingRemovedError(name: string, hint = 'try again in a moment'):
   return new AppError('conflict', `volume ${name} is being removed: ${hint}`);
 }
 
-/** `shown`: the node's name as users know it. */
-export function drainedNodeError(volume: string, shown: string, node: string): AppError {
+export function drainedNodeError(volume: string, host: string): AppError {
   return new AppError(
     'conflict',
-    `volume ${volume} cannot be created here because host ${shown} is drained: create it on another host, or run ` +
-      `"docker openebs node drain ${node} --undo" first`,
+    `volume ${volume} cannot be created here because host ${host} is drained: create it on another host, or run ` +
+      `"docker openebs node drain ${host} --undo" first`,
   );
 }
 

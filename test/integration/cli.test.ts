@@ -237,9 +237,9 @@ describe('docker openebs node', () => {
     expect(await run('node', 'ls')).toEqual({
       code: 0,
       out:
-        'NODE     HOST   STATE              ADDRESS    ENGINE   PLUGIN   FREE\n' +
-        'ID-A *   a      alive              10.0.0.1   28.2.2   0.1.0    10 GiB\n' +
-        'ID-B     b      unavailable 70 s   10.0.0.1   28.2.2   0.1.0    10 GiB\n',
+        'HOST   STATE              ADDRESS    ENGINE   PLUGIN   FREE\n' +
+        'a *    alive              10.0.0.1   28.2.2   0.1.0    10 GiB\n' +
+        'b      unavailable 70 s   10.0.0.1   28.2.2   0.1.0    10 GiB\n',
       err: '',
     });
     expect((await run('node', 'ls', '-q')).out).toBe('ID-A\nID-B\n');
@@ -261,9 +261,7 @@ describe('docker openebs node', () => {
     const { code, out, err } = await run('node', 'inspect', 'b', 'ID', 'c', '--pretty');
     expect(code).toBe(1);
     expect(out).toContain('labels    rack=7 api-token=[redacted]\n');
-    expect(err).toMatch(
-      /^"ID" matches more than one node: use one of the IDs ID-A, ID-B\nthere is no node "c"; /,
-    );
+    expect(err).toMatch(/^"ID" matches more than one node: use one of a, b\nthere is no node "c"; /);
   });
 });
 
@@ -272,7 +270,7 @@ describe('docker openebs events', () => {
     const { code, out, err } = await run('events');
     expect(code).toBe(0);
     expect(out).toBe(
-      'TIME                       NODE   TYPE        ACTION   OBJECT   ATTRIBUTES\n' +
+      'TIME                       HOST   TYPE        ACTION   OBJECT   ATTRIBUTES\n' +
         '2026-01-02T03:04:05.123Z   b      container   start    web      image=nginx SECRET_TOKEN=[redacted]\n',
     );
     expect(err).toMatch(/^showing only the newest 1 event: .*\nskipped 1 event record that cannot be read/);

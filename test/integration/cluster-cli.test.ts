@@ -501,7 +501,7 @@ describe('docker openebs cluster ca', () => {
     const now = authority('old', rotation('issue', ['a', true, null], ['b', false, 'is unavailable']));
     plugin.routes = { [`GET ${CA}`]: answer(now) };
     expect((await run('cluster', 'ca')).out).toMatch(
-      /new authority +SHA-256 new[^]*step 2 of 3[^]*ID-a +a +done\nID-b +b +is unavailable\n$/,
+      /new authority +SHA-256 new[^]*step 2 of 3[^]*\na +done\nb +is unavailable\n$/,
     );
     expect(await json('cluster', 'ca')).toEqual(now);
   });
@@ -733,7 +733,7 @@ describe('docker openebs: nodes and voters', () => {
 
   it('node ls shows which nodes are drained', async () => {
     plugin.routes = { 'GET /v1/nodes': nodes };
-    expect((await run('node', 'ls')).out).toMatch(/\nID\/B +b +alive, drained +10/);
+    expect((await run('node', 'ls')).out).toMatch(/\nb +alive, drained +10/);
   });
 
   it('cluster remove-node removes a node by its name, or prints why the plugin refuses', async () => {

@@ -71,7 +71,7 @@ test('volume ls lists and filters volumes, and volume inspect shows one', async 
 
 test('node ls marks this host, and node inspect shows it', async () => {
   const self = await host.ok('info', '--format', '{{.ID}}');
-  expect(await runOk('node ls')).toMatch(new RegExp(`\\n${self} \\* +cli +alive +127\\.0\\.0\\.1 +\\d+\\.`));
+  expect(await runOk('node ls')).toMatch(/\ncli \* +alive +127\.0\.0\.1 +\d+\./);
   expect(await json('node inspect cli')).toMatchObject([{ id: self, self: true, state: 'alive' }]);
   expect(await openebs('node inspect other')).toMatchObject({ code: 1 });
 });
@@ -107,11 +107,11 @@ describe('cluster status', () => {
   test('reports a healthy host', async () => {
     await untilHealthy();
     const status = await runOk('cluster status');
-    expect(status).toMatch(/^etcd +answers in \d+ ms: https:\/\/127\.0\.0\.1:23790 \(run by the plugin\)$/m);
-    expect(status).toMatch(/^hosts +1: 1 alive$/m);
+    expect(status).toMatch(/^etcd +healthy, runs on this host$/m);
+    expect(status).toMatch(/^hosts +1 alive: cli \(this host\)$/m);
     expect(status).toMatch(/^volumes +2: 2 ready; 1 attached$/m);
     expect(status).toMatch(/^registrator +ready: 3 policies, \d+ keys/m);
-    expect(status).toContain('All is well.');
+    expect(status).toMatch(/^All is well\./);
   });
 });
 

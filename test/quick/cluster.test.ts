@@ -55,7 +55,7 @@ test('hosts join a cluster with the token that cluster init prints, and then use
   const printed = await runOk(a, `cluster init --advertise ${a.address} --hosts 2`);
   for (const host of [b, c]) await runOk(host, 'cluster join -', `${tokenIn(printed)}\n`);
   for (const host of hosts) await waitForVoters(host, 3);
-  expect(await runOk(b, 'cluster status')).toMatch(/3 of 3[^]*All is well\./);
+  expect(await runOk(b, 'cluster status')).toMatch(/^All is well\.[^]*healthy, runs on 3 hosts/);
   expect((await runOk(c, 'node ls -q')).split('\n')).toHaveLength(3);
   // A purge on one host would remove the volumes of the whole cluster.
   const refused = await b.shell(`${repository}/plugin/release/uninstall.sh --purge`);
@@ -254,7 +254,7 @@ test('another host can mount a volume only after the host that uses it has lost 
 });
 
 test('a volume of a container on a host without power can be removed only after that host has left the cluster', async () => {
-  const remedy = /belongs to user on host two .*"(docker openebs node rm \S+)"/;
+  const remedy = /belongs to user on host two: .*"(docker openebs node rm two)"/;
   const { stderr } = await a.docker('volume', 'rm', 'db');
   expect(stderr).toMatch(remedy);
   // Created after the host had lost its power, so no container there can have it.

@@ -54,8 +54,8 @@ function progressOf({ step, hosts }: Rotation): string {
 function textOf({ fingerprint, goodUntil, exchange: rotation }: AuthorityMessage): string {
   const current = [['authority', `SHA-256 ${fingerprint}`] as const, ['valid until', goodUntil] as const];
   if (rotation === null) return facts(current);
-  const hosts = rotation.hosts.map(({ node, hostname, done, problem }) => [
-    ...[node, hostname],
+  const hosts = rotation.hosts.map(({ hostname, done, problem }) => [
+    hostname,
     done ? 'done' : (problem ?? 'not yet'),
   ]);
   const next = [
@@ -63,5 +63,5 @@ function textOf({ fingerprint, goodUntil, exchange: rotation }: AuthorityMessage
     ['rotating since', rotation.startedAt] as const,
     ['progress', steps[rotation.step]] as const,
   ];
-  return `${facts([...current, ...next])}\n${table(['NODE', 'HOST', 'STEP'], hosts)}`;
+  return `${facts([...current, ...next])}\n${table(['HOST', 'STEP'], hosts)}`;
 }

@@ -1,19 +1,14 @@
-import type {
-  ClusterMessage,
-  FormationMessage,
-  HealthMessage,
-  MemberMessage,
-  NodeMessage,
-  RegistryMessage,
-  VolumeMessage,
-} from '../../admin/messages.js';
+import type { ClusterMessage, NodeMessage, RegistryMessage, VolumeMessage } from '../../admin/messages.js';
+import type { NameOf } from '../../lib/host-names.js';
+import { few } from '../../lib/text.js';
 import { exitCodes, type Run } from '../command.js';
 import { namesOfNodes, shownState } from '../nodes.js';
 import { count, facts, size, span, table } from '../output/table.js';
 import { findingsOf } from './cluster-findings.js';
+import { etcdDetails, etcdLine, hasUnsettledMembers } from './etcd-status.js';
 import type { Documents, Finding } from './finding.js';
 
-export const showStatus: Run = async (_call, { admin }) => {
+export const showStatus: Run = async (call, { admin }) => {
   const [health, cluster, nodes, volumes] = await Promise.all([
     admin.get<Documents['health']>('/v1/health'),
     admin.get<Documents['cluster']>('/v1/cluster'),
@@ -25,7 +20,7 @@ export const showStatus: Run = async (_call, { admin }) => {
   const healthy = !findings.some(({ level }) => level === 'wrong');
   return {
     document: { healthy, findings, ...summaryOf(documents) },
-    text: textOf(documents, findings),
+    text: textOf(documents, findings, Date.now(), call.has('verbose')),
     exitCode: healthy ? exitCodes.ok : exitCodes.failed,
   };
 };
@@ -53,29 +48,31 @@ function summaryOf({ health, cluster, nodes, volumes: { volumes } }: Documents) 
   };
 }
 
-export function textOf(documents: Documents, findings: readonly Finding[], now = Date.now()): string {
+/** The verdict first, then what the cluster consists of. `isVerbose`: shows the details of etcd even if it is healthy. */
+export function textOf(
+  documents: Documents,
+  findings: readonly Finding[],
+  now = Date.now(),
+  isVerbose = false,
+): string {
   const { health, cluster } = documents;
   const { nodes } = documents.nodes;
   const { volumes } = documents.volumes;
   const nameOf = namesOfNodes(nodes);
-  const self = nameOf(cluster.node);
-  const rows: [string, string][] = [
-    ['cluster', cluster.id === null ? 'not known yet' : `${cluster.id}, since ${cluster.createdAt ?? ''}`],
-    ['this host', `${self === cluster.node ? self : `${self} (${cluster.node})`}, plugin ${health.version}`],
-    ['etcd', etcdLine(cluster)],
-    ...formationRows(cluster.formation, nameOf, now),
-    ['hosts', `${String(nodes.length)}: ${listed(nodes.map(({ state }) => shownState(state)).toSorted())}`],
-    ['volumes', volumesLine(volumes)],
-    ['records', recordsLine(health)],
-    ['registrator', registratorLine(health.observed?.registrator ?? null)],
-  ];
   const wrong = findings.filter(({ level }) => level === 'wrong');
   const notes = findings.filter(({ level }) => level === 'note');
   return [
-    facts(rows),
-    membersTable(cluster.formation, nameOf),
-    poolTable(nodes, volumes, nameOf),
     wrong.length === 0 ? 'All is well.\n' : `${count(wrong.length, 'problem')}:\n${blocks(wrong)}`,
+    facts([
+      ['hosts', hostsLine(nodes, nameOf)],
+      ['volumes', volumesLine(volumes)],
+      ['backup', backupLine(cluster, now)],
+      ['registrator', registratorLine(health.observed?.registrator ?? null)],
+      ['etcd', etcdLine(cluster)],
+      ['plugin', health.version],
+    ]),
+    poolTable(nodes, volumes, nameOf),
+    isVerbose || hasUnsettledMembers(cluster) ? etcdDetails(documents, nameOf) : '',
     notes.length === 0 ? '' : `Notes:\n${blocks(notes)}`,
   ]
     .filter((part) => part !== '')
@@ -91,13 +88,22 @@ function blocks(findings: readonly Finding[]): string {
     .join('');
 }
 
-function etcdLine({ etcd }: ClusterMessage): string {
-  if (etcd.none === true) {
-    const alone = 'none: this host has no cluster and keeps its records in a file';
-    return etcd.usable ? alone : `${alone}; NOT USABLE`;
-  }
-  const which = `${etcd.endpoints.join(', ')} (${etcd.own ? 'run by the plugin' : 'external'})`;
-  return etcd.usable ? `answers in ${String(etcd.answerMs ?? 0)} ms: ${which}` : `NOT USABLE: ${which}`;
+const MOST_HOSTS = 10;
+
+/** For example `2 alive: a (this host), b; 1 unavailable: c`. */
+function hostsLine(nodes: readonly NodeMessage[], nameOf: NameOf): string {
+  const byState = Map.groupBy(nodes, ({ state }) => shownState(state));
+  return Array.from(byState, ([state, found]) => {
+    const names = found.map(({ id, self }) => (self ? `${nameOf(id)} (this host)` : nameOf(id)));
+    return `${String(found.length)} ${state}: ${few(names, MOST_HOSTS)}`;
+  }).join('; ');
+}
+
+/** Begins with what users must know: a date alone would read as if their data were safe. */
+function backupLine({ formation }: ClusterMessage, now: number): string {
+  const data = 'the plugin does not back up the data in volumes';
+  if (!formation?.backup) return data;
+  return `${data}; it saved only its own records, ${span((now - Date.parse(formation.backup.createdAt)) / 1000)} ago`;
 }
 
 function volumesLine(volumes: readonly VolumeMessage[]): string {
@@ -125,13 +131,6 @@ function isAsleep({ status }: VolumeMessage): boolean {
   return (status.vsm ?? 'awake') !== 'awake';
 }
 
-function recordsLine({ recordsComplete, cache, strays = [] }: HealthMessage): string {
-  if (recordsComplete === undefined) return 'not loaded';
-  const known = recordsComplete ? 'complete' : 'INCOMPLETE';
-  const orphaned = strays.length === 0 ? 'no orphaned items' : count(strays.length, 'orphaned item');
-  return `${known}; cache ${cache?.state === 'missing' ? 'new' : (cache?.state ?? 'unknown')}; ${orphaned}`;
-}
-
 function registratorOf(registry: RegistryMessage | null) {
   const backends = Object.values(registry?.backends ?? {});
   return {
@@ -153,7 +152,7 @@ function tally(texts: readonly string[]): readonly (readonly [text: string, time
   return [...new Set(texts)].map((text) => [text, texts.filter((other) => other === text).length]);
 }
 
-/** For example `2 alive, 1 unavailable`. */
+/** For example `2 ready, 1 full`. */
 function listed(texts: readonly string[]): string {
   return tally(texts)
     .map(([text, times]) => `${String(times)} ${text}`)
@@ -161,11 +160,7 @@ function listed(texts: readonly string[]): string {
 }
 
 /** A row for each pool. Empty if no host has reported its pools. */
-function poolTable(
-  nodes: readonly NodeMessage[],
-  volumes: readonly VolumeMessage[],
-  nameOf: (id: string) => string,
-): string {
+function poolTable(nodes: readonly NodeMessage[], volumes: readonly VolumeMessage[], nameOf: NameOf): string {
   const rows = nodes.flatMap(({ id, pools }) =>
     Object.entries(pools).map(([pool, { sizeBytes, freeBytes }]) => {
       const stored = volumes.filter(({ status }) => status.node === id && status.pool === pool);
@@ -175,56 +170,4 @@ function poolTable(
     }),
   );
   return rows.length === 0 ? '' : table(['HOST', 'POOL', 'FULL', 'FREE', 'VOLUMES', 'THEIR SIZE'], rows);
-}
-
-/** Empty for a host that no other host can join yet. */
-function formationRows(
-  formation: FormationMessage | undefined,
-  nameOf: (id: string) => string,
-  now: number,
-): [string, string][] {
-  if (formation === undefined || formation.role === 'alone') return [];
-  const { role, advertise, joinAt, manager, doing, backup } = formation;
-  const age = backup === null ? '' : span((now - Date.parse(backup.createdAt)) / 1000);
-  return [
-    ['etcd here', `${role}, at ${advertise ?? 'no address'}`],
-    ['voters', votersLine(formation)],
-    ['managed by', manager === null ? 'no host now' : nameOf(manager)],
-    ['in progress', doing ?? 'nothing'],
-    ['join at', joinAt ?? 'no address: other hosts cannot join'],
-    ['backup here', backup === null ? 'none yet' : `${age} old: ${backup.file}`],
-  ];
-}
-
-function votersLine({ members, voters }: FormationMessage): string {
-  if (members.length === 0) return `${String(voters)} requested; the current ones are unknown`;
-  const present = members.filter(({ role }) => role === 'voter');
-  const healthy = present.filter((member) => member.healthy).length;
-  const coming = present.filter((member) => member.coming !== null).length;
-  const down = present.length - healthy - coming;
-  return [
-    `${String(healthy)} of ${String(voters)}`,
-    ...(down === 0 ? [] : [`${String(down)} down`]),
-    ...(coming === 0 ? [] : [`no answer from ${String(coming)} yet`]),
-  ].join('; ');
-}
-
-/** Empty if the members are unknown, or if this host is alone. */
-function membersTable(formation: FormationMessage | undefined, nameOf: (id: string) => string): string {
-  if (formation === undefined || formation.role === 'alone' || formation.members.length === 0) return '';
-  const rows = formation.members.map((member) => {
-    const { id, node, role, leader, lag, dbBytes, version } = member;
-    return [
-      ...[id, node === null ? '?' : nameOf(node), leader ? `${role}, leader` : role, memberState(member)],
-      ...[lag === null ? '' : String(lag), dbBytes === null ? '' : size(dbBytes), version],
-    ];
-  });
-  return table(['MEMBER', 'NODE', 'ROLE', 'STATE', 'BEHIND', 'SIZE', 'ETCD'], rows);
-}
-
-function memberState({ healthy, coming, unreachableSeconds }: MemberMessage): string {
-  if (healthy) return 'healthy';
-  if (coming === 'not started') return 'starting';
-  if (coming === 'unseen') return 'no answer yet';
-  return unreachableSeconds === null ? 'not healthy' : `down ${span(unreachableSeconds)}`;
 }

@@ -6,6 +6,7 @@ import type { Duplex } from 'node:stream';
 import { type Ctx, withDeadline } from '../../context.js';
 import { AppError, type ErrorCode } from '../../errors.js';
 import { hostPort } from '../../lib/addresses.js';
+import { namesOfHosts } from '../../lib/host-names.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import { sleep } from '../../lib/sleep.js';
 import type { PeerRecord } from '../../state/records.js';
@@ -99,17 +100,18 @@ export class Engines {
   hosts(): Hosts {
     const { hostname, node, replica } = this.#deps;
     const others = knownPeers(replica).filter((peer) => peer.node !== node);
-    const names = [hostname, ...others.map((peer) => peer.hostname)];
-    const nameOf = (one: Pick<PeerRecord, 'hostname' | 'node'>) => {
-      const isUnique = names.filter((name) => name === one.hostname).length === 1;
-      const name = isUnique ? one.hostname : `${one.hostname}-${one.node}`;
-      return name.replaceAll(/[^\w.-]/g, '-').slice(0, MAX_NAME);
-    };
+    const shown = namesOfHosts(
+      [{ node, hostname }, ...others].map((one) => ({ id: one.node, hostname: one.hostname })),
+    );
+    const nameOf = (id: string) =>
+      shown(id)
+        .replaceAll(/[^\w.-]/g, '-')
+        .slice(0, MAX_NAME);
     return [
       // It has no record until it belongs to a cluster.
-      { node, name: nameOf({ hostname, node }), peer: null },
+      { node, name: nameOf(node), peer: null },
       ...others
-        .map((peer) => ({ node: peer.node, name: nameOf(peer), peer }))
+        .map((peer) => ({ node: peer.node, name: nameOf(peer.node), peer }))
         .sort((one, other) => one.name.localeCompare(other.name)),
     ];
   }

@@ -43,7 +43,7 @@ export function refusalOf(
   if ((headers[FOR_NODE] ?? node) === node) return null;
   return new AppError(
     'unavailable',
-    `host ${node} has its address now. To find out why, run: docker openebs cluster status`,
+    'another host has its address now. To find out why, run: docker openebs cluster status',
   );
 }
 

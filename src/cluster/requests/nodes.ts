@@ -3,6 +3,7 @@ import { type Ctx, withDeadline } from '../../context.js';
 import { AppError } from '../../errors.js';
 import type { Codec } from '../../state/codec.js';
 import { keys } from '../../state/keys.js';
+import { readNames } from '../../state/node-names.js';
 import { type NodeSettingsRecord, records } from '../../state/records.js';
 import type { Entry, Operation, State } from '../../state/state.js';
 import { maxOperations, unchanged } from '../../state/transaction.js';
@@ -20,10 +21,11 @@ export interface NodeChange {
 export function createNodeRequests(ctx: Ctx, { node: self, state }: Pick<MoveDeps, 'node' | 'state'>) {
   return {
     async removeNode(node: string, { force }: { force: boolean }): Promise<void> {
+      const host = await nameOf(ctx, state, node);
       if (node === self)
         throw new AppError(
           'conflict',
-          `${node} is this host: run "docker openebs cluster leave" to take it out of the cluster`,
+          `${host} is this host: run "docker openebs cluster leave" to take it out of the cluster`,
         );
       const signs = [keys.peer(node), keys.node(node), keys.alive(node)];
       const [peer, record, alive] = await Promise.all(signs.map((key) => state.get(ctx, key)));
@@ -31,7 +33,7 @@ export function createNodeRequests(ctx: Ctx, { node: self, state }: Pick<MoveDep
       if (alive && !force)
         throw new AppError(
           'in_use',
-          `host ${node} is alive: run "docker openebs cluster leave" on that host. --force removes the host anyway, but the host then registers again`,
+          `host ${host} is alive: run "docker openebs cluster leave" on that host. --force removes the host anyway, but the host then registers again`,
         );
       if (!force) await rejectIfNodeInUse(ctx, state, { node, isLost: true });
       await forgetNode(ctx, state, node);
@@ -53,7 +55,7 @@ export function createNodeRequests(ctx: Ctx, { node: self, state }: Pick<MoveDep
       if (!ok)
         throw new AppError(
           'conflict',
-          `another request has just changed the settings of host ${node}: check them, and try again`,
+          `another request has just changed the settings of host ${await nameOf(ctx, state, node)}: check them, and try again`,
         );
       return after;
     },
@@ -66,13 +68,36 @@ export async function forgetNode(ctx: Ctx, state: State, node: string): Promise<
     ...[keys.peer(node), keys.duty(node), keys.node(node), keys.nodeSettings(node), keys.alive(node)],
     ...[keys.rotationProgress(node), keys.arrival(node), keys.inventory(node)],
   ];
-  await state.transact(ctx, { if: [], then: obsolete.map((key): Operation => ({ delete: key })) });
+  const deletions = obsolete.map((key): Operation => ({ delete: key }));
+  await state.transact(ctx, { if: [], then: [...deletions, ...(await keepName(ctx, state, node))] });
   await deleteJournal(withDeadline(ctx, JOURNAL_MS), state, node).catch((err: unknown) => {
     ctx.log.warn(
       { node, err },
       'the events of a removed host stay in etcd: they could not be deleted in time',
     );
   });
+}
+
+/** Records of volumes only have the ID of their host. Without this, nobody could tell where the data of a lost volume is. */
+async function keepName(ctx: Ctx, state: State, node: string): Promise<Operation[]> {
+  const [entry, targets, attachments] = await Promise.all([
+    state.get(ctx, keys.node(node)),
+    state.range(ctx, keys.targets),
+    state.range(ctx, keys.attachments),
+  ]);
+  const hostname = entry && records.node.decodeOrNull(entry)?.hostname;
+  const volumes = [
+    ...volumesOf(node, records.target, targets.entries),
+    ...volumesOf(node, records.attachment, attachments.entries),
+  ];
+  if (!hostname || volumes.length === 0) return [];
+  return [
+    { put: keys.formerNode(node), value: records.formerNode.encode({ schema: 1, id: node, hostname }) },
+  ];
+}
+
+async function nameOf(ctx: Ctx, state: Pick<State, 'range'>, node: string): Promise<string> {
+  return (await readNames(ctx, state))(node);
 }
 
 async function deleteJournal(ctx: Ctx, state: State, node: string): Promise<void> {
@@ -114,8 +139,9 @@ export async function rejectIfNodeInUse(
         'or remove the volumes. With --force, the cluster loses these volumes and their data; "docker volume rm" then frees ' +
         'their names',
     );
-  if (problems.length > 0)
-    throw new AppError('in_use', `host ${node} is still needed: ${problems.join('. Also, ')}`);
+  if (problems.length === 0) return;
+  const host = await nameOf(ctx, state, node);
+  throw new AppError('in_use', `host ${host} is still needed: ${problems.join('. Also, ')}`);
 }
 
 /** Returns the key of a record that this version cannot read, if it mentions the node. */

@@ -14,6 +14,7 @@ import { type Ctx, withDeadline } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { retryUntilDone } from '../../lib/retry.js';
 import type { Codec } from '../../state/codec.js';
+import { namesOfHosts } from '../../lib/host-names.js';
 import { keys } from '../../state/keys.js';
 import { revokeUnlessHeld } from '../../state/leases.js';
 import {
@@ -207,9 +208,10 @@ export async function participantsOf(ctx: Ctx, state: Pick<State, 'range'>, { ho
   for (const entry of peers?.entries ?? [])
     add(entry.key.slice(keys.peers.length), records.peer.decodeOrNull(entry));
   const alive = new Set(living?.entries.map(({ key }) => key.slice(keys.allAlive.length)));
-  return [...names].map(([node, hostname]) => ({
+  const nameOf = namesOfHosts(Array.from(names, ([id, hostname]) => ({ id, hostname })));
+  return [...names.keys()].map((node) => ({
     node,
-    hostname,
+    hostname: nameOf(node),
     alive: alive.has(node),
     /** It has received the authority, but has not reported to shared state yet. */
     arriving: arrivals.has(node) || !hosts.has(node),
@@ -362,7 +364,7 @@ export async function beginRotation(
 function rejectIfHostsMissing(participants: readonly Participant[]): void {
   const missing = participants.flatMap((one) => {
     const why = reasonNotReady(one);
-    return why === null ? [] : [`host ${one.hostname} (${one.node}) ${why}`];
+    return why === null ? [] : [`host ${one.hostname} ${why}`];
   });
   if (missing.length === 0) return;
   throw new AppError(

@@ -192,12 +192,12 @@ async function attachUnlessMoved(
 function awayProblem({ node, records, liveness }: VolumeDeps, target: TargetRecord): string | null {
   const unavailableMs = target.node === node ? 0 : (liveness.unavailableMs(target.node) ?? 0);
   if (unavailableMs === 0) return null;
-  if (!records.isOfCluster(target.node))
-    return `its data is on host ${target.node}, which was removed from the cluster: bring that host back, or remove the volume`;
   const where = records.nodeName(target.node);
+  if (!records.isOfCluster(target.node))
+    return `its data is on host ${where}, which was removed from the cluster: bring that host back, or remove the volume`;
   return (
     `its data is on host ${where}, which has been unavailable for ${seconds(unavailableMs)}: bring that host back. If it is lost, run ` +
-    `"docker openebs node rm ${target.node}"`
+    `"docker openebs node rm ${where}"`
   );
 }
 

@@ -11,6 +11,7 @@ import {
 } from '../../state/records.js';
 import type { Replica } from '../../state/replica/replica.js';
 import { AppError } from '../../errors.js';
+import { type NameOf, namesOfHosts } from '../../lib/host-names.js';
 import type { Entry } from '../../state/state.js';
 
 const nothingSet: NodeSettingsRecord = { schema: 1, labels: {}, drained: false };
@@ -203,10 +204,17 @@ export class KnownVolumes {
     });
   }
 
-  /** For messages: the host name and the id, or only the id. */
+  /** For messages, and for the commands that they suggest. */
   nodeName(node: string): string {
-    const known = this.#readIfValid(records.node, keys.node(node));
-    return known && known.hostname !== node ? `${known.hostname} (${node})` : node;
+    return this.nodeNames()(node);
+  }
+
+  /** Like `nodeName`, for many calls. */
+  nodeNames(): NameOf {
+    return namesOfHosts(
+      this.nodeRecords(),
+      decodeAll(records.formerNode, this.replica.list(keys.formerNodes)),
+    );
   }
 
   #read<T>(codec: Codec<T>, key: string): T | null {

@@ -116,7 +116,7 @@ export function removalPending({ records, node, liveness }: ServiceDeps, volume:
   return beingRemovedError(
     name,
     `host ${records.nodeName(host)}, which stores its data, is unavailable. The removal finishes when that host is back. If the host is lost, ` +
-      `run "docker openebs node rm ${host}" to free the name`,
+      `run "docker openebs node rm ${records.nodeName(host)}" to free the name`,
   );
 }
 
@@ -249,8 +249,6 @@ function unknownError(deps: ServiceDeps, name: string, silent: readonly string[]
 }
 
 function describeAway({ records }: ServiceDeps, node: string): string {
-  return (
-    `Host ${records.nodeName(node)} is unavailable: start it or reconnect it. If it is lost, run "docker openebs node rm ${node}" ` +
-    'first'
-  );
+  const host = records.nodeName(node);
+  return `Host ${host} is unavailable: start it or reconnect it. If it is lost, run "docker openebs node rm ${host}" first`;
 }

@@ -39,6 +39,8 @@ export interface VolumeStatus extends Partial<Omit<VolumeOptions, 'access'>> {
   readonly size?: string;
   /** Node that stores the data. */
   readonly node?: string;
+  /** Name of that node. */
+  readonly host?: string;
   /** `address:port` */
   readonly target?: string;
   readonly iqn?: string;

@@ -31,7 +31,7 @@ export interface StrayDeps {
   readonly node: string;
   readonly paths: HostPaths;
   readonly roles: Pick<RoleContainers, 'list'>;
-  readonly records: Pick<VolumeRecords, 'hasRecordOf' | 'readableTarget' | 'volume'>;
+  readonly records: Pick<VolumeRecords, 'hasRecordOf' | 'nodeName' | 'readableTarget' | 'volume'>;
   readonly liveness: Pick<Liveness, 'unavailableMs'>;
   readonly access: Pick<Access, 'list'>;
   readonly targets: Pick<Targets, 'observe'>;
@@ -53,7 +53,10 @@ async function strayData(ctx: Ctx, deps: StrayDeps): Promise<Stray[]> {
       const what = paths.backingDirectory(pool, id);
       const target = records.readableTarget(id);
       if (target !== null && target.node !== node)
-        strays.push({ what, ...ofFormerNode(target, !isUnavailable(liveness, target.node)) });
+        strays.push({
+          what,
+          ...ofFormerNode(target, records.nodeName(target.node), !isUnavailable(liveness, target.node)),
+        });
       if (!records.hasRecordOf(id))
         strays.push({ what, hint: await hintFor(ctx, deps, { pool, id, isUsedHere: used.has(id) }) });
     }
@@ -97,13 +100,13 @@ async function hintForUsed(
 }
 
 /** A host that was reinstalled has a new ID. So has a copy of a host, which must not get that of the original. */
-function ofFormerNode({ volume, node }: TargetRecord, isAlive: boolean): Omit<Stray, 'what'> {
+function ofFormerNode({ volume, node }: TargetRecord, host: string, isAlive: boolean): Omit<Stray, 'what'> {
   // The heartbeat of a reinstalled host lasts for up to 5 minutes.
   const remedy = isAlive
     ? 'look again in 5 minutes'
     : `give it the former ID again: sudo ./install.sh NODE_ID=${node}`;
   return {
-    why: `is the data of volume ${volume}, which host ${node} stores according to the records`,
+    why: `is the data of volume ${volume}, which host ${host} stores according to the records`,
     hint: `if this host is a copy of the other one, delete the directory. If it was the other one before it was reinstalled, ${remedy}`,
   };
 }

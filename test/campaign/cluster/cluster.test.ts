@@ -124,7 +124,7 @@ test('other hosts can use a volume that is served on loopback only after TARGET_
   await runOn(b, 'db', 'echo kept > /data/file');
   const refused = await tryOn(a, 'db', 'true');
   expect(refused.stderr).toMatch(
-    /served on loopback \(127\.0\.0\.1\) of host b \(.*On that host, set TARGET_ADDRESS/,
+    /served on loopback \(127\.0\.0\.1\) of host b, .*On that host, set TARGET_ADDRESS/,
   );
   expect(await statusOf(a, 'db')).toMatchObject({ attachedTo: '' });
   await disablePlugin(b);
@@ -149,13 +149,13 @@ test('a volume can be removed while the plugin of its host is disabled, and its 
   expect(await statesSeenBy(c)).toBe('a away, b alive, c alive self');
   const lost = await tryOn(c, 'db', 'true');
   expect(lost.stderr).toMatch(
-    /its data is on host a \(.*has been unavailable for \d+ s: bring that host back/,
+    /its data is on host a, which has been unavailable for \d+ s: bring that host back/,
   );
   await b.ok('volume', 'rm', 'db');
   expect(await volumesOn(b)).toBe('');
   const again = await b.docker('volume', 'create', '-d', 'openebs', '-o', 'size=300M', 'db');
   expect(again.stderr).toMatch(
-    /is being removed: host a \(.*is unavailable\. The removal finishes when that host is back/,
+    /is being removed: host a, .*is unavailable\. The removal finishes when that host is back/,
   );
   await a.ok('plugin', 'enable', 'openebs');
   await waitFor('host a has removed the volume', async () => (await keysBelow('volumes')).length === 0, {

@@ -37,7 +37,7 @@ test('"cluster init" prints the command with which other hosts join', async () =
   await runOk(c, joinCommand);
   // Each host checks the members every two seconds.
   for (const host of hosts) await waitForVoters(host, 3);
-  expect(await runOk(b, 'cluster status')).toMatch(/3 of 3[^]*All is well\./);
+  expect(await runOk(b, 'cluster status')).toMatch(/^All is well\.[^]*healthy, runs on 3 hosts/);
   expect(await runOk(c, 'node ls -q')).toMatch(/^.+\n.+\n.+$/);
   await runOn(c, 'db', 'echo word > /data/word');
   expect(await runOn(b, 'db', 'cat /data/word')).toBe('word');
@@ -173,9 +173,9 @@ test('backups are listed, a host can leave, and a lost host can be removed', asy
   });
   // Nobody knows which containers the host got after its last connection.
   expect((await a.docker('volume', 'rm', 'unused')).stderr).toMatch(
-    /a container on host two .* may have it.* If it is lost, run "docker openebs node rm/,
+    /a container on host two may have it.* If it is lost, run "docker openebs node rm/,
   );
-  const reason = /belongs to user on host two .* If it is lost, run "docker openebs node rm/;
+  const reason = /belongs to user on host two: .* If it is lost, run "docker openebs node rm/;
   await waitFor(
     'the error names the lost host as the reason',
     async () => reason.test((await a.docker('volume', 'rm', 'used')).stderr),

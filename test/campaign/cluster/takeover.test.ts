@@ -1,6 +1,7 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
+import type { NodesMessage } from '../../../src/admin/messages.js';
 import { type Cluster, startCluster, untilAlive } from '../../support/cluster.js';
 import { exec, sleep, waitFor } from '../../support/exec.js';
 import { admin } from '../../support/forming.js';
@@ -121,7 +122,7 @@ test('a volume in use on a live host cannot be taken over, and is free as soon a
   await inside(b, 'user', 'echo b > /data/file');
   for (const host of [a, c]) {
     expect((await tryOn(host, 'db', 'true')).stderr).toMatch(
-      /volume db is in use on host b \(.*stop the containers that use it there first/,
+      /volume db is in use on host b: stop the containers that use it there first/,
     );
   }
   expect((await c.docker('volume', 'rm', 'db')).stderr).toMatch(/in use on host b/);
@@ -196,9 +197,10 @@ test('a disconnected host cleans up a volume that was taken over and removed mea
   await takeOver(c, 'db');
   await c.ok('rm', '-f', 'next');
   // The host may not have reported its container yet. Then the error says that it may have one.
-  const remedy = /(?:a container|belongs to marker) on host b .*"docker openebs node rm (\S+)"/;
-  const [, node] = remedy.exec((await c.docker('volume', 'rm', 'db')).stderr) ?? [];
-  await admin(c, 'DELETE', `/v1/nodes/${String(node)}`);
+  const remedy = /(?:a container|belongs to marker) on host b\b.*"docker openebs node rm b"/;
+  expect((await c.docker('volume', 'rm', 'db')).stderr).toMatch(remedy);
+  const { nodes } = await admin<NodesMessage>(c, 'GET', '/v1/nodes');
+  await admin(c, 'DELETE', `/v1/nodes/${nodes.find(({ hostname }) => hostname === 'b')!.id}`);
   await c.ok('volume', 'rm', 'db');
   await b.mend();
   // The writer is blocked and cannot be killed, because its target no longer exists. It must get an error.

@@ -119,7 +119,7 @@ test('volumes and the registrator work without etcd', async () => {
   expect((await cluster()).etcd).toMatchObject({ none: true, own: false, endpoints: [], usable: true });
   const shown = await status();
   expect(shown.stdout).toMatch(
-    /none: this host has no cluster and keeps its records in a file\n[\s\S]*All is well/,
+    /^All is well[^]*none: this host has no cluster and keeps its records in a file\n/,
   );
   expect(await host.shellOk('find /var/lib/openebs/local -type f ! -perm 600')).toBe('');
 });

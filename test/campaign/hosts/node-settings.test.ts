@@ -44,10 +44,10 @@ test('a drained host rejects new volumes with the reason, and its existing volum
   await runOn(host, 'kept', 'echo before > /data/word');
   await set({ drained: true });
   expect((await self()).drained).toBe(true);
-  const { id } = await self();
+  const { hostname } = await self();
   await expect(createVolume(host, 'more', { size: '200M' })).rejects.toThrow(
     new RegExp(
-      `volume more cannot be created here because host .*${id}.* is drained: .*docker openebs node drain ${id} --undo`,
+      `volume more cannot be created here because host ${hostname} is drained: .*docker openebs node drain ${hostname} --undo`,
     ),
   );
   expect(await host.ok('volume', 'ls', '-q')).toBe('kept');

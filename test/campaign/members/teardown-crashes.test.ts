@@ -163,7 +163,7 @@ test(
     );
     const refused = await openebs(a, 'cluster down');
     expect(refused.code).not.toBe(0);
-    expect(refused.stderr).toMatch(/host end-c \(.*is unavailable.*--force/s);
+    expect(refused.stderr).toMatch(/host end-c is unavailable.*--force/s);
     const forced = await openebs(a, 'cluster down --force');
     expect(forced.code, forced.stderr).toBe(0);
     for (const host of [a, b]) await waitUntilDown(host);

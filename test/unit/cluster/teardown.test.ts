@@ -113,7 +113,7 @@ describe('the decision to take down the cluster', () => {
     await addVolume('db', idA, 'a');
     await addAttachment('db', idA, 'b');
     for (const force of [false, true])
-      await expect(decideTeardown(ctx, state, { ...keep, force })).rejects.toThrow('db (on host b)');
+      await expect(decideTeardown(ctx, state, { ...keep, force })).rejects.toThrow('db (on host host-b)');
     expect(await state.get(ctx, keys.teardown)).toBeNull();
   });
 
@@ -130,7 +130,7 @@ describe('the decision to take down the cluster', () => {
 
   it('is rejected while a host is unavailable, and ignores that host with force', async () => {
     await addNode('c', false);
-    await expect(decideTeardown(ctx, state, keep)).rejects.toThrow('host host-c (c) is unavailable');
+    await expect(decideTeardown(ctx, state, keep)).rejects.toThrow('host host-c is unavailable');
     expect((await decideTeardown(ctx, state, { ...keep, force: true })).waitingFor).toEqual(['a', 'b']);
   });
 

@@ -72,11 +72,11 @@ describe('completion', () => {
     ],
     [
       ['node', 'inspect', ''],
-      ['a', 'ID2', 'ID3', ':4'],
+      ['a', 'same-ID2', 'same-ID3', ':4'],
     ],
     [
       ['events', '--node', ''],
-      ['a', 'ID2', 'ID3', ':4'],
+      ['a', 'same-ID2', 'same-ID3', ':4'],
     ],
     [
       ['events', '--type', 'c'],
@@ -123,12 +123,12 @@ describe('completion', () => {
       ['a', ':4'],
     ],
     [
-      ['node', 'drain', '--undo', 'I'],
-      ['ID2', 'ID3', ':4'],
+      ['node', 'drain', '--undo', 's'],
+      ['same-ID2', 'same-ID3', ':4'],
     ],
     [
       ['node', 'label', ''],
-      ['a', 'ID2', 'ID3', ':4'],
+      ['a', 'same-ID2', 'same-ID3', ':4'],
     ],
     [['node', 'label', 'a', ''], [':4']],
     [['nothing', 'such', ''], [':4']],

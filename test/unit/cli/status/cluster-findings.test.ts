@@ -148,9 +148,9 @@ const cases: readonly Case[] = [
     notes: ['distance: 1 volume is used over the network: db (data on a, containers on b)'],
   },
   {
-    name: 'two nodes with one host name are shown by ID',
+    name: 'two nodes with one host name are told apart by the start of their IDs',
     documents: withNodes(node('ID-A', 'a'), node('ID-B', 'a', { state: 'away' })),
-    wrong: ['host ID-B: is unavailable'],
+    wrong: ['host a-ID-B: is unavailable'],
   },
   {
     name: 'this host has no heartbeat',
@@ -304,18 +304,17 @@ describe('the findings of "cluster status"', () => {
 });
 
 describe('the text of the status', () => {
-  it('summarizes the cluster', () => {
+  it('begins with the verdict, and has one line for a healthy etcd', () => {
     expect(textOf(well, findingsOf(well))).toBe(
       [
-        'cluster       c1, since 2026-01-01T00:00:00Z',
-        'this host     a (ID-A), plugin 0.1.0',
-        'etcd          answers in 3 ms: https://127.0.0.1:23790 (run by the plugin)',
-        'hosts         2: 2 alive',
-        'volumes       2: 2 ready; 1 attached',
-        'records       complete; cache ok; no orphaned items',
-        'registrator   ready: 1 policy, 7 keys',
-        '',
         'All is well.',
+        '',
+        'hosts         2 alive: a (this host), b',
+        'volumes       2: 2 ready; 1 attached',
+        'backup        the plugin does not back up the data in volumes',
+        'registrator   ready: 1 policy, 7 keys',
+        'etcd          answers at https://127.0.0.1:23790 (run by the plugin)',
+        'plugin        0.1.0',
         '',
       ].join('\n'),
     );
@@ -324,10 +323,9 @@ describe('the text of the status', () => {
   it('shows each problem with its consequence and remedy', () => {
     const documents = { ...well, cluster: { ...well.cluster, id: null, etcd: { ...down, own: false } } };
     const text = textOf(documents, findingsOf(documents));
-    expect(text).toContain('cluster       not known yet\n');
     expect(text).toContain('etcd          NOT USABLE: https://127.0.0.1:23790 (external)\n');
     expect(text).toMatch(
-      /1 problem:\n {2}etcd: .*\n {6}meanwhile: volumes that are attached .* keep working.*\n {6}to do: fix the cause/,
+      /^1 problem:\n {2}etcd: .*\n {6}meanwhile: volumes that are attached .* keep working.*\n {6}to do: fix the cause/,
     );
   });
 

@@ -407,7 +407,7 @@ function patternOf(parts: readonly string[]): RegExp {
 const now = Date.parse('2026-01-02T03:00:00Z');
 
 describe('the status of a cluster', () => {
-  it('shows the members, who manages them, and how old the backup is', () => {
+  it('shows the members and who manages them while one is down', () => {
     const documents = documentsOf({
       formation: {
         members: [...oneDown, member('d', { role: 'learner', lag: 40, node: null })],
@@ -415,37 +415,50 @@ describe('the status of a cluster', () => {
       },
     });
     const text = textOf(documents, [], now);
+    expect(text).toContain('etcd          answers; voters: 2 of 3; 1 down\n');
     expect(text).toContain(
       [
-        'etcd          answers in 3 ms: https://10.0.0.1:23790 (run by the plugin)',
-        'etcd here     voter, at 10.0.0.1',
-        'voters        2 of 3; 1 down',
-        'managed by    a',
-        'in progress   d catches up',
-        'join at       10.0.0.1:23792',
-        'backup here   3 h old: /var/lib/openebs/backups/1.json',
-        'hosts         3: 3 alive',
-      ].join('\n'),
-    );
-    expect(text).toContain(
-      [
+        'cluster            c1, since 2026-01-01T00:00:00Z',
+        'etcd at            https://10.0.0.1:23790 (run by the plugin); answers in 3 ms',
+        'etcd here          voter, at 10.0.0.1',
+        'voters             2 of 3; 1 down',
+        'managed by         a',
+        'in progress        d catches up',
+        'join at            10.0.0.1:23792',
+        'records            not loaded',
+        'records saved in   /var/lib/openebs/backups/1.json',
         '',
-        'MEMBER   NODE   ROLE            STATE        BEHIND   SIZE    ETCD',
-        'ma       a      voter, leader   healthy      0        1 MiB   3.5.16',
-        'mb       b      voter           down 3 min                    3.5.16',
-        'mc       c      voter           healthy      0        1 MiB   3.5.16',
-        'md       ?      learner         healthy      40       1 MiB   3.5.16',
+        'MEMBER ON                ROLE            STATE        BEHIND   SIZE    ETCD',
+        'a                        voter, leader   healthy      0        1 MiB   3.5.16',
+        'b                        voter           down 3 min                    3.5.16',
+        'c                        voter           healthy      0        1 MiB   3.5.16',
+        'https://10.0.0.d:23791   learner         healthy      40       1 MiB   3.5.16',
         '',
       ].join('\n'),
     );
   });
 
+  it('shows the members of a healthy etcd only on request, and never suggests that data is backed up', () => {
+    const text = textOf(documentsOf({}), [], now);
+    expect(text.split('\n').filter((line) => /etcd|voter|backup/i.test(line))).toEqual([
+      'backup        the plugin does not back up the data in volumes; it saved only its own records, 3 h ago',
+      'etcd          healthy, runs on 3 hosts',
+    ]);
+    expect(text).not.toContain('ID-');
+    expect(textOf(documentsOf({}), [], now, true)).toMatch(/^cluster +c1[^]*^a +voter, leader +healthy/m);
+  });
+
+  it('does not call etcd healthy while it has an alarm', () => {
+    const text = textOf(documentsOf({ formation: { alarms: ['NOSPACE'] } }), [], now);
+    expect(text).toContain('etcd          ALARM: NOSPACE\n');
+  });
+
   it('does not show a member as down while it is starting or has not answered yet', () => {
     const members = [member('a'), member('b', silent), member('c', checking), member('d', starting)];
     const text = textOf(documentsOf({ formation: { members } }), [], now);
-    expect(text).toContain('voters        1 of 3; 1 down; no answer from 1 yet\n');
-    expect(text).toMatch(/^mc .*voter +no answer yet/m);
-    expect(text).toMatch(/^md .*learner +starting/m);
+    expect(text).toMatch(/^voters +1 of 3; 1 down; no answer from 1 yet$/m);
+    expect(text).toMatch(/^c +voter +no answer yet/m);
+    expect(text).toMatch(/^\S+ +learner +starting/m);
   });
 
   it('shows what is unknown', () => {
@@ -455,15 +468,15 @@ describe('the status of a cluster', () => {
       now,
     );
     expect(text).toContain(
-      'voters        3 requested; the current ones are unknown\nmanaged by    no host now\n',
+      'voters       3 requested; the current ones are unknown\nmanaged by   no host now\n',
     );
-    expect(text).toContain('join at       no address: other hosts cannot join\nbackup here   none yet\n');
+    expect(text).toContain('join at      no address: other hosts cannot join\n');
     expect(text).not.toContain('MEMBER');
   });
 
   it('omits the members while the host is alone', () => {
-    const { id, createdAt, node: self, etcd } = documentsOf({}).cluster;
-    const without = { ...documentsOf({}), cluster: { id, createdAt, node: self, etcd } };
-    expect(textOf(documentsOf({ formation: alone }), [], now)).toBe(textOf(without, [], now));
+    const text = textOf(documentsOf({ formation: alone }), [], now, true);
+    expect(text).toContain('etcd          healthy, runs on this host\n');
+    expect(text).not.toMatch(/MEMBER|voter/);
   });
 });

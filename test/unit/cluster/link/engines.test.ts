@@ -360,7 +360,7 @@ describe('a client gets an answer with the cause and the remedy', () => {
     peers = [peer('n3', 'two')];
     expect(await ask()).toMatchObject({
       status: 503,
-      message: expect.stringMatching(/host two: host n2 has/) as string,
+      message: expect.stringMatching(/host two: another host has/) as string,
     });
   });
 });

@@ -2,6 +2,7 @@ import { afterEach, beforeEach, expect, it } from 'vitest';
 import { createNodeRequests, rejectIfNodeInUse } from '../../../../src/cluster/requests/nodes.js';
 import { createLog } from '../../../../src/log.js';
 import { keys } from '../../../../src/state/keys.js';
+import { readNames } from '../../../../src/state/node-names.js';
 import { createMemoryState } from '../../../fakes/memory-state.js';
 import { records, type VolumeRecord } from '../../../../src/state/records.js';
 import type { State } from '../../../../src/state/state.js';
@@ -43,6 +44,20 @@ it('a lost host that stores the data of a volume can be removed only with force'
   expect(await isKnown()).toBe(true);
   await remove(true);
   expect(await isKnown()).toBe(false);
+});
+
+it('a refusal names the host, and the name of a removed host stays only if it stores volumes', async () => {
+  const facts = { address: '', engineVersion: '', pluginVersion: '', pools: {}, labels: {} };
+  const register = () =>
+    put(keys.node('old'), records.node.encode({ schema: 1, id: 'old', hostname: 'h2', ...facts }));
+  await register();
+  await remove();
+  expect((await readNames(ctx, state))('old')).toBe('old');
+  await register();
+  await createVolume('old');
+  await expect(remove()).rejects.toThrow(/^host h2 is still needed/);
+  await remove(true);
+  expect((await readNames(ctx, state))('old')).toBe('h2');
 });
 
 it('the removal of a host deletes the events of this host, and no other events', async () => {

@@ -247,7 +247,7 @@ describe('the rotation of the authority', () => {
       then: [{ delete: keys.alive('b') }, { delete: keys.rotationProgress('c') }],
     });
     await expect(begin()).rejects.toMatchObject({ code: 'unavailable' });
-    await expect(begin()).rejects.toThrow('host host-b (b) is unavailable, host host-c (c) is still joining');
+    await expect(begin()).rejects.toThrow('host host-b is unavailable, host host-c is still joining');
     expect(await stepNow()).toBeNull();
   });
 

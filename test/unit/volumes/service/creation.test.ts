@@ -35,9 +35,9 @@ afterEach(async () => {
   await memory.close();
 });
 
-async function recordNode(node: Name, freeBytes: number): Promise<void> {
+async function recordNode(node: Name, freeBytes: number, hostname = `${node}-host`): Promise<void> {
   const value = records.node.encode({
-    ...{ schema: 1, id: node, hostname: `${node}-host`, address: '127.0.0.1' },
+    ...{ schema: 1, id: node, hostname, address: '127.0.0.1' },
     ...{ engineVersion: '', pluginVersion: '', labels: { name: node } },
     pools: { default: { sizeBytes: 100 * GiB, freeBytes } },
   });
@@ -82,6 +82,14 @@ describe('a volume for another host', () => {
     await create('db', {});
     await running.one.call(() => running.one.service.remove(ctx, 'db'));
     await expectNothingLeft();
+  });
+
+  it('is created on the right one of two hosts with one name', async () => {
+    await recordNode('two', 100 * GiB, 'web');
+    await recordNode('three', 10 * GiB, 'web');
+    await expect(create('db', { node: 'four' })).rejects.toThrow(/the hosts are: .*web-thre\b/);
+    await create('db', { node: 'web-thre' });
+    expect(stored()).toEqual([0, 0, 1]);
   });
 
   it('is rejected with one line for each host if that host is unavailable, and leaves nothing behind', async () => {

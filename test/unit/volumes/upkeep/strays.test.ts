@@ -48,6 +48,7 @@ const look = (containers: string[], isAlive = false, { here = [], elsewhere = []
     node: 'NOW',
     records: {
       hasRecordOf: (id) => id.startsWith('vknown'),
+      nodeName: (id) => id,
       volume: () => null,
       // The cast: only these fields are read.
       readableTarget: (id) =>
