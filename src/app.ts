@@ -54,6 +54,7 @@ import type { StartingService } from './volumes/service/starting-service.js';
 import { findLostAddress } from './background/lost-address.js';
 import type { VolumeService, VolumeView } from './volumes/service/volume-service.js';
 import { problemsByVolume } from './volumes/service/volume-view.js';
+import { findImageTroubles } from './volumes/upkeep/image-troubles.js';
 import { createRepairLog } from './volumes/upkeep/repair-log.js';
 
 export interface AppEnvironment {
@@ -193,6 +194,7 @@ async function startServing(ctx: Ctx, parts: KnownParts, { restart }: AppEnviron
   const built = await buildVolumes(ctx, { ...parts, isBeingTakenDown });
   const { service: volumes, fileSystems, scheduling } = built;
   built.balloons.start(ctx);
+  service.waitsForImage(() => parts.engine.imageState() === 'importing');
   service.ready(volumes);
   const clustering = (started.clustering = startClustering(ctx, { ...parts, scheduling, restart }));
   const maintenance = startMaintenance(ctx, {
@@ -204,6 +206,7 @@ async function startServing(ctx: Ctx, parts: KnownParts, { restart }: AppEnviron
     seenMounts: createMountCheck({ ...parts, fileSystems, restart }),
     troubles: () => ({
       ...problemsByVolume(volumes.list(), identity.node, built.hidden),
+      ...findImageTroubles(parts),
       ...hostProblem(parts, built.hidden.summary()),
     }),
   });

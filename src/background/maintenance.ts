@@ -103,7 +103,7 @@ export function startMaintenance(ctx: Ctx, deps: MaintenanceDeps) {
       cache: replica.cache,
       repairs: deps.repairs.all(),
       strays: findings.strays,
-      image: { current: deps.image, older: findings.older },
+      image: { current: deps.image, state: deps.engine.imageState(), older: findings.older },
       observed: reporter.stats(),
     }),
     /** State of the registrator; null until it runs. */

@@ -17,7 +17,7 @@ import {
 import { parseDockerEvent } from './docker-event.js';
 import { call, inspectImages, openEngine, request, statusOf } from './engine-call.js';
 import { OwnContainers } from './own-containers.js';
-import { OwnImage, type PackedImage } from './own-image.js';
+import { type ImageState, OwnImage, type PackedImage } from './own-image.js';
 
 /** What the plugin needs of the Docker engine. Only this folder imports dockerode. */
 export type Engine = Pick<DockerEngine, keyof DockerEngine>;
@@ -67,6 +67,11 @@ export class DockerEngine extends OwnContainers {
   /** Imports the image of the plugin's own containers if it is missing. */
   async ensureImage(ctx: Ctx): Promise<void> {
     await this.#image.ensure(ctx);
+  }
+
+  /** Whether the engine had that image at the last check. Answers from memory. */
+  imageState(): ImageState {
+    return this.#image.state;
   }
 
   /** Removes the images of other versions of the plugin that no container uses any more. */

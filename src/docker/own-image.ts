@@ -13,6 +13,7 @@ import type Docker from 'dockerode';
 import { z } from 'zod';
 import type { Ctx } from '../context.js';
 import { AppError } from '../errors.js';
+import { unlessAborted } from '../lib/sleep.js';
 import { call, orAbsent, request, statusOf } from './engine-call.js';
 
 const shape = z.object({
@@ -34,6 +35,12 @@ export async function readPackedImage(directory: string): Promise<PackedImage> {
 
 const IMPORT_TIMEOUT_MS = 180_000;
 
+/** Why containers of the plugin cannot start during the import. */
+export const IMPORTING =
+  'Docker is still importing the image for the containers of the plugin, as after an installation, an upgrade or a prune: try again in a minute';
+
+export type ImageState = 'unknown' | 'importing' | 'ready';
+
 export class OwnImage {
   readonly #docker: Docker;
   readonly #packed: PackedImage;
@@ -49,16 +56,22 @@ export class OwnImage {
     return this.#packed.reference;
   }
 
+  /** `unknown`: the engine has not answered yet, or the last import has failed. */
+  get state(): ImageState {
+    if (this.#importing !== null) return 'importing';
+    return this.#known === null ? 'unknown' : 'ready';
+  }
+
   /** Returns the ID of the image, and imports it if the engine does not have it. */
   async ensure(ctx: Ctx): Promise<string> {
     this.#known = await this.#find(ctx);
     if (this.#known !== null) return this.#known;
-    ctx.log.info({ image: this.reference }, 'importing the image for the containers of the plugin');
-    this.#importing ??= this.#import(ctx).finally(() => {
-      this.#importing = null;
+    // The import continues after the caller's time is over: otherwise a slow one would begin again with each mount.
+    const importing = (this.#importing ??= this.#import({ ...ctx, signal: new AbortController().signal }));
+    return unlessAborted(importing, ctx.signal).catch((cause: unknown) => {
+      if (!ctx.signal.aborted) throw cause;
+      throw new AppError('unavailable', IMPORTING, { cause });
     });
-    this.#known = await this.#importing;
-    return this.#known;
   }
 
   removeOlder(ctx: Ctx): Promise<void> {
@@ -94,7 +107,8 @@ export class OwnImage {
     );
   }
 
-  #import(ctx: Ctx): Promise<string> {
+  async #import(ctx: Ctx): Promise<string> {
+    ctx.log.info({ image: this.reference }, 'importing the image for the containers of the plugin');
     const { reference, entrypoint, archive } = this.#packed;
     const [repo, tag] = splitReference(reference);
     const changes = [`ENTRYPOINT ${JSON.stringify(entrypoint)}`, 'LABEL openebs.role=image'];
@@ -108,7 +122,11 @@ export class OwnImage {
         `the engine imported the image ${reference} but did not report its ID`,
       );
     };
-    return call(ctx, `import image ${reference}`, run, IMPORT_TIMEOUT_MS);
+    try {
+      return (this.#known = await call(ctx, `import image ${reference}`, run, IMPORT_TIMEOUT_MS));
+    } finally {
+      this.#importing = null;
+    }
   }
 }
 

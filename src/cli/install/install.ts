@@ -169,14 +169,19 @@ async function start(context: CommandContext, plugins: Plugins, settings: readon
 /**
  * Waits until volumes can be created and mounted. If etcd is unavailable, the new plugin stays: the old one would not help.
  */
-function untilUsable(context: CommandContext) {
+export function untilUsable(context: CommandContext) {
   return waitFor(context, {
     timeoutMs: USABLE_MS,
     poll: async (pollMs) => ({
       cluster: await context.admin.get<ClusterMessage>('/v1/cluster', {}, pollMs),
       health: await context.admin.get<HealthMessage>('/v1/health', {}, pollMs),
     }),
-    missing: ({ cluster }) => (cluster.etcd.usable ? null : 'waiting for etcd to start'),
+    missing({ cluster, health }) {
+      // In a cluster, and after an upgrade, etcd answers long before that.
+      if ((health.image?.state ?? 'ready') !== 'ready')
+        return 'waiting for Docker to import the image of the plugin';
+      return cluster.etcd.usable ? null : 'waiting for etcd to start';
+    },
     reason: ({ cluster, health }) => Object.values(health.problems)[0] ?? cluster.etcd.problem,
   });
 }

@@ -1,6 +1,7 @@
 import type { Ctx } from '../../context.js';
 import { withDeadline } from '../../context.js';
-import { AppError } from '../../errors.js';
+import { IMPORTING } from '../../docker/own-image.js';
+import { AppError, hasCode } from '../../errors.js';
 import { sleep, unlessAborted } from '../../lib/sleep.js';
 import type { VolumeService, VolumeView } from './volume-service.js';
 
@@ -18,6 +19,7 @@ export class StartingService implements VolumeService {
   #waitingFor = 'the other parts of the plugin';
   #refusal: AppError | null = null;
   #etcdStart: Promise<void> | null = null;
+  #isImporting = () => false;
   /** Why creates and mounts are rejected now. */
   #paused: string | null = null;
   /** Names of the volumes that are being created or mounted. */
@@ -45,6 +47,11 @@ export class StartingService implements VolumeService {
    */
   waitsForEtcd(start: Promise<void>): void {
     this.#etcdStart = start.then(() => void (this.#etcdStart = null));
+  }
+
+  /** A create or mount that runs out of time during the import names it: the step that it waited for may not know the cause. */
+  waitsForImage(isImporting: () => boolean): void {
+    this.#isImporting = isImporting;
   }
 
   /**
@@ -116,6 +123,10 @@ export class StartingService implements VolumeService {
     this.#inProgress.set(key, name);
     try {
       return await operation();
+    } catch (reason) {
+      if (!hasCode(reason, 'deadline_exceeded') || !this.#isImporting()) throw reason;
+      const text = `volume ${name} is unavailable: ${IMPORTING} (${AppError.from(reason).message})`;
+      throw new AppError('unavailable', text, { cause: reason });
     } finally {
       this.#inProgress.delete(key);
     }

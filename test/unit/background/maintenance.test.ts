@@ -81,6 +81,7 @@ function start(duplicate: DuplicateNode = { host: null, isChecked: true }): Main
       ownContainers: () => done('ownContainers').then(() => new Map()),
       removeOrphanedContainers: () => done('leftovers').then(() => []),
       ensureImage: () => done('image'),
+      imageState: () => 'ready',
       removeOlderImages: () => done('old images'),
       // The cast: any other call would throw.
     } as unknown as Engine,

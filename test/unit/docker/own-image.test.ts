@@ -110,6 +110,21 @@ describe("the image of the plugin's containers", () => {
     expect(imports).toBe(2);
   });
 
+  it('is imported to its end if the caller gives up, who learns what it has waited for', async () => {
+    const [caller, imported] = [new AbortController(), Promise.withResolvers<undefined>()];
+    fake.handle('POST', '/images/create', (request, response) => {
+      request.resume().on('end', () => {
+        caller.abort();
+      });
+      void imported.promise.then(() => response.end(JSON.stringify({ status: idOf(1) })));
+    });
+    expect(engine.imageState()).toBe('unknown');
+    await expect(engine.ensureImage({ ...ctx, signal: caller.signal })).rejects.toThrow('still importing');
+    expect(engine.imageState()).toBe('importing');
+    imported.resolve(undefined);
+    await expect.poll(() => engine.imageState()).toBe('ready');
+  });
+
   it.each<[string, Planted]>([
     ['no defaults', { defaults: null }],
     ['other files', { layers: ['sha256:bb'] }],

@@ -96,6 +96,7 @@ function fakeEngine(given: Partial<Engine>): Engine {
     answers: refuse('answers'),
     info: refuse('info'),
     ensureImage: refuse('ensureImage'),
+    imageState: () => 'ready',
     findsDirectory: refuse('findsDirectory'),
     ownContainers: refuse('ownContainers'),
     removeOrphanedContainers: refuse('removeEnded'),
