@@ -3,6 +3,7 @@ import { writeFile } from 'node:fs/promises';
 import path from 'node:path';
 import type { Ctx } from '../context.js';
 import { AppError } from '../errors.js';
+import { exists } from '../lib/files.js';
 import { BACKING_FILE, type HostPaths } from './host-paths.js';
 import { Keeper } from './keeper.js';
 import type { Mounter } from './mounts/mounter.js';
@@ -30,7 +31,14 @@ import {
 } from './storage/backing-file.js';
 import { createGuards, findOtherDevice } from './storage/other-devices.js';
 import { awaitPool, type Pools } from './storage/pool-trial.js';
-import { checkPool, checkPoolHasVolumes, findPool, rejectFailedPool } from './storage/pools.js';
+import {
+  checkPool,
+  checkPoolHasVolumes,
+  findPool,
+  FORGET,
+  onPool,
+  rejectFailedPool,
+} from './storage/pools.js';
 
 /** The only initiator that may log in to a target, and its CHAP account. Each attachment of the volume has its own account. */
 export interface Admission {
@@ -142,6 +150,19 @@ function movedToPool(paths: HostPaths, { pool, volumeId }: DataFile, other: stri
   return new AppError('unavailable', text);
 }
 
+/** Containers that use the file are reported before this (`rejectReplaced`). */
+function missingDirectory(file: string): AppError {
+  const text =
+    `the volume's data file ${file} is missing, and so is its directory: somebody has deleted it, or has restored this host or its ` +
+    'pool to a time before the volume was created. Restore the directory if you have a copy. If the data is lost, remove the ' +
+    `volume: ${FORGET} NAME`;
+  return new AppError('unavailable', text);
+}
+
+async function isDirectoryMissing(paths: HostPaths, { pool, volumeId }: DataFile): Promise<boolean> {
+  return !(await onPool(pool, () => exists(paths.view(paths.backingDirectory(pool, volumeId)))));
+}
+
 /** @throws `unavailable` if the backing file is missing, `conflict` if its size differs from the record */
 async function checkBacking(paths: HostPaths, { pool, volumeId, sizeBytes }: SizedFile): Promise<void> {
   const found = await readBackingSize(paths, pool, volumeId);
@@ -149,6 +170,7 @@ async function checkBacking(paths: HostPaths, { pool, volumeId, sizeBytes }: Siz
   const file = paths.backingFile(pool, volumeId);
   const other = found === null ? await findPool(paths, volumeId).catch(() => undefined) : undefined;
   if (other !== undefined && other !== pool) throw movedToPool(paths, { pool, volumeId }, other);
+  if (found === null && (await isDirectoryMissing(paths, { pool, volumeId }))) throw missingDirectory(file);
   const problem =
     found === null ? 'is missing' : `has ${String(found)} bytes instead of ${String(sizeBytes)}`;
   throw new AppError(

@@ -184,3 +184,18 @@ it('a volume whose directory was moved to another pool names the way back', asyn
   );
   rmSync(root, { recursive: true });
 });
+
+it('a volume whose directory is missing can be forgotten, unlike one that only lacks its file', async () => {
+  const root = mkdtempSync(join(tmpdir(), 'targets-'));
+  const paths = createHostPaths(root, '/mnt');
+  mkdirSync(paths.view(paths.backingDirectory('default', 'older')), { recursive: true });
+  const targets = createTargets({
+    roles: createRoleObserver(paths, new Set()) as RoleContainers,
+    ...{ paths, image: 'image', cluster: 'c', drainSeconds: 1, bootId: 'boot' },
+    ...{ mounter: { fileOf: notUsed, guard: notUsed }, recordsAreCurrent: () => true },
+  });
+  const check = (volumeId: string) => targets.checkBacking({ pool: 'default', volumeId, sizeBytes: 1 });
+  await expect(check('newer')).rejects.toThrow(/restored this host.*docker openebs volume forget NAME$/);
+  await expect(check('older')).rejects.toThrow(/then restore the file$/);
+  rmSync(root, { recursive: true });
+});
