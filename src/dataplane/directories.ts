@@ -1,5 +1,5 @@
 /** The plugin's own directories on the host. */
-import { chmod, lstat, mkdir, readdir, rmdir } from 'node:fs/promises';
+import { chmod, lstat, mkdir, readdir } from 'node:fs/promises';
 import path from 'node:path';
 import type { Ctx } from '../context.js';
 import { AppError } from '../errors.js';
@@ -30,7 +30,6 @@ export async function makeDirectories(ctx: Ctx, paths: HostPaths): Promise<void>
   const roles = await readdir(paths.view(paths.containers));
   const specs = roles.map((name) => path.join(paths.view(paths.containers), name));
   await Promise.all([...stateDirectories, ...specs].map((directory) => removeUnfinished(directory)));
-  await removeLeftoverMountpoints(paths);
 }
 
 /**
@@ -56,18 +55,6 @@ export async function keepOwnedByRoot(ctx: Ctx, paths: HostPaths): Promise<void>
   for (const result of await Promise.allSettled(all))
     if (result.status === 'rejected')
       ctx.log.warn({ err: result.reason as unknown }, 'cannot change the owner of files');
-}
-
-/**
- * Removes the mount points that a crash or an interrupted mount left behind. Keeps those that are mounted or contain files.
- * @param isOrphaned true for a volume ID whose mount point is not needed any more
- */
-export async function removeLeftoverMountpoints(
-  { mountpoint }: Pick<HostPaths, 'mountpoint'>,
-  isOrphaned: (volumeId: string) => boolean = () => true,
-): Promise<void> {
-  const names = await readdir(path.dirname(mountpoint('any'))).catch(() => []);
-  await Promise.all(names.filter(isOrphaned).map((name) => rmdir(mountpoint(name)).catch(() => undefined)));
 }
 
 async function make(paths: HostPaths, directory: string): Promise<void> {

@@ -2,6 +2,7 @@ import type Docker from 'dockerode';
 import type { Ctx } from '../context.js';
 import { AppError } from '../errors.js';
 import { splitPair } from '../lib/text.js';
+import { type Owner, type RemapFacts, remappedRootOf } from '../lib/user-remap.js';
 import { call, request } from './engine-call.js';
 
 export interface EngineInfo {
@@ -17,6 +18,8 @@ export interface EngineInfo {
   readonly facts: Readonly<Record<string, string>>;
   /** Docker's data directory on the host. */
   readonly dataRoot: string;
+  /** The host's IDs of root in containers; missing without userns-remap. */
+  readonly remappedRoot?: Owner;
 }
 
 /** @throws `unavailable` while the API does not answer. */
@@ -24,6 +27,7 @@ export function readInfo(ctx: Ctx, docker: Docker): Promise<EngineInfo> {
   return call(ctx, 'query the Docker engine', async (signal) => {
     const info = (await request(docker, '/info', signal)) as EngineInfoAnswer;
     const version = (await request(docker, '/version', signal)) as Docker.DockerVersion;
+    const remappedRoot = remappedRootOf(info);
     return {
       id: info.ID,
       hostname: info.Name,
@@ -37,12 +41,13 @@ export function readInfo(ctx: Ctx, docker: Docker): Promise<EngineInfo> {
         storagedriver: info.Driver,
       },
       dataRoot: info.DockerRootDir,
+      ...(remappedRoot && { remappedRoot }),
     };
   });
 }
 
 /** Part of the answer to GET /info. */
-interface EngineInfoAnswer {
+interface EngineInfoAnswer extends RemapFacts {
   ID: string;
   Name: string;
   Labels: string[] | null;

@@ -7,6 +7,7 @@ import { createCombinedAccess, readActivities } from '../dataplane/access/access
 import { createDirectAccess } from '../dataplane/access/direct-access.js';
 import { createIscsiAccess } from '../dataplane/access/iscsi-access.js';
 import { createFileSystems } from '../dataplane/file-systems/file-systems.js';
+import { followUserRemap } from '../dataplane/file-systems/user-remap.js';
 import { followHostMounts } from '../dataplane/mounts/host-mounts.js';
 import { createMounter } from '../dataplane/mounts/mounter.js';
 import type { RoleContainers } from '../dataplane/roles/role-container.js';
@@ -56,7 +57,7 @@ export async function buildVolumes(ctx: Ctx, parts: VolumesParts) {
     // Rounded up, because the engine accepts only whole seconds as a container's stop timeout.
     drainSeconds: Math.ceil(config.drainTimeoutMs / 1000),
   };
-  const fileSystems = createFileSystems(mounter);
+  const fileSystems = createFileSystems(mounter, followUserRemap(ctx, parts.engine));
   const balloons = new Balloons({ ...parts, pools: createPoolUse(paths), fileSystems });
   const counts = await loadMountCounts(paths.view(path.join(paths.run, 'mounts.json')), bootId, ctx.log);
   const use = new VolumeUse({

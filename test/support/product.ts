@@ -2,7 +2,7 @@
  * Uses the product on a lab host as a user does: installs the plugin, creates and mounts volumes, reads records, finds
  * leftovers.
  */
-import { closeSync, existsSync, openSync, readdirSync } from 'node:fs';
+import { closeSync, existsSync, lstatSync, openSync, readdirSync } from 'node:fs';
 import { request } from 'node:http';
 import { basename, dirname, join } from 'node:path';
 import { expect } from 'vitest';
@@ -230,9 +230,14 @@ async function mountsOf(host: LabHost): Promise<string[]> {
   // call.
   const directories = pluginIds(host.dataRoot).flatMap((id) => {
     const tree = join(host.dataRoot, 'plugins', id, 'propagated-mount');
-    return existsSync(tree) ? readdirSync(tree) : [];
+    return existsSync(tree) ? readdirSync(tree).filter((name) => !isGuarded(join(tree, name))) : [];
   });
   return [...mounted, ...directories].filter((name) => !/^probe(: tmpfs)?$/.test(name)).sort();
+}
+
+/** Such a mount point stays for as long as its volume exists (src/dataplane/mounts/mountpoints.ts). */
+function isGuarded(mountpoint: string): boolean {
+  return lstatSync(join(mountpoint, 'data'), { throwIfNoEntry: false })?.isSymbolicLink() === true;
 }
 
 function linesOf(text: string): string[] {

@@ -1,11 +1,12 @@
 import { isOlder } from '../../lib/engine-api.js';
+import type { RemapFacts } from '../../lib/user-remap.js';
 import { type Engine, notListening } from '../engine-client.js';
 import { type Check, fail, ok, warn } from './check.js';
+import { checkUserRemap } from './user-remap.js';
 
 /** The fields that the checks read from the answer to `/info`. */
-export interface EngineFacts {
+export interface EngineFacts extends RemapFacts {
   readonly ServerVersion?: string;
-  readonly SecurityOptions?: readonly string[] | null;
   readonly CgroupDriver?: string;
   readonly OSType?: string;
   readonly Architecture?: string;
@@ -13,7 +14,8 @@ export interface EngineFacts {
 
 export async function checkEngine(engine: Engine): Promise<Check[]> {
   try {
-    return judgeEngine(engine.endpoint, (await engine.ask('/info')) as EngineFacts);
+    const info = (await engine.ask('/info')) as EngineFacts;
+    return [...judgeEngine(engine.endpoint, info), ...(await checkUserRemap(info))];
   } catch (reason) {
     return [explainEngine(engine, reason as NodeJS.ErrnoException)];
   }

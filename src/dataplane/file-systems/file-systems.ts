@@ -14,9 +14,11 @@ import { failPoint } from '../../lib/fail-points.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import { onDisk } from '../../lib/on-disk.js';
 import { unlessAborted } from '../../lib/sleep.js';
+import type { Owner } from '../../lib/user-remap.js';
 import type { DirectoryOption, VolumeOptions, VolumeSpec } from '../../volume-options/options.js';
 import { isDeviceInUse, sequenceOf } from '../access/access.js';
 import { type MountEntry, readMounts } from '../mounts/mount-info.js';
+import { DATA_DIRECTORY, makeMountpoint } from '../mounts/mountpoints.js';
 import type { Mounter as AnyMounter } from '../mounts/mounter.js';
 import {
   limitUnwritten,
@@ -26,6 +28,7 @@ import {
   resizeBalloon,
 } from '../storage/balloon.js';
 import { createFileSystemTools, makeBeforeFirstMount } from './tools.js';
+import type { OwnerOnHost } from './user-remap.js';
 
 type Mounter = Omit<AnyMounter, 'guard' | 'letKeeperWrite' | 'connectWatcher'>;
 
@@ -37,8 +40,6 @@ export interface MountObservation {
   /** The directory for containers exists. False if the mount was interrupted before it was created. */
   readonly prepared: boolean;
 }
-
-export const DATA_DIRECTORY = 'data';
 
 /**
  * discard: deleted files free space in the pool.
@@ -61,7 +62,10 @@ function mountOptions({ fs, mountOptions: given, provision }: VolumeOptions): st
 
 export type FileSystems = ReturnType<typeof createFileSystems>;
 
-export function createFileSystems(mounter: Mounter) {
+export function createFileSystems(
+  mounter: Mounter,
+  onHost: OwnerOnHost = (owner: Owner) => Promise.resolve(owner),
+) {
   const { check, ...maker } = createFileSystemTools(mounter);
   /** By mountpoint. An unmount would fail while a resize has the balloon file open. */
   const locks = new KeyedMutex();
@@ -70,13 +74,17 @@ export function createFileSystems(mounter: Mounter) {
     makeBeforeFirstMount,
     async mount(ctx: Ctx, request: MountRequest): Promise<void> {
       if (request.volume.fs === 'ext4') await check(ctx, request.device);
-      await mount(ctx, mounter, request);
+      await mount(ctx, mounter, request, onHost);
     },
     /** True if the directory for containers has no files. */
     isEmpty: (mountpoint: string) =>
       onVolume(mountpoint, () => isEmptyDirectory(path.join(mountpoint, DATA_DIRECTORY))),
-    restoreOwner: (mountpoint: string, owner: RootOwner, isReplaced: () => Promise<boolean>) =>
-      onVolume(mountpoint, () => restoreOwner(path.join(mountpoint, DATA_DIRECTORY), owner, isReplaced)),
+    async restoreOwner(mountpoint: string, given: RootOwner, isReplaced: () => Promise<boolean>) {
+      const owner = { ...given, ...(await onHost(given)) };
+      await onVolume(mountpoint, () =>
+        restoreOwner(path.join(mountpoint, DATA_DIRECTORY), owner, isReplaced),
+      );
+    },
     /** Idempotent. */
     unmount: (ctx: Ctx, mountpoint: string) =>
       locks.run(mountpoint, ctx.signal, () => unmount(ctx, mounter, mountpoint)),
@@ -183,7 +191,7 @@ async function mountDead(
   }
 }
 
-/** Fails silently if something is still mounted there. */
+/** Fails silently if something is still mounted there, and for the mountpoint of a volume (mountpoints.ts). */
 async function removeMountpoint(mountpoint: string): Promise<void> {
   await rmdir(mountpoint).catch(() => undefined);
 }
@@ -198,20 +206,16 @@ async function mount(
   ctx: Ctx,
   mounter: Mounter,
   { device, mountpoint, volume }: MountRequest,
+  onHost: OwnerOnHost,
 ): Promise<void> {
-  await mkdir(mountpoint, { recursive: true, mode: 0o700 });
+  await makeMountpoint(mountpoint);
   await failPoint('before mount');
   const options = mountOptions(volume).join(',');
-  await mounter
-    .mount(ctx, { device, directory: mountpoint, type: volume.fs, options })
-    .catch(async (reason: unknown) => {
-      await removeMountpoint(mountpoint);
-      throw reason;
-    });
+  await mounter.mount(ctx, { device, directory: mountpoint, type: volume.fs, options });
   const data = path.join(mountpoint, DATA_DIRECTORY);
   await failPoint('before data directory');
   // Later changes of the owner, by users of the volume, stay.
-  if (!(await hasData(data))) await makeData(data, volume);
+  if (!(await hasData(data))) await makeData(data, { ...volume, ...(await onHost(volume)) });
   const hasBalloon = await makeBalloon(mountpoint).catch((err: unknown) => {
     ctx.log.warn(
       { err, mountpoint },

@@ -11,7 +11,7 @@
  */
 import type { Ctx } from '../../context.js';
 import { withDeadline } from '../../context.js';
-import { DATA_DIRECTORY } from '../../dataplane/file-systems/file-systems.js';
+import { DATA_DIRECTORY } from '../../dataplane/mounts/mountpoints.js';
 import { AppError } from '../../errors.js';
 import { sleep } from '../../lib/sleep.js';
 import type { VolumeRecord } from '../../state/records.js';

@@ -1,4 +1,4 @@
-import { DATA_DIRECTORY } from '../../dataplane/file-systems/file-systems.js';
+import { DATA_DIRECTORY } from '../../dataplane/mounts/mountpoints.js';
 import { FORGET } from '../../dataplane/storage/pools.js';
 import { AppError } from '../../errors.js';
 import { hostPort } from '../../lib/addresses.js';

@@ -1,6 +1,6 @@
 /**
  * Removes the leftovers of volumes that other hosts removed while this host was unavailable: devices, mounts and mount counts.
- * Also removes directories of mountpoints that could not be removed earlier. Data without a record is only reported, never
+ * Also removes the mountpoints of all removed volumes. Data without a record is only reported, never
  * removed (strays.ts).
  *
  * If another node took the volume over before the removal, there is an eviction record, and the target is gone. Containers that
@@ -10,7 +10,7 @@
 import type { Ctx } from '../../context.js';
 import { withDeadline } from '../../context.js';
 import { AppError } from '../../errors.js';
-import { removeLeftoverMountpoints } from '../../dataplane/directories.js';
+import { removeLeftoverMountpoints } from '../../dataplane/mounts/mountpoints.js';
 import type { Device } from '../../dataplane/access/access.js';
 import { VOLUME_ID } from '../../dataplane/storage/pools.js';
 import { eachOf } from '../../lib/each-of.js';

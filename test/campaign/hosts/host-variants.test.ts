@@ -1,6 +1,8 @@
 /** The plugin on hosts and engines with an unusual setup. */
+import { dirname } from 'node:path';
 import { afterEach, expect, test } from 'vitest';
 import { waitFor } from '../../support/exec.js';
+import { checksOf, withCli } from '../../support/cli.js';
 import { type LabHost, startLabHost } from '../../support/lab.js';
 import {
   createVolume,
@@ -74,28 +76,67 @@ test('volumes work on an engine with user namespaces', async () => {
   host = await startLabHost({
     name: 'userns',
     images: false,
-    bootScript: maps,
+    bootScript: maps + withCli(),
     engineArgs: ['--userns-remap', 'daemon'],
   });
   await installPlugin(host, { from: 'registry' });
-  // Root in the containers is user 100000 on the host, so this user must own the volume.
-  await createVolume(host, 'db', { uid: '100000', gid: '100000' });
-  expect(await statusOf(host, 'db')).toMatchObject({ state: 'ready', error: '' });
+  await createVolume(host, 'db');
+  await createVolume(host, 'owned', { uid: '1000', gid: '1000' });
   const reference = await host.ok('image', 'ls', '--format', '{{.Repository}}:{{.Tag}}', 'openebs/dataplane');
-  const run = (script: string) =>
+  const run = (user: string, mount: string, script: string) =>
     host.ok(
-      'run',
-      '--rm',
-      '--network',
-      'none',
-      '-v',
-      'db:/data',
-      '--entrypoint',
-      '/bin/sh',
-      reference,
-      '-ec',
-      script,
+      ...['run', '--rm', '--network', 'none', '-u', user, '-v', mount],
+      ...['--entrypoint', '/bin/sh', reference, '-ec', script],
     );
-  expect(await run('echo mapped > /data/note; id -u; cat /proc/self/uid_map')).toMatch(/^0\n\s+0\s+100000\s/);
+  expect(await run('0', 'db:/data', 'echo mapped >/data/note; cat /proc/self/uid_map')).toMatch(
+    /^0\s+100000\s/,
+  );
+  // The image has /mnt, so Docker copies its owner into the empty volume first.
+  expect(await run('1000', 'owned:/mnt', 'echo mapped >/mnt/note; stat -c %u:%g /mnt')).toBe('1000:1000');
+  // As docs/install.md says for volumes from before userns-remap.
+  await host.ok(
+    'run',
+    '--rm',
+    '--network',
+    'none',
+    '--userns=host',
+    '-v',
+    'owned:/data',
+    '--entrypoint',
+    'chown',
+    reference,
+    '-R',
+    '100000:100000',
+    '/data',
+  );
+  expect(await run('0', 'owned:/data', 'stat -c %u:%g /data/note')).toBe('0:0');
+  expect((await checksOf(host)).get('userns-remap')).toMatch(/^ok root in containers is 100000:100000/);
   await host.ok('volume', 'rm', 'db');
+});
+
+test('a bind mount below the Mountpoint of a volume that is not mounted fails, also after a reboot', async () => {
+  host = await startProductHost({ name: 'below' });
+  await createVolume(host, 'db', { size: '100M' });
+  await startIdle(host, 'user', 'db');
+  const mountpoint = await host.ok('volume', 'inspect', '--format', '{{.Mountpoint}}', 'db');
+  const write = (source: string) =>
+    host.docker('run', '--rm', '--network', 'none', '-v', `${source}:/bound`, 'lab', 'touch', '/bound/file');
+  const expectRefused = async () => {
+    for (const source of [mountpoint, `${mountpoint}/below`])
+      expect((await write(source)).stderr).toMatch(/file exists/);
+  };
+  expect(await write(`${mountpoint}/below`)).toMatchObject({ code: 0 });
+  await host.ok('rm', '-f', 'user');
+  await expectRefused();
+  await host.reboot();
+  await expectRefused();
+  expect(await runOn(host, 'db', 'ls /data/below')).toBe('file');
+  await host.ok('volume', 'rm', 'db');
+  await waitFor(
+    'the mountpoint is gone',
+    async () => (await host.shell(`test -e ${dirname(mountpoint)}`)).code === 1,
+    {
+      timeoutMs: 90_000,
+    },
+  );
 });

@@ -67,13 +67,6 @@ describe("the plugin's directories", () => {
     for (const file of [other, paths.cache]) expect((await stat(paths.view(file))).uid, file).toBe(0);
   });
 
-  it('contain no empty mount points of an earlier boot', async () => {
-    for (const id of ['v1', 'v2']) await mkdir(paths.mountpoint(id), { recursive: true });
-    await writeFile(path.join(paths.mountpoint('v2'), 'file'), '');
-    await make();
-    expect(await readdir(path.join(top, 'mnt'))).toEqual(['v2']);
-  });
-
   it.each(['../../own', 'missing'])(
     'are rejected if a symbolic link leads outside of /host: %s',
     async (to) => {

@@ -2,7 +2,6 @@ import { execFileSync } from 'node:child_process';
 import {
   chmodSync,
   closeSync,
-  existsSync,
   mkdtempSync,
   openSync,
   readFileSync,
@@ -135,12 +134,15 @@ describe('a disk', () => {
   });
 });
 
-it('removes the mount point after a failed mount', async () => {
+it('lets nobody create the directory of a volume that is not mounted', async () => {
   const mountpoint = join(directory, 'mnt/v1');
   const device = join(directory, 'none');
   const mounting = fileSystems.mount(ctx(), { device, mountpoint, volume: format('xfs') });
   await expect(mounting).rejects.toThrow('refused');
-  expect(existsSync(mountpoint)).toBe(false);
+  await fileSystems.unmount(ctx(), mountpoint);
+  // As Docker does for a bind mount.
+  for (const source of ['data', 'data/below'])
+    expect(() => execFileSync('mkdir', ['-p', join(mountpoint, source)], { stdio: 'pipe' })).toThrow();
 });
 
 /** Replaces a program with a fake that fails, and returns the arguments that it got. */
