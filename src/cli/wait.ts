@@ -15,7 +15,8 @@ export interface Wait<Seen> {
 }
 
 const POLL_MS = 250;
-const POLL_TIMEOUT_MS = 5000;
+/** Longer than the plugin waits for etcd (5 s for each call), so that its reason arrives. */
+const POLL_TIMEOUT_MS = 15_000;
 const REASON_AFTER_MS = 10_000;
 
 /**
@@ -25,9 +26,13 @@ const REASON_AFTER_MS = 10_000;
 export async function waitFor<Seen>(context: CommandContext, wait: Wait<Seen>): Promise<Seen> {
   const begin = performance.now();
   const reported = new Set<string>();
+  let answerMs = 0;
   for (;;) {
-    const leftMs = begin + wait.timeoutMs - performance.now();
-    const seen = await wait.poll(Math.min(POLL_TIMEOUT_MS, Math.max(POLL_MS, leftMs))).catch(asFailure);
+    const askedAt = performance.now();
+    // The last poll too must have time for a slow answer. Otherwise the error would say that the plugin does not answer.
+    const limitMs = Math.max(POLL_MS, 2 * answerMs, begin + wait.timeoutMs - askedAt);
+    const seen = await wait.poll(Math.min(POLL_TIMEOUT_MS, limitMs)).catch(asFailure);
+    answerMs = performance.now() - askedAt;
     const [missing, reason] =
       seen instanceof Failure ? [waitingFor(seen), null] : [wait.missing(seen), wait.reason?.(seen) ?? null];
     if (missing === null) return seen as Seen;

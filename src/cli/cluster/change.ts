@@ -1,5 +1,6 @@
 /** What the commands that change the cluster have in common: confirmation, request, progress and result. */
 import type { ChangingMessage, ClusterMessage } from '../../admin/messages.js';
+import { CLUSTER_CHANGE_MS } from '../../lib/cluster-change.js';
 import { quote } from '../../lib/text.js';
 import { type Call, type CommandContext, durationIn, exitCodes, Failure, type Output } from '../command.js';
 import { waitFor } from '../wait.js';
@@ -15,8 +16,7 @@ export interface Change {
 }
 
 const TIMEOUT_MS = 120_000;
-/** The plugin may ask other hosts before it answers. */
-const ANSWER_MS = 60_000;
+const ANSWER_MS = CLUSTER_CHANGE_MS + 30_000;
 
 /**
  * Requests a change that restarts the plugin, then polls until the change is complete. Waits up to `--timeout`.

@@ -29,6 +29,7 @@ export async function askToJoin(ctx: Ctx, candidates: readonly Address[], joinin
   const { id, secret } = token;
   const failures: string[] = [];
   for (const candidate of candidates) {
+    if (ctx.signal.aborted) break;
     const at = hostPort(candidate.host, candidate.port);
     try {
       const { authority, localAddress } = await checkAuthority(ctx, candidate, token.authority);

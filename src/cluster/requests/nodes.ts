@@ -33,7 +33,7 @@ export function createNodeRequests(ctx: Ctx, { node: self, state }: Pick<MoveDep
       if (alive && !force)
         throw new AppError(
           'in_use',
-          `host ${host} is alive: run "docker openebs cluster leave" on that host. --force removes the host anyway, but the host then registers again`,
+          `host ${host} is alive: run "docker openebs cluster leave" on that host. If it has just failed, its heartbeat ends within 15 s, rarely 5 minutes. --force removes the host anyway, but the host then registers again`,
         );
       if (!force) await rejectIfNodeInUse(ctx, state, { node, isLost: true });
       await forgetNode(ctx, state, node);
@@ -112,6 +112,10 @@ function unknownNode(node: string): AppError {
   return new AppError('not_found', `host ${node} does not exist: "docker openebs node ls" lists all hosts`);
 }
 
+const MOVE = 'Copy the data to volumes on other hosts, or remove the volumes';
+const RESCUE =
+  'The host is unavailable, and no other host has this data. If the host or its disk can be repaired, bring it back instead of removing it';
+
 /** `isLost`: the host does not come back, so others can take over the volumes that it used. @throws `in_use` */
 export async function rejectIfNodeInUse(
   ctx: Ctx,
@@ -135,9 +139,8 @@ export async function rejectIfNodeInUse(
     );
   if (stored.length > 0)
     problems.push(
-      `it stores the data of ${String(stored.length)} volume(s): ${listNames(stored)}. Copy the data to volumes on other hosts, ` +
-        'or remove the volumes. With --force, the cluster loses these volumes and their data; "docker volume rm" then frees ' +
-        'their names',
+      `it stores the data of ${String(stored.length)} volume(s): ${listNames(stored)}. ${isLost ? RESCUE : MOVE}. ` +
+        'With --force, the cluster loses these volumes and their data; "docker volume rm" then frees their names',
     );
   if (problems.length === 0) return;
   const host = await nameOf(ctx, state, node);

@@ -3,9 +3,10 @@ import { hash, randomUUID } from 'node:crypto';
 import { type Ctx, withDeadline } from '../../context.js';
 import type { HostPaths } from '../../dataplane/host-paths.js';
 import { AppError } from '../../errors.js';
+import { CLUSTER_CHANGE_MS } from '../../lib/cluster-change.js';
 import { sleep } from '../../lib/sleep.js';
 import { keys } from '../../state/keys.js';
-import { records, type VoterCount } from '../../state/records.js';
+import { type PeerRecord, records, type VoterCount } from '../../state/records.js';
 import type { State } from '../../state/state.js';
 import { unchanged } from '../../state/transaction.js';
 import { BACKUP_SUFFIX, readBackup } from '../backup/backups.js';
@@ -13,7 +14,7 @@ import { fingerprintOf } from '../certificates/authority.js';
 import type { Address } from '../discovery/discovery.js';
 import { askToJoin } from '../join/client.js';
 import { createToken, type JoinToken, parseToken, type TokenOptions, viewToken } from '../join/tokens.js';
-import type { Formation } from '../members/formation.js';
+import type { Formation, FormationView } from '../members/formation.js';
 import { hasMemberData } from '../members/member-identity.js';
 import { checkAdvertised, isLoopbackUrl, urlOf, writeMembership } from '../members/membership.js';
 import type { OwnCluster } from '../own-cluster.js';
@@ -25,11 +26,12 @@ import { forgetNode, listNames, rejectIfNodeInUse } from './nodes.js';
 /** @param ctx of the plugin, because a request continues after its caller has disconnected */
 export function createClusterRequests(ctx: Ctx, deps: MoveDeps) {
   const { own, state } = deps;
+  const limited = () => withDeadline(ctx, CLUSTER_CHANGE_MS);
   return {
-    init: (options: InitOptions) => init(ctx, deps, options),
-    join: (options: JoinOptions) => join(ctx, deps, options),
-    leave: (options: { force: boolean }) => leave(ctx, deps, options),
-    recover: (options: RecoveryOptions) => decideRecovery(ctx, deps, options),
+    init: (options: InitOptions) => init(limited(), deps, options),
+    join: (options: JoinOptions) => join(limited(), deps, options),
+    leave: (options: { force: boolean }) => leave(limited(), deps, options),
+    recover: (options: RecoveryOptions) => decideRecovery(limited(), deps, options),
     teardown: (options: TeardownOptions) => decideTeardown(ctx, state, options),
     async makeBackup() {
       await own.backups.make(ctx);
@@ -232,15 +234,27 @@ async function removeMember(ctx: Ctx, { formation, own, state }: MoveDeps): Prom
   const limited = withDeadline(ctx, LEAVE_MS);
   while (formation !== null && formation.local.memberId !== null) {
     if (limited.signal.aborted) {
-      const { doing, problem } = await formation.view(ctx);
+      const view = await formation.view(ctx);
       throw new AppError(
         'unavailable',
         `this host cannot leave yet, because the cluster did not remove the host's etcd member within ${String(LEAVE_MS / 1000)} s: ` +
-          (doing ?? problem ?? 'no host can change the etcd members now'),
+          explainWait(view, records.peer.decodeAll(entries)),
       );
     }
     await sleep(POLL_MS, limited.signal);
   }
+}
+
+/** The manager changes nothing while a member is down, so users have to deal with that one first. */
+function explainWait({ doing, members, problem }: FormationView, peers: readonly PeerRecord[]): string {
+  const down = peers.find(({ node }) =>
+    members.some((member) => member.node === node && !member.healthy && member.role === 'voter'),
+  );
+  if (!down) return doing ?? problem ?? 'no host can change the etcd members now';
+  return (
+    `the member on host ${down.hostname} does not answer. Bring it back ("docker openebs status" shows how), or if that host is ` +
+    `lost, run "docker openebs node rm ${down.hostname}". Then run this command again`
+  );
 }
 
 export interface RecoveryOptions {

@@ -39,7 +39,7 @@ const isKnown = async () => (await state.get(ctx, keys.peer('old'))) !== null;
 it('a lost host that stores the data of a volume can be removed only with force', async () => {
   await createVolume('old');
   await expect(remove()).rejects.toThrow(
-    /^host old is still needed: it stores the data of 1 volume\(s\): db\./,
+    /^host old is still needed: it stores the data of 1 volume\(s\): db\. The host is unavailable.* bring it back/,
   );
   expect(await isKnown()).toBe(true);
   await remove(true);

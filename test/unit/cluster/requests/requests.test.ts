@@ -13,6 +13,7 @@ import { AppError } from '../../../../src/errors.js';
 import { createLog } from '../../../../src/log.js';
 import { keys } from '../../../../src/state/keys.js';
 import { createMemoryState } from '../../../fakes/memory-state.js';
+import { records } from '../../../../src/state/records.js';
 import type { State } from '../../../../src/state/state.js';
 import { StartingService } from '../../../../src/volumes/service/starting-service.js';
 import type { VolumeService } from '../../../../src/volumes/service/volume-service.js';
@@ -77,7 +78,12 @@ function actions(advertise: string | null, others: Partial<MoveDeps> = {}) {
   };
   const formation = {
     local,
-    view: () => Promise.resolve({ doing: null, problem: null }),
+    view: () =>
+      Promise.resolve({
+        doing: null,
+        problem: null,
+        members: [{ node: 'b', role: 'voter', healthy: false }],
+      }),
     stop: () => Promise.resolve(),
   };
   const deps = {
@@ -121,6 +127,29 @@ describe('leave', () => {
     await creating;
     await service.create(ctx, 'web', {});
     expect([await readTransition(paths), seen()]).toEqual([null, { leaving: false, restarts: 0 }]);
+  });
+});
+
+describe('leave while the member of another host is down', () => {
+  it('names that host and what to do, when its time is over', async () => {
+    const urls = { peerUrl: 'https://10.0.0.2:23791', clientUrl: 'https://10.0.0.2:23790' };
+    const peer = {
+      schema: 1,
+      node: 'b',
+      hostname: 'web2',
+      member: '2',
+      lost: false,
+      leaving: false,
+    } as const;
+    await put(keys.peer('b'), records.peer.encode({ ...peer, ...urls }));
+    const deadline = new AbortController();
+    const timeout = vi.spyOn(AbortSignal, 'timeout').mockReturnValue(deadline.signal);
+    const { of, seen } = actions('10.0.0.1');
+    const left = of.leave({ force: false });
+    await expect.poll(() => seen().leaving).toBe(true);
+    deadline.abort();
+    await expect(left).rejects.toThrow(/host web2 does not answer.*"docker openebs node rm web2"/);
+    timeout.mockRestore();
   });
 });
 

@@ -1,0 +1,34 @@
+import { setTimeout as delay } from 'node:timers/promises';
+import { expect, it } from 'vitest';
+import { type CommandContext, exitCodes, Failure } from '../../../src/cli/command.js';
+import { untilUsable } from '../../../src/cli/install/install.js';
+import { waitFor } from '../../../src/cli/wait.js';
+
+function contextWith(get: (path: string) => object = () => ({})): CommandContext {
+  // The cast: a wait uses nothing else.
+  return {
+    printError: () => undefined,
+    admin: { get: (path: string) => Promise.resolve(get(path)) },
+  } as unknown as CommandContext;
+}
+
+it('a wait ends with the reason of a plugin that answers slowly, and not with a timeout of its last poll', async () => {
+  const answerMs = 300;
+  const waiting = waitFor(contextWith(), {
+    timeoutMs: 700,
+    async poll(limitMs) {
+      await delay(Math.min(limitMs, answerMs));
+      if (limitMs < answerMs) throw new Failure(exitCodes.unreachable, 'the plugin does not answer');
+    },
+    missing: () => 'etcd has no majority',
+  });
+  await expect(waiting).rejects.toThrow(/Last status: etcd has no majority$/);
+});
+
+it('an installation waits for the image, even if etcd answers', async () => {
+  const states = ['importing', 'ready'];
+  const context = contextWith((path) =>
+    path === '/v1/cluster' ? { etcd: { usable: true } } : { problems: {}, image: { state: states.shift() } },
+  );
+  expect((await untilUsable(context)).health.image?.state).toBe('ready');
+});
