@@ -5,6 +5,8 @@ package EtcdMember;
 # INVARIANTS
 # - A member that was ready once but has no data now does not start: it would form an empty cluster under the old identity. Only
 #   a log proves that a member has data, so a member without a log is never ready.
+# - A member that crashes again and again is not ready between its crashes. The role reports their number and etcd's last
+#   words; the plugin decides what they mean (src/cluster/members/member-failure.ts).
 # - On shutdown it stops after the targets of this host, because the plugin writes records until all volumes are unmounted. In
 #   the spec, "after FIRST-LAST" gives the ports of the targets, and "drain" the longest time to wait, in seconds.
 use strict;
@@ -13,7 +15,12 @@ use parent -norequire, 'Role';
 use Role qw(now);
 
 my $DATA_DIR = '/data';
-my $RETRY_SECONDS = 1;
+my $MAX_RETRY_SECONDS = 5;
+# After repeated crashes, etcd is ready when it has run for the first time, and its crashes are forgotten after the second.
+my ($PROBATION_SECONDS, $RECOVERED_SECONDS) = (10, 60);
+# All that a pipe can hold.
+my $PIPE_BYTES = 65_536;
+my $MAX_FATAL_BYTES = 2000;
 my $QUIT_SECONDS = 10;
 my $LOOPBACK = sprintf '%08X', unpack 'L', pack 'C4', 127, 0, 0, 1;    # as in /proc/net/tcp
 my $LISTEN = '0A';    # state of a listening socket in /proc/net/tcp
@@ -48,19 +55,15 @@ sub startup_input {
 
 sub tick {
     my ($self) = @_;
-    if ($self->{etcd} && $self->reaped($self->{etcd})) {
-        $self->{etcd} = undef;
-        $self->{retry_at} = now() + $RETRY_SECONDS;
-        my $port = $self->{spec}{port};
-        my $hint = is_listening($port, $port + 1)
-            ? "another program uses port $port or @{[$port + 1]}: find it with ss -ltnp, and stop it"
-            : 'see the log of its container (docker logs)';
-        $self->set_state('error', "etcd has stopped ($self->{exit_text}) and is being restarted: $hint");
-    }
+    my $has_exited = $self->{etcd} && $self->reaped($self->{etcd});
+    $self->pass_on_log;
+    $self->{crashes} = 0 if $self->{etcd} && $self->seconds_running >= $RECOVERED_SECONDS;
+    $self->note_crash if $has_exited;
     return if $self->{terminating};
     if (!$self->{etcd}) {
         return if now() < ($self->{retry_at} // 0);
         if (($self->{spec}{formed} // '') eq 'yes' && !has_log()) {
+            $self->{crashes} = 0;
             $self->set_state('error', 'this etcd member has lost its data: its data directory has no log '
                     . '(member/wal/*.wal), so etcd does not start. If the cluster still works, do nothing: the plugin copies the '
                     . 'data from the other members. Otherwise mount the disk of /var/lib/openebs again; if it is lost, restore '
@@ -73,11 +76,45 @@ sub tick {
         $self->{started_with} = $self->startup_input;
         # By default, Go keeps as much garbage as data.
         local $ENV{GOGC} = 40;
+        $self->{log} or pipe $self->{log}, $self->{child_errors} or die "cannot start etcd: $!\n";
+        @{$self}{qw(started_at last_words)} = (now(), undef);
         $self->{etcd} = $self->spawn('etcd', @{ $self->{spec}{arg} });
     }
+    return if ($self->{crashes} // 0) > 1 && $self->seconds_running < $PROBATION_SECONDS;
     # An open client port is not enough: etcd opens it before it creates its log, which fails on a full disk.
     return if $self->{state} eq 'ready' || !has_log();
     $self->set_state('ready') if is_listening($self->{spec}{port}, $self->{spec}{port}, $LOOPBACK);
+    return;
+}
+
+sub seconds_running { my ($self) = @_; return now() - ($self->{started_at} // 0) }
+
+sub note_crash {
+    my ($self) = @_;
+    my $crashes = ++$self->{crashes};
+    $self->{etcd} = undef;
+    $self->{retry_at} = now() + ($crashes < $MAX_RETRY_SECONDS ? $crashes : $MAX_RETRY_SECONDS);
+    $self->{fatal} = $self->{last_words};
+    my $port = $self->{spec}{port};
+    my $hint = is_listening($port, $port + 1)
+        ? "another program uses port $port or @{[$port + 1]}: find it with ss -ltnp, and stop it"
+        : 'see the log of its container (docker logs)';
+    $self->set_state('error', "etcd has stopped ($self->{exit_text}) and is being restarted: $hint");
+    return;
+}
+
+sub inputs { my ($self) = @_; return $self->{log} // () }
+
+# Copies the log of etcd to that of the container, and keeps the first line in which etcd gives up.
+sub pass_on_log {
+    my ($self) = @_;
+    return if !$self->{log} || !Role::can_read(0, $self->{log});
+    sysread $self->{log}, my $part, $PIPE_BYTES or return;
+    print {*STDERR} $part;
+    my @lines = split /\n/, ($self->{unfinished_line} // '') . $part, -1;
+    $self->{unfinished_line} = substr pop @lines, 0, $PIPE_BYTES;
+    my ($fatal) = grep { /\A(?:panic: |fatal error: |[{]"level":"(?:fatal|panic)")/ } @lines;
+    $self->{last_words} //= substr $fatal =~ s/,"stacktrace":.*/}/r, 0, $MAX_FATAL_BYTES if defined $fatal;
     return;
 }
 
@@ -89,7 +126,10 @@ sub has_log {
     return @files > 0;
 }
 
-sub status { return () }
+sub status {
+    my ($self) = @_;
+    return (crashes => \($self->{crashes} // 0), fatal => $self->{fatal});
+}
 
 sub drained {
     my ($self) = @_;
@@ -117,6 +157,7 @@ sub shut_down {
     return if !$self->{etcd};
     $self->end_child($self->{etcd}, $QUIT_SECONDS)
         or $self->say_log("etcd did not stop within $QUIT_SECONDS s: killed it");
+    $self->pass_on_log;
     return;
 }
 

@@ -184,11 +184,13 @@ sub json {
     return "\"$text\"";
 }
 
+# The child writes its errors to $self->{child_errors}, if the role has set that.
 sub spawn {
     my ($self, @command) = @_;
     my $pid = fork // die "cannot start $command[0]: $!\n";
     if ($pid == 0) {
         $SIG{$_} = 'DEFAULT' for qw(TERM INT PIPE CHLD);
+        open STDERR, '>&', $self->{child_errors} or exit 127 if $self->{child_errors};
         exec { $command[0] } @command or exit 127;
     }
     return $pid;

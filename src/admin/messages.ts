@@ -5,10 +5,12 @@
 import type { BackupFile } from '../cluster/backup/backups.js';
 import type { viewToken } from '../cluster/join/tokens.js';
 import type { FormationView } from '../cluster/members/formation.js';
+import type { MemberFailure } from '../cluster/members/member-failure.js';
 import type { NeighbourReport } from '../cluster/neighbours.js';
 import type { createClusterRequests } from '../cluster/requests/requests.js';
 import type { OlderRole } from '../dataplane/roles/role-checks.js';
 import type { EventStreamStats } from '../docker/event-stream.js';
+import type { ImageState } from '../docker/own-image.js';
 import type { ErrorCode } from '../errors.js';
 import type { EventRecord, NodeRecord, VoterCount } from '../state/records.js';
 import type { CacheStart } from '../state/replica/replica.js';
@@ -18,6 +20,7 @@ import type { Repair } from '../volumes/upkeep/repair-log.js';
 import type { Stray } from '../volumes/upkeep/strays.js';
 
 export type { MemberReport as MemberMessage } from '../cluster/members/formation.js';
+export type { MemberFailure };
 /** POST /v1/nodes/NODE/settings. Answer: NodeSettingsMessage. DELETE /v1/nodes/NODE[?force=1] removes the node. */
 export type { NodeChange as NodeSettingsRequest } from '../cluster/requests/nodes.js';
 /** Answer to a change for which the plugin restarts. `/v1/cluster` shows the progress. */
@@ -51,7 +54,12 @@ export interface HealthReport {
   readonly cache?: CacheStart;
   readonly repairs?: readonly Repair[];
   readonly strays?: readonly Stray[];
-  readonly image?: { readonly current: string; readonly older: readonly OlderRole[] };
+  /** No container of a volume can start until `state` is `ready`. */
+  readonly image?: {
+    readonly current: string;
+    readonly state?: ImageState;
+    readonly older: readonly OlderRole[];
+  };
   readonly observed?: ObservedMessage;
 }
 
@@ -125,6 +133,8 @@ export interface FormationMessage extends FormationView {
   readonly advertise: string | null;
   /** `host:port` that accepts join requests; null if no host can join. */
   readonly joinAt: string | null;
+  /** Why the etcd member of this host cannot run; null if it runs, or if there is none. Known even without a majority. */
+  readonly failure?: MemberFailure | null;
   /** Newest backup on this host. */
   readonly backup: BackupFile | null;
   /** ID of the last recovery that this host completed (see ChangingMessage); null if there was none. */

@@ -85,8 +85,8 @@ export function startClustering(ctx: Ctx, parts: ClusteringParts) {
   announceHost(ctx, parts, own);
   return {
     view: async (caller: Ctx): Promise<FormationMessage> => {
-      const view = (await formation?.view(caller)) ?? own.viewAlone();
-      return { ...view, ...(await viewHost(own)) };
+      const [view, host] = await Promise.all([formation?.view(caller), viewHost(caller, own)]);
+      return { ...(view ?? own.viewAlone()), ...host };
     },
     requests: requestsOf(ctx, parts, { own, formation, hostname }),
     /** Then this host must not repair anything. */
@@ -111,7 +111,7 @@ function rememberHostname(engine: ClusteringParts['engine']): (ctx: Ctx) => Prom
 
 const DAY_MS = 24 * 60 * 60 * 1000;
 
-async function viewHost(own: OwnCluster) {
+async function viewHost(ctx: Ctx, own: OwnCluster) {
   const { advertise, change = null } = own.membership();
   const { validTo } = new X509Certificate(own.certificates().authority);
   return {
@@ -119,6 +119,7 @@ async function viewHost(own: OwnCluster) {
     joinAt: advertise === null ? null : hostPort(advertise, joinPortOf(own.port)),
     change,
     authorityDays: Math.floor((Date.parse(validTo) - Date.now()) / DAY_MS),
+    failure: await own.memberFailure(ctx),
     backup: (await own.backups.list())[0] ?? null,
   };
 }

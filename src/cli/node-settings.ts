@@ -5,6 +5,7 @@ import { type CommandContext, exitCodes, Failure, type Output, type Run } from '
 import { askNodes, findNode, namesOfNodes } from './nodes.js';
 import { count } from './output/table.js';
 import { votersFor } from './status/etcd-findings.js';
+import { waitFor } from './wait.js';
 
 export const labelNode: Run = async ({ names: [name = '', ...texts] }, context) => {
   const labels = labelsOf(texts);
@@ -37,8 +38,31 @@ export const removeNode: Run = async (call, context) => {
   const { node, shown } = await resolveNode(context, call.names[0] ?? '');
   const force = call.has('force') ? '1' : undefined;
   await context.admin.remove(`/v1/nodes/${encodeURIComponent(node.id)}`, { force });
-  return { document: { removed: node.id }, text: `removed host ${shown} from the cluster\n` };
+  const notes = await untilMemberIsGone(context, node.id);
+  return { document: { removed: node.id }, text: `removed host ${shown} from the cluster\n`, notes };
 };
+
+/** Longer than a lost host keeps the right to change the etcd members. */
+const MEMBER_MS = 30_000;
+
+/** Waits until the etcd member of a removed host is gone too, so that the next command finds none. Returns notes for the user. */
+async function untilMemberIsGone(context: CommandContext, removed: string): Promise<string[]> {
+  try {
+    await waitFor(context, {
+      timeoutMs: MEMBER_MS,
+      poll: (pollMs) => context.admin.get<ClusterMessage>('/v1/cluster', {}, pollMs),
+      missing: ({ formation }) =>
+        formation?.members.some(({ node, healthy }) => !healthy && (node === null || node === removed))
+          ? 'removing its etcd member'
+          : null,
+      reason: ({ formation }) => formation?.doing ?? null,
+    });
+    return [];
+  } catch (reason) {
+    if (!(reason instanceof Failure)) throw reason;
+    return [`the removal of its etcd member has ${reason.message}`];
+  }
+}
 
 async function changeSettings(
   { admin }: CommandContext,

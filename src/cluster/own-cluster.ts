@@ -1,5 +1,4 @@
 /** The etcd that the plugin runs itself: the connection to it, the member on this host, and the part in a cluster. */
-import { statfs } from 'node:fs/promises';
 import type { Ctx } from '../context.js';
 import type { HostPaths } from '../dataplane/host-paths.js';
 import { AppError, hasCode } from '../errors.js';
@@ -15,6 +14,7 @@ import { DatabaseUpkeep } from './database-upkeep.js';
 import { Tokens } from './join/tokens.js';
 import { Formation, type FormationParts, type FormationView } from './members/formation.js';
 import { type EtcdContainerOptions, MemberContainer } from './members/member-container.js';
+import { LEAST_FREE_BYTES, type MemberFailure, readFreeBytes } from './members/member-failure.js';
 import { type Membership, openMembership, type SavedMembership, urlOf } from './members/membership.js';
 import { Observation } from './members/observation.js';
 import type { Recovery } from './transition.js';
@@ -107,6 +107,11 @@ export class OwnCluster {
     if (this.#membership.current.advertise === null) await this.#freeSpace(ctx);
   }
 
+  /** Why the member of this host cannot run; null if it runs, or if there is none. Never rejects. */
+  memberFailure(ctx: Ctx): Promise<MemberFailure | null> {
+    return this.#member.findFailure(ctx);
+  }
+
   /** Repairs a full etcd of a host that runs alone. In a cluster, the formation does that. */
   async #freeSpace(ctx: Ctx): Promise<void> {
     let hasChanged = true;
@@ -186,11 +191,8 @@ type Surroundings = Pick<
   'node' | 'engineSocket' | 'tunnels' | 'unavailableMs' | 'hostname' | 'knownUrls'
 >;
 
-/** etcd allocates its log in files of this size. Source: SegmentSizeBytes in its package wal. */
-const LEAST_FREE_BYTES = 64 * 2 ** 20;
-
 /** Names the cause if the disk of this host is full: etcd stops at its next write, and its callers only see no answer. */
-export function withFullDiskHint(state: State, paths: HostPaths, freeBytes = readFree): State {
+export function withFullDiskHint(state: State, paths: HostPaths, freeBytes = readFreeBytes): State {
   const { readAll } = state;
   const explained = <T>(answer: Promise<T>): Promise<T> =>
     answer.catch(async (reason: unknown) => {
@@ -209,9 +211,4 @@ export function withFullDiskHint(state: State, paths: HostPaths, freeBytes = rea
     lease: (ctx, ttlMs, id) => explained(state.lease(ctx, ttlMs, id)),
     close: () => state.close(),
   };
-}
-
-async function readFree(directory: string): Promise<number> {
-  const space = await statfs(directory);
-  return space.bavail * space.bsize;
 }

@@ -55,8 +55,10 @@ export const records = {
     clientUrl: etcdUrl,
     /** ID of this host's etcd member, even if its data is lost; null: none. */
     member: number64.nullable(),
-    /** The data of that member is lost. */
+    /** The data of that member is lost or unusable. */
     lost: z.boolean(),
+    /** Why that member cannot run; null or missing if the host knows no reason. */
+    failure: z.object({ cause: z.string(), isDamaged: z.boolean() }).nullish(),
     /** The host is leaving the cluster: its member is removed first. */
     leaving: z.boolean(),
     /** Other hosts can use its Docker engine. Missing in records of earlier versions. */

@@ -13,6 +13,7 @@ export function viewHost(node: string, more: Partial<HostView> = {}): HostView {
     unavailableMs: 0,
     member: null,
     lost: false,
+    failure: null,
     unwanted: false,
     hasFailedRecently: false,
     duty: null,

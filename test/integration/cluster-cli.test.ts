@@ -737,8 +737,13 @@ describe('docker openebs: nodes and voters', () => {
   });
 
   it('cluster remove-node removes a node by its name, or prints why the plugin refuses', async () => {
-    plugin.routes = { 'GET /v1/nodes': nodes, 'DELETE /v1/nodes/*': answer({}) };
-    const removed = { code: 0, out: 'removed host b from the cluster\n', err: '' };
+    const withMember = { formation: { members: [{ node: null, healthy: false }] } };
+    plugin.routes = {
+      'GET /v1/nodes': nodes,
+      'DELETE /v1/nodes/*': answer({}),
+      'GET /v1/cluster': inTurn(withMember, clusterWith({})),
+    };
+    const removed = { code: 0, out: 'removed host b from the cluster\n', err: 'removing its etcd member\n' };
     expect(await run('cluster', 'remove-node', 'b')).toEqual(removed);
     expect(await json('cluster', 'remove-node', 'a', '--force')).toEqual({ removed: 'ID-A' });
     expect(changes()).toEqual([['DELETE /v1/nodes/ID%2FB'], ['DELETE /v1/nodes/ID-A?force=1']]);

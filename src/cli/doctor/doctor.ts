@@ -6,7 +6,7 @@ import { type Check, fail, ok } from './check.js';
 import { checkDisk, checkStateDirectory } from './disk.js';
 import { checkEngine } from './engine.js';
 import { checkCgroups, checkFuse, checkKernel, checkLoopDevices } from './kernel.js';
-import { checkAdminSocket, checkNeighbours, checkPlugin, checkVolumes } from './plugin.js';
+import { checkAdminSocket, checkMember, checkNeighbours, checkPlugin, checkVolumes } from './plugin.js';
 import { checkPorts } from './ports.js';
 
 export const runDoctor: Run = async (_call, context) => {
@@ -33,7 +33,12 @@ async function runChecks({ admin, engine, isRoot }: CommandContext): Promise<rea
     checkPlugin(plugin),
     // The admin socket exists only while the plugin is enabled.
     ...(plugin?.Enabled === true
-      ? [await checkAdminSocket(admin), ...(await checkVolumes(admin)), ...(await checkNeighbours(admin))]
+      ? [
+          await checkAdminSocket(admin),
+          ...(await checkMember(admin)),
+          ...(await checkVolumes(admin)),
+          ...(await checkNeighbours(admin)),
+        ]
       : []),
     await checkStateDirectory(),
     await checkDisk(),

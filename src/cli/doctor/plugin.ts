@@ -1,5 +1,6 @@
 /** Checks the plugin, and what it reports about this host and the others. */
 import type {
+  ClusterMessage,
   HealthMessage,
   NeighbourMessage,
   NeighboursMessage,
@@ -10,6 +11,7 @@ import type { AdminClient } from '../admin-client.js';
 import type { InstalledPlugin } from '../engine-client.js';
 import { count } from '../output/table.js';
 import { taskNames } from '../status/finding.js';
+import { ownMemberFailure } from '../status/member-failure.js';
 import { howToInstall, readLog, stillWaits } from '../unreachable.js';
 import { type Check, fail, ok, warn } from './check.js';
 
@@ -44,6 +46,15 @@ export function judgeHealth({ problems, version }: HealthMessage): Check {
   if (tasks.length === 0) return ok('admin socket', `the plugin answers, version ${version}`);
   const means = `some of its tasks fail: ${few(tasks.map((task) => taskNames[task] ?? task))}`;
   return warn('admin socket', 'the plugin answers, but has problems', means, seeStatus);
+}
+
+/** Empty unless the etcd member of this host cannot run. */
+export async function checkMember(admin: Pick<AdminClient, 'get'>): Promise<Check[]> {
+  const cluster = await admin.get<ClusterMessage>('/v1/cluster').catch(() => null);
+  const failure = cluster && ownMemberFailure(cluster);
+  if (!failure) return [];
+  const check = cluster.etcd.usable ? warn : fail;
+  return [check('etcd member', failure.what, failure.meanwhile, failure.todo)];
 }
 
 /** Empty if the plugin does not answer: the check of the admin socket reports that. */

@@ -12,6 +12,7 @@ import { count, span } from '../output/table.js';
 import { readLog } from '../unreachable.js';
 import { formationFindings, majorityLost } from './etcd-findings.js';
 import { type Documents, type Finding, note, taskNames, wrong } from './finding.js';
+import { isOnlyVoter, ownMemberFailure } from './member-failure.js';
 
 /** Problems first, then notes. Within each group the most serious finding is first, because it may cause the others. */
 export function findingsOf(documents: Documents): Finding[] {
@@ -33,7 +34,8 @@ export function findingsOf(documents: Documents): Finding[] {
 
 function etcdFindings(documents: Documents): Finding[] {
   const { cluster, health } = documents;
-  if (cluster.etcd.usable) return [];
+  // The failure of the only member has a finding of its own.
+  if (cluster.etcd.usable || (ownMemberFailure(cluster) && isOnlyVoter(cluster))) return [];
   const why = cluster.etcd.problem ?? 'it does not answer';
   const ownProblem = health.problems['etcd'] ?? why;
   const cause = ownProblem === why ? why : `${why}; the plugin cannot run etcd: ${ownProblem}`;
@@ -54,8 +56,10 @@ function etcdUnusable({ etcd }: ClusterMessage, cause: string): Finding {
 }
 
 /** Tasks of the plugin that fail. Skips those that fail only because etcd is unusable. */
-function* taskFindings({ health, cluster: { etcd } }: Documents): Generator<Finding> {
+function* taskFindings({ health, cluster }: Documents): Generator<Finding> {
+  const { etcd } = cluster;
   for (const [task, why] of Object.entries(health.problems)) {
+    if (task === 'etcd' && ownMemberFailure(cluster)) continue;
     if (!etcd.usable && (task === 'etcd' || why === etcd.problem || why.includes('etcd at '))) continue;
     const todo = `fix the cause that is named above; the plugin's log shows more: ${readLog}`;
     const impact =
@@ -121,7 +125,8 @@ function unavailableNode(
   return wrong(
     host,
     `is unavailable: no heartbeat${since}${data}`,
-    'start that host again: Docker must run there, and the plugin must be enabled. "docker openebs doctor" on that host shows problems',
+    'start that host again: Docker must run there, and the plugin must be enabled. "docker openebs doctor" on that host shows problems. ' +
+      'If the host is permanently lost, remove it with "docker openebs node rm"',
     takeover,
   );
 }

@@ -5,6 +5,7 @@ import { namesOfNodes } from '../nodes.js';
 import { count, span } from '../output/table.js';
 import { readLog } from '../unreachable.js';
 import { type Documents, type Finding, note, wrong } from './finding.js';
+import { isOnlyVoter, ownMemberFailure, remedyWithMajority } from './member-failure.js';
 
 type Analysis = ReturnType<typeof analyze>;
 
@@ -33,11 +34,15 @@ export function* formationFindings(documents: Documents): Generator<Finding> {
   const how = 'find the reason: docker logs openebs-etcd';
   for (const alarm of formation.alarms)
     yield alarms.get(alarm) ?? wrong('etcd', `it reports the alarm ${alarm}`, how);
-  yield* ownMemberFindings(formation, documents);
+  const failure = ownMemberFailure(documents.cluster);
+  if (failure) yield failure;
+  // Without the only member, everything else fails too.
+  if (!failure || !isOnlyVoter(documents.cluster)) yield* ownMemberFindings(formation, documents);
   yield* lossFindings(formation, documents);
   if (formation.role === 'alone') return;
-  for (const { id, node, peerUrl } of formation.members)
-    if (node === null) yield note('etcd', `its member ${id} at ${peerUrl} belongs to no known host`);
+  for (const { node, peerUrl } of formation.members)
+    if (node === null)
+      yield note('etcd', `its member at ${peerUrl} belongs to no host of the cluster: the plugin removes it`);
   const analysis = analyze(formation, documents);
   yield* memberFindings(analysis);
   yield* voterCount(analysis);
@@ -60,7 +65,9 @@ export function majorityLost(documents: Documents, why: string): Finding | undef
     'etcd continues automatically when most voters answer. Only if these hosts are permanently lost, run ' +
     '"docker openebs cluster recover" on one host that still has the data';
   if (voters.length === 0) {
-    const start = 'start the hosts that run etcd again, and open TCP 23790 to 23792 between all hosts';
+    const start =
+      'start the hosts that run etcd again (on those that run, "docker openebs status" shows why a member fails), and open TCP ' +
+      '23790 to 23792 between all hosts';
     return wrong('etcd', `the state of its members is unknown: ${why}`, `${start}: ${todo}`, meanwhile);
   }
   // If most voters answer, only this host cannot use etcd.
@@ -128,7 +135,7 @@ function* ownMemberFindings(
 
 /** The certificate authority expires soon, or the member of this host has lost its data. */
 function* lossFindings(
-  { authorityDays, role, doing }: FormationMessage,
+  { authorityDays, role, doing, failure = null }: FormationMessage,
   { cluster: { etcd } }: Documents,
 ): Generator<Finding> {
   if (authorityDays < AUTHORITY_DAYS.note) {
@@ -136,7 +143,7 @@ function* lossFindings(
     const finding = authorityDays < AUTHORITY_DAYS.problem ? wrong : note;
     yield finding('certificates', what, 'rotate it: docker openebs cluster ca --rotate');
   }
-  if (role === 'lost')
+  if (role === 'lost' && failure === null)
     yield wrong(
       'this host',
       'its etcd member has lost its data',
@@ -153,26 +160,43 @@ function* memberFindings(analysis: Analysis): Generator<Finding> {
   // The finding about the lost majority already names the members that are down.
   if (!documents.cluster.etcd.usable) return;
   const doing = formation.doing === null ? '' : `; ${formation.doing}`;
-  for (const member of down) {
+  // The member of a removed host, and a failure of this host's member, have findings of their own.
+  const isReported = ({ node }: MemberMessage) =>
+    node === null || (node === documents.cluster.node && ownMemberFailure(documents.cluster) !== null);
+  for (const member of down.filter((one) => !isReported(one))) {
     const silent = member.unreachableSeconds === null ? '' : ` for ${span(member.unreachableSeconds)}`;
     const what = `its etcd member (${member.role}) has not answered${silent}`;
     const host = `host ${nameOf(member)}`;
     if (member.role === 'learner' && doing !== '') yield note(host, what + doing);
-    else yield wrong(host, what, remedyFor(analysis), impactOf(analysis));
+    else if (member.failure)
+      yield wrong(
+        host,
+        member.failure.cause,
+        remedyWithMajority(member.failure, host),
+        impactOf(analysis, member),
+      );
+    else yield wrong(host, what, remedyFor(analysis, member), impactOf(analysis, member));
   }
   for (const member of formation.members)
     if (member.coming === 'not started')
       yield note(`host ${nameOf(member)}`, `its etcd member (${member.role}) has not started yet${doing}`);
 }
 
-function remedyFor({ hasSpare }: Analysis): string {
-  const restart = 'start the host again: its member then continues automatically';
+function remedyFor({ documents, hasSpare, nameOf }: Analysis, member: MemberMessage): string {
+  const isAlive = documents.nodes.nodes.some(({ id, state }) => id === member.node && state === 'alive');
+  const restart = isAlive
+    ? 'the host still has a heartbeat: check there that the container openebs-etcd runs (docker logs openebs-etcd), and that ' +
+      'TCP 23790 and 23791 are open ("docker openebs doctor" on another host)'
+    : 'start the host again: its member then continues automatically';
   return hasSpare
     ? `${restart}. If the host is permanently lost, do nothing: a spare host replaces its member`
-    : `${restart}. Or let another host join to replace it. If the host is permanently lost: docker openebs cluster remove-node`;
+    : `${restart}. Or let another host join to replace it. If the host is permanently lost: docker openebs node rm ${nameOf(member)}`;
 }
 
-function impactOf({ formation, voters, down, doing, hasSpare }: Analysis): string {
+function impactOf(
+  { formation, voters, down, doing, hasSpare }: Analysis,
+  { failure }: MemberMessage,
+): string {
   const alive = voters.length - down.filter(({ role }) => role === 'voter').length;
   const tolerated = alive - majorityOf(voters.length);
   const next =
@@ -182,7 +206,8 @@ function impactOf({ formation, voters, down, doing, hasSpare }: Analysis): strin
     : 'there is no spare host to replace this member';
   const unmanaged = formation.manager === null ? '; no host can add or replace etcd members now' : '';
   const rest = `${String(alive)} of ${count(voters.length, 'voter')}`;
-  return `etcd continues with ${rest} and ${next}; ${doing ?? replacement}${unmanaged}`;
+  const plan = doing ?? (failure?.isDamaged === true ? 'the same host gets a new member' : replacement);
+  return `etcd continues with ${rest} and ${next}; ${plan}${unmanaged}`;
 }
 
 function majorityOf(voters: number): number {

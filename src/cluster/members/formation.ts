@@ -13,6 +13,7 @@ import { type JoinServerParts, serveJoins } from '../join/server.js';
 import { LocalMember, type LocalMemberDeps } from './local-member.js';
 import { createManagerLock, manage, type ManagerDeps } from './manager.js';
 import type { MemberContainer } from './member-container.js';
+import type { MemberFailure } from './member-failure.js';
 import { createRestartLock, MemberRestart } from './member-restart.js';
 import { type ConnectionDeps, endpointsOf, EtcdConnection } from './membership.js';
 import { type MemberView, Observation, type ObservationDeps, type ObservedCluster } from './observation.js';
@@ -239,10 +240,17 @@ export function reportOf(member: MemberView) {
     healthy: unreachableMs === 0,
     /** Why an unhealthy member does not count as down yet; otherwise null. */
     coming: comingOf(member),
+    /** Why it cannot run, as its host reports; null if that knows no reason. */
+    failure: failureOf(member),
     unreachableSeconds: unreachableMs === 0 ? null : Math.floor(unreachableMs / 1000),
     dbBytes: status?.dbBytes ?? null,
     version: status?.version ?? '',
   } as const;
+}
+
+/** The report of a host that is unavailable is outdated. */
+function failureOf({ host, id }: MemberView): MemberFailure | null {
+  return host?.alive === true && host.member === id ? host.failure : null;
 }
 
 /** Longer than the time between two observations. */
@@ -257,7 +265,7 @@ function comingOf({ started, unreachableMs, wasHealthy }: MemberView): Coming | 
 
 export interface FormationView {
   /**
-   * `voter`, `learner`: this host runs an etcd member. `spare`: it could run one. `lost`: its member has lost its data.
+   * `voter`, `learner`: this host runs an etcd member. `spare`: it could run one. `lost`: the data of its member is missing or unusable.
    * `alone`: no other host can join this one.
    */
   readonly role: MemberRole;

@@ -4,6 +4,7 @@
  * INVARIANTS
  * - Only a list from a majority of the members counts. While this host can read none, it changes nothing. It never moves the
  *   data of a listed member aside, and never runs a member that is not listed.
+ * - A member whose data is missing or unusable is only reported. The manager removes it if a majority remains (plan.ts).
  * - The plugin saves the ID of a newly assigned member to disk before it starts the member.
  */
 import { isDeepStrictEqual } from 'node:util';
@@ -11,11 +12,13 @@ import type { Ctx } from '../../context.js';
 import type { HostPaths } from '../../dataplane/host-paths.js';
 import { failPoint } from '../../lib/fail-points.js';
 import { keys } from '../../state/keys.js';
-import type { MemberList, Members } from '../../state/members.js';
+import type { Member, MemberList, Members } from '../../state/members.js';
 import { type PeerRecord, records } from '../../state/records.js';
 import type { State } from '../../state/state.js';
 import { unchanged } from '../../state/transaction.js';
+import type { MemberFailure } from './member-failure.js';
 import {
+  copiedDataError,
   hasMemberData,
   type MemberIdentity,
   readMemberIdentity,
@@ -31,10 +34,10 @@ export interface LocalMemberDeps {
   readonly advertise: string;
   readonly port: number;
   readonly paths: HostPaths;
-  readonly state: Pick<State, 'get' | 'transact'>;
+  readonly state: Pick<State, 'get' | 'range' | 'transact'>;
   readonly members: Members;
   readonly hostname: (ctx: Ctx) => Promise<string>;
-  readonly member: Pick<MemberContainer, 'run' | 'retire'>;
+  readonly member: Pick<MemberContainer, 'run' | 'retire' | 'findFailure'>;
   readonly isLeaving: () => boolean;
   /** Docker's socket; null: other hosts cannot use this engine. */
   readonly engineSocket: string | null;
@@ -44,6 +47,7 @@ export class LocalMember {
   readonly #deps: LocalMemberDeps;
   /** ID of this host's member, even if its data is lost; null if the host has none, or if its ID is not known yet. */
   memberId: string | null = null;
+  /** The data of that member is missing or unusable. */
   lost = false;
 
   constructor(deps: LocalMemberDeps) {
@@ -56,7 +60,7 @@ export class LocalMember {
   }
 
   async follow(ctx: Ctx, list: MemberList): Promise<void> {
-    const { paths } = this.#deps;
+    const { member, paths } = this.#deps;
     let mine = await readMemberIdentity(paths);
     mine = mine && (await this.#addId(ctx, mine));
     if (mine && !isListed(list, mine)) {
@@ -66,8 +70,9 @@ export class LocalMember {
     if (mine) await this.#updateAddress(ctx, list, mine);
     else mine = await this.#startAssignedMember(ctx, list);
     this.memberId = mine?.member ?? this.memberId;
-    if (mine) this.lost = mine.formed && !(await hasMemberData(paths));
-    await this.#report(ctx);
+    const failure = mine && (await member.findFailure(ctx));
+    if (mine) this.lost = await isLost(paths, mine, failure);
+    await this.#report(ctx, failure);
   }
 
   /** Removes this host's member if it belongs to the old etcd from before a recovery. The list must be from the new etcd. */
@@ -101,6 +106,9 @@ export class LocalMember {
     const { clientUrl, peerUrl } = urlsOf(this.#deps.advertise, this.#deps.port);
     const found = members.find(({ id }) => id === mine.member);
     if (!found || found.peerUrls.includes(peerUrl)) return;
+    // The question to the member below is not enough: a busy one may not answer in time.
+    const owner = await this.#findOtherOwner(ctx, found);
+    if (owner) throw copiedDataError(this.#deps.paths, `host ${owner.hostname}`);
     // The member list may already contain the new client URL of this host. A member that answers there is this host's own, not
     // a duplicate.
     await rejectDuplicateMember(ctx, this.#deps, {
@@ -115,18 +123,36 @@ export class LocalMember {
     );
   }
 
+  /** Another host that is alive, has the address of this member, and reports it as its own. */
+  async #findOtherOwner(ctx: Ctx, { id, peerUrls }: Member): Promise<PeerRecord | null> {
+    const { node, state } = this.#deps;
+    const peers = records.peer.decodeAll((await state.range(ctx, keys.peers)).entries);
+    const owner = peers.find(
+      (peer) => peer.node !== node && peer.member === id && peerUrls.includes(peer.peerUrl),
+    );
+    return owner && (await state.get(ctx, keys.alive(owner.node))) !== null ? owner : null;
+  }
+
+  /**
+   * A member that has started once has a name. This one ran on this host, and its data is gone, or the host has left the cluster and
+   * joined again. It must not start again: without its data it could vote twice, and acknowledged writes could be lost.
+   */
+  async #findFormerMember(ctx: Ctx, { members }: MemberList, assigned?: string): Promise<Member | null> {
+    const { node, state } = this.#deps;
+    const peer = await state.get(ctx, keys.peer(node));
+    const reported = peer && records.peer.decodeOrNull(peer)?.member;
+    const former = members.find(({ id, name }) => name !== '' && (id === assigned || id === reported));
+    // This host may have reported the member of another one, while it had a copy of its data.
+    return former && (await this.#findOtherOwner(ctx, former)) === null ? former : null;
+  }
+
   async #startAssignedMember(ctx: Ctx, list: MemberList): Promise<MemberIdentity | null> {
     const { node, paths, state } = this.#deps;
-    const [entry, peer] = [await state.get(ctx, keys.duty(node)), await state.get(ctx, keys.peer(node))];
-    const reported = peer && records.peer.decodeOrNull(peer)?.member;
+    const entry = await state.get(ctx, keys.duty(node));
     const duty = entry && records.duty.decode(entry.key, entry.value);
-    // A member that has started once has a name. This one ran on this host, and its data is gone, or the host has left the cluster and
-    // joined again. It must not start again: without its data it could vote twice, and acknowledged writes could be lost.
-    const former = list.members.find(
-      ({ id, name }) => name !== '' && (id === duty?.member || id === reported),
-    );
+    const former = await this.#findFormerMember(ctx, list, duty?.member);
     this.memberId = former?.id ?? null;
-    this.lost = former !== undefined;
+    this.lost = former !== null;
     if (former || duty?.clusterId !== list.clusterId || list.members.every(({ id }) => id !== duty.member))
       return null;
     await rejectUnknownData(paths);
@@ -141,7 +167,7 @@ export class LocalMember {
     return mine;
   }
 
-  async #report(ctx: Ctx): Promise<void> {
+  async #report(ctx: Ctx, failure: MemberFailure | null): Promise<void> {
     const { advertise, engineSocket, hostname, isLeaving, node, port, state } = this.#deps;
     const key = keys.peer(node);
     const entry = await state.get(ctx, key);
@@ -154,6 +180,7 @@ export class LocalMember {
       ...urlsOf(advertise, port),
       member: this.memberId,
       lost: this.lost,
+      failure,
       leaving: isLeaving(),
       sharesEngine: engineSocket !== null,
     };
@@ -163,6 +190,14 @@ export class LocalMember {
       then: [{ put: key, value: records.peer.encode(now) }],
     });
   }
+}
+
+async function isLost(
+  paths: HostPaths,
+  { formed }: MemberIdentity,
+  failure: MemberFailure | null,
+): Promise<boolean> {
+  return failure?.isDamaged === true || (formed && !(await hasMemberData(paths)));
 }
 
 /** Also true if the list cannot tell: the member has no ID yet, or the list is from another etcd cluster. */

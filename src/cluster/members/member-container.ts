@@ -1,13 +1,15 @@
 /** The container of this host's etcd member: starts it, restarts it when it is outdated, and removes it. */
 import { mkdir } from 'node:fs/promises';
-import type { Ctx } from '../../context.js';
+import { type Ctx, withDeadline } from '../../context.js';
 import type { HostPaths } from '../../dataplane/host-paths.js';
 import type { RoleStatus } from '../../dataplane/roles/role-client.js';
 import type { RoleContainer, RoleContainers } from '../../dataplane/roles/role-container.js';
+import { AppError, hasCode } from '../../errors.js';
 import { failPoint } from '../../lib/fail-points.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import type { Members } from '../../state/members.js';
 import type { Certificates } from '../certificates/certificates.js';
+import { findCrashLoop, isSameFailure, type MemberFailure, readFreeBytes } from './member-failure.js';
 import {
   createMemberIdentity,
   type MemberIdentity,
@@ -25,12 +27,16 @@ export interface MemberContainerDeps extends Omit<EtcdContainerOptions, 'adverti
   readonly members: Members;
 }
 
+/** A container that is paused does not answer, and must not delay the status. */
+const ASK_MS = 1000;
+
 export class MemberContainer {
   readonly #deps: MemberContainerDeps;
   /** Prevents one task from starting the member while another one removes it. */
   readonly #mutex = new KeyedMutex();
   /** The member needs a restart and waits for its turn. */
   isDue = false;
+  #failure: MemberFailure | null = null;
 
   constructor(deps: MemberContainerDeps) {
     this.#deps = deps;
@@ -62,10 +68,32 @@ export class MemberContainer {
     const { paths, roles } = this.#deps;
     return this.#exclusive(ctx, async () => {
       await roles.remove(ctx, ETCD_CONTAINER, 0);
+      this.#failure = null;
       await failPoint('before member aside');
       await putAside(paths);
       await failPoint('after member aside');
     });
+  }
+
+  /** Why the member cannot run; null if it runs, or if there is none. Repeats its last answer if it cannot find out now. */
+  async findFailure(ctx: Ctx): Promise<MemberFailure | null> {
+    const found = await this.#diagnose(withDeadline(ctx, ASK_MS)).catch(() => this.#failure);
+    if (!isSameFailure(found, this.#failure)) this.#failure = found;
+    return this.#failure;
+  }
+
+  async #diagnose(ctx: Ctx): Promise<MemberFailure | null> {
+    const { paths, roles } = this.#deps;
+    const { status } = await roles.observe(ctx, ETCD_CONTAINER);
+    if (status !== null) return findCrashLoop(status, await readFreeBytes(paths.view(paths.etcdData)));
+    const identity = await readMemberIdentity(paths);
+    try {
+      if (identity?.formed === true) await rejectForeignData(paths, identity);
+      return null;
+    } catch (reason) {
+      if (!hasCode(reason, 'conflict')) throw reason;
+      return { cause: AppError.from(reason).message, isDamaged: true };
+    }
   }
 
   #exclusive<T>({ signal }: Ctx, operation: () => Promise<T>): Promise<T> {

@@ -1,12 +1,12 @@
 /** Identity of the etcd member in the data directory, stored outside of it: so the plugin notices a missing or swapped one. */
 import { randomBytes } from 'node:crypto';
-import { mkdir, open, readdir, rename, rm } from 'node:fs/promises';
+import { mkdir, open, readdir, rename, rm, stat } from 'node:fs/promises';
 import path from 'node:path';
 import { z } from 'zod';
 import { type Ctx, withDeadline } from '../../context.js';
 import type { HostPaths } from '../../dataplane/host-paths.js';
 import { AppError } from '../../errors.js';
-import { exists, readJsonFile, writeFileAtomic } from '../../lib/files.js';
+import { exists, readJsonFile, unlessMissing, writeFileAtomic } from '../../lib/files.js';
 import type { Members } from '../../state/members.js';
 import { isLoopbackUrl } from './membership.js';
 
@@ -52,9 +52,11 @@ export async function rejectUnknownData(paths: HostPaths): Promise<void> {
   );
 }
 
-/** Whether the data directory contains an etcd log. Without one, etcd would start as a new member. */
+/** Whether the data directory contains an etcd log. Without one, etcd would start as a new member. As in EtcdMember.pm, an empty file is none. */
 export async function hasMemberData(paths: HostPaths): Promise<boolean> {
-  return (await logFilesIn(paths.view(paths.etcdData))).length > 0;
+  const files = await logFilesIn(paths.view(paths.etcdData));
+  const found = await Promise.all(files.map((file) => unlessMissing(stat(file))));
+  return found.some((file) => (file?.size ?? 0) > 0);
 }
 
 /** Paths of etcd's log files, the oldest first. */
@@ -115,8 +117,8 @@ export async function rejectForeignData(
   throw new AppError(
     'conflict',
     `the etcd data on this host belongs to member ${found.member} of etcd cluster ${found.clusterId}, but according to ` +
-      `${paths.etcdIncarnation} this host is ${expected}. The plugin does not start etcd with this data: restore the ` +
-      `data of member ${member} in the directory ${paths.etcdData}/member`,
+      `${paths.etcdIncarnation} this host is ${expected}. The plugin does not start etcd with the ` +
+      `data in ${paths.etcdData}/member`,
   );
 }
 
@@ -147,13 +149,17 @@ export async function rejectDuplicateMember(
   const others = known.filter((url) => url !== own && !isLoopbackUrl(url));
   const statuses = await Promise.all(others.map((url) => members.status(ctx, url).catch(() => null)));
   const at = others.find((_url, index) => statuses[index]?.id === member);
-  if (at !== undefined)
-    throw new AppError(
-      'conflict',
-      `the etcd data on this host is a copy of the data of another host, whose etcd member answers at ${at}. The plugin does not use the copy. ` +
-        `Move ${paths.etcdData}/member and ${paths.etcdIncarnation} away: this host gets a new member when the cluster ` +
-        'needs one',
-    );
+  if (at !== undefined) throw copiedDataError(paths, `another host, whose etcd member answers at ${at}`);
+}
+
+/** @param owner the host with the original */
+export function copiedDataError(paths: HostPaths, owner: string): AppError {
+  return new AppError(
+    'conflict',
+    `the etcd data on this host is a copy of the data of ${owner}. The plugin does not use the copy. ` +
+      `Move ${paths.etcdData}/member and ${paths.etcdIncarnation} away: this host gets a new member when the cluster ` +
+      'needs one',
+  );
 }
 
 type DataOwner = Readonly<Record<'member' | 'clusterId', string>>;

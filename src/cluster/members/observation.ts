@@ -120,7 +120,8 @@ export class Observation {
 
   viewHosts(peers: readonly Entry[], duties: readonly Entry[], settings: readonly Entry[]) {
     const now = this.#deps.now();
-    return records.peer.decodeAll(peers).map(({ node, hostname, peerUrl, member, lost, leaving }) => {
+    return records.peer.decodeAll(peers).map((peer) => {
+      const { node, hostname, peerUrl, member, lost, leaving, failure = null } = peer;
       // Until this host has read from etcd which nodes are alive, all count as alive.
       const unavailableMs = this.#deps.unavailableMs(node) ?? 0;
       const isDrained = read(records.nodeSettings, settings, keys.nodeSettings(node))?.drained === true;
@@ -128,6 +129,8 @@ export class Observation {
         ...{ node, peerUrl, lost, unavailableMs },
         /** ID of the member that this host has, even if its data is lost. */
         member,
+        /** Why that member cannot run; null if the host knows no reason. */
+        failure,
         name: hostname === '' ? node : hostname,
         alive: unavailableMs === 0,
         unwanted: leaving || isDrained,

@@ -12,7 +12,8 @@
  *   leader first.
  * - The number of voters is odd, except between two steps: two voters are worse than one.
  * - A host that is unavailable for less than the grace time causes no change.
- * - A member that has lost its data counts as dead at once, and its ID is never used again.
+ * - A member whose data is missing or unusable counts as dead at once, and its ID is never used again. So does a member that
+ *   does not answer, if its host was removed from the cluster.
  * - Nothing changes while a member restarts, because it does not answer for a moment.
  *
  * Source of etcd's rules behind these invariants: its documentation of runtime reconfiguration, and mayAddMember/mayRemoveMember
@@ -21,7 +22,7 @@
 import type { HostView, MemberView, ObservedCluster } from './observation.js';
 
 export function nameOf({ host, peerUrl }: MemberView): string {
-  return `host ${host?.name ?? peerUrl}`;
+  return host ? `host ${host.name}` : `the removed host at ${URL.parse(peerUrl)?.hostname ?? peerUrl}`;
 }
 
 export function namesOf(members: readonly MemberView[]): string {
@@ -66,8 +67,11 @@ function analyze({ hosts, members: voters }: ObservedCluster, { graceMs }: PlanL
   const free = hosts.filter((host) => !taken.has(host) && !host.unwanted);
   return {
     voters,
-    /** Unreachable for longer than the grace time, or without data. */
-    dead: voters.filter((member) => member.unreachableMs >= graceMs || isLost(member)),
+    /** Those that never return, and then those that are unreachable for longer than the grace time. */
+    dead: [
+      ...voters.filter(isGone),
+      ...voters.filter((member) => !isGone(member) && member.unreachableMs >= graceMs),
+    ],
     /** All that do not answer now, including the dead ones. */
     unhealthy: voters.filter((member) => member.unreachableMs > 0 || isLost(member)),
     /** Voters to remove, because their host is unwanted or unknown. */
@@ -79,6 +83,10 @@ function analyze({ hosts, members: voters }: ObservedCluster, { graceMs }: PlanL
       host.alive ? host.hasFailedRecently || host.member !== null : host.unavailableMs < graceMs,
     ),
   };
+}
+
+function isGone(member: MemberView): boolean {
+  return isLost(member) || (member.host === null && member.unreachableMs > 0);
 }
 
 function isLost({ host, id }: MemberView): boolean {
@@ -99,7 +107,7 @@ function planLearner(learner: MemberView, { stallMs }: PlanLimits): MemberStep {
     why: `removing the new member on ${name}: ${reason}`,
   });
   if (!host || host.unwanted) return remove(UNWANTED);
-  if (isLost(learner)) return remove('it has lost its data');
+  if (isLost(learner)) return remove(UNUSABLE);
   if (host.duty !== learner.id && !learner.started)
     return { kind: 'assign', member: learner, host, why: `starting an etcd member on ${name}` };
   if (hasCaughtUp(learner))
@@ -110,6 +118,7 @@ function planLearner(learner: MemberView, { stallMs }: PlanLimits): MemberStep {
 }
 
 const UNWANTED = 'the host is drained, leaving or unknown';
+const UNUSABLE = 'its data is missing or unusable';
 
 export function hasCaughtUp({ started, unreachableMs, lag, log }: MemberView): boolean {
   return started && unreachableMs === 0 && lag !== null && lag <= Math.min(NEAR, log * MISSING);
@@ -136,7 +145,7 @@ function planDead({ dead, leaving, spares, unhealthy, voters }: Analysis): Membe
   const alive = voters.length - unhealthy.length;
   if (alive < Math.floor(voters.length / 2) + 1)
     return wait(`the member on ${name} is down, and too few other members answer to remove it`);
-  const why = `removing the member on ${name}: it is down or has lost its data`;
+  const why = `removing the member on ${name}: ${isLost(worst) ? UNUSABLE : 'it is down'}`;
   return { kind: 'remove', member: worst, why };
 }
 

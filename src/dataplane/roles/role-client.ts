@@ -153,6 +153,10 @@ const roleStatus = z.looseObject({
   device: z.string().nullish(),
   /** Initiator: `yes` while it mounts or unmounts the file system. */
   holding: z.string().optional(),
+  /** etcd: how often in a row it has stopped soon after its start. */
+  crashes: z.number().optional(),
+  /** etcd: the line of its log with the reason for the last crash; null if it gave none. */
+  fatal: z.string().nullish(),
   /** `yes` if it knows the command `wait`: roles of older images do not. */
   waits: z.string().optional(),
 });

@@ -2,7 +2,7 @@
  * Numbered failure cases (test/README.md) in a cluster of five hosts. Only those without another test on real hosts: for killed
  * leaders, pauses and short faults see register.test.ts, and for the return of a replaced host ../cluster/forming.test.ts.
  */
-import { cpSync, renameSync, existsSync, rmSync } from 'node:fs';
+import { cpSync, existsSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import type { NewTokenMessage } from '../../../src/admin/messages.js';
@@ -153,26 +153,22 @@ test('case 4: a host does not start etcd with data that was copied from another 
   expect((await currentRoles()).ids).toEqual(ids);
 });
 
-test('case 4: a host does not start etcd with the data of another member', async () => {
+test('case 4: a host that has the data of another member gets a new member', async () => {
   const { voters } = await currentRoles();
   const [victim, other] = voters as [LabHost, LabHost];
   const member = join(victim.lib, 'openebs/etcd/member');
   await disablePlugin(victim);
   await victim.ok('rm', '-f', 'openebs-etcd');
-  renameSync(member, join(victim.lib, 'own'));
+  rmSync(member, { recursive: true });
   cpSync(join(other.lib, 'openebs/etcd/member'), member, { recursive: true });
   await victim.ok('plugin', 'enable', 'openebs');
-  await waitFor('the plugin logs whose data it has found', () =>
-    victim.log().includes('the etcd data on this host belongs to member'),
+  await waitFor(
+    'the plugin has moved the data aside',
+    () => existsSync(join(victim.lib, 'openebs/etcd/former')),
+    {
+      timeoutMs: 120_000,
+    },
   );
-  expect(await victim.ok('ps', '-aq', '-f', 'label=openebs.role=etcd')).toBe('');
-  // On a busy machine the cluster may have given the host a new member meanwhile. Its data must stay.
-  await disablePlugin(victim);
-  if (!existsSync(join(victim.lib, 'openebs/etcd/former'))) {
-    rmSync(member, { recursive: true });
-    renameSync(join(victim.lib, 'own'), member);
-  }
-  await victim.ok('plugin', 'enable', 'openebs');
   await waitForVoters(other, 3);
 });
 

@@ -45,6 +45,7 @@ function member(name: string, more: Partial<MemberMessage> = {}): MemberMessage 
     healthy: true,
     leader: name === 'a',
     coming: null,
+    failure: null,
     unreachableSeconds: null,
     lag: 0,
     dbBytes: 2 ** 20,
@@ -120,6 +121,8 @@ interface Case extends Situation {
   readonly notes?: readonly (readonly string[])[];
 }
 
+const damaged = { cause: 'its data is damaged', isDamaged: true };
+const blocked = { cause: 'the port is taken', isDamaged: false };
 const withSpare = [node('a'), node('b'), node('c'), node('d')];
 const alone = {
   role: 'alone',
@@ -285,8 +288,48 @@ const cases: readonly Case[] = [
   {
     name: 'a member belongs to no known host',
     formation: { members: [...three.slice(0, 2), member('x', { ...silent, node: null })] },
-    wrong: [['host member mx: its etcd member']],
-    notes: [['etcd: its member mx at https://10.0.0.x:23791 belongs to no known host']],
+    notes: [
+      ['etcd: its member at https://10.0.0.x:23791 belongs to no host of the cluster: the plugin removes it'],
+    ],
+  },
+  {
+    name: 'a member is down on a host that runs',
+    formation: { members: oneDown },
+    wrong: [['host b: ', 'still has a heartbeat', 'docker logs openebs-etcd', 'node rm b']],
+  },
+  {
+    name: 'the member of another host has damaged data',
+    formation: { members: [member('a'), member('b', { ...silent, failure: damaged }), member('c')] },
+    wrong: [
+      ['host b: its data is damaged', 'the same host gets a new member', 'nothing: the plugin replaces'],
+    ],
+  },
+  {
+    name: 'the member of another host cannot run there',
+    formation: { members: [member('a'), member('b', { ...silent, failure: blocked }), member('c')] },
+    wrong: [['host b: the port is taken', 'no spare host', 'fix this on host b']],
+  },
+  {
+    name: 'the member on this host has damaged data',
+    formation: { role: 'lost', failure: damaged, members: [member('a', silent), member('b'), member('c')] },
+    problems: { etcd: 'etcd has stopped' },
+    wrong: [['this host: its data is damaged', 'nothing: the plugin replaces']],
+  },
+  {
+    name: 'the only member has damaged data',
+    formation: { failure: damaged, members: [], problem: 'cannot list the members' },
+    problem: 'connection refused',
+    problems: { etcd: 'etcd has stopped' },
+    wrong: [['this host: its data is damaged', 'No other member has the records', 'cluster restore FILE']],
+  },
+  {
+    name: 'the member on this host has damaged data, and the others have no majority',
+    formation: { advertise: '10.0.0.2', failure: damaged, members: [] },
+    problem: 'no leader',
+    wrong: [
+      ['etcd: the state of its members is unknown'],
+      ['this host: its data is damaged', 'start the other hosts', 'on a host whose member works'],
+    ],
   },
   {
     name: 'one voter, while other hosts are ready',

@@ -23,6 +23,7 @@ import {
   readTransition,
 } from '../../../../src/cluster/transition.js';
 import { LocalMember } from '../../../../src/cluster/members/local-member.js';
+import type { MemberFailure } from '../../../../src/cluster/members/member-failure.js';
 import { readMembership } from '../../../../src/cluster/members/membership.js';
 import type { Ctx } from '../../../../src/context.js';
 import { createHostPaths, type HostPaths } from '../../../../src/dataplane/host-paths.js';
@@ -44,6 +45,7 @@ let runs: string[];
 let stops: number;
 let moved: string[];
 let leaving: boolean;
+let failure: MemberFailure | null;
 
 beforeEach(() => {
   root = mkdtempSync(join(tmpdir(), 'local-member-'));
@@ -54,6 +56,7 @@ beforeEach(() => {
   stops = 0;
   moved = [];
   leaving = false;
+  failure = null;
 });
 
 afterEach(async () => {
@@ -98,6 +101,7 @@ function host(): LocalMember {
         createData();
         return Promise.resolve(true);
       },
+      findFailure: () => Promise.resolve(failure),
       retire: async () => {
         stops += 1;
         await putAside(paths);
@@ -128,6 +132,16 @@ async function assign(id: string): Promise<void> {
 async function peerRecord() {
   const entry = await state.get(ctx, keys.peer('n2'));
   return entry && records.peer.decode(entry.key, entry.value);
+}
+
+async function putPeer(node: string, address: string, member: string): Promise<void> {
+  const urls = { peerUrl: `https://${address}:23791`, clientUrl: `https://${address}:23790` };
+  const peer = { schema: 1, node, hostname: node, ...urls, member, lost: false, leaving: false } as const;
+  const then = [
+    { put: keys.peer(node), value: records.peer.encode(peer) },
+    { put: keys.alive(node), value: '{}' },
+  ];
+  await state.transact(ctx, { if: [], then });
 }
 
 const fresh = (id: string) => member(id, { name: '', clientUrls: [], peerUrls: [mine], learner: true });
@@ -192,6 +206,46 @@ describe('a host that reads the member list', () => {
     await here.follow(ctx, listOf(member('1'), member('2')));
     expect(await peerRecord()).toMatchObject({ member: '2', lost: true });
     expect(stops).toBe(0);
+  });
+
+  it('reports a member with an empty log as lost', async () => {
+    await writeMemberIdentity(paths, { token: 't', formed: true, name: 'x', member: '2', clusterId: '77' });
+    createData();
+    writeFileSync(join(root, 'var/lib/openebs/etcd/member/wal/0.wal'), '');
+    await host().follow(ctx, listOf(member('1'), member('2')));
+    expect(await peerRecord()).toMatchObject({ member: '2', lost: true });
+  });
+
+  it.each([true, false])(
+    'reports why its member fails, and keeps the data while it is listed; damaged: %s',
+    async (isDamaged) => {
+      await writeMemberIdentity(paths, { token: 't', formed: true, name: 'x', member: '2', clusterId: '77' });
+      createData();
+      failure = { cause: 'it crashes', isDamaged };
+      await host().follow(ctx, listOf(member('1'), member('2')));
+      expect(await peerRecord()).toMatchObject({ member: '2', lost: isDamaged, failure });
+      expect(stops).toBe(0);
+      failure = null;
+      await host().follow(ctx, listOf(member('1'), member('2')));
+      expect(await peerRecord()).toMatchObject({ lost: false, failure: null });
+    },
+  );
+
+  it('does not take the member of another host for its own, even if that member does not answer in time', async () => {
+    await putPeer('n3', '10.0.0.3', '3');
+    await writeMemberIdentity(paths, { token: 't', formed: true, name: 'x', member: '3', clusterId: '77' });
+    createData();
+    await expect(host().follow(ctx, listOf(member('1'), member('3')))).rejects.toThrow(
+      'is a copy of the data of host n3',
+    );
+    expect(moved).toEqual([]);
+  });
+
+  it('is a spare if the member that it has reported before runs on another host', async () => {
+    await putPeer('n3', '10.0.0.3', '3');
+    await putPeer('n2', '10.0.0.2', '3');
+    await host().follow(ctx, listOf(member('1'), member('3')));
+    expect(await peerRecord()).toMatchObject({ member: null, lost: false });
   });
 
   it('moves the data of a removed member aside, and becomes a spare', async () => {

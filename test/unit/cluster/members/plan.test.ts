@@ -222,10 +222,16 @@ describe('plan', () => {
     expect(textOf(decide([both('a'), both('b'), replaced]))).toBe('remove m-c');
   });
 
-  it('removes a dead voter whose host has left the cluster, even if no spare host can replace it', () => {
+  it('does not remove a voter with unusable data if too few others answer', () => {
+    const lost = both('c', { unreachableMs: 1, lag: null }, { lost: true });
+    expect(textOf(decide([both('a'), both('b', { unreachableMs: 1 }), lost]))).toMatch(/^waits: .*too few/);
+    expect(textOf(decide([lost]))).toMatch(/^waits: .*too few/);
+  });
+
+  it('immediately removes a silent voter whose host has left the cluster, even if no spare host can replace it', () => {
     const step = decide([], [], {
       hosts: [both('a').host, both('b').host],
-      members: [member('a', leader), member('b'), member('c', dead)],
+      members: [member('a', leader), member('b'), member('c', { unreachableMs: 1, lag: null })],
     });
     expect(textOf(step)).toBe('remove m-c');
   });

@@ -1,0 +1,95 @@
+/** Finds out why the etcd member of this host does not run, and whether a new member would help. */
+import { statfs } from 'node:fs/promises';
+import type { RoleStatus } from '../../dataplane/roles/role-client.js';
+import { asObject, asText, parseJson } from '../../lib/json.js';
+
+export interface MemberFailure {
+  /** What happens and why, as a sentence about etcd. */
+  readonly cause: string;
+  /** The member can never run with its data. Otherwise the cause is on its host, and a new member would fail too. */
+  readonly isDamaged: boolean;
+}
+
+/** etcd allocates its log in files of this size. Source: SegmentSizeBytes in its package wal. */
+export const LEAST_FREE_BYTES = 64 * 2 ** 20;
+
+/** Free space of the disk with this directory. */
+export async function readFreeBytes(directory: string): Promise<number> {
+  const space = await statfs(directory);
+  return space.bavail * space.bsize;
+}
+
+/** A member that has crashed this often in a row will not recover by itself. */
+const CRASHES = 3;
+const MAX_REASON_LENGTH = 200;
+
+/**
+ * Errors of the kernel, of Go and of etcd that say nothing about the data. Damaged data has too many different messages to list
+ * them: etcd, its log and its database each panic at whatever they find.
+ */
+const HOST_FAULTS = new RegExp(
+  [
+    ...[
+      'listen tcp',
+      'dial tcp',
+      'peer urls',
+      'peerURLs',
+      'tls: ',
+      'x509: ',
+      '/spec/',
+      'file already locked',
+    ],
+    ...[
+      'no space left',
+      'disk quota',
+      'read-only file system',
+      'permission denied',
+      'operation not permitted',
+    ],
+    ...[
+      'too many open files',
+      'out of memory',
+      'cannot allocate memory',
+      'newosproc',
+      'temporarily unavailable',
+    ],
+  ].join('|'),
+  'i',
+);
+
+/**
+ * Null unless etcd crashes again and again (plugin/image/EtcdMember.pm).
+ * @param freeBytes of the disk with the member's data
+ */
+export function findCrashLoop(status: RoleStatus | null, freeBytes: number): MemberFailure | null {
+  if (status?.state !== 'error' || (status.crashes ?? 0) < CRASHES) return null;
+  const crashes = 'etcd stops at each start';
+  if (freeBytes < LEAST_FREE_BYTES)
+    return {
+      cause: `${crashes}, because the disk of /var/lib/openebs has less than 64 MiB free`,
+      isDamaged: false,
+    };
+  const reason = reasonIn(status.fatal ?? '');
+  // For example, the kernel kills it for lack of memory.
+  if (reason === '') return { cause: status.error, isDamaged: false };
+  const shown = reason.slice(0, MAX_REASON_LENGTH);
+  if (HOST_FAULTS.test(reason)) return { cause: `${crashes} (${shown})`, isDamaged: false };
+  return {
+    cause: `${crashes}, because its data is damaged, or was restored from an earlier state of the host (${shown})`,
+    isDamaged: true,
+  };
+}
+
+/** etcd logs JSON; a panic of Go is plain text. */
+function reasonIn(line: string): string {
+  const { msg, error } = asObject(parseJson(line));
+  // etcd says "discovery failed" about each error of its start.
+  const parts = [asText(msg), asText(error)].filter((part) => part !== '' && part !== 'discovery failed');
+  return parts.length > 0 ? parts.join(': ') : line;
+}
+
+/** Ignores numbers, which differ from crash to crash: each new text would be logged, and written to etcd. */
+export function isSameFailure(one: MemberFailure | null, other: MemberFailure | null): boolean {
+  const kindOf = (failure: MemberFailure | null) => failure?.cause.replaceAll(/\w*\d\w*/g, '#');
+  return kindOf(one) === kindOf(other);
+}
