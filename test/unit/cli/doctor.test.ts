@@ -8,6 +8,7 @@ import { judgeEngine, checkEngine } from '../../../src/cli/doctor/engine.js';
 import { checkKernel, judgeDevice, judgeLoop } from '../../../src/cli/doctor/kernel.js';
 import {
   checkAdminSocket,
+  checkMember,
   checkNeighbours,
   checkPlugin,
   judgeHealth,
@@ -321,4 +322,17 @@ describe('the checks of the other hosts', () => {
     const admin = { get: () => Promise.reject(new Failure(1, 'the plugin is too old')) };
     expect(await checkNeighbours(admin)).toEqual([]);
   });
+});
+
+it('the check of the etcd member names the cause, and fails if etcd has stopped with it', async () => {
+  const check = (usable: boolean, failure: object | null) => {
+    const cluster = { etcd: { usable, endpoints: [] }, formation: { advertise: null, failure } };
+    return checkMember({ get: <Message>() => Promise.resolve(cluster as Message) });
+  };
+  const damaged = { cause: 'its data is damaged', isDamaged: true };
+  expect(await check(true, null)).toEqual([]);
+  expect(await check(true, damaged)).toMatchObject([{ state: 'warn', found: damaged.cause }]);
+  expect(await check(false, damaged)).toMatchObject([
+    { state: 'fail', todo: expect.stringContaining('cluster restore FILE') as unknown },
+  ]);
 });
