@@ -69,6 +69,8 @@ export default defineConfig({
           ...hosts,
           name: 'bench',
           include: ['test/bench/**/*.bench.ts'],
+          // The disk of a lab host ignores flushes, and is a second layer below the volumes.
+          env: { LAB_DISK: 'machine' },
           testTimeout: 600_000,
           fileParallelism: false,
         },

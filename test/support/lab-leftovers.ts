@@ -1,13 +1,16 @@
 /**
- * Finds and removes what a lab host leaves behind after all its processes are dead: its directory, its cgroups, and the loop
+ * Finds and removes what a lab host leaves behind after all its processes are dead: its directory, its disk, its cgroups, and the loop
  * devices of its containers, which belong to the machine and not to a namespace.
  */
+import { spawnSync } from 'node:child_process';
 import { existsSync, readdirSync, readFileSync, readlinkSync, rmdirSync, rmSync, statSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { exec } from './exec.js';
 
 /** On a real disk, because a tmpfs does not support an engine's overlay file systems and 2 TiB sparse files. */
 export const labRoot = '/var/tmp/openebs-lab';
+/** In the directory of each host: the file of its disk (lab-disk.ts), which is mounted at `lib`. */
+export const DISK_IMAGE = 'lib.img';
 export const cgroupPrefix = 'openebs-lab-';
 
 function attempt<T>(read: () => T): T | undefined {
@@ -104,12 +107,17 @@ async function isInDirectory(dir: string, loop: Loop): Promise<boolean> {
   return found.stdout !== '';
 }
 
-/** Lists the loop devices whose backing file is in a FUSE file system or in the directory of this host. */
+/** Lists the loop devices whose backing file is in a FUSE file system or in the directory of this host, except its disk. */
 export async function loopsOf(init: number, dir: string): Promise<Loop[]> {
   const devices = mountedDevices(processesOf(init), true);
   const own: Loop[] = [];
   for (const loop of await loops()) {
-    if (devices.has(loop.backingDevice) || (await isInDirectory(dir, loop))) own.push(loop);
+    if (basename(loop.file) === DISK_IMAGE) continue;
+    const isOwn =
+      devices.has(loop.backingDevice) ||
+      (await isInDirectory(join(dir, 'lib'), loop)) ||
+      (await isInDirectory(dir, loop));
+    if (isOwn) own.push(loop);
   }
   return own;
 }
@@ -196,12 +204,19 @@ function removeCgroupsOf(stamp: string): void {
   }
 }
 
+/** Removes the directory of a test run whose processes are dead. Synchronous, so that it also works at the exit. */
+export function removeRun(run: string): void {
+  for (const host of attempt(() => readdirSync(run)) ?? [])
+    spawnSync('umount', ['--lazy', join(run, host, 'lib')]);
+  rmSync(run, { recursive: true, force: true });
+}
+
 /** Removes what is left of test runs that died without cleaning up. Their processes died with them (see lab.ts). */
 export async function sweepDeadRuns(): Promise<void> {
   const dead = (attempt(() => readdirSync(labRoot)) ?? []).filter((stamp) => !runIsAlive(stamp));
   for (const stamp of dead) {
     removeCgroupsOf(stamp);
-    rmSync(join(labRoot, stamp), { recursive: true, force: true });
+    removeRun(join(labRoot, stamp));
   }
   if (dead.length > 0) await detachLoops(await orphanedLoops());
 }

@@ -15,13 +15,16 @@
  * The hosts of one run are connected to one bridge in a network namespace of its own: the machine's own network shows nothing
  * of the lab. `cut` takes the host's port of the bridge down.
  *
- * A reboot kills init, empties /run, and starts a new init on the same directories.
+ * A host is like one with systemd and Docker's defaults: `/` is shared before the engine starts, and /var/lib/docker is a plain
+ * directory. A reboot is a power failure: it cuts the network, drops what was not synced (lab-disk.ts), kills init, empties /run,
+ * and starts a new init on the same directories.
  */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { closeSync, mkdirSync, openSync, readFileSync, readdirSync, rmdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { counted } from './costs.js';
 import { type ExecOptions, exec, failure, type Result, waitFor } from './exec.js';
+import { LabDisk } from './lab-disk.js';
 import {
   cgroupPrefix,
   detachLoops,
@@ -31,6 +34,7 @@ import {
   pluginIds,
   processesOf,
   removeCgroups,
+  removeRun,
   runStamp,
   sweepDeadRuns,
 } from './lab-leftovers.js';
@@ -45,6 +49,8 @@ export interface LabOptions {
   readonly engineArgs?: readonly string[];
   /** Folder in the host's directory for the engine's data-root, as a file system of its own outside of /var/lib. */
   readonly dataRoot?: string;
+  /** As without systemd: the host's mounts are private, so later ones reach no container or plugin. */
+  readonly hasPrivateMounts?: boolean;
   /** Shell script that runs while the host boots, before its engine starts. */
   readonly bootScript?: string;
   /** Devices that this host does not have, as shell patterns for names in /dev: `fuse`, `loop*`. */
@@ -83,7 +89,7 @@ export interface LabHost {
   killPlugin(name?: string): Promise<number>;
   stopEngine(options?: { signal?: 'SIGTERM' | 'SIGKILL'; timeoutMs?: number }): Promise<void>;
   startEngine(): Promise<void>;
-  /** Kills every process of the host at once. The host stays off until `powerOn`. */
+  /** A power failure: writes that were not synced are lost. The host stays off until `powerOn`. */
   powerOff(): Promise<void>;
   powerOn(prepare?: () => Promise<void>): Promise<void>;
   /** `prepare` runs after /run was emptied and before anything starts. */
@@ -139,7 +145,7 @@ let count = 0;
 
 process.on('exit', () => {
   for (const host of hosts) host.kill();
-  if (hosts.size > 0) rmSync(runDir, { recursive: true, force: true });
+  if (hosts.size > 0) removeRun(runDir);
 });
 
 interface Switch {
@@ -196,6 +202,7 @@ async function startHost(options: LabOptions): Promise<LabHost> {
   count += 1;
   const host = new Host(options, lan, count);
   try {
+    await host.disk.create();
     if (options.images !== false || options.plugin === true) {
       await seedEngineData(host.dataRoot, {
         images: options.images !== false,
@@ -203,6 +210,7 @@ async function startHost(options: LabOptions): Promise<LabHost> {
         startBare: (name) => startLabHost({ name, images: false }),
       });
     }
+    await host.disk.sync();
     await host.boot();
     await host.startEngine();
     return host;
@@ -220,6 +228,7 @@ class Host implements LabHost {
   readonly address: string;
   readonly socket: string;
   readonly dataRoot: string;
+  readonly disk: LabDisk;
   private readonly options: LabOptions;
   private readonly lan: Switch;
   private readonly port: string;
@@ -235,6 +244,7 @@ class Host implements LabHost {
     this.dir = join(runDir, `${String(index)}-${this.name}`);
     this.run = join(this.dir, 'run');
     this.lib = join(this.dir, 'lib');
+    this.disk = new LabDisk(this.dir);
     this.socket = join(this.run, 'docker.sock');
     this.dataRoot =
       options.dataRoot === undefined ? join(this.lib, 'docker') : join(this.dir, options.dataRoot);
@@ -257,6 +267,7 @@ class Host implements LabHost {
       mount --bind ${this.dir}/etc /etc/docker
       ${this.deviceScript()}
       ${this.options.dataRoot === undefined ? '' : `mkdir -p ${this.dataRoot}; mount --bind ${this.dataRoot} ${this.dataRoot}`}
+      ${this.options.hasPrivateMounts === true ? '' : 'mount --make-rshared /'}
       ${this.options.bootScript ?? ''}
       ip link set lo up
       touch ${this.dir}/booted
@@ -417,12 +428,18 @@ class Host implements LabHost {
   }
 
   async powerOff(): Promise<void> {
+    if (!this.isUp()) return;
+    // First, so that no other host hears of the errors of the disk.
+    await this.cut();
+    await this.disk.losePower(this.dataRoot);
     await this.stop();
+    await this.disk.recover();
   }
 
   async powerOn(prepare?: () => Promise<void>): Promise<void> {
     for (const name of readdirSync(this.run)) rmSync(join(this.run, name), { recursive: true, force: true });
     await prepare?.();
+    await this.disk.sync();
     await this.boot();
     await this.startEngine();
   }
@@ -556,6 +573,7 @@ class Host implements LabHost {
     if (!hosts.has(this)) return;
     await this.stop();
     for (const name of [this.cgroup, ...pluginIds(this.dataRoot)]) removeCgroups(name);
+    await this.disk.unmount();
     if (process.env['LAB_KEEP'] === undefined) rmSync(this.dir, { recursive: true, force: true });
     hosts.delete(this);
     try {

@@ -220,12 +220,13 @@ export const volumeIndependentKeys =
  * starts.
  */
 async function mountsOf(host: LabHost): Promise<string[]> {
-  const mounted = parseMountInfo(await host.shellOk('cat /proc/self/mountinfo')).flatMap(
-    ({ mountpoint, type }) => {
-      const name = /\/propagated-mount\/(.*)$/.exec(mountpoint)?.[1];
-      return name === undefined ? [] : [`${name}: ${type}`];
-    },
-  );
+  const all = parseMountInfo(await host.shellOk('cat /proc/self/mountinfo'));
+  const mounted = all.flatMap(({ mountpoint, type, parent }) => {
+    const name = /\/propagated-mount\/(.*)$/.exec(mountpoint)?.[1];
+    // With a shared root, the kernel lists each mount a second time, below the plugin's directory.
+    const isVisible = all.some((one) => one.id === parent && one.mountpoint.includes('/propagated-mount'));
+    return name === undefined || !isVisible ? [] : [`${name}: ${type}`];
+  });
   // Reads the directories from outside the lab host, where no volume is mounted on them. So a dead device cannot block this
   // call.
   const directories = pluginIds(host.dataRoot).flatMap((id) => {

@@ -65,6 +65,16 @@ test('containers with "--restart always" run again after a restart of the engine
   expect(await host.ok('info', '--format', '{{.ID}}')).toBe(id);
 });
 
+test('a power failure drops what was not synced', async () => {
+  await host.shellOk('cd /var/lib; echo kept >synced; sync synced .; echo lost >cached');
+  await host.reboot();
+  expect(await host.shellOk('cd /var/lib; cat synced cached 2>/dev/null || true')).toBe('kept');
+});
+
+test('the root of a lab host is shared, and the directory of its engine is no mount', async () => {
+  expect(await host.shellOk('findmnt -no TARGET,PROPAGATION -T /var/lib/docker')).toBe('/var/lib shared');
+});
+
 test('a lab host that is closed leaves no process and no directory behind', async () => {
   const short = await startLabHost({ name: 'short', missingDevices: ['fuse', 'loop*'] });
   await short.ok('run', '-d', '--network', 'none', 'lab');
