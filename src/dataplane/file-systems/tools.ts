@@ -126,7 +126,16 @@ export function mkfsArguments(volume: VolumeOptions): string[] {
   const { fs, mkfsOptions } = volume;
   if (fs === 'ext4') return [...ext4Arguments(volume), ...withFeatures(mkfsOptions)];
   if (fs === 'xfs') return [...xfsArguments(volume), ...mkfsOptions];
-  return ['-q', '-K', ...mkfsOptions];
+  return [...btrfsArguments(volume), ...mkfsOptions];
+}
+
+/** With separate areas for data and metadata, btrfs keeps 81 MiB for itself: two thirds of the smallest volume. */
+const MIXED_BELOW_BYTES = GIB / 2;
+
+function btrfsArguments({ mkfsOptions, sizeBytes }: VolumeOptions): string[] {
+  // One area for both allows only one node size and one profile.
+  const choosesLayout = ['-n', '-m', '-d'].some((flag) => mkfsOptions.includes(flag));
+  return ['-q', '-K', ...(sizeBytes < MIXED_BELOW_BYTES && !choosesLayout ? ['-M'] : [])];
 }
 
 function ext4Arguments({ mkfsOptions, sizeBytes, provision }: VolumeOptions): string[] {

@@ -31,7 +31,9 @@ function make(fs: FileSystem, sizeBytes: number, options = '', more: Partial<Vol
   truncateSync(disk, sizeBytes);
   const mkfsOptions = parseMkfsOptions(fs, options);
   run(`mkfs.${fs}`, ...mkfsArguments({ ...defaultOptions, fs, sizeBytes, mkfsOptions, ...more }), disk);
-  const facts = fs === 'ext4' ? run('dumpe2fs', '-h', disk) : run('xfs_info', disk);
+  const tools = { ext4: 'dumpe2fs -h', xfs: 'xfs_info', btrfs: 'btrfs inspect-internal dump-super' };
+  const [program = '', ...args] = tools[fs].split(' ');
+  const facts = run(program, ...args, disk);
   return { facts, usedBytes: statSync(disk).blocks * 512 };
 }
 
@@ -78,4 +80,11 @@ it('ext4 in a thick volume initializes its inode tables at once: the kernel woul
     (provision) => make('ext4', 10 * GIB, '', { provision }).usedBytes,
   );
   expect(thick).toBeGreaterThan((thin ?? 0) + 150 * MIB);
+});
+
+it('a small btrfs stores data and metadata in one area, unless the user chooses a layout', () => {
+  expect(make('btrfs', 128 * MIB).facts).toContain('MIXED_GROUPS');
+  for (const options of ['-m dup', '-n16k'])
+    expect(make('btrfs', 128 * MIB, options).facts).not.toContain('MIXED_GROUPS');
+  expect(make('btrfs', GIB).facts).not.toContain('MIXED_GROUPS');
 });
