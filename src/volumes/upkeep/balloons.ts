@@ -23,6 +23,7 @@ import type { VolumeRecords } from '../records/volume-records.js';
 import {
   enoughFreeBytes,
   planAround,
+  planBalloons,
   unclaimedBytes,
   volumeSpace,
   type VolumeSpace,
@@ -81,6 +82,8 @@ const AT_ONCE = 4;
 /** What the file system of a volume may write when its balloon grows: a bitmap of 4 KiB for each 128 MiB, and some more. */
 const GROWTH_BYTES = 4 * 2 ** 20;
 const RESIZE_MS = 5000;
+/** ext4 needs one to five seconds for each TiB of a balloon. A mount waits this long for a first balloon of more than that size. */
+const HUGE = { bytes: 64 * 2 ** 30, waitMs: 15_000 };
 /** Pause before a volume whose balloon could not be resized is measured again. */
 const RETRY_MS = 1000;
 /** Pause after a change before all is measured once more: btrfs counts freed space as used until its next commit, after 30 s. */
@@ -102,6 +105,8 @@ export class Balloons {
   readonly #plans = new Map<string, Plan>();
   /** Volumes were mounted or unmounted since the last check. */
   #hasChanged = false;
+  /** IDs of the volumes that get a huge balloon now. No container uses them yet, so plans leave them out. */
+  readonly #preparing = new Set<string>();
   /** The pools that store volumes; null: find them again. */
   #usedPools: ReadonlySet<string> | null = null;
 
@@ -132,9 +137,30 @@ export class Balloons {
     if (records.readableTarget(volume.id)?.node !== node) return this.#remote.mounted(ctx, volume);
     const disk = await pools.disk(volume.pool);
     const [space] = await this.#measure([volume]);
+    if (space && disk.freeBytes < enoughFreeBytes(disk)) await this.#prepareHuge(ctx, volume, disk, space);
     if (disk.freeBytes < enoughFreeBytes(disk) || (space?.balloon ?? 0) > 0)
       await this.#keep(withDeadline(ctx, RESIZE_MS), volume.pool);
     this.#schedule(this.#pauseAfter(disk));
+  }
+
+  /** Takes the space that the disk could not even give to this volume alone. The balloons of other volumes do not wait for that. */
+  async #prepareHuge(ctx: Ctx, volume: VolumeRecord, disk: PoolDisk, space: Space): Promise<void> {
+    const { fileSystems, paths, pools } = this.#deps;
+    const file = await pools.dataFile(volume.pool, volume.id);
+    if (!file || disk.freeBytes < reserveOf(disk)) return;
+    const [size = 0] = planBalloons(disk, [volumeSpace(space, file, volume.sizeBytes)]);
+    if (size - space.balloon < HUGE.bytes) return;
+    const limited = withDeadline(ctx, HUGE.waitMs);
+    this.#preparing.add(volume.id);
+    try {
+      // A plan that was made before may still resize this balloon.
+      await this.#turns.run(disk.id, limited.signal, () => Promise.resolve());
+      await fileSystems.resizeBalloon(limited, paths.mountpoint(volume.id), size);
+    } catch (err) {
+      ctx.log.debug({ volume: volume.name, size, err }, 'the file .balloon of the volume grows later');
+    } finally {
+      this.#preparing.delete(volume.id);
+    }
   }
 
   /** Lets the next check give the space of the volume to others. */
@@ -259,7 +285,7 @@ export class Balloons {
       const found = other === pool ? disk : await pools.disk(other).catch(() => null);
       if (found?.id === disk.id) sharing.add(other);
     }
-    const here = own.filter(({ volume }) => sharing.has(volume.pool));
+    const here = own.filter(({ volume }) => sharing.has(volume.pool) && !this.#preparing.has(volume.id));
     const spaces = await this.#measure(here.map(({ volume }) => volume));
     const volumes = await Promise.all(
       here.map(({ volume, target }, index) => this.#mountedVolume(volume, target, spaces[index] ?? null)),

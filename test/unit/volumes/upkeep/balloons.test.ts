@@ -7,8 +7,11 @@ import { ctx } from '../../../fakes/volume-host.js';
 
 const GIB = 2 ** 30;
 
-/** A volume of 10 GiB with a file system. */
+/** A volume with a file system. */
 interface Volume {
+  sizeBytes: number;
+  /** How long its balloon needs for a change of more than 100 GiB. */
+  slowMs?: number;
   used: number;
   balloon: number;
   /** The node that has the volume mounted. */
@@ -53,15 +56,16 @@ afterEach(() => {
 });
 
 function put(id: string, node: string | null, used = 0): Volume {
-  const volume = { used, balloon: 0, node, isStuck: false, deleted: 0, lost: 0 };
+  const volume = { sizeBytes: 10 * GIB, used, balloon: 0, node, isStuck: false, deleted: 0, lost: 0 };
   volumes.set(id, volume);
   return volume;
 }
 
 const allocatedBy = ({ used, deleted, lost }: Volume) => used + deleted + lost;
-const freeIn = ({ used, balloon }: Volume) => 10 * GIB - used - balloon;
+const freeIn = ({ sizeBytes, used, balloon }: Volume) => sizeBytes - used - balloon;
 // The cast: balloons read only these fields.
-const recordOf = (id: string) => ({ id, name: id, pool: 'default', sizeBytes: 10 * GIB }) as VolumeRecord;
+const recordOf = (id: string) =>
+  ({ id, name: id, pool: 'default', sizeBytes: volumes.get(id)?.sizeBytes }) as VolumeRecord;
 const targetOf = (id: string) =>
   // The cast: as above.
   ({ volumeId: id, node: 'host', balloonBytes: requested.get(id) }) as TargetRecord;
@@ -108,15 +112,18 @@ function start(node: string): Balloons {
             return { free: freeIn(volume), balloon, used, files: null, device: '/dev/loop0' };
           }),
         ),
-      resizeBalloon(_ctx, id, bytes) {
+      async resizeBalloon({ signal }, id, bytes) {
         const volume = volumes.get(id);
-        if (!volume || volume.isStuck) return Promise.reject(new AppError('internal', 'read-only'));
+        if (!volume || volume.isStuck) throw new AppError('internal', 'read-only');
+        if (volume.slowMs !== undefined && bytes - volume.balloon > 100 * GIB) {
+          await new Promise((resolve) => setTimeout(resolve, volume.slowMs));
+          signal.throwIfAborted();
+        }
         order.push(`${bytes > volume.balloon ? 'take' : 'give'} ${id}`);
         const taken = Math.max(0, bytes - volume.balloon - (freeIn(volume) - volume.deleted));
         volume.deleted -= taken;
         volume.lost += taken;
         volume.balloon = bytes;
-        return Promise.resolve();
       },
     },
   });
@@ -320,4 +327,23 @@ it('volumes keep their space when the plugin stops, and get what is free again a
   start('host').start({ ...ctx, signal: stopping.signal });
   await vi.advanceTimersByTimeAsync(0);
   expect(promised()).toBe(30 * GIB);
+});
+
+it('while the mount of a huge volume waits for its balloon, other volumes get space that becomes free', async () => {
+  otherData = 18 * GIB;
+  const neighbour = put('neighbour', 'host');
+  const balloons = start('host');
+  balloons.start({ ...ctx, signal: stopping.signal });
+  await vi.advanceTimersByTimeAsync(1000);
+  expect(freeIn(neighbour)).toBeLessThan(GIB);
+
+  const huge = Object.assign(put('huge', 'host'), { sizeBytes: 2048 * GIB, slowMs: 4000 });
+  const mounted = balloons.mounted(ctx, recordOf('huge'));
+  await vi.advanceTimersByTimeAsync(100);
+  otherData = 13 * GIB;
+  await vi.advanceTimersByTimeAsync(1000);
+  expect(freeIn(neighbour)).toBeGreaterThan(2 * GIB);
+  await vi.advanceTimersByTimeAsync(4000);
+  await mounted;
+  expect(freeIn(huge) + freeIn(neighbour)).toBeLessThan(6 * GIB);
 });
