@@ -17,6 +17,7 @@ import type { Ctx } from './context.js';
 import { makeDirectories } from './dataplane/directories.js';
 import { createHostPaths, type HostPaths } from './dataplane/host-paths.js';
 import { createMountCheck, pruneMounts } from './dataplane/mounts/host-mounts.js';
+import { HostView } from './dataplane/mounts/host-view.js';
 import { createRoleContainers } from './dataplane/roles/role-container.js';
 import { usedBytes } from './dataplane/storage/backing-file.js';
 import { createEngine, disablePlugin } from './docker/engine.js';
@@ -75,8 +76,11 @@ export function startApp(config: Config, service: StartingService, environment: 
   const ctx: Ctx = { log: environment.log, signal: stopping.signal, requestId: 'start' };
   let running: { maintenance: Maintenance; admin: AdminServer } | null = null;
   void returnMemory(ctx);
+  const { hostRoot, mountRoot, restart } = environment;
+  const paths: HostPaths = createHostPaths(hostRoot, mountRoot, (directory) => hostView.update(directory));
+  const hostView: HostView = new HostView(ctx, { paths, restart });
   void retryUntilDone(ctx, 'start', async () => {
-    running = await start(ctx, config, environment, service);
+    running = await start(ctx, config, { ...environment, paths, hostView }, service);
   }).catch(() => undefined);
   return {
     async close() {
@@ -87,7 +91,13 @@ export function startApp(config: Config, service: StartingService, environment: 
   };
 }
 
-async function start(ctx: Ctx, config: Config, environment: AppEnvironment, service: StartingService) {
+/** What stays the same for all attempts to start. */
+interface StartEnvironment extends AppEnvironment {
+  readonly paths: HostPaths;
+  readonly hostView: HostView;
+}
+
+async function start(ctx: Ctx, config: Config, environment: StartEnvironment, service: StartingService) {
   const parts = await connect(ctx, config, environment, service);
   const { engine, paths, shared } = parts;
   try {
@@ -115,9 +125,10 @@ const explain = (service: StartingService, what: string) => (reason: unknown) =>
   throw reason;
 };
 
-async function connect(ctx: Ctx, config: Config, environment: AppEnvironment, service: StartingService) {
-  const paths = createHostPaths(environment.hostRoot, environment.mountRoot);
+async function connect(ctx: Ctx, config: Config, environment: StartEnvironment, service: StartingService) {
+  const { paths, hostView } = environment;
   await makeDirectories(ctx, paths).catch(explain(service, 'its directories, which it cannot create'));
+  await hostView.start().catch(explain(service, 'its state directory'));
   const packed = await readPackedImage(environment.appDirectory);
   const engine = createEngine(paths.view(config.dockerSocket), packed);
   service.waitsFor(`the Docker engine at ${config.dockerSocket} to answer`);

@@ -16,8 +16,8 @@ for name in trim space reconnect login writer; do
     chroot "$tree" gcc -O2 -Wall -Wextra -Werror -shared -fPIC -o "/tmp/libopenebs-$name.so" "/tmp/$name.c"
     mv "$tree/tmp/libopenebs-$name.so" "$output/"
 done
-cp "$sources/mounter.c" "$sources/watcher.c" "$tree/tmp/"
+cp "$sources/mounter.c" "$sources/watcher.c" "$sources/host-mount.c" "$tree/tmp/"
 # Static, because tests run it on hosts with another libc.
-chroot "$tree" gcc -O2 -Wall -Wextra -Werror -static -s -o /tmp/openebs-mounter /tmp/mounter.c /tmp/watcher.c
+chroot "$tree" gcc -O2 -Wall -Wextra -Werror -static -s -o /tmp/openebs-mounter /tmp/mounter.c /tmp/watcher.c /tmp/host-mount.c
 mv "$tree/tmp/openebs-mounter" "$output/"
 rm -rf "$tree"

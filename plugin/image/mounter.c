@@ -2,6 +2,7 @@
  * Attaches, mounts and unmounts volumes for the plugin. Usage: openebs-mounter SOCKET
  *                                                              openebs-mounter hold [DEVICE TYPE OPTIONS [BYTES]]
  *                                                              openebs-mounter write|sync
+ *                                                              openebs-mounter copy ... (see host-mount.c)
  *
  * Node needs about 15 ms to start a program, because the kernel first copies the page tables of the large process. This program
  * is small. It serves each connection in its own process, so a disk that does not answer does not delay other requests. It ends
@@ -67,6 +68,7 @@ enum { HEAD_BYTES = 128 * 1024, ANSWERED_BYTES = 4096 };
 enum { LEAST_STEP_BYTES = 1024 * 1024, GUARD_BYTES = 4096 };
 
 int watch(int connection);
+int copy_host_mount(const char *namespace, const char *source, const char *destination, char **former);
 
 /* Mount options that are flags for the kernel. All others are passed to the file system. */
 static const struct {
@@ -563,8 +565,10 @@ int main(int count, char **arguments)
     /* The list of arguments ends with NULL. */
     if ((count == 5 || count == 6) && strcmp(arguments[1], "hold") == 0)
         return hold(arguments[2], arguments[3], arguments[4], arguments[5]);
+    if (count >= 5 && strcmp(arguments[1], "copy") == 0)
+        return copy_host_mount(arguments[2], arguments[3], arguments[4], arguments + 5);
     if (count != 2) {
-        fprintf(stderr, "usage: openebs-mounter SOCKET | hold [DEVICE TYPE OPTIONS [BYTES]] | write | sync\n");
+        fprintf(stderr, "usage: openebs-mounter SOCKET | hold [DEVICE TYPE OPTIONS [BYTES]] | write | sync | copy ...\n");
         return 2;
     }
     const int listener = start_listening(arguments[1]);

@@ -4,15 +4,26 @@ import path from 'node:path';
 export type HostPaths = Readonly<ReturnType<typeof createHostPaths>>;
 
 /**
+ * Resolves when the plugin sees the same disks as the host, at and below this directory of the host (mounts/host-view.ts).
+ * @throws `unavailable` if it cannot
+ */
+export type AwaitMounts = (directory: string) => Promise<void>;
+
+/**
  * Paths on the host. The Docker engine gets them as they are. The plugin opens the same files below `hostRoot`: `/host` in the
  * managed plugin, where config.json mounts the host's directories.
  */
-export function createHostPaths(hostRoot: string, mountRoot: string) {
+export function createHostPaths(
+  hostRoot: string,
+  mountRoot: string,
+  awaitMounts: AwaitMounts = () => Promise.resolve(),
+) {
   const state = '/var/lib/openebs';
   const pool = (name: string) => path.join(state, 'pools', name);
   return {
     /** Converts a path on the host to the path in the plugin. */
     view: (hostPath: string) => path.join(hostRoot, hostPath),
+    awaitMounts,
     state,
     /** Files that do not survive a reboot. */
     run: '/run/openebs',
@@ -58,19 +69,20 @@ export const BACKING_FILE = 'disk.img';
  * Returns an error text if this path contains a symbolic link that the plugin must not follow, otherwise null.
  *
  * The managed plugin sees the host's files below `/host`. So for the plugin, an absolute link points to nothing, or to its own
- * files, which an upgrade removes. Links that stay below `/host` are fine.
+ * files, which an upgrade removes. Links that stay below `/host` are fine. Those in the state directory must also stay in it, because the plugin
+ * follows the host's mounts only there.
  */
 export async function findLinkProblem(
-  paths: Pick<HostPaths, 'view'>,
+  paths: Pick<HostPaths, 'view' | 'state'>,
   directory: string,
 ): Promise<string | null> {
-  const root = await realpath(paths.view('/'));
   const parts = directory.split('/').slice(1);
   for (let count = 1; count <= parts.length; count += 1) {
     const upTo = `/${parts.slice(0, count).join('/')}`;
     const found = await lstat(paths.view(upTo)).catch(() => null);
     if (!found?.isSymbolicLink()) continue;
     const target = await realpath(paths.view(upTo)).catch(() => null);
+    const root = await realpath(paths.view(upTo.startsWith(`${paths.state}/`) ? paths.state : '/'));
     if (target === null || path.relative(root, target).startsWith('..')) return explain(upTo);
   }
   return null;

@@ -118,12 +118,14 @@ function createHostLook(paths: HostPaths): () => Promise<HostChanges> {
   const state = paths.view(paths.state);
   let last = { mounts: '', pools: '', others: '' };
   return async () => {
+    // The checks of the volumes report a pool that the plugin cannot follow.
+    const stale = await paths.awaitMounts(paths.state).catch((reason: unknown) => String(reason));
     const before = last;
     const [mounts, disks] = await Promise.all([
       readFile('/proc/self/mountinfo', 'utf8'),
       describeDisks(paths),
     ]);
-    last = { mounts, ...disks };
+    last = { mounts, pools: `${disks.pools}${stale ?? ''}`, others: disks.others };
     const changed = mounts === before.mounts ? [] : changedMountpoints(before.mounts, mounts);
     return {
       hasPoolChanged: last.pools !== before.pools || changed.some((one) => isRelated(one, state)),

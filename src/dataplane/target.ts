@@ -351,6 +351,7 @@ export interface TargetObservation extends RoleObservation {
 function observedTargets({ mounter, roles, paths, image, drainSeconds, bootId }: TargetOptions) {
   return {
     async observe(ctx: Ctx, pool: string, volumeId: string): Promise<TargetObservation> {
+      await paths.awaitMounts(paths.backingDirectory(pool, volumeId));
       const [role, backingBytes, file, served, sleepNote] = await Promise.all([
         roles.observe(ctx, targetName(volumeId)),
         readBackingSize(paths, pool, volumeId),

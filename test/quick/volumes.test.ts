@@ -26,12 +26,13 @@ let host: LabHost;
 let before: Traces;
 
 beforeAll(async () => {
-  const small = '/var/lib/openebs/pools/small';
-  const bootScript = `mkdir -p ${small} && mount -t tmpfs -o size=800M pool ${small}`;
-  host = await startProductHost({ name: 'volumes', bootScript });
+  host = await startProductHost({ name: 'volumes' });
   // The first volume creates what all volumes share (image, etcd). Later volumes must leave nothing more behind.
   await createVolume(host, 'first');
   await host.ok('volume', 'rm', 'first');
+  // While the plugin runs, as docs/volumes.md describes it.
+  const small = '/var/lib/openebs/pools/small';
+  await host.shellOk(`mkdir ${small} && mount -t tmpfs -o size=800M pool ${small}`);
   before = await tracesOf(host);
 });
 

@@ -1,5 +1,5 @@
 /** The plugin's mounts as the host sees them: their paths, and whether the Docker engine sees them at all. */
-import { mkdir, rm, writeFile } from 'node:fs/promises';
+import { mkdir, realpath, rm, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 import type { Ctx } from '../../context.js';
 import type { Engine } from '../../docker/engine.js';
@@ -10,6 +10,7 @@ import { mustRun, runCommand } from '../command.js';
 import type { FileSystems } from '../file-systems/file-systems.js';
 import type { HostPaths } from '../host-paths.js';
 import { type MountEntry, readMounts } from './mount-info.js';
+import { contains } from './mount-tree.js';
 
 /** Capture groups: the path below the engine's data root, and the plugin's ID. */
 export const PROPAGATED_MOUNT = /\/(plugins\/([0-9a-f]{64})\/propagated-mount)$/;
@@ -119,7 +120,7 @@ export async function pruneMounts(ctx: Ctx, below: string, keep: string): Promis
       { below, stderr: slave.stderr },
       'cannot separate the mounts of the plugin from the host: devices of unmounted volumes may stay in use, and other hosts then cannot mount these volumes',
     );
-  for (const { mountpoint } of prunable(await readMounts(), below, keep)) {
+  for (const { mountpoint } of prunable(await readMounts(), below, await realpath(keep))) {
     const result = await runCommand(ctx, 'umount', ['--lazy', '--no-canonicalize', mountpoint]);
     if (result.code !== 0)
       ctx.log.debug({ mountpoint, stderr: result.stderr }, 'cannot unmount a copy of another mount');
@@ -136,7 +137,7 @@ export function prunable(entries: readonly MountEntry[], below: string, keep: st
     (children.get(entry.id) ?? []).some((child) => isShared(entry) || carriesShared(child));
   return entries
     .filter(({ mountpoint }) => mountpoint.startsWith(`${below}/`))
-    .filter(({ mountpoint }) => mountpoint !== keep && !mountpoint.startsWith(`${keep}/`))
+    .filter(({ mountpoint }) => !contains(keep, mountpoint) && !contains(mountpoint, keep))
     .filter((entry) => !isShared(byId.get(entry.parent)) && !carriesShared(entry))
     .toSorted((one, other) => other.mountpoint.length - one.mountpoint.length);
 }

@@ -4,9 +4,13 @@ import { readFile } from 'node:fs/promises';
 export interface MountEntry {
   readonly id: string;
   readonly parent: string;
+  /** `major:minor` of the file system. */
+  readonly device: string;
   /** The directory within the file system that is mounted; `/` for the whole file system. */
   readonly root: string;
   readonly mountpoint: string;
+  /** Of this mount. `superOptions` has those of the file system. */
+  readonly isReadOnly: boolean;
   /** Optional fields: `shared:N`, `master:N`. */
   readonly propagation: readonly string[];
   readonly type: string;
@@ -29,15 +33,18 @@ export function parseMountInfo(text: string): MountEntry[] {
 function parseLine(line: string): MountEntry {
   const fields = line.split(' ');
   const separator = fields.indexOf('-', 6);
+  const field = (index: number) => fields[index] ?? '';
   return {
-    id: fields[0] ?? '',
-    parent: fields[1] ?? '',
-    root: unescape(fields[3] ?? ''),
-    mountpoint: unescape(fields[4] ?? ''),
+    id: field(0),
+    parent: field(1),
+    device: field(2),
+    root: unescape(field(3)),
+    mountpoint: unescape(field(4)),
+    isReadOnly: field(5).split(',').includes('ro'),
     propagation: fields.slice(6, separator),
-    type: fields[separator + 1] ?? '',
-    source: unescape(fields[separator + 2] ?? ''),
-    superOptions: (fields[separator + 3] ?? '').split(','),
+    type: field(separator + 1),
+    source: unescape(field(separator + 2)),
+    superOptions: field(separator + 3).split(','),
   };
 }
 

@@ -50,7 +50,10 @@ export async function readPools(paths: HostPaths): Promise<Record<string, PoolSp
     names
       .filter((entry) => entry.isDirectory())
       .map(async ({ name }): Promise<[string, PoolSpace] | null> => {
-        const space = await onPool(name, () => statfs(paths.view(paths.pool(name)))).catch(() => null);
+        const space = await paths
+          .awaitMounts(paths.pool(name))
+          .then(() => onPool(name, () => statfs(paths.view(paths.pool(name)))))
+          .catch(() => null);
         if (!space) return null;
         const { blocks, bavail, bsize, files, ffree } = space;
         const counted = files > 0 && { freeFiles: ffree };
@@ -116,6 +119,7 @@ export async function checkPool(paths: HostPaths, pool: string): Promise<void> {
 /** @throws `unavailable` if the pool is missing or unusable */
 export async function requirePool(paths: HostPaths, pool: string): Promise<PoolSpace> {
   const directory = paths.pool(pool);
+  await paths.awaitMounts(directory);
   const linkProblem = await onPool(pool, () => findLinkProblem(paths, directory));
   if (linkProblem !== null) throw new AppError('unavailable', `pool ${pool} cannot be used: ${linkProblem}`);
   const space = await onPool(pool, () => statfs(paths.view(directory))).catch((reason: unknown) => {
@@ -158,8 +162,8 @@ export async function checkPoolHasVolumes(paths: HostPaths, pool: string): Promi
   if (names.some((name) => VOLUME_ID.test(name))) return;
   throw new AppError(
     'unavailable',
-    `pool ${pool} is empty, although volumes are recorded in it: mount its disk at ${directory}. If the disk is ` +
-      'already mounted, disable and enable the plugin. If the data is lost, remove each of these volumes: ' +
+    `pool ${pool} is empty, although volumes are recorded in it: mount its disk at ${directory}. If another disk is ` +
+      'mounted there, it may hide the data: unmount it, and copy the data to it first. If the data is lost, remove each of these volumes: ' +
       `${FORGET} NAME`,
   );
 }
@@ -170,10 +174,7 @@ export function poolError(reason: unknown, pool: string): AppError {
     return new AppError('no_space', `pool ${pool} is full: free some space on its disk`, { cause: reason });
   }
   if (code === 'EROFS') {
-    // The plugin's own copy of the mount stays read-only after a remount on the host, until the plugin restarts.
-    const text =
-      `pool ${pool} is on a file system that is mounted read-only: remount it read-write. If it is already mounted read-write, ` +
-      'disable and enable the plugin';
+    const text = `pool ${pool} is on a file system that is mounted read-only: remount it read-write`;
     return new AppError('unavailable', text, { cause: reason });
   }
   return AppError.from(reason, 'unavailable', `pool ${pool} cannot be used`);

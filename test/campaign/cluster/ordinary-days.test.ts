@@ -106,12 +106,9 @@ test('volumes keep working after "chown -R" and "chmod -R" of the directories of
 
 /** Creates the pool `disk` on `stores`, on a disk whose file is /var/lib/NAME. `/var/lib/held` shows it even after an unmount. */
 async function createPool(name: string): Promise<void> {
-  // As with systemd, the plugin sees mounts that change later.
-  await disablePlugin(stores);
-  await stores.shellOk(`mount --make-rshared / && truncate -s 500M /var/lib/${name} && mkfs.ext4 -q /var/lib/${name}
+  await stores.shellOk(`truncate -s 500M /var/lib/${name} && mkfs.ext4 -q /var/lib/${name}
     mkdir -p /var/lib/openebs/pools/${name} /var/lib/held && mount -o loop /var/lib/${name} /var/lib/openebs/pools/${name}
     mount --bind /var/lib/openebs/pools/${name} /var/lib/held`);
-  await stores.ok('plugin', 'enable', 'openebs');
 }
 
 test('while a disk hangs and after it was exchanged for a copy, containers get their data or an error', async () => {

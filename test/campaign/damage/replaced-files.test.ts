@@ -250,11 +250,8 @@ test('a container on another host keeps its data if somebody deletes the directo
 
 test('if the disk of a pool is exchanged for a copy, containers use either only the new disk or none', async () => {
   const pool = '/var/lib/openebs/pools/fast';
-  // As with systemd, the plugin sees mounts that change later.
-  await disablePlugin(stores);
-  await stores.shellOk(`mount --make-rshared / && truncate -s 500M /var/lib/old && mkfs.ext4 -q /var/lib/old
+  await stores.shellOk(`truncate -s 500M /var/lib/old && mkfs.ext4 -q /var/lib/old
     mkdir ${pool} && mount -o loop /var/lib/old ${pool}`);
-  await stores.ok('plugin', 'enable', 'openebs');
   for (const name of ['near', 'far']) await createVolume(stores, name, { size: '100M', pool: 'fast' });
   await startIdle(stores, 'user', 'near');
   await runOn(uses, 'far', 'echo one > /data/one');
@@ -281,7 +278,7 @@ test('after somebody restored an earlier state of the host with the data, contai
   await startIdle(uses, 'one', 'same');
   await startIdle(uses, 'two', 'later');
   for (const name of ['one', 'two']) await inside(uses, name, 'echo early > /data/early; sync /data/early');
-  await stores.shellOk('cp -a /var/lib/openebs /var/lib/earlier');
+  await stores.shellOk('cp -a /var/lib/openebs /var/lib/earlier; sync -f /var/lib');
   // `two` gets an account that the earlier state does not know.
   await uses.ok('restart', '-t', '0', 'two');
   for (const name of ['one', 'two']) await inside(uses, name, 'echo late > /data/late; sync /data/late');

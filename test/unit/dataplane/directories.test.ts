@@ -84,6 +84,15 @@ describe("the plugin's directories", () => {
     expect(await readdir(path.join(top, 'host/var/lib/disk'))).toContain('pools');
   });
 
+  it('do not include a pool that is a link to a directory whose mounts the plugin does not follow', async () => {
+    await make();
+    await mkdir(path.join(top, 'host/var/lib/disk'));
+    await rm(paths.view(paths.pool('default')), { recursive: true });
+    await symlink('../../disk', paths.view(paths.pool('default')));
+    await make();
+    expect(logged.join()).toContain('pools/default is a symbolic link');
+  });
+
   it('are rejected if there is a file in their place, and the error names it', async () => {
     await writeFile(paths.view(paths.state), '');
     await expect(make()).rejects.toThrow(/cannot use \/var\/lib\/openebs/);

@@ -1,0 +1,242 @@
+/**
+ * Lets the plugin see the same disks in its state directory as the host does.
+ *
+ * The plugin gets a copy of the host's mounts below /var/lib when it starts. On most hosts no later mount reaches that copy,
+ * despite `rslave` in config.json: runc first makes the mount with the plugin's root file system private, and that is the mount
+ * of /var/lib unless Docker's directory has its own. The plugin would then write to a directory that a new disk hides.
+ *
+ * So the plugin makes its own copy of the state directory, which the kernel keeps up to date if the host shares its mounts, as
+ * systemd does. It does not rely on that: before it uses a pool, it compares its mounts with the host's, and repeats what is missing.
+ */
+import { readdir, readFile, readlink, realpath } from 'node:fs/promises';
+import path from 'node:path';
+import type { Ctx } from '../../context.js';
+import { AppError } from '../../errors.js';
+import { unlessMissing } from '../../lib/files.js';
+import { mustSucceed, runCommand } from '../command.js';
+import type { HostPaths } from '../host-paths.js';
+import { type MountEntry, parseMountInfo, readMounts } from './mount-info.js';
+import {
+  compareTrees,
+  contains,
+  type MountDifference,
+  mountpointsIn,
+  type MountTree,
+  placeIn,
+  placesOf,
+} from './mount-tree.js';
+
+export interface HostViewDeps {
+  readonly paths: Pick<HostPaths, 'view' | 'state'>;
+  /** Ends this process; the engine then starts a new one. */
+  readonly restart: (reason: string) => void;
+}
+
+/** Where the state directory is, without symbolic links. */
+interface Directories {
+  /** The directory in the host's /proc of the process that runs the plugin. It has the mounts from which containers get theirs. */
+  readonly parent: string;
+  readonly onHost: string;
+  readonly inPlugin: string;
+}
+
+/** Each change takes one or two steps. A limit, in case a step does not have its effect. */
+const MOST_STEPS = 100;
+const STEP_MS = 5000;
+/** After a step has failed, for example because the kernel is too old. */
+const RETRY_MS = 30_000;
+
+export class HostView {
+  readonly #life: Ctx;
+  readonly #deps: HostViewDeps;
+  #directories: Directories | null = null;
+  /** The directory that this process has read its state from, as in `placeIn`. */
+  #statePlace: string | undefined;
+  #hasStateMoved = false;
+  /** The host's mounts at the last comparison. */
+  #compared = '';
+  /** What the plugin could not repeat, why, and when, by the monotonic clock. */
+  #stale = { differences: [] as readonly MountDifference[], reason: '', atMs: 0 };
+  #running: Promise<void> = Promise.resolve();
+  #queued: Promise<void> | null = null;
+
+  /** @param life lives as long as the process */
+  constructor(life: Ctx, deps: HostViewDeps) {
+    this.#life = life;
+    this.#deps = deps;
+  }
+
+  /**
+   * Call it before the plugin opens files of its state directory. Idempotent. Does nothing outside of a managed plugin.
+   * @throws `unavailable` if containers of the plugin use a state directory that a disk hides
+   */
+  async start(): Promise<void> {
+    const directories = this.#directories ?? (await findDirectories(this.#deps.paths));
+    if (directories === null) return;
+    if (this.#directories === null) {
+      this.#statePlace = placesOf(await readHostMounts(directories), directories.onHost).at(-1);
+      const former = mountpointsIn({ directory: directories.inPlugin, mounts: await readMounts() });
+      await this.#copy(directories, '', former).catch((err: unknown) => {
+        this.#life.log.warn({ err }, 'after you mount or unmount the disk of a pool, restart the plugin');
+      });
+      this.#directories = directories;
+    }
+    await this.update(this.#deps.paths.state, { isRecursive: false });
+    await rejectHiddenState(this.#deps.paths, directories);
+  }
+
+  /**
+   * Repeats the mounts and unmounts that the host has made in the state directory. Waits for no disk.
+   * @param directory a path on the host
+   * @throws `unavailable` if the plugin still sees another disk than the host at this directory, or below it
+   */
+  async update(directory: string, { isRecursive = true } = {}): Promise<void> {
+    await this.#compareSoon();
+    const { state } = this.#deps.paths;
+    if (this.#hasStateMoved) {
+      throw new AppError(
+        'unavailable',
+        `the disk of ${state} has changed, so the plugin restarts: try again`,
+      );
+    }
+    const stale = this.#stale.differences
+      .map(({ at }) => path.join(state, at))
+      .find((at) => contains(at, directory) || (isRecursive && contains(directory, at)));
+    if (stale === undefined) return;
+    throw new AppError(
+      'unavailable',
+      `a disk was mounted or unmounted at ${stale}, and the running plugin cannot follow that on this host (${this.#stale.reason}). ` +
+        'Run: docker plugin disable -f openebs && docker plugin enable openebs',
+    );
+  }
+
+  /** A comparison that runs already may have missed the last mount, so callers share the next one. */
+  #compareSoon(): Promise<void> {
+    this.#queued ??= this.#running.then(() => {
+      this.#queued = null;
+      const comparison = this.#compare();
+      this.#running = comparison.catch(() => undefined);
+      return comparison;
+    });
+    return this.#queued;
+  }
+
+  async #compare(): Promise<void> {
+    const directories = this.#directories;
+    if (directories === null || this.#hasStateMoved) return;
+    const isRetryDue = this.#stale.differences.length > 0 && performance.now() - this.#stale.atMs > RETRY_MS;
+    const host = await readHostTree(directories);
+    if (JSON.stringify(host) !== this.#compared || isRetryDue) await this.#catchUp(directories, host);
+  }
+
+  /** Repeats one difference at a time, because a step can remove others too. */
+  async #catchUp(directories: Directories, seen: MountTree): Promise<void> {
+    let host = seen;
+    let differences: MountDifference[] = [];
+    let reason = 'the mounts keep changing';
+    for (let step = 0; step < MOST_STEPS; step++) {
+      if (this.#restartIfStateMoved(host)) return;
+      const before = JSON.stringify(host);
+      differences = compareTrees(host, { directory: directories.inPlugin, mounts: await readMounts() });
+      host = await readHostTree(directories);
+      // Otherwise a mount that the kernel has just passed on would look like one that the host does not have.
+      if (JSON.stringify(host) !== before) continue;
+      const [first] = differences;
+      if (first === undefined) break;
+      try {
+        await this.#repeat(directories, first);
+      } catch (failure) {
+        reason = AppError.from(failure).message;
+        break;
+      }
+    }
+    this.#compared = JSON.stringify(host);
+    this.#stale = { differences, reason, atMs: performance.now() };
+  }
+
+  /** The plugin has read its identity and records from the former directory, and may have files open there. */
+  #restartIfStateMoved({ directory, mounts }: MountTree): boolean {
+    this.#hasStateMoved = placesOf(mounts, directory).at(-1) !== this.#statePlace;
+    if (this.#hasStateMoved) this.#deps.restart(`a disk was mounted or unmounted at ${directory}`);
+    return this.#hasStateMoved;
+  }
+
+  async #repeat(directories: Directories, { at, isSurplus }: MountDifference): Promise<void> {
+    // The state directory is always a copy. Without it, the plugin could see another disk.
+    if (!isSurplus || at === '') return this.#copy(directories, at, isSurplus ? [at] : []);
+    await this.#change('umount', ['--lazy', '--no-canonicalize', path.join(directories.inPlugin, at)]);
+  }
+
+  /** `at`, `former`: relative to the state directory. See plugin/image/host-mount.c. */
+  #copy({ parent, onHost, inPlugin }: Directories, at: string, former: readonly string[]): Promise<void> {
+    const replaced = former.toReversed().map((one) => path.join(inPlugin, one));
+    const places = [path.join(onHost, at), path.join(inPlugin, at), ...replaced];
+    return this.#change('openebs-mounter', ['copy', path.join(parent, 'ns/mnt'), ...places]);
+  }
+
+  async #change(program: string, args: readonly string[]): Promise<void> {
+    const run = async (name: string, list: readonly string[]) => {
+      mustSucceed(name, await runCommand(this.#life, name, list, { timeoutMs: STEP_MS }));
+    };
+    // Since version 28, Docker shares the plugin's mounts with the host, which would get each change too.
+    await run('mount', ['--make-rslave', this.#deps.paths.view('/var/lib')]);
+    await run(program, args);
+  }
+}
+
+/** Returns null if the host's /proc is not mounted. */
+async function findDirectories(paths: HostViewDeps['paths']): Promise<Directories | null> {
+  const status = await unlessMissing(readFile(paths.view('/proc/self/status'), 'utf8'));
+  if (status === null) return null;
+  const parent = paths.view(`/proc/${/^PPid:\s*(\d+)/m.exec(status)?.[1] ?? '1'}`);
+  return {
+    parent,
+    onHost: await resolveLinks(path.join(parent, 'root'), paths.state),
+    inPlugin: await realpath(paths.view(paths.state)),
+  };
+}
+
+/** Like realpath(3), in another root directory. The links have no loop, because the plugin has opened the directory. */
+async function resolveLinks(root: string, directory: string): Promise<string> {
+  if (directory === '/') return directory;
+  const parent = await resolveLinks(root, path.dirname(directory));
+  const here = path.join(parent, path.basename(directory));
+  const target = await readlink(path.join(root, here)).catch(() => null);
+  return target === null ? here : resolveLinks(root, path.resolve(parent, target));
+}
+
+/** If the parent has been killed, the plugin runs on, and init is its parent. */
+async function readHostMounts({ parent }: Directories): Promise<MountEntry[]> {
+  const read = (process: string) => readFile(path.join(process, 'mountinfo'), 'utf8');
+  return parseMountInfo(await read(parent).catch(() => read(path.join(path.dirname(parent), '1'))));
+}
+
+/** Leaves out the mounts of containers and volumes, which change often. */
+async function readHostTree(directories: Directories): Promise<MountTree> {
+  const directory = directories.onHost;
+  const isRelated = ({ mountpoint }: MountEntry) =>
+    contains(directory, mountpoint) || contains(mountpoint, directory);
+  return { directory, mounts: (await readHostMounts(directories)).filter(isRelated) };
+}
+
+/** The name of the program in each container of the plugin. */
+const ROLE_PROCESS = 'openebs-role\n';
+
+/** etcd and the targets keep the directories with which they started. A plugin on the new disk would work with outdated copies. */
+async function rejectHiddenState(paths: HostViewDeps['paths'], directories: Directories): Promise<void> {
+  const places = placesOf(await readHostMounts(directories), directories.onHost);
+  const hidden = places.filter((place) => place !== places.at(-1));
+  // Usually no mount hides anything but an empty directory, but only the processes can tell.
+  if (hidden.length === 0) return;
+  for (const name of await readdir(paths.view('/proc'))) {
+    const read = (file: string) => readFile(paths.view(`/proc/${name}/${file}`), 'utf8').catch(() => '');
+    if (!/^\d+$/.test(name) || (await read('comm')) !== ROLE_PROCESS) continue;
+    const spec = parseMountInfo(await read('mountinfo')).find(({ mountpoint }) => mountpoint === '/spec');
+    if (!spec || !hidden.some((place) => contains(place, placeIn(spec, '/spec')))) continue;
+    throw new AppError(
+      'unavailable',
+      `a disk was mounted over ${paths.state}, but etcd and the volumes in use still write to the directory below it. Unmount the ` +
+        'disk again. To move the directory to that disk: stop Docker, copy the directory once more, mount the disk, and start Docker',
+    );
+  }
+}

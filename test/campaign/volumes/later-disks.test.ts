@@ -1,0 +1,157 @@
+/** Disks that somebody mounts or unmounts while the plugin runs: nothing may be written below a mount. */
+import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest';
+import { waitFor } from '../../support/exec.js';
+import type { LabHost } from '../../support/lab.js';
+import {
+  cleanUp,
+  createVolume,
+  disablePlugin,
+  inside,
+  runOn,
+  startIdle,
+  startProductHost,
+  statusOf,
+  tryOn,
+} from '../../support/product.js';
+
+const STATE = '/var/lib/openebs';
+const POOLS = `${STATE}/pools`;
+
+describe.each([
+  { mounts: 'shared, as with systemd', hasPrivateMounts: false },
+  { mounts: 'private', hasPrivateMounts: true },
+])('on a host whose mounts are $mounts', ({ hasPrivateMounts }) => {
+  let host: LabHost;
+  let disks = 0;
+
+  beforeAll(async () => {
+    host = await startProductHost({ name: 'later', hasPrivateMounts }, { VSM_IDLE: '1s' });
+  });
+  afterEach(() => cleanUp(host));
+  afterAll(() => host.close());
+
+  /** Returns the file of a new disk. `original`: a directory that the disk gets a copy of. */
+  async function newDisk(original?: string): Promise<string> {
+    const disk = `/var/lib/disk${String(++disks)}`;
+    await host.shellOk(`truncate -s 2G ${disk}; mkfs.ext4 -q ${disk}`);
+    if (original !== undefined)
+      await host.shellOk(`mount ${disk} /mnt; cp -a ${original}/. /mnt/; umount /mnt`);
+    return disk;
+  }
+
+  /** Names, sizes and times of the files in the directory on the system disk, whatever is mounted there. */
+  const filesBelow = (directory: string) =>
+    host.shellOk(`unshare -m sh -ec 'mount --bind /var/lib /mnt
+      find ${directory.replace('/var/lib', '/mnt')} -type f -printf "%P %b %T@\\n" | sort'`);
+
+  async function createAsleep(name: string, pool: string): Promise<void> {
+    await createVolume(host, name, { size: '100M', pool });
+    await runOn(host, name, 'echo early >/data/early');
+    await waitFor(
+      'the VSM sleeps',
+      async () => {
+        const names = await host.ok('ps', '-a', '--format', '{{.Names}}');
+        return names.includes(`${(await statusOf(host, name)).id}-asleep`);
+      },
+      { timeoutMs: 90_000 },
+    );
+  }
+
+  async function restartPlugin(): Promise<void> {
+    await disablePlugin(host);
+    await host.ok('plugin', 'enable', 'openebs');
+  }
+
+  test('a new pool works at once, as docs/volumes.md describes it', async () => {
+    const pool = `${POOLS}/fast`;
+    await createVolume(host, 'first');
+    await host.shellOk(`mkdir ${pool}; chattr +i ${pool}; mount ${await newDisk()} ${pool}`);
+    try {
+      await createVolume(host, 'cache', { size: '100M', pool: 'fast' });
+      await runOn(host, 'cache', 'echo one >/data/one');
+      expect(await host.shellOk(`ls ${pool}/*/disk.img`)).toContain((await statusOf(host, 'cache')).id);
+      await host.ok('volume', 'rm', 'cache');
+    } finally {
+      await host.shellOk(`umount ${pool}; chattr -i ${pool}; rmdir ${pool}`);
+    }
+  });
+
+  test.each([
+    { what: 'a pool', pool: 'moved', directory: `${POOLS}/moved` },
+    { what: 'the directory of all pools', pool: 'default', directory: POOLS },
+  ])('after $what has moved to another disk, all writes go there', async ({ pool, directory }) => {
+    await host.shellOk(`mkdir -p ${POOLS}/${pool}`);
+    await createAsleep('db', pool);
+    await host.shellOk(`mount ${await newDisk(directory)} ${directory}`);
+    const hidden = await filesBelow(directory);
+    await runOn(host, 'db', 'echo late >/data/late; sync /data/late');
+    expect(await filesBelow(directory)).toBe(hidden);
+    await restartPlugin();
+    expect(await runOn(host, 'db', 'cat /data/early /data/late')).toBe('early\nlate');
+    await host.ok('volume', 'rm', 'db');
+    await host.shellOk(`umount -l ${directory}`);
+  });
+
+  test('the plugin releases a disk that was unmounted, and uses it again when it is back', async () => {
+    const [pool, disk] = [`${POOLS}/away`, await newDisk()];
+    await host.shellOk(`mkdir ${pool}; mount ${disk} ${pool}`);
+    await restartPlugin();
+    await createAsleep('db', 'away');
+    await host.shellOk(`umount ${pool}`);
+    expect((await tryOn(host, 'db', 'true')).stderr).toContain(`mount its disk at ${pool}`);
+    await waitFor('the disk is free', async () => (await host.shellOk(`losetup -j ${disk}`)) === '');
+    await host.shellOk(`mount ${disk} ${pool}`);
+    expect(await runOn(host, 'db', 'cat /data/early')).toBe('early');
+    expect(await filesBelow(pool)).toBe('');
+  });
+
+  test('a disk that is mounted over a volume in use is reported, and its older copy is refused', async () => {
+    const pool = `${POOLS}/busy`;
+    await host.shellOk(`mkdir ${pool}`);
+    await createAsleep('db', 'busy');
+    const disk = await newDisk(pool);
+    await startIdle(host, 'user', 'db');
+    await inside(host, 'user', 'echo late >/data/late; sync /data/late');
+    await host.shellOk(`mount ${disk} ${pool}`);
+    await waitFor(
+      'the status names it',
+      async () => (await statusOf(host, 'db')).error.includes('replaced'),
+      {
+        timeoutMs: 60_000,
+      },
+    );
+    await host.ok('rm', '-f', 'user');
+    await restartPlugin();
+    expect((await tryOn(host, 'db', 'true')).stderr).toContain('lacks the last writes');
+    await host.shellOk(`umount -l ${pool}`);
+    expect(await runOn(host, 'db', 'cat /data/late')).toBe('late');
+  });
+
+  test('a disk that is mounted over the state directory is refused until Docker has restarted', async () => {
+    await createAsleep('db', 'default');
+    const disk = await newDisk(STATE);
+    const isRefused = async () =>
+      (await host.docker('volume', 'create', '-d', 'openebs', 'new')).stderr.includes(
+        'Unmount the disk again',
+      );
+    const pid = await host.pluginPid();
+    await host.shellOk(`mount ${disk} ${STATE}`);
+    await waitFor('the plugin restarts', async () => (await host.pluginPid()) !== pid, { timeoutMs: 60_000 });
+    await waitFor('the plugin refuses', isRefused, { timeoutMs: 90_000 });
+    await host.shellOk(`umount ${STATE}`);
+    await waitFor(
+      'the plugin works',
+      async () => (await tryOn(host, 'db', 'echo late >/data/late; cat /data/early')).code === 0,
+      {
+        timeoutMs: 90_000,
+      },
+    );
+
+    await host.stopEngine();
+    await host.shellOk(`mount ${await newDisk(STATE)} ${STATE}`);
+    await host.startEngine();
+    const hidden = await filesBelow(STATE);
+    expect(await runOn(host, 'db', 'cat /data/late')).toBe('late');
+    expect(await filesBelow(STATE)).toBe(hidden);
+  });
+});
