@@ -120,10 +120,15 @@ export async function pruneMounts(ctx: Ctx, below: string, keep: string): Promis
       { below, stderr: slave.stderr },
       'cannot separate the mounts of the plugin from the host: devices of unmounted volumes may stay in use, and other hosts then cannot mount these volumes',
     );
-  for (const { mountpoint } of prunable(await readMounts(), below, await realpath(keep))) {
-    const result = await runCommand(ctx, 'umount', ['--lazy', '--no-canonicalize', mountpoint]);
-    if (result.code !== 0)
-      ctx.log.debug({ mountpoint, stderr: result.stderr }, 'cannot unmount a copy of another mount');
+  const kept = await realpath(keep);
+  // A mount can hide others, which the next round reaches. With a shared root, each volume has such a second mount.
+  for (let before = Infinity; ;) {
+    const copies = prunable(await readMounts(), below, kept);
+    if (copies.length === 0 || copies.length >= before) return;
+    before = copies.length;
+    const mountpoints = new Set(copies.map(({ mountpoint }) => mountpoint));
+    const { code, stderr } = await runCommand(ctx, 'umount', ['--lazy', '--no-canonicalize', ...mountpoints]);
+    if (code !== 0) ctx.log.debug({ stderr }, 'cannot unmount all copies of other mounts');
   }
 }
 
