@@ -54,7 +54,6 @@ import { forgetVolume } from './volumes/service/forgetting.js';
 import type { StartingService } from './volumes/service/starting-service.js';
 import { findLostAddress } from './background/lost-address.js';
 import type { VolumeService, VolumeView } from './volumes/service/volume-service.js';
-import { problemsByVolume } from './volumes/service/volume-view.js';
 import { findImageTroubles } from './volumes/upkeep/image-troubles.js';
 import { createRepairLog } from './volumes/upkeep/repair-log.js';
 
@@ -200,9 +199,10 @@ function hostProblem(parts: KnownParts, hidden: string | null): Readonly<Record<
 
 async function startServing(ctx: Ctx, parts: KnownParts, { restart }: AppEnvironment) {
   const { identity, service, shared, state } = parts;
-  const started: { clustering?: Clustering } = {};
+  const started: { clustering?: Clustering; isCutOff?: () => boolean } = {};
   const isBeingTakenDown = () => started.clustering?.isBeingTakenDown() ?? false;
-  const built = await buildVolumes(ctx, { ...parts, isBeingTakenDown });
+  const isCutOff = () => started.isCutOff?.() ?? false;
+  const built = await buildVolumes(ctx, { ...parts, isBeingTakenDown, isCutOff });
   const { service: volumes, fileSystems, scheduling } = built;
   built.balloons.start(ctx);
   service.waitsForImage(() => parts.engine.imageState() === 'importing');
@@ -216,11 +216,12 @@ async function startServing(ctx: Ctx, parts: KnownParts, { restart }: AppEnviron
     shared: { ...shared, state },
     seenMounts: createMountCheck({ ...parts, fileSystems, restart }),
     troubles: () => ({
-      ...problemsByVolume(volumes.list(), identity.node, built.hidden),
       ...findImageTroubles(parts),
+      ...volumes.problems(),
       ...hostProblem(parts, built.hidden.summary()),
     }),
   });
+  started.isCutOff = maintenance.isCutOff;
   // In a cluster, other members may answer.
   if (parts.isAlone && shared.location.own) service.waitsForEtcd(maintenance.etcdStart);
   ctx.log.info({ node: identity.node, cluster: identity.cluster }, 'started');

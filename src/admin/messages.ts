@@ -110,7 +110,7 @@ export interface VolumesMessage {
 }
 
 export interface VolumeMessage extends VolumeView {
-  /** Disk space that the volume uses on this host. Null if another host stores the volume. */
+  /** Disk space that the volume takes in its pool; `status.usedBytes` is what its files use. Null if another host stores the volume. */
   readonly usedBytes?: number | null;
 }
 

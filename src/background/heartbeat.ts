@@ -13,6 +13,7 @@ import { keys } from '../state/keys.js';
 import { records, type NodeRecord } from '../state/records.js';
 import { type Entry, type Lease, putEntries, type State, type Watch } from '../state/state.js';
 import { unchanged } from '../state/transaction.js';
+import type { SpaceReports } from '../volumes/upkeep/space-reports.js';
 import { CLONE_REMEDY } from '../volumes/volume-errors.js';
 import { CopyDetection, type DuplicateNode, readAddresses } from './duplicate-node.js';
 
@@ -24,6 +25,7 @@ export interface HeartbeatOptions {
   describe: () => Promise<NodeDescription>;
   /** Problems of volumes on this host, by volume name. */
   troubles: () => Readonly<Record<string, string>>;
+  spaces: Pick<SpaceReports, 'forRecord'>;
   log: Log;
   intervalMs: number;
   /** True if containers use volumes on this host. These containers outlive this process, so the heartbeat stays for a while. */
@@ -86,6 +88,11 @@ export class Heartbeat {
       void this.refresh();
     });
     this.#loop = this.#run();
+  }
+
+  /** True from the time at which the heartbeat may have expired, until etcd answers again. */
+  get isLost(): boolean {
+    return this.#lease?.lost.aborted === true;
   }
 
   /** Updates the record now instead of at the next interval. Never throws; failures are logged and retried. */
@@ -196,9 +203,13 @@ export class Heartbeat {
     if (this.#options.isLeaving()) return;
     const known = records.node.decodeToReplace(entry);
     const troubles = this.#troubles();
-    const isSame = isDeepStrictEqual({ ...known?.troubles }, { ...troubles });
+    const spaces = this.#options.spaces.forRecord(known?.spaces);
+    const isSame = isDeepStrictEqual(
+      [{ ...known?.troubles }, { ...known?.spaces }],
+      [{ ...troubles }, spaces],
+    );
     if (known !== null && isSame && !hasRelevantChange(known, described)) return;
-    const value = records.node.encode({ ...known, ...described, troubles, schema: 1 });
+    const value = records.node.encode({ ...known, ...described, troubles, spaces, schema: 1 });
     const result = await this.#options.state.transact(ctx, {
       if: [unchanged(key, entry)],
       then: [{ put: key, value }],

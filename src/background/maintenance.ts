@@ -44,7 +44,7 @@ export interface MaintenanceDeps extends Omit<ReporterDeps, 'etcdCheck' | 'state
   readonly pace?: typeof PACE;
 }
 
-export type Maintenance = Omit<ReturnType<typeof startMaintenance>, 'etcdStart'>;
+export type Maintenance = Omit<ReturnType<typeof startMaintenance>, 'etcdStart' | 'isCutOff'>;
 
 const PACE = {
   /** From the end of one repair pass to the start of the next. */
@@ -97,6 +97,7 @@ export function startMaintenance(ctx: Ctx, deps: MaintenanceDeps) {
   return {
     /** Resolves after the first attempt to start etcd. */
     etcdStart: etcdStart.promise,
+    isCutOff: reporter.isCutOff,
     health: (): HealthReport => ({
       ...hostHealth(health.problems, deps),
       recordsComplete: replica.complete,
@@ -132,7 +133,7 @@ function startTimers(ctx: Ctx, { upkeep, use, pace = PACE }: MaintenanceDeps, re
     if (isHostQuiet() && ++measures % 2 === 1) return;
     for (const name of await use.measure(ctx)) upkeep.changes.note(name);
     // A mount on another host names the problem if it knows it before its time is over.
-    if (!isHostQuiet()) reporter.reportTroubles();
+    if (!isHostQuiet()) reporter.reportVolumes();
   });
   void every(ctx, FILES_MS, () => upkeep.checkDataFiles(ctx, isHostQuiet()));
 }

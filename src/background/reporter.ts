@@ -25,7 +25,7 @@ import type { VolumeUse } from '../volumes/upkeep/volume-use.js';
 export interface ReporterDeps
   extends
     Omit<PluginRegistratorDeps, 'stream' | 'evaluated'>,
-    Pick<HeartbeatOptions, 'isInUse' | 'troubles' | 'duplicate' | 'boot' | 'isAlone'> {
+    Pick<HeartbeatOptions, 'isInUse' | 'troubles' | 'spaces' | 'duplicate' | 'boot' | 'isAlone'> {
   readonly engine: Engine;
   readonly replica: Pick<Replica, 'get' | 'onChange'>;
   readonly isHealthy: () => boolean;
@@ -74,7 +74,11 @@ export function startReporter(ctx: Ctx, deps: ReporterDeps) {
       journal: journal.stats(),
       registrator: registrator.stats(),
     }),
-    reportTroubles: whenChanged(deps.troubles, () => void node.refresh()),
+    reportVolumes: whenChanged(
+      () => ({ ...deps.troubles(), ...deps.spaces.forRecord() }),
+      () => void node.refresh(),
+    ),
+    isCutOff: () => node.isLost,
     hearsEvents: () => stream.stats().connected,
     registry: () => registrator.stats(),
     metrics: async () => ({ contentType: metrics.contentType, text: await metrics.text() }),

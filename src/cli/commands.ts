@@ -135,7 +135,7 @@ export const commands: readonly Command[] = [
   },
   {
     usage: 'cluster backup ls [OPTIONS]',
-    summary: 'List the backups of records on this host, newest first',
+    summary: 'List the backups of records (not of the data in volumes) on this host, newest first',
     options: { '-q, --quiet': 'Only display paths' },
     load: async () => (await import('./cluster/backups.js')).listBackups,
   },
@@ -198,8 +198,9 @@ export const commands: readonly Command[] = [
     usage: 'volume ls [OPTIONS]',
     summary: 'List volumes',
     details:
-      'USED is the disk space that a volume takes, shown only on the host that stores its data.\n' +
-      'Filters: name=TEXT (part of the name), state=creating|ready|removing|unreadable, node=NODE (stores the data),\n' +
+      'STATE is ready, full, troubled (TROUBLE says why), unavailable (the host with the data is down), lost (that host was\n' +
+      'removed), unknown (this host cannot reach etcd), creating, removing or unreadable. USED is the space that its files use.\n' +
+      'Filters: name=TEXT (part of the name), state=STATE, node=NODE (stores the data),\n' +
       'attached=NODE, fs=FS, pool=POOL, troubled=true|false (has an error). Filters with the same key are alternatives;\n' +
       'filters with different keys must all match.',
     options: {

@@ -46,7 +46,12 @@ export function findNode(nodes: readonly NodeMessage[], name: string): NodeMessa
 
 /** @param volumes they also know the names of removed hosts that still store them */
 export function namesOfNodes(nodes: readonly NodeMessage[], volumes: readonly VolumeMessage[] = []): NameOf {
-  const removed = new Map(volumes.map(({ status }) => [status.node, status.host]));
+  const removed = new Map(
+    volumes.flatMap(({ status }) => [
+      [status.node, status.host],
+      [status.attachedTo, status.attachedHost],
+    ]),
+  );
   const nameOf = namesOfHosts(nodes);
   return (id) => (nodes.some((node) => node.id === id) ? nameOf(id) : (removed.get(id) ?? id));
 }

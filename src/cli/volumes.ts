@@ -2,22 +2,24 @@ import type { NodesMessage, VolumesMessage } from '../admin/messages.js';
 import { quote } from '../lib/text.js';
 import { exitCodes, Failure, type Run } from './command.js';
 import { notFound, removeEach, showFound } from './inspect.js';
-import { askNodes, findNode, namesOfNodes } from './nodes.js';
+import { askNodes, findNode } from './nodes.js';
 import { facts, size, table } from './output/table.js';
 
 type Volume = VolumesMessage['volumes'][number];
 
 export const listVolumes: Run = async (call, context) => {
-  const { nodes } = await askNodes(context);
+  const { nodes, problem } = await askNodes(context);
   const matches = filterOf(call.list('filter'), nodes);
   const { volumes } = await context.admin.get<VolumesMessage>('/v1/volumes');
   const found = volumes.filter(matches).sort((a, b) => (a.name < b.name ? -1 : 1));
   return {
     document: { volumes: found },
     items: found,
-    text: call.has('quiet')
-      ? found.map(({ name }) => `${name}\n`).join('')
-      : table(heads, found.map(row(namesOfNodes(nodes)))),
+    text: call.has('quiet') ? found.map(({ name }) => `${name}\n`).join('') : table(heads, found.map(row)),
+    notes:
+      problem === null || call.has('quiet')
+        ? []
+        : [`the state of volumes on other hosts is unknown or outdated: ${problem}`],
   };
 };
 
@@ -37,8 +39,8 @@ type Matches = (volume: Volume, value: string, idOf: (node: string) => string) =
 const filters: Readonly<Record<string, Matches>> = {
   name: ({ name }, value) => name.includes(value),
   state: ({ status }, value) => status.state === value,
-  node: ({ status }, value, idOf) => status.node === idOf(value),
-  attached: ({ status }, value, idOf) => status.attachedTo === idOf(value),
+  node: ({ status }, value, idOf) => [status.node, status.host].includes(idOf(value)),
+  attached: ({ status }, value, idOf) => [status.attachedTo, status.attachedHost].includes(idOf(value)),
   fs: ({ status }, value) => status.fs === value,
   pool: ({ status }, value) => status.pool === value,
   troubled: ({ status }, value) => String((status.error ?? '') !== '') === value,
@@ -69,13 +71,14 @@ function filterOf(texts: readonly string[], nodes: NodesMessage['nodes']): (volu
 const heads = ['NAME', 'STATE', 'SIZE', 'USED', 'FS', 'DATA ON', 'ATTACHED TO', 'TROUBLE'];
 const MAX_ERROR_LENGTH = 60;
 
-function row(nameOf: (id: string) => string): (volume: Volume) => readonly string[] {
-  const shown = (bytes: number | null | undefined) => (typeof bytes === 'number' ? size(bytes) : '');
-  return ({ name, usedBytes, status }) => {
-    const { state = '', sizeBytes, fs = '', node = '', attachedTo = '', error = '' } = status;
-    const sizes = [shown(sizeBytes), shown(usedBytes)];
-    return [name, state, ...sizes, fs, nameOf(node), nameOf(attachedTo), shorten(error)];
-  };
+function row({ name, status }: Volume): readonly string[] {
+  const { state = '', sizeBytes, usedBytes, fs = '', error = '' } = status;
+  const { host = status.node ?? '', attachedHost = status.attachedTo ?? '' } = status;
+  return [name, state, shownSize(sizeBytes), shownSize(usedBytes), fs, host, attachedHost, shorten(error)];
+}
+
+function shownSize(bytes: number | null | undefined): string {
+  return typeof bytes === 'number' ? size(bytes) : '';
 }
 
 function shorten(text: string): string {
@@ -83,21 +86,23 @@ function shorten(text: string): string {
 }
 
 function details({ name, usedBytes, hostMountpoint, createdAt, status }: Volume): string {
-  const { attachedTo, mountsHere } = status;
+  const { attachedHost = status.attachedTo, mountsHere } = status;
   return facts([
     ['name', name],
     ['id', status.id],
     ['state', status.state],
     ['size', status.size],
-    ['used', typeof usedBytes === 'number' ? size(usedBytes) : undefined],
+    ['used', shownSize(status.usedBytes)],
+    ['free', shownSize(status.freeBytes)],
+    ['on disk here', shownSize(usedBytes)],
     ['file system', status.fs],
     ['created', createdAt],
-    ['data on', status.node],
+    ['data on', status.host ?? status.node],
     ['pool', status.pool],
     ['target', status.target],
     ['iqn', status.iqn],
     ['vsm', status.vsm],
-    ['attached to', attachedTo === '' ? 'no host' : attachedTo],
+    ['attached to', attachedHost === '' ? 'no host' : attachedHost],
     ['mounts here', mountsHere === undefined ? undefined : String(mountsHere)],
     ['mounted at', hostMountpoint],
     ['error', status.error],

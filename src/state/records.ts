@@ -35,6 +35,18 @@ const account = z.string().regex(/^[A-Za-z0-9_-]{1,128}$/);
 /** Not `int`: some network file systems report more bytes than JavaScript can count exactly. */
 const bytes = z.number().nonnegative();
 
+/** How full a volume was when a host measured it, with the epoch of that host's attachment. */
+const spaceReport = z.object({
+  epoch: z.int().nonnegative(),
+  used: bytes,
+  free: bytes,
+  /** Null if the file system has no limit on the number of files. */
+  files: z.object({ used: z.number(), free: z.number() }).nullable(),
+  /** What has run out: the volume's own space, that of its pool, or its number of files. Null: nothing. */
+  full: z.enum(['space', 'pool', 'files']).nullable(),
+});
+export type SpaceReport = z.infer<typeof spaceReport>;
+
 export const mergeRules = ['min', 'first', 'union'] as const;
 
 export const records = {
@@ -212,6 +224,8 @@ export const records = {
      * `alive` record has the same `since`.
      */
     troubles: z.object({ since: z.string(), volumes: z.record(z.string(), z.string()) }).optional(),
+    /** Volumes that this node has had mounted, by their id (volumes/upkeep/space-reports.ts). */
+    spaces: z.record(z.string(), spaceReport).optional(),
   }),
   formerNode: codec('former node', { id: z.string(), hostname: z.string() }),
   alive: codec('alive', {

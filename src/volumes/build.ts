@@ -28,11 +28,12 @@ import { LocalVolumeService } from './service/local-service.js';
 import { Balloons } from './upkeep/balloons.js';
 import { HiddenVolumes } from './upkeep/hidden-volumes.js';
 import type { RepairLog } from './upkeep/repair-log.js';
+import { SpaceReports } from './upkeep/space-reports.js';
 import { findStrays } from './upkeep/strays.js';
 import { Upkeep } from './upkeep/upkeep.js';
 import { VolumeUse } from './upkeep/volume-use.js';
 
-type Given = 'node' | 'paths' | 'records' | 'inventory' | 'isBeingTakenDown' | 'duplicate';
+type Given = 'node' | 'paths' | 'records' | 'inventory' | 'isBeingTakenDown' | 'isCutOff' | 'duplicate';
 
 export interface VolumesParts extends Pick<VolumeDeps, Given> {
   readonly config: Config;
@@ -88,7 +89,7 @@ export async function buildVolumes(ctx: Ctx, parts: VolumesParts) {
 
 /** Driver calls and upkeep share one converger, and one lock per volume. */
 export function connectVolumes(deps: VolumeDeps) {
-  const converging = { ...deps, converger: new Converger(deps) };
+  const converging = { ...deps, converger: new Converger(deps), spaces: new SpaceReports(deps) };
   const all = { ...converging, work: new VolumeWork(converging) };
-  return { service: new LocalVolumeService(all), upkeep: new Upkeep(all) };
+  return { service: new LocalVolumeService(all), upkeep: new Upkeep(all), spaces: all.spaces };
 }

@@ -18,6 +18,7 @@ import type { VolumeRecords } from './records/volume-records.js';
 import type { Balloons } from './upkeep/balloons.js';
 import type { HiddenVolumes } from './upkeep/hidden-volumes.js';
 import type { RepairLog } from './upkeep/repair-log.js';
+import type { SpaceReports } from './upkeep/space-reports.js';
 import type { VolumeUse } from './upkeep/volume-use.js';
 
 type Settings =
@@ -50,7 +51,7 @@ export interface VolumeDeps extends Pick<Config, Settings> {
     'answers' | 'volumeUsers' | 'volumesBeside' | 'mountsOf' | 'restartAfterFailedMount'
   >;
   readonly balloons: Pick<Balloons, 'mounted' | 'unmounted'>;
-  readonly use: Pick<VolumeUse, 'of' | 'howLong'>;
+  readonly use: Pick<VolumeUse, 'of' | 'howLong' | 'measureOne'>;
   readonly hidden: Pick<HiddenVolumes, 'of'>;
   readonly repairs: Pick<RepairLog, 'of'>;
   /** How this host attaches the volumes that it stores (ACCESS). */
@@ -61,6 +62,8 @@ export interface VolumeDeps extends Pick<Config, Settings> {
   readonly duplicate?: { readonly host: string | null };
   /** True while the cluster is being taken down on this host: then the plugin must not repair anything. */
   readonly isBeingTakenDown?: () => boolean;
+  /** True while this host has lost its heartbeat: what it knows about other hosts may then be outdated. */
+  readonly isCutOff?: () => boolean;
   /** For work that continues after its call was answered. */
   readonly background: Ctx;
 }
@@ -69,4 +72,5 @@ export interface VolumeDeps extends Pick<Config, Settings> {
 export interface ServiceDeps extends VolumeDeps {
   readonly converger: Converger;
   readonly work: VolumeWork;
+  readonly spaces: SpaceReports;
 }

@@ -57,7 +57,7 @@ export function volumeDeps(
     inventory: emptyInventory,
     repairs: { of: () => '' },
     hidden: { of: () => null },
-    use: { of: () => null, howLong: () => Promise.resolve(null) },
+    use: { of: () => null, measureOne: () => Promise.resolve(null), howLong: () => Promise.resolve(null) },
     hostPathOf: (mountpoint) => mountpoint,
     ...given,
   };

@@ -25,6 +25,7 @@ import { connectVolumes } from '../../src/volumes/build.js';
 import { loadMountCounts } from '../../src/volumes/converge/mount-counts.js';
 import type { VolumeDeps } from '../../src/volumes/deps.js';
 import type { LocalVolumeService } from '../../src/volumes/service/local-service.js';
+import type { SpaceReports } from '../../src/volumes/upkeep/space-reports.js';
 import type { Upkeep } from '../../src/volumes/upkeep/upkeep.js';
 import { VolumeRecords } from '../../src/volumes/records/volume-records.js';
 import { createFakeDataPlane, type FakeDataPlane, type World } from './data-plane.js';
@@ -36,6 +37,7 @@ export const ctx: Ctx = { log, signal: new AbortController().signal, requestId: 
 export interface VolumeProcess {
   readonly service: LocalVolumeService;
   readonly upkeep: Upkeep;
+  readonly spaces: SpaceReports;
   /** Runs a call in this process. The promise never settles if the process dies meanwhile. */
   call<T>(operation: () => Promise<T>): Promise<T>;
   die(): void;
@@ -233,7 +235,7 @@ export function createVolumeHost(accessMode: AccessMode = 'iscsi', cluster?: Sha
         state,
         prefixes: [
           ...[keys.volumes, keys.targets, keys.attachments],
-          ...(cluster ? [keys.nodes, keys.allNodeSettings] : []),
+          ...(cluster ? [keys.nodes, keys.formerNodes, keys.allNodeSettings] : []),
         ],
         file: join(directory, 'cache/records.json'),
         log,

@@ -62,9 +62,11 @@ function volume(name: string, more: VolumeView['status'] = {}): VolumeView {
     fs: 'ext4' as const,
     pool: 'default',
     node: 'ID-A',
+    host: 'a',
     target: '10.0.0.1:13260',
     iqn: 'iqn.x',
     attachedTo: '',
+    attachedHost: '',
     mountsHere: 0,
     error: '',
     repaired: '',
@@ -93,8 +95,8 @@ function serve(more: Partial<AdminDeps> = {}): void {
     volumes: () =>
       Promise.resolve({
         volumes: [
-          volume('web', { attachedTo: 'ID-B', fs: 'xfs' }),
-          { ...volume('db', { error: 'its data is gone' }), usedBytes: 3 * 1024 ** 2 },
+          volume('web', { attachedTo: 'ID-B', attachedHost: 'b', fs: 'xfs' }),
+          volume('db', { error: 'its data is gone', usedBytes: 3 * 1024 ** 2 }),
         ],
       }),
     records: () => Promise.reject(new AppError('internal', 'the command must not ask for records')),
@@ -214,11 +216,22 @@ describe('docker openebs volume', () => {
     expect(err).toMatch(/^invalid --filter .*use /);
   });
 
+  it('ls and status name a removed host, and report its volumes once', async () => {
+    const lost = volume('db', { node: 'ID-C', host: 'c', state: 'lost', error: 'its host was removed' });
+    await restartWith({ volumes: () => Promise.resolve({ volumes: [lost] }) });
+    expect((await run('volume', 'ls', '-f', 'node=c', '-f', 'state=lost')).out).toMatch(
+      /^db +lost .* c +its host/m,
+    );
+    const { out } = await run('status');
+    expect(out).toMatch(/^1 problem:\n {2}host c: /);
+    expect(out).not.toContain('ID-');
+  });
+
   it('inspect shows the volumes that exist, and reports the others', async () => {
     const { code, out, err } = await run('volume', 'inspect', '--pretty', 'web', 'dbb', 'zzzzz');
     expect(code).toBe(1);
     expect(out).toMatch(/^name {10}web\n/);
-    expect(out).toContain('attached to   ID-B\n');
+    expect(out).toContain('attached to   b\n');
     expect(err).toBe(
       'there is no volume "dbb"; did you mean db?\nthere is no volume "zzzzz"; existing volumes: web, db\n',
     );

@@ -6,6 +6,7 @@ import type {
   RegistryMessage,
   VolumeMessage,
 } from '../../admin/messages.js';
+import type { NameOf } from '../../lib/host-names.js';
 import { few } from '../../lib/text.js';
 import { namesOfNodes } from '../nodes.js';
 import { count, span } from '../output/table.js';
@@ -139,27 +140,30 @@ function* removedHostFindings({ cluster, nodes, volumes: { volumes } }: Document
     if (known.has(id)) continue;
     const stored = volumes.filter(({ status }) => status.node === id).map(({ name }) => name);
     yield wrong(
-      `host ${id}`,
+      `host ${namesOfNodes(nodes.nodes, volumes)(id)}`,
       `is not in the cluster any more, but stores ${count(stored.length, 'volume')}: ${few(stored)}`,
       'to keep the data, let that host join again. To give it up, remove the containers of these volumes, then run "docker volume rm" for each',
     );
   }
 }
 
+/** The finding about the host explains these states, once for all of its volumes. */
+const statesOfHosts = ['unavailable', 'lost'];
+
 function* volumeFindings(documents: Documents): Generator<Finding> {
   const { nodes } = documents.nodes;
   const { volumes } = documents.volumes;
-  const nameOf = namesOfNodes(nodes);
+  const nameOf = namesOfNodes(nodes, volumes);
   for (const { name, status } of volumes) {
     const { state = 'unknown', node = '', error = '' } = status;
+    if (statesOfHosts.includes(state)) continue;
     const here = node === documents.cluster.node ? ' (this host)' : '';
     const place = node === '' ? '' : `, its data on ${nameOf(node)}${here}`;
     const details = `for details: docker openebs volume inspect ${name}`;
     if (error !== '') yield wrong(`volume ${name}`, `${state}${place}: ${error}`, details);
     else if (['creating', 'removing'].includes(state)) yield note(`volume ${name}`, state + place);
   }
-  const failed = volumes.filter(({ status }) => (status.error ?? '') !== '').map(({ name }) => name);
-  yield* errorsOnOtherHosts(nodes, failed, nameOf);
+  yield* problemsOfOtherHosts(nodes, nameOf);
   yield* knownPasswords(documents);
 }
 
@@ -173,26 +177,18 @@ function* knownPasswords({ volumes: { volumes } }: Documents): Generator<Finding
       );
 }
 
-/** Each host checks only its own volumes, and reports their errors to the others. The empty name is the host itself. */
-function* errorsOnOtherHosts(
-  nodes: readonly NodeMessage[],
-  reported: readonly string[],
-  nameOf: (id: string) => string,
-): Generator<Finding> {
+/** Among the problems that a host reports, the empty name is the host itself. */
+function* problemsOfOtherHosts(nodes: readonly NodeMessage[], nameOf: NameOf): Generator<Finding> {
   for (const { id, self, state, troubles = {} } of nodes) {
-    if (self || state !== 'alive') continue;
-    for (const [name, error] of Object.entries(troubles)) {
-      const host = `host ${nameOf(id)}`;
-      const todo = `for details, run on that host: docker openebs volume inspect ${name}`;
-      if (name === '') yield wrong(host, error, 'do this on that host');
-      else if (!reported.includes(name)) yield wrong(`volume ${name}`, `${host} reports: ${error}`, todo);
-    }
+    const problem = troubles[''];
+    if (!self && state === 'alive' && problem !== undefined)
+      yield wrong(`host ${nameOf(id)}`, problem, 'do this on that host');
   }
 }
 
 /** Volumes that containers use over the network. */
 function* distanceFindings({ nodes, volumes }: Documents): Generator<Finding> {
-  const nameOf = namesOfNodes(nodes.nodes);
+  const nameOf = namesOfNodes(nodes.nodes, volumes.volumes);
   const remote = volumes.volumes.flatMap(({ name, status: { node = '', attachedTo = '' } }) =>
     attachedTo === '' || node === attachedTo
       ? []

@@ -108,15 +108,13 @@ function backupLine({ formation }: ClusterMessage, now: number): string {
 
 function volumesLine(volumes: readonly VolumeMessage[]): string {
   if (volumes.length === 0) return '0';
-  const troubled = volumes.filter(({ status }) => (status.error ?? '') !== '').length;
-  const problems = troubled === 0 ? '' : `; ${String(troubled)} with problems`;
   const attached = `${String(volumes.filter(isAttached).length)} attached`;
   const sleeping = volumes.filter(isAsleep).length;
   const asleep =
     sleeping === 0
       ? ''
       : `; ${count(sleeping, 'VSM')} asleep until another host needs ${sleeping === 1 ? 'it' : 'them'}`;
-  return `${String(volumes.length)}: ${listed(volumes.map(stateOf))}; ${attached}${problems}${asleep}`;
+  return `${String(volumes.length)}: ${listed(volumes.map(stateOf))}; ${attached}${asleep}`;
 }
 
 function stateOf({ status }: VolumeMessage): string {

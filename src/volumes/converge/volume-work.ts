@@ -55,7 +55,7 @@ export class VolumeWork {
       if (options.newMount !== undefined) this.problems.delete(name);
     } catch (reason) {
       let failure = AppError.from(reason);
-      if (failure.code !== 'canceled') {
+      if (failure.code !== 'canceled' && !this.#isUsedElsewhere(name, failure)) {
         if (!isCopyOfNode(this.#deps))
           failure = await explainMissingData(this.#deps, this.#deps.records.volume(name), failure);
         this.problems.set(name, failure.message);
@@ -64,6 +64,13 @@ export class VolumeWork {
     } finally {
       if (options.inBackground !== true) this.afterCall(name);
     }
+  }
+
+  /** Such a refusal is no problem of the volume: it works on the other host. */
+  #isUsedElsewhere(name: string, failure: AppError): boolean {
+    const { node, records } = this.#deps;
+    const volume = failure.code === 'in_use' ? records.volume(name) : null;
+    return volume !== null && records.isAttachedElsewhere(volume.id, node);
   }
 
   /** Converges without throwing: if it fails, the timer retries. */

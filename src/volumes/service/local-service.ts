@@ -25,7 +25,8 @@ import { KeptOwners } from './kept-owners.js';
 import { Preparation } from './preparation.js';
 import { isRemovedElsewhere, removalPending, removeVolume } from './removal.js';
 import type { VolumeService, VolumeView } from './volume-service.js';
-import { viewUnreadable, viewVolume } from './volume-view.js';
+import { limitProblems, reportedProblemOf } from './volume-health.js';
+import { knownHosts, viewUnreadable, viewVolume } from './volume-view.js';
 
 const LOOKUP_MS = 2000;
 /**
@@ -135,6 +136,7 @@ export class LocalVolumeService implements VolumeService {
       const volume = records.volume(name);
       if (!volume) return;
       await this.#owners.unmounting(ctx, volume, mountId);
+      if (counts.total(volume.id) === 1) await this.#deps.spaces.measureLast(ctx, volume);
       const held = await counts.drop(volume.id, mountId);
       if (!held) ctx.log.warn({ volume: name, mountId }, 'ignoring an unmount with an unknown mount id');
       if (counts.total(volume.id) === 0) await this.#work.tryConverge(name, UNMOUNT_MS);
@@ -175,13 +177,23 @@ export class LocalVolumeService implements VolumeService {
 
   list(): readonly VolumeView[] {
     const { records } = this.#deps;
+    const hosts = knownHosts(this.#deps);
     return [
       ...records
         .volumes()
         .filter((volume) => !isRemovedElsewhere(this.#deps, volume))
-        .map((volume) => viewVolume(this.#deps, volume)),
+        .map((volume) => viewVolume(this.#deps, volume, hosts)),
       ...records.unreadableVolumes().map(viewUnreadable),
     ];
+  }
+
+  /** Volume name -> problem, for the other hosts. Only those that this host sees itself, of volumes that it stores or uses. */
+  problems(): Record<string, string> {
+    const found = this.#deps.records.volumes().flatMap((volume): [string, string][] => {
+      const problem = reportedProblemOf(this.#deps, volume);
+      return problem === null ? [] : [[volume.name, problem]];
+    });
+    return limitProblems(found);
   }
 
   #viewFromReplica(name: string): VolumeView | null {

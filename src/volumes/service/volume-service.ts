@@ -31,10 +31,18 @@ export interface VolumeView {
   readonly status: VolumeStatus;
 }
 
+/**
+ * The same on all hosts. `full`: no more can be written. `troubled`: a host that stores or uses it reports another problem.
+ * `unavailable`: the host with its data does not run. `lost`: that host was removed. `unknown`: this host cannot reach etcd, and
+ * another host stores the data.
+ */
+export type VolumeState =
+  'creating' | 'ready' | 'full' | 'troubled' | 'unavailable' | 'lost' | 'unknown' | 'removing' | 'unreadable';
+
 /** If the volume's record is unreadable, only state and error are set. Of the options, only those with `isInspected`. */
 export interface VolumeStatus extends Partial<Omit<VolumeOptions, 'access'>> {
   readonly id?: string;
-  readonly state?: 'creating' | 'ready' | 'removing' | 'unreadable';
+  readonly state?: VolumeState;
   /** For people; `sizeBytes` is for programs. */
   readonly size?: string;
   /** Node that stores the data. */
@@ -48,12 +56,14 @@ export interface VolumeStatus extends Partial<Omit<VolumeOptions, 'access'>> {
   readonly vsm?: 'awake' | 'asleep until another host mounts the volume';
   /** Node that has the volume attached; empty: none. */
   readonly attachedTo?: string;
+  /** Name of that node. */
+  readonly attachedHost?: string;
   /** Until the next mount, the target accepts only this address: hosts that left the cluster may know the CHAP account. */
   readonly admittedFrom?: string;
   /** How this host has the volume attached: direct or iscsi; empty: not attached. */
   readonly access?: string;
   readonly mountsHere?: number;
-  /** Used space. This and the next three are set only while the volume is mounted on this host. */
+  /** Used space. This and the next three are the last measurement of any host; missing: there is none. */
   readonly usedBytes?: number;
   /** Space that can still be written. */
   readonly freeBytes?: number;
@@ -61,7 +71,7 @@ export interface VolumeStatus extends Partial<Omit<VolumeOptions, 'access'>> {
   readonly files?: number;
   /** Number of files that can still be created. */
   readonly freeFiles?: number;
-  /** The volume's current problem on this host; empty: none. */
+  /** The volume's problems on all hosts, then those that concern only this host; empty: none. */
   readonly error?: string;
   /** The last repair; empty: none. */
   readonly repaired?: string;

@@ -1,14 +1,11 @@
 import { DATA_DIRECTORY } from '../../dataplane/mounts/mountpoints.js';
-import { FORGET } from '../../dataplane/storage/pools.js';
 import { AppError } from '../../errors.js';
 import { hostPort } from '../../lib/addresses.js';
 import { formatSize } from '../../lib/size.js';
-import type { AttachmentRecord, TargetRecord, VolumeRecord } from '../../state/records.js';
+import type { AttachmentRecord, SpaceReport, TargetRecord, VolumeRecord } from '../../state/records.js';
 import { inspectedOptions } from '../../volume-options/options.js';
-import { STILL_USED } from '../converge/problems.js';
 import type { UnreadableVolume } from '../records/known-volumes.js';
-import type { HiddenVolumes } from '../upkeep/hidden-volumes.js';
-import { problemOf, type Use } from '../upkeep/volume-use.js';
+import { healthOf, type KnownHosts, ownProblemOf, reportedProblemOf } from './volume-health.js';
 import type { VolumeStatus, VolumeView } from './volume-service.js';
 import type { ServiceDeps } from '../deps.js';
 
@@ -17,44 +14,54 @@ export function viewUnreadable({ name, createdAt, reason }: UnreadableVolume): V
   return { name, mountpoint: '', createdAt, status: { state: 'unreadable', error: reason } };
 }
 
+/** Read them once for a list of volumes. */
+export function knownHosts({ records }: ServiceDeps): KnownHosts {
+  return { nodes: records.nodeRecords(), nameOf: records.nodeNames() };
+}
+
 /** The output of `docker volume inspect`. It contains no secrets. */
-export function viewVolume(deps: ServiceDeps, volume: VolumeRecord): VolumeView {
+export function viewVolume(deps: ServiceDeps, volume: VolumeRecord, hosts = knownHosts(deps)): VolumeView {
   const { id, name, createdAt, sizeBytes } = volume;
-  const { target, attachment, problem } = readRelated(deps, volume);
+  const { target, attachment, damage } = readRelated(deps, volume);
   const mountsHere = deps.counts.total(id);
   const mountpoint = `${deps.paths.mountpoint(id)}/${DATA_DIRECTORY}`;
-  const use = deps.use.of(id);
+  const space = deps.spaces.of(volume, hosts.nodes);
+  const { state, problems } = healthOf(deps, volume, hosts, space);
+  // These concern only this host.
+  const failedMount = reportedProblemOf(deps, volume) === null ? ownProblemOf(deps, volume) : null;
+  const errors = [damage, ...problems, failedMount, deps.hidden.of(name)];
   return {
     name,
     ...(mountsHere > 0 ? { mountpoint, hostMountpoint: deps.hostPathOf(mountpoint) } : { mountpoint: '' }),
     createdAt,
     status: {
       id,
-      state: volume.status,
+      state: damage !== null && state === 'ready' ? 'troubled' : state,
       size: formatSize(sizeBytes),
       ...inspectedOptions(volume),
       ...(target
         ? { node: target.node, target: hostPort(target.address, target.port), iqn: target.iqn }
         : { node: '', target: '', iqn: '' }),
+      host: target ? hosts.nameOf(target.node) : '',
       ...(target && { vsm: vsmOf(deps, target, attachment) }),
       attachedTo: attachment?.node ?? '',
+      attachedHost: attachment ? hosts.nameOf(attachment.node) : '',
       ...limitOf(deps, volume, attachment),
       access: deps.converger.accessOf(id),
       mountsHere,
-      ...spaceOf(use),
-      error: problem ?? deps.hidden.of(name) ?? (use && problemOf(use)) ?? '',
+      ...spaceOf(volume, space),
+      error: errors.filter((error) => error !== null).join('. Also, '),
       repaired: deps.repairs.of(name),
     },
   };
 }
 
 /** Reports a damaged record as the volume's problem, so that the other volumes can still be listed. */
-function readRelated({ records, work }: ServiceDeps, { name, id }: VolumeRecord) {
+function readRelated({ records }: ServiceDeps, { id }: VolumeRecord) {
   try {
-    const problem = work.problems.get(name);
-    return { target: records.target(id), attachment: records.attachment(id), problem };
+    return { target: records.target(id), attachment: records.attachment(id), damage: null };
   } catch (reason) {
-    return { target: null, attachment: null, problem: AppError.from(reason).message };
+    return { target: null, attachment: null, damage: AppError.from(reason).message };
   }
 }
 
@@ -79,35 +86,12 @@ function limitOf(
   return { admittedFrom: attachment.onlyFrom };
 }
 
-function spaceOf(use: Use | null): Pick<VolumeStatus, 'usedBytes' | 'freeBytes' | 'files' | 'freeFiles'> {
-  if (use === null) return {};
-  const { used, free, files } = use;
+function spaceOf(
+  { epoch }: VolumeRecord,
+  space: SpaceReport | null,
+): Pick<VolumeStatus, 'usedBytes' | 'freeBytes' | 'files' | 'freeFiles'> {
+  // Without an epoch, no host has ever mounted it.
+  if (space === null) return epoch === 0 ? { usedBytes: 0 } : {};
+  const { used, free, files } = space;
   return { usedBytes: used, freeBytes: free, ...(files && { files: files.used, freeFiles: files.free }) };
-}
-
-/**
- * These limits keep the host's record in etcd small, which contains the problems. The higher one is for lost data: without the
- * report, users cannot forget the volume (forgetting.ts).
- */
-const MAX_PROBLEMS = 50;
-const MAX_LOST = 1000;
-
-/** Volume name -> problem, for volumes that the node stores or uses. Without those that only a local volume hides. */
-export function problemsByVolume(
-  volumes: readonly VolumeView[],
-  node: string,
-  hidden: Pick<HiddenVolumes, 'of'>,
-): Record<string, string> {
-  const problems = volumes.flatMap(({ name, status }): [string, string][] => {
-    // A host can have lost the attachment while its containers still have the device.
-    const isHere =
-      [status.node, status.attachedTo].includes(node) || status.error?.includes(STILL_USED) === true;
-    return isHere && status.error && status.error !== hidden.of(name) ? [[name, status.error]] : [];
-  });
-  const isLost = ([, problem]: [string, string]) => problem.includes(FORGET);
-  const others = problems.filter((one) => !isLost(one));
-  return Object.fromEntries([
-    ...problems.filter(isLost).slice(0, MAX_LOST),
-    ...others.slice(0, MAX_PROBLEMS),
-  ]);
 }

@@ -3,14 +3,15 @@
  * so that `docker volume inspect` and the metrics answer from memory. Volumes that nobody reads or writes are not measured again.
  */
 import path from 'node:path';
-import type { Ctx } from '../../context.js';
+import { type Ctx, withDeadline } from '../../context.js';
 import type { DeviceActivity } from '../../dataplane/access/access.js';
 import type { FileSystems } from '../../dataplane/file-systems/file-systems.js';
 import type { HostPaths } from '../../dataplane/host-paths.js';
 import type { Measured } from '../../dataplane/storage/balloon.js';
 import { type PoolSpace, reserveOf } from '../../dataplane/storage/pools.js';
 import { formatSize } from '../../lib/size.js';
-import type { VolumeRecord } from '../../state/records.js';
+import { unlessAborted } from '../../lib/sleep.js';
+import type { SpaceReport, VolumeRecord } from '../../state/records.js';
 import type { MountCounts } from '../converge/mount-counts.js';
 import type { VolumeRecords } from '../records/volume-records.js';
 
@@ -33,6 +34,8 @@ export interface Use extends Omit<Measured, 'device'> {
   /** The volume cannot store more, because its pool cannot. */
   readonly isPoolFull: boolean;
   readonly isStoredHere: boolean;
+  /** It was read or written since the measurement before this one. */
+  readonly isBusy: boolean;
 }
 
 /** What was measured, and the activity of its device before. */
@@ -45,13 +48,16 @@ const STALLED_MS = 10_000;
 /** A volume with less free space counts as full, because larger writes fail. For small volumes the limit is 1 %. */
 const FULL_BYTES = 4 * 2 ** 20;
 
+/** An unmount waits for `measureOne`. */
+const MEASURE_ONE_MS = 1000;
+
 export class VolumeUse {
   readonly #deps: VolumeUseDeps;
   #isMeasuring = false;
   #pools: Readonly<Record<string, PoolSpace>> = {};
   /** By volume id. */
   #measured: ReadonlyMap<string, Measurement> = new Map();
-  #uses: ReadonlyMap<string, Use> = new Map();
+  #uses = new Map<string, Use>();
   /** Name of a device -> its activity, and since when it is unchanged, by the monotonic clock. */
   #activities: ReadonlyMap<string, { readonly activity: string; readonly sinceMs: number }> = new Map();
 
@@ -90,19 +96,34 @@ export class VolumeUse {
       measured.set(id, space ? { ...space, activity: activityOf(space.device) } : undefined);
     }
     this.#measured = new Map([...measured].flatMap(([id, space]) => (space ? [[id, space]] : [])));
-    this.#uses = new Map(mounted.flatMap((volume) => this.#useOf(volume)));
+    this.#uses = new Map(
+      mounted.flatMap((volume) => {
+        const found = this.#measured.get(volume.id);
+        return found ? [[volume.id, this.#useOf(volume, found, changed.includes(volume))]] : [];
+      }),
+    );
     return changed.map(({ name }) => name);
   }
 
-  #useOf({ id, name, pool, sizeBytes }: VolumeRecord): [string, Use][] {
-    const found = this.#measured.get(id);
-    if (!found) return [];
+  /** Measures a mounted volume now. Null if that fails or takes too long. */
+  async measureOne(ctx: Ctx, volume: VolumeRecord): Promise<Use | null> {
+    const { fileSystems, paths } = this.#deps;
+    const { id, sizeBytes } = volume;
+    const measuring = fileSystems.measure([{ mountpoint: paths.mountpoint(id), sizeBytes }]);
+    const [found] = await unlessAborted(measuring, withDeadline(ctx, MEASURE_ONE_MS).signal).catch(() => []);
+    if (!found) return null;
+    const use = this.#useOf(volume, found, false);
+    this.#uses.set(id, use);
+    return use;
+  }
+
+  #useOf({ id, name, pool, sizeBytes }: VolumeRecord, found: Measured, isBusy: boolean): Use {
     const { free, balloon, used, files, device } = found;
     const stalledMs = this.#howLong('stalled', device) ?? 0;
     const isStoredHere = this.#deps.records.readableTarget(id)?.node === this.#deps.node;
     const isPoolFull = balloon > FULL_BYTES && (!isStoredHere || this.#isPoolFull(pool));
     const space = { sizeBytes, free, balloon, used, files };
-    return [[id, { volume: name, pool, ...space, stalledMs, isPoolFull, isStoredHere }]];
+    return { volume: name, pool, ...space, stalledMs, isPoolFull, isStoredHere, isBusy };
   }
 
   /**
@@ -156,25 +177,35 @@ export class VolumeUse {
   }
 }
 
-function stalledText({ volume, pool, isStoredHere }: Use): string {
+/** Null: reads and writes complete. The text must not change while the problem lasts, because each change is written into shared state. */
+export function stalledProblemOf({ volume, pool, isStoredHere, stalledMs }: Use): string | null {
+  if (stalledMs < STALLED_MS) return null;
   const remedy = isStoredHere
     ? `check the disk of pool ${pool} (see dmesg). If its file system is frozen, thaw it (fsfreeze -u). When it works again`
     : 'check the host that stores its data, and the network to it. When both work again';
   return `reads and writes of volume ${volume} get no answer: ${remedy}, the reads and writes continue automatically`;
 }
 
-/** Null: no problem. The text must not change while the problem lasts, because each change is written into shared state. */
-export function problemOf(use: Use): string | null {
-  const { volume, pool, sizeBytes, free, balloon, files, stalledMs, isPoolFull } = use;
-  if (stalledMs >= STALLED_MS) return stalledText(use);
+/** What the volume has run out of; null: nothing. */
+export function fullnessOf({ sizeBytes, free, balloon, files, isPoolFull }: Use): SpaceReport['full'] {
   const isFull = free < Math.min(FULL_BYTES, sizeBytes / 100);
-  if (isFull && isPoolFull)
-    return `volume ${volume} is full, because pool ${pool} is full: free some space on the disk of the pool`;
-  if (isFull && balloon <= FULL_BYTES)
-    return `volume ${volume} is full (${formatSize(sizeBytes)}): delete files, or copy the data to a larger volume`;
-  if (files?.free !== 0) return null;
+  if (isFull && isPoolFull) return 'pool';
+  if (isFull && balloon <= FULL_BYTES) return 'space';
+  return files?.free === 0 ? 'files' : null;
+}
+
+/** `files`: how many the volume has. */
+export function fullText(
+  full: NonNullable<SpaceReport['full']>,
+  { name, pool, sizeBytes }: Pick<VolumeRecord, 'name' | 'pool' | 'sizeBytes'>,
+  files: number,
+): string {
+  if (full === 'pool')
+    return `volume ${name} is full, because pool ${pool} is full: free some space on the disk of the pool`;
+  if (full === 'space')
+    return `volume ${name} is full (${formatSize(sizeBytes)}): delete files, or copy the data to a larger volume`;
   return (
-    `volume ${volume} has ${String(files.used)} files, the maximum of its file system: delete files, or copy the data to a ` +
+    `volume ${name} has ${String(files)} files, the maximum of its file system: delete files, or copy the data to a ` +
     'volume with a higher maximum (option mkfs)'
   );
 }

@@ -253,7 +253,8 @@ test('after a power failure of the host with the data, containers on other hosts
   expect(await inside(b, 'user', 'echo next >> /data/file; sync /data/file; cat /data/file')).toBe(
     'synced\nnext',
   );
-  expect(await statusOf(a, 'db')).toMatchObject({ error: '' });
+  // Includes what the other host has reported, which takes some seconds to follow.
+  await expect.poll(() => statusOf(a, 'db'), { timeout: 45_000 }).toMatchObject({ error: '' });
 });
 
 test('a takeover stops a container that still writes after its engine and plugin have died', async () => {

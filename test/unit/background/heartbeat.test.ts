@@ -44,6 +44,7 @@ function start(
     boot: now.boot ?? now.hostname,
     isAlone: now.address === '127.0.0.1',
     troubles: () => ({}),
+    spaces: { forRecord: () => ({}) },
     isLeaving: () => host.leaving,
     describe: () => {
       host.asked += 1;

@@ -117,6 +117,7 @@ function start(duplicate: DuplicateNode = { host: null, isChecked: true }): Main
     repairs: { all: () => [] },
     use: { measure: () => Promise.resolve([]), all: () => [], pools: () => ({}) },
     troubles: () => ({}),
+    spaces: { forRecord: () => ({}) },
     roles: {
       list: () => Promise.resolve(['openebs-target-new', 'openebs-target-old', 'openebs-target-away']),
       isAsleep: () => Promise.resolve(false),

@@ -118,7 +118,7 @@ async function start(node = 'node-a', here = plane): Promise<LocalVolumeService 
       mountsOf: () => Promise.resolve(1),
       volumeUsers: () => (users instanceof AppError ? Promise.reject(users) : Promise.resolve(users)),
     },
-    use: { of: () => null, howLong: () => Promise.resolve(idleMs) },
+    use: { of: () => null, measureOne: () => Promise.resolve(null), howLong: () => Promise.resolve(idleMs) },
     targetAddress,
     mountTimeoutMs: 2000,
     isBeingTakenDown: () => isBeingTakenDown,

@@ -3,7 +3,12 @@ import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import type { Measured } from '../../../../src/dataplane/storage/balloon.js';
 import type { TargetRecord, VolumeRecord } from '../../../../src/state/records.js';
 import { ctx } from '../../../fakes/volume-host.js';
-import { problemOf, VolumeUse } from '../../../../src/volumes/upkeep/volume-use.js';
+import {
+  fullnessOf,
+  fullText,
+  stalledProblemOf,
+  VolumeUse,
+} from '../../../../src/volumes/upkeep/volume-use.js';
 
 const MIB = 2 ** 20;
 let space: Measured;
@@ -54,7 +59,10 @@ async function problem(): Promise<string | null> {
   await use.measure(ctx);
   const found = use.of('db');
   if (!found) throw new Error('it is not measured');
-  return problemOf(found);
+  const full = fullnessOf(found);
+  return (
+    stalledProblemOf(found) ?? (full && fullText(full, { ...found, name: 'db' }, found.files?.used ?? 0))
+  );
 }
 
 it('measures the volumes that are mounted on this host', async () => {

@@ -1,0 +1,110 @@
+/**
+ * Says whether a volume works, so that all hosts give the same answer. Each host reports the problems that it sees itself, in its
+ * record; the answer is made of these reports and of the heartbeats, all from memory.
+ */
+import { FORGET } from '../../dataplane/storage/pools.js';
+import type { NameOf } from '../../lib/host-names.js';
+import type { NodeRecord, SpaceReport, VolumeRecord } from '../../state/records.js';
+import { STILL_USED } from '../converge/problems.js';
+import type { ServiceDeps } from '../deps.js';
+import { isUnavailable } from '../records/liveness.js';
+import { fullText, stalledProblemOf } from '../upkeep/volume-use.js';
+import type { VolumeState } from './volume-service.js';
+
+/** The hosts of the cluster, read once for many volumes. */
+export interface KnownHosts {
+  readonly nodes: readonly NodeRecord[];
+  readonly nameOf: NameOf;
+}
+
+export interface Health {
+  readonly state: VolumeState;
+  /** The most serious first. */
+  readonly problems: readonly string[];
+}
+
+/** `space`: null if it is unknown. */
+export function healthOf(
+  deps: ServiceDeps,
+  volume: VolumeRecord,
+  hosts: KnownHosts,
+  space: SpaceReport | null,
+): Health {
+  const absence = absenceOf(deps, volume, hosts);
+  const reports = reportsOf(deps, volume, hosts);
+  const full = space?.full ? [fullText(space.full, volume, space.files?.used ?? 0)] : [];
+  const problems = [...(absence?.problems ?? []), ...reports, ...full];
+  if (volume.status !== 'ready') return { state: volume.status, problems };
+  if (absence) return { state: absence.state, problems };
+  if (full.length > 0) return { state: 'full', problems };
+  return { state: reports.length > 0 ? 'troubled' : 'ready', problems };
+}
+
+/** Null if the host that stores the data runs. */
+function absenceOf(deps: ServiceDeps, { id }: VolumeRecord, { nameOf }: KnownHosts): Health | null {
+  const { liveness, node, records } = deps;
+  const host = records.readableTarget(id)?.node ?? node;
+  if (host === node) return null;
+  if (liveness.unavailableMs(host) === null || deps.isCutOff?.() === true)
+    return { state: 'unknown', problems: [] };
+  if (!isUnavailable(liveness, host)) return null;
+  if (records.isOfCluster(host))
+    return {
+      state: 'unavailable',
+      problems: [`its data is on host ${nameOf(host)}, which is unavailable: bring that host back`],
+    };
+  const problem = `its data is on host ${nameOf(host)}, which was removed from the cluster: bring that host back, or remove the volume`;
+  return { state: 'lost', problems: [problem] };
+}
+
+/** In a cluster each problem begins with the host that reports it, because its remedy is for that host. */
+function reportsOf(deps: ServiceDeps, volume: VolumeRecord, { nodes, nameOf }: KnownHosts): string[] {
+  const { liveness, node } = deps;
+  const own = reportedProblemOf(deps, volume);
+  const others = nodes.filter(({ id }) => id !== node);
+  if (others.length === 0) return own === null ? [] : [own];
+  const reports = others
+    .filter(({ id }) => !isUnavailable(liveness, id))
+    .map(({ id, troubles }) => ({ id, problem: problemIn(troubles?.volumes ?? {}, volume.name) }));
+  return [{ id: node, problem: own }, ...reports]
+    .flatMap(({ id, problem }) => (problem === null ? [] : [`on ${nameOf(id)}: ${problem}`]))
+    .sort();
+}
+
+/** A volume can have a name such as "constructor". */
+function problemIn(problems: Readonly<Record<string, string>>, name: string): string | null {
+  return Object.hasOwn(problems, name) ? (problems[name] ?? null) : null;
+}
+
+/** The problem that this host has with the volume, also one that concerns no other host. */
+export function ownProblemOf({ use, work }: ServiceDeps, { id, name }: VolumeRecord): string | null {
+  const measured = use.of(id);
+  return work.problems.get(name) ?? (measured && stalledProblemOf(measured));
+}
+
+/** Null also if this host neither stores nor uses the volume: a mount that failed here says nothing about the volume. */
+export function reportedProblemOf(deps: ServiceDeps, volume: VolumeRecord): string | null {
+  const { node, records } = deps;
+  const problem = ownProblemOf(deps, volume);
+  if (problem === null) return null;
+  const isHere = [records.readableTarget(volume.id)?.node, records.holder(volume.id)].includes(node);
+  // A host can have lost the attachment while its containers still have the device.
+  return isHere || problem.includes(STILL_USED) ? problem : null;
+}
+
+/**
+ * These limits keep the host's record in etcd small. Beyond the first, other hosts only learn that there is a problem. Lost data
+ * is always reported in full: without the report, users cannot forget the volume (forgetting.ts).
+ */
+const MAX_TEXTS = 50;
+const MAX_PROBLEMS = 1000;
+const SEE_THERE = 'there is a problem: "docker volume inspect" on that host shows it';
+
+/** Shortens the problems for this host's record. Both are by volume name. */
+export function limitProblems(problems: readonly (readonly [string, string])[]): Record<string, string> {
+  const lost = problems.filter(([, problem]) => problem.includes(FORGET));
+  const others = problems
+    .filter(([, problem]) => !problem.includes(FORGET))
+    .map(([name, problem], index) => [name, index < MAX_TEXTS ? problem : SEE_THERE] as const);
+  return Object.fromEntries([...lost, ...others].slice(0, MAX_PROBLEMS));
+}

@@ -1,0 +1,103 @@
+/**
+ * Tells all hosts how full each volume is. Only the host that has a volume mounted can measure it, so that host writes the result
+ * into its own record, and leaves it there after the unmount. The report with the highest epoch is the newest.
+ *
+ * All hosts receive each write. So a report changes only with the volume, and seldom while containers keep writing.
+ */
+import type { Ctx } from '../../context.js';
+import type { NodeRecord, SpaceReport, VolumeRecord } from '../../state/records.js';
+import type { VolumeRecords } from '../records/volume-records.js';
+import { fullnessOf, type Use, type VolumeUse } from './volume-use.js';
+
+export interface SpaceReportsDeps {
+  readonly node: string;
+  readonly records: Pick<VolumeRecords, 'complete' | 'volumes' | 'nodeRecords' | 'holder'>;
+  readonly use: Pick<VolumeUse, 'of' | 'measureOne'>;
+}
+
+/** By volume id. */
+export type Spaces = NonNullable<NodeRecord['spaces']>;
+
+/** A smaller change of the used space is not reported. */
+const LEAST_CHANGE = 0.01;
+/** Time between two reports about a volume that is written all the time. */
+const BUSY_MS = 30_000;
+
+interface OwnReport {
+  readonly report: SpaceReport;
+  /** By the monotonic clock. */
+  readonly atMs: number;
+}
+
+export class SpaceReports {
+  readonly #deps: SpaceReportsDeps;
+  /** What this process has reported, by volume id. */
+  readonly #own = new Map<string, OwnReport>();
+
+  constructor(deps: SpaceReportsDeps) {
+    this.#deps = deps;
+  }
+
+  /**
+   * The space of the volume as it was last measured, on any host. Null: unknown.
+   * @param nodes the records of all hosts
+   */
+  of(volume: VolumeRecord, nodes: readonly NodeRecord[]): SpaceReport | null {
+    const { node, records, use } = this.#deps;
+    const holder = records.holder(volume.id);
+    const measured = holder === node ? use.of(volume.id) : null;
+    const report = measured ? reportOf(volume, measured) : this.#newest(volume.id, nodes);
+    // Nobody would notice that the pool has space again.
+    return report?.full === 'pool' && holder === undefined ? { ...report, full: null } : report;
+  }
+
+  /** Call it before the last unmount: a container can fill a volume and end between two regular measurements. Never throws. */
+  async measureLast(ctx: Ctx, volume: VolumeRecord): Promise<void> {
+    const { node, records, use } = this.#deps;
+    // If another host has taken the volume over, this one only has outdated numbers.
+    const measured = records.holder(volume.id) === node ? await use.measureOne(ctx, volume) : null;
+    if (measured) this.#note(volume, measured, records.nodeRecords());
+  }
+
+  /** @param recorded what this host's record contains now, also from earlier processes */
+  forRecord(recorded: Spaces = {}): Spaces {
+    const { node, records, use } = this.#deps;
+    const nodes = records.nodeRecords();
+    const volumes = records.volumes();
+    for (const volume of volumes) {
+      const measured = records.holder(volume.id) === node ? use.of(volume.id) : null;
+      if (measured) this.#note(volume, measured, nodes);
+    }
+    const existing = new Set(volumes.map(({ id }) => id));
+    const isRemoved = (id: string) => records.complete && !existing.has(id);
+    for (const id of this.#own.keys()) if (isRemoved(id)) this.#own.delete(id);
+    const own = Array.from(this.#own, ([id, { report }]) => [id, report] as const);
+    return Object.fromEntries([...Object.entries(recorded), ...own].filter(([id]) => !isRemoved(id)));
+  }
+
+  #note(volume: VolumeRecord, measured: Use, nodes: readonly NodeRecord[]): void {
+    const report = reportOf(volume, measured);
+    const known = this.#newest(volume.id, nodes);
+    const atMs = performance.now();
+    if (known?.full === report.full) {
+      const isRecent = atMs - (this.#own.get(volume.id)?.atMs ?? -Infinity) < BUSY_MS;
+      if (Math.abs(report.used - known.used) <= LEAST_CHANGE * known.used) return;
+      if (measured.isBusy && isRecent) return;
+    }
+    this.#own.set(volume.id, { report, atMs });
+  }
+
+  #newest(volumeId: string, nodes: readonly NodeRecord[]): SpaceReport | null {
+    let newest = this.#own.get(volumeId)?.report ?? null;
+    for (const { spaces } of nodes) {
+      const report = spaces?.[volumeId];
+      if (report && report.epoch > (newest?.epoch ?? -1)) newest = report;
+    }
+    return newest;
+  }
+}
+
+function reportOf({ epoch }: VolumeRecord, use: Use): SpaceReport {
+  const { used, free, files } = use;
+  return { epoch, used, free, files, full: fullnessOf(use) };
+}
