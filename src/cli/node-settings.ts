@@ -1,7 +1,7 @@
 /** Changes one node: its labels, whether it is drained, or whether it belongs to the cluster. */
 import type { ClusterMessage, NodeSettingsMessage, NodeSettingsRequest } from '../admin/messages.js';
 import { quote } from '../lib/text.js';
-import { type CommandContext, exitCodes, Failure, type Output, type Run } from './command.js';
+import { type CommandContext, exitCodes, Failure, type Run } from './command.js';
 import { askNodes, findNode, namesOfNodes } from './nodes.js';
 import { count } from './output/table.js';
 import { votersFor } from './status/etcd-findings.js';
@@ -9,14 +9,22 @@ import { waitFor } from './wait.js';
 
 export const labelNode: Run = async ({ names: [name = '', ...texts] }, context) => {
   const labels = labelsOf(texts);
-  return changeSettings(context, await resolveNode(context, name), { labels });
+  const found = await resolveNode(context, name);
+  const document = await changeSettings(context, found, { labels });
+  const pairs = Object.entries(document.labels).map(([key, value]) => `${key}=${value}`);
+  const text = pairs.length === 0 ? 'no labels' : `the labels ${pairs.join(' ')}`;
+  return { document, text: `host ${found.shown} now has ${text}\n` };
 };
 
 export const drainNode: Run = async (call, context) => {
   const found = await resolveNode(context, call.names[0] ?? '');
   const drained = !call.has('undo');
   const notes = drained ? await fewerVoters(context, found) : [];
-  return { ...(await changeSettings(context, found, { drained })), notes };
+  const document = await changeSettings(context, found, { drained });
+  const text = drained
+    ? 'is drained: it gets no new volumes, and other hosts run etcd. Its volumes and containers stay on it'
+    : 'is no longer drained: it can get new volumes and run etcd';
+  return { document, text: `host ${found.shown} ${text}\n`, notes };
 };
 
 /** After a drain, etcd may run on fewer hosts, and then tolerates fewer failures. */
@@ -64,19 +72,18 @@ async function untilMemberIsGone(context: CommandContext, removed: string): Prom
   }
 }
 
+interface NodeSettings extends NodeSettingsMessage {
+  readonly node: string;
+}
+
 async function changeSettings(
   { admin }: CommandContext,
-  { node, shown }: FoundNode,
+  { node }: FoundNode,
   request: NodeSettingsRequest,
-): Promise<Output> {
+): Promise<NodeSettings> {
   const path = `/v1/nodes/${encodeURIComponent(node.id)}/settings`;
   const { labels, drained } = await admin.post<NodeSettingsMessage>(path, request);
-  const pairs = Object.entries(labels).map(([key, value]) => `${key}=${value}`);
-  const text = pairs.length === 0 ? 'no labels' : pairs.join(' ');
-  return {
-    document: { node: node.id, labels, drained },
-    text: `${shown}: ${text}${drained ? '; drained' : ''}\n`,
-  };
+  return { node: node.id, labels, drained };
 }
 
 type FoundNode = Awaited<ReturnType<typeof resolveNode>>;

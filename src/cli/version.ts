@@ -1,3 +1,4 @@
+import { hostname } from 'node:os';
 import type { HealthMessage } from '../admin/messages.js';
 import { Failure, type Run } from './command.js';
 import { facts } from './output/table.js';
@@ -10,7 +11,7 @@ export const showVersion: Run = async (_call, context) => {
     const { version, node } = await context.admin.get<HealthMessage>('/v1/health');
     return {
       document: { client, plugin: { version, node }, error: '' },
-      text: facts([own, ['plugin', `${version} on host ${node}`]]),
+      text: facts([own, ['plugin', `${version} on host ${hostname()}`]]),
     };
   } catch (reason) {
     if (!(reason instanceof Failure)) throw reason;

@@ -6,18 +6,20 @@ import { type CommandContext, exitCodes, Failure } from './command.js';
 export interface Wait<Seen> {
   readonly timeoutMs: number;
   poll(timeoutMs: number): Promise<Seen>;
-  /** Describes for the user what is not done yet; null if everything is done. */
+  /** Describes for the user what is in progress, never as an error; null if everything is done. */
   missing(seen: Seen): string | null;
-  /** Why it is not done yet, if known. Shown only after 10 s, because most reasons disappear within seconds. */
+  /** Why it is not done yet, if known. Shown only after the timeout: a service that is starting fails in many harmless ways. */
   reason?(seen: Seen): string | null;
   /** True if the caller undoes the change after a timeout. Default: the plugin continues, and the error says so. */
   readonly isUndone?: boolean;
 }
 
+const STARTING = 'waiting for the plugin to start';
 const POLL_MS = 250;
 /** Longer than the plugin waits for etcd (5 s for each call), so that its reason arrives. */
 const POLL_TIMEOUT_MS = 15_000;
-const REASON_AFTER_MS = 10_000;
+const HINT_AFTER_MS = 60_000;
+const HINT = 'still working; "docker openebs status" in another terminal shows the details';
 
 /**
  * Keeps polling after a Failure: a plugin that restarts does not answer at first, and then is not ready.
@@ -34,22 +36,27 @@ export async function waitFor<Seen>(context: CommandContext, wait: Wait<Seen>): 
     const seen = await wait.poll(Math.min(POLL_TIMEOUT_MS, limitMs)).catch(asFailure);
     answerMs = performance.now() - askedAt;
     const [missing, reason] =
-      seen instanceof Failure ? [waitingFor(seen), null] : [wait.missing(seen), wait.reason?.(seen) ?? null];
+      seen instanceof Failure
+        ? [STARTING, reasonOf(seen)]
+        : [wait.missing(seen), wait.reason?.(seen) ?? null];
     if (missing === null) return seen as Seen;
     const status = reason === null ? missing : `${missing}: ${reason}`;
     const passedMs = performance.now() - begin;
-    const text = passedMs < REASON_AFTER_MS ? missing : status;
-    // Texts that differ only in numbers count as the same.
-    const kind = text.replaceAll(/\d+/g, '#');
-    if (!reported.has(kind)) context.printError(`${text}\n`);
-    reported.add(kind);
+    const text = passedMs > HINT_AFTER_MS && reported.has(kindOf(missing)) ? HINT : missing;
+    if (!reported.has(kindOf(text))) context.printError(`${text}\n`);
+    reported.add(kindOf(text));
     if (passedMs + POLL_MS > wait.timeoutMs) throw timedOut(wait, seen, status);
     await delay(POLL_MS);
   }
 }
 
-function waitingFor({ exitCode, message }: Failure): string {
-  return `waiting for the plugin${exitCode === exitCodes.unreachable ? ' to start' : `: ${message}`}`;
+/** Texts that differ only in numbers count as the same. */
+function kindOf(text: string): string {
+  return text.replaceAll(/\d+/g, '#');
+}
+
+function reasonOf({ exitCode, message }: Failure): string | null {
+  return exitCode === exitCodes.unreachable ? null : message;
 }
 
 function asFailure(reason: unknown): Failure {

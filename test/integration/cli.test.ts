@@ -1,6 +1,6 @@
 import { mkdtemp, rm } from 'node:fs/promises';
 import { createServer, type Server } from 'node:http';
-import { tmpdir } from 'node:os';
+import { hostname, tmpdir } from 'node:os';
 import path from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import type { EventsQuery } from '../../src/admin/events-query.js';
@@ -344,7 +344,7 @@ describe('docker openebs', () => {
   it('version shows the versions of the command and the plugin, or only that of the command if the plugin does not answer', async () => {
     expect(await run('version')).toEqual({
       code: 0,
-      out: 'docker openebs   0.1.0\nplugin           0.1.0 on host ID-A\n',
+      out: `docker openebs   0.1.0\nplugin           0.1.0 on host ${hostname()}\n`,
       err: '',
     });
     await close();

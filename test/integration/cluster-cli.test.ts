@@ -1,8 +1,8 @@
 /** `docker openebs cluster ...` with a fake plugin that restarts, refuses, hangs and sends invalid answers. */
 import { mkdtemp, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { hostname, tmpdir } from 'node:os';
 import path from 'node:path';
-import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import type { ClusterMessage, FormationMessage } from '../../src/admin/messages.js';
 import type { Input } from '../../src/cli/command.js';
 import { runProgram } from '../../src/cli/run.js';
@@ -150,12 +150,12 @@ describe('docker openebs cluster init', () => {
     );
     expect([code, out]).toEqual([0, 'docker openebs cluster join -\nSECRET\n']);
     expect(err.split('\n')).toEqual([
-      `the plugin does not use the address ${ADDRESS} yet`,
+      `restarting the plugin with the address ${ADDRESS}`,
       'waiting for the plugin to start',
-      'etcd is not ready yet',
-      'etcd is ready at https://10.0.0.1:23790',
-      'One more host can join until 2026-01-02T04:04:05Z. On a new host, run the first line as root and paste the second line, ' +
-        'the secret token (ID t1)',
+      'waiting for etcd to start',
+      'One more host can join until 2026-01-02T04:04:05Z (token ID t1).',
+      'On a new host, run the first line as root, then paste the second line, the secret token:',
+      '',
       '',
     ]);
     expect(changes()).toEqual([
@@ -217,9 +217,9 @@ describe('docker openebs cluster init', () => {
     const { code, out, err } = await run('cluster', 'init', '--advertise', ADDRESS, '--timeout', '600ms');
     expect([code, out]).toEqual([1, '']);
     expect(err).toBe(
-      'etcd is not ready yet\n' +
+      'waiting for etcd to start\n' +
         'not finished within 600ms. The plugin continues in the background: "docker openebs cluster status" shows the progress. ' +
-        'Last status: etcd is not ready yet: port 23790 is taken\n',
+        'Last status: waiting for etcd to start: port 23790 is taken\n',
     );
   });
 
@@ -297,18 +297,15 @@ describe('docker openebs cluster join', () => {
     };
   }
 
-  it('waits until the host is in the cluster, and shows its role', async () => {
+  it('waits until the host is in the cluster', async () => {
     joins({
       'GET /v1/cluster': inTurn(clusterWith({ id: null }), clusterWith({ id: 'c2' }, 'no leader'), joined),
     });
     const options = ['--advertise', '10.0.0.2', '--discovery', 'static:10.0.0.1'];
     const { code, out, err } = await run('cluster', 'join', 'SECRET', ...options);
-    expect([code, out]).toEqual([0, like(/^host ID-A is in cluster c2; learner: this host runs /)]);
+    expect([code, out]).toEqual([0, like(/^host \S+ has joined the cluster\. /)]);
     expect(err).toBe(
-      'this host has not joined the cluster c2 yet\n' +
-        'waiting for the plugin to start\n' +
-        'etcd is not ready yet\n' +
-        'etcd is ready at https://10.0.0.1:23790\n',
+      'joining the cluster\n' + 'waiting for the plugin to start\n' + 'waiting for etcd to start\n',
     );
     expect(changes()).toEqual([
       ['POST /v1/cluster/join', { token: 'SECRET', advertise: '10.0.0.2', discovery: 'static:10.0.0.1' }],
@@ -341,13 +338,30 @@ describe('docker openebs cluster join', () => {
     const { code, err } = await run('cluster', 'join', 'SECRET', '--timeout', '300ms');
     expect(code).toBe(1);
     expect(err).toMatch(
-      /not finished within 300ms.*Last status: this host has not joined the cluster c2 yet: the token has expired\n$/,
+      /not finished within 300ms.*Last status: joining the cluster: the token has expired\n$/,
     );
   });
 
-  it('shows an unknown role unchanged', async () => {
-    joins({ 'GET /v1/cluster': answer({ ...joined, formation: { ...formation, role: 'toString' } }) });
-    expect((await run('cluster', 'join', 'SECRET')).out).toBe('host ID-A is in cluster c2; toString\n');
+  it('shows no error of an etcd that starts slowly, and does not call the host a spare', async () => {
+    vi.useFakeTimers({ toFake: ['performance'] });
+    onTestFinished(() => void vi.useRealTimers());
+    const starting = clusterWith({ id: 'c2' }, 'etcd cannot be reached (connect ECONNREFUSED)');
+    const next = inTurn(starting, starting, starting, {
+      ...joined,
+      formation: { ...formation, role: 'spare' },
+    });
+    plugin.routes = {
+      'POST /v1/cluster/join': answer({ cluster: 'c2' }),
+      'GET /v1/cluster': (request) => {
+        vi.advanceTimersByTime(25_000);
+        return next(request);
+      },
+    };
+    expect(await run('cluster', 'join', 'SECRET')).toEqual({
+      code: 0,
+      out: `host ${hostname()} has joined the cluster. To see all hosts: docker openebs status\n`,
+      err: 'waiting for etcd to start\nstill working; "docker openebs status" in another terminal shows the details\n',
+    });
   });
 });
 
@@ -550,12 +564,8 @@ describe('docker openebs cluster recover, restore', () => {
       ),
     };
     const { code, out, err } = await run('cluster', 'recover', '--confirm', 'c1');
-    expect([code, out]).toEqual([0, like(/^host ID-A is in cluster c1; voter: /)]);
-    expect(err).toBe(
-      'the plugin has not replaced etcd yet\n' +
-        'waiting for the plugin to start\n' +
-        'etcd is ready at https://10.0.0.1:23790\n',
-    );
+    expect([code, out]).toEqual([0, like(/^host \S+ runs the new etcd /)]);
+    expect(err).toBe('replacing etcd\n' + 'waiting for the plugin to start\n');
     expect(changes()).toEqual([['POST /v1/cluster/recover', { confirm: 'c1' }]]);
   });
 
@@ -620,7 +630,7 @@ describe('docker openebs cluster recover, restore', () => {
     expect(await run('cluster', 'backup')).toEqual({
       code: 0,
       out: `${backup.file}\n`,
-      err: 'saved 7 keys of etcd revision 12 (2 KiB). Copy the file to another machine, because it is only on this host\n',
+      err: 'saved the records of the cluster (7 keys, 2 KiB), but not the data in volumes. Copy the file to another machine, because it is only on this host\n',
     });
     expect(await json('cluster', 'backup')).toEqual(backup);
     expect((await run('cluster', 'backup', 'ls')).out).toBe(
@@ -660,8 +670,8 @@ describe('docker openebs cluster leave', () => {
       'POST /v1/cluster/leave': restarts({ cluster: null, advertise: null }, own),
     };
     const { code, out, err } = await run('cluster', 'leave', '--force');
-    expect([code, out]).toEqual([0, like(/^host ID-A is in cluster c9; alone: /)]);
-    expect(err).toMatch(/^the cluster loses 1 volume: db\nthis host has not left the cluster c1 yet\n/);
+    expect([code, out]).toEqual([0, like(/^host \S+ has left the cluster, /)]);
+    expect(err).toMatch(/^the cluster loses 1 volume: db\nleaving the cluster\n/);
     expect(changes()).toEqual([['POST /v1/cluster/leave', { force: true }]]);
   });
 
@@ -708,7 +718,7 @@ describe('docker openebs: nodes and voters', () => {
     };
     expect(await run('node', 'label', 'b', 'rack=7', 'disk-')).toEqual({
       code: 0,
-      out: 'b: rack=7; drained\n',
+      out: 'host b now has the labels rack=7\n',
       err: '',
     });
     expect(await json('node', 'drain', 'ID-A')).toEqual({
@@ -716,7 +726,7 @@ describe('docker openebs: nodes and voters', () => {
       labels: { rack: '7' },
       drained: true,
     });
-    await run('node', 'drain', 'a', '--undo');
+    expect((await run('node', 'drain', 'a', '--undo')).out).toMatch(/^host a is no longer drained: /);
     expect(changes()).toEqual([
       ['POST /v1/nodes/ID%2FB/settings', { labels: { rack: '7', disk: null } }],
       ['POST /v1/nodes/ID-A/settings', { drained: true }],
@@ -757,7 +767,11 @@ describe('docker openebs: nodes and voters', () => {
 
   it('cluster voters sets the number of voters', async () => {
     plugin.routes = { 'POST /v1/cluster/voters': answer({}) };
-    expect(await run('cluster', 'voters', '5')).toEqual({ code: 0, out: '5\n', err: like(/one by one/) });
+    expect(await run('cluster', 'voters', '5')).toEqual({
+      code: 0,
+      out: like(/^etcd will run on 5 hosts/),
+      err: like(/one by one/),
+    });
     expect(await json('cluster', 'voters', '1')).toEqual({ voters: 1 });
     expect(changes().map(([, body]) => body)).toEqual([{ voters: 5 }, { voters: 1 }]);
   });

@@ -22,8 +22,8 @@ export const makeBackup: Run = async (_call, context) => {
       exitCodes.failed,
       `the plugin created no backup and gave no reason: see its log (${readLog})`,
     );
-  const { file, keys, bytes, revision } = created;
-  const saved = `saved ${count(keys, 'key')} of etcd revision ${String(revision)} (${size(bytes)})`;
+  const { file, keys, bytes } = created;
+  const saved = `saved the records of the cluster (${count(keys, 'key')}, ${size(bytes)}), but not the data in volumes`;
   const note = `${saved}. Copy the file to another machine, because it is only on this host`;
   return { document: created, text: `${file}\n`, notes: [note] };
 };
@@ -37,7 +37,10 @@ export const listBackups: Run = async (call, context) => {
   const text = call.has('quiet')
     ? backups.map(({ file }) => `${file}\n`).join('')
     : table(['FILE', 'CREATED', 'CLUSTER', 'KEYS', 'SIZE', 'REVISION'], rows);
-  return { document: { backups }, items: backups, text };
+  const notes = call.has('quiet')
+    ? []
+    : ['these files contain the records of the cluster, but not the data in volumes'];
+  return { document: { backups }, items: backups, text, notes };
 };
 
 export const recoverCluster: Run = async (call, context) => {
@@ -76,8 +79,10 @@ async function recover(call: Call, context: CommandContext, body: RequestOf<'rec
     path: '/v1/cluster/recover',
     body,
     // Only this ID shows that the recovery is complete: the cluster looks the same before and after.
-    missing: ({ formation }, { change }) =>
-      formation?.change === change ? null : 'the plugin has not replaced etcd yet',
+    missing: ({ formation }, { change }) => (formation?.change === change ? null : 'replacing etcd'),
   });
-  return showMembership(cluster);
+  return showMembership(
+    cluster,
+    'runs the new etcd of the cluster. To check the other hosts: docker openebs status',
+  );
 }

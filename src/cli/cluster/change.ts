@@ -1,4 +1,5 @@
 /** What the commands that change the cluster have in common: confirmation, request, progress and result. */
+import { hostname } from 'node:os';
 import type { ChangingMessage, ClusterMessage } from '../../admin/messages.js';
 import { CLUSTER_CHANGE_MS } from '../../lib/cluster-change.js';
 import { quote } from '../../lib/text.js';
@@ -9,7 +10,7 @@ export interface Change {
   readonly path: string;
   readonly body: object;
   /**
-   * Describes for the user what is not done yet; null if everything is done. `seen` may still come from the old process, which
+   * Describes for the user what is in progress; null if everything is done. `seen` may still come from the old process, which
    * answers until it stops.
    */
   missing(seen: ClusterMessage, answer: ChangingMessage): string | null;
@@ -29,14 +30,13 @@ export async function changeCluster(
 ): Promise<ClusterMessage> {
   const timeoutMs = durationIn(call, 'timeout') ?? TIMEOUT_MS;
   const answer = await context.admin.post<ChangingMessage>(change.path, change.body, ANSWER_MS);
-  const cluster = await waitFor(context, {
+  return waitFor(context, {
     timeoutMs,
     poll: (pollMs) => context.admin.get<ClusterMessage>('/v1/cluster', {}, pollMs),
-    missing: (seen) => change.missing(seen, answer) ?? (seen.etcd.usable ? null : 'etcd is not ready yet'),
+    missing: (seen) =>
+      change.missing(seen, answer) ?? (seen.etcd.usable ? null : 'waiting for etcd to start'),
     reason: ({ etcd, formation }) => formation?.problem ?? etcd.problem,
   });
-  context.printError(`etcd is ready at ${cluster.etcd.endpoints.join(', ')}\n`);
-  return cluster;
 }
 
 /**
@@ -69,28 +69,12 @@ async function ask(context: CommandContext, what: string, id: string | null): Pr
   return line;
 }
 
-const roles = new Map([
-  ['alone', 'alone: run "docker openebs cluster init" to let other hosts join'],
-  ['voter', 'voter: this host runs an etcd member'],
-  [
-    'learner',
-    'learner: this host runs an etcd member that is still copying the data, and becomes a voter afterwards',
-  ],
-  ['spare', 'spare: this host runs no etcd member, but gets one when the cluster needs another one'],
-  [
-    'lost',
-    'lost: the data of its former etcd member is gone, so the cluster replaces that member; "docker openebs cluster status" shows it',
-  ],
-]);
-
-/** Shows the role of this host after a command has changed its cluster. */
-export function showMembership({ id, node, formation }: ClusterMessage): Output {
+/**
+ * The result of a command that has changed the cluster of this host. The text leaves out its role in etcd, which the plugin may
+ * still change.
+ * @param what follows the name of the host
+ */
+export function showMembership({ id, node, formation }: ClusterMessage, what: string): Output {
   const { role = null, advertise = null } = formation ?? {};
-  const cluster = id === null ? 'a cluster of its own' : `cluster ${id}`;
-  // A newer plugin may report a role that this program does not know.
-  const what = role === null ? 'its role is unknown' : (roles.get(role) ?? role);
-  return {
-    document: { cluster: id, node, advertise, role },
-    text: `host ${node} is in ${cluster}; ${what}\n`,
-  };
+  return { document: { cluster: id, node, advertise, role }, text: `host ${hostname()} ${what}\n` };
 }

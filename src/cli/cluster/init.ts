@@ -2,8 +2,9 @@ import { isIP } from 'node:net';
 import type { ClusterMessage, RequestOf, VotersRequest } from '../../admin/messages.js';
 import { quote } from '../../lib/text.js';
 import { countIn, durationIn, exitCodes, Failure, type Run } from '../command.js';
+import { count } from '../output/table.js';
 import { changeCluster } from './change.js';
-import { invitation, requestToken } from './tokens.js';
+import { invite, requestToken } from './tokens.js';
 
 /**
  * If the command runs again with the same address, it only creates another token. With another address, it moves this host there,
@@ -28,7 +29,7 @@ export const initCluster: Run = async (call, context) => {
       voters: voters === undefined ? undefined : votersOf(voters),
     } satisfies RequestOf<'init'>,
     missing: (seen) =>
-      seen.formation?.advertise === address ? null : `the plugin does not use the address ${address} yet`,
+      seen.formation?.advertise === address ? null : `restarting the plugin with the address ${address}`,
   });
   const document = { cluster: cluster.id, advertise: address };
   if (former !== address && hosts === undefined)
@@ -41,7 +42,7 @@ export const initCluster: Run = async (call, context) => {
     throw new Failure(reason.exitCode, text, { cause: reason });
   });
   const { token, expiresAt } = created;
-  return { ...invitation(created), document: { ...document, token, expiresAt } };
+  return { text: invite(context, created), document: { ...document, token, expiresAt } };
 };
 
 /** The table of commands lists the allowed values, so this is one of them. */
@@ -54,7 +55,7 @@ export const setVoters: Run = async (call, context) => {
   await context.admin.post('/v1/cluster/voters', request);
   return {
     document: request,
-    text: `${String(request.voters)}\n`,
+    text: `etcd will run on ${count(request.voters, 'host')}, if the cluster has that many\n`,
     notes: [
       'the plugin changes the etcd members one by one: "docker openebs cluster status" shows the progress',
     ],

@@ -15,11 +15,9 @@ export const joinCluster: Run = async (call, context) => {
     path: '/v1/cluster/join',
     body,
     missing: ({ id, formation }, { cluster: wanted }) =>
-      id === wanted && formation !== undefined
-        ? null
-        : `this host has not joined the cluster ${wanted ?? ''} yet`,
+      id === wanted && formation !== undefined ? null : 'joining the cluster',
   });
-  return showMembership(cluster);
+  return showMembership(cluster, 'has joined the cluster. To see all hosts: docker openebs status');
 };
 
 /** `-` reads the token from standard input, which keeps it out of the list of processes and of the shell's history. */
@@ -45,10 +43,10 @@ export const leaveCluster: Run = async (call, context) => {
     missing: ({ id, formation }) => {
       const isAlone = formation === undefined || formation.role === 'alone';
       const hasLeft = id !== null && id !== before.id && isAlone;
-      return hasLeft ? null : `this host has not left the cluster ${before.id ?? 'that it is in'} yet`;
+      return hasLeft ? null : 'leaving the cluster';
     },
   });
-  return showMembership(cluster);
+  return showMembership(cluster, 'has left the cluster, and now works on its own');
 };
 
 async function reportLosses(context: CommandContext, { node }: ClusterMessage): Promise<void> {

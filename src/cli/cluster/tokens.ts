@@ -1,5 +1,5 @@
 import type { NewTokenMessage, TokenRequest, TokensMessage } from '../../admin/messages.js';
-import { type CommandContext, countIn, durationIn, type Output, type Run } from '../command.js';
+import { type CommandContext, countIn, durationIn, type Run } from '../command.js';
 import { removeEach } from '../inspect.js';
 import { table } from '../output/table.js';
 
@@ -12,7 +12,7 @@ export const createToken: Run = async (call, context) => {
   });
   return {
     document: created,
-    ...(call.has('quiet') ? { text: `${created.token}\n` } : invitation(created)),
+    text: call.has('quiet') ? `${created.token}\n` : invite(context, created),
   };
 };
 
@@ -35,14 +35,13 @@ export function requestToken({ admin }: CommandContext, request: TokenRequest): 
 }
 
 /**
- * Shows the command and the token on separate lines, because other users can see the arguments of a command in the list of
- * processes. If both lines are pasted into a terminal, the command reads the token.
+ * Explains how to join, on standard error, and returns the lines to show below that. The command and the token are on separate
+ * lines, because other users can see the arguments of a command in the list of processes. If both lines are pasted into a
+ * terminal, the command reads the token.
  */
-export function invitation({ id, token, expiresAt, hosts }: NewTokenMessage): Output {
+export function invite(context: CommandContext, { id, token, expiresAt, hosts }: NewTokenMessage): string {
   const who = hosts === 1 ? 'One more host' : `${String(hosts)} new hosts`;
-  const how = 'On a new host, run the first line as root and paste the second line, the secret token';
-  return {
-    text: `docker openebs cluster join -\n${token}\n`,
-    notes: [`${who} can join until ${expiresAt}. ${how} (ID ${id})`],
-  };
+  const how = 'On a new host, run the first line as root, then paste the second line, the secret token';
+  context.printError(`${who} can join until ${expiresAt} (token ID ${id}).\n${how}:\n\n`);
+  return `docker openebs cluster join -\n${token}\n`;
 }

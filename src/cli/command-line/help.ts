@@ -10,15 +10,53 @@ export function helpOf(words: readonly string[]): string {
   return command === null ? helpOfGroup(words) : helpOfCommand(command);
 }
 
+/** A command stands in the first section that has it, or the start of it. */
+const sections: Readonly<Record<string, readonly string[]>> = {
+  Volumes: ['volume', 'schedule'],
+  Health: ['cluster status', 'doctor', 'logs', 'events'],
+  Hosts: [
+    'node',
+    'context',
+    'cluster init',
+    'cluster join',
+    'cluster token',
+    'cluster leave',
+    'cluster remove-node',
+  ],
+  'Cluster upkeep': ['cluster'],
+  'Other commands': [''],
+};
+
+const DOCKER_COMMANDS = `Docker's own commands create volumes and run containers:\n${facts([
+  ['  docker volume create -d openebs -o size=10G NAME', 'Create a volume'],
+  ['  docker --context openebs ps', 'Use all hosts as one engine (needs the setting CLUSTER_API=on)'],
+])}`;
+
+function sectionOf(command: Command): string | undefined {
+  const name = wordsOf(command).join(' ');
+  return Object.entries(sections).find(([, starts]) => starts.some((start) => name.startsWith(start)))?.[0];
+}
+
+function commandRows(commands: readonly Command[]): string {
+  return facts(
+    commands.map((command) => {
+      const alias = command.alias === undefined ? '' : ` (alias: ${command.alias})`;
+      return [`  ${wordsOf(command).join(' ')}`, command.summary + alias];
+    }),
+  );
+}
+
 function helpOfGroup(words: readonly string[]): string {
-  const rows = commandsBelow(words).map((command) => {
-    const alias = command.alias === undefined ? '' : ` (alias: ${command.alias})`;
-    return [`  ${wordsOf(command).join(' ')}`, command.summary + alias] as const;
+  const bySection = Map.groupBy(commandsBelow(words), sectionOf);
+  const lists = Object.keys(sections).flatMap((title) => {
+    const commands = bySection.get(title);
+    return commands ? [`${title}:\n${commandRows(commands)}`] : [];
   });
   const usage = ['docker openebs', ...words, 'COMMAND'].join(' ');
   return [
     `Usage:  ${usage}\n\nManage volumes, nodes and the cluster of the volume driver openebs\n`,
-    `Commands:\n${facts(rows)}`,
+    ...(words.length === 0 || words[0] === 'volume' ? [DOCKER_COMMANDS] : []),
+    ...lists,
     `Global options:\n${optionRows(commonOptions)}`,
     'Exit codes: 0 success, 1 failed or not found, 2 wrong usage, 3 the plugin does not answer\n',
     `Run '${usage} --help' for more information on a command.\n`,

@@ -159,6 +159,12 @@ describe('parseCommandLine', () => {
 });
 
 describe('the help', () => {
+  it("begins with Docker's own commands and with volumes, and has the upkeep of the cluster near the end", () => {
+    expect(helpOf([])).toMatch(
+      /docker volume create -d openebs[^]*--context openebs[^]*Volumes:\n {2}volume ls[^]*doctor[^]*cluster init[^]*cluster ca/,
+    );
+  });
+
   it('lists all commands, or those of a group', () => {
     for (const command of commands) expect(helpOf([])).toContain(`  ${wordsOf(command).join(' ')} `);
     expect(helpOf(['volume'])).toContain('volume inspect');

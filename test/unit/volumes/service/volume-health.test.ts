@@ -5,9 +5,11 @@ import { forgetNode } from '../../../../src/cluster/requests/nodes.js';
 import { FORGET } from '../../../../src/dataplane/storage/pools.js';
 import { keys } from '../../../../src/state/keys.js';
 import type { State } from '../../../../src/state/state.js';
+import type { VolumeDeps } from '../../../../src/volumes/deps.js';
 import { limitProblems } from '../../../../src/volumes/service/volume-health.js';
 import type { VolumeStatus } from '../../../../src/volumes/service/volume-service.js';
 import type { Use } from '../../../../src/volumes/upkeep/volume-use.js';
+import { createFakeDataPlane } from '../../../fakes/data-plane.js';
 import { createMemoryState } from '../../../fakes/memory-state.js';
 import { createVolumeHost, ctx, type VolumeHost, type VolumeProcess } from '../../../fakes/volume-host.js';
 import { eventually } from '../../../support/eventually.js';
@@ -45,6 +47,15 @@ function use(usedMib: number, more: Partial<Use> = {}): Use {
   };
 }
 
+/** Like a real initiator, it waits until the target admits it. */
+function usingVolumesOf({ plane }: VolumeHost): Partial<VolumeDeps> {
+  const { access, fileSystems } = createFakeDataPlane(plane.world);
+  return {
+    fileSystems,
+    access: { ...access, attach: (caller, spec) => eventually(() => access.attach(caller, spec)) },
+  };
+}
+
 async function start(name: Name): Promise<void> {
   const process = await hosts.get(name)!.start();
   await process.call(() => {
@@ -74,7 +85,6 @@ async function start(name: Name): Promise<void> {
 
 async function stop(name: Name): Promise<void> {
   await running.get(name)?.heartbeat.close();
-  running.get(name)?.process.die();
   running.delete(name);
 }
 
@@ -113,6 +123,7 @@ beforeEach(async () => {
     const unavailableMs = (node: string) => (away.has(node) ? 1000 : 0);
     const host = createVolumeHost('iscsi', { node: `ID-${name}`, memory, unavailableMs });
     host.changed = {
+      ...(name !== 'a' && usingVolumesOf(hosts.get('a')!)),
       // Other hosts refuse a target on loopback.
       targetAddress: '0.0.0.0',
       isCutOff: () => cutOff.has(name),
