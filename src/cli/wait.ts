@@ -27,7 +27,7 @@ const HINT = 'still working; "docker openebs status" in another terminal shows t
  */
 export async function waitFor<Seen>(context: CommandContext, wait: Wait<Seen>): Promise<Seen> {
   const begin = performance.now();
-  const reported = new Set<string>();
+  const report = printEachOnce(context);
   let answerMs = 0;
   for (;;) {
     const askedAt = performance.now();
@@ -42,17 +42,21 @@ export async function waitFor<Seen>(context: CommandContext, wait: Wait<Seen>): 
     if (missing === null) return seen as Seen;
     const status = reason === null ? missing : `${missing}: ${reason}`;
     const passedMs = performance.now() - begin;
-    const text = passedMs > HINT_AFTER_MS && reported.has(kindOf(missing)) ? HINT : missing;
-    if (!reported.has(kindOf(text))) context.printError(`${text}\n`);
-    reported.add(kindOf(text));
+    report(missing);
+    if (passedMs > HINT_AFTER_MS) report(HINT);
     if (passedMs + POLL_MS > wait.timeoutMs) throw timedOut(wait, seen, status);
     await delay(POLL_MS);
   }
 }
 
 /** Texts that differ only in numbers count as the same. */
-function kindOf(text: string): string {
-  return text.replaceAll(/\d+/g, '#');
+function printEachOnce(context: CommandContext): (text: string) => void {
+  const printed = new Set<string>();
+  return (text) => {
+    const kind = text.replaceAll(/\d+/g, '#');
+    if (!printed.has(kind)) context.printError(`${text}\n`);
+    printed.add(kind);
+  };
 }
 
 function reasonOf({ exitCode, message }: Failure): string | null {

@@ -32,12 +32,16 @@ export function healthOf(
 ): Health {
   const absence = absenceOf(deps, volume, hosts);
   const reports = reportsOf(deps, volume, hosts);
-  const full = space?.full ? [fullText(space.full, volume, space.files?.used ?? 0)] : [];
+  const full = space === null ? [] : fullProblemsOf(volume, space);
   const problems = [...(absence?.problems ?? []), ...reports, ...full];
   if (volume.status !== 'ready') return { state: volume.status, problems };
   if (absence) return { state: absence.state, problems };
   if (full.length > 0) return { state: 'full', problems };
   return { state: reports.length > 0 ? 'troubled' : 'ready', problems };
+}
+
+function fullProblemsOf(volume: VolumeRecord, { full, files }: SpaceReport): string[] {
+  return full === null ? [] : [fullText(full, volume, files?.used ?? 0)];
 }
 
 /** Null if the host that stores the data runs. */

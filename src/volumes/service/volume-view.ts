@@ -25,6 +25,7 @@ export function viewVolume(deps: ServiceDeps, volume: VolumeRecord, hosts = know
   const { target, attachment, damage } = readRelated(deps, volume);
   const mountsHere = deps.counts.total(id);
   const mountpoint = `${deps.paths.mountpoint(id)}/${DATA_DIRECTORY}`;
+  const attachedTo = attachment?.node ?? '';
   const space = deps.spaces.of(volume, hosts.nodes);
   const { state, problems } = healthOf(deps, volume, hosts, space);
   // These concern only this host.
@@ -39,13 +40,10 @@ export function viewVolume(deps: ServiceDeps, volume: VolumeRecord, hosts = know
       state: damage !== null && state === 'ready' ? 'troubled' : state,
       size: formatSize(sizeBytes),
       ...inspectedOptions(volume),
-      ...(target
-        ? { node: target.node, target: hostPort(target.address, target.port), iqn: target.iqn }
-        : { node: '', target: '', iqn: '' }),
-      host: target ? hosts.nameOf(target.node) : '',
+      ...placeOf(target, hosts),
       ...(target && { vsm: vsmOf(deps, target, attachment) }),
-      attachedTo: attachment?.node ?? '',
-      attachedHost: attachment ? hosts.nameOf(attachment.node) : '',
+      attachedTo,
+      attachedHost: hosts.nameOf(attachedTo),
       ...limitOf(deps, volume, attachment),
       access: deps.converger.accessOf(id),
       mountsHere,
@@ -54,6 +52,15 @@ export function viewVolume(deps: ServiceDeps, volume: VolumeRecord, hosts = know
       repaired: deps.repairs.of(name),
     },
   };
+}
+
+function placeOf(
+  target: TargetRecord | null,
+  { nameOf }: KnownHosts,
+): Pick<VolumeStatus, 'node' | 'host' | 'target' | 'iqn'> {
+  if (target === null) return { node: '', host: '', target: '', iqn: '' };
+  const { node, address, port, iqn } = target;
+  return { node, host: nameOf(node), target: hostPort(address, port), iqn };
 }
 
 /** Reports a damaged record as the volume's problem, so that the other volumes can still be listed. */

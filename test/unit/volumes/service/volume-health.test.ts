@@ -116,7 +116,10 @@ const revisionOf = async (name: Name) => (await memory.get(ctx, keys.node(`ID-${
 
 beforeEach(async () => {
   memory = createMemoryState();
-  [hosts, running, measured, onDisk] = [new Map(), new Map(), new Map(), use(0)];
+  hosts = new Map();
+  running = new Map();
+  measured = new Map();
+  onDisk = use(0);
   away.clear();
   cutOff.clear();
   for (const name of names) {
