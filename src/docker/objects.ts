@@ -7,7 +7,7 @@ import { asObject, asText } from '../lib/json.js';
 import { linesOf } from '../lib/lines.js';
 import { type DockerEvent, parseDockerEvent } from './docker-event.js';
 import { call, inspectImages, openEngine, orAbsent, request } from './engine-call.js';
-import { saysNoManager } from './swarm.js';
+import { mayBeManager, saysNoManager } from './swarm.js';
 
 export const objectKinds = [
   'container',
@@ -22,6 +22,8 @@ export const objectKinds = [
   'config',
 ] as const;
 export type ObjectKind = (typeof objectKinds)[number];
+
+const swarmKinds: readonly ObjectKind[] = ['service', 'node', 'secret', 'config'];
 
 export interface ObjectName {
   readonly kind: ObjectKind;
@@ -39,13 +41,15 @@ export type Inspected = Readonly<Record<string, unknown>>;
 const TIMEOUT_MS = 15_000;
 const PAST_EVENTS_MS = 3_000;
 const MAX_EVENT_CHARS = 4 * 2 ** 20;
+/** Limit for a chain of containers that each use the network of the next one. */
+const MAX_NETWORK_CHAIN = 5;
 
 export interface EngineObjects {
   /** IDs; for volumes, names. Empty for swarm's kinds if the engine is not a manager. @throws AppError `unavailable` */
   list(ctx: Ctx, kind: ObjectKind): Promise<string[]>;
   /**
    * Null if the object is gone. A container that was started by the ID of its image also has the field `ImageTags`, and one
-   * that uses the network of another container has that one's network settings as `NetworkOwner`. Labels of Compose are left
+   * that uses the network of another container has that one's name and network settings as `NetworkOwner`. Labels of Compose are left
    * out if all of them come from the image.
    * @throws AppError `unavailable`; `internal` if the engine fails to inspect it.
    */
@@ -56,9 +60,17 @@ export interface EngineObjects {
 
 export function createEngineObjects(socketPath: string, timeoutMs = TIMEOUT_MS): EngineObjects {
   const docker = openEngine(socketPath);
+  // All kinds are listed at the same time, and share one answer: the engine starts several programs for it.
+  let managerQuery: Promise<boolean> | undefined;
+  const hasKind = async (kind: ObjectKind, signal: AbortSignal) => {
+    if (!swarmKinds.includes(kind)) return true;
+    managerQuery ??= mayBeManager(docker, signal).finally(() => (managerQuery = undefined));
+    return managerQuery;
+  };
   return {
     list(ctx, kind) {
-      const run = (signal: AbortSignal) => list(docker, kind, signal).catch(unlessManager(kind, []));
+      const run = async (signal: AbortSignal) =>
+        (await hasKind(kind, signal)) ? list(docker, kind, signal).catch(unlessManager(kind, [])) : [];
       return call(ctx, `list the objects of the kind ${kind}`, run, timeoutMs);
     },
     inspect(ctx, kind, id) {
@@ -101,7 +113,7 @@ export function networkOwnerOf(container: Inspected): string | null {
 /** Returns `otherwise` for swarm's kinds if the engine is not a manager, or is no longer one. */
 function unlessManager<T>(kind: ObjectKind, otherwise: T): (reason: unknown) => T {
   return (reason) => {
-    if (['service', 'node', 'secret', 'config'].includes(kind) && saysNoManager(reason)) return otherwise;
+    if (swarmKinds.includes(kind) && saysNoManager(reason)) return otherwise;
     throw reason;
   };
 }
@@ -142,14 +154,19 @@ async function inspect(
 
 async function withRelated(docker: Docker, container: Inspected, signal: AbortSignal): Promise<Inspected> {
   const ask = async (path: string) => asObject(await orAbsent(() => request(docker, path, signal), null));
-  const [imageId, ownerId] = [imageIdOf(container), networkOwnerOf(container)];
+  const imageId = imageIdOf(container);
   const image = imageId === null ? null : await ask(`/images/${imageId}/json`);
-  const owner = ownerId === null ? null : await ask(`/containers/${encodeURIComponent(ownerId)}/json`);
-  const { HostConfig, NetworkSettings } = owner ?? {};
+  let owner: Inspected | null = null;
+  for (let link = 0; link < MAX_NETWORK_CHAIN; link += 1) {
+    const ownerId = networkOwnerOf(owner ?? container);
+    if (ownerId === null) break;
+    owner = await ask(`/containers/${encodeURIComponent(ownerId)}/json`);
+  }
+  const { Name, HostConfig, NetworkSettings } = owner ?? {};
   return {
     ...(await withoutInheritedProject(container, inspectImages(docker, signal))),
     ...(image && { ImageTags: image['RepoTags'] ?? [] }),
-    ...(owner && { NetworkOwner: { HostConfig, NetworkSettings } }),
+    ...(owner && { NetworkOwner: { Name, HostConfig, NetworkSettings } }),
   };
 }
 

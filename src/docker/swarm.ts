@@ -44,22 +44,40 @@ interface ListedNode {
 
 interface SwarmInfo {
   readonly LocalNodeState?: string;
+  readonly ControlAvailable?: boolean;
   readonly RemoteManagers?: readonly { readonly Addr?: string }[] | null;
+}
+
+async function readSwarmInfo(docker: Docker, signal: AbortSignal): Promise<SwarmInfo> {
+  const { Swarm } = (await request(docker, '/info', signal)) as { readonly Swarm?: SwarmInfo | null };
+  return Swarm ?? {};
+}
+
+/**
+ * False for a worker and for an engine without Swarm. Ask before a request for Swarm's objects: such an engine logs an error
+ * for each one. A locked or starting member may be a manager.
+ */
+export async function mayBeManager(docker: Docker, signal: AbortSignal): Promise<boolean> {
+  const { LocalNodeState: state, ControlAvailable: isManager } = await readSwarmInfo(docker, signal);
+  return state === 'active' ? isManager === true : state !== 'inactive';
 }
 
 async function nodesOf(docker: Docker, signal: AbortSignal): Promise<readonly SwarmNode[]> {
   try {
-    const nodes = (await request(docker, '/nodes', signal)) as readonly ListedNode[] | null;
-    return (nodes ?? []).map(({ Status, ManagerStatus }) => ({
-      address: Status?.Addr ?? '',
-      managerAddress: ManagerStatus?.Addr ?? null,
-      isReady: Status?.State === 'ready',
-    }));
+    if (await mayBeManager(docker, signal)) return await listNodes(docker, signal);
   } catch (reason) {
     if (!saysNoManager(reason)) throw reason;
-    const { Swarm } = (await request(docker, '/info', signal)) as { readonly Swarm?: SwarmInfo | null };
-    return managersOf(Swarm ?? {});
   }
+  return managersOf(await readSwarmInfo(docker, signal));
+}
+
+async function listNodes(docker: Docker, signal: AbortSignal): Promise<SwarmNode[]> {
+  const nodes = (await request(docker, '/nodes', signal)) as readonly ListedNode[] | null;
+  return (nodes ?? []).map(({ Status, ManagerStatus }) => ({
+    address: Status?.Addr ?? '',
+    managerAddress: ManagerStatus?.Addr ?? null,
+    isReady: Status?.State === 'ready',
+  }));
 }
 
 function managersOf({ LocalNodeState: state, RemoteManagers: managers }: SwarmInfo): SwarmNode[] {

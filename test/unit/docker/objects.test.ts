@@ -97,6 +97,40 @@ describe('objects of an engine', () => {
     }
   });
 
+  it.each([
+    [{ LocalNodeState: 'inactive' }, 0],
+    [{ LocalNodeState: 'active', ControlAvailable: false }, 0],
+    [{ LocalNodeState: 'active', ControlAvailable: true }, 4],
+    [{ LocalNodeState: 'locked' }, 4],
+  ])('of Swarm are requested only from a manager, because others log an error: %j', async (Swarm, count) => {
+    const asked = { info: 0, lists: 0 };
+    engine.handle('GET', '/info', (_request, response) => {
+      asked.info += 1;
+      response.end(JSON.stringify({ Swarm }));
+    });
+    for (const kind of swarmKinds)
+      engine.handle('GET', calls[kind].list, (_request, response) => {
+        asked.lists += 1;
+        response.end('[{"ID":"x"}]');
+      });
+    const objects = createEngineObjects(engine.socketPath);
+    const listAll = async () => (await Promise.all(swarmKinds.map((kind) => objects.list(ctx, kind)))).flat();
+    expect(await listAll()).toHaveLength(count);
+    expect(asked).toEqual({ info: 1, lists: count });
+    answer('/info', 200, { Swarm: { LocalNodeState: 'active', ControlAvailable: true } });
+    expect(await listAll()).toHaveLength(4);
+  });
+
+  it('have the network of the last container in a chain of shared networks', async () => {
+    const NetworkSettings = { Ports: { '80/tcp': [{ HostPort: '8080' }] } };
+    answer('/containers/x/json', 200, { HostConfig: { NetworkMode: 'container:y' } });
+    answer('/containers/y/json', 200, { HostConfig: { NetworkMode: 'container:z' } });
+    answer('/containers/z/json', 200, { Name: '/vpn', NetworkSettings });
+    expect(await createEngineObjects(engine.socketPath).inspect(ctx, 'container', 'x')).toMatchObject({
+      NetworkOwner: { Name: '/vpn', NetworkSettings },
+    });
+  });
+
   it.each(swarmKinds)('of Swarm cause an error while it has no leader: %s', async (kind) => {
     const { list, inspect } = calls[kind];
     const text =

@@ -34,8 +34,8 @@ describe("an engine's Swarm", () => {
     ]);
   });
 
-  it('lists the managers on a worker', async () => {
-    answerNodes(503, noManager("Worker nodes can't be used to view or modify cluster state."));
+  it('lists the managers on a worker, without the request for which it logs an error', async () => {
+    answerNodes(500, { message: 'a worker was asked for nodes' });
     const managers = [{ NodeID: 'a', Addr: '10.0.0.1:2377' }];
     engine.info = { Swarm: { LocalNodeState: 'active', RemoteManagers: managers } };
     expect(await nodes()).toEqual([{ address: '', managerAddress: '10.0.0.1:2377', isReady: true }]);
