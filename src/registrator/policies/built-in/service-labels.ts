@@ -118,10 +118,10 @@ function specificity({ port, protocol }: Item): number {
   return port === undefined ? 0 : 1;
 }
 
-/** Splits at commas; `\,` is a comma within a tag. */
+/** Splits at commas, and removes the spaces around each tag; `\,` is a comma within a tag. */
 export function tagsOf(text: string): string[] {
   return text
     .split(/(?<!\\),/)
-    .map((tag) => tag.replaceAll('\\,', ','))
+    .map((tag) => tag.replaceAll('\\,', ',').trim())
     .filter((tag) => tag !== '');
 }

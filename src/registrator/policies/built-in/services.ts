@@ -33,6 +33,7 @@ import {
   dnsEntry,
   endpointOf,
   firstNetwork,
+  howToPublish,
   NO_HOST_ADDRESS,
   notOnNetwork,
   reachableAt,
@@ -144,7 +145,7 @@ function servicesOf(subject: Subject, given: ServicesConfig, remarks: Remarks): 
   const declared = readDeclaredMetadata(container, labels);
   const ports = portsOf(container, declared, given);
   const endpoints = ports.flatMap((port) => endpointsOf(subject, container, port, given));
-  const missing = unreachableServices(endpoints, declared, container);
+  const missing = unreachableServices(endpoints, declared, subject);
   const notServing = given.compatible ? null : whyNotServing(subject, given);
   if (notServing !== null) {
     if (endpoints.length + missing.length > 0) remarks.expected(notServing);
@@ -207,19 +208,29 @@ function notAmong(ports: readonly PortOfSubject[], declared: DeclaredMetadata) {
 function unreachableServices(
   endpoints: readonly Endpoint[],
   declared: DeclaredMetadata,
-  { hostNetwork }: ContainerOfSubject,
+  subject: Subject,
 ): string[] {
   const { name, ignore } = declared.shared;
   if (ignore) return [];
-  const remedy = hostNetwork ? 'expose the port, or name it as in SERVICE_80_NAME' : 'publish the port';
+  const remedyFor = (ports: readonly Pick<PortOfSubject, 'port' | 'protocol'>[]) => {
+    if (subject.container?.hostNetwork === true) return 'expose the port, or name it as in SERVICE_80_NAME';
+    const special = ports.map(({ port, protocol }) =>
+      howToPublish(subject, nameOf({ port, protocol: protocol || 'tcp' })),
+    );
+    return special.find((remedy) => remedy !== null) ?? 'publish the port';
+  };
   const missing = notAmong(
     endpoints.map(({ port }) => port),
     declared,
   )
     .filter((port) => !declared.byPort.get(port.port)?.some(({ key }) => key === 'ignore'))
-    .map((port) => `it declares a service at port ${nameOf(port)}, which is not reachable: ${remedy}`);
-  const hasNoPort = name !== '' && endpoints.length + missing.length === 0;
-  return hasNoPort ? [`it has a SERVICE_NAME, but no reachable port: ${remedy}`] : missing;
+    .map(
+      (port) => `it declares a service at port ${nameOf(port)}, which is not reachable: ${remedyFor([port])}`,
+    );
+  if (name === '' || endpoints.length + missing.length > 0) return missing;
+  return [
+    `it has a SERVICE_NAME, but no reachable port: ${remedyFor(subject.container?.ports.slice(0, 10) ?? [])}`,
+  ];
 }
 
 /** Also says why not, and what the registration lacks. */
@@ -297,7 +308,8 @@ function bindingsOf(
   { compatible }: ServicesConfig,
 ): PortOfSubject['published'] {
   const reachable = reachableAt(host, published);
-  return compatible ? reachable.slice(0, 1) : oneOfEachPort(reachable);
+  if (compatible) return (reachable.length > 0 ? reachable : published).slice(0, 1);
+  return oneOfEachPort(reachable);
 }
 
 /**

@@ -1,7 +1,8 @@
 /** What the policies that register services have in common: when a container is registered, and at which address. */
 import { createHash } from 'node:crypto';
-import { isIPv6 } from 'node:net';
+import { isIP, isIPv6 } from 'node:net';
 import { z } from 'zod';
+import { asObject } from '../../../lib/json.js';
 import { few, quote } from '../../../lib/text.js';
 import type { ContainerOfSubject, Subject } from '../policy.js';
 
@@ -71,13 +72,34 @@ export function notOnNetwork({ container }: Subject, name: string): string {
 type Bindings = ContainerOfSubject['ports'][number]['published'];
 
 /**
- * The bindings that are reachable at this address of the host. The port can differ between IPv4 and IPv6. So for an IPv4
- * address, a binding to `::` counts only if there is none to 0.0.0.0. For an IPv6 address it is the reverse.
+ * The bindings that are reachable at this address of the host. A binding to `::` is only for IPv6, and one to 0.0.0.0 only for
+ * IPv4: the same port of the other family may belong to another container. A host name means IPv4, if the port has that.
  */
 export function reachableAt(host: string, published: Bindings): Bindings {
   const [own, other] = isIPv6(host) ? ['::', '0.0.0.0'] : ['0.0.0.0', '::'];
-  if (!published.some(({ ip }) => ip === own)) return published;
+  if (isIP(host) === 0 && !published.some(({ ip }) => ip === own)) return published;
   return published.filter(({ ip }) => ip !== other);
+}
+
+/**
+ * The remedy for a port that other hosts cannot reach, if "publish it" would not help. Otherwise null.
+ * @param name `80/tcp`
+ */
+export function howToPublish({ container, labels, inspect }: Subject, name: string): string | null {
+  const port = container?.ports.find((one) => `${String(one.port)}/${one.protocol}` === name);
+  if (port && port.published.length > 0)
+    return `publish it at the address of the host, not only at ${few(port.published.map(({ ip }) => ip))}`;
+  if ('com.docker.swarm.service.id' in labels) return 'publish it in the Swarm service with "mode: host"';
+  if (!isRequested(inspect, name, port !== undefined)) return null;
+  if (Object.keys(container?.networks ?? {}).length === 0)
+    return 'the container has no network, so connect it to one, or start the container whose network it uses';
+  return 'Docker publishes no ports on an internal, macvlan or ipvlan network, so also connect the container to an ordinary bridge network';
+}
+
+/** True if `-p` or `-P` asks for the port. */
+function isRequested(inspect: Subject['inspect'], name: string, isExposed: boolean): boolean {
+  const { PortBindings: bindings, PublishAllPorts: publishesAll } = asObject(inspect['HostConfig']);
+  return name in asObject(bindings) || (publishesAll === true && isExposed);
 }
 
 /** The address at which clients reach a binding. */

@@ -68,6 +68,22 @@ const nginx: Given = {
 };
 
 describe('services of containers', () => {
+  it('have tags without the spaces around them', async () => {
+    const given = { ...redis, env: ['SERVICE_TAGS=aa, bb ,c\\, d, '] };
+    expect(Object.values(await registered(given, { tags: 'e, aa' }))).toMatchObject([
+      { tags: ['aa', 'bb', 'c, d', 'e'] },
+    ]);
+  });
+
+  it.each<[string, Record<string, string[]>, RegExp]>([
+    ['is a port of the host', { '22/tcp': ['0.0.0.0:80'] }, /publish the port/],
+    ['is published only for IPv6', { '80/tcp': [':::8080'] }, /not only at ::/],
+  ])('get no other port if the one in their label %s', async (_what, ports, remedy) => {
+    const found = await registered({ ports, labels: { SERVICE_80_NAME: 'web' } }, plain);
+    expect(Object.keys(found).filter((key) => key.startsWith('/p/web/'))).toEqual([]);
+    expect(said).toEqual([expect.stringMatching(remedy)]);
+  });
+
   it('have the name of the image, and the published address', async () => {
     expect(await registered(redis, plain)).toEqual({
       '/p/redis/hostname:redis.0:6379': '192.168.1.102:10000',
@@ -309,7 +325,9 @@ describe('services of containers', () => {
     expect(await registered({ ...nginx, ports }, { ...plain, ip: '2001:db8::2' })).toEqual({
       '/p/nginx/hostname:nginx.0:80': '[2001:db8::2]:32768',
     });
-    expect(await registered({ ...nginx, ports: { '80/tcp': [':::32768'] } }, plain)).toEqual({
+    const onlyIPv6 = { ...nginx, ports: { '80/tcp': [':::32768'] } };
+    expect(await registered(onlyIPv6, plain)).toEqual({});
+    expect(await registered(onlyIPv6, { ...plain, compatible: true })).toEqual({
       '/p/nginx/hostname:nginx.0:80': '192.168.1.102:32768',
     });
   });
