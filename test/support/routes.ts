@@ -1,9 +1,11 @@
 /** The file for Traefik from made-up containers, through the policy and the merge, without Docker and etcd. */
+import type { Inspected } from '../../src/docker/objects.js';
+import { splitPair } from '../../src/lib/text.js';
 import { traefik } from '../../src/registrator/policies/built-in/traefik.js';
 import { createInstance, keysOf, subjectOf } from '../../src/registrator/policies/policy.js';
 import { publishedContainer, routesOf } from '../../src/registrator/traefik/container-routes.js';
 import { mergeRoutes } from '../../src/registrator/traefik/document.js';
-import type { Version } from '../../src/registrator/traefik/options.js';
+import type { Version } from '../../src/registrator/traefik/versions.js';
 
 export interface MadeUp {
   readonly name?: string;
@@ -14,6 +16,11 @@ export interface MadeUp {
   readonly ports?: Readonly<Record<string, readonly string[]>>;
   readonly state?: object;
   readonly mode?: string;
+  /** The container whose network it uses. */
+  readonly owner?: MadeUp;
+  /** The ports of `-p`, if Docker has not published them. */
+  readonly requested?: readonly string[];
+  readonly aliases?: readonly string[];
 }
 
 export const usualPorts = {
@@ -22,7 +29,17 @@ export const usualPorts = {
   '53/udp': ['0.0.0.0:5353'],
 };
 
-export function inspectionOf({ name = 'web', labels = {}, ports = usualPorts, state, mode }: MadeUp) {
+export function inspectionOf(container: MadeUp): Inspected {
+  const {
+    name = 'web',
+    labels = {},
+    ports = usualPorts,
+    state,
+    mode,
+    owner,
+    requested = [],
+    aliases,
+  } = container;
   const bindingOf = (text: string) => ({
     HostIp: text.replace(/:\d+$/, ''),
     HostPort: text.replace(/.*:/, ''),
@@ -31,12 +48,21 @@ export function inspectionOf({ name = 'web', labels = {}, ports = usualPorts, st
     Name: `/${name}`,
     Config: { Labels: { 'traefik.enable': 'true', ...labels } },
     State: { Running: true, ...state },
-    HostConfig: { NetworkMode: mode ?? 'default' },
+    HostConfig: {
+      NetworkMode: owner ? 'container:owner' : (mode ?? 'default'),
+      PortBindings: Object.fromEntries(requested.map((port) => [port, [{}]])),
+    },
+    ...(owner && { NetworkOwner: inspectionOf(owner) }),
     NetworkSettings: {
       Ports: Object.fromEntries(Object.entries(ports).map(([port, all]) => [port, all.map(bindingOf)])),
-      Networks: { lan: { IPAddress: '127.0.5.9' } },
+      Networks: { lan: { IPAddress: '127.0.5.9', Aliases: aliases } },
     },
   };
+}
+
+/** Labels from lines without `traefik.http.` */
+export function http(...lines: string[]): Record<string, string> {
+  return Object.fromEntries(lines.map((line) => splitPair(`traefik.http.${line}`)));
 }
 
 type Section = Partial<
@@ -44,20 +70,21 @@ type Section = Partial<
 >;
 export type TraefikDocument = Partial<Record<'http' | 'tcp' | 'udp' | 'tls', Section>>;
 
-/** `problems` leaves out what is expected. */
+/** `remarks` has the problems that are expected, `problems` the others. */
 export async function fileFor(
   containers: readonly MadeUp[],
   config: { version?: Version } & Record<string, unknown> = {},
 ) {
   const policy = createInstance(traefik, 'traefik', config);
   const problems: string[] = [];
+  const harmless: string[] = [];
   const routed = [];
   for (const container of containers) {
     const { name = 'web', host = 1 } = container;
     const node = { id: `n${String(host)}`, hostname: `h${String(host)}`, address: `10.0.0.${String(host)}` };
     const remarks = {
       problem: (text: string) => problems.push(`${name}: ${text}`),
-      expected: () => 0,
+      expected: (text: string) => harmless.push(`${name}: ${text}`),
       ifTaken: () => 0,
     };
     for (const value of keysOf(
@@ -67,23 +94,23 @@ export async function fileFor(
       const routes = routesOf(
         published,
         config.version ?? '3.7',
-        (transport, port) => published.endpoints[`${transport}/${port}`]!,
+        (kind, port) => published.endpoints[`${kind}/${port}`]!,
       );
       routed.push({ object: name, node: node.id, ...routes });
     }
   }
   const { text, problems: merged } = mergeRoutes(routed);
-  problems.push(
-    ...merged.flatMap(({ object, problem, expected }) => (expected ? [] : `${object}: ${problem}`)),
-  );
-  return { text, document: JSON.parse(text) as TraefikDocument, problems };
+  for (const { object, problem, expected } of merged)
+    (expected ? harmless : problems).push(`${object}: ${problem}`);
+  return { text, document: JSON.parse(text) as TraefikDocument, problems, remarks: harmless };
 }
 
 /** By rule: the servers that get the requests of the HTTP routers. */
-export function serversByRule({ http }: TraefikDocument): Record<string, string[]> {
+export function serversByRule(document: TraefikDocument): Record<string, string[]> {
+  const { routers = {}, services = {} } = document.http ?? {};
   const found: Record<string, string[]> = {};
-  for (const { rule, service } of Object.values(http?.routers ?? {})) {
-    const { servers = [] } = (http?.services?.[String(service)]?.['loadBalancer'] ?? {}) as {
+  for (const { rule, service } of Object.values(routers)) {
+    const { servers = [] } = (services[String(service)]?.['loadBalancer'] ?? {}) as {
       servers?: { url: string }[];
     };
     found[String(rule)] = [...(found[String(rule)] ?? []), ...servers.map(({ url }) => url)].toSorted();

@@ -43,14 +43,14 @@ http{
     basicauth{${auth}} digestauth{${auth}}
     forwardauth{address tls{${clientTls} caoptional:b} trustforwardheader:b authresponseheaders[] authresponseheadersregex
       authrequestheaders[] addauthcookiestoresponse[] headerfield@3.2 forwardbody:b@3.3 maxbodysize:i@3.3
-      preservelocationheader:b@3.3 preserverequestmethod:b@3.4 maxresponsebodysize:i@3.7 authsigninurl@3.7}
+      preservelocationheader:b@3.3 preserverequestmethod:b@3.4 maxresponsebodysize:i@3.6.9 authsigninurl@3.7}
     ratelimit{average:i period:d burst:i ${criterion} redis@3.4{endpoints[] username password db:i poolsize:i minidleconns:i
       maxactiveconns:i readtimeout:d writetimeout:d dialtimeout:d tls{${clientTls}}}}
     inflightreq{amount:i ${criterion}}
     buffering{maxrequestbodybytes:i memrequestbodybytes:i maxresponsebodybytes:i memresponsebodybytes:i retryexpression}
     circuitbreaker{expression checkperiod:d fallbackduration:d recoveryduration:d responsecode:i}
-    compress?{excludedcontenttypes[] includedcontenttypes[] minresponsebodybytes:i encodings[]@3.2 defaultencoding@3.1}
-    errors{status[] service query statusrewrites@3.4{*:i} errorrequestheaders[]@3.7}
+    compress?{excludedcontenttypes[] includedcontenttypes[] minresponsebodybytes:i encodings[]@3.2 defaultencoding@3.0.2}
+    errors{status[] service query statusrewrites@3.4{*:i} errorrequestheaders[]@3.6.15}
     retry{attempts:i initialinterval:d timeout:d@3.7 maxrequestbodybytes:i@3.7 status[]@3.7 disableretryonnetworkerror:b@3.7
       retrynonidempotentmethod:b@3.7}
     encodedcharacters@3.7{allowencodedslash:b allowencodedbackslash:b allowencodednullcharacter:b allowencodedsemicolon:b

@@ -4,15 +4,10 @@ import { AppError, hasCode } from '../../errors.js';
 import { hostPort } from '../../lib/addresses.js';
 import { asObject, asText, type JsonObject } from '../../lib/json.js';
 import { few, quote } from '../../lib/text.js';
-import { readLabels } from './labels.js';
-import type { Version } from './options.js';
-
-/** Where other hosts reach a port of a container, or why they do not. */
-const endpoint = z.union([
-  z.object({ address: z.string(), port: z.int() }),
-  z.object({ problem: z.string() }),
-]);
-export type Endpoint = z.infer<typeof endpoint>;
+import { type AddressOwner, translateAddress, translateMiddleware } from './addresses.js';
+import { type Endpoint, endpoint, type FindEndpoint, type Unreachable } from './endpoints.js';
+import { isInvented, readLabels } from './labels.js';
+import type { Version } from './versions.js';
 
 /**
  * What a host publishes about a container. It has the labels, not their result: each host that writes a file checks them
@@ -21,6 +16,8 @@ export type Endpoint = z.infer<typeof endpoint>;
 export const publishedContainer = z.object({
   name: z.string(),
   host: z.string(),
+  /** Its names and IP addresses on its networks, in lower case. */
+  names: z.array(z.string()).default([]),
   /** For the service and the router that labels do not name. */
   defaultName: z.string(),
   defaultRule: z.string(),
@@ -29,13 +26,10 @@ export const publishedContainer = z.object({
   prefix: z.string(),
   /** By name without the prefix. */
   labels: z.record(z.string(), z.string()),
-  /** By `tcp/80`, or `tcp/` for a service that names no port. */
+  /** By kind and port: `tcp/80`, or `tcp/` for a service that names no port. */
   endpoints: z.record(z.string(), endpoint),
 });
 export type PublishedContainer = z.infer<typeof publishedContainer>;
-
-/** @param port as the label has it; empty: there is no label */
-export type FindEndpoint = (transport: 'tcp' | 'udp', port: string) => Endpoint;
 
 export type Protocol = 'http' | 'tcp' | 'udp';
 
@@ -46,15 +40,29 @@ export interface Definition {
   /** As in Traefik's file; for a service, without its servers. */
   readonly settings: JsonObject;
   readonly server?: JsonObject | undefined;
-  /** For a service with a port for health checks: where that port is published, and whether it is the port of the server. */
-  readonly check?: { readonly port: unknown; readonly isOfServer: boolean } | undefined;
+  /** For a service with a port for health checks. */
+  readonly check?: CheckedPort | undefined;
+  /** For a service without a server, unless its container has reported that: whether it is a problem depends on other containers. */
+  readonly unreachable?: Unreachable | undefined;
+  /** For a middleware with the address of its container: what is equal for the replicas of that container on its host. */
+  readonly identity?: JsonObject | undefined;
+  /** True for a middleware that does not work, or whose container does not serve: that of a replica is better. */
+  readonly isStandby?: boolean;
   /** True for a router that the labels did not ask for, to a service that they did. It says nothing about who shares the service. */
   readonly isIncidental?: boolean;
+}
+
+export interface CheckedPort {
+  /** Where the port is published. Null: not at the address of the server. */
+  readonly port: number | null;
+  readonly isOfServer: boolean;
 }
 
 export interface ContainerRoutes {
   readonly definitions: Definition[];
   readonly problems: string[];
+  /** What has no effect, if that is how it should be. */
+  readonly remarks: string[];
 }
 
 /** All hosts merge all containers after each change, in the process that also serves volumes. */
@@ -66,16 +74,17 @@ type Container = Omit<PublishedContainer, 'endpoints'>;
 /** Like the Docker provider, returns nothing for a container with a wrong label: it may be the one that asks for a password. */
 export function routesOf(container: Container, version: Version, find: FindEndpoint): ContainerRoutes {
   try {
-    const { tree, ignored } = readLabels(container.labels, container.prefix, version);
-    const routes: ContainerRoutes = { definitions: [], problems: [] };
-    if (ignored.length > 0)
-      routes.problems.push(
-        `Traefik ignores ${few(ignored.map((label) => quote(label, 200)))}: correct or remove it`,
-      );
+    const { tree, problems } = readLabels(container.labels, container.prefix, version);
+    const invented = Object.keys(container.labels).filter(isInvented);
+    const shown = few(invented.map((name) => quote(`${container.prefix}${name}`, 200)));
+    const remarks = invented.length > 0 ? [`Traefik ignores ${shown}`] : [];
+    const routes: ContainerRoutes = { definitions: [], problems, remarks };
     for (const protocol of protocolsOf(tree)) {
-      addMiddlewares(routes, protocol, tree[protocol]);
+      const context = { container, protocol, find, names: container.names };
+      for (const [name, settings] of named(tree[protocol], 'middlewares'))
+        addMiddleware(routes, context, name, settings);
       if (protocol === 'http' || needsService(tree[protocol]))
-        addRoutersAndServices(routes, { container, protocol, find }, tree[protocol]);
+        addRoutersAndServices(routes, context, tree[protocol]);
     }
     for (const [name, settings] of named(tree['tls'], 'stores'))
       routes.definitions.push({ protocol: 'tls', kind: 'stores', name, settings });
@@ -87,7 +96,7 @@ export function routesOf(container: Container, version: Version, find: FindEndpo
     return { ...routes, problems: routes.problems.slice(0, MAX_PROBLEMS) };
   } catch (reason) {
     if (!hasCode(reason, 'invalid_argument')) throw reason;
-    return { definitions: [], problems: [`it has no routes, because ${reason.message}`] };
+    return { definitions: [], problems: [`it has no routes, because ${reason.message}`], remarks: [] };
   }
 }
 
@@ -110,50 +119,78 @@ function protocolsOf(tree: JsonObject): Protocol[] {
 const needsService = (section: unknown) =>
   named(section, 'routers').length + named(section, 'services').length > 0;
 
-interface Context {
+interface Context extends AddressOwner {
   readonly container: Container;
   readonly protocol: Protocol;
-  readonly find: FindEndpoint;
 }
 
-function addMiddlewares(routes: ContainerRoutes, protocol: Protocol, section: unknown): void {
-  for (const [name, settings] of named(section, 'middlewares')) {
-    const mistake = mistakeIn(settings);
+function addMiddleware(routes: ContainerRoutes, context: Context, name: string, given: JsonObject): void {
+  const { container, protocol } = context;
+  const { settings, translations } = translateMiddleware(given, context);
+  const [unreachable] = translations.flatMap((one) => one.unreachable ?? []);
+  // A stopped container has no published ports, and that is no mistake.
+  const wrongAddress =
+    unreachable && container.serving ? `its address names this container, and ${unreachable.problem}` : null;
+  const mistake = mistakeIn(given) ?? wrongAddress;
+  const works = mistake === null && !unreachable;
+  const namesContainer = translations.some((one) => one.endpoint ?? one.unreachable);
+  routes.definitions.push({
+    protocol,
+    kind: 'middlewares',
+    name,
     // An empty one makes its routers fail. Without it, they would use the middleware of another container with this name.
-    routes.definitions.push({
-      protocol,
-      kind: 'middlewares',
-      name,
-      settings: mistake === null ? settings : {},
-    });
-    if (mistake !== null)
-      routes.problems.push(`the routers with the middleware ${name} serve nothing, because ${mistake}`);
-  }
+    settings: works ? settings : {},
+    identity: namesContainer ? { given, service: container.defaultName } : undefined,
+    isStandby: !(container.serving && works),
+  });
+  if (mistake !== null)
+    routes.problems.push(`the routers with the middleware ${name} serve nothing, because ${mistake}`);
+  for (const doubt of new Set(translations.flatMap((one) => one.doubt ?? [])))
+    routes.problems.push(`the middleware ${name} may not work, because ${doubt}`);
 }
 
 function addRoutersAndServices(routes: ContainerRoutes, context: Context, section: unknown): void {
   const { container, protocol } = context;
   const orDefault = (found: [string, JsonObject][]): [string, JsonObject][] =>
     found.length > 0 ? found : [[container.defaultName, {}]];
-  const services = new Map(
-    orDefault(named(section, 'services')).map(([name, settings]) => [
-      name,
-      serviceOf(name, settings, context),
-    ]),
+  const services = orDefault(named(section, 'services')).map(([name, settings]) =>
+    serviceOf(name, settings, context, routes.problems),
   );
   const labelled = named(section, 'routers');
-  const routers = protocol === 'http' && services.size === 1 ? orDefault(labelled) : labelled;
-  const results = routers.map(([name, settings]) => routerOf(name, settings, services, context));
-  // A service that no router of this container uses often has a dummy port, but other containers may need it.
-  const isNeeded = (name: string) =>
-    routers.length === 0 ||
-    routers.some(([, { service }]) => !service || withoutProvider(asText(service)) === name);
-  for (const [name, service] of services)
-    if (typeof service !== 'string' || isNeeded(name)) results.push(service);
-  for (const result of results) {
-    if (typeof result === 'string') routes.problems.push(result);
-    else if (result) routes.definitions.push(result);
+  const wanted = protocol === 'http' && services.length === 1 ? orDefault(labelled) : labelled;
+  const results = wanted.map(([name, settings]) => routerOf(name, settings, services, context));
+  routes.problems.push(...results.filter((result) => typeof result === 'string'));
+  const routers = results.filter((result) => typeof result !== 'string');
+  // If the labels ask only for middlewares, nobody misses the router that the container gets by default.
+  const onlyProvides = labelled.length === 0 && named(section, 'middlewares').length > 0;
+  const isMissed = (service: Definition) =>
+    wanted.length === 0 ||
+    routers.some(
+      ({ settings }) =>
+        settings['service'] === service.name &&
+        !(service.unreachable?.mayBeDummy === true && (onlyProvides || hasMiddlewares(settings))),
+    );
+  for (const service of services) {
+    const missed = service.unreachable && isMissed(service) ? service.unreachable : null;
+    if (missed) routes.problems.push(`the service ${service.name} has no server: ${missed.problem}`);
+    routes.definitions.push(missed ? { ...service, unreachable: undefined } : service);
   }
+  routes.definitions.push(...routers.filter((router) => isKept(router, services)));
+}
+
+function hasMiddlewares({ middlewares }: JsonObject): boolean {
+  return Array.isArray(middlewares) && middlewares.length > 0;
+}
+
+/**
+ * False for a router without a server that has nothing else to do. A middleware may answer by itself, and a router may only be
+ * there for its certificate. One that protects a path has to stay too: otherwise a router with a wider rule would serve that path.
+ */
+function isKept({ settings }: Definition, services: readonly Definition[]): boolean {
+  const service = services.find(({ name }) => name === settings['service']);
+  if (!service?.unreachable) return true;
+  const hasTlsOptions = Object.keys(asObject(settings['tls'])).some((option) => option !== 'passthrough');
+  return hasMiddlewares(settings) || hasMiddlewares(service.settings) || hasTlsOptions;
 }
 
 /** Null if Traefik can build the middleware. */
@@ -172,18 +209,17 @@ export function withoutProvider(reference: string): string {
   return reference.replace(/@(docker|redis)$/, '');
 }
 
-/** A text is the reason why there is no router. Null: its service has that reason. */
+/** A text is the reason why there is no router. */
 function routerOf(
   name: string,
   settings: JsonObject,
-  services: ReadonlyMap<string, Definition | string>,
+  services: readonly Definition[],
   { container, protocol }: Context,
-): Definition | string | null {
-  const [only = ''] = services.size === 1 ? services.keys() : [];
+): Definition | string {
+  const [only = ''] = services.length === 1 ? services.map((one) => one.name) : [];
   const service = withoutProvider(asText(settings['service'])) || only;
   if (service === '')
     return `the router ${name} is left out, because the container has several services: name one with the label ${container.prefix}${protocol}.routers.${name}.service`;
-  if (typeof services.get(service) === 'string') return null;
   const router = { protocol, kind: 'routers', name, settings: { ...settings, service } } as const;
   if (protocol === 'udp' || settings['rule']) return router;
   if (protocol === 'tcp' || container.defaultRule === '')
@@ -195,39 +231,71 @@ function routerOf(
   };
 }
 
-/** A text is the reason why there is no service. */
-function serviceOf(name: string, given: JsonObject, context: Context): Definition | string {
+/** A service without a server stays too. Otherwise its name would mean the service of another container. */
+function serviceOf(name: string, given: JsonObject, context: Context, problems: string[]): Definition {
   const { container, protocol } = context;
   const { server: labels, ...balancer } = asObject(given['loadBalancer']);
-  const checkPort = asObject(balancer['healthCheck'])['port'];
-  const found = container.serving ? serverOf(asObject(labels), checkPort, context) : {};
-  if (typeof found === 'string') return `the service ${name} and its routers are left out: ${found}`;
+  const checkPort = Number(asObject(balancer['healthCheck'])['port'] ?? 0);
+  const { doubt, withoutCheck, ...found }: Server = container.serving
+    ? serverOf(asObject(labels), checkPort, context)
+    : {};
+  if (doubt !== undefined) problems.push(`the service ${name} may not work, because ${doubt}`);
+  if (withoutCheck !== undefined)
+    problems.push(`the service ${name} has no health check, because ${withoutCheck}`);
   return { protocol, kind: 'services', name, settings: { ...given, loadBalancer: balancer }, ...found };
 }
 
-type Server = Pick<Definition, 'server' | 'check'>;
-
-function serverOf(labels: JsonObject, checkPort: unknown, { protocol, find }: Context): Server | string {
-  const { url, port, scheme, ...more } = labels;
-  if (url) return serverAtUrl(labels, checkPort);
-  const transport = protocol === 'udp' ? 'udp' : 'tcp';
-  const found = find(transport, asText(port));
-  if ('problem' in found) return found.problem;
-  const checked = checkPort ? find(transport, JSON.stringify(checkPort)) : found;
-  if ('problem' in checked) return `for its health check, ${checked.problem}`;
-  const address = hostPort(found.address, found.port);
-  const server = protocol === 'http' ? { url: `${asText(scheme) || 'http'}://${address}` } : { address };
-  // One invalid URL would cost the whole service, also the servers of other containers.
-  if (!/^[a-z][a-z\d+.-]*$|^$/i.test(asText(scheme)))
-    return `${quote(asText(scheme))} is no scheme: use http, https or h2c`;
-  const check = checkPort ? { port: checked.port, isOfServer: checked.port === found.port } : undefined;
-  return { server: { ...server, ...more }, check };
+interface Server extends Pick<Definition, 'server' | 'check' | 'unreachable'> {
+  /** Why its URL may not work. */
+  readonly doubt?: string | undefined;
+  /** Why Traefik cannot check its health. */
+  readonly withoutCheck?: string;
 }
 
-function serverAtUrl({ port, scheme, ...server }: JsonObject, checkPort: unknown): Server | string {
-  if (port || scheme) return 'server.url cannot be combined with server.port or server.scheme: remove one';
+const invalid = (problem: string): Server => ({ unreachable: { problem } });
+const unchecked = (withoutCheck: string): Server => ({
+  check: { port: null, isOfServer: false },
+  withoutCheck,
+});
+
+/** @param checkPort 0: there is no label */
+function serverOf(labels: JsonObject, checkPort: number, context: Context): Server {
+  const { protocol, find } = context;
+  const { url, port, scheme, ...more } = labels;
+  if (url) return serverAtUrl(labels, checkPort, context);
+  // One invalid URL would cost the whole service, also the servers of other containers.
+  if (!/^[a-z][a-z\d+.-]*$|^$/i.test(asText(scheme)))
+    return invalid(`${quote(asText(scheme))} is no scheme: use http, https or h2c`);
+  const transport = protocol === 'udp' ? 'udp' : 'tcp';
+  const found = find(transport, asText(port));
+  if ('problem' in found) return { unreachable: found };
+  const address = hostPort(found.address, found.port);
+  const server = protocol === 'http' ? { url: `${asText(scheme) || 'http'}://${address}` } : { address };
+  const check = checkPort === 0 ? {} : checkAt(find(transport, String(checkPort)), found);
+  return { server: { ...server, ...more }, ...check };
+}
+
+function serverAtUrl({ port, scheme, ...server }: JsonObject, checkPort: number, context: Context): Server {
+  if (port || scheme)
+    return invalid('server.url cannot be combined with server.port or server.scheme: remove one');
   const url = asText(server['url']);
   if (!/^[a-z][a-z\d+.-]*:\/\/[!-~]+$/i.test(url) || !URL.canParse(url))
-    return 'server.url is not a valid URL: correct it';
-  return { server, check: checkPort ? { port: checkPort, isOfServer: false } : undefined };
+    return invalid('server.url is not a valid URL: correct it');
+  // As for any server of the Docker provider, a serversTransport names the certificate.
+  const { text, endpoint: found, unreachable, doubt } = translateAddress(url, context, 'never');
+  if (unreachable) return { unreachable };
+  const translated = { server: { ...server, url: text }, doubt };
+  if (checkPort === 0) return translated;
+  if (checkPort < 0 || checkPort > 65_535)
+    return { ...translated, ...unchecked('healthcheck.port is no port: use a number from 1 to 65535') };
+  if (!found) return { ...translated, check: { port: checkPort, isOfServer: false } };
+  return { ...translated, ...checkAt(context.find('address', String(checkPort)), found) };
+}
+
+/** Traefik sends health checks to the address of the server. There, a port that is not published may be another program's. */
+function checkAt(checked: Endpoint, server: Exclude<Endpoint, Unreachable>): Server {
+  if ('problem' in checked) return unchecked(checked.problem);
+  if (checked.address !== server.address)
+    return unchecked(`healthcheck.port is published at ${checked.address}: publish it at ${server.address}`);
+  return { check: { port: checked.port, isOfServer: checked.port === server.port } };
 }

@@ -44,10 +44,11 @@ const digestOf = (value: unknown) => hash('sha1', JSON.stringify(value));
 /** Most definitions stay the same from one document to the next. */
 const firstVariants = new WeakMap<Definition, string>();
 
-function firstVariantOf(definition: Definition): string {
-  const variant =
-    firstVariants.get(definition) ??
-    digestOf(withSortedFields(withReferences(definition, (_kind, name) => name)));
+function firstVariantOf(definition: Definition, node: string): string {
+  // Equal labels on another host may belong to a login with other users.
+  const compared = () =>
+    definition.identity ? [definition.identity, node] : withReferences(definition, (_kind, name) => name);
+  const variant = firstVariants.get(definition) ?? digestOf(withSortedFields(compared()));
   firstVariants.set(definition, variant);
   return variant;
 }
@@ -63,7 +64,7 @@ export function mergeRoutes(containers: readonly RoutedContainer[]): {
       siblings.set(keyOf(definition), {
         container,
         definition,
-        variant: firstVariantOf(definition),
+        variant: firstVariantOf(definition, container.node),
         siblings,
       });
     return [...siblings.values()];
@@ -71,11 +72,11 @@ export function mergeRoutes(containers: readonly RoutedContainer[]): {
   const names = new Names(members);
   names.separateVariants();
   const sections = new Map<string, Map<string, [string, unknown][]>>();
-  const problems: MergeProblem[] = [];
+  const problems = missingServers(members, names);
   for (const variants of names.all()) {
     problems.push(...conflictsOf(variants, names));
     for (const equal of variants) {
-      const [first] = equal;
+      const first = equal.find(({ definition }) => definition.isStandby !== true) ?? equal[0];
       if (!first || (first.definition.kind === 'stores' && variants.length > 1)) continue;
       if (names.lengthOf(first) > MAX_CHAIN) {
         const problem = `${describe(first.definition)} is left out, because its chain contains itself, or more than ${String(MAX_CHAIN)} middlewares`;
@@ -168,6 +169,17 @@ class Names {
     const length = parts.reduce((sum, part) => sum + this.lengthOf(part, depth + 1), 1);
     this.#lengths.set(member, length);
     return length;
+  }
+
+  /** True for a middleware that redirects, and for a chain or a router that has one. */
+  redirects(member: Member): boolean {
+    const { settings } = member.definition;
+    if ('redirectScheme' in settings || 'redirectRegex' in settings) return true;
+    if (this.lengthOf(member) > MAX_CHAIN) return false;
+    return referencesOf(member.definition).some(({ kind, name }) => {
+      const [middleware] = kind === 'middlewares' ? this.resolve(member, kind, name) : [];
+      return middleware !== undefined && this.redirects(middleware);
+    });
   }
 
   finalName({ definition, variant }: Member): string {
@@ -307,7 +319,8 @@ function settingsOf(
   const distinct = new Map(servers.map((server) => [server['url'] ?? server['address'], server]));
   const balancer = asObject(settings['loadBalancer']);
   const healthCheck = healthCheckOf(balancer['healthCheck'], equal);
-  if (healthCheck === null) {
+  // A container reports it itself if its port is not published.
+  if (healthCheck === null && equal.every((member) => member.definition.check?.port !== null)) {
     const problem = `${describe(definition)} has no health check, because its containers publish healthcheck.port at different ports: publish it at the same one, or use the health check of Docker`;
     problems.push({ object: container.object, problem, expected: false });
   }
@@ -322,10 +335,39 @@ function healthCheckOf(given: unknown, equal: readonly Member[]): unknown {
   const checks = equal.flatMap(({ definition: { check } }) => (check ? [check] : []));
   const [port, ...others] = new Set(checks.map((check) => check.port));
   if (port === undefined) return given;
-  if (others.length === 0) return { ...asObject(given), port };
+  if (port !== null && others.length === 0) return { ...asObject(given), port };
   if (!checks.every(({ isOfServer }) => isOfServer)) return null;
   // 0 means that of the server, and keeps the group from being empty.
   return { ...asObject(given), port: 0 };
+}
+
+/** Reports the services without a server that their own containers have not reported, if requests would go to them. */
+function missingServers(members: readonly Member[], names: Names): MergeProblem[] {
+  const lacking = members.filter(({ definition }) => definition.unreachable);
+  if (lacking.length === 0) return [];
+  const variantKeyOf = ({ definition, variant }: Member) => `${keyOf(definition)} ${variant}`;
+  const lackingKeys = new Set(lacking.map(variantKeyOf));
+  const needed = new Set<string>();
+  const redirected = new Set<string>();
+  for (const user of members)
+    for (const { kind, name } of referencesOf(user.definition))
+      for (const key of kind === 'services' ? names.resolve(user, kind, name).map(variantKeyOf) : [])
+        if (lackingKeys.has(key)) (names.redirects(user) ? redirected : needed).add(key);
+  return lacking.flatMap((member) => {
+    const { definition, container } = member;
+    const { problem = '', mayBeDummy = false } = definition.unreachable ?? {};
+    const key = variantKeyOf(member);
+    if (!needed.has(key) && !redirected.has(key)) return [];
+    const expected = mayBeDummy && !needed.has(key);
+    const scope = expected ? ', so its routers only redirect' : '';
+    return [
+      {
+        object: container.object,
+        problem: `the service ${definition.name} has no server${scope}: ${problem}`,
+        expected,
+      },
+    ];
+  });
 }
 
 const describe = ({ kind, name }: Pick<Definition, 'kind' | 'name'>) =>

@@ -19,7 +19,7 @@ import { policyName } from '../policies/user-policies.js';
 import type { Problem } from '../problems.js';
 import { publishedContainer, routesOf } from './container-routes.js';
 import { mergeRoutes, type RoutedContainer } from './document.js';
-import type { Version } from './options.js';
+import type { Version } from './versions.js';
 
 export interface TraefikFilesOptions {
   readonly state: Pick<State, 'watch'>;
@@ -113,6 +113,7 @@ export class TraefikFiles {
 interface ReadContainer extends RoutedContainer {
   readonly value: string;
   readonly problems: readonly string[];
+  readonly remarks: readonly string[];
   /** Without labels, a container has not asked for routes. */
   readonly expected: boolean;
 }
@@ -197,9 +198,10 @@ class TraefikFile {
       }
       // The policy reports those of this host.
       const ofOthers = containers.filter(({ node }) => node !== this.#options.node);
-      const theirs = ofOthers.flatMap(({ object, problems: texts, expected }) =>
-        texts.map((problem) => ({ object, problem, expected })),
-      );
+      const theirs = ofOthers.flatMap(({ object, problems: texts, remarks, expected }) => [
+        ...texts.map((problem) => ({ object, problem, expected })),
+        ...remarks.map((problem) => ({ object, problem, expected: true })),
+      ]);
       this.#setProblems([...theirs, ...problems]);
     } catch (reason) {
       this.#written.stamp = '';
@@ -236,6 +238,7 @@ class TraefikFile {
         value,
         definitions: [],
         problems,
+        remarks: [],
         expected: false,
       };
     }
@@ -243,7 +246,7 @@ class TraefikFile {
     const routes = routesOf(
       container,
       this.version,
-      (transport, port) => container.endpoints[`${transport}/${port}`] ?? unknown,
+      (kind, port) => container.endpoints[`${kind}/${port}`] ?? unknown,
     );
     return {
       object: `container ${container.name} on ${container.host}`,

@@ -2,7 +2,8 @@
 import { AppError } from '../../errors.js';
 import type { JsonObject } from '../../lib/json.js';
 import { few, nearest, quote } from '../../lib/text.js';
-import { type Fields, options, type OptionType, type Version, versions } from './options.js';
+import { type Fields, options, type OptionType } from './options.js';
+import { mayBeAtLeast, missingRelease, type Version } from './versions.js';
 
 /** One part of a label's name, with everything below it. */
 interface Part {
@@ -20,21 +21,42 @@ const MAX_DEPTH = 24;
 const MAX_MIDDLEWARES = 50;
 /** Traefik reads labels that begin like this, and ignores all others. */
 const READ = /^(enable$|docker\.|http|tcp|udp|tls\.stores\.default)/i;
+/** Labels that are meant for Traefik although it ignores them: those for files, those of Traefik 1, and mistyped ones. */
+const MEANT =
+  /^(tls\.|enabled$|frontend|backend|port$|protocol$)|(^|\.)(routers?|services?|middlewares?|frontend)\./i;
+
+/** True for a label such as `traefik.constraint-label`, which users invent to select containers. @param name without the prefix */
+export function isInvented(name: string): boolean {
+  return !READ.test(name) && !MEANT.test(name);
+}
+
+export interface ReadLabels {
+  /** The values, under the names that Traefik documents. */
+  readonly tree: JsonObject;
+  /** Why labels that are meant for Traefik have no effect. */
+  readonly problems: string[];
+}
 
 /**
  * @param labels by name without the prefix
  * @param prefix `traefik.`, for messages
- * @returns `tree`: the values, under the names that Traefik documents. `ignored`: labels that have no effect.
  * @throws AppError `invalid_argument` that names the first label that is wrong
  */
-export function readLabels(labels: Readonly<Record<string, string>>, prefix: string, version: Version) {
+export function readLabels(
+  labels: Readonly<Record<string, string>>,
+  prefix: string,
+  version: Version,
+): ReadLabels {
   const root: Part = { name: '', label: prefix, parts: new Map() };
   const reader = new Reader(version);
   for (const [name, value] of Object.entries(labels).toSorted(([a], [b]) => (a < b ? -1 : 1))) {
     if (READ.test(name)) partOf(root, name, `${prefix}${name}`).value = value;
-    else reader.ignored.push(`${prefix}${name}`);
+    else if (!isInvented(name)) reader.ignored.push(`${prefix}${name}`);
   }
-  return { tree: reader.fields(root, options), ignored: reader.ignored };
+  const tree = reader.fields(root, options);
+  const ignored = few(reader.ignored.map((label) => quote(label, 200)));
+  const problems = ignored === '' ? [] : [`Traefik ignores ${ignored}: correct or remove it`];
+  return { tree, problems: [...problems, ...reader.leftOut] };
 }
 
 function partOf(root: Part, path: string, label: string): Part {
@@ -60,6 +82,8 @@ const isIndex = ({ name }: Part) => name.startsWith('[');
 
 class Reader {
   readonly ignored: string[] = [];
+  /** A problem for each label that this Traefik may not know. */
+  readonly leftOut: string[] = [];
   readonly #version: Version;
 
   constructor(version: Version) {
@@ -81,12 +105,9 @@ class Reader {
 
   /** Undefined: the option is off, or has nothing that counts. */
   #read(part: Part, type: OptionType): unknown {
-    if (!this.#has(type.since))
-      throw wrong(
-        part,
-        `it needs Traefik ${type.since ?? ''}, but the policy's option "version" is ${this.#version}`,
-      );
-    if (type.kind === 'ignored') this.ignored.push(part.label);
+    const missing = missingRelease(this.#version, type.since);
+    if (missing !== null) this.#leaveOut(part, type, missing);
+    else if (type.kind === 'ignored') this.ignored.push(part.label);
     else if (type.kind === 'any') return pluginOptions(part);
     else if ('fields' in type)
       return this.#group(part, type.fields, type.kind === 'switch' && this.#has(type.switchSince));
@@ -95,8 +116,17 @@ class Reader {
     return undefined;
   }
 
-  #has(since: Version = versions[0]): boolean {
-    return versions.indexOf(since) <= versions.indexOf(this.#version);
+  #has(release: Version | undefined): boolean {
+    return release === undefined || missingRelease(this.#version, [release]) === null;
+  }
+
+  /** An option that Traefik does not know would make it reject the file, with the routes of all containers. */
+  #leaveOut(part: Part, { isDispensable = false }: OptionType, missing: Version): void {
+    const cause = `it needs Traefik ${missing}, but the policy's option "version" is ${this.#version}`;
+    if (!mayBeAtLeast(this.#version, missing)) throw wrong(part, cause);
+    const why = `${cause}: set it to the full version that "traefik version" prints`;
+    if (!isDispensable) throw wrong(part, why);
+    this.leftOut.push(`the label ${quote(part.label, 200)} has no effect, because ${why}`);
   }
 
   #group(part: Part, fields: Fields, isSwitch: boolean): unknown {

@@ -1,16 +1,18 @@
 /**
  * The options that labels may set, with their types. Traefik refuses a whole file for one unknown name or wrong type.
  *
- * Source: the reference of Traefik 3.7 for its Docker provider. The tests compare this table with real versions of Traefik.
+ * Source: the reference of Traefik 3.7 for its Docker provider, and the types of each release from 2.11.0 to 3.7.9. The tests
+ * compare this table with real versions of Traefik.
  */
-export const versions = ['2.11', '3.0', '3.1', '3.2', '3.3', '3.4', '3.5', '3.6', '3.7'] as const;
-export type Version = (typeof versions)[number];
+import type { Version } from './versions.js';
 
 export type Fields = Readonly<Record<string, OptionType>>;
 
 export type OptionType = {
-  /** The first version of Traefik that knows the option. */
-  readonly since?: Version;
+  /** The first release of Traefik that knows the option; before it, patches of older lines that also know it. */
+  readonly since?: readonly Version[];
+  /** True if requests are as safe without the option. Then it is left out where it is unclear whether Traefik knows it. */
+  readonly isDispensable?: boolean;
   /** The first version in which this group is a switch. */
   readonly switchSince?: Version;
 } & (
@@ -40,8 +42,11 @@ const mapOf = (of: OptionType): OptionType => ({ kind: 'map', of });
 /** Several options of one type. */
 const all = (type: OptionType, names: string): Fields =>
   Object.fromEntries(names.split(' ').map((name) => [name, type]));
-const since = (version: Version, fields: Fields): Fields =>
-  Object.fromEntries(Object.entries(fields).map(([name, type]) => [name, { ...type, since: version }]));
+const since = (releases: string, fields: Fields): Fields =>
+  Object.fromEntries(
+    Object.entries(fields).map(([name, type]) => [name, { ...type, since: releases.split(' ') }]),
+  );
+const dispensable = (type: OptionType): OptionType => ({ ...type, isDispensable: true });
 
 const domain = group({ main: text, sans: texts });
 const routerTls = { options: text, certResolver: text, domains: { kind: 'list', of: domain } } as const;
@@ -122,7 +127,8 @@ const forwardAuth = group({
   ...since('3.2', { headerField: text }),
   ...since('3.3', { forwardBody: boolean, maxBodySize: integer, preserveLocationHeader: boolean }),
   ...since('3.4', { preserveRequestMethod: boolean }),
-  ...since('3.7', { maxResponseBodySize: integer, authSigninURL: text }),
+  ...since('2.11.38 3.6.9', { maxResponseBodySize: dispensable(integer) }),
+  ...since('3.7', { authSigninURL: text }),
 });
 
 const redis = group({
@@ -180,13 +186,13 @@ const httpMiddleware = group({
   compress: onOff({
     ...{ excludedContentTypes: texts, minResponseBodyBytes: integer },
     ...since('3.0', { includedContentTypes: texts }),
-    ...since('3.1', { defaultEncoding: text }),
+    ...since('3.0.2', { defaultEncoding: dispensable(text) }),
     ...since('3.2', { encodings: texts }),
   }),
   errors: group({
     ...{ status: texts, service: text, query: text },
     ...since('3.4', { statusRewrites: mapOf(integer) }),
-    ...since('3.7', { errorRequestHeaders: texts }),
+    ...since('2.11.44 3.6.15', { errorRequestHeaders: texts }),
   }),
   retry: group({
     ...{ attempts: integer, initialInterval: duration },

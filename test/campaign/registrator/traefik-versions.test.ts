@@ -83,6 +83,8 @@ test.each([
   ['2.11', '2.11.2'],
   ['3.0', '3.0.0'],
   ['3.6', '3.6.9'],
+  ['3.6.9', '3.6.9'],
+  ['3.6.12', '3.6.12'],
   ['3.7', '3.7.1'],
 ] as const)(
   'Traefik %s loads the files for all documented labels, and for random ones',

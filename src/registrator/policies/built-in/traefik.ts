@@ -3,38 +3,26 @@
  * this policy merges those of all hosts into a file for Traefik: traefik/files.ts.
  */
 import { z } from 'zod';
-import { networkOwnerOf } from '../../../docker/objects.js';
-import { isLoopback } from '../../../lib/addresses.js';
 import { isOwnContainer } from '../../../lib/container-labels.js';
-import { asObject, asText } from '../../../lib/json.js';
-import { few, quote, splitPair } from '../../../lib/text.js';
+import { asText } from '../../../lib/json.js';
+import { splitPair } from '../../../lib/text.js';
 import { keys } from '../../../state/keys.js';
-import { type Endpoint, type PublishedContainer, routesOf } from '../../traefik/container-routes.js';
-import { MAX_NAME, readBoolean } from '../../traefik/labels.js';
-import { versions } from '../../traefik/options.js';
-import {
-  type PolicyDefinition,
-  type PortOfSubject,
-  type Remarks,
-  type Subject,
-  subjectOf,
-} from '../policy.js';
-import {
-  addressOn,
-  boundAddress,
-  isOneOff,
-  NO_HOST_ADDRESS,
-  notOnNetwork,
-  reachableAt,
-  servingOptions,
-  whyNotServing,
-} from './serving.js';
+import { type PublishedContainer, routesOf } from '../../traefik/container-routes.js';
+import type { Endpoint, FindEndpoint } from '../../traefik/endpoints.js';
+import { isInvented, MAX_NAME, readBoolean } from '../../traefik/labels.js';
+import { NEWEST, versionPattern } from '../../traefik/versions.js';
+import type { PolicyDefinition, Remarks, Subject } from '../policy.js';
+import { isOneOff, servingOptions, whyNotServing } from './serving.js';
+import { findEndpoint, namesOf } from './traefik-ports.js';
 
 const config = z.strictObject({
   version: z
-    .enum(versions)
-    .default('3.7')
-    .describe('version of Traefik, from 2.11; containers with labels of a newer one are left out'),
+    .string()
+    .regex(versionPattern, 'must be a version of Traefik from 2.11 on, such as "3.6.12"')
+    .default(NEWEST)
+    .describe(
+      'version of Traefik, such as `3.6.12`, from 2.11; containers with labels of a newer one are left out',
+    ),
   exposedByDefault: z
     .boolean()
     .default(false)
@@ -62,6 +50,10 @@ const config = z.strictObject({
     .describe(
       'network that all hosts reach, such as macvlan: use the addresses of containers on it, instead of published ports',
     ),
+  hostPorts: z
+    .boolean()
+    .default(false)
+    .describe('`server.port` and `healthcheck.port` are published ports of the host, as for traefik-kop'),
   allowEmptyServices: z
     .boolean()
     .default(false)
@@ -87,8 +79,21 @@ export const traefik: PolicyDefinition<TraefikConfig> = {
     container: (subject, given, remarks, instance) => ({
       [`${keys.routesOf(instance)}${subject.node.id}/${subject.id}`]: publish(subject, given, remarks),
     }),
+    service: reportSwarmLabels,
   },
 };
+
+/** Only managers see the labels of a Swarm service, and its containers do not have them. */
+function reportSwarmLabels(subject: Subject, given: TraefikConfig, remarks: Remarks): null {
+  const { prefix, enable, labels } = ownLabels(subject, given);
+  const hasRoutes =
+    Object.keys(labels).some((name) => !isInvented(name)) && readBoolean(enable ?? '') !== false;
+  if (hasRoutes && meets(subject, given.constraint))
+    remarks.problem(
+      `its labels ${prefix}* have no effect, because only those of containers count: move them from deploy.labels to labels, and publish the port with "mode: host"`,
+    );
+  return null;
+}
 
 function publish(subject: Subject, given: TraefikConfig, remarks: Remarks): PublishedContainer | null {
   const own = ownLabels(subject, given);
@@ -109,6 +114,7 @@ function publish(subject: Subject, given: TraefikConfig, remarks: Remarks): Publ
   const about = {
     name: subject.name,
     host: subject.node.hostname,
+    names: namesOf(subject),
     serving: notServing === null,
     prefix,
     labels,
@@ -116,11 +122,22 @@ function publish(subject: Subject, given: TraefikConfig, remarks: Remarks): Publ
   return withEndpoints({ ...about, ...defaultsOf(subject, given) }, subject, given, remarks);
 }
 
-/** The labels for this instance of the policy, without their prefix. */
-function ownLabels(subject: Subject, { labelPrefix }: TraefikConfig) {
+/** The labels for this instance of the policy. */
+interface OwnLabels {
+  readonly prefix: string;
+  /** By name without the prefix. */
+  readonly labels: Record<string, string>;
+  readonly enable: string | undefined;
+  readonly staysWhenStopped: boolean;
+}
+
+function ownLabels(subject: Subject, { labelPrefix, constraint, defaultRule }: TraefikConfig): OwnLabels {
   const prefix = labelPrefix === '' ? 'traefik.' : `${labelPrefix}.traefik.`;
+  const isForOptions = (name: string) =>
+    name === splitPair(constraint)[0] || defaultRule.includes(`{label:${name}}`);
   const own = Object.entries(subject.labels)
     .filter(([name]) => name.toLowerCase().startsWith(prefix.toLowerCase()))
+    .filter(([name]) => !(isForOptions(name) && isInvented(name.slice(prefix.length))))
     .map(([name, value]) => [name.slice(prefix.length), value] as const);
   const valueOf = (wanted: string) => own.find(([name]) => name.toLowerCase() === wanted)?.[1];
   const staysWhenStopped = readBoolean(valueOf('docker.allownonrunning') ?? '') === true;
@@ -130,7 +147,7 @@ function ownLabels(subject: Subject, { labelPrefix }: TraefikConfig) {
 function isSelected(
   subject: Subject,
   { exposedByDefault, constraint }: TraefikConfig,
-  { prefix, enable, labels }: ReturnType<typeof ownLabels>,
+  { prefix, enable, labels }: OwnLabels,
   remarks: Remarks,
 ): boolean {
   // The plugin's own containers serve volumes and etcd.
@@ -177,11 +194,12 @@ function withEndpoints(
   remarks: Remarks,
 ): PublishedContainer {
   const endpoints: Record<string, Endpoint> = {};
-  const find = (transport: string, port: string) =>
-    (endpoints[`${transport}/${port}`] ??= endpointOf(subject, given, transport, port));
-  const { problems } = routesOf(container, given.version, find);
+  const find: FindEndpoint = (kind, port) =>
+    (endpoints[`${kind}/${port}`] ??= findEndpoint(subject, given, kind, port));
+  const { problems, remarks: harmless } = routesOf(container, given.version, find);
   // Another host may have a newer Traefik.
-  if (given.version !== versions.at(-1)) routesOf(container, versions.at(-1) ?? given.version, find);
+  if (given.version !== NEWEST) routesOf(container, NEWEST, find);
+  for (const remark of harmless) remarks.expected(remark);
   // With `exposedByDefault`, many containers have no port, and want no route.
   const report = Object.keys(container.labels).length > 0 ? 'problem' : 'expected';
   for (const problem of problems) remarks[report](problem);
@@ -190,72 +208,4 @@ function withEndpoints(
       'the label kop.bind.ip has no effect: publish the port at that address, and remove the label',
     );
   return { ...container, endpoints };
-}
-
-/** @param label the container's port; empty: its lowest one */
-function endpointOf(subject: Subject, given: TraefikConfig, transport: string, label: string): Endpoint {
-  const wanted = Number(label);
-  if (!/^$|^[1-9]\d*$/.test(label) || wanted > 65_535)
-    return { problem: `${quote(label)} is no port: use a number from 1 to 65535` };
-  const host = given.ip || subject.node.address;
-  const portsOf = ({ container }: Subject) =>
-    (container?.ports ?? []).filter(({ protocol }) => protocol === transport);
-  const { NetworkOwner: shared } = subject.inspect;
-  if (shared === undefined)
-    return endpointOn(subject, { ports: portsOf(subject), wanted, transport }, given, host);
-  // The other container has the address, and publishes the ports of both.
-  const owner = { ...subjectOf('container', '', asObject(shared), subject.node), labels: subject.labels };
-  return endpointOn(
-    owner,
-    { ports: portsOf(owner), wanted: wanted || (portsOf(subject)[0]?.port ?? 0), transport },
-    given,
-    host,
-  );
-}
-
-function endpointOn(
-  subject: Subject,
-  { ports, wanted, transport }: { ports: readonly PortOfSubject[]; wanted: number; transport: string },
-  { network }: TraefikConfig,
-  host: string,
-): Endpoint {
-  // Without the inspection of the other container, as in "policy test", its published port has to be the same.
-  if (subject.container?.hostNetwork === true || networkOwnerOf(subject.inspect) !== null)
-    return host === '' ? { problem: NO_HOST_ADDRESS } : directEndpoint(ports, wanted, host);
-  if (network === '') return publishedEndpoint(ports, wanted, host, transport);
-  const address = addressOn(subject, network);
-  return address === ''
-    ? { problem: notOnNetwork(subject, network) }
-    : directEndpoint(ports, wanted, address);
-}
-
-/** @param wanted 0: the lowest exposed port */
-function directEndpoint(ports: readonly PortOfSubject[], wanted: number, address: string): Endpoint {
-  const port = wanted || ports[0]?.port;
-  const problem = 'the container exposes no port: set the label loadbalancer.server.port of the service';
-  return port ? { address, port } : { problem };
-}
-
-/** @param wanted a port of the container, or else of the host, as in labels for traefik-kop; 0: the lowest published one */
-function publishedEndpoint(
-  ports: readonly PortOfSubject[],
-  wanted: number,
-  host: string,
-  transport: string,
-): Endpoint {
-  const all = ports.flatMap(({ port, published }) =>
-    reachableAt(host, published).map((binding) => ({ ...binding, inner: port })),
-  );
-  const ofContainer = all.filter(({ inner }) => wanted === 0 || inner === wanted);
-  const fitting = ofContainer.length > 0 ? ofContainer : all.filter(({ port }) => port === wanted);
-  const found = fitting.find(({ ip }) => !isLoopback(ip));
-  if (found) {
-    const address = boundAddress(host, found.ip);
-    return address === '' ? { problem: NO_HOST_ADDRESS } : { address, port: found.port };
-  }
-  const port = wanted === 0 ? `no ${transport} port is` : `port ${String(wanted)}/${transport} is not`;
-  const where = fitting.length > 0 ? ` for other hosts, only at ${few(fitting.map(({ ip }) => ip))}` : '';
-  return {
-    problem: `${port} published${where}: publish it, as in ports: ["${String(wanted || 80)}${transport === 'udp' ? '/udp' : ''}"]`,
-  };
 }

@@ -1,16 +1,9 @@
 import { describe, expect, it } from 'vitest';
 import { createRandom } from '../../../support/random.js';
-import { fileFor, type MadeUp, serversByRule } from '../../../support/routes.js';
+import { fileFor, http, type MadeUp, serversByRule } from '../../../support/routes.js';
 import { refusalsOf } from '../../../support/traefik-check.js';
 import { everyLabel, randomLabels } from '../../../support/traefik-labels.js';
 
-/** Labels from lines without `traefik.http.` */
-const http = (...lines: string[]) =>
-  Object.fromEntries(
-    lines
-      .map((line) => line.split(/=(.*)/s))
-      .map(([name = '', value = '']) => [`traefik.http.${name}`, value]),
-  );
 const port = (number: string) => http(`services.s.loadbalancer.server.port=${number}`);
 const serversOf = async (containers: MadeUp[], config = {}) =>
   serversByRule((await fileFor(containers, config)).document);
@@ -79,7 +72,7 @@ describe('the labels of one container', () => {
   });
 
   it.each<[string, MadeUp, object, string]>([
-    ['a port of the host', { labels: port('8443') }, {}, '10.0.0.1:8443'],
+    ['a port of the host, with the option', { labels: port('8443') }, { hostPorts: true }, '10.0.0.1:8443'],
     [
       'a port of both',
       { labels: port('81'), ports: { '80/tcp': [':81'], '81/tcp': [':82'] } },
@@ -89,7 +82,7 @@ describe('the labels of one container', () => {
     ['one address', { ports: { '80/tcp': ['127.0.0.1:1', '10.9.9.9:2'] } }, {}, '10.9.9.9:2'],
     ['IPv6', { ports: { '80/tcp': ['0.0.0.0:1', ':::2'] } }, { ip: 'fd00::1' }, '[fd00::1]:2'],
     ['the network of the host', { mode: 'host', ports: { '90/tcp': [] } }, {}, '10.0.0.1:90'],
-    ['that of another container', { mode: 'container:x', ports: {}, labels: port('91') }, {}, '10.0.0.1:91'],
+    ['that of another container', { owner: {}, ports: {}, labels: port('443') }, {}, '10.0.0.1:8443'],
     ['a network for all hosts', { labels: port('92') }, { network: 'lan' }, '127.0.5.9:92'],
     ['traefik.docker.network', { labels: { 'traefik.docker.network': 'lan' } }, {}, '10.0.0.1:8080'],
   ])('find the server for %s', async (_what, container, config, server) => {
@@ -106,7 +99,7 @@ describe('the labels of one container', () => {
     [{ labels: port('9000') }, /port 9000\/tcp is not published/],
     [{ labels: port('http') }, /"http" is no port/],
     [{ ports: { '80/tcp': ['127.0.0.1:80'] } }, /only at 127.0.0.1/],
-    [{ ports: { '80/tcp': [] } }, /no tcp port is published/],
+    [{ ports: { '80/tcp': [] } }, /port 80\/tcp is not published/],
     [{ labels: http('routers.a.rule=' + 'x'.repeat(70_000)) }, /shorten/],
   ])('cost only this container if they are wrong, with a reason (%#)', async (container, reason) => {
     const { document, problems } = await fileFor([{ ...container, name: 'bad' }, {}]);
@@ -120,7 +113,11 @@ describe('the labels of one container', () => {
       ...http('routers.api.rule=Host(`api`)', 'routers.api.service=api@internal', 'middlewares.gz.compress='),
     };
     const { document, problems } = await fileFor([{ labels }]);
-    expect([Object.keys(document.http ?? {}), problems]).toEqual([['middlewares', 'routers'], []]);
+    expect(document.http).toMatchObject({
+      middlewares: { gz: {} },
+      routers: { api: { service: 'api@internal' } },
+    });
+    expect(problems).toEqual([]);
   });
 
   it('give no middleware that asks for a password without users, which crashes Traefik', async () => {
