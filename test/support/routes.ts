@@ -65,6 +65,9 @@ export function http(...lines: string[]): Record<string, string> {
   return Object.fromEntries(lines.map((line) => splitPair(`traefik.http.${line}`)));
 }
 
+/** What takes the place of a middleware that is missing or wrong. */
+export const refusal = { ipAllowList: { sourceRange: ['255.255.255.255/32'], rejectStatusCode: 404 } };
+
 type Section = Partial<
   Record<'routers' | 'services' | 'middlewares', Record<string, Record<string, unknown>>>
 >;
@@ -99,7 +102,7 @@ export async function fileFor(
       routed.push({ object: name, node: node.id, ...routes });
     }
   }
-  const { text, problems: merged } = mergeRoutes(routed);
+  const { text, problems: merged } = mergeRoutes(routed, config.version ?? '3.7');
   for (const { object, problem, expected } of merged)
     (expected ? harmless : problems).push(`${object}: ${problem}`);
   return { text, document: JSON.parse(text) as TraefikDocument, problems, remarks: harmless };

@@ -138,7 +138,7 @@ function addMiddleware(routes: ContainerRoutes, context: Context, name: string, 
     protocol,
     kind: 'middlewares',
     name,
-    // An empty one makes its routers fail. Without it, they would use the middleware of another container with this name.
+    // An empty one refuses all requests. Without it, they would use the middleware of another container with this name.
     settings: works ? settings : {},
     identity: namesContainer ? { given, service: container.defaultName } : undefined,
     isStandby: !(container.serving && works),
@@ -178,7 +178,8 @@ function addRoutersAndServices(routes: ContainerRoutes, context: Context, sectio
   routes.definitions.push(...routers.filter((router) => isKept(router, services)));
 }
 
-function hasMiddlewares({ middlewares }: JsonObject): boolean {
+/** True for the settings of a router or service that names middlewares. */
+export function hasMiddlewares({ middlewares }: JsonObject): boolean {
   return Array.isArray(middlewares) && middlewares.length > 0;
 }
 

@@ -18,7 +18,8 @@ import type { Policy } from '../policies/policy.js';
 import { policyName } from '../policies/user-policies.js';
 import type { Problem } from '../problems.js';
 import { publishedContainer, routesOf } from './container-routes.js';
-import { mergeRoutes, type RoutedContainer } from './document.js';
+import { mergeRoutes } from './document.js';
+import type { RoutedContainer } from './names.js';
 import type { Version } from './versions.js';
 
 export interface TraefikFilesOptions {
@@ -191,7 +192,7 @@ class TraefikFile {
     try {
       this.#containers = this.#currentContainers(this.#published);
       const containers = [...this.#containers.values()];
-      const { text, problems } = mergeRoutes(containers);
+      const { text, problems } = mergeRoutes(containers, this.version);
       if (text !== this.#written.text || this.#stamp() !== this.#written.stamp) {
         replaceFile(path.join(this.#options.directory.path, fileOf(this.#instance)), text);
         this.#written = { text, stamp: this.#stamp() };

@@ -103,7 +103,9 @@ describe.skipIf(whyNoConda !== null)('Traefik on another host', () => {
       '--network proxy --network-alias sso -p 9091',
       login.map((one) => `middlewares.sso.forwardauth.${one}`),
     );
-    await serve('app', 80, '-p 80', [...routeOf('app'), 'routers.app.middlewares=sso']);
+    // Traefik would give the requests to the second router if it dropped the first one.
+    const wider = ['routers.wider.rule=Host(`app`)', 'routers.wider.priority=1'];
+    await serve('app', 80, '-p 80', [...routeOf('app'), 'routers.app.middlewares=sso', ...wider]);
     await untilAnswer('app', /^app 200/);
     await untilProblem('container gate', /has no effect.*full version/);
     // The login's answer is longer than the limit.

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { createRandom } from '../../../support/random.js';
-import { fileFor, http, type MadeUp, serversByRule } from '../../../support/routes.js';
+import { fileFor, http, type MadeUp, refusal, serversByRule } from '../../../support/routes.js';
 import { refusalsOf } from '../../../support/traefik-check.js';
 import { everyLabel, randomLabels } from '../../../support/traefik-labels.js';
 
@@ -123,7 +123,7 @@ describe('the labels of one container', () => {
   it('give no middleware that asks for a password without users, which crashes Traefik', async () => {
     const { document, problems } = await fileFor([{ labels: http('middlewares.auth.basicauth.users=') }]);
     expect([document.http?.middlewares, problems]).toEqual([
-      { auth: {} },
+      { auth: refusal },
       [expect.stringContaining('no users')],
     ]);
   });
@@ -265,7 +265,7 @@ describe('several containers', () => {
     );
     const { routers, middlewares } =
       (await fileFor([wrong, app(2, 'middlewares.m.compress=true')])).document.http ?? {};
-    expect(middlewares?.[String(routers?.['r']?.['middlewares'])]).toEqual({});
+    expect(middlewares?.[String(routers?.['r']?.['middlewares'])]).toEqual(refusal);
   });
 
   it('keep their own passwords, also behind equal chains', async () => {
@@ -338,7 +338,8 @@ describe('several containers', () => {
     const { document } = await fileFor([
       app(1, ...chains, 'middlewares.m30.compress=true', 'middlewares.loop.chain.middlewares=loop'),
     ]);
-    expect(Object.keys(document.http?.middlewares ?? {})).toHaveLength(7);
+    const built = Object.values(document.http?.middlewares ?? {}).filter((one) => !('ipAllowList' in one));
+    expect(built).toHaveLength(7);
   });
 });
 

@@ -2,7 +2,7 @@
 import { describe, expect, it } from 'vitest';
 import { traefik } from '../../../../src/registrator/policies/built-in/traefik.js';
 import { createInstance, subjectOf } from '../../../../src/registrator/policies/policy.js';
-import { fileFor, http, type MadeUp, serversByRule } from '../../../support/routes.js';
+import { fileFor, http, type MadeUp, refusal, serversByRule } from '../../../support/routes.js';
 
 const SERVICE = 'services.s.loadbalancer';
 const site = (port: string, ...lines: string[]) =>
@@ -157,6 +157,26 @@ describe('a port that other hosts do not reach', () => {
   });
 });
 
+describe('a router whose protection does not work', () => {
+  it.each<[string, string[]]>([
+    ['is missing', []],
+    ['has no users', ['middlewares.m.basicauth.users=']],
+    ['names a port that is not published', ['middlewares.m.forwardauth.address=http://web:9091']],
+    ['is a chain that contains itself', ['middlewares.m.chain.middlewares=m']],
+  ])('refuses requests, so that no wider router gets them, if the middleware %s', async (_what, lines) => {
+    const labels = site('80', 'routers.r.middlewares=m', ...lines);
+    const { document, problems } = await fileFor([{ labels }]);
+    const { routers, middlewares } = document.http ?? {};
+    expect([middlewares?.[String(routers?.['r']?.['middlewares'])], problems.length]).toEqual([refusal, 1]);
+  });
+
+  it('stays if its service is missing', async () => {
+    const labels = site('80', 'routers.r.middlewares=m@file', 'routers.r.service=gone');
+    const { routers, services } = (await fileFor([{ labels }])).document.http ?? {};
+    expect(services?.[String(routers?.['r']?.['service'])]).toEqual({ loadBalancer: { servers: [] } });
+  });
+});
+
 describe('an address in a label', () => {
   const compose = { 'com.docker.compose.project': 'shop', 'com.docker.compose.service': 'login' };
   const gate = (lines: string[], more: MadeUp = {}): MadeUp => ({
@@ -205,7 +225,7 @@ describe('an address in a label', () => {
     'leads nowhere if it names a port that is not published (%j)',
     async (config) => {
       expect(await middlewareFor(gate(asking('http://gate:32000')), config)).toEqual([
-        {},
+        refusal,
         matching(/32000\/tcp is not published/),
       ]);
     },

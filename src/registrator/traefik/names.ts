@@ -1,0 +1,265 @@
+/**
+ * Decides what the names in the labels of all containers mean.
+ *
+ * Definitions with the same name become one if they are equal, and the servers of such a service add up. Otherwise each variant
+ * gets its own name, `web-3f9a01c2`. Definitions are equal only if all that they refer to is equal too. Services also differ if
+ * different routers lead to them: one Compose file with Host(`logs.${HOSTNAME}`) must not mix the hosts.
+ */
+import { hash } from 'node:crypto';
+import { asObject, asText, type JsonObject, withSortedFields } from '../../lib/json.js';
+import { type Definition, withoutProvider } from './container-routes.js';
+import type { ReferenceKind } from './stand-ins.js';
+
+export interface RoutedContainer {
+  /** `container web on host1`, for problems. */
+  readonly object: string;
+  /** ID of its host. */
+  readonly node: string;
+  readonly definitions: readonly Definition[];
+}
+
+/** One container's definition of a name. */
+export interface Member {
+  readonly container: RoutedContainer;
+  readonly definition: Definition;
+  /** Equal for members of one name that become one definition. */
+  variant: string;
+  /** Its container's members, by `keyOf`. */
+  readonly siblings: ReadonlyMap<string, Member>;
+}
+
+/** Traefik needs minutes for a few chains that each name the next one twice. */
+export const MAX_CHAIN = 200;
+
+/** Equal for the definitions of one name. */
+export const keyOf = ({ protocol, kind, name }: Pick<Definition, 'protocol' | 'kind' | 'name'>) =>
+  `${protocol} ${kind} ${name}`;
+const digestOf = (value: unknown) => hash('sha1', JSON.stringify(value));
+
+/** Most definitions stay the same from one document to the next. */
+const firstVariants = new WeakMap<Definition, string>();
+
+function firstVariantOf(definition: Definition, node: string): string {
+  // Equal labels on another host may belong to a login with other users.
+  const compared = () =>
+    definition.identity ? [definition.identity, node] : withReferences(definition, (_kind, name) => name);
+  const variant = firstVariants.get(definition) ?? digestOf(withSortedFields(compared()));
+  firstVariants.set(definition, variant);
+  return variant;
+}
+
+/** All definitions of all containers. */
+export function membersOf(containers: readonly RoutedContainer[]): Member[] {
+  return containers.flatMap((container) => {
+    const siblings = new Map<string, Member>();
+    for (const definition of container.definitions)
+      siblings.set(keyOf(definition), {
+        container,
+        definition,
+        variant: firstVariantOf(definition, container.node),
+        siblings,
+      });
+    return [...siblings.values()];
+  });
+}
+
+/** The members of each name, and what references mean. */
+export class Names {
+  readonly #members: ReadonlyMap<string, readonly Member[]>;
+  /** Names that labels use with `@file`: they belong to another file of the user, which Traefik merges with ours. */
+  readonly #reserved = new Set<string>();
+  /** By name, and by name and host: one member of each variant. */
+  readonly #choices = new Map<string, Map<string, readonly Member[]>>();
+  /** By name: the names that may have to be separated when its variants change. */
+  readonly #dependents = new Map<string, Set<string>>();
+  readonly #lengths = new Map<Member, number>();
+
+  constructor(members: readonly Member[]) {
+    this.#members = Map.groupBy(members, ({ definition }) => keyOf(definition));
+    const depend = (dependent: string, on: string) =>
+      this.#dependents.set(on, (this.#dependents.get(on) ?? new Set([on])).add(dependent));
+    for (const { definition } of members)
+      for (const { kind, name } of referencesOf(definition)) {
+        const [from, to] = [keyOf(definition), keyOf({ protocol: definition.protocol, kind, name })];
+        depend(from, to);
+        if (kind === 'services') depend(to, from);
+        if (name.endsWith('@file')) this.#reserved.add(to.slice(0, -'@file'.length));
+      }
+  }
+
+  isReserved({ definition }: Member): boolean {
+    return this.#reserved.has(keyOf(definition));
+  }
+
+  /** For each name its variants, each with its members. */
+  all(): Member[][][] {
+    return [...this.#members.values()].map(byVariant);
+  }
+
+  /** A difference can cause another one in what refers to it, so this repeats until nothing changes. */
+  separateVariants(): void {
+    const due = new Set(this.#members.keys());
+    for (const key of due) {
+      due.delete(key);
+      const members = this.#members.get(key) ?? [];
+      const changes = (members.length > 1 ? byVariant(members) : []).flatMap((equal) => {
+        const byReferences = Map.groupBy(equal, (member) => this.#referencedVariants(member));
+        const groups = byReferences.size > 1 ? byReferences : byRouters(equal);
+        return groups.size > 1 ? [...groups] : [];
+      });
+      for (const [difference, group] of changes)
+        for (const member of group) member.variant = digestOf([member.variant, difference]);
+      if (changes.length === 0) continue;
+      this.#choices.delete(key);
+      for (const dependent of this.#dependents.get(key) ?? [key]) due.add(dependent);
+    }
+  }
+
+  /** What a reference can mean, one member of each variant: that of the same container, else of its host, else of any host. */
+  resolve(from: Member, kind: Definition['kind'], name: string): readonly Member[] {
+    const key = keyOf({ protocol: from.definition.protocol, kind, name });
+    const own = from.siblings.get(key);
+    if (own) return [own];
+    const near = this.#variantsOf(key, from.container.node);
+    return near.length > 0 ? near : this.#variantsOf(key);
+  }
+
+  /** How many middlewares a chain stands for, itself included. 1 for any other definition. */
+  lengthOf(member: Member, depth = 0): number {
+    if (!('chain' in member.definition.settings)) return 1;
+    const known = depth > MAX_CHAIN ? Infinity : this.#lengths.get(member);
+    if (known !== undefined) return known;
+    // If the chain contains itself, that call finds this.
+    this.#lengths.set(member, Infinity);
+    const parts = referencesOf(member.definition).flatMap(({ kind, name }) =>
+      this.resolve(member, kind, name).slice(0, 1),
+    );
+    const length = parts.reduce((sum, part) => sum + this.lengthOf(part, depth + 1), 1);
+    this.#lengths.set(member, length);
+    return length;
+  }
+
+  /** True for a middleware that redirects, and for a chain or a router that has one. */
+  redirects(member: Member): boolean {
+    const { settings } = member.definition;
+    if ('redirectScheme' in settings || 'redirectRegex' in settings) return true;
+    if (this.lengthOf(member) > MAX_CHAIN) return false;
+    return referencesOf(member.definition).some(({ kind, name }) => {
+      const [middleware] = kind === 'middlewares' ? this.resolve(member, kind, name) : [];
+      return middleware !== undefined && this.redirects(middleware);
+    });
+  }
+
+  finalName({ definition, variant }: Member): string {
+    const key = keyOf(definition);
+    const isAlone = this.#variantsOf(key).length === 1 && !this.#reserved.has(key);
+    return isAlone ? definition.name : `${definition.name}-${variant.slice(0, 8)}`;
+  }
+
+  #variantsOf(key: string, node?: string): readonly Member[] {
+    const choices = this.#choices.get(key) ?? new Map<string, readonly Member[]>();
+    const known = choices.get(node ?? '');
+    if (known) return known;
+    const members = (this.#members.get(key) ?? []).filter(
+      ({ container }) => (node ?? container.node) === container.node,
+    );
+    const found = byVariant(members).flatMap((equal) => equal.slice(0, 1));
+    this.#choices.set(key, choices.set(node ?? '', found));
+    return found;
+  }
+
+  #referencedVariants(member: Member): string {
+    const meanings = referencesOf(member.definition).map(({ kind, name }) =>
+      this.resolve(member, kind, name),
+    );
+    return meanings.map((found) => (found.length === 1 ? found[0]?.variant : '')).join();
+  }
+}
+
+function byVariant(members: readonly Member[]): Member[][] {
+  return [...Map.groupBy(members, ({ variant }) => variant).values()];
+}
+
+/** The routers of its own container that lead to a service. */
+function routersOf({ definition, siblings }: Member): Member[] {
+  return [...siblings.values()].filter(
+    ({ definition: { protocol, kind, settings, isIncidental } }) =>
+      kind === 'routers' &&
+      protocol === definition.protocol &&
+      settings['service'] === definition.name &&
+      !isIncidental,
+  );
+}
+
+/**
+ * Groups services with equal settings by their routers. Services with different routers stay together in two cases: on one host,
+ * as for the Docker provider, unless two different routers have the same name; and if only one group has routers at all.
+ */
+function byRouters(equal: readonly Member[]): Map<string, Member[]> {
+  if (equal.length < 2 || equal[0]?.definition.kind !== 'services') return new Map();
+  const alike = Map.groupBy(equal, (service) =>
+    [...new Set(routersOf(service).map(({ variant }) => variant))].toSorted().join(),
+  );
+  if (alike.size - Number(alike.has('')) < 2) return new Map();
+  const groups: { key: string; members: Member[]; nodes: Set<string>; routers: Map<string, string> }[] = [];
+  // Those without routers come last, so that they join no two groups.
+  for (const [key, members] of [...alike].toSorted(([a], [b]) => (a < b ? 1 : -1))) {
+    const nodes = [...new Set(members.map(({ container }) => container.node))];
+    const routers = members.flatMap(routersOf);
+    const fitting = groups.find(
+      (group) =>
+        nodes.some((node) => group.nodes.has(node)) &&
+        routers.every(
+          ({ definition, variant }) => (group.routers.get(definition.name) ?? variant) === variant,
+        ),
+    );
+    const group: (typeof groups)[number] = fitting ?? {
+      key,
+      members: [],
+      nodes: new Set(),
+      routers: new Map(),
+    };
+    if (!fitting) groups.push(group);
+    group.members.push(...members);
+    for (const node of nodes) group.nodes.add(node);
+    for (const { definition, variant } of routers) group.routers.set(definition.name, variant);
+  }
+  return new Map(groups.map(({ key, members }) => [key, members]));
+}
+
+type Replace = (kind: ReferenceKind, name: string) => string;
+
+/** The settings, with each name of a service or middleware replaced. */
+export function withReferences({ settings }: Definition, replace: Replace): JsonObject {
+  const within = (object: JsonObject): JsonObject => {
+    const { service, middlewares } = object;
+    const one = (kind: ReferenceKind, name: unknown) => replace(kind, withoutProvider(asText(name)));
+    return {
+      ...object,
+      ...(service !== undefined && { service: one('services', service) }),
+      ...(Array.isArray(middlewares) && { middlewares: middlewares.map((name) => one('middlewares', name)) }),
+    };
+  };
+  const nested = ['chain', 'errors'].filter((type) => type in settings);
+  return {
+    ...within(settings),
+    ...Object.fromEntries(nested.map((type) => [type, within(asObject(settings[type]))])),
+  };
+}
+
+export interface Reference {
+  readonly kind: ReferenceKind;
+  readonly name: string;
+}
+
+const references = new WeakMap<Definition, readonly Reference[]>();
+
+/** The services and middlewares that a definition names. */
+export function referencesOf(definition: Definition): readonly Reference[] {
+  const known = references.get(definition);
+  if (known) return known;
+  const found: Reference[] = [];
+  withReferences(definition, (kind, name) => String(found.push({ kind, name })));
+  references.set(definition, found);
+  return found;
+}
