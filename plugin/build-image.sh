@@ -28,7 +28,7 @@ mkdir -p "$scripts"
 for file in "$top"/plugin/image/*; do
     case $file in *.c | *.h) ;; *) cp "$file" "$scripts/" ;; esac
 done
-cp "$libraries"/*.so "$libraries/openebs-mounter" "$scripts/"
+cp "$libraries"/*.so "$libraries/openebs-mounter" "$libraries/openebs-gate" "$scripts/"
 chmod 755 "$scripts"/*
 
 # try_role_files: checks that the image's Perl compiles each script, and that each library loads into its program.
@@ -39,7 +39,7 @@ try_role_files() {
         out=$(chroot "$tree.new" perl -I/usr/local/lib/openebs -c "$name" 2>&1) ||
             die "$name does not compile in the image: $out"
     done
-    for pair in trim:qemu-storage-daemon reconnect:qemu-storage-daemon login:qemu-storage-daemon space:tgtd writer:tgtd; do
+    for pair in trim:qemu-storage-daemon reconnect:qemu-storage-daemon login:qemu-storage-daemon space:tgtd writer:tgtd portal:tgtd; do
         library=libopenebs-${pair%:*}.so
         out=$(chroot "$tree.new" env LD_PRELOAD="/usr/local/lib/openebs/$library" "${pair#*:}" --version 2>&1) ||
             die "$library does not work with the image's ${pair#*:}: $out"

@@ -166,7 +166,7 @@ made_in_debian() {
 compiled() {
     made_in_debian plugin/base/compile.sh plugin/image/preload.h plugin/image/trim.c plugin/image/space.c plugin/image/reconnect.c \
         plugin/image/login.c plugin/image/login.h plugin/image/writer.c plugin/image/mounter.c plugin/image/watcher.c \
-        plugin/image/host-mount.c
+        plugin/image/host-mount.c plugin/image/waiting-room.c plugin/image/waiting-room.h plugin/image/portal.c plugin/image/gate.c
 }
 
 # tar_of TREE: writes a tar of the tree to the output. It is reproducible: without times and user names, in a fixed order.

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Compiles the C sources: five libraries that the roles preload, and one program of the plugin. Uses a compiler and libc of
+# Compiles the C sources: the libraries that the roles preload, the gate of etcd, and the mounter. Uses a compiler and libc of
 # Debian trixie, as in image and plugin, because the build host's libc may be newer.
 # usage: compile.sh OUTPUT-DIRECTORY   (as root, in Debian; see plugin/lib.sh in_debian)
 . "$(dirname "$0")/common.sh"
@@ -16,8 +16,12 @@ for name in trim space reconnect login writer; do
     chroot "$tree" gcc -O2 -Wall -Wextra -Werror -shared -fPIC -o "/tmp/libopenebs-$name.so" "/tmp/$name.c"
     mv "$tree/tmp/libopenebs-$name.so" "$output/"
 done
+cp "$sources/waiting-room.h" "$sources/waiting-room.c" "$sources/portal.c" "$sources/gate.c" "$tree/tmp/"
+chroot "$tree" gcc -O2 -Wall -Wextra -Werror -shared -fPIC -o /tmp/libopenebs-portal.so /tmp/portal.c /tmp/waiting-room.c
+# The programs are static, because tests run them on hosts with another libc.
+chroot "$tree" gcc -O2 -Wall -Wextra -Werror -static -s -o /tmp/openebs-gate /tmp/gate.c /tmp/waiting-room.c
+mv "$tree/tmp/libopenebs-portal.so" "$tree/tmp/openebs-gate" "$output/"
 cp "$sources/mounter.c" "$sources/watcher.c" "$sources/host-mount.c" "$tree/tmp/"
-# Static, because tests run it on hosts with another libc.
 chroot "$tree" gcc -O2 -Wall -Wextra -Werror -static -s -o /tmp/openebs-mounter /tmp/mounter.c /tmp/watcher.c /tmp/host-mount.c
 mv "$tree/tmp/openebs-mounter" "$output/"
 rm -rf "$tree"

@@ -7,6 +7,8 @@ package EtcdMember;
 #   a log proves that a member has data, so a member without a log is never ready.
 # - A member that crashes again and again is not ready between its crashes. The role reports their number and etcd's last
 #   words; the plugin decides what they mean (src/cluster/members/member-failure.ts).
+# - etcd listens only on loopback. Other hosts reach it through the gate (gate.c), at the address that follows "gate" in the spec.
+#   Both start and stop together.
 # - On shutdown it stops after the targets of this host, because the plugin writes records until all volumes are unmounted. In
 #   the spec, "after FIRST-LAST" gives the ports of the targets, and "drain" the longest time to wait, in seconds.
 use strict;
@@ -15,12 +17,14 @@ use parent -norequire, 'Role';
 use Role qw(now);
 
 my $DATA_DIR = '/data';
+my $GATE = '/usr/local/lib/openebs/openebs-gate';
 my $MAX_RETRY_SECONDS = 5;
 # After repeated crashes, etcd is ready when it has run for the first time, and its crashes are forgotten after the second.
 my ($PROBATION_SECONDS, $RECOVERED_SECONDS) = (10, 60);
 # All that a pipe can hold.
 my $PIPE_BYTES = 65_536;
 my $MAX_FATAL_BYTES = 2000;
+my $REJECTIONS_PER_MINUTE = 10;
 my $QUIT_SECONDS = 10;
 my $LOOPBACK = sprintf '%08X', unpack 'L', pack 'C4', 127, 0, 0, 1;    # as in /proc/net/tcp
 my $LISTEN = '0A';    # state of a listening socket in /proc/net/tcp
@@ -55,6 +59,11 @@ sub startup_input {
 
 sub tick {
     my ($self) = @_;
+    if ($self->{gate} && $self->reaped($self->{gate})) {
+        $self->{gate} = undef;
+        $self->say_log("the gate of etcd has stopped ($self->{exit_text}): stopping etcd");
+        kill 'KILL', $self->{etcd};
+    }
     my $has_exited = $self->{etcd} && $self->reaped($self->{etcd});
     $self->pass_on_log;
     $self->{crashes} = 0 if $self->{etcd} && $self->seconds_running >= $RECOVERED_SECONDS;
@@ -79,6 +88,7 @@ sub tick {
         $self->{log} or pipe $self->{log}, $self->{child_errors} or die "cannot start etcd: $!\n";
         @{$self}{qw(started_at last_words)} = (now(), undef);
         $self->{etcd} = $self->spawn('etcd', @{ $self->{spec}{arg} });
+        $self->start_gate;
     }
     return if ($self->{crashes} // 0) > 1 && $self->seconds_running < $PROBATION_SECONDS;
     # An open client port is not enough: etcd opens it before it creates its log, which fails on a full disk.
@@ -93,6 +103,7 @@ sub note_crash {
     my ($self) = @_;
     my $crashes = ++$self->{crashes};
     $self->{etcd} = undef;
+    $self->stop_gate;
     $self->{retry_at} = now() + ($crashes < $MAX_RETRY_SECONDS ? $crashes : $MAX_RETRY_SECONDS);
     $self->{fatal} = $self->{last_words};
     my $port = $self->{spec}{port};
@@ -110,11 +121,34 @@ sub pass_on_log {
     my ($self) = @_;
     return if !$self->{log} || !Role::can_read(0, $self->{log});
     sysread $self->{log}, my $part, $PIPE_BYTES or return;
-    print {*STDERR} $part;
     my @lines = split /\n/, ($self->{unfinished_line} // '') . $part, -1;
     $self->{unfinished_line} = substr pop @lines, 0, $PIPE_BYTES;
+    print {*STDERR} map { "$_\n" } grep { !$self->is_surplus($_) } @lines;
     my ($fatal) = grep { /\A(?:panic: |fatal error: |[{]"level":"(?:fatal|panic)")/ } @lines;
     $self->{last_words} //= substr $fatal =~ s/,"stacktrace":.*/}/r, 0, $MAX_FATAL_BYTES if defined $fatal;
+    return;
+}
+
+# etcd logs each connection that it rejects, and anybody can cause that. These lines must not push the others out of the log.
+sub is_surplus {
+    my ($self, $line) = @_;
+    return 0 if $line !~ /\A[{]"level":"warn",[^{]*?"msg":"rejected connection/;
+    @{$self}{qw(rejections counted_since)} = (0, now()) if now() - ($self->{counted_since} // -60) >= 60;
+    return ++$self->{rejections} > $REJECTIONS_PER_MINUTE;
+}
+
+sub start_gate {
+    my ($self) = @_;
+    my ($address, $port) = @{ $self->{spec} }{qw(gate port)};
+    $self->{gate} = $self->spawn($GATE, $self->secret_path('callers'), $address, $port, $port + 1) if defined $address;
+    return;
+}
+
+sub stop_gate {
+    my ($self) = @_;
+    my $gate = delete $self->{gate} or return;
+    kill 'KILL', $gate;
+    waitpid $gate, 0;
     return;
 }
 
@@ -157,6 +191,7 @@ sub shut_down {
     return if !$self->{etcd};
     $self->end_child($self->{etcd}, $QUIT_SECONDS)
         or $self->say_log("etcd did not stop within $QUIT_SECONDS s: killed it");
+    $self->stop_gate;
     $self->pass_on_log;
     return;
 }

@@ -47,7 +47,7 @@ my %ALLOWED = (
     address => qr/[0-9a-fA-F.:]+/, portal => qr/[0-9a-fA-F.:\[\]]+/, port => qr/\d+/, size => qr/\d+/,
     drain => qr/\d+(?:\.\d+)?/, file => qr/[a-z][a-z0-9]*\.img/, user => $ACCOUNT, secret => $SECRET_FILE,
     admit => qr/$NAME $ACCOUNT $SECRET_FILE/, from => qr/[0-9a-fA-F.:]+/, direct => qr/yes/, local => qr/yes/, thick => qr/yes/,
-    formed => qr/yes|no/, after => qr/\d+-\d+/, arg => qr/--[a-z-]+=\S+/,
+    formed => qr/yes|no/, after => qr/\d+-\d+/, gate => qr/[0-9a-fA-F.:]+/, arg => qr/--[a-z-]+=\S+/,
 );
 
 # Seconds of a monotonic clock, in steps of 10 ms. perl-base has no Time::HiRes.

@@ -37,8 +37,8 @@ use Tgt;
 
 my $SOCKET = '/run/tgtd';
 my $BACKING_DIR = '/pool';
-# Built from space.c and writer.c.
-my $LIBRARIES = join ':', map { "/usr/local/lib/openebs/libopenebs-$_.so" } qw(space writer);
+# Built from space.c, writer.c and portal.c.
+my $LIBRARIES = join ':', map { "/usr/local/lib/openebs/libopenebs-$_.so" } qw(space writer portal);
 my $START_SECONDS = 10;
 my $RETRY_SECONDS = 1;
 my $DISCONNECT_SECONDS = 0.2;
@@ -123,6 +123,7 @@ sub start {
     $ENV{TGT_IPC_SOCKET} = $SOCKET;
     {
         local $ENV{LD_PRELOAD} = $LIBRARIES;
+        local $ENV{OPENEBS_SPEC} = $self->secret_path('spec');
         local $ENV{OPENEBS_WRITER} = $self->secret_path('writer');
         $self->{tgtd} = $self->spawn('tgtd', '-f', '--iscsi', 'portal=127.0.0.1:0');
     }
@@ -147,8 +148,7 @@ sub start {
         $tgt->call('update', 'device', lun => 1,
             text => "vendor_id=OPENEBS,product_id=VSM,scsi_sn=$spec->{volume},thin_provisioning=1");
         $self->open_portal;
-        die "port taken: another program has connections on port $spec->{port}\n"
-            if connected($spec->{address}, $spec->{port}, $self->tgtd_sockets);
+        die "port taken: another program has connections on port $spec->{port}\n" if $self->has_foreign_connections;
         $self->admit;
         1;
     };
@@ -421,28 +421,35 @@ sub is_disconnected {
     return 1;
 }
 
+# Strangers can connect at any time. A socket that exists before and after the list of tgtd's sockets, but is not in it, is not tgtd's.
+sub has_foreign_connections {
+    my ($self) = @_;
+    my @portal = @{ $self->{spec} }{qw(address port)};
+    my %foreign = map { $_ => 1 } connected(@portal);
+    delete @foreign{ $self->tgtd_sockets };
+    return %foreign && scalar grep { $foreign{$_} } connected(@portal);
+}
+
 # Returns the inodes of tgtd's sockets. A connection that no program has accepted yet has inode 0.
 sub tgtd_sockets {
     my ($self) = @_;
     return 0, map { (readlink($_) // '') =~ /\Asocket:\[(\d+)\]\z/ } glob "/proc/$self->{tgtd}/fd/*";
 }
 
-# Returns 1 if there is a connection to this address and port, other than those of the sockets with these inodes.
+# Returns the inodes of the sockets that have a connection at this address and port.
 sub connected {
-    my ($address, $port, @except) = @_;
-    my %except = map { $_ => 1 } @except;
+    my ($address, $port) = @_;
     my $wanted = join ':', in_table($address), sprintf '%04X', $port;
-    my $found = 0;
+    my @found;
     for my $table ('/proc/net/tcp', '/proc/net/tcp6') {
         open my $file, '<', $table or next;
         while (my $line = <$file>) {
             my ($local, $state, $inode) = (split ' ', $line)[1, 3, 9];
-            next if $except{ $inode // '' };
-            $found = 1 if $CONNECTED{ $state // '' } && $local =~ /\A(?:0{16}FFFF0000)?\Q$wanted\E\z/;
+            push @found, $inode if $CONNECTED{ $state // '' } && $local =~ /\A(?:0{16}FFFF0000)?\Q$wanted\E\z/;
         }
         close $file;
     }
-    return $found;
+    return @found;
 }
 
 # Formats an address as in /proc/net/tcp: words of 32 bits in the host's byte order.

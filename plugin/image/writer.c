@@ -58,6 +58,8 @@ struct writer {
 
 static ssize_t (*real_write)(int, const void *, size_t);
 static int (*real_close)(int);
+/* portal.c */
+extern void openebs_logged_in(int fd) __attribute__((weak));
 static const char *note;
 /* When the last closed connection received its last data, or when tgtd started. */
 static int64_t heard_at;
@@ -242,6 +244,8 @@ ssize_t write(int fd, const void *data, size_t length)
         if (status != 0)
             return refuse(fd, header, status);
         progress[fd] = FULL_LOGIN;
+        if (openebs_logged_in)
+            openebs_logged_in(fd);
         start_noting();
         set_tcp(fd, TCP_KEEPIDLE, IDLE_SECONDS);
         set_tcp(fd, TCP_KEEPINTVL, PROBE_SECONDS);

@@ -24,7 +24,7 @@ export interface NeighboursDeps {
   /** All hosts of the cluster except this one. */
   readonly peers: readonly PeerRecord[];
   readonly isAlive: (node: string) => boolean;
-  readonly certificates: Pick<Certificates, 'ca' | 'host'>;
+  readonly certificates: Pick<Certificates, 'ca' | 'caKey' | 'host'>;
   readonly now?: () => number;
   readonly timeoutMs?: number;
 }

@@ -11,6 +11,7 @@ import { EventStream } from '../docker/event-stream.js';
 import { createEngineObjects } from '../docker/objects.js';
 import { AppError } from '../errors.js';
 import { retryUntilDone } from '../lib/retry.js';
+import { answerOnce, WaitingRoom } from '../lib/waiting-room.js';
 import type { Log } from '../log.js';
 import { createBackends } from '../registrator/backends/backend.js';
 import { ConsulAgent } from '../registrator/backends/consul/agent.js';
@@ -182,6 +183,9 @@ function readFiles(
   );
 }
 
+/** Nobody has credentials for this port, and anybody may ask. */
+const REQUESTS_PER_SECOND = 20;
+
 /** Null while the registrator waits for the Docker engine. */
 export type Current = () => Running | null;
 
@@ -191,7 +195,8 @@ export async function serveHttp(
   current: Current,
   log: Log,
 ): Promise<Server> {
-  const server = createServer(router(current)).listen(port, host);
+  const server = createServer(answerOnce(router(current))).listen(port, host);
+  new WaitingRoom(server, { turnsPerSecond: REQUESTS_PER_SECOND });
   // Later errors concern single connections, for example if there are no more file descriptors.
   server.on('error', () => undefined);
   await once(server, 'listening');

@@ -192,6 +192,7 @@ export function inspectionOf(id: string, { number, version }: Container): Record
         'com.docker.compose.service': `app-${String(group)}`,
         'com.docker.compose.container-number': String(number),
         'com.docker.compose.config-hash': id,
+        'com.docker.compose.image': `sha256:${id}`,
         'org.opencontainers.image.source': 'https://example.org/team/app',
       },
       StopSignal: 'SIGTERM',

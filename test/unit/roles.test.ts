@@ -92,7 +92,7 @@ describe('the roles', () => {
           '-MRole',
           '-MTarget',
           '-e',
-          `print Target::connected('${address}', ${String(port)})`,
+          `print scalar Target::connected('${address}', ${String(port)})`,
         ],
         {
           encoding: 'utf8',

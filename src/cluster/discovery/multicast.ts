@@ -98,7 +98,7 @@ export interface AnnounceOptions extends MulticastGroup {
 
 /** How often to check for new networks. */
 const POLL_MS = 30_000;
-/** Hosts that get no reply because of this limit repeat their query. */
+/** Datagrams that this host reads. Hosts that get no reply because of this limit repeat their query. */
 const MAX_PER_SECOND = 64;
 
 /**
@@ -106,23 +106,51 @@ const MAX_PER_SECOND = 64;
  * the rate, and never sends more bytes than it received. Resolves when it listens. Never rejects.
  */
 export async function announce(ctx: Ctx, options: AnnounceOptions): Promise<void> {
-  const { group, pollMs = POLL_MS } = options;
-  const listening = retryUntilDone(ctx, 'announce this host by multicast', () => listen(options));
-  const socket = await listening.catch(() => null);
-  if (socket === null) return;
   /** Addresses of networks whose failure is already logged. */
   const logged = new Set<string>();
+  const open = async () => {
+    const listening = retryUntilDone(ctx, 'announce this host by multicast', () => listen(options));
+    const socket = await listening.catch(() => null);
+    if (socket === null) return;
+    // In a flood, even reading costs too much. Without a socket, the kernel drops the datagrams.
+    answerUntilFlooded(ctx, socket, { ...options, logged }, () => {
+      void sleep(1000, ctx.signal).then(open);
+    });
+  };
+  await open();
+}
+
+interface Answering extends AnnounceOptions {
+  readonly logged: Set<string>;
+}
+
+/** Closes the socket when the signal aborts, or before it calls `onFlood`. */
+function answerUntilFlooded(ctx: Ctx, socket: Socket, options: Answering, onFlood: () => void): void {
   const join = () => {
-    joinNetworks(ctx, socket, { group, logged });
+    joinNetworks(ctx, socket, options);
   };
   join();
-  const timer = setInterval(join, pollMs).unref();
-  socket.on('message', createAnswerer(socket, options)).on('error', (err) => {
-    ctx.log.warn({ err }, 'multicast socket failed: other hosts may be unable to discover this host');
-  });
-  addAbortListener(ctx.signal, () => {
+  const timer = setInterval(join, options.pollMs ?? POLL_MS).unref();
+  const close = () => {
     clearInterval(timer);
+    aborting[Symbol.dispose]();
     socket.close();
+  };
+  const aborting = addAbortListener(ctx.signal, close);
+  let left = MAX_PER_SECOND;
+  let renewedAt = performance.now();
+  socket.on('message', (datagram, sender) => {
+    if (performance.now() - renewedAt >= 1000) [left, renewedAt] = [MAX_PER_SECOND, performance.now()];
+    left -= 1;
+    if (left >= 0) {
+      answer(socket, options, datagram, sender);
+    } else if (left === -1) {
+      close();
+      onFlood();
+    }
+  });
+  socket.on('error', (err) => {
+    ctx.log.warn({ err }, 'multicast socket failed: other hosts may be unable to discover this host');
   });
 }
 
@@ -162,19 +190,17 @@ function joinNetworks(
   }
 }
 
-function createAnswerer(socket: Socket, { self, fingerprint }: AnnounceOptions) {
-  let left = MAX_PER_SECOND;
-  let renewedAt = performance.now();
-  return (datagram: Buffer, { address, port }: RemoteInfo): void => {
-    const query = decode(datagram);
-    if (!query || query.peer || !query.cluster.equals(clusterDigest(fingerprint())) || !isPort(port)) return;
-    if (!neighboursOn(ownNetworks())(address)) return;
-    if (performance.now() - renewedAt >= 1000) [left, renewedAt] = [MAX_PER_SECOND, performance.now()];
-    if (left === 0) return;
-    left -= 1;
-    // A lost answer does no harm: the other host repeats its query.
-    socket.send(encode({ ...query, peer: self }), port, address, () => undefined);
-  };
+function answer(
+  socket: Socket,
+  options: AnnounceOptions,
+  datagram: Buffer,
+  { address, port }: RemoteInfo,
+): void {
+  const query = decode(datagram);
+  if (!query || query.peer || !query.cluster.equals(clusterDigest(options.fingerprint()))) return;
+  if (!isPort(port) || !neighboursOn(ownNetworks())(address)) return;
+  // A lost answer does no harm: the other host repeats its query.
+  socket.send(encode({ ...query, peer: options.self }), port, address, () => undefined);
 }
 
 /**

@@ -24,7 +24,7 @@ export interface EnginesDeps {
   /** Docker's socket on this host. */
   readonly engineSocket: string;
   readonly replica: Pick<Replica, 'list'>;
-  readonly certificates: () => Pick<Certificates, 'ca' | 'host'>;
+  readonly certificates: () => Pick<Certificates, 'ca' | 'caKey' | 'host'>;
   readonly tunnels: Tunnels;
 }
 
@@ -44,7 +44,7 @@ const OPEN_MS = 1500;
 /** The heartbeats in etcd do not tell whether a host is lost, because etcd can be on that host. */
 const CHECK_MS = 5000;
 const MOST_FAILURES = 2;
-/** Connections to one host that are opened at once. The other host ends the oldest of more than 32 (join/server.ts). */
+/** Connections to one host that are opened at once. With more, the last handshake would not finish within `OPEN_MS`. */
 const AT_ONCE = 24;
 /** With `/run/openebs/hosts/` before it and `.sock` after it, this is the longest path of a socket that Linux accepts. */
 const MAX_NAME = 78;

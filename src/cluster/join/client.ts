@@ -9,6 +9,7 @@ import { AppError } from '../../errors.js';
 import { callHttp, type HttpAnswer } from '../../lib/http-call.js';
 import { hostPort, isLoopback } from '../../lib/addresses.js';
 import type { Address } from '../discovery/discovery.js';
+import { withPass } from '../link/pass.js';
 import type { JoinToken } from './tokens.js';
 
 export interface Joining extends Omit<JoinRequestBody, 'id' | 'secret' | 'advertise'> {
@@ -32,7 +33,7 @@ export async function askToJoin(ctx: Ctx, candidates: readonly Address[], joinin
     if (ctx.signal.aborted) break;
     const at = hostPort(candidate.host, candidate.port);
     try {
-      const { authority, localAddress } = await checkAuthority(ctx, candidate, token.authority);
+      const { authority, localAddress } = await checkAuthority(ctx, candidate, token);
       const advertise = joining.advertise ?? localAddress;
       if (isLoopback(advertise))
         throw new AppError(
@@ -42,7 +43,7 @@ export async function askToJoin(ctx: Ctx, candidates: readonly Address[], joinin
       const { signal } = withDeadline(ctx, ANSWER_MS);
       const options = {
         ...candidate,
-        ...joinTls,
+        ...tlsFor(token),
         path: '/v1/join',
         method: 'POST',
         ca: authority,
@@ -71,17 +72,17 @@ export async function askToJoin(ctx: Ctx, candidates: readonly Address[], joinin
 async function checkAuthority(
   ctx: Ctx,
   { host, port }: Address,
-  pinned: string,
+  token: JoinToken,
 ): Promise<{ authority: string; localAddress: string }> {
   const { signal } = withDeadline(ctx, CONNECT_MS);
-  const socket = connect({ host, port, ...joinTls, rejectUnauthorized: false });
+  const socket = connect({ host, port, ...tlsFor(token), rejectUnauthorized: false });
   try {
     await once(socket, 'secureConnect', { signal });
     const { issuerCertificate } = socket.getPeerCertificate(true) as {
       issuerCertificate?: { raw?: Buffer };
     };
     const raw = issuerCertificate?.raw;
-    if (!raw || hash('sha256', raw) !== pinned) throw new AppError('unavailable', WRONG_AUTHORITY);
+    if (!raw || hash('sha256', raw) !== token.authority) throw new AppError('unavailable', WRONG_AUTHORITY);
     return {
       authority: new X509Certificate(raw).toString(),
       localAddress: socket.localAddress?.replace(/^::ffff:/, '') ?? '',
@@ -119,8 +120,10 @@ function parse(text: string): unknown {
   }
 }
 
-/** Certificates of all hosts are valid for this name. */
-const joinTls = { servername: 'localhost', minVersion: 'TLSv1.3' } as const;
+/** For one connection. Certificates of all hosts are valid for this name. The pass does not reveal the secret. */
+function tlsFor({ id, secret }: JoinToken) {
+  return { servername: 'localhost', minVersion: 'TLSv1.3', ...withPass(id, hash('sha256', secret)) } as const;
+}
 
 /** Request and answers of a join: JSON over TLS, `POST /v1/join`. */
 export const joinRequest = z.object({

@@ -2,16 +2,16 @@
  * Accepts new hosts on one TCP port, with a TLS certificate from the cluster's own authority. The server gives the same answer
  * for every wrong token. It also answers the other hosts of the cluster (link.ts).
  */
-import express, { type ErrorRequestHandler, type RequestHandler } from 'express';
+import express, { type ErrorRequestHandler } from 'express';
 import { addAbortListener, once } from 'node:events';
-import type { IncomingMessage } from 'node:http';
+import type { IncomingMessage, RequestListener } from 'node:http';
 import { createServer, type Server } from 'node:https';
-import { isIP, type Socket } from 'node:net';
+import { isIP } from 'node:net';
 import { type Ctx, withDeadline } from '../../context.js';
 import { AppError, hasCode } from '../../errors.js';
-import { isLoopback } from '../../lib/addresses.js';
 import { quote } from '../../lib/text.js';
 import { retryUntilDone } from '../../lib/retry.js';
+import { answerOnce, WaitingRoom } from '../../lib/waiting-room.js';
 import { keys } from '../../state/keys.js';
 import { records } from '../../state/records.js';
 import type { State } from '../../state/state.js';
@@ -21,6 +21,7 @@ import { answerHosts, isOfCluster, LINK } from '../link/link.js';
 import { expectArrival } from '../rotation/rotation.js';
 import { joinPortOf, type Membership, urlsOf } from '../members/membership.js';
 import { BODY_LIMIT_BYTES, type JoinAnswer, joinRequest, type JoinRequestBody } from './client.js';
+import { createStandingCheck } from './standing.js';
 import type { Tokens } from './tokens.js';
 
 export interface JoinServerParts extends SharedEngine {
@@ -34,26 +35,32 @@ export interface JoinServerParts extends SharedEngine {
 }
 
 const ANSWER_MS = 15_000;
-const MAX_CONNECTIONS = 256;
-/** Connections from one address that have not sent a request yet. A joining host needs two, `docker compose` one per container. */
-const MAX_PER_ADDRESS = 32;
+/** A handshake and a request cost about 5 ms of processor time. */
+const STRANGERS_PER_SECOND = 5;
+const WARNING_MS = 60_000;
 const HANDSHAKE_MS = 5000;
 const TIMEOUT_CHECK_MS = 2000;
 
 /** Resolves when it listens, which it does until the signal aborts. Never rejects. */
 export async function serveJoins(ctx: Ctx, parts: JoinServerParts): Promise<void> {
   const app = createJoinApp(ctx, parts);
-  const listening = retryUntilDone(ctx, 'accept join requests', () => listen(app, parts));
-  const server = await listening.catch(() => null);
-  if (server === null) return;
+  const listening = retryUntilDone(ctx, 'accept join requests', () => listen(ctx, app, parts));
+  const { server, room } = (await listening.catch(() => null)) ?? {};
+  if (!server || !room) return;
   ctx.log.info({ address: parts.advertise, port: joinPortOf(parts.port) }, 'accepting join requests');
   addAbortListener(ctx.signal, () => {
     server.close();
+    room.close();
     server.closeAllConnections();
   });
 }
 
-async function listen(app: ReturnType<typeof createJoinApp>, parts: JoinServerParts): Promise<Server> {
+interface Listening {
+  readonly server: Server;
+  readonly room: WaitingRoom;
+}
+
+async function listen(ctx: Ctx, app: RequestListener, parts: JoinServerParts): Promise<Listening> {
   const { advertise, port, certificates } = parts;
   const secureContextOf = ({ server, authority, ca }: Certificates) => ({
     ca,
@@ -71,7 +78,11 @@ async function listen(app: ReturnType<typeof createJoinApp>, parts: JoinServerPa
     shouldUpgradeCallback: (request: IncomingMessage) => isTunnel(request, parts),
   };
   const options = { ...secureContextOf(shown), ...timeouts, ...askForCertificate, ...tunnels };
-  const server = createServer(options, app).on('upgrade', (request, caller, head) => {
+  const answerStranger = answerOnce(app);
+  const answer: RequestListener = (request, response) => {
+    (isOfCluster(request.socket) ? app : answerStranger)(request, response);
+  };
+  const server = createServer(options, answer).on('upgrade', (request, caller, head) => {
     openEngine(parts, request, { caller, head });
   });
   // Must run before Node's own listener, which starts TLS: so the new connection already uses the current certificates.
@@ -81,87 +92,74 @@ async function listen(app: ReturnType<typeof createJoinApp>, parts: JoinServerPa
     server.setSecureContext(secureContextOf(now));
     shown = now;
   });
-  limitIdleConnections(server);
-  // Hosts of the cluster may send bodies for as long as they need (`limitStrangers`).
+  const standingOf = createStandingCheck(ctx, parts);
+  const room = new WaitingRoom(server, { turnsPerSecond: STRANGERS_PER_SECOND, standingOf });
+  // A host has no valid pass while the hosts change to a new certificate authority.
+  server.on('secureConnection', (socket) => {
+    if (isOfCluster(socket)) room.trustCurrent();
+  });
+  // Hosts of the cluster may send bodies for as long as they need. The waiting room limits all others.
   server.requestTimeout = 0;
   server.headersTimeout = ANSWER_MS;
   server.listen(joinPortOf(port), advertise).unref();
   await once(server, 'listening');
   server.on('error', () => undefined);
-  return server;
+  return { server, room };
 }
 
-/** Connections without a request must not keep hosts from joining: closes the oldest ones. */
-function limitIdleConnections(server: Server): void {
-  const idle = new Map<Socket, string>();
-  server.on('connection', (socket: Socket) => {
-    const address = socket.remoteAddress ?? '';
-    // Counted together, because a local user can use every address of 127.0.0.0/8.
-    const source = isLoopback(address) ? 'loopback' : address;
-    idle.set(socket, source);
-    socket.once('close', () => idle.delete(socket));
-    const same = [...idle].filter(([, other]) => other === source);
-    const [oldest] = same.length > MAX_PER_ADDRESS ? same : idle.size > MAX_CONNECTIONS ? idle : [];
-    oldest?.[0].destroy();
-  });
-  // `socket` is the TLS connection here. Its port identifies the TCP socket that was counted above.
-  const forget = ({ socket }: IncomingMessage) => {
-    for (const [one] of idle) if (one.remotePort === socket.remotePort) idle.delete(one);
+/** Returns the level for a rejected request. Anybody can cause one, so only one a minute is a warning. */
+function createWarningLimit(): () => 'warn' | 'debug' {
+  let warnedAt = -Infinity;
+  return () => {
+    if (performance.now() - warnedAt < WARNING_MS) return 'debug';
+    warnedAt = performance.now();
+    return 'warn';
   };
-  server.on('request', forget).on('upgrade', forget);
 }
 
 function createJoinApp(ctx: Ctx, deps: JoinServerParts) {
   const app = express();
   app.disable('x-powered-by').disable('etag');
-  app.use(limitStrangers);
+  const levelOfRejection = createWarningLimit();
   app.use(LINK, answerHosts(deps));
   app.get(`${LINK}${ENGINE}`, (request) => {
     throw refusalOf(request, deps) ?? new AppError('invalid_argument', 'it expects the header Upgrade: tcp');
   });
-  app.post('/v1/join', express.json({ limit: BODY_LIMIT_BYTES }), async (request, response) => {
-    const limited = withDeadline(ctx, ANSWER_MS);
-    const parsed = joinRequest.safeParse(request.body);
-    if (!parsed.success)
-      throw new AppError(
-        'invalid_argument',
-        'invalid join request: check that both hosts run the same version of the plugin',
-      );
-    const { id, secret, attempt } = parsed.data;
-    // The number of attempts is not limited: 192 bits cannot be guessed, and a limit would also block valid tokens.
-    await deps.tokens.check(limited, id, secret);
-    await rejectDuplicates(limited, deps, parsed.data);
-    await deps.tokens.use(limited, id, attempt);
-    await expectArrival(limited, deps.state, parsed.data);
-    ctx.log.info({ node: parsed.data.node, hostname: parsed.data.hostname }, 'a host joins the cluster');
-    response.json(await describeCluster(limited, deps));
-  });
+  app.post(
+    '/v1/join',
+    express.json({ limit: BODY_LIMIT_BYTES, inflate: false }),
+    async (request, response) => {
+      const limited = withDeadline(ctx, ANSWER_MS);
+      const parsed = joinRequest.safeParse(request.body);
+      if (!parsed.success)
+        throw new AppError(
+          'invalid_argument',
+          'invalid join request: check that both hosts run the same version of the plugin',
+        );
+      const { id, secret, attempt } = parsed.data;
+      // The number of attempts is not limited: 192 bits cannot be guessed, and a limit would also block valid tokens.
+      await deps.tokens.check(limited, id, secret);
+      await rejectDuplicates(limited, deps, parsed.data);
+      await deps.tokens.use(limited, id, attempt);
+      await expectArrival(limited, deps.state, parsed.data);
+      ctx.log.info({ node: parsed.data.node, hostname: parsed.data.hostname }, 'a host joins the cluster');
+      response.json(await describeCluster(limited, deps));
+    },
+  );
   app.use((_request, _response) => {
     throw new AppError('not_found', 'unknown path: send join requests to POST /v1/join');
   });
   const failed: ErrorRequestHandler = (reason: unknown, request, response, _next) => {
     const error = AppError.from(reason, 'invalid_argument');
     // A host with CLUSTER_API=off can refuse its engine many times a minute.
-    const level = request.path === `${LINK}${ENGINE}` ? 'debug' : 'warn';
-    ctx.log[level]({ err: error }, 'request of another host rejected');
+    const level = request.path === `${LINK}${ENGINE}` ? 'debug' : levelOfRejection();
+    ctx.log[level]({ err: error }, 'request of another host rejected; at most one warning a minute says so');
     const status = hasCode(error, 'invalid_argument') ? 403 : hasCode(error, 'not_found') ? 404 : 409;
     response.status(status).json({ error: { code: error.code, message: error.message } });
   };
   app.use(failed);
   return app;
 }
-
-const limitStrangers: RequestHandler = ({ socket }, response, next) => {
-  if (!isOfCluster(socket)) {
-    const timer = setTimeout(() => socket.destroy(), ANSWER_MS).unref();
-    // Otherwise a body that never ends would keep the connection open after the answer.
-    response.shouldKeepAlive = false;
-    response.once('close', () => {
-      clearTimeout(timer);
-    });
-  }
-  next();
-};
 
 async function describeCluster(ctx: Ctx, deps: JoinServerParts): Promise<JoinAnswer> {
   const entry = await deps.state.get(ctx, keys.cluster);

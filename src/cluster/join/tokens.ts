@@ -80,6 +80,15 @@ export class Tokens {
     await this.#state.transact(ctx, { if: [], then: [{ delete: entry.key }] });
   }
 
+  /** The ID of each token that has not expired, with the hash of its secret. */
+  async secretSums(ctx: Ctx): Promise<ReadonlyMap<string, string>> {
+    const { entries } = await this.#state.range(ctx, keys.joinTokens);
+    const valid = records.joinToken
+      .decodeAll(entries)
+      .filter(({ expiresAt }) => Date.parse(expiresAt) > this.#now());
+    return new Map(valid.map(({ id, secretSum }) => [id, secretSum]));
+  }
+
   /** @throws `invalid_argument`, with the same message for a wrong and a revoked token */
   async check(ctx: Ctx, id: string, secret: string): Promise<void> {
     const entry = await this.#state.get(ctx, keys.joinToken(id));

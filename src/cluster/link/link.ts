@@ -16,6 +16,7 @@ import { openHttp } from '../../lib/http-call.js';
 import { asObject, asText, parseJson } from '../../lib/json.js';
 import type { Certificates } from '../certificates/certificates.js';
 import type { Address } from '../discovery/discovery.js';
+import { HOST_PASS, withPass } from './pass.js';
 
 const PROBE_AFTER_MS = 15_000;
 
@@ -25,7 +26,7 @@ export const LINK = '/v1/host';
 export interface HostRequest extends Address {
   /** Without `LINK`. */
   readonly path: string;
-  readonly certificates: Pick<Certificates, 'ca' | 'host'>;
+  readonly certificates: Pick<Certificates, 'ca' | 'caKey' | 'host'>;
   /** Without it, this is a GET request, otherwise POST. */
   readonly body?: string | Readable;
 }
@@ -89,7 +90,8 @@ async function readRefusal(answer: IncomingMessage): Promise<AppError> {
 
 function optionsOf({ host, port, path, certificates: own }: HostRequest): RequestOptions {
   const tls = { ca: own.ca, cert: own.host.certificate, key: own.host.key, servername: 'localhost' };
-  return { host, port, path: `${LINK}${path}`, agent: false, ...tls, minVersion: 'TLSv1.3' };
+  const pass = withPass(HOST_PASS, own.caKey.toString());
+  return { host, port, path: `${LINK}${path}`, agent: false, ...tls, ...pass, minVersion: 'TLSv1.3' };
 }
 
 /**

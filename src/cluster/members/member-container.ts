@@ -144,6 +144,7 @@ export const RESCUE_CONTAINER = 'openebs-etcd-rescue';
 /** On shutdown, etcd waits at most this time for the targets to stop first. A longer wait would delay the shutdown. */
 const DRAIN_SECONDS = 15;
 const CONFIGURATION = 'etcd.json';
+const LOOPBACK = '127.0.0.1';
 const AUTHORITIES = 'ca.crt';
 export const QUOTA_BYTES = 2 * 2 ** 30;
 
@@ -201,9 +202,9 @@ async function canWait(
   );
 }
 
-/** Where etcd listens for clients. Its other addresses follow from these. */
+/** Where clients reach etcd. Its other addresses follow from these. */
 function addressesIn(configuration: string | null | undefined): string | undefined {
-  return /"listen-client-urls":"[^"]*"/.exec(configuration ?? '')?.[0];
+  return /"advertise-client-urls":"[^"]*"/.exec(configuration ?? '')?.[0];
 }
 
 /** Serves a copy of a member's data. The member itself must not run, because both use the same port. */
@@ -223,7 +224,8 @@ export async function runRescueEtcd(
 }
 
 function containerOf(options: EtcdContainerOptions, identity: MemberIdentity): RoleContainer {
-  const { certificates, paths, port, targetPorts } = options;
+  const { advertise, certificates, paths, port, targetPorts } = options;
+  const gate = advertise === null || advertise === LOOPBACK ? [] : [['gate', advertise] as const];
   return {
     container: {
       name: ETCD_CONTAINER,
@@ -240,6 +242,7 @@ function containerOf(options: EtcdContainerOptions, identity: MemberIdentity): R
     spec: {
       lines: [
         ['port', String(port)],
+        ...gate,
         ['formed', identity.formed ? 'yes' : 'no'],
         ['drain', String(DRAIN_SECONDS)],
         ['after', `${String(targetPorts.first)}-${String(targetPorts.last)}`],
@@ -263,8 +266,9 @@ function configurationOf(
   { port, advertise }: EtcdContainerOptions,
   { token, name, initialCluster }: MemberIdentity,
 ) {
-  const loopback = urlOf('127.0.0.1', port);
-  const { clientUrl, peerUrl } = urlsOf(advertise ?? '127.0.0.1', port);
+  // Other hosts reach these ports through the gate, which bounds what strangers cost (plugin/image/gate.c).
+  const loopback = urlsOf(LOOPBACK, port);
+  const { clientUrl, peerUrl } = urlsOf(advertise ?? LOOPBACK, port);
   const security = (side: 'server' | 'peer') => ({
     'client-cert-auth': true,
     'trusted-ca-file': `/spec/${AUTHORITIES}`,
@@ -274,9 +278,9 @@ function configurationOf(
   return {
     name,
     'data-dir': '/data',
-    'listen-client-urls': clientUrl === loopback ? loopback : `${loopback},${clientUrl}`,
+    'listen-client-urls': loopback.clientUrl,
     'advertise-client-urls': clientUrl,
-    'listen-peer-urls': peerUrl,
+    'listen-peer-urls': loopback.peerUrl,
     // etcd reads the `initial-...` settings only at its first start.
     'initial-advertise-peer-urls': peerUrl,
     'initial-cluster': initialCluster ?? `${name}=${peerUrl}`,

@@ -150,17 +150,6 @@ describe('a host that asks to join', () => {
     await expect(tokens.use(ctx, record.id, 'another')).rejects.toMatchObject({ code: 'conflict' });
   });
 
-  it('can join even if idle connections use up the connection limit', async () => {
-    const silent = Array.from({ length: 200 }, () => connect({ host: '127.0.0.1', port }));
-    for (const socket of silent) socket.on('error', () => undefined);
-    await waitFor(
-      'the server has closed most of them',
-      () => silent.filter(({ destroyed }) => !destroyed).length <= 32,
-    );
-    await expect(ask(await newToken())).resolves.toMatchObject({ cluster: 'c1' });
-    for (const socket of silent) socket.destroy();
-  });
-
   it('sends no secret to a host with another certificate authority', async () => {
     const token = await newToken(2);
     const other = await ensureCertificates(join(directory, 'other'), { addresses: [] });

@@ -45,8 +45,8 @@ const at = () => ({ host: '127.0.0.1', port });
 
 it('a host answers another host of its cluster, but no other one', async () => {
   expect(await text(await askHost(ctx, { ...at(), path: '/', certificates }))).toContain('"node":"n1"');
-  const { host } = await ensureCertificates(join(directory, 'others'), { addresses: [] });
-  const foreign = { ca: certificates.ca, host };
+  const { caKey, host } = await ensureCertificates(join(directory, 'others'), { addresses: [] });
+  const foreign = { ca: certificates.ca, caKey, host };
   await expect(askHost(ctx, { ...at(), path: '/', certificates: foreign })).rejects.toThrow(
     /HTTP status 403/,
   );

@@ -1,0 +1,282 @@
+/* See waiting-room.h. docs/security.md has these numbers. */
+#define _GNU_SOURCE
+#include <fcntl.h>
+#include <netinet/in.h>
+#include <stdio.h>
+#include <sys/epoll.h>
+#include <sys/random.h>
+#include <sys/socket.h>
+#include <sys/timerfd.h>
+#include <time.h>
+#include <unistd.h>
+#include "waiting-room.h"
+
+enum { MAX_GUESTS = 512, STAY_MS = 15000, TURNS_AT_ONCE = 64, TURNS_PER_SECOND = 5, EXPECTED_TURNS_PER_SECOND = 50 };
+enum { TICK_NS = 100000000, LOGIN_NS = 2000000000, KINDS = 8192 };
+/* The server does its own work between two steps. */
+enum { EVENTS_PER_STEP = 32, ACCEPTS_PER_STEP = 8 };
+
+enum state { SILENT, WAITING, ADMITTED };
+
+struct guest {
+    int fd;
+    enum state state;
+    uint32_t address_hash;
+    struct greeting greeting;
+    int64_t since;
+};
+
+/* The first guest_count are in use, in no order. */
+static struct guest guests[MAX_GUESTS];
+static int guest_count;
+static int of_kind[KINDS];
+/* By is_expected. */
+static double turns[2] = {TURNS_AT_ONCE, TURNS_AT_ONCE};
+static int64_t refilled_at;
+static int events = -1, timer = -1, is_ticking;
+/* Strangers must not be able to choose their kind. */
+static uint32_t seed;
+
+/* In nanoseconds, so that the order of arrival is known. */
+static int64_t now(void)
+{
+    struct timespec time;
+    clock_gettime(CLOCK_MONOTONIC, &time);
+    return time.tv_sec * (int64_t)1000000000 + time.tv_nsec;
+}
+
+static uint32_t mix(uint32_t hash, const void *data, size_t length)
+{
+    for (size_t at = 0; at < length; at++) {
+        hash = (hash ^ ((const uint8_t *)data)[at]) * 0x9e3779b1u;
+        hash ^= hash >> 15;
+    }
+    return hash;
+}
+
+static uint32_t hash_of(const struct sockaddr_storage *from)
+{
+    if (from->ss_family == AF_INET6)
+        return mix(seed, &((const struct sockaddr_in6 *)from)->sin6_addr, sizeof(struct in6_addr));
+    return mix(seed, &((const struct sockaddr_in *)from)->sin_addr, sizeof(struct in_addr));
+}
+
+/* The number of guests of the same kind. */
+static int *count_of(const struct guest *guest)
+{
+    const uint32_t variant = (uint32_t)(2 * guest->greeting.length) + (uint32_t)guest->greeting.is_expected;
+    return &of_kind[(guest->address_hash + variant) % KINDS];
+}
+
+/* The higher, the later is the guest's turn. */
+static int rank_of(const struct guest *guest) { return 2 * *count_of(guest) + !guest->greeting.is_expected; }
+
+/* Starts the ticks with one after this time; 0 stops them. An empty room has none. */
+static void tick_in(long nanoseconds)
+{
+    const struct itimerspec times = {.it_value.tv_nsec = nanoseconds, .it_interval.tv_nsec = TICK_NS};
+    timerfd_settime(timer, 0, &times, NULL);
+    is_ticking = nanoseconds > 0;
+}
+
+static struct guest *find(int fd)
+{
+    for (int at = 0; at < guest_count; at++)
+        if (guests[at].fd == fd)
+            return &guests[at];
+    return NULL;
+}
+
+/* The last guest takes its place. */
+static void strike(struct guest *guest)
+{
+    *count_of(guest) -= 1;
+    *guest = guests[--guest_count];
+}
+
+static void send_away(struct guest *guest)
+{
+    const struct guest gone = *guest;
+    strike(guest);
+    if (gone.state == ADMITTED)
+        shutdown(gone.fd, SHUT_RDWR);
+    else
+        close(gone.fd);
+}
+
+/* A guest in the middle of its login counts as younger. */
+static int64_t arrival_of(const struct guest *guest) { return guest->since + (guest->state == ADMITTED ? LOGIN_NS : 0); }
+
+static void make_room(void)
+{
+    struct guest *oldest = &guests[0];
+    for (struct guest *guest = oldest; guest < guests + guest_count; guest++)
+        if (arrival_of(guest) < arrival_of(oldest))
+            oldest = guest;
+    send_away(oldest);
+}
+
+static void hear(struct guest *guest)
+{
+    uint8_t received[GREETING_BYTES];
+    const ssize_t length = recv(guest->fd, received, sizeof received, MSG_PEEK);
+    if (length <= 0)
+        return;
+    const struct greeting greeting = read_greeting(received, (size_t)length);
+    if (!greeting.is_complete)
+        return;
+    *count_of(guest) -= 1;
+    guest->greeting = greeting;
+    guest->state = WAITING;
+    *count_of(guest) += 1;
+    /* What else it sends stays in the kernel, and must not wake this process. */
+    struct epoll_event event = {.events = EPOLLRDHUP, .data.fd = guest->fd};
+    epoll_ctl(events, EPOLL_CTL_MOD, guest->fd, &event);
+}
+
+static void receive_guests(int listener)
+{
+    for (int left = ACCEPTS_PER_STEP; left > 0; left--) {
+        struct sockaddr_storage from;
+        socklen_t length = sizeof from;
+        const int fd = accept4(listener, (struct sockaddr *)&from, &length, SOCK_NONBLOCK | SOCK_CLOEXEC);
+        if (fd < 0)
+            return;
+        if (guest_count == MAX_GUESTS)
+            make_room();
+        struct guest *guest = &guests[guest_count++];
+        *guest = (struct guest){.fd = fd, .state = SILENT, .address_hash = hash_of(&from), .since = now()};
+        *count_of(guest) += 1;
+        struct epoll_event event = {.events = EPOLLIN | EPOLLRDHUP | EPOLLET, .data.fd = fd};
+        epoll_ctl(events, EPOLL_CTL_ADD, fd, &event);
+        hear(guest);
+    }
+}
+
+static void add_turns(int is_expected, double more)
+{
+    turns[is_expected] = turns[is_expected] + more > TURNS_AT_ONCE ? TURNS_AT_ONCE : turns[is_expected] + more;
+}
+
+static void refill(void)
+{
+    const int64_t time = now();
+    const double seconds = (double)(time - refilled_at) / 1e9;
+    refilled_at = time;
+    add_turns(0, seconds * TURNS_PER_SECOND);
+    add_turns(1, seconds * EXPECTED_TURNS_PER_SECOND);
+}
+
+static void end_overdue(void)
+{
+    uint64_t ticks;
+    if (read(timer, &ticks, sizeof ticks) < 0)
+        return;
+    const int64_t limit = now() - STAY_MS * (int64_t)1000000;
+    for (int at = guest_count - 1; at >= 0; at--)
+        if (guests[at].since < limit)
+            send_away(&guests[at]);
+}
+
+/* Of guests with the same rank the newest, because the others may have given up. */
+static struct guest *whose_turn(void)
+{
+    struct guest *best = NULL;
+    for (struct guest *guest = guests; guest < guests + guest_count; guest++) {
+        if (guest->state != WAITING || turns[guest->greeting.is_expected] < 1)
+            continue;
+        const int more = best ? rank_of(guest) - rank_of(best) : -1;
+        if (more < 0 || (more == 0 && guest->since > best->since))
+            best = guest;
+    }
+    return best;
+}
+
+/* In the events of a listener, this is added to the descriptor. */
+enum { LISTENER = 1 << 30 };
+
+static void handle_events(void)
+{
+    struct epoll_event ready[EVENTS_PER_STEP];
+    const int count = epoll_wait(events, ready, EVENTS_PER_STEP, 0);
+    /* Guests first: a new guest can get the descriptor of one that has left. */
+    for (int at = 0; at < count; at++) {
+        struct guest *guest = find(ready[at].data.fd);
+        if (guest && ready[at].events != EPOLLIN)
+            send_away(guest);
+        else if (guest)
+            hear(guest);
+    }
+    for (int at = 0; at < count; at++) {
+        if (ready[at].data.fd == timer)
+            end_overdue();
+        else if (ready[at].data.fd & LISTENER)
+            receive_guests(ready[at].data.fd - LISTENER);
+    }
+}
+
+int room_open(void)
+{
+    if (events >= 0)
+        return events;
+    events = epoll_create1(EPOLL_CLOEXEC);
+    timer = timerfd_create(CLOCK_MONOTONIC, TFD_NONBLOCK | TFD_CLOEXEC);
+    struct epoll_event event = {.events = EPOLLIN, .data.fd = timer};
+    if (epoll_ctl(events, EPOLL_CTL_ADD, timer, &event) < 0 || getrandom(&seed, sizeof seed, 0) < 0) {
+        perror("cannot wait for connections");
+        _exit(1);
+    }
+    return events;
+}
+
+int room_listen(int listener)
+{
+    struct epoll_event event = {.events = EPOLLIN, .data.fd = listener + LISTENER};
+    fcntl(listener, F_SETFL, fcntl(listener, F_GETFL) | O_NONBLOCK);
+    return epoll_ctl(events, EPOLL_CTL_ADD, listener, &event);
+}
+
+int room_next(void)
+{
+    handle_events();
+    refill();
+    struct guest *guest = whose_turn();
+    if (!guest) {
+        if (is_ticking != (guest_count > 0))
+            tick_in(guest_count > 0 ? TICK_NS : 0);
+        return -1;
+    }
+    turns[guest->greeting.is_expected] -= 1;
+    guest->state = ADMITTED;
+    guest->since = now();
+    epoll_ctl(events, EPOLL_CTL_DEL, guest->fd, NULL);
+    /* It may be the turn of another one too. */
+    tick_in(1);
+    return guest->fd;
+}
+
+size_t room_trust(int fd)
+{
+    struct guest *guest = find(fd);
+    if (!guest)
+        return 0;
+    const struct greeting greeting = guest->greeting;
+    strike(guest);
+    add_turns(greeting.is_expected, 1);
+    tick_in(1);
+    return greeting.length;
+}
+
+void room_extend(int fd)
+{
+    struct guest *guest = find(fd);
+    if (guest)
+        guest->since = now();
+}
+
+void room_forget(int fd)
+{
+    struct guest *guest = find(fd);
+    if (guest)
+        strike(guest);
+}

@@ -1,0 +1,41 @@
+/**
+ * A pass lets a host, or the holder of a join token, skip the waiting room (lib/waiting-room.ts). It is in the first message of TLS,
+ * as the name of a protocol that no server chooses, so the server can check it before the handshake, which costs a hundred times as much.
+ * A pass grants nothing else: the certificate or the token is checked as always.
+ */
+import { createHmac, randomBytes, timingSafeEqual } from 'node:crypto';
+
+/** The holder of a pass that is made with the key of the certificate authority. That of any other pass is the ID of a token. */
+export const HOST_PASS = 'host';
+
+export interface Pass {
+  readonly holder: string;
+  /** Anybody on the way can read a pass, so each is valid once. */
+  readonly nonce: string;
+  readonly proof: string;
+}
+
+const PASS = /openebs-pass\.(host|[0-9a-f]{12})\.([0-9a-f]{24})\.([0-9a-f]{32})/;
+/** The protocols come before the key of the client, which is the only long part of its first message. */
+const SEARCHED_BYTES = 2048;
+
+/** Options for one TLS connection. */
+export function withPass(holder: string, key: string): { readonly ALPNProtocols: string[] } {
+  const nonce = randomBytes(12).toString('hex');
+  return { ALPNProtocols: ['http/1.1', `openebs-pass.${holder}.${nonce}.${proofOf(nonce, key)}`] };
+}
+
+/** Null if the first bytes of a connection contain no pass. */
+export function findPass(greeting: Buffer): Pass | null {
+  const [, holder, nonce, proof] = PASS.exec(greeting.toString('latin1', 0, SEARCHED_BYTES)) ?? [];
+  return holder === undefined || nonce === undefined || proof === undefined ? null : { holder, nonce, proof };
+}
+
+/** True if the pass was made with this key. */
+export function isMadeWith({ nonce, proof }: Pass, key: string): boolean {
+  return timingSafeEqual(Buffer.from(proof), Buffer.from(proofOf(nonce, key)));
+}
+
+function proofOf(nonce: string, key: string): string {
+  return createHmac('sha256', key.trim()).update(`openebs pass ${nonce}`).digest('hex').slice(0, 32);
+}

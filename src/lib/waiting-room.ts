@@ -1,0 +1,206 @@
+/**
+ * Bounds what callers without credentials cost a server of this process. docs/security.md has these numbers.
+ *
+ * A new connection is a guest. It waits until it has sent its greeting, the first bytes, and until it is its turn. Then the server
+ * gets a few kilobytes of it, for a few seconds. So the number of turns bounds processor time, and the size of the room bounds memory.
+ *
+ * An address does not tell a host from its containers. So a caller with credentials shows that in its greeting, and does not wait.
+ * Among the others, the rarest kind has the next turn. plugin/image/waiting-room.h does the same for etcd and the targets.
+ */
+import { AsyncLocalStorage } from 'node:async_hooks';
+import type { RequestListener } from 'node:http';
+import type { Server, Socket } from 'node:net';
+import { Duplex } from 'node:stream';
+
+/** `stranger`: waits for a turn. `invited`: needs no turn. `trusted`: has no limits at all. */
+export type Standing = 'stranger' | 'invited' | 'trusted';
+
+export interface WaitingRoomOptions {
+  readonly turnsPerSecond: number;
+  /** Must cost little: it runs for each connection. Never rejects. Default: all are strangers. */
+  readonly standingOf?: (greeting: Buffer) => Promise<Standing>;
+}
+
+export const MAX_GUESTS = 1024;
+/** After a quiet time, this number of strangers does not have to wait. */
+export const TURNS_AT_ONCE = 64;
+/** For the wait, and again after it. */
+const STAY_MS = 15_000;
+/** A handshake and a join request have about 3 KiB together. */
+const GUEST_BYTES = 8192;
+/** A smaller piece counts as this, because its cost does not depend on its size. */
+const PIECE_BYTES = 128;
+
+/** Takes over the new connections of the server. Its listeners for `connection` get them when it is their turn. */
+export class WaitingRoom {
+  readonly #options: WaitingRoomOptions;
+  readonly #serve: (connection: Duplex) => void;
+  /** The oldest is first. */
+  readonly #guests = new Set<Guest>();
+  /** Node does not tell which connection is below a TLS socket. */
+  readonly #current = new AsyncLocalStorage<Guest>();
+  #turns = TURNS_AT_ONCE;
+  #refilledAt = performance.now();
+  #nextTurn: NodeJS.Timeout | undefined;
+
+  constructor(server: Server, options: WaitingRoomOptions) {
+    this.#options = options;
+    const listeners = server.listeners('connection');
+    this.#serve = (connection) => {
+      for (const listener of listeners) Reflect.apply(listener, server, [connection]);
+    };
+    server.removeAllListeners('connection').on('connection', (socket: Socket) => {
+      this.#receive(socket);
+    });
+  }
+
+  /** Call it in an event of a connection that has proved who it is. Its limits end, and its turn does not count. */
+  trustCurrent(): void {
+    const guest = this.#current.getStore();
+    if (!guest) return;
+    guest.endLimits();
+    this.#turns += 1;
+    this.#admitNext();
+  }
+
+  /** Ends the connections that wait. */
+  close(): void {
+    for (const guest of this.#guests) this.#sendAway(guest);
+  }
+
+  #receive(socket: Socket): void {
+    const [oldest] = this.#guests;
+    if (oldest && this.#guests.size >= MAX_GUESTS) this.#sendAway(oldest);
+    const guest = new Guest(socket);
+    this.#guests.add(guest);
+    socket.once('close', () => this.#guests.delete(guest));
+    socket.once('data', (greeting: Buffer) => void this.#hear(guest, greeting));
+  }
+
+  #sendAway(guest: Guest): void {
+    this.#guests.delete(guest);
+    guest.socket.destroy();
+  }
+
+  async #hear(guest: Guest, greeting: Buffer): Promise<void> {
+    const standing = (await this.#options.standingOf?.(greeting)) ?? 'stranger';
+    if (guest.socket.destroyed) return;
+    if (standing === 'stranger') {
+      guest.kind = `${guest.socket.remoteAddress ?? ''} ${String(greeting.length)}`;
+      if (this.#nextTurn === undefined) this.#admitNext();
+      return;
+    }
+    this.#guests.delete(guest);
+    this.#serve(standing === 'trusted' ? guest.release() : guest.limited());
+  }
+
+  #admitNext(): void {
+    const { turnsPerSecond } = this.#options;
+    const now = performance.now();
+    this.#turns = Math.min(TURNS_AT_ONCE, this.#turns + ((now - this.#refilledAt) / 1000) * turnsPerSecond);
+    this.#refilledAt = now;
+    clearTimeout(this.#nextTurn);
+    this.#nextTurn = undefined;
+    for (let guest = this.#whoseTurn(); guest; guest = this.#whoseTurn()) {
+      if (this.#turns < 1) {
+        const admit = this.#admitNext.bind(this);
+        this.#nextTurn = this.#current.exit(() => setTimeout(admit, 1000 / turnsPerSecond).unref());
+        return;
+      }
+      this.#turns -= 1;
+      this.#guests.delete(guest);
+      this.#current.run(guest, this.#serve, guest.limited());
+    }
+  }
+
+  /** The newest guest of the rarest kind: older ones may have given up. */
+  #whoseTurn(): Guest | undefined {
+    const waiting = [...this.#guests].filter(({ kind, socket }) => kind !== null && !socket.destroyed);
+    const kinds = [...Map.groupBy(waiting.toReversed(), ({ kind }) => kind).values()];
+    return kinds.sort((one, other) => one.length - other.length)[0]?.[0];
+  }
+}
+
+/** A connection that has not proved who it is. */
+class Guest {
+  readonly socket: Socket;
+  /** Its address and the length of its greeting. Null until it waits for a turn. */
+  kind: string | null = null;
+  /** What the server has not got yet. */
+  #received: Buffer = Buffer.alloc(0);
+  #bytesLeft = GUEST_BYTES;
+  readonly #deadline: NodeJS.Timeout;
+  #stream: Duplex | null = null;
+
+  constructor(socket: Socket) {
+    this.socket = socket;
+    this.#deadline = setTimeout(() => socket.destroy(), STAY_MS).unref();
+    socket.on('error', () => undefined).on('data', this.#onData);
+    socket.on('end', this.#onEnd).once('close', () => {
+      clearTimeout(this.#deadline);
+      // What a tunnel has received completely must still be read.
+      if (!socket.readableEnded || !socket.writableFinished) this.#stream?.destroy();
+    });
+  }
+
+  readonly #onData = (piece: Buffer): void => {
+    const cost = Math.max(piece.length, PIECE_BYTES);
+    if (this.#stream === null) {
+      this.#bytesLeft -= cost;
+      if (this.#bytesLeft < 0) this.socket.destroy();
+      else this.#received = Buffer.concat([this.#received, piece]);
+      return;
+    }
+    // The end of a valid handshake can arrive together with a long request, so the rest is kept.
+    const allowed = piece.subarray(0, Math.max(0, this.#bytesLeft));
+    this.#bytesLeft -= cost;
+    if (this.#bytesLeft <= 0) this.socket.pause().unshift(piece.subarray(allowed.length));
+    if (!this.#stream.push(allowed)) this.socket.pause();
+  };
+
+  readonly #onEnd = (): void => {
+    if (this.#stream) this.#stream.push(null);
+    else this.socket.destroy();
+  };
+
+  /** The connection for the server, with the limits. */
+  limited(): Duplex {
+    const { socket } = this;
+    this.#deadline.refresh();
+    this.#stream = new Duplex({
+      read: () => this.#bytesLeft > 0 && socket.resume(),
+      write: (chunk: Buffer, _encoding, done) => socket.write(chunk, done),
+      final: (done) => socket.end(done),
+      destroy(reason, done) {
+        socket.destroy();
+        done(reason);
+      },
+    });
+    this.#stream.push(this.#received);
+    return this.#stream;
+  }
+
+  endLimits(): void {
+    clearTimeout(this.#deadline);
+    this.#bytesLeft = Infinity;
+    this.socket.resume();
+  }
+
+  /** The connection itself, which is faster. */
+  release(): Socket {
+    clearTimeout(this.#deadline);
+    this.socket.off('data', this.#onData).off('end', this.#onEnd).pause().unshift(this.#received);
+    return this.socket;
+  }
+}
+
+/** Answers the first request of each connection, and then closes it. One packet can contain hundreds of requests. */
+export function answerOnce(answer: RequestListener): RequestListener {
+  const answered = new WeakSet<Duplex>();
+  return (request, response) => {
+    if (answered.has(request.socket)) return;
+    answered.add(request.socket);
+    response.shouldKeepAlive = false;
+    answer(request, response);
+  };
+}

@@ -1,0 +1,150 @@
+/** What callers without credentials cost the port for joins, and that hosts and holders of tokens get through meanwhile. */
+import { hash, X509Certificate } from 'node:crypto';
+import { once } from 'node:events';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { createServer, type Socket } from 'node:net';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { text } from 'node:stream/consumers';
+import { connect, type ConnectionOptions } from 'node:tls';
+import { afterAll, afterEach, beforeAll, beforeEach, expect, it, onTestFinished, vi } from 'vitest';
+import { type Certificates, ensureCertificates } from '../../../../src/cluster/certificates/certificates.js';
+import { Tunnels } from '../../../../src/cluster/engines/tunnels.js';
+import { askToJoin } from '../../../../src/cluster/join/client.js';
+import { serveJoins } from '../../../../src/cluster/join/server.js';
+import { createStandingCheck } from '../../../../src/cluster/join/standing.js';
+import { Tokens } from '../../../../src/cluster/join/tokens.js';
+import { askHost } from '../../../../src/cluster/link/link.js';
+import { HOST_PASS, withPass } from '../../../../src/cluster/link/pass.js';
+import type { Ctx } from '../../../../src/context.js';
+import { MAX_GUESTS, TURNS_AT_ONCE } from '../../../../src/lib/waiting-room.js';
+import { createLog } from '../../../../src/log.js';
+import { keys } from '../../../../src/state/keys.js';
+import { records } from '../../../../src/state/records.js';
+import { createMemoryState } from '../../../fakes/memory-state.js';
+import { type Attack, silent, tlsAttacks } from '../../../support/flood.js';
+import { freePort } from '../../../support/free-ports.js';
+
+const directory = mkdtempSync(join(tmpdir(), 'strangers-'));
+const engineSocket = join(directory, 'docker.sock');
+let certificates: Certificates;
+let stopping: AbortController;
+let ctx: Ctx;
+let tokens: Tokens;
+let at: { host: string; port: number };
+let opened: Socket[];
+
+beforeAll(async () => {
+  certificates = await ensureCertificates(directory, { addresses: [] });
+});
+
+beforeEach(async () => {
+  // The clock of the waiting room stands still, so a turn never comes back by itself.
+  vi.useFakeTimers({ toFake: ['performance'] });
+  stopping = new AbortController();
+  ctx = { log: createLog('silent'), signal: stopping.signal, requestId: 'test' };
+  const state = createMemoryState();
+  const value = records.cluster.encode({ schema: 1, id: 'c1', createdAt: '' });
+  await state.transact(ctx, { if: [], then: [{ put: keys.cluster, value }] });
+  tokens = new Tokens(state);
+  at = { host: '127.0.0.1', port: await freePort() };
+  opened = [];
+  await serveJoins(ctx, {
+    node: 'n1',
+    advertise: at.host,
+    port: at.port - 2,
+    state,
+    tokens,
+    engineSocket,
+    tunnels: new Tunnels(),
+    certificates: () => certificates,
+    membership: { current: { endpoints: ['https://10.0.0.1:23790'] } },
+  });
+});
+
+afterEach(() => {
+  stopping.abort();
+  for (const socket of opened) socket.destroy();
+  vi.useRealTimers();
+});
+
+afterAll(() => {
+  rmSync(directory, { recursive: true });
+});
+
+function open(attack: Attack, count = 1): Socket[] {
+  const sockets = Array.from({ length: count }, () => attack(at).on('error', () => undefined));
+  opened.push(...sockets);
+  return sockets.map((socket) => socket.resume());
+}
+
+const closed = (socket: Socket) => new Promise((resolve) => socket.once('close', resolve));
+
+function connectAsHost(more: ConnectionOptions = {}) {
+  const { ca, host } = certificates;
+  const tls = { ca, cert: host.certificate, key: host.key, servername: 'localhost', allowHalfOpen: true };
+  return connect({ ...at, ...tls, ...more });
+}
+
+it('handles one request of a connection, and warns once about all of them', async () => {
+  const [warn, debug] = [vi.spyOn(ctx.log, 'warn'), vi.spyOn(ctx.log, 'debug')];
+  await Promise.all(open(tlsAttacks.pipelined, 3).map(closed));
+  expect([warn.mock.calls.length, debug.mock.calls.length]).toEqual([1, 2]);
+});
+
+it('keeps a limited number of silent connections', async () => {
+  // In groups, because the kernel would drop what exceeds the backlog of the port.
+  while (opened.length <= MAX_GUESTS) await Promise.all(open(silent, 205).map((one) => once(one, 'connect')));
+  await expect.poll(() => opened.filter(({ destroyed }) => !destroyed).length).toBe(MAX_GUESTS);
+});
+
+it('lets hosts and holders of tokens through from the address of strangers that have used up all turns', async () => {
+  let handshakes = 0;
+  const usedUp = Promise.withResolvers<null>();
+  for (const socket of open(tlsAttacks.unfinished, TURNS_AT_ONCE + 20))
+    socket.once('secureConnect', () => {
+      handshakes += 1;
+      if (handshakes === TURNS_AT_ONCE) usedUp.resolve(null);
+    });
+  await usedUp.promise;
+
+  expect(await text(await askHost(ctx, { ...at, path: '/', certificates }))).toContain('"node":"n1"');
+  const { record, secret } = await tokens.create(ctx);
+  const authority = hash('sha256', new X509Certificate(certificates.ca).raw);
+  const token = { addresses: [], authority, id: record.id, secret };
+  const host = { node: 'n2', hostname: 'two', advertise: '10.0.0.2', port: 23_790, attempt: 'a'.repeat(20) };
+  expect(await askToJoin(ctx, [at], { token, ...host })).toMatchObject({ cluster: 'c1' });
+  expect(handshakes).toBe(TURNS_AT_ONCE);
+});
+
+it('does not count the turns of a host without a pass', async () => {
+  for (let left = TURNS_AT_ONCE + 1; left > 0; left--) {
+    const socket = connectAsHost();
+    socket.write('GET /v1/host HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n');
+    expect(await text(socket)).toMatch(/^HTTP\/1.1 200 /);
+  }
+});
+
+it('gives a host without a pass a tunnel without limits, whose directions end one after the other', async () => {
+  const engine = createServer({ allowHalfOpen: true }, (socket) => socket.pipe(socket)).listen(engineSocket);
+  onTestFinished(() => void engine.close());
+  const sent = 'x'.repeat(2 ** 20);
+  const socket = connectAsHost();
+  socket.end(`GET /v1/host/engine HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n${sent}`);
+  expect((await text(socket)).split('\r\n\r\n')[1]).toHaveLength(sent.length);
+});
+
+it('accepts a pass once, and only with the right key of a token that is valid', async () => {
+  const standingOf = createStandingCheck(ctx, { certificates: () => certificates, tokens });
+  const greeting = (holder: string, key: string) => Buffer.from(withPass(holder, key).ALPNProtocols.join());
+  const ofHost = greeting(HOST_PASS, certificates.caKey.toString());
+  expect([await standingOf(ofHost), await standingOf(ofHost)]).toEqual(['trusted', 'stranger']);
+  const { record } = await tokens.create(ctx);
+  expect(await standingOf(greeting(HOST_PASS, record.secretSum))).toBe('stranger');
+  expect(await standingOf(greeting(record.id, record.secretSum))).toBe('invited');
+  await tokens.revoke(ctx, record.id);
+  const read = vi.spyOn(tokens, 'secretSums');
+  const many = Array.from({ length: 100 }, () => standingOf(greeting(record.id, record.secretSum)));
+  expect(new Set(await Promise.all(many))).toEqual(new Set(['stranger']));
+  expect(read).toHaveBeenCalledOnce();
+});
