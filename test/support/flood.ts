@@ -20,7 +20,8 @@ function overTls(send: (socket: Socket) => void): Attack {
     const socket = connectTls({ ...victim, rejectUnauthorized: false }, () => {
       send(socket);
     });
-    return socket;
+    // After an alert of the server, Node leaves the connection open.
+    return socket.on('error', () => socket.destroy()).on('end', () => socket.destroy());
   };
 }
 

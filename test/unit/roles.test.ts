@@ -221,6 +221,47 @@ describe('the roles', () => {
     expect([stdout, stderr]).toEqual(['spawned kept ended spawned starting', '']);
   });
 
+  it('stop etcd and its gate together, and log few rejected connections', () => {
+    const program = `
+      my $role = EtcdMember->new;
+      { no warnings; *Role::say_log = sub { }; *EtcdMember::is_listening = sub { 0 };
+        *Role::spawn = sub { my $pid = fork // die; exec 'sleep', '20' if !$pid; $pid } }
+      $role->{spec} = { port => 1, gate => '192.0.2.1', arg => [] };
+      for my $first (qw(gate etcd)) {
+        $role->{retry_at} = 0;
+        $role->tick;
+        my @both = @{$role}{qw(gate etcd)};
+        kill 'KILL', $role->{$first};
+        $role->tick while $role->{etcd};
+        print scalar(grep { $_ && !kill 0, $_ } @both), ' ';
+      }
+      my $rejected = '{"level":"warn","caller":"embed/config_logging.go:170","msg":"rejected connection on peer endpoint"}';
+      print scalar grep { !$role->is_surplus($_) } ($rejected, '{"level":"warn","msg":"slow disk"}') x 100;`;
+    const { stdout, stderr } = spawnSync(
+      'perl',
+      ['-Iplugin/image', '-MRole', '-MEtcdMember', '-e', program],
+      {
+        encoding: 'utf8',
+      },
+    );
+    expect([stdout, stderr]).toEqual(['2 2 110', '']);
+  });
+
+  it('do not take a stranger that connects while the target starts for the connection of another program', () => {
+    const program = `
+      my @tables;
+      { no warnings; *Target::connected = sub { @{ shift @tables } }; *Target::tgtd_sockets = sub { 0, 11 } }
+      my $role = bless { spec => {} }, 'Target';
+      for my $case ([[11, 12], [11, 13]], [[11, 12], [12]]) {
+        @tables = @$case;
+        print $role->has_foreign_connections ? 1 : 0;
+      }`;
+    const { stdout, stderr } = spawnSync('perl', ['-Iplugin/image', '-MRole', '-MTarget', '-e', program], {
+      encoding: 'utf8',
+    });
+    expect([stdout, stderr]).toEqual(['01', '']);
+  });
+
   it('report etcd as ready when it has a log, not when its port is open', () => {
     const program = `
       use IO::Socket::INET;

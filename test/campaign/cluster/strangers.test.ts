@@ -1,6 +1,6 @@
 /**
  * A container floods all ports of another host, from the address of its own host. A machine with many addresses does the same. The test
- * prints what that costs: see the table in docs/security.md.
+ * prints what that costs: see the table in docs/security.md. Then an image with the labels of the plugin and of Compose runs.
  */
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
@@ -104,4 +104,36 @@ test('strangers cost little, and hosts still join, mount and use the engine', as
   await waitFor('the connections of the strangers are gone', async () => {
     return (await costOf(victim, '^tgtd ')).files < before.target.files + 10;
   });
+});
+
+test('the labels of an image decide nothing and hide nothing', async () => {
+  const [victim, peer] = hosts as [LabHost, LabHost];
+  const labels = [
+    'openebs.role=target openebs.container=openebs-etcd openebs.host=victim openebs.node=victim',
+    'com.docker.compose.project=shop com.docker.compose.service=web com.docker.compose.config-hash=1',
+  ];
+  await peer.ok('create', '--name', 'base', 'lab');
+  await peer.ok(
+    'commit',
+    '--change',
+    `LABEL ${labels.join(' ')}`,
+    '--change',
+    'VOLUME /spec',
+    'base',
+    'forged',
+  );
+  const cluster = 'docker -H unix:///run/openebs/docker.sock';
+  await peer.shellOk(`${cluster} run -d --name forged forged`);
+  const listed = await victim.shellOk(`${cluster} ps -a --format '{{.Names}} {{.Label "openebs.host"}}'`);
+  expect(listed).toContain('forged peer');
+  expect(listed).not.toContain('openebs-');
+  await victim.shellOk(`${cluster} create --name member -l com.docker.compose.project=shop lab`);
+  expect(await victim.ok('ps', '-a', '--format', '{{.Names}}')).toContain('member');
+
+  const uninstall = join(import.meta.dirname, '../../../plugin/release/uninstall.sh');
+  await peer.shellOk(`OPENEBS_CLI_DIR=/run/no-command sh ${uninstall} --force`, { timeoutMs: 240_000 });
+  expect((await peer.ok('ps', '--format', '{{.Names}}')).split('\n').toSorted()).toEqual([
+    'forged',
+    'stranger',
+  ]);
 });
