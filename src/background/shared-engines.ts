@@ -1,5 +1,8 @@
-/** Sockets for the Docker engines of the cluster: one for each other host, and one for all together. Only if CLUSTER_API is on. */
+/** Sockets for the Docker engines of the cluster: one for each host, and one for all together. Only if CLUSTER_API is on. */
 import { reserveName } from '../cluster-api/container-names.js';
+import { createContextFollower } from '../cluster-api/context-follower.js';
+import { EngineClient } from '../cluster-api/engine-client.js';
+import { HostFiles } from '../cluster-api/host-files.js';
 import { serveClusterApi } from '../cluster-api/server.js';
 import { Engines, type EnginesDeps } from '../cluster/engines/engines.js';
 import { serveHostSockets } from '../cluster/engines/host-sockets.js';
@@ -8,6 +11,7 @@ import type { Ctx } from '../context.js';
 import type { HostPaths } from '../dataplane/host-paths.js';
 import type { Engine } from '../docker/engine.js';
 import type { Inventory } from '../inventory/inventory.js';
+import { FOLLOWED_FOLDERS } from '../lib/docker-contexts.js';
 import { retryUntilDone } from '../lib/retry.js';
 import type { NodeIdentity } from '../startup/node-identity.js';
 import type { Replica } from '../state/replica/replica.js';
@@ -44,9 +48,15 @@ async function serveEngines(ctx: Ctx, parts: SharedEngines, hostname: string): P
   const { config, identity, liveness, paths, records, state } = parts;
   const { node } = identity;
   const engines = new Engines({ ...parts, node, hostname, engineSocket: paths.view(config.dockerSocket) });
+  const unavailableMs = (other: string) => liveness.unavailableMs(other);
+  const onHosts = createContextFollower(ctx, {
+    files: new HostFiles(new EngineClient({ engines, unavailableMs }), 'openebs-contexts'),
+    list: paths.view(FOLLOWED_FOLDERS),
+    sockets: paths.run,
+  });
   await Promise.all([
     engines.endLost(ctx),
-    serveHostSockets(ctx, { engines, directory: paths.view(paths.hostSockets) }),
+    serveHostSockets(ctx, { engines, directory: paths.view(paths.hostSockets), onHosts }),
     serveClusterApi(ctx, {
       ...parts,
       engines: {
@@ -57,7 +67,7 @@ async function serveEngines(ctx: Ctx, parts: SharedEngines, hostname: string): P
         open: (caller, host) => engines.open(caller, host),
       },
       socketPath: paths.view(paths.clusterSocket),
-      unavailableMs: (other) => liveness.unavailableMs(other),
+      unavailableMs,
       storedOn: (name) => {
         const volume = records.volume(name);
         return volume && (records.storedOn(volume)[0] ?? null);

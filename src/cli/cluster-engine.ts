@@ -2,13 +2,12 @@
 import type { IncomingMessage } from 'node:http';
 import path from 'node:path';
 import { text } from 'node:stream/consumers';
+import { CLUSTER_SOCKET } from '../lib/docker-contexts.js';
 import { openHttp } from '../lib/http-call.js';
 import { asObject, asText, parseJson } from '../lib/json.js';
 import { DEFAULT_SOCKET } from './admin-client.js';
 import { type Call, exitCodes, Failure } from './command.js';
 import { notListening } from './engine-client.js';
-
-export const CLUSTER_SOCKET = 'docker.sock';
 
 /** Directory of all sockets of the plugin. */
 export function socketFolder(call: Call): string {

@@ -287,7 +287,7 @@ export const commands: readonly Command[] = [
     summary: 'Make a Docker context for each host of the cluster, and one for all hosts',
     details:
       'Then "docker --context web2 ps" shows the containers of host web2, and "docker --context openebs ps" those of all hosts.\n' +
-      'Run it again when a host has joined or left. Needs the setting CLUSTER_API=on.',
+      'From then on, the plugin updates them when a host joins or leaves. Needs the setting CLUSTER_API=on.',
     load: async () => (await import('./contexts.js')).updateContexts,
   },
   {

@@ -27,7 +27,7 @@ export function createHostPaths(
     state,
     /** Files that do not survive a reboot. */
     run: '/run/openebs',
-    /** Sockets for the Docker engines of the other hosts. */
+    /** Sockets for the Docker engine of each host. */
     hostSockets: '/run/openebs/hosts',
     /** Socket for the Docker API of the whole cluster. */
     clusterSocket: '/run/openebs/docker.sock',

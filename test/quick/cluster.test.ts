@@ -109,7 +109,7 @@ test('docker commands on one host work for the containers of all hosts that allo
   };
   await b.ok('run', '-d', '--name', 'web', 'lab', 'sh', '-c', 'echo said; exec sleep 1000');
   await createVolume(b, 'far', { size: '200M' });
-  expect(await ok('docker openebs context update')).toMatch(/^three .*^two .*^openebs /ms);
+  expect(await ok('docker openebs context update')).toMatch(/^one .*^three .*^two .*^openebs /ms);
   expect(await ok('echo typed | docker --context two exec -i web cat')).toBe('typed');
   expect((await shell('docker --context three ps')).stderr).toMatch(
     /host three: its setting CLUSTER_API is off/,

@@ -19,9 +19,12 @@ export function withCli(): string {
     cp ${script} ${cliFolder}/docker-openebs`;
 }
 
-/** The timeout is long enough for changes of a cluster. */
+/** The timeout is long enough for changes of a cluster. These can write contexts, and all hosts share the home directory of this machine. */
 export function openebs(host: LabHost, words: string, input = ''): Promise<Result> {
-  return host.shell(`docker openebs ${words}`, { timeoutMs: 180_000, input });
+  return host.shell(`DOCKER_CONFIG=/run/docker-config docker openebs ${words}`, {
+    timeoutMs: 180_000,
+    input,
+  });
 }
 
 /** Returns the join token in the output of `cluster init` and `cluster token create`. */

@@ -4,6 +4,8 @@ import type { ChangingMessage, ClusterMessage } from '../../admin/messages.js';
 import { CLUSTER_CHANGE_MS } from '../../lib/cluster-change.js';
 import { quote } from '../../lib/text.js';
 import { type Call, type CommandContext, durationIn, exitCodes, Failure, type Output } from '../command.js';
+import { socketFolder } from '../cluster-engine.js';
+import { followContexts } from '../contexts.js';
 import { waitFor } from '../wait.js';
 
 export interface Change {
@@ -29,6 +31,8 @@ export async function changeCluster(
   change: Change,
 ): Promise<ClusterMessage> {
   const timeoutMs = durationIn(call, 'timeout') ?? TIMEOUT_MS;
+  // For a plugin that the installer has not installed. The change does not depend on it.
+  await followContexts(context.dockerConfig, socketFolder(call)).catch(() => undefined);
   const answer = await context.admin.post<ChangingMessage>(change.path, change.body, ANSWER_MS);
   return waitFor(context, {
     timeoutMs,

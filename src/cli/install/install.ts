@@ -6,7 +6,7 @@ import { quote } from '../../lib/text.js';
 import type { ClusterMessage, HealthMessage } from '../../admin/messages.js';
 import { type CommandContext, exitCodes, Failure, type Run } from '../command.js';
 import { socketFolder } from '../cluster-engine.js';
-import { writeContexts } from '../contexts.js';
+import { followContexts, writeContexts } from '../contexts.js';
 import { readLog, stillWaits } from '../unreachable.js';
 import { waitFor } from '../wait.js';
 import { type Archive, readArchive, whileServed } from './archive.js';
@@ -45,6 +45,7 @@ export const installPlugin: Run = async (call, context) => {
   await installCommand();
   const { health } = await untilUsable(context);
   // They only exist with CLUSTER_API=on.
+  await followContexts(context.dockerConfig, socketFolder(call)).catch(() => undefined);
   await writeContexts(context.dockerConfig, socketFolder(call)).catch(() => undefined);
   const text = `the plugin openebs ${health.version} is running. To create a volume: docker volume create -d openebs -o size=10G NAME\n`;
   return { document: { version: health.version }, text };

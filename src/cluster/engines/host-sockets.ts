@@ -1,5 +1,5 @@
 /**
- * The Docker engine of each other host of the cluster as a unix socket of this host. Whoever can use such a socket is root on that
+ * The Docker engine of each host of the cluster as a unix socket of this host. Whoever can use such a socket is root on that
  * host, so only root has access.
  */
 import { readdir, rm } from 'node:fs/promises';
@@ -13,6 +13,8 @@ import { connectClient, type EngineHost, type Engines, refuse } from './engines.
 export interface HostSocketsDeps {
   readonly directory: string;
   readonly engines: Pick<Engines, 'hosts' | 'open'>;
+  /** Gets the names of all hosts regularly. */
+  readonly onHosts?: (names: readonly string[]) => void;
 }
 
 /** Follows the records until the signal aborts. */
@@ -22,14 +24,16 @@ export async function serveHostSockets(ctx: Ctx, deps: HostSocketsDeps): Promise
   for (const file of await readdir(directory).catch(() => []))
     await rm(path.join(directory, file), { force: true, recursive: true }).catch(() => undefined);
   await serveSockets(ctx, () => {
-    const files = [...hostsByFile(deps).keys()];
+    const hosts = hostsByFile(deps);
+    deps.onHosts?.([...hosts.values()].map(({ name }) => name));
+    const files = [...hosts.keys()];
     return new Map(files.map((file) => [file, (client) => void serve(ctx, deps, { client, file })]));
   });
 }
 
 function hostsByFile({ directory, engines }: HostSocketsDeps): Map<string, EngineHost> {
-  const others = engines.hosts().filter(({ peer }) => peer !== null);
-  return new Map(others.map((host) => [path.join(directory, `${host.name}.sock`), host]));
+  // Also this host, so that a script works on every host.
+  return new Map(engines.hosts().map((host) => [path.join(directory, `${host.name}.sock`), host]));
 }
 
 interface Connection {

@@ -1,8 +1,8 @@
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
-import { writeContexts } from '../../../src/cli/contexts.js';
+import { followContexts, writeContexts } from '../../../src/cli/contexts.js';
 import { engineEndpoint, splitGlobals } from '../../../src/cli/command-line/docker-globals.js';
 
 let directory: string;
@@ -26,7 +26,7 @@ function endpointOf(context: string): string {
   return engineEndpoint(globals, {});
 }
 
-it('there is a context for each other host and one for all, which follow the hosts of the cluster', async () => {
+it('there is a context for each host and one for all, which follow the hosts of the cluster', async () => {
   await writeContexts(config, sockets);
   expect(endpointOf('openebs')).toBe(`unix://${sockets}/docker.sock`);
   expect(endpointOf('two')).toBe(`unix://${sockets}/hosts/two.sock`);
@@ -43,6 +43,14 @@ it('a context that belongs to somebody else stays', async () => {
   for (const file of ['docker.sock', 'hosts/two.sock']) writeFileSync(join(other, file), '');
   expect(await writeContexts(config, other)).toMatchObject([{ isForeign: true }, { isForeign: true }]);
   expect(endpointOf('two')).toBe(`unix://${sockets}/hosts/two.sock`);
+});
+
+it('the plugin learns once of each folder with contexts, and only with CLUSTER_API', async () => {
+  const list = join(directory, 'folders');
+  await followContexts(join(directory, 'off'), join(directory, 'no-sockets'), list);
+  await followContexts(config, sockets, list);
+  await followContexts(config, sockets, list);
+  expect(readFileSync(list, 'utf8')).toBe(`${config}\n`);
 });
 
 it('without the sockets, the error says how to get them', async () => {

@@ -99,7 +99,7 @@ beforeAll(async () => {
     const probe = connect(join(sockets, 'two.sock'));
     await once(probe, 'connect');
     probe.destroy();
-    expect(readdirSync(sockets)).toEqual(['two.sock']);
+    expect(readdirSync(sockets)).toEqual(['one.sock', 'two.sock']);
   });
 });
 
@@ -373,9 +373,11 @@ describe('the sockets', () => {
 
   it('appear and disappear with the records, and have different names', async () => {
     peers = [peer('n2', 'one'), peer('a:b', 'db'), peer('n4', 'db')];
-    await expect.poll(() => readdirSync(sockets)).toEqual(['db-a-b.sock', 'db-n4.sock', 'one-n2.sock']);
+    await expect
+      .poll(() => readdirSync(sockets))
+      .toEqual(['db-a-b.sock', 'db-n4.sock', 'one-n1.sock', 'one-n2.sock']);
     peers = [peer('n2', 'two')];
-    await expect.poll(() => readdirSync(sockets)).toEqual(['two.sock']);
+    await expect.poll(() => readdirSync(sockets)).toEqual(['one.sock', 'two.sock']);
   });
 
   it('come back if somebody deletes them', async () => {
