@@ -66,6 +66,7 @@ async function serveEngines(ctx: Ctx, parts: SharedEngines, hostname: string): P
         },
         open: (caller, host) => engines.open(caller, host),
       },
+      nodes: () => engines.hosts().map((host) => host.node),
       socketPath: paths.view(paths.clusterSocket),
       unavailableMs,
       storedOn: (name) => {

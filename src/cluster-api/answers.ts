@@ -10,7 +10,12 @@ import { createObject, type CreationDeps, renameContainer } from './creation.js'
 import { sendEvents } from './events.js';
 import { answerList } from './lists.js';
 import { explainHost } from './placement.js';
+import { prune } from './prune.js';
 import type { ApiRequest, RequestKind } from './request.js';
+import { answerVolume, type VolumesDeps } from './volumes.js';
+
+/** All that the answers need. */
+export interface AnswerDeps extends CreationDeps, Pick<VolumesDeps, 'inventory' | 'nodes'> {}
 
 interface Call {
   readonly request: ApiRequest;
@@ -19,9 +24,9 @@ interface Call {
 }
 
 /** Writes the answer. It may throw until the answer has begun. */
-export type Answerer = (ctx: Ctx, api: CreationDeps, call: Call) => Promise<void>;
+export type Answerer = (ctx: Ctx, api: AnswerDeps, call: Call) => Promise<void>;
 
-type Operation = (ctx: Ctx, api: CreationDeps, request: ApiRequest, body: string) => Promise<HttpAnswer>;
+type Operation = (ctx: Ctx, api: AnswerDeps, request: ApiRequest, body: string) => Promise<HttpAnswer>;
 
 /** Images and files are not answered here, so only a container with a huge specification needs more. */
 const MAX_BODY_BYTES = 32 * 2 ** 20;
@@ -42,8 +47,10 @@ export const answerers: Readonly<Record<Exclude<RequestKind, 'object' | 'own'>, 
   events: (ctx, api, { request, response }) => sendEvents(ctx, api, request, response),
   explain: send(explain),
   list: send(answerList),
+  prune: send(prune),
   pull: (_ctx, { images }, { request, response }) => images.answerPull(request, response),
   rename: send(renameContainer),
+  volume: send(answerVolume),
 };
 
 interface Exchange extends Pick<Call, 'request' | 'response'> {
@@ -53,7 +60,7 @@ interface Exchange extends Pick<Call, 'request' | 'response'> {
 /** Never rejects. */
 export async function answerRequest(
   ctx: Ctx,
-  api: CreationDeps,
+  api: AnswerDeps,
   answerer: Answerer,
   { request, incoming, response }: Exchange,
 ): Promise<void> {

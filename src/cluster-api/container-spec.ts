@@ -1,4 +1,5 @@
 /** Reads the body of a request to create a container. */
+import { posix } from 'node:path';
 import { PROJECT_LABEL } from '../docker/containers.js';
 import { asObject, asText, type JsonObject } from '../lib/json.js';
 import { anywhere, parsePlacement, type Placement, placementOptions } from '../lib/placement.js';
@@ -9,12 +10,31 @@ export type ContainerSpec = JsonObject;
 
 export const projectOf = (spec: ContainerSpec) => asText(asObject(spec['Labels'])[PROJECT_LABEL]);
 
-/** Null if no label restricts the choice. @throws `invalid_argument` */
-export function placementOf(spec: ContainerSpec): Placement | null {
+/** The service of a Compose project; empty: none. */
+export const serviceOf = (spec: ContainerSpec) =>
+  asText(asObject(spec['Labels'])['com.docker.compose.service']);
+
+/** True for a container of `compose run`. */
+export const isOneOff = (spec: ContainerSpec) =>
+  asObject(spec['Labels'])['com.docker.compose.oneoff'] === 'True';
+
+function placementOptionsOf(spec: ContainerSpec): (readonly [option: string, value: string])[] {
   const labels = asObject(spec['Labels']);
   const options = placementOptions.map((option) => [option, asText(labels[`openebs.${option}`])] as const);
-  if (options.every(([, value]) => value === '')) return null;
-  return parsePlacement(Object.fromEntries(options), []) ?? anywhere;
+  return options.filter(([, value]) => value !== '');
+}
+
+/** The labels that restrict the choice, as one text to compare. Empty if there are none. */
+export function placementLabelsOf(spec: ContainerSpec): string {
+  return placementOptionsOf(spec)
+    .map((pair) => pair.join('='))
+    .join(' ');
+}
+
+/** Null if no label restricts the choice. @throws `invalid_argument` */
+export function placementOf(spec: ContainerSpec): Placement | null {
+  const options = placementOptionsOf(spec);
+  return options.length === 0 ? null : (parsePlacement(Object.fromEntries(options), []) ?? anywhere);
 }
 
 function texts(value: unknown): string[] {
@@ -83,8 +103,26 @@ function mountsOf(spec: ContainerSpec): Mount[] {
 
 const sourcesOf = (wanted: string) => (spec: ContainerSpec) =>
   mountsOf(spec).flatMap(({ type, source }) => (type === wanted ? [source] : []));
-export const bindSourcesOf = sourcesOf('bind');
+const bindSourcesOf = sourcesOf('bind');
 export const volumesOf = sourcesOf('volume');
+
+/** These are the same on every host, or those of the host that runs the container. */
+const SAME_EVERYWHERE =
+  /^\/(etc\/(localtime|timezone|ssl\/certs)|usr\/share\/(zoneinfo|ca-certificates)|dev\/(null|zero|u?random|shm)|proc|sys)(\/|$)/;
+
+/** Stands among the paths for the devices of `--gpus`, which have none. */
+export const GRAPHICS_CARD = 'gpus';
+
+/** The files, directories and devices of its host that the container uses. */
+export function pathsOf(spec: ContainerSpec): string[] {
+  const { Devices, DeviceRequests } = asObject(spec['HostConfig']);
+  const mounted = bindSourcesOf(spec)
+    .map((source) => posix.resolve('/', source))
+    .filter((source) => !SAME_EVERYWHERE.test(source));
+  const devices = (Array.isArray(Devices) ? Devices : []).map((one) => asText(asObject(one)['PathOnHost']));
+  const hasRequests = Array.isArray(DeviceRequests) && DeviceRequests.length > 0;
+  return [...mounted, ...devices, ...(hasRequests ? [GRAPHICS_CARD] : [])];
+}
 
 /** Each engine has these itself. */
 const EVERYWHERE = /^(|default|bridge|host|none|nat|container:.*)$/;

@@ -7,11 +7,15 @@ import { AppError } from '../errors.js';
 import type { HttpAnswer } from '../lib/http-call.js';
 import { asObject, asText, type JsonObject, parseJson } from '../lib/json.js';
 import { type ContainerSpec, projectOf, withoutHosts } from './container-spec.js';
-import type { Images } from './images.js';
-import { chooseHost, type PlacementDeps } from './placement.js';
-import { type ApiRequest, isDockerCommand } from './request.js';
+import { NO_FORECAST } from './compose-files.js';
+import type { FormerContainers } from './former-containers.js';
+import type { Brought, Images } from './images.js';
+import { chooseHost, type NewContainer, type PlacementDeps } from './placement.js';
+import { type ApiRequest, isCompose, isDockerCommand } from './request.js';
+import { creatorOf } from './volumes.js';
 
 export interface CreationDeps extends PlacementDeps {
+  readonly formers: FormerContainers;
   readonly images: Images;
   /** Runs the action while no other host creates a container with this name. @throws `conflict` if one does */
   readonly reserveName: <T>(ctx: Ctx, name: string, action: () => Promise<T>) => Promise<T>;
@@ -27,7 +31,7 @@ export async function createObject(
   const { client, projects } = deps;
   const spec = asObject(parseJson(body));
   if (request.collection === 'containers') {
-    const name = request.query.get('name') ?? '';
+    const name = newNameIn(request);
     const create = () => createContainer(ctx, deps, request, { name, spec, body });
     try {
       return await (name === '' ? create() : deps.reserveName(ctx, name, create));
@@ -46,6 +50,9 @@ export async function createObject(
   return answer;
 }
 
+/** Updaters send the name as the inspection has it: with a slash. */
+const newNameIn = ({ query }: ApiRequest) => (query.get('name') ?? '').replace(/^\//, '');
+
 function toEngine({ collection, query, version }: ApiRequest, body: string) {
   return { method: 'POST', path: `/${collection}/create?${query.toString()}`, version, body };
 }
@@ -58,16 +65,13 @@ async function hostFor(
   spec: JsonObject,
 ): Promise<EngineHost> {
   const [reference, driver] = [asText(spec['Name']), asText(spec['Driver'])];
-  const isShared = collection === 'volumes' && isOwnDriver(driver);
-  if (reference === '' || isShared) return client.own();
+  if (reference === '') return client.own();
+  if (collection === 'volumes' && isOwnDriver(driver)) return creatorOf(ctx, client, reference);
   const [host] = await lookup.hostsWith(ctx, { collection, reference });
   return host ?? client.own();
 }
 
-interface NewContainer {
-  /** Empty: the engine chooses one. */
-  readonly name: string;
-  readonly spec: ContainerSpec;
+interface Creation extends Pick<NewContainer, 'name' | 'spec'> {
   readonly body: string;
 }
 
@@ -75,34 +79,60 @@ async function createContainer(
   ctx: Ctx,
   deps: CreationDeps,
   request: ApiRequest,
-  { name, spec, body }: NewContainer,
+  { name, spec, body }: Creation,
 ): Promise<HttpAnswer> {
   const { client, images, lookup } = deps;
-  const { host } = await chooseHost(ctx, deps, name, spec);
-  if (name !== '') await rejectTaken(ctx, deps, name, host);
-  const Image = await images.bring(ctx, asText(spec['Image']), host, isDockerCommand(request));
-  const wanted = { ...withoutHosts(spec), Image };
+  const { host, keepsName = false } = await chooseHost(ctx, deps, {
+    name,
+    spec,
+    isByCompose: isCompose(request),
+  });
+  if (name !== '' && !keepsName) await rejectTaken(ctx, deps, name, host);
+  const image = await images.bring(ctx, asText(spec['Image']), host, isDockerCommand(request));
+  const wanted = withImage(withoutHosts(spec), image);
   // Numbers in the body can be too long for JavaScript, so it is only changed if necessary.
   const sent = isDeepStrictEqual(wanted, spec) ? body : JSON.stringify(wanted);
   const answer = await client.ask(ctx, host, toEngine(request, sent));
-  if (answer.status === 201) {
-    const id = asText(asObject(parseJson(answer.text))['Id']);
-    lookup.noteCreated({ id, name, project: projectOf(spec) }, host);
-  }
-  return answer;
+  if (answer.status !== 201) return answer;
+  const created = asObject(parseJson(answer.text));
+  lookup.noteCreated({ id: asText(created['Id']), name, project: projectOf(spec) }, host);
+  if (!image.kept) return answer;
+  const Warnings = [created['Warnings'] ?? [], image.kept.warning].flat();
+  return { ...answer, text: JSON.stringify({ ...created, Warnings }) };
 }
 
+/**
+ * Compose notes which image it expects a container to have, and replaces the container if this host has another one. Compose 1 has
+ * no label for it: the image is part of the hash.
+ */
+const IMAGE_LABELS = ['com.docker.compose.image', 'com.docker.compose.config-hash'];
+
+/** If the container gets another image than Compose expects, Compose must know: otherwise it would skip a later rollback. */
+function withImage(spec: ContainerSpec, { kept, name }: Brought): ContainerSpec {
+  const labels = asObject(spec['Labels']);
+  const label = IMAGE_LABELS.find((one) => one in labels);
+  if (!kept || label === undefined) return { ...spec, Image: name };
+  return { ...spec, Image: name, Labels: { ...labels, [label]: kept.id } };
+}
+
+/** The new name must be free on all hosts, unless the container gets its own back. */
 export async function renameContainer(
   ctx: Ctx,
   deps: CreationDeps,
-  { name: reference, query, version }: ApiRequest,
+  request: ApiRequest,
 ): Promise<HttpAnswer> {
-  const name = query.get('name') ?? '';
-  const { host, name: id } = await deps.lookup.find(ctx, { collection: 'containers', reference });
-  const path = `/containers/${encodeURIComponent(id)}/rename?name=${encodeURIComponent(name)}`;
+  const { client, formers, lookup } = deps;
+  const { name: reference, version } = request;
+  const name = newNameIn(request);
+  const place = await lookup.find(ctx, { collection: 'containers', reference });
+  const { host } = place;
+  const path = `/containers/${encodeURIComponent(place.name)}/rename?name=${encodeURIComponent(name)}`;
   return deps.reserveName(ctx, name, async () => {
-    await rejectTaken(ctx, deps, name, host);
-    return deps.client.ask(ctx, host, { method: 'POST', path, version });
+    const spec = await formers.note(ctx, place);
+    const former =
+      spec && (await formers.find(ctx, { name, project: '', specs: [spec], forecast: NO_FORECAST }));
+    if (former?.isCopy !== true || former.host.node !== host.node) await rejectTaken(ctx, deps, name, host);
+    return client.ask(ctx, host, { method: 'POST', path, version });
   });
 }
 

@@ -123,25 +123,28 @@ export class EngineClient {
   /** Asks all hosts at once, and does not wait for unavailable ones. */
   async askAll(
     ctx: Ctx,
-    request: EngineRequest,
+    request: EngineRequest | ((host: EngineHost) => EngineRequest),
     hosts: readonly EngineHost[] = this.hosts(),
   ): Promise<Answers> {
+    const requestFor = typeof request === 'function' ? request : () => request;
     // `docker ps --size` reads all files of each container.
-    const patienceMs = /[?&]size=(1|true)/.test(request.path) ? SIZES_MS : PATIENCE_MS;
+    const patienceMs = /[?&]size=(1|true)/.test(requestFor(this.own()).path) ? SIZES_MS : PATIENCE_MS;
     const limited = withDeadline(ctx, patienceMs);
     const answers = await Promise.all(
       hosts.map(async (host) => {
         if (this.isUnavailable(host)) return { host, reason: `host ${host.name} is unavailable` };
         const silent = this.#silent.get(host.node);
         if (silent && performance.now() < silent.until) return { host, reason: silent.reason };
-        return this.ask(host.peer === null ? ctx : limited, host, request).catch((reason: unknown) => {
-          if (host.peer === null) throw reason;
-          const late = `host ${host.name} did not answer within ${String(patienceMs / 1000)} s`;
-          const text = limited.signal.aborted ? late : AppError.from(reason).message;
-          if (!ctx.signal.aborted)
-            this.#silent.set(host.node, { until: performance.now() + SILENT_MS, reason: text });
-          return { host, reason: text };
-        });
+        return this.ask(host.peer === null ? ctx : limited, host, requestFor(host)).catch(
+          (reason: unknown) => {
+            if (host.peer === null) throw reason;
+            const late = `host ${host.name} did not answer within ${String(patienceMs / 1000)} s`;
+            const text = limited.signal.aborted ? late : AppError.from(reason).message;
+            if (!ctx.signal.aborted)
+              this.#silent.set(host.node, { until: performance.now() + SILENT_MS, reason: text });
+            return { host, reason: text };
+          },
+        );
       }),
     );
     return {

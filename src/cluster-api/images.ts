@@ -1,6 +1,6 @@
 /**
  * Copies images between the engines of the cluster, so that no registry is needed. The images of this host count, because
- * `docker images`, builds and pulls only use this host.
+ * `docker images`, builds and pulls only use this host. But an older image replaces a newer one only if the user asks for it.
  */
 import type { ServerResponse } from 'node:http';
 import { isDeepStrictEqual } from 'node:util';
@@ -14,6 +14,8 @@ import { asObject, asText, type JsonObject, parseJson } from '../lib/json.js';
 import { RecentMap } from '../lib/recent-map.js';
 import { unlessAborted } from '../lib/sleep.js';
 import type { EngineClient } from './engine-client.js';
+import { withFilters } from './filters.js';
+import { listedIn } from './listed.js';
 import type { ApiRequest } from './request.js';
 
 const MAX_LINE_CHARS = 2 ** 20;
@@ -41,6 +43,19 @@ interface Source {
   readonly image: JsonObject;
 }
 
+interface Way {
+  readonly source: Source;
+  readonly to: EngineHost;
+}
+
+/** The image of a new container. */
+export interface Brought {
+  /** How the host of the container calls it. */
+  readonly name: string;
+  /** That host keeps its own image, because the one of this host is older. */
+  readonly kept?: { readonly id: string; readonly warning: string };
+}
+
 export class Images {
   /** Copies continue when the client that wanted them has gone: the next attempt then finds the image. */
   readonly #ctx: Ctx;
@@ -58,14 +73,23 @@ export class Images {
   }
 
   /**
-   * Gives the host of a new container the image that this host has, or else that of another host. Returns how to call it there.
+   * Gives the host of a new container the image that this host has, or else that of another host.
    * @param showsProgress true for the command `docker`: it answers a missing image with a pull, and shows the progress of that
    * @throws `not_found` to tell it that
    */
-  async bring(ctx: Ctx, name: string, to: EngineHost, showsProgress: boolean): Promise<string> {
-    const source = await this.#sourceFor(ctx, name, to);
-    if (source === null) return name;
+  async bring(ctx: Ctx, name: string, to: EngineHost, showsProgress: boolean): Promise<Brought> {
+    const having = await this.#hostsWith(ctx, name, to);
+    const source = sourceAmong(having, to);
+    if (source === null) return { name };
+    const there = having.find(({ host }) => host.node === to.node);
+    if (there && createdAt(source) < createdAt(there) && !(await this.#isRollback(ctx, name, there)))
+      return { name, kept: { id: asText(there.image['Id']), warning: keptWarning(name, source, there) } };
     await this.#rejectOtherArchitecture(ctx, name, source, to);
+    return { name: await this.#copyOrOffer(ctx, name, { source, to }, showsProgress) };
+  }
+
+  /** Returns how to call the image on its new host. */
+  async #copyOrOffer(ctx: Ctx, name: string, { source, to }: Way, showsProgress: boolean): Promise<string> {
     const image = normalize(name);
     const tags = source.image['RepoTags'];
     const hasTag = Array.isArray(tags) && tags.map((tag) => normalize(String(tag))).includes(image);
@@ -88,24 +112,45 @@ export class Images {
   async hostOf(ctx: Ctx, image: string): Promise<EngineHost> {
     const own = this.#client.own();
     const { status } = await this.#client.ask(ctx, own, inspectionOf(image));
-    return (status === 404 ? (await this.#sourceFor(ctx, image, own))?.host : null) ?? own;
+    if (status !== 404) return own;
+    return sourceAmong(await this.#hostsWith(ctx, image, own), own)?.host ?? own;
   }
 
-  /** Null if the host has the image already, or if no host has it. */
-  async #sourceFor(ctx: Ctx, image: string, to: EngineHost): Promise<Source | null> {
+  /** True if somebody has tagged, built or pulled the image on this host since the other host last got or used its own. */
+  async #isRollback(ctx: Ctx, name: string, there: Source): Promise<boolean> {
+    const client = this.#client;
+    const users = withFilters(new URLSearchParams({ limit: '1' }), { ancestor: [asText(there.image['Id'])] });
+    const used = await client.ask(ctx, there.host, {
+      path: `/containers/json?${users.toString()}`,
+      version: '',
+    });
+    const usedAt = Number(listedIn({ found: [used] })[0]?.object['Created'] ?? 0) * 1000;
+    const taggedAt = Date.parse(asText(asObject(there.image['Metadata'])['LastTagTime'])) || 0;
+    const [since, until] = [Math.max(createdAt(there), taggedAt, usedAt), Date.now()];
+    if (since > until) return false;
+    // A copy between hosts is the event `load`.
+    const period = new URLSearchParams({
+      since: (since / 1000).toFixed(3),
+      until: (until / 1000).toFixed(3),
+    });
+    const query = withFilters(period, { type: ['image'], event: ['pull', 'tag'] });
+    const events = await client.ask(ctx, client.own(), { path: `/events?${query.toString()}`, version: '' });
+    return events.text.split('\n').some((line) => {
+      const { Action, Actor } = asObject(parseJson(line));
+      const { Attributes, ID } = asObject(Actor);
+      return normalize(asText(Action === 'pull' ? ID : asObject(Attributes)['name'])) === normalize(name);
+    });
+  }
+
+  async #hostsWith(ctx: Ctx, image: string, to: EngineHost): Promise<readonly Source[]> {
     const request = inspectionOf(image);
     const { found: prompt } = await this.#client.askAll(ctx, request);
     // A host that is only slow may have the image, and a copy would replace it.
     const isSlow = !prompt.some(({ host }) => host.node === to.node) && !this.#client.isUnavailable(to);
     const found = isSlow ? [...prompt, await this.#client.ask(ctx, to, request)] : prompt;
-    const having = found
+    return found
       .filter(({ status }) => status === 200)
       .map(({ host, text }) => ({ host, image: asObject(parseJson(text)) }));
-    const there = having.find(({ host }) => host.node === to.node);
-    const here = having.find(({ host }) => host.peer === null);
-    if (here && there) return isSame(here.image, there.image) ? null : here;
-    if (there) return null;
-    return here ?? having.toSorted((one, other) => createdAt(other) - createdAt(one))[0] ?? null;
   }
 
   async #rejectOtherArchitecture(
@@ -206,6 +251,22 @@ export class Images {
       if (reason !== '') throw new AppError('unavailable', `${what}: ${reason}`);
     }
   }
+}
+
+/** Null if the host has the image already, or if no host has it. */
+function sourceAmong(having: readonly Source[], to: EngineHost): Source | null {
+  const there = having.find(({ host }) => host.node === to.node);
+  const here = having.find(({ host }) => host.peer === null);
+  if (here && there) return isSame(here.image, there.image) ? null : here;
+  if (there) return null;
+  return here ?? having.toSorted((one, other) => createdAt(other) - createdAt(one))[0] ?? null;
+}
+
+function keptWarning(name: string, here: Source, there: Source): string {
+  return (
+    `the container gets the image ${name} of host ${there.host.name}, because that of host ${here.host.name} is older. ` +
+    `To use the older one, run "docker tag ${name} ${name}" on host ${here.host.name}, then repeat the command`
+  );
 }
 
 const inspectionOf = (image: string) => ({ path: `/images/${encodeURI(image)}/json`, version: '' });

@@ -1,6 +1,7 @@
 /**
- * Decides on which host a new container runs: on that of its Compose project; else where something is that it needs and that other
- * hosts cannot use; else by its labels; else where the data of its volume is; else on this host.
+ * Decides on which host a new container runs: on that of its Compose project; else on that of the container that it replaces; else
+ * where something is that it needs and that other hosts cannot use; else by its labels; else where the data of its volume is; else on
+ * this host.
  */
 import type { EngineHost } from '../cluster/engines/engines.js';
 import type { Ctx } from '../context.js';
@@ -9,41 +10,31 @@ import { asObject, parseJson } from '../lib/json.js';
 import type { Placement } from '../lib/placement.js';
 import type { Needs } from '../scheduler/scheduler.js';
 import type { Scheduling } from '../volumes/placement.js';
+import { forecastFor, NO_FORECAST } from './compose-files.js';
 import {
-  bindSourcesOf,
-  containersOf,
   type ContainerSpec,
-  networksOf,
+  isOneOff,
   placementOf,
   projectOf,
   resourcesOf,
   volumesOf,
 } from './container-spec.js';
 import type { EngineClient } from './engine-client.js';
-import { ambiguousError, type Lookup } from './lookup.js';
-import type { Projects } from './projects.js';
+import type { FormerContainers, Predecessor, Successors } from './former-containers.js';
+import { ambiguousError } from './lookup.js';
+import { findNeeds, type Need, type NeedsDeps, pathNeeds, rejectMissingPaths } from './needs.js';
 
-export interface PlacementDeps {
-  readonly client: EngineClient;
-  readonly lookup: Lookup;
-  readonly projects: Projects;
+export interface PlacementDeps extends NeedsDeps {
+  readonly formers: Pick<FormerContainers, 'find'>;
   readonly scheduling: Pick<Scheduling, 'rankForContainer'>;
-  /** The node that stores the data of one of our volumes; null: there is no such volume. */
-  readonly storedOn: (volume: string) => string | null;
 }
 
 export interface Choice {
   readonly host: EngineHost;
   /** For users: a sentence without its beginning. */
   readonly why: string;
-}
-
-/** Something that only these hosts have. */
-interface Need {
-  readonly hosts: readonly EngineHost[];
-  readonly why: string;
-  /** Name of a local volume: each host has other data in it. */
-  readonly localVolume?: string;
+  /** The container gets the name back that it had on this host, even if other hosts have the same one. */
+  readonly keepsName?: boolean;
 }
 
 /** Changes nothing. */
@@ -54,57 +45,183 @@ export async function explainHost(
   spec: ContainerSpec,
 ): Promise<Choice> {
   const project = projectOf(spec);
+  const wanted = { name, project, specs: [spec], forecast: NO_FORECAST };
   const host = project === '' ? null : await deps.projects.find(ctx, project);
-  const given = host ? [{ hosts: [host], why: `project ${project} is there` }] : [];
-  return choose(ctx, deps, { name, specs: [spec], given });
+  return choose(ctx, deps, wanted, host && { hosts: [host], why: `project ${project} is there` });
 }
 
-/** Also moves the new networks and volumes of a new project to its host. */
-export async function chooseHost(
+/** A container that a client wants to create. */
+export interface NewContainer {
+  /** Empty: the engine chooses one. */
+  readonly name: string;
+  readonly spec: ContainerSpec;
+  /** Compose creates it, so the other services in its files may follow. */
+  readonly isByCompose: boolean;
+}
+
+/** Also moves the new networks and volumes of a new project to its host, or removes them if no host can run the project. */
+export async function chooseHost(ctx: Ctx, deps: PlacementDeps, container: NewContainer): Promise<Choice> {
+  const { isByCompose, name, spec } = container;
+  const project = projectOf(spec);
+  const alone = { name, project: '', specs: [spec], forecast: NO_FORECAST };
+  // The copy of a container that was in no project can have the label from its image.
+  if (project === '' || (!isByCompose && (await deps.formers.find(ctx, alone))?.isCopy === true))
+    return choose(ctx, deps, alone, null);
+  return choose(ctx, deps, { ...alone, project }, await projectNeed(ctx, deps, container));
+}
+
+/** The host of the container's project. @throws if one of its services cannot run there */
+async function projectNeed(ctx: Ctx, deps: PlacementDeps, container: NewContainer): Promise<Need> {
+  const { files, projects } = deps;
+  const { isByCompose, name, spec } = container;
+  const project = projectOf(spec);
+  const host = await projects.find(ctx, project);
+  if (!host)
+    return { hosts: [await beginProject(ctx, deps, container)], why: `project ${project} begins there` };
+  const need = { hosts: [host], why: `project ${project} is there` };
+  // Compose stops at the first error, and does not start the containers that it has replaced until then.
+  if (host.peer !== null && isByCompose && !isOneOff(spec))
+    await projects.checkOnce(project, async () => {
+      const forecast = await forecastFor(ctx, files, spec);
+      await choose(ctx, deps, { name, project, specs: [spec], forecast }, need);
+    });
+  return need;
+}
+
+/** All containers of a project decide together: one of them may have the volume, and another one a file of this host. */
+async function beginProject(
   ctx: Ctx,
   deps: PlacementDeps,
-  name: string,
-  spec: ContainerSpec,
-): Promise<Choice> {
-  const { projects } = deps;
+  { isByCompose, name, spec }: NewContainer,
+): Promise<EngineHost> {
+  const { client, files, projects } = deps;
   const project = projectOf(spec);
-  if (project === '' || (await projects.find(ctx, project))) return explainHost(ctx, deps, name, spec);
-  // The first containers of a project decide together: one of them may have the volume.
   const { host } = await projects.chooseOnce(project, spec, async (specs) => {
     // Another container may have been created since.
     if (await projects.find(ctx, project)) return explainHost(ctx, deps, name, spec);
-    const choice = await choose(ctx, deps, { name, specs, given: [] });
+    const hasChoice = isByCompose && client.hosts().length > 1;
+    const forecast = hasChoice ? await forecastFor(ctx, files, spec) : NO_FORECAST;
+    const choice = await choose(ctx, deps, { name, project, specs, forecast }, null).catch(
+      async (reason: unknown) => {
+        await projects.discard(ctx, project);
+        throw reason;
+      },
+    );
     await projects.move(ctx, project, choice.host);
     return choice;
   });
-  // This container may have come after the choice, and need another host.
-  const given = [{ hosts: [host], why: `project ${project} begins there` }];
-  return choose(ctx, deps, { name, specs: [spec], given });
+  return host;
 }
 
-interface Wanted {
-  readonly name: string;
-  /** The container; for a new project, also others. All of them get the same host. */
-  readonly specs: readonly ContainerSpec[];
-  readonly given: readonly Need[];
+/**
+ * @param wanted the container; for a new project, also others. All of them get the same host
+ * @param ofProject the host that the project has already
+ */
+async function choose(
+  ctx: Ctx,
+  deps: PlacementDeps,
+  wanted: Successors,
+  ofProject: Need | null,
+): Promise<Choice> {
+  const options = await findOptions(ctx, deps, wanted, ofProject);
+  const { former, given, specs } = options;
+  const choice =
+    (isSettled(options) ? null : await chooseByAllLabels(ctx, deps, options)) ?? chooseByData(deps, options);
+  await rejectMissingPaths(ctx, deps, { ...choice, why: given?.why ?? 'a label names that host' }, specs);
+  return { ...choice, keepsName: former?.isCopy === true && former.host.node === choice.host.node };
 }
 
-async function choose(ctx: Ctx, deps: PlacementDeps, { name, specs, given }: Wanted): Promise<Choice> {
-  const { client } = deps;
-  const found = await Promise.all(specs.map((spec) => findNeeds(ctx, deps, spec)));
-  const needs = [...given, ...found.flat()];
-  const [first, ...more] = possibleHosts(client.hosts(), name, needs);
-  const possible = [first, ...more];
-  const isInProject = given.length > 0;
-  for (const spec of specs) {
+/** What is known when the labels or the data choose among the possible hosts. */
+interface Options extends Successors {
+  readonly former: Predecessor | null;
+  /** The host of the project, or that of the former container, if it decides. */
+  readonly given: Need | null;
+  readonly isInProject: boolean;
+  readonly needs: readonly Need[];
+  readonly possible: readonly [EngineHost, ...EngineHost[]];
+}
+
+async function findOptions(
+  ctx: Ctx,
+  deps: PlacementDeps,
+  wanted: Successors,
+  ofProject: Need | null,
+): Promise<Options> {
+  const specs = [...wanted.specs, ...wanted.forecast.specs];
+  const placements = specs.map(placementOf);
+  const [former, ...found] = await Promise.all([
+    ofProject && placements.every((one) => one === null) ? null : deps.formers.find(ctx, wanted),
+    ...specs.map((spec) => findNeeds(ctx, deps, spec)),
+  ]);
+  const isNamed = placements.some(hasNode);
+  const given = ofProject ?? (former && formerNeed(deps, wanted, former, { isNamed, needs: found.flat() }));
+  const paths = given || isNamed ? [] : specs.flatMap((spec) => pathNeeds(deps, spec));
+  const needs = [...(given ? [given] : []), ...found.flat(), ...paths];
+  const possible = possibleHosts(deps.client.hosts(), wanted.name, needs);
+  return { ...wanted, specs, former, given, isInProject: ofProject !== null, needs, possible };
+}
+
+/** The container had this host with the same labels before. If the scheduler refused now, an updater would have lost the container. */
+function isSettled({ former, given }: Options): boolean {
+  return given !== null && former?.hasOtherLabels === false && has(given, former.host);
+}
+
+const hasNode = (placement: Placement | null) => placement !== null && placement.node !== null;
+
+interface Demands {
+  /** The label `openebs.node` names a host. */
+  readonly isNamed: boolean;
+  readonly needs: readonly Need[];
+}
+
+/** Null if the container need not stay on the host of the one that it replaces. @throws `unavailable` if it must, but cannot */
+function formerNeed(
+  { client }: PlacementDeps,
+  { name, project }: Successors,
+  { hasOtherLabels, host, isBound }: Predecessor,
+  { isNamed, needs }: Demands,
+): Need | null {
+  if (hasOtherLabels && (isNamed || !isBound)) return null;
+  const what = project === '' ? `container ${name}` : `project ${project}`;
+  const isUnavailable = client.isUnavailable(host);
+  if (isBound && isUnavailable)
+    throw new AppError(
+      'unavailable',
+      `${what} had its directories, devices or local volumes on host ${host.name}, which does not answer: start it or reconnect it. ` +
+        'To begin without them on another host, add the label openebs.node=HOST',
+    );
+  const isPossible = !isUnavailable && needs.every((need) => has(need, host));
+  return isBound || isPossible ? { hosts: [host], why: `${what} was there before` } : null;
+}
+
+/** Null if no container has such labels. @throws `unavailable` if no host meets those of all */
+async function chooseByAllLabels(ctx: Ctx, deps: PlacementDeps, options: Options): Promise<Choice | null> {
+  const labeled = options.specs.flatMap((spec) => {
     const placement = placementOf(spec);
-    // Compose replaces a container while the old one still has its port and its memory.
-    const resources = isInProject ? {} : resourcesOf(spec);
-    if (placement)
-      return chooseByLabels(ctx, deps, { name, placement, resources, possible, needs, isInProject });
-  }
+    // A container is replaced while the old one still has its port and its memory.
+    return placement ? [{ placement, resources: options.given ? {} : resourcesOf(spec) }] : [];
+  });
+  const different = [...Map.groupBy(labeled, ({ placement }) => JSON.stringify(placement)).values()]
+    .flatMap((same) => same.slice(0, 1))
+    .toSorted((one, other) => Number(hasNode(other.placement)) - Number(hasNode(one.placement)));
+  const [first, ...more] = different;
+  if (!first) return null;
+  const choice = await chooseByLabels(ctx, deps, { ...options, ...first });
+  const needs = [
+    ...options.needs,
+    { hosts: [choice.host], why: 'the labels of another service demand its host' },
+  ];
+  for (const other of more)
+    await chooseByLabels(ctx, deps, { ...options, ...other, needs, possible: [choice.host] });
+  return choice;
+}
+
+function chooseByData(deps: PlacementDeps, { forecast, needs, possible, specs }: Options): Choice {
+  const [host] = possible;
   const why = needs[0]?.why ?? 'this host, because nothing demands another one';
-  return (usesLocalVolume(needs) ? null : findData(deps, specs, possible)) ?? { host: first, why };
+  // Any host can mount our volumes, but only this one has the files beside a Compose file.
+  if (usesLocalVolume(needs) || forecast.isUncertain) return { host, why };
+  return findData(deps, specs, possible) ?? { host, why };
 }
 
 /** Then this host is preferred: a volume with the same name on another host has other data. */
@@ -151,52 +268,13 @@ function contradiction(name: string, needs: readonly Need[]): AppError {
   const reasons = [...new Set(needs.map(describe))];
   return new AppError(
     'conflict',
-    `no host has all that ${called(name)} needs: ${reasons.join('; ')}. To keep a new project on one host, give its first container the ` +
+    `no host has all that ${called(name)} needs: ${reasons.join('; ')}. To use the directories and devices of another host, add the ` +
       'label openebs.node=HOST',
   );
 }
 
-/** These are the same on every host, or those of the host that runs the container. */
-const SAME_EVERYWHERE =
-  /^\/(etc\/(localtime|timezone|ssl\/certs)|usr\/share\/(zoneinfo|ca-certificates)|dev\/(null|zero|u?random|shm)|proc|sys)(\/|$)/;
-
-async function findNeeds(
-  ctx: Ctx,
-  { client, lookup, projects, storedOn }: PlacementDeps,
-  spec: ContainerSpec,
-): Promise<Need[]> {
-  const own = [client.own()];
-  const { Devices, DeviceRequests } = asObject(spec['HostConfig']);
-  const needs: Need[] = [];
-  for (const reference of containersOf(spec)) {
-    const { host } = await lookup.find(ctx, { collection: 'containers', reference });
-    needs.push({ hosts: [host], why: `it uses container ${reference}` });
-  }
-  for (const source of bindSourcesOf(spec).filter((one) => !SAME_EVERYWHERE.test(one)))
-    needs.push({ hosts: own, why: `it mounts ${source} of this host` });
-  if ([Devices, DeviceRequests].some((list) => Array.isArray(list) && list.length > 0))
-    needs.push({ hosts: own, why: 'it uses a device of this host' });
-  const project = projectOf(spec);
-  const things = [
-    ...volumesOf(spec)
-      .filter((one) => storedOn(one) === null && !projects.isNew(project, one))
-      .map((reference) => ({ collection: 'volumes', reference })),
-    ...networksOf(spec)
-      .filter((one) => !projects.isNew(project, one))
-      .map((reference) => ({ collection: 'networks', reference })),
-  ];
-  for (const thing of things) {
-    const hosts = await lookup.hostsWith(ctx, thing);
-    const what = thing.collection === 'volumes' ? 'local volume' : 'network';
-    // If no host has it, the engine creates the volume, or reports the missing network.
-    const localVolume = thing.collection === 'volumes' && { localVolume: thing.reference };
-    if (hosts.length > 0) needs.push({ hosts, why: `${what} ${thing.reference} is there`, ...localVolume });
-  }
-  return needs;
-}
-
 const FIRST_DECIDES =
-  'The first container of a project decides its host. To choose another one, remove the project, and give each service the label';
+  'All containers of a project run on one host. To choose another one, run "compose down", and give each service the label';
 
 interface Labeled {
   /** Its project has a host already. */

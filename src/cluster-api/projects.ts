@@ -35,6 +35,7 @@ interface Choosing {
 type Choose = (specs: readonly JsonObject[]) => Promise<Choice>;
 
 const TOGETHER_MS = 200;
+const CHECKED_MS = 3000;
 /** Compose creates the first container at once. Later, somebody may have stored data in a new volume, so it stays where it is. */
 const EMPTY_MS = 30_000;
 
@@ -45,6 +46,8 @@ export class Projects {
 
   /** The choice of a host for each new project, while its first containers are being created. */
   readonly #choices = new Map<string, Choosing>();
+
+  readonly #checks = new Map<string, Promise<void>>();
 
   constructor(client: EngineClient, lookup: Lookup) {
     this.#client = client;
@@ -107,6 +110,17 @@ export class Projects {
     return choosing.choice;
   }
 
+  /** Checks a project once for all containers of one `compose up`. The next command checks again if this one has failed. */
+  checkOnce(project: string, check: () => Promise<void>): Promise<void> {
+    const known = this.#checks.get(project);
+    if (known) return known;
+    const forget = () => this.#checks.delete(project);
+    const checking = check();
+    this.#checks.set(project, checking);
+    checking.then(() => setTimeout(forget, CHECKED_MS).unref(), forget);
+    return checking;
+  }
+
   finish(project: string, spec: JsonObject): void {
     const choosing = this.#choices.get(project);
     choosing?.specs.delete(spec);
@@ -150,6 +164,16 @@ export class Projects {
   /** Such a network or volume does not bind a container to this host. */
   isNew(project: string, reference: string): boolean {
     return this.#newOf(project).some(({ id, name }) => id === reference || name === reference);
+  }
+
+  /** Call it if no host can run a new project: then nothing of it stays. Never rejects. */
+  async discard(ctx: Ctx, project: string): Promise<void> {
+    const objects = this.#newOf(project);
+    this.#new.delete(project);
+    for (const { collection, id } of objects) {
+      const removal = { method: 'DELETE', path: `/${collection}/${encodeURIComponent(id)}`, version: '' };
+      await this.#client.ask(ctx, this.#client.own(), removal).catch(() => undefined);
+    }
   }
 
   /** Call it before the first container of a project is created on this host: its networks and volumes must be there too. */

@@ -2,7 +2,7 @@
 import type { Duplex } from 'node:stream';
 import { PROJECT_LABEL } from '../docker/containers.js';
 import { AppError } from '../errors.js';
-import { asObject, parseJson } from '../lib/json.js';
+import { filtersIn } from './filters.js';
 
 /**
  * Who answers a request:
@@ -11,7 +11,18 @@ import { asObject, parseJson } from '../lib/json.js';
  * - the others: this plugin, because they concern several hosts, or because their container is not in the path
  */
 export type RequestKind =
-  'commit' | 'connect' | 'create' | 'events' | 'explain' | 'list' | 'object' | 'own' | 'pull' | 'rename';
+  | 'commit'
+  | 'connect'
+  | 'create'
+  | 'events'
+  | 'explain'
+  | 'list'
+  | 'object'
+  | 'own'
+  | 'prune'
+  | 'pull'
+  | 'rename'
+  | 'volume';
 
 /** The first that matches the method and the path. All other requests are of the kind `own`. */
 const kinds: readonly (readonly [kind: RequestKind, pattern: RegExp])[] = [
@@ -24,7 +35,8 @@ const kinds: readonly (readonly [kind: RequestKind, pattern: RegExp])[] = [
   ['rename', /^POST \/containers\/[^/]+\/rename$/],
   // For `docker openebs schedule explain --container`. Docker's API has no such request.
   ['explain', /^POST \/openebs\/explain$/],
-  ['own', /^POST \/\w+\/prune$/],
+  ['prune', /^POST \/(containers|networks|volumes)\/prune$/],
+  ['volume', /^(GET|DELETE) \/volumes\/[^/]+$/],
   ['object', /^\w+ \/(containers|exec|networks|volumes)\/./],
 ];
 
@@ -47,6 +59,11 @@ export interface ApiRequest {
 /** False for Compose, also before 2.24, and for all programs that are not used by hand. */
 export function isDockerCommand({ userAgent }: Pick<ApiRequest, 'userAgent'>): boolean {
   return /^Docker-Client\/\d/.test(userAgent);
+}
+
+/** Before 2.24, Compose has the name of the command `docker`, but no version. */
+export function isCompose({ userAgent }: Pick<ApiRequest, 'userAgent'>): boolean {
+  return /compose|^Docker-Client\/unknown/i.test(userAgent);
 }
 
 /** @param head the first line and the headers */
@@ -78,12 +95,14 @@ export function inspectedImage({ method, collection, name, action }: ApiRequest)
   return isInspection ? `${name}${decode(action.slice(0, -'/json'.length))}` : null;
 }
 
+/** True for a removal, and for a stop: the engine then removes a container that has `--rm`, or a prune does. */
+export function mayEndContainer({ method, collection, action }: ApiRequest): boolean {
+  return collection === 'containers' && (method === 'DELETE' || ['/stop', '/kill'].includes(action));
+}
+
 /** The Compose project to which a request restricts a list; empty: none. */
 export function projectIn({ query }: Pick<ApiRequest, 'query'>): string {
-  const { label } = asObject(parseJson(query.get('filters') ?? ''));
-  // Older clients send a list, newer ones an object.
-  const labels = Array.isArray(label) ? label : Object.keys(asObject(label));
-  const found = labels.map(String).find((text) => text.startsWith(PROJECT));
+  const found = filtersIn(query)['label']?.find((text) => text.startsWith(PROJECT));
   return found?.slice(PROJECT.length) ?? '';
 }
 

@@ -6,11 +6,11 @@ import type { Socket } from 'node:net';
 import { answerClient, connectClient, refuse } from '../cluster/engines/engines.js';
 import type { Ctx } from '../context.js';
 import { AppError } from '../errors.js';
-import type { Inventory } from '../inventory/inventory.js';
 import { serveSockets } from '../lib/socket-server.js';
-import { type Answerer, answerers, answerRequest } from './answers.js';
-import type { CreationDeps } from './creation.js';
+import { type AnswerDeps, type Answerer, answerers, answerRequest } from './answers.js';
 import { EngineClient, type EngineClientDeps } from './engine-client.js';
+import { FormerContainers, type FormerDeps } from './former-containers.js';
+import { HostFiles } from './host-files.js';
 import { Images } from './images.js';
 import { Lookup, type Place } from './lookup.js';
 import { nameLostHost } from './lost-host.js';
@@ -21,18 +21,21 @@ import {
   headFor,
   inspectedImage,
   isDockerCommand,
+  mayEndContainer,
   parseRequest,
   projectIn,
   readHead,
 } from './request.js';
 
 export interface ClusterApiDeps
-  extends EngineClientDeps, Pick<CreationDeps, 'scheduling' | 'storedOn' | 'reserveName'> {
-  readonly inventory: Pick<Inventory, 'read'>;
+  extends
+    EngineClientDeps,
+    Pick<FormerDeps, 'state'>,
+    Pick<AnswerDeps, 'inventory' | 'nodes' | 'reserveName' | 'scheduling' | 'storedOn'> {
   readonly socketPath: string;
 }
 
-interface ClusterApi extends CreationDeps {
+interface ClusterApi extends AnswerDeps {
   readonly engines: ClusterApiDeps['engines'];
 }
 
@@ -41,7 +44,15 @@ export function serveClusterApi(ctx: Ctx, deps: ClusterApiDeps): Promise<void> {
   const client = new EngineClient(deps);
   const lookup = new Lookup({ ...deps, client });
   const projects = new Projects(client, lookup);
-  const api = { ...deps, client, lookup, projects, images: new Images(ctx, client) };
+  const api = {
+    ...deps,
+    client,
+    lookup,
+    projects,
+    files: new HostFiles(client, 'openebs-compose-files'),
+    formers: new FormerContainers({ ...deps, client }),
+    images: new Images(ctx, client),
+  };
   const sockets = new Map([[deps.socketPath, (socket: Socket) => void serve(ctx, api, socket)]]);
   return serveSockets(ctx, () => sockets);
 }
@@ -92,21 +103,34 @@ async function hostForOwn(
   return image === null ? client.own() : images.hostOf(ctx, image);
 }
 
+async function findObject(
+  ctx: Ctx,
+  { client, formers, lookup }: ClusterApi,
+  request: ApiRequest,
+): Promise<Place> {
+  const { collection, method, name: reference, version } = request;
+  const place = await lookup.find(ctx, { collection, reference, version, isRemoval: method === 'DELETE' });
+  if (mayEndContainer(request) && !client.isUnavailable(place.host)) await formers.note(ctx, place);
+  return place;
+}
+
+/** True if the host of a Compose project answers for the project. Its shared volumes can be known to any host (volumes.ts). */
+function isForOneEngine(request: ApiRequest): boolean {
+  const { collection, kind } = request;
+  return kind === 'events' || (kind === 'list' && collection !== 'volumes' && !isDockerCommand(request));
+}
+
 /** Returns the place to which the request goes, or else who answers it in this process. */
 async function findRoute(ctx: Ctx, api: ClusterApi, request: ApiRequest): Promise<Place | Answerer> {
-  const { collection, kind, method, name, version } = request;
+  const { kind, name } = request;
   const own = { host: api.client.own(), name };
   if (kind === 'own') return { host: await hostForOwn(ctx, api, request), name };
-  if (kind === 'object')
-    return api.lookup.find(ctx, {
-      ...{ collection, reference: name, version },
-      isRemoval: method === 'DELETE',
-    });
+  if (kind === 'object') return findObject(ctx, api, request);
   if (kind === 'pull' && !api.images.isOffered(request)) {
     api.images.notePull(request);
     return own;
   }
-  const project = kind === 'events' || kind === 'list' ? projectIn(request) : '';
+  const project = isForOneEngine(request) ? projectIn(request) : '';
   if (project === '') return answerers[kind];
   // Compose must see one engine. Otherwise it would take a project with the same name on another host for its own.
   const host = await api.projects.find(ctx, project);

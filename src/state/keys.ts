@@ -48,6 +48,8 @@ export const keys = {
   inventoryRequest: `${root}/inventory-request`,
   /** Lock with a lease: a host creates a container with this name through the Docker API of the cluster. */
   containerName: (name: string) => `${root}/container-names/${name}`,
+  /** On which hosts containers were that have been removed through the Docker API of the cluster. Many names share one key. */
+  formerContainers: (number: number) => `${root}/former-containers/${String(number)}`,
   node: (node: string) => `${root}/nodes/${node}`,
   nodes: `${root}/nodes/`,
   /** The name of a host that was removed while records of volumes still refer to it. */

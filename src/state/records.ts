@@ -49,6 +49,26 @@ export type SpaceReport = z.infer<typeof spaceReport>;
 
 export const mergeRules = ['min', 'first', 'union'] as const;
 
+const formerContainer = z.object({
+  /** Its Compose project; empty: none. */
+  project: z.string(),
+  /** In a project, that of its service. */
+  name: z.string(),
+  node: z.string(),
+  /** Inside of the container. */
+  hostname: z.string(),
+  /** The directories and devices of its host that it used. */
+  paths: z.array(z.string()),
+  volumes: z.array(z.string()),
+  /** Its labels that chose the host. */
+  placement: z.string(),
+  /** Milliseconds since 1970. */
+  at: z.number(),
+});
+
+/** A container that was stopped, renamed or removed. */
+export type FormerContainer = z.infer<typeof formerContainer>;
+
 export const records = {
   cluster: codec('cluster', {
     id: z.string(),
@@ -269,6 +289,7 @@ export const records = {
   }),
   inventoryRequest: codec('inventory request', {}),
   containerName: codec('container name', { node: z.string() }),
+  formerContainers: codec('former containers', { containers: z.array(formerContainer) }),
   placement: codec('placement', {
     /** In the syntax of the setting PLACEMENT. */
     options: z.string().max(2000),

@@ -10,6 +10,7 @@ import { serveClusterApi } from '../../src/cluster-api/server.js';
 import { createLog } from '../../src/log.js';
 import { keys } from '../../src/state/keys.js';
 import { records } from '../../src/state/records.js';
+import { createMemoryState } from '../fakes/memory-state.js';
 
 export interface AskingHost {
   readonly engineSocket: string;
@@ -43,6 +44,8 @@ void serveHostSockets(ctx, { directory: settings.hostSockets, engines });
 await serveClusterApi(ctx, {
   ...{ engines, socketPath: settings.socketPath, inventory: { read: () => Promise.resolve(null) } },
   ...{ unavailableMs: () => 0, storedOn: () => null },
+  nodes: () => engines.hosts().map(({ node }) => node),
+  state: createMemoryState(),
   scheduling: { rankForContainer: () => Promise.resolve([]) },
   reserveName: (_ctx, _name, action) => action(),
 });

@@ -7,15 +7,18 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { createServer, type Server } from 'node:http';
 import { connect } from 'node:net';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { EngineClient } from '../../src/cluster-api/engine-client.js';
+import { filtersIn } from '../../src/cluster-api/filters.js';
 import { Lookup } from '../../src/cluster-api/lookup.js';
 import { Projects } from '../../src/cluster-api/projects.js';
 import type { EngineHost, Hosts } from '../../src/cluster/engines/engines.js';
 import type { ListedContainer } from '../../src/docker/containers.js';
-import { asObject, parseJson } from '../../src/lib/json.js';
+import { asObject, asText, type JsonObject, parseJson } from '../../src/lib/json.js';
+import { writeTar } from '../../src/lib/tar.js';
 import { createLog } from '../../src/log.js';
+import { createMemoryState } from './memory-state.js';
 
 interface FakeObject {
   readonly Id: string;
@@ -35,6 +38,11 @@ export interface FakeHost extends EngineHost {
   /** What it had when it was last seen. */
   lastSeen: Partial<ListedContainer>[];
   lastVolumes: { name: string; project?: string }[];
+  /** Path -> the content of a file; null: a directory. */
+  readonly files: Record<string, string | null>;
+  /** The one event that it remembers. `time` is in seconds. */
+  event: { readonly time: number; readonly [field: string]: unknown } | null;
+  apiVersion: string;
 }
 
 export async function startEngineCluster(...names: string[]) {
@@ -45,6 +53,9 @@ export async function startEngineCluster(...names: string[]) {
     ...{ node: `node-${name}`, name, peer: index === 0 ? null : ({} as never) },
     objects: { containers: [], images: [], networks: [], volumes: [] },
     ...{ calls: [], state: 'available', lastSeen: [], lastVolumes: [] },
+    files: {},
+    event: null,
+    apiVersion: '1.43',
   }));
   const servers = await Promise.all(hosts.map((host) => serve(host, join(directory, host.name))));
   const fakeOf = (node: string) => hosts.find((host) => host.node === node)!;
@@ -70,6 +81,8 @@ export async function startEngineCluster(...names: string[]) {
   const lookup = new Lookup({ client, inventory });
   return {
     ...{ ctx, hosts, engines, unavailableMs, inventory, client, lookup },
+    nodes: () => hosts.map(({ node }) => node),
+    state: createMemoryState(),
     projects: new Projects(client, lookup),
     socketPath: join(directory, 'docker.sock'),
     close() {
@@ -86,7 +99,7 @@ async function serve(host: FakeHost, path: string): Promise<Server> {
       if (host.state !== 'available') return;
       const url = new URL(request.url ?? '', 'http://engine');
       const [status, answer] = answerOf(host, request.method ?? '', url, body);
-      response.writeHead(status).end(`${JSON.stringify(answer)}\n`);
+      response.writeHead(status).end(Buffer.isBuffer(answer) ? answer : `${JSON.stringify(answer)}\n`);
     });
   }).listen(path);
   await once(server, 'listening');
@@ -97,44 +110,91 @@ type Answer = readonly [status: number, answer: unknown];
 
 function answerOf(host: FakeHost, method: string, url: URL, body: string): Answer {
   const [, first = '', second = ''] = /^(?:\/v[\d.]+)?\/(\w+)(?:\/([^/]+))?/.exec(url.pathname) ?? [];
+  const isRecent = host.event && host.event.time >= Number(url.searchParams.get('since'));
   const fixed = {
-    events: { from: host.name },
-    version: { ApiVersion: '1.43', MinAPIVersion: '1.24', Arch: 'amd64' },
+    events: isRecent ? host.event : { from: host.name },
+    version: { ApiVersion: host.apiVersion, MinAPIVersion: '1.24', Arch: 'amd64' },
   }[first];
   if (fixed) return [200, fixed];
   const collection = first as Collection;
-  const objects = host.objects[collection];
   const name = decodeURIComponent(second);
-  const matches = ({ Id, Name }: FakeObject) => Id.startsWith(name) || Name === name;
-  if (method === 'POST') return create(host, objects, url, body);
-  if (method === 'DELETE') {
-    host.objects[collection] = objects.filter((one) => !matches(one));
-    return [204, null];
-  }
+  if (method === 'GET') return read(host, collection, name, url);
+  if (method === 'POST') return post(host, { collection, name }, url, body);
+  host.objects[collection] = host.objects[collection].filter((one) => !matches(name, one));
+  return [204, null];
+}
+
+const matches = (name: string, { Id, Name }: FakeObject) => Id.startsWith(name) || Name === name;
+
+function read(host: FakeHost, collection: Collection, name: string, url: URL): Answer {
+  const objects = host.objects[collection];
   if (name === '' || name === 'json') return [200, list(collection, objects, url)];
   // The archive of an image is the image itself.
   if (name === 'get') return [200, objects.find((image) => image.Name === url.searchParams.get('names'))];
-  return inspect(collection, objects.find(matches));
+  const found = objects.find((one) => matches(name, one));
+  if (!found) return [404, { message: 'no such object' }];
+  if (url.pathname.endsWith('/archive'))
+    return [200, writeTar([{ name: 'mounted', content: host.files[bindsOf(found)[0]!] ?? '' }])];
+  const Config = { Hostname: found['Hostname'], Labels: found.Labels };
+  return [200, collection === 'containers' ? { Config, ...found, Name: `/${found.Name}` } : found];
 }
 
-function inspect(collection: Collection, found: FakeObject | undefined): Answer {
-  if (!found) return [404, { message: 'no such object' }];
-  return [200, collection === 'containers' ? { ...found, Name: `/${found.Name}` } : found];
+interface Target {
+  readonly collection: Collection;
+  readonly name: string;
+}
+
+function post(host: FakeHost, { collection, name }: Target, url: URL, body: string): Answer {
+  const objects = host.objects[collection];
+  const problem = bindsOf(asObject(parseJson(body)))
+    .map((source) => problemOfBind(host, source))
+    .find((text) => text !== null);
+  if (problem !== undefined) return [400, { message: `invalid mount config for type "bind": ${problem}` }];
+  if (name === 'create' || name === 'load') return create(host, objects, url, body);
+  host.calls.push(`${url.pathname}${url.search}`);
+  if (name === 'prune')
+    return [200, { Deleted: objects.splice(0).map(({ Name }) => Name), SpaceReclaimed: 1 }];
+  const Name = url.searchParams.get('name');
+  host.objects[collection] = objects.map((one) =>
+    Name !== null && matches(name, one) ? { ...one, Name } : one,
+  );
+  return [204, null];
+}
+
+/** Those that must exist: the engine creates the directories of `Binds`. */
+function bindsOf(spec: JsonObject): string[] {
+  const { Mounts } = asObject(spec['HostConfig']);
+  const mounts = Array.isArray(Mounts) ? Mounts.map(asObject) : [];
+  return mounts.filter(({ Type }) => Type === 'bind').map(({ Source }) => asText(Source));
+}
+
+function problemOfBind({ files }: FakeHost, source: string): string | null {
+  if (source in files) return null;
+  const isInFile = typeof files[dirname(source)] === 'string';
+  return isInFile ? `stat ${source}: not a directory` : `bind source path does not exist: ${source}`;
 }
 
 function create(host: FakeHost, objects: FakeObject[], url: URL, body: string): Answer {
   host.calls.push(`${url.pathname}${url.search} ${body}`);
   const Id = `${host.name}${String(host.calls.length)}`;
   const spec = asObject(parseJson(body));
-  objects.push({ Id, Name: url.searchParams.get('name') ?? '', ...spec });
+  objects.push({ Id, Name: url.searchParams.get('name')?.replace(/^\//, '') ?? '', ...spec });
   if (url.pathname.endsWith('/volumes/create')) return [201, { Id, ...spec, Options: spec['DriverOpts'] }];
   return url.pathname.endsWith('/load') ? [200, {}] : [201, { Id }];
 }
 
+/** An object with the field `isUsed` is not dangling. A list has `Created` in whole seconds. */
 function list(collection: Collection, objects: readonly FakeObject[], url: URL): unknown {
-  const { label } = asObject(parseJson(url.searchParams.get('filters') ?? ''));
-  const wanted = (Array.isArray(label) ? label : []).map((pair) => String(pair).split('='));
-  const found = objects.filter(({ Labels }) => wanted.every(([key = '', value]) => Labels?.[key] === value));
+  const { ancestor, dangling, label = [], name } = filtersIn(url.searchParams);
+  const wanted = label.map((pair) => pair.split('='));
+  const found = objects
+    .filter(({ Labels }) => wanted.every(([key = '', value]) => Labels?.[key] === value))
+    .filter(({ ImageID }) => ancestor?.includes(asText(ImageID)) ?? true)
+    .filter(({ isUsed }) => dangling?.includes(String(isUsed !== true)) ?? true)
+    .filter(({ Name }) => name?.includes(Name) ?? true)
+    .slice(0, Number(url.searchParams.get('limit') ?? Infinity));
   if (collection === 'volumes') return { Volumes: found };
-  return collection === 'containers' ? found.map((one) => ({ ...one, Names: [`/${one.Name}`] })) : found;
+  if (collection !== 'containers') return found;
+  const secondOf = (time: unknown) => Math.floor(Date.parse(asText(time)) / 1000) || 0;
+  return found.map((one) => ({ ...one, Names: [`/${one.Name}`], Created: secondOf(one['Created']) }));
 }

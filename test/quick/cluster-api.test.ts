@@ -12,6 +12,7 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { serveClusterApi } from '../../src/cluster-api/server.js';
 import type { EngineHost, Hosts } from '../../src/cluster/engines/engines.js';
 import { createLog } from '../../src/log.js';
+import { createMemoryState } from '../fakes/memory-state.js';
 import { exec, waitFor } from '../support/exec.js';
 import { type LabHost, startLabHost } from '../support/lab.js';
 import { registryPort, startRegistry } from '../support/lab-seed.js';
@@ -58,6 +59,8 @@ beforeAll(async () => {
     { log: createLog('silent'), signal: stopping.signal, requestId: 'test' },
     {
       ...{ engines, socketPath, inventory: { read: () => Promise.resolve(null) } },
+      nodes: () => engineHosts.map(({ node }) => node),
+      state: createMemoryState(),
       unavailableMs: () => 0,
       storedOn: (volume) => (volume === 'far' ? 'n1' : null),
       scheduling: {
@@ -122,10 +125,14 @@ run -i --rm lab cat < more
 run --rm lab no-such-program
 run --name cc lab true
 start -a cc
+ps -l --format {{.Names}}
+ps -a --filter since=nothing
 ps -a --filter name=cc --format {{.Names}}{{.Command}}
 container prune -f
 volume create v
 volume inspect --format {{.Driver}} v
+volume ls -q --filter dangling=true --filter name=v
+volume ls --filter dangling=perhaps
 run --rm -v v:/v lab sh -c "echo kept > /v/file"
 run --rm -v v:/v lab cat /v/file
 volume rm v
@@ -281,8 +288,8 @@ describe('Compose', () => {
 });
 
 it('a container gets the image that this host has, even if its own host has an older one with the same tag', async () => {
-  for (const [index, host] of hosts.entries()) {
-    await host.ok('run', '--name', 'maker', 'lab', 'sh', '-c', `echo ${['new', 'old'][index]!} > /age`);
+  for (const [index, host] of hosts.toReversed().entries()) {
+    await host.ok('run', '--name', 'maker', 'lab', 'sh', '-c', `echo ${['old', 'new'][index]!} > /age`);
     await host.ok('commit', 'maker', 'aged');
     await host.ok('rm', 'maker');
   }

@@ -2,6 +2,7 @@
  * Two engines that have no version of the API in common: 20.10 speaks at most 1.41, and the first releases of 29 at least 1.44. The newer one
  * stores images in containerd.
  */
+import { createMemoryState } from '../../fakes/memory-state.js';
 import { execFileSync } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync, mkdtempSync, rmSync } from 'node:fs';
@@ -46,6 +47,8 @@ beforeAll(async () => {
     { log: createLog('silent'), signal: stopping.signal, requestId: 'test' },
     {
       ...{ engines: engines as never, socketPath, inventory: { read: () => Promise.resolve(null) } },
+      nodes: () => engineHosts.map(({ node }) => node),
+      state: createMemoryState(),
       unavailableMs: () => 0,
       storedOn: (volume) => (volume === 'far' ? 'new' : null),
       scheduling: { rankForContainer: () => Promise.resolve([]) },

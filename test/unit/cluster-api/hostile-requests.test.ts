@@ -67,7 +67,7 @@ it('two different lengths of a body are refused', async () => {
 it('an encoded name stays one part of the path', async () => {
   const start = 'POST /containers/..%2Fa%0d%0aX:%20y@two/start HTTP/1.1\r\nHost: d\r\n\r\n';
   await expectAnswer(start, /^HTTP/);
-  expect(two.calls).toEqual(['/containers/..%2Fa%0D%0AX%3A%20y/start ']);
+  expect(two.calls).toEqual(['/containers/..%2Fa%0D%0AX%3A%20y/start']);
 });
 
 it('a request that does not fit into the memory is refused with the reason', async () => {

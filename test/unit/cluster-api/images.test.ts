@@ -1,6 +1,6 @@
 import { PassThrough } from 'node:stream';
 import { text } from 'node:stream/consumers';
-import { afterEach, beforeEach, expect, it } from 'vitest';
+import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { Images } from '../../../src/cluster-api/images.js';
 import { parseRequest } from '../../../src/cluster-api/request.js';
 import { type FakeHost, startEngineCluster } from '../../fakes/engine-cluster.js';
@@ -29,7 +29,7 @@ const bring = (showsProgress = false) => images.bring(cluster.ctx, 'lab:latest',
 
 it('an image that the host of a new container lacks is copied once, also for several containers', async () => {
   cluster.hosts[2]!.objects.images.push(image('1', 'a'));
-  expect(await Promise.all([bring(), bring()])).toEqual(['lab:latest', 'lab:latest']);
+  expect(await Promise.all([bring(), bring()])).toEqual([{ name: 'lab:latest' }, { name: 'lab:latest' }]);
   await bring();
   expect(two.calls).toHaveLength(1);
   expect(two.objects.images).toMatchObject([{ RepoTags: ['lab:latest'] }]);
@@ -43,6 +43,36 @@ it('this host decides which image a tag means, and the same image is not copied 
   two.objects.images = [image('2', 'old')];
   await bring();
   expect(two.calls).toHaveLength(1);
+});
+
+describe('a newer image on the host of the container', () => {
+  const secondsOf = (day: string) => Date.parse(day) / 1000;
+  const tag = { Action: 'tag', Actor: { ID: '1', Attributes: { name: 'lab:latest' } } };
+  const pull = { Action: 'pull', Actor: { ID: 'docker.io/library/lab:latest' } };
+
+  beforeEach(() => {
+    one.objects.images.push({ ...image('1', 'old'), Created: '2020-01-01' });
+    two.objects.images.push({ ...image('2', 'new'), Created: '2020-02-01' });
+    two.objects.containers.push({ Id: 'c', Name: 'web', ImageID: '2', Created: '2020-03-01' });
+  });
+
+  it.each([
+    ['nobody has touched the older one', null],
+    ['the older one was tagged before the newer one was used', { ...tag, time: secondsOf('2020-02-15') }],
+    ['another image was pulled', { ...pull, Actor: { ID: 'other:latest' }, time: secondsOf('2020-04-01') }],
+  ])('stays, with a warning, if %s', async (_case, event) => {
+    one.event = event;
+    expect((await bring()).kept?.warning).toMatch(
+      /of host two, because that of host one is older.*docker tag/,
+    );
+    expect(two.calls).toEqual([]);
+  });
+
+  it.each([tag, pull])('is replaced after a $Action of the older one', async (event) => {
+    one.event = { ...event, time: secondsOf('2020-04-01') };
+    expect(await bring()).toEqual({ name: 'lab:latest' });
+    expect(two.calls).toEqual([expect.stringContaining('"old"')]);
+  });
 });
 
 it('a host that was slow a moment ago keeps its own image', async () => {

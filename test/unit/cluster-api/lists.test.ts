@@ -17,10 +17,10 @@ async function list(url: string, answers: readonly (object | null)[], userAgent 
   const missing = answers.flatMap((answer, index) =>
     answer === null ? [{ host: hosts[index]!, reason: 'host two is unavailable' }] : [],
   );
-  const client = { askAll: () => Promise.resolve({ found, missing } satisfies Answers) };
+  const client = { askAll: () => Promise.resolve({ found, missing } satisfies Answers), hosts: () => hosts };
   const lookup = { remember: () => undefined };
   const request = parseRequest(`GET ${url} HTTP/1.1\r\nUser-Agent: ${userAgent}`);
-  const { text } = await answerList(ctx, { client: client as never, lookup }, request);
+  const { text } = await answerList(ctx, { client, lookup } as never, request);
   return JSON.parse(text) as never;
 }
 

@@ -1,4 +1,7 @@
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import type { ContainerSpec } from '../../../src/cluster-api/container-spec.js';
+import { FormerContainers } from '../../../src/cluster-api/former-containers.js';
+import { HostFiles } from '../../../src/cluster-api/host-files.js';
 import { chooseHost, explainHost } from '../../../src/cluster-api/placement.js';
 import { type FakeHost, startEngineCluster } from '../../fakes/engine-cluster.js';
 
@@ -17,9 +20,13 @@ afterEach(() => {
   cluster.close();
 });
 
+const storedOn = (volume: string) => (volume === 'db' ? 'node-three' : null);
+
 const deps = () => ({
   ...cluster,
-  storedOn: (volume: string) => (volume === 'db' ? 'node-three' : null),
+  storedOn,
+  files: new HostFiles(cluster.client, 'helper'),
+  formers: new FormerContainers({ ...cluster, storedOn }),
   scheduling: {
     // Prefers the last host.
     rankForContainer: () =>
@@ -30,6 +37,9 @@ const deps = () => ({
       ),
   },
 });
+
+const create = (spec: ContainerSpec) =>
+  chooseHost(cluster.ctx, deps(), { name: '', spec, isByCompose: true });
 
 async function explain(spec: object) {
   const { host, why } = await explainHost(cluster.ctx, deps(), 'new', spec as never);
@@ -52,7 +62,9 @@ describe('a new container runs on', () => {
     expect(await explain({ HostConfig: { Binds: ['/srv/x:/x', 'db:/data'] } })).toBe(
       'one: it mounts /srv/x of this host',
     );
-    expect(await explain({ HostConfig: { Devices: [{}], Binds: ['db:/data'] } })).toMatch(/^one: .*device/);
+    expect(
+      await explain({ HostConfig: { Devices: [{ PathOnHost: '/dev/fuse' }], Binds: ['db:/data'] } }),
+    ).toMatch(/^one: .*device/);
     expect(await explain({ HostConfig: { Binds: ['/etc/localtime:/x', 'db:/data'] } })).toMatch(/^three: /);
     expect(await explain({ HostConfig: { Binds: ['/etc/ssl/private/key:/x', 'db:/data'] } })).toMatch(
       /^one: /,
@@ -123,19 +135,20 @@ describe('a Compose project', () => {
       { Labels: shop, HostConfig },
       { Labels: shop, HostConfig: { ...HostConfig, Binds: ['db:/data'] } },
     ];
-    const chosen = await Promise.all(specs.map((spec) => chooseHost(cluster.ctx, deps(), '', spec)));
+    const chosen = await Promise.all(specs.map((spec) => create(spec)));
     expect(chosen.map(({ host }) => host.name)).toEqual(['three', 'three']);
     expect(cluster.hosts.map(({ objects }) => objects.networks.map(({ Name }) => Name))).toEqual([
       ...[[], [], ['shop_default']],
     ]);
   });
 
-  it('cannot get a container later that needs another host', async () => {
+  it('cannot get a container later that needs a directory which only another host has', async () => {
     const first = { Labels: shop, HostConfig: { Binds: ['db:/data'] } };
-    expect((await chooseHost(cluster.ctx, deps(), '', first)).host.name).toBe('three');
+    expect((await create(first)).host.name).toBe('three');
+    one.files['/srv/conf'] = null;
     const late = { Labels: shop, HostConfig: { Binds: ['/srv/conf:/conf'] } };
-    await expect(chooseHost(cluster.ctx, deps(), 'web', late)).rejects.toThrow(
-      'no host has all that container web needs: project shop begins there (three); it mounts /srv/conf of this host (one)',
+    await expect(create(late)).rejects.toThrow(
+      'host one has the directory /srv/conf, but the container belongs on host three (project shop begins there), which does not have it',
     );
   });
 

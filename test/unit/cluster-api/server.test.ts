@@ -1,40 +1,24 @@
 /** The socket for all hosts, in front of fake engines. With real ones: test/quick/cluster-api.test.ts */
-import { once } from 'node:events';
-import { existsSync } from 'node:fs';
-import { type IncomingMessage, request } from 'node:http';
-import { text } from 'node:stream/consumers';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import { reserveName } from '../../../src/cluster-api/container-names.js';
-import { serveClusterApi } from '../../../src/cluster-api/server.js';
+import { type Ask, startClusterSocket } from '../../fakes/cluster-socket.js';
 import { type FakeHost, startEngineCluster } from '../../fakes/engine-cluster.js';
 import { createMemoryState } from '../../fakes/memory-state.js';
 
 let cluster: Awaited<ReturnType<typeof startEngineCluster>>;
+let ask: Ask;
 let one: FakeHost;
 let two: FakeHost;
 
 beforeEach(async () => {
   cluster = await startEngineCluster('one', 'two');
   [one, two] = cluster.hosts as [FakeHost, FakeHost];
-  void serveClusterApi(cluster.ctx, {
-    ...cluster,
-    scheduling: { rankForContainer: () => Promise.resolve([]) },
-    storedOn: (volume) => (volume === 'db' ? two.node : null),
-    reserveName: (_ctx, _name, action) => action(),
-  });
-  await expect.poll(() => existsSync(cluster.socketPath)).toBe(true);
+  ask = await startClusterSocket(cluster);
 });
 
 afterEach(() => {
   cluster.close();
 });
-
-async function ask(method: string, path: string, body?: object, userAgent = 'compose') {
-  const headers = { 'user-agent': userAgent };
-  const options = { socketPath: cluster.socketPath, method, path, headers, agent: false };
-  const [answer] = (await once(request(options).end(JSON.stringify(body)), 'response')) as [IncomingMessage];
-  return { status: answer.statusCode, body: JSON.parse((await text(answer)) || 'null') as never };
-}
 
 it('a request goes to the host that has the container, with the name that it has there', async () => {
   for (const { name, objects } of [one, two]) objects.containers.push({ Id: name, Name: 'web' });
@@ -52,6 +36,16 @@ it('a new container is created beside its data, and its host disappears from the
   expect(await ask('POST', '/containers/create?name=web', { HostConfig })).toMatchObject({ status: 201 });
   expect(two.calls).toEqual([expect.stringMatching(/create\?name=web .*"db:\/data".*"other:alias"/)]);
   expect(one.calls).toEqual([]);
+});
+
+it('a container that keeps the newer image of its host gets a warning, and Compose learns which image it has', async () => {
+  one.objects.images.push({ Id: 'old', Name: 'app', Created: '2020-01-01' });
+  two.objects.images.push({ Id: 'new', Name: 'app', Created: '2020-02-01' });
+  const spec = { Image: 'app', Labels: { 'openebs.node': 'two', 'com.docker.compose.image': 'old' } };
+  expect((await ask('POST', '/containers/create', spec)).body).toMatchObject({
+    Warnings: [expect.stringContaining('that of host one is older')],
+  });
+  expect(two.objects.containers).toMatchObject([{ Labels: { 'com.docker.compose.image': 'new' } }]);
 });
 
 it('the name of a container is taken, even if its host is unavailable', async () => {

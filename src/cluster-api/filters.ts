@@ -1,0 +1,24 @@
+/** The parameter `filters` of a request for a list. */
+import { asObject, parseJson } from '../lib/json.js';
+
+/** Name of a filter -> its values. */
+export type Filters = Readonly<Partial<Record<string, readonly string[]>>>;
+
+/** Empty if the parameter is missing or invalid. */
+export function filtersIn(query: URLSearchParams): Filters {
+  const given = Object.entries(asObject(parseJson(query.get('filters') ?? '')));
+  // Older clients send lists, newer ones objects.
+  const valuesOf = (one: unknown) => (Array.isArray(one) ? one.map(String) : Object.keys(asObject(one)));
+  return Object.fromEntries(given.map(([name, values]) => [name, valuesOf(values)]));
+}
+
+/** A copy of the query in which these filters have other values. A filter without values is removed. */
+export function withFilters(query: URLSearchParams, changes: Filters): URLSearchParams {
+  const changed = new URLSearchParams(query);
+  const before = filtersIn(query);
+  const after = Object.entries({ ...before, ...changes }).filter(([, values = []]) => values.length > 0);
+  // An invalid parameter stays, so that the engine reports it.
+  if (after.length > 0 || Object.keys(before).length > 0)
+    changed.set('filters', JSON.stringify(Object.fromEntries(after)));
+  return changed;
+}

@@ -1,0 +1,185 @@
+/**
+ * Remembers on which host a container was that somebody stops, renames or removes through the socket. Updaters replace a container
+ * by a new one with the same name, and the new one needs the same host: a directory with the same path is empty on all others.
+ */
+import { hash } from 'node:crypto';
+import type { EngineHost } from '../cluster/engines/engines.js';
+import { type Ctx, withDeadline } from '../context.js';
+import { composeProjectOf } from '../lib/container-labels.js';
+import { asObject, asText, type JsonObject, parseJson } from '../lib/json.js';
+import { KeyedMutex } from '../lib/keyed-mutex.js';
+import { keys } from '../state/keys.js';
+import { type FormerContainer, records } from '../state/records.js';
+import type { State } from '../state/state.js';
+import { unchanged } from '../state/transaction.js';
+import type { Forecast } from './compose-files.js';
+import { type ContainerSpec, pathsOf, placementLabelsOf, serviceOf, volumesOf } from './container-spec.js';
+import type { EngineClient } from './engine-client.js';
+import type { Place } from './lookup.js';
+
+export interface FormerDeps {
+  readonly client: EngineClient;
+  readonly state: Pick<State, 'get' | 'transact'>;
+  /** The node that stores the data of one of our volumes; null: there is no such volume. */
+  readonly storedOn: (volume: string) => string | null;
+}
+
+/** New containers that may replace former ones. */
+export interface Successors {
+  /** Of the container. */
+  readonly name: string;
+  /** Empty if they are in none. */
+  readonly project: string;
+  readonly specs: readonly ContainerSpec[];
+  readonly forecast: Forecast;
+}
+
+/** The former container that a new one replaces. */
+export interface Predecessor {
+  readonly host: EngineHost;
+  /** They have a directory, a device or a local volume in common, so no other host will do. */
+  readonly isBound: boolean;
+  /** The new one was made from the inspection of the former one: it even has its host name. */
+  readonly isCopy: boolean;
+  /** The labels of the new one ask for another placement. */
+  readonly hasOtherLabels: boolean;
+}
+
+const REMEMBERED_MS = 24 * 3_600_000;
+/** All names share a fixed number of records of a limited size. So nobody has to delete old ones. */
+const RECORDS = 128;
+const PER_RECORD = 32;
+const PATIENCE_MS = 2000;
+
+const keyOf = ({ name, project }: Pick<FormerContainer, 'name' | 'project'>) =>
+  keys.formerContainers(hash('sha256', project || name, 'buffer').readUInt16BE() % RECORDS);
+
+export class FormerContainers {
+  readonly #deps: FormerDeps;
+  /** What this process has noted, by key. It also works without etcd. */
+  readonly #noted = new Map<string, readonly FormerContainer[]>();
+  readonly #writes = new KeyedMutex();
+
+  constructor(deps: FormerDeps) {
+    this.#deps = deps;
+  }
+
+  /**
+   * Call it before the container can lose its name. Returns what it was created with; null if it does not exist.
+   * @throws if its host does not answer
+   */
+  async note(ctx: Ctx, { host, name }: Place): Promise<ContainerSpec | null> {
+    const container = await this.#inspect(ctx, host, `/containers/${encodeURIComponent(name)}/json`);
+    if (container === null) return null;
+    const project = await composeProjectOf(container, (id) => this.#inspect(ctx, host, `/images/${id}/json`));
+    const spec = { ...asObject(container['Config']), HostConfig: container['HostConfig'] };
+    const former: FormerContainer = {
+      project,
+      name: project === '' ? asText(container['Name']).slice(1) : serviceOf(spec),
+      node: host.node,
+      hostname: hostnameOf(spec),
+      paths: pathsOf(spec),
+      volumes: volumesOf(spec),
+      placement: placementLabelsOf(spec),
+      at: Date.now(),
+    };
+    const key = keyOf(former);
+    this.#noted.set(key, withFormer(this.#noted.get(key) ?? [], former));
+    const limited = withDeadline(ctx, PATIENCE_MS);
+    await this.#writes
+      .run(key, limited.signal, () => this.#write(limited, key, former))
+      .catch((err: unknown) => {
+        ctx.log.warn({ err, container: name }, 'cannot tell the other hosts on which host a container was');
+      });
+    return spec;
+  }
+
+  async #inspect(ctx: Ctx, host: EngineHost, path: string): Promise<JsonObject | null> {
+    const { status, text } = await this.#deps.client.ask(ctx, host, { path, version: '' });
+    return status === 200 ? asObject(parseJson(text)) : null;
+  }
+
+  async #write(ctx: Ctx, key: string, former: FormerContainer): Promise<void> {
+    const { state } = this.#deps;
+    for (;;) {
+      const entry = await state.get(ctx, key);
+      const before = (entry && records.formerContainers.decodeOrNull(entry))?.containers ?? [];
+      const value = records.formerContainers.encode({ schema: 1, containers: withFormer(before, former) });
+      const { ok } = await state.transact(ctx, { if: [unchanged(key, entry)], then: [{ put: key, value }] });
+      if (ok) return;
+    }
+  }
+
+  /** Null if the containers are new ones, even if they have the name of a former one. */
+  async find(ctx: Ctx, successors: Successors): Promise<Predecessor | null> {
+    const { name, project } = successors;
+    if (name === '' && project === '') return null;
+    const found = (await this.#read(ctx, keyOf(successors)))
+      .filter((former) => former.project === project && (project !== '' || former.name === name))
+      .flatMap((former) => this.#asPredecessor(former, successors) ?? []);
+    // Several hosts can have had this name, and an updater may have removed all before it creates the first again.
+    const isShared = project === '' && new Set(found.map(({ host }) => host.node)).size > 1;
+    const free = isShared ? await this.#withoutName(ctx, name, found) : found;
+    return free.find(({ isCopy }) => isCopy) ?? free.find(({ isBound }) => isBound) ?? free[0] ?? null;
+  }
+
+  /** Newest first. */
+  async #read(ctx: Ctx, key: string): Promise<readonly FormerContainer[]> {
+    const entry = await this.#deps.state.get(withDeadline(ctx, PATIENCE_MS), key).catch(() => null);
+    const shared = (entry && records.formerContainers.decodeOrNull(entry))?.containers ?? [];
+    return [...(this.#noted.get(key) ?? []), ...shared]
+      .filter(({ at }) => Date.now() - at < REMEMBERED_MS)
+      .toSorted((one, other) => one.at - other.at)
+      .reduce(withFormer, []);
+  }
+
+  async #withoutName(ctx: Ctx, name: string, found: readonly Predecessor[]): Promise<Predecessor[]> {
+    const request = { path: `/containers/${encodeURIComponent(name)}/json`, version: '' };
+    const answers = await this.#deps.client.askAll(ctx, request);
+    const taken = answers.found.filter(({ status }) => status === 200).map(({ host }) => host.node);
+    return found.filter(({ host }) => !taken.includes(host.node));
+  }
+
+  #asPredecessor(former: FormerContainer, { forecast, project, specs }: Successors): Predecessor | null {
+    const { client, storedOn } = this.#deps;
+    const host = client.hosts().find(({ node }) => node === former.node);
+    const all = [...specs, ...forecast.specs];
+    const same = all.find((spec) => project === '' || serviceOf(spec) === former.name);
+    const paths = all.flatMap(pathsOf);
+    const volumes = all.flatMap(volumesOf).filter((volume) => former.volumes.includes(volume));
+    const sharesPath = former.paths.some((path) => forecast.isUncertain || paths.includes(path));
+    // With only other directories, the user means those of this host.
+    const isSame = sharesPath || (paths.length === 0 && (volumes.length > 0 || mountNothing(former, same)));
+    if (!host || !isSame) return null;
+    return {
+      host,
+      isBound: sharesPath || volumes.some((volume) => storedOn(volume) === null),
+      isCopy: same !== undefined && isCopyOf(former, same),
+      hasOtherLabels: all.some((spec) => asksForOtherPlacement(former, spec, spec === same)),
+    };
+  }
+}
+
+function mountNothing({ paths, volumes }: FormerContainer, spec: ContainerSpec | undefined): boolean {
+  return spec !== undefined && [...paths, ...volumes, ...volumesOf(spec)].length === 0;
+}
+
+const isCopyOf = ({ hostname }: FormerContainer, spec: ContainerSpec) =>
+  hostname !== '' && hostnameOf(spec) === hostname;
+
+/** @param isSame false for another service of the project */
+function asksForOtherPlacement(former: FormerContainer, spec: ContainerSpec, isSame: boolean): boolean {
+  const placement = placementLabelsOf(spec);
+  if (placement === former.placement) return false;
+  // Updaters leave out the labels that came from the image.
+  return placement !== '' || (isSame && !isCopyOf(former, spec));
+}
+
+/** Puts it first, in place of an older note of the same container. */
+function withFormer(list: readonly FormerContainer[], former: FormerContainer): FormerContainer[] {
+  const isOther = ({ name, node, project }: FormerContainer) =>
+    name !== former.name || node !== former.node || project !== former.project;
+  return [former, ...list.filter(isOther)].slice(0, PER_RECORD);
+}
+
+const hostnameOf = (spec: ContainerSpec) => asText(spec['Hostname']);

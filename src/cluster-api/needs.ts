@@ -1,0 +1,109 @@
+/** What a container needs that only some hosts have. */
+import type { EngineHost } from '../cluster/engines/engines.js';
+import type { Ctx } from '../context.js';
+import { AppError } from '../errors.js';
+import {
+  containersOf,
+  type ContainerSpec,
+  GRAPHICS_CARD,
+  networksOf,
+  pathsOf,
+  projectOf,
+  volumesOf,
+} from './container-spec.js';
+import type { EngineClient } from './engine-client.js';
+import type { HostFiles } from './host-files.js';
+import type { Lookup } from './lookup.js';
+import type { Projects } from './projects.js';
+
+export interface NeedsDeps {
+  readonly client: EngineClient;
+  readonly files: Pick<HostFiles, 'kindOf' | 'read'>;
+  readonly lookup: Lookup;
+  readonly projects: Projects;
+  /** The node that stores the data of one of our volumes; null: there is no such volume. */
+  readonly storedOn: (volume: string) => string | null;
+}
+
+/** Something that only these hosts have. */
+export interface Need {
+  readonly hosts: readonly EngineHost[];
+  readonly why: string;
+  /** Name of a local volume: each host has other data in it. */
+  readonly localVolume?: string;
+}
+
+/** The other containers, the local volumes and the networks that the container uses. */
+export async function findNeeds(
+  ctx: Ctx,
+  { lookup, projects, storedOn }: NeedsDeps,
+  spec: ContainerSpec,
+): Promise<Need[]> {
+  const needs: Need[] = [];
+  for (const reference of containersOf(spec)) {
+    const { host } = await lookup.find(ctx, { collection: 'containers', reference });
+    needs.push({ hosts: [host], why: `it uses container ${reference}` });
+  }
+  const project = projectOf(spec);
+  const things = [
+    ...volumesOf(spec)
+      .filter((one) => storedOn(one) === null && !projects.isNew(project, one))
+      .map((reference) => ({ collection: 'volumes', reference })),
+    ...networksOf(spec)
+      .filter((one) => !projects.isNew(project, one))
+      .map((reference) => ({ collection: 'networks', reference })),
+  ];
+  for (const thing of things) {
+    const hosts = await lookup.hostsWith(ctx, thing);
+    const what = thing.collection === 'volumes' ? 'local volume' : 'network';
+    // If no host has it, the engine creates the volume, or reports the missing network.
+    const localVolume = thing.collection === 'volumes' && { localVolume: thing.reference };
+    if (hosts.length > 0) needs.push({ hosts, why: `${what} ${thing.reference} is there`, ...localVolume });
+  }
+  return needs;
+}
+
+/** Unless something says whose directories and devices are meant, they are those of this host. */
+export function pathNeeds({ client }: NeedsDeps, spec: ContainerSpec): Need[] {
+  return pathsOf(spec).map((path) => ({
+    hosts: [client.own()],
+    why:
+      path.startsWith('/dev/') || path === GRAPHICS_CARD
+        ? 'it uses a device of this host'
+        : `it mounts ${path} of this host`,
+  }));
+}
+
+interface Destination {
+  readonly host: EngineHost;
+  /** Why the container belongs there. */
+  readonly why: string;
+}
+
+/**
+ * An engine mounts a new, empty directory for a path that it lacks. That is right for a path that is new, but not if the user means
+ * a file or directory that only this host has.
+ * @throws `conflict` in that case
+ */
+export async function rejectMissingPaths(
+  ctx: Ctx,
+  { client, files }: NeedsDeps,
+  { host, why }: Destination,
+  specs: readonly ContainerSpec[],
+): Promise<void> {
+  const own = client.own();
+  if (host.peer === null) return;
+  for (const path of new Set(specs.flatMap(pathsOf).filter((one) => one.startsWith('/')))) {
+    const here = await files.kindOf(ctx, own, path);
+    if (here !== 'file' && here !== 'directory') continue;
+    const there = await files.kindOf(ctx, host, path);
+    // A directory in place of a file is what an engine leaves after such a mount.
+    if (there !== 'missing' && !(here === 'file' && there === 'directory')) continue;
+    const inProject = specs.some((spec) => projectOf(spec) !== '');
+    throw new AppError(
+      'conflict',
+      `host ${own.name} has the ${here} ${path}, but the container belongs on host ${host.name} (${why}), which does not have it. ` +
+        `Copy it there, or ${inProject ? 'run "compose down" and give the services' : 'give the container'} the label openebs.node=${own.name}`,
+    );
+  }
+}
