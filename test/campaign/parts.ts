@@ -68,7 +68,10 @@ export const parts: readonly Part[] = [
   // Its tests mostly wait for connections that are silent or slow.
   { name: 'cluster-api', isLight: true, steps: [folder('cluster-api')] },
   // The other parts use the engine of this machine: 20.10 on Debian 12.
-  { name: 'new-engine', steps: [{ ...newEngine, files: [...engineTests, 'cluster-api/clients'] }] },
+  {
+    name: 'new-engine',
+    steps: [{ ...newEngine, files: [...engineTests, 'cluster-api/clients', 'cluster-api/one-engine'] }],
+  },
   { name: 'live-restore', steps: [engine('26.1', '--live-restore')] },
   { name: 'cluster', steps: [folder('cluster')] },
   { name: 'damage', steps: [folder('damage')] },
