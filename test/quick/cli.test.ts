@@ -55,6 +55,10 @@ test('a misspelled command exits with 2 and suggests the right one', async () =>
 });
 
 test('volume ls lists and filters volumes, and volume inspect shows one', async () => {
+  await waitFor(
+    'the plugin has measured the volume',
+    async () => 'usedBytes' in (await statusOf(host, 'db')),
+  );
   const lines = (await runOk('volume ls')).split('\n');
   expect(lines[0]).toMatch(/^NAME +STATE +SIZE +USED +FS +DATA ON +ATTACHED TO/);
   expect(lines[1]).toMatch(/^db +ready +1 GiB +[\d.]+ [KM]iB +ext4 +cli +cli$/);

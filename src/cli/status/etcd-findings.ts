@@ -19,7 +19,8 @@ function analyze(formation: FormationMessage, documents: Documents) {
     voters: members.filter(({ role }) => role === 'voter'),
     /** Without the members that are starting. */
     down: members.filter(({ healthy, coming }) => !healthy && coming === null),
-    nameOf: ({ node, id }: MemberMessage) => (node === null ? `member ${id}` : nameOf(node)),
+    nameOf: ({ node, peerUrl }: MemberMessage) =>
+      node === null ? `at ${new URL(peerUrl).hostname}` : nameOf(node),
     /** What the manager changes now; null: nothing. */
     doing: doing === null || manager === null ? doing : `${doing} (by ${nameOf(manager)})`,
     /** Another host can replace a member. */

@@ -70,9 +70,15 @@ export class SpaceReports {
     }
     const existing = new Set(volumes.map(({ id }) => id));
     const isRemoved = (id: string) => records.complete && !existing.has(id);
-    for (const id of this.#own.keys()) if (isRemoved(id)) this.#own.delete(id);
+    // An outdated report must go: it would count again when the host with the newer one leaves the cluster.
+    const isCurrent = (id: string, { epoch }: SpaceReport) =>
+      !isRemoved(id) && epoch >= (this.#newest(id, nodes)?.epoch ?? 0);
+    for (const [id, { report }] of this.#own) if (!isCurrent(id, report)) this.#own.delete(id);
     const own = Array.from(this.#own, ([id, { report }]) => [id, report] as const);
-    return Object.fromEntries([...Object.entries(recorded), ...own].filter(([id]) => !isRemoved(id)));
+    return Object.fromEntries([
+      ...Object.entries(recorded).filter(([id, report]) => isCurrent(id, report)),
+      ...own,
+    ]);
   }
 
   #note(volume: VolumeRecord, measured: Use, nodes: readonly NodeRecord[]): void {

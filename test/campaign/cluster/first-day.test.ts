@@ -95,7 +95,12 @@ test('the recipes copy a local volume and a directory with their owners', async 
   const read =
     'docker run --rm -v db:/db -v uploads:/up lab sh -c "stat -c %u:%g:%a /db; cat /db/file /up/file"';
   expect(await type(web3, read)).toBe('70:71:700\nkept\nphoto\n');
-  await type(web1, 'docker volume rm db uploads');
+});
+
+test('the list of dangling volumes has those of other hosts, and the safe ways spare them', async () => {
+  await type(web2, 'docker volume prune -f');
+  expect(await type(web2, 'docker volume ls -qf dangling=true -f driver=local')).toBe('');
+  expect(await type(web2, 'docker volume rm $(docker volume ls -qf dangling=true)')).toBe('db\nuploads\n');
 });
 
 test('all hosts show that a container has filled a volume, also after it has ended', async () => {
@@ -113,6 +118,9 @@ test('all hosts show that a container has filled a volume, also after it has end
   await untilAllShow(hosts, 'ready', /^shopdata +ready +100 MiB +[\d.]+ [KM]iB +ext4 +web2 +web2$/m);
   expect(await statusOf(web1, 'shopdata')).toMatchObject({ host: 'web2', attachedHost: 'web2' });
   await type(web1, 'docker openebs volume inspect --pretty shopdata');
+  await type(web1, 'docker --context web3 run -d --name shop lab sleep 1000');
+  const ps = `docker --context openebs ps --format 'table {{.Names}}\\t{{.Label "openebs.host"}}\\t{{.Status}}'`;
+  expect(await type(web1, ps)).toMatch(/^db +web2 /m);
   expect(await type(web1, 'docker run --rm -v shopdata:/data lab true', { code: 125 })).toContain(
     'in use on host web2:',
   );
@@ -142,6 +150,17 @@ test(
     );
   },
 );
+
+test('a host that is cut off does not call the volume of another host ready', async () => {
+  await type(web1, 'docker volume create -d openebs -o size=100M notes');
+  const stateThere = async () => (await statusOf(web3, 'notes')).state;
+  await expect.poll(stateThere, { timeout: 60_000 }).toBe('ready');
+  await web3.cut();
+  await expect.poll(stateThere, { timeout: 60_000, interval: 1000 }).toBe('unknown');
+  expect(await type(web3, 'docker openebs volume ls')).toContain('unknown or outdated: etcd');
+  await web3.mend();
+  await expect.poll(stateThere, { timeout: 90_000, interval: 1000 }).toBe('ready');
+});
 
 test(
   'a change of settings, drain and leave show nothing that looks like an error',

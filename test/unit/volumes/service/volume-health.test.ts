@@ -182,6 +182,13 @@ it('a volume that a short-lived container has filled stays full, also after a re
   onDisk = use(10);
   await unmount('c');
   await expectEverywhere({ state: 'ready', usedBytes: 10 * MIB, error: '' });
+  await report();
+  await stop('c');
+  await forgetNode(ctx, memory, 'ID-c');
+  await eventually(() => {
+    expect(running.get('a')?.process.service.list()[0]?.status).not.toHaveProperty('usedBytes');
+  });
+  await expectEverywhere({ state: 'ready' });
 });
 
 it('a volume in a full pool is full only while it is mounted', async () => {
