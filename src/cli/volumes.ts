@@ -94,7 +94,7 @@ function details({ name, usedBytes, hostMountpoint, createdAt, status }: Volume)
     ['size', status.size],
     ['used', shownSize(status.usedBytes)],
     ['free', shownSize(status.freeBytes)],
-    ['on disk here', shownSize(usedBytes)],
+    ['on disk', shownSize(usedBytes)],
     ['file system', status.fs],
     ['created', createdAt],
     ['data on', status.host ?? status.node],

@@ -128,6 +128,16 @@ describe('the documentation', () => {
     expect(textOf('README.md').split('\n').length).toBeLessThanOrEqual(150);
   });
 
+  it('says before the installation what the product does, why not NFS, and which network it needs', () => {
+    const [firstScreen = ''] = textOf('README.md').split('\n## Install');
+    for (const text of ['one `docker ps`', 'one Traefik', 'Why not NFS?', 'private network', '```console'])
+      expect(firstScreen).toContain(text);
+  });
+
+  it('lets the hosts in README.md join before they have volumes, which would prevent it', () => {
+    expect(/cluster init|volume create/.exec(textOf('README.md'))?.[0]).toBe('cluster init');
+  });
+
   it.each([...pages, ...maps])('%s has no broken link', (page) => {
     const dead = Array.from(textOf(page).matchAll(/\]\(([^)\s]+)\)/g), ([, link]) => link ?? '')
       .filter((link) => !/^https?:/.test(link))

@@ -118,7 +118,7 @@ test('all hosts show that a container has filled a volume, also after it has end
   await untilAllShow(hosts, 'ready', /^shopdata +ready +100 MiB +[\d.]+ [KM]iB +ext4 +web2 +web2$/m);
   expect(await statusOf(web1, 'shopdata')).toMatchObject({ host: 'web2', attachedHost: 'web2' });
   await type(web1, 'docker openebs volume inspect --pretty shopdata');
-  await type(web1, 'docker --context web3 run -d --name shop lab sleep 1000');
+  await type(web3, 'docker run -d --name shop lab sleep 1000');
   const ps = `docker --context openebs ps --format 'table {{.Names}}\\t{{.Label "openebs.host"}}\\t{{.Status}}'`;
   expect(await type(web1, ps)).toMatch(/^db +web2 /m);
   expect(await type(web1, 'docker run --rm -v shopdata:/data lab true', { code: 125 })).toContain(
