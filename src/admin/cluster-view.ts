@@ -128,6 +128,7 @@ function nodeOf(
     drained: read(records.nodeSettings, settings.get(id)).record?.drained === true,
     // Volume problems that an earlier process of the node's plugin reported are outdated.
     ...(troubles?.since === state.since && { troubles: troubles.volumes }),
+    ...(troubles?.since === state.since && troubles.containers && { containers: troubles.containers }),
     ...(copy && { copy: `${copy.hostname} (${copy.address})` }),
   };
 }

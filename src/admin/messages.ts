@@ -12,7 +12,7 @@ import type { OlderRole } from '../dataplane/roles/role-checks.js';
 import type { EventStreamStats } from '../docker/event-stream.js';
 import type { ImageState } from '../docker/own-image.js';
 import type { ErrorCode } from '../errors.js';
-import type { EventRecord, NodeRecord, VoterCount } from '../state/records.js';
+import type { ContainerTrouble, EventRecord, NodeRecord, VoterCount } from '../state/records.js';
 import type { CacheStart } from '../state/replica/replica.js';
 import type { RankedHost } from '../volumes/placement.js';
 import type { VolumeView } from '../volumes/service/volume-service.js';
@@ -30,6 +30,7 @@ export type { AuthorityView as AuthorityMessage } from '../cluster/rotation/rota
 export type { Teardown as TeardownMessage } from '../cluster/teardown.js';
 /** POST /v1/cluster/tokens. Answer: NewTokenMessage. */
 export type { TokenOptions as TokenRequest } from '../cluster/join/tokens.js';
+export type ContainerTroubleMessage = ContainerTrouble;
 export type NeighbourMessage = NeighbourReport;
 
 /** Body of every answer with status 400 or higher. */
@@ -53,6 +54,8 @@ export interface HealthReport {
   readonly recordsComplete?: boolean;
   readonly cache?: CacheStart;
   readonly repairs?: readonly Repair[];
+  /** Containers of this host that wait for a volume, are held back, or have a dead device. */
+  readonly containers?: readonly ContainerTrouble[];
   readonly strays?: readonly Stray[];
   /** No container of a volume can start until `state` is `ready`. */
   readonly image?: {
@@ -237,6 +240,8 @@ export interface NodeMessage extends Readonly<Pick<NodeRecord, NodeFact>> {
   readonly awaySeconds: number | null;
   /** Problems of volumes on the node, by volume name. */
   readonly troubles?: Readonly<Record<string, string>>;
+  /** As in `HealthReport`. */
+  readonly containers?: readonly ContainerTrouble[];
   /** Another host that runs with the same node ID, as "NAME (ADDRESS)". */
   readonly copy?: string;
   /** Set by `docker openebs node drain`. */

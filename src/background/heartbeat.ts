@@ -10,7 +10,7 @@ import { createBackoff } from '../lib/retry.js';
 import { sleep, unlessAborted } from '../lib/sleep.js';
 import type { Log } from '../log.js';
 import { keys } from '../state/keys.js';
-import { records, type NodeRecord } from '../state/records.js';
+import { type ContainerTrouble, records, type NodeRecord } from '../state/records.js';
 import { type Entry, type Lease, putEntries, type State, type Watch } from '../state/state.js';
 import { unchanged } from '../state/transaction.js';
 import type { SpaceReports } from '../volumes/upkeep/space-reports.js';
@@ -26,6 +26,7 @@ export interface HeartbeatOptions {
   /** Problems of volumes on this host, by volume name. */
   troubles: () => Readonly<Record<string, string>>;
   spaces: Pick<SpaceReports, 'forRecord'>;
+  containerTroubles: () => readonly ContainerTrouble[];
   log: Log;
   intervalMs: number;
   /** True if containers use volumes on this host. These containers outlive this process, so the heartbeat stays for a while. */
@@ -222,6 +223,8 @@ export class Heartbeat {
   #troubles(): NodeRecord['troubles'] {
     try {
       const volumes = this.#options.troubles();
+      const containers = this.#options.containerTroubles();
+      if (containers.length > 0) return { since: this.#since, volumes, containers };
       return Object.keys(volumes).length === 0 ? undefined : { since: this.#since, volumes };
     } catch {
       return undefined;

@@ -23,6 +23,7 @@ import type { RepairLog } from '../volumes/upkeep/repair-log.js';
 import type { Stray } from '../volumes/upkeep/strays.js';
 import type { Upkeep } from '../volumes/upkeep/upkeep.js';
 import type { VolumeUse } from '../volumes/upkeep/volume-use.js';
+import type { WaitingContainers } from '../volumes/waiting/waiting-containers.js';
 import type { startSyslog } from './syslog.js';
 import { duplicateNodeText } from '../volumes/volume-errors.js';
 
@@ -32,6 +33,7 @@ export interface MaintenanceDeps extends Omit<ReporterDeps, 'etcdCheck' | 'state
   readonly replica: Replica;
   readonly liveness: Liveness;
   readonly upkeep: Upkeep;
+  readonly waiting: Pick<WaitingContainers, 'check' | 'hear' | 'troubles'>;
   readonly use: Pick<VolumeUse, 'measure' | 'all' | 'pools'>;
   readonly hidden: Pick<HiddenVolumes, 'find'>;
   readonly roles: Pick<RoleContainers, 'list' | 'observe' | 'isAsleep' | 'noteForgotten'>;
@@ -62,6 +64,8 @@ const FIRST_PAUSE_MS = 200;
 /** While nothing happens, only every second measurement is made. */
 const MEASURE_MS = 5000;
 const FILES_MS = 2000;
+/** The same beat, so that an idle host does not wake more often. */
+const WAITING_MS = FILES_MS;
 /** For this many passes after a change, each checks all containers and directories: some findings need a second look. */
 const QUIET_PASSES = 3;
 /** While nothing changes, only one in this many passes checks everything; with many containers up to the second number. */
@@ -104,6 +108,7 @@ export function startMaintenance(ctx: Ctx, deps: MaintenanceDeps) {
       cache: replica.cache,
       repairs: deps.repairs.all(),
       strays: findings.strays,
+      containers: deps.waiting.troubles(),
       image: { current: deps.image, state: deps.engine.imageState(), older: findings.older },
       observed: reporter.stats(),
     }),
@@ -121,7 +126,11 @@ export function startMaintenance(ctx: Ctx, deps: MaintenanceDeps) {
 }
 
 /** They end when the signal aborts. */
-function startTimers(ctx: Ctx, { upkeep, use, pace = PACE }: MaintenanceDeps, reporter: Reporter): void {
+function startTimers(
+  ctx: Ctx,
+  { upkeep, use, waiting, pace = PACE }: MaintenanceDeps,
+  reporter: Reporter,
+): void {
   const isHostQuiet = () => isQuiet({ upkeep, pace });
   void every(ctx, pace.unmountStoppingMs, async () => {
     // Without Docker's events, anything may have happened.
@@ -136,6 +145,7 @@ function startTimers(ctx: Ctx, { upkeep, use, pace = PACE }: MaintenanceDeps, re
     if (!isHostQuiet()) reporter.reportVolumes();
   });
   void every(ctx, FILES_MS, () => upkeep.checkDataFiles(ctx, isHostQuiet()));
+  void every(ctx, WAITING_MS, () => waiting.check(ctx));
 }
 
 /** Does not wait for a check: it may wait for one disk, while the next check finds a problem of another one. */

@@ -21,6 +21,7 @@ import type { State } from '../state/state.js';
 import type { Liveness } from '../volumes/records/liveness.js';
 import type { Upkeep } from '../volumes/upkeep/upkeep.js';
 import type { VolumeUse } from '../volumes/upkeep/volume-use.js';
+import type { WaitingContainers } from '../volumes/waiting/waiting-containers.js';
 
 export interface ReporterDeps
   extends
@@ -35,6 +36,7 @@ export interface ReporterDeps
   readonly etcdCheck: { request(): void };
   readonly version: string;
   readonly upkeep: Pick<Upkeep, 'hear'>;
+  readonly waiting: Pick<WaitingContainers, 'hear' | 'troubles'>;
 }
 
 export type Reporter = ReturnType<typeof startReporter>;
@@ -65,6 +67,7 @@ export function startReporter(ctx: Ctx, deps: ReporterDeps) {
   stream.subscribe((item) => {
     metrics.event(item, Date.now());
     deps.upkeep.hear(item);
+    deps.waiting.hear(item);
     if (item.kind === 'event' && isEtcdRemoved(item.event)) deps.etcdCheck.request();
   });
   const registrator = startPluginRegistrator(ctx, { ...deps, stream, evaluated: metrics.evaluated });
@@ -75,7 +78,7 @@ export function startReporter(ctx: Ctx, deps: ReporterDeps) {
       registrator: registrator.stats(),
     }),
     reportVolumes: whenChanged(
-      () => ({ ...deps.troubles(), ...deps.spaces.forRecord() }),
+      () => [deps.troubles(), deps.spaces.forRecord(), deps.waiting.troubles()],
       () => void node.refresh(),
     ),
     isCutOff: () => node.isLost,
@@ -91,7 +94,7 @@ export function startReporter(ctx: Ctx, deps: ReporterDeps) {
 
 /** Returns a function that calls `changed` if `read` returns something else than at its last call. */
 function whenChanged(read: () => object, changed: () => void): () => void {
-  let last = '{}';
+  let last = JSON.stringify(attempt(read) ?? {});
   return () => {
     const before = last;
     last = JSON.stringify(attempt(read) ?? {});
@@ -111,6 +114,7 @@ function keepNodeRecord(ctx: Ctx, deps: ReporterDeps): Heartbeat {
     address: config.targetAddress,
     log: ctx.log,
     intervalMs: NODE_INTERVAL_MS,
+    containerTroubles: () => deps.waiting.troubles(),
     isLeaving: () => deps.shared.cluster?.isLeaving === true,
     describe: async () => {
       const info = await engine.info(ctx);

@@ -54,23 +54,3 @@ export type IsOrphaned = (name: string, mounted: readonly string[]) => Promise<b
 export function nameOf({ Names, Id }: Docker.ContainerInfo): string {
   return (Names[0] ?? Id).replace(/^\//, '');
 }
-
-/** The engine's error for a mount that the plugin has refused. */
-export const REFUSED_MOUNT = 'error while mounting volume';
-
-/**
- * What the engine reports for a container that could not start because of a volume: the mount failed, the plugin died or was
- * disabled meanwhile, or the engine did not see the plugin's mounts (host-mounts.ts). The last two lines are for an engine that
- * was killed while it started the container. After its own restart, the engine can find remains of the container in containerd,
- * and it tries to start each container only once.
- */
-export const FAILED_MOUNT = new RegExp(
-  [
-    REFUSED_MOUNT,
-    'VolumeDriver\\.(Get|Mount)',
-    'error looking up volume plugin',
-    '/propagated-mount/.*no such file',
-    'task [0-9a-f]{64}:? already exists',
-    'id already in use',
-  ].join('|'),
-);

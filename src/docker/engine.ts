@@ -6,7 +6,6 @@ import { composeProjectOf, isOwnContainer, NAME_LABEL, PROJECT_LABEL } from '../
 import { asObject, asText } from '../lib/json.js';
 import { type EngineInfo, readInfo } from './about-engine.js';
 import {
-  FAILED_MOUNT,
   type IsOrphaned,
   type ListedContainer,
   nameOf,
@@ -14,8 +13,9 @@ import {
   type LocalVolume,
   volumesOf,
 } from './containers.js';
+import { type ContainerState, containerStateOf, type StoppedContainer } from './container-state.js';
 import { parseDockerEvent } from './docker-event.js';
-import { call, inspectImages, openEngine, request, statusOf } from './engine-call.js';
+import { call, inspectImages, openEngine, orAbsent, request, statusOf } from './engine-call.js';
 import { OwnContainers } from './own-containers.js';
 import { type ImageState, OwnImage, type PackedImage } from './own-image.js';
 
@@ -35,9 +35,6 @@ const statuses = {
 export function createEngine(socketPath: string, packed: PackedImage): Engine {
   return new DockerEngine(openEngine(socketPath), packed);
 }
-
-/** Names of the containers that `restartAfterFailedMount` has started, and those that failed again. */
-export type Started = Awaited<ReturnType<DockerEngine['restartAfterFailedMount']>>;
 
 export class DockerEngine extends OwnContainers {
   readonly #docker: Docker;
@@ -156,44 +153,40 @@ export class DockerEngine extends OwnContainers {
     });
   }
 
-  /**
-   * Starts the containers of these volumes that have a restart policy and whose last start failed: a volume was not found or
-   * not mounted, or the engine was killed meanwhile. The engine itself tries each container only once, when it starts.
-   */
-  restartAfterFailedMount(ctx: Ctx, volumes: ReadonlySet<string>) {
-    const names = [...volumes].slice(0, 3).join(', ');
-    const run = async (abortSignal: AbortSignal) => {
-      const filters = { status: ['exited'] };
-      const started: string[] = [];
-      const failed: { container: string; volumes: string[]; reason: string }[] = [];
-      for (const listed of await this.#docker.listContainers({ all: true, filters, abortSignal })) {
-        const wanted = listed.Mounts.flatMap(({ Name = '' }) => (volumes.has(Name) ? [Name] : []));
-        if (wanted.length === 0) continue;
-        try {
-          if (await this.#startAgain(listed.Id, abortSignal)) started.push(nameOf(listed));
-        } catch (reason) {
-          // Continues with the other containers, unless the engine does not answer.
-          if (statusOf(reason) === undefined) throw reason;
-          failed.push({ container: nameOf(listed), volumes: wanted, reason: String(reason) });
-        }
-      }
-      return { started, failed };
-    };
-    return call(
-      ctx,
-      `start the containers whose volumes could not be mounted (${names})`,
-      run,
-      START_TIMEOUT_MS,
+  /** The containers that do not run, also those that wait for a restart. Leaves out the plugin's own. */
+  stoppedContainers(ctx: Ctx): Promise<StoppedContainer[]> {
+    return call(ctx, 'list the stopped containers', async (abortSignal) => {
+      const filters = { status: ['created', 'restarting', 'exited'] };
+      const found = await this.#docker.listContainers({ all: true, filters, abortSignal });
+      return found.flatMap((container) => {
+        const volumes = volumesOf(container.Mounts, (driver) => driver !== 'local');
+        const isOwn = volumes.length === 0 && isOwnContainer(container);
+        return isOwn ? [] : { id: container.Id, volumes };
+      });
+    });
+  }
+
+  /** `key`: its ID or name. Null: there is no such container. The engine does not answer while it starts the container. */
+  inspectContainer(ctx: Ctx, key: string): Promise<ContainerState | null> {
+    return call(ctx, `inspect container ${key}`, (abortSignal) =>
+      orAbsent(
+        async () => containerStateOf(await this.#docker.getContainer(key).inspect({ abortSignal })),
+        null,
+      ),
     );
   }
 
-  async #startAgain(id: string, abortSignal: AbortSignal): Promise<boolean> {
-    const container = this.#docker.getContainer(id);
-    const { State, HostConfig } = await container.inspect({ abortSignal });
-    const restarts = !['', 'no'].includes(HostConfig.RestartPolicy?.Name ?? '');
-    if (!restarts || !FAILED_MOUNT.test(State.Error)) return false;
-    await container.start({ abortSignal });
-    return true;
+  /** Succeeds if it runs already. */
+  startContainer(ctx: Ctx, id: string): Promise<void> {
+    const start = async (abortSignal: AbortSignal) => {
+      await this.#docker
+        .getContainer(id)
+        .start({ abortSignal })
+        .catch((reason: unknown) => {
+          if (statusOf(reason) !== 304) throw reason;
+        });
+    };
+    return call(ctx, 'start the container', start, START_TIMEOUT_MS);
   }
 
   /** The plugin's own containers, by the names that the plugin gave them. If two have the same name, the running one counts. */

@@ -47,6 +47,17 @@ const spaceReport = z.object({
 });
 export type SpaceReport = z.infer<typeof spaceReport>;
 
+/** A container that needs a user's attention. */
+export interface ContainerTrouble {
+  readonly name: string;
+  /** `waiting`, `held back` or `dead device` (volumes/waiting/). Newer versions may add kinds. */
+  readonly kind: string;
+  /** What it waits for, why the plugin does not start it, or what has happened to its device. */
+  readonly cause: string;
+}
+
+const containerTrouble = z.object({ name: z.string(), kind: z.string(), cause: z.string() });
+
 export const mergeRules = ['min', 'first', 'union'] as const;
 
 const formerContainer = z.object({
@@ -173,6 +184,18 @@ export const records = {
     formatted: z.boolean(),
     /** Epoch of the newest attachment. Each new attachment adds one. */
     epoch: z.int().nonnegative(),
+    /**
+     * The newest attachment, also after its release. Unlike the epoch, `number` grows even if a host attaches with its last account
+     * again. No other host has attached the volume after number `after`, or since the time `since` (RFC 3339, by that host's clock).
+     */
+    lastUse: z
+      .object({
+        node: z.string(),
+        number: z.int().positive(),
+        after: z.int().nonnegative(),
+        since: z.string(),
+      })
+      .optional(),
     /** RFC 3339. */
     createdAt: z.string(),
     /**
@@ -240,10 +263,16 @@ export const records = {
     /** Facts about the node's engine. Placement conditions use the same names (scheduler/scheduler.ts). */
     facts: z.record(z.string(), z.string()).optional(),
     /**
-     * Problems of volumes on this node, by volume name, so that commands on other hosts can show them. Valid while the node's
+     * Problems of volumes on this node, by volume name, and of its containers, so that commands on other hosts can show them. Valid while the node's
      * `alive` record has the same `since`.
      */
-    troubles: z.object({ since: z.string(), volumes: z.record(z.string(), z.string()) }).optional(),
+    troubles: z
+      .object({
+        since: z.string(),
+        volumes: z.record(z.string(), z.string()),
+        containers: z.array(containerTrouble).readonly().optional(),
+      })
+      .optional(),
     /** Volumes that this node has had mounted, by their id (volumes/upkeep/space-reports.ts). */
     spaces: z.record(z.string(), spaceReport).optional(),
   }),

@@ -32,6 +32,7 @@ import { SpaceReports } from './upkeep/space-reports.js';
 import { findStrays } from './upkeep/strays.js';
 import { Upkeep } from './upkeep/upkeep.js';
 import { VolumeUse } from './upkeep/volume-use.js';
+import { WaitingContainers } from './waiting/waiting-containers.js';
 
 type Given = 'node' | 'paths' | 'records' | 'inventory' | 'isBeingTakenDown' | 'isCutOff' | 'duplicate';
 
@@ -90,6 +91,8 @@ export async function buildVolumes(ctx: Ctx, parts: VolumesParts) {
 /** Driver calls and upkeep share one converger, and one lock per volume. */
 export function connectVolumes(deps: VolumeDeps) {
   const converging = { ...deps, converger: new Converger(deps), spaces: new SpaceReports(deps) };
-  const all = { ...converging, work: new VolumeWork(converging) };
-  return { service: new LocalVolumeService(all), upkeep: new Upkeep(all), spaces: all.spaces };
+  const working = { ...converging, work: new VolumeWork(converging) };
+  const all = { ...working, waiting: new WaitingContainers(working) };
+  const { spaces, waiting } = all;
+  return { service: new LocalVolumeService(all), upkeep: new Upkeep(all), spaces, waiting };
 }

@@ -20,6 +20,7 @@ import type { HiddenVolumes } from './upkeep/hidden-volumes.js';
 import type { RepairLog } from './upkeep/repair-log.js';
 import type { SpaceReports } from './upkeep/space-reports.js';
 import type { VolumeUse } from './upkeep/volume-use.js';
+import type { WaitingContainers } from './waiting/waiting-containers.js';
 
 type Settings =
   | 'defaults'
@@ -48,7 +49,13 @@ export interface VolumeDeps extends Pick<Config, Settings> {
   readonly hostPathOf: HostPathOf;
   readonly engine: Pick<
     Engine,
-    'answers' | 'volumeUsers' | 'volumesBeside' | 'mountsOf' | 'restartAfterFailedMount'
+    | 'answers'
+    | 'volumeUsers'
+    | 'volumesBeside'
+    | 'mountsOf'
+    | 'stoppedContainers'
+    | 'inspectContainer'
+    | 'startContainer'
   >;
   readonly balloons: Pick<Balloons, 'mounted' | 'unmounted'>;
   readonly use: Pick<VolumeUse, 'of' | 'howLong' | 'measureOne'>;
@@ -73,4 +80,5 @@ export interface ServiceDeps extends VolumeDeps {
   readonly converger: Converger;
   readonly work: VolumeWork;
   readonly spaces: SpaceReports;
+  readonly waiting: WaitingContainers;
 }

@@ -14,7 +14,9 @@ export function engineWith(users: (volume: string) => string[]): VolumeDeps['eng
     volumeUsers: (_ctx: Ctx, volume: string) => Promise.resolve(users(volume)),
     volumesBeside: () => Promise.resolve(new Set()),
     mountsOf: () => Promise.resolve(1),
-    restartAfterFailedMount: () => Promise.resolve({ started: [], failed: [] }),
+    stoppedContainers: () => Promise.resolve([]),
+    inspectContainer: () => Promise.resolve(null),
+    startContainer: () => Promise.resolve(),
   };
 }
 

@@ -28,6 +28,7 @@ import type { LocalVolumeService } from '../../src/volumes/service/local-service
 import type { SpaceReports } from '../../src/volumes/upkeep/space-reports.js';
 import type { Upkeep } from '../../src/volumes/upkeep/upkeep.js';
 import { VolumeRecords } from '../../src/volumes/records/volume-records.js';
+import type { WaitingContainers } from '../../src/volumes/waiting/waiting-containers.js';
 import { createFakeDataPlane, type FakeDataPlane, type World } from './data-plane.js';
 import { engineWith, volumeDeps } from './volume-deps.js';
 
@@ -38,6 +39,7 @@ export interface VolumeProcess {
   readonly service: LocalVolumeService;
   readonly upkeep: Upkeep;
   readonly spaces: SpaceReports;
+  readonly waiting: WaitingContainers;
   /** Runs a call in this process. The promise never settles if the process dies meanwhile. */
   call<T>(operation: () => Promise<T>): Promise<T>;
   die(): void;
@@ -138,7 +140,7 @@ export function createVolumeHost(accessMode: AccessMode = 'iscsi', cluster?: Sha
     },
     leftFiles: () =>
       readdirSync(directory, { recursive: true, encoding: 'utf8' }).filter(
-        (name) => statSync(join(directory, name)).isFile() && !/(records|mounts)\.json$/.test(name),
+        (name) => statSync(join(directory, name)).isFile() && !/(records|mounts|devices)\.json$/.test(name),
       ),
     async close() {
       hooks.delete(atFailPoint);

@@ -11,6 +11,7 @@ import { few } from '../../lib/text.js';
 import { namesOfNodes } from '../nodes.js';
 import { count, span } from '../output/table.js';
 import { readLog } from '../unreachable.js';
+import { waitingContainerFindings } from './container-findings.js';
 import { formationFindings, majorityLost } from './etcd-findings.js';
 import { type Documents, type Finding, note, taskNames, wrong } from './finding.js';
 import { isOnlyVoter, ownMemberFailure } from './member-failure.js';
@@ -24,6 +25,7 @@ export function findingsOf(documents: Documents): Finding[] {
     ...nodeFindings(documents),
     ...removedHostFindings(documents),
     ...volumeFindings(documents),
+    ...waitingContainerFindings(documents),
     ...distanceFindings(documents),
     ...recordFindings(documents.health),
     ...observationFindings(documents.health),

@@ -5,6 +5,7 @@
  * - One convergence per volume at a time: the caller holds the volume's lock.
  * - Every step can be repeated. After a crash, the next driver call, change of the records or timer continues the work.
  */
+import path from 'node:path';
 import { type Ctx, withDeadline } from '../../context.js';
 import type { AccessKind } from '../../dataplane/access/access.js';
 import { findFreePort } from '../../dataplane/ports.js';
@@ -19,10 +20,10 @@ import {
   replaceAttachment,
   restoreAttachment,
 } from './attach.js';
+import { DeadDevices } from './dead-devices.js';
 import { IdleTimes } from './idle-times.js';
 import { type ConvergeStep, planSteps, type WantedVolume } from './plan.js';
 import {
-  DeadDevices,
   deleteData,
   detachByForce,
   endCachedReads,
@@ -47,7 +48,7 @@ const PORT_ATTEMPTS = 5;
 const RELEASE_MS = 1500;
 
 export class Converger {
-  readonly deadDevices = new DeadDevices();
+  readonly deadDevices: DeadDevices;
   readonly idle: IdleTimes;
   readonly #deps: VolumeDeps;
   readonly #observer: Observer;
@@ -57,6 +58,7 @@ export class Converger {
 
   constructor(deps: VolumeDeps) {
     this.#deps = deps;
+    this.deadDevices = new DeadDevices(deps.paths.view(path.join(deps.paths.run, 'devices.json')));
     this.idle = new IdleTimes(deps.vsmIdleMs);
     this.#observer = new Observer(deps, this.idle);
     this.#execute = this.#createExecutors();
@@ -165,7 +167,7 @@ export class Converger {
 
   /** The steps of a plan (plan.ts). Each can be repeated. */
   #createExecutors(): Executors {
-    const { records, targets, access, fileSystems, paths, node } = this.#deps;
+    const { records, targets, fileSystems, paths, node } = this.#deps;
     return {
       createAndFormat: async (ctx, { wanted: { volume } }) => {
         this.#rejectIfTooManyVolumes(volume.name);
@@ -197,7 +199,7 @@ export class Converger {
       formatIfBlank: (ctx, situation) => this.#formatIfBlank(ctx, situation),
       mountFileSystem: (ctx, situation) => this.#mount(ctx, situation),
       unmountFileSystem: (ctx, situation) => this.#unmount(ctx, situation),
-      detachDevice: (ctx, { wanted }) => access.detach(ctx, wanted.volume.id),
+      detachDevice: (ctx, { wanted }) => this.#detach(ctx, wanted.volume),
       admitNobody: (ctx, situation) => this.#ensureTarget(ctx, situation, null),
       releaseAttachment: (ctx, situation) => this.#releaseAttachment(ctx, situation),
       removeTarget: (ctx, { wanted }) => targets.remove(ctx, wanted.volume.id, wanted.volume.pool),
@@ -228,9 +230,13 @@ export class Converger {
     await records.release(observed.target.released ? withDeadline(ctx, RELEASE_MS) : ctx, volume.id, node);
   }
 
-  async #mount(ctx: Ctx, { wanted, device }: ConvergeSituation): Promise<void> {
+  async #mount(ctx: Ctx, { wanted, device, options }: ConvergeSituation): Promise<void> {
     const { volume } = wanted;
-    const { access, fileSystems, paths, balloons } = this.#deps;
+    const { access, counts, fileSystems, paths, balloons } = this.#deps;
+    const hasUsers = counts.total(volume.id) > (options.newMount === undefined ? 0 : 1);
+    // A direct device lives as long as containers use it.
+    if (wanted.access === 'iscsi')
+      await this.deadDevices.noteMount(volume.id, requirePlanned(device, 'device'), hasUsers);
     const mounted = fileSystems.mount(ctx, {
       device: requirePlanned(device, 'device'),
       mountpoint: paths.mountpoint(volume.id),
@@ -257,6 +263,11 @@ export class Converger {
     if (hasNewDevice) await endCachedReads(ctx, this.#deps, wanted.volume.id);
     await fileSystems.unmount(ctx, paths.mountpoint(wanted.volume.id));
     balloons.unmounted();
+  }
+
+  async #detach(ctx: Ctx, { id }: VolumeRecord): Promise<void> {
+    await this.#deps.access.detach(ctx, id);
+    this.deadDevices.noteDetach(id);
   }
 
   /** Containers that still have the device mounted get I/O errors until they stop. Their later unmounts do nothing. */

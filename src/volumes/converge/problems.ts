@@ -4,7 +4,6 @@ import type { DeadFileSystem } from '../../dataplane/file-systems/file-systems.j
 import { FORGET } from '../../dataplane/storage/pools.js';
 import { AppError, hasCode } from '../../errors.js';
 import type { VolumeRecord } from '../../state/records.js';
-import { isDeviceInUse, sequenceOf } from '../../dataplane/access/access.js';
 import type { VolumeDeps } from '../deps.js';
 
 type Deps = Pick<VolumeDeps, 'node' | 'records' | 'targets' | 'access'>;
@@ -178,60 +177,4 @@ export async function endCachedReads(
   await fileSystems.shutDown(ctx, paths.mountpoint(volumeId), dead).catch((err: unknown) => {
     ctx.log.debug({ volumeId, err }, 'containers may still read outdated files of the volume');
   });
-}
-
-/** Part of the problem of a dead device. */
-export const STILL_USED = 'running containers that still use it get I/O errors';
-
-interface DeadDevice {
-  readonly device: string;
-  readonly sequence: string;
-  /** What happened to the device, as a part of the error message. */
-  readonly what: string;
-}
-
-/**
- * Remembers devices that failed, or that the plugin had to remove, while containers used them. New containers get the volume on
- * a new device. The earlier containers keep the dead device and its I/O errors until they stop.
- */
-export class DeadDevices {
-  /** By volume id. */
-  readonly #devices = new Map<string, DeadDevice>();
-
-  async note(volumeId: string, device: string, what = 'failed'): Promise<void> {
-    this.#devices.set(volumeId, { device, sequence: await sequenceOf(device), what });
-  }
-
-  fileSystemOf({ id, fs }: VolumeRecord): DeadFileSystem | undefined {
-    const dead = this.#devices.get(id);
-    return dead && { device: dead.device, sequence: dead.sequence, type: fs };
-  }
-
-  has(volumeId: string): boolean {
-    return this.#devices.has(volumeId);
-  }
-
-  /**
-   * Names the dead device in the error of a failed mount. xfs, and btrfs before Linux 6.7, cannot be mounted while an older
-   * mount of the same file system exists, and mount(8) does not report that cause.
-   */
-  async explain(volume: VolumeRecord, reason: unknown): Promise<never> {
-    const problem = await this.problemOf(volume);
-    if (problem === null) throw reason;
-    throw new AppError('in_use', `${problem} (${AppError.from(reason).message})`, { cause: reason });
-  }
-
-  /** Null unless a container still uses the dead device. */
-  async problemOf({ id, name }: VolumeRecord): Promise<string | null> {
-    const dead = this.#devices.get(id);
-    if (!dead) return null;
-    if (dead.sequence === (await sequenceOf(dead.device)) && (await isDeviceInUse(dead.device))) {
-      return (
-        `the device of volume ${name} ${dead.what}; ${STILL_USED}: stop all containers ` +
-        'that use the volume. The next start gets a new device with a checked file system'
-      );
-    }
-    this.#devices.delete(id);
-    return null;
-  }
 }

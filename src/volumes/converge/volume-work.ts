@@ -1,8 +1,6 @@
 /** Shared by driver calls and upkeep: the lock of each volume, its convergence, its last problem and its mount counts. */
 import { type Ctx, withDeadline } from '../../context.js';
-import { REFUSED_MOUNT } from '../../docker/containers.js';
-import type { Started } from '../../docker/engine.js';
-import { AppError, hasCode, isTimeout } from '../../errors.js';
+import { AppError, isTimeout } from '../../errors.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import type { VolumeRecord } from '../../state/records.js';
 import type { ServiceDeps } from '../deps.js';
@@ -19,29 +17,18 @@ const QUIET_MS = 60_000;
 /** While the engine copies an image's files into the volume, no container runs: a mount is not stale before this time. */
 export const STALE_MOUNT_MS = 600_000;
 
-/** Limits attempts to start a container whose volumes work: an engine that has lost track of a container never starts it. */
-const MAX_STARTS = 3;
-
 export class VolumeWork {
   readonly locks = new VolumeLocks();
   readonly changes = new Changes();
   /** Runs at the end of each convergence of a driver call. Must not throw. */
   afterCall: (name: string) => void = () => undefined;
-  readonly #deps: Omit<ServiceDeps, 'work'>;
+  readonly #deps: Omit<ServiceDeps, 'work' | 'waiting'>;
   /** Volume name -> when it was last mounted, by the monotonic clock. */
   readonly #mountedAt = new Map<string, number>();
   /** Volume name -> why its last convergence failed, or another current problem. */
   readonly problems = new Map<string, string>();
 
-  /** Names of volumes that could not be found or mounted when a container needed them. */
-  readonly #missedVolumes = new Set<string>();
-  /** Until all waiting containers were started once: this process does not know which mounts failed before its start. */
-  #isFirst = true;
-  #isStarting = false;
-  /** Container -> how often the engine could not start it, although its volumes work. */
-  readonly #failedStarts = new Map<string, number>();
-
-  constructor(deps: Omit<ServiceDeps, 'work'>) {
+  constructor(deps: Omit<ServiceDeps, 'work' | 'waiting'>) {
     this.#deps = deps;
   }
 
@@ -120,60 +107,6 @@ export class VolumeWork {
     this.#deps.counts.adopt(id, holders, this.quietMs(name) > QUIET_MS);
   }
 
-  /** Notes that a container may wait for the volume: an engine tries each container once when it starts. */
-  rethrowAsMissed(name: string, reason: unknown): never {
-    // If another host uses the volume, the container's service may have moved there: then this host must not start it later.
-    if (!hasCode(reason, 'in_use')) this.#missedVolumes.add(name);
-    throw AppError.from(reason);
-  }
-
-  /**
-   * Starts containers that the engine could not start because their volumes were unavailable, once the volumes work. The next
-   * call retries failures. The caller must not hold a volume's lock, because the engine mounts the volumes during this call.
-   */
-  async startWaitingContainers(ctx: Ctx): Promise<void> {
-    if (this.#isStarting) return;
-    const { engine, records } = this.#deps;
-    const { complete } = records;
-    const volumes = this.#recoveredVolumes(complete);
-    if (volumes.size === 0) return;
-    this.#isStarting = true;
-    // Removes the names before the start, so that a mount that fails again can note its volume for the next call.
-    for (const name of volumes) this.#missedVolumes.delete(name);
-    try {
-      const { started, failed } = await engine.restartAfterFailedMount(ctx, volumes);
-      if (complete) this.#isFirst = false;
-      for (const container of started) this.#failedStarts.delete(container);
-      if (started.length > 0)
-        ctx.log.warn({ containers: started }, 'started containers that were waiting for their volumes');
-      for (const failure of failed) this.#handleFailedStart(ctx, failure);
-    } catch (err) {
-      for (const name of volumes) this.#missedVolumes.add(name);
-      ctx.log.warn(
-        { volumes: [...volumes].slice(0, 10), err },
-        'cannot start the containers that wait for their volumes: retrying',
-      );
-    }
-    this.#isStarting = false;
-  }
-
-  /** Volumes that were missed and work now. */
-  #recoveredVolumes(complete: boolean): Set<string> {
-    const names = new Set(this.#deps.records.volumes().map(({ name }) => name));
-    if (this.#isFirst) for (const name of names) this.#missedVolumes.add(name);
-    const works = (name: string) => !this.problems.has(name) && (complete || names.has(name));
-    return new Set([...this.#missedVolumes].filter(works));
-  }
-
-  /** Retries only failures of the engine itself: after a failed mount, the mount call has already decided whether to retry. */
-  #handleFailedStart({ log }: Ctx, { container, volumes, reason }: Started['failed'][number]): void {
-    log.warn({ container, reason }, 'cannot start a container that was waiting for its volumes');
-    if (reason.includes(REFUSED_MOUNT)) return;
-    const failures = (this.#failedStarts.get(container) ?? 0) + 1;
-    this.#failedStarts.set(container, failures);
-    if (failures < MAX_STARTS) for (const name of volumes) this.#missedVolumes.add(name);
-  }
-
   noteMount(name: string): void {
     this.#mountedAt.set(name, performance.now());
   }
@@ -186,7 +119,6 @@ export class VolumeWork {
   forget(name: string): void {
     this.problems.delete(name);
     this.#mountedAt.delete(name);
-    this.#missedVolumes.delete(name);
   }
 }
 

@@ -19,7 +19,7 @@ import {
   type VolumeRecord,
 } from '../../state/records.js';
 import { beingRemovedError, volumeInUseError } from '../volume-errors.js';
-import { attachmentWith, newAttachmentRecord } from './volume.js';
+import { attachmentWith, newAttachmentRecord, withAttachment } from './volume.js';
 
 const ATTEMPTS = 8;
 const isAbsent = (key: string): Comparison => ({ key, absent: true });
@@ -332,10 +332,9 @@ export class VolumeRecords extends KnownVolumes {
 }
 
 function holding(volume: VolumeRecord, attachment: AttachmentRecord): RecordedChange[] {
-  const { epoch } = attachment;
   return [
     { put: keys.attachment(volume.id), value: records.attachment.encode(attachment) },
-    { put: keys.volume(volume.name), value: records.volume.encode({ ...volume, epoch }) },
+    { put: keys.volume(volume.name), value: records.volume.encode(withAttachment(volume, attachment)) },
   ];
 }
 

@@ -61,3 +61,17 @@ export function newAttachmentRecord(volume: VolumeRecord, node: string): Attachm
     attachedAt: new Date().toISOString(),
   };
 }
+
+/** The volume's record with this attachment as its newest. */
+export function withAttachment(volume: VolumeRecord, { node, epoch }: AttachmentRecord): VolumeRecord {
+  const last = volume.lastUse;
+  const before = last?.number ?? 0;
+  const { after, since } = last?.node === node ? last : { after: before, since: new Date().toISOString() };
+  return { ...volume, epoch, lastUse: { node, number: before + 1, after, since } };
+}
+
+/** A number that changes whenever another host than `node` attaches the volume, and only then. 0: none ever has. */
+export function lastUseElsewhere({ lastUse }: VolumeRecord, node: string): number {
+  if (!lastUse) return 0;
+  return lastUse.node === node ? lastUse.after : lastUse.number;
+}

@@ -111,7 +111,14 @@ export class LocalVolumeService implements VolumeService {
       caller.log.info({ volume: name, mountId }, 'volume mounted');
       return `${paths.mountpoint(volume.id)}/${DATA_DIRECTORY}`;
     });
-    return mounting.catch((reason: unknown) => this.#work.rethrowAsMissed(name, reason));
+    return mounting.catch((reason: unknown) => this.#failStart(name, reason));
+  }
+
+  /** The start of a container may fail with this error, and Docker does not retry it. */
+  #failStart(name: string, reason: unknown): never {
+    const failure = AppError.from(reason);
+    this.#deps.waiting.noteFailure(name, failure);
+    throw failure;
   }
 
   /** Waits until the volume is created. If its host fails, the next host creates it with new records. */
@@ -158,7 +165,7 @@ export class LocalVolumeService implements VolumeService {
       await records.fetch(withDeadline(caller, records.complete ? LOOKUP_MS : BOOT_LOOKUP_MS), name);
     } catch (reason) {
       if (this.#viewFromReplica(name)) return;
-      if (!records.complete) return this.#work.rethrowAsMissed(name, reason);
+      if (!records.complete) return this.#failStart(name, reason);
       const text = `this host does not know volume ${name}, and etcd is unavailable (${AppError.from(reason).message})`;
       throw new AppError('not_found', text, { cause: reason });
     }

@@ -5,7 +5,7 @@
 import { FORGET } from '../../dataplane/storage/pools.js';
 import type { NameOf } from '../../lib/host-names.js';
 import type { NodeRecord, SpaceReport, VolumeRecord } from '../../state/records.js';
-import { STILL_USED } from '../converge/problems.js';
+import { STILL_USED } from '../converge/dead-devices.js';
 import type { ServiceDeps } from '../deps.js';
 import { isUnavailable } from '../records/liveness.js';
 import { fullText, stalledProblemOf } from '../upkeep/volume-use.js';

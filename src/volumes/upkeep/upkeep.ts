@@ -80,8 +80,6 @@ export class Upkeep {
         return;
       await this.#reconcileNamed(ctx, volume.name, devices, which === 'urgent' ? which : 'all');
     });
-    // Not awaited: a container's start can wait for a volume on a host that is unavailable.
-    void work.startWaitingContainers(ctx);
     // Last, because it waits for etcd.
     if (which !== 'urgent') await removeOrphans(ctx, this.#deps, devices);
   }
@@ -193,7 +191,7 @@ export class Upkeep {
       const isCopy = isCopyOfNode(this.#deps);
       if (!isCopy && which === 'urgent' && !this.#isUrgent(volume)) return;
       if (!devices.has(volume.id) && !this.#concernsThisHost(volume)) {
-        // A failed mount of an earlier time. Containers that wait for the volume start again without it.
+        // A failed mount of an earlier time. If a container waits for the volume, its report has the error.
         work.problems.delete(name);
         return;
       }

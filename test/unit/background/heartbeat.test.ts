@@ -45,6 +45,7 @@ function start(
     isAlone: now.address === '127.0.0.1',
     troubles: () => ({}),
     spaces: { forRecord: () => ({}) },
+    containerTroubles: () => [],
     isLeaving: () => host.leaving,
     describe: () => {
       host.asked += 1;

@@ -118,6 +118,7 @@ function start(duplicate: DuplicateNode = { host: null, isChecked: true }): Main
     use: { measure: () => Promise.resolve([]), all: () => [], pools: () => ({}) },
     troubles: () => ({}),
     spaces: { forRecord: () => ({}) },
+    waiting: { check: () => Promise.resolve(), hear: () => undefined, troubles: () => [] },
     roles: {
       list: () => Promise.resolve(['openebs-target-new', 'openebs-target-old', 'openebs-target-away']),
       isAsleep: () => Promise.resolve(false),

@@ -38,7 +38,9 @@ const calls: Record<string, (engine: Engine, ctx: Ctx) => Promise<unknown>> = {
   volumeUsers: (engine, ctx) => engine.volumeUsers(ctx, 'db'),
   localVolumes: (engine, ctx) => engine.localVolumes(ctx),
   mountsOf: (engine, ctx) => engine.mountsOf(ctx, 'db', 0),
-  restartAfterFailedMount: (engine, ctx) => engine.restartAfterFailedMount(ctx, new Set(['db'])),
+  stoppedContainers: (engine, ctx) => engine.stoppedContainers(ctx),
+  inspectContainer: (engine, ctx) => engine.inspectContainer(ctx, 'app'),
+  startContainer: (engine, ctx) => engine.startContainer(ctx, 'app'),
   ownContainers: (engine, ctx) => engine.ownContainers(ctx),
   findsDirectory: (engine, ctx) => engine.findsDirectory(ctx, '/somewhere'),
 };

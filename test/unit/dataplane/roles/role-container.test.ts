@@ -109,7 +109,9 @@ function fakeEngine(given: Partial<Engine>): Engine {
     volumeUsers: refuse('volumeUsers'),
     localVolumes: refuse('localVolumes'),
     mountsOf: refuse('mountsOf'),
-    restartAfterFailedMount: refuse('restartAfterFailedMount'),
+    stoppedContainers: refuse('stoppedContainers'),
+    inspectContainer: refuse('inspectContainer'),
+    startContainer: refuse('startContainer'),
     ...given,
   };
 }

@@ -18,7 +18,7 @@ import type { LocalVolumeService } from '../../../../src/volumes/service/local-s
 import type { Upkeep } from '../../../../src/volumes/upkeep/upkeep.js';
 import { VolumeRecords } from '../../../../src/volumes/records/volume-records.js';
 import { createFakeDataPlane, fakeDevice, type FakeDataPlane } from '../../../fakes/data-plane.js';
-import { volumeDeps } from '../../../fakes/volume-deps.js';
+import { engineWith, volumeDeps } from '../../../fakes/volume-deps.js';
 import { eventually } from '../../../support/eventually.js';
 
 const log = createLog('silent');
@@ -33,13 +33,9 @@ let stateDown = false;
 let users: string[] | AppError = [];
 /** How long the devices of volumes have been idle; null: unknown. */
 let idleMs: number | null;
-/** Why the engine cannot start a waiting container. */
-let refusal: string | null = null;
 let engineUp = true;
 let duplicate: { host: string | null };
 let isBeingTakenDown = false;
-/** Volumes whose containers were started by the plugin. */
-let started: string[] = [];
 let replicas: Replica[] = [];
 /** Nothing listens there, because the data plane is a fake. Not loopback, so that nodes can reach each other's targets. */
 let targetAddress = '0.0.0.0';
@@ -58,8 +54,6 @@ beforeEach(() => {
   isBeingTakenDown = false;
   duplicate = { host: null };
   idleMs = null;
-  refusal = null;
-  started = [];
   replicas = [];
 });
 
@@ -107,15 +101,8 @@ async function start(node = 'node-a', here = plane): Promise<LocalVolumeService 
     paths: createHostPaths(directory, '/mnt'),
     maxVolumes: 20,
     engine: {
+      ...engineWith(() => []),
       answers: () => Promise.resolve(engineUp),
-      volumesBeside: () => Promise.resolve(new Set()),
-      restartAfterFailedMount: (_ctx: Ctx, volumes: ReadonlySet<string>) => {
-        if (!engineUp) return Promise.reject(new AppError('unavailable', 'the engine does not answer'));
-        started.push(...volumes);
-        const failed = refusal === null ? [] : [{ container: 'app', volumes: ['db'], reason: refusal }];
-        return Promise.resolve({ started: ['web'], failed });
-      },
-      mountsOf: () => Promise.resolve(1),
       volumeUsers: () => (users instanceof AppError ? Promise.reject(users) : Promise.resolve(users)),
     },
     use: { of: () => null, measureOne: () => Promise.resolve(null), howLong: () => Promise.resolve(idleMs) },
@@ -969,70 +956,6 @@ describe('unmount', () => {
     await service.unmount(ctx, 'db', 'a');
     expect(service.list()).toMatchObject([{ status: { state: 'ready', mountsHere: 0 } }]);
   });
-});
-
-describe('containers whose volume could not be mounted', () => {
-  it('during the start of the engine are started once, after the volume works again', async () => {
-    const service = await start();
-    await service.create(ctx, 'db', {});
-    const id = [...plane.world.backing.keys()][0] ?? '';
-    plane.world.targets.clear();
-    plane.world.backing.set(id, 1);
-    engineUp = false;
-    await expect(service.mount(ctx, 'db', 'a')).rejects.toThrow('disk.img has 1 bytes');
-    await service.upkeep.reconcile(ctx);
-    expect(started).toEqual([]);
-    engineUp = true;
-    plane.world.backing.set(id, 2 ** 30);
-    await service.upkeep.reconcile(ctx);
-    await service.upkeep.reconcile(ctx);
-    expect(started).toEqual(['db']);
-  });
-
-  it('at a restart by the engine are started too, but no other containers', async () => {
-    const service = await start();
-    await service.create(ctx, 'db', {});
-    await service.create(ctx, 'other', {});
-    await service.upkeep.reconcile(ctx);
-    started = [];
-    plane.failAt(0, 'before');
-    await expect(service.mount(ctx, 'db', 'a')).rejects.toThrow('injected failure');
-    await service.mount(ctx, 'other', 'b');
-    await service.upkeep.reconcile(ctx);
-    expect(started).toEqual(['db']);
-  });
-
-  it('after a crash of the plugin are started when the plugin runs again and the engine answers', async () => {
-    const earlier = await start();
-    await earlier.create(ctx, 'db', {});
-    await earlier.create(ctx, 'broken', {});
-    const service = await start();
-    plane.world.backing.set([...plane.world.backing.keys()][1] ?? '', 1);
-    plane.world.targets.clear();
-    engineUp = false;
-    await service.upkeep.reconcile(ctx);
-    expect(started).toEqual([]);
-    engineUp = true;
-    await service.upkeep.reconcile(ctx);
-    await service.upkeep.reconcile(ctx);
-    expect(started).toEqual(['db']);
-  });
-});
-
-it('the plugin tries three times to start a container that fails although its volume works', async () => {
-  const service = await start();
-  await service.create(ctx, 'db', {});
-  refusal = 'id already in use';
-  for (let pass = 0; pass < 5; pass++) await service.upkeep.reconcile(ctx);
-  expect(started).toEqual(['db', 'db', 'db']);
-});
-
-it('the plugin does not retry a container whose volume another host uses: its service may have moved there', async () => {
-  const service = await start();
-  await service.create(ctx, 'db', {});
-  refusal = "error while mounting volume '/mnt/v1': volume db is in use on host b";
-  for (let pass = 0; pass < 3; pass++) await service.upkeep.reconcile(ctx);
-  expect(started).toEqual(['db']);
 });
 
 describe('the timer that compares mount counts with containers', () => {

@@ -1,0 +1,92 @@
+/** What the inspection of a container says about its last start. */
+import type Docker from 'dockerode';
+import { volumesOf } from './containers.js';
+
+/** mount: a volume was not found or not mounted. dependency: a container that it needs did not run. */
+export type StartFailure = 'mount' | 'dependency';
+
+/** A container that does not run, as the engine lists it. */
+export interface StoppedContainer {
+  readonly id: string;
+  /** Names of its volumes, without those of the driver `local`. */
+  readonly volumes: readonly string[];
+}
+
+/** A container as `docker inspect` shows it. */
+export interface ContainerState extends StoppedContainer {
+  readonly name: string;
+  /** starting: the engine is starting it, or waits for its next restart. running: also while it is paused. */
+  readonly state: 'running' | 'starting' | 'stopped';
+  readonly hasRestartPolicy: boolean;
+  /** When it last began to run, or else when it was created. Milliseconds since 1970, by this host's clock. */
+  readonly startedAtMs: number;
+  /** Why its last start failed; empty if it succeeded. The engine keeps this text until the container runs again. */
+  readonly error: string;
+  /** Null: its last start succeeded, or failed for another reason. */
+  readonly failure: StartFailure | null;
+  /** IDs or names of the containers that must run before it can start: `--network`, `--pid`, `--ipc` and `--link`. */
+  readonly dependencies: readonly string[];
+}
+
+/**
+ * What the engine reports for a container that could not start because of a volume: the mount failed, the plugin died or was
+ * disabled meanwhile, or the engine did not see the plugin's mounts (host-mounts.ts). The last two lines are for an engine that
+ * was killed while it started the container. After its own restart, the engine can find remains of the container in containerd,
+ * and it tries to start each container only once.
+ */
+const FAILED_MOUNT = new RegExp(
+  [
+    'error while mounting volume',
+    'VolumeDriver\\.(Get|Mount)',
+    'error looking up volume plugin',
+    '/propagated-mount/.*no such file',
+    'task [0-9a-f]{64}:? already exists',
+    'id already in use',
+  ].join('|'),
+);
+
+/** The engine's words differ with its version, and with the kind of dependency. */
+const FAILED_DEPENDENCY = /non[- ]running container|container \S+ is (not running|restarting)/i;
+
+/** Translates the engine's answer. */
+export function containerStateOf(inspected: Docker.ContainerInspectInfo): ContainerState {
+  const { Id, Name, Created, State, HostConfig, Mounts } = inspected;
+  const startedAtMs = Date.parse(State.StartedAt);
+  return {
+    id: Id,
+    name: Name.replace(/^\//, ''),
+    volumes: volumesOf(Mounts, (driver) => driver !== 'local'),
+    state: stateOf(State),
+    hasRestartPolicy: !['', 'no'].includes(HostConfig.RestartPolicy?.Name ?? ''),
+    // A container that never ran has the year 1.
+    startedAtMs: startedAtMs > 0 ? startedAtMs : Date.parse(Created),
+    error: State.Error,
+    failure: failureOf(State.Error),
+    dependencies: dependenciesOf(HostConfig),
+  };
+}
+
+/** Leaves out what the engine puts before the error of a volume driver. */
+export function driverErrorOf({ error }: ContainerState): string {
+  return error.replace(/^.*?VolumeDriver\.Mount: /s, '');
+}
+
+function stateOf({ Running, Restarting }: Docker.ContainerInspectInfo['State']): ContainerState['state'] {
+  if (Restarting) return 'starting';
+  return Running ? 'running' : 'stopped';
+}
+
+function failureOf(error: string): StartFailure | null {
+  if (FAILED_MOUNT.test(error)) return 'mount';
+  return FAILED_DEPENDENCY.test(error) ? 'dependency' : null;
+}
+
+function dependenciesOf({ NetworkMode, PidMode, IpcMode, Links }: Docker.HostConfig): string[] {
+  const shared = [NetworkMode, PidMode, IpcMode].flatMap(
+    (mode) => /^container:(.+)/.exec(mode ?? '')?.[1] ?? [],
+  );
+  // A link is /NAME:/OWN-NAME/ALIAS.
+  const links: readonly unknown[] = Array.isArray(Links) ? Links : [];
+  const linked = links.flatMap((link) => /^\/?([^:]+)/.exec(String(link))?.[1] ?? []);
+  return [...new Set([...shared, ...linked])];
+}

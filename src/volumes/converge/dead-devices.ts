@@ -1,0 +1,135 @@
+/**
+ * Remembers devices that failed, or that the plugin had to remove, while containers used them. New containers get the volume on
+ * a new device. The earlier containers keep the dead device and its I/O errors until they stop.
+ *
+ * The plugin cannot see the mounts of containers, and loses its own when it is disabled. So it notes the devices in a file, in a
+ * directory that is empty after a boot.
+ */
+import { readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { z } from 'zod';
+import { isDeviceInUse, sequenceOf } from '../../dataplane/access/access.js';
+import type { DeadFileSystem } from '../../dataplane/file-systems/file-systems.js';
+import { AppError } from '../../errors.js';
+import { attempt } from '../../lib/attempt.js';
+import type { VolumeRecord } from '../../state/records.js';
+
+/** Part of the problem of a dead device. */
+export const STILL_USED = 'running containers that still use it get I/O errors';
+
+interface KnownDevice {
+  readonly device: string;
+  /** See `sequenceOf`. */
+  readonly sequence: string;
+}
+
+/** A device that containers may still have mounted. */
+export interface DeadDevice extends KnownDevice {
+  /** What happened to the device, as a part of the error message. */
+  readonly what: string;
+  /** Milliseconds since 1970. */
+  readonly notedAtMs: number;
+}
+
+const known = z.object({ device: z.string(), sequence: z.string() });
+const shape = z.object({
+  mounted: z.record(z.string(), known),
+  dead: z.record(z.string(), z.array(known.extend({ what: z.string(), notedAtMs: z.number() }))),
+});
+
+export class DeadDevices {
+  /** Must not throw. */
+  onDeath: () => void = () => undefined;
+  readonly #file: string;
+  /** By volume id: the device that containers get. */
+  readonly #mounted: Map<string, KnownDevice>;
+  /** By volume id, the newest last. */
+  readonly #dead: Map<string, readonly DeadDevice[]>;
+
+  constructor(file: string) {
+    this.#file = file;
+    const stored = attempt(() => shape.parse(JSON.parse(readFileSync(file, 'utf8'))));
+    this.#mounted = new Map(Object.entries(stored?.mounted ?? {}));
+    this.#dead = new Map(Object.entries(stored?.dead ?? {}));
+  }
+
+  /** Call it when a device has died, or just before the plugin removes it. */
+  async note(volumeId: string, device: string, what = 'failed'): Promise<void> {
+    this.#add(volumeId, { device, sequence: await sequenceOf(device) }, what);
+  }
+
+  /**
+   * Call it before each mount of a device that can die while the plugin does not run.
+   * @param hasUsers containers had the volume before this mount
+   */
+  async noteMount(volumeId: string, device: string, hasUsers: boolean): Promise<void> {
+    const before = this.#mounted.get(volumeId);
+    if (hasUsers && before && before.device !== device) this.#add(volumeId, before, 'failed');
+    this.#mounted.set(volumeId, { device, sequence: await sequenceOf(device) });
+    this.#save();
+  }
+
+  /** Call it when the volume's device is gone, and no container has it. */
+  noteDetach(volumeId: string): void {
+    if (this.#mounted.delete(volumeId)) this.#save();
+  }
+
+  fileSystemOf({ id, fs }: VolumeRecord): DeadFileSystem | undefined {
+    const dead = this.#dead.get(id)?.at(-1);
+    return dead && { device: dead.device, sequence: dead.sequence, type: fs };
+  }
+
+  has(volumeId: string): boolean {
+    return this.#dead.has(volumeId);
+  }
+
+  /**
+   * Names the dead device in the error of a failed mount. xfs, and btrfs before Linux 6.7, cannot be mounted while an older
+   * mount of the same file system exists, and mount(8) does not report that cause.
+   */
+  async explain(volume: VolumeRecord, reason: unknown): Promise<never> {
+    const problem = await this.problemOf(volume);
+    if (problem === null) throw reason;
+    throw new AppError('in_use', `${problem} (${AppError.from(reason).message})`, { cause: reason });
+  }
+
+  /** Null unless a container still uses a dead device: then it forgets them. The caller holds the volume's lock. */
+  async problemOf({ id, name }: VolumeRecord): Promise<string | null> {
+    const dead = await this.stillUsed(id);
+    if (dead) {
+      return (
+        `the device of volume ${name} ${dead.what}; ${STILL_USED}: stop all containers ` +
+        'that use the volume. The next start gets a new device with a checked file system'
+      );
+    }
+    if (this.#dead.delete(id)) this.#save();
+    return null;
+  }
+
+  /** The newest dead device of the volume that is still mounted; null: none. */
+  async stillUsed(volumeId: string): Promise<DeadDevice | null> {
+    for (const dead of this.#dead.get(volumeId)?.toReversed() ?? [])
+      if (dead.sequence === (await sequenceOf(dead.device)) && (await isDeviceInUse(dead.device)))
+        return dead;
+    return null;
+  }
+
+  #add(volumeId: string, { device, sequence }: KnownDevice, what: string): void {
+    const others = this.#dead.get(volumeId)?.filter((one) => one.device !== device) ?? [];
+    this.#dead.set(volumeId, [...others, { device, sequence, what, notedAtMs: Date.now() }]);
+    if (this.#mounted.get(volumeId)?.device === device) this.#mounted.delete(volumeId);
+    this.#save();
+    this.onDeath();
+  }
+
+  /** Synchronous, because the directory is in memory. If it fails, only the next process lacks the note. */
+  #save(): void {
+    const notes = { mounted: Object.fromEntries(this.#mounted), dead: Object.fromEntries(this.#dead) };
+    attempt(() => {
+      if (this.#mounted.size + this.#dead.size === 0) rmSync(this.#file, { force: true });
+      else {
+        writeFileSync(`${this.#file}.new`, JSON.stringify(notes), { mode: 0o600 });
+        renameSync(`${this.#file}.new`, this.#file);
+      }
+    });
+  }
+}

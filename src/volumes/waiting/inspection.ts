@@ -1,0 +1,84 @@
+/** Inspects the containers that may wait, and no others: a host can have thousands of stopped containers. */
+import { type Ctx, withDeadline } from '../../context.js';
+import type { ContainerState, StoppedContainer } from '../../docker/container-state.js';
+import type { Engine } from '../../docker/engine.js';
+import { eachOf } from '../../lib/each-of.js';
+
+/** The engine does not answer about a container while it starts it, and a mount can take MOUNT_TIMEOUT. */
+const INSPECT_MS = 3000;
+const AT_ONCE = 8;
+
+/** The result of one inspection. */
+export interface Inspected {
+  /** As in `Evidence`. Containers that do not answer count as starting. */
+  readonly containers: ReadonlyMap<string, ContainerState>;
+  /** The containers that do not run, as far as they were inspected. */
+  readonly stopped: readonly ContainerState[];
+}
+
+/** What the caller wants to know. */
+export interface Interest {
+  readonly hasOwnVolume: (container: StoppedContainer) => boolean;
+  /** Containers may wait for others that run by now. */
+  readonly hasNotes: boolean;
+  /** IDs of the containers that the plugin is starting. */
+  readonly starting: ReadonlySet<string>;
+}
+
+export class Inspection {
+  readonly #engine: Pick<Engine, 'stoppedContainers' | 'inspectContainer'>;
+  /** IDs of stopped containers that need no other container. That never changes. */
+  #independent = new Set<string>();
+  #last: ReadonlyMap<string, ContainerState> = new Map();
+
+  constructor(engine: Pick<Engine, 'stoppedContainers' | 'inspectContainer'>) {
+    this.#engine = engine;
+  }
+
+  /** @throws `unavailable` if the engine does not answer */
+  async run(ctx: Ctx, { hasOwnVolume, hasNotes, starting }: Interest): Promise<Inspected> {
+    const listed = await this.#engine.stoppedContainers(ctx);
+    const ids = listed.map(({ id }) => id);
+    const containers = new Map<string, ContainerState>();
+    const inspect = (keys: readonly string[]) =>
+      eachOf([...new Set(keys)], AT_ONCE, async (key) => {
+        if (containers.has(key)) return;
+        const found = starting.has(key) ? this.#asStarting(key) : await this.#inspect(ctx, key);
+        if (found) containers.set(key, found);
+      });
+    const failed = () => [...containers.values()].filter(({ failure }) => failure !== null);
+    await inspect(listed.filter(hasOwnVolume).map(({ id }) => id));
+    if (hasNotes || failed().length > 0) await inspect(ids.filter((id) => !this.#independent.has(id)));
+    await inspect(failed().flatMap(({ dependencies }) => dependencies));
+    const isIndependent = (id: string) => {
+      const found = containers.get(id);
+      return this.#independent.has(id) || (found?.state === 'stopped' && found.dependencies.length === 0);
+    };
+    this.#independent = new Set(ids.filter(isIndependent));
+    this.#last = containers;
+    return { containers, stopped: ids.flatMap((id) => containers.get(id) ?? []) };
+  }
+
+  #inspect(ctx: Ctx, key: string): Promise<ContainerState | null> {
+    return this.#engine
+      .inspectContainer(withDeadline(ctx, INSPECT_MS), key)
+      .catch(() => this.#asStarting(key));
+  }
+
+  #asStarting(key: string): ContainerState {
+    const known = this.#last.get(key);
+    if (known) return { ...known, state: 'starting' };
+    return {
+      id: key,
+      name: key,
+      state: 'starting',
+      volumes: [],
+      dependencies: [],
+      hasRestartPolicy: false,
+      startedAtMs: 0,
+      error: '',
+      // So that the caller looks again.
+      failure: 'mount',
+    };
+  }
+}

@@ -1,0 +1,131 @@
+/**
+ * Decides which containers wait, and for what. Pure.
+ *
+ * A container waits if it has a restart policy, does not run, and its last start failed at the mount of a volume, or because a
+ * container that it needs waits. It is held back instead, for good, if another host has attached one of its volumes since: its
+ * service may have moved there, and this copy would take the volume from it.
+ */
+import type { ContainerState } from '../../docker/container-state.js';
+import type { VolumeRecord } from '../../state/records.js';
+import type { KnownVolumes } from '../records/known-volumes.js';
+import { isUnavailable, type Liveness } from '../records/liveness.js';
+import { lastUseElsewhere } from '../records/volume.js';
+
+/** What the plugin knows about a failed start beyond the engine's error (failed-starts.ts). */
+export interface FailedStart {
+  /** As in `ContainerState`. Both tell this failure from a later one. */
+  readonly startedAtMs: number;
+  readonly error: string;
+  /** The plugin refused the mount because somebody else used the volume. */
+  readonly isRefused: boolean;
+  /** Volume ID -> `lastUseElsewhere` at the time of the failure, where that is known. */
+  readonly uses: Readonly<Record<string, number>>;
+}
+
+/** Everything that a verdict depends on. */
+export interface Evidence {
+  readonly node: string;
+  readonly records: Pick<KnownVolumes, 'complete' | 'holder' | 'readableTarget' | 'nodeName'>;
+  readonly liveness: Pick<Liveness, 'unavailableMs'>;
+  /** By name. */
+  readonly volumes: ReadonlyMap<string, VolumeRecord>;
+  /** By ID, and by each name with which another container refers to it. */
+  readonly containers: ReadonlyMap<string, ContainerState>;
+  /** By container ID. */
+  readonly failedStarts: ReadonlyMap<string, FailedStart>;
+}
+
+/** ready: it waits, and nothing is known to be missing any more. */
+export interface Verdict {
+  readonly kind: 'ready' | 'waiting' | 'held back';
+  /** What it waits for, or why it is held back. Stays the same while that lasts, because changes are written to shared state. */
+  readonly cause: string;
+}
+
+/** Null: the container is none of the plugin's business. */
+export function verdictOf(container: ContainerState, evidence: Evidence): Verdict | null {
+  return judge(container, evidence, []);
+}
+
+/** The names of the container's volumes that belong to this plugin, or may. */
+export function ownVolumeNames(
+  { volumes: names }: Pick<ContainerState, 'volumes'>,
+  { records, volumes }: Pick<Evidence, 'records' | 'volumes'>,
+): string[] {
+  return names.filter((name) => volumes.has(name) || !records.complete);
+}
+
+/** `dependants`: IDs of the containers on the way to this one, because containers can need each other. */
+function judge(container: ContainerState, evidence: Evidence, dependants: readonly string[]): Verdict | null {
+  const { id, state, failure, hasRestartPolicy } = container;
+  if (state !== 'stopped' || failure === null || !hasRestartPolicy || dependants.includes(id)) return null;
+  const names = ownVolumeNames(container, evidence);
+  const needed = container.dependencies.map((key) => evidence.containers.get(key));
+  const verdicts = needed.map((other) => other && judge(other, evidence, [...dependants, id]));
+  const obstacles = needed.flatMap((other, index) => {
+    const verdict = verdicts[index];
+    return other && verdict ? [dependencyVerdict(other, verdict)] : [];
+  });
+  const isAffected =
+    failure === 'mount' ? names.length > 0 : obstacles.length > 0 || hasWaited(container, needed, evidence);
+  if (!isAffected) return null;
+  if (evidence.failedStarts.get(id)?.isRefused === true)
+    obstacles.push({ kind: 'held back', cause: 'its volume was in use at its last start' });
+  const all = [
+    ...names.flatMap((name) => volumeVerdict(name, container, evidence) ?? []),
+    ...obstacles,
+    ...needed.flatMap((other) => (other?.state === 'starting' ? [waitsFor(other)] : [])),
+  ];
+  return all.find(({ kind }) => kind === 'held back') ?? all[0] ?? readyVerdict(names, container);
+}
+
+/** True if it has waited for containers that run now, or are about to. */
+function hasWaited(
+  { id }: ContainerState,
+  needed: readonly (ContainerState | undefined)[],
+  { failedStarts }: Evidence,
+): boolean {
+  return failedStarts.has(id) && needed.every((other) => other !== undefined && other.state !== 'stopped');
+}
+
+function dependencyVerdict(other: ContainerState, { kind }: Verdict): Verdict {
+  if (kind !== 'held back') return waitsFor(other);
+  return { kind, cause: `it needs container ${other.name}, which the plugin does not start` };
+}
+
+function waitsFor({ name }: ContainerState): Verdict {
+  return { kind: 'waiting', cause: `container ${name}` };
+}
+
+function readyVerdict(names: readonly string[], { failure }: ContainerState): Verdict {
+  const volumes = `${names.length === 1 ? 'volume' : 'volumes'} ${names.join(', ')}`;
+  return { kind: 'ready', cause: failure === 'mount' ? volumes : 'its next start' };
+}
+
+/** Null: nothing is known against this volume. */
+function volumeVerdict(name: string, container: ContainerState, evidence: Evidence): Verdict | null {
+  const { node, records, liveness } = evidence;
+  const volume = evidence.volumes.get(name);
+  if (!volume)
+    return { kind: 'waiting', cause: `volume ${name}, whose record this host still needs from etcd` };
+  if (wasUsedElsewhere(volume, container, evidence)) {
+    const user = records.holder(volume.id) ?? volume.lastUse?.node ?? node;
+    const host = user === node ? 'another host' : `host ${records.nodeName(user)}`;
+    return { kind: 'held back', cause: `${host} has used its volume ${name} meanwhile` };
+  }
+  const host = records.readableTarget(volume.id)?.node ?? node;
+  if (host === node || !isUnavailable(liveness, host)) return null;
+  return { kind: 'waiting', cause: `volume ${name}, whose host ${records.nodeName(host)} is unavailable` };
+}
+
+/**
+ * Since the failed start. If the plugin has not seen that, it takes the last start that succeeded: the engine does not say when a
+ * start failed. Both times are from the clock of this host.
+ */
+function wasUsedElsewhere(volume: VolumeRecord, container: ContainerState, evidence: Evidence): boolean {
+  const { node, records, failedStarts } = evidence;
+  if ((records.holder(volume.id) ?? node) !== node) return true;
+  const use = lastUseElsewhere(volume, node);
+  if (use === 0 || use === failedStarts.get(container.id)?.uses[volume.id]) return false;
+  return volume.lastUse?.node !== node || Date.parse(volume.lastUse.since) > container.startedAtMs;
+}

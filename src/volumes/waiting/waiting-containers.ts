@@ -1,0 +1,260 @@
+/**
+ * Starts the containers that wait for a volume (verdicts.ts), and reports them. Docker does not retry a start that has failed.
+ *
+ * INVARIANTS
+ * - Who waits follows from the engine and the records. Events and failed mounts only say when to look.
+ * - A container starts only after a fresh inspection, and after its volumes' records were read from shared state. Without shared
+ *   state it starts only if the lock of the data file or the target would reject an outdated attachment.
+ * - No start waits for another one.
+ */
+import path from 'node:path';
+import { type Ctx, withDeadline } from '../../context.js';
+import { type ContainerState, driverErrorOf } from '../../docker/container-state.js';
+import type { StreamItem } from '../../docker/docker-event.js';
+import type { AppError } from '../../errors.js';
+import type { ContainerTrouble, VolumeRecord } from '../../state/records.js';
+import type { ServiceDeps } from '../deps.js';
+import { lastUseElsewhere } from '../records/volume.js';
+import { isCopyOfNode } from '../volume-errors.js';
+import { findDeadDeviceUsers } from './dead-device-users.js';
+import { FailedStarts } from './failed-starts.js';
+import { type Inspected, Inspection } from './inspection.js';
+import { type Evidence, ownVolumeNames, type Verdict, verdictOf } from './verdicts.js';
+
+type Deps = Omit<ServiceDeps, 'waiting'>;
+
+/** A start that fails causes no event. So the plugin looks this often while containers wait, and for WATCH_MS after a hint. */
+const LOOK_MS = 15_000;
+/** The engine repeats a call to a plugin that has just restarted, and gives up only later. */
+const WATCH_MS = 60_000;
+/** For failures that give no hint, such as a mount during a join. */
+const QUIET_LOOK_MS = 600_000;
+const FETCH_MS = 3000;
+/** Between these limits, the pause after a failed start is a quarter of the time for which the starts have failed. */
+const [MIN_PAUSE_MS, MAX_PAUSE_MS] = [5000, 300_000];
+/** These limits keep the host's record in etcd small. */
+const [MOST_REPORTED, MOST_CHARACTERS] = [200, 400];
+/** Docker's events that can end a wait, or the use of a dead device. */
+const ACTIONS = ['start', 'die', 'destroy', 'update', 'rename'];
+
+/** All times are by the monotonic clock. */
+interface Retry {
+  readonly failingSinceMs: number;
+  readonly dueMs: number;
+}
+
+export class WaitingContainers {
+  readonly #deps: Deps;
+  readonly #failedStarts: FailedStarts;
+  readonly #inspection: Inspection;
+  #inspected: Inspected = { containers: new Map(), stopped: [] };
+  /** By container ID, like the following. */
+  #troubles: ReadonlyMap<string, ContainerTrouble> = new Map();
+  readonly #retries = new Map<string, Retry>();
+  readonly #starting = new Set<string>();
+  #deadDeviceUsers: readonly ContainerTrouble[] = [];
+  #isChecking = false;
+  #lookAtMs = 0;
+  #watchUntilMs = 0;
+  #hasEngineStarted = false;
+
+  constructor(deps: Deps) {
+    this.#deps = deps;
+    this.#failedStarts = new FailedStarts(deps.paths.view(path.join(deps.paths.cache, 'failed-starts.json')));
+    this.#inspection = new Inspection(deps.engine);
+    deps.converger.deadDevices.onDeath = () => {
+      this.#watch();
+    };
+  }
+
+  /** The containers of this host that wait, are held back, or have a dead device. From memory. */
+  troubles(): ContainerTrouble[] {
+    const all = [...this.#deadDeviceUsers, ...this.#troubles.values()];
+    const isHeldBack = ({ kind }: ContainerTrouble) => Number(kind === 'held back');
+    return all.toSorted((one, other) => isHeldBack(one) - isHeldBack(other)).slice(0, MOST_REPORTED);
+  }
+
+  /** Call it with the error that Docker gets for a volume that a container needs. */
+  noteFailure(name: string, { code, message }: AppError): void {
+    const { converger, node, records } = this.#deps;
+    const volumes = records.volumes();
+    // A dead device is in use by containers of this host, which have to stop anyway.
+    const hasDeadDevice = volumes.some((one) => one.name === name && converger.deadDevices.has(one.id));
+    // A starting engine starts what ran before the host went down. That says nothing about where the service belongs now.
+    const free = this.#hasEngineStarted
+      ? volumes.filter(({ id }) => !records.isAttachedElsewhere(id, node))
+      : [];
+    this.#failedStarts.noteMount(message, {
+      isRefused: code === 'in_use' && !hasDeadDevice,
+      uses: new Map(free.map((volume) => [volume.id, lastUseElsewhere(volume, node)])),
+    });
+    this.#watch();
+  }
+
+  /** Call it for each of Docker's events. */
+  hear(item: StreamItem): void {
+    this.#hasEngineStarted = true;
+    if (item.kind === 'gap') {
+      if (item.gap.reason !== 'renewed') this.#watch();
+      return;
+    }
+    const hasTroubles = this.#troubles.size + this.#deadDeviceUsers.length > 0;
+    if (hasTroubles && item.event.type === 'container' && ACTIONS.includes(item.event.action))
+      this.#lookAtMs = 0;
+  }
+
+  /** A timer calls this often. It does not wait for the starts, and does nothing while no container waits and nothing happens. */
+  async check(ctx: Ctx): Promise<void> {
+    if (this.#isChecking || this.#deps.isBeingTakenDown?.() === true) return;
+    this.#isChecking = true;
+    try {
+      const isDue = this.#judge().length > 0 || performance.now() >= this.#lookAtMs;
+      if (!isDue || !(await this.#deps.engine.answers(ctx))) return;
+      await this.#look(ctx);
+      for (const container of this.#judge()) void this.#start(ctx, container);
+    } catch (err) {
+      this.#lookAtMs = performance.now() + MIN_PAUSE_MS;
+      ctx.log.debug({ err }, 'cannot find the containers that wait for their volumes: retrying');
+    } finally {
+      this.#isChecking = false;
+    }
+  }
+
+  #watch(): void {
+    this.#lookAtMs = 0;
+    this.#watchUntilMs = performance.now() + WATCH_MS;
+  }
+
+  async #look(ctx: Ctx): Promise<void> {
+    // First, so that a hint during this look causes another one.
+    this.#lookAtMs = Infinity;
+    await this.#failedStarts.load(ctx);
+    const known = this.#evidence();
+    this.#inspected = await this.#inspection.run(ctx, {
+      hasOwnVolume: (container) => ownVolumeNames(container, known).length > 0,
+      hasNotes: this.#failedStarts.notes.size > 0,
+      starting: this.#starting,
+    });
+    await this.#updateNotes(ctx);
+    const users = await findDeadDeviceUsers(ctx, this.#deps);
+    this.#report(this.#troubles, users);
+    this.#lookAtMs = Math.min(this.#lookAtMs, performance.now() + this.#nextLookMs());
+  }
+
+  #nextLookMs(): number {
+    const failed = this.#inspected.stopped.filter(({ failure }) => failure !== null);
+    // The engine still shows a container as restarting for a moment after it has given up.
+    if (failed.some(({ id, state }) => state === 'starting' && !this.#starting.has(id))) return 0;
+    const isWaiting = this.troubles().some(({ kind }) => kind !== 'held back');
+    return isWaiting || performance.now() < this.#watchUntilMs ? LOOK_MS : QUIET_LOOK_MS;
+  }
+
+  async #updateNotes(ctx: Ctx): Promise<void> {
+    const { stopped } = this.#inspected;
+    const evidence = this.#evidence();
+    for (const container of stopped.filter(({ state }) => state === 'stopped')) {
+      const volumeIds = volumesOf(container, evidence).map(({ id }) => id);
+      this.#failedStarts.update(container, volumeIds);
+    }
+    const kept = new Set<string>();
+    for (const container of stopped) {
+      const kind = verdictOf(container, evidence)?.kind;
+      if (kind === 'ready' || kind === 'waiting') this.#failedStarts.noteWaiting(container);
+      // Also without a restart policy: it may get one. And before the records are complete, a verdict can be missing.
+      if (
+        kind === 'ready' ||
+        kind === 'waiting' ||
+        container.failure === 'mount' ||
+        container.state === 'starting'
+      )
+        kept.add(container.id);
+    }
+    await this.#failedStarts.keepOnly(ctx, kept);
+  }
+
+  #evidence(): Evidence {
+    const { node, records, liveness } = this.#deps;
+    const volumes = new Map(records.volumes().map((volume) => [volume.name, volume]));
+    const { containers } = this.#inspected;
+    return { node, records, liveness, volumes, containers, failedStarts: this.#failedStarts.notes };
+  }
+
+  /** Applies the current records to the last inspection. Returns the containers whose start is due. */
+  #judge(): ContainerState[] {
+    const failed = this.#inspected.stopped.filter(({ failure }) => failure !== null);
+    if (failed.length + this.#troubles.size === 0) return [];
+    const evidence = this.#evidence();
+    const troubles = new Map<string, ContainerTrouble>();
+    const ready: ContainerState[] = [];
+    for (const container of failed) {
+      const verdict = verdictOf(container, evidence);
+      const before = container.state === 'starting' ? this.#troubles.get(container.id) : undefined;
+      const trouble = verdict ? troubleOf(container, verdict) : before;
+      if (trouble) troubles.set(container.id, trouble);
+      if (verdict?.kind === 'ready') ready.push(container);
+      else if (verdict) this.#retries.delete(container.id);
+    }
+    for (const id of this.#retries.keys()) if (!troubles.has(id)) this.#retries.delete(id);
+    this.#report(troubles, this.#deadDeviceUsers);
+    const isDue = (id: string) => performance.now() >= (this.#retries.get(id)?.dueMs ?? 0);
+    return isCopyOfNode(this.#deps) ? [] : ready.filter(({ id }) => isDue(id) && !this.#starting.has(id));
+  }
+
+  #report(
+    troubles: ReadonlyMap<string, ContainerTrouble>,
+    deadDeviceUsers: readonly ContainerTrouble[],
+  ): void {
+    const before = JSON.stringify(this.troubles());
+    this.#troubles = troubles;
+    this.#deadDeviceUsers = deadDeviceUsers;
+    // A quiet host does not compare its report with its record.
+    if (JSON.stringify(this.troubles()) !== before) this.#deps.work.changes.note();
+  }
+
+  /** Never throws. */
+  async #start(ctx: Ctx, container: ContainerState): Promise<void> {
+    const { id, name } = container;
+    const failingSinceMs = this.#retries.get(id)?.failingSinceMs ?? performance.now();
+    this.#starting.add(id);
+    try {
+      await Promise.all(volumesOf(container, this.#evidence()).map((volume) => this.#refresh(ctx, volume)));
+      if (verdictOf(container, this.#evidence())?.kind !== 'ready') return;
+      await this.#deps.engine.startContainer(ctx, id);
+      ctx.log.info({ container: name }, 'started a container that was waiting for its volumes');
+    } catch (err) {
+      const level = this.#retries.has(id) ? 'debug' : 'warn';
+      ctx.log[level](
+        { container: name, err },
+        'cannot start a container that waits for its volumes: retrying',
+      );
+      const pauseMs = Math.min(
+        Math.max((performance.now() - failingSinceMs) / 4, MIN_PAUSE_MS),
+        MAX_PAUSE_MS,
+      );
+      this.#retries.set(id, { failingSinceMs, dueMs: performance.now() + pauseMs });
+    } finally {
+      this.#starting.delete(id);
+      this.#lookAtMs = 0;
+    }
+  }
+
+  /** @throws if another host may have used the volume without this host's knowledge */
+  async #refresh(ctx: Ctx, volume: VolumeRecord): Promise<void> {
+    const { node, records } = this.#deps;
+    await records.fetch(withDeadline(ctx, FETCH_MS), volume.name).catch((reason: unknown) => {
+      if (!records.storedOn(volume).includes(node) && records.usedBy(volume) !== node) throw reason;
+    });
+  }
+}
+
+function volumesOf(container: ContainerState, { volumes }: Evidence): VolumeRecord[] {
+  return container.volumes.flatMap((name) => volumes.get(name) ?? []);
+}
+
+function troubleOf(container: ContainerState, { kind, cause }: Verdict): ContainerTrouble {
+  const { name, failure } = container;
+  if (kind !== 'ready') return { name, kind, cause };
+  // Without a known obstacle, only the last error says what is wrong.
+  const error = failure === 'mount' ? `. Its last start failed: ${driverErrorOf(container)}` : '';
+  return { name, kind: 'waiting', cause: `${cause}${error}`.slice(0, MOST_CHARACTERS) };
+}
