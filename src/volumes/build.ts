@@ -16,6 +16,7 @@ import { createPoolUse } from '../dataplane/storage/pool-use.js';
 import { readPools } from '../dataplane/storage/pools.js';
 import { createTargets } from '../dataplane/target.js';
 import type { Engine } from '../docker/engine.js';
+import { identifyEngineRun } from '../docker/engine-run.js';
 import { createScheduler } from '../scheduler/external.js';
 import type { Replica } from '../state/replica/replica.js';
 import { Converger } from './converge/converge.js';
@@ -61,7 +62,9 @@ export async function buildVolumes(ctx: Ctx, parts: VolumesParts) {
   };
   const fileSystems = createFileSystems(mounter, followUserRemap(ctx, parts.engine));
   const balloons = new Balloons({ ...parts, pools: createPoolUse(paths), fileSystems });
-  const counts = await loadMountCounts(paths.view(path.join(paths.run, 'mounts.json')), bootId, ctx.log);
+  const counts = await loadMountCounts(paths.view(path.join(paths.run, 'mounts.json')), bootId, ctx.log, () =>
+    identifyEngineRun(paths.view, config.dockerSocket),
+  );
   const use = new VolumeUse({
     ...{ ...parts, counts, fileSystems, readActivities },
     readPools: () => readPools(paths),

@@ -2,7 +2,7 @@
  * Counts the mounts of each volume on this host, by the mount id that Docker sends. Docker can mount the same id twice at once
  * (`docker cp` into a running container), and then sends two unmounts.
  *
- * A killed engine sends no unmounts, and mounts the same ids again after its start. So after a restart of the plugin, the ids of
+ * A killed engine sends no unmounts, and mounts the same ids again after its start. So after a restart of the plugin or of the engine, the ids of
  * the earlier mounts say nothing, but their number does until upkeep.ts has compared it with the engine's containers. Counts
  * from before a reboot would never return to zero, so the file is in a directory that is empty after a boot.
  */
@@ -16,6 +16,7 @@ import type { Log } from '../../log.js';
 
 const shape = z.object({
   bootId: z.string(),
+  engineRun: z.string().default(''),
   volumes: z.record(z.string(), z.record(z.string(), z.int().positive())),
 });
 /** Mount id -> count. */
@@ -26,24 +27,29 @@ const UNSEEN = '';
 
 export type MountCounts = Awaited<ReturnType<typeof loadMountCounts>>;
 
-/** Starts empty if the file is missing, damaged or from an earlier boot. */
-export async function loadMountCounts(file: string, bootId: string, log: Log) {
-  const volumes = await read(file, bootId, log);
+/**
+ * Starts empty if the file is missing, damaged or from an earlier boot.
+ * @param readEngineRun see docker/engine-run.ts
+ */
+export async function loadMountCounts(file: string, bootId: string, log: Log, readEngineRun = () => '') {
+  const stored = await read(file, bootId, log);
+  const { volumes } = stored;
   const { mountsOf, set, total, expected } = countIn(volumes);
+  const origins = new MountOrigins(stored, readEngineRun);
   const save = createWriter(file, () => {
     const counted = Object.fromEntries([...volumes].map(([id, mounts]) => [id, Object.fromEntries(mounts)]));
-    return JSON.stringify({ bootId, volumes: counted });
+    return JSON.stringify({ bootId, engineRun: origins.engineRun, volumes: counted });
   });
   return {
     ...{ total, expected },
-    /** Whether this process counted any of the mounts. */
-    hasOwn: (volumeId: string) => [...mountsOf(volumeId).keys()].some((id) => id !== UNSEEN),
+    originOf: (volumeId: string) => origins.of(volumeId),
     volumes: () => [...volumes.keys()],
     /**
      * @throws `unavailable` if the count cannot be saved. Then the mount is not counted: the engine sends no unmount for it.
      */
     async add(volumeId: string, mountId: string): Promise<void> {
       const count = () => mountsOf(volumeId).get(mountId) ?? 0;
+      origins.followEngine();
       set(volumeId, mountId, count() + 1);
       try {
         await failPoint('before count add');
@@ -90,6 +96,54 @@ export async function loadMountCounts(file: string, bootId: string, log: Log) {
   };
 }
 
+/**
+ * Where the newest of a volume's counted mounts comes from. The engine lists no container for a mount while it starts one, or copies
+ * files. None of that survives its restart, so mounts of the origin `container` last only while their containers run.
+ */
+export type MountOrigin = 'this process' | 'earlier process' | 'container';
+
+interface Stored {
+  readonly engineRun: string;
+  readonly volumes: Map<string, Mounts>;
+}
+
+class MountOrigins {
+  /** The run of the engine that has asked for the mounts; empty: unknown. */
+  engineRun: string;
+  readonly #volumes: Stored['volumes'];
+  readonly #readEngineRun: () => string;
+  /** IDs of the volumes that an earlier process has mounted for this run of the engine. */
+  readonly #inherited: Set<string>;
+
+  constructor({ engineRun, volumes }: Stored, readEngineRun: () => string) {
+    this.engineRun = engineRun;
+    this.#volumes = volumes;
+    this.#readEngineRun = readEngineRun;
+    this.#inherited = new Set(volumes.keys());
+  }
+
+  of(volumeId: string): MountOrigin {
+    this.followEngine();
+    const ids = [...(this.#volumes.get(volumeId)?.keys() ?? [])];
+    if (ids.some((id) => id !== UNSEEN)) return 'this process';
+    return this.#inherited.has(volumeId) ? 'earlier process' : 'container';
+  }
+
+  /** With live-restore, the plugin outlives the engine. */
+  followEngine(): void {
+    const [before, now] = [this.engineRun, this.#readEngineRun()];
+    if (now === '' || now === before) return;
+    this.engineRun = now;
+    if (before === '') return;
+    this.#inherited.clear();
+    for (const [id, mounts] of this.#volumes) this.#volumes.set(id, asUnseen(mounts.values()));
+  }
+}
+
+function asUnseen(counts: Iterable<number>): Mounts {
+  return new Map([[UNSEEN, sum(counts)]]);
+}
+
 const notWritten = (file: string) => `cannot write ${file}, which counts the containers that use each volume`;
 
 function countIn(volumes: Map<string, Mounts>) {
@@ -127,17 +181,16 @@ function sum(counts: Iterable<number>): number {
   return [...counts].reduce((total, count) => total + count, 0);
 }
 
-async function read(file: string, bootId: string, log: Log): Promise<Map<string, Mounts>> {
+async function read(file: string, bootId: string, log: Log): Promise<Stored> {
+  const nothing: Stored = { engineRun: '', volumes: new Map() };
   await mkdir(path.dirname(file), { recursive: true, mode: 0o700 });
   try {
     const stored = shape.parse(JSON.parse(await readFile(file, 'utf8')));
-    if (stored.bootId !== bootId) return new Map();
-    return new Map(
-      Object.entries(stored.volumes).map(([id, mounts]) => [
-        id,
-        new Map([[UNSEEN, sum(Object.values(mounts))]]),
-      ]),
+    if (stored.bootId !== bootId) return nothing;
+    const volumes = new Map(
+      Object.entries(stored.volumes).map(([id, mounts]) => [id, asUnseen(Object.values(mounts))]),
     );
+    return { engineRun: stored.engineRun, volumes };
   } catch (err) {
     if ((err as NodeJS.ErrnoException).code !== 'ENOENT') {
       log.warn(
@@ -146,6 +199,6 @@ async function read(file: string, bootId: string, log: Log): Promise<Map<string,
       );
       await rm(file, { force: true });
     }
-    return new Map();
+    return nothing;
   }
 }

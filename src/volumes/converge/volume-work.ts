@@ -82,7 +82,7 @@ export class VolumeWork {
     }
     if (counts.total(id) === 0) return;
     const quietMs = this.quietMs(name);
-    if (counts.hasOwn(id) && quietMs <= QUIET_MS) {
+    if (counts.originOf(id) === 'this process' && quietMs <= QUIET_MS) {
       const seconds = (ms: number) => String(Math.ceil(ms / 1000));
       throw new AppError(
         'in_use',

@@ -7,9 +7,10 @@ import { actionName, routineActions, type StreamItem } from '../../docker/docker
 import { AppError } from '../../errors.js';
 import { attempt } from '../../lib/attempt.js';
 import { eachOf } from '../../lib/each-of.js';
-import { unlessAborted } from '../../lib/sleep.js';
+import { sleep, unlessAborted } from '../../lib/sleep.js';
 import type { VolumeRecord } from '../../state/records.js';
 import { recordAdmission, recordDirectAttachment } from '../converge/attach.js';
+import type { MountOrigin } from '../converge/mount-counts.js';
 import { findDataProblem } from '../converge/problems.js';
 import { hasOutdatedAddress, targetSpec, wantedOf } from '../converge/situation.js';
 import { STALE_MOUNT_MS } from '../converge/volume-work.js';
@@ -17,10 +18,13 @@ import type { ServiceDeps } from '../deps.js';
 import { isCopyOfNode } from '../volume-errors.js';
 import { DataFiles } from './data-files.js';
 import { removeOrphans } from './orphans.js';
+import { pressingVolumes } from './pressing.js';
 import { Requests } from './requests.js';
 import { SleepTimers } from './sleep-timers.js';
 
 const UNMOUNT_MS = 2000;
+/** Lets the engine finish what has caused an event, for example a restart of the container. */
+const SOON_MS = 1000;
 /** Short, because a mount may wait for the volume's lock, and needs no etcd. */
 const RECORD_MS = 1000;
 /**
@@ -44,6 +48,8 @@ export class Upkeep {
   readonly #requests: Requests;
   /** Null until `follow`. */
   #sleepTimers: SleepTimers | null = null;
+  /** Checks volumes without waiting for the timer. Does nothing until `follow`. */
+  #checkSoon: (names: readonly string[]) => void = () => undefined;
   #passes = 0;
   /** Names of the volumes whose check waits for their lock. */
   readonly #waiting = new Set<string>();
@@ -100,6 +106,7 @@ export class Upkeep {
 
   /** Notes which volumes a Docker event may concern. */
   hear(item: StreamItem): void {
+    this.#checkSoon(pressingVolumes(item, this.#deps));
     const { changes } = this.#deps.work;
     if (item.kind === 'gap') {
       if (item.gap.reason !== 'renewed') changes.noteAll();
@@ -118,6 +125,11 @@ export class Upkeep {
     this.#sleepTimers = new SleepTimers(ctx.signal, (name) =>
       this.#reconcileNamed(ctx, name, new Set(), 'all'),
     );
+    this.#checkSoon = (names) => {
+      if (names.length === 0) return;
+      const check = (name: string) => this.#reconcileNamed(ctx, name, new Set(), 'all');
+      void sleep(SOON_MS, ctx.signal).then(() => eachOf(names, RECONCILED_AT_ONCE, check));
+    };
     work.afterCall = (name) => {
       work.changes.note(name);
       void this.#files.guard(ctx, name);
@@ -360,6 +372,8 @@ export class Upkeep {
     const { records, counts, engine, node, work } = this.#deps;
     const isCounted = counts.total(volume.id) > 0;
     if (!isCounted && records.usedBy(volume) !== node) return 'counted';
+    // Before the list: an engine that restarts after it may have containers that the list lacks.
+    const origin = counts.originOf(volume.id);
     // Does not ask a starting engine: it answers only after it has mounted the volumes of its containers, and these mounts
     // would wait for the volume's lock, which the caller holds.
     const users = (await engine.answers(ctx))
@@ -367,13 +381,15 @@ export class Upkeep {
       : null;
     if (users === null) return isCounted ? 'uncertain' : 'unknown';
     if (users.length > 0) work.countHolders(volume, users.length);
-    else if (isCounted && (await this.#isStale(ctx, volume))) await work.clearStaleCounts(ctx, volume);
+    else if (isCounted && (await this.#isStale(ctx, volume, origin)))
+      await work.clearStaleCounts(ctx, volume);
     return users.length === counts.total(volume.id) ? 'counted' : 'uncertain';
   }
 
-  async #isStale(ctx: Ctx, { id, name, fs }: VolumeRecord): Promise<boolean> {
-    const { access, counts, use, work } = this.#deps;
-    if (counts.hasOwn(id) && work.quietMs(name) <= STALE_MOUNT_MS) return false;
+  async #isStale(ctx: Ctx, { id, name, fs }: VolumeRecord, origin: MountOrigin): Promise<boolean> {
+    const { access, use, work } = this.#deps;
+    if (origin === 'container') return true;
+    if (origin === 'this process' && work.quietMs(name) <= STALE_MOUNT_MS) return false;
     const { path } = await access.observe(ctx, id);
     const idleMs = path === null ? null : await use.howLong('idle', path);
     return idleMs === null || idleMs >= IDLE_MS[fs];

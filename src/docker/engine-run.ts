@@ -1,0 +1,18 @@
+/** Tells one run of the engine from the next, without its API: a starting engine does not answer, but it mounts volumes. */
+import { statSync } from 'node:fs';
+import { attempt } from '../lib/attempt.js';
+
+const PID_FILE = '/run/docker.pid';
+
+/**
+ * Returns a text that changes when the engine restarts; empty: unknown. The socket is only the second choice, because systemd keeps
+ * it while the engine restarts. Synchronous, so that no answer is outdated when it arrives: both files are in memory.
+ * @param view converts a path on the host to the path in this process
+ */
+export function identifyEngineRun(view: (hostPath: string) => string, socket: string): string {
+  for (const file of [PID_FILE, socket]) {
+    const found = attempt(() => statSync(view(file)));
+    if (found) return `${String(found.ino)} ${String(found.mtimeMs)}`;
+  }
+  return '';
+}
