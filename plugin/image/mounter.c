@@ -13,6 +13,7 @@
  *   mount DEVICE DIRECTORY TYPE OPTIONS
  *   guard FILE                            like attach, but the device is read-only and has only the first block (other-devices.ts)
  *   unmount DIRECTORY SOCKET KEEPER SOCKET  answers when all data is on the device
+ *   flush DIRECTORY SOCKET KEEPER SOCKET    lets one of these containers write to the file system and sync it. Answers like `try`
  *   try DIRECTORY write|sync KEEPER       lets the keeper write to the directory, and answers afterwards: with "done", or at once with
  *                                         "busy" if its last write still waits, or with "absent"
  *   watch                                 see watcher.c
@@ -331,6 +332,15 @@ static void wait_for_container(int connection)
     wait_until_closed(connection);
 }
 
+/* Sends a copy of the mount. Returns 0 if that fails. */
+static int send_mount(int connection, const char *directory)
+{
+    const int copy = syscall(SYS_open_tree, AT_FDCWD, directory, OPEN_TREE_CLONE | OPEN_TREE_CLOEXEC);
+    const int is_sent = copy >= 0 && send_file(connection, copy);
+    close(copy);
+    return is_sent;
+}
+
 /* Gives a copy of the mount to another container. Returns the connection to it, or -1 if that container cannot take it. */
 static int hand_over(const char *directory, const char *control_socket, const char *request, int seconds)
 {
@@ -342,10 +352,7 @@ static int hand_over(const char *directory, const char *control_socket, const ch
     }
     if (connection < 0)
         return -1;
-    const int copy = syscall(SYS_open_tree, AT_FDCWD, directory, OPEN_TREE_CLONE | OPEN_TREE_CLOEXEC);
-    const int is_sent = copy >= 0 && send_file(connection, copy);
-    close(copy);
-    if (is_sent)
+    if (send_mount(connection, directory))
         return connection;
     close(connection);
     return -1;
@@ -367,6 +374,22 @@ static int unmount(int connection, const char *directory, const char *initiator,
         wait_for_container(holder);
     errno = reason;
     return result < 0 ? fail(connection, "unmount", directory) : answer(connection, 0, "");
+}
+
+/* The file system stays mounted. A byte after the copy asks `hold_copy` for the flush. */
+static int flush(int connection, const char *directory, const char *initiator, const char *keeper, const char *target)
+{
+    char request[NAME_MAX + 16], reply;
+    snprintf(request, sizeof request, "hold %s\n", basename(directory));
+    int holder = ask_container(initiator, "hold\n", KEEPER_SECONDS, &reply);
+    if (holder < 0 && reply != '2')
+        holder = ask_container(keeper, request, KEEPER_SECONDS, &reply);
+    if (holder < 0 && reply != '2')
+        holder = ask_container(target, "hold\n", KEEPER_SECONDS, &reply);
+    if (holder < 0 || !send_mount(holder, directory) || send(holder, "f", 1, MSG_NOSIGNAL) != 1)
+        return answer(connection, 0, reply == '2' ? "busy" : "absent");
+    wait_for_container(holder);
+    return answer(connection, 0, "done");
 }
 
 /* The request names the disk, so that a write to a former disk of the pool does not count. */
@@ -443,10 +466,24 @@ static int shut_down(int connection, const char *directory)
     return answer(connection, 0, "");
 }
 
+/* Writes even if nothing has changed, because the unmount will. Failures do not matter: the unmount follows. */
+static void flush_copy(int copy)
+{
+    const int root = openat(copy, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (root < 0)
+        return;
+    futimens(root, NULL);
+    syncfs(root);
+    close(root);
+}
+
 static int hold_copy(void)
 {
     answer(STDOUT_FILENO, 0, "");
     const int copy = receive_file(STDIN_FILENO);
+    char wish;
+    if (read(STDIN_FILENO, &wish, 1) == 1)
+        flush_copy(copy);
     wait_until_closed(STDIN_FILENO);
     return close(copy) < 0 ? FAILED : 0;
 }
@@ -527,6 +564,8 @@ static int serve(int connection)
         return mount_device(connection, fields[1], fields[2], fields[3], fields[4]) || answer(connection, 0, "");
     if (count == 5 && strcmp(fields[0], "unmount") == 0)
         return unmount(connection, fields[1], fields[2], fields[3], fields[4]);
+    if (count == 5 && strcmp(fields[0], "flush") == 0)
+        return flush(connection, fields[1], fields[2], fields[3], fields[4]);
     if (count == 2 && strcmp(fields[0], "guard") == 0)
         return guard(connection, fields[1]);
     if (count == 4 && strcmp(fields[0], "try") == 0)

@@ -275,6 +275,7 @@ export function createFakeDataPlane(hosting?: World): FakeDataPlane {
         throw new AppError('internal', 'wrong file system');
       await effect(`mount ${mountpoint}`, () => world.mounts.set(mountpoint, device));
     },
+    flush: () => Promise.resolve(),
     unmount: (_ctx, mountpoint) =>
       effect(`unmount ${mountpoint}`, () => {
         world.mounts.delete(mountpoint);

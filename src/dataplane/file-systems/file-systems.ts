@@ -85,6 +85,10 @@ export function createFileSystems(
         restoreOwner(path.join(mountpoint, DATA_DIRECTORY), owner, isReplaced),
       );
     },
+    /** As in mounter.ts. Does nothing if nothing is mounted there. */
+    async flush(ctx: Ctx, mountpoint: string): Promise<void> {
+      if (await entryOf(mountpoint)) await mounter.flush(ctx, mountpoint);
+    },
     /** Idempotent. */
     unmount: (ctx: Ctx, mountpoint: string) =>
       locks.run(mountpoint, ctx.signal, () => unmount(ctx, mounter, mountpoint)),

@@ -83,6 +83,9 @@ export function createMounter(life: Ctx, paths: Pick<HostPaths, 'view' | 'contai
         await release?.(ctx);
       }
     },
+    /** Waits until the disk has taken a write and all earlier ones, while the file system stays mounted. Ends with the signal. */
+    flush: (ctx: Ctx, directory: string) =>
+      flush(ctx, () => connect(['flush', directory, ...holdersOf(directory)])),
     /** Resolves when all data is on the device. */
     async unmount(ctx: Ctx, { device, directory }: Omit<Mounted, 'type'>): Promise<void> {
       const limited = withDeadline(ctx, FLUSH_MS);
@@ -99,6 +102,17 @@ export function createMounter(life: Ctx, paths: Pick<HostPaths, 'view' | 'contai
       return release !== null;
     },
   };
+}
+
+/** Repeats the request while the other container still waits for an earlier one. */
+async function flush({ signal }: Ctx, request: () => Promise<net.Socket>): Promise<void> {
+  while (!signal.aborted) {
+    const socket = await request();
+    const answer = await unlessAborted(readLine(socket), signal).catch(() => null);
+    socket.destroy();
+    if (answer === null || parseAnswer(answer) !== 'busy') return;
+    await sleep(POLL_MS, signal);
+  }
 }
 
 function deviceRequests(life: Ctx, ask: ReturnType<typeof askWith>) {

@@ -67,6 +67,7 @@ export class Converger {
   /** @throws what a step throws. Completed steps are not undone: the next convergence continues from there. */
   async converge(ctx: Ctx, name: string, options: ConvergeOptions = {}): Promise<void> {
     for (let round = 0; round < MAX_ROUNDS; round++) {
+      if (options.until?.aborted === true) return;
       const situation = await this.#observe(ctx, name, options);
       if (!situation) return;
       const isNew = situation.wanted.volume.status === 'creating';
@@ -108,6 +109,7 @@ export class Converger {
     const { volume, access } = situation.wanted;
     let { device } = situation;
     for (const step of steps) {
+      if (situation.options.until?.aborted === true) return;
       ctx.log.debug({ volume: volume.name, step }, 'step');
       await failPoint(`before ${step}`);
       // The previous step may have changed the records.

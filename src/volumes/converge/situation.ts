@@ -30,6 +30,8 @@ export interface ConvergeOptions {
   readonly detachNow?: boolean;
   /** No caller waits, so a target is started even if direct access does not need it, and an idle one is stopped. */
   readonly inBackground?: boolean;
+  /** Once it has aborted, no further step begins. Unlike the caller's signal, it lets the current step finish. */
+  readonly until?: AbortSignal;
 }
 
 export function wantedOf(deps: VolumeDeps, name: string, access: AccessKind): WantedVolume | null {

@@ -23,6 +23,7 @@ import { mountFailure, beingRemovedError } from '../volume-errors.js';
 import { createVolume, waitUntilCreated } from './creation.js';
 import { KeptOwners } from './kept-owners.js';
 import { Preparation } from './preparation.js';
+import { Releases } from './releases.js';
 import { isRemovedElsewhere, removalPending, removeVolume } from './removal.js';
 import type { VolumeService, VolumeView } from './volume-service.js';
 import { limitProblems, reportedProblemOf } from './volume-health.js';
@@ -40,6 +41,8 @@ const POLL_MS = 25;
 const CREATE_MS = 60_000;
 const REMOVE_MS = 50_000;
 const UNMOUNT_MS = 50_000;
+/** How long Docker waits for the release of a volume, at most. The release continues after the answer. */
+const RELEASE_ANSWER_MS = 20_000;
 const ROLLBACK_MS = 8000;
 /**
  * Time after MOUNT_TIMEOUT to undo a failed mount before it is answered. The default total is 28 s, because the engine waits 30
@@ -52,12 +55,14 @@ export class LocalVolumeService implements VolumeService {
   readonly #work: VolumeWork;
   readonly #owners: KeptOwners;
   readonly #preparation: Preparation;
+  readonly #releases: Releases;
 
   constructor(deps: ServiceDeps) {
     this.#deps = deps;
     this.#work = deps.work;
     this.#owners = new KeptOwners(deps);
     this.#preparation = new Preparation(deps);
+    this.#releases = new Releases(deps);
   }
 
   async create(caller: Ctx, name: string, options: Readonly<Record<string, string>>): Promise<void> {
@@ -76,10 +81,12 @@ export class LocalVolumeService implements VolumeService {
     const ctx = withDeadline(caller, REMOVE_MS);
     await this.#work.locks.run(ctx, name, () => removeVolume(ctx, this.#deps, name));
     this.#work.forget(name);
+    this.#releases.interrupt(name);
     caller.log.info({ volume: name }, 'volume removed');
   }
 
   mount(caller: Ctx, name: string, mountId: string): Promise<string> {
+    this.#releases.interrupt(name);
     return this.#preparation.during(name, () => this.#mount(caller, name, mountId));
   }
 
@@ -139,15 +146,19 @@ export class LocalVolumeService implements VolumeService {
   async unmount(caller: Ctx, name: string, mountId: string): Promise<void> {
     const ctx = withDeadline(caller, UNMOUNT_MS);
     const { records, counts } = this.#deps;
-    await this.#work.locks.run(ctx, name, async () => {
+    const nextMount = this.#releases.nextMount(name);
+    const dropped = Promise.withResolvers<undefined>();
+    const unmounting = this.#work.locks.run(ctx, name, async () => {
       const volume = records.volume(name);
       if (!volume) return;
       await this.#owners.unmounting(ctx, volume, mountId);
       if (counts.total(volume.id) === 1) await this.#deps.spaces.measureLast(ctx, volume);
       const held = await counts.drop(volume.id, mountId);
       if (!held) ctx.log.warn({ volume: name, mountId }, 'ignoring an unmount with an unknown mount id');
-      if (counts.total(volume.id) === 0) await this.#work.tryConverge(name, UNMOUNT_MS);
+      dropped.resolve(undefined);
+      if (counts.total(volume.id) === 0) await this.#releases.release(volume, nextMount);
     });
+    await Promise.race([unmounting, dropped.promise.then(() => sleep(RELEASE_ANSWER_MS))]);
     caller.log.info({ volume: name, mountId }, 'volume unmounted');
   }
 

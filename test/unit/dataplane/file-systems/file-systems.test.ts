@@ -40,6 +40,7 @@ const fileSystems = createFileSystems({
   mount: (_ctx, { device, directory, type, options }) => refuse('mount', device, directory, type, options),
   unmount: (_ctx, { directory }) => refuse('unmount', directory),
   fileOf: () => Promise.reject(new Error('not used')),
+  flush: () => Promise.reject(new Error('not used')),
   shutDown: () => Promise.reject(new Error('not used')),
   resizeBalloon: () => Promise.resolve(false),
   readHead: async (_ctx, device) => {
