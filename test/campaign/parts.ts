@@ -79,6 +79,7 @@ export const parts: readonly Part[] = [
   { name: 'members', steps: [folder('members')] },
   { name: 'sleep', steps: [folder('sleep')] },
   { name: 'volumes', steps: [folder('volumes')] },
+  { name: 'waiting', steps: [folder('waiting')] },
   { name: 'registrator', steps: [folder('registrator', { REGISTRATOR_KILLS: '60' })] },
   // Needs both processors, so it comes last.
   {

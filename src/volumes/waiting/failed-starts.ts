@@ -12,6 +12,8 @@ import type { FailedStart } from './verdicts.js';
 
 /** A mount that this process has failed. Docker does not say for which container it was. */
 export interface FailedMount {
+  /** Milliseconds since 1970. */
+  readonly atMs: number;
   readonly isRefused: boolean;
   /** Volume ID -> `lastUseElsewhere` at that time. */
   readonly uses: ReadonlyMap<string, number>;
@@ -22,18 +24,20 @@ const shape = z.record(
   z.object({
     startedAtMs: z.number(),
     error: z.string(),
-    isRefused: z.boolean(),
+    end: z.enum(['refused', 'stopped']).nullable(),
     uses: z.record(z.string(), z.number()),
   }),
 );
 
 /** They are needed only until the next inspection of the containers, seconds later. */
-const MOST_MOUNTS = 200;
+const MOST_RECENT = 200;
 
 export class FailedStarts {
   readonly #file: string;
   /** By the message that Docker has received, and that it keeps in the container's error. */
-  readonly #mounts = new RecentMap<string, FailedMount>(MOST_MOUNTS);
+  readonly #mounts = new RecentMap<string, FailedMount>(MOST_RECENT);
+  /** Container ID -> time of its last event `stop`. */
+  readonly #stops = new RecentMap<string, number>(MOST_RECENT);
   #notes = new Map<string, FailedStart>();
   /** The content of the file; null until it was read. */
   #saved: string | null = null;
@@ -51,6 +55,14 @@ export class FailedStarts {
     this.#mounts.set(message, mount);
   }
 
+  /**
+   * `docker stop` of a container that does not run leaves no trace. But while the engine restarts a container, it counts as running:
+   * then the stop waits for the mount, and causes an event after the failure.
+   */
+  noteStop(id: string, atMs: number): void {
+    this.#stops.set(id, atMs);
+  }
+
   /** Reads the file at the first call. Without it, the verdicts follow from the engine and the records alone. */
   async load({ log }: Ctx): Promise<void> {
     if (this.#saved !== null) return;
@@ -66,16 +78,19 @@ export class FailedStarts {
   update(container: ContainerState, volumeIds: readonly string[]): void {
     const { id, startedAtMs, error } = container;
     if (this.#notes.get(id)?.startedAtMs !== startedAtMs) this.#notes.delete(id);
-    if (this.#notes.get(id)?.error === error) return;
     const [, mount] = [...this.#mounts].findLast(([message]) => error.endsWith(message)) ?? [];
     if (!mount) return;
-    const uses = [...mount.uses].filter(([volumeId]) => volumeIds.includes(volumeId));
-    this.#notes.set(id, { startedAtMs, error, isRefused: mount.isRefused, uses: Object.fromEntries(uses) });
+    const isStopped = (this.#stops.get(id) ?? 0) >= mount.atMs;
+    // The same message may have gone to another container since.
+    if (this.#notes.get(id)?.error === error && !isStopped) return;
+    const uses = Object.fromEntries([...mount.uses].filter(([volumeId]) => volumeIds.includes(volumeId)));
+    const refused = mount.isRefused ? 'refused' : null;
+    this.#notes.set(id, { startedAtMs, error, end: isStopped ? 'stopped' : refused, uses });
   }
 
   /** Notes that the container waits, even if nothing else is known about its failure. */
   noteWaiting({ id, startedAtMs, error }: ContainerState): void {
-    if (!this.#notes.has(id)) this.#notes.set(id, { startedAtMs, error, isRefused: false, uses: {} });
+    if (!this.#notes.has(id)) this.#notes.set(id, { startedAtMs, error, end: null, uses: {} });
   }
 
   /** Forgets all other containers, and saves the notes if they have changed. Never throws: the next call retries. */

@@ -16,8 +16,8 @@ export interface FailedStart {
   /** As in `ContainerState`. Both tell this failure from a later one. */
   readonly startedAtMs: number;
   readonly error: string;
-  /** The plugin refused the mount because somebody else used the volume. */
-  readonly isRefused: boolean;
+  /** refused: somebody else used the volume. stopped: the user stopped the container afterwards. */
+  readonly end: 'refused' | 'stopped' | null;
   /** Volume ID -> `lastUseElsewhere` at the time of the failure, where that is known. */
   readonly uses: Readonly<Record<string, number>>;
 }
@@ -68,8 +68,9 @@ function judge(container: ContainerState, evidence: Evidence, dependants: readon
   });
   const isAffected =
     failure === 'mount' ? names.length > 0 : obstacles.length > 0 || hasWaited(container, needed, evidence);
-  if (!isAffected) return null;
-  if (evidence.failedStarts.get(id)?.isRefused === true)
+  const end = evidence.failedStarts.get(id)?.end;
+  if (!isAffected || end === 'stopped') return null;
+  if (end === 'refused')
     obstacles.push({ kind: 'held back', cause: 'its volume was in use at its last start' });
   const all = [
     ...names.flatMap((name) => volumeVerdict(name, container, evidence) ?? []),

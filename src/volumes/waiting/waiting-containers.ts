@@ -35,7 +35,7 @@ const [MIN_PAUSE_MS, MAX_PAUSE_MS] = [5000, 300_000];
 /** These limits keep the host's record in etcd small. */
 const [MOST_REPORTED, MOST_CHARACTERS] = [200, 400];
 /** Docker's events that can end a wait, or the use of a dead device. */
-const ACTIONS = ['start', 'die', 'destroy', 'update', 'rename'];
+const ACTIONS = ['start', 'stop', 'die', 'destroy', 'update', 'rename'];
 
 /** All times are by the monotonic clock. */
 interface Retry {
@@ -85,6 +85,7 @@ export class WaitingContainers {
       ? volumes.filter(({ id }) => !records.isAttachedElsewhere(id, node))
       : [];
     this.#failedStarts.noteMount(message, {
+      atMs: Date.now(),
       isRefused: code === 'in_use' && !hasDeadDevice,
       uses: new Map(free.map((volume) => [volume.id, lastUseElsewhere(volume, node)])),
     });
@@ -98,9 +99,12 @@ export class WaitingContainers {
       if (item.gap.reason !== 'renewed') this.#watch();
       return;
     }
-    const hasTroubles = this.#troubles.size + this.#deadDeviceUsers.length > 0;
-    if (hasTroubles && item.event.type === 'container' && ACTIONS.includes(item.event.action))
-      this.#lookAtMs = 0;
+    const { type, action, actorId, timeNano } = item.event;
+    if (type !== 'container') return;
+    if (action === 'stop') this.#failedStarts.noteStop(actorId, Number(timeNano) / 1e6);
+    const hasTroubles =
+      this.#troubles.size + this.#deadDeviceUsers.length + this.#failedStarts.notes.size > 0;
+    if (hasTroubles && ACTIONS.includes(action)) this.#lookAtMs = 0;
   }
 
   /** A timer calls this often. It does not wait for the starts, and does nothing while no container waits and nothing happens. */

@@ -64,11 +64,11 @@ describe('mount counts', () => {
   it('distinguish mounts of this process from those of an earlier one', async () => {
     await (await loadMountCounts(file, 'boot-1', log)).add('v', 'a');
     const counts = await loadMountCounts(file, 'boot-1', log);
-    expect(counts.hasOwn('v')).toBe(false);
+    expect(counts.originOf('v')).toBe('earlier process');
     await counts.add('v', 'a');
-    expect([counts.hasOwn('v'), counts.total('v')]).toEqual([true, 2]);
+    expect([counts.originOf('v'), counts.total('v')]).toEqual(['this process', 2]);
     await counts.drop('v', 'a');
-    expect([counts.hasOwn('v'), counts.total('v')]).toEqual([false, 1]);
+    expect([counts.originOf('v'), counts.total('v')]).toEqual(['earlier process', 1]);
   });
 
   it('forget mounts of an earlier process once the containers have mounts of this one', async () => {
@@ -88,7 +88,7 @@ describe('mount counts', () => {
     });
     await counts.drop('v', 'a');
     expect(JSON.parse(readFileSync(file, 'utf8'))).toMatchObject({ volumes: { v: { '': 1 } } });
-    expect([counts.total('v'), counts.hasOwn('v')]).toEqual([1, false]);
+    expect([counts.total('v'), counts.originOf('v')]).toEqual([1, 'earlier process']);
     expect(await counts.drop('v', 'b')).toBe(true);
     expect([counts.total('v'), counts.volumes()]).toEqual([0, []]);
   });
