@@ -3,7 +3,7 @@ import { readFile } from 'node:fs/promises';
 import path from 'node:path';
 import type { Config } from '../config/config.js';
 import type { Ctx } from '../context.js';
-import { createCombinedAccess, readActivities } from '../dataplane/access/access.js';
+import { createCombinedAccess, isDeviceInUse, readActivities } from '../dataplane/access/access.js';
 import { createDirectAccess } from '../dataplane/access/direct-access.js';
 import { createIscsiAccess } from '../dataplane/access/iscsi-access.js';
 import { createFileSystems } from '../dataplane/file-systems/file-systems.js';
@@ -79,6 +79,7 @@ export async function buildVolumes(ctx: Ctx, parts: VolumesParts) {
       direct: createDirectAccess(dataPlane),
       iscsi: createIscsiAccess(dataPlane),
     }),
+    isDeviceInUse,
     hostPathOf: followHostMounts(ctx, parts.engine, path.dirname(paths.mountpoint('any'))),
     accessMode: config.access,
     placementDefaults: config.placement,

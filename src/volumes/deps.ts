@@ -1,7 +1,7 @@
 /** What the files of volumes/ work with. `build.ts` fills it in, and tests replace the parts of it that reach the host. */
 import type { Config } from '../config/config.js';
 import type { Ctx } from '../context.js';
-import type { Access } from '../dataplane/access/access.js';
+import type { Access, IsDeviceInUse } from '../dataplane/access/access.js';
 import type { FileSystems } from '../dataplane/file-systems/file-systems.js';
 import type { HostPaths } from '../dataplane/host-paths.js';
 import type { HostPathOf } from '../dataplane/mounts/host-mounts.js';
@@ -43,6 +43,7 @@ export interface VolumeDeps extends Pick<Config, Settings> {
   readonly counts: MountCounts;
   readonly targets: Targets;
   readonly access: Access;
+  readonly isDeviceInUse: IsDeviceInUse;
   readonly sensors: Sensors;
   readonly fileSystems: FileSystems;
   readonly paths: HostPaths;

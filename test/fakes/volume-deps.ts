@@ -36,6 +36,7 @@ export function volumeDeps(
     node: 'node-a',
     targets: plane.targets,
     access: plane.access,
+    isDeviceInUse: () => Promise.resolve(false),
     fileSystems: plane.fileSystems,
     balloons: { mounted: () => Promise.resolve(), unmounted: () => undefined },
     accessMode: 'iscsi',

@@ -58,7 +58,10 @@ export class Converger {
 
   constructor(deps: VolumeDeps) {
     this.#deps = deps;
-    this.deadDevices = new DeadDevices(deps.paths.view(path.join(deps.paths.run, 'devices.json')));
+    this.deadDevices = new DeadDevices(
+      deps.paths.view(path.join(deps.paths.run, 'devices.json')),
+      deps.isDeviceInUse,
+    );
     this.idle = new IdleTimes(deps.vsmIdleMs);
     this.#observer = new Observer(deps, this.idle);
     this.#execute = this.#createExecutors();

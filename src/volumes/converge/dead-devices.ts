@@ -7,7 +7,7 @@
  */
 import { readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { z } from 'zod';
-import { isDeviceInUse, sequenceOf } from '../../dataplane/access/access.js';
+import { type IsDeviceInUse, sequenceOf } from '../../dataplane/access/access.js';
 import type { DeadFileSystem } from '../../dataplane/file-systems/file-systems.js';
 import { AppError } from '../../errors.js';
 import { attempt } from '../../lib/attempt.js';
@@ -40,12 +40,14 @@ export class DeadDevices {
   /** Must not throw. */
   onDeath: () => void = () => undefined;
   readonly #file: string;
+  readonly #isInUse: IsDeviceInUse;
   /** By volume id: the device that containers get. */
   readonly #mounted: Map<string, KnownDevice>;
   /** By volume id, the newest last. */
   readonly #dead: Map<string, readonly DeadDevice[]>;
 
-  constructor(file: string) {
+  constructor(file: string, isInUse: IsDeviceInUse) {
+    this.#isInUse = isInUse;
     this.#file = file;
     const stored = attempt(() => shape.parse(JSON.parse(readFileSync(file, 'utf8'))));
     this.#mounted = new Map(Object.entries(stored?.mounted ?? {}));
@@ -108,7 +110,7 @@ export class DeadDevices {
   /** The newest dead device of the volume that is still mounted; null: none. */
   async stillUsed(volumeId: string): Promise<DeadDevice | null> {
     for (const dead of this.#dead.get(volumeId)?.toReversed() ?? [])
-      if (dead.sequence === (await sequenceOf(dead.device)) && (await isDeviceInUse(dead.device)))
+      if (dead.sequence === (await sequenceOf(dead.device)) && (await this.#isInUse(dead.device)))
         return dead;
     return null;
   }

@@ -53,7 +53,7 @@ export class WaitingContainers {
   readonly #retries = new Map<string, Retry>();
   readonly #starting = new Set<string>();
   #deadDeviceUsers: readonly ContainerTrouble[] = [];
-  #isChecking = false;
+  #isLooking = false;
   #lookAtMs = 0;
   #watchUntilMs = 0;
   #hasEngineStarted = false;
@@ -107,21 +107,25 @@ export class WaitingContainers {
     if (hasTroubles && ACTIONS.includes(action)) this.#lookAtMs = 0;
   }
 
-  /** A timer calls this often. It does not wait for the starts, and does nothing while no container waits and nothing happens. */
+  /**
+   * A timer calls this often, also while an earlier call still waits for its starts. It does nothing while no container waits and
+   * nothing happens.
+   */
   async check(ctx: Ctx): Promise<void> {
-    if (this.#isChecking || this.#deps.isBeingTakenDown?.() === true) return;
-    this.#isChecking = true;
+    if (this.#isLooking || this.#deps.isBeingTakenDown?.() === true) return;
+    if (this.#judge().length === 0 && performance.now() < this.#lookAtMs) return;
+    this.#isLooking = true;
     try {
-      const isDue = this.#judge().length > 0 || performance.now() >= this.#lookAtMs;
-      if (!isDue || !(await this.#deps.engine.answers(ctx))) return;
+      if (!(await this.#deps.engine.answers(ctx))) return;
       await this.#look(ctx);
-      for (const container of this.#judge()) void this.#start(ctx, container);
     } catch (err) {
       this.#lookAtMs = performance.now() + MIN_PAUSE_MS;
       ctx.log.debug({ err }, 'cannot find the containers that wait for their volumes: retrying');
+      return;
     } finally {
-      this.#isChecking = false;
+      this.#isLooking = false;
     }
+    await Promise.all(this.#judge().map((container) => this.#start(ctx, container)));
   }
 
   #watch(): void {
