@@ -21,7 +21,8 @@ async function start(): Promise<void> {
     () => engineRun,
   );
   // The device is busy, as during a copy of an image's files.
-  host.changed = { ...host.changed, counts, use: { of: () => null, howLong: () => Promise.resolve(0) } };
+  const use = { of: () => null, howLong: () => Promise.resolve(0), measureOne: () => Promise.resolve(null) };
+  host.changed = { ...host.changed, counts, use };
   plugin = await host.start();
   await plugin.service.create(ctx, 'db', {});
 }
