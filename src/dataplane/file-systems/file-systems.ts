@@ -85,10 +85,7 @@ export function createFileSystems(
         restoreOwner(path.join(mountpoint, DATA_DIRECTORY), owner, isReplaced),
       );
     },
-    /** As in mounter.ts. Does nothing if nothing is mounted there. */
-    async flush(ctx: Ctx, mountpoint: string): Promise<void> {
-      if (await entryOf(mountpoint)) await mounter.flush(ctx, mountpoint);
-    },
+    flush: (ctx: Ctx, mountpoint: string) => flush(ctx, mounter, mountpoint),
     /** Idempotent. */
     unmount: (ctx: Ctx, mountpoint: string) =>
       locks.run(mountpoint, ctx.signal, () => unmount(ctx, mounter, mountpoint)),
@@ -148,6 +145,11 @@ async function measure(
       return onVolume(mountpoint, () => measureSpace(entry, sizeBytes)).catch(() => null);
     }),
   );
+}
+
+/** As in mounter.ts. Does nothing if nothing is mounted there. */
+async function flush(ctx: Ctx, mounter: Mounter, mountpoint: string): Promise<void> {
+  if (await entryOf(mountpoint)) await mounter.flush(ctx, mountpoint);
 }
 
 async function unmount(ctx: Ctx, mounter: Mounter, mountpoint: string): Promise<void> {

@@ -70,7 +70,6 @@ export class Converger {
   /** @throws what a step throws. Completed steps are not undone: the next convergence continues from there. */
   async converge(ctx: Ctx, name: string, options: ConvergeOptions = {}): Promise<void> {
     for (let round = 0; round < MAX_ROUNDS; round++) {
-      if (options.until?.aborted === true) return;
       const situation = await this.#observe(ctx, name, options);
       if (!situation) return;
       const isNew = situation.wanted.volume.status === 'creating';
@@ -93,11 +92,11 @@ export class Converger {
     return false;
   }
 
-  /** Returns false if a target did not fall asleep. That is no problem of its volume, which works all the same. */
+  /** Returns false if the caller wants no more steps, or if a target did not fall asleep: its volume works all the same. */
   async #tryAll(ctx: Ctx, steps: readonly ConvergeStep[], situation: ConvergeSituation): Promise<boolean> {
     try {
       await this.#executeAll(ctx, steps, situation);
-      return true;
+      return situation.options.until?.aborted !== true;
     } catch (err) {
       if (!steps.includes('sleepTarget')) throw err;
       ctx.log.info(

@@ -36,10 +36,7 @@ export async function loadMountCounts(file: string, bootId: string, log: Log, re
   const { volumes } = stored;
   const { mountsOf, set, total, expected } = countIn(volumes);
   const origins = new MountOrigins(stored, readEngineRun);
-  const save = createWriter(file, () => {
-    const counted = Object.fromEntries([...volumes].map(([id, mounts]) => [id, Object.fromEntries(mounts)]));
-    return JSON.stringify({ bootId, engineRun: origins.engineRun, volumes: counted });
-  });
+  const save = createWriter(file, () => textOf(bootId, { engineRun: origins.engineRun, volumes }));
   return {
     ...{ total, expected },
     originOf: (volumeId: string) => origins.of(volumeId),
@@ -138,6 +135,11 @@ class MountOrigins {
     this.#inherited.clear();
     for (const [id, mounts] of this.#volumes) this.#volumes.set(id, asUnseen(mounts.values()));
   }
+}
+
+function textOf(bootId: string, { engineRun, volumes }: Stored): string {
+  const counted = Object.fromEntries([...volumes].map(([id, mounts]) => [id, Object.fromEntries(mounts)]));
+  return JSON.stringify({ bootId, engineRun, volumes: counted });
 }
 
 function asUnseen(counts: Iterable<number>): Mounts {

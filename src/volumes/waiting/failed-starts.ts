@@ -78,7 +78,7 @@ export class FailedStarts {
   update(container: ContainerState, volumeIds: readonly string[]): void {
     const { id, startedAtMs, error } = container;
     if (this.#notes.get(id)?.startedAtMs !== startedAtMs) this.#notes.delete(id);
-    const [, mount] = [...this.#mounts].findLast(([message]) => error.endsWith(message)) ?? [];
+    const mount = this.#mountOf(error);
     if (!mount) return;
     const isStopped = (this.#stops.get(id) ?? 0) >= mount.atMs;
     // The same message may have gone to another container since.
@@ -86,6 +86,10 @@ export class FailedStarts {
     const uses = Object.fromEntries([...mount.uses].filter(([volumeId]) => volumeIds.includes(volumeId)));
     const refused = mount.isRefused ? 'refused' : null;
     this.#notes.set(id, { startedAtMs, error, end: isStopped ? 'stopped' : refused, uses });
+  }
+
+  #mountOf(error: string): FailedMount | undefined {
+    return [...this.#mounts].findLast(([message]) => error.endsWith(message))?.[1];
   }
 
   /** Notes that the container waits, even if nothing else is known about its failure. */

@@ -57,27 +57,41 @@ export function ownVolumeNames(
 
 /** `dependants`: IDs of the containers on the way to this one, because containers can need each other. */
 function judge(container: ContainerState, evidence: Evidence, dependants: readonly string[]): Verdict | null {
-  const { id, state, failure, hasRestartPolicy } = container;
-  if (state !== 'stopped' || failure === null || !hasRestartPolicy || dependants.includes(id)) return null;
+  const { id, failure } = container;
+  if (!isDown(container, evidence) || dependants.includes(id)) return null;
   const names = ownVolumeNames(container, evidence);
   const needed = container.dependencies.map((key) => evidence.containers.get(key));
-  const verdicts = needed.map((other) => other && judge(other, evidence, [...dependants, id]));
-  const obstacles = needed.flatMap((other, index) => {
-    const verdict = verdicts[index];
-    return other && verdict ? [dependencyVerdict(other, verdict)] : [];
+  const ofDependencies = needed.flatMap((other) => {
+    const verdict = other && judge(other, evidence, [...dependants, id]);
+    return verdict ? [dependencyVerdict(other, verdict)] : [];
   });
   const isAffected =
-    failure === 'mount' ? names.length > 0 : obstacles.length > 0 || hasWaited(container, needed, evidence);
-  const end = evidence.failedStarts.get(id)?.end;
-  if (!isAffected || end === 'stopped') return null;
-  if (end === 'refused')
-    obstacles.push({ kind: 'held back', cause: 'its volume was in use at its last start' });
+    failure === 'mount'
+      ? names.length > 0
+      : ofDependencies.length > 0 || hasWaited(container, needed, evidence);
+  if (!isAffected) return null;
   const all = [
     ...names.flatMap((name) => volumeVerdict(name, container, evidence) ?? []),
-    ...obstacles,
+    ...ofDependencies,
     ...needed.flatMap((other) => (other?.state === 'starting' ? [waitsFor(other)] : [])),
+    ...refusalVerdicts(container, evidence),
   ];
   return all.find(({ kind }) => kind === 'held back') ?? all[0] ?? readyVerdict(names, container);
+}
+
+/** True if it should run, and the engine has given up on it. */
+function isDown(
+  { id, state, failure, hasRestartPolicy }: ContainerState,
+  { failedStarts }: Evidence,
+): boolean {
+  return (
+    state === 'stopped' && failure !== null && hasRestartPolicy && failedStarts.get(id)?.end !== 'stopped'
+  );
+}
+
+function refusalVerdicts({ id }: ContainerState, { failedStarts }: Evidence): Verdict[] {
+  const isRefused = failedStarts.get(id)?.end === 'refused';
+  return isRefused ? [{ kind: 'held back', cause: 'its volume was in use at its last start' }] : [];
 }
 
 /** True if it has waited for containers that run now, or are about to. */
@@ -109,14 +123,20 @@ function volumeVerdict(name: string, container: ContainerState, evidence: Eviden
   const volume = evidence.volumes.get(name);
   if (!volume)
     return { kind: 'waiting', cause: `volume ${name}, whose record this host still needs from etcd` };
-  if (wasUsedElsewhere(volume, container, evidence)) {
-    const user = records.holder(volume.id) ?? volume.lastUse?.node ?? node;
-    const host = user === node ? 'another host' : `host ${records.nodeName(user)}`;
-    return { kind: 'held back', cause: `${host} has used its volume ${name} meanwhile` };
-  }
+  if (wasUsedElsewhere(volume, container, evidence))
+    return {
+      kind: 'held back',
+      cause: `${otherUserOf(volume, evidence)} has used its volume ${name} meanwhile`,
+    };
   const host = records.readableTarget(volume.id)?.node ?? node;
   if (host === node || !isUnavailable(liveness, host)) return null;
   return { kind: 'waiting', cause: `volume ${name}, whose host ${records.nodeName(host)} is unavailable` };
+}
+
+/** The records name only the last user. */
+function otherUserOf({ id, lastUse }: VolumeRecord, { node, records }: Evidence): string {
+  const user = records.holder(id) ?? lastUse?.node ?? node;
+  return user === node ? 'another host' : `host ${records.nodeName(user)}`;
 }
 
 /**

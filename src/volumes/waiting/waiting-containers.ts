@@ -196,16 +196,19 @@ export class WaitingContainers {
     const ready: ContainerState[] = [];
     for (const container of failed) {
       const verdict = verdictOf(container, evidence);
-      const before = container.state === 'starting' ? this.#troubles.get(container.id) : undefined;
-      const trouble = verdict ? troubleOf(container, verdict) : before;
+      const trouble = verdict ? troubleOf(container, verdict) : this.#troubleWhileStarting(container);
       if (trouble) troubles.set(container.id, trouble);
       if (verdict?.kind === 'ready') ready.push(container);
       else if (verdict) this.#retries.delete(container.id);
     }
-    for (const id of this.#retries.keys()) if (!troubles.has(id)) this.#retries.delete(id);
     this.#report(troubles, this.#deadDeviceUsers);
     const isDue = (id: string) => performance.now() >= (this.#retries.get(id)?.dueMs ?? 0);
     return isCopyOfNode(this.#deps) ? [] : ready.filter(({ id }) => isDue(id) && !this.#starting.has(id));
+  }
+
+  /** A container waits until its start has succeeded. */
+  #troubleWhileStarting({ id, state }: ContainerState): ContainerTrouble | undefined {
+    return state === 'starting' ? this.#troubles.get(id) : undefined;
   }
 
   #report(
@@ -213,6 +216,7 @@ export class WaitingContainers {
     deadDeviceUsers: readonly ContainerTrouble[],
   ): void {
     const before = JSON.stringify(this.troubles());
+    for (const id of this.#retries.keys()) if (!troubles.has(id)) this.#retries.delete(id);
     this.#troubles = troubles;
     this.#deadDeviceUsers = deadDeviceUsers;
     // A quiet host does not compare its report with its record.
