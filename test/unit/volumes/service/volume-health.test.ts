@@ -77,6 +77,7 @@ async function start(name: Name): Promise<void> {
     isLeaving: () => false,
     describe: () => Promise.resolve({ id, hostname: name, ...facts }),
     troubles: () => process.service.problems(),
+    containerTroubles: () => process.waiting.troubles(),
     spaces: process.spaces,
   });
   await heartbeat.refresh();
