@@ -68,7 +68,7 @@ export function containerStateOf(inspected: Docker.ContainerInspectInfo): Contai
 
 /** Leaves out what the engine puts before the error of a volume driver. */
 export function driverErrorOf({ error }: ContainerState): string {
-  return error.replace(/^.*?VolumeDriver\.Mount: /s, '');
+  return error.replace(/^error while mounting volume '[^']*': (VolumeDriver\.Mount: )?/, '');
 }
 
 function stateOf({ Running, Restarting }: Docker.ContainerInspectInfo['State']): ContainerState['state'] {

@@ -97,7 +97,7 @@ export class StartingEngine {
       } catch (reason) {
         for (const earlier of volumes.slice(0, volumes.indexOf(volume)))
           await this.plugin.service.unmount(ctx, earlier, name);
-        return `error while mounting volume '': VolumeDriver.Mount: ${AppError.from(reason).message}`;
+        return `error while mounting volume '': ${AppError.from(reason).message}`;
       }
     }
     return '';

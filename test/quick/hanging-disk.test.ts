@@ -110,6 +110,26 @@ it('an unmount that waits for a frozen disk blocks no process of the plugin, and
   expect(await isDeviceInUse(device)).toBe(false);
 });
 
+it('a flush waits for a frozen disk even if nothing has changed, and the file system stays mounted', async () => {
+  const data = await mount(within(20_000));
+  await fileSystems.flush(within(20_000), mountpoint);
+  run('fsfreeze', '-f', pool);
+  try {
+    // The second one finds the container busy with the first.
+    for (const ctx of [within(500), within(1000)]) {
+      await fileSystems.flush(ctx, mountpoint);
+      expect(ctx.signal.aborted).toBe(true);
+    }
+    expect(await fileSystems.observe(mountpoint)).toMatchObject({ device, prepared: true });
+  } finally {
+    run('fsfreeze', '-u', pool);
+  }
+  await fileSystems.flush(within(20_000), mountpoint);
+  expect(readdirSync(data)).toEqual(['file']);
+  await fileSystems.unmount(within(20_000), mountpoint);
+  expect(await isDeviceInUse(device)).toBe(false);
+});
+
 it('the plugin does not write to a pool while a target waits for its disk', async () => {
   const newVolume = { pool: 'hanging', volumeId: 'vhanging2', sizeBytes: 2 ** 20 };
   const create = () => createBacking(within(20_000), paths, newVolume);

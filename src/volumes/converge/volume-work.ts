@@ -27,6 +27,8 @@ export class VolumeWork {
   readonly #mountedAt = new Map<string, number>();
   /** Volume name -> why its last convergence failed, or another current problem. */
   readonly problems = new Map<string, string>();
+  /** Volume name -> number of Docker's mounts that have arrived and have no answer yet. */
+  readonly #pendingMounts = new Map<string, number>();
 
   constructor(deps: Omit<ServiceDeps, 'work' | 'waiting'>) {
     this.#deps = deps;
@@ -105,6 +107,24 @@ export class VolumeWork {
   /** Compares the mount counts with the number of containers that use the volume. */
   countHolders({ name, id }: VolumeRecord, holders: number): void {
     this.#deps.counts.adopt(id, holders, this.quietMs(name) > QUIET_MS);
+  }
+
+  /** Runs a mount of Docker, including its wait for the volume's lock. */
+  async duringMount<T>(name: string, mount: () => Promise<T>): Promise<T> {
+    const pending = () => this.#pendingMounts.get(name) ?? 0;
+    this.#pendingMounts.set(name, pending() + 1);
+    try {
+      return await mount();
+    } finally {
+      if (pending() > 1) this.#pendingMounts.set(name, pending() - 1);
+      else this.#pendingMounts.delete(name);
+    }
+  }
+
+  /** True if no container has the volume, but one is about to. Releasing it now would only delay that container. */
+  isAboutToBeMounted({ id, name }: VolumeRecord): boolean {
+    const { counts } = this.#deps;
+    return counts.expected.has(id) || (this.#pendingMounts.has(name) && counts.total(id) === 0);
   }
 
   noteMount(name: string): void {

@@ -87,7 +87,8 @@ export class LocalVolumeService implements VolumeService {
 
   mount(caller: Ctx, name: string, mountId: string): Promise<string> {
     this.#releases.interrupt(name);
-    return this.#preparation.during(name, () => this.#mount(caller, name, mountId));
+    const mount = () => this.#work.duringMount(name, () => this.#mount(caller, name, mountId));
+    return this.#preparation.during(name, mount);
   }
 
   async #mount(caller: Ctx, name: string, mountId: string): Promise<string> {

@@ -214,14 +214,14 @@ export class Upkeep {
   }
 
   async #inTurn(ctx: Ctx, volume: VolumeRecord, isCopy: boolean): Promise<void> {
-    const { counts, work } = this.#deps;
-    const { id, name } = volume;
+    const { work } = this.#deps;
+    const { name } = volume;
     this.#waiting.add(name);
     const turn = work.locks.run(ctx, name, async () => {
       this.#waiting.delete(name);
       if (isCopy) await this.#stopServing(ctx, volume);
       // Otherwise its mount or its release follows in a moment.
-      else if (!counts.expected.has(id)) await this.#reconcileOne(ctx, name);
+      else if (!work.isAboutToBeMounted(volume)) await this.#reconcileOne(ctx, name);
     });
     // A call to a disk that hangs ignores the signal.
     await unlessAborted(turn, ctx.signal).catch((reason: unknown) => {

@@ -89,7 +89,7 @@ export class FailedStarts {
   }
 
   #mountOf(error: string): FailedMount | undefined {
-    return [...this.#mounts].findLast(([message]) => error.endsWith(message))?.[1];
+    return [...this.#mounts].findLast(([message]) => error.includes(message))?.[1];
   }
 
   /** Notes that the container waits, even if nothing else is known about its failure. */

@@ -134,6 +134,36 @@ test('a container is not started after a refusal, or after another host has used
   expect(await namesOf(uses, 'running')).toEqual(['free']);
 });
 
+test('a new container waits for a host that is off, and starts although that host was the last user', async () => {
+  await createVolume(stores, 'db', SMALL);
+  await runOn(stores, 'db', 'echo first >/data/file; sync /data/file');
+  await waitFor('the volume is free', async () => (await statusOf(uses, 'db')).attachedTo === '');
+  await uses.ok('create', '--name', 'app', ...ALWAYS, '-v', 'db:/data', 'lab');
+  await stores.powerOff();
+  expect((await uses.docker('start', 'app')).code).not.toBe(0);
+  await untilNamed(uses, { app: /waits for volume db, whose host stores is unavailable/ });
+  await restartPlugin(uses);
+  await stores.powerOn();
+  await untilState('running', ['app']);
+  expect(await inside(uses, 'app', 'cat /data/file')).toBe('first');
+});
+
+test('containers that fail at a boot start with those in their network when the host with their data is back', async () => {
+  await createVolume(stores, 'db', SMALL);
+  await startIdle(uses, 'app', 'db', ...ALWAYS);
+  await uses.ok('run', '-d', '--name', 'side', ...ALWAYS, '--network', 'container:app', 'lab');
+  await inside(uses, 'app', 'echo kept >/data/file; sync /data/file');
+  // The engine does not sync what it knows about its containers.
+  await uses.shellOk('sync -f /var/lib');
+  await stores.powerOff();
+  await uses.reboot();
+  await cluster.startEtcd();
+  await untilNamed(uses, { app: /waits for volume db/, side: /waits for container app/ });
+  await stores.powerOn();
+  await untilState('running', ['app', 'side']);
+  expect(await inside(uses, 'app', 'cat /data/file')).toBe('kept');
+});
+
 test('status on each host names a container with a dead device, also after a restart of the plugin', async () => {
   for (const name of ['seen', 'unseen']) {
     await createVolume(stores, name, SMALL);

@@ -61,8 +61,11 @@ describe('a mount', () => {
     host.plane.effects.length = 0;
     const unmounting = plugin.service.unmount(ctx, 'db', 'a');
     await flushing.promise;
+    // The timer's check gets the volume's lock before the mount does.
+    const checking = plugin.upkeep.reconcile(ctx);
+    await sleep(0);
     await plugin.service.mount(ctx, 'db', 'b');
-    await unmounting;
+    await Promise.all([unmounting, checking]);
     expect(host.plane.effects).toEqual([]);
     expect(await status()).toMatchObject({ mountsHere: 1 });
   });
