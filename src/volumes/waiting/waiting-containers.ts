@@ -102,9 +102,9 @@ export class WaitingContainers {
     const { type, action, actorId, timeNano } = item.event;
     if (type !== 'container') return;
     if (action === 'stop') this.#failedStarts.noteStop(actorId, Number(timeNano) / 1e6);
-    const hasTroubles =
-      this.#troubles.size + this.#deadDeviceUsers.length + this.#failedStarts.notes.size > 0;
-    if (hasTroubles && ACTIONS.includes(action)) this.#lookAtMs = 0;
+    if (!ACTIONS.includes(action)) return;
+    const isKnown = this.#troubles.has(actorId) || this.#failedStarts.notes.has(actorId);
+    if (isKnown || this.#expectsChange()) this.#lookAtMs = 0;
   }
 
   /**
@@ -153,8 +153,12 @@ export class WaitingContainers {
     const failed = this.#inspected.stopped.filter(({ failure }) => failure !== null);
     // The engine still shows a container as restarting for a moment after it has given up.
     if (failed.some(({ id, state }) => state === 'starting' && !this.#starting.has(id))) return 0;
-    const isWaiting = this.troubles().some(({ kind }) => kind !== 'held back');
-    return isWaiting || performance.now() < this.#watchUntilMs ? LOOK_MS : QUIET_LOOK_MS;
+    return this.#expectsChange() || performance.now() < this.#watchUntilMs ? LOOK_MS : QUIET_LOOK_MS;
+  }
+
+  /** A container can stay held back for months, and must not keep the host busy. */
+  #expectsChange(): boolean {
+    return this.troubles().some(({ kind }) => kind !== 'held back');
   }
 
   async #updateNotes(ctx: Ctx): Promise<void> {
