@@ -21,6 +21,8 @@ export interface MadeUp {
   /** The ports of `-p`, if Docker has not published them. */
   readonly requested?: readonly string[];
   readonly aliases?: readonly string[];
+  /** Besides `lan`, as in an inspection. */
+  readonly networks?: object;
 }
 
 export const usualPorts = {
@@ -55,7 +57,7 @@ export function inspectionOf(container: MadeUp): Inspected {
     ...(owner && { NetworkOwner: inspectionOf(owner) }),
     NetworkSettings: {
       Ports: Object.fromEntries(Object.entries(ports).map(([port, all]) => [port, all.map(bindingOf)])),
-      Networks: { lan: { IPAddress: '127.0.5.9', Aliases: aliases } },
+      Networks: { lan: { IPAddress: '127.0.5.9', Aliases: aliases }, ...container.networks },
     },
   };
 }

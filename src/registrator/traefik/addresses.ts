@@ -2,14 +2,29 @@
  * Addresses in labels, such as `http://gate:9091/auth`. They were written for a Traefik on the container's network. One that names
  * the container itself gets the address at which all hosts reach that port. One that only works on some hosts is a problem.
  */
+import { isIP } from 'node:net';
+import { z } from 'zod';
 import { hostPort, isLoopback } from '../../lib/addresses.js';
 import { asObject, type JsonObject } from '../../lib/json.js';
 import { quote } from '../../lib/text.js';
 import type { FindEndpoint, Unreachable } from './endpoints.js';
+import { isInDefaultPool, isInSubnet } from './networks.js';
+
+/** What a host publishes about the networks of a container. Names are in lower case. */
+export const whereabouts = z.object({
+  /** Its names and IP addresses on its networks. */
+  names: z.array(z.string()).default([]),
+  /** The names of its networks. Docker also resolves `NAME.NETWORK`. */
+  networks: z.array(z.string()).default([]),
+  /** Those of its networks that other hosts do not reach, such as `172.18.0.5/16`. */
+  subnets: z.array(z.string()).default([]),
+  /** The address of its published ports. */
+  hostAddress: z.string().default(''),
+});
+export type Whereabouts = z.infer<typeof whereabouts>;
 
 export interface AddressOwner {
-  /** The names and IP addresses of the container on its networks, in lower case. */
-  readonly names: readonly string[];
+  readonly container: Whereabouts;
   readonly find: FindEndpoint;
 }
 
@@ -22,6 +37,8 @@ export interface Translation {
   readonly unreachable?: Unreachable;
   /** Set if the text is unchanged, and may not work. It has only the host, because the rest may have a password. */
   readonly doubt?: string;
+  /** True if the doubt is about an IP address on a network of the container. On other hosts, any container may have it. */
+  readonly isAmbiguous?: boolean;
 }
 
 const ADDRESS =
@@ -53,7 +70,7 @@ function parseAddress(text: string): Address {
   const { start = '', scheme = '', host = '', port, rest = '' } = ADDRESS.exec(text)?.groups ?? {};
   return {
     start,
-    name: host.toLowerCase().replaceAll(/[[\]]/g, ''),
+    name: host.toLowerCase().replaceAll(/[[\]]|\.$/g, ''),
     port: port ?? DEFAULT_PORTS.get(scheme.toLowerCase()),
     isPortWritten: port !== undefined,
     hasTls: TLS_SCHEMES.includes(scheme.toLowerCase()),
@@ -63,10 +80,10 @@ function parseAddress(text: string): Address {
 
 /** @param text a URL, or `HOST:PORT`; any other text stays as it is */
 export function translateAddress(text: string, owner: AddressOwner, nameCheck: NameCheck): Translation {
-  const { start, name, port, isPortWritten, hasTls, rest } = parseAddress(text);
-  // A container may also have its public name. Without a port, that means the way through Traefik.
-  const isOwn = owner.names.includes(name) && (isPortWritten || !name.includes('.'));
-  if (!isOwn || port === undefined) return { text, ...doubtAbout(name) };
+  const address = parseAddress(text);
+  const { start, name, port, hasTls, rest } = address;
+  if (!isOwn(address, owner.container) || port === undefined)
+    return { text, ...doubtAbout(address, owner.container) };
   if (nameCheck === 'byScheme' ? hasTls : nameCheck === 'always')
     return {
       text,
@@ -77,15 +94,48 @@ export function translateAddress(text: string, owner: AddressOwner, nameCheck: N
   return { text: `${start}${hostPort(found.address, found.port)}${rest}`, endpoint: found };
 }
 
-function doubtAbout(name: string): Pick<Translation, 'doubt'> {
+/** `gate` for `gate.NETWORK`. Any other name stays. */
+function withoutNetwork(name: string, { networks }: Whereabouts): string {
+  const network = networks.find((one) => name.endsWith(`.${one}`));
+  return network === undefined ? name : name.slice(0, -network.length - 1);
+}
+
+function isOwn({ name, isPortWritten }: Address, container: Whereabouts): boolean {
+  const short = withoutNetwork(name, container);
+  if (short !== name && container.names.includes(short)) return true;
+  // A container may also have its public name. Without a port, that means the way through Traefik.
+  const mayBePublic = name.includes('.') && isIP(name) === 0 && !isPortWritten;
+  return container.names.includes(name) && !mayBePublic;
+}
+
+function doubtAbout(address: Address, container: Whereabouts): Pick<Translation, 'doubt' | 'isAmbiguous'> {
+  const { name } = address;
   if (LOCAL_HOSTS.includes(name) || isLoopback(name))
     return {
       doubt: `${quote(name)} means another machine for a Traefik on another host: write the address of the host`,
     };
-  if (!/^[\w-]+$/.test(name)) return {};
+  const isAmbiguous = container.subnets.some((subnet) => isInSubnet(name, subnet));
+  if (isAmbiguous || isInDefaultPool(name, container.hostAddress))
+    return {
+      doubt: `${quote(name)} is on a Docker network, so it means another machine for a Traefik on another host: ${remedyFor(address, container)}`,
+      isAmbiguous,
+    };
+  // No top-level domain has an underscore, but the networks of Compose do.
+  const isOfDocker = /^[\w-]+$|_[\w-]*$/.test(name) || withoutNetwork(name, container) !== name;
+  if (!isOfDocker) return {};
   return {
-    doubt: `only a Traefik on the network of ${quote(name)} finds that name: move the labels to that container and publish its port. If Traefik does find it, write its full name, such as ${quote(`${name}.NETWORK`)}`,
+    doubt: `only a Traefik on the network of ${quote(name)} finds that name: ${remedyFor(address, container)}. If it is no container, write its IP address`,
   };
+}
+
+/** For the address of another container on the same host. */
+function remedyFor({ name, port, isPortWritten }: Address, { hostAddress }: Whereabouts): string {
+  if (port === undefined || hostAddress === '')
+    return 'publish the port of that container, and write the address of its host with the published port';
+  const written = isPortWritten ? hostPort(name, Number(port)) : name;
+  // Traefik itself usually has the ports 80 and 443 of a host.
+  const published = Number(port) < 1024 ? Number(port) + 8000 : Number(port);
+  return `publish the port of that container, as in ports: ["${String(published)}:${port}"], and write ${quote(hostPort(hostAddress, published))} in place of ${quote(written)}`;
 }
 
 export interface TranslatedMiddleware {

@@ -4,20 +4,25 @@ import { AppError, hasCode } from '../../errors.js';
 import { hostPort } from '../../lib/addresses.js';
 import { asObject, asText, type JsonObject } from '../../lib/json.js';
 import { few, quote } from '../../lib/text.js';
-import { type AddressOwner, translateAddress, translateMiddleware } from './addresses.js';
+import {
+  type AddressOwner,
+  translateAddress,
+  translateMiddleware,
+  type Translation,
+  whereabouts,
+} from './addresses.js';
 import { type Endpoint, endpoint, type FindEndpoint, type Unreachable } from './endpoints.js';
 import { isInvented, readLabels } from './labels.js';
+import { typeOf } from './middleware-types.js';
 import type { Version } from './versions.js';
 
 /**
  * What a host publishes about a container. It has the labels, not their result: each host that writes a file checks them
  * itself, for its own version of Traefik.
  */
-export const publishedContainer = z.object({
+export const publishedContainer = whereabouts.extend({
   name: z.string(),
   host: z.string(),
-  /** Its names and IP addresses on its networks, in lower case. */
-  names: z.array(z.string()).default([]),
   /** For the service and the router that labels do not name. */
   defaultName: z.string(),
   defaultRule: z.string(),
@@ -39,6 +44,8 @@ export interface Definition {
   readonly name: string;
   /** As in Traefik's file; for a service, without its servers. */
   readonly settings: JsonObject;
+  /** For a middleware, also one that does not work: see `typeOf`. */
+  readonly type?: string | undefined;
   readonly server?: JsonObject | undefined;
   /** For a service with a port for health checks. */
   readonly check?: CheckedPort | undefined;
@@ -80,7 +87,7 @@ export function routesOf(container: Container, version: Version, find: FindEndpo
     const remarks = invented.length > 0 ? [`Traefik ignores ${shown}`] : [];
     const routes: ContainerRoutes = { definitions: [], problems, remarks };
     for (const protocol of protocolsOf(tree)) {
-      const context = { container, protocol, find, names: container.names };
+      const context = { container, protocol, find };
       for (const [name, settings] of named(tree[protocol], 'middlewares'))
         addMiddleware(routes, context, name, settings);
       if (protocol === 'http' || needsService(tree[protocol]))
@@ -127,12 +134,8 @@ interface Context extends AddressOwner {
 function addMiddleware(routes: ContainerRoutes, context: Context, name: string, given: JsonObject): void {
   const { container, protocol } = context;
   const { settings, translations } = translateMiddleware(given, context);
-  const [unreachable] = translations.flatMap((one) => one.unreachable ?? []);
-  // A stopped container has no published ports, and that is no mistake.
-  const wrongAddress =
-    unreachable && container.serving ? `its address names this container, and ${unreachable.problem}` : null;
-  const mistake = mistakeIn(given) ?? wrongAddress;
-  const works = mistake === null && !unreachable;
+  const mistake = mistakeIn(given) ?? wrongAddressIn(given, translations, container);
+  const works = mistake === null && !translations.some((one) => one.unreachable);
   const namesContainer = translations.some((one) => one.endpoint ?? one.unreachable);
   routes.definitions.push({
     protocol,
@@ -140,13 +143,30 @@ function addMiddleware(routes: ContainerRoutes, context: Context, name: string, 
     name,
     // An empty one refuses all requests. Without it, they would use the middleware of another container with this name.
     settings: works ? settings : {},
+    type: typeOf(given),
     identity: namesContainer ? { given, service: container.defaultName } : undefined,
     isStandby: !(container.serving && works),
   });
   if (mistake !== null)
     routes.problems.push(`the routers with the middleware ${name} serve nothing, because ${mistake}`);
   for (const doubt of new Set(translations.flatMap((one) => one.doubt ?? [])))
-    routes.problems.push(`the middleware ${name} may not work, because ${doubt}`);
+    if (doubt !== mistake) routes.problems.push(`the middleware ${name} may not work, because ${doubt}`);
+}
+
+/** Null if no address keeps the middleware from working. */
+function wrongAddressIn(
+  given: JsonObject,
+  translations: readonly Translation[],
+  container: Container,
+): string | null {
+  // Traefik lets the caller in if any program at that address answers with 200.
+  const ambiguous = translations.find((one) => one.isAmbiguous)?.doubt;
+  if ('forwardAuth' in given && ambiguous !== undefined) return ambiguous;
+  const [unreachable] = translations.flatMap((one) => one.unreachable ?? []);
+  // A stopped container has no published ports, and that is no mistake.
+  return unreachable && container.serving
+    ? `its address names this container, and ${unreachable.problem}`
+    : null;
 }
 
 function addRoutersAndServices(routes: ContainerRoutes, context: Context, section: unknown): void {

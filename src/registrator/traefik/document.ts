@@ -189,6 +189,12 @@ function conflictsOf(variants: readonly (readonly Member[])[], names: Names): Me
     const differs = `${describe(definition)} differs from that of ${rival?.container.object ?? 'another container'}`;
     if (definition.kind === 'stores')
       return { object, problem: `${differs}, so both are left out: make the labels equal`, expected: false };
+    if (names.isContested(member))
+      return {
+        object,
+        problem: `${describe(definition)} has another type, or other protection, in another container, so the routers of third containers that use it serve nothing: give it different names`,
+        expected: false,
+      };
     if (definition.kind === 'routers' && rival)
       return {
         object,

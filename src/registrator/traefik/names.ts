@@ -2,12 +2,13 @@
  * Decides what the names in the labels of all containers mean.
  *
  * Definitions with the same name become one if they are equal, and the servers of such a service add up. Otherwise each variant
- * gets its own name, `web-3f9a01c2`. Definitions are equal only if all that they refer to is equal too. Services also differ if
+ * gets its own name, `web.3f9a01c2`. Definitions are equal only if all that they refer to is equal too. Services also differ if
  * different routers lead to them: one Compose file with Host(`logs.${HOSTNAME}`) must not mix the hosts.
  */
 import { hash } from 'node:crypto';
 import { asObject, asText, type JsonObject, withSortedFields } from '../../lib/json.js';
 import { type Definition, withoutProvider } from './container-routes.js';
+import { mayProtect } from './middleware-types.js';
 import type { ReferenceKind } from './stand-ins.js';
 
 export interface RoutedContainer {
@@ -73,6 +74,8 @@ export class Names {
   /** By name: the names that may have to be separated when its variants change. */
   readonly #dependents = new Map<string, Set<string>>();
   readonly #lengths = new Map<Member, number>();
+  /** By name, if its middlewares differ in type and a container without one uses it: one member of each type. */
+  readonly #rivals = new Map<string, readonly Member[]>();
 
   constructor(members: readonly Member[]) {
     this.#members = Map.groupBy(members, ({ definition }) => keyOf(definition));
@@ -85,6 +88,18 @@ export class Names {
         if (kind === 'services') depend(to, from);
         if (name.endsWith('@file')) this.#reserved.add(to.slice(0, -'@file'.length));
       }
+    const protecting = protectingMiddlewares(members);
+    for (const key of new Set(members.flatMap(borrowedMiddlewaresOf))) {
+      const typed = (this.#members.get(key) ?? []).filter(({ definition }) => definition.type !== undefined);
+      const byType = Map.groupBy(typed, (one) => [one.definition.type, protecting.has(one)].join());
+      const firsts = [...byType.values()].flatMap((equal) => equal.slice(0, 1));
+      if (firsts.length > 1) this.#rivals.set(key, firsts);
+    }
+  }
+
+  /** True if references from other containers are refused, because middlewares of different types have this name. */
+  isContested({ definition }: Member): boolean {
+    return this.#rivals.has(keyOf(definition));
   }
 
   isReserved({ definition }: Member): boolean {
@@ -120,6 +135,9 @@ export class Names {
     const key = keyOf({ protocol: from.definition.protocol, kind, name });
     const own = from.siblings.get(key);
     if (own) return [own];
+    // An `sso` that only compresses must not replace the `sso` that asks for a login, not even on its own host.
+    const rivals = this.#rivals.get(key);
+    if (rivals) return rivals;
     const near = this.#variantsOf(key, from.container.node);
     return near.length > 0 ? near : this.#variantsOf(key);
   }
@@ -150,10 +168,15 @@ export class Names {
     });
   }
 
+  /** No label can define the name of a variant, because a name in a label has no dot. */
   finalName({ definition, variant }: Member): string {
     const key = keyOf(definition);
-    const isAlone = this.#variantsOf(key).length === 1 && !this.#reserved.has(key);
-    return isAlone ? definition.name : `${definition.name}-${variant.slice(0, 8)}`;
+    const variants = this.#variantsOf(key);
+    if (variants.length === 1 && !this.#reserved.has(key)) return definition.name;
+    // Somebody can search for settings whose hash starts like that of another variant.
+    const short = variant.slice(0, 8);
+    const isShared = variants.some((other) => other.variant !== variant && other.variant.startsWith(short));
+    return `${definition.name}.${isShared ? variant : short}`;
   }
 
   #variantsOf(key: string, node?: string): readonly Member[] {
@@ -174,6 +197,35 @@ export class Names {
     );
     return meanings.map((found) => (found.length === 1 ? found[0]?.variant : '')).join();
   }
+}
+
+/** The middlewares that a definition names, by `keyOf`. */
+function middlewareKeysOf({ definition }: Member): string[] {
+  return referencesOf(definition).flatMap(({ kind, name }) =>
+    kind === 'middlewares' ? keyOf({ protocol: definition.protocol, kind, name }) : [],
+  );
+}
+
+/** Those that its own container does not define. */
+function borrowedMiddlewaresOf(member: Member): string[] {
+  return middlewareKeysOf(member).filter((key) => !member.siblings.has(key));
+}
+
+/** The middlewares that may decide who gets in, and the chains that may lead to one. Those of other providers are unknown. */
+function protectingMiddlewares(members: readonly Member[]): Set<Member> {
+  const found = new Set(members.filter(({ definition }) => mayProtect(definition.type ?? '')));
+  const uses = members
+    .filter(({ definition }) => definition.type === 'chain')
+    .flatMap((chain) => middlewareKeysOf(chain).map((key) => ({ chain, key })));
+  for (const { chain, key } of uses) if (key.includes('@')) found.add(chain);
+  const byPart = Map.groupBy(uses, ({ chain, key }) => chain.siblings.get(key) ?? key);
+  // This loop also visits the chains that it adds.
+  for (const member of found)
+    for (const part of [member, keyOf(member.definition)]) {
+      for (const { chain } of byPart.get(part) ?? []) found.add(chain);
+      byPart.delete(part);
+    }
+  return found;
 }
 
 function byVariant(members: readonly Member[]): Member[][] {

@@ -66,7 +66,7 @@ describe.skipIf(whyNoConda !== null)('Traefik on another host', () => {
     await waitFor('the file exists', () => front.shellOk('cat /run/openebs/traefik/openebs.yml'));
     const flags = ['--providers.file.directory=/routes', '--providers.providersThrottleDuration=200ms'];
     await front.ok(
-      ...['run', '-d', '-p', '80:80', '-v', '/run/openebs/traefik:/routes:ro'],
+      ...['run', '-d', '--name', 'traefik', '-p', '80:80', '-v', '/run/openebs/traefik:/routes:ro'],
       ...['-v', `${await condaProgram('traefik', '3.6.12')}:/traefik:ro`, 'lab', '/traefik'],
       ...[...flags, '--entrypoints.web.address=:80', '--global.checkNewVersion=false'],
     );
@@ -114,6 +114,49 @@ describe.skipIf(whyNoConda !== null)('Traefik on another host', () => {
     expect(await problemsOf('container gate')).toBe('');
     await back.ok('stop', 'gate');
     await untilAnswer('app', /404$/);
+  });
+
+  it('asks no container that has the address of a login on its own host', async () => {
+    for (const host of cluster.hosts) await host.ok('network', 'create', '--subnet', '10.5.0.0/24', 'twin');
+    // Traefik reaches this container, which lets everybody in.
+    await front.ok('network', 'connect', 'twin', 'traefik');
+    await front.ok('run', '-d', '--network', 'twin', '--ip', '10.5.0.7', ...webServer('stranger'));
+    const asking = (name: string, host: string) => [
+      ...routeOf(name, 80),
+      `routers.${name}.middlewares=${name}`,
+      `middlewares.${name}.forwardauth.address=http://${host}/auth`,
+    ];
+    await serve('byip', 80, '--network twin --ip 10.5.0.50 -p 80', asking('byip', '10.5.0.50'));
+    await serve('dotted', 80, '--network twin -p 80', asking('dotted', 'dotted.twin'));
+    await serve('guarded', 80, '--network twin -p 80', asking('guarded', '10.5.0.7'));
+    await serve('named', 80, '--network twin -p 80', asking('named', 'byip.twin'));
+    await untilAnswer('byip', /^byip 200/);
+    await untilAnswer('dotted', /^dotted 200/);
+    await untilProblem('container named', new RegExp(`write "${back.address}:8080" in place of "byip.twin"`));
+    await untilProblem('container guarded', /"10.5.0.7" is on a Docker network/);
+    // That route came later, so Traefik has read the one of `guarded` too.
+    await untilAnswer('named', /500$/);
+    expect(await answerOf('guarded')).toMatch(/^404$/);
+  });
+
+  it('gets no port at the gateway of a Docker network', async () => {
+    const gateway = await back.ok('network', 'inspect', '-f', '{{(index .IPAM.Config 0).Gateway}}', 'bridge');
+    const binding = `--network proxy -p ${gateway.trim()}::80`;
+    await serve('bridged', 80, binding, routeOf('bridged', 80));
+    await serve('both', 80, `${binding} -p ${back.address}::80`, routeOf('both', 80));
+    await untilProblem('container bridged', /publish it at the address of the host/);
+    await untilAnswer('both', /^both 200/);
+  });
+
+  it('lets no middleware of another type replace a password', async () => {
+    await front.ok('run', '-d', ...labelled('middlewares.lock.basicauth.users=a:b'), 'lab');
+    await serve('locked', 80, '-p 80', [...routeOf('locked'), 'routers.locked.middlewares=lock']);
+    await untilAnswer('locked', /401$/);
+    const own = ['routers.open.middlewares=lock', 'middlewares.lock.compress=true'];
+    await serve('open', 80, '-p 80', [...routeOf('open'), ...own]);
+    await untilAnswer('open', /^open 200/);
+    expect(await answerOf('locked')).toMatch(/^404$/);
+    await untilProblem('container locked', /"lock", and it differs between/);
   });
 
   it('keeps routes whose unpublished port gets no requests', async () => {

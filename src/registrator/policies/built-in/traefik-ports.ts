@@ -4,9 +4,11 @@
  */
 import { networkOwnerOf } from '../../../docker/objects.js';
 import { isLoopback } from '../../../lib/addresses.js';
-import { asObject } from '../../../lib/json.js';
+import { asObject, asText, type JsonObject } from '../../../lib/json.js';
 import { quote } from '../../../lib/text.js';
+import type { Whereabouts } from '../../traefik/addresses.js';
 import type { Endpoint, PortKind, Unreachable } from '../../traefik/endpoints.js';
+import { isInDefaultPool, isInSubnet } from '../../traefik/networks.js';
 import { type PortOfSubject, type Subject, subjectOf } from '../policy.js';
 import {
   addressOn,
@@ -37,8 +39,36 @@ function networkHolderOf(subject: Subject): Subject {
   return { ...owner, labels: subject.labels };
 }
 
-/** What other containers on its networks may call the container, in lower case. */
-export function namesOf(subject: Subject): string[] {
+/** What decides whether an address in a label of the container works on other hosts. */
+export function whereaboutsOf(subject: Subject, options: PortOptions): Whereabouts {
+  const holder = networkHolderOf(subject);
+  // All hosts reach the network of the host, also through macvlan, and the one that the option names.
+  const shared = [subject.node.address, options.ip, addressOn(holder, options.network)];
+  const subnets = inspectedNetworksOf(holder)
+    .filter((network) => !subnetsOf(network).some((subnet) => shared.some((ip) => isInSubnet(ip, subnet))))
+    .flatMap(subnetsOf);
+  return {
+    names: namesOf(subject),
+    networks: forValue(Object.keys(holder.container?.networks ?? {})),
+    subnets: forValue(subnets),
+    hostAddress: options.ip || subject.node.address,
+  };
+}
+
+function inspectedNetworksOf({ inspect }: Subject): JsonObject[] {
+  return Object.values(asObject(asObject(inspect['NetworkSettings'])['Networks'])).map(asObject);
+}
+
+function subnetsOf(network: JsonObject): string[] {
+  const families = [
+    [network['IPAddress'], network['IPPrefixLen']],
+    [network['GlobalIPv6Address'], network['GlobalIPv6PrefixLen']],
+  ];
+  return families.flatMap(([ip, length]) => (ip && length ? `${asText(ip)}/${String(Number(length))}` : []));
+}
+
+/** What other containers on its networks may call the container. */
+function namesOf(subject: Subject): string[] {
   const holder = networkHolderOf(subject);
   const service = subject.labels['com.docker.compose.service'] ?? '';
   const networks = Object.entries(holder.container?.networks ?? {});
@@ -52,12 +82,12 @@ export function namesOf(subject: Subject): string[] {
     ...aliases,
   ];
   const addresses = networks.flatMap(([, { ip, ip6 }]) => [ip, ip6]);
-  const qualified = networks.flatMap(([network]) =>
-    [holder.name, service].flatMap((name) => (name === '' ? [] : `${name}.${network}`)),
-  );
-  const all = [...plain, ...addresses, ...qualified].filter(
-    (name) => name !== '' && name.length <= MAX_NAME_CHARS,
-  );
+  return forValue([...addresses, ...plain]);
+}
+
+/** In lower case, and not too many. */
+function forValue(names: readonly string[]): string[] {
+  const all = names.filter((name) => name !== '' && name.length <= MAX_NAME_CHARS);
   return [...new Set(all.map((name) => name.toLowerCase()))].slice(0, MAX_NAMES);
 }
 
@@ -121,7 +151,7 @@ function publishedEndpoint(subject: Subject, wanted: WantedPort, isOfHost: boole
   const holder = networkHolderOf(subject);
   if (isOfHost) return hostEndpoint(holder, wanted);
   const exposedBy = (one: Subject) => portsOf(one, wanted.transport).find(({ port }) => port === wanted.port);
-  const found = boundEndpoint(exposedBy(holder)?.published ?? [], wanted.host);
+  const found = boundEndpoint(holder, exposedBy(holder)?.published ?? [], wanted.host);
   return (
     found ?? { problem: whyNotPublished(subject, wanted), mayBeDummy: ![subject, holder].some(exposedBy) }
   );
@@ -132,11 +162,22 @@ function portsOf({ container }: Subject, transport: string): PortOfSubject[] {
 }
 
 /** Null if other hosts reach none of the bindings. */
-function boundEndpoint(bindings: PortOfSubject['published'], host: string): Endpoint | null {
-  const found = reachableAt(host, bindings).find(({ ip }) => !isLoopback(ip));
+function boundEndpoint(holder: Subject, bindings: PortOfSubject['published'], host: string): Endpoint | null {
+  const usable = reachableAt(host, bindings).filter(
+    ({ ip }) => !isLoopback(ip) && (ip === host || !isBridgeGateway(holder, ip)),
+  );
+  const found = usable.find(({ ip }) => boundAddress(host, ip) === host) ?? usable[0];
   if (!found) return null;
   const address = boundAddress(host, found.ip);
   return address === '' ? { problem: NO_HOST_ADDRESS } : { address, port: found.port };
+}
+
+/** Like loopback, an address such as 172.17.0.1 means each host itself. */
+function isBridgeGateway(holder: Subject, ip: string): boolean {
+  const { address } = holder.node;
+  if (ip === '' || ip === address) return false;
+  const gateways = inspectedNetworksOf(holder).flatMap((one) => [one['Gateway'], one['IPv6Gateway']]);
+  return gateways.includes(ip) || (isInDefaultPool(ip, address) && ip.endsWith('.1'));
 }
 
 function bindingsAt(holder: Subject, { port, transport }: WantedPort): PortOfSubject['published'] {
@@ -150,7 +191,7 @@ function hostEndpoint(holder: Subject, wanted: WantedPort): Endpoint {
   const bindings = bindingsAt(holder, wanted);
   const problem = `the container publishes nothing for other hosts at port ${String(wanted.port)}/${wanted.transport} of the host: with the option "hostPorts", the label has to name such a port`;
   const mayBeDummy = portsOf(holder, wanted.transport).length === 0;
-  return boundEndpoint(bindings, wanted.host) ?? { problem, mayBeDummy };
+  return boundEndpoint(holder, bindings, wanted.host) ?? { problem, mayBeDummy };
 }
 
 function whyNotPublished(subject: Subject, wanted: WantedPort): string {

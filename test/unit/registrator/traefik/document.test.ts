@@ -327,7 +327,7 @@ describe('several containers', () => {
       app(1, 'routers.r.middlewares=auth@file'),
       app(2, 'middlewares.auth.compress=true'),
     ]);
-    expect(Object.keys(document.http?.middlewares ?? {})).toEqual([expect.stringMatching(/^auth-\w{8}$/)]);
+    expect(Object.keys(document.http?.middlewares ?? {})).toEqual([expect.stringMatching(/^auth\.\w{8}$/)]);
   });
 
   it('cannot keep Traefik busy with chains of chains', async () => {
