@@ -28,7 +28,7 @@ const KEPT = 3;
 
 export function readMemberIdentity(paths: HostPaths): Promise<MemberIdentity | null> {
   const file = paths.etcdIncarnation;
-  const damaged = `${file} is damaged, so the plugin does not know its etcd member and cannot start etcd: restore that file`;
+  const damaged = `${file} is damaged, so the plugin does not know its etcd member and cannot start etcd: restore that file. If most etcd members work on other hosts, move the file and ${paths.etcdData}/member away instead: this host then gets a new member`;
   return readJsonFile(paths.view(file), shape, damaged);
 }
 
