@@ -57,7 +57,7 @@ test('a host that is restored from a snapshot gets a new member, and newer volum
   const former = await memberOf(restored);
   await createVolume(restored, 'older', { size: '100M' });
   await restored.shellOk(`cd /var/lib; pid=$(pgrep -x etcd); kill -STOP $pid
-    tar -cSf snapshot.tar --warning=none openebs || [ $? = 1 ]; kill -CONT $pid`);
+    tar -cSf snapshot.tar --warning=none openebs || [ $? = 1 ]; kill -CONT $pid; sync snapshot.tar`);
   await createVolume(restored, 'newer', { size: '100M' });
   await restored.reboot(async () => {
     await execOk('sh', ['-ec', `cd ${restored.lib}; rm -r openebs; tar -xf snapshot.tar`]);
@@ -107,7 +107,6 @@ test('the only member is not replaced: status and doctor name the cause, and the
     findings.some(({ what }) => what.includes('its data is damaged')),
   );
   const { stdout } = await openebs(host, 'status');
-  console.log(stdout);
   expect(stdout).toMatch(/invalid database[^]*cluster restore FILE/);
   expect(stdout).not.toMatch(/start the host/);
   expect((await checksOf(host)).get('etcd member')).toMatch(/^fail .*its data is damaged/);
