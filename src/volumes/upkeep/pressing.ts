@@ -1,5 +1,6 @@
 /** Finds the volumes that must not wait for the next regular check after a Docker event, because others wait for them. */
 import type { DockerEvent, StreamItem } from '../../docker/docker-event.js';
+import { roleInEvent } from '../../lib/container-labels.js';
 import type { VolumeRecord } from '../../state/records.js';
 import type { VolumeDeps } from '../deps.js';
 
@@ -33,6 +34,6 @@ function mayLackUnmount({ id }: VolumeRecord, { counts }: Deps): boolean {
  * ends in order does not count: the engine may be shutting down, and must find the container when it starts again.
  */
 function isKilledTarget({ type, action, attributes }: DockerEvent): boolean {
-  const isTarget = type === 'container' && attributes['openebs.role'] === 'target';
+  const isTarget = type === 'container' && roleInEvent(attributes) === 'target';
   return isTarget && action === 'die' && attributes['exitCode'] !== '0';
 }

@@ -7,6 +7,7 @@ import { sleep } from '../../../../src/lib/sleep.js';
 import { loadMountCounts } from '../../../../src/volumes/converge/mount-counts.js';
 import { createVolumeHost, ctx, type VolumeHost, type VolumeProcess } from '../../../fakes/volume-host.js';
 import { eventually } from '../../../support/eventually.js';
+import { ownAttributes } from '../../../fakes/own-container.js';
 
 let host: VolumeHost;
 let plugin: VolumeProcess;
@@ -136,7 +137,7 @@ it('a target in use that somebody has killed starts again without the timer', as
   plugin.upkeep.follow({ ...ctx, signal: life.signal });
   host.plane.world.targets.clear();
   plugin.upkeep.hear(
-    eventOf('container', 'die', { 'openebs.role': 'target', 'openebs.volume': 'db', exitCode: '137' }),
+    eventOf('container', 'die', { ...ownAttributes('target'), 'openebs.volume': 'db', exitCode: '137' }),
   );
   await eventually(() => {
     expect(host.plane.world.targets.size).toBe(1);
