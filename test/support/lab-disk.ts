@@ -66,7 +66,6 @@ export class LabDisk {
       { timeoutMs: 60_000 },
     );
     await this.#mount();
-    this.#forgetBoot();
   }
 
   async unmount(): Promise<void> {
@@ -82,7 +81,7 @@ export class LabDisk {
   }
 
   /** All lab hosts have the boot ID of this machine. Targets and initiators note it, to find out that their host has restarted. */
-  #forgetBoot(): void {
+  forgetBoot(): void {
     const boot = readFileSync('/proc/sys/kernel/random/boot_id', 'utf8').trim();
     for (const note of globSync(join(this.#directory, 'openebs/containers/*/{served,device}')))
       writeFileSync(note, readFileSync(note, 'utf8').replace(boot, 'earlier-boot'));

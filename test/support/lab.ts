@@ -439,6 +439,7 @@ class Host implements LabHost {
   async powerOn(prepare?: () => Promise<void>): Promise<void> {
     for (const name of readdirSync(this.run)) rmSync(join(this.run, name), { recursive: true, force: true });
     await prepare?.();
+    this.disk.forgetBoot();
     await this.disk.sync();
     await this.boot();
     await this.startEngine();

@@ -1,5 +1,3 @@
-import { readFileSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
 import type { NodesMessage } from '../../../src/admin/messages.js';
 import { type Cluster, startCluster, untilAlive } from '../../support/cluster.js';
@@ -235,14 +233,7 @@ test('after a power failure of the host with the data, containers on other hosts
   await createVolume(a, 'db', { size: '200M' });
   await startIdle(b, 'user', 'db');
   await inside(b, 'user', 'echo synced > /data/file; sync /data/file');
-  const { id } = await statusOf(a, 'db');
-  await a.powerOff();
-  // All lab hosts have the boot ID of this machine, so the target cannot detect the reboot. Write another boot ID into its
-  // file.
-  const directory = join(a.lib, `openebs/containers/openebs-target-${id}`);
-  const [, account = ''] = /^admit \S+ (\S+)/m.exec(readFileSync(join(directory, 'spec'), 'utf8')) ?? [];
-  writeFileSync(join(directory, 'served'), `${account} earlier-boot\n`);
-  await a.powerOn();
+  await a.reboot();
   // The container's last writes may be lost, so it must not continue as if they were on the disk.
   await waitFor(
     'the container gets I/O errors',

@@ -2,7 +2,7 @@
  * Somebody replaces, moves or deletes the data file of a volume while containers use it, or restores an earlier state of the host
  * that stores it. No written data may be lost without an error, and the command in the error must work.
  */
-import { globSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
 import { type Cluster, startCluster, untilAlive } from '../../support/cluster.js';
@@ -294,10 +294,6 @@ test('after somebody restored an earlier state of the host with the data, contai
   await stores.powerOff();
   rmSync(join(stores.lib, 'openebs'), { recursive: true });
   renameSync(join(stores.lib, 'earlier'), join(stores.lib, 'openebs'));
-  // All lab hosts have the boot ID of this machine, so the targets could not detect the reboot.
-  const boot = readFileSync('/proc/sys/kernel/random/boot_id', 'utf8').trim();
-  for (const note of globSync(join(stores.lib, 'openebs/containers/*/served')))
-    writeFileSync(note, readFileSync(note, 'utf8').replace(boot, 'earlier-boot'));
   await stores.powerOn();
   await untilAlive(uses, 2);
   for (const [name, volume] of [

@@ -63,7 +63,7 @@ test('a host keeps its node ID if NODE_ID is cleared and the engine gets a new I
 });
 
 test('the plugin waits for the disk of its state directory at boot and does not create a second cluster', async () => {
-  await host.shellOk('cp -a /var/lib/openebs/node.json /var/lib/node.json');
+  await host.shellOk('cp -a /var/lib/openebs/node.json /var/lib/node.json; sync /var/lib/node.json');
   await host.reboot(async () => {
     await rename(join(host.lib, 'openebs'), join(host.lib, 'away'));
     // A new disk contains this directory.
