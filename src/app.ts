@@ -126,8 +126,8 @@ const explain = (service: StartingService, what: string) => (reason: unknown) =>
 
 async function connect(ctx: Ctx, config: Config, environment: StartEnvironment, service: StartingService) {
   const { paths, hostView } = environment;
-  await makeDirectories(ctx, paths).catch(explain(service, 'its directories, which it cannot create'));
   await hostView.start().catch(explain(service, 'its state directory'));
+  await makeDirectories(ctx, paths).catch(explain(service, 'its directories, which it cannot create'));
   const packed = await readPackedImage(environment.appDirectory);
   const engine = createEngine(paths.view(config.dockerSocket), packed);
   service.waitsFor(`the Docker engine at ${config.dockerSocket} to answer`);

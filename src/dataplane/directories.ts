@@ -17,11 +17,11 @@ export async function makeDirectories(ctx: Ctx, paths: HostPaths): Promise<void>
   await keepOwnedByRoot(ctx, paths);
   const own = [paths.state, paths.containers, paths.etcdData, paths.cache, paths.run];
   for (const directory of own) {
-    await make(paths, directory);
+    await makeDirectory(paths, directory);
     // A user may have created the directory with other permissions, to mount the disk of a pool below it.
     await chmod(paths.view(directory), 0o700);
   }
-  await onPool('default', () => make(paths, paths.pool('default'))).catch((err: unknown) => {
+  await onPool('default', () => makeDirectory(paths, paths.pool('default'))).catch((err: unknown) => {
     ctx.log.error({ err }, 'cannot use the pool default: its volumes are unavailable');
   });
   const stateDirectories = [paths.state, paths.certificates, paths.cache, paths.run].map((directory) =>
@@ -57,7 +57,8 @@ export async function keepOwnedByRoot(ctx: Ctx, paths: HostPaths): Promise<void>
       ctx.log.warn({ err: result.reason as unknown }, 'cannot change the owner of files');
 }
 
-async function make(paths: HostPaths, directory: string): Promise<void> {
+/** `directory`: a path on the host. @throws `unavailable` with the reason, also for a link that the plugin cannot follow */
+export async function makeDirectory(paths: HostPaths, directory: string): Promise<void> {
   const failure = await mkdir(paths.view(directory), { recursive: true, mode: 0o700 }).then(
     () => null,
     (cause: unknown) => AppError.from(cause),

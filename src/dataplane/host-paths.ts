@@ -33,6 +33,8 @@ export function createHostPaths(
     clusterSocket: '/run/openebs/docker.sock',
     pools: path.join(state, 'pools'),
     pool,
+    /** Has an empty file for each pool that is on a disk of its own. */
+    poolDisks: path.join(state, 'pool-disks'),
     backingDirectory: (name: string, volumeId: string) => path.join(pool(name), volumeId),
     backingFile: (name: string, volumeId: string) => path.join(pool(name), volumeId, BACKING_FILE),
     /** Directory of one data-plane container: its spec, secrets and control socket. */

@@ -30,6 +30,7 @@ import {
   rejectReplaced,
 } from './storage/backing-file.js';
 import { createGuards, findOtherDevice } from './storage/other-devices.js';
+import { requireDisk } from './storage/pool-disks.js';
 import { awaitPool, type Pools } from './storage/pool-trial.js';
 import {
   checkPool,
@@ -104,7 +105,7 @@ type SizedFile = Pick<TargetSpec, 'pool' | 'volumeId' | 'sizeBytes'>;
 function dataFiles({ mounter, paths }: TargetOptions) {
   const setGuard = createGuards(mounter);
   return {
-    checkPool: (pool: string) => checkPool(paths, pool),
+    checkPool: (pool: string) => checkPool(paths, pool).then(() => requireDisk(paths, pool)),
     checkPoolHasVolumes: (pool: string) => checkPoolHasVolumes(paths, pool),
     rejectFailedPool: (pool: string) => rejectFailedPool(paths, pool),
     createBacking: (ctx: Ctx, file: SizedFile) => createBacking(ctx, paths, file),
@@ -166,7 +167,7 @@ async function isDirectoryMissing(paths: HostPaths, { pool, volumeId }: DataFile
 /** @throws `unavailable` if the backing file is missing, `conflict` if its size differs from the record */
 async function checkBacking(paths: HostPaths, { pool, volumeId, sizeBytes }: SizedFile): Promise<void> {
   const found = await readBackingSize(paths, pool, volumeId);
-  if (found === sizeBytes) return;
+  if (found === sizeBytes) return requireDisk(paths, pool);
   const file = paths.backingFile(pool, volumeId);
   const other = found === null ? await findPool(paths, volumeId).catch(() => undefined) : undefined;
   if (other !== undefined && other !== pool) throw movedToPool(paths, { pool, volumeId }, other);
@@ -191,7 +192,10 @@ function changedTargets(options: TargetOptions) {
   };
   return {
     /** Starts or changes the target so that it serves exactly this spec. @throws `conflict` if the port is taken */
-    ensure: async (ctx: Ctx, spec: TargetSpec) => reportTakenPort(roles.ensure(ctx, await containerOf(spec))),
+    async ensure(ctx: Ctx, spec: TargetSpec): Promise<void> {
+      if (spec.admit !== null && !spec.isDirect) await requireDisk(paths, spec.pool);
+      await reportTakenPort(roles.ensure(ctx, await containerOf(spec)));
+    },
     /** For a spec with `isDirect`: makes the target close the backing file. Works without the engine, even if no target runs. */
     release: async (ctx: Ctx, spec: TargetSpec) => roles.updateSpec(ctx, await containerOf(spec)),
     /** Like `ensure`, but in a new container of this plugin's image. */

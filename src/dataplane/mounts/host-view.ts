@@ -14,6 +14,7 @@ import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { unlessMissing } from '../../lib/files.js';
 import { mustSucceed, runCommand } from '../command.js';
+import { makeDirectory } from '../directories.js';
 import type { HostPaths } from '../host-paths.js';
 import { type MountEntry, parseMountInfo, readMounts } from './mount-info.js';
 import {
@@ -27,7 +28,7 @@ import {
 } from './mount-tree.js';
 
 export interface HostViewDeps {
-  readonly paths: Pick<HostPaths, 'view' | 'state'>;
+  readonly paths: HostPaths;
   /** Ends this process; the engine then starts a new one. */
   readonly restart: (reason: string) => void;
 }
@@ -50,8 +51,8 @@ export class HostView {
   readonly #life: Ctx;
   readonly #deps: HostViewDeps;
   #directories: Directories | null = null;
-  /** The directory that this process has read its state from, as in `placeIn`. */
-  #statePlace: string | undefined;
+  /** Where this process has read its state from, as in `placeOfState`. */
+  #statePlace = '';
   #hasStateMoved = false;
   /** The host's mounts at the last comparison. */
   #compared = '';
@@ -74,7 +75,7 @@ export class HostView {
     const directories = this.#directories ?? (await findDirectories(this.#deps.paths));
     if (directories === null) return;
     if (this.#directories === null) {
-      this.#statePlace = placesOf(await readHostMounts(directories), directories.onHost).at(-1);
+      this.#statePlace = placeOfState(this.#deps.paths, await readHostTree(directories));
       const former = mountpointsIn({ directory: directories.inPlugin, mounts: await readMounts() });
       await this.#copy(directories, '', former).catch((err: unknown) => {
         this.#life.log.warn({ err }, 'after you mount or unmount the disk of a pool, restart the plugin');
@@ -82,7 +83,7 @@ export class HostView {
       this.#directories = directories;
     }
     await this.update(this.#deps.paths.state, { isRecursive: false });
-    await rejectHiddenState(this.#deps.paths, directories);
+    await rejectHiddenState(this.#deps.paths, await readHostTree(directories));
   }
 
   /**
@@ -155,9 +156,10 @@ export class HostView {
   }
 
   /** The plugin has read its identity and records from the former directory, and may have files open there. */
-  #restartIfStateMoved({ directory, mounts }: MountTree): boolean {
-    this.#hasStateMoved = placesOf(mounts, directory).at(-1) !== this.#statePlace;
-    if (this.#hasStateMoved) this.#deps.restart(`a disk was mounted or unmounted at ${directory}`);
+  #restartIfStateMoved(host: MountTree): boolean {
+    const { paths, restart } = this.#deps;
+    this.#hasStateMoved = placeOfState(paths, host) !== this.#statePlace;
+    if (this.#hasStateMoved) restart(`a disk of ${paths.state} was mounted or unmounted`);
     return this.#hasStateMoved;
   }
 
@@ -185,9 +187,10 @@ export class HostView {
 }
 
 /** Returns null if the host's /proc is not mounted. */
-async function findDirectories(paths: HostViewDeps['paths']): Promise<Directories | null> {
+async function findDirectories(paths: HostPaths): Promise<Directories | null> {
   const status = await unlessMissing(readFile(paths.view('/proc/self/status'), 'utf8'));
   if (status === null) return null;
+  await makeDirectory(paths, paths.state);
   const parent = paths.view(`/proc/${/^PPid:\s*(\d+)/m.exec(status)?.[1] ?? '1'}`);
   return {
     parent,
@@ -219,24 +222,52 @@ async function readHostTree(directories: Directories): Promise<MountTree> {
   return { directory, mounts: (await readHostMounts(directories)).filter(isRelated) };
 }
 
+/** The directories in which the plugin and etcd keep files open, by their paths on the host. `directory`: the state directory. */
+function stateDirectories(paths: HostPaths, directory: string): string[] {
+  const all = [paths.state, paths.etcdData, paths.containers, paths.localState];
+  return all.map((one) => path.join(directory, path.relative(paths.state, one)));
+}
+
+/** A text that changes when one of these directories is on another disk. */
+function placeOfState(paths: HostPaths, { directory, mounts }: MountTree): string {
+  return stateDirectories(paths, directory)
+    .map((one) => placesOf(mounts, one).at(-1))
+    .join();
+}
+
 /** The name of the program in each container of the plugin. */
 const ROLE_PROCESS = 'openebs-role\n';
+/** Where these containers have parts of the state directory. */
+const ROLE_MOUNTS = new Set(['/spec', '/data']);
 
 /** etcd and the targets keep the directories with which they started. A plugin on the new disk would work with outdated copies. */
-async function rejectHiddenState(paths: HostViewDeps['paths'], directories: Directories): Promise<void> {
-  const places = placesOf(await readHostMounts(directories), directories.onHost);
-  const hidden = places.filter((place) => place !== places.at(-1));
-  // Usually no mount hides anything but an empty directory, but only the processes can tell.
-  if (hidden.length === 0) return;
+async function rejectHiddenState(paths: HostPaths, { directory, mounts }: MountTree): Promise<void> {
+  const covered = stateDirectories(paths, directory).flatMap((one) => {
+    const places = placesOf(mounts, one);
+    return places.filter((place) => place !== places.at(-1)).map((place) => ({ directory: one, place }));
+  });
+  // Usually a mount hides only an empty directory, but only the processes can tell.
+  const used = covered.length === 0 ? [] : await findPlacesOfRoles(paths);
+  const hidden = covered.find(({ place }) => used.some((one) => contains(place, one)));
+  if (hidden === undefined) return;
+  throw new AppError(
+    'unavailable',
+    `a disk was mounted over ${hidden.directory}, but containers of the plugin still write to the directory below it. If the disk has the ` +
+      'current data, and was only mounted late, restart Docker. If it has a copy that you have just made, that copy is outdated: unmount the ' +
+      'disk, stop Docker, copy again, mount the disk, and start Docker',
+  );
+}
+
+/** Returns the directories of the host that the plugin's running containers have, as in `placeIn`. */
+async function findPlacesOfRoles(paths: HostPaths): Promise<string[]> {
+  const places: string[] = [];
   for (const name of await readdir(paths.view('/proc'))) {
     const read = (file: string) => readFile(paths.view(`/proc/${name}/${file}`), 'utf8').catch(() => '');
     if (!/^\d+$/.test(name) || (await read('comm')) !== ROLE_PROCESS) continue;
-    const spec = parseMountInfo(await read('mountinfo')).find(({ mountpoint }) => mountpoint === '/spec');
-    if (!spec || !hidden.some((place) => contains(place, placeIn(spec, '/spec')))) continue;
-    throw new AppError(
-      'unavailable',
-      `a disk was mounted over ${paths.state}, but etcd and the volumes in use still write to the directory below it. Unmount the ` +
-        'disk again. To move the directory to that disk: stop Docker, copy the directory once more, mount the disk, and start Docker',
+    const own = parseMountInfo(await read('mountinfo')).filter(({ mountpoint }) =>
+      ROLE_MOUNTS.has(mountpoint),
     );
+    places.push(...own.map((mount) => placeIn(mount, mount.mountpoint)));
   }
+  return places;
 }

@@ -6,6 +6,7 @@ import { AppError } from '../../errors.js';
 import { failPoint } from '../../lib/fail-points.js';
 import { formatSize } from '../../lib/size.js';
 import { mustRun, mustSucceed, runCommand } from '../command.js';
+import { requireDisk } from './pool-disks.js';
 import { awaitPool, type Pools } from './pool-trial.js';
 import { checkPool, identify, onPool, poolError, requirePool, reserveOf } from './pools.js';
 import path from 'node:path';
@@ -53,6 +54,7 @@ export async function createBacking(
   { pool, volumeId, sizeBytes }: Backing,
 ): Promise<void> {
   await checkPool(paths, pool);
+  await requireDisk(paths, pool);
   await awaitPool(paths, pool, 'sync');
   // Not `recursive`: that would create a missing pool, and Node.js would report a read-only pool as missing.
   await mkdir(paths.view(paths.backingDirectory(pool, volumeId)), { mode: 0o700 }).catch(

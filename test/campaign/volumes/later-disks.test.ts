@@ -3,6 +3,7 @@ import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest';
 import { waitFor } from '../../support/exec.js';
 import type { LabHost } from '../../support/lab.js';
 import {
+  askAdmin,
   cleanUp,
   createVolume,
   disablePlugin,
@@ -57,6 +58,10 @@ describe.each([
     );
   }
 
+  /** Until then, Docker would create a local volume for `-v db:/data`. */
+  const untilStarted = () =>
+    waitFor('the plugin has started', () => askAdmin(host, '/v1/health'), { timeoutMs: 120_000 });
+
   async function restartPlugin(): Promise<void> {
     await disablePlugin(host);
     await host.ok('plugin', 'enable', 'openebs');
@@ -88,8 +93,14 @@ describe.each([
     expect(await filesBelow(directory)).toBe(hidden);
     await restartPlugin();
     expect(await runOn(host, 'db', 'cat /data/early /data/late')).toBe('early\nlate');
-    await host.ok('volume', 'rm', 'db');
+
+    // As at a boot without the disk: the former copy is visible again.
     await host.shellOk(`umount -l ${directory}`);
+    const refusal = `the disk of pool ${pool} is not mounted`;
+    expect((await tryOn(host, 'db', 'true')).stderr).toContain(refusal);
+    await expect(createVolume(host, 'new', { pool })).rejects.toThrow(refusal);
+    await host.shellOk(`rm ${STATE}/pool-disks/${pool}`);
+    expect(await runOn(host, 'db', 'ls /data')).toBe('early');
   });
 
   test('the plugin releases a disk that was unmounted, and uses it again when it is back', async () => {
@@ -123,35 +134,31 @@ describe.each([
     await host.ok('rm', '-f', 'user');
     await restartPlugin();
     expect((await tryOn(host, 'db', 'true')).stderr).toContain('lacks the last writes');
-    await host.shellOk(`umount -l ${pool}`);
+    await host.shellOk(`umount -l ${pool}; rm -f ${STATE}/pool-disks/busy`);
     expect(await runOn(host, 'db', 'cat /data/late')).toBe('late');
   });
 
-  test('a disk that is mounted over the state directory is refused until Docker has restarted', async () => {
+  test.each([`${STATE}/etcd`, STATE])('a disk that is mounted over %s is refused', async (directory) => {
     await createAsleep('db', 'default');
-    const disk = await newDisk(STATE);
-    const isRefused = async () =>
-      (await host.docker('volume', 'create', '-d', 'openebs', 'new')).stderr.includes(
-        'Unmount the disk again',
-      );
+    const disk = await newDisk(directory);
     const pid = await host.pluginPid();
-    await host.shellOk(`mount ${disk} ${STATE}`);
+    await host.shellOk(`mount ${disk} ${directory}`);
     await waitFor('the plugin restarts', async () => (await host.pluginPid()) !== pid, { timeoutMs: 60_000 });
-    await waitFor('the plugin refuses', isRefused, { timeoutMs: 90_000 });
-    await host.shellOk(`umount ${STATE}`);
-    await waitFor(
-      'the plugin works',
-      async () => (await tryOn(host, 'db', 'echo late >/data/late; cat /data/early')).code === 0,
-      {
-        timeoutMs: 90_000,
-      },
-    );
+    await expect(createVolume(host, 'new')).rejects.toThrow(`a disk was mounted over ${directory},`);
+    await host.shellOk(`umount ${directory}`);
+    await untilStarted();
+    expect(await runOn(host, 'db', 'cat /data/early')).toBe('early');
+  });
 
+  test('the plugin starts when the disk of its state directory comes later than Docker', async () => {
+    await createAsleep('db', 'default');
     await host.stopEngine();
-    await host.shellOk(`mount ${await newDisk(STATE)} ${STATE}`);
+    const disk = await newDisk(STATE);
+    await host.shellOk(`mv ${STATE} /var/lib/former; mkdir ${STATE}; chattr +i ${STATE}`);
     await host.startEngine();
-    const hidden = await filesBelow(STATE);
-    expect(await runOn(host, 'db', 'cat /data/late')).toBe('late');
-    expect(await filesBelow(STATE)).toBe(hidden);
+    await host.shellOk(`mount ${disk} ${STATE}`);
+    await untilStarted();
+    expect(await runOn(host, 'db', 'cat /data/early')).toBe('early');
+    expect(await filesBelow(STATE)).toBe('');
   });
 });
