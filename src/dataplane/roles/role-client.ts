@@ -26,7 +26,7 @@ export interface RoleSpec {
 /** Exists while the role is asleep. Contains the image of its container, as soon as that is created. */
 export const SLEEP_NOTE = 'asleep';
 /** Files in the directory that are not secrets. The role creates all of them except the first two. */
-const NOT_SECRETS = new Set(['spec', SLEEP_NOTE, 'ctl', 'device', 'peers', 'served', 'writer']);
+const NOT_SECRETS = new Set(['spec', SLEEP_NOTE, 'callers', 'ctl', 'device', 'peers', 'served', 'writer']);
 
 export function generationOf(spec: RoleSpec): string {
   return createHash('sha256').update(JSON.stringify(spec)).digest('hex').slice(0, 16);
