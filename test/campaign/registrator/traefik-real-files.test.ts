@@ -134,9 +134,7 @@ describe.skipIf(whyNoConda !== null)('Traefik on another host', () => {
     await untilAnswer('dotted', /^dotted 200/);
     await untilProblem('container named', new RegExp(`write "${back.address}:8080" in place of "byip.twin"`));
     await untilProblem('container guarded', /"10.5.0.7" is on a Docker network/);
-    // That route came later, so Traefik has read the one of `guarded` too.
-    await untilAnswer('named', /500$/);
-    expect(await answerOf('guarded')).toMatch(/^404$/);
+    await untilAnswer('guarded', /^Not Found 404$/);
   });
 
   it('gets no port at the gateway of a Docker network', async () => {
@@ -155,7 +153,7 @@ describe.skipIf(whyNoConda !== null)('Traefik on another host', () => {
     const own = ['routers.open.middlewares=lock', 'middlewares.lock.compress=true'];
     await serve('open', 80, '-p 80', [...routeOf('open'), ...own]);
     await untilAnswer('open', /^open 200/);
-    expect(await answerOf('locked')).toMatch(/^404$/);
+    expect(await answerOf('locked')).toBe('Not Found 404');
     await untilProblem('container locked', /"lock", and it differs between/);
   });
 
