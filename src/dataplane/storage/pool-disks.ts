@@ -12,13 +12,10 @@ import { onPool } from './pools.js';
 /** Call it before a volume of the pool gets a new writer. @throws `unavailable` if the pool had its own disk, which is not mounted */
 export async function requireDisk(paths: HostPaths, pool: string): Promise<void> {
   const note = path.join(paths.poolDisks, pool);
-  const [ofPool, ofState, isNoted] = await Promise.all([
-    onPool(pool, () => stat(paths.view(paths.pool(pool)))).catch(() => null),
-    stat(paths.view(paths.state)),
-    exists(paths.view(note)),
-  ]);
+  const ofPool = await onPool(pool, () => stat(paths.view(paths.pool(pool)))).catch(() => null);
   // Other checks explain a missing pool.
   if (ofPool === null) return;
+  const [ofState, isNoted] = await Promise.all([stat(paths.view(paths.state)), exists(paths.view(note))]);
   const hasOwnDisk = ofPool.dev !== ofState.dev;
   if (hasOwnDisk && !isNoted) await writeNote(paths.view(note));
   if (hasOwnDisk || !isNoted) return;
