@@ -60,7 +60,7 @@ sub startup_input {
 sub tick {
     my ($self) = @_;
     if ($self->{gate} && $self->reaped($self->{gate})) {
-        $self->{gate} = undef;
+        @{$self}{qw(gate has_gate_failed)} = (undef, 1);
         $self->say_log("the gate of etcd has stopped ($self->{exit_text}): stopping etcd");
         kill 'KILL', $self->{etcd};
     }
@@ -86,7 +86,7 @@ sub tick {
         # By default, Go keeps as much garbage as data.
         local $ENV{GOGC} = 40;
         $self->{log} or pipe $self->{log}, $self->{child_errors} or die "cannot start etcd: $!\n";
-        @{$self}{qw(started_at last_words)} = (now(), undef);
+        @{$self}{qw(started_at last_words has_gate_failed)} = (now(), undef, 0);
         $self->{etcd} = $self->spawn('etcd', @{ $self->{spec}{arg} });
         $self->start_gate;
     }
@@ -106,12 +106,16 @@ sub note_crash {
     $self->stop_gate;
     $self->{retry_at} = now() + ($crashes < $MAX_RETRY_SECONDS ? $crashes : $MAX_RETRY_SECONDS);
     $self->{fatal} = $self->{last_words};
-    my $port = $self->{spec}{port};
-    my $hint = is_listening($port, $port + 1)
-        ? "another program uses port $port or @{[$port + 1]}: find it with ss -ltnp, and stop it"
-        : 'see the log of its container (docker logs)';
-    $self->set_state('error', "etcd has stopped ($self->{exit_text}) and is being restarted: $hint");
+    $self->set_state('error', "etcd has stopped ($self->{exit_text}) and is being restarted: " . $self->crash_hint);
     return;
+}
+
+sub crash_hint {
+    my ($self) = @_;
+    my ($address, $port) = @{ $self->{spec} }{qw(gate port)};
+    return "another program uses port $port or @{[$port + 1]}: find it with ss -ltnp, and stop it" if is_listening($port, $port + 1);
+    my $log = 'see the log of its container (docker logs)';
+    return $self->{has_gate_failed} ? "it cannot listen on $address: check that this host has this address, and $log" : $log;
 }
 
 sub inputs { my ($self) = @_; return $self->{log} // () }

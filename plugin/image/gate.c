@@ -25,11 +25,13 @@
 enum { RECORD_HEADER = 5, RECORD_LENGTH = 3, ENCRYPTED = 23, ALERT_BYTES = 24 };
 /* etcd answers a snapshot only at its end, so a guest that keeps sending this much may stay. etcd ends a handshake that is too long. */
 enum { PROGRESS_BYTES = 65536 };
+/* Each piece wakes the gate and etcd. A guest may send a few small ones; beyond that, they must be as large as packets. */
+enum { SMALL_PIECES = 32, PIECE_BYTES = 512 };
 /* The limit of open files of the container. */
 enum { MAX_DESCRIPTORS = 65536 };
 /* A heartbeat on another connection waits for no more than this. */
 enum { CHUNK_BYTES = 65536, CHUNKS_PER_TURN = 4, EVENTS_PER_STEP = 64 };
-/* Ends the connection of a host that does not answer for a minute. */
+/* Ends an idle connection to a host that does not answer for a minute. With data under way, the kernel's own limit applies. */
 enum { IDLE_SECONDS = 30, PROBE_SECONDS = 10, PROBES = 3 };
 
 struct side {
@@ -38,7 +40,7 @@ struct side {
     int is_etcd;
     /* These are only for the caller's side. */
     int is_guest;
-    size_t progress;
+    size_t bytes, pieces;
 };
 
 /* The port has the same place in the addresses of both families. */
@@ -100,11 +102,15 @@ static void observe(int from, const uint8_t *chunk, size_t length)
     struct side *side = &sides[from];
     if (side->is_etcd && sides[side->other].is_guest && chunk[0] == ENCRYPTED && length > ALERT_BYTES)
         trust(side->other);
-    if (side->is_guest && (side->progress += length) >= PROGRESS_BYTES) {
-        side->progress = 0;
+    if (!side->is_guest)
+        return;
+    if (side->bytes % PROGRESS_BYTES + length >= PROGRESS_BYTES)
         room_extend(from);
-    }
+    side->bytes += length;
+    side->pieces += 1;
 }
+
+static int is_trickling(const struct side *side) { return side->is_guest && side->pieces > SMALL_PIECES + side->bytes / PIECE_BYTES; }
 
 /* Returns 0 if the connection has ended. Takes from the kernel only what the other side has accepted, so it needs no buffers. */
 static int pass_on(int from)
@@ -119,6 +125,8 @@ static int pass_on(int from)
         if (sent < 0)
             return errno == EAGAIN;
         observe(from, chunk, (size_t)sent);
+        if (is_trickling(&sides[from]))
+            return 0;
         /* The rest of etcd's piece could look like an answer. */
         if (sent < length && sides[to].is_guest)
             return 0;

@@ -18,8 +18,8 @@
 #include "preload.h"
 #include "waiting-room.h"
 
-/* A login has about 1,300 bytes. */
-enum { LOGIN_BYTES = 4096, LINES_PER_MINUTE = 60 };
+/* A login has about 1,300 bytes. A smaller piece counts as PIECE_BYTES, because its cost does not depend on its size. */
+enum { LOGIN_BYTES = 4096, PIECE_BYTES = 48, LINES_PER_MINUTE = 60 };
 /* writer.c checks no login on a higher descriptor. */
 enum { MAX_DESCRIPTORS = 1024 };
 
@@ -155,8 +155,10 @@ ssize_t read(int fd, void *buffer, size_t length)
         return real_read(fd, buffer, length);
     size_t *left = &descriptors[fd].bytes_left;
     const ssize_t count = *left == 0 ? 0 : real_read(fd, buffer, length < *left ? length : *left);
-    if (count > 0)
-        *left -= (size_t)count;
+    if (count > 0) {
+        const size_t cost = count < PIECE_BYTES ? PIECE_BYTES : (size_t)count;
+        *left -= cost < *left ? cost : *left;
+    }
     return count;
 }
 

@@ -12,7 +12,9 @@
 #include "waiting-room.h"
 
 enum { MAX_GUESTS = 512, STAY_MS = 15000, TURNS_AT_ONCE = 64, TURNS_PER_SECOND = 5, EXPECTED_TURNS_PER_SECOND = 50 };
-enum { TICK_NS = 100000000, LOGIN_NS = 2000000000, KINDS = 8192 };
+enum { TICK_NS = 100000000, LOGIN_NS = 2000000000, SLOTS = 8192 };
+/* Each piece of a greeting wakes the server. */
+enum { GREETING_PIECES = 16 };
 /* The server does its own work between two steps. */
 enum { EVENTS_PER_STEP = 32, ACCEPTS_PER_STEP = 8 };
 
@@ -23,18 +25,24 @@ struct guest {
     enum state state;
     uint32_t address_hash;
     struct greeting greeting;
+    int pieces;
+    /* Random: strangers must not be able to win a tie. */
+    uint32_t lot;
     int64_t since;
 };
 
 /* The first guest_count are in use, in no order. */
 static struct guest guests[MAX_GUESTS];
 static int guest_count;
-static int of_kind[KINDS];
+/* These three are hash tables without keys: strangers cannot make them grow. */
+static int guests_of_address[SLOTS];
+/* The time of the last turn. 0: there was none, or a guest has proved who it is since then. */
+static int64_t turn_of_address[SLOTS], turn_of_kind[SLOTS];
 /* By is_expected. */
 static double turns[2] = {TURNS_AT_ONCE, TURNS_AT_ONCE};
 static int64_t refilled_at;
 static int events = -1, timer = -1, is_ticking;
-/* Strangers must not be able to choose their kind. */
+/* Strangers must not be able to choose their slots. */
 static uint32_t seed;
 
 /* In nanoseconds, so that the order of arrival is known. */
@@ -61,15 +69,30 @@ static uint32_t hash_of(const struct sockaddr_storage *from)
     return mix(seed, &((const struct sockaddr_in *)from)->sin_addr, sizeof(struct in_addr));
 }
 
-/* The number of guests of the same kind. */
-static int *count_of(const struct guest *guest)
+static int *count_of(const struct guest *guest) { return &guests_of_address[guest->address_hash % SLOTS]; }
+
+/* Expected guests have turns of their own, so other guests from their address do not count. */
+static int64_t *address_turn_of(const struct guest *guest)
 {
-    const uint32_t variant = (uint32_t)(2 * guest->greeting.length) + (uint32_t)guest->greeting.is_expected;
-    return &of_kind[(guest->address_hash + variant) % KINDS];
+    return &turn_of_address[(guest->address_hash + (uint32_t)guest->greeting.is_expected) % SLOTS];
 }
 
-/* The higher, the later is the guest's turn. */
-static int rank_of(const struct guest *guest) { return 2 * *count_of(guest) + !guest->greeting.is_expected; }
+static int64_t *kind_turn_of(const struct guest *guest)
+{
+    const uint32_t variant = (uint32_t)(2 * guest->greeting.length) + (uint32_t)guest->greeting.is_expected;
+    return &turn_of_kind[(guest->address_hash + variant) % SLOTS];
+}
+
+static void note_turn(const struct guest *guest, int64_t time) { *address_turn_of(guest) = *kind_turn_of(guest) = time; }
+
+static int comes_before(const struct guest *one, const struct guest *other)
+{
+    if (*address_turn_of(one) != *address_turn_of(other))
+        return *address_turn_of(one) < *address_turn_of(other);
+    if (*kind_turn_of(one) != *kind_turn_of(other))
+        return *kind_turn_of(one) < *kind_turn_of(other);
+    return one->lot < other->lot;
+}
 
 /* Starts the ticks with one after this time; 0 stops them. An empty room has none. */
 static void tick_in(long nanoseconds)
@@ -109,11 +132,17 @@ static int64_t arrival_of(const struct guest *guest) { return guest->since + (gu
 
 static void make_room(void)
 {
-    struct guest *oldest = &guests[0];
-    for (struct guest *guest = oldest; guest < guests + guest_count; guest++)
-        if (arrival_of(guest) < arrival_of(oldest))
-            oldest = guest;
-    send_away(oldest);
+    const int64_t time = now();
+    struct guest *leaving = &guests[0];
+    int most = -1;
+    for (struct guest *guest = guests; guest < guests + guest_count; guest++) {
+        const int crowd = arrival_of(guest) > time ? 0 : *count_of(guest);
+        if (crowd > most || (crowd == most && arrival_of(guest) < arrival_of(leaving))) {
+            leaving = guest;
+            most = crowd;
+        }
+    }
+    send_away(leaving);
 }
 
 static void hear(struct guest *guest)
@@ -123,12 +152,13 @@ static void hear(struct guest *guest)
     if (length <= 0)
         return;
     const struct greeting greeting = read_greeting(received, (size_t)length);
-    if (!greeting.is_complete)
+    if (!greeting.is_complete) {
+        if (++guest->pieces >= GREETING_PIECES)
+            send_away(guest);
         return;
-    *count_of(guest) -= 1;
+    }
     guest->greeting = greeting;
     guest->state = WAITING;
-    *count_of(guest) += 1;
     /* What else it sends stays in the kernel, and must not wake this process. */
     struct epoll_event event = {.events = EPOLLRDHUP, .data.fd = guest->fd};
     epoll_ctl(events, EPOLL_CTL_MOD, guest->fd, &event);
@@ -146,6 +176,7 @@ static void receive_guests(int listener)
             make_room();
         struct guest *guest = &guests[guest_count++];
         *guest = (struct guest){.fd = fd, .state = SILENT, .address_hash = hash_of(&from), .since = now()};
+        guest->lot = mix(seed, &guest->since, sizeof guest->since);
         *count_of(guest) += 1;
         struct epoll_event event = {.events = EPOLLIN | EPOLLRDHUP | EPOLLET, .data.fd = fd};
         epoll_ctl(events, EPOLL_CTL_ADD, fd, &event);
@@ -178,15 +209,13 @@ static void end_overdue(void)
             send_away(&guests[at]);
 }
 
-/* Of guests with the same rank the newest, because the others may have given up. */
 static struct guest *whose_turn(void)
 {
     struct guest *best = NULL;
     for (struct guest *guest = guests; guest < guests + guest_count; guest++) {
         if (guest->state != WAITING || turns[guest->greeting.is_expected] < 1)
             continue;
-        const int more = best ? rank_of(guest) - rank_of(best) : -1;
-        if (more < 0 || (more == 0 && guest->since > best->since))
+        if (!best || comes_before(guest, best))
             best = guest;
     }
     return best;
@@ -249,6 +278,7 @@ int room_next(void)
     turns[guest->greeting.is_expected] -= 1;
     guest->state = ADMITTED;
     guest->since = now();
+    note_turn(guest, guest->since);
     epoll_ctl(events, EPOLL_CTL_DEL, guest->fd, NULL);
     /* It may be the turn of another one too. */
     tick_in(1);
@@ -261,6 +291,7 @@ size_t room_trust(int fd)
     if (!guest)
         return 0;
     const struct greeting greeting = guest->greeting;
+    note_turn(guest, 0);
     strike(guest);
     add_turns(greeting.is_expected, 1);
     tick_in(1);

@@ -5,8 +5,9 @@
  * message, and until it is its turn. So the number of turns bounds what strangers cost the server, and the size of the room
  * bounds memory. The turn of a guest that proves who it is does not count.
  *
- * An address does not tell a host from its containers. So guests are of one kind if they have the same address and a greeting of
- * the same length. The rarest kind has the next turn. If the room is full, the oldest guest leaves.
+ * Addresses take turns: the one whose last turn is longest ago is next. An address does not tell a host from its containers, so the
+ * kinds of one address take turns in the same way. Guests are of one kind if their greetings have the same length.
+ * If the room is full, the oldest guest of the address with the most guests leaves.
  * src/lib/waiting-room.ts does the same for the ports of the plugin itself.
  */
 #include <stddef.h>

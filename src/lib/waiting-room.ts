@@ -5,7 +5,8 @@
  * gets a few kilobytes of it, for a few seconds. So the number of turns bounds processor time, and the size of the room bounds memory.
  *
  * An address does not tell a host from its containers. So a caller with credentials shows that in its greeting, and does not wait.
- * Among the others, the rarest kind has the next turn. plugin/image/waiting-room.h does the same for etcd and the targets.
+ * Among the others, addresses take turns, and so do the kinds of one address.
+ * plugin/image/waiting-room.h does the same for etcd and the targets.
  */
 import { AsyncLocalStorage } from 'node:async_hooks';
 import type { RequestListener } from 'node:http';
@@ -31,6 +32,47 @@ const GUEST_BYTES = 8192;
 /** A smaller piece counts as this, because its cost does not depend on its size. */
 const PIECE_BYTES = 128;
 
+/** Of addresses and of kinds. The room forgets the oldest. */
+const REMEMBERED_TURNS = 8192;
+
+/** Where a guest waits. A kind is an address with the length of a greeting. */
+interface Place {
+  readonly address: string;
+  readonly kind: string;
+  /** Random: strangers must not be able to win a tie. */
+  readonly lot: number;
+}
+
+/** The order of turns. A stranger can choose his kind and the time of his arrival, but cannot undo a turn that he had. */
+class TurnOrder {
+  /** Address or kind -> number of its last turn. The oldest is first. */
+  readonly #lastTurns = new Map<string, number>();
+  #count = 0;
+
+  note({ address, kind }: Place): void {
+    this.#count += 1;
+    for (const key of [address, kind]) {
+      this.#lastTurns.delete(key);
+      this.#lastTurns.set(key, this.#count);
+    }
+    for (const oldest of this.#lastTurns.keys()) {
+      if (this.#lastTurns.size <= REMEMBERED_TURNS) return;
+      this.#lastTurns.delete(oldest);
+    }
+  }
+
+  forget({ address, kind }: Place): void {
+    this.#lastTurns.delete(address);
+    this.#lastTurns.delete(kind);
+  }
+
+  comesBefore(one: Place, other: Place): boolean {
+    const last = (key: string) => this.#lastTurns.get(key) ?? 0;
+    const byAddress = last(one.address) - last(other.address);
+    return (byAddress || last(one.kind) - last(other.kind) || one.lot - other.lot) < 0;
+  }
+}
+
 /** Takes over the new connections of the server. Its listeners for `connection` get them when it is their turn. */
 export class WaitingRoom {
   readonly #options: WaitingRoomOptions;
@@ -39,6 +81,7 @@ export class WaitingRoom {
   readonly #guests = new Set<Guest>();
   /** Node does not tell which connection is below a TLS socket. */
   readonly #current = new AsyncLocalStorage<Guest>();
+  readonly #order = new TurnOrder();
   #turns = TURNS_AT_ONCE;
   #refilledAt = performance.now();
   #nextTurn: NodeJS.Timeout | undefined;
@@ -59,6 +102,7 @@ export class WaitingRoom {
     const guest = this.#current.getStore();
     if (!guest) return;
     guest.endLimits();
+    this.#order.forget(guest.place);
     this.#turns += 1;
     this.#admitNext();
   }
@@ -86,7 +130,7 @@ export class WaitingRoom {
     const standing = (await this.#options.standingOf?.(greeting)) ?? 'stranger';
     if (guest.socket.destroyed) return;
     if (standing === 'stranger') {
-      guest.kind = `${guest.socket.remoteAddress ?? ''} ${String(greeting.length)}`;
+      guest.wait(greeting);
       if (this.#nextTurn === undefined) this.#admitNext();
       return;
     }
@@ -108,24 +152,28 @@ export class WaitingRoom {
         return;
       }
       this.#turns -= 1;
+      this.#order.note(guest.place);
       this.#guests.delete(guest);
       this.#current.run(guest, this.#serve, guest.limited());
     }
   }
 
-  /** The newest guest of the rarest kind: older ones may have given up. */
   #whoseTurn(): Guest | undefined {
-    const waiting = [...this.#guests].filter(({ kind, socket }) => kind !== null && !socket.destroyed);
-    const kinds = [...Map.groupBy(waiting.toReversed(), ({ kind }) => kind).values()];
-    return kinds.sort((one, other) => one.length - other.length)[0]?.[0];
+    let next: Guest | undefined;
+    for (const guest of this.#guests) {
+      if (!guest.isWaiting || guest.socket.destroyed) continue;
+      if (!next || this.#order.comesBefore(guest.place, next.place)) next = guest;
+    }
+    return next;
   }
 }
 
 /** A connection that has not proved who it is. */
 class Guest {
   readonly socket: Socket;
-  /** Its address and the length of its greeting. Null until it waits for a turn. */
-  kind: string | null = null;
+  /** It has sent its greeting, and needs a turn. */
+  isWaiting = false;
+  place: Place = { address: '', kind: '', lot: 0 };
   /** What the server has not got yet. */
   #received: Buffer = Buffer.alloc(0);
   #bytesLeft = GUEST_BYTES;
@@ -162,6 +210,12 @@ class Guest {
     if (this.#stream) this.#stream.push(null);
     else this.socket.destroy();
   };
+
+  wait(greeting: Buffer): void {
+    const address = this.socket.remoteAddress ?? '';
+    this.place = { address, kind: `${address} ${String(greeting.length)}`, lot: Math.random() };
+    this.isWaiting = true;
+  }
 
   /** The connection for the server, with the limits. */
   limited(): Duplex {

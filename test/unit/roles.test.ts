@@ -233,7 +233,7 @@ describe('the roles', () => {
         my @both = @{$role}{qw(gate etcd)};
         kill 'KILL', $role->{$first};
         $role->tick while $role->{etcd};
-        print scalar(grep { $_ && !kill 0, $_ } @both), ' ';
+        print scalar(grep { $_ && !kill 0, $_ } @both), ' ', $role->{error} =~ /listen on (\\S+)/, ' ';
       }
       my $rejected = '{"level":"warn","caller":"embed/config_logging.go:170","msg":"rejected connection on peer endpoint"}';
       print scalar grep { !$role->is_surplus($_) } ($rejected, '{"level":"warn","msg":"slow disk"}') x 100;`;
@@ -244,7 +244,7 @@ describe('the roles', () => {
         encoding: 'utf8',
       },
     );
-    expect([stdout, stderr]).toEqual(['2 2 110', '']);
+    expect([stdout, stderr]).toEqual(['2 192.0.2.1: 2  110', '']);
   });
 
   it('do not take a stranger that connects while the target starts for the connection of another program', () => {

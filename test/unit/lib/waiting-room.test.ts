@@ -44,7 +44,7 @@ async function until(isDone: () => boolean): Promise<void> {
   while (!isDone()) await new Promise(setImmediate);
 }
 
-it('gives the next turn to the rarest kind: another address, or another greeting', async () => {
+it('gives the next turn to who had none: another address, or another greeting', async () => {
   greet('first');
   await until(() => served.length === 1);
   for (let left = TURNS_AT_ONCE - 1; left > 0; left--) greet('flood');
@@ -57,6 +57,19 @@ it('gives the next turn to the rarest kind: another address, or another greeting
   await until(() => served.every(({ text }) => text !== ''));
   const later = served.slice(TURNS_AT_ONCE).map(({ text }) => text);
   expect(later.toSorted()).toEqual(['longer one', 'other']);
+});
+
+it('gives turns to another address while a stranger varies his greeting', async () => {
+  for (let left = TURNS_AT_ONCE; left > 0; left--) greet('flood');
+  await until(() => served.length === TURNS_AT_ONCE);
+  greet('peer', '127.0.0.2');
+  greet('peer', '127.0.0.2');
+  for (let length = 10; length < 60; length++) greet('x'.repeat(length));
+  await until(() => greetings === TURNS_AT_ONCE + 52);
+  await vi.advanceTimersByTimeAsync(3000);
+  await until(() => served.every(({ text }) => text !== ''));
+  const later = served.slice(TURNS_AT_ONCE).map(({ text }) => text);
+  expect(later).toEqual(['peer', expect.stringMatching(/^x/), 'peer']);
 });
 
 it('passes on 8 KiB of a connection, and ends it when its time is over', async () => {

@@ -1,6 +1,7 @@
 import { randomBytes, randomInt } from 'node:crypto';
 import { createSocket, type Socket } from 'node:dgram';
 import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
 import { networkInterfaces } from 'node:os';
 import { setTimeout as delay } from 'node:timers/promises';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
@@ -24,6 +25,8 @@ import { createLog } from '../../../../src/log.js';
 
 const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
 const self = { host: '10.0.0.1', port: 23_792 };
+/** As in /proc/net/udp, where the address of a group 239.x.x.x ends with EF. */
+const hexOf = (port: number) => port.toString(16).toUpperCase();
 
 describe('discovery by multicast', () => {
   let group: { group: string; port: number };
@@ -145,6 +148,18 @@ describe('discovery by multicast', () => {
     // The host sends up to 64 replies per second, and the test may take longer than a second.
     expect(heard.length).toBeGreaterThan(0);
     expect(heard.length).toBeLessThan(100);
+  });
+
+  it('stops reading during a flood of any datagrams, and answers again after it', async () => {
+    await announce();
+    const { heard, send } = await stranger();
+    const isListening = () => readFileSync('/proc/net/udp', 'utf8').includes(`EF:${hexOf(group.port)} `);
+    expect(isListening()).toBe(true);
+    for (let left = 500; left > 0 && isListening(); left--) await send(randomBytes(DATAGRAM_BYTES));
+    await expect.poll(isListening).toBe(false);
+    await expect.poll(isListening, { timeout: 10_000 }).toBe(true);
+    await send(query());
+    await expect.poll(() => heard.length).toBe(1);
   });
 
   it('does not answer queries that are sent directly to this host', async () => {
