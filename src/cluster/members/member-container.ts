@@ -1,4 +1,5 @@
 /** The container of this host's etcd member: starts it, restarts it when it is outdated, and removes it. */
+import { createHash } from 'node:crypto';
 import { mkdir } from 'node:fs/promises';
 import { type Ctx, withDeadline } from '../../context.js';
 import type { HostPaths } from '../../dataplane/host-paths.js';
@@ -37,6 +38,8 @@ export class MemberContainer {
   /** The member needs a restart and waits for its turn. */
   isDue = false;
   #failure: MemberFailure | null = null;
+  /** Image and generation of the container when it was last found working. Saves reading files at each check. */
+  #lastWorking = '';
 
   constructor(deps: MemberContainerDeps) {
     this.#deps = deps;
@@ -69,6 +72,7 @@ export class MemberContainer {
     return this.#exclusive(ctx, async () => {
       await roles.remove(ctx, ETCD_CONTAINER, 0);
       this.#failure = null;
+      this.#lastWorking = '';
       await failPoint('before member aside');
       await putAside(paths);
       await failPoint('after member aside');
@@ -85,8 +89,19 @@ export class MemberContainer {
   async #diagnose(ctx: Ctx): Promise<MemberFailure | null> {
     const { paths, roles } = this.#deps;
     const { status } = await roles.observe(ctx, ETCD_CONTAINER);
-    if (status !== null) return findCrashLoop(status, await readFreeBytes(paths.view(paths.etcdData)));
+    if (status?.state === 'ready') {
+      // The next check retries.
+      await this.#noteWorking(ctx, status).catch(() => undefined);
+      return null;
+    }
     const identity = await readMemberIdentity(paths);
+    if (status !== null) {
+      const freeBytes = await readFreeBytes(paths.view(paths.etcdData));
+      return findCrashLoop(status, {
+        freeBytes,
+        hasWorked: identity?.workedWith === (await this.#setupOf(status)),
+      });
+    }
     try {
       if (identity?.formed === true) await rejectForeignData(paths, identity);
       return null;
@@ -94,6 +109,29 @@ export class MemberContainer {
       if (!hasCode(reason, 'conflict')) throw reason;
       return { cause: AppError.from(reason).message, isDamaged: true };
     }
+  }
+
+  async #noteWorking(ctx: Ctx, status: RoleStatus): Promise<void> {
+    const { members, paths, port } = this.#deps;
+    const running = `${status.image} ${status.generation}`;
+    if (running === this.#lastWorking || (status.crashes ?? 0) > 0) return;
+    await this.#exclusive(ctx, async () => {
+      const workedWith = await this.#setupOf(status);
+      // `ready` only means an open port, which etcd also has just before it crashes.
+      await members.status(ctx, urlOf(LOOPBACK, port));
+      const identity = await readMemberIdentity(paths);
+      if (identity && identity.workedWith !== workedWith)
+        await writeMemberIdentity(paths, { ...identity, workedWith });
+    });
+    this.#lastWorking = running;
+  }
+
+  /** See `workedWith` in member-identity.ts. */
+  async #setupOf({ image }: RoleStatus): Promise<string> {
+    const configuration = await this.#deps.roles.readNote(ETCD_CONTAINER, CONFIGURATION);
+    return createHash('sha256')
+      .update(JSON.stringify([image, configuration]))
+      .digest('hex');
   }
 
   #exclusive<T>({ signal }: Ctx, operation: () => Promise<T>): Promise<T> {

@@ -6,7 +6,7 @@ import { asObject, asText, parseJson } from '../../lib/json.js';
 export interface MemberFailure {
   /** What happens and why, as a sentence about etcd. */
   readonly cause: string;
-  /** The member can never run with its data. Otherwise the cause is on its host, and a new member would fail too. */
+  /** The member can never run with its data. Otherwise the cause is its host, image or settings, and a new member would fail too. */
   readonly isDamaged: boolean;
 }
 
@@ -22,6 +22,7 @@ export async function readFreeBytes(directory: string): Promise<number> {
 /** A member that has crashed this often in a row will not recover by itself. */
 const CRASHES = 3;
 const MAX_REASON_LENGTH = 200;
+const STOPS = 'etcd stops at each start';
 
 /**
  * Errors of the kernel, of Go and of etcd that say nothing about the data. Damaged data has too many different messages to list
@@ -57,25 +58,44 @@ const HOST_FAULTS = new RegExp(
   'i',
 );
 
-/**
- * Null unless etcd crashes again and again (plugin/image/EtcdMember.pm).
- * @param freeBytes of the disk with the member's data
- */
-export function findCrashLoop(status: RoleStatus | null, freeBytes: number): MemberFailure | null {
+/** Errors of raft, of etcd's log and of its database that no image or setting can cause. */
+const DATA_FAULTS = /tocommit\(|crc mismatch|invalid database|checksum error/i;
+
+export interface Circumstances {
+  /** Of the disk with the member's data. */
+  readonly freeBytes: number;
+  /** The member has answered with its current image and settings, so these are not the cause. */
+  readonly hasWorked: boolean;
+}
+
+/** Null unless etcd crashes again and again (plugin/image/EtcdMember.pm). */
+export function findCrashLoop(
+  status: RoleStatus | null,
+  { freeBytes, hasWorked }: Circumstances,
+): MemberFailure | null {
   if (status?.state !== 'error' || (status.crashes ?? 0) < CRASHES) return null;
-  const crashes = 'etcd stops at each start';
   if (freeBytes < LEAST_FREE_BYTES)
     return {
-      cause: `${crashes}, because the disk of /var/lib/openebs has less than 64 MiB free`,
+      cause: `${STOPS}, because the disk of /var/lib/openebs has less than 64 MiB free`,
       isDamaged: false,
     };
   const reason = reasonIn(status.fatal ?? '');
   // For example, the kernel kills it for lack of memory.
   if (reason === '') return { cause: status.error, isDamaged: false };
+  return failureOf(reason, hasWorked);
+}
+
+function failureOf(reason: string, hasWorked: boolean): MemberFailure {
   const shown = reason.slice(0, MAX_REASON_LENGTH);
-  if (HOST_FAULTS.test(reason)) return { cause: `${crashes} (${shown})`, isDamaged: false };
+  if (HOST_FAULTS.test(reason)) return { cause: `${STOPS} (${shown})`, isDamaged: false };
+  // Its removal would let the other members restart with the same image (member-restart.ts).
+  if (!hasWorked && !DATA_FAULTS.test(reason))
+    return {
+      cause: `${STOPS}, and has never worked with this version of the plugin and its settings (${shown})`,
+      isDamaged: false,
+    };
   return {
-    cause: `${crashes}, because its data is damaged, or was restored from an earlier state of the host (${shown})`,
+    cause: `${STOPS}, because its data is damaged, or was restored from an earlier state of the host (${shown})`,
     isDamaged: true,
   };
 }

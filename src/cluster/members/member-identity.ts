@@ -21,6 +21,8 @@ const shape = z.object({
   /** IDs in etcd; missing until etcd has reported them. */
   member: z.string().optional(),
   clusterId: z.string().optional(),
+  /** Checksum of the image and the settings with which the member has last answered. */
+  workedWith: z.string().optional(),
 });
 export type MemberIdentity = z.infer<typeof shape>;
 

@@ -5,6 +5,8 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import {
   ensureOwnEtcd,
   type EtcdContainerOptions,
+  MemberContainer,
+  type MemberContainerDeps,
   runMember,
   type Turn,
 } from '../../../../src/cluster/members/member-container.js';
@@ -30,6 +32,7 @@ let image: string;
 let state: RoleStatus['state'];
 /** Whether the engine reports that container as exited although it runs. */
 let forgotten: boolean;
+let crash: Pick<RoleStatus, 'crashes' | 'fatal'>;
 
 beforeEach(() => {
   root = mkdtempSync(join(tmpdir(), 'own-etcd-'));
@@ -40,6 +43,7 @@ beforeEach(() => {
   image = 'i';
   state = 'ready';
   forgotten = false;
+  crash = {};
 });
 
 afterEach(() => {
@@ -57,7 +61,7 @@ function run(turn: Turn, ca = certificates.ca, address = '10.0.0.1'): Promise<bo
 }
 
 function options(advertise: string | null): EtcdContainerOptions {
-  const status = () => ({ role: 'etcd', state, error: '', generation: 'g', image });
+  const status = () => ({ role: 'etcd', state, error: '', generation: 'g', image, ...crash });
   const roles: Pick<RoleContainers, 'observe' | 'ensure' | 'recreate' | 'readNote'> = {
     readNote: (_name, file) => Promise.resolve(asked.at(-1)?.spec.secrets[file] ?? null),
     observe: () =>
@@ -237,4 +241,33 @@ describe('the etcd container', () => {
     expect(token(asked[0]!)).toMatch(/^openebs-[0-9a-f]{16}$/);
     expect(JSON.stringify([spec.lines, container])).not.toContain(String(token(asked[0]!)));
   });
+});
+
+it('blames the data for an unknown crash only if the member has answered with its image and settings', async () => {
+  let isAnswering = false;
+  const status = () =>
+    isAnswering ? Promise.resolve({}) : Promise.reject(new AppError('unavailable', 'no answer'));
+  // A new one each time, as after a restart of the plugin. The cast: `findFailure` uses nothing else.
+  const findFailure = () =>
+    new MemberContainer({
+      ...options(null),
+      members: { status },
+    } as unknown as MemberContainerDeps).findFailure(ctx);
+  const isDamagedAfterCrash = async () => {
+    [state, crash] = ['error', { crashes: 3, fatal: 'panic: unknown' }];
+    const failure = await findFailure();
+    [state, crash] = ['ready', {}];
+    return failure?.isDamaged;
+  };
+  await ensure();
+  await findFailure();
+  expect(await isDamagedAfterCrash()).toBe(false);
+  isAnswering = true;
+  await findFailure();
+  expect(await isDamagedAfterCrash()).toBe(true);
+  image = 'newer';
+  expect(await isDamagedAfterCrash()).toBe(false);
+  image = 'i';
+  await run('its turn');
+  expect(await isDamagedAfterCrash()).toBe(false);
 });

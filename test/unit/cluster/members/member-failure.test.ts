@@ -7,7 +7,7 @@ import { describe, expect, it } from 'vitest';
 import { findCrashLoop, isSameFailure } from '../../../../src/cluster/members/member-failure.js';
 import type { RoleStatus } from '../../../../src/dataplane/roles/role-client.js';
 
-const PLENTY = 2 ** 30;
+const usual = { freeBytes: 2 ** 30, hasWorked: true };
 const error = 'etcd has stopped (signal 9)';
 const crashed = (fatal: string | null, more: Partial<RoleStatus> = {}): RoleStatus => ({
   role: 'etcd',
@@ -35,7 +35,7 @@ describe('a member that crashes', () => {
     ['panic: cannot use none as id', 'panic: cannot use none as id'],
     ['fatal error: fault', 'fatal error: fault'],
   ])('has damaged data: %s', (fatal, shown) => {
-    const failure = findCrashLoop(crashed(fatal), PLENTY);
+    const failure = findCrashLoop(crashed(fatal), usual);
     expect(failure?.isDamaged).toBe(true);
     expect(failure?.cause).toContain(`(${shown})`);
   });
@@ -47,24 +47,35 @@ describe('a member that crashes', () => {
     'open /data/member/snap/db: read-only file system',
     'write /data/member/wal/0.tmp: no space left on device',
   ])('keeps its data if the cause is on its host: %s', (reason) => {
-    expect(findCrashLoop(crashed(logged('fatal', 'discovery failed', reason)), PLENTY)).toEqual({
+    expect(findCrashLoop(crashed(logged('fatal', 'discovery failed', reason)), usual)).toEqual({
       cause: `etcd stops at each start (${reason})`,
       isDamaged: false,
     });
   });
 
+  it('with a new image or new settings, has damaged data only if etcd says so', () => {
+    const isDamaged = (fatal: string) =>
+      findCrashLoop(crashed(fatal), { ...usual, hasWorked: false })?.isDamaged;
+    expect(isDamaged(logged('fatal', 'invalid downgrade; server version is lower'))).toBe(false);
+    expect(isDamaged('panic: runtime error: invalid memory address')).toBe(false);
+    expect(isDamaged(restored(4721))).toBe(true);
+    expect(isDamaged(logged('fatal', 'discovery failed', 'walpb: crc mismatch'))).toBe(true);
+  });
+
   it('keeps its data if it is killed, or if the disk is full', () => {
-    expect(findCrashLoop(crashed(null), PLENTY)).toEqual({ cause: error, isDamaged: false });
-    expect(findCrashLoop(crashed('fatal error: fault'), 4096)).toMatchObject({ isDamaged: false });
+    expect(findCrashLoop(crashed(null), usual)).toEqual({ cause: error, isDamaged: false });
+    expect(findCrashLoop(crashed('fatal error: fault'), { ...usual, freeBytes: 4096 })).toMatchObject({
+      isDamaged: false,
+    });
   });
 
   it('has not failed after two crashes, or if it works again', () => {
-    expect(findCrashLoop(crashed(restored(1), { crashes: 2 }), PLENTY)).toBeNull();
-    expect(findCrashLoop(crashed(restored(1), { state: 'ready' }), PLENTY)).toBeNull();
+    expect(findCrashLoop(crashed(restored(1), { crashes: 2 }), usual)).toBeNull();
+    expect(findCrashLoop(crashed(restored(1), { state: 'ready' }), usual)).toBeNull();
   });
 
   it('has the same failure if only numbers differ', () => {
-    const failureOf = (fatal: string) => findCrashLoop(crashed(fatal), PLENTY);
+    const failureOf = (fatal: string) => findCrashLoop(crashed(fatal), usual);
     expect(isSameFailure(failureOf(restored(1)), failureOf(restored(22)))).toBe(true);
     expect(isSameFailure(failureOf(restored(1)), failureOf('fatal error: fault'))).toBe(false);
   });
