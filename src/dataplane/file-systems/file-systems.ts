@@ -27,6 +27,7 @@ import {
   measureSpace,
   resizeBalloon,
 } from '../storage/balloon.js';
+import { VOLUME_ID } from '../storage/pools.js';
 import { createFileSystemTools, makeBeforeFirstMount } from './tools.js';
 import type { OwnerOnHost } from './user-remap.js';
 
@@ -165,7 +166,9 @@ async function unmount(ctx: Ctx, mounter: Mounter, mountpoint: string): Promise<
     if (entry.type !== 'btrfs') await limitUnwritten(ctx, entry, false);
   }
   await failPoint('before mountpoint remove');
-  await removeMountpoint(mountpoint);
+  // An earlier version has mounted volumes without the link. The unmount must not fail for it.
+  if (VOLUME_ID.test(path.basename(mountpoint))) await makeMountpoint(mountpoint).catch(() => undefined);
+  else await removeMountpoint(mountpoint);
 }
 
 export interface DeadFileSystem {

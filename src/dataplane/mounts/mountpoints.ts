@@ -5,7 +5,7 @@
  * such a container. If the path is missing, it creates it, and the container writes to the disk of the host. So each mountpoint
  * contains a broken link in place of the volume's directory: while the volume is not mounted on top of it, that start fails.
  */
-import { mkdir, readdir, rmdir, symlink, unlink } from 'node:fs/promises';
+import { lstat, mkdir, readdir, rmdir, symlink, unlink } from 'node:fs/promises';
 import path from 'node:path';
 import type { HostPaths } from '../host-paths.js';
 import { readMounts } from './mount-info.js';
@@ -16,8 +16,38 @@ export const DATA_DIRECTORY = 'data';
 /** Idempotent. The link stays until the volume is removed. */
 export async function makeMountpoint(mountpoint: string): Promise<void> {
   await mkdir(mountpoint, { recursive: true, mode: 0o700 });
+  const data = path.join(mountpoint, DATA_DIRECTORY);
+  // Docker has created it while the link was missing. If it has files, it stays: see `findWrittenMountpoints`.
+  if (await isDirectoryOfHost(data)) await rmdir(data).catch(() => undefined);
   // Usually it exists already. A mount must not fail for it.
-  await symlink('the-volume-is-not-mounted', path.join(mountpoint, DATA_DIRECTORY)).catch(() => undefined);
+  await symlink('the-volume-is-not-mounted', data).catch(() => undefined);
+}
+
+/** False for the directory of a volume that is mounted: that one is on another device. */
+async function isDirectoryOfHost(data: string): Promise<boolean> {
+  try {
+    const [found, root] = await Promise.all([lstat(data), lstat(path.join(data, '../..'))]);
+    return found.isDirectory() && found.dev === root.dev;
+  } catch {
+    return false;
+  }
+}
+
+/** Directories in place of the link, into which containers have written. A mounted volume hides its one. */
+export async function findWrittenMountpoints({
+  mountpoint,
+}: Pick<HostPaths, 'mountpoint'>): Promise<string[]> {
+  const names = await readdir(path.dirname(mountpoint('any'))).catch(() => []);
+  if (names.length === 0) return [];
+  // The file system of a mounted volume may not answer.
+  const mounted = new Set((await readMounts()).map((entry) => entry.mountpoint));
+  const written: string[] = [];
+  for (const directory of names.map((name) => mountpoint(name)).filter((one) => !mounted.has(one))) {
+    const data = path.join(directory, DATA_DIRECTORY);
+    if ((await isDirectoryOfHost(data)) && (await readdir(data).catch(() => [])).length > 0)
+      written.push(data);
+  }
+  return written;
 }
 
 /**

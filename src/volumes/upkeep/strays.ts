@@ -8,6 +8,8 @@ import path from 'node:path';
 import type { Ctx } from '../../context.js';
 import type { HostPaths } from '../../dataplane/host-paths.js';
 import type { Access } from '../../dataplane/access/access.js';
+import type { HostPathOf } from '../../dataplane/mounts/host-mounts.js';
+import { findWrittenMountpoints } from '../../dataplane/mounts/mountpoints.js';
 import { parseRoleName, targetName } from '../../dataplane/roles/role-client.js';
 import type { RoleContainers } from '../../dataplane/roles/role-container.js';
 import { COPY_OUT } from '../../dataplane/storage/backing-file.js';
@@ -30,6 +32,7 @@ export interface Stray {
 export interface StrayDeps {
   readonly node: string;
   readonly paths: HostPaths;
+  readonly hostPathOf: HostPathOf;
   readonly roles: Pick<RoleContainers, 'list'>;
   readonly records: Pick<VolumeRecords, 'hasRecordOf' | 'nodeName' | 'readableTarget' | 'volume'>;
   readonly liveness: Pick<Liveness, 'unavailableMs'>;
@@ -40,7 +43,15 @@ export interface StrayDeps {
 
 export async function findStrays(ctx: Ctx, deps: StrayDeps): Promise<Stray[]> {
   const data = await strayData(ctx, deps);
-  return [...data, ...(await strayContainers(deps, data))];
+  return [...data, ...(await strayContainers(deps, data)), ...(await strayFiles(deps))];
+}
+
+async function strayFiles({ hostPathOf, paths }: StrayDeps): Promise<Stray[]> {
+  return (await findWrittenMountpoints(paths)).map((directory) => ({
+    what: hostPathOf(directory),
+    why: 'has files that are in no volume: a container has used it as a bind mount while the volume was not mounted',
+    hint: 'let that container mount the volume by its name. While no container uses the volume, move this directory away, then copy the files that you need into the volume',
+  }));
 }
 
 async function strayData(ctx: Ctx, deps: StrayDeps): Promise<Stray[]> {

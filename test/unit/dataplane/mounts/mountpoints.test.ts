@@ -1,9 +1,12 @@
-import { mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, lstatSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
+import { createFileSystems } from '../../../../src/dataplane/file-systems/file-systems.js';
 import { createHostPaths } from '../../../../src/dataplane/host-paths.js';
 import { makeMountpoint, removeLeftoverMountpoints } from '../../../../src/dataplane/mounts/mountpoints.js';
+import type { Mounter } from '../../../../src/dataplane/mounts/mounter.js';
+import { ctx } from '../../../fakes/volume-host.js';
 
 it('removes the mountpoints of removed volumes, unless they contain files', async () => {
   const root = mkdtempSync(join(tmpdir(), 'mountpoints-'));
@@ -17,4 +20,19 @@ it('removes the mountpoints of removed volumes, unless they contain files', asyn
   await removeLeftoverMountpoints(paths, (id) => id !== 'exists');
   expect(readdirSync(root)).toEqual(['exists', 'written']);
   expect(readdirSync(join(root, 'exists'))).toEqual(['data']);
+});
+
+it('an unmount leaves the link, also in place of an empty directory, and keeps files', async () => {
+  const root = mkdtempSync(join(tmpdir(), 'mountpoints-'));
+  onTestFinished(() => {
+    rmSync(root, { recursive: true });
+  });
+  // The cast: nothing is mounted, so any call would be a mistake, and throw.
+  const fileSystems = createFileSystems({} as Mounter, (owner) => Promise.resolve(owner));
+  for (const directory of ['vformer000', 'vempty0000/data', 'vwritten00/data/kept'])
+    mkdirSync(join(root, directory), { recursive: true });
+  for (const id of readdirSync(root)) await fileSystems.unmount(ctx, join(root, id));
+  for (const id of ['vformer000', 'vempty0000'])
+    expect(lstatSync(join(root, id, 'data')).isSymbolicLink()).toBe(true);
+  expect(readdirSync(join(root, 'vwritten00/data'))).toEqual(['kept']);
 });

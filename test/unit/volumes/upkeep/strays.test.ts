@@ -43,7 +43,8 @@ const look = (containers: string[], isAlive = false, { here = [], elsewhere = []
         Promise.resolve(new Map([['openebs-target-vstray0000', { volume: 'lost', runs: true }]])),
       volumeUsers: (_ctx, volume) => Promise.resolve(volume === 'lost' && here.length > 0 ? ['web'] : []),
     },
-    paths: createHostPaths(root, '/mnt'),
+    paths: createHostPaths(root, join(root, 'mnt')),
+    hostPathOf: (directory) => directory.replace(root, '/docker'),
     roles: { list: () => Promise.resolve(containers) },
     node: 'NOW',
     records: {
@@ -110,4 +111,10 @@ it('finds nothing on a host that has no pool yet', async () => {
 
 it('recognizes every new volume id', () => {
   for (let count = 0; count < 100; count += 1) expect(newVolumeId()).toMatch(VOLUME_ID);
+});
+
+it('reports files in place of a volume that is not mounted', async () => {
+  for (const directory of ['vknown2222/data/written', 'vknown3333/data'])
+    mkdirSync(join(root, 'mnt', directory), { recursive: true });
+  expect(await look([])).toMatchObject([{ what: '/docker/mnt/vknown2222/data' }]);
 });
