@@ -54,7 +54,6 @@ import { forgetVolume } from './volumes/service/forgetting.js';
 import type { StartingService } from './volumes/service/starting-service.js';
 import { findLostAddress } from './background/lost-address.js';
 import type { VolumeService, VolumeView } from './volumes/service/volume-service.js';
-import { findImageTroubles } from './volumes/upkeep/image-troubles.js';
 import { createRepairLog } from './volumes/upkeep/repair-log.js';
 
 export interface AppEnvironment {
@@ -215,11 +214,8 @@ async function startServing(ctx: Ctx, parts: KnownParts, { restart }: AppEnviron
     syslog: startSyslog(ctx, parts),
     shared: { ...shared, state },
     seenMounts: createMountCheck({ ...parts, fileSystems, restart }),
-    troubles: () => ({
-      ...findImageTroubles(parts),
-      ...volumes.problems(),
-      ...hostProblem(parts, built.hidden.summary()),
-    }),
+    troubles: () => ({ ...volumes.problems(), ...hostProblem(parts, built.hidden.summary()) }),
+    lostVolumes: () => volumes.lostVolumes(),
   });
   started.isCutOff = maintenance.isCutOff;
   // In a cluster, other members may answer.

@@ -1,6 +1,7 @@
 /** Shows the cluster and its nodes: from shared state, or from this host's replica if shared state does not answer. */
 import type { Ctx } from '../context.js';
 import { withDeadline } from '../context.js';
+import { isNearlyFull } from '../dataplane/storage/pools.js';
 import { AppError } from '../errors.js';
 import type { Codec } from '../state/codec.js';
 import { keys } from '../state/keys.js';
@@ -122,6 +123,7 @@ function nodeOf(
   const { hostname, address, engineVersion, pluginVersion, pools, labels, troubles } = record ?? noRecord;
   const state = stateOf(heartbeats, id, deps);
   const copy = read(records.copy, copies.get(id)).record;
+  const fullPools = Object.entries(pools).flatMap(([name, space]) => (isNearlyFull(space) ? [name] : []));
   return {
     ...{ id, self: id === deps.node, ...state },
     ...{ hostname, address, engineVersion, pluginVersion, pools, labels, error },
@@ -129,6 +131,7 @@ function nodeOf(
     // Volume problems that an earlier process of the node's plugin reported are outdated.
     ...(troubles?.since === state.since && { troubles: troubles.volumes }),
     ...(troubles?.since === state.since && troubles.containers && { containers: troubles.containers }),
+    ...(fullPools.length > 0 && { fullPools }),
     ...(copy && { copy: `${copy.hostname} (${copy.address})` }),
   };
 }
@@ -136,13 +139,20 @@ function nodeOf(
 function stateOf(
   heartbeats: EntriesByNode | null,
   id: string,
-  { liveness }: ClusterViewDeps,
-): Pick<NodeMessage, 'state' | 'since' | 'awaySeconds'> {
+  { liveness, node }: ClusterViewDeps,
+): Pick<NodeMessage, 'state' | 'isStopped' | 'since' | 'awaySeconds'> {
   if (heartbeats === null) return { state: 'unknown', since: null, awaySeconds: null };
   const heartbeat = heartbeats.get(id);
   if (heartbeat !== undefined) {
     const { record } = read(records.alive, heartbeat);
-    return { state: 'alive', since: record?.since ?? null, awaySeconds: null };
+    // This process runs, even if it has not replaced the heartbeat of the last one yet.
+    const isStopped = record?.lingers === true && id !== node;
+    return {
+      state: 'alive',
+      ...(isStopped && { isStopped }),
+      since: record?.since ?? null,
+      awaySeconds: null,
+    };
   }
   const awaySeconds = Math.floor((liveness.unavailableMs(id) ?? 0) / 1000) || null;
   return { state: 'away', since: null, awaySeconds };

@@ -5,6 +5,7 @@
  */
 import { isDeepStrictEqual } from 'node:util';
 import { type Ctx, withDeadline } from '../context.js';
+import { isNearlyFull } from '../dataplane/storage/pools.js';
 import { AppError } from '../errors.js';
 import { createBackoff } from '../lib/retry.js';
 import { sleep, unlessAborted } from '../lib/sleep.js';
@@ -25,6 +26,8 @@ export interface HeartbeatOptions {
   describe: () => Promise<NodeDescription>;
   /** Problems of volumes on this host, by volume name. */
   troubles: () => Readonly<Record<string, string>>;
+  /** Names of the volumes whose problem is that their data is missing on this host. */
+  lostVolumes: () => readonly string[];
   spaces: Pick<SpaceReports, 'forRecord'>;
   containerTroubles: () => readonly ContainerTrouble[];
   log: Log;
@@ -224,8 +227,14 @@ export class Heartbeat {
     try {
       const volumes = this.#options.troubles();
       const containers = this.#options.containerTroubles();
-      if (containers.length > 0) return { since: this.#since, volumes, containers };
-      return Object.keys(volumes).length === 0 ? undefined : { since: this.#since, volumes };
+      if (Object.keys(volumes).length + containers.length === 0) return undefined;
+      const lost = this.#options.lostVolumes();
+      return {
+        since: this.#since,
+        volumes,
+        ...(lost.length > 0 && { lost }),
+        ...(containers.length > 0 && { containers }),
+      };
     } catch {
       return undefined;
     }
@@ -322,7 +331,7 @@ export class Heartbeat {
   }
 }
 
-/** Free space changes all the time. Only a change of 5 % or 1 GiB is written, because all hosts receive every write. */
+/** Free space changes all the time. All hosts receive every write, so it takes a change of 5 % or 1 GiB, or to or from full. */
 export function hasRelevantChange(known: NodeDescription, now: NodeDescription): boolean {
   if (!isDeepStrictEqual({ ...known, ...now, pools: {} }, { ...known, pools: {} })) return true;
   const names = new Set([...Object.keys(known.pools), ...Object.keys(now.pools)]);
@@ -330,6 +339,7 @@ export function hasRelevantChange(known: NodeDescription, now: NodeDescription):
     const before = known.pools[name];
     const after = now.pools[name];
     if (before?.sizeBytes !== after?.sizeBytes || before === undefined || after === undefined) return true;
+    if (isNearlyFull(before) !== isNearlyFull(after)) return true;
     const change = Math.abs(after.freeBytes - before.freeBytes);
     return change >= freeBytesStep || change > before.freeBytes * freeShareStep;
   });

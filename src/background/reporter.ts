@@ -26,7 +26,10 @@ import type { WaitingContainers } from '../volumes/waiting/waiting-containers.js
 export interface ReporterDeps
   extends
     Omit<PluginRegistratorDeps, 'stream' | 'evaluated'>,
-    Pick<HeartbeatOptions, 'isInUse' | 'troubles' | 'spaces' | 'duplicate' | 'boot' | 'isAlone'> {
+    Pick<
+      HeartbeatOptions,
+      'isInUse' | 'troubles' | 'lostVolumes' | 'spaces' | 'duplicate' | 'boot' | 'isAlone'
+    > {
   readonly engine: Engine;
   readonly replica: Pick<Replica, 'get' | 'onChange'>;
   readonly isHealthy: () => boolean;

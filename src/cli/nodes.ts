@@ -57,11 +57,15 @@ export function namesOfNodes(nodes: readonly NodeMessage[], volumes: readonly Vo
 }
 
 /** The API keeps the value `away`, which scripts and earlier versions of this command read. */
-export const shownState = (state: NodeMessage['state']) => (state === 'away' ? 'unavailable' : state);
+export function shownState({ state, isStopped }: NodeMessage): string {
+  if (isStopped === true) return 'plugin stopped';
+  return state === 'away' ? 'unavailable' : state;
+}
 
-export function stateOf({ state, awaySeconds, drained, error }: NodeMessage): string {
+export function stateOf(node: NodeMessage): string {
+  const { awaySeconds, drained, error } = node;
   const duration = awaySeconds === null ? '' : ` ${span(awaySeconds)}`;
-  return `${shownState(state)}${duration}${drained ? ', drained' : ''}${error === '' ? '' : ', no valid record'}`;
+  return `${shownState(node)}${duration}${drained ? ', drained' : ''}${error === '' ? '' : ', no valid record'}`;
 }
 
 function row(node: NodeMessage, name: string): readonly string[] {

@@ -37,6 +37,7 @@ import {
   checkPoolHasVolumes,
   findPool,
   FORGET,
+  LostDataError,
   onPool,
   rejectFailedPool,
 } from './storage/pools.js';
@@ -157,7 +158,7 @@ function missingDirectory(file: string): AppError {
     `the volume's data file ${file} is missing, and so is its directory: somebody has deleted it, or has restored this host or its ` +
     'pool to a time before the volume was created. Restore the directory if you have a copy. If the data is lost, remove the ' +
     `volume: ${FORGET} NAME`;
-  return new AppError('unavailable', text);
+  return new LostDataError(text);
 }
 
 async function isDirectoryMissing(paths: HostPaths, { pool, volumeId }: DataFile): Promise<boolean> {

@@ -270,10 +270,12 @@ export const records = {
       .object({
         since: z.string(),
         volumes: z.record(z.string(), z.string()),
+        /** Those of `volumes` whose data is missing. */
+        lost: z.array(z.string()).readonly().optional(),
         containers: z.array(containerTrouble).readonly().optional(),
       })
       .optional(),
-    /** Volumes that this node has had mounted, by their id (volumes/upkeep/space-reports.ts). */
+    /** Volumes that this node stores or has had mounted, by their id (volumes/upkeep/space-reports.ts). */
     spaces: z.record(z.string(), spaceReport).optional(),
   }),
   formerNode: codec('former node', { id: z.string(), hostname: z.string() }),

@@ -80,6 +80,7 @@ export async function buildVolumes(ctx: Ctx, parts: VolumesParts) {
       iscsi: createIscsiAccess(dataPlane),
     }),
     isDeviceInUse,
+    isImportingImage: () => parts.engine.imageState() === 'importing',
     hostPathOf: followHostMounts(ctx, parts.engine, path.dirname(paths.mountpoint('any'))),
     accessMode: config.access,
     placementDefaults: config.placement,

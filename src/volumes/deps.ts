@@ -37,7 +37,7 @@ export interface VolumeDeps extends Pick<Config, Settings> {
   /** This host. */
   readonly node: string;
   readonly records: VolumeRecords;
-  readonly liveness: Pick<Liveness, 'unavailableMs' | 'isGoneSince'>;
+  readonly liveness: Pick<Liveness, 'unavailableMs' | 'isGoneSince' | 'isStopped'>;
   readonly inventory: Inventory;
   readonly scheduler: Scheduler;
   readonly counts: MountCounts;
@@ -72,6 +72,8 @@ export interface VolumeDeps extends Pick<Config, Settings> {
   readonly isBeingTakenDown?: () => boolean;
   /** True while this host has lost its heartbeat: what it knows about other hosts may then be outdated. */
   readonly isCutOff?: () => boolean;
+  /** True while Docker imports the image of the plugin's containers. */
+  readonly isImportingImage?: () => boolean;
   /** For work that continues after its call was answered. */
   readonly background: Ctx;
 }

@@ -51,7 +51,7 @@ test('measures the choice of a host for a volume', async () => {
   await replica.synced;
   const deps = {
     ...{ node: 'node-0', scheduler: builtInScheduler, inventory: emptyInventory },
-    liveness: { unavailableMs: () => 0, isGoneSince: () => false },
+    liveness: { unavailableMs: () => 0, isGoneSince: () => false, isStopped: () => false },
     records: new VolumeRecords(state, replica),
   };
   const request = { name: 'db', spec, placement: { ...anywhere, strategy: 'spread' as const } };

@@ -7,6 +7,7 @@ import type { FileSystems } from '../../src/dataplane/file-systems/file-systems.
 import type { Access, Device, DeviceSpec } from '../../src/dataplane/access/access.js';
 import type { RoleObservation } from '../../src/dataplane/roles/role-client.js';
 import type { Targets, TargetObservation, TargetSpec } from '../../src/dataplane/target.js';
+import { LostDataError } from '../../src/dataplane/storage/pools.js';
 import { AppError } from '../../src/errors.js';
 import type { FileSystem } from '../../src/config/values.js';
 
@@ -154,9 +155,7 @@ export function createFakeDataPlane(hosting?: World): FakeDataPlane {
     checkPool: () => Promise.resolve(),
     checkPoolHasVolumes: () =>
       world.emptyPool
-        ? Promise.reject(
-            new AppError('unavailable', 'pool default is empty, although volumes are recorded in it'),
-          )
+        ? Promise.reject(new LostDataError('pool default is empty, although volumes are recorded in it'))
         : Promise.resolve(),
     rejectFailedPool: () => Promise.resolve(),
     checkBacking: () => Promise.resolve(),

@@ -56,7 +56,7 @@ export function volumeDeps(
       pulseOf: () => Promise.resolve(''),
       lookAtHost: () => Promise.resolve({ hasPoolChanged: false, hasOtherChange: false, remounted: [] }),
     },
-    liveness: { unavailableMs: () => 0, isGoneSince: () => false },
+    liveness: { unavailableMs: () => 0, isGoneSince: () => false, isStopped: () => false },
     inventory: emptyInventory,
     repairs: { of: () => '' },
     hidden: { of: () => null },

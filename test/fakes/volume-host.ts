@@ -257,7 +257,11 @@ export function createVolumeHost(accessMode: AccessMode = 'iscsi', cluster?: Sha
         paths: createHostPaths(directory, join(directory, 'mnt')),
         accessMode,
         engine: engineWith((volume) => host.users(volume)),
-        liveness: { unavailableMs: cluster?.unavailableMs ?? (() => 0), isGoneSince: () => false },
+        liveness: {
+          unavailableMs: cluster?.unavailableMs ?? (() => 0),
+          isGoneSince: () => false,
+          isStopped: () => false,
+        },
         background: ctx,
         ...host.changed,
       });

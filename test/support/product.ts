@@ -62,6 +62,7 @@ export async function startProductHost(
 }
 
 export interface Status {
+  readonly usedBytes?: number;
   readonly id: string;
   readonly size: string;
   readonly sizeBytes: number;

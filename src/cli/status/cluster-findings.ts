@@ -79,6 +79,8 @@ function* nodeFindings({ nodes: { nodes }, volumes: { volumes } }: Documents): G
     const { id, copy, state, error, drained } = node;
     const host = `host ${nameOf(id)}`;
     if (state === 'away') yield unavailableNode(node, host, volumes);
+    if (node.isStopped === true) yield stoppedPlugin(node, host, volumes);
+    else if (state === 'alive') yield* poolFindings(node, host, volumes);
     if (copy !== undefined)
       yield wrong(
         host,
@@ -101,6 +103,37 @@ function* nodeFindings({ nodes: { nodes }, volumes: { volumes } }: Documents): G
   const versions = [...new Set(nodes.map(({ pluginVersion }) => pluginVersion).filter(Boolean))];
   const different = count(versions.length, 'different version');
   if (versions.length > 1) yield note('hosts', `they run ${different} of the plugin: ${few(versions)}`);
+}
+
+function stoppedPlugin({ id }: NodeMessage, host: string, volumes: readonly VolumeMessage[]): Finding {
+  const names = volumes
+    .filter(({ status }) => status.node === id || status.attachedTo === id)
+    .map(({ name }) => name);
+  return wrong(
+    host,
+    'its plugin is stopped',
+    'if an upgrade is in progress there, wait for it. Otherwise start Docker on that host, and enable the plugin: docker plugin enable openebs',
+    names.length === 0
+      ? ''
+      : `running containers keep their volumes, but no other container can mount ${few(names)}`,
+  );
+}
+
+function* poolFindings(
+  { id, fullPools = [] }: NodeMessage,
+  host: string,
+  volumes: readonly VolumeMessage[],
+): Generator<Finding> {
+  for (const pool of fullPools) {
+    const names = volumes
+      .filter(({ status }) => status.node === id && status.pool === pool)
+      .map(({ name }) => name);
+    const what = `pool ${pool} is full`;
+    const todo = 'free some space on the disk of the pool';
+    yield names.length > 0
+      ? wrong(host, what, todo, `writes to ${few(names)} may fail`)
+      : note(host, `${what}, so it has no space for new volumes`, todo);
+  }
 }
 
 function unavailableNode(
@@ -149,8 +182,11 @@ function* removedHostFindings({ cluster, nodes, volumes: { volumes } }: Document
   }
 }
 
-/** The finding about the host explains these states, once for all of its volumes. */
-const statesOfHosts = ['unavailable', 'lost'];
+/** The finding about a host that is unavailable or was removed stands for all of its volumes. */
+function isExplainedByHost({ state, node }: VolumeMessage['status'], { cluster, nodes }: Documents): boolean {
+  if (state !== 'lost') return state === 'unavailable';
+  return node !== cluster.node && nodes.nodes.every(({ id }) => id !== node);
+}
 
 function* volumeFindings(documents: Documents): Generator<Finding> {
   const { nodes } = documents.nodes;
@@ -158,7 +194,7 @@ function* volumeFindings(documents: Documents): Generator<Finding> {
   const nameOf = namesOfNodes(nodes, volumes);
   for (const { name, status } of volumes) {
     const { state = 'unknown', node = '', error = '' } = status;
-    if (statesOfHosts.includes(state)) continue;
+    if (isExplainedByHost(status, documents)) continue;
     const here = node === documents.cluster.node ? ' (this host)' : '';
     const place = node === '' ? '' : `, its data on ${nameOf(node)}${here}`;
     const details = `for details: docker openebs volume inspect ${name}`;

@@ -92,7 +92,7 @@ const MOST_HOSTS = 10;
 
 /** For example `2 alive: a (this host), b; 1 unavailable: c`. */
 function hostsLine(nodes: readonly NodeMessage[], nameOf: NameOf): string {
-  const byState = Map.groupBy(nodes, ({ state }) => shownState(state));
+  const byState = Map.groupBy(nodes, shownState);
   return Array.from(byState, ([state, found]) => {
     const names = found.map(({ id, self }) => (self ? `${nameOf(id)} (this host)` : nameOf(id)));
     return `${String(found.length)} ${state}: ${few(names, MOST_HOSTS)}`;

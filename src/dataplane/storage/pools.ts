@@ -86,6 +86,14 @@ export function reserveOf({ sizeBytes }: Pick<PoolSpace, 'sizeBytes'>): number {
   return Math.min(1024, Math.max(128, mib)) * 2 ** 20;
 }
 
+/** Volumes get the space of their pool in steps, so they are full a little before it is (volumes/upkeep/balloon-plan.ts). */
+const UNUSABLE_BYTES = 8 * 2 ** 20;
+
+/** Whether the pool has no more space to give to this number of mounted volumes. */
+export function isNearlyFull(space: PoolSpace, volumes = 1): boolean {
+  return space.freeBytes - reserveOf(space) < UNUSABLE_BYTES * volumes;
+}
+
 const EXT4 = 0xef53;
 
 /** @throws the error of Node.js if the pool cannot be read */
@@ -149,7 +157,14 @@ export async function rejectFailedPool(paths: HostPaths, pool: string, read = re
   );
 }
 
-/** Part of the message for a volume whose data may be lost. */
+/** The directory of a volume is missing. Only the user knows whether it can return, so the code is `unavailable`. */
+export class LostDataError extends AppError {
+  constructor(message: string) {
+    super('unavailable', message);
+  }
+}
+
+/** The command that gives up such a volume. */
 export const FORGET = 'docker openebs volume forget';
 
 /** For a pool that has volumes according to the records. @throws `unavailable` if it contains none */
@@ -160,8 +175,7 @@ export async function checkPoolHasVolumes(paths: HostPaths, pool: string): Promi
     throw poolError(reason, pool);
   });
   if (names.some((name) => VOLUME_ID.test(name))) return;
-  throw new AppError(
-    'unavailable',
+  throw new LostDataError(
     `pool ${pool} is empty, although volumes are recorded in it: mount its disk at ${directory}. If another disk is ` +
       'mounted there, it may hide the data: unmount it, and copy the data to it first. If the data is lost, remove each of these volumes: ' +
       `${FORGET} NAME`,

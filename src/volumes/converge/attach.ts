@@ -162,11 +162,16 @@ async function attachOverIscsi(ctx: Ctx, deps: VolumeDeps, wanted: WantedVolume)
     const failure = AppError.from(reason);
     if (failure.message.includes(SAME_ID)) throw usedByCopyError(wanted.volume.name, deps.node);
     const { target, volume } = wanted;
-    const problem = target && (awayProblem(deps, target) ?? deps.records.problemOn(target.node, volume.name));
+    const problem = target && (awayProblem(deps, target) ?? problemOfHost(deps, target));
     if (!problem) throw failure;
     const text = `volume ${volume.name} cannot be reached: ${problem} (${failure.message})`;
     throw new AppError(failure.code, text, { cause: reason });
   });
+}
+
+function problemOfHost({ records }: VolumeDeps, { node, volume }: TargetRecord): string | null {
+  const problem = records.problemOn(node, volume);
+  return problem === null ? null : `on host ${records.nodeName(node)}, ${problem}`;
 }
 
 /** A target that wakes may find its port taken. Then this gives up, and the next plan attaches the device at the new port. */

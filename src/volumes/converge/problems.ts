@@ -1,10 +1,17 @@
 /** Finds out why a volume does not work on this host: its data is not where the records say, or its device failed. */
 import type { Ctx } from '../../context.js';
 import type { DeadFileSystem } from '../../dataplane/file-systems/file-systems.js';
-import { FORGET } from '../../dataplane/storage/pools.js';
+import { LostDataError } from '../../dataplane/storage/pools.js';
 import { AppError, hasCode } from '../../errors.js';
 import type { VolumeRecord } from '../../state/records.js';
 import type { VolumeDeps } from '../deps.js';
+
+/** What is wrong with a volume on this host. */
+export interface Problem {
+  readonly text: string;
+  /** Its data is missing, so users may forget the volume. */
+  readonly isLost?: boolean;
+}
 
 type Deps = Pick<VolumeDeps, 'node' | 'records' | 'targets' | 'access'>;
 
@@ -16,7 +23,7 @@ export async function checkRemovable(ctx: Ctx, deps: Deps, volume: VolumeRecord)
   if (volume.status !== 'ready') return;
   if (isStoredHere(deps, volume)) return deps.targets.checkPoolHasVolumes(volume.pool);
   const reported = await deps.records.reportedProblem(ctx, volume);
-  if (reported?.problem.includes(FORGET) === true)
+  if (reported?.isLost === true)
     throw new AppError('unavailable', `host ${reported.node} reports: ${reported.problem}`);
 }
 
@@ -37,7 +44,7 @@ export async function deleteData(ctx: Ctx, { records, targets }: Deps, volume: V
  * Reports problems before containers notice them: a volume in a full pool works until it needs a new block, and a volume whose
  * file was deleted works until its target stops. Null: no problem.
  */
-export async function findDataProblem(ctx: Ctx, deps: Deps, volume: VolumeRecord): Promise<string | null> {
+export async function findDataProblem(ctx: Ctx, deps: Deps, volume: VolumeRecord): Promise<Problem | null> {
   if (!isStoredHere(deps, volume)) return null;
   const { id, pool, sizeBytes, status, provision } = volume;
   const backing = { pool, volumeId: id, sizeBytes };
@@ -52,7 +59,7 @@ export async function findDataProblem(ctx: Ctx, deps: Deps, volume: VolumeRecord
           'cannot note that the data file of the volume is outdated',
         );
       });
-    return replaced;
+    return { text: replaced };
   }
   try {
     if (status === 'ready') {
@@ -68,7 +75,8 @@ export async function findDataProblem(ctx: Ctx, deps: Deps, volume: VolumeRecord
     await deps.targets.checkPool(pool);
     return null;
   } catch (reason) {
-    return `${AppError.from(reason).message}. Until this is fixed, writes to this volume may fail`;
+    const text = `${AppError.from(reason).message}. Until this is fixed, writes to this volume may fail`;
+    return { text, isLost: reason instanceof LostDataError };
   }
 }
 

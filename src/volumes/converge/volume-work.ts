@@ -1,12 +1,13 @@
 /** Shared by driver calls and upkeep: the lock of each volume, its convergence, its last problem and its mount counts. */
 import { type Ctx, withDeadline } from '../../context.js';
+import { LostDataError } from '../../dataplane/storage/pools.js';
 import { AppError, isTimeout } from '../../errors.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import type { VolumeRecord } from '../../state/records.js';
 import type { ServiceDeps } from '../deps.js';
 import { isCopyOfNode, rejectIfDuplicateNode } from '../volume-errors.js';
 import { Changes } from './changes.js';
-import { explainMissingData } from './problems.js';
+import { explainMissingData, type Problem } from './problems.js';
 import type { ConvergeOptions } from './situation.js';
 
 /**
@@ -26,7 +27,7 @@ export class VolumeWork {
   /** Volume name -> when it was last mounted, by the monotonic clock. */
   readonly #mountedAt = new Map<string, number>();
   /** Volume name -> why its last convergence failed, or another current problem. */
-  readonly problems = new Map<string, string>();
+  readonly problems = new Map<string, Problem>();
   /** Volume name -> number of Docker's mounts that have arrived and have no answer yet. */
   readonly #pendingMounts = new Map<string, number>();
 
@@ -47,7 +48,7 @@ export class VolumeWork {
       if (failure.code !== 'canceled' && !this.#isUsedElsewhere(name, failure)) {
         if (!isCopyOfNode(this.#deps))
           failure = await explainMissingData(this.#deps, this.#deps.records.volume(name), failure);
-        this.problems.set(name, failure.message);
+        this.problems.set(name, { text: failure.message, isLost: failure instanceof LostDataError });
       }
       throw failure;
     } finally {

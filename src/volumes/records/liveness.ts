@@ -3,11 +3,13 @@
  * when its lease expires. The time since then comes from a monotonic clock, so wrong wall clocks do no harm.
  */
 import { keys } from '../../state/keys.js';
-import type { State, Watch, WatchEvent } from '../../state/state.js';
+import { records } from '../../state/records.js';
+import type { Entry, State, Watch, WatchEvent } from '../../state/state.js';
 
 export class Liveness {
   readonly #watch: Watch;
-  readonly #alive = new Set<string>();
+  /** Node -> its heartbeat. */
+  readonly #alive = new Map<string, Entry>();
   /** Node -> when its key was deleted. */
   readonly #goneSince = new Map<string, number>();
   /** Node -> revision that deleted its key. */
@@ -28,6 +30,15 @@ export class Liveness {
     if (this.#snapshotAt === null) return null;
     if (this.#alive.has(node)) return 0;
     return Math.max(1, performance.now() - (this.#goneSince.get(node) ?? this.#snapshotAt));
+  }
+
+  /**
+   * Whether the node's plugin has stopped, and has left its heartbeat for the containers that still run there. Only for showing:
+   * such a node counts as alive, so that it keeps its volumes.
+   */
+  isStopped(node: string): boolean {
+    const heartbeat = this.#alive.get(node);
+    return heartbeat !== undefined && records.alive.decodeOrNull(heartbeat)?.lingers === true;
   }
 
   /** Whether the node has been unavailable ever since that revision, so that it knows nothing newer. */
@@ -53,12 +64,12 @@ export class Liveness {
       this.#goneRevisions.clear();
       this.#snapshotAt = now;
       this.#snapshotRevision = event.snapshot.revision;
-      for (const { key } of event.snapshot.entries) this.#alive.add(nodeOf(key));
+      for (const entry of event.snapshot.entries) this.#alive.set(nodeOf(entry.key), entry);
       return;
     }
     for (const change of event.changes) {
       if (change.type === 'put') {
-        this.#alive.add(nodeOf(change.entry.key));
+        this.#alive.set(nodeOf(change.entry.key), change.entry);
         this.#onHeartbeat(nodeOf(change.entry.key));
       } else if (this.#alive.delete(nodeOf(change.key))) {
         this.#goneSince.set(nodeOf(change.key), now);

@@ -15,6 +15,7 @@ import {
   records,
   type AttachmentRecord,
   type EvictionRecord,
+  type NodeRecord,
   type TargetRecord,
   type VolumeRecord,
 } from '../../state/records.js';
@@ -62,12 +63,14 @@ export class VolumeRecords extends KnownVolumes {
   async reportedProblem(
     ctx: Ctx,
     volume: VolumeRecord,
-  ): Promise<{ readonly node: string; readonly problem: string } | null> {
+  ): Promise<{ readonly node: string; readonly problem: string; readonly isLost: boolean } | null> {
     const [node = ''] = this.storedOn(volume);
     const alive = await this.#state.get(ctx, keys.alive(node));
     const record = await this.#state.get(ctx, keys.node(node));
-    const problem = alive && record && currentTroubles(alive, record)[volume.name];
-    return problem ? { node: this.nodeName(node), problem } : null;
+    const troubles = alive && record && currentTroubles(alive, record);
+    const problem = troubles?.volumes[volume.name];
+    const isLost = troubles?.lost?.includes(volume.name) === true;
+    return problem ? { node: this.nodeName(node), problem, isLost } : null;
   }
 
   /** `options`: as in the setting PLACEMENT; empty: none. */
@@ -356,10 +359,10 @@ function evictFrom(
 /** Identifies a volume: its name can later belong to another volume. */
 type VolumeKey = Pick<VolumeRecord, 'name' | 'id'>;
 
-/** Empty if the process that has reported them no longer runs. */
-function currentTroubles(alive: Entry, node: Entry): Readonly<Record<string, string>> {
+/** Undefined if the process that has reported them no longer runs. */
+function currentTroubles(alive: Entry, node: Entry): NodeRecord['troubles'] {
   const heartbeat = records.alive.decodeOrNull(alive);
   const report = records.node.decodeOrNull(node)?.troubles;
   const isCurrent = heartbeat?.lingers !== true && heartbeat?.since === report?.since;
-  return isCurrent && report ? report.volumes : {};
+  return isCurrent ? report : undefined;
 }

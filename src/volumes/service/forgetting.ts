@@ -5,7 +5,6 @@
  * no data: if the disk comes back, strays.ts reports the data.
  */
 import type { Ctx } from '../../context.js';
-import { FORGET } from '../../dataplane/storage/pools.js';
 import { AppError } from '../../errors.js';
 import type { VolumeRecords } from '../records/volume-records.js';
 import { volumeInUseError } from '../volume-errors.js';
@@ -20,7 +19,7 @@ export async function forgetVolume(ctx: Ctx, records: VolumeRecords, name: strin
   const holder = records.usedBy(volume);
   if (holder !== undefined) throw volumeInUseError(name, records.nodeName(holder));
   const reported = await records.reportedProblem(ctx, volume);
-  if (reported?.problem.includes(FORGET) !== true)
+  if (reported?.isLost !== true)
     throw new AppError(
       'conflict',
       `no running host reports that the directory or the whole pool of volume ${name} is missing. To remove the volume with its data, use "docker volume rm". If the host with ` +

@@ -26,7 +26,7 @@ import { Preparation } from './preparation.js';
 import { Releases } from './releases.js';
 import { isRemovedElsewhere, removalPending, removeVolume } from './removal.js';
 import type { VolumeService, VolumeView } from './volume-service.js';
-import { limitProblems, reportedProblemOf } from './volume-health.js';
+import { isLostHere, limitProblems, reportedProblemOf } from './volume-health.js';
 import { knownHosts, viewUnreadable, viewVolume } from './volume-view.js';
 
 const LOOKUP_MS = 2000;
@@ -113,7 +113,7 @@ export class LocalVolumeService implements VolumeService {
         throw mountFailure(reason, caller, {
           name,
           timeoutMs: this.#deps.mountTimeoutMs,
-          problem: this.#work.problems.get(name) ?? null,
+          problem: this.#work.problems.get(name)?.text ?? null,
         });
       }
       caller.log.info({ volume: name, mountId }, 'volume mounted');
@@ -212,7 +212,13 @@ export class LocalVolumeService implements VolumeService {
       const problem = reportedProblemOf(this.#deps, volume);
       return problem === null ? [] : [[volume.name, problem]];
     });
-    return limitProblems(found);
+    return limitProblems(found, new Set(this.lostVolumes()));
+  }
+
+  /** Names of the volumes that this host stores according to the records, and whose data it does not have. */
+  lostVolumes(): string[] {
+    const lost = this.#deps.records.volumes().filter((volume) => isLostHere(this.#deps, volume));
+    return lost.map(({ name }) => name);
   }
 
   #viewFromReplica(name: string): VolumeView | null {

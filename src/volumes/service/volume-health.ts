@@ -2,7 +2,8 @@
  * Says whether a volume works, so that all hosts give the same answer. Each host reports the problems that it sees itself, in its
  * record; the answer is made of these reports and of the heartbeats, all from memory.
  */
-import { FORGET } from '../../dataplane/storage/pools.js';
+import { IMPORTING } from '../../docker/own-image.js';
+import { attempt } from '../../lib/attempt.js';
 import type { NameOf } from '../../lib/host-names.js';
 import type { NodeRecord, SpaceReport, VolumeRecord } from '../../state/records.js';
 import { STILL_USED } from '../converge/dead-devices.js';
@@ -36,6 +37,7 @@ export function healthOf(
   const problems = [...(absence?.problems ?? []), ...reports, ...full];
   if (volume.status !== 'ready') return { state: volume.status, problems };
   if (absence) return { state: absence.state, problems };
+  if (isDataMissing(deps, volume, hosts)) return { state: 'lost', problems };
   if (full.length > 0) return { state: 'full', problems };
   return { state: reports.length > 0 ? 'troubled' : 'ready', problems };
 }
@@ -44,13 +46,31 @@ function fullProblemsOf(volume: VolumeRecord, { full, files }: SpaceReport): str
   return full === null ? [] : [fullText(full, volume, files?.used ?? 0)];
 }
 
-/** Null if the host that stores the data runs. */
+function isDataMissing(deps: ServiceDeps, volume: VolumeRecord, { nodes }: KnownHosts): boolean {
+  const host = deps.records.readableTarget(volume.id)?.node;
+  if (host === deps.node) return isLostHere(deps, volume);
+  return nodes.find(({ id }) => id === host)?.troubles?.lost?.includes(volume.name) === true;
+}
+
+/** Whether this host should have the volume's data, and has found that it is missing. */
+export function isLostHere({ work }: ServiceDeps, { name }: VolumeRecord): boolean {
+  return work.problems.get(name)?.isLost === true;
+}
+
+/** Null if the host that stores the data runs, and its plugin too. */
 function absenceOf(deps: ServiceDeps, { id }: VolumeRecord, { nameOf }: KnownHosts): Health | null {
   const { liveness, node, records } = deps;
   const host = records.readableTarget(id)?.node ?? node;
   if (host === node) return null;
   if (liveness.unavailableMs(host) === null || deps.isCutOff?.() === true)
     return { state: 'unknown', problems: [] };
+  if (liveness.isStopped(host))
+    return {
+      state: 'unavailable',
+      problems: [
+        `the plugin on host ${nameOf(host)}, which has its data, is stopped: enable it there. Running containers keep the volume`,
+      ],
+    };
   if (!isUnavailable(liveness, host)) return null;
   if (records.isOfCluster(host))
     return {
@@ -68,7 +88,7 @@ function reportsOf(deps: ServiceDeps, volume: VolumeRecord, { nodes, nameOf }: K
   const others = nodes.filter(({ id }) => id !== node);
   if (others.length === 0) return own === null ? [] : [own];
   const reports = others
-    .filter(({ id }) => !isUnavailable(liveness, id))
+    .filter(({ id }) => !isUnavailable(liveness, id) && !liveness.isStopped(id))
     .map(({ id, troubles }) => ({ id, problem: problemIn(troubles?.volumes ?? {}, volume.name) }));
   return [{ id: node, problem: own }, ...reports]
     .flatMap(({ id, problem }) => (problem === null ? [] : [`on ${nameOf(id)}: ${problem}`]))
@@ -81,9 +101,17 @@ function problemIn(problems: Readonly<Record<string, string>>, name: string): st
 }
 
 /** The problem that this host has with the volume, also one that concerns no other host. */
-export function ownProblemOf({ use, work }: ServiceDeps, { id, name }: VolumeRecord): string | null {
-  const measured = use.of(id);
-  return work.problems.get(name) ?? (measured && stalledProblemOf(measured));
+export function ownProblemOf(deps: ServiceDeps, { id, name }: VolumeRecord): string | null {
+  const measured = deps.use.of(id);
+  const problem = deps.work.problems.get(name)?.text ?? (measured && stalledProblemOf(measured));
+  return problem ?? (waitsForImage(deps, id) ? IMPORTING : null);
+}
+
+/** Whether another host wants a volume of this one, whose target cannot start during the import of its image. */
+function waitsForImage({ isImportingImage, node, records }: ServiceDeps, volumeId: string): boolean {
+  if (isImportingImage?.() !== true || records.readableTarget(volumeId)?.node !== node) return false;
+  const attachment = attempt(() => records.attachment(volumeId));
+  return attachment ? attachment.node !== node && attachment.admitted !== true : false;
 }
 
 /** Null also if this host neither stores nor uses the volume: a mount that failed here says nothing about the volume. */
@@ -105,10 +133,13 @@ const MAX_PROBLEMS = 1000;
 const SEE_THERE = 'there is a problem: "docker volume inspect" on that host shows it';
 
 /** Shortens the problems for this host's record. Both are by volume name. */
-export function limitProblems(problems: readonly (readonly [string, string])[]): Record<string, string> {
-  const lost = problems.filter(([, problem]) => problem.includes(FORGET));
+export function limitProblems(
+  problems: readonly (readonly [string, string])[],
+  lostNames: ReadonlySet<string>,
+): Record<string, string> {
+  const lost = problems.filter(([name]) => lostNames.has(name));
   const others = problems
-    .filter(([, problem]) => !problem.includes(FORGET))
+    .filter(([name]) => !lostNames.has(name))
     .map(([name, problem], index) => [name, index < MAX_TEXTS ? problem : SEE_THERE] as const);
   return Object.fromEntries([...lost, ...others].slice(0, MAX_PROBLEMS));
 }

@@ -33,8 +33,8 @@ export interface VolumeView {
 
 /**
  * The same on all hosts. `full`: no more can be written. `troubled`: a host that stores or uses it reports another problem.
- * `unavailable`: the host with its data does not run. `lost`: that host was removed. `unknown`: this host cannot reach etcd, and
- * another host stores the data.
+ * `unavailable`: the host with its data, or its plugin, does not run. `lost`: that host was removed, or the data is missing there.
+ * `unknown`: this host cannot reach etcd, and another host stores the data.
  */
 export type VolumeState =
   'creating' | 'ready' | 'full' | 'troubled' | 'unavailable' | 'lost' | 'unknown' | 'removing' | 'unreadable';

@@ -86,7 +86,8 @@ export class DataFiles {
     if (records.readableTarget(volume.id)?.node !== node) return false;
     const problem = await findReplacedFile(this.#deps, volume);
     // The regular check knows more: whether containers still use another file.
-    if (problem !== null && !work.problems.has(volume.name)) work.problems.set(volume.name, problem);
+    if (problem !== null && !work.problems.has(volume.name))
+      work.problems.set(volume.name, { text: problem });
     return (await this.#hasOtherFile(volume)) || this.#isMountedTwice(volume);
   }
 

@@ -1,17 +1,19 @@
 /**
  * Tells all hosts how full each volume is. Only the host that has a volume mounted can measure it, so that host writes the result
- * into its own record, and leaves it there after the unmount. The report with the highest epoch is the newest.
+ * into its own record, and leaves it there after the unmount. The report with the highest epoch is the newest. The host that
+ * stores the volume keeps a copy of it, because the other one can leave the cluster.
  *
  * All hosts receive each write. So a report changes only with the volume, and seldom while containers keep writing.
  */
 import type { Ctx } from '../../context.js';
+import { isNearlyFull } from '../../dataplane/storage/pools.js';
 import type { NodeRecord, SpaceReport, VolumeRecord } from '../../state/records.js';
 import type { VolumeRecords } from '../records/volume-records.js';
 import { fullnessOf, type Use, type VolumeUse } from './volume-use.js';
 
 export interface SpaceReportsDeps {
   readonly node: string;
-  readonly records: Pick<VolumeRecords, 'complete' | 'volumes' | 'nodeRecords' | 'holder'>;
+  readonly records: Pick<VolumeRecords, 'complete' | 'volumes' | 'nodeRecords' | 'holder' | 'readableTarget'>;
   readonly use: Pick<VolumeUse, 'of' | 'measureOne'>;
 }
 
@@ -47,8 +49,10 @@ export class SpaceReports {
     const holder = records.holder(volume.id);
     const measured = holder === node ? use.of(volume.id) : null;
     const report = measured ? reportOf(volume, measured) : this.#newest(volume.id, nodes);
-    // Nobody would notice that the pool has space again.
-    return report?.full === 'pool' && holder === undefined ? { ...report, full: null } : report;
+    if (report?.full !== 'pool' || holder !== undefined) return report;
+    // Nobody measures the volume now, but its host still reports the space of the pool.
+    const pool = nodes.find(({ id }) => id === this.#hostOf(volume.id))?.pools[volume.pool];
+    return pool && isNearlyFull(pool) ? report : { ...report, full: null };
   }
 
   /** Call it before the last unmount: a container can fill a volume and end between two regular measurements. Never throws. */
@@ -75,10 +79,21 @@ export class SpaceReports {
       !isRemoved(id) && epoch >= (this.#newest(id, nodes)?.epoch ?? 0);
     for (const [id, { report }] of this.#own) if (!isCurrent(id, report)) this.#own.delete(id);
     const own = Array.from(this.#own, ([id, { report }]) => [id, report] as const);
-    return Object.fromEntries([
-      ...Object.entries(recorded).filter(([id, report]) => isCurrent(id, report)),
-      ...own,
-    ]);
+    const kept = [...Object.entries(recorded), ...this.#reportsToCopy(nodes)];
+    return Object.fromEntries([...kept.filter(([id, report]) => isCurrent(id, report)), ...own]);
+  }
+
+  /** What other hosts report about the volumes that this one stores. */
+  #reportsToCopy(nodes: readonly NodeRecord[]): [string, SpaceReport][] {
+    const { node } = this.#deps;
+    return nodes
+      .filter(({ id }) => id !== node)
+      .flatMap(({ spaces = {} }) => Object.entries(spaces))
+      .filter(([volumeId]) => this.#hostOf(volumeId) === node);
+  }
+
+  #hostOf(volumeId: string): string | undefined {
+    return this.#deps.records.readableTarget(volumeId)?.node;
   }
 
   #note(volume: VolumeRecord, measured: Use, nodes: readonly NodeRecord[]): void {
@@ -94,8 +109,11 @@ export class SpaceReports {
   }
 
   #newest(volumeId: string, nodes: readonly NodeRecord[]): SpaceReport | null {
+    const host = this.#hostOf(volumeId);
+    // The copy comes last: with the same epoch, it can lag behind its original.
+    const ordered = [...nodes.filter(({ id }) => id !== host), ...nodes.filter(({ id }) => id === host)];
     let newest = this.#own.get(volumeId)?.report ?? null;
-    for (const { spaces } of nodes) {
+    for (const { spaces } of ordered) {
       const report = spaces?.[volumeId];
       if (report && report.epoch > (newest?.epoch ?? -1)) newest = report;
     }

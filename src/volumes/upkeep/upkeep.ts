@@ -288,7 +288,8 @@ export class Upkeep {
   async #reportProblem(ctx: Ctx, volume: VolumeRecord): Promise<boolean> {
     const { converger, work } = this.#deps;
     const problem =
-      (await findDataProblem(ctx, this.#deps, volume)) ?? (await converger.deadDevices.problemOf(volume));
+      (await findDataProblem(ctx, this.#deps, volume)) ??
+      (await converger.deadDevices.problemOf(volume).then((text) => (text === null ? null : { text })));
     if (problem === null) work.problems.delete(volume.name);
     else work.problems.set(volume.name, problem);
     return problem === null;

@@ -21,10 +21,17 @@ function nodeEntry(id: string, hostname: string): Entry {
   return entry(keys.node(id), records.node.encode(record));
 }
 
-function aliveEntry(id: string): Entry {
+function aliveEntry(id: string, lingers = false): Entry {
   return entry(
     keys.alive(id),
-    records.alive.encode({ schema: 1, node: id, since: '2026-01-02T03:04:05Z', boot: '', addresses: [] }),
+    records.alive.encode({
+      schema: 1,
+      node: id,
+      since: '2026-01-02T03:04:05Z',
+      boot: '',
+      addresses: [],
+      lingers,
+    }),
   );
 }
 
@@ -124,6 +131,7 @@ describe('the nodes', () => {
       engineVersion: '28.2.2',
       pluginVersion: '0.1.0',
       pools: { default: { sizeBytes: 100, freeBytes: 40 } },
+      fullPools: ['default'],
       labels: { rack: '7' },
       drained: false,
       error: '',
@@ -173,4 +181,10 @@ describe('the nodes', () => {
       { id: 'n3', state: 'alive', hostname: '', error: 'its plugin has not written its record to etcd yet' },
     ]);
   });
+});
+
+it('shows that the plugin of another host is stopped, but never that the one which answers is', async () => {
+  const shared = [nodeEntry('n1', 'a'), nodeEntry('n2', 'b'), aliveEntry('n1', true), aliveEntry('n2', true)];
+  const { nodes } = await view(shared).nodes(ctx);
+  expect(nodes.map(({ isStopped }) => isStopped)).toEqual([undefined, true]);
 });

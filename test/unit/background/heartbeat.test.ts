@@ -44,6 +44,7 @@ function start(
     boot: now.boot ?? now.hostname,
     isAlone: now.address === '127.0.0.1',
     troubles: () => ({}),
+    lostVolumes: () => [],
     spaces: { forRecord: () => ({}) },
     containerTroubles: () => [],
     isLeaving: () => host.leaving,
@@ -100,6 +101,15 @@ test('the node record is written again when the free space of a small pool chang
   expect(hasRelevantChange(small(1000), small(951))).toBe(false);
   expect(hasRelevantChange(small(1000), small(949))).toBe(true);
   expect(hasRelevantChange(small(0), small(1))).toBe(true);
+});
+
+test('the node record is written again when a pool becomes full, and when it has space again', () => {
+  const withFree = (mib: number) => ({
+    ...described,
+    pools: { default: { sizeBytes: 2 ** 40, freeBytes: mib * 2 ** 20 } },
+  });
+  expect(hasRelevantChange(withFree(1040), withFree(1030))).toBe(true);
+  expect(hasRelevantChange(withFree(1030), withFree(1040))).toBe(true);
 });
 
 test('writes the record and the heartbeat of the node', async () => {

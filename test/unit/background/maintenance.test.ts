@@ -117,6 +117,7 @@ function start(duplicate: DuplicateNode = { host: null, isChecked: true }): Main
     repairs: { all: () => [] },
     use: { measure: () => Promise.resolve([]), all: () => [], pools: () => ({}) },
     troubles: () => ({}),
+    lostVolumes: () => [],
     spaces: { forRecord: () => ({}) },
     waiting: { check: () => Promise.resolve(), hear: () => undefined, troubles: () => [] },
     roles: {

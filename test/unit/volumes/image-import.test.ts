@@ -4,7 +4,6 @@ import { AppError } from '../../../src/errors.js';
 import { createLog } from '../../../src/log.js';
 import { StartingService } from '../../../src/volumes/service/starting-service.js';
 import type { VolumeService } from '../../../src/volumes/service/volume-service.js';
-import { findImageTroubles, type ImageTroublesDeps } from '../../../src/volumes/upkeep/image-troubles.js';
 
 const ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
 
@@ -20,22 +19,4 @@ it('a mount that runs out of time names the import', async () => {
   );
   isImporting = false;
   await expect(service.mount(ctx, 'db', 'a')).rejects.toThrow(/^the target does not answer$/);
-});
-
-it('the host with the data reports the import for volumes that another host waits for', () => {
-  const attachments = new Map([
-    ['wanted', { node: 'b' }],
-    ['served', { node: 'b', admitted: true }],
-    ['own', { node: 'a' }],
-  ]);
-  // The cast: the records have only the fields that are read.
-  const records = {
-    targetsOn: () => ['free', ...attachments.keys()].map((name) => ({ volume: name, volumeId: name })),
-    attachment: (id: string) => attachments.get(id) ?? null,
-    nodeName: () => 'alpha',
-  } as unknown as ImageTroublesDeps['records'];
-  expect(findImageTroubles({ node: 'a', records, engine: { imageState: () => 'importing' } })).toEqual({
-    wanted: expect.stringMatching(/^on host alpha, Docker is still importing/) as unknown,
-  });
-  expect(findImageTroubles({ node: 'a', records, engine: { imageState: () => 'ready' } })).toEqual({});
 });

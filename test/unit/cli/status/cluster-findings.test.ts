@@ -90,6 +90,28 @@ const cases: readonly Case[] = [
     wrong: ['host ID-B: is not in the cluster any more, but stores 1 volume: web'],
   },
   {
+    name: 'the plugin of a host is stopped: one finding for all of its volumes',
+    documents: {
+      ...withNodes(node('ID-A', 'a'), node('ID-B', 'b', { isStopped: true })),
+      volumes: { volumes: [volume('web', { node: 'ID-B', state: 'unavailable', error: 'stopped' })] },
+    },
+    wrong: ['host b: its plugin is stopped'],
+  },
+  {
+    name: 'full pools with and without volumes',
+    documents: {
+      ...withNodes(node('ID-A', 'a'), node('ID-B', 'b', { fullPools: ['fast', 'unused'] })),
+      volumes: { volumes: [volume('web', { node: 'ID-B', pool: 'fast' })] },
+    },
+    wrong: ['host b: pool fast is full'],
+    notes: ['host b: pool unused is full'],
+  },
+  {
+    name: 'a running host does not find the data of a volume',
+    documents: withVolumes(volume('web', { node: 'ID-B', state: 'lost', error: 'it is missing' })),
+    wrong: ['volume web: lost, its data on b: it is missing'],
+  },
+  {
     name: 'removed hosts may know the password of a volume in use',
     documents: withVolumes(volume('db', { attachedTo: 'ID-A', admittedFrom: '10.0.0.2' })),
     notes: ['volume db: hosts that were removed from the cluster may know its iSCSI password'],

@@ -5,7 +5,7 @@ import { afterEach, beforeEach, expect, it } from 'vitest';
 import type { Ctx } from '../../../../src/context.js';
 import type { Access } from '../../../../src/dataplane/access/access.js';
 import { createHostPaths } from '../../../../src/dataplane/host-paths.js';
-import { checkPoolHasVolumes } from '../../../../src/dataplane/storage/pools.js';
+import { checkPoolHasVolumes, LostDataError } from '../../../../src/dataplane/storage/pools.js';
 import type { Targets } from '../../../../src/dataplane/target.js';
 import { AppError } from '../../../../src/errors.js';
 import { createLog } from '../../../../src/log.js';
@@ -51,24 +51,26 @@ async function beat(since: string, lingers = false): Promise<void> {
 }
 
 /** Node h3 runs and reports this problem with the volume. */
-async function report(problem: string): Promise<void> {
+async function report(error: AppError): Promise<void> {
+  const problem = error.message;
+  const lost = error instanceof LostDataError ? ['db'] : [];
   await beat('noon');
   const value = records.node.encode({
     ...{ schema: 1, id: 'h3', hostname: 'h3', address: '10.0.0.3', engineVersion: '', pluginVersion: '' },
-    ...{ pools: {}, labels: {}, troubles: { since: 'noon', volumes: { db: problem } } },
+    ...{ pools: {}, labels: {}, troubles: { since: 'noon', volumes: { db: problem }, lost } },
   });
   await state.transact(ctx, { if: [], then: [{ put: keys.node('h3'), value }] });
   expect((await known.reportedProblem(ctx, known.volume('db')!))?.problem).toBe(problem);
 }
 
-/** The message of a host whose pool is empty. */
+/** The error of a host whose pool is empty. */
 const emptyPool = async () => {
   const paths = createHostPaths(directory, '/mnt');
   const { mkdir } = await import('node:fs/promises');
   await mkdir(paths.view(paths.pool('default')), { recursive: true });
   return checkPoolHasVolumes(paths, 'default').then(
-    () => '',
-    (reason: unknown) => AppError.from(reason).message,
+    () => new AppError('internal', 'the pool is not empty'),
+    (reason: unknown) => AppError.from(reason),
   );
 };
 
@@ -78,7 +80,7 @@ it('a volume is forgotten only if its host reports that its data may be lost', a
     message: expect.stringContaining('no running host reports') as string,
   };
   await expect(forgetVolume(ctx, known, 'db')).rejects.toMatchObject(rejected);
-  await report('volume db is full');
+  await report(new AppError('no_space', 'volume db is full'));
   await expect(forgetVolume(ctx, known, 'db')).rejects.toMatchObject(rejected);
   await report(await emptyPool());
   await forgetVolume(ctx, known, 'db');

@@ -113,6 +113,7 @@ async function start(node = 'node-a', here = plane): Promise<LocalVolumeService 
     liveness: {
       unavailableMs: (other: string) => unavailableMs.get(other) ?? 0,
       isGoneSince: () => false,
+      isStopped: () => false,
     },
     background: ctx,
     duplicate,

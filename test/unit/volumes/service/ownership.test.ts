@@ -47,6 +47,7 @@ function remove(others: Readonly<Record<string, Other>>, status = 'ready'): Prom
     },
     liveness: {
       unavailableMs: (node: string) => (others[node]?.goneAt === undefined ? 0 : 1000),
+      isStopped: () => false,
       isGoneSince: (node: string, revision: number) => (others[node]?.goneAt ?? Infinity) < revision,
     },
     inventory: {

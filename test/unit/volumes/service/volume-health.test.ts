@@ -2,10 +2,11 @@
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { Heartbeat } from '../../../../src/background/heartbeat.js';
 import { forgetNode } from '../../../../src/cluster/requests/nodes.js';
-import { FORGET } from '../../../../src/dataplane/storage/pools.js';
+import { IMPORTING } from '../../../../src/docker/own-image.js';
 import { keys } from '../../../../src/state/keys.js';
 import type { State } from '../../../../src/state/state.js';
 import type { VolumeDeps } from '../../../../src/volumes/deps.js';
+import { Liveness } from '../../../../src/volumes/records/liveness.js';
 import { limitProblems } from '../../../../src/volumes/service/volume-health.js';
 import type { VolumeStatus } from '../../../../src/volumes/service/volume-service.js';
 import type { Use } from '../../../../src/volumes/upkeep/volume-use.js';
@@ -24,6 +25,9 @@ let running: Map<Name, { readonly process: VolumeProcess; readonly heartbeat: He
 /** What the regular measurement of a host has found, and what one would find now. */
 let measured: Map<Name, Use>;
 let onDisk: Use;
+let liveness: Liveness;
+let poolFreeMib: number;
+let isImporting: boolean;
 const away = new Set<string>();
 const cutOff = new Set<string>();
 
@@ -56,14 +60,15 @@ function usingVolumesOf({ plane }: VolumeHost): Partial<VolumeDeps> {
   };
 }
 
-async function start(name: Name): Promise<void> {
+async function start(name: Name, isFollowing = true): Promise<void> {
   const process = await hosts.get(name)!.start();
   await process.call(() => {
-    process.upkeep.follow(ctx);
+    if (isFollowing) process.upkeep.follow(ctx);
     return Promise.resolve();
   });
   const id = `ID-${name}`;
-  const facts = { address: '127.0.0.1', engineVersion: '', pluginVersion: '', pools: {}, labels: {} };
+  const facts = { address: '127.0.0.1', engineVersion: '', pluginVersion: '', labels: {} };
+  const pools = () => ({ default: { sizeBytes: 1024 * MIB, freeBytes: poolFreeMib * MIB } });
   const heartbeat = new Heartbeat({
     state: memory,
     node: id,
@@ -73,10 +78,11 @@ async function start(name: Name): Promise<void> {
     boot: name,
     isAlone: true,
     duplicate: { host: null, isChecked: true },
-    isInUse: () => false,
+    isInUse: () => measured.has(name),
     isLeaving: () => false,
-    describe: () => Promise.resolve({ id, hostname: name, ...facts }),
+    describe: () => Promise.resolve({ id, hostname: name, ...facts, pools: pools() }),
     troubles: () => process.service.problems(),
+    lostVolumes: () => process.service.lostVolumes(),
     containerTroubles: () => process.waiting.troubles(),
     spaces: process.spaces,
   });
@@ -106,10 +112,19 @@ async function report(): Promise<void> {
 }
 
 async function expectEverywhere(status: VolumeStatus): Promise<void> {
-  await report();
   await eventually(async () => {
+    await report();
     for (const name of running.keys())
       expect((await on(name, (service) => service.get(ctx, 'db'))).status, name).toMatchObject(status);
+  });
+}
+
+/** Hosts learn of changes in order: one that lists a later volume also knows that the host was removed. */
+async function forget(name: Name): Promise<void> {
+  await forgetNode(ctx, memory, `ID-${name}`);
+  await on('a', (service) => service.create(ctx, 'later', {}));
+  await eventually(() => {
+    for (const { process } of running.values()) expect(process.service.list()).toHaveLength(2);
   });
 }
 
@@ -117,6 +132,9 @@ const revisionOf = async (name: Name) => (await memory.get(ctx, keys.node(`ID-${
 
 beforeEach(async () => {
   memory = createMemoryState();
+  liveness = new Liveness(memory);
+  poolFreeMib = 1000;
+  isImporting = false;
   hosts = new Map();
   running = new Map();
   measured = new Map();
@@ -130,6 +148,8 @@ beforeEach(async () => {
       ...(name !== 'a' && usingVolumesOf(hosts.get('a')!)),
       // Other hosts refuse a target on loopback.
       targetAddress: '0.0.0.0',
+      liveness: { unavailableMs, isGoneSince: () => false, isStopped: (node) => liveness.isStopped(node) },
+      isImportingImage: () => isImporting,
       isCutOff: () => cutOff.has(name),
       use: {
         of: () => measured.get(name) ?? null,
@@ -147,6 +167,7 @@ afterEach(async () => {
   vi.useRealTimers();
   for (const name of names) await stop(name);
   for (const host of hosts.values()) await host.close();
+  liveness.close();
   await memory.close();
 });
 
@@ -185,19 +206,68 @@ it('a volume that a short-lived container has filled stays full, also after a re
   await expectEverywhere({ state: 'ready', usedBytes: 10 * MIB, error: '' });
   await report();
   await stop('c');
-  await forgetNode(ctx, memory, 'ID-c');
-  await eventually(() => {
-    expect(running.get('a')?.process.service.list()[0]?.status).not.toHaveProperty('usedBytes');
-  });
-  await expectEverywhere({ state: 'ready' });
+  await forget('c');
+  await expectEverywhere({ state: 'ready', usedBytes: 10 * MIB });
 });
 
-it('a volume in a full pool is full only while it is mounted', async () => {
+it('the space of a volume outlasts the host that has it mounted', async () => {
+  await mount('b');
+  for (const usedBytes of [300 * MIB, 1024 * MIB]) {
+    measured.set('b', use(usedBytes / MIB));
+    await expectEverywhere({ usedBytes });
+    await report();
+  }
+  measured.delete('b');
+  await stop('b');
+  await forget('b');
+  await expectEverywhere({ state: 'full', usedBytes: 1024 * MIB });
+});
+
+it('a volume is unavailable while the plugin of its host is stopped', async () => {
+  await mount('a');
+  measured.set('a', use(1));
+  await stop('a');
+  const error = expect.stringMatching(/^the plugin on host a, which has its data, is stopped/) as string;
+  await expectEverywhere({ state: 'unavailable', error });
+  expect(liveness.unavailableMs('ID-a')).toBe(0);
+  await start('a');
+  await expectEverywhere({ state: 'ready', error: '' });
+});
+
+it('a volume is lost while its host does not find the data', async () => {
+  const { process } = running.get('a')!;
+  for (const state of ['lost', 'ready'] as const) {
+    hosts.get('a')!.plane.world.emptyPool = state === 'lost';
+    await process.call(() => process.upkeep.reconcile(ctx));
+    await expectEverywhere({ state });
+  }
+});
+
+it('all hosts name the import of the image while another host waits for the target', async () => {
+  // Like a host without the image, it does not start the target.
+  running.get('a')!.process.die();
+  await stop('a');
+  await start('a', false);
+  isImporting = true;
+  await expectEverywhere({ state: 'ready', error: '' });
+  const mounting = mount('b');
+  await expectEverywhere({ state: 'troubled', error: `on a: ${IMPORTING}` });
+  isImporting = false;
+  const { process } = running.get('a')!;
+  await process.call(() => process.upkeep.reconcile(ctx));
+  await mounting;
+  await expectEverywhere({ state: 'ready', error: '' });
+});
+
+it('a volume in a full pool stays full until the pool has space', async () => {
+  poolFreeMib = 130;
   await mount('a');
   onDisk = use(100, { free: 0, balloon: 924 * MIB, isPoolFull: true });
   measured.set('a', onDisk);
   await expectEverywhere({ state: 'full' });
   await unmount('a');
+  await expectEverywhere({ state: 'full', attachedTo: '' });
+  poolFreeMib = 200;
   await expectEverywhere({ state: 'ready', error: '' });
 });
 
@@ -275,8 +345,11 @@ it('the record of a host forgets a volume that was removed', async () => {
 it('other hosts learn of each volume with a problem, and get the whole text for lost data and for some others', () => {
   const many = (kind: string, text: string) =>
     Array.from({ length: 60 }, (_, index) => [`${kind}-${String(index)}`, text] as const);
-  const found = Object.values(limitProblems([...many('slow', 'slow'), ...many('lost', `gone: ${FORGET}`)]));
+  const lost = many('lost', 'gone');
+  const found = Object.values(
+    limitProblems([...many('slow', 'slow'), ...lost], new Set(lost.map(([name]) => name))),
+  );
   expect(found).toHaveLength(120);
-  expect(found.filter((text) => text.includes(FORGET))).toHaveLength(60);
+  expect(found.filter((text) => text === 'gone')).toHaveLength(60);
   expect(found.filter((text) => text === 'slow')).toHaveLength(50);
 });

@@ -75,7 +75,11 @@ beforeEach(async () => {
   mkdirSync(cache, { recursive: true });
   host.changed = {
     engine: engine.client(),
-    liveness: { unavailableMs: () => (isOtherDown ? 20_000 : 0), isGoneSince: () => false },
+    liveness: {
+      unavailableMs: () => (isOtherDown ? 20_000 : 0),
+      isGoneSince: () => false,
+      isStopped: () => false,
+    },
     fileSystems: {
       ...host.plane.fileSystems,
       mount: (caller, request) => {
