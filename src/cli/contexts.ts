@@ -1,5 +1,5 @@
 /** `context update` makes Docker contexts, so that `docker --context web2` uses the engine of host web2, and `--context openebs` all. */
-import { appendFile, mkdir, readdir, readFile, rm, stat } from 'node:fs/promises';
+import { appendFile, lstat, mkdir, readdir, readFile, realpath, rm, stat } from 'node:fs/promises';
 import path from 'node:path';
 import {
   CLUSTER_SOCKET,
@@ -13,9 +13,15 @@ import { socketFolder } from './cluster-engine.js';
 import { exitCodes, Failure, type Run } from './command.js';
 import { table } from './output/table.js';
 
-export const updateContexts: Run = async (call, { dockerConfig }) => {
+/** Bits of a mode. A link has them too. */
+const WRITABLE_BY_OTHERS = 0o022;
+
+export const updateContexts: Run = async (call, context) => {
+  const { dockerConfig } = context;
   const made = await writeContexts(dockerConfig, socketFolder(call));
-  await followContexts(dockerConfig, socketFolder(call));
+  await followContexts(dockerConfig, socketFolder(call)).catch((reason: unknown) => {
+    context.printError(`${(reason as Error).message}\n`);
+  });
   const rows = made.map(({ name, socket, isForeign }) => [
     name,
     isForeign ? 'not changed: this context belongs to somebody else' : `unix://${socket}`,
@@ -49,18 +55,34 @@ export async function writeContexts(
 /**
  * Lets the plugin update these contexts whenever it starts, and when a host joins or leaves. Does nothing without CLUSTER_API.
  * @param list the file in which the plugin finds the folders
- * @throws Failure if the folder belongs to another user
+ * @param top the last of the parent directories that are checked
+ * @throws Failure if another user could replace the folder: the plugin would then write as root wherever a link of that user points
  */
 export async function followContexts(
   dockerConfig: string,
   sockets: string,
   list = FOLLOWED_FOLDERS,
+  top = '/',
 ): Promise<void> {
   if (!(await exists(path.join(sockets, CLUSTER_SOCKET)))) return;
   await makeFolder(dockerConfig);
-  const folder = path.resolve(dockerConfig);
+  const folder = await realpath(dockerConfig);
+  const open = await findOpenDirectory(path.join(folder, CONTEXTS), top);
+  if (open !== null)
+    throw new Failure(
+      exitCodes.failed,
+      `the plugin will not update the contexts in ${dockerConfig}, because other users can change ${open}: ` +
+        'run "docker openebs context update" after a host has joined or left',
+    );
   const known = await readFile(list, 'utf8').catch(() => '');
   if (!known.split('\n').includes(folder)) await appendFile(list, `${folder}\n`, { mode: 0o600 });
+}
+
+/** The first of a directory and its parents that is a link, or that another user can change. Also /tmp: its contents expire. */
+async function findOpenDirectory(directory: string, top: string): Promise<string | null> {
+  const { mode, uid } = await lstat(directory);
+  if (![0, process.getuid?.()].includes(uid) || (mode & WRITABLE_BY_OTHERS) !== 0) return directory;
+  return directory === top ? null : findOpenDirectory(path.dirname(directory), top);
 }
 
 async function findHosts(sockets: string): Promise<readonly string[]> {

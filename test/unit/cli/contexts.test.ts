@@ -1,4 +1,4 @@
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { chmodSync, existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
@@ -48,10 +48,23 @@ it('a context that belongs to somebody else stays', async () => {
 it('the plugin learns once of each folder with contexts, and only with CLUSTER_API', async () => {
   const list = join(directory, 'folders');
   await followContexts(join(directory, 'off'), join(directory, 'no-sockets'), list);
-  await followContexts(config, sockets, list);
-  await followContexts(config, sockets, list);
+  await followContexts(config, sockets, list, directory);
+  await followContexts(config, sockets, list, directory);
   expect(readFileSync(list, 'utf8')).toBe(`${config}\n`);
 });
+
+it.each(['.', 'config', 'config/contexts'])(
+  'the plugin does not learn of a folder if others can change %s',
+  async (open) => {
+    const list = join(directory, 'folders');
+    await writeContexts(config, sockets);
+    chmodSync(join(directory, open), 0o777);
+    await expect(followContexts(config, sockets, list, directory)).rejects.toThrow(
+      `other users can change ${join(directory, open)}:`,
+    );
+    expect(existsSync(list)).toBe(false);
+  },
+);
 
 it('without the sockets, the error says how to get them', async () => {
   rmSync(sockets, { recursive: true });
