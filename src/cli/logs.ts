@@ -1,10 +1,10 @@
 /** `logs` shows what the containers of all hosts say. It uses the Docker API of the cluster, like `docker --context openebs`. */
 import { text } from 'node:stream/consumers';
-import { PROJECT_LABEL } from '../lib/container-labels.js';
-import { type LogLine, type LogQuery, readLogs } from '../lib/container-logs.js';
+import { composeProjectOf, type InspectImage, labelsOf, PROJECT_LABEL } from '../lib/container-labels.js';
+import { type LogLine, type LogQuery, readJson, readLogs } from '../lib/container-logs.js';
 import { parseDuration } from '../lib/duration.js';
 import { CLUSTER_WARNING } from '../lib/engine-api.js';
-import { asObject, asText, parseJson } from '../lib/json.js';
+import { asObject, asText, type JsonObject, parseJson } from '../lib/json.js';
 import { quote, splitPair } from '../lib/text.js';
 import { type Call, countIn, type ExitCode, exitCodes, Failure, type Run } from './command.js';
 import { askCluster } from './cluster-engine.js';
@@ -25,8 +25,10 @@ export const showLogs: Run = async (call, context) => {
     exitCode = exitCodes.failed;
   };
   const unseen = new Set(call.names);
+  const inspectImage = (id: string) =>
+    readJson(ask, `/images/${encodeURI(id)}/json`, signal).catch(() => null);
   const query: LogQuery = {
-    ...queryOf(call, unseen),
+    ...queryOf(call, unseen, inspectImage),
     onIncomplete(container, reason) {
       fail(`the log of ${container} is incomplete (${(reason as Error).message}): run the command again`);
     },
@@ -42,8 +44,8 @@ export const showLogs: Run = async (call, context) => {
   return { text: '', exitCode };
 };
 
-/** @param unseen the query removes the names that it finds */
-function queryOf(call: Call, unseen: Set<string>): LogQuery {
+/** What the options ask for. @param unseen the query removes the names that it finds */
+export function queryOf(call: Call, unseen: Set<string>, inspectImage: InspectImage): LogQuery {
   const wanted = {
     names: call.names,
     hosts: call.list('host'),
@@ -57,12 +59,15 @@ function queryOf(call: Call, unseen: Set<string>): LogQuery {
       .replace(/@.*$/, '');
     return `${name}@${asText(asObject(Labels)[HOST])}`;
   };
+  const isInProject = async (container: JsonObject) =>
+    wanted.projects.includes(asText(labelsOf(container)[PROJECT_LABEL])) &&
+    (await composeProjectOf(container, inspectImage)) !== '';
   return {
     since: call.has('since') ? pointIn(call.text('since') ?? '') : '',
     tail: String(countIn(call, 'tail', 0) ?? ''),
     follow: call.has('follow'),
     nameOf,
-    isWanted(container) {
+    async isWanted(container) {
       const full = nameOf(container);
       const [name = '', host = ''] = full.split('@');
       const labels = asObject(container['Labels']);
@@ -75,8 +80,8 @@ function queryOf(call: Call, unseen: Set<string>): LogQuery {
       return (
         (wanted.names.length === 0 || wanted.names.some((one) => one === name || one === full)) &&
         (wanted.hosts.length === 0 || wanted.hosts.includes(host)) &&
-        (wanted.projects.length === 0 || wanted.projects.includes(asText(labels[PROJECT_LABEL]))) &&
-        wanted.labels.every(hasLabel)
+        wanted.labels.every(hasLabel) &&
+        (wanted.projects.length === 0 || (await isInProject(container)))
       );
     },
   };
