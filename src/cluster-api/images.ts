@@ -26,6 +26,9 @@ const PULLED_MS = 10 * 60_000;
 /** `docker` pulls at once after it was told that an image is missing. */
 const OFFERED_MS = 5000;
 
+/** The events with which a host gets an image. */
+const ARRIVALS = ['load', 'pull', 'tag'];
+
 export interface Copy {
   /** A name with a tag, or an ID. */
   readonly image: string;
@@ -48,11 +51,19 @@ interface Way {
   readonly to: EngineHost;
 }
 
+interface EventSearch {
+  /** Of the image. */
+  readonly name: string;
+  /** Milliseconds since 1970. */
+  readonly since: number;
+  readonly actions: readonly string[];
+}
+
 /** The image of a new container. */
 export interface Brought {
   /** How the host of the container calls it. */
   readonly name: string;
-  /** That host keeps its own image, because the one of this host is older. */
+  /** That host keeps its own image, because the one of this host may be older, or cannot run there. */
   readonly kept?: { readonly id: string; readonly warning: string };
 }
 
@@ -79,12 +90,20 @@ export class Images {
    */
   async bring(ctx: Ctx, name: string, to: EngineHost, showsProgress: boolean): Promise<Brought> {
     const having = await this.#hostsWith(ctx, name, to);
-    const source = sourceAmong(having, to);
-    if (source === null) return { name };
+    const first = sourceAmong(having, to);
+    if (first === null) return { name };
     const there = having.find(({ host }) => host.node === to.node);
-    if (there && createdAt(source) < createdAt(there) && !(await this.#isRollback(ctx, name, there)))
-      return { name, kept: { id: asText(there.image['Id']), warning: keptWarning(name, source, there) } };
-    await this.#rejectOtherArchitecture(ctx, name, source, to);
+    const architecture = await this.#architectureOf(ctx, to);
+    const usable = having.filter((one) => one === there || runsOn(one, architecture));
+    const source = sourceAmong(usable, to);
+    if (source === null) {
+      const problem = otherArchitecture(name, { source: first, to }, architecture);
+      if (!there) throw new AppError('conflict', problem);
+      return keep(name, there, problem);
+    }
+    // Tools such as Jib and Nix give all images the same time of creation.
+    if (there && createdAt(source) <= createdAt(there) && !(await this.#isChosen(ctx, name, source, there)))
+      return keep(name, there, notNewer(name, source, there));
     return { name: await this.#copyOrOffer(ctx, name, { source, to }, showsProgress) };
   }
 
@@ -117,7 +136,7 @@ export class Images {
   }
 
   /** True if somebody has tagged, built or pulled the image on this host since the other host last got or used its own. */
-  async #isRollback(ctx: Ctx, name: string, there: Source): Promise<boolean> {
+  async #isChosen(ctx: Ctx, name: string, here: Source, there: Source): Promise<boolean> {
     const client = this.#client;
     const users = withFilters(new URLSearchParams({ limit: '1' }), { ancestor: [asText(there.image['Id'])] });
     const used = await client.ask(ctx, there.host, {
@@ -126,20 +145,40 @@ export class Images {
     });
     const usedAt = Number(listedIn({ found: [used] })[0]?.object['Created'] ?? 0) * 1000;
     const taggedAt = Date.parse(asText(asObject(there.image['Metadata'])['LastTagTime'])) || 0;
-    const [since, until] = [Math.max(createdAt(there), taggedAt, usedAt), Date.now()];
-    if (since > until) return false;
-    // A copy between hosts is the event `load`.
+    const since = Math.max(createdAt(there), taggedAt, usedAt);
+    // A load can be a copy from another host, so it does not justify an image that is known to be older.
+    const choices = createdAt(here) < createdAt(there) ? ['pull', 'tag'] : ARRIVALS;
+    const [chosenAt, arrivedAt] = await Promise.all([
+      this.#lastEvent(ctx, here, { name, since, actions: choices }),
+      this.#lastEvent(ctx, there, { name, since, actions: ARRIVALS }),
+    ]);
+    return chosenAt > arrivedAt;
+  }
+
+  /** In nanoseconds since 1970; 0 if the engine remembers none. */
+  async #lastEvent(
+    ctx: Ctx,
+    { host, image }: Source,
+    { actions, name, since }: EventSearch,
+  ): Promise<number> {
+    // An engine would wait for a time that its own clock has not reached.
+    const info = await this.#client.ask(ctx, host, { path: '/info', version: '' });
+    const until = Date.parse(asText(asObject(parseJson(info.text))['SystemTime']));
+    if (Number.isNaN(until) || since > until) return 0;
     const period = new URLSearchParams({
       since: (since / 1000).toFixed(3),
       until: (until / 1000).toFixed(3),
     });
-    const query = withFilters(period, { type: ['image'], event: ['pull', 'tag'] });
-    const events = await client.ask(ctx, client.own(), { path: `/events?${query.toString()}`, version: '' });
-    return events.text.split('\n').some((line) => {
-      const { Action, Actor } = asObject(parseJson(line));
+    const query = withFilters(period, { type: ['image'], event: actions });
+    const { text } = await this.#client.ask(ctx, host, { path: `/events?${query.toString()}`, version: '' });
+    const times = text.split('\n').map((line) => {
+      const { Action, Actor, timeNano } = asObject(parseJson(line));
       const { Attributes, ID } = asObject(Actor);
-      return normalize(asText(Action === 'pull' ? ID : asObject(Attributes)['name'])) === normalize(name);
+      const named = asText(Action === 'pull' ? ID : asObject(Attributes)['name']);
+      const isOfImage = normalize(named) === normalize(name) || (Action === 'load' && ID === image['Id']);
+      return isOfImage && actions.includes(asText(Action)) ? Number(timeNano) : 0;
     });
+    return Math.max(...times);
   }
 
   async #hostsWith(ctx: Ctx, image: string, to: EngineHost): Promise<readonly Source[]> {
@@ -153,19 +192,9 @@ export class Images {
       .map(({ host, text }) => ({ host, image: asObject(parseJson(text)) }));
   }
 
-  async #rejectOtherArchitecture(
-    ctx: Ctx,
-    name: string,
-    { host, image }: Source,
-    to: EngineHost,
-  ): Promise<void> {
-    const { text } = await this.#client.ask(ctx, to, { path: '/version', version: '' });
-    const [has, needs] = [asText(image['Architecture']), asText(asObject(parseJson(text))['Arch'])];
-    if (has === needs || has === '' || needs === '') return;
-    throw new AppError(
-      'conflict',
-      `image ${name} on host ${host.name} is for ${has}, but host ${to.name} needs ${needs}: pull or build it there, with "docker --context ${to.name}"`,
-    );
+  async #architectureOf(ctx: Ctx, host: EngineHost): Promise<string> {
+    const { text } = await this.#client.ask(ctx, host, { path: '/version', version: '' });
+    return asText(asObject(parseJson(text))['Arch']);
   }
 
   /** Whether the pull stands for a copy between hosts, and not for one from a registry. */
@@ -262,10 +291,26 @@ function sourceAmong(having: readonly Source[], to: EngineHost): Source | null {
   return here ?? having.toSorted((one, other) => createdAt(other) - createdAt(one))[0] ?? null;
 }
 
-function keptWarning(name: string, here: Source, there: Source): string {
+function keep(name: string, { host, image }: Source, reason: string): Brought {
+  const warning = `the container gets the image ${name} of host ${host.name}, because ${reason}`;
+  return { name, kept: { id: asText(image['Id']), warning } };
+}
+
+function notNewer(name: string, here: Source, there: Source): string {
   return (
-    `the container gets the image ${name} of host ${there.host.name}, because that of host ${here.host.name} is older. ` +
-    `To use the older one, run "docker tag ${name} ${name}" on host ${here.host.name}, then repeat the command`
+    `that of host ${here.host.name} ${createdAt(here) < createdAt(there) ? 'is' : 'may be'} older. ` +
+    `To use that one, run "docker tag ${name} ${name}" on host ${here.host.name}, then repeat the command`
+  );
+}
+
+function runsOn({ image }: Source, architecture: string): boolean {
+  return architecture === '' || [architecture, ''].includes(asText(image['Architecture']));
+}
+
+function otherArchitecture(name: string, { source, to }: Way, architecture: string): string {
+  return (
+    `image ${name} on host ${source.host.name} is for ${asText(source.image['Architecture'])}, but host ${to.name} needs ${architecture}: ` +
+    `pull or build it there, with "docker --context ${to.name}"`
   );
 }
 

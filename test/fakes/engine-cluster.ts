@@ -112,7 +112,8 @@ function answerOf(host: FakeHost, method: string, url: URL, body: string): Answe
   const [, first = '', second = ''] = /^(?:\/v[\d.]+)?\/(\w+)(?:\/([^/]+))?/.exec(url.pathname) ?? [];
   const isRecent = host.event && host.event.time >= Number(url.searchParams.get('since'));
   const fixed = {
-    events: isRecent ? host.event : { from: host.name },
+    events: isRecent ? { ...host.event, timeNano: host.event!.time * 1e9 } : { from: host.name },
+    info: { SystemTime: new Date().toISOString() },
     version: { ApiVersion: host.apiVersion, MinAPIVersion: '1.24', Arch: 'amd64' },
   }[first];
   if (fixed) return [200, fixed];

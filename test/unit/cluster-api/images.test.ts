@@ -40,7 +40,7 @@ it('this host decides which image a tag means, and the same image is not copied 
   two.objects.images.push(image('2', 'new'));
   await bring();
   expect(two.calls).toEqual([]);
-  two.objects.images = [image('2', 'old')];
+  two.objects.images = [{ ...image('2', 'old'), Created: '2020-01-01' }];
   await bring();
   expect(two.calls).toHaveLength(1);
 });
@@ -73,6 +73,23 @@ describe('a newer image on the host of the container', () => {
     expect(await bring()).toEqual({ name: 'lab:latest' });
     expect(two.calls).toEqual([expect.stringContaining('"old"')]);
   });
+
+  it.each([pull, { Action: 'load', Actor: { ID: '2' } }])(
+    'stays if its $Action came after that',
+    async (event) => {
+      one.event = { ...tag, time: secondsOf('2020-04-01') };
+      two.event = { ...event, time: secondsOf('2020-05-01') };
+      expect((await bring()).kept?.id).toBe('2');
+    },
+  );
+
+  it('stays if both have the same time of creation, until this host loads its own', async () => {
+    for (const { objects } of [one, two])
+      objects.images = objects.images.map((old) => ({ ...old, Created: '1970-01-01' }));
+    expect((await bring()).kept?.warning).toContain('that of host one may be older');
+    one.event = { Action: 'load', Actor: { ID: '1' }, time: secondsOf('2020-04-01') };
+    expect(await bring()).toEqual({ name: 'lab:latest' });
+  });
 });
 
 it('a host that was slow a moment ago keeps its own image', async () => {
@@ -104,4 +121,12 @@ it('an image for another kind of processor is refused', async () => {
   await expect(bring()).rejects.toThrow(
     /image lab:latest on host one is for arm64, but host two needs amd64/,
   );
+});
+
+it('an image for another kind of processor gives way to one that can run', async () => {
+  one.objects.images.push({ ...image('1', 'a'), Architecture: 'arm64', Created: '2026-06-01' });
+  cluster.hosts[2]!.objects.images.push(image('3', 'usable'));
+  await bring();
+  expect(two.calls).toEqual([expect.stringContaining('"usable"')]);
+  expect((await bring()).kept?.warning).toMatch(/of host two, because .* is for arm64/);
 });
