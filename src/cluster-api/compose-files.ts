@@ -40,10 +40,11 @@ export async function forecastFor(
   const project = { name: projectOf(first), directory };
   try {
     const texts: string[] = [];
-    for (const name of asText(labels['com.docker.compose.project.config_files']).split(',')) {
-      // Compose 1 names them relative to the directory in which it runs.
-      const file = path.isAbsolute(name) ? name : path.join(directory, path.basename(name));
-      const [found] = name === '' ? [] : await files.read(ctx, file);
+    const names = asText(labels['com.docker.compose.project.config_files']).split(',');
+    const base = startDirectory(directory, names[0] ?? '');
+    for (const name of names) {
+      if (name === '' || (base === null && !path.isAbsolute(name))) return UNKNOWN;
+      const [found] = await files.read(ctx, path.resolve(base ?? '/', name));
       if (!found) return UNKNOWN;
       texts.push(found.content);
     }
@@ -53,6 +54,17 @@ export async function forecastFor(
     ctx.log.debug({ project: project.name, cause: (reason as Error).name }, 'cannot read the Compose files');
     return UNKNOWN;
   }
+}
+
+/**
+ * Compose 1 names its files relative to the directory in which it runs. No label has that one, but the directory of the project is
+ * that of the first file. Null if this does not tell.
+ */
+function startDirectory(directory: string, firstFile: string): string | null {
+  if (path.isAbsolute(firstFile)) return null;
+  const way = path.dirname(path.normalize(firstFile));
+  const start = path.resolve(directory, way === '.' ? way : way.replace(/[^/]+/g, '..'));
+  return !way.startsWith('..') && path.resolve(start, way) === path.resolve(directory) ? start : null;
 }
 
 /** The part of the package `yaml` that this file uses. */

@@ -5,7 +5,7 @@ import { isOwnContainer } from '../lib/container-labels.js';
 import type { HttpAnswer } from '../lib/http-call.js';
 import { asObject, asText, type JsonObject, parseJson } from '../lib/json.js';
 import { type EngineClient, PATIENCE_MS } from './engine-client.js';
-import { type Filters, filtersIn, withFilters } from './filters.js';
+import { type Filters, filtersIn, HOST_LABEL, labelFiltersFor, withFilters } from './filters.js';
 import { answerWith, type Listed, listedIn, missingIn, namesOf, refusalIn } from './listed.js';
 import { type Lookup, type Place, placeholderId } from './lookup.js';
 import { type ApiRequest, isDockerCommand } from './request.js';
@@ -14,8 +14,6 @@ export interface ContainerListDeps {
   readonly client: EngineClient;
   readonly lookup: Pick<Lookup, 'find' | 'remember'>;
 }
-
-const HOST_LABEL = 'openebs.host';
 
 /** Newest first, and without the plugin's own: "docker rm -f $(docker ps -aq)" would end the volumes and etcd on all hosts at once. */
 export async function listContainers(
@@ -78,11 +76,9 @@ async function withImageIds(ctx: Ctx, client: EngineClient, images: readonly str
 
 /** Removes what no engine knows: the label with the host, and the host in `web@node-2`. Null if nothing on this host can match. */
 function filtersFor({ name: host }: EngineHost, filters: Filters): Filters | null {
-  const { label = [] } = filters;
-  const isOfHost = (text: string) => text.split('=')[0] === HOST_LABEL;
-  if (label.some((text) => isOfHost(text) && ![HOST_LABEL, `${HOST_LABEL}=${host}`].includes(text)))
-    return null;
-  const changes: Record<string, string[]> = { label: label.filter((text) => !isOfHost(text)) };
+  const labels = labelFiltersFor(host, filters);
+  if (labels === null) return null;
+  const changes: Record<string, readonly string[] | undefined> = { ...labels };
   for (const filter of ['name', 'network', 'volume']) {
     const values = filters[filter] ?? [];
     const here = values.flatMap((value) => {

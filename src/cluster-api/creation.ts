@@ -7,7 +7,6 @@ import { AppError } from '../errors.js';
 import type { HttpAnswer } from '../lib/http-call.js';
 import { asObject, asText, type JsonObject, parseJson } from '../lib/json.js';
 import { type ContainerSpec, projectOf, withoutHosts } from './container-spec.js';
-import { NO_FORECAST } from './compose-files.js';
 import type { FormerContainers } from './former-containers.js';
 import type { Brought, Images } from './images.js';
 import { chooseHost, type NewContainer, type PlacementDeps } from './placement.js';
@@ -129,9 +128,8 @@ export async function renameContainer(
   const path = `/containers/${encodeURIComponent(place.name)}/rename?name=${encodeURIComponent(name)}`;
   return deps.reserveName(ctx, name, async () => {
     const spec = await formers.note(ctx, place);
-    const former =
-      spec && (await formers.find(ctx, { name, project: '', specs: [spec], forecast: NO_FORECAST }));
-    if (former?.isCopy !== true || former.host.node !== host.node) await rejectTaken(ctx, deps, name, host);
+    if (!spec || !(await formers.hadName(ctx, { host, name }, spec)))
+      await rejectTaken(ctx, deps, name, host);
     return client.ask(ctx, host, { method: 'POST', path, version });
   });
 }

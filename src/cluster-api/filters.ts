@@ -22,3 +22,15 @@ export function withFilters(query: URLSearchParams, changes: Filters): URLSearch
     changed.set('filters', JSON.stringify(Object.fromEntries(after)));
   return changed;
 }
+
+/** Lists and events show the host of a container in this label. No engine knows it. */
+export const HOST_LABEL = 'openebs.host';
+
+/** The filters `label` and `label!` for the engine of one host. Null if they exclude that host. */
+export function labelFiltersFor(host: string, filters: Filters): Filters | null {
+  const { label: wanted = [], 'label!': unwanted = [] } = filters;
+  const isForEngine = (text: string) => text.split('=')[0] !== HOST_LABEL;
+  const isMet = (text: string) => [HOST_LABEL, `${HOST_LABEL}=${host}`].includes(text);
+  if (unwanted.some(isMet) || !wanted.every((text) => isForEngine(text) || isMet(text))) return null;
+  return { label: wanted.filter(isForEngine), 'label!': unwanted.filter(isForEngine) };
+}

@@ -1,20 +1,22 @@
 /**
- * Remembers on which host a container was that somebody stops, renames or removes through the socket. Updaters replace a container
+ * Remembers on which host a container was that somebody stops, renames, removes or prunes through the socket. Updaters replace a container
  * by a new one with the same name, and the new one needs the same host: a directory with the same path is empty on all others.
  */
 import { hash } from 'node:crypto';
 import type { EngineHost } from '../cluster/engines/engines.js';
 import { type Ctx, withDeadline } from '../context.js';
-import { composeProjectOf } from '../lib/container-labels.js';
+import { AppError } from '../errors.js';
+import { composeProjectOf, isOwnContainer } from '../lib/container-labels.js';
 import { asObject, asText, type JsonObject, parseJson } from '../lib/json.js';
 import { KeyedMutex } from '../lib/keyed-mutex.js';
 import { keys } from '../state/keys.js';
 import { type FormerContainer, records } from '../state/records.js';
 import type { State } from '../state/state.js';
 import { unchanged } from '../state/transaction.js';
-import type { Forecast } from './compose-files.js';
+import { type Forecast, NO_FORECAST } from './compose-files.js';
 import { type ContainerSpec, pathsOf, placementLabelsOf, serviceOf, volumesOf } from './container-spec.js';
 import type { EngineClient } from './engine-client.js';
+import { type Listed, listedIn } from './listed.js';
 import type { Place } from './lookup.js';
 
 export interface FormerDeps {
@@ -41,6 +43,9 @@ export interface Predecessor {
   readonly isBound: boolean;
   /** The new one was made from the inspection of the former one: it even has its host name. */
   readonly isCopy: boolean;
+  /** It is a copy, and the former one had its name. */
+  readonly getsNameBack: boolean;
+  readonly wasInProject: boolean;
   /** The labels of the new one ask for another placement. */
   readonly hasOtherLabels: boolean;
 }
@@ -50,6 +55,10 @@ const REMEMBERED_MS = 24 * 3_600_000;
 const RECORDS = 128;
 const PER_RECORD = 32;
 const PATIENCE_MS = 2000;
+/** The host name that an engine gives a container. A request only has one if it was made from an inspection. */
+const SHORT_ID = /^[\da-f]{12}$/;
+
+const ALL_CONTAINERS = { path: '/containers/json?all=1', version: '' };
 
 const keyOf = ({ name, project }: Pick<FormerContainer, 'name' | 'project'>) =>
   keys.formerContainers(hash('sha256', project || name, 'buffer').readUInt16BE() % RECORDS);
@@ -71,11 +80,28 @@ export class FormerContainers {
   async note(ctx: Ctx, { host, name }: Place): Promise<ContainerSpec | null> {
     const container = await this.#inspect(ctx, host, `/containers/${encodeURIComponent(name)}/json`);
     if (container === null) return null;
+    await this.#remember(ctx, await this.#notesOf(ctx, host, container));
+    return specOf(container);
+  }
+
+  /** Call it before a prune. @throws if the host does not answer */
+  async noteStopped(ctx: Ctx, host: EngineHost): Promise<void> {
+    const answer = await this.#deps.client.ask(ctx, host, ALL_CONTAINERS);
+    const stopped = listedIn({ found: [answer] }).filter(({ object }) => object['State'] !== 'running');
+    const notes: FormerContainer[] = [];
+    for await (const { object } of this.#inspectEach(ctx, stopped.toReversed()))
+      notes.push(...(await this.#notesOf(ctx, host, object)));
+    await this.#remember(ctx, notes);
+  }
+
+  /** A member of a project is also noted by its name: updaters leave out the label of the project if the image has it too. */
+  async #notesOf(ctx: Ctx, host: EngineHost, container: JsonObject): Promise<FormerContainer[]> {
     const project = await composeProjectOf(container, (id) => this.#inspect(ctx, host, `/images/${id}/json`));
-    const spec = { ...asObject(container['Config']), HostConfig: container['HostConfig'] };
-    const former: FormerContainer = {
-      project,
-      name: project === '' ? asText(container['Name']).slice(1) : serviceOf(spec),
+    const spec = specOf(container);
+    const byName: FormerContainer = {
+      project: '',
+      name: asText(container['Name']).slice(1),
+      wasInProject: project !== '',
       node: host.node,
       hostname: hostnameOf(spec),
       paths: pathsOf(spec),
@@ -83,15 +109,27 @@ export class FormerContainers {
       placement: placementLabelsOf(spec),
       at: Date.now(),
     };
-    const key = keyOf(former);
-    this.#noted.set(key, withFormer(this.#noted.get(key) ?? [], former));
+    return project === '' ? [byName] : [byName, { ...byName, project, name: serviceOf(spec) }];
+  }
+
+  /** Never rejects. */
+  async #remember(ctx: Ctx, notes: readonly FormerContainer[]): Promise<void> {
     const limited = withDeadline(ctx, PATIENCE_MS);
-    await this.#writes
-      .run(key, limited.signal, () => this.#write(limited, key, former))
-      .catch((err: unknown) => {
-        ctx.log.warn({ err, container: name }, 'cannot tell the other hosts on which host a container was');
-      });
-    return spec;
+    const writes = [...Map.groupBy(notes, keyOf)].map(([key, formers]) => {
+      this.#noted.set(key, formers.reduce(withFormer, this.#noted.get(key) ?? []));
+      return this.#writes.run(key, limited.signal, () => this.#write(limited, key, formers));
+    });
+    await Promise.all(writes).catch((err: unknown) => {
+      ctx.log.warn({ err }, 'cannot tell the other hosts on which host a container was');
+    });
+  }
+
+  /** Skips the plugin's own containers, and those that are gone. */
+  async *#inspectEach(ctx: Ctx, listed: readonly Listed[]): AsyncGenerator<Listed> {
+    for (const { host, object } of listed.filter((one) => !isOwnContainer(one.object))) {
+      const container = await this.#inspect(ctx, host, `/containers/${asText(object['Id'])}/json`);
+      if (container) yield { host, object: container };
+    }
   }
 
   async #inspect(ctx: Ctx, host: EngineHost, path: string): Promise<JsonObject | null> {
@@ -99,22 +137,68 @@ export class FormerContainers {
     return status === 200 ? asObject(parseJson(text)) : null;
   }
 
-  async #write(ctx: Ctx, key: string, former: FormerContainer): Promise<void> {
+  async #write(ctx: Ctx, key: string, formers: readonly FormerContainer[]): Promise<void> {
     const { state } = this.#deps;
     for (;;) {
       const entry = await state.get(ctx, key);
       const before = (entry && records.formerContainers.decodeOrNull(entry))?.containers ?? [];
-      const value = records.formerContainers.encode({ schema: 1, containers: withFormer(before, former) });
+      const value = records.formerContainers.encode({
+        schema: 1,
+        containers: formers.reduce(withFormer, before),
+      });
       const { ok } = await state.transact(ctx, { if: [unchanged(key, entry)], then: [{ put: key, value }] });
       if (ok) return;
     }
   }
 
-  /** Null if the containers are new ones, even if they have the name of a former one. */
+  /**
+   * Null if the containers are new ones, even if they have the name of a former one.
+   * @throws `unavailable` for a copy with directories whose host only etcd could tell
+   */
   async find(ctx: Ctx, successors: Successors): Promise<Predecessor | null> {
+    const { name, project, specs } = successors;
+    const shared = name === '' && project === '' ? [] : await this.#readShared(ctx, keyOf(successors));
+    const noted = await this.#findNoted(ctx, successors, shared);
+    const copy = specs.find((spec) => SHORT_ID.test(hostnameOf(spec)));
+    if (!copy || noted?.isCopy === true) return noted;
+    const found = (await this.#findOriginal(ctx, successors, copy)) ?? noted;
+    if (found || shared !== null || pathsOf(copy).length === 0) return found;
+    throw new AppError(
+      'unavailable',
+      `cannot find out on which host container ${name} had its directories, because etcd does not answer: try again, ` +
+        'or use "docker --context HOST"',
+    );
+  }
+
+  /** True if a container that exists, or its original, had this name on this host. */
+  async hadName(ctx: Ctx, { host, name }: Place, spec: ContainerSpec): Promise<boolean> {
+    const successors = { name, project: '', specs: [spec], forecast: NO_FORECAST };
+    const former = await this.#findNoted(ctx, successors, await this.#readShared(ctx, keyOf(successors)));
+    return former?.getsNameBack === true && former.host.node === host.node;
+  }
+
+  /**
+   * Some updaters create the copy under a temporary name while the original still exists. The original can be a copy too, so its ID
+   * need not be its host name.
+   */
+  async #findOriginal(ctx: Ctx, successors: Successors, copy: ContainerSpec): Promise<Predecessor | null> {
+    const listed = listedIn(await this.#deps.client.askAll(ctx, ALL_CONTAINERS));
+    for await (const { host, object } of this.#inspectEach(ctx, listed)) {
+      if (hostnameOf(specOf(object)) !== hostnameOf(copy)) continue;
+      const notes = await this.#notesOf(ctx, host, object);
+      const former = notes.find(({ project }) => project === successors.project);
+      return former ? this.#asPredecessor(former, successors) : null;
+    }
+    return null;
+  }
+
+  async #findNoted(
+    ctx: Ctx,
+    successors: Successors,
+    shared: readonly FormerContainer[] | null,
+  ): Promise<Predecessor | null> {
     const { name, project } = successors;
-    if (name === '' && project === '') return null;
-    const found = (await this.#read(ctx, keyOf(successors)))
+    const found = newestFirst([...(this.#noted.get(keyOf(successors)) ?? []), ...(shared ?? [])])
       .filter((former) => former.project === project && (project !== '' || former.name === name))
       .flatMap((former) => this.#asPredecessor(former, successors) ?? []);
     // Several hosts can have had this name, and an updater may have removed all before it creates the first again.
@@ -123,14 +207,14 @@ export class FormerContainers {
     return free.find(({ isCopy }) => isCopy) ?? free.find(({ isBound }) => isBound) ?? free[0] ?? null;
   }
 
-  /** Newest first. */
-  async #read(ctx: Ctx, key: string): Promise<readonly FormerContainer[]> {
-    const entry = await this.#deps.state.get(withDeadline(ctx, PATIENCE_MS), key).catch(() => null);
-    const shared = (entry && records.formerContainers.decodeOrNull(entry))?.containers ?? [];
-    return [...(this.#noted.get(key) ?? []), ...shared]
-      .filter(({ at }) => Date.now() - at < REMEMBERED_MS)
-      .toSorted((one, other) => one.at - other.at)
-      .reduce(withFormer, []);
+  /** Null if etcd does not answer. */
+  async #readShared(ctx: Ctx, key: string): Promise<readonly FormerContainer[] | null> {
+    try {
+      const entry = await this.#deps.state.get(withDeadline(ctx, PATIENCE_MS), key);
+      return (entry && records.formerContainers.decodeOrNull(entry))?.containers ?? [];
+    } catch {
+      return null;
+    }
   }
 
   async #withoutName(ctx: Ctx, name: string, found: readonly Predecessor[]): Promise<Predecessor[]> {
@@ -140,7 +224,10 @@ export class FormerContainers {
     return found.filter(({ host }) => !taken.includes(host.node));
   }
 
-  #asPredecessor(former: FormerContainer, { forecast, project, specs }: Successors): Predecessor | null {
+  #asPredecessor(
+    former: FormerContainer,
+    { forecast, name, project, specs }: Successors,
+  ): Predecessor | null {
     const { client, storedOn } = this.#deps;
     const host = client.hosts().find(({ node }) => node === former.node);
     const all = [...specs, ...forecast.specs];
@@ -151,13 +238,27 @@ export class FormerContainers {
     // With only other directories, the user means those of this host.
     const isSame = sharesPath || (paths.length === 0 && (volumes.length > 0 || mountNothing(former, same)));
     if (!host || !isSame) return null;
+    const isCopy = same !== undefined && isCopyOf(former, same);
     return {
       host,
       isBound: sharesPath || volumes.some((volume) => storedOn(volume) === null),
-      isCopy: same !== undefined && isCopyOf(former, same),
+      isCopy,
+      getsNameBack: isCopy && (project !== '' || former.name === name),
+      wasInProject: former.wasInProject,
       hasOtherLabels: all.some((spec) => asksForOtherPlacement(former, spec, spec === same)),
     };
   }
+}
+
+function specOf(container: JsonObject): ContainerSpec {
+  return { ...asObject(container['Config']), HostConfig: container['HostConfig'] };
+}
+
+function newestFirst(notes: readonly FormerContainer[]): FormerContainer[] {
+  return notes
+    .filter(({ at }) => Date.now() - at < REMEMBERED_MS)
+    .toSorted((one, other) => one.at - other.at)
+    .reduce(withFormer, []);
 }
 
 function mountNothing({ paths, volumes }: FormerContainer, spec: ContainerSpec | undefined): boolean {

@@ -1,6 +1,6 @@
 /** What a container needs that only some hosts have. */
 import type { EngineHost } from '../cluster/engines/engines.js';
-import type { Ctx } from '../context.js';
+import { type Ctx, withDeadline } from '../context.js';
 import { AppError } from '../errors.js';
 import {
   containersOf,
@@ -15,6 +15,8 @@ import type { EngineClient } from './engine-client.js';
 import type { HostFiles } from './host-files.js';
 import type { Lookup } from './lookup.js';
 import type { Projects } from './projects.js';
+
+const LOOK_MS = 10_000;
 
 export interface NeedsDeps {
   readonly client: EngineClient;
@@ -63,15 +65,43 @@ export async function findNeeds(
   return needs;
 }
 
-/** Unless something says whose directories and devices are meant, they are those of this host. */
-export function pathNeeds({ client }: NeedsDeps, spec: ContainerSpec): Need[] {
-  return pathsOf(spec).map((path) => ({
-    hosts: [client.own()],
+/**
+ * Unless something says whose directories and devices are meant, they are those of this host. But if this host lacks one that
+ * another host has, that one is meant: here, the engine would mount a new, empty directory.
+ * @throws `unavailable` if a host that could have it does not answer
+ */
+export async function pathNeeds(ctx: Ctx, deps: NeedsDeps, specs: readonly ContainerSpec[]): Promise<Need[]> {
+  const paths = [...new Set(specs.flatMap(pathsOf))];
+  const elsewhere: Need[] = [];
+  for (const path of paths.filter((one) => one.startsWith('/'))) {
+    const hosts = await hostsInstead(ctx, deps, path);
+    if (hosts.length > 0) elsewhere.push({ hosts, why: `${path} is there, and not on this host` });
+  }
+  if (elsewhere.length > 0) return elsewhere;
+  return paths.map((path) => ({
+    hosts: [deps.client.own()],
     why:
       path.startsWith('/dev/') || path === GRAPHICS_CARD
         ? 'it uses a device of this host'
         : `it mounts ${path} of this host`,
   }));
+}
+
+/** The available hosts that have a path which this host lacks. */
+async function hostsInstead(ctx: Ctx, { client, files }: NeedsDeps, path: string): Promise<EngineHost[]> {
+  const others = client.hosts().filter((host) => host.peer !== null && !client.isUnavailable(host));
+  if (others.length === 0 || (await files.kindOf(ctx, client.own(), path)) !== 'missing') return [];
+  const having = others.map(async (host) => {
+    const kind = await files.kindOf(withDeadline(ctx, LOOK_MS), host, path).catch(() => {
+      if (client.isUnavailable(host)) return 'unknown';
+      throw new AppError(
+        'unavailable',
+        `this host lacks ${path}, and host ${host.name}, which may have it, does not answer: try again, or create it here`,
+      );
+    });
+    return kind === 'file' || kind === 'directory' ? [host] : [];
+  });
+  return (await Promise.all(having)).flat();
 }
 
 interface Destination {

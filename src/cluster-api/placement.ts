@@ -10,7 +10,7 @@ import { asObject, parseJson } from '../lib/json.js';
 import type { Placement } from '../lib/placement.js';
 import type { Needs } from '../scheduler/scheduler.js';
 import type { Scheduling } from '../volumes/placement.js';
-import { forecastFor, NO_FORECAST } from './compose-files.js';
+import { type Forecast, forecastFor, NO_FORECAST } from './compose-files.js';
 import {
   type ContainerSpec,
   isOneOff,
@@ -64,9 +64,10 @@ export async function chooseHost(ctx: Ctx, deps: PlacementDeps, container: NewCo
   const { isByCompose, name, spec } = container;
   const project = projectOf(spec);
   const alone = { name, project: '', specs: [spec], forecast: NO_FORECAST };
+  if (project === '') return choose(ctx, deps, alone, null);
   // The copy of a container that was in no project can have the label from its image.
-  if (project === '' || (!isByCompose && (await deps.formers.find(ctx, alone))?.isCopy === true))
-    return choose(ctx, deps, alone, null);
+  const former = isByCompose ? null : await deps.formers.find(ctx, alone);
+  if (former?.isCopy === true && !former.wasInProject) return choose(ctx, deps, alone, null);
   return choose(ctx, deps, { ...alone, project }, await projectNeed(ctx, deps, container));
 }
 
@@ -124,11 +125,16 @@ async function choose(
   ofProject: Need | null,
 ): Promise<Choice> {
   const options = await findOptions(ctx, deps, wanted, ofProject);
-  const { former, given, specs } = options;
+  const { elsewhere, former, given, specs } = options;
   const choice =
     (isSettled(options) ? null : await chooseByAllLabels(ctx, deps, options)) ?? chooseByData(deps, options);
-  await rejectMissingPaths(ctx, deps, { ...choice, why: given?.why ?? 'a label names that host' }, specs);
-  return { ...choice, keepsName: former?.isCopy === true && former.host.node === choice.host.node };
+  await rejectMissingPaths(
+    ctx,
+    deps,
+    { ...choice, why: given?.why ?? elsewhere?.why ?? 'a label names that host' },
+    specs,
+  );
+  return { ...choice, keepsName: former?.getsNameBack === true && former.host.node === choice.host.node };
 }
 
 /** What is known when the labels or the data choose among the possible hosts. */
@@ -136,6 +142,8 @@ interface Options extends Successors {
   readonly former: Predecessor | null;
   /** The host of the project, or that of the former container, if it decides. */
   readonly given: Need | null;
+  /** A directory that this host lacks, and others have. */
+  readonly elsewhere: Need | undefined;
   readonly isInProject: boolean;
   readonly needs: readonly Need[];
   readonly possible: readonly [EngineHost, ...EngineHost[]];
@@ -155,10 +163,29 @@ async function findOptions(
   ]);
   const isNamed = placements.some(hasNode);
   const given = ofProject ?? (former && formerNeed(deps, wanted, former, { isNamed, needs: found.flat() }));
-  const paths = given || isNamed ? [] : specs.flatMap((spec) => pathNeeds(deps, spec));
-  const needs = [...(given ? [given] : []), ...found.flat(), ...paths];
+  const ofFiles =
+    given || isNamed
+      ? []
+      : [...(await pathNeeds(ctx, deps, specs)), ...unforeseenNeeds(deps, wanted, found.flat())];
+  const needs = [...(given ? [given] : []), ...found.flat(), ...ofFiles];
   const possible = possibleHosts(deps.client.hosts(), wanted.name, needs);
-  return { ...wanted, specs, former, given, isInProject: ofProject !== null, needs, possible };
+  const elsewhere = ofFiles.find((need) => !has(need, deps.client.own()));
+  rejectUnclearPath(wanted.name, elsewhere, possible);
+  return { ...wanted, specs, former, given, elsewhere, isInProject: ofProject !== null, needs, possible };
+}
+
+/** The Compose files are on this host, so a path that they do not spell out is too. On another host, half of the project would start. */
+function unforeseenNeeds(
+  { client }: PlacementDeps,
+  { forecast }: Successors,
+  needs: readonly Need[],
+): Need[] {
+  const own = client.own();
+  if (!forecast.isUncertain || forecast.specs.length === 0 || !needs.every((need) => has(need, own)))
+    return [];
+  return [
+    { hosts: [own], why: 'a service may mount files of this host, and none has the label openebs.node' },
+  ];
 }
 
 /** The container had this host with the same labels before. If the scheduler refused now, an updater would have lost the container. */
@@ -219,14 +246,13 @@ async function chooseByAllLabels(ctx: Ctx, deps: PlacementDeps, options: Options
 function chooseByData(deps: PlacementDeps, { forecast, needs, possible, specs }: Options): Choice {
   const [host] = possible;
   const why = needs[0]?.why ?? 'this host, because nothing demands another one';
-  // Any host can mount our volumes, but only this one has the files beside a Compose file.
-  if (usesLocalVolume(needs) || forecast.isUncertain) return { host, why };
+  if (prefersThisHost(needs, forecast)) return { host, why };
   return findData(deps, specs, possible) ?? { host, why };
 }
 
-/** Then this host is preferred: a volume with the same name on another host has other data. */
-const usesLocalVolume = (needs: readonly Need[]) =>
-  needs.some(({ localVolume }) => localVolume !== undefined);
+/** A local volume with the same name on another host has other data, and only this host has the files beside a Compose file. */
+const prefersThisHost = (needs: readonly Need[], forecast: Forecast) =>
+  forecast.isUncertain || needs.some(({ localVolume }) => localVolume !== undefined);
 
 /** This host is the first one. @throws `conflict` if there is none, or if it is unclear which local volume is meant */
 function possibleHosts(
@@ -273,10 +299,18 @@ function contradiction(name: string, needs: readonly Need[]): AppError {
   );
 }
 
+function rejectUnclearPath(name: string, need: Need | undefined, possible: readonly EngineHost[]): void {
+  if (!need || possible.length === 1) return;
+  throw new AppError(
+    'conflict',
+    `several hosts have what ${called(name)} needs: ${describe(need)}. Choose one, or this host, with the label openebs.node=HOST`,
+  );
+}
+
 const FIRST_DECIDES =
   'All containers of a project run on one host. To choose another one, run "compose down", and give each service the label';
 
-interface Labeled {
+interface Labeled extends Pick<Successors, 'forecast'> {
   /** Its project has a host already. */
   readonly isInProject: boolean;
   readonly name: string;
@@ -289,11 +323,13 @@ interface Labeled {
 async function chooseByLabels(
   ctx: Ctx,
   { client, scheduling }: PlacementDeps,
-  { name, placement, resources, possible, needs, isInProject }: Labeled,
+  { forecast, name, placement, resources, possible, needs, isInProject }: Labeled,
 ): Promise<Choice> {
   const container = { name, ...placement, needs: resources };
   const ranked = await scheduling.rankForContainer(ctx, container, await usedPorts(ctx, client));
-  const preferred = usesLocalVolume(needs) ? ranked.filter(({ host }) => host === client.own().node) : [];
+  const preferred = prefersThisHost(needs, forecast)
+    ? ranked.filter(({ host }) => host === client.own().node)
+    : [];
   for (const { host: node, isPossible, reason } of [...preferred, ...ranked]) {
     const host = possible.find((one) => one.node === node);
     if (host && isPossible) return { host, why: reason };

@@ -6,35 +6,48 @@ import { isOlder } from '../lib/engine-api.js';
 import type { HttpAnswer } from '../lib/http-call.js';
 import { asObject, asText, type JsonObject, parseJson } from '../lib/json.js';
 import type { EngineClient } from './engine-client.js';
-import { filtersIn, withFilters } from './filters.js';
+import { filtersIn, labelFiltersFor, withFilters } from './filters.js';
+import type { FormerContainers } from './former-containers.js';
 import { answerWith } from './listed.js';
 import type { ApiRequest } from './request.js';
 
 /** From this version of the API on, `volume prune` keeps named volumes, unless it has the filter `all`. */
 const KEEPS_NAMED = '1.42';
 
+interface PruneDeps {
+  readonly client: EngineClient;
+  readonly formers: Pick<FormerContainers, 'noteStopped'>;
+}
+
 /** Adds up the reports. @throws `unavailable` if a host fails; the others have pruned then */
 export async function prune(
   ctx: Ctx,
-  { client }: { readonly client: EngineClient },
+  { client, formers }: PruneDeps,
   request: ApiRequest,
 ): Promise<HttpAnswer> {
   const { collection, version } = request;
-  const ask = (host: EngineHost, query: URLSearchParams) =>
-    client.ask(ctx, host, { method: 'POST', path: `/${collection}/prune?${query.toString()}`, version });
+  const ask = async (host: EngineHost) => {
+    const query = await queryFor(ctx, client, host, request);
+    if (query === null) return answerWith({});
+    if (collection === 'containers') await formers.noteStopped(ctx, host);
+    return client.ask(ctx, host, {
+      method: 'POST',
+      path: `/${collection}/prune?${query.toString()}`,
+      version,
+    });
+  };
   const [own, ...others] = client.hosts();
   // First alone: it rejects a wrong filter.
-  const first = await ask(own, request.query);
+  const first = await ask(own);
   if (first.status !== 200) return first;
   const failures: string[] = [];
   const reports = others
     .filter((host) => !client.isUnavailable(host))
     .map(async (host) => {
       try {
-        const query = await queryFor(ctx, client, host, request);
-        const answer = query && (await ask(host, query));
-        const report = asObject(parseJson(answer?.text ?? ''));
-        if (answer && answer.status !== 200) throw new AppError('unavailable', asText(report['message']));
+        const answer = await ask(host);
+        const report = asObject(parseJson(answer.text));
+        if (answer.status !== 200) throw new AppError('unavailable', asText(report['message']));
         return report;
       } catch (reason) {
         failures.push(
@@ -48,13 +61,16 @@ export async function prune(
   throw new AppError('unavailable', `${failures.join('; ')}. The other hosts are pruned`);
 }
 
-/** Null if the engine of the host would delete more than the client asks for. */
+/** Null if a filter excludes the host, or if its engine would delete more than the client asks for. */
 async function queryFor(
   ctx: Ctx,
   client: EngineClient,
   host: EngineHost,
-  { collection, query, version }: ApiRequest,
+  { collection, query: given, version }: ApiRequest,
 ): Promise<URLSearchParams | null> {
+  const labels = labelFiltersFor(host.name, filtersIn(given));
+  if (labels === null) return null;
+  const query = withFilters(given, labels);
   if (collection !== 'volumes' || isOlder(version, KEEPS_NAMED)) return query;
   if (!isOlder(await client.versionFor(ctx, host, version || KEEPS_NAMED), KEEPS_NAMED)) return query;
   const isAll = ['true', '1'].includes(filtersIn(query)['all']?.join() ?? '');

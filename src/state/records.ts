@@ -61,10 +61,11 @@ const containerTrouble = z.object({ name: z.string(), kind: z.string(), cause: z
 export const mergeRules = ['min', 'first', 'union'] as const;
 
 const formerContainer = z.object({
-  /** Its Compose project; empty: none. */
+  /** Its Compose project. Each container also has a note in which this is empty. */
   project: z.string(),
-  /** In a project, that of its service. */
+  /** With a project, that of its service. */
   name: z.string(),
+  wasInProject: z.boolean(),
   node: z.string(),
   /** Inside of the container. */
   hostname: z.string(),

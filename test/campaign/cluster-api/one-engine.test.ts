@@ -50,16 +50,21 @@ it('each host has a context for itself, and gets one for a host that joins', asy
 });
 
 describe('an updater', () => {
-  /** Creates a container again from its own inspection, in the order of Watchtower or of Portainer. */
-  const update = (name: string, order: 'remove' | 'rename') => {
+  /** Creates a container again from its own inspection. Watchtower removes it first, Portainer renames it, and others create first. */
+  const update = (name: string, order: 'create' | 'remove' | 'rename') => {
     const program = `
 import docker
 api = docker.APIClient('${clusterSocket}', version='auto')
 old = api.inspect_container('${name}')
+inherited = api.inspect_image(old['Image'])['Config'].get('Labels') or {}
+labels = {key: value for key, value in old['Config']['Labels'].items() if inherited.get(key) != value}
+create = lambda name: api.create_container_from_config({**old['Config'], 'Labels': labels, 'HostConfig': old['HostConfig']}, name)
+if '${order}' == 'create': new = create('temporary')
 api.stop(old['Id'], timeout=0)
 if '${order}' == 'rename': api.rename(old['Id'], old['Name'] + '-old')
 else: api.remove_container(old['Id'])
-new = api.create_container_from_config({**old['Config'], 'HostConfig': old['HostConfig']}, old['Name'])
+if '${order}' == 'create': api.rename(new, '${name}')
+else: new = create(old['Name'])
 api.start(new)
 if '${order}' == 'rename': api.remove_container(old['Id'])`;
     return onClusterOk(one, 'python3 -', { input: program });
@@ -78,6 +83,49 @@ if '${order}' == 'rename': api.remove_container(old['Id'])`;
     await two.ok('run', '-d', '--name', 'notes', '-v', '/var/lib/notes:/data', ...options, 'lab');
     await update('notes', order);
     expect(await docker('docker exec notes cat /data/f; docker rm -f notes')).toBe('precious\nnotes');
+  });
+
+  describe('where both hosts have the directory', () => {
+    const run = ['run', '-d', '--name', 'both', '-v', '/var/lib/both:/data'];
+    const content = () => docker('docker exec both cat /data/f; docker rm -f both >/dev/null');
+
+    beforeAll(async () => {
+      for (const host of hosts)
+        await host.shellOk(`mkdir /var/lib/both; echo ${host.name} > /var/lib/both/f`);
+    });
+
+    it('may leave out the labels of Compose that the image has too', async () => {
+      await two.shellOk(`docker create --name maker lab
+        docker commit -c 'LABEL com.docker.compose.project=built com.docker.compose.service=web' maker built; docker rm maker`);
+      await two.ok(...run, '--label', 'com.docker.compose.config-hash=1', 'built');
+      await update('both', 'remove');
+      expect(await content()).toBe('two');
+    });
+
+    it('may create the new container first, also the second time', async () => {
+      await two.ok(...run, 'lab');
+      await update('both', 'create');
+      await update('both', 'create');
+      expect(await content()).toBe('two');
+    });
+
+    it('may prune the container, with a filter for hosts', async () => {
+      await one.ok('create', '--name', 'stays', 'lab');
+      await two.ok('create', '--name', 'pruned', '-v', '/var/lib/both:/data', 'lab');
+      await docker(
+        "docker container prune -f --filter 'label!=openebs.host=two' --filter 'label!=openebs.host=one'",
+      );
+      expect([await hostsOf('name=stays'), await hostsOf('name=pruned')]).toEqual(['one', 'two']);
+      await docker('docker container prune -f --filter label=openebs.host=two');
+      expect(await docker('docker run --rm --name pruned -v /var/lib/both:/data lab cat /data/f')).toBe(
+        'two',
+      );
+      await docker('docker rm stays');
+    });
+  });
+
+  it('finds the directory of a container that was removed without the socket', async () => {
+    expect(await docker('docker run --rm -v /var/lib/notes:/data lab cat /data/f')).toBe('precious');
   });
 
   it('may remove the container on one host, and create it on another', async () => {

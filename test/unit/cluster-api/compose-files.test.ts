@@ -1,5 +1,7 @@
 /** One host for all services of a new project. With real Compose: test/campaign/cluster-api/one-engine.test.ts */
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { forecastFor } from '../../../src/cluster-api/compose-files.js';
+import { HostFiles } from '../../../src/cluster-api/host-files.js';
 import { type Ask, startClusterSocket } from '../../fakes/cluster-socket.js';
 import { type FakeHost, startEngineCluster } from '../../fakes/engine-cluster.js';
 
@@ -50,6 +52,11 @@ describe('a project with a volume on another host', () => {
     ['a directory in the long form', '{ volumes: [{ type: bind, source: conf, target: /conf }] }', ''],
     ['a directory from an anchor', '\n    x-base: &base { volumes: [/srv:/srv] }\n    <<: *base', ''],
     ['a path with a variable', '{ volumes: ["${CONF:-./conf}:/conf"] }', ''],
+    [
+      'a variable, and a label for the scheduler',
+      '{ labels: [openebs.strategy=spread], volumes: ["$CONF:/conf"] }',
+      '',
+    ],
     ['a path in the home directory', '{ volumes: ["~/conf:/conf"] }', ''],
     ['a secret', '{ secrets: [key] }', 'secrets: { key: { file: ./key } }'],
     ['a config', '{ configs: [{ source: app }] }', 'configs: { app: { file: ./app.conf } }'],
@@ -121,3 +128,27 @@ it('a project on another host gets no container if a later service needs a file 
   two.files['/blog/app.conf'] = 'text';
   expect(await begin(file)).toBe('two');
 });
+
+it.each([
+  ['/blog', 'a.yml,prod/a.yml', ['main', 'prod']],
+  ['/blog/prod', './prod/a.yml,./a.yml', ['prod', 'main']],
+  // With --project-directory.
+  ['/blog', 'prod/a.yml', []],
+  ['/blog', '../a.yml,a.yml', []],
+])(
+  'Compose 1 with the project in %s and the files %s has the services %j',
+  async (directory, names, services) => {
+    one.files['/blog/a.yml'] = 'services: { main: {} }';
+    one.files['/blog/prod/a.yml'] = 'services: { prod: {} }';
+    const Labels = {
+      'com.docker.compose.project.working_dir': directory,
+      'com.docker.compose.project.config_files': names,
+    };
+    expect(await forecastFor(cluster.ctx, new HostFiles(cluster.client, 'helper'), { Labels })).toMatchObject(
+      {
+        specs: services.map((service) => ({ Labels: { 'com.docker.compose.service': service } })),
+        isUncertain: services.length === 0,
+      },
+    );
+  },
+);

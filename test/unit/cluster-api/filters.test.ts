@@ -20,7 +20,7 @@ afterEach(() => {
 });
 
 const DOCKER = 'Docker-Client/28';
-const filtered = (filters: object) => `filters=${encodeURIComponent(JSON.stringify(filters))}`;
+const filtered = (filters: object) => new URLSearchParams({ filters: JSON.stringify(filters) }).toString();
 
 describe('docker ps', () => {
   const at = (seconds: string) => ({ Created: `2026-01-01T00:00:${seconds}Z` });
@@ -111,6 +111,18 @@ describe('prune', () => {
     for (const { name, objects } of [one, two]) objects[kind].push({ Id: '1', Name: name });
     const { body } = await ask('POST', `/v1.43/${kind}/prune`, undefined, DOCKER);
     expect(body).toEqual({ Deleted: ['one', 'two'], SpaceReclaimed: 2 });
+  });
+
+  it.each([
+    [{ label: ['openebs.host=two'] }, [[], [`/containers/prune?${filtered({})}`]]],
+    [{ 'label!': ['openebs.host=two'] }, [[`/containers/prune?${filtered({})}`], []]],
+    [
+      { 'label!': ['openebs.host=one', 'keep'] },
+      [[], [`/containers/prune?${filtered({ 'label!': ['keep'] })}`]],
+    ],
+  ])('knows the label of the host: %j', async (filters, calls) => {
+    await ask('POST', `/containers/prune?${filtered(filters)}`);
+    expect([one.calls, two.calls]).toEqual(calls);
   });
 
   it('lets an old engine remove named volumes only if the client asks for all', async () => {

@@ -64,6 +64,27 @@ describe('the new container stays on the host', () => {
     expect(await create(notes)).toBe('two');
   });
 
+  it('after a prune', async () => {
+    two.objects.containers.push({ Id: 'abc', Name: 'notes', ...notes });
+    await ask('POST', '/containers/prune');
+    expect(await create(notes)).toBe('two');
+  });
+
+  it('if the updater leaves out the label of its project', async () => {
+    const own = { 'com.docker.compose.config-hash': '1' };
+    await hadOnTwo({ ...notes, Image: 'gone', Labels: { ...own, 'com.docker.compose.project': 'shop' } });
+    expect(await create({ ...notes, Labels: own })).toBe('two');
+  });
+
+  it('if it is created first, under a name that must be free', async () => {
+    const spec = { ...notes, Hostname: '0123456789ab' };
+    two.objects.containers.push({ Id: 'abc', Name: 'notes', ...spec });
+    one.objects.containers.push({ Id: 'def', Name: 'taken' });
+    expect(await create(spec, ask, 'temporary')).toBe('two');
+    expect(await create(spec, ask, 'taken')).toMatch(/already in use/);
+    expect(await create({ ...spec, Hostname: 'ba9876543210' }, ask, 'other')).toBe('one');
+  });
+
   it('with one more directory, and another spelling of the first', async () => {
     await hadOnTwo(notes);
     expect(await create({ HostConfig: { Binds: ['/srv/notes/:/data', '/srv/more:/more'] } })).toBe('two');
@@ -139,6 +160,12 @@ it('while the host is unavailable, only a container without data there may run e
   expect(await create({})).toBe('one');
 });
 
+it('a copy with a directory is refused if only etcd knows its host, and does not answer', async () => {
+  cluster.state.get = () => Promise.reject(new Error('etcd is unavailable'));
+  expect(await create({ ...notes, Hostname: '0123456789ab' })).toContain('etcd does not answer');
+  expect(await create(notes)).toBe('one');
+});
+
 it('a scheduler that now rejects the host does not cost the container', async () => {
   const spec = { Labels: { 'openebs.node': 'former-name' } };
   await hadOnTwo(spec);
@@ -147,6 +174,17 @@ it('a scheduler that now rejects the host does not cost the container', async ()
 
 describe('a directory', () => {
   const labeled = { ...notes, Labels: { 'openebs.node': 'two' } };
+
+  it('that only another host has is that one, unless a label says otherwise', async () => {
+    two.files['/srv/notes'] = null;
+    expect(await create(notes)).toBe('two');
+    expect(await create({ ...notes, Labels: { 'openebs.node': 'one' } }, ask, 'named')).toBe('one');
+    one.files['/srv/mine'] = null;
+    const mixed = { HostConfig: { Binds: ['/srv/notes:/data', '/srv/mine:/mine'] } };
+    expect(await create(mixed, ask, 'mixed')).toContain('host one has the directory /srv/mine');
+    one.files['/srv/notes'] = null;
+    expect(await create(notes, ask, 'here')).toBe('one');
+  });
 
   it('is that of the host that the label names, or that has the project', async () => {
     expect(await create(labeled)).toBe('two');

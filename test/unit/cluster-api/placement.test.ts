@@ -106,6 +106,14 @@ describe('a new container runs on', () => {
     expect(await explain({ Labels, HostConfig: { Binds: ['/srv:/x'] } })).toBe('one: it is one');
   });
 
+  it('no host if this one lacks a directory that several others have', async () => {
+    const spec = { HostConfig: { Binds: ['/srv/x:/x'] } };
+    for (const { files } of [two, three]) files['/srv/x'] = null;
+    await expect(explain(spec)).rejects.toThrow(/not on this host \(two, three\).*openebs.node/);
+    three.state = 'unavailable';
+    expect(await explain(spec)).toBe('two: /srv/x is there, and not on this host');
+  });
+
   it('no host if two of them are demanded', async () => {
     two.objects.containers.push({ Id: '1', Name: 'web' });
     await expect(explain({ HostConfig: { VolumesFrom: ['web'], Binds: ['/srv:/x'] } })).rejects.toThrow(
