@@ -43,6 +43,16 @@ export class KnownVolumes {
     return this.#read(records.volume, keys.volume(name));
   }
 
+  /** Null also for a damaged record. */
+  readableVolume(name: string): VolumeRecord | null {
+    return this.#readIfValid(records.volume, keys.volume(name));
+  }
+
+  /** Null also for a damaged record. */
+  readableAttachment(volumeId: string): AttachmentRecord | null {
+    return this.#readIfValid(records.attachment, keys.attachment(volumeId));
+  }
+
   /** Revision of shared state at which the volume's record was created; 0: there is none. */
   createdAt(name: string): number {
     return this.replica.get(keys.volume(name))?.createRevision ?? 0;
@@ -137,7 +147,7 @@ export class KnownVolumes {
 
   /** Like `usedBy`, but ignores a damaged record, so that the other volumes are still handled. */
   holder(volumeId: string): string | undefined {
-    return this.#readIfValid(records.attachment, keys.attachment(volumeId))?.node;
+    return this.readableAttachment(volumeId)?.node;
   }
 
   isAttachedElsewhere(volumeId: string, node: string): boolean {
