@@ -18,6 +18,7 @@ export interface ContainerState extends StoppedContainer {
   /** starting: the engine is starting it, or waits for its next restart. running: also while it is paused. */
   readonly state: 'running' | 'starting' | 'stopped';
   readonly hasRestartPolicy: boolean;
+  readonly hasRun: boolean;
   /** When it last began to run, or else when it was created. Milliseconds since 1970, by this host's clock. */
   readonly startedAtMs: number;
   /** Why its last start failed; empty if it succeeded. The engine keeps this text until the container runs again. */
@@ -52,14 +53,16 @@ const FAILED_DEPENDENCY = /non[- ]running container|container \S+ is (not runnin
 export function containerStateOf(inspected: Docker.ContainerInspectInfo): ContainerState {
   const { Id, Name, Created, State, HostConfig, Mounts } = inspected;
   const startedAtMs = Date.parse(State.StartedAt);
+  // A container that never ran has the year 1.
+  const hasRun = startedAtMs > 0;
   return {
     id: Id,
     name: Name.replace(/^\//, ''),
     volumes: volumesOf(Mounts, (driver) => driver !== 'local'),
     state: stateOf(State),
     hasRestartPolicy: !['', 'no'].includes(HostConfig.RestartPolicy?.Name ?? ''),
-    // A container that never ran has the year 1.
-    startedAtMs: startedAtMs > 0 ? startedAtMs : Date.parse(Created),
+    hasRun,
+    startedAtMs: hasRun ? startedAtMs : Date.parse(Created),
     error: State.Error,
     failure: failureOf(State.Error),
     dependencies: dependenciesOf(HostConfig),

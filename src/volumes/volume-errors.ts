@@ -10,6 +10,13 @@ export const CLONE_REMEDY =
   'rm /var/lib/openebs/node.json; docker plugin set openebs NODE_ID=NEW-ID; docker plugin enable openebs. Then disable and ' +
   'enable the plugin on the original';
 
+/** Another host has the volume. Other errors with the code `in_use` have a cause on this host. */
+export class UsedElsewhereError extends AppError {
+  constructor(message: string) {
+    super('in_use', message);
+  }
+}
+
 /** The caller may try again: another host has changed the records at the same time. */
 export function recordsChangedError(name: string): AppError {
   const text = `volume ${name} is unavailable: another host is changing its records. Try again in a moment`;
@@ -18,7 +25,7 @@ export function recordsChangedError(name: string): AppError {
 
 export function volumeInUseError(name: string, node: string): AppError {
   const text = `volume ${name} is in use on host ${node}: stop the containers that use it there first`;
-  return new AppError('in_use', text);
+  return new UsedElsewhereError(text);
 }
 
 export function beingRemovedError(name: string, hint = 'try again in a moment'): AppError {
@@ -40,7 +47,7 @@ export function duplicateNodeText(host: string, node: string): string {
 /** The target has found out, so this is also known without etcd. */
 export function usedByCopyError(name: string, node: string): AppError {
   const text = `volume ${name} is in use on another host that has the same node ID ${node} as this host. ${CLONE_REMEDY}`;
-  return new AppError('in_use', text);
+  return new UsedElsewhereError(text);
 }
 
 interface NodeDeps {

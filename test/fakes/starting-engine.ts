@@ -79,7 +79,16 @@ export class StartingEngine {
     const error = await this.#prepare(container);
     container.error = error;
     if (error === '') Object.assign(container, { status: 'running', startedAt: new Date().toISOString() });
+    else for (const volume of container.volumes) this.#announceUnmount(volume, name);
     return error === '';
+  }
+
+  /** The engine cleans up after a failed start, and reports that also for volumes that it has not mounted. */
+  #announceUnmount(actorId: string, container: string): void {
+    const timeNano = `${String(Date.now())}000000`;
+    const attributes = { container };
+    const event = { type: 'volume', action: 'unmount', actorId, attributes, scope: 'local', timeNano };
+    this.plugin?.waiting.hear({ kind: 'event', event });
   }
 
   async stop(name: string): Promise<void> {

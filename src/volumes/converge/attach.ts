@@ -23,6 +23,7 @@ import {
   recordsChangedError,
   rejectIfDuplicateNode,
   usedByCopyError,
+  UsedElsewhereError,
   volumeInUseError,
 } from '../volume-errors.js';
 import type { WantedVolume } from './plan.js';
@@ -50,7 +51,7 @@ export async function acquireAttachment(
     const volume = deps.records.volume(name);
     const holder = volume && deps.records.usedBy(volume);
     /** What this call waits for. If its time is over, that explains more than the aborted request. */
-    let obstacle = holder ? heldError(deps, name, holder) : null;
+    let obstacle = holder && holder !== deps.node ? heldError(deps, name, holder) : null;
     try {
       obstacle = await tryToAttach(ctx, deps, name, { last, releasedBy });
     } catch (reason) {
@@ -124,7 +125,7 @@ function heldError(
   const text =
     `volume ${name} is attached to host ${records.nodeName(holder)}, which has been unavailable for ${seconds(unavailableMs)}. ` +
     `Other hosts can take the volume over after that host has been unavailable for ${seconds(failoverAfterMs)}: try again then`;
-  return new AppError('in_use', text);
+  return new UsedElsewhereError(text);
 }
 
 /**

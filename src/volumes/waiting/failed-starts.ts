@@ -1,6 +1,6 @@
 /**
- * Notes what the engine does not keep about a failed start: who had used the volumes until then, whether the plugin refused the
- * mount, and that a container has waited for another one. The notes are in a file, so they survive a restart and a reboot.
+ * Notes what the engine does not keep about a failed start: which volumes it was for, who had used them until then, whether the
+ * plugin refused the mount, and that a container has waited for another one. The notes are in a file, so they survive a reboot.
  */
 import { rm } from 'node:fs/promises';
 import { z } from 'zod';
@@ -8,15 +8,25 @@ import type { Ctx } from '../../context.js';
 import type { ContainerState } from '../../docker/container-state.js';
 import { readJsonFile, writeFileAtomic } from '../../lib/files.js';
 import { RecentMap } from '../../lib/recent-map.js';
+import type { VolumeRecord } from '../../state/records.js';
 import type { FailedStart } from './verdicts.js';
 
 /** A mount that this process has failed. Docker does not say for which container it was. */
 export interface FailedMount {
+  /** Docker has received it, and keeps it in the container's error. */
+  readonly message: string;
   /** Milliseconds since 1970. */
   readonly atMs: number;
   readonly isRefused: boolean;
-  /** Volume ID -> `lastUseElsewhere` at that time. */
-  readonly uses: ReadonlyMap<string, number>;
+  /** By name: the volumes at that time. Null: it did not exist. */
+  readonly volumes: ReadonlyMap<string, SeenVolume | null>;
+}
+
+/** A volume at the time of a failed mount. */
+export interface SeenVolume {
+  readonly id: string;
+  /** Its `lastUseElsewhere`. */
+  readonly use: number;
 }
 
 const shape = z.record(
@@ -26,18 +36,24 @@ const shape = z.record(
     error: z.string(),
     end: z.enum(['refused', 'stopped']).nullable(),
     uses: z.record(z.string(), z.number()),
+    volumeIds: z.record(z.string(), z.string().nullable()),
   }),
 );
 
 /** They are needed only until the next inspection of the containers, seconds later. */
 const MOST_RECENT = 200;
+/** After a failed mount, the engine unmounts the container's other volumes before it reports the last unmount. */
+const CLEANUP_MS = 60_000;
 
 export class FailedStarts {
   readonly #file: string;
-  /** By the message that Docker has received, and that it keeps in the container's error. */
-  readonly #mounts = new RecentMap<string, FailedMount>(MOST_RECENT);
+  #mounts: readonly FailedMount[] = [];
   /** Container ID -> time of its last event `stop`. */
   readonly #stops = new RecentMap<string, number>(MOST_RECENT);
+  /** Container ID -> time of its last event `unmount`, until `update` has seen it. */
+  readonly #unmounts = new RecentMap<string, number>(MOST_RECENT);
+  /** Container ID -> time at which the plugin's last attempt to start it ended. */
+  readonly #ownStarts = new RecentMap<string, number>(MOST_RECENT);
   #notes = new Map<string, FailedStart>();
   /** The content of the file; null until it was read. */
   #saved: string | null = null;
@@ -51,8 +67,8 @@ export class FailedStarts {
     return this.#notes;
   }
 
-  noteMount(message: string, mount: FailedMount): void {
-    this.#mounts.set(message, mount);
+  noteMount(mount: FailedMount): void {
+    this.#mounts = [...this.#mounts, mount].slice(-MOST_RECENT);
   }
 
   /**
@@ -61,6 +77,16 @@ export class FailedStarts {
    */
   noteStop(id: string, atMs: number): void {
     this.#stops.set(id, atMs);
+  }
+
+  /** The engine reports an unmount after each failed start. Nothing else tells two failures with the same error apart. */
+  noteUnmount(id: string, atMs: number): void {
+    this.#unmounts.set(id, atMs);
+  }
+
+  /** Only a start by the user or the engine shows that the container is still wanted with the volumes as they are now. */
+  noteOwnStart(id: string): void {
+    this.#ownStarts.set(id, Date.now());
   }
 
   /** Reads the file at the first call. Without it, the verdicts follow from the engine and the records alone. */
@@ -74,27 +100,43 @@ export class FailedStarts {
     this.#saved = JSON.stringify(stored ?? {});
   }
 
-  /** Brings the note about a stopped container up to date. `volumeIds`: its volumes. */
-  update(container: ContainerState, volumeIds: readonly string[]): void {
+  /** Brings the note about a stopped container up to date. */
+  update(container: ContainerState): void {
     const { id, startedAtMs, error } = container;
+    const unmountedAtMs = this.#unmounts.get(id) ?? -Infinity;
+    this.#unmounts.delete(id);
     if (this.#notes.get(id)?.startedAtMs !== startedAtMs) this.#notes.delete(id);
-    const mount = this.#mountOf(error);
+    const mounts = this.#mounts.filter(({ message }) => error.includes(message));
+    const own = mounts.findLast(({ atMs }) => atMs <= unmountedAtMs && unmountedAtMs < atMs + CLEANUP_MS);
+    const mount = own ?? mounts.at(-1);
     if (!mount) return;
-    const isStopped = (this.#stops.get(id) ?? 0) >= mount.atMs;
+    const known = this.#notes.get(id);
     // The same message may have gone to another container since.
-    if (this.#notes.get(id)?.error === error && !isStopped) return;
-    const uses = Object.fromEntries([...mount.uses].filter(([volumeId]) => volumeIds.includes(volumeId)));
-    const refused = mount.isRefused ? 'refused' : null;
-    this.#notes.set(id, { startedAtMs, error, end: isStopped ? 'stopped' : refused, uses });
+    const note = known?.error === error && !own ? known : this.#renewed(container, mount);
+    const isStopped = (this.#stops.get(id) ?? 0) >= mount.atMs;
+    this.#notes.set(id, isStopped ? { ...note, end: 'stopped' } : note);
   }
 
-  #mountOf(error: string): FailedMount | undefined {
-    return [...this.#mounts].findLast(([message]) => error.includes(message))?.[1];
+  #renewed(container: ContainerState, mount: FailedMount): FailedStart {
+    const { id, error, volumes } = container;
+    const known = this.#notes.get(id) ?? emptyNote(container);
+    // No later failure may build on what was seen at a refusal.
+    if (mount.isRefused) return { ...known, error, end: 'refused', uses: {} };
+    const [uses, volumeIds] = [{ ...known.uses }, { ...known.volumeIds }];
+    const isOwn = (this.#ownStarts.get(id) ?? 0) > mount.atMs;
+    for (const [name, seen] of mount.volumes) {
+      if (isOwn || !volumes.includes(name)) continue;
+      volumeIds[name] = seen?.id ?? null;
+      if (seen) uses[seen.id] = seen.use;
+    }
+    return { ...known, error, end: null, uses, volumeIds };
   }
 
-  /** Notes that the container waits, even if nothing else is known about its failure. */
-  noteWaiting({ id, startedAtMs, error }: ContainerState): void {
-    if (!this.#notes.has(id)) this.#notes.set(id, { startedAtMs, error, end: null, uses: {} });
+  /** Notes the failure even if nothing else is known about it. `awaited`: the volumes that the container waits for. */
+  noteWaiting(container: ContainerState, awaited: readonly VolumeRecord[]): void {
+    const known = this.#notes.get(container.id) ?? emptyNote(container);
+    const ids = Object.fromEntries(awaited.map(({ name, id }) => [name, id]));
+    this.#notes.set(container.id, { ...known, volumeIds: { ...ids, ...known.volumeIds } });
   }
 
   /** Forgets all other containers, and saves the notes if they have changed. Never throws: the next call retries. */
@@ -109,4 +151,8 @@ export class FailedStarts {
       log.debug({ err }, 'cannot save the notes about containers that wait for their volumes: retrying');
     }
   }
+}
+
+function emptyNote({ startedAtMs, error }: ContainerState): FailedStart {
+  return { startedAtMs, error, end: null, uses: {}, volumeIds: {} };
 }

@@ -19,8 +19,8 @@ export interface Inspected {
 /** What the caller wants to know. */
 export interface Interest {
   readonly hasOwnVolume: (container: StoppedContainer) => boolean;
-  /** Containers may wait for others that run by now. */
-  readonly hasNotes: boolean;
+  /** IDs of the containers with a note. Their volumes may be gone, and the containers that they wait for may run by now. */
+  readonly noted: ReadonlySet<string>;
   /** IDs of the containers that the plugin is starting. */
   readonly starting: ReadonlySet<string>;
 }
@@ -36,7 +36,7 @@ export class Inspection {
   }
 
   /** @throws `unavailable` if the engine does not answer */
-  async run(ctx: Ctx, { hasOwnVolume, hasNotes, starting }: Interest): Promise<Inspected> {
+  async run(ctx: Ctx, { hasOwnVolume, noted, starting }: Interest): Promise<Inspected> {
     const listed = await this.#engine.stoppedContainers(ctx);
     const ids = listed.map(({ id }) => id);
     const containers = new Map<string, ContainerState>();
@@ -47,8 +47,8 @@ export class Inspection {
         if (found) containers.set(key, found);
       });
     const failed = () => [...containers.values()].filter(({ failure }) => failure !== null);
-    await inspect(listed.filter(hasOwnVolume).map(({ id }) => id));
-    if (hasNotes || failed().length > 0) await inspect(ids.filter((id) => !this.#independent.has(id)));
+    await inspect(listed.filter((one) => hasOwnVolume(one) || noted.has(one.id)).map(({ id }) => id));
+    if (noted.size > 0 || failed().length > 0) await inspect(ids.filter((id) => !this.#independent.has(id)));
     await inspect(failed().flatMap(({ dependencies }) => dependencies));
     const isIndependent = (id: string) => {
       const found = containers.get(id);
@@ -75,6 +75,7 @@ export class Inspection {
       volumes: [],
       dependencies: [],
       hasRestartPolicy: false,
+      hasRun: false,
       startedAtMs: 0,
       error: '',
       // So that the caller looks again.

@@ -3,29 +3,35 @@
  *
  * A container waits if it has a restart policy, does not run, and its last start failed at the mount of a volume, or because a
  * container that it needs waits. It is held back instead, for good, if another host has attached one of its volumes since: its
- * service may have moved there, and this copy would take the volume from it.
+ * service may have moved there, and this copy would take the volume from it. The same holds if a volume was removed: a new one of
+ * that name is empty, or somebody is restoring a backup into it.
  */
-import type { ContainerState } from '../../docker/container-state.js';
+import type { ContainerState, StoppedContainer } from '../../docker/container-state.js';
 import type { VolumeRecord } from '../../state/records.js';
 import type { KnownVolumes } from '../records/known-volumes.js';
 import { isUnavailable, type Liveness } from '../records/liveness.js';
-import { lastUseElsewhere } from '../records/volume.js';
+import { lastUseElsewhere, withKnownUse } from '../records/volume.js';
 
 /** What the plugin knows about a failed start beyond the engine's error (failed-starts.ts). */
 export interface FailedStart {
   /** As in `ContainerState`. Both tell this failure from a later one. */
   readonly startedAtMs: number;
   readonly error: string;
-  /** refused: somebody else used the volume. stopped: the user stopped the container afterwards. */
+  /** refused: another host had the volume. stopped: the user stopped the container afterwards. */
   readonly end: 'refused' | 'stopped' | null;
   /** Volume ID -> `lastUseElsewhere` at the time of the failure, where that is known. */
   readonly uses: Readonly<Record<string, number>>;
+  /** Volume name -> ID of the volume that the container waits for, where that is known. Null: there was no such volume. */
+  readonly volumeIds: Readonly<Record<string, string | null>>;
 }
 
 /** Everything that a verdict depends on. */
 export interface Evidence {
   readonly node: string;
-  readonly records: Pick<KnownVolumes, 'complete' | 'holder' | 'readableTarget' | 'nodeName'>;
+  readonly records: Pick<
+    KnownVolumes,
+    'complete' | 'holder' | 'readableAttachment' | 'readableTarget' | 'nodeName'
+  >;
   readonly liveness: Pick<Liveness, 'unavailableMs'>;
   /** By name. */
   readonly volumes: ReadonlyMap<string, VolumeRecord>;
@@ -47,12 +53,13 @@ export function verdictOf(container: ContainerState, evidence: Evidence): Verdic
   return judge(container, evidence, []);
 }
 
-/** The names of the container's volumes that belong to this plugin, or may. */
+/** The names of the container's volumes that belong to this plugin, did, or may. */
 export function ownVolumeNames(
-  { volumes: names }: Pick<ContainerState, 'volumes'>,
-  { records, volumes }: Pick<Evidence, 'records' | 'volumes'>,
+  { id, volumes: names }: StoppedContainer,
+  { records, volumes, failedStarts }: Evidence,
 ): string[] {
-  return names.filter((name) => volumes.has(name) || !records.complete);
+  const noted = failedStarts.get(id)?.volumeIds ?? {};
+  return names.filter((name) => volumes.has(name) || Object.hasOwn(noted, name) || !records.complete);
 }
 
 /** `dependants`: IDs of the containers on the way to this one, because containers can need each other. */
@@ -120,33 +127,51 @@ function readyVerdict(names: readonly string[], { failure }: ContainerState): Ve
 /** Null: nothing is known against this volume. */
 function volumeVerdict(name: string, container: ContainerState, evidence: Evidence): Verdict | null {
   const { node, records, liveness } = evidence;
-  const volume = evidence.volumes.get(name);
-  if (!volume)
+  const recorded = evidence.volumes.get(name);
+  if (!recorded && !records.complete)
     return { kind: 'waiting', cause: `volume ${name}, whose record this host still needs from etcd` };
+  const volume = recorded && withKnownUse(recorded, records.readableAttachment(recorded.id));
+  if (!volume || isReplacement(volume, container, evidence))
+    return { kind: 'held back', cause: `its volume ${name} was removed, or replaced by a new one` };
   if (wasUsedElsewhere(volume, container, evidence))
-    return {
-      kind: 'held back',
-      cause: `${otherUserOf(volume, evidence)} has used its volume ${name} meanwhile`,
-    };
+    return { kind: 'held back', cause: `${otherUseOf(volume, evidence)} its volume ${name} meanwhile` };
   const host = records.readableTarget(volume.id)?.node ?? node;
   if (host === node || !isUnavailable(liveness, host)) return null;
   return { kind: 'waiting', cause: `volume ${name}, whose host ${records.nodeName(host)} is unavailable` };
 }
 
-/** The records name only the last user. */
-function otherUserOf({ id, lastUse }: VolumeRecord, { node, records }: Evidence): string {
-  const user = records.holder(id) ?? lastUse?.node ?? node;
-  return user === node ? 'another host' : `host ${records.nodeName(user)}`;
+/** Without a note, the times decide. The volume's creation is by the clock of another host, so that alone is no proof. */
+function isReplacement(volume: VolumeRecord, container: ContainerState, evidence: Evidence): boolean {
+  const noted = evidence.failedStarts.get(container.id)?.volumeIds ?? {};
+  if (Object.hasOwn(noted, volume.name)) return noted[volume.name] !== volume.id;
+  const isNewer = container.hasRun && Date.parse(volume.createdAt) > container.startedAtMs;
+  return isNewer && !isOnlyUserSinceStart(volume, container, evidence);
+}
+
+/** The records name only the last user, and those of earlier versions none. */
+function otherUseOf({ id, lastUse }: VolumeRecord, { node, records }: Evidence): string {
+  const user = records.holder(id) ?? lastUse?.node;
+  if (user === undefined) return 'another host may have used';
+  return user === node ? 'another host has used' : `host ${records.nodeName(user)} has used`;
 }
 
 /**
  * Since the failed start. If the plugin has not seen that, it takes the last start that succeeded: the engine does not say when a
- * start failed. Both times are from the clock of this host.
+ * start failed.
  */
 function wasUsedElsewhere(volume: VolumeRecord, container: ContainerState, evidence: Evidence): boolean {
   const { node, records, failedStarts } = evidence;
   if ((records.holder(volume.id) ?? node) !== node) return true;
   const use = lastUseElsewhere(volume, node);
   if (use === 0 || use === failedStarts.get(container.id)?.uses[volume.id]) return false;
-  return volume.lastUse?.node !== node || Date.parse(volume.lastUse.since) > container.startedAtMs;
+  return !isOnlyUserSinceStart(volume, container, evidence);
+}
+
+/** True if only this host has attached the volume since the container last began to run. Both times are from this host's clock. */
+function isOnlyUserSinceStart(
+  { lastUse }: VolumeRecord,
+  { startedAtMs }: ContainerState,
+  { node }: Evidence,
+): boolean {
+  return lastUse?.node === node && Date.parse(lastUse.since) <= startedAtMs;
 }

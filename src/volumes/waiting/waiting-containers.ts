@@ -15,15 +15,15 @@ import type { AppError } from '../../errors.js';
 import type { ContainerTrouble, VolumeRecord } from '../../state/records.js';
 import type { ServiceDeps } from '../deps.js';
 import { lastUseElsewhere } from '../records/volume.js';
-import { isCopyOfNode } from '../volume-errors.js';
+import { isCopyOfNode, UsedElsewhereError } from '../volume-errors.js';
 import { findDeadDeviceUsers } from './dead-device-users.js';
-import { FailedStarts } from './failed-starts.js';
+import { FailedStarts, type SeenVolume } from './failed-starts.js';
 import { type Inspected, Inspection } from './inspection.js';
 import { type Evidence, ownVolumeNames, type Verdict, verdictOf } from './verdicts.js';
 
 type Deps = Omit<ServiceDeps, 'waiting'>;
 
-/** A start that fails causes no event. So the plugin looks this often while containers wait, and for WATCH_MS after a hint. */
+/** A start that fails causes no event of its container. So the plugin looks this often while containers wait, and for WATCH_MS after a hint. */
 const LOOK_MS = 15_000;
 /** The engine repeats a call to a plugin that has just restarted, and gives up only later. */
 const WATCH_MS = 60_000;
@@ -75,20 +75,17 @@ export class WaitingContainers {
   }
 
   /** Call it with the error that Docker gets for a volume that a container needs. */
-  noteFailure(name: string, { code, message }: AppError): void {
-    const { converger, node, records } = this.#deps;
-    const volumes = records.volumes();
-    // A dead device is in use by containers of this host, which have to stop anyway.
-    const hasDeadDevice = volumes.some((one) => one.name === name && converger.deadDevices.has(one.id));
+  noteFailure(name: string, failure: AppError): void {
+    const { node, records } = this.#deps;
+    const volumes = new Map<string, SeenVolume | null>();
+    if (failure.code === 'not_found' && records.complete) volumes.set(name, null);
     // A starting engine starts what ran before the host went down. That says nothing about where the service belongs now.
-    const free = this.#hasEngineStarted
-      ? volumes.filter(({ id }) => !records.isAttachedElsewhere(id, node))
-      : [];
-    this.#failedStarts.noteMount(message, {
-      atMs: Date.now(),
-      isRefused: code === 'in_use' && !hasDeadDevice,
-      uses: new Map(free.map((volume) => [volume.id, lastUseElsewhere(volume, node)])),
-    });
+    for (const volume of this.#hasEngineStarted ? records.volumes() : []) {
+      if (!records.isAttachedElsewhere(volume.id, node))
+        volumes.set(volume.name, { id: volume.id, use: lastUseElsewhere(volume, node) });
+    }
+    const isRefused = failure instanceof UsedElsewhereError;
+    this.#failedStarts.noteMount({ message: failure.message, atMs: Date.now(), isRefused, volumes });
     this.#watch();
   }
 
@@ -99,12 +96,19 @@ export class WaitingContainers {
       if (item.gap.reason !== 'renewed') this.#watch();
       return;
     }
-    const { type, action, actorId, timeNano } = item.event;
+    const { type, action, actorId, attributes, timeNano } = item.event;
+    const atMs = Math.round(Number(timeNano) / 1e6);
+    if (type === 'volume' && action === 'unmount') this.#hearUnmount(attributes['container'] ?? '', atMs);
     if (type !== 'container') return;
-    if (action === 'stop') this.#failedStarts.noteStop(actorId, Number(timeNano) / 1e6);
+    if (action === 'stop') this.#failedStarts.noteStop(actorId, atMs);
     if (!ACTIONS.includes(action)) return;
     const isKnown = this.#troubles.has(actorId) || this.#failedStarts.notes.has(actorId);
     if (isKnown || this.#expectsChange()) this.#lookAtMs = 0;
+  }
+
+  #hearUnmount(id: string, atMs: number): void {
+    this.#failedStarts.noteUnmount(id, atMs);
+    if (this.#failedStarts.notes.has(id)) this.#lookAtMs = 0;
   }
 
   /**
@@ -140,7 +144,7 @@ export class WaitingContainers {
     const known = this.#evidence();
     this.#inspected = await this.#inspection.run(ctx, {
       hasOwnVolume: (container) => ownVolumeNames(container, known).length > 0,
-      hasNotes: this.#failedStarts.notes.size > 0,
+      noted: new Set(this.#failedStarts.notes.keys()),
       starting: this.#starting,
     });
     await this.#updateNotes(ctx);
@@ -164,22 +168,16 @@ export class WaitingContainers {
   async #updateNotes(ctx: Ctx): Promise<void> {
     const { stopped } = this.#inspected;
     const evidence = this.#evidence();
-    for (const container of stopped.filter(({ state }) => state === 'stopped')) {
-      const volumeIds = volumesOf(container, evidence).map(({ id }) => id);
-      this.#failedStarts.update(container, volumeIds);
-    }
+    for (const container of stopped) if (container.state === 'stopped') this.#failedStarts.update(container);
     const kept = new Set<string>();
     for (const container of stopped) {
       const kind = verdictOf(container, evidence)?.kind;
-      if (kind === 'ready' || kind === 'waiting') this.#failedStarts.noteWaiting(container);
+      const waits = kind === 'ready' || kind === 'waiting';
+      const hasFailedMount = container.failure === 'mount';
+      if (waits || (kind === 'held back' && hasFailedMount))
+        this.#failedStarts.noteWaiting(container, waits ? volumesOf(container, evidence) : []);
       // Also without a restart policy: it may get one. And before the records are complete, a verdict can be missing.
-      if (
-        kind === 'ready' ||
-        kind === 'waiting' ||
-        container.failure === 'mount' ||
-        container.state === 'starting'
-      )
-        kept.add(container.id);
+      if (waits || hasFailedMount || container.state === 'starting') kept.add(container.id);
     }
     await this.#failedStarts.keepOnly(ctx, kept);
   }
@@ -249,6 +247,7 @@ export class WaitingContainers {
       );
       this.#retries.set(id, { failingSinceMs, dueMs: performance.now() + pauseMs });
     } finally {
+      this.#failedStarts.noteOwnStart(id);
       this.#starting.delete(id);
       this.#lookAtMs = 0;
     }

@@ -164,6 +164,45 @@ test('containers that fail at a boot start with those in their network when the 
   expect(await inside(uses, 'app', 'cat /data/file')).toBe('kept');
 });
 
+test('a container waits for the disk of its pool, but is not started on a new volume of the same name', async () => {
+  const [pool, disk] = ['/var/lib/openebs/pools/late', '/var/lib/late.img'];
+  await uses.shellOk(`truncate -s 1G ${disk}; mkfs.ext4 -q ${disk}; mkdir ${pool}; mount ${disk} ${pool}`);
+  for (const name of ['kept', 'lost']) {
+    await createVolume(uses, name, { ...SMALL, pool: 'late' });
+    await startIdle(uses, name, name, ...ALWAYS);
+  }
+  await inside(uses, 'kept', 'echo kept >/data/file; sync /data/file');
+  await uses.shellOk(`sync -f ${pool}; sync -f /var/lib`);
+  await uses.reboot();
+  await cluster.startEtcd();
+  await untilNamed(uses, { kept: /waits for volume kept/, lost: /waits for volume lost/ });
+  const forget = async () => {
+    const { code, stderr } = await openebs(uses, 'volume forget lost');
+    if (code !== 0) throw new Error(stderr);
+    return true;
+  };
+  await waitFor('the host has reported the loss', forget, LONG);
+  const held = /does not start it: its volume lost was removed/;
+  await untilNamed(uses, { kept: /waits for volume kept/, lost: held });
+  await uses.shellOk(`mount ${disk} ${pool}`);
+  await createVolume(uses, 'lost', { ...SMALL, pool: 'late' });
+  await untilState('running', ['kept']);
+  expect(await inside(uses, 'kept', 'cat /data/file')).toBe('kept');
+  await untilNamed(uses, { lost: held });
+  expect(await namesOf(uses, 'exited')).toEqual(['lost']);
+
+  // Only an event shows that the user has tried again, because the error stays the same.
+  const errorOf = () => uses.ok('inspect', '-f', '{{.State.Error}}', 'lost');
+  const first = await errorOf();
+  await uses.ok('rm', '-f', 'kept');
+  await uses.shellOk(`umount -l ${pool}`);
+  expect((await uses.docker('start', 'lost')).code).not.toBe(0);
+  expect(await errorOf()).toBe(first);
+  await untilNamed(uses, { lost: /waits for volume lost/ });
+  await uses.shellOk(`mount ${disk} ${pool}`);
+  await untilState('running', ['lost']);
+});
+
 test('status on each host names a container with a dead device, also after a restart of the plugin', async () => {
   for (const name of ['seen', 'unseen']) {
     await createVolume(stores, name, SMALL);

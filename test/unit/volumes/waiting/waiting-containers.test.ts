@@ -4,8 +4,10 @@ import { basename, join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { AppError } from '../../../../src/errors.js';
 import { keys } from '../../../../src/state/keys.js';
+import { records } from '../../../../src/state/records.js';
 import { openReplica, type Replica } from '../../../../src/state/replica/replica.js';
 import { VolumeRecords } from '../../../../src/volumes/records/volume-records.js';
+import { usedByCopyError } from '../../../../src/volumes/volume-errors.js';
 import { type FakeContainer, StartingEngine } from '../../../fakes/starting-engine.js';
 import { createVolumeHost, ctx, type VolumeHost, type VolumeProcess } from '../../../fakes/volume-host.js';
 import { eventually } from '../../../support/eventually.js';
@@ -174,6 +176,49 @@ describe('a container whose start has failed', () => {
     expect([starts(), reported()]).toEqual([[], []]);
   });
 
+  it('waits again if the user starts it after that stop, and the start fails with the same error', async () => {
+    await failStart('app');
+    vi.advanceTimersByTime(10);
+    announce('stop', 'app');
+    await pass();
+    await startWithoutData('app');
+    await pass();
+    expect(reported()).toEqual([expect.stringMatching(/^app, waiting: /)]);
+    broken.clear();
+    await pass();
+    expect(engine.get('app').status).toBe('running');
+  });
+
+  it('stays down after that stop if another container fails with the same error', async () => {
+    await failStart('app');
+    vi.advanceTimersByTime(10);
+    announce('stop', 'app');
+    await pass();
+    engine.create('other', { volumes: ['db'] });
+    await startWithoutData('other');
+    engine.containers.delete('other');
+    broken.clear();
+    await pass();
+    expect([starts(), reported()]).toEqual([[], []]);
+  });
+
+  it.each([
+    new AppError('in_use', 'the last writes of the volume wait'),
+    new AppError('in_use', 'another program still uses its data file'),
+    new AppError('unavailable', 'the disk of pool fast is not mounted'),
+  ])('at a boot with "$message" starts when that is over', async (failure) => {
+    engine.create('app', { volumes: ['db'] });
+    await engine.start('app');
+    await engine.stop('app');
+    await startPlugin({ hasEngineStarted: false });
+    broken.set(idOf('db'), failure);
+    await engine.start('app');
+    await pass();
+    broken.clear();
+    await pass();
+    expect(engine.get('app').status).toBe('running');
+  });
+
   it('starts after "docker restart", whose stop comes before the failure', async () => {
     announce('stop', 'app');
     vi.advanceTimersByTime(10);
@@ -269,7 +314,7 @@ describe('after another host has used its volume, a container', () => {
 
   it('stays down if its start was refused, and the volume is free again', async () => {
     engine.create('app', { volumes: ['db'] });
-    broken.set(idOf('db'), new AppError('in_use', 'a copy of this host uses it'));
+    broken.set(idOf('db'), usedByCopyError('db', 'node-a'));
     await engine.start('app');
     await isHeldBack();
   });
@@ -294,10 +339,130 @@ describe('after another host has used its volume, a container', () => {
     expect(engine.get('app').status).toBe('running');
   });
 
+  it('stays down if another container fails with the same error afterwards', async () => {
+    await failStart('app');
+    await useElsewhere('db');
+    await startPlugin();
+    await pass();
+    engine.create('other', { volumes: ['db'], policy: 'no' });
+    await startWithoutData('other');
+    await isHeldBack();
+  });
+
+  it('starts if the user has tried again, and the start has failed with the same error', async () => {
+    await failStart('app');
+    await useElsewhere('db');
+    await pass();
+    await startWithoutData('app');
+    broken.clear();
+    await pass();
+    expect(engine.get('app').status).toBe('running');
+  });
+
   it('starts if it has run since', async () => {
     await useElsewhere('db');
     await failStart('app');
     await startPlugin();
+    broken.clear();
+    await pass();
+    expect(engine.get('app').status).toBe('running');
+  });
+});
+
+describe('after its volume was replaced by a new one of the same name, a container', () => {
+  const heldBack = ['app, held back: its volume db was removed, or replaced by a new one'];
+
+  async function forget(): Promise<void> {
+    vi.advanceTimersByTime(1000);
+    await other.delete(ctx, { name: 'db', id: idOf('db') });
+    broken.clear();
+    engine.calls.length = 0;
+  }
+
+  it.each([[['db']], [['logs', 'db']]])(
+    'with %j stays down, also after a restart of the plugin',
+    async (volumes) => {
+      engine.create('app', { volumes });
+      await startWithoutData('app');
+      await pass();
+      await forget();
+      await pass();
+      await startPlugin();
+      await pass();
+      await plugin.service.create(ctx, 'db', {});
+      await pass(600_000);
+      expect([starts(), reported()]).toEqual([[], heldBack]);
+    },
+  );
+
+  it('stays down if the plugin has not seen its start fail', async () => {
+    await failStart('app');
+    await forget();
+    await plugin.service.create(ctx, 'db', {});
+    await startPlugin();
+    await pass();
+    expect([starts(), reported()]).toEqual([[], heldBack]);
+  });
+
+  it('stays down if its start has failed while there was no such volume', async () => {
+    engine.create('app', { volumes: ['db'] });
+    await forget();
+    await engine.start('app');
+    await pass();
+    await plugin.service.create(ctx, 'db', {});
+    await pass(600_000);
+    expect([starts(), reported()]).toEqual([[], heldBack]);
+  });
+
+  it('waits for the new volume if the user has tried to start it with that', async () => {
+    await failStart('app');
+    await pass();
+    await forget();
+    await plugin.service.create(ctx, 'db', {});
+    await startWithoutData('app');
+    broken.clear();
+    await pass();
+    expect(engine.get('app').status).toBe('running');
+  });
+});
+
+describe('after an upgrade from a version that did not record the last user, a container', () => {
+  async function upgrade(options = {}): Promise<void> {
+    const volume = await other.fetch(ctx, 'db');
+    if (!volume) throw new Error('no volume');
+    const value = records.volume.encode({ ...volume, lastUse: undefined });
+    await host.memory.transact(ctx, { if: [], then: [{ put: keys.volume('db'), value }] });
+    vi.advanceTimersByTime(1000);
+    await startPlugin(options);
+  }
+
+  it('stays down after a refusal, also when this host has used the volume since', async () => {
+    engine.create('app', { volumes: ['db'], error: 'error while mounting volume: it is in use on host b' });
+    await useElsewhere('db');
+    await upgrade();
+    await pass();
+    expect(reported()).toEqual(['app, held back: another host may have used its volume db meanwhile']);
+    engine.create('later', { volumes: ['db'] });
+    await engine.start('later');
+    await pass(600_000);
+    expect([starts(), reported()]).toEqual([[], [expect.stringMatching(/^app, held back: /)]]);
+  });
+
+  it('starts if this host has had the volume since its last start', async () => {
+    engine.create('app', { volumes: ['db'] });
+    await engine.start('app');
+    await upgrade();
+    Object.assign(engine.get('app'), { status: 'exited', error: 'error looking up volume plugin openebs' });
+    await pass();
+    expect(engine.get('app').status).toBe('running');
+  });
+
+  it('that has run during the upgrade waits after the next boot', async () => {
+    engine.create('app', { volumes: ['db'] });
+    await engine.start('app');
+    await upgrade({ hasEngineStarted: false });
+    await engine.stop('app');
+    await startWithoutData('app');
     broken.clear();
     await pass();
     expect(engine.get('app').status).toBe('running');
