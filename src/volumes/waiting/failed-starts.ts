@@ -103,11 +103,9 @@ export class FailedStarts {
   /** Brings the note about a stopped container up to date. */
   update(container: ContainerState): void {
     const { id, startedAtMs, error } = container;
-    const unmountedAtMs = this.#unmounts.get(id) ?? -Infinity;
-    this.#unmounts.delete(id);
     if (this.#notes.get(id)?.startedAtMs !== startedAtMs) this.#notes.delete(id);
     const mounts = this.#mounts.filter(({ message }) => error.includes(message));
-    const own = mounts.findLast(({ atMs }) => atMs <= unmountedAtMs && unmountedAtMs < atMs + CLEANUP_MS);
+    const own = this.#takeOwnMount(id, mounts);
     const mount = own ?? mounts.at(-1);
     if (!mount) return;
     const known = this.#notes.get(id);
@@ -115,6 +113,13 @@ export class FailedStarts {
     const note = known?.error === error && !own ? known : this.#renewed(container, mount);
     const isStopped = (this.#stops.get(id) ?? 0) >= mount.atMs;
     this.#notes.set(id, isStopped ? { ...note, end: 'stopped' } : note);
+  }
+
+  /** The mount before the container's last unmount. Undefined: it has not tried to start since the last call. */
+  #takeOwnMount(id: string, mounts: readonly FailedMount[]): FailedMount | undefined {
+    const unmountedAtMs = this.#unmounts.get(id) ?? -Infinity;
+    this.#unmounts.delete(id);
+    return mounts.findLast(({ atMs }) => atMs <= unmountedAtMs && unmountedAtMs < atMs + CLEANUP_MS);
   }
 
   #renewed(container: ContainerState, mount: FailedMount): FailedStart {

@@ -126,7 +126,7 @@ function readyVerdict(names: readonly string[], { failure }: ContainerState): Ve
 
 /** Null: nothing is known against this volume. */
 function volumeVerdict(name: string, container: ContainerState, evidence: Evidence): Verdict | null {
-  const { node, records, liveness } = evidence;
+  const { records } = evidence;
   const recorded = evidence.volumes.get(name);
   if (!recorded && !records.complete)
     return { kind: 'waiting', cause: `volume ${name}, whose record this host still needs from etcd` };
@@ -135,7 +135,12 @@ function volumeVerdict(name: string, container: ContainerState, evidence: Eviden
     return { kind: 'held back', cause: `its volume ${name} was removed, or replaced by a new one` };
   if (wasUsedElsewhere(volume, container, evidence))
     return { kind: 'held back', cause: `${otherUseOf(volume, evidence)} its volume ${name} meanwhile` };
-  const host = records.readableTarget(volume.id)?.node ?? node;
+  return hostVerdict(volume, evidence);
+}
+
+/** Null unless the host with the data is known to be unavailable. */
+function hostVerdict({ id, name }: VolumeRecord, { node, records, liveness }: Evidence): Verdict | null {
+  const host = records.readableTarget(id)?.node ?? node;
   if (host === node || !isUnavailable(liveness, host)) return null;
   return { kind: 'waiting', cause: `volume ${name}, whose host ${records.nodeName(host)} is unavailable` };
 }

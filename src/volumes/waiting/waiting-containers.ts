@@ -10,7 +10,7 @@
 import path from 'node:path';
 import { type Ctx, withDeadline } from '../../context.js';
 import { type ContainerState, driverErrorOf } from '../../docker/container-state.js';
-import type { StreamItem } from '../../docker/docker-event.js';
+import type { DockerEvent, StreamItem } from '../../docker/docker-event.js';
 import type { AppError } from '../../errors.js';
 import type { ContainerTrouble, VolumeRecord } from '../../state/records.js';
 import type { ServiceDeps } from '../deps.js';
@@ -96,18 +96,22 @@ export class WaitingContainers {
       if (item.gap.reason !== 'renewed') this.#watch();
       return;
     }
-    const { type, action, actorId, attributes, timeNano } = item.event;
-    const atMs = Math.round(Number(timeNano) / 1e6);
-    if (type === 'volume' && action === 'unmount') this.#hearUnmount(attributes['container'] ?? '', atMs);
-    if (type !== 'container') return;
-    if (action === 'stop') this.#failedStarts.noteStop(actorId, atMs);
+    if (item.event.type === 'volume') this.#hearVolume(item.event);
+    if (item.event.type === 'container') this.#hearContainer(item.event);
+  }
+
+  #hearContainer(event: DockerEvent): void {
+    const { action, actorId } = event;
+    if (action === 'stop') this.#failedStarts.noteStop(actorId, timeMsOf(event));
     if (!ACTIONS.includes(action)) return;
     const isKnown = this.#troubles.has(actorId) || this.#failedStarts.notes.has(actorId);
     if (isKnown || this.#expectsChange()) this.#lookAtMs = 0;
   }
 
-  #hearUnmount(id: string, atMs: number): void {
-    this.#failedStarts.noteUnmount(id, atMs);
+  #hearVolume(event: DockerEvent): void {
+    const id = event.attributes['container'];
+    if (event.action !== 'unmount' || id === undefined) return;
+    this.#failedStarts.noteUnmount(id, timeMsOf(event));
     if (this.#failedStarts.notes.has(id)) this.#lookAtMs = 0;
   }
 
@@ -171,15 +175,21 @@ export class WaitingContainers {
     for (const container of stopped) if (container.state === 'stopped') this.#failedStarts.update(container);
     const kept = new Set<string>();
     for (const container of stopped) {
-      const kind = verdictOf(container, evidence)?.kind;
-      const waits = kind === 'ready' || kind === 'waiting';
-      const hasFailedMount = container.failure === 'mount';
-      if (waits || (kind === 'held back' && hasFailedMount))
-        this.#failedStarts.noteWaiting(container, waits ? volumesOf(container, evidence) : []);
+      const waits = this.#noteVerdict(container, evidence);
       // Also without a restart policy: it may get one. And before the records are complete, a verdict can be missing.
-      if (waits || hasFailedMount || container.state === 'starting') kept.add(container.id);
+      if (waits || container.failure === 'mount' || container.state === 'starting') kept.add(container.id);
     }
     await this.#failedStarts.keepOnly(ctx, kept);
+  }
+
+  /** Returns true if the container waits. One that is held back needs a note too, or another one's failure could count as its own. */
+  #noteVerdict(container: ContainerState, evidence: Evidence): boolean {
+    const verdict = verdictOf(container, evidence);
+    if (!verdict) return false;
+    const waits = verdict.kind !== 'held back';
+    if (waits) this.#failedStarts.noteWaiting(container, volumesOf(container, evidence));
+    else if (container.failure === 'mount') this.#failedStarts.noteWaiting(container, []);
+    return waits;
   }
 
   #evidence(): Evidence {
@@ -260,6 +270,10 @@ export class WaitingContainers {
       if (!records.storedOn(volume).includes(node) && records.usedBy(volume) !== node) throw reason;
     });
   }
+}
+
+function timeMsOf({ timeNano }: DockerEvent): number {
+  return Math.round(Number(timeNano) / 1e6);
 }
 
 function volumesOf(container: ContainerState, { volumes }: Evidence): VolumeRecord[] {
