@@ -34,7 +34,10 @@ function untilFound(host: LabHost, text: RegExp) {
 const untilWell = (host: LabHost) => untilStatus(host, 'all is well', ({ healthy }) => healthy);
 
 async function fill(host: LabHost, volume: string): Promise<void> {
-  const write = ['dd', 'if=/dev/zero', 'of=/data/all', 'bs=64k'];
+  // In a nearly full pool, a volume gets its space in steps.
+  const script = `while [ $(stat -f -c %a /data) -gt 256 ]; do
+    dd if=/dev/zero bs=64k >>/data/all; sync /data/all; sleep 2; done`;
+  const write = ['sh', '-c', script];
   const { stderr } = await host.docker(
     'run',
     '--rm',
