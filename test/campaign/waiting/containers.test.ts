@@ -184,8 +184,12 @@ test('a container waits for the disk of its pool, but is not started on a new vo
   await waitFor('the host has reported the loss', forget, LONG);
   const held = /does not start it: its volume lost was removed/;
   await untilNamed(uses, { kept: /waits for volume kept/, lost: held });
+  // The other host has lost its connection to etcd at the reboot. Docker sends no create for a volume that it still lists.
+  const isGone = async () => !(await stores.ok('volume', 'ls', '-q')).includes('lost');
+  await waitFor('the other host knows of the removal', isGone);
   await uses.shellOk(`mount ${disk} ${pool}`);
-  await createVolume(uses, 'lost', { ...SMALL, pool: 'late' });
+  // An engine can refuse to create a volume while one of its containers refers to the former one.
+  await createVolume(stores, 'lost', { ...SMALL, node: 'uses', pool: 'late' });
   await untilState('running', ['kept']);
   expect(await inside(uses, 'kept', 'cat /data/file')).toBe('kept');
   await untilNamed(uses, { lost: held });
