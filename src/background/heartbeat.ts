@@ -5,7 +5,7 @@
  */
 import { isDeepStrictEqual } from 'node:util';
 import { type Ctx, withDeadline } from '../context.js';
-import { isNearlyFull } from '../dataplane/storage/pools.js';
+import { isNearlyFull, isShortOfSpace } from '../dataplane/storage/pools.js';
 import { AppError } from '../errors.js';
 import { createBackoff } from '../lib/retry.js';
 import { sleep, unlessAborted } from '../lib/sleep.js';
@@ -339,7 +339,7 @@ export function hasRelevantChange(known: NodeDescription, now: NodeDescription):
     const before = known.pools[name];
     const after = now.pools[name];
     if (before?.sizeBytes !== after?.sizeBytes || before === undefined || after === undefined) return true;
-    if (isNearlyFull(before) !== isNearlyFull(after)) return true;
+    if ([isNearlyFull, isShortOfSpace].some((is) => is(before) !== is(after))) return true;
     const change = Math.abs(after.freeBytes - before.freeBytes);
     return change >= freeBytesStep || change > before.freeBytes * freeShareStep;
   });

@@ -74,16 +74,21 @@ export function startReporter(ctx: Ctx, deps: ReporterDeps) {
     if (item.kind === 'event' && isEtcdRemoved(item.event)) deps.etcdCheck.request();
   });
   const registrator = startPluginRegistrator(ctx, { ...deps, stream, evaluated: metrics.evaluated });
+  const reportVolumes = whenChanged(
+    () => [deps.troubles(), deps.spaces.forRecord(), deps.waiting.troubles()],
+    () => void node.refresh(),
+  );
+  // This host copies what others report about its volumes, before they can leave the cluster.
+  deps.replica.onChange((changed) => {
+    if (changed.some((key) => key.startsWith(keys.nodes))) reportVolumes();
+  });
   return {
     stats: (): ObservedMessage => ({
       stream: stream.stats(),
       journal: journal.stats(),
       registrator: registrator.stats(),
     }),
-    reportVolumes: whenChanged(
-      () => [deps.troubles(), deps.spaces.forRecord(), deps.waiting.troubles()],
-      () => void node.refresh(),
-    ),
+    reportVolumes,
     isCutOff: () => node.isLost,
     hearsEvents: () => stream.stats().connected,
     registry: () => registrator.stats(),

@@ -94,6 +94,14 @@ export function isNearlyFull(space: PoolSpace, volumes = 1): boolean {
   return space.freeBytes - reserveOf(space) < UNUSABLE_BYTES * volumes;
 }
 
+/**
+ * Whether the pool may be the reason why this many mounted volumes get no more space. A part of its free space is already promised, for
+ * example to journals that have no blocks yet.
+ */
+export function isShortOfSpace(space: PoolSpace, volumes = 1): boolean {
+  return isNearlyFull(space, volumes) || space.freeBytes < 1.5 * reserveOf(space);
+}
+
 const EXT4 = 0xef53;
 
 /** @throws the error of Node.js if the pool cannot be read */

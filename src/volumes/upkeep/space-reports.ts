@@ -6,7 +6,7 @@
  * All hosts receive each write. So a report changes only with the volume, and seldom while containers keep writing.
  */
 import type { Ctx } from '../../context.js';
-import { isNearlyFull } from '../../dataplane/storage/pools.js';
+import { isShortOfSpace } from '../../dataplane/storage/pools.js';
 import type { NodeRecord, SpaceReport, VolumeRecord } from '../../state/records.js';
 import type { VolumeRecords } from '../records/volume-records.js';
 import { fullnessOf, type Use, type VolumeUse } from './volume-use.js';
@@ -52,7 +52,7 @@ export class SpaceReports {
     if (report?.full !== 'pool' || holder !== undefined) return report;
     // Nobody measures the volume now, but its host still reports the space of the pool.
     const pool = nodes.find(({ id }) => id === this.#hostOf(volume.id))?.pools[volume.pool];
-    return pool && isNearlyFull(pool) ? report : { ...report, full: null };
+    return pool && isShortOfSpace(pool) ? report : { ...report, full: null };
   }
 
   /** Call it before the last unmount: a container can fill a volume and end between two regular measurements. Never throws. */

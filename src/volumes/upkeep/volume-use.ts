@@ -8,7 +8,7 @@ import type { DeviceActivity } from '../../dataplane/access/access.js';
 import type { FileSystems } from '../../dataplane/file-systems/file-systems.js';
 import type { HostPaths } from '../../dataplane/host-paths.js';
 import type { Measured } from '../../dataplane/storage/balloon.js';
-import { type PoolSpace, isNearlyFull } from '../../dataplane/storage/pools.js';
+import { type PoolSpace, isShortOfSpace } from '../../dataplane/storage/pools.js';
 import { formatSize } from '../../lib/size.js';
 import { unlessAborted } from '../../lib/sleep.js';
 import type { SpaceReport, VolumeRecord } from '../../state/records.js';
@@ -132,7 +132,7 @@ export class VolumeUse {
    */
   #isPoolFull(pool: string): boolean {
     const disk = this.#pools[pool];
-    return !disk || isNearlyFull(disk, this.#measured.size);
+    return !disk || isShortOfSpace(disk, this.#measured.size);
   }
 
   /** Compares with the last call, to know since when each device has had no activity. */

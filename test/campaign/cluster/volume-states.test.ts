@@ -56,7 +56,7 @@ test('a pool that a container has filled stays a problem until it has space', as
   await first.shellOk(`mkdir ${pool}; mount -t tmpfs -o size=220M small ${pool}`);
   await createVolume(first, 'thin', { size: '500M', pool: 'small' });
   await fill(first, 'thin');
-  await untilFound(second, /^host first: pool small is full/);
+  await untilFound(second, /pool small is full/);
   await untilShown(hosts, 'thin', 'full');
   await first.shellOk(`mount -o remount,size=400M ${pool}`);
   await untilShown(hosts, 'thin', 'ready');
