@@ -182,7 +182,7 @@ test('backups are listed, a host can leave, and a lost host can be removed', asy
     { timeoutMs: 90_000, everyMs: 1000 },
   );
   expect(await refusal()).toContain(
-    'still needed: it stores the data of 3 volume(s): held, unused, used. Copy',
+    'still needed: it stores the data of 3 volume(s): held, unused, used. The host is unavailable',
   );
   await runOk(a, `cluster remove-node --force ${gone}`);
   expect(await runOk(a, 'node ls -q')).toMatch(/^.+$/);
