@@ -2,6 +2,7 @@
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest';
 import { waitFor } from '../../support/exec.js';
 import type { LabHost } from '../../support/lab.js';
+import { blockOf } from '../../support/pages.js';
 import {
   askAdmin,
   cleanUp,
@@ -101,6 +102,18 @@ describe.each([
     await expect(createVolume(host, 'new', { pool })).rejects.toThrow(refusal);
     await host.shellOk(`rm ${STATE}/pool-disks/${pool}`);
     expect(await runOn(host, 'db', 'ls /data')).toBe('early');
+  });
+
+  test('a pool moves to a larger disk as docs/volumes.md describes it, while its VSM is awake', async () => {
+    await createVolume(host, 'db', { size: '100M', access: 'iscsi' });
+    await runOn(host, 'db', 'echo early >/data/early');
+    await host.shellOk(blockOf('volumes', 'former-pool').replaceAll('/dev/nvme2n1', await newDisk()));
+    await runOn(host, 'db', 'echo late >/data/late; sync /data/late');
+    await host.shellOk('rm -r /var/lib/former-pool');
+    await restartPlugin();
+    expect(await runOn(host, 'db', 'cat /data/early /data/late')).toBe('early\nlate');
+    await host.ok('volume', 'rm', 'db');
+    await host.shellOk(`cd ${POOLS}; umount -l default; chattr -i default; rm ../pool-disks/default`);
   });
 
   test('the plugin releases a disk that was unmounted, and uses it again when it is back', async () => {
