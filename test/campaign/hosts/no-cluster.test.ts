@@ -43,11 +43,12 @@ const problems = async () =>
   );
 
 /** Reads the records that do not change when the plugin, the engine or the host restarts. */
+/** Each attachment changes `lastUse`. */
 async function permanentRecords() {
   const all = await recordsOf(host);
   return all
     .filter(({ key }) => /^\/openebs\/(cluster$|volumes\/|targets\/)/.test(key))
-    .map(({ key, value }) => ({ key, value: { ...(value as object), nonce: '' } }));
+    .map(({ key, value }) => ({ key, value: { ...(value as object), nonce: '', lastUse: null } }));
 }
 
 async function registered(name: string): Promise<unknown[]> {
@@ -202,7 +203,7 @@ test('a damaged state file is reported, known volumes are still listed, and the 
   expect(await statusOf(host, 'db')).toMatchObject({ state: 'ready' });
   const shown = await status();
   expect(shown.code).toBe(1);
-  expect(shown.stdout).toMatch(/NOT USABLE[\s\S]*state of this host: .*is damaged/);
+  expect(shown.stdout).toMatch(/state of this host: .*is damaged[\s\S]*NOT USABLE/);
   writeFileSync(`${state()}.whole`, whole);
   renameSync(`${state()}.whole`, state());
   await checkVolumes();
