@@ -74,21 +74,13 @@ export function startReporter(ctx: Ctx, deps: ReporterDeps) {
     if (item.kind === 'event' && isEtcdRemoved(item.event)) deps.etcdCheck.request();
   });
   const registrator = startPluginRegistrator(ctx, { ...deps, stream, evaluated: metrics.evaluated });
-  const reportVolumes = whenChanged(
-    () => [deps.troubles(), deps.spaces.forRecord(), deps.waiting.troubles()],
-    () => void node.refresh(),
-  );
-  // This host copies what others report about its volumes, before they can leave the cluster.
-  deps.replica.onChange((changed) => {
-    if (changed.some((key) => key.startsWith(keys.nodes))) reportVolumes();
-  });
   return {
     stats: (): ObservedMessage => ({
       stream: stream.stats(),
       journal: journal.stats(),
       registrator: registrator.stats(),
     }),
-    reportVolumes,
+    reportVolumes: followVolumes(deps, node),
     isCutOff: () => node.isLost,
     hearsEvents: () => stream.stats().connected,
     registry: () => registrator.stats(),
@@ -98,6 +90,19 @@ export function startReporter(ctx: Ctx, deps: ReporterDeps) {
       await Promise.all([journal.close(), node.close(), inventory.close(), registrator.close()]);
     },
   };
+}
+
+/** Returns a function that writes this host's record if its reports about volumes have changed. */
+function followVolumes(deps: ReporterDeps, node: Heartbeat): () => void {
+  const reportVolumes = whenChanged(
+    () => [deps.troubles(), deps.spaces.forRecord(), deps.waiting.troubles()],
+    () => void node.refresh(),
+  );
+  // This host copies what others report about its volumes, before they can leave the cluster.
+  deps.replica.onChange((changed) => {
+    if (changed.some((key) => key.startsWith(keys.nodes))) reportVolumes();
+  });
+  return reportVolumes;
 }
 
 /** Returns a function that calls `changed` if `read` returns something else than at its last call. */
