@@ -237,11 +237,14 @@ class FollowedLogs {
     return { hasNew: newest !== before, hasFailed };
   }
 
-  /** Removes the lines that have waited long enough, and returns them in the order of time. */
+  /** Removes the lines that have waited long enough and all that are older than those, and returns them in the order of time. */
   takeSettled(): LogLine[] {
-    const settled = this.#arrived.findLastIndex(({ at }) => performance.now() - at > SETTLE_MS) + 1;
-    const lines = this.#arrived.slice(0, settled).map(({ line }) => line);
-    this.#arrived = this.#arrived.slice(settled);
+    const now = performance.now();
+    let newest = '';
+    for (const { line, at } of this.#arrived)
+      if (now - at > SETTLE_MS && line.time > newest) newest = line.time;
+    const lines = this.#arrived.map(({ line }) => line).filter(({ time }) => time <= newest);
+    this.#arrived = this.#arrived.filter(({ line }) => line.time > newest);
     this.#arrivedChars -= lines.reduce((sum, line) => sum + sizeOf(line), 0);
     return lines.sort((one, other) => (one.time < other.time ? -1 : 1));
   }

@@ -1,4 +1,5 @@
 import { PassThrough, Readable } from 'node:stream';
+import { setImmediate } from 'node:timers/promises';
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { followLogs, type LogQuery, readLogs } from '../../../src/lib/container-logs.js';
 import { asText } from '../../../src/lib/json.js';
@@ -115,4 +116,26 @@ it('the last lines of a container arrive if its log breaks off while it ends', a
 it('lines that the engine repeats are shown once, but no line is lost if the clock is set back', async () => {
   const twice = `${at(2)} a\n${at(3)} b\n`.repeat(2);
   expect(await follow(frame(1, `${twice}${at(1)} c\n${at(4)} last\n`))).toEqual(['c', 'a', 'b', 'last']);
+});
+
+it('an older line that has arrived meanwhile is shown first, although it has not waited as long', async () => {
+  const clock = vi.spyOn(performance, 'now').mockReturnValue(0);
+  const stopping = new AbortController();
+  onTestFinished(() => {
+    clock.mockRestore();
+    stopping.abort();
+  });
+  async function* log() {
+    yield frame(1, `${at(2)} newer\n`);
+    await setImmediate();
+    clock.mockReturnValue(400);
+    yield frame(1, `${at(1)} older\n`);
+    await setImmediate();
+    clock.mockReturnValue(600);
+  }
+  const ask = (path: string) => {
+    if (path.includes('/logs')) return Promise.resolve(Readable.from(log()));
+    return json(path.startsWith('/containers/json') ? [{ Id: 'one' }] : { State: { Running: false } });
+  };
+  expect(await followLogs(ask, query, stopping.signal).next()).toMatchObject({ value: { text: 'older' } });
 });
