@@ -107,7 +107,7 @@ async function start(ctx: Ctx, config: Config, environment: StartEnvironment, se
       return refusal ? await startRenamed(ctx, known, refusal) : await startServing(ctx, known, environment);
     } catch (reason) {
       known.liveness.close();
-      await known.replica.close();
+      await known.cache.close();
       throw reason;
     }
   } catch (reason) {
@@ -152,24 +152,24 @@ async function connect(ctx: Ctx, config: Config, environment: StartEnvironment, 
 
 async function openState(ctx: Ctx, parts: Awaited<ReturnType<typeof connect>>) {
   const { identity, paths, shared } = parts;
-  const { state, replica } = await openRecords(ctx, parts);
+  const { state, cache } = await openRecords(ctx, parts);
   const boot = await readBoot(paths);
   const self = { id: identity.node, boot, addresses: readAddresses() };
   // No other host can use shared state. Without an advertised address, the plugin's etcd listens only on loopback. `cluster init`
   // and `join` restart the plugin.
   const isAlone = shared.location.none === true || shared.cluster?.membership().advertise === null;
   const duplicate = isAlone ? { host: null, isChecked: true } : await findDuplicateAtStart(ctx, state, self);
-  const records = new VolumeRecords(rejectWritesOfCopy(state, duplicate, self), replica);
+  const records = new VolumeRecords(rejectWritesOfCopy(state, duplicate, self), cache);
   const liveness = new Liveness(state);
   const inventory = createInventory(state);
-  return { ...parts, state, replica, liveness, records, inventory, boot, isAlone, duplicate };
+  return { ...parts, state, cache, liveness, records, inventory, boot, isAlone, duplicate };
 }
 
 type KnownParts = Awaited<ReturnType<typeof openState>>;
 
 /** If NODE_ID was changed while volumes depend on the old one, the plugin only lists volumes. */
 async function startRenamed(ctx: Ctx, parts: KnownParts, refusal: AppError) {
-  const { identity, liveness, replica, service, state } = parts;
+  const { identity, liveness, cache, service, state } = parts;
   const { service: volumes } = await buildVolumes(ctx, parts);
   ctx.log.error({ err: refusal }, 'NODE_ID was changed, but volumes on this host depend on its former value');
   service.ready(volumes, refusal);
@@ -180,7 +180,7 @@ async function startRenamed(ctx: Ctx, parts: KnownParts, refusal: AppError) {
     metrics: () => Promise.resolve({ contentType: 'text/plain', text: 'openebs_healthy 0\n' }),
     async close() {
       liveness.close();
-      await replica.close();
+      await cache.close();
       await state.close();
     },
   };

@@ -85,7 +85,7 @@ refuse_in_cluster() {
     [ -z "$force" ] || return 0
     if ! nodes=$("$command" node ls --format '{{.Self}}' 2>/dev/null); then
         # The whole cluster was taken down, or this host has neither the plugin nor its containers: nobody uses volumes of this host.
-        [ ! -e "$state_dir/ended.json" ] || return 0
+        [ ! -e "$state_dir/finished-teardown.json" ] || return 0
         docker plugin inspect openebs >/dev/null 2>&1 || [ -n "$(own_containers)" ] || return 0
         # The file has an address only if other hosts can join this one.
         grep -q '"advertise":"' "$state_dir/membership.json" 2>/dev/null ||

@@ -1,4 +1,4 @@
-/** Shows the cluster and its nodes: from shared state, or from this host's replica if shared state does not answer. */
+/** Shows the cluster and its nodes: from shared state, or from this host's cache if shared state does not answer. */
 import type { Ctx } from '../context.js';
 import { withDeadline } from '../context.js';
 import { isNearlyFull } from '../dataplane/storage/pools.js';
@@ -6,7 +6,7 @@ import { AppError } from '../errors.js';
 import type { Codec } from '../state/codec.js';
 import { keys } from '../state/keys.js';
 import { type NodeRecord, records } from '../state/records.js';
-import type { Replica } from '../state/replica/replica.js';
+import type { RecordCache } from '../state/record-cache.js';
 import type { Entry, State } from '../state/state.js';
 import type { Liveness } from '../volumes/records/liveness.js';
 import type {
@@ -21,7 +21,7 @@ export interface ClusterViewDeps {
   readonly node: string;
   /** Shared state. Calls fail if this host knows volumes and the shared state belongs to another cluster. */
   readonly state: Pick<State, 'range'>;
-  readonly replica: Pick<Replica, 'get' | 'list'>;
+  readonly cache: Pick<RecordCache, 'get' | 'list'>;
   readonly liveness: Pick<Liveness, 'unavailableMs'>;
   readonly etcd: StateLocation;
   /** Null if the plugin does not run its own etcd, or if it only lists volumes because NODE_ID was changed. */
@@ -57,7 +57,7 @@ async function readCluster(ctx: Ctx, deps: ClusterViewDeps): Promise<ClusterMess
     (reason: unknown) => ({ entries: [], problem: problemOf(reason, deps) }),
   );
   const answerMs = problem === null ? Math.round(performance.now() - startedAt) : null;
-  const entry = entries.find(({ key }) => key === keys.cluster) ?? deps.replica.get(keys.cluster);
+  const entry = entries.find(({ key }) => key === keys.cluster) ?? deps.cache.get(keys.cluster);
   const { record } = read(records.cluster, entry ?? undefined);
   const formation = await deps.formation?.(ctx);
   return {
@@ -83,12 +83,12 @@ async function readNodes(ctx: Ctx, deps: ClusterViewDeps): Promise<NodesMessage>
   const byNode = (prefix: string, entries: readonly Entry[]): EntriesByNode =>
     new Map(entries.map((entry) => [entry.key.slice(prefix.length), entry]));
   const range = async (prefix: string) => byNode(prefix, (await deps.state.range(ctx, prefix)).entries);
-  const list = (prefix: string) => byNode(prefix, deps.replica.list(prefix));
+  const list = (prefix: string) => byNode(prefix, deps.cache.list(prefix));
   try {
     const [known, settings, copies, heartbeats] = await Promise.all([
       range(keys.nodes),
       range(keys.allNodeSettings),
-      range(keys.copies),
+      range(keys.duplicateNodes),
       range(keys.allAlive),
     ]);
     return { nodes: nodesOf(deps, { known, settings, copies, heartbeats }), problem: null };
@@ -122,7 +122,7 @@ function nodeOf(
   const { record, error } = read(records.node, known.get(id));
   const { hostname, address, engineVersion, pluginVersion, pools, labels, troubles } = record ?? noRecord;
   const state = stateOf(heartbeats, id, deps);
-  const copy = read(records.copy, copies.get(id)).record;
+  const copy = read(records.duplicateNode, copies.get(id)).record;
   const fullPools = Object.entries(pools).flatMap(([name, space]) => (isNearlyFull(space) ? [name] : []));
   return {
     ...{ id, self: id === deps.node, ...state },

@@ -13,7 +13,7 @@ import type { EventStreamStats } from '../docker/event-stream.js';
 import type { ImageState } from '../docker/own-image.js';
 import type { ErrorCode } from '../errors.js';
 import type { ContainerTrouble, EventRecord, NodeRecord, VoterCount } from '../state/records.js';
-import type { CacheStart } from '../state/replica/replica.js';
+import type { CacheStart } from '../state/record-cache.js';
 import type { RankedHost } from '../volumes/placement.js';
 import type { VolumeView } from '../volumes/service/volume-service.js';
 import type { Repair } from '../volumes/upkeep/repair-log.js';
@@ -218,10 +218,10 @@ export interface EventsMessage {
 type EventField = 'node' | 'type' | 'action' | 'actor' | 'attributes' | 'timeNano';
 export type EventMessage = Readonly<Pick<EventRecord, EventField>>;
 
-/** GET /v1/nodes. Reads shared state, or this host's replica if shared state does not answer. */
+/** GET /v1/nodes. Reads shared state, or this host's cache if shared state does not answer. */
 export interface NodesMessage {
   readonly nodes: readonly NodeMessage[];
-  /** Why shared state did not answer: the nodes are then from the replica, and their state is unknown. Null if it answered. */
+  /** Why shared state did not answer: the nodes are then from the cache, and their state is unknown. Null if it answered. */
   readonly problem: string | null;
 }
 

@@ -23,7 +23,7 @@ import type { NodeIdentity } from '../startup/node-identity.js';
 import type { SharedState } from '../startup/shared-state.js';
 import { keys } from '../state/keys.js';
 import { records } from '../state/records.js';
-import type { Replica } from '../state/replica/replica.js';
+import type { RecordCache } from '../state/record-cache.js';
 import type { State } from '../state/state.js';
 import { isUnavailable, type Liveness } from '../volumes/records/liveness.js';
 import type { StartingService } from '../volumes/service/starting-service.js';
@@ -37,7 +37,7 @@ export interface ClusteringParts extends Pick<SharedEngines, 'inventory' | 'reco
   readonly shared: SharedState;
   /** Shared state. Calls fail if it belongs to another cluster than the volumes that this host knows. */
   readonly state: State;
-  readonly replica: Replica;
+  readonly cache: RecordCache;
   readonly liveness: Liveness;
   readonly roles: RoleContainers;
   readonly service: Pick<StartingService, 'pause'>;
@@ -51,7 +51,7 @@ const RESTART_MS = 300;
 
 /** `view` and `requests` are null if the plugin does not run its own etcd. */
 export function startClustering(ctx: Ctx, parts: ClusteringParts) {
-  const { config, engine, identity, liveness, paths, replica, shared } = parts;
+  const { config, engine, identity, liveness, paths, cache, shared } = parts;
   const own = shared.cluster;
   if (own === null)
     return {
@@ -66,7 +66,7 @@ export function startClustering(ctx: Ctx, parts: ClusteringParts) {
     tunnels,
     unavailableMs: (node) => liveness.unavailableMs(node),
     hostname,
-    knownUrls: () => knownPeers(replica).map(({ clientUrl }) => clientUrl),
+    knownUrls: () => knownPeers(cache).map(({ clientUrl }) => clientUrl),
   });
   const teardown = new HostTeardown({ ...parts, node: identity.node });
   const loops = [
@@ -129,16 +129,16 @@ function requestsOf(
   parts: ClusteringParts,
   { own, formation, hostname }: Pick<MoveDeps, 'own' | 'formation' | 'hostname'>,
 ): ClusterRequests {
-  const { config, identity, liveness, paths, replica, service, state } = parts;
+  const { config, identity, liveness, paths, cache, service, state } = parts;
   const requests = createClusterRequests(ctx, {
     ...{ own, formation, paths, hostname, state },
     node: identity.node,
     clusterId() {
-      const entry = replica.get(keys.cluster);
+      const entry = cache.get(keys.cluster);
       return entry && records.cluster.decode(entry.key, entry.value).id;
     },
     pause: (caller, why) => service.pause(caller, why),
-    volumes: () => replica.list(keys.volumes).map(({ key }) => key.slice(keys.volumes.length)),
+    volumes: () => cache.list(keys.volumes).map(({ key }) => key.slice(keys.volumes.length)),
     discover: (caller, specification, { addresses, authority }) =>
       createDiscovery(parseDiscovery(specification), {
         addresses,
@@ -155,7 +155,7 @@ function requestsOf(
     ...requests,
     neighbours: () =>
       checkNeighbours({
-        peers: formation === null ? [] : knownPeers(replica).filter(({ node }) => node !== identity.node),
+        peers: formation === null ? [] : knownPeers(cache).filter(({ node }) => node !== identity.node),
         isAlive: (node) => !isUnavailable(liveness, node),
         certificates: own.certificates(),
       }),

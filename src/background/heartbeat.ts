@@ -86,7 +86,7 @@ export class Heartbeat {
     this.#options = options;
     this.#copies = new CopyDetection(options);
     this.#backoff = createBackoff({ minMs: 500, maxMs: Math.min(options.intervalMs, 5_000) });
-    this.#copyWatch = options.state.watch(keys.copy(options.node), (event) => {
+    this.#copyWatch = options.state.watch(keys.duplicateNode(options.node), (event) => {
       if (putEntries(event).length === 0) return;
       this.#hasReport = true;
       void this.refresh();
@@ -286,8 +286,8 @@ export class Heartbeat {
     const { state } = this.#options;
     if (this.#copyLease?.lost.aborted === false) return;
     const lease = await state.lease(ctx, LEASE_MS);
-    const value = records.copy.encode({ schema: 1, hostname, address: readAddresses().join(', ') });
-    await state.transact(ctx, { if: [], then: [{ put: keys.copy(node), value, lease }] });
+    const value = records.duplicateNode.encode({ schema: 1, hostname, address: readAddresses().join(', ') });
+    await state.transact(ctx, { if: [], then: [{ put: keys.duplicateNode(node), value, lease }] });
     this.#copyLease = lease;
   }
 

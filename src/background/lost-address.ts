@@ -5,21 +5,21 @@ import type { Config } from '../config/config.js';
 import { few } from '../lib/text.js';
 import { isLoopback, reachableAddresses } from '../lib/addresses.js';
 import type { SharedState } from '../startup/shared-state.js';
-import type { Replica } from '../state/replica/replica.js';
+import type { RecordCache } from '../state/record-cache.js';
 
 const ANY = ['0.0.0.0', '::'];
 
 export interface LostAddressParts {
   readonly config: Pick<Config, 'targetAddress'>;
   readonly shared: Pick<SharedState, 'cluster'>;
-  readonly replica: Pick<Replica, 'current' | 'list'>;
+  readonly cache: Pick<RecordCache, 'current' | 'list'>;
   readonly identity: { readonly node: string };
   readonly duplicate: { readonly host: string | null };
 }
 
 /** Null if the host has its addresses, or if it has none at all, for example while it boots. */
 export function findLostAddress(
-  { config: { targetAddress: target }, duplicate, identity, replica, shared }: LostAddressParts,
+  { config: { targetAddress: target }, duplicate, identity, cache, shared }: LostAddressParts,
   interfaces = networkInterfaces(),
 ): string | null {
   // The address of a copy belongs to the original.
@@ -34,7 +34,7 @@ export function findLostAddress(
   if (lost === undefined || next === undefined) return null;
   const problem = `this host no longer has its address ${lost}, at which other hosts reach it. It now has ${few(reachable)}. Give it the former address again`;
   const isAdvertised = lost === advertise;
-  if (isAdvertised && !isEtcdFoundWithout(identity.node, replica))
+  if (isAdvertised && !isEtcdFoundWithout(identity.node, cache))
     return `${problem}: it cannot get another one while no other host has an etcd member that answers`;
   const remedy = isAdvertised
     ? `docker openebs cluster init --advertise ${next}`
@@ -43,8 +43,8 @@ export function findLostAddress(
 }
 
 /** Whether the other hosts of the cluster, if there are any, find etcd without this host. */
-function isEtcdFoundWithout(node: string, replica: LostAddressParts['replica']): boolean {
-  const others = knownPeers(replica).filter((peer) => peer.node !== node);
+function isEtcdFoundWithout(node: string, cache: LostAddressParts['cache']): boolean {
+  const others = knownPeers(cache).filter((peer) => peer.node !== node);
   if (others.length === 0) return true;
-  return replica.current && others.some(({ lost, member }) => member !== null && !lost);
+  return cache.current && others.some(({ lost, member }) => member !== null && !lost);
 }

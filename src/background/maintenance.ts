@@ -16,7 +16,7 @@ import { type Reporter, type ReporterDeps, recordCluster, startReporter } from '
 import { findLostAddress } from './lost-address.js';
 import type { Scheduler } from '../scheduler/scheduler.js';
 import type { SharedState } from '../startup/shared-state.js';
-import type { Replica } from '../state/replica/replica.js';
+import type { RecordCache } from '../state/record-cache.js';
 import type { Liveness } from '../volumes/records/liveness.js';
 import type { HiddenVolumes } from '../volumes/upkeep/hidden-volumes.js';
 import type { RepairLog } from '../volumes/upkeep/repair-log.js';
@@ -30,7 +30,7 @@ import { duplicateNodeText } from '../volumes/volume-errors.js';
 export interface MaintenanceDeps extends Omit<ReporterDeps, 'etcdCheck' | 'state' | 'isInUse' | 'isHealthy'> {
   readonly image: string;
   readonly shared: SharedState;
-  readonly replica: Replica;
+  readonly cache: RecordCache;
   readonly liveness: Liveness;
   readonly upkeep: Upkeep;
   readonly waiting: Pick<WaitingContainers, 'check' | 'hear' | 'troubles'>;
@@ -73,10 +73,10 @@ const [FEWEST_PASSES, MOST_PASSES] = [4, 20];
 const ROLES_PER_PASS = 4;
 
 export function startMaintenance(ctx: Ctx, deps: MaintenanceDeps) {
-  const { shared, replica } = deps;
+  const { shared, cache } = deps;
   const health = createHealth(ctx);
   const findings: Findings = { strays: [], older: [] };
-  // Separate loops, so that none waits for another: volumes are repaired from the replica even while etcd is unavailable. The
+  // Separate loops, so that none waits for another: volumes are repaired from the cache even while etcd is unavailable. The
   // loops run until the signal aborts. Errors after that do not matter.
   const etcdCheck = new InterruptiblePause();
   const etcdStart = Promise.withResolvers<undefined>();
@@ -104,8 +104,8 @@ export function startMaintenance(ctx: Ctx, deps: MaintenanceDeps) {
     isCutOff: reporter.isCutOff,
     health: (): HealthReport => ({
       ...hostHealth(health.problems, deps),
-      recordsComplete: replica.complete,
-      cache: replica.cache,
+      recordsComplete: cache.complete,
+      cache: cache.fileState,
       repairs: deps.repairs.all(),
       strays: findings.strays,
       containers: deps.waiting.troubles(),
@@ -119,7 +119,7 @@ export function startMaintenance(ctx: Ctx, deps: MaintenanceDeps) {
       await reporter.close();
       await Promise.all([loops, deps.clustering.close(), deps.syslog.closed]);
       deps.liveness.close();
-      await replica.close();
+      await cache.close();
       await shared.state.close();
     },
   };
@@ -257,7 +257,7 @@ async function maintainVolumes(
   deps: MaintenanceDeps,
   { findings, attempt }: { readonly findings: Findings; readonly attempt: Attempt },
 ): Promise<void> {
-  const { image, pace = PACE, replica, roles, upkeep } = deps;
+  const { image, pace = PACE, cache, roles, upkeep } = deps;
   const noteForgotten = (names: readonly string[]) => {
     roles.noteForgotten(names);
     if (names.length > 0) upkeep.changes.noteAll();
@@ -276,7 +276,7 @@ async function maintainVolumes(
   ];
   let hasEngineStarted = false;
   upkeep.follow(ctx, () => hasEngineStarted);
-  void replica.synced.then(() => upkeep.reconcile(ctx, 'urgent')).catch(() => undefined);
+  void cache.synced.then(() => upkeep.reconcile(ctx, 'urgent')).catch(() => undefined);
   await sleep(pace.settleMs, ctx.signal);
   hasEngineStarted = true;
   for (let skipped = 0; !ctx.signal.aborted;) {
@@ -292,8 +292,8 @@ async function maintainVolumes(
 }
 
 async function updateStrays(ctx: Ctx, deps: MaintenanceDeps, findings: Findings): Promise<void> {
-  // Until the replica is synchronized, etcd may have records that the replica does not know.
-  if (!deps.replica.current) return;
+  // Until the cache is synchronized, etcd may have records that the cache does not know.
+  if (!deps.cache.current) return;
   const known = new Set(findings.strays.map(({ what }) => what));
   findings.strays = await deps.findStrays(ctx);
   for (const stray of findings.strays) {

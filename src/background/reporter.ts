@@ -16,7 +16,7 @@ import { type PluginRegistratorDeps, startPluginRegistrator } from './plugin-reg
 import { keys } from '../state/keys.js';
 import { settingsOf } from '../volumes/records/known-volumes.js';
 import { records } from '../state/records.js';
-import type { Replica } from '../state/replica/replica.js';
+import type { RecordCache } from '../state/record-cache.js';
 import type { State } from '../state/state.js';
 import type { Liveness } from '../volumes/records/liveness.js';
 import type { Upkeep } from '../volumes/upkeep/upkeep.js';
@@ -31,7 +31,7 @@ export interface ReporterDeps
       'isInUse' | 'troubles' | 'lostVolumes' | 'spaces' | 'duplicate' | 'boot' | 'isAlone'
     > {
   readonly engine: Engine;
-  readonly replica: Pick<Replica, 'get' | 'onChange'>;
+  readonly cache: Pick<RecordCache, 'get' | 'onChange'>;
   readonly isHealthy: () => boolean;
   readonly use: Pick<VolumeUse, 'all' | 'pools'>;
   readonly liveness: Pick<Liveness, 'onHeartbeat'>;
@@ -99,7 +99,7 @@ function followVolumes(deps: ReporterDeps, node: Heartbeat): () => void {
     () => void node.refresh(),
   );
   // This host copies what others report about its volumes, before they can leave the cluster.
-  deps.replica.onChange((changed) => {
+  deps.cache.onChange((changed) => {
     if (changed.some((key) => key.startsWith(keys.nodes))) reportVolumes();
   });
   return reportVolumes;
@@ -120,7 +120,7 @@ function isEtcdRemoved({ type, action, attributes }: DockerEvent): boolean {
 }
 
 function keepNodeRecord(ctx: Ctx, deps: ReporterDeps): Heartbeat {
-  const { config, engine, identity, replica, paths } = deps;
+  const { config, engine, identity, cache, paths } = deps;
   const heartbeat = new Heartbeat({
     ...deps,
     node: identity.node,
@@ -139,7 +139,7 @@ function keepNodeRecord(ctx: Ctx, deps: ReporterDeps): Heartbeat {
         pluginVersion: deps.version,
         pools: await readPools(paths),
         // Labels from `docker openebs node label` override the setting NODE_LABELS, which overrides labels of the engine.
-        labels: { ...info.labels, ...config.nodeLabels, ...settingsOf(replica, identity.node).labels },
+        labels: { ...info.labels, ...config.nodeLabels, ...settingsOf(cache, identity.node).labels },
         facts: info.facts,
       };
     },
@@ -149,9 +149,9 @@ function keepNodeRecord(ctx: Ctx, deps: ReporterDeps): Heartbeat {
     if (node === identity.node) void heartbeat.refresh();
   });
   const settings = keys.nodeSettings(identity.node);
-  replica.onChange((changed) => {
+  cache.onChange((changed) => {
     // The settings are only deleted when the node is removed from the cluster: then its record must not be written again.
-    if (changed.includes(settings) && replica.get(settings) !== null) void heartbeat.refresh();
+    if (changed.includes(settings) && cache.get(settings) !== null) void heartbeat.refresh();
   });
   return heartbeat;
 }

@@ -14,7 +14,7 @@ import type { Inventory } from '../inventory/inventory.js';
 import { FOLLOWED_FOLDERS } from '../lib/docker-contexts.js';
 import { retryUntilDone } from '../lib/retry.js';
 import type { NodeIdentity } from '../startup/node-identity.js';
-import type { Replica } from '../state/replica/replica.js';
+import type { RecordCache } from '../state/record-cache.js';
 import type { State } from '../state/state.js';
 import type { Scheduling } from '../volumes/placement.js';
 import type { Liveness } from '../volumes/records/liveness.js';
@@ -28,7 +28,7 @@ export interface SharedEngines extends Pick<EnginesDeps, 'certificates' | 'tunne
   readonly liveness: Pick<Liveness, 'unavailableMs'>;
   readonly paths: HostPaths;
   readonly records: Pick<VolumeRecords, 'volume' | 'storedOn'>;
-  readonly replica: Replica;
+  readonly cache: RecordCache;
   readonly scheduling: Scheduling;
   readonly state: State;
 }

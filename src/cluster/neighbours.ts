@@ -5,7 +5,7 @@ import { json } from 'node:stream/consumers';
 import { z } from 'zod';
 import { keys } from '../state/keys.js';
 import { type PeerRecord, records } from '../state/records.js';
-import type { Replica } from '../state/replica/replica.js';
+import type { RecordCache } from '../state/record-cache.js';
 import type { Certificates } from './certificates/certificates.js';
 import type { Address } from './discovery/discovery.js';
 import { askHost } from './link/link.js';
@@ -88,7 +88,7 @@ export function joinAddressOf({ clientUrl }: PeerRecord): Address {
   return { host: hostname.replace(/^\[|\]$/g, ''), port: joinPortOf(Number(port)) };
 }
 
-/** Hosts of the cluster, from the local replica. So this works without etcd. */
-export function knownPeers(replica: Pick<Replica, 'list'>): PeerRecord[] {
-  return records.peer.decodeAll(replica.list(keys.peers));
+/** Hosts of the cluster, from the local cache. So this works without etcd. */
+export function knownPeers(cache: Pick<RecordCache, 'list'>): PeerRecord[] {
+  return records.peer.decodeAll(cache.list(keys.peers));
 }

@@ -150,7 +150,7 @@ async function findUnfinishedNodes(ctx: Ctx, state: State, { id, nodes }: Teardo
   return nodes.filter(
     (node) =>
       known.entries.some(({ key }) => key === keys.node(node)) &&
-      !reports.some((report) => report.node === node && report.ending === id),
+      !reports.some((report) => report.node === node && report.teardown === id),
   );
 }
 
@@ -255,7 +255,7 @@ export class HostTeardown {
     if (found.purge) await deleteVolumes(ctx, this.#deps);
     if (!this.#hasReported) {
       await failPoint('before teardown report');
-      const value = records.finishedTeardown.encode({ schema: 1, node, ending: found.id });
+      const value = records.finishedTeardown.encode({ schema: 1, node, teardown: found.id });
       await state.transact(ctx, { if: [], then: [{ put: keys.finishedTeardown(node), value }] });
       this.#hasReported = true;
     }
@@ -277,8 +277,8 @@ export class HostTeardown {
     if (teardown === null) return;
     await sleep(lingerMs, ctx.signal);
     if (ctx.signal.aborted) return;
-    const { cluster, id: ending, purge } = teardown;
-    await decideTransition(paths, { kind: 'end', cluster, ending, purge });
+    const { cluster, id, purge } = teardown;
+    await decideTransition(paths, { kind: 'teardown', cluster, id, purge });
     restart('the cluster is being taken down');
   }
 
@@ -322,10 +322,10 @@ async function deleteDecision(ctx: Ctx, state: State, teardown: TeardownRecord):
   if (ok) ctx.log.info({ cluster: teardown.cluster }, 'the cluster runs again after it was taken down');
 }
 
-const marker = z.looseObject({ ending: z.string() });
+const marker = z.looseObject({ id: z.string() });
 
 /** ID of the last teardown that this host has carried out. */
 async function readFinishedTeardown({ paths }: Pick<HostTeardownDeps, 'paths'>): Promise<string | null> {
   const damaged = `${paths.finishedTeardown}, in which the plugin notes that this host was taken down with its cluster, is damaged: remove this file`;
-  return (await readJsonFile(paths.view(paths.finishedTeardown), marker, damaged))?.ending ?? null;
+  return (await readJsonFile(paths.view(paths.finishedTeardown), marker, damaged))?.id ?? null;
 }

@@ -37,14 +37,14 @@ const shape = z.discriminatedUnion('kind', [
   }),
   /** The cluster is taken down: this removes all its containers on this host, and with `purge` all data. */
   z.object({
-    kind: z.literal('end'),
+    kind: z.literal('teardown'),
     cluster: z.string().min(1),
-    ending: z.string().min(1),
+    id: z.string().min(1),
     purge: z.boolean(),
   }),
 ]);
 export type Transition = z.infer<typeof shape>;
-export type Move = Exclude<Transition, { kind: 'recover' | 'end' }>;
+export type Move = Exclude<Transition, { kind: 'recover' | 'teardown' }>;
 export type Recovery = Extract<Transition, { kind: 'recover' }>;
 
 export async function decideTransition(paths: HostPaths, transition: Transition): Promise<void> {
@@ -70,7 +70,7 @@ export interface TransitionParts {
 export async function applyTransition(ctx: Ctx, parts: TransitionParts): Promise<void> {
   const transition = await readTransition(parts.paths);
   if (transition === null) return;
-  if (transition.kind === 'end') return carryOutTeardown(ctx, transition, parts);
+  if (transition.kind === 'teardown') return carryOutTeardown(ctx, transition, parts);
   if (transition.kind === 'recover') await parts.keepCluster(transition.cluster);
   else await carryOutMove(ctx, transition, parts);
 }
@@ -103,7 +103,7 @@ async function carryOutMove(
   const certificates = paths.view(paths.certificates);
   await rm(certificates, { recursive: true, force: true });
   if (transition.kind === 'join') await installAuthority(certificates, transition);
-  await rm(paths.view(paths.replicaFile), { force: true });
+  await rm(paths.view(paths.recordCache), { force: true });
   await keepCluster(transition.cluster);
   if (transition.kind === 'join') {
     const { advertise, endpoints, incarnation } = transition;
@@ -119,13 +119,13 @@ const GRACE_SECONDS = 10;
 /** Never resolves, because the engine ends this process. @throws if a step fails; the caller retries it */
 async function carryOutTeardown(
   ctx: Ctx,
-  { ending, purge, cluster }: Extract<Transition, { kind: 'end' }>,
+  { id, purge, cluster }: Extract<Transition, { kind: 'teardown' }>,
   { paths, roles, disable }: TransitionParts,
 ): Promise<never> {
   for (const name of await roles.list()) await roles.remove(ctx, name, GRACE_SECONDS);
   await failPoint('after teardown engine');
   if (purge) await removeState(paths);
-  else await writeFileAtomic(paths.view(paths.finishedTeardown), JSON.stringify({ ending }));
+  else await writeFileAtomic(paths.view(paths.finishedTeardown), JSON.stringify({ id }));
   await failPoint('after teardown files');
   await rm(paths.view(paths.transition), { force: true });
   ctx.log.warn({ cluster, purge }, 'teardown complete on this host: disabling the plugin');

@@ -48,7 +48,7 @@ export function createHostPaths(
     /** A pending join, leave, recovery or teardown, which the next start of the plugin carries out. */
     transition: path.join(state, 'transition.json'),
     /** Identifies the cluster teardown that this host has finished. */
-    finishedTeardown: path.join(state, 'ended.json'),
+    finishedTeardown: path.join(state, 'finished-teardown.json'),
     identity: path.join(state, 'node.json'),
     backups: path.join(state, 'backups'),
     /** The records, if this host runs without etcd. */
@@ -59,7 +59,7 @@ export function createHostPaths(
     /** Directory of files that can be built again. */
     cache: path.join(state, 'cache'),
     /** This host's copy of the records in etcd. */
-    replicaFile: path.join(state, 'cache', 'records.json'),
+    recordCache: path.join(state, 'cache', 'records.json'),
     /** Where the plugin mounts a volume: a path in the plugin, below the `propagatedMount` of config.json. */
     mountpoint: (volumeId: string) => path.join(mountRoot, volumeId),
   };

@@ -14,7 +14,7 @@ import type { EtcdOptions } from '../state/etcd/client.js';
 import { createEtcdState } from '../state/etcd/etcd-state.js';
 import { keys } from '../state/keys.js';
 import { openLocalState, readLocalState } from '../state/local/local-state.js';
-import { openReplica, readReplicaEntries, type Replica } from '../state/replica/replica.js';
+import { openRecordCache, readCachedEntries, type RecordCache } from '../state/record-cache.js';
 import { SameClusterState } from '../state/same-cluster.js';
 import type { State } from '../state/state.js';
 
@@ -135,27 +135,27 @@ export function withAdvertisedAddress(config: Config, cluster: OwnCluster | null
   return advertise !== null && isDefault ? { ...config, targetAddress: advertise } : config;
 }
 
-/** If they belong to different clusters and the replica has volumes, shared state rejects reads and writes. */
+/** If they belong to different clusters and the cache has volumes, shared state rejects reads and writes. */
 export async function openRecords(
   ctx: Ctx,
   { paths, shared }: { readonly paths: HostPaths; readonly shared: SharedState },
-): Promise<{ state: State; replica: Replica }> {
-  let replica: Replica | null = null;
+): Promise<{ state: State; cache: RecordCache }> {
+  let cache: RecordCache | null = null;
   const state = new SameClusterState(shared.state, {
-    replica: () => replica,
+    cache: () => cache,
     log: ctx.log,
     stateName: shared.location.none ? `the file in ${paths.localState}` : 'the connected etcd',
   });
-  replica = await openReplica({
+  cache = await openRecordCache({
     state,
     prefixes: [
       ...[keys.volumes, keys.targets, keys.attachments],
       ...[keys.cluster, keys.nodes, keys.formerNodes, keys.peers, keys.allNodeSettings, keys.placement],
     ],
-    file: paths.view(paths.replicaFile),
+    file: paths.view(paths.recordCache),
     log: ctx.log,
   });
-  return { state, replica };
+  return { state, cache };
 }
 
 type Location = Config['cluster'];
@@ -181,11 +181,11 @@ export async function noteKeptIn(paths: HostPaths, location: Location): Promise<
 }
 
 async function countVolumes(paths: HostPaths, former: Location): Promise<number | null> {
-  const known = await readReplicaEntries(paths.view(paths.replicaFile), keys.volumes);
+  const known = await readCachedEntries(paths.view(paths.recordCache), keys.volumes);
   if (former === 'etcd') return known?.length ?? null;
   const shown = paths.localState;
   const read = readLocalState({ directory: paths.view(shown), shown }, keys.volumes);
-  // If the file is missing or damaged, count the volumes in the replica's cache.
+  // If the file is missing or damaged, count the volumes in the cache.
   const volumes = (await read.catch(() => null)) ?? known;
   return volumes?.length ?? null;
 }

@@ -15,16 +15,16 @@ export const keys = {
   /** Lock with a lease: only its holder may add, promote or remove members of etcd. */
   manager: `${root}/manager`,
   /** The teardown of the cluster. While this key exists, no volume is created or attached. */
-  teardown: `${root}/ending`,
+  teardown: `${root}/teardown`,
   /** A host has finished its part of the teardown. */
-  finishedTeardown: (node: string) => `${root}/ended/${node}`,
-  finishedTeardowns: `${root}/ended/`,
+  finishedTeardown: (node: string) => `${root}/finished-teardowns/${node}`,
+  finishedTeardowns: `${root}/finished-teardowns/`,
   /** Lock with a lease: a host needs it to restart a healthy etcd member for a new image, new settings or a new CA. */
-  memberRestart: `${root}/renewal`,
+  memberRestart: `${root}/member-restart`,
   /** All keys about rotations of the certificate authority. */
   authority: `${root}/authority/`,
   /** The rotation that is in progress. */
-  rotation: `${root}/authority/succession`,
+  rotation: `${root}/authority/rotation`,
   /** The last rotation step that a host has completed. A host without this key is still joining. */
   rotationProgress: (node: string) => `${root}/authority/hosts/${node}`,
   allRotationProgress: `${root}/authority/hosts/`,
@@ -57,9 +57,9 @@ export const keys = {
   formerNodes: `${root}/former-nodes/`,
   alive: (node: string) => `${root}/alive/${node}`,
   allAlive: `${root}/alive/`,
-  /** Exists while a copy of the node's host runs. */
-  copy: (node: string) => `${root}/copies/${node}`,
-  copies: `${root}/copies/`,
+  /** Exists while a second host with the same node ID runs, such as a clone. */
+  duplicateNode: (node: string) => `${root}/duplicate-nodes/${node}`,
+  duplicateNodes: `${root}/duplicate-nodes/`,
   /** The key contains the name, so the host that creates the key reserves the name. */
   volume: (name: string) => `${root}/volumes/${name}`,
   volumes: `${root}/volumes/`,

@@ -148,7 +148,7 @@ export const records = {
     /** While this is false, no host acts on the record: the teardown can be canceled, and ends if the record's lease expires. */
     decided: z.boolean(),
   }),
-  finishedTeardown: codec('finished teardown', { node: z.string(), ending: z.string() }),
+  finishedTeardown: codec('finished teardown', { node: z.string(), teardown: z.string() }),
   rotation: codec('rotation', {
     id: z.string().min(1),
     /** The step that all hosts take now. */
@@ -163,8 +163,8 @@ export const records = {
   }),
   rotationProgress: codec('rotation progress', {
     node: z.string(),
-    /** The last step that this host has completed, and the ID of its rotation (`exchange`); null: none. */
-    taken: z.object({ exchange: z.string(), step: rotationStep }).nullable(),
+    /** The last step that this host has completed, and the ID of its rotation; null: none. */
+    taken: z.object({ rotation: z.string(), step: rotationStep }).nullable(),
   }),
   arrival: codec('arrival', { node: z.string(), hostname: z.string() }),
   volume: codec('volume', {
@@ -291,7 +291,7 @@ export const records = {
     /** The plugin has stopped while containers use volumes, so the heartbeat stays for longer. */
     lingers: z.boolean().optional(),
   }),
-  copy: codec('copy', { hostname: z.string(), address: z.string() }),
+  duplicateNode: codec('duplicate node', { hostname: z.string(), address: z.string() }),
   nodeSettings: codec('node settings', {
     labels: z.record(z.string(), z.string()),
     /** The host runs no member of etcd and gets no new volumes. */

@@ -15,7 +15,7 @@ import { AppError, hasCode } from '../errors.js';
 import { sleep, unlessAborted } from '../lib/sleep.js';
 import type { Log } from '../log.js';
 import { keys } from './keys.js';
-import type { Replica } from './replica/replica.js';
+import type { RecordCache } from './record-cache.js';
 import type {
   Entry,
   Lease,
@@ -31,7 +31,7 @@ import type {
 
 export interface SameClusterOptions {
   /** This host's copy of shared state; null until it is loaded. */
-  readonly replica: () => Pick<Replica, 'get' | 'list' | 'forget'> | null;
+  readonly cache: () => Pick<RecordCache, 'get' | 'list' | 'forget'> | null;
   readonly log: Log;
   /** Name of the state in errors. */
   readonly stateName: string;
@@ -44,7 +44,7 @@ const RETRY_MS = 2000;
 export class SameClusterState implements State {
   readonly #state: State;
   readonly #options: SameClusterOptions;
-  /** The record of the cluster as last read. The one in the replica can be older, or missing. */
+  /** The record of the cluster as last read. The one in the cache can be older, or missing. */
   #found: Entry | null = null;
   #lastLogged = '';
 
@@ -121,12 +121,12 @@ export class SameClusterState implements State {
     // Read again: another check may have accepted another cluster meanwhile.
     const known = this.#known();
     if (known !== null && !mayBe(found, known.id)) {
-      const replica = this.#options.replica();
-      const volumes = replica?.list(keys.volumes) ?? [];
+      const cache = this.#options.cache();
+      const volumes = cache?.list(keys.volumes) ?? [];
       if (found === null && (await this.#restoreRecord(ctx, known.record, volumes))) return;
       if (volumes.length > 0) throw this.#mismatch(found, known.id, volumes.length);
       // Trusts another cluster, whose record replaces the known one.
-      replica?.forget(keys.cluster);
+      cache?.forget(keys.cluster);
     }
     this.#found = found;
     this.#lastLogged = '';
@@ -182,7 +182,7 @@ export class SameClusterState implements State {
 
   /** Null if this host knows no record of its cluster, or none that it can read. */
   #known(): { readonly record: Entry; readonly id: string } | null {
-    const record = this.#found ?? this.#options.replica()?.get(keys.cluster) ?? null;
+    const record = this.#found ?? this.#options.cache()?.get(keys.cluster) ?? null;
     const id = record && idOf(record);
     return record && id !== null ? { record, id } : null;
   }

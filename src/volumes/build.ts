@@ -18,7 +18,7 @@ import { createTargets } from '../dataplane/target.js';
 import type { Engine } from '../docker/engine.js';
 import { identifyEngineRun } from '../docker/engine-run.js';
 import { createScheduler } from '../scheduler/external.js';
-import type { Replica } from '../state/replica/replica.js';
+import type { RecordCache } from '../state/record-cache.js';
 import { Converger } from './converge/converge.js';
 import { loadMountCounts } from './converge/mount-counts.js';
 import { VolumeWork } from './converge/volume-work.js';
@@ -45,17 +45,17 @@ export interface VolumesParts extends Pick<VolumeDeps, Given> {
   readonly repairs: RepairLog;
   /** Name of the image of the plugin's own containers. */
   readonly image: string;
-  readonly replica: Replica;
+  readonly cache: RecordCache;
   readonly liveness: Liveness;
 }
 
 /** `ctx` lives as long as the process. */
 export async function buildVolumes(ctx: Ctx, parts: VolumesParts) {
-  const { config, replica, paths } = parts;
+  const { config, cache, paths } = parts;
   const bootId = (await readFile('/proc/sys/kernel/random/boot_id', 'utf8')).trim();
   const mounter = createMounter(ctx, paths);
   const dataPlane = {
-    ...{ ...parts, bootId, mounter, recordsAreCurrent: () => replica.current },
+    ...{ ...parts, bootId, mounter, recordsAreCurrent: () => cache.current },
     paths: { ...paths, letKeeperWrite: mounter.letKeeperWrite },
     // Rounded up, because the engine accepts only whole seconds as a container's stop timeout.
     drainSeconds: Math.ceil(config.drainTimeoutMs / 1000),

@@ -37,7 +37,7 @@ const peers = settings.ports.map((port, index) => {
 });
 const ctx = { log: createLog('warn'), signal: new AbortController().signal, requestId: 'bench' };
 const engines = new Engines({
-  ...{ node: 'n0', hostname: 'host0', engineSocket: settings.engineSocket, replica: { list: () => peers } },
+  ...{ node: 'n0', hostname: 'host0', engineSocket: settings.engineSocket, cache: { list: () => peers } },
   ...{ certificates: () => certificates, tunnels: new Tunnels() },
 });
 void serveHostSockets(ctx, { directory: settings.hostSockets, engines });

@@ -11,7 +11,7 @@ import { keys } from '../../src/state/keys.js';
 import { createMemoryState } from '../fakes/memory-state.js';
 import { emptyInventory } from '../fakes/volume-deps.js';
 import { records } from '../../src/state/records.js';
-import { openReplica } from '../../src/state/replica/replica.js';
+import { openRecordCache } from '../../src/state/record-cache.js';
 import { parseOptions } from '../../src/volume-options/options.js';
 import { rankHosts } from '../../src/volumes/placement.js';
 import { newTargetRecord, newVolumeRecord } from '../../src/volumes/service/creation.js';
@@ -44,15 +44,15 @@ test('measures the choice of a host for a volume', async () => {
     ];
     await state.transact(ctx, { if: [], then });
   }
-  const replica = await openReplica({
+  const cache = await openRecordCache({
     ...{ state, log: ctx.log, file: join(directory, 'records.json') },
     prefixes: [keys.volumes, keys.targets, keys.nodes, keys.allNodeSettings],
   });
-  await replica.synced;
+  await cache.synced;
   const deps = {
     ...{ node: 'node-0', scheduler: builtInScheduler, inventory: emptyInventory },
     liveness: { unavailableMs: () => 0, isGoneSince: () => false, isStopped: () => false },
-    records: new VolumeRecords(state, replica),
+    records: new VolumeRecords(state, cache),
   };
   const request = { name: 'db', spec, placement: { ...anywhere, strategy: 'spread' as const } };
   const times: number[] = [];
@@ -61,7 +61,7 @@ test('measures the choice of a host for a volume', async () => {
   atMost('choice of a host, 1,000 volumes on 30 hosts', median(times), {
     ...{ bar: 20, unit: 'ms', yardstick: 'fixed' },
   });
-  await replica.close();
+  await cache.close();
   await state.close();
   rmSync(directory, { recursive: true });
   report('placement');

@@ -19,7 +19,7 @@ import { createLog } from '../../src/log.js';
 import { keys } from '../../src/state/keys.js';
 import { records } from '../../src/state/records.js';
 import { createMemoryState } from './memory-state.js';
-import { openReplica } from '../../src/state/replica/replica.js';
+import { openRecordCache } from '../../src/state/record-cache.js';
 import type { State, Watch, WatchEvent } from '../../src/state/state.js';
 import { connectVolumes } from '../../src/volumes/build.js';
 import { loadMountCounts } from '../../src/volumes/converge/mount-counts.js';
@@ -233,7 +233,7 @@ export function createVolumeHost(accessMode: AccessMode = 'iscsi', cluster?: Sha
         },
         close: () => Promise.resolve(),
       };
-      const replica = await openReplica({
+      const cache = await openRecordCache({
         state,
         prefixes: [
           ...[keys.volumes, keys.targets, keys.attachments],
@@ -242,9 +242,9 @@ export function createVolumeHost(accessMode: AccessMode = 'iscsi', cluster?: Sha
         file: join(directory, 'cache/records.json'),
         log,
       });
-      closing.push(() => replica.close());
-      if (!host.stateAway) await replica.synced;
-      const volumeRecords = new VolumeRecords(state, replica);
+      closing.push(() => cache.close());
+      if (!host.stateAway) await cache.synced;
+      const volumeRecords = new VolumeRecords(state, cache);
       const adapters = {
         targets: guarded(plane.targets),
         access: guarded(plane.access),

@@ -9,7 +9,7 @@ import { createLog } from '../../src/log.js';
 import { createEtcdState } from '../../src/state/etcd/etcd-state.js';
 import { keys } from '../../src/state/keys.js';
 import { records } from '../../src/state/records.js';
-import { openReplica } from '../../src/state/replica/replica.js';
+import { openRecordCache } from '../../src/state/record-cache.js';
 import { createVolumeDriver } from '../../src/volume-driver/server.js';
 import { connectVolumes } from '../../src/volumes/build.js';
 import { loadMountCounts } from '../../src/volumes/converge/mount-counts.js';
@@ -56,17 +56,17 @@ describe('the driver of the plugin', () => {
   async function serve(endpoint: string): Promise<void> {
     const state = createEtcdState({ endpoints: [endpoint], log });
     await seed(state);
-    const replica = await openReplica({
+    const cache = await openRecordCache({
       state,
       prefixes: [keys.volumes, keys.targets, keys.attachments],
       file: join(folder, 'records.json'),
       log,
     });
-    await replica.synced;
+    await cache.synced;
     const plane = createFakeDataPlane();
     const { service } = connectVolumes(
       volumeDeps(plane, {
-        records: new VolumeRecords(state, replica),
+        records: new VolumeRecords(state, cache),
         counts: await loadMountCounts(join(folder, 'mounts.json'), 'boot', log),
         paths: createHostPaths(folder, '/mnt'),
         targetPorts: { first: 52_000, last: 52_099 },
@@ -78,7 +78,7 @@ describe('the driver of the plugin', () => {
     await driver.listen(socketPath);
     closing.push(
       () => state.close(),
-      () => replica.close(),
+      () => cache.close(),
       () => driver.close(),
     );
   }

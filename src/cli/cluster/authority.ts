@@ -6,7 +6,7 @@ import { facts, table } from '../output/table.js';
 import { waitFor } from '../wait.js';
 import { confirmed } from './change.js';
 
-type Rotation = NonNullable<AuthorityMessage['exchange']>;
+type Rotation = NonNullable<AuthorityMessage['rotation']>;
 
 const PATH = '/v1/cluster/ca';
 const TIMEOUT_MS = 600_000;
@@ -33,11 +33,11 @@ async function rotate(call: Call, context: CommandContext): Promise<AuthorityMes
     'and can read the new key: keep removed hosts switched off, and close ports 23790 to 23792 to machines outside the cluster.';
   const request: RequestOf<'rotateAuthority'> = { confirm: await confirmed(call, context, what, id) };
   const started = await context.admin.post<AuthorityMessage>(PATH, request);
-  const wanted = started.exchange?.fingerprint ?? started.fingerprint;
+  const wanted = started.rotation?.fingerprint ?? started.fingerprint;
   return waitFor(context, {
     timeoutMs,
     poll: (pollMs) => context.admin.get<AuthorityMessage>(PATH, {}, pollMs),
-    missing: ({ fingerprint, exchange: rotation }) => {
+    missing: ({ fingerprint, rotation }) => {
       if (rotation !== null) return progressOf(rotation);
       return fingerprint === wanted ? null : 'this host has not received the new authority yet';
     },
@@ -51,7 +51,7 @@ function progressOf({ step, hosts }: Rotation): string {
   return missing.length === 0 ? steps[step] : `${steps[step]}: waiting for ${few(missing)}`;
 }
 
-function textOf({ fingerprint, goodUntil, exchange: rotation }: AuthorityMessage): string {
+function textOf({ fingerprint, goodUntil, rotation }: AuthorityMessage): string {
   const current = [['authority', `SHA-256 ${fingerprint}`] as const, ['valid until', goodUntil] as const];
   if (rotation === null) return facts(current);
   const hosts = rotation.hosts.map(({ hostname, done, problem }) => [

@@ -72,7 +72,7 @@ async function waitUntilDown(
 
 /**
  * Null if a teardown has disabled the plugin of this host. If a user has disabled it by hand, the other hosts may still run. A
- * teardown writes ended.json, or with `--purge` removes ended.json and node.json.
+ * teardown writes finished-teardown.json, or with `--purge` removes finished-teardown.json and node.json.
  */
 async function clusterUnlessDown(context: CommandContext, purge: boolean): Promise<ClusterMessage | null> {
   try {
@@ -80,7 +80,7 @@ async function clusterUnlessDown(context: CommandContext, purge: boolean): Promi
   } catch (reason) {
     const plugin = await findPlugin(context.engine).catch(() => null);
     const state = '/var/lib/openebs';
-    const wasTakenDown = existsSync(`${state}/ended.json`) || !existsSync(`${state}/node.json`);
+    const wasTakenDown = existsSync(`${state}/finished-teardown.json`) || !existsSync(`${state}/node.json`);
     if (purge || plugin?.Enabled !== false || !context.isRoot || !wasTakenDown) throw reason;
     return null;
   }

@@ -10,7 +10,7 @@ import { namesOfHosts } from '../../lib/host-names.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import { sleep } from '../../lib/sleep.js';
 import type { PeerRecord } from '../../state/records.js';
-import type { Replica } from '../../state/replica/replica.js';
+import type { RecordCache } from '../../state/record-cache.js';
 import { type Certificates, isHost } from '../certificates/certificates.js';
 import { askHost, connectStreams, openTunnel } from '../link/link.js';
 import { joinAddressOf, knownPeers } from '../neighbours.js';
@@ -23,7 +23,7 @@ export interface EnginesDeps {
   readonly hostname: string;
   /** Docker's socket on this host. */
   readonly engineSocket: string;
-  readonly replica: Pick<Replica, 'list'>;
+  readonly cache: Pick<RecordCache, 'list'>;
   readonly certificates: () => Pick<Certificates, 'ca' | 'caKey' | 'host'>;
   readonly tunnels: Tunnels;
 }
@@ -98,8 +98,8 @@ export class Engines {
 
   /** All hosts of the cluster, this one first, then by name. */
   hosts(): Hosts {
-    const { hostname, node, replica } = this.#deps;
-    const others = knownPeers(replica).filter((peer) => peer.node !== node);
+    const { hostname, node, cache } = this.#deps;
+    const others = knownPeers(cache).filter((peer) => peer.node !== node);
     const shown = namesOfHosts(
       [{ node, hostname }, ...others].map((one) => ({ id: one.node, hostname: one.hostname })),
     );

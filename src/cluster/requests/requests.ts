@@ -167,7 +167,7 @@ async function whilePaused<T>(paused: Promise<() => void>, operation: () => Prom
   }
 }
 
-/** Reads from etcd, because the replica may be behind. Without etcd the replica is enough: nobody can create a volume then. */
+/** Reads from etcd, because the cache may be behind. Without etcd the cache is enough: nobody can create a volume then. */
 async function readVolumes(ctx: Ctx, { state, volumes }: MoveDeps): Promise<readonly string[]> {
   const found = await state.range(withDeadline(ctx, ETCD_MS), keys.volumes).catch(() => null);
   return found ? found.entries.map(({ key }) => key.slice(keys.volumes.length)) : volumes();

@@ -69,7 +69,7 @@ export async function takeNextStep(ctx: Ctx, deps: RotationDeps): Promise<boolea
     return resume(ctx, deps, await recall());
   }
   const isTaken = await take(ctx, rotation);
-  const taken = isTaken ? { exchange: rotation.id, step: rotation.step } : null;
+  const taken = isTaken ? { rotation: rotation.id, step: rotation.step } : null;
   if (await report(ctx, deps, seen, taken)) return true;
   const step = nextStepOf(rotation, await participantsOf(ctx, state, seen));
   if (step === 'wait') return true;
@@ -234,7 +234,7 @@ export function nextStepOf(
 
 /** Also true if the host has taken a later step. That happens after shared state was restored from a backup. */
 export function hasTaken({ arriving, taken }: Participant, { id, step }: Rotation): boolean {
-  if (arriving || taken?.exchange !== id) return false;
+  if (arriving || taken?.rotation !== id) return false;
   return rotationSteps.indexOf(taken.step) >= rotationSteps.indexOf(step);
 }
 
@@ -297,7 +297,7 @@ export async function viewAuthority(ctx: Ctx, { own, state }: Pick<MoveDeps, 'ow
     fingerprint: fingerprintOf(authority),
     goodUntil: new Date(new X509Certificate(authority).validTo).toISOString(),
     /** The rotation in progress. */
-    exchange: rotation && {
+    rotation: rotation && {
       fingerprint: fingerprintOf(rotation.authority),
       step: rotation.step,
       startedAt: rotation.startedAt,

@@ -101,7 +101,7 @@ async function takeOver(
   return null;
 }
 
-/** Returns the attachment of another node. Confirms it in shared state, because the replica may be outdated. */
+/** Returns the attachment of another node. Confirms it in shared state, because the cache may be outdated. */
 async function findHolder(
   ctx: Ctx,
   { records, node }: VolumeDeps,
@@ -323,7 +323,7 @@ export async function restoreAttachment(ctx: Ctx, deps: VolumeDeps, wanted: Want
   }
 }
 
-/** After a restore, the replica may have the newer record of the volume without its attachment, as if it had been released. */
+/** After a restore, the cache may have the newer record of the volume without its attachment, as if it had been released. */
 async function rejectIfPartlyRestored(
   ctx: Ctx,
   records: VolumeRecords,
@@ -346,7 +346,7 @@ async function recordAttachment(
   { id, name }: VolumeRecord,
   served: Admission,
 ): Promise<boolean> {
-  // The replica may be older than the target's spec, so this asks shared state itself.
+  // The cache may be older than the target's spec, so this asks shared state itself.
   const volume = await records.fetch(ctx, name);
   const holder = records.nodes().find((one) => initiatorIqn(one) === served.initiatorIqn);
   if (volume?.id !== id || holder === undefined || !isAhead(served, records, volume)) return false;

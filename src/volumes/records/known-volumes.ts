@@ -1,4 +1,4 @@
-/** Reads the volume records from this host's replica, which also works while etcd is unavailable. */
+/** Reads the volume records from this host's cache, which also works while etcd is unavailable. */
 import { keys } from '../../state/keys.js';
 import type { Codec } from '../../state/codec.js';
 import {
@@ -9,7 +9,7 @@ import {
   type TargetRecord,
   type VolumeRecord,
 } from '../../state/records.js';
-import type { Replica } from '../../state/replica/replica.js';
+import type { RecordCache } from '../../state/record-cache.js';
 import { AppError } from '../../errors.js';
 import { type NameOf, namesOfHosts } from '../../lib/host-names.js';
 import type { Entry } from '../../state/state.js';
@@ -17,26 +17,26 @@ import type { Entry } from '../../state/state.js';
 const nothingSet: NodeSettingsRecord = { schema: 1, labels: {}, drained: false };
 
 /** What users have set for a host. Nothing if the record is unreadable, so that the host still gets volumes. */
-export function settingsOf(replica: Pick<Replica, 'get'>, node: string): NodeSettingsRecord {
-  const entry = replica.get(keys.nodeSettings(node));
+export function settingsOf(cache: Pick<RecordCache, 'get'>, node: string): NodeSettingsRecord {
+  const entry = cache.get(keys.nodeSettings(node));
   return (entry && records.nodeSettings.decodeOrNull(entry)) ?? nothingSet;
 }
 
 export class KnownVolumes {
-  protected readonly replica: Replica;
+  protected readonly cache: RecordCache;
 
-  constructor(replica: Replica) {
-    this.replica = replica;
+  constructor(cache: RecordCache) {
+    this.cache = cache;
   }
 
-  /** False until the replica has received all records. Until then, etcd may have records that the replica lacks. */
+  /** False until the cache has received all records. Until then, etcd may have records that the cache lacks. */
   get complete(): boolean {
-    return this.replica.complete;
+    return this.cache.complete;
   }
 
   /** False until this process has read shared state. */
   get current(): boolean {
-    return this.replica.current;
+    return this.cache.current;
   }
 
   volume(name: string): VolumeRecord | null {
@@ -55,7 +55,7 @@ export class KnownVolumes {
 
   /** Revision of shared state at which the volume's record was created; 0: there is none. */
   createdAt(name: string): number {
-    return this.replica.get(keys.volume(name))?.createRevision ?? 0;
+    return this.cache.get(keys.volume(name))?.createRevision ?? 0;
   }
 
   /** False also if another volume has the name now. */
@@ -93,30 +93,29 @@ export class KnownVolumes {
 
   /** Whether this host recorded the attachment while shared state was unavailable. */
   isAssumed(volumeId: string): boolean {
-    return this.replica.get(keys.attachment(volumeId))?.modRevision === 0;
+    return this.cache.get(keys.attachment(volumeId))?.modRevision === 0;
   }
 
   /** Whether any record mentions this id, even a damaged one. Keys of volume records contain no id, so this searches their text. */
   hasRecordOf(volumeId: string): boolean {
-    if (this.replica.get(keys.target(volumeId, 0)) ?? this.replica.get(keys.attachment(volumeId)))
-      return true;
-    return this.replica.list(keys.volumes).some(({ value }) => value.includes(`"${volumeId}"`));
+    if (this.cache.get(keys.target(volumeId, 0)) ?? this.cache.get(keys.attachment(volumeId))) return true;
+    return this.cache.list(keys.volumes).some(({ value }) => value.includes(`"${volumeId}"`));
   }
 
   volumes(): VolumeRecord[] {
-    return decodeAll(records.volume, this.replica.list(keys.volumes));
+    return decodeAll(records.volume, this.cache.list(keys.volumes));
   }
 
   /** Names of the volumes that the node stores or has attached. */
   volumesOn(node: string): string[] {
-    const attachments = decodeAll(records.attachment, this.replica.list(keys.attachments));
+    const attachments = decodeAll(records.attachment, this.cache.list(keys.attachments));
     const here = [...this.targets(), ...attachments].filter((record) => record.node === node);
     return [...new Set(here.map(({ volume }) => volume))].sort();
   }
 
   /** Volumes whose record is damaged or was written by a newer version. They exist, so they must still be listed. */
   unreadableVolumes(): UnreadableVolume[] {
-    return this.replica.list(keys.volumes).flatMap((entry) => {
+    return this.cache.list(keys.volumes).flatMap((entry) => {
       try {
         decode(records.volume, entry);
         return [];
@@ -156,16 +155,16 @@ export class KnownVolumes {
 
   /** Whether the node has told the other hosts its address for the plugin's own cluster. */
   isAdvertised(node: string): boolean {
-    return this.replica.get(keys.peer(node)) !== null;
+    return this.cache.get(keys.peer(node)) !== null;
   }
 
   /** The record that each host of the cluster writes about itself. */
   nodeRecords(): NodeRecord[] {
-    return decodeAll(records.node, this.replica.list(keys.nodes));
+    return decodeAll(records.node, this.cache.list(keys.nodes));
   }
 
   targets(): TargetRecord[] {
-    return decodeAll(records.target, this.replica.list(keys.targets));
+    return decodeAll(records.target, this.cache.list(keys.targets));
   }
 
   /** The cluster's default placement options, for volumes without their own; empty: none. */
@@ -175,22 +174,22 @@ export class KnownVolumes {
 
   /** Ids of all nodes in the cluster. */
   nodes(): string[] {
-    return this.replica.list(keys.nodes).map(({ key }) => key.slice(keys.nodes.length));
+    return this.cache.list(keys.nodes).map(({ key }) => key.slice(keys.nodes.length));
   }
 
   /** False for a node that left or was removed, until it writes its record again. */
   isOfCluster(node: string): boolean {
-    return this.replica.get(keys.node(node)) !== null;
+    return this.cache.get(keys.node(node)) !== null;
   }
 
   /** The node's labels, including those that were set since it last wrote its record. */
   labelsOf({ id, labels }: NodeRecord): Readonly<Record<string, string>> {
-    return { ...labels, ...settingsOf(this.replica, id).labels };
+    return { ...labels, ...settingsOf(this.cache, id).labels };
   }
 
   /** A drained node gets no new volumes. */
   isDrained(node: string): boolean {
-    return settingsOf(this.replica, node).drained;
+    return settingsOf(this.cache, node).drained;
   }
 
   /** Whether the node's pool stores a ready volume. Ignores damaged records, so that they do not prevent new volumes. */
@@ -203,7 +202,7 @@ export class KnownVolumes {
 
   /** Calls the listener with the names of volumes whose volume, target or attachment record changed. */
   onChange(listener: (names: readonly string[]) => void): void {
-    this.replica.onChange((changed) => {
+    this.cache.onChange((changed) => {
       const isNamed = (key: string) => key.startsWith(keys.volumes);
       const named = changed.filter(isNamed).map((key) => key.slice(keys.volumes.length));
       const others = new Set(changed.filter((key) => !isNamed(key)));
@@ -221,18 +220,15 @@ export class KnownVolumes {
 
   /** Like `nodeName`, for many calls. */
   nodeNames(): NameOf {
-    return namesOfHosts(
-      this.nodeRecords(),
-      decodeAll(records.formerNode, this.replica.list(keys.formerNodes)),
-    );
+    return namesOfHosts(this.nodeRecords(), decodeAll(records.formerNode, this.cache.list(keys.formerNodes)));
   }
 
   #read<T>(codec: Codec<T>, key: string): T | null {
-    return decode(codec, this.replica.get(key));
+    return decode(codec, this.cache.get(key));
   }
 
   #readIfValid<T>(codec: Codec<T>, key: string): T | null {
-    const entry = this.replica.get(key);
+    const entry = this.cache.get(key);
     return decodeAll(codec, entry ? [entry] : [])[0] ?? null;
   }
 }

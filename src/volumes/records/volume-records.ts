@@ -1,12 +1,12 @@
 /**
  * All operations on volume records. One transaction covers all records that a change touches, and fails if another host has
- * changed them. When a write returns, this host's replica contains the change. It is also on disk, unless saving failed.
+ * changed them. When a write returns, this host's cache contains the change. It is also on disk, unless saving failed.
  */
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { failPoint } from '../../lib/fail-points.js';
 import { keys } from '../../state/keys.js';
-import type { RecordedChange, Replica } from '../../state/replica/replica.js';
+import type { RecordedChange, RecordCache } from '../../state/record-cache.js';
 import type { Comparison, State, Entry } from '../../state/state.js';
 import { unchanged } from '../../state/transaction.js';
 import { KnownVolumes, decode, decodeAll } from './known-volumes.js';
@@ -35,23 +35,23 @@ interface Decision {
 export class VolumeRecords extends KnownVolumes {
   readonly #state: State;
 
-  constructor(state: State, replica: Replica) {
-    super(replica);
+  constructor(state: State, cache: RecordCache) {
+    super(cache);
     this.#state = state;
   }
 
-  /** Reads the volume, its target and its attachment from shared state into the replica. */
+  /** Reads the volume, its target and its attachment from shared state into the cache. */
   async fetch(ctx: Ctx, name: string): Promise<VolumeRecord | null> {
-    const volume = decode(records.volume, await this.replica.refresh(ctx, keys.volume(name)));
+    const volume = decode(records.volume, await this.cache.refresh(ctx, keys.volume(name)));
     if (volume) {
-      await this.replica.refresh(ctx, keys.target(volume.id, 0));
-      await this.replica.refresh(ctx, keys.attachment(volume.id));
+      await this.cache.refresh(ctx, keys.target(volume.id, 0));
+      await this.cache.refresh(ctx, keys.attachment(volume.id));
     }
     // Reads the volume again: it may have changed since, and transactions compare the newest revision.
     return volume && this.volume(name);
   }
 
-  /** Reads the epoch from shared state, not from the replica; null: no such volume. */
+  /** Reads the epoch from shared state, not from the cache; null: no such volume. */
   async recordedEpoch(ctx: Ctx, name: string): Promise<number | null> {
     return decode(records.volume, await this.#state.get(ctx, keys.volume(name)))?.epoch ?? null;
   }
@@ -79,7 +79,7 @@ export class VolumeRecords extends KnownVolumes {
     await this.#transact(ctx, { if: [], then: [{ put: keys.placement, value }] });
   }
 
-  /** Whether shared state has neither a target nor an attachment of the volume. Does not use the replica. */
+  /** Whether shared state has neither a target nor an attachment of the volume. Does not use the cache. */
   async isGone(ctx: Ctx, volumeId: string): Promise<boolean> {
     if ((await this.#state.get(ctx, keys.target(volumeId, 0))) !== null) return false;
     return (await this.#state.get(ctx, keys.attachment(volumeId))) === null;
@@ -165,7 +165,7 @@ export class VolumeRecords extends KnownVolumes {
       if (volume?.id !== id || volume.status === 'removing') return null;
       if (unlessReady && volume.status === 'ready') return null;
       // Each attachment writes the volume's record.
-      isUsed = (this.replica.get(keys.volume(name))?.modRevision ?? 0) > unlessUsedSince;
+      isUsed = (this.cache.get(keys.volume(name))?.modRevision ?? 0) > unlessUsedSince;
       if (isUsed) return null;
       const attachment = this.attachment(volume.id);
       if (attachment) throw volumeInUseError(name, this.nodeName(attachment.node));
@@ -220,9 +220,9 @@ export class VolumeRecords extends KnownVolumes {
     });
   }
 
-  /** Records an attachment in this host's replica only, while shared state is unavailable. */
+  /** Records an attachment in this host's cache only, while shared state is unavailable. */
   async assume(attachment: AttachmentRecord): Promise<void> {
-    await this.replica.assume(keys.attachment(attachment.volumeId), records.attachment.encode(attachment));
+    await this.cache.assume(keys.attachment(attachment.volumeId), records.attachment.encode(attachment));
   }
 
   /** Records an attachment that shared state lacks, or replaces an outdated one. Returns false if the records have changed. */
@@ -314,7 +314,7 @@ export class VolumeRecords extends KnownVolumes {
       if (!decision || (await this.#transact(ctx, decision))) return;
       if (decision.if.includes(noTeardown))
         await this.#rejectDuringTeardown(ctx, (touched[0] ?? '').slice(keys.volumes.length));
-      for (const key of touched) await this.replica.refresh(ctx, key);
+      for (const key of touched) await this.cache.refresh(ctx, key);
     }
     const text = `cannot write ${touched[0] ?? ''}: other hosts changed it during ${String(ATTEMPTS)} attempts. Try again`;
     throw new AppError('conflict', text);
@@ -324,7 +324,7 @@ export class VolumeRecords extends KnownVolumes {
     await failPoint('before record write');
     const result = await this.#state.transact(ctx, decision);
     await failPoint('after record write');
-    if (result.ok) await this.replica.record(result.revision, decision.then);
+    if (result.ok) await this.cache.record(result.revision, decision.then);
     await failPoint('after record cache');
     return result.ok;
   }
@@ -336,7 +336,7 @@ export class VolumeRecords extends KnownVolumes {
   }
 
   #unchanged(key: string): Comparison {
-    const entry = this.replica.get(key);
+    const entry = this.cache.get(key);
     return unchanged(key, entry?.modRevision ? entry : null);
   }
 

@@ -189,7 +189,7 @@ async function cancel(deps: ServiceDeps, { volume, host, isNew }: Begun): Promis
       await work.converge(ctx, name);
       work.problems.delete(name);
     } else if ((isNew || hasFailed()) && !(await records.abandon(ctx, volume))) {
-      // Another waiting host may have removed the records already: then `fetch` updates the replica.
+      // Another waiting host may have removed the records already: then `fetch` updates the cache.
       await records.fetch(ctx, name);
     }
   } catch (err) {

@@ -3,7 +3,7 @@
  * the volume's convergence applies it.
  *
  * INVARIANTS
- * - `get` and `list` answer from the replica. A volume is "not found" only if etcd said so, or if the replica is complete: then
+ * - `get` and `list` answer from the cache. A volume is "not found" only if etcd said so, or if the cache is complete: then
  *   it contains every volume that Docker on this host knows, so Docker forgets none.
  * - A failed create or mount is undone: by the call itself, or later by the timer.
  * - An unmount succeeds even if etcd or the engine is unavailable, e.g. while the host shuts down. The timer or the next start
@@ -31,7 +31,7 @@ import { knownHosts, viewUnreadable, viewVolume } from './volume-view.js';
 
 const LOOKUP_MS = 2000;
 /**
- * Without a complete replica a lookup needs etcd, which may still be starting at boot. The lookup has only one attempt: when
+ * Without a complete cache a lookup needs etcd, which may still be starting at boot. The lookup has only one attempt: when
  * the engine repeats a failed Get, it does not send the volume's name again.
  */
 const BOOT_LOOKUP_MS = 10_000;
@@ -164,9 +164,9 @@ export class LocalVolumeService implements VolumeService {
   }
 
   async get(caller: Ctx, name: string): Promise<VolumeView> {
-    if (!this.#viewFromReplica(name)) await this.#lookUp(caller, name);
+    if (!this.#viewFromCache(name)) await this.#lookUp(caller, name);
     await this.#waitUntilSettled(caller, name);
-    const found = this.#viewFromReplica(name);
+    const found = this.#viewFromCache(name);
     if (found) return found;
     throw new AppError('not_found', `volume ${name} does not exist`);
   }
@@ -176,7 +176,7 @@ export class LocalVolumeService implements VolumeService {
     try {
       await records.fetch(withDeadline(caller, records.complete ? LOOKUP_MS : BOOT_LOOKUP_MS), name);
     } catch (reason) {
-      if (this.#viewFromReplica(name)) return;
+      if (this.#viewFromCache(name)) return;
       if (!records.complete) return this.#failStart(name, reason);
       const text = `this host does not know volume ${name}, and etcd is unavailable (${AppError.from(reason).message})`;
       throw new AppError('not_found', text, { cause: reason });
@@ -189,8 +189,7 @@ export class LocalVolumeService implements VolumeService {
    */
   async #waitUntilSettled({ signal }: Ctx, name: string): Promise<void> {
     const endsAt = performance.now() + SETTLE_MS;
-    const isChanging = () =>
-      ['creating', 'removing'].includes(this.#viewFromReplica(name)?.status.state ?? '');
+    const isChanging = () => ['creating', 'removing'].includes(this.#viewFromCache(name)?.status.state ?? '');
     while (isChanging() && !signal.aborted && performance.now() < endsAt) await sleep(POLL_MS, signal);
   }
 
@@ -221,7 +220,7 @@ export class LocalVolumeService implements VolumeService {
     return lost.map(({ name }) => name);
   }
 
-  #viewFromReplica(name: string): VolumeView | null {
+  #viewFromCache(name: string): VolumeView | null {
     const { records } = this.#deps;
     try {
       const volume = records.volume(name);

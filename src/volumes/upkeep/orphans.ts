@@ -94,7 +94,7 @@ async function removeLeftovers(
   volumeId: string,
   evictedEpoch?: number,
 ): Promise<void> {
-  // Asks etcd, because the replica may be outdated.
+  // Asks etcd, because the cache may be outdated.
   if (!(await deps.records.isGone(ctx, volumeId))) return;
   if (!(await removeDevice(ctx, deps, volumeId, evictedEpoch))) return;
   await deps.counts.clear(volumeId);

@@ -51,7 +51,7 @@ function view(shared: readonly Entry[] | null, more: Partial<ClusterViewDeps> = 
             ? Promise.reject(new AppError('unavailable', 'etcd at x cannot be reached'))
             : Promise.resolve({ entries: shared.filter(({ key }) => key.startsWith(prefix)), revision: 1 }),
       },
-      replica: { get: () => null, list: () => [] },
+      cache: { get: () => null, list: () => [] },
       liveness: { unavailableMs: () => 0 },
       etcd,
       formation: null,
@@ -71,8 +71,8 @@ describe('the cluster', () => {
     });
   });
 
-  it('is read from the replica while etcd does not answer, and includes the reason', async () => {
-    const remembering = view(null, { replica: { get: () => clusterEntry, list: () => [] } });
+  it('is read from the cache while etcd does not answer, and includes the reason', async () => {
+    const remembering = view(null, { cache: { get: () => clusterEntry, list: () => [] } });
     expect(await remembering.cluster(ctx)).toMatchObject({
       id: 'c1',
       etcd: { usable: false, problem: 'etcd at x cannot be reached', answerMs: null },
@@ -143,15 +143,15 @@ describe('the nodes', () => {
     ]);
   });
 
-  it('come from the replica while etcd does not answer, with an unknown state', async () => {
-    const remembering = view(null, { replica: { get: () => null, list: () => [nodeEntry('n1', 'a')] } });
+  it('come from the cache while etcd does not answer, with an unknown state', async () => {
+    const remembering = view(null, { cache: { get: () => null, list: () => [nodeEntry('n1', 'a')] } });
     expect(await remembering.nodes(ctx)).toMatchObject({
       nodes: [{ id: 'n1', self: true, hostname: 'a', state: 'unknown', awaySeconds: null }],
       problem: 'etcd at x cannot be reached',
     });
   });
 
-  it('show which node is drained, also from the replica, and ignore damaged settings', async () => {
+  it('show which node is drained, also from the cache, and ignore damaged settings', async () => {
     const drained = entry(
       keys.nodeSettings('n1'),
       records.nodeSettings.encode({ schema: 1, labels: {}, drained: true }),
@@ -163,14 +163,12 @@ describe('the nodes', () => {
       { id: 'n2', drained: false },
     ];
     expect((await view(all).nodes(ctx)).nodes).toMatchObject(expected);
-    expect((await view(null, { replica: { get: () => null, list } }).nodes(ctx)).nodes).toMatchObject(
-      expected,
-    );
+    expect((await view(null, { cache: { get: () => null, list } }).nodes(ctx)).nodes).toMatchObject(expected);
   });
 
   it('name a copy of a node', async () => {
-    const copy = records.copy.encode({ schema: 1, hostname: 'b', address: '10.0.0.7' });
-    const { nodes } = await view([nodeEntry('n1', 'a'), entry(keys.copy('n1'), copy)]).nodes(ctx);
+    const copy = records.duplicateNode.encode({ schema: 1, hostname: 'b', address: '10.0.0.7' });
+    const { nodes } = await view([nodeEntry('n1', 'a'), entry(keys.duplicateNode('n1'), copy)]).nodes(ctx);
     expect(nodes).toMatchObject([{ id: 'n1', copy: 'b (10.0.0.7)' }]);
   });
 

@@ -251,7 +251,7 @@ test('a cloned host with the same node ID writes nothing, also after the other h
   expect(clone.duplicate.host).toBe('host1');
   expect(first.duplicate.host).toBeNull();
   expect((await first.node())?.hostname).toBe('host1');
-  expect((await clone.get(keys.copy('n1')))?.value).toContain('"host2"');
+  expect((await clone.get(keys.duplicateNode('n1')))?.value).toContain('"host2"');
   expect(clone.lines.filter(({ level }) => level === 'warn')).toHaveLength(1);
   await first.heartbeat.close();
   await clone.settled();
@@ -323,7 +323,7 @@ test.each([
   });
   await waitFor('the copy knows that it is one', () => copy.duplicate.host !== null, { everyMs: 5 });
   const alive = await waitFor('the original has answered the report of the copy', async () => {
-    const report = await original.get(keys.copy('n1'));
+    const report = await original.get(keys.duplicateNode('n1'));
     const last = await original.get(keys.alive('n1'));
     return report !== null && last !== null && last.modRevision > report.modRevision && last;
   });

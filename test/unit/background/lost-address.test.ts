@@ -11,8 +11,8 @@ const interfacesWith = (...addresses: string[]) => ({
   })),
 });
 
-/** The replica of node-a. `members`: node -> ID of its etcd member. */
-function replicaOf(members: Readonly<Record<string, string | null>>, current = true) {
+/** The cache of node-a. `members`: node -> ID of its etcd member. */
+function cacheOf(members: Readonly<Record<string, string | null>>, current = true) {
   const entries = Object.entries(members).map(([node, member]) => {
     const urls = { peerUrl: 'https://10.0.0.2:23791', clientUrl: 'https://10.0.0.2:23790' };
     const value = { schema: 1, node, hostname: node, ...urls, member, lost: false, leaving: false } as const;
@@ -24,13 +24,13 @@ function replicaOf(members: Readonly<Record<string, string | null>>, current = t
 function find(
   { target, advertise }: { target: string; advertise: string | null },
   present: readonly string[],
-  { replica = replicaOf({}), copyOf = null as string | null } = {},
+  { cache = cacheOf({}), copyOf = null as string | null } = {},
 ): string | null {
   const parts = {
     config: { targetAddress: target },
     // The cast: the search calls nothing else. Any other call would throw.
     shared: { cluster: { membership: () => ({ advertise }) } as unknown as OwnCluster },
-    replica,
+    cache,
     identity: { node: 'node-a' },
     duplicate: { host: copyOf },
   };
@@ -58,13 +58,13 @@ it.each([
 });
 
 it.each([
-  ['a single host', replicaOf({ 'node-a': '1' }, false), true],
-  ['one of three members', replicaOf({ 'node-a': '1', 'node-b': '2', 'node-c': '3' }), true],
-  ['a host without a member', replicaOf({ 'node-a': null, 'node-b': '2' }), true],
-  ['the only member', replicaOf({ 'node-a': '1', 'node-b': null }), false],
-  ['a host whose neighbours do not answer', replicaOf({ 'node-a': '1', 'node-b': '2' }, false), false],
-])('%s gets the command for another address only if the others still find etcd', (_who, replica, canMove) => {
-  const problem = find({ target: '10.0.0.2', advertise: '10.0.0.2' }, ['10.0.0.22'], { replica });
+  ['a single host', cacheOf({ 'node-a': '1' }, false), true],
+  ['one of three members', cacheOf({ 'node-a': '1', 'node-b': '2', 'node-c': '3' }), true],
+  ['a host without a member', cacheOf({ 'node-a': null, 'node-b': '2' }), true],
+  ['the only member', cacheOf({ 'node-a': '1', 'node-b': null }), false],
+  ['a host whose neighbours do not answer', cacheOf({ 'node-a': '1', 'node-b': '2' }, false), false],
+])('%s gets the command for another address only if the others still find etcd', (_who, cache, canMove) => {
+  const problem = find({ target: '10.0.0.2', advertise: '10.0.0.2' }, ['10.0.0.22'], { cache });
   expect(problem).toContain('Give it the former address again');
   expect(problem?.includes('--advertise')).toBe(canMove);
 });

@@ -16,7 +16,7 @@ import { createLog } from '../../../src/log.js';
 import type { DuplicateNode } from '../../../src/background/duplicate-node.js';
 import { keys } from '../../../src/state/keys.js';
 import { createMemoryState } from '../../fakes/memory-state.js';
-import type { Replica } from '../../../src/state/replica/replica.js';
+import type { RecordCache } from '../../../src/state/record-cache.js';
 import type { State } from '../../../src/state/state.js';
 import { Changes } from '../../../src/volumes/converge/changes.js';
 import type { Stray } from '../../../src/volumes/upkeep/strays.js';
@@ -59,17 +59,17 @@ function start(duplicate: DuplicateNode = { host: null, isChecked: true }): Main
   const ctx: Ctx = { log: createLog('silent'), signal: stopping.signal, requestId: 'test' };
   const refuse = () => Promise.reject(new AppError('unavailable', 'no engine'));
   const { promise: synced, resolve } = Promise.withResolvers<undefined>();
-  const replica = {
+  const cache = {
     synced,
     current: false,
     complete: false,
     get: () => null,
     onChange: () => undefined,
-    cache: { state: 'missing', reason: '' },
+    fileState: { state: 'missing', reason: '' },
     close: () => Promise.resolve(),
   };
   sync = () => {
-    replica.current = true;
+    cache.current = true;
     resolve(undefined);
   };
   // The casts: the fakes only have what maintenance calls; any other call would throw.
@@ -100,7 +100,7 @@ function start(duplicate: DuplicateNode = { host: null, isChecked: true }): Main
     clustering: { close: () => Promise.resolve() },
     syslog: { problems: () => ({}), closed: Promise.resolve() },
     // The cast: any other call would throw.
-    replica: replica as unknown as Replica,
+    cache: cache as unknown as RecordCache,
     // The cast: maintenance only closes it.
     liveness: { close: () => undefined, onHeartbeat: () => undefined } as never,
     upkeep: {
@@ -219,7 +219,7 @@ it('reports a failed task with its reason until it succeeds', async () => {
   });
 });
 
-it('reports data without a volume record only after the replica is synchronized', async () => {
+it('reports data without a volume record only after the cache is synchronized', async () => {
   const running = start();
   strays = [{ what: '/var/lib/openebs/pools/default/vstray0000', hint: 'look' }];
   await until('reconcile');

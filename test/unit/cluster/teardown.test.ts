@@ -89,11 +89,11 @@ describe('the decision to take down the cluster', () => {
     const { id } = records.teardown.decode(keys.teardown, entry!.value);
     await put(
       keys.finishedTeardown('a'),
-      records.finishedTeardown.encode({ schema: 1, node: 'a', ending: id }),
+      records.finishedTeardown.encode({ schema: 1, node: 'a', teardown: id }),
     );
     await put(
       keys.finishedTeardown('b'),
-      records.finishedTeardown.encode({ schema: 1, node: 'b', ending: 'an earlier one' }),
+      records.finishedTeardown.encode({ schema: 1, node: 'b', teardown: 'an earlier one' }),
     );
     expect((await decideTeardown(ctx, state, keep)).waitingFor).toEqual(['b']);
     await expect(decideTeardown(ctx, state, purge)).rejects.toMatchObject({ code: 'conflict' });
@@ -222,7 +222,7 @@ describe("a host's part of the teardown", () => {
     await Promise.all([one.done, two.done]);
     for (const { paths, restarts } of [one, two]) {
       expect(restarts).toBe(1);
-      expect(await readTransition(paths)).toMatchObject({ kind: 'end', cluster, purge: false });
+      expect(await readTransition(paths)).toMatchObject({ kind: 'teardown', cluster, purge: false });
     }
   });
 
@@ -306,13 +306,15 @@ describe("a host's part of the teardown", () => {
     const [one, two] = hosts as [Host, Host];
     await finish(one.paths, 'a', ['openebs-etcd']);
     expect(await readTransition(one.paths)).toBeNull();
-    expect(readdirSync(own('a'))).toEqual(expect.arrayContaining(['etcd', 'ended.json', 'node.json']));
+    expect(readdirSync(own('a'))).toEqual(
+      expect.arrayContaining(['etcd', 'finished-teardown.json', 'node.json']),
+    );
     // Host a is enabled again before host b has finished.
     const back = begin('a', ['openebs-etcd']);
     await expect.poll(() => state.get(ctx, keys.teardown)).toBeNull();
-    await expect.poll(() => existsSync(join(own('a'), 'ended.json'))).toBe(false);
+    await expect.poll(() => existsSync(join(own('a'), 'finished-teardown.json'))).toBe(false);
     expect([await stored(keys.finishedTeardowns), back.teardown.hasBegun]).toEqual([[], false]);
-    expect(await readTransition(two.paths)).toMatchObject({ kind: 'end' });
+    expect(await readTransition(two.paths)).toMatchObject({ kind: 'teardown' });
   });
 });
 
@@ -360,7 +362,7 @@ it.each([[true], [false]])(
         await finish(paths, 'a', names);
       });
       expect(existsSync(data)).toBe(!isPurge);
-      expect(existsSync(join(own('a'), 'ended.json'))).toBe(!isPurge);
+      expect(existsSync(join(own('a'), 'finished-teardown.json'))).toBe(!isPurge);
       if (left >= 0) return;
     }
   },

@@ -48,7 +48,7 @@ describe('the plugin on a host that has containers of the plugin', () => {
     'kept-in.json',
     'membership.json',
     'transition.json',
-    'ended.json',
+    'finished-teardown.json',
     'etcd-incarnation.json',
     'etcd/member',
     'cache/records.json',

@@ -8,7 +8,7 @@ import { noteKeptIn } from '../../../src/startup/shared-state.js';
 import { keys } from '../../../src/state/keys.js';
 import { openLocalState } from '../../../src/state/local/local-state.js';
 import { createMemoryState } from '../../fakes/memory-state.js';
-import { openReplica } from '../../../src/state/replica/replica.js';
+import { openRecordCache } from '../../../src/state/record-cache.js';
 
 const log = createLog('silent');
 const ctx = { log, signal: new AbortController().signal, requestId: 'test' };
@@ -29,14 +29,14 @@ const change = (to: 'etcd' | 'none') => noteKeptIn(createHostPaths(root, '/mnt/n
 const puts = (count: number) =>
   Array.from({ length: count }, (_, index) => ({ put: keys.volume(`v${String(index)}`), value: 'x' }));
 
-/** Creates the cache file of a replica with this number of volumes. */
-async function cache(volumes: number): Promise<void> {
+/** Creates the file of a cache with this number of volumes. */
+async function writeCache(volumes: number): Promise<void> {
   const state = createMemoryState();
   await state.transact(ctx, { if: [], then: [{ put: keys.cluster, value: 'x' }, ...puts(volumes)] });
   const file = join(home, 'cache/records.json');
-  const replica = await openReplica({ state, prefixes: [keys.volumes, keys.cluster], file, log });
-  await replica.synced;
-  await replica.close();
+  const cache = await openRecordCache({ state, prefixes: [keys.volumes, keys.cluster], file, log });
+  await cache.synced;
+  await cache.close();
   await state.close();
 }
 
@@ -51,13 +51,13 @@ describe('a change of CLUSTER', () => {
   it.each(['etcd', 'none'] as const)('to %s is accepted and stored on a new host', async (to) => {
     expect(await change(to)).toBeNull();
     expect(JSON.parse(readFileSync(join(home, 'kept-in.json'), 'utf8'))).toEqual({ cluster: to });
-    await cache(3);
+    await writeCache(3);
     expect(await change(to)).toBeNull();
   });
 
   it('from etcd to none is rejected while there are volumes, and a change back to etcd is accepted', async () => {
     await change('etcd');
-    await cache(2);
+    await writeCache(2);
     const refused = await change('none');
     expect(refused).toMatchObject({ code: 'conflict' });
     expect(refused?.message).toMatch(
@@ -69,7 +69,7 @@ describe('a change of CLUSTER', () => {
 
   it('away from etcd is accepted if it has no volumes', async () => {
     await change('etcd');
-    await cache(0);
+    await writeCache(0);
     expect(await change('none')).toBeNull();
     expect(await change('none')).toBeNull();
   });
@@ -88,7 +88,7 @@ describe('a change of CLUSTER', () => {
   it('from none to etcd is rejected while the local file contains volumes, whatever the cache contains', async () => {
     await change('none');
     await keepHere(2);
-    await cache(0);
+    await writeCache(0);
     const refused = await change('etcd');
     expect(refused?.message).toMatch(
       /CLUSTER=etcd, but 2 volume\(s\) are recorded in \/var\/lib\/openebs\/local, .*none"/,
@@ -99,11 +99,11 @@ describe('a change of CLUSTER', () => {
   it('from none to etcd is accepted if the local file has no volumes; if the file is damaged, the cache decides', async () => {
     await change('none');
     await keepHere(0);
-    await cache(1);
+    await writeCache(1);
     expect(await change('etcd')).toBeNull();
     expect(await cacheThen(0)).toBeNull();
     writeFileSync(join(home, 'local/state'), 'garbage, and more than a header of it');
-    await cache(1);
+    await writeCache(1);
     expect((await change('etcd'))?.message).toContain('1 volume(s)');
     rmSync(join(home, 'cache'), { recursive: true });
     expect((await change('etcd'))?.message).toContain('volumes may be recorded');
@@ -117,6 +117,6 @@ describe('a change of CLUSTER', () => {
 
 /** Changes to `none` with a cache of this number of volumes. */
 async function cacheThen(volumes: number) {
-  await cache(volumes);
+  await writeCache(volumes);
   return change('none');
 }

@@ -6,7 +6,7 @@ import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { keys } from '../../../src/state/keys.js';
 import { createMemoryState } from '../../fakes/memory-state.js';
 import { records } from '../../../src/state/records.js';
-import { openReplica, type Replica } from '../../../src/state/replica/replica.js';
+import { openRecordCache, type RecordCache } from '../../../src/state/record-cache.js';
 import { SameClusterState } from '../../../src/state/same-cluster.js';
 import { readTogether, type State } from '../../../src/state/state.js';
 import { eventually } from '../../support/eventually.js';
@@ -21,10 +21,10 @@ let lines: ReturnType<typeof createLogLines>['lines'];
 let log: ReturnType<typeof createLogLines>['log'];
 /** The etcd that uses the address now. */
 let inner: State;
-let replica: Replica | null;
+let cache: RecordCache | null;
 /** Each read takes a random time, at most this long. */
 let latencyMs: number;
-const open: Replica[] = [];
+const open: RecordCache[] = [];
 const random = createRandom(1);
 
 const ctx = () => ({ log, signal: new AbortController().signal, requestId: 'test' });
@@ -45,15 +45,15 @@ const address: State = {
 
 /** Starts like the plugin: with the content of its cache. */
 async function start(): Promise<State> {
-  replica = null;
+  cache = null;
   const guarded = new SameClusterState(address, {
     log,
     retryMs: 10,
     stateName: 'the connected etcd',
-    replica: () => replica,
+    cache: () => cache,
   });
-  replica = await openReplica({ state: guarded, prefixes, file: path.join(folder, 'records.json'), log });
-  open.push(replica);
+  cache = await openRecordCache({ state: guarded, prefixes, file: path.join(folder, 'records.json'), log });
+  open.push(cache);
   return guarded;
 }
 
@@ -76,7 +76,7 @@ async function wipe(state: State): Promise<void> {
   await state.transact(ctx(), { if: [], then: entries.map(({ key }) => ({ delete: key })) });
 }
 
-const known = () => replica!.list(keys.volumes).map(({ key }) => key);
+const known = () => cache!.list(keys.volumes).map(({ key }) => key);
 
 beforeEach(async () => {
   folder = await mkdtemp(path.join(tmpdir(), 'same-cluster-'));
@@ -93,7 +93,7 @@ afterEach(async () => {
 describe('shared state of the same cluster', () => {
   it('is read, written and watched normally', async () => {
     const state = await start();
-    await replica!.synced;
+    await cache!.synced;
     await put(state, keys.volume('third'), 'v');
     expect((await state.get(ctx(), keys.volume('third')))?.value).toBe('v');
     expect(await state.get(ctx(), keys.volume('none'))).toBeNull();
@@ -107,8 +107,8 @@ describe('shared state of the same cluster', () => {
 
   it('accepts writes after its record was recreated at another revision', async () => {
     await (await start()).get(ctx(), volume);
-    await replica!.synced;
-    await replica!.close();
+    await cache!.synced;
+    await cache!.close();
     await inner.transact(ctx(), { if: [], then: [{ delete: keys.cluster }] });
     await put(inner, keys.cluster, clusterValue('mine'));
     const state = await start();
@@ -119,27 +119,27 @@ describe('shared state of the same cluster', () => {
     'is trusted even if its record is from a newer version, or cannot be read: %s',
     async (value) => {
       await start();
-      await replica!.synced;
+      await cache!.synced;
       await put(inner, keys.cluster, value);
       await eventually(() => {
-        expect(replica!.get(keys.cluster)?.value).toBe(value);
+        expect(cache!.get(keys.cluster)?.value).toBe(value);
       });
-      await replica!.close();
+      await cache!.close();
       const state = await start();
-      await replica!.synced;
+      await cache!.synced;
       expect(await state.get(ctx(), keys.volume('none'))).toBeNull();
       await put(state, volume, 'new');
       await put(inner, keys.cluster, clusterValue('mine'));
-      await replica!.close();
+      await cache!.close();
       await start();
-      await replica!.synced;
+      await cache!.synced;
       expect(known()).toHaveLength(2);
     },
   );
 
   it('gets its cluster record back if somebody deleted only this record', async () => {
     const state = await start();
-    await replica!.synced;
+    await cache!.synced;
     await inner.transact(ctx(), { if: [], then: [{ delete: keys.cluster }] });
     await eventually(async () => {
       expect((await inner.get(ctx(), keys.cluster))?.value).toContain('"mine"');
@@ -155,8 +155,8 @@ describe('shared state that lost its data, or belongs to another cluster', () =>
     ['belongs to cluster theirs', () => etcdOf('theirs', 'db')],
   ])('is neither trusted nor written to: it %s', async (text, other) => {
     await start();
-    await replica!.synced;
-    await replica!.close();
+    await cache!.synced;
+    await cache!.close();
     inner = await other();
     const before = (await inner.range(ctx(), '/')).entries;
     const state = await start();
@@ -167,16 +167,16 @@ describe('shared state that lost its data, or belongs to another cluster', () =>
     await delay(60);
     expect((await inner.range(ctx(), '/')).entries).toEqual(before);
     expect(known()).toEqual([volume, keys.volume('second')]);
-    expect(replica!.current).toBe(false);
+    expect(cache!.current).toBe(false);
     // Only one log line, although all watches retry.
     expect(lines.filter(({ msg }) => msg.includes('ignoring the records'))).toHaveLength(1);
   });
 
   it('is not trusted if it loses everything during a watch, and is trusted again after a restore', async () => {
     await start();
-    await replica!.synced;
+    await cache!.synced;
     const counts = new Set<number>();
-    replica!.onChange(() => counts.add(known().length));
+    cache!.onChange(() => counts.add(known().length));
     await wipe(inner);
     await delay(60);
     expect(known()).toHaveLength(2);
@@ -195,19 +195,19 @@ describe('shared state that lost its data, or belongs to another cluster', () =>
       await rm(path.join(folder, 'records.json'), { force: true });
       inner = await etcdOf('mine');
       await start();
-      await replica!.synced;
-      await replica!.close();
+      await cache!.synced;
+      await cache!.close();
       inner = await etcdOf('theirs', 'one', 'two', 'three');
       const state = await start();
-      await replica!.synced;
+      await cache!.synced;
       expect(known()).toHaveLength(3);
-      expect(replica!.get(keys.cluster)?.value).toContain('"theirs"');
+      expect(cache!.get(keys.cluster)?.value).toContain('"theirs"');
       await put(state, keys.volume('four'), 'v');
-      await replica!.close();
+      await cache!.close();
       await start();
-      await replica!.synced;
+      await cache!.synced;
       expect(known()).toHaveLength(4);
-      await replica!.close();
+      await cache!.close();
     }
   });
 });
@@ -215,14 +215,14 @@ describe('shared state that lost its data, or belongs to another cluster', () =>
 it('reads the record of the cluster in the same request if the adapter can, and still rejects another cluster', async () => {
   inner = await etcdOf('ours', 'db');
   await start();
-  await replica?.synced;
+  await cache?.synced;
   const get = vi.fn(address.get.bind(address));
   const readAll = vi.fn<NonNullable<State['readAll']>>(async (caller, selections) =>
     (await readTogether(caller, inner, selections)).map((entries) => ({ entries, revision: 1 })),
   );
   const state = new SameClusterState(
     { ...address, get, readAll },
-    { log, stateName: 'etcd', replica: () => replica },
+    { log, stateName: 'etcd', cache: () => cache },
   );
   expect(await state.get(ctx(), keys.volume('none'))).toBeNull();
   expect((await state.range(ctx(), keys.volumes)).entries).toHaveLength(1);

@@ -8,7 +8,7 @@ import { createHostPaths } from '../../../src/dataplane/host-paths.js';
 import type { RoleContainer } from '../../../src/dataplane/roles/role-container.js';
 import { createLog } from '../../../src/log.js';
 import { keys } from '../../../src/state/keys.js';
-import { openReplica, type Replica } from '../../../src/state/replica/replica.js';
+import { openRecordCache, type RecordCache } from '../../../src/state/record-cache.js';
 import type { State } from '../../../src/state/state.js';
 import { buildVolumes, type VolumesParts } from '../../../src/volumes/build.js';
 import { VolumeRecords } from '../../../src/volumes/records/volume-records.js';
@@ -19,18 +19,18 @@ const ctx: Ctx = { log, signal: new AbortController().signal, requestId: 'test' 
 
 let directory: string;
 let state: State;
-let replica: Replica;
+let cache: RecordCache;
 
 beforeEach(async () => {
   directory = mkdtempSync(join(tmpdir(), 'build-'));
   state = createMemoryState();
   const prefixes = [keys.volumes, keys.targets, keys.attachments];
-  replica = await openReplica({ state, prefixes, file: join(directory, 'records.json'), log });
-  await replica.synced;
+  cache = await openRecordCache({ state, prefixes, file: join(directory, 'records.json'), log });
+  await cache.synced;
 });
 
 afterEach(async () => {
-  await replica.close();
+  await cache.close();
   await state.close();
   rmSync(directory, { recursive: true });
 });
@@ -52,8 +52,8 @@ async function targetWith(env: Record<string, string>): Promise<RoleContainer | 
     node: 'node-a',
     engine: { answers: () => Promise.resolve(true) },
     image: { reference: 'image' },
-    replica,
-    records: new VolumeRecords(state, replica),
+    cache,
+    records: new VolumeRecords(state, cache),
     // To create a volume takes no other part. A missing one would throw.
   } as unknown as VolumesParts;
   const { service } = await buildVolumes(ctx, parts);

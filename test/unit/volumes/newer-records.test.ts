@@ -8,7 +8,7 @@ import { createLog } from '../../../src/log.js';
 import { recordCluster } from '../../../src/background/reporter.js';
 import { keys } from '../../../src/state/keys.js';
 import { createMemoryState } from '../../fakes/memory-state.js';
-import { openReplica, type Replica } from '../../../src/state/replica/replica.js';
+import { openRecordCache, type RecordCache } from '../../../src/state/record-cache.js';
 import type { State } from '../../../src/state/state.js';
 import { connectVolumes } from '../../../src/volumes/build.js';
 import { loadMountCounts } from '../../../src/volumes/converge/mount-counts.js';
@@ -25,7 +25,7 @@ const newer =
 
 let directory: string;
 let state: State;
-let replica: Replica;
+let cache: RecordCache;
 let plane: FakeDataPlane;
 let service: LocalVolumeService;
 let upkeep: Upkeep;
@@ -34,15 +34,15 @@ beforeEach(async () => {
   directory = mkdtempSync(join(tmpdir(), 'newer-'));
   state = createMemoryState();
   plane = createFakeDataPlane();
-  replica = await openReplica({
+  cache = await openRecordCache({
     state,
     prefixes: [keys.volumes, keys.targets, keys.attachments, keys.cluster],
     file: join(directory, 'records.json'),
     log,
   });
-  await replica.synced;
+  await cache.synced;
   const deps = volumeDeps(plane, {
-    records: new VolumeRecords(state, replica),
+    records: new VolumeRecords(state, cache),
     counts: await loadMountCounts(join(directory, 'mounts.json'), 'boot', log),
     paths: createHostPaths(directory, '/mnt'),
     mountTimeoutMs: 2000,
@@ -52,7 +52,7 @@ beforeEach(async () => {
 });
 
 afterEach(async () => {
-  await replica.close();
+  await cache.close();
   await state.close();
   rmSync(directory, { recursive: true });
 });
@@ -61,7 +61,7 @@ async function put(key: string, record: unknown): Promise<void> {
   const before = await state.get(ctx, key);
   const unchanged = before ? { key, modRevision: before.modRevision } : { key, absent: true as const };
   await state.transact(ctx, { if: [unchanged], then: [{ put: key, value: JSON.stringify(record) }] });
-  await replica.refresh(ctx, key);
+  await cache.refresh(ctx, key);
 }
 
 /** Rewrites a record as a later version would: with another schema and unknown fields. */
@@ -98,7 +98,7 @@ it('a volume of a newer version is listed, all other calls fail with the reason,
   expect(plane.effects).toEqual(effects);
 });
 
-it('a volume of a newer version is also shown if the replica does not have it yet', async () => {
+it('a volume of a newer version is also shown if the cache does not have it yet', async () => {
   await service.create(ctx, 'here', {});
   const key = keys.volume('elsewhere');
   await state.transact(ctx, { if: [{ key, absent: true }], then: [{ put: key, value: '{"schema":3}' }] });

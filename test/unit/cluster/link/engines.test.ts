@@ -78,7 +78,7 @@ beforeAll(async () => {
     linkSync(join(directory, 'killed.sock'), join(sockets, name));
   await new Promise((done) => killed.close(done));
   peers = [peer('n1', 'one'), peer('n2', 'two')];
-  const replica = {
+  const cache = {
     list: () =>
       peers.map((record) => ({
         ...{ key: keys.peer(record.node), value: records.peer.encode(record) },
@@ -90,7 +90,7 @@ beforeAll(async () => {
     node: 'n1',
     hostname: 'one',
     engineSocket,
-    replica,
+    cache,
     certificates: () => certificates,
   });
   serving = serveHostSockets(ctx, { directory: sockets, engines });

@@ -5,10 +5,10 @@ import type { RotationStep } from '../../../../src/state/records.js';
 const rotation = (step: RotationStep) => ({ id: 'x', step });
 const host = (step: RotationStep | null, more: Partial<Participant> = {}): Participant => ({
   ...{ node: 'n', hostname: 'host', alive: true, arriving: false },
-  taken: step && { exchange: 'x', step },
+  taken: step && { rotation: 'x', step },
   ...more,
 });
-const ofFormerRotation = host(null, { taken: { exchange: 'former', step: 'forget' } });
+const ofFormerRotation = host(null, { taken: { rotation: 'former', step: 'forget' } });
 
 describe('the rotation of an authority', () => {
   it.each([

@@ -97,7 +97,7 @@ it('a volume is not mounted without etcd while its target may serve another host
     expect(host.plane.world.targets.get(id)?.admit).toMatchObject({ epoch: 2 });
   });
   await startWithoutState();
-  // The target may know a later attachment than the replica.
+  // The target may know a later attachment than the cache.
   await expect(mount()).rejects.toMatchObject({
     code: expect.stringMatching(/in_use|unavailable/) as string,
   });

@@ -6,7 +6,7 @@ import type { Ctx } from '../../../../src/context.js';
 import { createLog } from '../../../../src/log.js';
 import { keys } from '../../../../src/state/keys.js';
 import { createMemoryState } from '../../../fakes/memory-state.js';
-import { openReplica, type Replica } from '../../../../src/state/replica/replica.js';
+import { openRecordCache, type RecordCache } from '../../../../src/state/record-cache.js';
 import type { State } from '../../../../src/state/state.js';
 import { newTargetRecord, newVolumeRecord } from '../../../../src/volumes/service/creation.js';
 import { VolumeRecords } from '../../../../src/volumes/records/volume-records.js';
@@ -17,16 +17,16 @@ const ctx: Ctx = { log, signal: new AbortController().signal, requestId: 'test' 
 
 let directory: string;
 let state: State;
-let replicas: Replica[] = [];
+let caches: RecordCache[] = [];
 
 beforeEach(() => {
   directory = mkdtempSync(join(tmpdir(), 'records-'));
   state = createMemoryState();
-  replicas = [];
+  caches = [];
 });
 
 afterEach(async () => {
-  await Promise.all(replicas.map((replica) => replica.close()));
+  await Promise.all(caches.map((cache) => cache.close()));
   await state.close();
   rmSync(directory, { recursive: true });
 });
@@ -34,10 +34,10 @@ afterEach(async () => {
 async function host(name: string): Promise<VolumeRecords> {
   const file = join(directory, `${name}.json`);
   const prefixes = [keys.volumes, keys.targets, keys.attachments];
-  const replica = await openReplica({ state, prefixes, file, log });
-  replicas.push(replica);
-  await replica.synced;
-  return new VolumeRecords(state, replica);
+  const cache = await openRecordCache({ state, prefixes, file, log });
+  caches.push(cache);
+  await cache.synced;
+  return new VolumeRecords(state, cache);
 }
 
 async function insert(on: VolumeRecords): Promise<string> {
@@ -93,7 +93,7 @@ describe('the records of a volume', () => {
     const id = await insert(one);
     await two.fetch(ctx, 'db');
     await two.attach(ctx, 'db', 'node-b');
-    // The replica of `one` may not have the attachment yet: the transaction checks it.
+    // The cache of `one` may not have the attachment yet: the transaction checks it.
     await expect(one.markRemoving(ctx, { name: 'db', id })).rejects.toMatchObject({ code: 'in_use' });
   });
 

@@ -11,7 +11,7 @@ import { AppError } from '../../../../src/errors.js';
 import { createLog } from '../../../../src/log.js';
 import { keys } from '../../../../src/state/keys.js';
 import { records } from '../../../../src/state/records.js';
-import { openReplica, type Replica } from '../../../../src/state/replica/replica.js';
+import { openRecordCache, type RecordCache } from '../../../../src/state/record-cache.js';
 import type { State } from '../../../../src/state/state.js';
 import { checkRemovable } from '../../../../src/volumes/converge/problems.js';
 import { newTargetRecord, newVolumeRecord } from '../../../../src/volumes/service/creation.js';
@@ -24,22 +24,22 @@ const log = createLog('silent');
 const ctx: Ctx = { log, signal: new AbortController().signal, requestId: 'test' };
 let directory: string;
 let state: State;
-let replica: Replica;
+let cache: RecordCache;
 let known: VolumeRecords;
 
 beforeEach(async () => {
   directory = mkdtempSync(join(tmpdir(), 'forget-'));
   state = createMemoryState();
   const prefixes = [keys.volumes, keys.targets, keys.attachments, keys.nodes];
-  replica = await openReplica({ state, prefixes, file: join(directory, 'records.json'), log });
-  await replica.synced;
-  known = new VolumeRecords(state, replica);
+  cache = await openRecordCache({ state, prefixes, file: join(directory, 'records.json'), log });
+  await cache.synced;
+  known = new VolumeRecords(state, cache);
   const volume = { ...newVolumeRecord('db', defaultOptions), status: 'ready' as const };
   await known.insert(ctx, volume, newTargetRecord(volume, { node: 'h3', address: '10.0.0.3', port: 1 }));
 });
 
 afterEach(async () => {
-  await replica.close();
+  await cache.close();
   await state.close();
   rmSync(directory, { recursive: true });
 });

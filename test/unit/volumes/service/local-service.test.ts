@@ -10,7 +10,7 @@ import { createLog } from '../../../../src/log.js';
 import { keys } from '../../../../src/state/keys.js';
 import { createMemoryState } from '../../../fakes/memory-state.js';
 import { records as nodeRecords } from '../../../../src/state/records.js';
-import { openReplica, type Replica } from '../../../../src/state/replica/replica.js';
+import { openRecordCache, type RecordCache } from '../../../../src/state/record-cache.js';
 import type { State } from '../../../../src/state/state.js';
 import { connectVolumes } from '../../../../src/volumes/build.js';
 import { loadMountCounts } from '../../../../src/volumes/converge/mount-counts.js';
@@ -36,7 +36,7 @@ let idleMs: number | null;
 let engineUp = true;
 let duplicate: { host: string | null };
 let isBeingTakenDown = false;
-let replicas: Replica[] = [];
+let caches: RecordCache[] = [];
 /** Nothing listens there, because the data plane is a fake. Not loopback, so that nodes can reach each other's targets. */
 let targetAddress = '0.0.0.0';
 /** Node -> how long it has been unavailable. */
@@ -54,11 +54,11 @@ beforeEach(() => {
   isBeingTakenDown = false;
   duplicate = { host: null };
   idleMs = null;
-  replicas = [];
+  caches = [];
 });
 
 afterEach(async () => {
-  await Promise.all(replicas.map((replica) => replica.close()));
+  await Promise.all(caches.map((cache) => cache.close()));
   await memory.close();
   rmSync(directory, { recursive: true });
 });
@@ -82,7 +82,7 @@ async function start(node = 'node-a', here = plane): Promise<LocalVolumeService 
   const state = faultyState();
   // Only the key matters: no test reads the record.
   await memory.transact(ctx, { if: [], then: [{ put: keys.node(node), value: '{}' }] });
-  const replica = await openReplica({
+  const cache = await openRecordCache({
     state,
     prefixes: [
       ...[keys.volumes, keys.targets, keys.attachments],
@@ -91,9 +91,9 @@ async function start(node = 'node-a', here = plane): Promise<LocalVolumeService 
     file: join(directory, node, 'records.json'),
     log,
   });
-  replicas.push(replica);
-  if (!stateDown) await replica.synced;
-  const records = new VolumeRecords(state, replica);
+  caches.push(cache);
+  if (!stateDown) await cache.synced;
+  const records = new VolumeRecords(state, cache);
   const deps = volumeDeps(here, {
     node,
     records,
@@ -1157,7 +1157,7 @@ describe('get', () => {
     });
   });
 
-  it('fails for an unknown name if etcd is unavailable and the replica is incomplete', async () => {
+  it('fails for an unknown name if etcd is unavailable and the cache is incomplete', async () => {
     stateDown = true;
     memory.watch = () => ({ close: () => undefined });
     const service = await start();

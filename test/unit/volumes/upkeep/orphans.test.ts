@@ -74,7 +74,7 @@ it('the timer does not remove the device, mount and mount count of a volume that
   expect(left()).toEqual(all);
 });
 
-it('the device and mount of a removed volume stay while etcd is unavailable, because the replica could be outdated', async () => {
+it('the device and mount of a removed volume stay while etcd is unavailable, because the cache could be outdated', async () => {
   await host.removeRecords();
   host.stateAway = true;
   await process.upkeep.reconcile(ctx);

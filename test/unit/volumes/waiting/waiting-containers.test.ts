@@ -5,7 +5,7 @@ import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { AppError } from '../../../../src/errors.js';
 import { keys } from '../../../../src/state/keys.js';
 import { records } from '../../../../src/state/records.js';
-import { openReplica, type Replica } from '../../../../src/state/replica/replica.js';
+import { openRecordCache, type RecordCache } from '../../../../src/state/record-cache.js';
 import { VolumeRecords } from '../../../../src/volumes/records/volume-records.js';
 import { usedByCopyError } from '../../../../src/volumes/volume-errors.js';
 import { type FakeContainer, StartingEngine } from '../../../fakes/starting-engine.js';
@@ -15,11 +15,11 @@ import { eventually } from '../../../support/eventually.js';
 let host: VolumeHost;
 let engine: StartingEngine;
 let plugin: VolumeProcess;
-let replica: Replica;
+let cache: RecordCache;
 /** The records as another host, node-b, sees and writes them. */
 let other: VolumeRecords;
 let isOtherDown: boolean;
-let cache: string;
+let cacheFolder: string;
 /** Volumes whose mounts fail with this error. */
 const broken = new Map<string, AppError>();
 
@@ -73,8 +73,8 @@ beforeEach(async () => {
   isOtherDown = false;
   engine = new StartingEngine();
   host = createVolumeHost('auto');
-  cache = join(host.directory, 'var/lib/openebs/cache');
-  mkdirSync(cache, { recursive: true });
+  cacheFolder = join(host.directory, 'var/lib/openebs/cache');
+  mkdirSync(cacheFolder, { recursive: true });
   host.changed = {
     engine: engine.client(),
     liveness: {
@@ -92,15 +92,15 @@ beforeEach(async () => {
   };
   const prefixes = [keys.volumes, keys.targets, keys.attachments];
   const file = join(host.directory, 'other/records.json');
-  replica = await openReplica({ state: host.memory, prefixes, file, log: ctx.log });
-  other = new VolumeRecords(host.memory, replica);
+  cache = await openRecordCache({ state: host.memory, prefixes, file, log: ctx.log });
+  other = new VolumeRecords(host.memory, cache);
   await startPlugin();
   for (const name of ['db', 'logs']) await plugin.service.create(ctx, name, {});
 });
 
 afterEach(async () => {
   vi.useRealTimers();
-  await replica.close();
+  await cache.close();
   await host.close();
 });
 
@@ -118,7 +118,7 @@ describe('a container whose start has failed', () => {
       expect(engine.get('app').status).toBe('running');
       await pass();
       expect(reported()).toEqual([]);
-      expect(readdirSync(cache)).toEqual([]);
+      expect(readdirSync(cacheFolder)).toEqual([]);
     },
   );
 

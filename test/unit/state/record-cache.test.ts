@@ -2,11 +2,11 @@ import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'n
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import type { Ctx } from '../../../../src/context.js';
-import { createLog } from '../../../../src/log.js';
-import { createMemoryState } from '../../../fakes/memory-state.js';
-import { openReplica, type Replica } from '../../../../src/state/replica/replica.js';
-import type { State, WatchEvent, WatchListener } from '../../../../src/state/state.js';
+import type { Ctx } from '../../../src/context.js';
+import { createLog } from '../../../src/log.js';
+import { createMemoryState } from '../../fakes/memory-state.js';
+import { openRecordCache, type RecordCache } from '../../../src/state/record-cache.js';
+import type { State, WatchEvent, WatchListener } from '../../../src/state/state.js';
 
 const log = createLog('silent');
 const ctx: Ctx = { log, signal: new AbortController().signal, requestId: 'test' };
@@ -14,7 +14,7 @@ let directory: string;
 let file: string;
 
 beforeEach(() => {
-  directory = mkdtempSync(join(tmpdir(), 'replica-'));
+  directory = mkdtempSync(join(tmpdir(), 'cache-'));
   file = join(directory, 'records.json');
 });
 
@@ -47,44 +47,44 @@ const entry = (key: string, value: string, modRevision: number) => ({
   modRevision,
   createRevision: 1,
 });
-const open = (state: State): Promise<Replica> => openReplica({ state, prefixes: ['/p/'], file, log });
+const open = (state: State): Promise<RecordCache> => openRecordCache({ state, prefixes: ['/p/'], file, log });
 
-describe('the replica', () => {
+describe('the cache', () => {
   it('shows its own write at once, and keeps it when older events arrive', async () => {
     const { state, send } = scripted();
-    const replica = await open(state);
-    await replica.record(10, [{ put: '/p/a', value: 'mine' }]);
-    expect(replica.get('/p/a')?.value).toBe('mine');
+    const cache = await open(state);
+    await cache.record(10, [{ put: '/p/a', value: 'mine' }]);
+    expect(cache.get('/p/a')?.value).toBe('mine');
     send({ type: 'snapshot', snapshot: { revision: 8, entries: [] } });
     send({ type: 'changes', revision: 9, changes: [{ type: 'put', entry: entry('/p/a', 'older', 9) }] });
-    expect(replica.get('/p/a')?.value).toBe('mine');
+    expect(cache.get('/p/a')?.value).toBe('mine');
     send({ type: 'changes', revision: 11, changes: [{ type: 'put', entry: entry('/p/a', 'newer', 11) }] });
-    expect(replica.get('/p/a')?.value).toBe('newer');
-    await replica.close();
+    expect(cache.get('/p/a')?.value).toBe('newer');
+    await cache.close();
   });
 
   it('keeps its own deletion when older events arrive, and accepts newer ones', async () => {
     const { state, send } = scripted();
-    const replica = await open(state);
-    await replica.record(5, [{ put: '/p/a', value: 'x' }]);
-    await replica.record(7, [{ delete: '/p/a' }]);
+    const cache = await open(state);
+    await cache.record(5, [{ put: '/p/a', value: 'x' }]);
+    await cache.record(7, [{ delete: '/p/a' }]);
     send({ type: 'changes', revision: 6, changes: [{ type: 'put', entry: entry('/p/a', 'ghost', 6) }] });
-    expect(replica.get('/p/a')).toBeNull();
+    expect(cache.get('/p/a')).toBeNull();
     send({ type: 'changes', revision: 7, changes: [{ type: 'delete', key: '/p/a' }] });
     send({ type: 'changes', revision: 8, changes: [{ type: 'put', entry: entry('/p/a', 'anew', 8) }] });
-    expect(replica.get('/p/a')?.value).toBe('anew');
-    await replica.close();
+    expect(cache.get('/p/a')?.value).toBe('anew');
+    await cache.close();
   });
 
   it('replaces everything with a snapshot', async () => {
     const { state, send } = scripted();
-    const replica = await open(state);
-    await replica.record(5, [{ put: '/p/gone', value: 'x' }]);
-    expect(replica.complete).toBe(false);
+    const cache = await open(state);
+    await cache.record(5, [{ put: '/p/gone', value: 'x' }]);
+    expect(cache.complete).toBe(false);
     send({ type: 'snapshot', snapshot: { revision: 9, entries: [entry('/p/b', 'y', 3)] } });
-    expect(replica.complete).toBe(true);
-    expect(replica.list('/p/').map((found) => found.key)).toEqual(['/p/b']);
-    await replica.close();
+    expect(cache.complete).toBe(true);
+    expect(cache.list('/p/').map((found) => found.key)).toEqual(['/p/b']);
+    await cache.close();
   });
 
   it('is complete after a start without shared state', async () => {
@@ -97,7 +97,7 @@ describe('the replica', () => {
     expect(second.complete).toBe(true);
     expect([first.current, second.current]).toEqual([true, false]);
     expect(second.list('/p/').map((found) => found.value)).toEqual(['y', 'z']);
-    expect([first.cache.state, second.cache.state]).toEqual(['missing', 'ok']);
+    expect([first.fileState.state, second.fileState.state]).toEqual(['missing', 'ok']);
     await second.close();
   });
 
@@ -115,7 +115,7 @@ describe('the replica', () => {
     const { state, send } = scripted();
     const second = await open(state);
     expect(second.complete).toBe(false);
-    expect(second.cache).toMatchObject({
+    expect(second.fileState).toMatchObject({
       state: 'damaged',
       reason: expect.stringContaining('records.json') as string,
     });
@@ -123,18 +123,18 @@ describe('the replica', () => {
     expect(readdirSync(directory)).toContain('records.json.damaged');
     send({ type: 'snapshot', snapshot: { revision: 9, entries: [entry('/p/b', 'y', 3)] } });
     expect(second.complete).toBe(true);
-    expect(second.cache.state).toBe('rebuilt');
+    expect(second.fileState.state).toBe('rebuilt');
     await second.close();
   });
 
   it('keeps its own deletion, in whatever order older events arrive', async () => {
     const { state, send } = scripted();
-    const replica = await open(state);
-    await replica.record(10, [{ delete: '/p/a' }]);
+    const cache = await open(state);
+    await cache.record(10, [{ delete: '/p/a' }]);
     send({ type: 'changes', revision: 5, changes: [{ type: 'delete', key: '/p/a' }] });
     send({ type: 'changes', revision: 7, changes: [{ type: 'put', entry: entry('/p/a', 'ghost', 7) }] });
-    expect(replica.get('/p/a')).toBeNull();
-    await replica.close();
+    expect(cache.get('/p/a')).toBeNull();
+    await cache.close();
   });
 
   it('is incomplete after a restart if it was never complete', async () => {
@@ -171,36 +171,36 @@ describe('the replica', () => {
 
   it('drops newer records after shared state was restored from a backup', async () => {
     const { state, send } = scripted();
-    const replica = await open(state);
+    const cache = await open(state);
     send({
       type: 'snapshot',
       snapshot: { revision: 50, entries: [entry('/p/a', 'new', 50), entry('/p/same', 'x', 3)] },
     });
-    await replica.record(60, [{ put: '/p/later', value: 'x' }, { delete: '/p/deleted' }]);
+    await cache.record(60, [{ put: '/p/later', value: 'x' }, { delete: '/p/deleted' }]);
     const told: string[] = [];
-    replica.onChange((keys) => told.push(...keys));
+    cache.onChange((keys) => told.push(...keys));
     const entries = [entry('/p/a', 'old', 5), entry('/p/same', 'x', 3), entry('/p/deleted', 'back', 6)];
     send({ type: 'snapshot', snapshot: { revision: 9, entries } });
-    expect(Object.fromEntries(replica.list('/p/').map(({ key, value }) => [key, value]))).toEqual({
+    expect(Object.fromEntries(cache.list('/p/').map(({ key, value }) => [key, value]))).toEqual({
       '/p/a': 'old',
       '/p/same': 'x',
       '/p/deleted': 'back',
     });
     expect(told.sort()).toEqual(['/p/a', '/p/deleted', '/p/later']);
     send({ type: 'changes', revision: 10, changes: [{ type: 'put', entry: entry('/p/a', 'next', 10) }] });
-    expect(replica.get('/p/a')?.value).toBe('next');
-    await replica.close();
+    expect(cache.get('/p/a')?.value).toBe('next');
+    await cache.close();
   });
 
   it('accepts records from a snapshot even if their revisions are not newer, because a restored etcd can repeat revisions', async () => {
     const { state, send } = scripted();
-    const replica = await open(state);
+    const cache = await open(state);
     const former = [entry('/p/a', 'former', 40), entry('/p/b', 'former', 30)];
     send({ type: 'snapshot', snapshot: { revision: 50, entries: former } });
     const restored = [entry('/p/a', 'restored', 20), entry('/p/b', 'restored', 30)];
     send({ type: 'snapshot', snapshot: { revision: 60, entries: restored } });
-    expect(replica.list('/p/')).toEqual(restored);
-    await replica.close();
+    expect(cache.list('/p/')).toEqual(restored);
+    await cache.close();
   });
 
   it('reports no changes if a snapshot equals its file', async () => {
@@ -221,58 +221,58 @@ describe('the replica', () => {
     const { state } = scripted();
     const answer = Promise.withResolvers<null>();
     state.get = () => answer.promise;
-    const replica = await open(state);
-    const reading = replica.refresh(ctx, '/p/a');
-    await replica.record(10, [{ put: '/p/a', value: 'mine' }]);
+    const cache = await open(state);
+    const reading = cache.refresh(ctx, '/p/a');
+    await cache.record(10, [{ put: '/p/a', value: 'mine' }]);
     answer.resolve(null);
     await reading;
-    expect(replica.get('/p/a')?.value).toBe('mine');
-    await replica.close();
+    expect(cache.get('/p/a')?.value).toBe('mine');
+    await cache.close();
   });
 
   it('reports a change that a read finds before the watch delivers it', async () => {
     const { state } = scripted();
-    const replica = await open({ ...state, get: () => Promise.resolve(entry('/p/a', 'v', 3)) });
+    const cache = await open({ ...state, get: () => Promise.resolve(entry('/p/a', 'v', 3)) });
     const announced: (readonly string[])[] = [];
-    replica.onChange((changed) => announced.push(changed));
-    await replica.refresh(ctx, '/p/a');
-    await replica.refresh(ctx, '/p/a');
+    cache.onChange((changed) => announced.push(changed));
+    await cache.refresh(ctx, '/p/a');
+    await cache.refresh(ctx, '/p/a');
     expect(announced).toEqual([['/p/a']]);
-    await replica.close();
+    await cache.close();
   });
 
   it('replaces an assumed record by the one that a read finds', async () => {
     const { state, send } = scripted();
     state.get = () => Promise.resolve(entry('/p/a', 'theirs', 3));
-    const replica = await open(state);
+    const cache = await open(state);
     send({ type: 'snapshot', snapshot: { revision: 9, entries: [entry('/p/a', 'theirs', 3)] } });
-    await replica.assume('/p/a', 'mine');
-    expect(replica.get('/p/a')?.value).toBe('mine');
-    await replica.refresh(ctx, '/p/a');
-    expect(replica.get('/p/a')?.value).toBe('theirs');
-    await replica.close();
+    await cache.assume('/p/a', 'mine');
+    expect(cache.get('/p/a')?.value).toBe('mine');
+    await cache.refresh(ctx, '/p/a');
+    expect(cache.get('/p/a')?.value).toBe('theirs');
+    await cache.close();
   });
 
   it('saves each of many simultaneous writes to disk before the call returns', async () => {
-    const replica = await open(scripted().state);
+    const cache = await open(scripted().state);
     const writes = Array.from({ length: 20 }, async (_, number) => {
       const key = `/p/${String(number)}`;
-      await replica.record(number + 1, [{ put: key, value: 'v' }]);
+      await cache.record(number + 1, [{ put: key, value: 'v' }]);
       expect(readFileSync(file, 'utf8')).toContain(`"${key}"`);
     });
     await Promise.all(writes);
-    await replica.close();
+    await cache.close();
   });
 
   it('reads from shared state on request', async () => {
     const state = createMemoryState();
-    const replica = await open(state);
-    await replica.synced;
+    const cache = await open(state);
+    await cache.synced;
     await state.transact(ctx, { if: [], then: [{ put: '/p/a', value: 'v' }] });
-    expect((await replica.refresh(ctx, '/p/a'))?.value).toBe('v');
-    expect(replica.get('/p/a')?.value).toBe('v');
-    expect(await replica.refresh(ctx, '/p/none')).toBeNull();
-    await replica.close();
+    expect((await cache.refresh(ctx, '/p/a'))?.value).toBe('v');
+    expect(cache.get('/p/a')?.value).toBe('v');
+    expect(await cache.refresh(ctx, '/p/none')).toBeNull();
+    await cache.close();
     await state.close();
   });
 });

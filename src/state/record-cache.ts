@@ -9,7 +9,7 @@
  * - Our own write is visible here before the call that made it returns. It stays visible until the watch has reached its
  *   revision.
  * - The file is replaced as a whole and has a checksum. A damaged file is renamed, reported, and rebuilt from etcd. Until
- *   then, the replica is not `complete`, and nobody may conclude that a key does not exist.
+ *   then, the cache is not `complete`, and nobody may conclude that a key does not exist.
  * - A listing of shared state replaces everything else, even with lower revisions: an etcd that was restored from a backup, or
  *   replaced, counts from a lower number.
  */
@@ -17,18 +17,18 @@ import { createHash } from 'node:crypto';
 import { mkdir, readFile, rename } from 'node:fs/promises';
 import path from 'node:path';
 import { z } from 'zod';
-import type { Ctx } from '../../context.js';
-import { AppError } from '../../errors.js';
-import { writeFileAtomic } from '../../lib/files.js';
-import type { Log } from '../../log.js';
-import type { Entry, State, Watch, WatchEvent } from '../state.js';
+import type { Ctx } from '../context.js';
+import { AppError } from '../errors.js';
+import { writeFileAtomic } from '../lib/files.js';
+import type { Log } from '../log.js';
+import type { Entry, State, Watch, WatchEvent } from './state.js';
 
 export type RecordedChange = { readonly put: string; readonly value: string } | { readonly delete: string };
 
 const SAVE_DELAY_MS = 200;
 const SAVE_AGAIN_MS = 5000;
 
-export interface ReplicaOptions {
+export interface RecordCacheOptions {
   readonly state: State;
   readonly prefixes: readonly string[];
   readonly file: string;
@@ -36,19 +36,19 @@ export interface ReplicaOptions {
 }
 
 /** Creates the directory of the file if necessary, and loads the file. */
-export async function openReplica(options: ReplicaOptions): Promise<Replica> {
+export async function openRecordCache(options: RecordCacheOptions): Promise<RecordCache> {
   await mkdir(path.dirname(options.file), { recursive: true, mode: 0o700 });
   const loaded = await loadCache(options.file, options.log);
-  return new Replica(options, loaded);
+  return new RecordCache(options, loaded);
 }
 
-export class Replica {
+export class RecordCache {
   /** Resolves when the first snapshot of every prefix has arrived from shared state. */
   readonly synced: Promise<void>;
   #complete: boolean;
   #current = false;
   readonly #loaded: LoadedCache;
-  readonly #options: ReplicaOptions;
+  readonly #options: RecordCacheOptions;
   readonly #entries: Map<string, Entry>;
   /** Prefix -> the last revision that its watch has reported. */
   readonly #reported = new Map<string, number>();
@@ -61,7 +61,7 @@ export class Replica {
   #nextSave: Promise<void> | null = null;
   #timer: NodeJS.Timeout | undefined;
 
-  constructor(options: ReplicaOptions, loaded: LoadedCache) {
+  constructor(options: RecordCacheOptions, loaded: LoadedCache) {
     const { stored } = loaded;
     this.#options = options;
     this.#loaded = loaded;
@@ -94,7 +94,7 @@ export class Replica {
   }
 
   /** Whether the file could be loaded. */
-  get cache(): CacheStart {
+  get fileState(): CacheStart {
     const { state, reason } = this.#loaded;
     return { state: state === 'damaged' && this.#complete ? 'rebuilt' : state, reason };
   }
@@ -123,7 +123,7 @@ export class Replica {
   async record(revision: number, changes: readonly RecordedChange[]): Promise<void> {
     for (const change of changes) {
       const key = 'delete' in change ? change.delete : change.put;
-      // A transaction can also have keys that this replica does not follow.
+      // A transaction can also have keys that this cache does not follow.
       if (!this.#options.prefixes.some((prefix) => key.startsWith(prefix))) continue;
       const createRevision = this.#entries.get(key)?.createRevision ?? revision;
       const entry =
@@ -257,31 +257,31 @@ const entryShape = z.object({
   modRevision: z.int(),
 });
 const fileShape = z.object({ checksum: z.string(), complete: z.boolean(), entries: z.array(entryShape) });
-export type StoredReplica = Omit<z.infer<typeof fileShape>, 'checksum'>;
+export type StoredCache = Omit<z.infer<typeof fileShape>, 'checksum'>;
 
-function checksum({ complete, entries }: StoredReplica): string {
+function checksum({ complete, entries }: StoredCache): string {
   const flat = entries.map((entry) => [entry.key, entry.value, entry.createRevision, entry.modRevision]);
   return createHash('sha256')
     .update(JSON.stringify([complete, flat]))
     .digest('hex');
 }
 
-/** Reads entries from the file without opening a replica. Null: the file is missing, damaged or incomplete. */
-export async function readReplicaEntries(file: string, prefix: string): Promise<readonly Entry[] | null> {
+/** Reads entries from the file without opening a cache. Null: the file is missing, damaged or incomplete. */
+export async function readCachedEntries(file: string, prefix: string): Promise<readonly Entry[] | null> {
   const stored = await readStored(file).catch(() => null);
   return stored?.complete === true ? stored.entries.filter(({ key }) => key.startsWith(prefix)) : null;
 }
 
 /** @throws the reason why the file cannot be used */
-async function readStored(file: string): Promise<StoredReplica> {
+async function readStored(file: string): Promise<StoredCache> {
   const stored = fileShape.parse(JSON.parse(await readFile(file, 'utf8')));
   if (stored.checksum === checksum(stored)) return stored;
   throw new SyntaxError('its checksum is wrong');
 }
 
-/** The content that a replica starts with. */
+/** The content that a cache starts with. */
 export interface LoadedCache extends CacheStart {
-  readonly stored: StoredReplica | null;
+  readonly stored: StoredCache | null;
 }
 
 /** Never throws: renames a damaged file, and starts without it. */
