@@ -19,7 +19,7 @@ import { createHostPaths, type HostPaths } from './dataplane/host-paths.js';
 import { createMountCheck, pruneMounts } from './dataplane/mounts/host-mounts.js';
 import { HostView } from './dataplane/mounts/host-view.js';
 import { createRoleContainers } from './dataplane/roles/role-container.js';
-import { usedBytes } from './dataplane/storage/backing-file.js';
+import { usedBytes } from './dataplane/store/file/file-store.js';
 import { createEngine, disablePlugin } from './docker/engine.js';
 import { readPackedImage } from './docker/own-image.js';
 import { AppError } from './errors.js';

@@ -1,7 +1,7 @@
 /** Reports about this host in shared state: heartbeat, containers, events, registrations. Also provides the metrics. */
 import type { ObservedMessage } from '../admin/messages.js';
 import type { Ctx } from '../context.js';
-import { readPools } from '../dataplane/storage/pools.js';
+import { readPools } from '../dataplane/store/file/pools.js';
 import type { Engine } from '../docker/engine.js';
 import type { DockerEvent } from '../docker/docker-event.js';
 import { EventStream } from '../docker/event-stream.js';

@@ -7,7 +7,7 @@ import type { Ctx } from '../context.js';
 import type { HostPaths } from './host-paths.js';
 import type { Mounter } from './mounts/mounter.js';
 import { askRole, initiatorName, targetName } from './roles/role-client.js';
-import { diskOf, onPool, reserveOf } from './storage/pools.js';
+import { diskOf, onPool, reserveOf } from './store/file/pools.js';
 
 /** written: a program has written to disk.img. changed: anything else. lost: the directory is not watched any more. */
 export type FileEvent = 'written' | 'changed' | 'lost';

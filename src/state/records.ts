@@ -215,7 +215,7 @@ export const records = {
     pool,
     /**
      * Bytes of the volume's free space for which its pool has no room. Another host that mounts the volume reserves them with a
-     * file, so that containers cannot write more than the pool can store (dataplane/storage/balloon.ts).
+     * file, so that containers cannot write more than the pool can store (dataplane/file-systems/balloon.ts).
      */
     balloonBytes: z.int().nonnegative().optional(),
     /** Its container does not run, because no other host needs it (VSM_IDLE). Only for showing: its host does not read it. */

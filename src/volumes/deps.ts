@@ -6,7 +6,7 @@ import type { FileSystems } from '../dataplane/file-systems/file-systems.js';
 import type { HostPaths } from '../dataplane/host-paths.js';
 import type { HostPathOf } from '../dataplane/mounts/host-mounts.js';
 import type { Sensors } from '../dataplane/sensors.js';
-import type { Targets } from '../dataplane/target.js';
+import type { Targets } from '../dataplane/targets/targets.js';
 import type { Engine } from '../docker/engine.js';
 import type { Inventory } from '../inventory/inventory.js';
 import type { Scheduler } from '../scheduler/scheduler.js';

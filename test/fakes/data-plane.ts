@@ -6,8 +6,8 @@
 import type { FileSystems } from '../../src/dataplane/file-systems/file-systems.js';
 import type { Access, Device, DeviceSpec } from '../../src/dataplane/access/access.js';
 import type { RoleObservation } from '../../src/dataplane/roles/role-client.js';
-import type { Targets, TargetObservation, TargetSpec } from '../../src/dataplane/target.js';
-import { LostDataError } from '../../src/dataplane/storage/pools.js';
+import type { Targets, TargetObservation, TargetSpec } from '../../src/dataplane/targets/targets.js';
+import { LostDataError } from '../../src/dataplane/store/file/pools.js';
 import { AppError } from '../../src/errors.js';
 import type { FileSystem } from '../../src/config/values.js';
 

@@ -10,7 +10,7 @@ import { join } from 'node:path';
 import type { AccessMode } from '../../src/config/values.js';
 import type { Ctx } from '../../src/context.js';
 import { createHostPaths } from '../../src/dataplane/host-paths.js';
-import type { Targets } from '../../src/dataplane/target.js';
+import type { Targets } from '../../src/dataplane/targets/targets.js';
 import { type FailPoint, hookFailPoints } from '../../src/lib/fail-points.js';
 import { removeUnfinished } from '../../src/lib/files.js';
 import { sleep } from '../../src/lib/sleep.js';

@@ -8,7 +8,7 @@ import type { FileSystem } from '../../src/config/values.js';
 import type { Ctx } from '../../src/context.js';
 import { makeBeforeFirstMount } from '../../src/dataplane/file-systems/tools.js';
 import { createHostPaths, type HostPaths } from '../../src/dataplane/host-paths.js';
-import { allocateBacking, createBacking } from '../../src/dataplane/storage/backing-file.js';
+import { allocateBacking, createBacking } from '../../src/dataplane/store/file/file-store.js';
 import { createLog } from '../../src/log.js';
 import { defaultOptions } from '../fakes/volume.js';
 

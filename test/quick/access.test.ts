@@ -9,9 +9,9 @@ import { createDirectAccess } from '../../src/dataplane/access/direct-access.js'
 import { createHostPaths } from '../../src/dataplane/host-paths.js';
 import { createIscsiAccess } from '../../src/dataplane/access/iscsi-access.js';
 import { createMounter } from '../../src/dataplane/mounts/mounter.js';
-import { rejectReplaced } from '../../src/dataplane/storage/backing-file.js';
+import { rejectReplaced } from '../../src/dataplane/store/file/file-store.js';
 import { createRoleContainers } from '../../src/dataplane/roles/role-container.js';
-import { createTargets } from '../../src/dataplane/target.js';
+import { createTargets } from '../../src/dataplane/targets/targets.js';
 import { createEngine } from '../../src/docker/engine.js';
 import { readPackedImage } from '../../src/docker/own-image.js';
 import { createLog } from '../../src/log.js';

@@ -17,7 +17,7 @@ import { isDeviceInUse } from '../../src/dataplane/access/access.js';
 import { createFileSystems } from '../../src/dataplane/file-systems/file-systems.js';
 import { createHostPaths } from '../../src/dataplane/host-paths.js';
 import { createMounter } from '../../src/dataplane/mounts/mounter.js';
-import { createBacking } from '../../src/dataplane/storage/backing-file.js';
+import { createBacking } from '../../src/dataplane/store/file/file-store.js';
 import { createLog } from '../../src/log.js';
 import { waitFor } from '../support/exec.js';
 import { repository } from '../support/lab-seed.js';

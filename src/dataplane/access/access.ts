@@ -9,7 +9,7 @@ import path from 'node:path';
 import { AppError } from '../../errors.js';
 import { sleep } from '../../lib/sleep.js';
 import type { VolumeOptions } from '../../volume-options/options.js';
-import type { Admission } from '../target.js';
+import type { Admission } from '../targets/targets.js';
 
 /** direct: a loop device on the volume's file, only on the host that stores it. */
 export type AccessKind = 'direct' | 'iscsi';
@@ -39,7 +39,7 @@ export interface Device {
   readonly state: 'absent' | 'starting' | 'ready' | 'draining' | 'failed' | 'silent';
   /** Path of the block device while it is usable: ready or draining. */
   readonly path: string | null;
-  /** Identifies the data file that a direct device uses (storage/backing-file.ts), if known. */
+  /** Identifies the data file that a direct device uses (file/file-store.ts), if known. */
   readonly file?: string | undefined;
   /** Epoch of the attachment that the device belongs to; null if there is no device, or if the epoch is unknown. */
   readonly epoch: number | null;

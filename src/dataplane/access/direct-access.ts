@@ -10,10 +10,10 @@ import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { sleep } from '../../lib/sleep.js';
 import type { Mounter, OpenDevice } from '../mounts/mounter.js';
-import { holdFile, isDataFile, releaseFile } from '../storage/backing-file.js';
-import { awaitPool, type Pools } from '../storage/pool-trial.js';
-import { GUARD_BYTES } from '../storage/other-devices.js';
-import { findPool } from '../storage/pools.js';
+import { holdFile, isDataFile, releaseFile } from '../store/file/file-store.js';
+import { probePool, type Pools } from '../store/file/pool-probe.js';
+import { GUARD_BYTES } from '../store/file/other-devices.js';
+import { findPool } from '../store/file/pools.js';
 import type { Access, Device, DeviceSpec } from './access.js';
 import { explainMissingDevice, sequenceOf, waitUntilUnused } from './access.js';
 
@@ -77,7 +77,7 @@ interface KnownDevice {
   readonly device: string;
   /** See `sequenceOf`. */
   readonly sequence: string;
-  /** Identifies the file that the device uses (storage/backing-file.ts); undefined if unknown. */
+  /** Identifies the file that the device uses (file/file-store.ts); undefined if unknown. */
   readonly file: string | undefined;
   /**
    * Undefined until `find` has searched for it. It ignores volumes without a pool on this host: if several hosts run in containers
@@ -138,7 +138,7 @@ class KnownDevices {
     const devices = await this.#devices();
     const { pool, file } = devices.get(volumeId) ?? {};
     if (pool === undefined) return;
-    await awaitPool(this.#paths, pool);
+    await probePool(this.#paths, pool);
     await releaseFile(this.#paths, { pool, volumeId }, file);
     devices.delete(volumeId);
   }
@@ -181,7 +181,7 @@ async function makeDevice(
   { pool, volume, volumeId, sizeBytes }: DeviceSpec,
 ): Promise<OpenDevice> {
   const hostFile = paths.backingFile(pool, volumeId);
-  await awaitPool(paths, pool);
+  await probePool(paths, pool);
   const file = await holdFile(paths, { pool, volumeId });
   return mounter.attach(ctx, file, sizeBytes).catch((reason: unknown) => {
     throw explainFailure(reason, volume, { file, hostFile });

@@ -25,7 +25,7 @@ export interface OpenDevice {
 }
 
 interface LoopFile {
-  /** As in storage/backing-file.ts. */
+  /** As in file/file-store.ts. */
   readonly identity: string;
   /** Undefined for devices of other programs, and of earlier versions of the plugin. */
   readonly volumeId?: string;
@@ -93,7 +93,7 @@ export function createMounter(life: Ctx, paths: Pick<HostPaths, 'view' | 'contai
         throw limited.signal.aborted ? noAnswer(device, reason) : reason;
       });
     },
-    /** Sets the size of the balloon in a mounted file system (storage/balloon.ts). Returns false without an initiator. */
+    /** Sets the size of the balloon in a mounted file system (file-systems/balloon.ts). Returns false without an initiator. */
     async resizeBalloon(ctx: Ctx, { device, directory, type }: Mounted, bytes: number): Promise<boolean> {
       const [initiator] = holdersOf(directory);
       // The file system is mounted already, so the option only affects this mount.
@@ -125,7 +125,7 @@ function deviceRequests(life: Ctx, ask: ReturnType<typeof askWith>) {
     /** Makes a loop device from the file. @throws `in_use` if another program has locked the file */
     attach: (ctx: Ctx, file: string, sizeBytes: number) =>
       ask(ctx, ['attach', file, String(sizeBytes)], openDevice),
-    /** Makes a read-only loop device from the first block of the file (storage/other-devices.ts). */
+    /** Makes a read-only loop device from the first block of the file (file/other-devices.ts). */
     guard: (ctx: Ctx, file: string) => ask(ctx, ['guard', file], openDevice),
     /** Ends a file system whose device is gone: containers that have it mounted cannot even read cached files any more. */
     shutDown: (ctx: Ctx, directory: string): Promise<void> => ask(ctx, ['shutdown', directory], done),

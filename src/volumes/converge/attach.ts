@@ -10,7 +10,7 @@
  *   attachment before it admits the new one (Target.pm).
  */
 import { type Ctx, withDeadline } from '../../context.js';
-import type { Admission } from '../../dataplane/target.js';
+import type { Admission } from '../../dataplane/targets/targets.js';
 import { AppError, hasCode } from '../../errors.js';
 import { isLoopback } from '../../lib/addresses.js';
 import { sleep } from '../../lib/sleep.js';

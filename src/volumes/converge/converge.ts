@@ -8,7 +8,7 @@
 import path from 'node:path';
 import { type Ctx, withDeadline } from '../../context.js';
 import type { AccessKind } from '../../dataplane/access/access.js';
-import { findFreePort } from '../../dataplane/ports.js';
+import { findFreePort } from '../../dataplane/targets/ports.js';
 import { AppError, hasCode } from '../../errors.js';
 import { failPoint } from '../../lib/fail-points.js';
 import type { VolumeRecord } from '../../state/records.js';

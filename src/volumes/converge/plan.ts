@@ -22,7 +22,7 @@
  *   and an empty file would hide that.
  */
 import type { AccessKind } from '../../dataplane/access/access.js';
-import type { CanRecreate } from '../../dataplane/target.js';
+import type { CanRecreate } from '../../dataplane/targets/targets.js';
 import type { AttachmentRecord, TargetRecord, VolumeRecord } from '../../state/records.js';
 
 export interface WantedVolume {

@@ -1,7 +1,7 @@
 /** Finds out why a volume does not work on this host: its data is not where the records say, or its device failed. */
 import type { Ctx } from '../../context.js';
 import type { DeadFileSystem } from '../../dataplane/file-systems/file-systems.js';
-import { LostDataError } from '../../dataplane/storage/pools.js';
+import { LostDataError } from '../../dataplane/store/file/pools.js';
 import { AppError, hasCode } from '../../errors.js';
 import type { VolumeRecord } from '../../state/records.js';
 import type { VolumeDeps } from '../deps.js';

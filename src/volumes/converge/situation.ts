@@ -2,7 +2,7 @@
 import type { Ctx } from '../../context.js';
 import type { AccessKind, Device, DeviceSpec } from '../../dataplane/access/access.js';
 import type { MountObservation } from '../../dataplane/file-systems/file-systems.js';
-import type { TargetObservation, TargetSpec } from '../../dataplane/target.js';
+import type { TargetObservation, TargetSpec } from '../../dataplane/targets/targets.js';
 import { AppError } from '../../errors.js';
 import { hostPort } from '../../lib/addresses.js';
 import { sleep } from '../../lib/sleep.js';

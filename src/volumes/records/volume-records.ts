@@ -10,7 +10,7 @@ import type { RecordedChange, RecordCache } from '../../state/record-cache.js';
 import type { Comparison, State, Entry } from '../../state/state.js';
 import { unchanged } from '../../state/transaction.js';
 import { KnownVolumes, decode, decodeAll } from './known-volumes.js';
-import type { Admission } from '../../dataplane/target.js';
+import type { Admission } from '../../dataplane/targets/targets.js';
 import {
   records,
   type AttachmentRecord,

@@ -1,6 +1,6 @@
 /** Checks the names of volumes, and creates their ids, iSCSI names and attachments. */
 import { createHash, randomBytes } from 'node:crypto';
-import type { Admission } from '../../dataplane/target.js';
+import type { Admission } from '../../dataplane/targets/targets.js';
 import { AppError } from '../../errors.js';
 import { newSecret } from '../../lib/secrets.js';
 import { quote } from '../../lib/text.js';

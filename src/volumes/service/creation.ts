@@ -10,7 +10,7 @@
  */
 import type { Ctx } from '../../context.js';
 import { withDeadline } from '../../context.js';
-import { findFreePort } from '../../dataplane/ports.js';
+import { findFreePort } from '../../dataplane/targets/ports.js';
 import { AppError, hasCode } from '../../errors.js';
 import { sleep } from '../../lib/sleep.js';
 import type { TargetRecord, VolumeRecord } from '../../state/records.js';

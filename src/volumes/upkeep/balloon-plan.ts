@@ -6,9 +6,9 @@
  * reduces the free space of the volume and of the disk equally. So the plan stays valid until the free space of the disk
  * changes for another reason, even while the plugin does not run.
  */
-import type { DataFile } from '../../dataplane/storage/pool-use.js';
-import type { Space } from '../../dataplane/storage/balloon.js';
-import { type PoolSpace, reserveOf } from '../../dataplane/storage/pools.js';
+import type { DataFile } from '../../dataplane/store/file/usage.js';
+import type { Space } from '../../dataplane/file-systems/balloon.js';
+import { type PoolSpace, reserveOf } from '../../dataplane/store/file/pools.js';
 
 export interface VolumeSpace extends Pick<Space, 'free' | 'balloon'> {
   /** Disk space that the volume takes without using up its free space: for data that is not on the disk yet. */

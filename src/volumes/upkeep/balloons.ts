@@ -1,6 +1,6 @@
 /**
  * Keeps thin volumes from promising more space than their pool has. A hidden file in each volume, its balloon
- * (dataplane/storage/balloon.ts), occupies the part of the volume's free space that the pool cannot provide. So when the pool
+ * (dataplane/file-systems/balloon.ts), occupies the part of the volume's free space that the pool cannot provide. So when the pool
  * runs out of space, writes fail in the container with "No space left on device". Without balloons they would fail below the
  * file system, which then becomes read-only.
  *
@@ -11,9 +11,9 @@ import type { Ctx } from '../../context.js';
 import { withDeadline } from '../../context.js';
 import type { FileSystems } from '../../dataplane/file-systems/file-systems.js';
 import type { HostPaths } from '../../dataplane/host-paths.js';
-import type { Space } from '../../dataplane/storage/balloon.js';
-import type { PoolUse } from '../../dataplane/storage/pool-use.js';
-import { type PoolDisk, reserveOf } from '../../dataplane/storage/pools.js';
+import type { Space } from '../../dataplane/file-systems/balloon.js';
+import type { PoolUse } from '../../dataplane/store/file/usage.js';
+import { type PoolDisk, reserveOf } from '../../dataplane/store/file/pools.js';
 import { eachOf } from '../../lib/each-of.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import { msToBeat } from '../../lib/sleep.js';

@@ -12,7 +12,7 @@ import { withDeadline } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { removeLeftoverMountpoints } from '../../dataplane/mounts/mountpoints.js';
 import type { Device } from '../../dataplane/access/access.js';
-import { VOLUME_ID } from '../../dataplane/storage/pools.js';
+import { VOLUME_ID } from '../../dataplane/store/file/pools.js';
 import { eachOf } from '../../lib/each-of.js';
 import { detachByForce } from '../converge/problems.js';
 import type { ServiceDeps } from '../deps.js';

@@ -6,8 +6,8 @@ import type { Ctx } from '../../../src/context.js';
 import { createHostPaths } from '../../../src/dataplane/host-paths.js';
 import type { RoleContainer, RoleContainers } from '../../../src/dataplane/roles/role-container.js';
 import { createRoleObserver } from '../../../src/dataplane/roles/role-client.js';
-import { createTargets } from '../../../src/dataplane/target.js';
-import type { TargetSpec } from '../../../src/dataplane/target.js';
+import { createTargets } from '../../../src/dataplane/targets/targets.js';
+import type { TargetSpec } from '../../../src/dataplane/targets/targets.js';
 import { createLog } from '../../../src/log.js';
 
 const notUsed = () => Promise.reject(new Error('not used'));

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { afterEach, expect, it, vi } from 'vitest';
 import { createDirectAccess } from '../../../../src/dataplane/access/direct-access.js';
 import { createHostPaths } from '../../../../src/dataplane/host-paths.js';
-import { rejectReplaced } from '../../../../src/dataplane/storage/backing-file.js';
+import { rejectReplaced } from '../../../../src/dataplane/store/file/file-store.js';
 
 afterEach(() => {
   vi.restoreAllMocks();

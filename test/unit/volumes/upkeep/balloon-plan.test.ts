@@ -1,6 +1,6 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { reserveOf } from '../../../../src/dataplane/storage/pools.js';
+import { reserveOf } from '../../../../src/dataplane/store/file/pools.js';
 import {
   planAround,
   planBalloons,

@@ -1,6 +1,6 @@
 /** Problems that are reported for full volumes, and for volumes whose reads and writes get no answer. */
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
-import type { Measured } from '../../../../src/dataplane/storage/balloon.js';
+import type { Measured } from '../../../../src/dataplane/file-systems/balloon.js';
 import type { TargetRecord, VolumeRecord } from '../../../../src/state/records.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import {

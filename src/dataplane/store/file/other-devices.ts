@@ -5,9 +5,9 @@
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import type { FileHandle } from 'node:fs/promises';
 import path from 'node:path';
-import type { Ctx } from '../../context.js';
-import { KeyedMutex } from '../../lib/keyed-mutex.js';
-import type { Mounter } from '../mounts/mounter.js';
+import type { Ctx } from '../../../context.js';
+import { KeyedMutex } from '../../../lib/keyed-mutex.js';
+import type { Mounter } from '../../mounts/mounter.js';
 
 interface LoopFile {
   /** As the program that has made the device saw it. */

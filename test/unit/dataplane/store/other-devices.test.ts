@@ -4,7 +4,7 @@ import { mkdtempSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { findOtherDevice } from '../../../../src/dataplane/storage/other-devices.js';
+import { findOtherDevice } from '../../../../src/dataplane/store/file/other-devices.js';
 
 /** No other device of the machine has this size. */
 const BYTES = 512 * (20_000 + (process.pid % 10_000));

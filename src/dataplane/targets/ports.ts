@@ -1,7 +1,7 @@
 /** The ports of the targets. */
 import { once } from 'node:events';
 import net from 'node:net';
-import { AppError } from '../errors.js';
+import { AppError } from '../../errors.js';
 
 export interface PortRange {
   readonly first: number;

@@ -7,7 +7,7 @@ import { promisify } from 'node:util';
 import { expect, it, onTestFinished } from 'vitest';
 import { createFileSystems } from '../../../../src/dataplane/file-systems/file-systems.js';
 import { createHostPaths } from '../../../../src/dataplane/host-paths.js';
-import { createPoolUse } from '../../../../src/dataplane/storage/pool-use.js';
+import { createPoolUse } from '../../../../src/dataplane/store/file/usage.js';
 import { volumeSpace } from '../../../../src/volumes/upkeep/balloon-plan.js';
 import { defaultOptions } from '../../../fakes/volume.js';
 import { ctx } from '../../../fakes/volume-host.js';

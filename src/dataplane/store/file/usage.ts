@@ -1,7 +1,7 @@
 /** Reads how much space pools have, and how much of it their volumes occupy. */
 import { constants } from 'node:fs';
 import { open } from 'node:fs/promises';
-import type { HostPaths } from '../host-paths.js';
+import type { HostPaths } from '../../host-paths.js';
 import { diskOf, onPool } from './pools.js';
 
 export interface DataFile {

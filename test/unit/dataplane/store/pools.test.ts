@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { afterAll, expect, it } from 'vitest';
 import { createHostPaths } from '../../../../src/dataplane/host-paths.js';
 import { parseMountInfo } from '../../../../src/dataplane/mounts/mount-info.js';
-import { rejectFailedPool } from '../../../../src/dataplane/storage/pools.js';
+import { rejectFailedPool } from '../../../../src/dataplane/store/file/pools.js';
 
 const top = realpathSync(mkdtempSync(join(tmpdir(), 'pools-')));
 const paths = createHostPaths(top, '/mnt');

@@ -1,18 +1,18 @@
 /** Manages backing files. Each stores the blocks of one volume, in its pool. */
 import { constants } from 'node:fs';
 import { lstat, mkdir, open, rm, statfs, link, readdir, writeFile } from 'node:fs/promises';
-import type { Ctx } from '../../context.js';
-import { AppError } from '../../errors.js';
-import { failPoint } from '../../lib/fail-points.js';
-import { formatSize } from '../../lib/size.js';
-import { mustRun, mustSucceed, runCommand } from '../command.js';
+import type { Ctx } from '../../../context.js';
+import { AppError } from '../../../errors.js';
+import { failPoint } from '../../../lib/fail-points.js';
+import { formatSize } from '../../../lib/size.js';
+import { mustRun, mustSucceed, runCommand } from '../../command.js';
 import { requireDisk } from './pool-disks.js';
-import { awaitPool, type Pools } from './pool-trial.js';
+import { probePool, type Pools } from './pool-probe.js';
 import { checkPool, identify, onPool, poolError, requirePool, reserveOf } from './pools.js';
 import path from 'node:path';
-import { exists, unlessMissing } from '../../lib/files.js';
-import { BACKING_FILE, type HostPaths } from '../host-paths.js';
-import { deviceNumbers } from '../sysfs.js';
+import { exists, unlessMissing } from '../../../lib/files.js';
+import { BACKING_FILE, type HostPaths } from '../../host-paths.js';
+import { deviceNumbers } from '../../sysfs.js';
 
 interface Backing {
   readonly pool: string;
@@ -55,7 +55,7 @@ export async function createBacking(
 ): Promise<void> {
   await checkPool(paths, pool);
   await requireDisk(paths, pool);
-  await awaitPool(paths, pool, 'sync');
+  await probePool(paths, pool, 'sync');
   // Not `recursive`: that would create a missing pool, and Node.js would report a read-only pool as missing.
   await mkdir(paths.view(paths.backingDirectory(pool, volumeId)), { mode: 0o700 }).catch(
     (reason: unknown) => {
@@ -103,7 +103,7 @@ export async function allocateBacking(
   const wanted = await missing();
   if (wanted <= 0) return;
   const space = await requirePool(paths, pool);
-  await awaitPool(paths, pool);
+  await probePool(paths, pool);
   const available = Math.max(0, space.freeBytes - reserveOf(space));
   if (available < wanted)
     throw new AppError(
@@ -160,7 +160,7 @@ export async function deleteBacking(
   paths: Pools,
   { pool, volumeId }: Omit<Backing, 'sizeBytes'>,
 ): Promise<void> {
-  await awaitPool(paths, pool);
+  await probePool(paths, pool);
   await rm(paths.view(paths.backingDirectory(pool, volumeId)), { recursive: true, force: true }).catch(
     (reason: unknown) => {
       throw poolError(reason, pool);
@@ -279,7 +279,7 @@ export function isUsedBy(
 
 /** The next user is refused until somebody has restored the file. Does nothing if the volume's directory is gone. */
 export async function markOverwritten(paths: Pools, { pool, volumeId }: VolumeFile): Promise<void> {
-  await awaitPool(paths, pool);
+  await probePool(paths, pool);
   const note = path.join(paths.view(paths.backingDirectory(pool, volumeId)), OVERWRITTEN);
   await onPool(pool, () => unlessMissing(writeFile(note, '')));
 }
@@ -289,7 +289,7 @@ export async function removeSecondName(paths: Pools, volume: VolumeFile): Promis
   const file = paths.view(paths.backingFile(volume.pool, volume.volumeId));
   const identity = await identifyBacking(paths, volume);
   if (identity === null || !(await isUsedBy(paths, volume, identity))) return;
-  await awaitPool(paths, volume.pool);
+  await probePool(paths, volume.pool);
   await onPool(volume.pool, () => rm(usedName(file, identity), { force: true }));
 }
 

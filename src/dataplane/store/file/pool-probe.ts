@@ -8,13 +8,13 @@
 import { readdir } from 'node:fs/promises';
 import net from 'node:net';
 import path from 'node:path';
-import { AppError } from '../../errors.js';
-import { unlessMissing } from '../../lib/files.js';
-import { onDisk } from '../../lib/on-disk.js';
-import { sleep } from '../../lib/sleep.js';
-import type { HostPaths } from '../host-paths.js';
-import { type Mounter, readLine } from '../mounts/mounter.js';
-import { targetName } from '../roles/role-client.js';
+import { AppError } from '../../../errors.js';
+import { unlessMissing } from '../../../lib/files.js';
+import { onDisk } from '../../../lib/on-disk.js';
+import { sleep } from '../../../lib/sleep.js';
+import type { HostPaths } from '../../host-paths.js';
+import { type Mounter, readLine } from '../../mounts/mounter.js';
+import { targetName } from '../../roles/role-client.js';
 import { identify } from './pools.js';
 
 /** The pools of this host. Without the way to the keeper, only targets write first. */
@@ -28,26 +28,26 @@ const FIRST = 4;
 /** For a busy disk. Docker waits 30 s for a create. */
 const SYNC_MS = 20_000;
 /** What the other process is asked to do: `sync` also waits until the disk has the change. */
-type Trial = 'write' | 'sync';
-/** Trial and pool -> time of the last success, as in performance.now(). */
+type Probe = 'write' | 'sync';
+/** Probe and pool -> time of the last success, as in performance.now(). */
 const succeeded = new Map<string, number>();
 
 /**
  * Call it before each write to a pool, with `sync` if you are going to sync.
  * @throws `unavailable` if the pool's disk does not answer
  */
-export async function awaitPool(paths: Pools, pool: string, trial: Trial = 'write'): Promise<void> {
-  const key = `${trial} ${pool}`;
-  if (performance.now() - (succeeded.get(key) ?? -Infinity) < VALID_MS[trial]) return;
+export async function probePool(paths: Pools, pool: string, probe: Probe = 'write'): Promise<void> {
+  const key = `${probe} ${pool}`;
+  if (performance.now() - (succeeded.get(key) ?? -Infinity) < VALID_MS[probe]) return;
   // Apart from reads, which must go on while a write is slow.
-  const disk = trial === 'sync' ? `the disk of pool ${pool}` : `the file system of pool ${pool}`;
-  const limitMs = trial === 'sync' ? SYNC_MS : undefined;
-  if (await onDisk(disk, () => letOtherWrite(paths, pool, trial), limitMs))
+  const disk = probe === 'sync' ? `the disk of pool ${pool}` : `the file system of pool ${pool}`;
+  const limitMs = probe === 'sync' ? SYNC_MS : undefined;
+  if (await onDisk(disk, () => letOtherWrite(paths, pool, probe), limitMs))
     succeeded.set(key, performance.now());
 }
 
 /** Returns false if there is no keeper, and the pool has no target that could write. */
-async function letOtherWrite(paths: Pools, pool: string, trial: Trial): Promise<boolean> {
+async function letOtherWrite(paths: Pools, pool: string, probe: Probe): Promise<boolean> {
   const directory = paths.view(paths.pool(pool));
   const disk = await identify(directory);
   /** A write to the former disk may never end. */
@@ -55,14 +55,14 @@ async function letOtherWrite(paths: Pools, pool: string, trial: Trial): Promise<
     if ((await identify(directory)) === disk) return;
     throw new AppError('unavailable', `the disk of pool ${pool} was replaced meanwhile: try again`);
   };
-  const askKeeper = async () => (await paths.letKeeperWrite?.(directory, trial).catch(() => '')) ?? '';
+  const askKeeper = async () => (await paths.letKeeperWrite?.(directory, probe).catch(() => '')) ?? '';
   if (await hasWritten(askKeeper, rejectIfReplaced)) return true;
   const volumes = (await unlessMissing(readdir(directory))) ?? [];
   // Usually the first target answers. Many are silent if somebody has paused all containers.
   for (const some of [volumes.slice(0, FIRST), volumes.slice(FIRST)]) {
     const sockets = await Promise.all(some.map((volumeId) => findTarget(paths, { pool, volumeId })));
     for (const socket of sockets.filter((one) => one !== null)) {
-      const askTarget = async () => TARGET_ANSWERS[(await ask(socket, trial)).slice(0, 2)] ?? '';
+      const askTarget = async () => TARGET_ANSWERS[(await ask(socket, probe)).slice(0, 2)] ?? '';
       if (await hasWritten(askTarget, rejectIfReplaced)) return true;
     }
   }
@@ -77,7 +77,7 @@ async function hasWritten(askToWrite: () => Promise<string>, check: () => Promis
   for (let asked = askToWrite(); ;) {
     const answer = await Promise.race([asked, sleep(ANSWER_MS)]);
     if (answer !== undefined && answer !== 'busy') return answer === 'done';
-    // An earlier trial still waits for the disk. Another process would only wait as well, and nothing could end it.
+    // An earlier probe still waits for the disk. Another process would only wait as well, and nothing could end it.
     if (answer === 'busy') asked = sleep(POLL_MS).then(askToWrite);
     await check();
   }

@@ -4,9 +4,9 @@
  */
 import { mkdir, stat } from 'node:fs/promises';
 import path from 'node:path';
-import { AppError } from '../../errors.js';
-import { exists, writeFileAtomic } from '../../lib/files.js';
-import type { HostPaths } from '../host-paths.js';
+import { AppError } from '../../../errors.js';
+import { exists, writeFileAtomic } from '../../../lib/files.js';
+import type { HostPaths } from '../../host-paths.js';
 import { onPool } from './pools.js';
 
 /** Call it before a volume of the pool gets a new writer. @throws `unavailable` if the pool had its own disk, which is not mounted */

@@ -2,11 +2,11 @@
  * The keeper is one container that waits for disks in place of the plugin (plugin/image/Keeper.pm). A target does that for its own
  * volume, so a host needs the keeper only while one of its targets is asleep. mounts/mounter.ts says why the plugin must not wait.
  */
-import type { Ctx } from '../context.js';
-import { AppError } from '../errors.js';
-import { KeyedMutex } from '../lib/keyed-mutex.js';
-import { KEEPER_NAME } from './roles/role-client.js';
-import type { RoleContainer, RoleContainers } from './roles/role-container.js';
+import type { Ctx } from '../../context.js';
+import { AppError } from '../../errors.js';
+import { KeyedMutex } from '../../lib/keyed-mutex.js';
+import { KEEPER_NAME } from '../roles/role-client.js';
+import type { RoleContainer, RoleContainers } from '../roles/role-container.js';
 
 export interface KeeperOptions {
   readonly roles: RoleContainers;

@@ -1,11 +1,11 @@
 import { lstat, readdir, realpath, stat, statfs } from 'node:fs/promises';
-import { AppError } from '../../errors.js';
-import { unlessMissing } from '../../lib/files.js';
-import { onDisk } from '../../lib/on-disk.js';
-import { formatSize } from '../../lib/size.js';
-import { findLinkProblem, type HostPaths } from '../host-paths.js';
-import { readMounts } from '../mounts/mount-info.js';
-import { ext4BlocksForRoot } from '../sysfs.js';
+import { AppError } from '../../../errors.js';
+import { unlessMissing } from '../../../lib/files.js';
+import { onDisk } from '../../../lib/on-disk.js';
+import { formatSize } from '../../../lib/size.js';
+import { findLinkProblem, type HostPaths } from '../../host-paths.js';
+import { readMounts } from '../../mounts/mount-info.js';
+import { ext4BlocksForRoot } from '../../sysfs.js';
 
 /** The ID of a volume, which is also the name of its directory in the pool. */
 export const VOLUME_ID = /^v[a-z0-9]{9}$/;

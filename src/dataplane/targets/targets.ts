@@ -1,20 +1,20 @@
 /** The targets of this host, and the data files that they serve. */
 import { writeFile } from 'node:fs/promises';
 import path from 'node:path';
-import type { Ctx } from '../context.js';
-import { AppError } from '../errors.js';
-import { exists } from '../lib/files.js';
-import { BACKING_FILE, type HostPaths } from './host-paths.js';
+import type { Ctx } from '../../context.js';
+import { AppError } from '../../errors.js';
+import { exists } from '../../lib/files.js';
+import { BACKING_FILE, type HostPaths } from '../host-paths.js';
 import { Keeper } from './keeper.js';
-import type { Mounter } from './mounts/mounter.js';
+import type { Mounter } from '../mounts/mounter.js';
 import {
   generationOf,
   type RoleObservation,
   type RoleSpec,
   SLEEP_NOTE,
   targetName,
-} from './roles/role-client.js';
-import type { RoleContainer, RoleContainers } from './roles/role-container.js';
+} from '../roles/role-client.js';
+import type { RoleContainer, RoleContainers } from '../roles/role-container.js';
 import {
   allocateBacking,
   COPY_OUT,
@@ -28,10 +28,10 @@ import {
   removeSecondName,
   readBackingSize,
   rejectReplaced,
-} from './storage/backing-file.js';
-import { createGuards, findOtherDevice } from './storage/other-devices.js';
-import { requireDisk } from './storage/pool-disks.js';
-import { awaitPool, type Pools } from './storage/pool-trial.js';
+} from '../store/file/file-store.js';
+import { createGuards, findOtherDevice } from '../store/file/other-devices.js';
+import { requireDisk } from '../store/file/pool-disks.js';
+import { probePool, type Pools } from '../store/file/pool-probe.js';
 import {
   checkPool,
   checkPoolHasVolumes,
@@ -40,7 +40,7 @@ import {
   LostDataError,
   onPool,
   rejectFailedPool,
-} from './storage/pools.js';
+} from '../store/file/pools.js';
 
 /** The only initiator that may log in to a target, and its CHAP account. Each attachment of the volume has its own account. */
 export interface Admission {
@@ -227,7 +227,7 @@ function changedTargets(options: TargetOptions) {
     },
     /** @throws `unavailable` if the pool's disk does not answer: no container that writes to it can be removed then */
     async remove(ctx: Ctx, volumeId: string, pool?: string): Promise<void> {
-      if (pool !== undefined) await awaitPool(paths, pool);
+      if (pool !== undefined) await probePool(paths, pool);
       // No initiator is logged in when a target is removed, so it needs no time to drain.
       await roles.remove(ctx, targetName(volumeId), 0);
     },
@@ -241,7 +241,7 @@ function sleepingTargets(options: TargetOptions) {
     /** Stops a target that admits no initiator, until the next `ensure`. Idempotent. */
     async sleep(ctx: Ctx, spec: TargetSpec): Promise<void> {
       // A target syncs its file when it stops.
-      await awaitPool(paths, spec.pool, 'sync');
+      await probePool(paths, spec.pool, 'sync');
       await keeper.takeOver(ctx, () => roles.sleep(ctx, targetContainer(options, spec), image));
     },
     maintainKeeper: (ctx: Ctx) => keeper.maintain(ctx),
@@ -249,7 +249,7 @@ function sleepingTargets(options: TargetOptions) {
 }
 
 async function noteOutdated(paths: Pools, file: DataFile, openFile: string): Promise<void> {
-  await awaitPool(paths, file.pool);
+  await probePool(paths, file.pool);
   await markOutdated(paths, file, openFile);
 }
 
