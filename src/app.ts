@@ -19,7 +19,7 @@ import { createHostPaths, type HostPaths } from './dataplane/host-paths.js';
 import { createMountCheck, pruneMounts } from './dataplane/mounts/host-mounts.js';
 import { HostView } from './dataplane/mounts/host-view.js';
 import { createRoleContainers } from './dataplane/roles/role-container.js';
-import { usedBytes } from './dataplane/store/file/file-store.js';
+import { usedBytes } from './dataplane/store/file/usage.js';
 import { createEngine, disablePlugin } from './docker/engine.js';
 import { readPackedImage } from './docker/own-image.js';
 import { AppError } from './errors.js';
@@ -267,7 +267,8 @@ function openAdminSocket(ctx: Ctx, parts: AdminParts): AdminServer {
 async function listVolumes(volumes: readonly VolumeView[], paths: HostPaths): Promise<VolumesMessage> {
   const found = volumes.map(async (volume) => {
     const { id, pool } = volume.status;
-    const used = id === undefined || pool === undefined ? undefined : await usedBytes(paths, pool, id);
+    const used =
+      id === undefined || pool === undefined ? undefined : await usedBytes(paths, { pool, volumeId: id });
     return { ...volume, usedBytes: used ?? null };
   });
   return { volumes: await Promise.all(found) };

@@ -12,7 +12,7 @@ package Role;
 #   reload   read the spec again and apply it, then answer like status
 #   abandon  initiator: stop at once, even if the device is in use, then answer like status
 #   hold     keep the file system of the volume mounted until the connection ends; answers like openebs-mounter (mounter.c)
-#   write    target: write to the disk of the volume, in a process of its own, and answer "0" afterwards (backing-file.ts)
+#   write    target: write to the disk of the volume, in a process of its own, and answer "0" afterwards (store/file/identity.ts)
 #   sync     like write, but wait until the disk has the change
 #   end      stop as on SIGTERM, but within a second, even if the role is in use: for a container that the engine cannot stop
 #

@@ -19,7 +19,7 @@ package Target;
 #   and a later sync would succeed. So the target never admits that account again. The plugin replaces the account: the
 #   initiator's device fails, and the next mount repairs the file system.
 # - An initiator always gets the file that it has written to. While it may use the volume, that file has a second name,
-#   used-INODE.img (backing-file.ts), which remains if somebody replaces disk.img. If the file is gone, or has changed while this
+#   used-INODE.img (store/file/identity.ts), which remains if somebody replaces disk.img. If the file is gone, or has changed while this
 #   target was stopped, its writes count as lost.
 #   The same applies if another program writes to the file while tgtd serves it.
 # - Whoever writes to the backing file holds its exclusive lock. tgtd inherits the lock, so it lasts until tgtd's last write.
@@ -169,7 +169,7 @@ sub inode_of { my ($file) = @_; return (lstat $file)[1] // '' }
 
 sub device_of { my ($file) = @_; return (lstat $file)[0] // '' }
 
-# Identifies disk.img as the plugin does (backing-file.ts). Empty: there is none, or tgtd serves a deleted file. Undefined: unknown, for
+# Identifies disk.img as the plugin does (store/file/identity.ts). Empty: there is none, or tgtd serves a deleted file. Undefined: unknown, for
 # example without permission.
 sub identity {
     my ($self) = @_;
@@ -397,7 +397,7 @@ sub has_lost_writes {
 }
 
 # If disk.img is not the file that the initiator has used, or is an older copy, the next user is refused until somebody has decided
-# which one is right (backing-file.ts). Not after a power failure, because then the times of files can be too old.
+# which one is right (store/file/identity.ts). Not after a power failure, because then the times of files can be too old.
 sub note_outdated {
     my ($self) = @_;
     my $last = $self->last_use or return;

@@ -1,7 +1,6 @@
 /** Shows the cluster and its nodes: from shared state, or from this host's cache if shared state does not answer. */
-import type { Ctx } from '../context.js';
-import { withDeadline } from '../context.js';
-import { isNearlyFull } from '../dataplane/store/file/pools.js';
+import { type Ctx, withDeadline } from '../context.js';
+import { isNearlyFull } from '../dataplane/store/pool-space.js';
 import { AppError } from '../errors.js';
 import type { Codec } from '../state/codec.js';
 import { keys } from '../state/keys.js';

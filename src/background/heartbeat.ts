@@ -5,7 +5,7 @@
  */
 import { isDeepStrictEqual } from 'node:util';
 import { type Ctx, withDeadline } from '../context.js';
-import { isNearlyFull, isShortOfSpace } from '../dataplane/store/file/pools.js';
+import { isNearlyFull, isShortOfSpace } from '../dataplane/store/pool-space.js';
 import { AppError } from '../errors.js';
 import { createBackoff } from '../lib/retry.js';
 import { sleep, unlessAborted } from '../lib/sleep.js';

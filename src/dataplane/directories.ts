@@ -6,7 +6,8 @@ import { AppError } from '../errors.js';
 import { removeUnfinished, unlessMissing } from '../lib/files.js';
 import { mustRun } from './command.js';
 import { findLinkProblem, type HostPaths } from './host-paths.js';
-import { onPool, VOLUME_ID } from './store/file/pools.js';
+import { onPool } from './store/file/pools.js';
+import { VOLUME_ID } from './volume-id.js';
 
 /**
  * Creates missing directories, denies other users access to them, and removes files that a crash left half written. Only logs

@@ -35,8 +35,6 @@ export function createHostPaths(
     pool,
     /** Has an empty file for each pool that is on a disk of its own. */
     poolDisks: path.join(state, 'pool-disks'),
-    backingDirectory: (name: string, volumeId: string) => path.join(pool(name), volumeId),
-    backingFile: (name: string, volumeId: string) => path.join(pool(name), volumeId, BACKING_FILE),
     /** Directory of one data-plane container: its spec, secrets and control socket. */
     container: (name: string) => path.join(state, 'containers', name),
     containers: path.join(state, 'containers'),
@@ -64,8 +62,6 @@ export function createHostPaths(
     mountpoint: (volumeId: string) => path.join(mountRoot, volumeId),
   };
 }
-
-export const BACKING_FILE = 'disk.img';
 
 /**
  * Returns an error text if this path contains a symbolic link that the plugin must not follow, otherwise null.

@@ -7,7 +7,9 @@ import type { Ctx } from '../context.js';
 import type { HostPaths } from './host-paths.js';
 import type { Mounter } from './mounts/mounter.js';
 import { askRole, initiatorName, targetName } from './roles/role-client.js';
-import { diskOf, onPool, reserveOf } from './store/file/pools.js';
+import { backingDirectory } from './store/file/layout.js';
+import { diskOf, onPool } from './store/file/pools.js';
+import { reserveOf } from './store/pool-space.js';
 
 /** written: a program has written to disk.img. changed: anything else. lost: the directory is not watched any more. */
 export type FileEvent = 'written' | 'changed' | 'lost';
@@ -40,7 +42,7 @@ export function createSensors(paths: HostPaths, mounter: Pick<Mounter, 'connectW
       const { volumeId, pool, isDirect } = volume;
       const watcher = watchers.get(pool) ?? new DirectoryWatcher(mounter);
       watchers.set(pool, watcher);
-      const data = paths.view(paths.backingDirectory(pool, volumeId));
+      const data = paths.view(backingDirectory(paths, { pool, volumeId }));
       const role = paths.view(paths.container(targetName(volumeId)));
       const add = () =>
         Promise.all([watcher.add(data, isDirect ? 'm' : 'o', listener), watcher.add(role, 'm', listener)]);

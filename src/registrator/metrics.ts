@@ -7,7 +7,7 @@
  */
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { Counter, Gauge, Histogram, Registry } from 'prom-client';
-import type { PoolSpace } from '../dataplane/store/file/pools.js';
+import type { PoolSpace } from '../dataplane/store/pool-space.js';
 import { actionName, type StreamItem } from '../docker/docker-event.js';
 import type { EventStreamStats } from '../docker/event-stream.js';
 import type { Use } from '../volumes/upkeep/volume-use.js';

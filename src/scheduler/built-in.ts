@@ -1,6 +1,6 @@
 /** The default scheduler: filters the hosts, then sorts them by a strategy. Pure. */
 import { createHash } from 'node:crypto';
-import { reserveOf } from '../dataplane/store/file/pools.js';
+import { reserveOf } from '../dataplane/store/pool-space.js';
 import { type Condition, isMet, type Strategy } from '../lib/placement.js';
 import { formatSize } from '../lib/size.js';
 import { few } from '../lib/text.js';

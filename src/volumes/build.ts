@@ -12,7 +12,8 @@ import { followHostMounts } from '../dataplane/mounts/host-mounts.js';
 import { createMounter } from '../dataplane/mounts/mounter.js';
 import type { RoleContainers } from '../dataplane/roles/role-container.js';
 import { createSensors } from '../dataplane/sensors.js';
-import { createPoolUse } from '../dataplane/store/file/usage.js';
+import { createFileProtection } from '../dataplane/store/file/file-protection.js';
+import { createFileStore } from '../dataplane/store/file/file-store.js';
 import { readPools } from '../dataplane/store/file/pools.js';
 import { createTargets } from '../dataplane/targets/targets.js';
 import type { Engine } from '../docker/engine.js';
@@ -61,7 +62,8 @@ export async function buildVolumes(ctx: Ctx, parts: VolumesParts) {
     drainSeconds: Math.ceil(config.drainTimeoutMs / 1000),
   };
   const fileSystems = createFileSystems(mounter, followUserRemap(ctx, parts.engine));
-  const balloons = new Balloons({ ...parts, pools: createPoolUse(paths), fileSystems });
+  const store = createFileStore(dataPlane);
+  const balloons = new Balloons({ ...parts, store, fileSystems });
   const counts = await loadMountCounts(paths.view(path.join(paths.run, 'mounts.json')), bootId, ctx.log, () =>
     identifyEngineRun(paths.view, config.dockerSocket),
   );
@@ -73,6 +75,8 @@ export async function buildVolumes(ctx: Ctx, parts: VolumesParts) {
   const scheduler = createScheduler({ ...config.scheduler, view: paths.view });
   const deps: VolumeDeps = {
     ...{ ...config, ...parts, fileSystems, balloons, counts, use, hidden, scheduler },
+    store,
+    protection: createFileProtection(dataPlane.paths, mounter),
     targets: createTargets(dataPlane),
     sensors: createSensors(paths, mounter),
     access: createCombinedAccess({

@@ -6,6 +6,8 @@ import type { FileSystems } from '../dataplane/file-systems/file-systems.js';
 import type { HostPaths } from '../dataplane/host-paths.js';
 import type { HostPathOf } from '../dataplane/mounts/host-mounts.js';
 import type { Sensors } from '../dataplane/sensors.js';
+import type { FileProtection } from '../dataplane/store/file/file-protection.js';
+import type { Store } from '../dataplane/store/store.js';
 import type { Targets } from '../dataplane/targets/targets.js';
 import type { Engine } from '../docker/engine.js';
 import type { Inventory } from '../inventory/inventory.js';
@@ -41,6 +43,8 @@ export interface VolumeDeps extends Pick<Config, Settings> {
   readonly inventory: Inventory;
   readonly scheduler: Scheduler;
   readonly counts: MountCounts;
+  readonly store: Store;
+  readonly protection: FileProtection;
   readonly targets: Targets;
   readonly access: Access;
   readonly isDeviceInUse: IsDeviceInUse;

@@ -6,15 +6,18 @@
 import type { FileSystems } from '../../src/dataplane/file-systems/file-systems.js';
 import type { Access, Device, DeviceSpec } from '../../src/dataplane/access/access.js';
 import type { RoleObservation } from '../../src/dataplane/roles/role-client.js';
+import type { FileProtection } from '../../src/dataplane/store/file/file-protection.js';
+import type { Store } from '../../src/dataplane/store/store.js';
 import type { Targets, TargetObservation, TargetSpec } from '../../src/dataplane/targets/targets.js';
-import { LostDataError } from '../../src/dataplane/store/file/pools.js';
 import { AppError } from '../../src/errors.js';
-import type { FileSystem } from '../../src/config/values.js';
+import { createFakeStore, replacedError, type StoreWorld } from './store.js';
 
 /** The product asks the kernel about devices by name, so these names must not exist on any machine. */
 export const fakeDevice = (index: number): string => `/dev/loop-of-a-test${String(index)}`;
 
 export interface FakeDataPlane {
+  readonly store: Store;
+  readonly protection: FileProtection;
   readonly targets: Targets;
   readonly access: Access;
   readonly fileSystems: FileSystems;
@@ -28,9 +31,7 @@ export interface FakeDataPlane {
   revive(): void;
 }
 
-export interface World {
-  /** volume id -> bytes */
-  readonly backing: Map<string, number>;
+export interface World extends StoreWorld {
   readonly targets: Map<string, TargetSpec>;
   /** IDs of the volumes whose targets are asleep. */
   readonly asleep: Set<string>;
@@ -38,19 +39,13 @@ export interface World {
   readonly devices: Map<string, DeviceSpec & { device: string }>;
   /** mountpoint -> device */
   readonly mounts: Map<string, string>;
-  /** volume id -> file system on its disk */
-  readonly formatted: Map<string, FileSystem>;
   /** Devices that a container still uses. */
   readonly heldDevices: Set<string>;
   readonly takenPorts: Set<number>;
-  /** True: the pool's disk is not mounted. */
-  emptyPool: boolean;
   /** Devices whose file system the kernel made read-only after an I/O error. */
   readonly readOnlyDevices: Set<string>;
   /** Devices whose file system the plugin has shut down. */
   readonly shutDownDevices: Set<string>;
-  /** IDs of volumes whose data file somebody replaced while containers used it. */
-  readonly replaced: Set<string>;
   /** Mountpoints whose mount was interrupted before the data directory was created. */
   readonly unprepared: Set<string>;
   /** Volume ids whose device is stopping and waits for its last user. */
@@ -99,6 +94,7 @@ export function createFakeDataPlane(hosting?: World): FakeDataPlane {
     replaced: new Set(),
     takenPorts: new Set(),
     emptyPool: false,
+    fullPool: false,
     draining: new Set(),
     starting: new Set(),
     silent: new Set(),
@@ -133,8 +129,21 @@ export function createFakeDataPlane(hosting?: World): FakeDataPlane {
     status: present ? { role: 'fake', state: 'ready', error: '', generation: 'g', image: 'i' } : null,
   });
 
+  const store = createFakeStore(world, effect);
+  const protection: FileProtection = {
+    identify: () => Promise.resolve('1:1'),
+    rejectOtherDevice: () => Promise.resolve(),
+    rejectReplaced: ({ volumeId }) =>
+      world.replaced.has(volumeId) ? Promise.reject(replacedError()) : Promise.resolve(),
+    markOutdated: () => Promise.resolve(),
+    guard: () => Promise.resolve(),
+    isUsedBy: () => Promise.resolve(false),
+    markOverwritten: () => Promise.resolve(),
+    removeSecondName: () => Promise.resolve(),
+  };
+
   const targets: Targets = {
-    observe: (_ctx, _pool, volumeId): Promise<TargetObservation> => {
+    observe: (_ctx, { volumeId }): Promise<TargetObservation> => {
       const present = world.targets.has(volumeId);
       return Promise.resolve({
         ...observation(present),
@@ -151,24 +160,6 @@ export function createFakeDataPlane(hosting?: World): FakeDataPlane {
     release: (_ctx, spec) => effect(`release ${spec.volumeId}`, () => world.targets.set(spec.volumeId, spec)),
     matches: (spec, observed) => same(spec, (observed as { fakeSpec?: TargetSpec }).fakeSpec),
     readAdmission: (volumeId) => Promise.resolve(world.targets.get(volumeId)?.admit ?? null),
-    identify: () => Promise.resolve('1:1'),
-    checkPool: () => Promise.resolve(),
-    checkPoolHasVolumes: () =>
-      world.emptyPool
-        ? Promise.reject(new LostDataError('pool default is empty, although volumes are recorded in it'))
-        : Promise.resolve(),
-    rejectFailedPool: () => Promise.resolve(),
-    checkBacking: () => Promise.resolve(),
-    rejectOtherDevice: () => Promise.resolve(),
-    rejectReplaced: ({ volumeId }) =>
-      world.replaced.has(volumeId)
-        ? Promise.reject(new AppError('conflict', 'the data file was replaced while containers used it'))
-        : Promise.resolve(),
-    markOutdated: () => Promise.resolve(),
-    guard: () => Promise.resolve(),
-    isUsedBy: () => Promise.resolve(false),
-    markOverwritten: () => Promise.resolve(),
-    removeSecondName: () => Promise.resolve(),
     maintainKeeper: () => Promise.resolve(),
     sleep: (_ctx, { volumeId }) => {
       const { admit = null, isDirect } = world.targets.get(volumeId) ?? {};
@@ -178,9 +169,6 @@ export function createFakeDataPlane(hosting?: World): FakeDataPlane {
     },
     canRecreate: () => 'no',
     recreate: () => Promise.reject(new AppError('internal', 'the fake never recreates a target')),
-    allocateBacking: () => Promise.resolve(),
-    createBacking: (_ctx, { volumeId, sizeBytes }) =>
-      effect(`createBacking ${volumeId}`, () => world.backing.set(volumeId, sizeBytes)),
     ensure: (_ctx, spec) => {
       if (world.takenPorts.has(spec.port)) {
         return Promise.reject(new AppError('conflict', `port taken: cannot listen on ${String(spec.port)}`));
@@ -200,11 +188,6 @@ export function createFakeDataPlane(hosting?: World): FakeDataPlane {
       });
     },
     remove: (_ctx, volumeId) => effect(`removeTarget ${volumeId}`, () => world.targets.delete(volumeId)),
-    deleteBacking: (_pool, volumeId) =>
-      effect(`deleteBacking ${volumeId}`, () => {
-        world.backing.delete(volumeId);
-        world.formatted.delete(volumeId);
-      }),
   };
 
   const stateOf = (volumeId: string): Device['state'] => {
@@ -304,6 +287,8 @@ export function createFakeDataPlane(hosting?: World): FakeDataPlane {
   };
 
   return {
+    store,
+    protection,
     targets,
     access,
     fileSystems,

@@ -29,11 +29,13 @@ export const emptyInventory: VolumeDeps['inventory'] = {
 type Given = 'records' | 'counts' | 'paths' | 'background';
 
 export function volumeDeps(
-  plane: Pick<FakeDataPlane, 'targets' | 'access' | 'fileSystems'>,
+  plane: Pick<FakeDataPlane, 'store' | 'protection' | 'targets' | 'access' | 'fileSystems'>,
   given: Pick<VolumeDeps, Given> & Partial<VolumeDeps>,
 ): VolumeDeps {
   return {
     node: 'node-a',
+    store: plane.store,
+    protection: plane.protection,
     targets: plane.targets,
     access: plane.access,
     isDeviceInUse: () => Promise.resolve(false),

@@ -246,6 +246,8 @@ export function createVolumeHost(accessMode: AccessMode = 'iscsi', cluster?: Sha
       if (!host.stateAway) await cache.synced;
       const volumeRecords = new VolumeRecords(state, cache);
       const adapters = {
+        store: guarded(plane.store),
+        protection: guarded(plane.protection),
         targets: guarded(plane.targets),
         access: guarded(plane.access),
         fileSystems: guarded(plane.fileSystems),

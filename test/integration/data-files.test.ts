@@ -8,15 +8,18 @@ import type { FileSystem } from '../../src/config/values.js';
 import type { Ctx } from '../../src/context.js';
 import { makeBeforeFirstMount } from '../../src/dataplane/file-systems/tools.js';
 import { createHostPaths, type HostPaths } from '../../src/dataplane/host-paths.js';
-import { allocateBacking, createBacking } from '../../src/dataplane/store/file/file-store.js';
+import { createFileStore } from '../../src/dataplane/store/file/file-store.js';
+import { backingFile } from '../../src/dataplane/store/file/layout.js';
+import type { Store, Replica } from '../../src/dataplane/store/store.js';
 import { createLog } from '../../src/log.js';
 import { defaultOptions } from '../fakes/volume.js';
 
 const MIB = 2 ** 20;
 const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
-const backing = { pool: 'p', volumeId: 'v123456789', sizeBytes: 64 * MIB };
+const backing = { pool: 'p', volumeId: 'v123456789', sizeBytes: 64 * MIB, isThick: false };
 let directory: string;
 let paths: HostPaths;
+let store: Store;
 let pool: string;
 let file: string;
 
@@ -26,8 +29,9 @@ const run = (program: string, ...args: string[]) =>
 beforeEach(() => {
   directory = mkdtempSync(join(tmpdir(), 'pool-'));
   paths = createHostPaths(directory, '/mnt');
+  store = createFileStore({ paths, mounter: { fileOf: () => Promise.resolve({ identity: '' }) } });
   pool = paths.view(paths.pool('p'));
-  file = paths.view(paths.backingFile('p', backing.volumeId));
+  file = paths.view(backingFile(paths, { pool: 'p', volumeId: backing.volumeId }));
   mkdirSync(pool, { recursive: true });
 });
 
@@ -43,6 +47,8 @@ function mountPool(type: string): void {
   run(`mkfs.${type}`, '-q', disk);
   run('mount', '-o', 'loop', disk, pool);
 }
+
+const create = (replica: Replica) => store.create(ctx, replica, () => Promise.resolve(false));
 
 const format = (sizeBytes: number, fs: FileSystem = 'ext4') =>
   makeBeforeFirstMount(ctx, file, {
@@ -86,7 +92,7 @@ it.each(['ext4', 'xfs', 'btrfs'])(
   'the journal and the data of a volume can be overwritten while its pool on %s is full',
   async (type) => {
     mountPool(type);
-    await createBacking(ctx, paths, backing);
+    await create(backing);
     expect(await format(backing.sizeBytes)).toBe(true);
     run('dd', 'if=/dev/urandom', `of=${file}`, 'bs=1M', 'seek=40', 'count=10', 'conv=notrunc,fsync');
     const { blocks } = statSync(file);
@@ -100,19 +106,19 @@ it.each(['ext4', 'xfs', 'btrfs'])(
 it('a data file on btrfs can be overwritten in place, even if its pool is compressed', async () => {
   mountPool('btrfs');
   run('chattr', '+c', pool);
-  await createBacking(ctx, paths, backing);
+  await create(backing);
   expect(run('lsattr', file)).toMatch(/^-*C-* /);
 });
 
 it.each(['ext4', 'xfs', 'btrfs'])('a thick volume has all of its blocks in a pool on %s', async (type) => {
   mountPool(type);
-  await createBacking(ctx, paths, backing);
+  await create(backing);
   run('dd', 'if=/etc/passwd', `of=${file}`, 'conv=notrunc,fsync');
-  await allocateBacking(ctx, paths, backing);
+  await store.maintain(ctx, { ...backing, isThick: true });
   expect(statSync(file).blocks * 512).toBeGreaterThanOrEqual(backing.sizeBytes);
   // As fstrim does.
   run('fallocate', '--punch-hole', '-o', String(MIB), '-l', String(32 * MIB), file);
-  await allocateBacking(ctx, paths, backing);
+  await store.maintain(ctx, { ...backing, isThick: true });
   expect(statSync(file).blocks * 512).toBeGreaterThanOrEqual(backing.sizeBytes);
   expect(run('cmp', '-n', String(statSync('/etc/passwd').size), '/etc/passwd', file)).toBe('');
 });
@@ -120,8 +126,8 @@ it.each(['ext4', 'xfs', 'btrfs'])('a thick volume has all of its blocks in a poo
 it('a thick volume is rejected if it does not fit in its pool, and leaves the reserve', async () => {
   mountPool('ext4');
   const large = { ...backing, sizeBytes: 400 * MIB };
-  await createBacking(ctx, paths, large);
-  await expect(allocateBacking(ctx, paths, large)).rejects.toMatchObject({
+  await create(large);
+  await expect(create({ ...large, isThick: true })).rejects.toMatchObject({
     code: 'no_space',
     message: expect.stringMatching(/^pool p has about 3\d\d.* MiB available, but .* needs 400 MiB/) as string,
   });
@@ -133,7 +139,7 @@ it.each(['ext4', 'xfs'] as const)(
   async (fs) => {
     mountPool('ext4');
     const large = { ...backing, sizeBytes: 300 * 2 ** 30 };
-    await createBacking(ctx, paths, large);
+    await create(large);
     run('fallocate', '-l', String(420 * MIB), join(pool, 'filler'));
     await expect(format(large.sizeBytes, fs)).rejects.toMatchObject({
       code: 'no_space',

@@ -9,8 +9,10 @@ import { createDirectAccess } from '../../src/dataplane/access/direct-access.js'
 import { createHostPaths } from '../../src/dataplane/host-paths.js';
 import { createIscsiAccess } from '../../src/dataplane/access/iscsi-access.js';
 import { createMounter } from '../../src/dataplane/mounts/mounter.js';
-import { rejectReplaced } from '../../src/dataplane/store/file/file-store.js';
+import { createFileStore } from '../../src/dataplane/store/file/file-store.js';
 import { createRoleContainers } from '../../src/dataplane/roles/role-container.js';
+import { rejectReplaced } from '../../src/dataplane/store/file/identity.js';
+import { backingDirectory } from '../../src/dataplane/store/file/layout.js';
 import { createTargets } from '../../src/dataplane/targets/targets.js';
 import { createEngine } from '../../src/docker/engine.js';
 import { readPackedImage } from '../../src/docker/own-image.js';
@@ -82,6 +84,7 @@ async function startWorlds(): Promise<Record<AccessKind, AccessWorld>> {
       admit: account,
       isDirect: kind === 'direct',
       isLocal: true,
+      isThick: false,
     };
     return { device: { ...spec, portal: `127.0.0.1:${String(port)}`, account }, target };
   }
@@ -93,7 +96,7 @@ async function startWorlds(): Promise<Record<AccessKind, AccessWorld>> {
     start,
     async serve(volumeId, epoch): Promise<DeviceSpec> {
       const { device, target } = specOf(volumeId, epoch, kind);
-      await targets.createBacking(ctx, target);
+      await createFileStore(options).create(ctx, target, () => Promise.resolve(false));
       await targets.ensure(ctx, target);
       return device;
     },
@@ -209,7 +212,7 @@ it('direct access never loses a device or its data, whatever happens to the file
   const access = worlds.direct.start();
   const device = await access.attach(ctx, spec);
   const release = await worlds.direct.hold(device);
-  const directory = paths.backingDirectory('default', id);
+  const directory = backingDirectory(paths, { pool: 'default', volumeId: id });
   /** What this process and a new one report after a change of the files. */
   const after = async (change: string) => {
     await host.shellOk(`cd ${directory} && ${change}`);

@@ -17,7 +17,7 @@ import { isDeviceInUse } from '../../src/dataplane/access/access.js';
 import { createFileSystems } from '../../src/dataplane/file-systems/file-systems.js';
 import { createHostPaths } from '../../src/dataplane/host-paths.js';
 import { createMounter } from '../../src/dataplane/mounts/mounter.js';
-import { createBacking } from '../../src/dataplane/store/file/file-store.js';
+import { createFileStore } from '../../src/dataplane/store/file/file-store.js';
 import { createLog } from '../../src/log.js';
 import { waitFor } from '../support/exec.js';
 import { repository } from '../support/lab-seed.js';
@@ -131,8 +131,9 @@ it('a flush waits for a frozen disk even if nothing has changed, and the file sy
 });
 
 it('the plugin does not write to a pool while a target waits for its disk', async () => {
-  const newVolume = { pool: 'hanging', volumeId: 'vhanging2', sizeBytes: 2 ** 20 };
-  const create = () => createBacking(within(20_000), paths, newVolume);
+  const newVolume = { pool: 'hanging', volumeId: 'vhanging2', sizeBytes: 2 ** 20, isThick: false };
+  const store = createFileStore({ paths, mounter: { fileOf: () => Promise.resolve({ identity: '' }) } });
+  const create = () => store.create(within(20_000), newVolume, () => Promise.resolve(false));
   run('fsfreeze', '-f', pool);
   try {
     await expect(create()).rejects.toThrow(/pool hanging does not answer.*thaw/);

@@ -10,12 +10,19 @@ import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { sleep } from '../../lib/sleep.js';
 import type { Mounter, OpenDevice } from '../mounts/mounter.js';
-import { holdFile, isDataFile, releaseFile } from '../store/file/file-store.js';
+import { releaseFile, holdFile, isDataFile } from '../store/file/identity.js';
+import { backingFile } from '../store/file/layout.js';
 import { probePool, type Pools } from '../store/file/pool-probe.js';
 import { GUARD_BYTES } from '../store/file/other-devices.js';
 import { findPool } from '../store/file/pools.js';
-import type { Access, Device, DeviceSpec } from './access.js';
-import { explainMissingDevice, sequenceOf, waitUntilUnused } from './access.js';
+import {
+  type Access,
+  type Device,
+  type DeviceSpec,
+  explainMissingDevice,
+  sequenceOf,
+  waitUntilUnused,
+} from './access.js';
 
 export interface DirectAccessOptions {
   readonly mounter: Pick<Mounter, 'attach' | 'fileOf'>;
@@ -77,7 +84,7 @@ interface KnownDevice {
   readonly device: string;
   /** See `sequenceOf`. */
   readonly sequence: string;
-  /** Identifies the file that the device uses (file/file-store.ts); undefined if unknown. */
+  /** Identifies the file that the device uses (store/file/identity.ts); undefined if unknown. */
   readonly file: string | undefined;
   /**
    * Undefined until `find` has searched for it. It ignores volumes without a pool on this host: if several hosts run in containers
@@ -180,7 +187,7 @@ async function makeDevice(
   { mounter, paths }: DirectAccessOptions,
   { pool, volume, volumeId, sizeBytes }: DeviceSpec,
 ): Promise<OpenDevice> {
-  const hostFile = paths.backingFile(pool, volumeId);
+  const hostFile = backingFile(paths, { pool, volumeId });
   await probePool(paths, pool);
   const file = await holdFile(paths, { pool, volumeId });
   return mounter.attach(ctx, file, sizeBytes).catch((reason: unknown) => {

@@ -20,8 +20,8 @@ import { isDeviceInUse, sequenceOf } from '../access/access.js';
 import { type MountEntry, readMounts } from '../mounts/mount-info.js';
 import { DATA_DIRECTORY, makeMountpoint } from '../mounts/mountpoints.js';
 import type { Mounter as AnyMounter } from '../mounts/mounter.js';
+import { VOLUME_ID } from '../volume-id.js';
 import { limitUnwritten, makeBalloon, type Measured, measureSpace, resizeBalloon } from './balloon.js';
-import { VOLUME_ID } from '../store/file/pools.js';
 import { createFileSystemTools, makeBeforeFirstMount } from './tools.js';
 import type { OwnerOnHost } from './user-remap.js';
 

@@ -25,7 +25,7 @@ export interface OpenDevice {
 }
 
 interface LoopFile {
-  /** As in file/file-store.ts. */
+  /** As in store/file/identity.ts. */
   readonly identity: string;
   /** Undefined for devices of other programs, and of earlier versions of the plugin. */
   readonly volumeId?: string;

@@ -143,7 +143,7 @@ const roleStatus = z.looseObject({
   /** Target: name of the initiator that may log in. */
   admitted: z.string().nullish(),
   /**
-   * Target: identifies disk.img in the directory that it had at its start, as in file/file-store.ts. Empty: there is none, or the
+   * Target: identifies disk.img in the directory that it had at its start, as in store/file/identity.ts. Empty: there is none, or the
    * target serves a deleted file. Null: unknown.
    */
   file: z.string().nullish(),

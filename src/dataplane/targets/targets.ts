@@ -1,10 +1,11 @@
-/** The targets of this host, and the data files that they serve. */
+/** Starts, changes and observes the targets of this host. */
 import { writeFile } from 'node:fs/promises';
 import path from 'node:path';
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
-import { exists } from '../../lib/files.js';
-import { BACKING_FILE, type HostPaths } from '../host-paths.js';
+import { identifyBacking, hasChangedSince, markOutdated, readBackingSize } from '../store/file/identity.js';
+import { backingDirectory, BACKING_FILE } from '../store/file/layout.js';
+import type { Replica, ReplicaKey } from '../store/store.js';
 import { Keeper } from './keeper.js';
 import type { Mounter } from '../mounts/mounter.js';
 import {
@@ -15,32 +16,9 @@ import {
   targetName,
 } from '../roles/role-client.js';
 import type { RoleContainer, RoleContainers } from '../roles/role-container.js';
-import {
-  allocateBacking,
-  COPY_OUT,
-  createBacking,
-  deleteBacking,
-  hasChangedSince,
-  identifyBacking,
-  isUsedBy,
-  markOutdated,
-  markOverwritten,
-  removeSecondName,
-  readBackingSize,
-  rejectReplaced,
-} from '../store/file/file-store.js';
-import { createGuards, findOtherDevice } from '../store/file/other-devices.js';
+import { findOtherDevice } from '../store/file/other-devices.js';
 import { requireDisk } from '../store/file/pool-disks.js';
 import { probePool, type Pools } from '../store/file/pool-probe.js';
-import {
-  checkPool,
-  checkPoolHasVolumes,
-  findPool,
-  FORGET,
-  LostDataError,
-  onPool,
-  rejectFailedPool,
-} from '../store/file/pools.js';
 
 /** The only initiator that may log in to a target, and its CHAP account. Each attachment of the volume has its own account. */
 export interface Admission {
@@ -53,11 +31,9 @@ export interface Admission {
 }
 
 /** One VSM (virtual storage machine): a container in which tgtd serves one volume's backing file. */
-export interface TargetSpec {
+export interface TargetSpec extends Replica {
+  /** Name of the volume. */
   readonly volume: string;
-  readonly volumeId: string;
-  readonly pool: string;
-  readonly sizeBytes: number;
   readonly iqn: string;
   readonly address: string;
   readonly port: number;
@@ -69,14 +45,12 @@ export interface TargetSpec {
    * initiator's account afterwards (Target.pm).
    */
   readonly isLocal: boolean;
-  /** The plugin writes to the backing file while it is in use (`allocateBacking`). */
-  readonly isThick?: boolean | undefined;
 }
 
 export interface TargetOptions {
   readonly roles: RoleContainers;
   readonly paths: Pools;
-  readonly mounter: Pick<Mounter, 'fileOf' | 'guard'>;
+  readonly mounter: Pick<Mounter, 'fileOf'>;
   readonly cluster: string;
   /** Name of the image of this version of the plugin. */
   readonly image: string;
@@ -88,98 +62,45 @@ export interface TargetOptions {
   readonly recordsAreCurrent: () => boolean;
 }
 
-export type Targets = ReturnType<typeof createTargets>;
-
-export function createTargets(options: TargetOptions) {
-  return {
-    ...dataFiles(options),
-    ...observedTargets(options),
-    ...changedTargets(options),
-    ...sleepingTargets(options),
-  };
+/** The targets of this host. Each serves one replica of the file store to the initiator of its attachment. */
+export interface Targets {
+  /** Looks at the target of a replica. Works without the engine. */
+  observe(ctx: Ctx, replica: ReplicaKey): Promise<TargetObservation>;
+  /**
+   * Returns the initiator that the target admits, even if the target does not run. Null: none.
+   * @throws `internal` if its files are unreadable: somebody may have written to the volume then
+   */
+  readAdmission(volumeId: string): Promise<Admission | null>;
+  /** True if the target already serves this spec. For a direct spec, and with `mayRest`, its container need not run. */
+  matches(spec: TargetSpec, observed: TargetObservation, mayRest?: boolean): boolean;
+  /** True if this host uses the backing file directly, so the target does not use it (`isDirect` in the spec). */
+  isReleased(observed: TargetObservation): boolean;
+  canRecreate(observed: TargetObservation): CanRecreate;
+  /**
+   * Starts or changes the target so that it serves exactly this spec.
+   * @throws `conflict` if the port is taken
+   */
+  ensure(ctx: Ctx, spec: TargetSpec): Promise<void>;
+  /** For a spec with `isDirect`: makes the target close the backing file. Works without the engine, even if no target runs. */
+  release(ctx: Ctx, spec: TargetSpec): Promise<void>;
+  /** Like `ensure`, but in a new container of this plugin's image. */
+  recreate(ctx: Ctx, spec: TargetSpec): Promise<void>;
+  /** Stops a target that admits no initiator, until the next `ensure`. Idempotent. */
+  sleep(ctx: Ctx, spec: TargetSpec): Promise<void>;
+  /**
+   * Removes the container and its spec. Idempotent.
+   * @throws `unavailable` if the disk of `pool` does not answer: no container that writes to it can be removed then
+   */
+  remove(ctx: Ctx, volumeId: string, pool?: string): Promise<void>;
+  /**
+   * Repairs the keeper (keeper.ts).
+   * @throws if it does not start
+   */
+  maintainKeeper(ctx: Ctx): Promise<void>;
 }
 
-type DataFile = Pick<TargetSpec, 'pool' | 'volumeId'>;
-type SizedFile = Pick<TargetSpec, 'pool' | 'volumeId' | 'sizeBytes'>;
-
-/** The data files of the volumes, and their pools (storage/). */
-function dataFiles({ mounter, paths }: TargetOptions) {
-  const setGuard = createGuards(mounter);
-  return {
-    checkPool: (pool: string) => checkPool(paths, pool).then(() => requireDisk(paths, pool)),
-    checkPoolHasVolumes: (pool: string) => checkPoolHasVolumes(paths, pool),
-    rejectFailedPool: (pool: string) => rejectFailedPool(paths, pool),
-    createBacking: (ctx: Ctx, file: SizedFile) => createBacking(ctx, paths, file),
-    allocateBacking: (ctx: Ctx, file: SizedFile) => allocateBacking(ctx, paths, file),
-    checkBacking: (file: SizedFile) => checkBacking(paths, file),
-    /** Identifies the data file in the pool. Null: there is none. */
-    identify: (pool: string, volumeId: string) => identifyBacking(paths, { pool, volumeId }),
-    /** @throws `conflict` if another program has made a device from the data file, for example by mounting it */
-    async rejectOtherDevice({ pool, volumeId }: DataFile, isFresh = false): Promise<void> {
-      const identity = await identifyBacking(paths, { pool, volumeId });
-      const bytes = await readBackingSize(paths, pool, volumeId);
-      const device = identity && (await findOtherDevice(mounter, { volumeId, identity, bytes }, isFresh));
-      if (device) throw usedByDevice(paths.backingFile(pool, volumeId), device);
-    },
-    /** Keeps mount(8) from mounting the data file. `file` null: allows that again. */
-    guard: (ctx: Ctx, volume: string, file: DataFile | null) =>
-      setGuard(ctx, volume, async () => {
-        const identity = file && (await identifyBacking(paths, file));
-        if (file === null || identity === null) return null;
-        return { file: paths.view(paths.backingFile(file.pool, file.volumeId)), identity };
-      }),
-    isUsedBy: (file: DataFile, openFile?: string) => isUsedBy(paths, file, openFile),
-    markOverwritten: (file: DataFile) => markOverwritten(paths, file),
-    removeSecondName: (file: DataFile) => removeSecondName(paths, file),
-    rejectReplaced: (file: DataFile, openFile?: string) => rejectReplaced(paths, file, openFile),
-    markOutdated: (file: DataFile, openFile: string) => noteOutdated(paths, file, openFile),
-    /** Idempotent. The caller must check that the pool's disk is mounted: a missing file counts as deleted. */
-    deleteBacking: (pool: string, volumeId: string) => deleteBacking(paths, { pool, volumeId }),
-  };
-}
-
-function usedByDevice(file: string, device: string): AppError {
-  const text =
-    `somebody has mounted the volume's data file ${file} as ${device}. Together with a container, that destroys its file system: run "umount ${device}". ` +
-    `If ${device} still exists then, run "losetup -d ${device}"`;
-  return new AppError('conflict', text);
-}
-
-function movedToPool(paths: HostPaths, { pool, volumeId }: DataFile, other: string): AppError {
-  const text =
-    `the volume's data file ${paths.backingFile(pool, volumeId)} is missing, but pool ${other} has a directory of the volume. A volume cannot ` +
-    `change its pool. If somebody has moved it there, move it back: "mv ${paths.backingDirectory(other, volumeId)} ${paths.pool(pool)}/"`;
-  return new AppError('unavailable', text);
-}
-
-/** Containers that use the file are reported before this (`rejectReplaced`). */
-function missingDirectory(file: string): AppError {
-  const text =
-    `the volume's data file ${file} is missing, and so is its directory: somebody has deleted it, or has restored this host or its ` +
-    'pool to a time before the volume was created. Restore the directory if you have a copy. If the data is lost, remove the ' +
-    `volume: ${FORGET} NAME`;
-  return new LostDataError(text);
-}
-
-async function isDirectoryMissing(paths: HostPaths, { pool, volumeId }: DataFile): Promise<boolean> {
-  return !(await onPool(pool, () => exists(paths.view(paths.backingDirectory(pool, volumeId)))));
-}
-
-/** @throws `unavailable` if the backing file is missing, `conflict` if its size differs from the record */
-async function checkBacking(paths: HostPaths, { pool, volumeId, sizeBytes }: SizedFile): Promise<void> {
-  const found = await readBackingSize(paths, pool, volumeId);
-  if (found === sizeBytes) return requireDisk(paths, pool);
-  const file = paths.backingFile(pool, volumeId);
-  const other = found === null ? await findPool(paths, volumeId).catch(() => undefined) : undefined;
-  if (other !== undefined && other !== pool) throw movedToPool(paths, { pool, volumeId }, other);
-  if (found === null && (await isDirectoryMissing(paths, { pool, volumeId }))) throw missingDirectory(file);
-  const problem =
-    found === null ? 'is missing' : `has ${String(found)} bytes instead of ${String(sizeBytes)}`;
-  throw new AppError(
-    found === null ? 'unavailable' : 'conflict',
-    `the volume's data file ${file} ${problem}. Running containers may still have the original file open, and its ` +
-      `data is lost when they stop: copy the data out of them first (${COPY_OUT}), then restore the file`,
-  );
+export function createTargets(options: TargetOptions): Targets {
+  return { ...observedTargets(options), ...changedTargets(options), ...sleepingTargets(options) };
 }
 
 function changedTargets(options: TargetOptions) {
@@ -192,17 +113,14 @@ function changedTargets(options: TargetOptions) {
     return targetContainer(options, spec);
   };
   return {
-    /** Starts or changes the target so that it serves exactly this spec. @throws `conflict` if the port is taken */
     async ensure(ctx: Ctx, spec: TargetSpec): Promise<void> {
       if (spec.admit !== null && !spec.isDirect) await requireDisk(paths, spec.pool);
       await reportTakenPort(roles.ensure(ctx, await containerOf(spec)));
     },
-    /** For a spec with `isDirect`: makes the target close the backing file. Works without the engine, even if no target runs. */
     release: async (ctx: Ctx, spec: TargetSpec) => roles.updateSpec(ctx, await containerOf(spec)),
-    /** Like `ensure`, but in a new container of this plugin's image. */
     async recreate(ctx: Ctx, spec: TargetSpec): Promise<void> {
-      const { volumeId, pool } = spec;
-      const { hasOtherFile, lastAccount, status } = await observed.observe(ctx, pool, volumeId);
+      const { volumeId } = spec;
+      const { hasOtherFile, lastAccount, status } = await observed.observe(ctx, spec);
       const file = await identifyBacking(paths, spec);
       if (hasOtherFile === true && misled.get(volumeId) === file) throw otherDisk(spec);
       // Its initiator may have written to the other file. In place, because a full disk has no space for a new note.
@@ -217,7 +135,7 @@ function changedTargets(options: TargetOptions) {
       // The new target fails too, because it rejects the last initiator.
       const recreated = reportTakenPort(roles.recreate(ctx, container, rejectLast));
       await recreated.catch(() => undefined);
-      if ((await observed.observe(ctx, pool, volumeId)).hasOtherFile === true) {
+      if ((await observed.observe(ctx, spec)).hasOtherFile === true) {
         misled.set(volumeId, file);
         throw otherDisk(spec);
       }
@@ -225,7 +143,6 @@ function changedTargets(options: TargetOptions) {
       if (hasOtherFile === true && wasUsed) await noteOlderDisk(paths, spec, status);
       await recreated;
     },
-    /** @throws `unavailable` if the pool's disk does not answer: no container that writes to it can be removed then */
     async remove(ctx: Ctx, volumeId: string, pool?: string): Promise<void> {
       if (pool !== undefined) await probePool(paths, pool);
       // No initiator is logged in when a target is removed, so it needs no time to drain.
@@ -238,7 +155,6 @@ function sleepingTargets(options: TargetOptions) {
   const { roles, paths, image } = options;
   const keeper = new Keeper(options);
   return {
-    /** Stops a target that admits no initiator, until the next `ensure`. Idempotent. */
     async sleep(ctx: Ctx, spec: TargetSpec): Promise<void> {
       // A target syncs its file when it stops.
       await probePool(paths, spec.pool, 'sync');
@@ -248,11 +164,6 @@ function sleepingTargets(options: TargetOptions) {
   };
 }
 
-async function noteOutdated(paths: Pools, file: DataFile, openFile: string): Promise<void> {
-  await probePool(paths, file.pool);
-  await markOutdated(paths, file, openFile);
-}
-
 /** `status`: of the target that served the former disk. A complete copy of that disk can be used at once. */
 async function noteOlderDisk(
   paths: Pools,
@@ -260,7 +171,7 @@ async function noteOlderDisk(
   status: TargetObservation['status'],
 ): Promise<void> {
   const { changed, file } = status ?? {};
-  if (!(await hasChangedSince(paths, spec, changed ?? Infinity))) await noteOutdated(paths, spec, file ?? '');
+  if (!(await hasChangedSince(paths, spec, changed ?? Infinity))) await markOutdated(paths, spec, file ?? '');
 }
 
 function otherDisk({ pool, volume }: TargetSpec): AppError {
@@ -303,7 +214,7 @@ function targetContainer(options: TargetOptions, spec: TargetSpec): RoleContaine
         'openebs.cluster': options.cluster,
         'openebs.volume': spec.volume,
       },
-      binds: [{ source: options.paths.backingDirectory(spec.pool, spec.volumeId), target: '/pool' }],
+      binds: [{ source: backingDirectory(options.paths, spec), target: '/pool' }],
       // tgtd needs none: it opens files of its own user, and listens on a port above 1023.
       capabilities: [],
       devices: [],
@@ -330,7 +241,7 @@ function targetRoleSpec(spec: TargetSpec, drainSeconds: number): RoleSpec {
       ['drain', String(drainSeconds)],
       ...(admit ? [['admit', `${admit.initiatorIqn} ${admit.chapUser} ${secretFile}`] as const] : []),
       ...(admit?.onlyFrom === undefined ? [] : [['from', admit.onlyFrom] as const]),
-      ...(spec.isThick === true ? [['thick', 'yes'] as const] : []),
+      ...(spec.isThick ? [['thick', 'yes'] as const] : []),
       ...(spec.isDirect ? [['direct', 'yes'] as const] : spec.isLocal ? [['local', 'yes'] as const] : []),
     ],
     secrets: admit ? { [secretFile]: admit.chapSecret } : {},
@@ -355,12 +266,13 @@ export interface TargetObservation extends RoleObservation {
 
 function observedTargets({ mounter, roles, paths, image, drainSeconds, bootId }: TargetOptions) {
   return {
-    async observe(ctx: Ctx, pool: string, volumeId: string): Promise<TargetObservation> {
-      await paths.awaitMounts(paths.backingDirectory(pool, volumeId));
+    async observe(ctx: Ctx, replica: ReplicaKey): Promise<TargetObservation> {
+      const { volumeId } = replica;
+      await paths.awaitMounts(backingDirectory(paths, replica));
       const [role, backingBytes, file, served, sleepNote] = await Promise.all([
         roles.observe(ctx, targetName(volumeId)),
-        readBackingSize(paths, pool, volumeId),
-        identifyBacking(paths, { pool, volumeId }),
+        readBackingSize(paths, replica),
+        identifyBacking(paths, replica),
         // Unreadable: the account is unknown, as in an empty note.
         roles.readNote(targetName(volumeId), 'served').catch(() => ''),
         roles.readNote(targetName(volumeId), SLEEP_NOTE),
@@ -379,7 +291,6 @@ function observedTargets({ mounter, roles, paths, image, drainSeconds, bootId }:
     readAdmission: (volumeId: string) => readAdmission(roles, volumeId),
     canRecreate: (observed: TargetObservation) => canRecreate(observed, image),
     isReleased,
-    /** True if the target already serves this spec. For a direct spec, and with `mayRest`, its container need not run. */
     matches(spec: TargetSpec, { status, generation }: TargetObservation, mayRest = false): boolean {
       const wanted = generationOf(targetRoleSpec(spec, drainSeconds));
       // A target that fails, for example because its port is taken, can fall asleep too.
@@ -427,7 +338,6 @@ function isUnused(observed: TargetObservation): boolean {
   return isReleased(observed) || observed.status?.initiators?.length === 0;
 }
 
-/** True if this host uses the backing file directly, so the target does not use it (`isDirect` in the spec). */
 function isReleased({ settings }: TargetObservation): boolean {
   return settings.get('direct') === 'yes';
 }
@@ -446,10 +356,7 @@ function readServed(
   return { lostAccount: isLost ? account : null, lastAccount: account };
 }
 
-/**
- * The initiator that the spec admits, even if the target does not run. Null if there is none, or if the spec is incomplete.
- * @throws `internal` if a file is unreadable: somebody may have written to the volume then
- */
+/** Null also if the spec is incomplete. */
 async function readAdmission(roles: RoleContainers, volumeId: string): Promise<Admission | null> {
   const name = targetName(volumeId);
   const spec = (await roles.readNote(name, 'spec')) ?? '';

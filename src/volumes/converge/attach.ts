@@ -17,7 +17,7 @@ import { sleep } from '../../lib/sleep.js';
 import type { AttachmentRecord, TargetRecord, VolumeRecord } from '../../state/records.js';
 import type { VolumeDeps } from '../deps.js';
 import { isUnavailable } from '../records/liveness.js';
-import { attachmentWith, initiatorIqn, newAttachmentRecord } from '../records/volume.js';
+import { attachmentWith, initiatorIqn, newAttachmentRecord, replicaOf } from '../records/volume.js';
 import type { VolumeRecords } from '../records/volume-records.js';
 import {
   recordsChangedError,
@@ -247,7 +247,7 @@ export async function acquireDirectAttachment(
 async function attachWithoutEtcd(ctx: Ctx, deps: VolumeDeps, volume: VolumeRecord): Promise<boolean> {
   const { node, records, targets } = deps;
   rejectIfDuplicateNode(deps, volume.name);
-  const { generation } = await targets.observe(ctx, volume.pool, volume.id);
+  const { generation } = await targets.observe(ctx, replicaOf(volume));
   const last = await targets.readAdmission(volume.id);
   if (!generation || (last !== null && last.initiatorIqn !== initiatorIqn(node))) return false;
   const epoch = Math.max(volume.epoch, last?.epoch ?? 0);
@@ -261,10 +261,13 @@ export function attachDevice(ctx: Ctx, deps: VolumeDeps, wanted: WantedVolume): 
 }
 
 /** Retries while the target holds the lock: it may have started with its previous spec. */
-async function attachHere(ctx: Ctx, { access, targets }: VolumeDeps, wanted: WantedVolume): Promise<void> {
-  await targets.rejectReplaced(deviceSpec(wanted));
+async function attachHere(
+  ctx: Ctx,
+  { access, protection, store, targets }: VolumeDeps,
+  wanted: WantedVolume,
+): Promise<void> {
   // Reports a missing or damaged file clearly, unlike the kernel's error.
-  await targets.checkBacking(deviceSpec(wanted));
+  await store.verify(replicaOf(wanted.volume));
   const deadline = performance.now() + LOCK_MS;
   for (;;) {
     try {
@@ -273,7 +276,7 @@ async function attachHere(ctx: Ctx, { access, targets }: VolumeDeps, wanted: Wan
     } catch (reason) {
       if (!hasCode(reason, 'in_use')) throw reason;
       if (performance.now() > deadline) {
-        await targets.rejectOtherDevice(deviceSpec(wanted));
+        await protection.rejectOtherDevice(deviceSpec(wanted));
         throw reason;
       }
       await sleep(LOCK_POLL_MS, ctx.signal);
@@ -396,7 +399,7 @@ export async function recordAdmission(
   const attachment = records.attachment(volume.id);
   if (!attachment || attachment.admitted === true || attachment.node === node) return;
   if (!records.storedOn(volume).includes(node)) return;
-  const { lastAccount } = await targets.observe(ctx, volume.pool, volume.id);
+  const { lastAccount } = await targets.observe(ctx, replicaOf(volume));
   if (lastAccount === attachment.chapUser)
     await records.reattach(ctx, volume, { ...attachment, admitted: true });
 }

@@ -13,6 +13,7 @@ import { AppError, hasCode } from '../../errors.js';
 import { failPoint } from '../../lib/fail-points.js';
 import type { VolumeRecord } from '../../state/records.js';
 import type { VolumeDeps } from '../deps.js';
+import { replicaOf } from '../records/volume.js';
 import {
   acquireAttachment,
   acquireDirectAttachment,
@@ -171,16 +172,13 @@ export class Converger {
 
   /** The steps of a plan (plan.ts). Each can be repeated. */
   #createExecutors(): Executors {
-    const { records, targets, fileSystems, paths, node } = this.#deps;
+    const { records, store, targets, fileSystems, node } = this.#deps;
     return {
       createAndFormat: async (ctx, { wanted: { volume } }) => {
         this.#rejectIfTooManyVolumes(volume.name);
-        if (records.isPoolUsed(node, volume.pool)) await targets.checkPoolHasVolumes(volume.pool);
-        await targets.createBacking(ctx, { ...volume, volumeId: volume.id });
-        const file = paths.view(paths.backingFile(volume.pool, volume.id));
-        const formatted = await fileSystems.makeBeforeFirstMount(ctx, file, volume);
-        if (volume.provision === 'thick')
-          await targets.allocateBacking(ctx, { ...volume, volumeId: volume.id });
+        if (records.isPoolUsed(node, volume.pool)) await store.requirePool(volume.pool);
+        const format = (file: string) => fileSystems.makeBeforeFirstMount(ctx, file, volume);
+        const formatted = await store.create(ctx, replicaOf(volume), format);
         // An earlier attempt may have recorded a file system that was deleted with its file.
         if (formatted !== volume.formatted) await this.#recordFormatted(ctx, volume, formatted);
       },
@@ -213,11 +211,11 @@ export class Converger {
   }
 
   async #updateTarget(ctx: Ctx, situation: ConvergeSituation): Promise<void> {
-    const { records, targets, targetAddress: address } = this.#deps;
+    const { records, protection, targets, targetAddress: address } = this.#deps;
     const { wanted, observed, options } = situation;
     const spec = targetSpec(wanted, wanted.attachment);
     const admits = spec.admit !== null && !spec.isDirect;
-    if (admits) await targets.rejectOtherDevice(spec, true);
+    if (admits) await protection.rejectOtherDevice(spec, true);
     const needNotRun = observed.target.sleep !== undefined || (spec.isDirect && !options.inBackground);
     if (admits || !needNotRun) return this.#ensureTarget(ctx, situation);
     if (!hasOutdatedAddress(this.#deps, wanted.volume)) return targets.release(ctx, spec);
@@ -226,9 +224,9 @@ export class Converger {
   }
 
   async #releaseAttachment(ctx: Ctx, { wanted: { volume }, observed }: ConvergeSituation): Promise<void> {
-    const { records, targets, node } = this.#deps;
+    const { records, protection, node } = this.#deps;
     if (observed.target.sleep !== undefined && !observed.device.present)
-      await targets.removeSecondName({ pool: volume.pool, volumeId: volume.id }).catch((err: unknown) => {
+      await protection.removeSecondName(replicaOf(volume)).catch((err: unknown) => {
         ctx.log.debug({ volume: volume.name, err }, 'cannot remove the second name of the data file');
       });
     await records.release(observed.target.released ? withDeadline(ctx, RELEASE_MS) : ctx, volume.id, node);
@@ -316,7 +314,7 @@ export class Converger {
   /** False if the target has certainly never admitted the attachment of another host, for example because it was asleep. */
   async #mayBeLoggedIn(ctx: Ctx, { volume, attachment, isUsedHere }: WantedVolume): Promise<boolean> {
     if (attachment === null || isUsedHere) return false;
-    const { lastAccount } = await this.#deps.targets.observe(ctx, volume.pool, volume.id);
+    const { lastAccount } = await this.#deps.targets.observe(ctx, replicaOf(volume));
     return attachment.admitted === true || lastAccount === null || lastAccount === attachment.chapUser;
   }
 

@@ -1,10 +1,11 @@
 /** Finds out why a volume does not work on this host: its data is not where the records say, or its device failed. */
 import type { Ctx } from '../../context.js';
 import type { DeadFileSystem } from '../../dataplane/file-systems/file-systems.js';
-import { LostDataError } from '../../dataplane/store/file/pools.js';
+import { LostDataError } from '../../dataplane/store/store.js';
 import { AppError, hasCode } from '../../errors.js';
 import type { VolumeRecord } from '../../state/records.js';
 import type { VolumeDeps } from '../deps.js';
+import { replicaOf } from '../records/volume.js';
 
 /** What is wrong with a volume on this host. */
 export interface Problem {
@@ -13,7 +14,7 @@ export interface Problem {
   readonly isLost?: boolean;
 }
 
-type Deps = Pick<VolumeDeps, 'node' | 'records' | 'targets' | 'access'>;
+type Deps = Pick<VolumeDeps, 'node' | 'records' | 'store' | 'protection' | 'targets' | 'access'>;
 
 /**
  * Removing the record while the pool's disk is not mounted would leave data without a record.
@@ -21,7 +22,7 @@ type Deps = Pick<VolumeDeps, 'node' | 'records' | 'targets' | 'access'>;
  */
 export async function checkRemovable(ctx: Ctx, deps: Deps, volume: VolumeRecord): Promise<void> {
   if (volume.status !== 'ready') return;
-  if (isStoredHere(deps, volume)) return deps.targets.checkPoolHasVolumes(volume.pool);
+  if (isStoredHere(deps, volume)) return deps.store.requirePool(volume.pool);
   const reported = await deps.records.reportedProblem(ctx, volume);
   if (reported?.isLost === true)
     throw new AppError('unavailable', `host ${reported.node} reports: ${reported.problem}`);
@@ -32,12 +33,12 @@ export async function checkRemovable(ctx: Ctx, deps: Deps, volume: VolumeRecord)
  * if the pool holds other data. `neverReady` is recorded before the deletion, and skips that check in a retry: after a crash,
  * the pool may be empty because the deletion had succeeded.
  */
-export async function deleteData(ctx: Ctx, { records, targets }: Deps, volume: VolumeRecord): Promise<void> {
+export async function deleteData(ctx: Ctx, { records, store }: Deps, volume: VolumeRecord): Promise<void> {
   if (volume.neverReady !== true) {
-    await targets.checkPoolHasVolumes(volume.pool);
+    await store.requirePool(volume.pool);
     await records.change(ctx, volume, (now) => ({ ...now, neverReady: true }));
   }
-  await targets.deleteBacking(volume.pool, volume.id);
+  await store.delete(replicaOf(volume));
 }
 
 /**
@@ -46,14 +47,13 @@ export async function deleteData(ctx: Ctx, { records, targets }: Deps, volume: V
  */
 export async function findDataProblem(ctx: Ctx, deps: Deps, volume: VolumeRecord): Promise<Problem | null> {
   if (!isStoredHere(deps, volume)) return null;
-  const { id, pool, sizeBytes, status, provision } = volume;
-  const backing = { pool, volumeId: id, sizeBytes };
+  const replica = replicaOf(volume);
   const openFile = await findOpenFile(ctx, deps, volume);
   const replaced = await findReplacedFile(deps, volume, openFile);
   if (replaced !== null) {
     // A full or read-only pool cannot store the note. The user needs the warning all the more.
     if (openFile !== undefined)
-      await deps.targets.markOutdated(backing, openFile).catch((err: unknown) => {
+      await deps.protection.markOutdated(replica, openFile).catch((err: unknown) => {
         ctx.log.warn(
           { volume: volume.name, err },
           'cannot note that the data file of the volume is outdated',
@@ -62,17 +62,9 @@ export async function findDataProblem(ctx: Ctx, deps: Deps, volume: VolumeRecord
     return { text: replaced };
   }
   try {
-    if (status === 'ready') {
-      await deps.targets.rejectOtherDevice(backing);
-      await deps.targets.checkPoolHasVolumes(pool);
-      await deps.targets.checkBacking(backing);
-    }
-    await deps.targets.rejectFailedPool(pool);
-    if (status === 'ready' && provision === 'thick')
-      await deps.targets
-        .allocateBacking(ctx, backing)
-        .catch((reason: unknown) => rethrowLostSpace(pool, reason));
-    await deps.targets.checkPool(pool);
+    await (volume.status === 'ready'
+      ? deps.store.maintain(ctx, replica)
+      : deps.store.requireSpace(replica.pool));
     return null;
   } catch (reason) {
     const text = `${AppError.from(reason).message}. Until this is fixed, writes to this volume may fail`;
@@ -90,7 +82,7 @@ async function findOpenFile(
   { id, pool }: VolumeRecord,
 ): Promise<string | undefined> {
   const { file } = await access.observe(ctx, id);
-  const { status } = await targets.observe(ctx, pool, id);
+  const { status } = await targets.observe(ctx, { pool, volumeId: id });
   return file ?? (typeof status?.admitted === 'string' && status.file === '' ? '' : undefined);
 }
 
@@ -113,16 +105,7 @@ export async function findReplacedFile(
 export async function rejectReplacedFile(deps: Deps, volume: VolumeRecord, openFile?: string): Promise<void> {
   const { id, pool, status } = volume;
   if (status === 'ready' && isStoredHere(deps, volume))
-    await deps.targets.rejectReplaced({ pool, volumeId: id }, openFile);
-}
-
-/** Without the numbers of the original message: each change of this text is written into shared state. */
-function rethrowLostSpace(pool: string, reason: unknown): never {
-  if (!hasCode(reason, 'no_space')) throw reason;
-  const text =
-    `the volume has provision=thick, but has lost disk space (fstrim, or a copy of its data file), and pool ${pool} has too ` +
-    'little to give it back: free some space on its disk';
-  throw new AppError('no_space', text, { cause: reason });
+    await deps.protection.rejectReplaced({ pool, volumeId: id }, openFile);
 }
 
 /** Replaces the error of another program if it failed because the volume's data is missing. */
@@ -132,12 +115,8 @@ export async function explainMissingData(
   failure: AppError,
 ): Promise<AppError> {
   if (volume?.status !== 'ready' || !isStoredHere(deps, volume)) return failure;
-  const { id, pool, sizeBytes } = volume;
   try {
-    await deps.targets.checkPoolHasVolumes(pool);
-    // Names the file that still has the data.
-    await rejectReplacedFile(deps, volume);
-    await deps.targets.checkBacking({ pool, volumeId: id, sizeBytes });
+    await deps.store.verify(replicaOf(volume));
     return failure;
   } catch (reason) {
     return AppError.from(reason);
@@ -152,7 +131,7 @@ export async function rethrowWithPoolProblem(
 ): Promise<never> {
   const { name, pool } = volume;
   if (!hasCode(reason, 'internal') || !isStoredHere(deps, volume)) throw reason;
-  await deps.targets.checkPool(pool).catch((problem: unknown) => {
+  await deps.store.requireSpace(pool).catch((problem: unknown) => {
     const { code, message } = AppError.from(problem);
     const text = `cannot create or mount the file system of volume ${name}: ${message} (${AppError.from(reason).message})`;
     throw new AppError(code, text, { cause: reason });

@@ -8,6 +8,7 @@ import { hostPort } from '../../lib/addresses.js';
 import { sleep } from '../../lib/sleep.js';
 import type { AttachmentRecord, VolumeRecord } from '../../state/records.js';
 import type { VolumeDeps } from '../deps.js';
+import { replicaOf } from '../records/volume.js';
 import type { IdleTimes } from './idle-times.js';
 import type { ObservedVolume, WantedVolume } from './plan.js';
 
@@ -82,15 +83,16 @@ export class Observer {
 
   /** Null: there is no such volume. */
   async observe(ctx: Ctx, name: string, options: ConvergeOptions): Promise<ConvergeSituation | null> {
-    const { targets, access, fileSystems, node, paths, records } = this.#deps;
+    const { store, targets, access, fileSystems, node, paths, records } = this.#deps;
     const volume = records.volume(name);
     if (!volume) return null;
     // Only ready volumes can be attached.
     const isNew = volume.status === 'creating';
     const hosts = records.storedOn(volume);
     const isElsewhere = hosts.length > 0 && !hosts.includes(node);
-    const [target, device, mount] = await Promise.all([
-      isElsewhere ? NO_TARGET : targets.observe(ctx, volume.pool, volume.id),
+    const [storedBytes, target, device, mount] = await Promise.all([
+      isElsewhere ? null : store.sizeOf(replicaOf(volume)),
+      isElsewhere ? NO_TARGET : targets.observe(ctx, replicaOf(volume)),
       isNew ? ABSENT : access.observe(ctx, volume.id),
       isNew ? null : fileSystems.observe(paths.mountpoint(volume.id)),
     ]);
@@ -103,7 +105,7 @@ export class Observer {
       openFile: device.file,
       mountedOn: mount?.device ?? null,
       observed: {
-        hasBackingFile: hasBackingFile(volume, target),
+        hasBackingFile: hasBackingFile(volume, storedBytes),
         target: await this.#observedTarget(ctx, { wanted, target, options }),
         device: observedDevice(wanted, device),
         detachable: await this.#mayDetach(ctx, wanted, device, options.detachNow),
@@ -221,8 +223,8 @@ function accessOf(
 }
 
 /** While a volume is being created, a data file of another size does not count: the plugin was killed while writing it. */
-function hasBackingFile({ status, sizeBytes }: VolumeRecord, { backingBytes }: TargetObservation): boolean {
-  return status === 'creating' ? backingBytes === sizeBytes : backingBytes !== null;
+function hasBackingFile({ status, sizeBytes }: VolumeRecord, storedBytes: number | null): boolean {
+  return status === 'creating' ? storedBytes === sizeBytes : storedBytes !== null;
 }
 
 /** The account is also lost if the target has admitted it, but does not know it any more: then this host is in an earlier state. */
@@ -271,11 +273,10 @@ export function targetSpec(
   const isLocal = attachment !== null && isStoredHere && isUsedHere;
   return {
     ...requirePlanned(target, 'target'),
-    sizeBytes: volume.sizeBytes,
+    ...replicaOf(volume),
     admit: attachment,
     isDirect: access === 'direct' && isLocal,
     isLocal,
-    isThick: volume.provision === 'thick',
   };
 }
 

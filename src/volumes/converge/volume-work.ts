@@ -1,6 +1,6 @@
 /** Shared by driver calls and upkeep: the lock of each volume, its convergence, its last problem and its mount counts. */
 import { type Ctx, withDeadline } from '../../context.js';
-import { LostDataError } from '../../dataplane/store/file/pools.js';
+import { LostDataError } from '../../dataplane/store/store.js';
 import { AppError, isTimeout } from '../../errors.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import type { VolumeRecord } from '../../state/records.js';

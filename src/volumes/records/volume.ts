@@ -1,5 +1,6 @@
 /** Checks the names of volumes, and creates their ids, iSCSI names and attachments. */
 import { createHash, randomBytes } from 'node:crypto';
+import type { Replica } from '../../dataplane/store/store.js';
 import type { Admission } from '../../dataplane/targets/targets.js';
 import { AppError } from '../../errors.js';
 import { newSecret } from '../../lib/secrets.js';
@@ -29,6 +30,11 @@ const ID_CHARACTERS = 'abcdefghijklmnopqrstuvwxyz0123456789';
 export function newVolumeId(): string {
   const characters = Array.from(randomBytes(9), (byte) => ID_CHARACTERS[byte % ID_CHARACTERS.length] ?? '');
   return `v${characters.join('')}`;
+}
+
+/** Describes the data of the volume for its store. */
+export function replicaOf({ id, pool, sizeBytes, provision }: VolumeRecord): Replica {
+  return { volumeId: id, pool, sizeBytes, isThick: provision === 'thick' };
 }
 
 export function targetIqn(volumeId: string): string {

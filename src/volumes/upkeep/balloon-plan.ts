@@ -6,9 +6,9 @@
  * reduces the free space of the volume and of the disk equally. So the plan stays valid until the free space of the disk
  * changes for another reason, even while the plugin does not run.
  */
-import type { DataFile } from '../../dataplane/store/file/usage.js';
 import type { Space } from '../../dataplane/file-systems/balloon.js';
-import { type PoolSpace, reserveOf } from '../../dataplane/store/file/pools.js';
+import { type PoolSpace, reserveOf } from '../../dataplane/store/pool-space.js';
+import type { ReplicaUsage } from '../../dataplane/store/store.js';
 
 export interface VolumeSpace extends Pick<Space, 'free' | 'balloon'> {
   /** Disk space that the volume takes without using up its free space: for data that is not on the disk yet. */
@@ -36,16 +36,16 @@ export function enoughFreeBytes({ sizeBytes }: PoolSpace): number {
  * Returns what a volume can take from its disk.
  *
  * Free space counts even if the data file already has blocks for a part of it, because a file system does not prefer them:
- * ext4 took new blocks for most of the data that replaced deleted files. Only a data file without any holes cannot grow.
+ * ext4 took new blocks for most of the data that replaced deleted files. Only a data file without holes and shared blocks cannot grow.
  */
 export function volumeSpace(
   { free, balloon, used }: Space,
-  { allocated, idle }: DataFile,
+  { allocatedBytes, sharedBytes, idleBytes }: ReplicaUsage,
   sizeBytes: number,
 ): VolumeSpace {
-  const holes = Math.max(0, sizeBytes - allocated);
-  const pending = Math.min(holes, Math.max(0, used - idle - allocated));
-  return { free, balloon, pending, growth: holes - pending };
+  const holes = Math.max(0, sizeBytes - allocatedBytes);
+  const pending = Math.min(holes, Math.max(0, used - idleBytes - allocatedBytes));
+  return { free, balloon, pending, growth: holes - pending + sharedBytes };
 }
 
 /**

@@ -7,19 +7,19 @@
  * The host that stores the data decides the size of each balloon. It resizes the balloons of volumes that it has mounted
  * itself, and records the size for volumes that other hosts have mounted (remote-balloons.ts).
  */
-import type { Ctx } from '../../context.js';
-import { withDeadline } from '../../context.js';
+import { type Ctx, withDeadline } from '../../context.js';
 import type { FileSystems } from '../../dataplane/file-systems/file-systems.js';
 import type { HostPaths } from '../../dataplane/host-paths.js';
 import type { Space } from '../../dataplane/file-systems/balloon.js';
-import type { PoolUse } from '../../dataplane/store/file/usage.js';
-import { type PoolDisk, reserveOf } from '../../dataplane/store/file/pools.js';
+import { type PoolDisk, reserveOf } from '../../dataplane/store/pool-space.js';
+import type { Store } from '../../dataplane/store/store.js';
 import { eachOf } from '../../lib/each-of.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import { msToBeat } from '../../lib/sleep.js';
 import type { TargetRecord, VolumeRecord } from '../../state/records.js';
 import type { Liveness } from '../records/liveness.js';
 import type { VolumeRecords } from '../records/volume-records.js';
+import { replicaOf } from '../records/volume.js';
 import {
   enoughFreeBytes,
   planAround,
@@ -44,7 +44,7 @@ export interface BalloonsDeps {
   >;
   readonly liveness: Pick<Liveness, 'unavailableMs'>;
   readonly paths: Pick<HostPaths, 'mountpoint'>;
-  readonly pools: PoolUse;
+  readonly store: Pick<Store, 'diskOf' | 'usage'>;
   readonly fileSystems: Pick<FileSystems, 'measure' | 'resizeBalloon'>;
 }
 
@@ -132,10 +132,10 @@ export class Balloons {
 
   /** Called before a mount is answered. Fast while the disk has plenty of space. */
   async mounted(ctx: Ctx, volume: VolumeRecord): Promise<void> {
-    const { records, node, pools } = this.#deps;
+    const { records, node, store } = this.#deps;
     this.#usedPools = null;
     if (records.readableTarget(volume.id)?.node !== node) return this.#remote.mounted(ctx, volume);
-    const disk = await pools.disk(volume.pool);
+    const disk = await store.diskOf(volume.pool);
     const [space] = await this.#measure([volume]);
     if (space && disk.freeBytes < enoughFreeBytes(disk)) await this.#prepareHuge(ctx, volume, disk, space);
     if (disk.freeBytes < enoughFreeBytes(disk) || (space?.balloon ?? 0) > 0)
@@ -145,8 +145,8 @@ export class Balloons {
 
   /** Takes the space that the disk could not even give to this volume alone. The balloons of other volumes do not wait for that. */
   async #prepareHuge(ctx: Ctx, volume: VolumeRecord, disk: PoolDisk, space: Space): Promise<void> {
-    const { fileSystems, paths, pools } = this.#deps;
-    const file = await pools.dataFile(volume.pool, volume.id);
+    const { fileSystems, paths, store } = this.#deps;
+    const file = await store.usage(replicaOf(volume));
     if (!file || disk.freeBytes < reserveOf(disk)) return;
     const [size = 0] = planBalloons(disk, [volumeSpace(space, file, volume.sizeBytes)]);
     if (size - space.balloon < HUGE.bytes) return;
@@ -189,7 +189,7 @@ export class Balloons {
 
   /** Reads only the free space of each disk while nothing changes. Returns the pause until the next check. */
   async #check(ctx: Ctx): Promise<number> {
-    const { pools } = this.#deps;
+    const { store } = this.#deps;
     const hasChanged = this.#hasChanged;
     this.#hasChanged = false;
     if (hasChanged || this.#usedPools === null)
@@ -197,7 +197,7 @@ export class Balloons {
     const disks = new Map<string, PoolDisk & { readonly pool: string }>();
     for (const pool of this.#usedPools) {
       // Skips a missing pool: the Status of its volumes reports it.
-      const disk = await pools.disk(pool).catch(() => null);
+      const disk = await store.diskOf(pool).catch(() => null);
       if (disk) disks.set(disk.id, { ...disk, pool });
     }
     const pauses = [...disks.values()].map(async (disk) => {
@@ -224,7 +224,7 @@ export class Balloons {
 
   /** Resizes the balloons on the disk of the pool. */
   async #keep(ctx: Ctx, pool: string): Promise<void> {
-    const { id } = await this.#deps.pools.disk(pool);
+    const { id } = await this.#deps.store.diskOf(pool);
     await this.#turns.run(id, ctx.signal, async () => {
       /** Volumes whose balloon cannot be resized now, or should not. */
       const stuck = new Set<string>();
@@ -277,12 +277,12 @@ export class Balloons {
 
   /** The disk of the pool, and all volumes on it that are mounted here or on other hosts. */
   async #measureDisk(pool: string): Promise<{ disk: PoolDisk; volumes: MountedVolume[] }> {
-    const { pools } = this.#deps;
+    const { store } = this.#deps;
     const own = this.#ownVolumes();
-    const disk = await pools.disk(pool);
+    const disk = await store.diskOf(pool);
     const sharing = new Set([pool]);
     for (const other of new Set(own.map(({ volume }) => volume.pool))) {
-      const found = other === pool ? disk : await pools.disk(other).catch(() => null);
+      const found = other === pool ? disk : await store.diskOf(other).catch(() => null);
       if (found?.id === disk.id) sharing.add(other);
     }
     const here = own.filter(({ volume }) => sharing.has(volume.pool) && !this.#preparing.has(volume.id));
@@ -298,11 +298,11 @@ export class Balloons {
     { balloonBytes: balloon = 0 }: TargetRecord,
     space: Space | null,
   ): Promise<MountedVolume | null> {
-    const { node, records, pools } = this.#deps;
+    const { node, records, store } = this.#deps;
     if (!space && !records.isAttachedElsewhere(id, node)) return null;
-    const file = await pools.dataFile(pool, id);
+    const file = await store.usage({ pool, volumeId: id });
     if (!file) return null;
-    const { allocated, idle } = file;
+    const { allocatedBytes: allocated, idleBytes: idle } = file;
     if (!space) {
       // Its file system cannot be measured from here. What is allocated contains all that it has written.
       const free = Math.max(0, sizeBytes - idle - allocated - balloon);

@@ -51,14 +51,14 @@ export class DataFiles {
 
   /** Keeps people from mounting the data file while another host uses the volume. Never rejects. */
   async guard(ctx: Ctx, name: string): Promise<void> {
-    const { node, records, targets } = this.#deps;
+    const { node, records, protection } = this.#deps;
     const volume = attempt(() => records.volume(name)) ?? null;
     const isServed =
       volume &&
       records.readableTarget(volume.id)?.node === node &&
       records.isAttachedElsewhere(volume.id, node);
     const file = isServed === true ? { pool: volume.pool, volumeId: volume.id } : null;
-    await targets.guard(ctx, name, file).catch((err: unknown) => {
+    await protection.guard(ctx, name, file).catch((err: unknown) => {
       ctx.log.debug({ volume: name, err }, 'cannot protect the data file from being mounted');
     });
   }
@@ -92,7 +92,7 @@ export class DataFiles {
   }
 
   async #hasOtherFile({ id, pool }: VolumeRecord): Promise<boolean> {
-    const now = await this.#deps.targets.identify(pool, id).catch(() => null);
+    const now = await this.#deps.protection.identify({ pool, volumeId: id }).catch(() => null);
     const before = this.#files.get(id);
     if (now !== null) this.#files.set(id, now);
     return now !== null && before !== undefined && now !== before;
@@ -100,9 +100,9 @@ export class DataFiles {
 
   /** Whether somebody has mounted the data file here while another host uses the volume. */
   async #isMountedTwice({ id, pool }: VolumeRecord): Promise<boolean> {
-    const { node, records, targets } = this.#deps;
+    const { node, records, protection } = this.#deps;
     if (records.holder(id) === node) return false;
-    return targets.rejectOtherDevice({ pool, volumeId: id }).then(
+    return protection.rejectOtherDevice({ pool, volumeId: id }).then(
       () => false,
       (reason: unknown) => hasCode(reason, 'conflict'),
     );
@@ -110,13 +110,13 @@ export class DataFiles {
 
   /** A write does no harm if it went to another file than that of the device, or if there is no device. Never rejects. */
   async #noteWritten(id: string): Promise<void> {
-    const { access, background, targets } = this.#deps;
+    const { access, background, protection } = this.#deps;
     const written = this.#written.get(id);
     if (!written) return;
     const file = { pool: written.volume.pool, volumeId: id };
     try {
-      written.isConfirmed ||= await targets.isUsedBy(file, (await access.observe(background, id)).file);
-      if (written.isConfirmed) await targets.markOverwritten(file);
+      written.isConfirmed ||= await protection.isUsedBy(file, (await access.observe(background, id)).file);
+      if (written.isConfirmed) await protection.markOverwritten(file);
       this.#written.delete(id);
     } catch (err) {
       background.log.debug({ volume: written.volume.name, err }, 'cannot note a write to the data file');

@@ -7,12 +7,11 @@
  * use the device here hang, and the engine cannot kill them, so the device is removed by force. Without an eviction record the
  * target may still serve, e.g. after etcd was restored from an older backup. Then devices in use are kept.
  */
-import type { Ctx } from '../../context.js';
-import { withDeadline } from '../../context.js';
+import { type Ctx, withDeadline } from '../../context.js';
+import { VOLUME_ID } from '../../dataplane/volume-id.js';
 import { AppError } from '../../errors.js';
 import { removeLeftoverMountpoints } from '../../dataplane/mounts/mountpoints.js';
 import type { Device } from '../../dataplane/access/access.js';
-import { VOLUME_ID } from '../../dataplane/store/file/pools.js';
 import { eachOf } from '../../lib/each-of.js';
 import { detachByForce } from '../converge/problems.js';
 import type { ServiceDeps } from '../deps.js';
@@ -63,7 +62,7 @@ async function retryLater(ctx: Ctx, what: string, work: (limited: Ctx) => Promis
 /** Deletes the files of a volume that this host did not create in time. Returns false if files remain. */
 function deleteAbandoned(
   ctx: Ctx,
-  { node, records, targets, work }: ServiceDeps,
+  { node, records, store, targets, work }: ServiceDeps,
   { id, name, pool }: { readonly id: string; readonly name: string; readonly pool: string },
 ): Promise<boolean> {
   return retryLater(
@@ -71,7 +70,7 @@ function deleteAbandoned(
     `delete the files of volume ${name}, which was not created in time`,
     async (limited) => {
       // If the pool's disk is not mounted yet, the files would wrongly count as deleted.
-      if (records.isPoolUsed(node, pool)) await targets.checkPoolHasVolumes(pool);
+      if (records.isPoolUsed(node, pool)) await store.requirePool(pool);
       // This host may still be creating it.
       await work.locks.run(limited, name, async () => {
         // If etcd was restored from an older backup, its records may not show that a host has used the volume.
@@ -81,7 +80,7 @@ function deleteAbandoned(
             `the files of volume ${name} are kept: it was attached to a host, so it may contain data`,
           );
         await targets.remove(limited, id);
-        await targets.deleteBacking(pool, id);
+        await store.delete({ pool, volumeId: id });
       });
       ctx.log.info({ volume: name }, 'deleted the files of a volume that this host did not create in time');
     },

@@ -6,7 +6,7 @@
  * All hosts receive each write. So a report changes only with the volume, and seldom while containers keep writing.
  */
 import type { Ctx } from '../../context.js';
-import { isShortOfSpace } from '../../dataplane/store/file/pools.js';
+import { isShortOfSpace } from '../../dataplane/store/pool-space.js';
 import type { NodeRecord, SpaceReport, VolumeRecord } from '../../state/records.js';
 import type { VolumeRecords } from '../records/volume-records.js';
 import { fullnessOf, type Use, type VolumeUse } from './volume-use.js';

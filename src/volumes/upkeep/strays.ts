@@ -3,7 +3,6 @@
  * belongs to another node, e.g. after this host was reinstalled. They are reported and never removed, because they may hold the
  * only copy of a user's data.
  */
-import { readdir } from 'node:fs/promises';
 import path from 'node:path';
 import type { Ctx } from '../../context.js';
 import type { HostPaths } from '../../dataplane/host-paths.js';
@@ -12,9 +11,11 @@ import type { HostPathOf } from '../../dataplane/mounts/host-mounts.js';
 import { findWrittenMountpoints } from '../../dataplane/mounts/mountpoints.js';
 import { parseRoleName, targetName } from '../../dataplane/roles/role-client.js';
 import type { RoleContainers } from '../../dataplane/roles/role-container.js';
-import { COPY_OUT } from '../../dataplane/store/file/file-store.js';
-import { onPool, VOLUME_ID } from '../../dataplane/store/file/pools.js';
+import { COPY_OUT } from '../../dataplane/store/file/identity.js';
+import { BACKING_FILE } from '../../dataplane/store/file/layout.js';
+import type { Store } from '../../dataplane/store/store.js';
 import type { Targets } from '../../dataplane/targets/targets.js';
+import { VOLUME_ID } from '../../dataplane/volume-id.js';
 import type { Engine } from '../../docker/engine.js';
 import { few } from '../../lib/text.js';
 import type { TargetRecord } from '../../state/records.js';
@@ -37,6 +38,7 @@ export interface StrayDeps {
   readonly records: Pick<VolumeRecords, 'hasRecordOf' | 'nodeName' | 'readableTarget' | 'volume'>;
   readonly liveness: Pick<Liveness, 'unavailableMs'>;
   readonly access: Pick<Access, 'list'>;
+  readonly store: Pick<Store, 'list'>;
   readonly targets: Pick<Targets, 'observe'>;
   readonly engine: Pick<Engine, 'ownContainers' | 'volumeUsers'>;
 }
@@ -55,22 +57,18 @@ async function strayFiles({ hostPathOf, paths }: StrayDeps): Promise<Stray[]> {
 }
 
 async function strayData(ctx: Ctx, deps: StrayDeps): Promise<Stray[]> {
-  const { access, node, paths, records, liveness } = deps;
+  const { access, node, store, records, liveness } = deps;
   const strays: Stray[] = [];
   const used = new Set(await access.list());
-  for (const pool of await names(paths.view(paths.pools))) {
-    const found = await onPool(pool, () => names(paths.view(paths.pool(pool)))).catch(() => []);
-    for (const id of found.filter((name) => VOLUME_ID.test(name))) {
-      const what = paths.backingDirectory(pool, id);
-      const target = records.readableTarget(id);
-      if (target !== null && target.node !== node)
-        strays.push({
-          what,
-          ...ofFormerNode(target, records.nodeName(target.node), !isUnavailable(liveness, target.node)),
-        });
-      if (!records.hasRecordOf(id))
-        strays.push({ what, hint: await hintFor(ctx, deps, { pool, id, isUsedHere: used.has(id) }) });
-    }
+  for (const { pool, volumeId: id, location: what } of await store.list()) {
+    const target = records.readableTarget(id);
+    if (target !== null && target.node !== node)
+      strays.push({
+        what,
+        ...ofFormerNode(target, records.nodeName(target.node), !isUnavailable(liveness, target.node)),
+      });
+    if (!records.hasRecordOf(id))
+      strays.push({ what, hint: await hintFor(ctx, deps, { pool, id, isUsedHere: used.has(id) }) });
   }
   return strays;
 }
@@ -83,7 +81,7 @@ async function hintFor(
 ): Promise<string> {
   const target = targetName(id);
   if (isUsedHere) return hintForUsed(ctx, deps, target, 'on this host');
-  const status = await deps.targets.observe(ctx, pool, id).then(
+  const status = await deps.targets.observe(ctx, { pool, volumeId: id }).then(
     (observed) => observed.status,
     // It is paused, for example.
     () => null,
@@ -91,7 +89,7 @@ async function hintFor(
   if ((status?.initiators?.length ?? 0) > 0) return hintForUsed(ctx, deps, target, 'on another host');
   return (
     'data of a volume without a record. If containers on other hosts use it, which may be disconnected now, copy its files out of them and stop ' +
-    `them. Otherwise copy the files you need from disk.img. Then run "docker rm -f ${target}", and delete the directory and ` +
+    `them. Otherwise copy the files you need from ${BACKING_FILE}. Then run "docker rm -f ${target}", and delete the directory and ` +
     path.join(deps.paths.containers, target)
   );
 }
@@ -139,8 +137,4 @@ async function strayContainers(
         : `container of a volume without a record and data: run "docker rm -f ${name}", then delete ${path.join(paths.containers, name)}`;
     return [{ what: name, hint }];
   });
-}
-
-async function names(directory: string): Promise<string[]> {
-  return readdir(directory).catch(() => []);
 }

@@ -235,7 +235,7 @@ export class Upkeep {
     const { targets } = this.#deps;
     const wanted = wantedOf(this.#deps, name, 'direct');
     if (wanted?.isStoredHere !== true) return;
-    const target = await targets.observe(ctx, pool, id);
+    const target = await targets.observe(ctx, { pool, volumeId: id });
     if (!target.present || targets.isReleased(target) || target.settings.get('local') === 'yes') return;
     // Such a target closes the data file, and needs no address: the other host may have it.
     await targets.release(ctx, { ...targetSpec(wanted, null), isDirect: true });

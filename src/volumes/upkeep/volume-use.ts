@@ -8,7 +8,7 @@ import type { DeviceActivity } from '../../dataplane/access/access.js';
 import type { FileSystems } from '../../dataplane/file-systems/file-systems.js';
 import type { HostPaths } from '../../dataplane/host-paths.js';
 import type { Measured } from '../../dataplane/file-systems/balloon.js';
-import { type PoolSpace, isShortOfSpace } from '../../dataplane/store/file/pools.js';
+import { type PoolSpace, isShortOfSpace } from '../../dataplane/store/pool-space.js';
 import { formatSize } from '../../lib/size.js';
 import { unlessAborted } from '../../lib/sleep.js';
 import type { SpaceReport, VolumeRecord } from '../../state/records.js';

@@ -5,6 +5,7 @@ import path from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { makeDirectories } from '../../../src/dataplane/directories.js';
 import { createHostPaths, type HostPaths } from '../../../src/dataplane/host-paths.js';
+import { backingDirectory } from '../../../src/dataplane/store/file/layout.js';
 import { createLog } from '../../../src/log.js';
 
 let top: string;
@@ -59,7 +60,7 @@ describe("the plugin's directories", () => {
     await make();
     const files = [path.join(paths.state, 'rescued'), path.join(paths.pool('default'), 'v000000000/rescued')];
     for (const file of files) await mkdir(paths.view(file), { recursive: true });
-    const other = paths.backingDirectory('default', 'v111111111');
+    const other = backingDirectory(paths, { pool: 'default', volumeId: 'v111111111' });
     await mkdir(paths.view(other));
     execFileSync('chown', ['999', ...[...files, other, paths.cache].map(paths.view)]);
     await make();

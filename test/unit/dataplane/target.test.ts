@@ -6,8 +6,7 @@ import type { Ctx } from '../../../src/context.js';
 import { createHostPaths } from '../../../src/dataplane/host-paths.js';
 import type { RoleContainer, RoleContainers } from '../../../src/dataplane/roles/role-container.js';
 import { createRoleObserver } from '../../../src/dataplane/roles/role-client.js';
-import { createTargets } from '../../../src/dataplane/targets/targets.js';
-import type { TargetSpec } from '../../../src/dataplane/targets/targets.js';
+import { createTargets, type TargetSpec } from '../../../src/dataplane/targets/targets.js';
 import { createLog } from '../../../src/log.js';
 
 const notUsed = () => Promise.reject(new Error('not used'));
@@ -27,6 +26,7 @@ const specOf = (epoch: number | null): TargetSpec => ({
       : { initiatorIqn: 'iqn.node', chapUser: `vdb-${String(epoch)}`, chapSecret: 's3cr3t', epoch },
   isDirect: false,
   isLocal: false,
+  isThick: false,
 });
 
 /** Fake role containers that only keep the last spec. */
@@ -47,7 +47,7 @@ function start(current = false, served: string | null = null) {
   const targets = createTargets({
     roles,
     paths,
-    mounter: { fileOf: notUsed, guard: notUsed },
+    mounter: { fileOf: notUsed },
     image: 'image',
     cluster: 'c',
     drainSeconds: 1,
@@ -144,7 +144,7 @@ it.each([
 ])(
   'the account with lost writes is $lostAccount if the last note of the target is $served',
   async ({ served, lostAccount, lastAccount }) => {
-    const observed = await start(false, served).targets.observe(ctx, 'default', 'v1');
+    const observed = await start(false, served).targets.observe(ctx, { pool: 'default', volumeId: 'v1' });
     expect(observed).toMatchObject({ lostAccount, lastAccount });
   },
 );
@@ -156,46 +156,18 @@ it('an unreadable note says nothing, and an unreadable spec is an error: neither
   const targets = createTargets({
     roles: createRoleObserver(paths, new Set()) as RoleContainers,
     ...{ paths, image: 'image', cluster: 'c', drainSeconds: 1, bootId: 'boot' },
-    mounter: { fileOf: notUsed, guard: notUsed },
+    mounter: { fileOf: notUsed },
     recordsAreCurrent: () => true,
   });
-  expect(await targets.observe(ctx, 'default', 'v1')).toMatchObject({ lastAccount: '' });
+  expect(await targets.observe(ctx, { pool: 'default', volumeId: 'v1' })).toMatchObject({ lastAccount: '' });
   expect(await targets.readAdmission('v1')).toBeNull();
   // A directory in place of a file cannot be read, not even by root.
   mkdirSync(join(directory, 'served'), { recursive: true });
-  expect(await targets.observe(ctx, 'default', 'v1')).toMatchObject({ lostAccount: null, lastAccount: null });
+  expect(await targets.observe(ctx, { pool: 'default', volumeId: 'v1' })).toMatchObject({
+    lostAccount: null,
+    lastAccount: null,
+  });
   mkdirSync(join(directory, 'spec'));
   await expect(targets.readAdmission('v1')).rejects.toThrow('cannot read');
-  rmSync(root, { recursive: true });
-});
-
-it('a volume whose directory was moved to another pool names the way back', async () => {
-  const root = mkdtempSync(join(tmpdir(), 'target-'));
-  const paths = createHostPaths(root, '/mnt');
-  for (const directory of [paths.pool('default'), paths.backingDirectory('fast', 'v1')])
-    mkdirSync(paths.view(directory), { recursive: true });
-  const targets = createTargets({
-    roles: createRoleObserver(paths, new Set()) as RoleContainers,
-    ...{ paths, image: 'image', cluster: 'c', drainSeconds: 1, bootId: 'boot' },
-    ...{ mounter: { fileOf: notUsed, guard: notUsed }, recordsAreCurrent: () => true },
-  });
-  await expect(targets.checkBacking({ pool: 'default', volumeId: 'v1', sizeBytes: 1 })).rejects.toThrow(
-    '"mv /var/lib/openebs/pools/fast/v1 /var/lib/openebs/pools/default/"',
-  );
-  rmSync(root, { recursive: true });
-});
-
-it('a volume whose directory is missing can be forgotten, unlike one that only lacks its file', async () => {
-  const root = mkdtempSync(join(tmpdir(), 'targets-'));
-  const paths = createHostPaths(root, '/mnt');
-  mkdirSync(paths.view(paths.backingDirectory('default', 'older')), { recursive: true });
-  const targets = createTargets({
-    roles: createRoleObserver(paths, new Set()) as RoleContainers,
-    ...{ paths, image: 'image', cluster: 'c', drainSeconds: 1, bootId: 'boot' },
-    ...{ mounter: { fileOf: notUsed, guard: notUsed }, recordsAreCurrent: () => true },
-  });
-  const check = (volumeId: string) => targets.checkBacking({ pool: 'default', volumeId, sizeBytes: 1 });
-  await expect(check('newer')).rejects.toThrow(/restored this host.*docker openebs volume forget NAME$/);
-  await expect(check('older')).rejects.toThrow(/then restore the file$/);
   rmSync(root, { recursive: true });
 });

@@ -4,6 +4,7 @@ import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { createHostPaths } from '../../../src/dataplane/host-paths.js';
 import { specText } from '../../../src/dataplane/roles/role-client.js';
+import { backingFile, backingDirectory } from '../../../src/dataplane/store/file/layout.js';
 import { AppError } from '../../../src/errors.js';
 import { quote } from '../../../src/lib/text.js';
 import { records } from '../../../src/state/records.js';
@@ -248,7 +249,9 @@ describe('options', () => {
         count++;
         expectSafe(spec);
         expect(inside(`${state}pools/`, paths.pool(spec.pool))).toBe(true);
-        expect(inside(`${state}pools/`, paths.backingFile(spec.pool, 'v123456789'))).toBe(true);
+        expect(
+          inside(`${state}pools/`, backingFile(paths, { pool: spec.pool, volumeId: 'v123456789' })),
+        ).toBe(true);
         expect(Number.isSafeInteger(spec.sizeBytes) && spec.sizeBytes % 4096 === 0).toBe(true);
         for (const owner of [spec.uid, spec.gid]) expect(owner >= 0 && owner < 2 ** 32 - 1).toBe(true);
         expect(spec.mode & ~0o7777).toBe(0);
@@ -389,8 +392,15 @@ describe('a record', () => {
           expect(reason).toMatchObject({ code: 'internal' });
           return;
         }
-        expect(inside(`${state}pools/`, paths.backingDirectory(read.pool, read.id))).toBe(true);
-        expect(inside(`${state}pools/${read.pool}/`, paths.backingDirectory(read.pool, read.id))).toBe(true);
+        expect(
+          inside(`${state}pools/`, backingDirectory(paths, { pool: read.pool, volumeId: read.id })),
+        ).toBe(true);
+        expect(
+          inside(
+            `${state}pools/${read.pool}/`,
+            backingDirectory(paths, { pool: read.pool, volumeId: read.id }),
+          ),
+        ).toBe(true);
         expect(inside(`${state}containers/`, paths.container(`openebs-target-${read.id}`))).toBe(true);
         expect(inside('/mnt/openebs/', paths.mountpoint(read.id))).toBe(true);
       }),

@@ -32,9 +32,7 @@ afterEach(async () => {
 });
 
 it('a volume reports that the file system of its pool has failed, even if nobody uses it', async () => {
-  vi.spyOn(host.plane.targets, 'rejectFailedPool').mockRejectedValue(
-    new AppError('unavailable', 'it has failed'),
-  );
+  vi.spyOn(host.plane.store, 'maintain').mockRejectedValue(new AppError('unavailable', 'it has failed'));
   await reconcile();
   expect((await status()).error).toContain('it has failed');
 });
@@ -64,9 +62,7 @@ it.each(['auto', 'iscsi'] as const)(
 it('if the data file is missing, the error names the one that containers use', async () => {
   await mount('a');
   host.plane.world.replaced.add(id);
-  vi.spyOn(host.plane.targets, 'checkBacking').mockRejectedValue(
-    new AppError('unavailable', 'it is missing'),
-  );
+  host.plane.world.backing.delete(id);
   await expect(mount('b')).rejects.toThrow(replaced);
 });
 

@@ -6,8 +6,13 @@ import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import type { FileHandle } from 'node:fs/promises';
 import path from 'node:path';
 import type { Ctx } from '../../../context.js';
+import { AppError } from '../../../errors.js';
 import { KeyedMutex } from '../../../lib/keyed-mutex.js';
+import type { HostPaths } from '../../host-paths.js';
 import type { Mounter } from '../../mounts/mounter.js';
+import type { ReplicaKey } from '../store.js';
+import { identifyBacking, readBackingSize } from './identity.js';
+import { backingFile } from './layout.js';
 
 interface LoopFile {
   /** As the program that has made the device saw it. */
@@ -50,7 +55,30 @@ export function createGuards(mounter: Pick<Mounter, 'guard'>) {
     });
 }
 
-/** `identity`: of the data file (backing-file.ts). `isFresh`: lists the devices again. Returns the path of the device; null: there is none. */
+/**
+ * Checks that no other program has made a device from the backing file. `isFresh`: lists the devices again.
+ * @throws `conflict` with the commands that remove the device
+ */
+export async function rejectOtherDevice(
+  { paths, mounter }: { readonly paths: HostPaths; readonly mounter: Pick<Mounter, 'fileOf'> },
+  replica: ReplicaKey,
+  isFresh = false,
+): Promise<void> {
+  const { volumeId } = replica;
+  const identity = await identifyBacking(paths, replica);
+  const bytes = await readBackingSize(paths, replica);
+  const device = identity && (await findOtherDevice(mounter, { volumeId, identity, bytes }, isFresh));
+  if (device) throw usedByDevice(backingFile(paths, replica), device);
+}
+
+function usedByDevice(file: string, device: string): AppError {
+  const text =
+    `somebody has mounted the volume's data file ${file} as ${device}. Together with a container, that destroys its file system: run "umount ${device}". ` +
+    `If ${device} still exists then, run "losetup -d ${device}"`;
+  return new AppError('conflict', text);
+}
+
+/** `identity`: of the data file (store/file/identity.ts). `isFresh`: lists the devices again. Returns the path of the device; null: there is none. */
 export async function findOtherDevice(
   mounter: Pick<Mounter, 'fileOf'>,
   {

@@ -15,6 +15,7 @@ import { sleep } from '../../../lib/sleep.js';
 import type { HostPaths } from '../../host-paths.js';
 import { type Mounter, readLine } from '../../mounts/mounter.js';
 import { targetName } from '../../roles/role-client.js';
+import { backingFile } from './layout.js';
 import { identify } from './pools.js';
 
 /** The pools of this host. Without the way to the keeper, only targets write first. */
@@ -91,7 +92,7 @@ async function findTarget(
   const socket = path.join(paths.view(paths.container(targetName(volume.volumeId))), 'ctl');
   const status = await ask(socket, 'status', ANSWER_MS);
   if (status === '') return null;
-  const file = await identify(paths.view(paths.backingFile(volume.pool, volume.volumeId))).catch(() => null);
+  const file = await identify(paths.view(backingFile(paths, volume))).catch(() => null);
   return status.includes(`"file":"${file ?? ''}"`) ? socket : null;
 }
 

@@ -1,3 +1,4 @@
+/** The pools of the file store. Each is a directory of the host, usually with a disk of its own. */
 import { lstat, readdir, realpath, stat, statfs } from 'node:fs/promises';
 import { AppError } from '../../../errors.js';
 import { unlessMissing } from '../../../lib/files.js';
@@ -6,24 +7,10 @@ import { formatSize } from '../../../lib/size.js';
 import { findLinkProblem, type HostPaths } from '../../host-paths.js';
 import { readMounts } from '../../mounts/mount-info.js';
 import { ext4BlocksForRoot } from '../../sysfs.js';
-
-/** The ID of a volume, which is also the name of its directory in the pool. */
-export const VOLUME_ID = /^v[a-z0-9]{9}$/;
-
-export interface PoolSpace {
-  readonly sizeBytes: number;
-  readonly freeBytes: number;
-  /** How many more files the pool's file system can store; undefined if there is no limit. */
-  readonly freeFiles?: number;
-}
-
-/** The file system that contains a pool. */
-export interface PoolDisk extends PoolSpace {
-  /** Pools on the same file system have the same ID. */
-  readonly id: string;
-  /** On a full disk, also counts the blocks that ext4 keeps for root. Volumes can use them: the kernel writes their files as root. */
-  readonly rootFreeBytes: number;
-}
+import { VOLUME_ID } from '../../volume-id.js';
+import { type PoolSpace, type PoolDisk, reserveOf } from '../pool-space.js';
+import { LostDataError, FORGET } from '../store.js';
+import { backingDirectory } from './layout.js';
 
 /** Use it for each call to a pool: other pools still work if the disk of one does not answer. */
 export function onPool<T>(pool: string, operation: () => Promise<T>): Promise<T> {
@@ -68,7 +55,7 @@ export async function findPool(paths: HostPaths, volumeId: string): Promise<stri
   const pools = (await unlessMissing(readdir(paths.view(paths.pools)))) ?? [];
   const absent = new Error(`no pool of this host has data of volume ${volumeId}`);
   const search = async (pool: string) => {
-    const directory = paths.view(paths.backingDirectory(pool, volumeId));
+    const directory = paths.view(backingDirectory(paths, { pool, volumeId }));
     if (await onPool(pool, () => unlessMissing(stat(directory)))) return pool;
     throw absent;
   };
@@ -78,28 +65,6 @@ export async function findPool(paths: HostPaths, volumeId: string): Promise<stri
     if (failure === undefined) return undefined;
     throw AppError.from(failure);
   });
-}
-
-/** Free space that a pool keeps for other programs, which may write between two checks. A pool with less free space is full. */
-export function reserveOf({ sizeBytes }: Pick<PoolSpace, 'sizeBytes'>): number {
-  const mib = Math.floor((sizeBytes * 0.05) / 2 ** 20);
-  return Math.min(1024, Math.max(128, mib)) * 2 ** 20;
-}
-
-/** Volumes get the space of their pool in steps, so they are full a little before it is (volumes/upkeep/balloon-plan.ts). */
-const UNUSABLE_BYTES = 8 * 2 ** 20;
-
-/** Whether the pool has no more space to give to this number of mounted volumes. */
-export function isNearlyFull(space: PoolSpace, volumes = 1): boolean {
-  return space.freeBytes - reserveOf(space) < UNUSABLE_BYTES * volumes;
-}
-
-/**
- * Whether the pool may be the reason why this many mounted volumes get no more space. A part of its free space is already promised, for
- * example to journals that have no blocks yet.
- */
-export function isShortOfSpace(space: PoolSpace, volumes = 1): boolean {
-  return isNearlyFull(space, volumes) || space.freeBytes < 1.5 * reserveOf(space);
 }
 
 const EXT4 = 0xef53;
@@ -164,16 +129,6 @@ export async function rejectFailedPool(paths: HostPaths, pool: string, read = re
       'as in "The file system of a pool fails" in troubleshooting.md',
   );
 }
-
-/** The directory of a volume is missing. Only the user knows whether it can return, so the code is `unavailable`. */
-export class LostDataError extends AppError {
-  constructor(message: string) {
-    super('unavailable', message);
-  }
-}
-
-/** The command that gives up such a volume. */
-export const FORGET = 'docker openebs volume forget';
 
 /** For a pool that has volumes according to the records. @throws `unavailable` if it contains none */
 export async function checkPoolHasVolumes(paths: HostPaths, pool: string): Promise<void> {

@@ -1,39 +1,39 @@
-/** Reads how much space pools have, and how much of it their volumes occupy. */
+/** Reads how much of its pool a backing file occupies. */
 import { constants } from 'node:fs';
-import { open } from 'node:fs/promises';
+import { lstat, open } from 'node:fs/promises';
 import type { HostPaths } from '../../host-paths.js';
-import { diskOf, onPool } from './pools.js';
+import type { ReplicaKey, ReplicaUsage } from '../store.js';
+import { backingFile } from './layout.js';
+import { onPool } from './pools.js';
 
-export interface DataFile {
-  /** What the file occupies on the disk. */
-  readonly allocated: number;
-  /** See `idleBytes`. */
-  readonly idle: number;
+/** `Store.usage`. */
+export function readUsage(paths: HostPaths, replica: ReplicaKey): Promise<ReplicaUsage | null> {
+  return onPool(replica.pool, () => measure(paths.view(backingFile(paths, replica)))).catch(() => null);
 }
 
-export type PoolUse = ReturnType<typeof createPoolUse>;
-
-export function createPoolUse(paths: HostPaths) {
-  return {
-    /** @throws the error of Node.js if the pool cannot be read */
-    disk: (pool: string) => diskOf(paths, pool),
-    /** Undefined if the volume has no readable data file. */
-    dataFile: (pool: string, volumeId: string): Promise<DataFile | undefined> =>
-      onPool(pool, () => readDataFile(paths.view(paths.backingFile(pool, volumeId)))).catch(() => undefined),
-  };
+/** Returns how many bytes the backing file occupies on the disk; undefined if unknown. */
+export async function usedBytes(
+  paths: HostPaths,
+  { pool, volumeId }: ReplicaKey,
+): Promise<number | undefined> {
+  // stat(2) counts blocks of 512 bytes, regardless of the block size of the file system.
+  const found = await onPool(pool, () => lstat(paths.view(backingFile(paths, { pool, volumeId })))).catch(
+    () => undefined,
+  );
+  return found && found.blocks * 512;
 }
 
 /** Covers the superblocks of ext4 and xfs. */
 const HEAD_BYTES = 4096;
 const OPEN = constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK;
 
-async function readDataFile(file: string): Promise<DataFile> {
+async function measure(file: string): Promise<ReplicaUsage> {
   const handle = await open(file, OPEN);
   try {
     const { blocks } = await handle.stat();
     const { buffer } = await handle.read(Buffer.alloc(HEAD_BYTES), 0, HEAD_BYTES, 0);
     // stat(2) counts blocks of 512 bytes, regardless of the block size of the file system.
-    return { allocated: blocks * 512, idle: idleBytes(buffer) };
+    return { allocatedBytes: blocks * 512, sharedBytes: 0, idleBytes: idleBytes(buffer) };
   } finally {
     await handle.close();
   }

@@ -6,7 +6,8 @@ import { join } from 'node:path';
 import { afterEach, expect, it, vi } from 'vitest';
 import { createDirectAccess } from '../../../../src/dataplane/access/direct-access.js';
 import { createHostPaths } from '../../../../src/dataplane/host-paths.js';
-import { rejectReplaced } from '../../../../src/dataplane/store/file/file-store.js';
+import { rejectReplaced } from '../../../../src/dataplane/store/file/identity.js';
+import { backingDirectory, backingFile } from '../../../../src/dataplane/store/file/layout.js';
 
 afterEach(() => {
   vi.restoreAllMocks();
@@ -33,8 +34,8 @@ it('a data file is not used while it is unknown whether it was replaced', async 
   const root = mkdtempSync(join(tmpdir(), 'direct-access-'));
   const paths = createHostPaths(root, '/mnt');
   const volume = { pool: 'default', volumeId: 'v1' };
-  mkdirSync(paths.view(paths.backingDirectory('default', 'v1')), { recursive: true });
-  writeFileSync(paths.view(paths.backingFile('default', 'v1')), '');
+  mkdirSync(paths.view(backingDirectory(paths, { pool: 'default', volumeId: 'v1' })), { recursive: true });
+  writeFileSync(paths.view(backingFile(paths, { pool: 'default', volumeId: 'v1' })), '');
   vi.spyOn(fs, 'readdir').mockRejectedValueOnce(new Error('EIO: i/o error'));
   syncBuiltinESMExports();
   await expect(rejectReplaced(paths, volume)).rejects.toThrow('EIO');

@@ -7,7 +7,8 @@ import { promisify } from 'node:util';
 import { expect, it, onTestFinished } from 'vitest';
 import { createFileSystems } from '../../../../src/dataplane/file-systems/file-systems.js';
 import { createHostPaths } from '../../../../src/dataplane/host-paths.js';
-import { createPoolUse } from '../../../../src/dataplane/store/file/usage.js';
+import { backingFile } from '../../../../src/dataplane/store/file/layout.js';
+import { readUsage } from '../../../../src/dataplane/store/file/usage.js';
 import { volumeSpace } from '../../../../src/volumes/upkeep/balloon-plan.js';
 import { defaultOptions } from '../../../fakes/volume.js';
 import { ctx } from '../../../fakes/volume-host.js';
@@ -37,7 +38,7 @@ async function mountNew(
   const mountpoint = path.join(root, 'mnt');
   await mkdir(mountpoint);
   const paths = createHostPaths(root, root);
-  const disk = paths.view(paths.backingFile('default', 'vol'));
+  const disk = paths.view(backingFile(paths, { pool: 'default', volumeId: 'vol' }));
   await mkdir(path.dirname(disk), { recursive: true });
   await writeFile(disk, '');
   await truncate(disk, sizeBytes);
@@ -54,7 +55,7 @@ async function mountNew(
     balloonFile: path.join(mountpoint, '.balloon'),
     measure: async () => {
       const [space] = await fileSystems.measure([{ mountpoint, sizeBytes }]);
-      const file = await createPoolUse(paths).dataFile('default', 'vol');
+      const file = await readUsage(paths, { pool: 'default', volumeId: 'vol' });
       if (!space || !file) throw new Error('it cannot be measured');
       return volumeSpace(space, file, sizeBytes);
     },

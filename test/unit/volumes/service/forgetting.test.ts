@@ -3,10 +3,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import type { Ctx } from '../../../../src/context.js';
-import type { Access } from '../../../../src/dataplane/access/access.js';
 import { createHostPaths } from '../../../../src/dataplane/host-paths.js';
-import { checkPoolHasVolumes, LostDataError } from '../../../../src/dataplane/store/file/pools.js';
-import type { Targets } from '../../../../src/dataplane/targets/targets.js';
+import { checkPoolHasVolumes } from '../../../../src/dataplane/store/file/pools.js';
+import { LostDataError } from '../../../../src/dataplane/store/store.js';
 import { AppError } from '../../../../src/errors.js';
 import { createLog } from '../../../../src/log.js';
 import { keys } from '../../../../src/state/keys.js';
@@ -19,6 +18,7 @@ import { VolumeRecords } from '../../../../src/volumes/records/volume-records.js
 import { forgetVolume } from '../../../../src/volumes/service/forgetting.js';
 import { createMemoryState } from '../../../fakes/memory-state.js';
 import { defaultOptions } from '../../../fakes/volume.js';
+import { createFakeDataPlane } from '../../../fakes/data-plane.js';
 
 const log = createLog('silent');
 const ctx: Ctx = { log, signal: new AbortController().signal, requestId: 'test' };
@@ -91,7 +91,7 @@ it('a volume is forgotten only if its host reports that its data may be lost', a
 });
 
 it('on another host, "docker volume rm" fails at once with the reason and the remedy', async () => {
-  const deps = { node: 'h1', records: known, targets: {} as Targets, access: {} as Access };
+  const deps = { node: 'h1', records: known, ...createFakeDataPlane() };
   await checkRemovable(ctx, deps, known.volume('db')!);
   await report(await emptyPool());
   await expect(checkRemovable(ctx, deps, known.volume('db')!)).rejects.toThrow(

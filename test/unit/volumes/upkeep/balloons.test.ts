@@ -76,16 +76,18 @@ function start(node: string): Balloons {
     node,
     liveness: { unavailableMs: () => unavailableMs },
     paths: { mountpoint: (id) => id },
-    pools: {
-      disk: () => {
+    store: {
+      diskOf: () => {
         const used = [...volumes.values()].reduce((sum, volume) => sum + allocatedBy(volume), otherData);
         const free = 20 * GIB - used;
         const space = { freeBytes: Math.max(0, free - keptForRoot), rootFreeBytes: free };
         return Promise.resolve({ id: 'disk', sizeBytes: 20 * GIB, ...space });
       },
-      dataFile: (_pool, id) => {
+      usage: ({ volumeId: id }) => {
         const volume = volumes.get(id);
-        return Promise.resolve(volume && { allocated: allocatedBy(volume), idle: 0 });
+        return Promise.resolve(
+          volume ? { allocatedBytes: allocatedBy(volume), sharedBytes: 0, idleBytes: 0 } : null,
+        );
       },
     },
     records: {

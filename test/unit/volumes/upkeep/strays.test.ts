@@ -1,11 +1,12 @@
 import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterEach, beforeEach, expect, it } from 'vitest';
+import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import type { Ctx } from '../../../../src/context.js';
 import { createHostPaths } from '../../../../src/dataplane/host-paths.js';
-import { VOLUME_ID } from '../../../../src/dataplane/store/file/pools.js';
+import { createFileStore } from '../../../../src/dataplane/store/file/file-store.js';
 import type { TargetObservation } from '../../../../src/dataplane/targets/targets.js';
+import { VOLUME_ID } from '../../../../src/dataplane/volume-id.js';
 import { createLog } from '../../../../src/log.js';
 import type { TargetRecord } from '../../../../src/state/records.js';
 import { findStrays } from '../../../../src/volumes/upkeep/strays.js';
@@ -31,9 +32,10 @@ const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signa
 const look = (containers: string[], isAlive = false, { here = [], elsewhere = [] }: Use = {}) =>
   findStrays(ctx, {
     access: { list: () => Promise.resolve([...here]) },
+    store: createFileStore({ paths: createHostPaths(root, '/mnt'), mounter: { fileOf: vi.fn() } }),
     targets: {
       // The cast: only the initiators are read.
-      observe: (_ctx, _pool, id) =>
+      observe: (_ctx, { volumeId: id }) =>
         Promise.resolve({
           status: { initiators: elsewhere.includes(id) ? ['iqn.other'] : [] },
         } as unknown as TargetObservation),

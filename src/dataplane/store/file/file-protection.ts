@@ -1,0 +1,67 @@
+/**
+ * Protects backing files from other programs of the host. Unlike the data in other stores, a file can be mounted, overwritten or
+ * replaced by anybody who is root, while containers use it.
+ */
+import type { Ctx } from '../../../context.js';
+import type { Mounter } from '../../mounts/mounter.js';
+import type { ReplicaKey } from '../store.js';
+import {
+  identifyBacking,
+  rejectReplaced,
+  isUsedBy,
+  markOutdated,
+  markOverwritten,
+  removeSecondName,
+} from './identity.js';
+import { backingFile } from './layout.js';
+import { createGuards, rejectOtherDevice } from './other-devices.js';
+import type { Pools } from './pool-probe.js';
+
+/** `openFile` identifies the file that the containers of the volume use (`Device.file`); an empty one stands for a deleted file. */
+export interface FileProtection {
+  /** Identifies the backing file until the next boot. Null: there is none. */
+  identify(replica: ReplicaKey): Promise<string | null>;
+  /**
+   * Checks that the backing file is the one that containers use, or have used last.
+   * @throws `conflict` with the way to get their data back
+   */
+  rejectReplaced(replica: ReplicaKey, openFile?: string): Promise<void>;
+  /**
+   * Checks that no other program has made a device from the backing file, for example by mounting it.
+   * @param isFresh lists the devices of the host again, instead of using a list that is up to a second old
+   * @throws `conflict`
+   */
+  rejectOtherDevice(replica: ReplicaKey, isFresh?: boolean): Promise<void>;
+  /** Keeps mount(8) from mounting the backing file of the volume with this name. Null allows that again. */
+  guard(ctx: Ctx, volume: string, replica: ReplicaKey | null): Promise<void>;
+  /** True if the device with `openFile` uses the backing file through its second name, so that writes to the first are foreign. */
+  isUsedBy(replica: ReplicaKey, openFile?: string): Promise<boolean>;
+  /** Refuses the next user, because the backing file lacks the writes that containers have made to `openFile`. */
+  markOutdated(replica: ReplicaKey, openFile: string): Promise<void>;
+  /** Refuses the next user, because another program has written to the backing file while containers used it. */
+  markOverwritten(replica: ReplicaKey): Promise<void>;
+  /** Removes the second name of the backing file if a crash has left it behind. Nobody may use the volume. */
+  removeSecondName(replica: ReplicaKey): Promise<void>;
+}
+
+export function createFileProtection(
+  paths: Pools,
+  mounter: Pick<Mounter, 'fileOf' | 'guard'>,
+): FileProtection {
+  const setGuard = createGuards(mounter);
+  return {
+    identify: (replica) => identifyBacking(paths, replica),
+    rejectReplaced: (replica, openFile) => rejectReplaced(paths, replica, openFile),
+    rejectOtherDevice: (replica, isFresh) => rejectOtherDevice({ paths, mounter }, replica, isFresh),
+    guard: (ctx, volume, replica) =>
+      setGuard(ctx, volume, async () => {
+        const identity = replica && (await identifyBacking(paths, replica));
+        if (replica === null || identity === null) return null;
+        return { file: paths.view(backingFile(paths, replica)), identity };
+      }),
+    isUsedBy: (replica, openFile) => isUsedBy(paths, replica, openFile),
+    markOutdated: (replica, openFile) => markOutdated(paths, replica, openFile),
+    markOverwritten: (replica) => markOverwritten(paths, replica),
+    removeSecondName: (replica) => removeSecondName(paths, replica),
+  };
+}

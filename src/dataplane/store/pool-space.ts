@@ -1,0 +1,38 @@
+/** The space of a pool, and the rules that say when a pool is full. */
+
+export interface PoolSpace {
+  readonly sizeBytes: number;
+  readonly freeBytes: number;
+  /** How many more files the pool's file system can store; undefined if there is no limit. */
+  readonly freeFiles?: number;
+}
+
+/** The file system that contains a pool. */
+export interface PoolDisk extends PoolSpace {
+  /** Pools on the same file system have the same ID. */
+  readonly id: string;
+  /** On a full disk, also counts the blocks that ext4 keeps for root. Volumes can use them: the kernel writes their files as root. */
+  readonly rootFreeBytes: number;
+}
+
+/** Free space that a pool keeps for other programs, which may write between two checks. A pool with less free space is full. */
+export function reserveOf({ sizeBytes }: Pick<PoolSpace, 'sizeBytes'>): number {
+  const mib = Math.floor((sizeBytes * 0.05) / 2 ** 20);
+  return Math.min(1024, Math.max(128, mib)) * 2 ** 20;
+}
+
+/** Volumes get the space of their pool in steps, so they are full a little before it is (volumes/upkeep/balloon-plan.ts). */
+const UNUSABLE_BYTES = 8 * 2 ** 20;
+
+/** Whether the pool has no more space to give to this number of mounted volumes. */
+export function isNearlyFull(space: PoolSpace, volumes = 1): boolean {
+  return space.freeBytes - reserveOf(space) < UNUSABLE_BYTES * volumes;
+}
+
+/**
+ * Whether the pool may be the reason why this many mounted volumes get no more space. A part of its free space is already promised, for
+ * example to journals that have no blocks yet.
+ */
+export function isShortOfSpace(space: PoolSpace, volumes = 1): boolean {
+  return isNearlyFull(space, volumes) || space.freeBytes < 1.5 * reserveOf(space);
+}

@@ -1,0 +1,95 @@
+/**
+ * The contract of a kind of pool. A store keeps the data of volumes; `Access` turns that data into a block device. Each adapter
+ * passes test/contract/store-contract.ts.
+ *
+ * INVARIANTS
+ * - Only `create` makes data. If the data of a replica is missing, all other methods report that: an empty disk would hide the loss.
+ * - Each method can be repeated, also after a crash in the middle of it.
+ * - No method waits for ever. If the disk of a pool does not answer, the method rejects with `unavailable`.
+ */
+import type { Ctx } from '../../context.js';
+import { AppError } from '../../errors.js';
+import type { PoolDisk } from './pool-space.js';
+
+export interface Store {
+  /**
+   * Creates blank data for a new replica, or completes an interrupted attempt.
+   * @returns what `format` has returned, or false if this kind of store cannot call it
+   * @throws `no_space`; `unavailable` if the pool cannot be used; `invalid_argument` if it cannot store a replica of that size
+   */
+  create(ctx: Ctx, replica: Replica, format: Format): Promise<boolean>;
+  /**
+   * Returns the size of the replica's data in bytes, or null if there is no data.
+   * @throws `conflict` if something else has taken the place of the data
+   */
+  sizeOf(replica: ReplicaKey): Promise<number | null>;
+  /**
+   * Checks that the data is that of the replica. Call it before the replica gets a new writer.
+   * @throws LostDataError if the data is missing; `conflict` if somebody has replaced it or changed its size
+   */
+  verify(replica: Replica): Promise<void>;
+  /**
+   * Checks a replica and its pool, and gives a thick replica back the space that it has lost. Call it regularly.
+   * @throws what `verify` and `requireSpace` throw, and any other reason why writes to the replica may fail
+   */
+  maintain(ctx: Ctx, replica: Replica): Promise<void>;
+  /** Returns what the replica takes from its pool, or null if its data is missing or unreadable. */
+  usage(replica: ReplicaKey): Promise<ReplicaUsage | null>;
+  /** Deletes the data for good. Missing data counts as deleted, so call `requirePool` first. */
+  delete(replica: ReplicaKey): Promise<void>;
+  /** Lists the data in all pools that answer, with or without a record. */
+  list(): Promise<StoredReplica[]>;
+  /** Measures the disk of a pool. @throws if the pool cannot be read */
+  diskOf(pool: string): Promise<PoolDisk>;
+  /**
+   * Checks that a pool in which replicas were created is still there, and is not the empty mountpoint of its disk.
+   * @throws LostDataError if it has none of its data; `unavailable` if it is missing
+   */
+  requirePool(pool: string): Promise<void>;
+  /**
+   * Checks that a pool can take more data.
+   * @throws `no_space` if it is full; `unavailable` if it is missing
+   */
+  requireSpace(pool: string): Promise<void>;
+}
+
+/** Says where the data of a volume is in a store. */
+export interface ReplicaKey {
+  readonly pool: string;
+  readonly volumeId: string;
+}
+
+/** The data of a volume in one pool, as the records describe it. */
+export interface Replica extends ReplicaKey {
+  readonly sizeBytes: number;
+  /** A thick replica takes all of its space from the pool at once. */
+  readonly isThick: boolean;
+}
+
+/** Makes a file system in the blank file at this path of the plugin. Returns false if it has left the file blank. */
+export type Format = (file: string) => Promise<boolean>;
+
+/** What a replica takes from its pool. */
+export interface ReplicaUsage {
+  /** Bytes that the data occupies on the disk. */
+  readonly allocatedBytes: number;
+  /** The part of `allocatedBytes` that snapshots share. To overwrite it takes new space. */
+  readonly sharedBytes: number;
+  /** Bytes that the file system of the volume keeps for itself and never writes. They take no space in the pool. */
+  readonly idleBytes: number;
+}
+
+export interface StoredReplica extends ReplicaKey {
+  /** Where a user finds the data, for example a directory of the host. */
+  readonly location: string;
+}
+
+/** The data of a volume is missing. Only the user knows whether it can return, so the code is `unavailable`. */
+export class LostDataError extends AppError {
+  constructor(message: string) {
+    super('unavailable', message);
+  }
+}
+
+/** The command that gives up a volume whose data is lost. */
+export const FORGET = 'docker openebs volume forget';

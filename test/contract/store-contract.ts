@@ -1,0 +1,108 @@
+/** What each `Store` must do. A new adapter is complete when it passes this suite: see store.test.ts for two examples. */
+import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import type { Ctx } from '../../src/context.js';
+import { isNearlyFull } from '../../src/dataplane/store/pool-space.js';
+import { type Store, type ReplicaKey, type Replica, LostDataError } from '../../src/dataplane/store/store.js';
+
+/** A store with one empty pool, `default`, and the faults that can happen to it. */
+export interface StoreUnderTest {
+  readonly store: Store;
+  /** Deletes the data of a replica behind the back of the store. */
+  lose(replica: ReplicaKey): void;
+  /** Changes the size of the data behind the back of the store. */
+  truncate(replica: ReplicaKey, sizeBytes: number): void;
+  /** Hides the whole pool, as if its disk were not mounted. */
+  hidePool(): void;
+  fillPool(): void;
+  close(): void;
+}
+
+const MIB = 2 ** 20;
+const one: Replica = { pool: 'default', volumeId: 'v111111111', sizeBytes: 64 * MIB, isThick: false };
+const other: Replica = { ...one, volumeId: 'v222222222' };
+const leaveBlank = () => Promise.resolve(false);
+
+export function describeStore(name: string, ctx: Ctx, start: () => StoreUnderTest): void {
+  describe(`the store ${name}`, () => {
+    let world: StoreUnderTest;
+    let store: Store;
+    beforeEach(() => {
+      world = start();
+      store = world.store;
+    });
+    afterEach(() => {
+      world.close();
+    });
+
+    it('creates data of the requested size that takes almost no space, also if it is asked twice', async () => {
+      expect([await store.sizeOf(one), await store.usage(one)]).toEqual([null, null]);
+      expect(await store.create(ctx, one, leaveBlank)).toBe(false);
+      await store.create(ctx, one, leaveBlank);
+      expect(await store.sizeOf(one)).toBe(one.sizeBytes);
+      expect(await store.list()).toMatchObject([{ pool: one.pool, volumeId: one.volumeId }]);
+      const usage = await store.usage(one);
+      expect(usage?.allocatedBytes).toBeLessThan(MIB);
+      expect(usage?.sharedBytes).toBe(0);
+      await store.verify(one);
+      await store.maintain(ctx, one);
+    });
+
+    it('reports a file system only if it has let the caller make one', async () => {
+      let wasCalled = false;
+      const format = () => Promise.resolve((wasCalled = true));
+      expect(await store.create(ctx, one, format)).toBe(wasCalled);
+    });
+
+    it('completes a replica whose creation was interrupted', async () => {
+      await store.create(ctx, one, leaveBlank);
+      world.truncate(one, 0);
+      await store.create(ctx, one, leaveBlank);
+      await store.verify(one);
+    });
+
+    it('deletes only the named replica, also if it is asked twice', async () => {
+      for (const replica of [one, other]) await store.create(ctx, replica, leaveBlank);
+      await store.delete(one);
+      await store.delete(one);
+      expect(await store.sizeOf(one)).toBeNull();
+      expect(await store.list()).toMatchObject([{ volumeId: other.volumeId }]);
+      await store.verify(other);
+    });
+
+    it('reports lost data, and never replaces it with blank data', async () => {
+      const thick = { ...one, isThick: true };
+      for (const replica of [thick, other]) await store.create(ctx, replica, leaveBlank);
+      world.lose(thick);
+      await expect(store.verify(thick)).rejects.toBeInstanceOf(LostDataError);
+      await expect(store.maintain(ctx, thick)).rejects.toBeInstanceOf(LostDataError);
+      expect(await store.sizeOf(thick)).toBeNull();
+      await store.requirePool(thick.pool);
+    });
+
+    it('rejects data that is too small', async () => {
+      await store.create(ctx, one, leaveBlank);
+      world.truncate(one, one.sizeBytes - MIB);
+      await expect(store.verify(one)).rejects.toMatchObject({ code: 'conflict' });
+    });
+
+    it('tells a pool whose disk is missing from one that has its data', async () => {
+      await store.create(ctx, one, leaveBlank);
+      await store.requirePool(one.pool);
+      world.hidePool();
+      await expect(store.requirePool(one.pool)).rejects.toBeInstanceOf(LostDataError);
+      await expect(store.verify(one)).rejects.toBeInstanceOf(LostDataError);
+    });
+
+    it('creates nothing in a full pool, but still opens and deletes what is there', async () => {
+      await store.create(ctx, one, leaveBlank);
+      expect(isNearlyFull(await store.diskOf(one.pool))).toBe(false);
+      world.fillPool();
+      expect(isNearlyFull(await store.diskOf(one.pool))).toBe(true);
+      await expect(store.create(ctx, other, leaveBlank)).rejects.toMatchObject({ code: 'no_space' });
+      await expect(store.maintain(ctx, one)).rejects.toMatchObject({ code: 'no_space' });
+      await store.verify(one);
+      await store.delete(one);
+      expect(await store.list()).toEqual([]);
+    });
+  });
+}
