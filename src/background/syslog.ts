@@ -111,7 +111,7 @@ export class SyslogSender {
   async run(ctx: Ctx): Promise<void> {
     await this.#load();
     await Promise.all([this.#read(ctx), this.#send(ctx), this.#keepSaving(ctx)]);
-    await this.#save(ctx);
+    await this.#save(ctx, this.#progress());
   }
 
   async #read({ signal }: Ctx): Promise<void> {
@@ -208,21 +208,27 @@ export class SyslogSender {
     this.#since = Number(saved['savedAt']) || Date.now() / 1000;
   }
 
+  /** Saves what was sent a while ago: the kernel may still have the newest lines, and they are gone if the host loses power. */
   async #keepSaving(ctx: Ctx): Promise<void> {
     while (!ctx.signal.aborted) {
+      const progress = this.#hasChanged ? this.#progress() : null;
       await sleep(SAVE_MS, ctx.signal);
-      if (this.#hasChanged) await this.#save(ctx);
+      if (progress !== null) await this.#save(ctx, progress);
     }
   }
 
-  async #save({ log }: Ctx): Promise<void> {
+  /** The content of the file for the lines that are sent now. */
+  #progress(): string {
     this.#hasChanged = false;
     // The first line of a container can still be waiting, or not be read yet: then its log has no position.
     const oldest = Date.parse(this.#waiting.first?.time ?? '') || Date.now();
     const isReading = performance.now() - this.#startedAt < READ_MS;
     const savedAt = String(isReading ? this.#since : Math.max(this.#since, (oldest - READ_MS) / 1000));
-    const text = JSON.stringify({ savedAt, positions: Object.fromEntries(this.#positions) });
-    await writeFileAtomic(this.#deps.file, text).catch((err: unknown) => {
+    return JSON.stringify({ savedAt, positions: Object.fromEntries(this.#positions) });
+  }
+
+  async #save({ log }: Ctx, progress: string): Promise<void> {
+    await writeFileAtomic(this.#deps.file, progress).catch((err: unknown) => {
       log.debug({ err }, 'cannot save which logs were sent');
     });
   }
