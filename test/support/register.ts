@@ -96,7 +96,9 @@ function linesOf(process: LabProcess): (CallStart | CallEnd)[] {
   const lines = process.output().split('\n').slice(0, -1);
   const unexpected = lines.find((line) => !line.startsWith('{'));
   if (unexpected !== undefined)
-    throw new Error(`a client of the register failed: ${process.output().slice(0, 3000)}`);
+    throw new Error(
+      `a client of the register failed: ${lines.slice(lines.indexOf(unexpected)).join('\n').slice(0, 3000)}`,
+    );
   return lines.map((line) => JSON.parse(line) as CallStart | CallEnd);
 }
 
