@@ -1,7 +1,7 @@
 /** Disks that somebody mounts or unmounts while the plugin runs: nothing may be written below a mount. */
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest';
 import { waitFor } from '../../support/exec.js';
-import type { LabHost } from '../../support/lab.js';
+import { type LabHost, liveRestore } from '../../support/lab.js';
 import { blockOf } from '../../support/pages.js';
 import {
   askAdmin,
@@ -169,6 +169,8 @@ describe.each([
     const disk = await newDisk(STATE);
     await host.shellOk(`mv ${STATE} /var/lib/former; mkdir ${STATE}; chattr +i ${STATE}`);
     await host.startEngine();
+    // With live-restore the plugin has kept running, which it does not at a boot.
+    if (liveRestore) await host.killPlugin();
     await host.shellOk(`mount ${disk} ${STATE}`);
     await untilStarted();
     expect(await runOn(host, 'db', 'cat /data/early')).toBe('early');
