@@ -19,6 +19,7 @@ import type { State } from '../state/state.js';
 import type { Scheduling } from '../volumes/placement.js';
 import type { Liveness } from '../volumes/records/liveness.js';
 import type { VolumeRecords } from '../volumes/records/volume-records.js';
+import { storingNode } from '../volumes/records/volume.js';
 
 export interface SharedEngines extends Pick<EnginesDeps, 'certificates' | 'tunnels'> {
   readonly config: Pick<Config, 'dockerSocket'>;
@@ -27,7 +28,7 @@ export interface SharedEngines extends Pick<EnginesDeps, 'certificates' | 'tunne
   readonly inventory: Inventory;
   readonly liveness: Pick<Liveness, 'unavailableMs'>;
   readonly paths: HostPaths;
-  readonly records: Pick<VolumeRecords, 'volume' | 'storedOn'>;
+  readonly records: Pick<VolumeRecords, 'volume'>;
   readonly cache: RecordCache;
   readonly scheduling: Scheduling;
   readonly state: State;
@@ -71,7 +72,7 @@ async function serveEngines(ctx: Ctx, parts: SharedEngines, hostname: string): P
       unavailableMs,
       storedOn: (name) => {
         const volume = records.volume(name);
-        return volume && (records.storedOn(volume)[0] ?? null);
+        return volume && storingNode(volume);
       },
       reserveName: (caller, name, action) => reserveName(caller, { node, state }, name, action),
     }),

@@ -292,23 +292,14 @@ export class HostTeardown {
 
 /** Deletes the data of the volumes that this host stores. Data without a record stays: it may be somebody's only copy. */
 async function deleteVolumes(ctx: Ctx, { node, state, paths }: HostTeardownDeps): Promise<void> {
-  const [targets, volumes] = await Promise.all([
-    state.range(ctx, keys.targets),
-    state.range(ctx, keys.volumes),
-  ]);
-  const consequence = 'the data of its volume is not deleted';
-  const here = new Set(
-    readable(ctx, records.target, targets.entries, consequence)
-      .filter(({ record }) => record.node === node)
-      .map(({ record }) => record.volumeId),
-  );
-  for (const { record } of readable(ctx, records.volume, volumes.entries, consequence)) {
-    const { id, pool, status } = record;
-    if (!here.has(id)) continue;
-    // Fails if the pool's directory is missing. If the directory exists, but the pool's disk is not mounted there, this finds
-    // nothing to delete: the data stays on that disk, without a record.
-    if (status === 'ready') await requirePool(paths, pool);
-    await deleteBacking(paths, { pool, volumeId: id });
+  const { entries } = await state.range(ctx, keys.volumes);
+  for (const { record } of readable(ctx, records.volume, entries, 'the data of its volume is not deleted')) {
+    for (const replica of record.replicas.filter((one) => one.node === node)) {
+      // Fails if the pool's directory is missing. If the directory exists, but the pool's disk is not mounted there, this finds
+      // nothing to delete: the data stays on that disk, without a record.
+      if (record.status === 'ready') await requirePool(paths, replica.pool);
+      await deleteBacking(paths, { pool: replica.pool, volumeId: record.id });
+    }
   }
 }
 

@@ -63,7 +63,7 @@ export const keys = {
   /** The key contains the name, so the host that creates the key reserves the name. */
   volume: (name: string) => `${root}/volumes/${name}`,
   volumes: `${root}/volumes/`,
-  target: (volumeId: string, copy: number) => `${root}/targets/${volumeId}/${String(copy)}`,
+  target: (volumeId: string) => `${root}/targets/${volumeId}`,
   targets: `${root}/targets/`,
   attachment: (volumeId: string) => `${root}/attachments/${volumeId}`,
   attachments: `${root}/attachments/`,

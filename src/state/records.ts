@@ -81,6 +81,25 @@ const formerContainer = z.object({
 /** A container that was stopped, renamed or removed. */
 export type FormerContainer = z.infer<typeof formerContainer>;
 
+/**
+ * The data of a volume in one pool. Replicas are part of the volume's record, so each transaction that attaches a volume also checks
+ * where its data is, and no host ever knows a volume without its replicas.
+ */
+const replica = z.looseObject({
+  /** The host with the pool; null for a pool that all hosts share. */
+  node: z.string().nullable(),
+  pool,
+  /** The size that the data has now. */
+  sizeBytes: recordedOptions.sizeBytes,
+  /** Missing data is an error only while the replica is ready: it may not exist yet, or its host has begun to delete it. */
+  state: z.enum(['creating', 'ready', 'deleting']),
+  /** Each deliberate change of the data's size or place adds one. */
+  generation: z.int().positive(),
+});
+export type ReplicaRecord = z.infer<typeof replica>;
+
+const { sizeBytes: wantedBytes, pool: _pool, ...fixedOptions } = recordedOptions;
+
 export const records = {
   cluster: codec('cluster', {
     id: z.string(),
@@ -171,16 +190,15 @@ export const records = {
     name: z.string().regex(/^[a-zA-Z0-9][a-zA-Z0-9_.-]{0,254}$/),
     /** Short, lower case, unique: part of the names of containers, files and IQNs. */
     id,
-    ...recordedOptions,
+    ...fixedOptions,
+    /** The size that the user has asked for. */
+    wantedBytes,
+    /** Containers use the first one, the active replica. Any others belong to a move. */
+    replicas: z.tuple([replica], replica).readonly(),
     /** Which of these the user gave. */
     given: z.array(z.enum(directoryOptions)).readonly().optional(),
     /** creating: the target does not run yet. removing: cannot be undone. */
     status: z.enum(['creating', 'ready', 'removing']),
-    /**
-     * Set while the volume is being removed. True: missing data is no error, because the volume was never ready, or because its
-     * host has already begun to delete the data.
-     */
-    neverReady: z.boolean().optional(),
     /** True once mkfs has succeeded. After that, mkfs never runs again. */
     formatted: z.boolean(),
     /** Epoch of the newest attachment. Each new attachment adds one. */
@@ -207,12 +225,10 @@ export const records = {
   target: codec('target', {
     volume: z.string(),
     volumeId: id,
-    copy: z.int().nonnegative(),
     node: z.string(),
     iqn,
     address: z.string().refine((value) => isIP(value) !== 0, 'not an IP address'),
     port: z.int().min(1).max(65_535),
-    pool,
     /**
      * Bytes of the volume's free space for which its pool has no room. Another host that mounts the volume reserves them with a
      * file, so that containers cannot write more than the pool can store (dataplane/file-systems/balloon.ts).

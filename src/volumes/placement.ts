@@ -156,16 +156,18 @@ async function hostsOf(
   { affinities }: Placement,
   ports: ReadonlyMap<string, readonly number[]>,
 ): Promise<Host[]> {
-  const volumes = new Map(records.volumes().map((volume) => [volume.id, volume]));
-  const byNode = Map.groupBy(records.targets(), (target) => target.node);
+  const replicas = records
+    .volumes()
+    .flatMap(({ name, replicas }) => replicas.map((replica) => ({ name, replica })));
+  const byNode = Map.groupBy(replicas, ({ replica }) => replica.node);
   const wantsContainers = affinities.some(({ key }) => key !== 'volume');
   return Promise.all(
     records.nodeRecords().map(async (record): Promise<Host> => {
       const known = wantsContainers ? await inventory.read(ctx, record.id) : null;
       const { id, hostname, facts = {}, pools } = record;
-      const stored = (byNode.get(id) ?? []).flatMap(({ volumeId }) => volumes.get(volumeId) ?? []);
+      const stored = byNode.get(id) ?? [];
       const promisedIn = (pool: string) =>
-        stored.reduce((sum, volume) => sum + (volume.pool === pool ? volume.sizeBytes : 0), 0);
+        stored.reduce((sum, { replica }) => sum + (replica.pool === pool ? replica.sizeBytes : 0), 0);
       return {
         ...{ id, hostname, labels: records.labelsOf(record), facts, ports: ports.get(id) ?? [] },
         unavailableMs: id === node ? 0 : liveness.unavailableMs(id),

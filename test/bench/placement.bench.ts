@@ -35,12 +35,12 @@ test('measures the choice of a host for a volume', async () => {
     await state.transact(ctx, { if: [], then: [{ put: keys.node(id), value }] });
   }
   for (let number = 0; number < VOLUMES; number += 1) {
-    const volume = newVolumeRecord(`volume-${String(number)}`, spec);
     const place = { node: `node-${String(number % HOSTS)}`, address: '127.0.0.1', port: 13_260 };
+    const volume = newVolumeRecord(`volume-${String(number)}`, spec, place.node);
     const target = records.target.encode(newTargetRecord(volume, place));
     const then = [
       { put: keys.volume(volume.name), value: records.volume.encode(volume) },
-      { put: keys.target(volume.id, 0), value: target },
+      { put: keys.target(volume.id), value: target },
     ];
     await state.transact(ctx, { if: [], then });
   }

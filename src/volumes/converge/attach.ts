@@ -17,7 +17,13 @@ import { sleep } from '../../lib/sleep.js';
 import type { AttachmentRecord, TargetRecord, VolumeRecord } from '../../state/records.js';
 import type { VolumeDeps } from '../deps.js';
 import { isUnavailable } from '../records/liveness.js';
-import { attachmentWith, initiatorIqn, newAttachmentRecord, replicaOf } from '../records/volume.js';
+import {
+  attachmentWith,
+  initiatorIqn,
+  newAttachmentRecord,
+  replicaOf,
+  isStoredOn,
+} from '../records/volume.js';
 import type { VolumeRecords } from '../records/volume-records.js';
 import {
   recordsChangedError,
@@ -293,7 +299,7 @@ export async function recordDirectAttachment(ctx: Ctx, deps: VolumeDeps, known: 
   const { id, name } = known;
   const { node, records, access } = deps;
   const isRecorded = () => records.usedBy(known) === node && !records.isAssumed(id);
-  if (!records.storedOn(known).includes(node) || isRecorded()) return;
+  if (!isStoredOn(known, node) || isRecorded()) return;
   if ((await access.observe(ctx, id)).kind !== 'direct') return;
   const volume = await records.fetch(ctx, name);
   if (volume?.id !== id || isRecorded()) return;
@@ -398,7 +404,7 @@ export async function recordAdmission(
 ): Promise<void> {
   const attachment = records.attachment(volume.id);
   if (!attachment || attachment.admitted === true || attachment.node === node) return;
-  if (!records.storedOn(volume).includes(node)) return;
+  if (!isStoredOn(volume, node)) return;
   const { lastAccount } = await targets.observe(ctx, replicaOf(volume));
   if (lastAccount === attachment.chapUser)
     await records.reattach(ctx, volume, { ...attachment, admitted: true });

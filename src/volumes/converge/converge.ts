@@ -13,7 +13,7 @@ import { AppError, hasCode } from '../../errors.js';
 import { failPoint } from '../../lib/fail-points.js';
 import type { VolumeRecord } from '../../state/records.js';
 import type { VolumeDeps } from '../deps.js';
-import { replicaOf } from '../records/volume.js';
+import { replicaOf, activeReplica, optionsOf, withActiveReplica } from '../records/volume.js';
 import {
   acquireAttachment,
   acquireDirectAttachment,
@@ -165,7 +165,7 @@ export class Converger {
     if (this.#deps.counts.total(volume.id) <= (newMount === undefined ? 0 : 1)) return;
     throw new AppError(
       'unavailable',
-      `the file system of volume ${volume.name} became read-only or shut down after an I/O error. Check whether pool ${volume.pool} is full, ` +
+      `the file system of volume ${volume.name} became read-only or shut down after an I/O error. Check whether pool ${activeReplica(volume).pool} is full, ` +
         'then stop all containers that use the volume: the next start checks the file system and mounts it again',
     );
   }
@@ -176,8 +176,9 @@ export class Converger {
     return {
       createAndFormat: async (ctx, { wanted: { volume } }) => {
         this.#rejectIfTooManyVolumes(volume.name);
-        if (records.isPoolUsed(node, volume.pool)) await store.requirePool(volume.pool);
-        const format = (file: string) => fileSystems.makeBeforeFirstMount(ctx, file, volume);
+        if (records.isPoolUsed(node, activeReplica(volume).pool))
+          await store.requirePool(activeReplica(volume).pool);
+        const format = (file: string) => fileSystems.makeBeforeFirstMount(ctx, file, optionsOf(volume));
         const formatted = await store.create(ctx, replicaOf(volume), format);
         // An earlier attempt may have recorded a file system that was deleted with its file.
         if (formatted !== volume.formatted) await this.#recordFormatted(ctx, volume, formatted);
@@ -187,7 +188,9 @@ export class Converger {
       sleepTarget: (ctx, { wanted }) => targets.sleep(ctx, targetSpec(wanted, wanted.attachment)),
       markReady: async (ctx, { wanted }) => {
         await records.change(ctx, wanted.volume, (volume) =>
-          volume.status === 'removing' ? volume : { ...volume, status: 'ready', failure: undefined },
+          volume.status === 'removing'
+            ? volume
+            : { ...withActiveReplica(volume, { state: 'ready' }), status: 'ready', failure: undefined },
         );
         this.idle.note(wanted.volume.id, 'idle');
       },
@@ -204,7 +207,8 @@ export class Converger {
       detachDevice: (ctx, { wanted }) => this.#detach(ctx, wanted.volume),
       admitNobody: (ctx, situation) => this.#ensureTarget(ctx, situation, null),
       releaseAttachment: (ctx, situation) => this.#releaseAttachment(ctx, situation),
-      removeTarget: (ctx, { wanted }) => targets.remove(ctx, wanted.volume.id, wanted.volume.pool),
+      removeTarget: (ctx, { wanted }) =>
+        targets.remove(ctx, wanted.volume.id, activeReplica(wanted.volume).pool),
       deleteBacking: (ctx, { wanted: { volume } }) => deleteData(ctx, this.#deps, volume),
       deleteRecords: (ctx, { wanted }) => records.delete(ctx, wanted.volume),
     };
@@ -242,7 +246,7 @@ export class Converger {
     const mounted = fileSystems.mount(ctx, {
       device: requirePlanned(device, 'device'),
       mountpoint: paths.mountpoint(volume.id),
-      volume,
+      volume: optionsOf(volume),
     });
     await mounted.catch((reason: unknown) => this.deadDevices.explain(volume, reason));
     // A container that stops may have closed the device just before the mount, so that another volume could get its name. From now
@@ -356,7 +360,7 @@ export class Converger {
     const blockDevice = requirePlanned(device, 'device');
     const found = await fileSystems.probe(ctx, blockDevice);
     if (found === null) {
-      const making = fileSystems.make(ctx, blockDevice, volume);
+      const making = fileSystems.make(ctx, blockDevice, optionsOf(volume));
       await making.catch((reason: unknown) => rethrowWithPoolProblem(this.#deps, volume, reason));
     } else if (found !== volume.fs) {
       throw new AppError(

@@ -5,7 +5,7 @@ import { LostDataError } from '../../dataplane/store/store.js';
 import { AppError, hasCode } from '../../errors.js';
 import type { VolumeRecord } from '../../state/records.js';
 import type { VolumeDeps } from '../deps.js';
-import { replicaOf } from '../records/volume.js';
+import { replicaOf, isStoredOn, activeReplica, withActiveReplica } from '../records/volume.js';
 
 /** What is wrong with a volume on this host. */
 export interface Problem {
@@ -22,7 +22,7 @@ type Deps = Pick<VolumeDeps, 'node' | 'records' | 'store' | 'protection' | 'targ
  */
 export async function checkRemovable(ctx: Ctx, deps: Deps, volume: VolumeRecord): Promise<void> {
   if (volume.status !== 'ready') return;
-  if (isStoredHere(deps, volume)) return deps.store.requirePool(volume.pool);
+  if (isStoredOn(volume, deps.node)) return deps.store.requirePool(activeReplica(volume).pool);
   const reported = await deps.records.reportedProblem(ctx, volume);
   if (reported?.isLost === true)
     throw new AppError('unavailable', `host ${reported.node} reports: ${reported.problem}`);
@@ -30,13 +30,14 @@ export async function checkRemovable(ctx: Ctx, deps: Deps, volume: VolumeRecord)
 
 /**
  * Another host may have requested the removal while the pool's disk is not mounted here. So missing data counts as deleted only
- * if the pool holds other data. `neverReady` is recorded before the deletion, and skips that check in a retry: after a crash,
+ * if the pool holds other data. The state `deleting` is recorded before the deletion, and skips that check in a retry: after a crash,
  * the pool may be empty because the deletion had succeeded.
  */
 export async function deleteData(ctx: Ctx, { records, store }: Deps, volume: VolumeRecord): Promise<void> {
-  if (volume.neverReady !== true) {
-    await store.requirePool(volume.pool);
-    await records.change(ctx, volume, (now) => ({ ...now, neverReady: true }));
+  const { pool, state } = activeReplica(volume);
+  if (state === 'ready') {
+    await store.requirePool(pool);
+    await records.change(ctx, volume, (now) => withActiveReplica(now, { state: 'deleting' }));
   }
   await store.delete(replicaOf(volume));
 }
@@ -46,7 +47,7 @@ export async function deleteData(ctx: Ctx, { records, store }: Deps, volume: Vol
  * file was deleted works until its target stops. Null: no problem.
  */
 export async function findDataProblem(ctx: Ctx, deps: Deps, volume: VolumeRecord): Promise<Problem | null> {
-  if (!isStoredHere(deps, volume)) return null;
+  if (!isStoredOn(volume, deps.node)) return null;
   const replica = replicaOf(volume);
   const openFile = await findOpenFile(ctx, deps, volume);
   const replaced = await findReplacedFile(deps, volume, openFile);
@@ -79,10 +80,10 @@ export async function findDataProblem(ctx: Ctx, deps: Deps, volume: VolumeRecord
 async function findOpenFile(
   ctx: Ctx,
   { access, targets }: Deps,
-  { id, pool }: VolumeRecord,
+  volume: VolumeRecord,
 ): Promise<string | undefined> {
-  const { file } = await access.observe(ctx, id);
-  const { status } = await targets.observe(ctx, { pool, volumeId: id });
+  const { file } = await access.observe(ctx, volume.id);
+  const { status } = await targets.observe(ctx, replicaOf(volume));
   return file ?? (typeof status?.admitted === 'string' && status.file === '' ? '' : undefined);
 }
 
@@ -103,9 +104,8 @@ export async function findReplacedFile(
  * @throws `conflict` if somebody replaced the volume's file on this host while containers used it
  */
 export async function rejectReplacedFile(deps: Deps, volume: VolumeRecord, openFile?: string): Promise<void> {
-  const { id, pool, status } = volume;
-  if (status === 'ready' && isStoredHere(deps, volume))
-    await deps.protection.rejectReplaced({ pool, volumeId: id }, openFile);
+  if (volume.status === 'ready' && isStoredOn(volume, deps.node))
+    await deps.protection.rejectReplaced(replicaOf(volume), openFile);
 }
 
 /** Replaces the error of another program if it failed because the volume's data is missing. */
@@ -114,7 +114,7 @@ export async function explainMissingData(
   volume: VolumeRecord | null,
   failure: AppError,
 ): Promise<AppError> {
-  if (volume?.status !== 'ready' || !isStoredHere(deps, volume)) return failure;
+  if (volume?.status !== 'ready' || !isStoredOn(volume, deps.node)) return failure;
   try {
     await deps.store.verify(replicaOf(volume));
     return failure;
@@ -129,18 +129,14 @@ export async function rethrowWithPoolProblem(
   volume: VolumeRecord,
   reason: unknown,
 ): Promise<never> {
-  const { name, pool } = volume;
-  if (!hasCode(reason, 'internal') || !isStoredHere(deps, volume)) throw reason;
-  await deps.store.requireSpace(pool).catch((problem: unknown) => {
+  const { name } = volume;
+  if (!hasCode(reason, 'internal') || !isStoredOn(volume, deps.node)) throw reason;
+  await deps.store.requireSpace(activeReplica(volume).pool).catch((problem: unknown) => {
     const { code, message } = AppError.from(problem);
     const text = `cannot create or mount the file system of volume ${name}: ${message} (${AppError.from(reason).message})`;
     throw new AppError(code, text, { cause: reason });
   });
   throw reason;
-}
-
-function isStoredHere({ records, node }: Deps, volume: VolumeRecord): boolean {
-  return records.storedOn(volume).includes(node);
 }
 
 /** For a host that has lost the volume to another one. Containers that have it mounted get I/O errors. */

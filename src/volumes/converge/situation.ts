@@ -8,7 +8,7 @@ import { hostPort } from '../../lib/addresses.js';
 import { sleep } from '../../lib/sleep.js';
 import type { AttachmentRecord, VolumeRecord } from '../../state/records.js';
 import type { VolumeDeps } from '../deps.js';
-import { replicaOf } from '../records/volume.js';
+import { replicaOf, isStoredOn, activeReplica, optionsOf } from '../records/volume.js';
 import type { IdleTimes } from './idle-times.js';
 import type { ObservedVolume, WantedVolume } from './plan.js';
 
@@ -41,7 +41,7 @@ export function wantedOf(deps: VolumeDeps, name: string, access: AccessKind): Wa
   if (!volume) return null;
   return {
     volume,
-    isStoredHere: records.storedOn(volume).includes(node),
+    isStoredHere: isStoredOn(volume, node),
     isUsedHere: records.usedBy(volume) === node,
     target: records.target(volume.id),
     attachment: records.attachment(volume.id),
@@ -88,8 +88,9 @@ export class Observer {
     if (!volume) return null;
     // Only ready volumes can be attached.
     const isNew = volume.status === 'creating';
-    const hosts = records.storedOn(volume);
-    const isElsewhere = hosts.length > 0 && !hosts.includes(node);
+    const isElsewhere = !isStoredOn(volume, node);
+    // The record of the target can arrive later than that of the volume, because they have separate watches.
+    if (isNew && !isElsewhere && records.target(volume.id) === null) await records.fetch(ctx, name);
     const [storedBytes, target, device, mount] = await Promise.all([
       isElsewhere ? null : store.sizeOf(replicaOf(volume)),
       isElsewhere ? NO_TARGET : targets.observe(ctx, replicaOf(volume)),
@@ -212,19 +213,17 @@ function observedMount(mount: MountObservation, device: string | null): Observed
 }
 
 /** An existing device keeps its kind of access: containers may have it mounted. */
-function accessOf(
-  { records, node, accessMode }: VolumeDeps,
-  volume: VolumeRecord,
-  device: Device,
-): AccessKind {
+function accessOf({ node, accessMode }: VolumeDeps, volume: VolumeRecord, device: Device): AccessKind {
   if (device.state !== 'absent') return device.kind;
-  const isHere = records.storedOn(volume).includes(node);
+  const isHere = isStoredOn(volume, node);
   return isHere && accessMode === 'auto' && volume.access !== 'iscsi' ? 'direct' : 'iscsi';
 }
 
 /** While a volume is being created, a data file of another size does not count: the plugin was killed while writing it. */
-function hasBackingFile({ status, sizeBytes }: VolumeRecord, storedBytes: number | null): boolean {
-  return status === 'creating' ? storedBytes === sizeBytes : storedBytes !== null;
+function hasBackingFile(volume: VolumeRecord, storedBytes: number | null): boolean {
+  return volume.status === 'creating'
+    ? storedBytes === activeReplica(volume).sizeBytes
+    : storedBytes !== null;
 }
 
 /** The account is also lost if the target has admitted it, but does not know it any more: then this host is in an earlier state. */
@@ -262,7 +261,7 @@ export function hasOutdatedAddress(
   { node, records, targetAddress }: VolumeDeps,
   volume: VolumeRecord,
 ): boolean {
-  if (!records.storedOn(volume).includes(node) || records.usedBy(volume) !== undefined) return false;
+  if (!isStoredOn(volume, node) || records.usedBy(volume) !== undefined) return false;
   return records.target(volume.id)?.address !== targetAddress;
 }
 
@@ -283,7 +282,7 @@ export function targetSpec(
 export function deviceSpec({ volume, target, attachment, access }: WantedVolume): DeviceSpec {
   const { iqn, address, port } = requirePlanned(target, 'target');
   return {
-    ...volume,
+    ...optionsOf(volume),
     kind: access,
     volume: volume.name,
     volumeId: volume.id,

@@ -13,6 +13,7 @@ import type { RecordCache } from '../../state/record-cache.js';
 import { AppError } from '../../errors.js';
 import { type NameOf, namesOfHosts } from '../../lib/host-names.js';
 import type { Entry } from '../../state/state.js';
+import { isStoredOn, activeReplica } from './volume.js';
 
 const nothingSet: NodeSettingsRecord = { schema: 1, labels: {}, drained: false };
 
@@ -65,12 +66,12 @@ export class KnownVolumes {
   }
 
   target(volumeId: string): TargetRecord | null {
-    return this.#read(records.target, keys.target(volumeId, 0));
+    return this.#read(records.target, keys.target(volumeId));
   }
 
   /** Null also for a damaged record, so that the other volumes are still handled. */
   readableTarget(volumeId: string): TargetRecord | null {
-    return this.#readIfValid(records.target, keys.target(volumeId, 0));
+    return this.#readIfValid(records.target, keys.target(volumeId));
   }
 
   attachment(volumeId: string): AttachmentRecord | null {
@@ -78,12 +79,6 @@ export class KnownVolumes {
     if (found?.onlyFrom === undefined) return found;
     // The host may have another address now than when `onlyFrom` was recorded.
     return { ...found, onlyFrom: this.#read(records.node, keys.node(found.node))?.address ?? found.onlyFrom };
-  }
-
-  /** The nodes that store the volume; empty: none is recorded. Ask here or `usedBy` instead of comparing nodes of records. */
-  storedOn({ id }: Pick<VolumeRecord, 'id'>): readonly string[] {
-    const target = this.target(id);
-    return target ? [target.node] : [];
   }
 
   /** The node that has the volume attached; undefined: none. */
@@ -98,7 +93,7 @@ export class KnownVolumes {
 
   /** Whether any record mentions this id, even a damaged one. Keys of volume records contain no id, so this searches their text. */
   hasRecordOf(volumeId: string): boolean {
-    if (this.cache.get(keys.target(volumeId, 0)) ?? this.cache.get(keys.attachment(volumeId))) return true;
+    if (this.cache.get(keys.target(volumeId)) ?? this.cache.get(keys.attachment(volumeId))) return true;
     return this.cache.list(keys.volumes).some(({ value }) => value.includes(`"${volumeId}"`));
   }
 
@@ -194,10 +189,10 @@ export class KnownVolumes {
 
   /** Whether the node's pool stores a ready volume. Ignores damaged records, so that they do not prevent new volumes. */
   isPoolUsed(node: string, pool: string): boolean {
-    const stored = new Set(this.targetsOn(node).map((target) => target.volumeId));
-    return this.volumes().some((volume) => {
-      return volume.pool === pool && volume.status === 'ready' && stored.has(volume.id);
-    });
+    return this.volumes().some(
+      (volume) =>
+        volume.status === 'ready' && isStoredOn(volume, node) && activeReplica(volume).pool === pool,
+    );
   }
 
   /** Calls the listener with the names of volumes whose volume, target or attachment record changed. */
@@ -207,7 +202,7 @@ export class KnownVolumes {
       const named = changed.filter(isNamed).map((key) => key.slice(keys.volumes.length));
       const others = new Set(changed.filter((key) => !isNamed(key)));
       const belonging = this.volumes().filter(
-        ({ id }) => others.has(keys.target(id, 0)) || others.has(keys.attachment(id)),
+        ({ id }) => others.has(keys.target(id)) || others.has(keys.attachment(id)),
       );
       listener([...new Set([...named, ...belonging.map(({ name }) => name)])]);
     });

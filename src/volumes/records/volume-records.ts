@@ -20,7 +20,14 @@ import {
   type VolumeRecord,
 } from '../../state/records.js';
 import { beingRemovedError, volumeInUseError } from '../volume-errors.js';
-import { attachmentWith, newAttachmentRecord, withAttachment, withKnownUse } from './volume.js';
+import {
+  attachmentWith,
+  newAttachmentRecord,
+  withAttachment,
+  withKnownUse,
+  storingNode,
+  activeReplica,
+} from './volume.js';
 
 const ATTEMPTS = 8;
 const isAbsent = (key: string): Comparison => ({ key, absent: true });
@@ -44,7 +51,7 @@ export class VolumeRecords extends KnownVolumes {
   async fetch(ctx: Ctx, name: string): Promise<VolumeRecord | null> {
     const volume = decode(records.volume, await this.cache.refresh(ctx, keys.volume(name)));
     if (volume) {
-      await this.cache.refresh(ctx, keys.target(volume.id, 0));
+      await this.cache.refresh(ctx, keys.target(volume.id));
       await this.cache.refresh(ctx, keys.attachment(volume.id));
     }
     // Reads the volume again: it may have changed since, and transactions compare the newest revision.
@@ -64,7 +71,8 @@ export class VolumeRecords extends KnownVolumes {
     ctx: Ctx,
     volume: VolumeRecord,
   ): Promise<{ readonly node: string; readonly problem: string; readonly isLost: boolean } | null> {
-    const [node = ''] = this.storedOn(volume);
+    const node = storingNode(volume);
+    if (node === null) return null;
     const alive = await this.#state.get(ctx, keys.alive(node));
     const record = await this.#state.get(ctx, keys.node(node));
     const troubles = alive && record && currentTroubles(alive, record);
@@ -81,7 +89,7 @@ export class VolumeRecords extends KnownVolumes {
 
   /** Whether shared state has neither a target nor an attachment of the volume. Does not use the cache. */
   async isGone(ctx: Ctx, volumeId: string): Promise<boolean> {
-    if ((await this.#state.get(ctx, keys.target(volumeId, 0))) !== null) return false;
+    if ((await this.#state.get(ctx, keys.target(volumeId))) !== null) return false;
     return (await this.#state.get(ctx, keys.attachment(volumeId))) === null;
   }
 
@@ -94,7 +102,7 @@ export class VolumeRecords extends KnownVolumes {
       if: [isAbsent(keys.volume(volume.name)), noTeardown],
       then: [
         { put: keys.volume(volume.name), value: records.volume.encode(volume) },
-        { put: keys.target(volume.id, 0), value: records.target.encode(target) },
+        { put: keys.target(volume.id), value: records.target.encode(target) },
       ],
     });
     if (!done) await this.#rejectDuringTeardown(ctx, volume.name);
@@ -105,16 +113,18 @@ export class VolumeRecords extends KnownVolumes {
    * Removes the records of a volume that its host has not finished creating. An eviction record tells that host to delete the
    * volume's files as soon as it can. Returns false if the volume is ready, or changed at the same time.
    */
-  async abandon(ctx: Ctx, { name, id, pool }: VolumeRecord): Promise<boolean> {
+  async abandon(ctx: Ctx, { name, id }: VolumeKey): Promise<boolean> {
     await this.fetch(ctx, name);
-    const [volume, target] = [this.volume(name), this.target(id)];
-    if (volume?.id !== id || volume.status !== 'creating' || !target) return false;
+    const volume = this.volume(name);
+    if (volume?.id !== id || volume.status !== 'creating') return false;
+    const { node, pool } = activeReplica(volume);
+    const eviction = { volume: name, volumeId: id, epoch: 0, unmadeIn: pool };
     return this.#transact(ctx, {
       if: [this.#unchanged(keys.volume(name)), isAbsent(keys.attachment(id))],
       then: [
         { delete: keys.volume(name) },
-        { delete: keys.target(id, 0) },
-        evictFrom(target.node, { volume: name, volumeId: id, epoch: 0, unmadeIn: pool }),
+        { delete: keys.target(id) },
+        ...(node === null ? [] : [evictFrom(node, eviction)]),
       ],
     });
   }
@@ -140,7 +150,7 @@ export class VolumeRecords extends KnownVolumes {
     volumeId: string,
     to: Partial<Pick<TargetRecord, 'address' | 'port' | 'balloonBytes' | 'isAsleep'>>,
   ): Promise<void> {
-    const key = keys.target(volumeId, 0);
+    const key = keys.target(volumeId);
     await this.#retry(ctx, [key], () => {
       const target = this.target(volumeId);
       if (!target) return null;
@@ -169,8 +179,7 @@ export class VolumeRecords extends KnownVolumes {
       if (isUsed) return null;
       const attachment = this.attachment(volume.id);
       if (attachment) throw volumeInUseError(name, this.nodeName(attachment.node));
-      const neverReady = volume.status === 'creating';
-      const removing: VolumeRecord = { ...volume, status: 'removing', neverReady };
+      const removing: VolumeRecord = { ...volume, status: 'removing' };
       return {
         if: [this.#unchanged(keys.volume(name)), isAbsent(attachmentKey)],
         then: [{ put: keys.volume(name), value: records.volume.encode(removing) }],
@@ -269,14 +278,14 @@ export class VolumeRecords extends KnownVolumes {
   /** Does nothing if another volume has the name now. `isLost`: tells the host that stored the data to remove the target. */
   async delete(ctx: Ctx, { name, id }: VolumeKey, isLost = false): Promise<void> {
     const key = keys.volume(name);
-    const [host] = isLost ? this.storedOn({ id }) : [];
-    const told =
-      host === undefined ? [] : [evictFrom(host, { volume: name, volumeId: id, epoch: 0, isLost })];
     await this.#retry(ctx, [key], () => {
-      if (this.volume(name)?.id !== id) return null;
+      const volume = this.volume(name);
+      if (volume?.id !== id) return null;
+      const host = isLost ? storingNode(volume) : null;
+      const told = host === null ? [] : [evictFrom(host, { volume: name, volumeId: id, epoch: 0, isLost })];
       return {
         if: [this.#unchanged(key)],
-        then: [{ delete: key }, { delete: keys.target(id, 0) }, { delete: keys.attachment(id) }, ...told],
+        then: [{ delete: key }, { delete: keys.target(id) }, { delete: keys.attachment(id) }, ...told],
       };
     });
   }
@@ -289,11 +298,12 @@ export class VolumeRecords extends KnownVolumes {
    * if a record changed at the same time.
    */
   async removeWithoutHost(ctx: Ctx, { name, id }: VolumeKey, node: string): Promise<boolean> {
-    const [host] = this.storedOn({ id });
-    if (host === undefined || this.isOfCluster(host)) return false;
+    const volume = this.volume(name);
+    const host = volume?.id === id ? storingNode(volume) : null;
+    if (host === null || this.isOfCluster(host)) return false;
     const attachment = this.attachment(id);
     const evicted = attachment && attachment.node !== host ? [attachment] : [];
-    const touched = [keys.volume(name), keys.target(id, 0), keys.attachment(id)];
+    const touched = [keys.volume(name), keys.target(id), keys.attachment(id)];
     const others = evicted.flatMap((held) => (held.node === node ? [] : [keys.alive(held.node)]));
     return this.#transact(ctx, {
       if: [

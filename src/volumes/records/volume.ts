@@ -1,11 +1,12 @@
-/** Checks the names of volumes, and creates their ids, iSCSI names and attachments. */
+/** Checks the names of volumes, creates their IDs, iSCSI names and attachments, and reads their replicas. */
 import { createHash, randomBytes } from 'node:crypto';
 import type { Replica } from '../../dataplane/store/store.js';
 import type { Admission } from '../../dataplane/targets/targets.js';
 import { AppError } from '../../errors.js';
 import { newSecret } from '../../lib/secrets.js';
 import { quote } from '../../lib/text.js';
-import type { AttachmentRecord, VolumeRecord } from '../../state/records.js';
+import type { AttachmentRecord, VolumeRecord, ReplicaRecord } from '../../state/records.js';
+import type { VolumeSpec } from '../../volume-options/options.js';
 
 /** The engine validates names only for its own `local` driver: names like `../x` and `a b` reach this code. */
 const VOLUME_NAME = /^[a-zA-Z0-9][a-zA-Z0-9_.-]{1,254}$/;
@@ -32,9 +33,37 @@ export function newVolumeId(): string {
   return `v${characters.join('')}`;
 }
 
-/** Describes the data of the volume for its store. */
-export function replicaOf({ id, pool, sizeBytes, provision }: VolumeRecord): Replica {
-  return { volumeId: id, pool, sizeBytes, isThick: provision === 'thick' };
+/** The replica that containers use. */
+export function activeReplica({ replicas: [active] }: VolumeRecord): ReplicaRecord {
+  return active;
+}
+
+/** Returns the volume with these changes to its active replica. */
+export function withActiveReplica(volume: VolumeRecord, changes: Partial<ReplicaRecord>): VolumeRecord {
+  const [active, ...others] = volume.replicas;
+  return { ...volume, replicas: [{ ...active, ...changes }, ...others] };
+}
+
+/** The node that stores the active replica; null if its pool belongs to no host. Storing is not using: see `KnownVolumes.usedBy`. */
+export function storingNode(volume: VolumeRecord): string | null {
+  return activeReplica(volume).node;
+}
+
+/** True if this node stores the active replica. */
+export function isStoredOn(volume: VolumeRecord, node: string): boolean {
+  return storingNode(volume) === node;
+}
+
+/** Describes the active replica for its store. */
+export function replicaOf(volume: VolumeRecord): Replica {
+  const { pool, sizeBytes } = activeReplica(volume);
+  return { volumeId: volume.id, pool, sizeBytes, isThick: volume.provision === 'thick' };
+}
+
+/** The options of the volume, with the pool and the size that its data has now. */
+export function optionsOf(volume: VolumeRecord): VolumeSpec {
+  const { pool, sizeBytes } = activeReplica(volume);
+  return { ...volume, pool, sizeBytes };
 }
 
 export function targetIqn(volumeId: string): string {

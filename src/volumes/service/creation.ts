@@ -8,8 +8,7 @@
  * - If a host fails or is too slow, one transaction removes the records, unless the volume is ready by then. The host deletes
  *   its files as soon as it can (orphans.ts).
  */
-import type { Ctx } from '../../context.js';
-import { withDeadline } from '../../context.js';
+import { type Ctx, withDeadline } from '../../context.js';
 import { findFreePort } from '../../dataplane/targets/ports.js';
 import { AppError, hasCode } from '../../errors.js';
 import { sleep } from '../../lib/sleep.js';
@@ -18,8 +17,8 @@ import { describeDifference, type VolumeSpec } from '../../volume-options/option
 import type { ServiceDeps } from '../deps.js';
 import { chooseHost, isPlaced, type NewVolume } from '../placement.js';
 import { isUnavailable } from '../records/liveness.js';
-import { newVolumeId, targetIqn } from '../records/volume.js';
-import { beingRemovedError, rejectIfDuplicateNode } from '../volume-errors.js';
+import { newVolumeId, targetIqn, optionsOf, storingNode, activeReplica } from '../records/volume.js';
+import { rejectIfDuplicateNode } from '../volume-errors.js';
 import { removalPending, removeIfHostLeftCluster, waitUntilRemoved } from './removal.js';
 
 /** How long one host may take to create the volume. Longer than the 15 s after which a stopped host counts as unavailable. */
@@ -76,17 +75,13 @@ async function begin(
 ): Promise<Begun | null> {
   const { records } = deps;
   const existing = await findExisting(ctx, deps, order.name);
-  const difference = existing && describeDifference(existing, order.spec);
+  const difference =
+    existing && describeDifference({ ...optionsOf(existing), sizeBytes: existing.wantedBytes }, order.spec);
   if (difference)
     throw new AppError('conflict', `volume ${order.name} already exists with other options: ${difference}`);
   if (!existing && !(await insertRecords(ctx, deps, order, failed))) return null;
-  const known = records.volume(order.name);
-  // The volume record can arrive before the target record, because they have separate watches.
-  const volume = known && records.storedOn(known).length > 0 ? known : await records.fetch(ctx, order.name);
-  if (!volume) return null;
-  const [host] = records.storedOn(volume);
-  if (host === undefined) throw beingRemovedError(order.name);
-  return { volume, host, isNew: existing === null };
+  const volume = records.volume(order.name) ?? (await records.fetch(ctx, order.name));
+  return volume && { volume, host: storingNode(volume) ?? deps.node, isNew: existing === null };
 }
 
 /** Returns the volume that has this name; null if the name is free. @throws `conflict` while that volume is being removed */
@@ -94,7 +89,7 @@ async function findExisting(ctx: Ctx, deps: ServiceDeps, name: string): Promise<
   const { records } = deps;
   const known = records.volume(name);
   // Another host may still be removing a volume that it could not create.
-  if (known?.status === 'removing' && known.neverReady === true)
+  if (known?.status === 'removing' && activeReplica(known).state !== 'ready')
     await waitUntilRemoved(withDeadline(ctx, REMOVAL_MS), deps, known).catch(() => undefined);
   const existing = records.volume(name) ?? (await records.fetch(ctx, name));
   if (existing?.status !== 'removing') return existing;
@@ -112,11 +107,12 @@ async function insertRecords(
   const { records, scheduler, work } = deps;
   records.checkCluster();
   rejectIfDuplicateNode(deps, order.name);
-  const volume = newVolumeRecord(order.name, order.spec);
+  const id = newVolumeId();
   // An external scheduler may be slow, so it runs outside the lock.
   const chosen = scheduler.decidesAll ? await chooseHost(ctx, deps, order, failed) : null;
   const insert = async () => {
     const node = chosen ?? (await chooseHost(ctx, deps, order, failed));
+    const volume = { ...newVolumeRecord(order.name, order.spec, node), id };
     return records.insert(ctx, volume, newTargetRecord(volume, { node, ...(await placeOn(deps, node)) }));
   };
   const blocker = 'the plugin is still choosing a host for another volume';
@@ -124,7 +120,7 @@ async function insertRecords(
     // etcd may have written the records, and have failed before its answer.
     const isUnknown = hasCode(reason, 'unavailable', 'deadline_exceeded', 'no_leader');
     const found = isUnknown ? await records.fetch(ctx, order.name).catch(() => null) : null;
-    if (found?.id === volume.id) return true;
+    if (found?.id === id) return true;
     throw reason;
   });
 }
@@ -164,8 +160,8 @@ export async function waitUntilCreated(
     const volume = records.volume(name);
     if (volume?.status !== 'creating') return;
     if (volume.failure !== undefined) throw new AppError('unavailable', volume.failure);
-    const [node] = records.storedOn(volume);
-    const away = node !== undefined && isUnavailable(liveness, node);
+    const node = storingNode(volume);
+    const away = node !== null && isUnavailable(liveness, node);
     if (away || ctx.signal.aborted) {
       const why = away ? 'is unavailable' : 'is still creating the volume';
       const text = `volume ${name} is not created yet: host ${records.nodeName(node ?? '')} ${why}; try again`;
@@ -198,12 +194,16 @@ async function cancel(deps: ServiceDeps, { volume, host, isNew }: Begun): Promis
   return records.volume(name)?.id !== volume.id;
 }
 
-export function newVolumeRecord(name: string, spec: VolumeSpec): VolumeRecord {
+/** The record of a volume whose data `node` has yet to create. */
+export function newVolumeRecord(name: string, spec: VolumeSpec, node: string): VolumeRecord {
+  const { sizeBytes, pool, ...options } = spec;
   return {
     schema: 1,
     name,
     id: newVolumeId(),
-    ...spec,
+    ...options,
+    wantedBytes: sizeBytes,
+    replicas: [{ node, pool, sizeBytes, state: 'creating', generation: 1 }],
     status: 'creating',
     formatted: false,
     epoch: 0,
@@ -219,11 +219,9 @@ export function newTargetRecord(
     schema: 1,
     volume: volume.name,
     volumeId: volume.id,
-    copy: 0,
     node,
     iqn: targetIqn(volume.id),
     address,
     port,
-    pool: volume.pool,
   };
 }

@@ -9,8 +9,7 @@
  * - An unmount succeeds even if etcd or the engine is unavailable, e.g. while the host shuts down. The timer or the next start
  *   releases what remains.
  */
-import type { Ctx } from '../../context.js';
-import { withDeadline } from '../../context.js';
+import { type Ctx, withDeadline } from '../../context.js';
 import { DATA_DIRECTORY } from '../../dataplane/mounts/mountpoints.js';
 import { AppError } from '../../errors.js';
 import { sleep } from '../../lib/sleep.js';
@@ -18,7 +17,7 @@ import type { VolumeRecord } from '../../state/records.js';
 import type { VolumeWork } from '../converge/volume-work.js';
 import type { ServiceDeps } from '../deps.js';
 import { readNewVolume } from '../placement.js';
-import { parseVolumeName } from '../records/volume.js';
+import { parseVolumeName, isStoredOn } from '../records/volume.js';
 import { mountFailure, beingRemovedError } from '../volume-errors.js';
 import { createVolume, waitUntilCreated } from './creation.js';
 import { KeptOwners } from './kept-owners.js';
@@ -137,8 +136,7 @@ export class LocalVolumeService implements VolumeService {
       if (!volume) throw new AppError('not_found', `volume ${name} does not exist`);
       if (volume.status === 'removing') throw removalPending(this.#deps, volume);
       // An earlier process on this host began to create it. Only this call can finish that, because it holds the volume's lock.
-      if (volume.status === 'creating' && records.storedOn(volume).includes(node))
-        await this.#work.converge(ctx, name);
+      if (volume.status === 'creating' && isStoredOn(volume, node)) await this.#work.converge(ctx, name);
       await waitUntilCreated(ctx, this.#deps, name);
       if (records.volume(name)?.id === volume.id) return volume;
     }

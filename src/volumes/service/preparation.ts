@@ -11,6 +11,7 @@ import { withDeadline } from '../../context.js';
 import { sleep } from '../../lib/sleep.js';
 import type { VolumeRecord } from '../../state/records.js';
 import type { ServiceDeps } from '../deps.js';
+import { storingNode } from '../records/volume.js';
 
 /** Volumes that were prepared together. */
 interface Group {
@@ -70,9 +71,10 @@ export class Preparation {
     if (others.length > 0) await this.#hold(group);
   }
 
-  #canPrepare({ id, name, status, formatted }: VolumeRecord): boolean {
+  #canPrepare(volume: VolumeRecord): boolean {
+    const { id, name, status, formatted } = volume;
     const { liveness, node, records } = this.#deps;
-    const host = records.readableTarget(id)?.node ?? node;
+    const host = storingNode(volume) ?? node;
     const isFree = status === 'ready' && formatted && records.holder(id) === undefined;
     return host !== node && isFree && liveness.unavailableMs(host) === 0 && !this.#groups.has(name);
   }

@@ -8,6 +8,7 @@ import { withDeadline } from '../../context.js';
 import type { VolumeRecord } from '../../state/records.js';
 import type { ServiceDeps } from '../deps.js';
 import { isUnavailable } from '../records/liveness.js';
+import { storingNode } from '../records/volume.js';
 
 /** A disk that takes longer is not busy, but broken. The unmount then reports it. */
 const FLUSH_MS = 45_000;
@@ -43,9 +44,10 @@ export class Releases {
   }
 
   /** Does not wait for a host that is known to be unavailable: the next container must not get a file system that hangs. */
-  async #flush({ id, name }: VolumeRecord, nextMount: AbortSignal): Promise<void> {
-    const { background, fileSystems, liveness, node, paths, records } = this.#deps;
-    const host = records.readableTarget(id)?.node ?? node;
+  async #flush(volume: VolumeRecord, nextMount: AbortSignal): Promise<void> {
+    const { id, name } = volume;
+    const { background, fileSystems, liveness, node, paths } = this.#deps;
+    const host = storingNode(volume) ?? node;
     const away = new AbortController();
     const checkHost = () => {
       if (host !== node && isUnavailable(liveness, host)) away.abort();

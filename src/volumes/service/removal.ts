@@ -11,6 +11,7 @@ import type { VolumeRecord } from '../../state/records.js';
 import { acquireAttachment } from '../converge/attach.js';
 import { checkRemovable } from '../converge/problems.js';
 import { isUnavailable } from '../records/liveness.js';
+import { storingNode, isStoredOn } from '../records/volume.js';
 import { beingRemovedError, rejectIfDuplicateNode, volumeInUseError } from '../volume-errors.js';
 import { few } from '../../lib/text.js';
 import type { ServiceDeps } from '../deps.js';
@@ -25,9 +26,7 @@ const CHECKS = 3;
 export async function removeVolume(ctx: Ctx, deps: ServiceDeps, name: string): Promise<void> {
   const { counts, node, records, work } = deps;
   rejectIfDuplicateNode(deps, name);
-  let volume = records.volume(name);
-  // The target record names the host that deletes the data. It can arrive later than the volume record.
-  if (!volume || records.storedOn(volume).length === 0) volume = await records.fetch(ctx, name);
+  const volume = records.volume(name) ?? (await records.fetch(ctx, name));
   if (!volume) return;
   const attachedHere = records.usedBy(volume) === node;
   // Asks the engine even without a count, because counts can be lost.
@@ -58,8 +57,8 @@ async function abandonIfHostAway(
   { liveness, records }: ServiceDeps,
   volume: VolumeRecord,
 ): Promise<boolean> {
-  const [host] = records.storedOn(volume);
-  if (volume.status !== 'creating' || host === undefined || !isUnavailable(liveness, host)) return false;
+  const host = storingNode(volume);
+  if (volume.status !== 'creating' || host === null || !isUnavailable(liveness, host)) return false;
   return records.abandon(ctx, volume);
 }
 
@@ -85,9 +84,10 @@ export async function waitUntilRemoved(
   const { records, liveness } = deps;
   for (;;) {
     const volume = records.volume(name);
-    const [node] = records.storedOn({ id });
-    if (volume?.id !== id || node === deps.node) return;
-    if (node !== undefined && isUnavailable(liveness, node)) {
+    if (volume?.id !== id) return;
+    const node = storingNode(volume);
+    if (node === null || node === deps.node) return;
+    if (isUnavailable(liveness, node)) {
       ctx.log.warn(
         { volume: name, node },
         'the host that stores the data is unavailable: it deletes the data when it is back',
@@ -95,7 +95,7 @@ export async function waitUntilRemoved(
       return;
     }
     if (ctx.signal.aborted) {
-      const text = `volume ${name} is being removed: host ${records.nodeName(node ?? '')} has not finished yet; try again`;
+      const text = `volume ${name} is being removed: host ${records.nodeName(node)} has not finished yet; try again`;
       throw new AppError('unavailable', text);
     }
     await sleep(POLL_MS, ctx.signal);
@@ -103,16 +103,14 @@ export async function waitUntilRemoved(
 }
 
 /** True if another node is removing the volume. This host then treats the volume as gone, because nothing of it is here. */
-export function isRemovedElsewhere({ records, node }: ServiceDeps, { id, status }: VolumeRecord): boolean {
-  if (status !== 'removing') return false;
-  const target = records.readableTarget(id);
-  return target !== null && target.node !== node && records.holder(id) !== node;
+export function isRemovedElsewhere({ records, node }: ServiceDeps, volume: VolumeRecord): boolean {
+  return volume.status === 'removing' && !isStoredOn(volume, node) && records.holder(volume.id) !== node;
 }
 
 export function removalPending({ records, node, liveness }: ServiceDeps, volume: VolumeRecord): AppError {
   const { name } = volume;
-  const [host] = records.storedOn(volume);
-  if (host === undefined || host === node || !isUnavailable(liveness, host)) return beingRemovedError(name);
+  const host = storingNode(volume);
+  if (host === null || host === node || !isUnavailable(liveness, host)) return beingRemovedError(name);
   return beingRemovedError(
     name,
     `host ${records.nodeName(host)}, which stores its data, is unavailable. The removal finishes when that host is back. If the host is lost, ` +
@@ -129,7 +127,7 @@ export async function removeIfHostLeftCluster(
   { records, liveness, counts, node, failoverAfterMs }: ServiceDeps,
   volume: VolumeRecord,
 ): Promise<boolean> {
-  const [host] = records.storedOn(volume);
+  const host = storingNode(volume);
   // This host's own record can be missing for a moment: its volumes must not be removed because of that.
   if (host === node) return false;
   const holder = records.usedBy(volume) ?? node;

@@ -9,6 +9,7 @@ import type { NodeRecord, SpaceReport, VolumeRecord } from '../../state/records.
 import { STILL_USED } from '../converge/dead-devices.js';
 import type { ServiceDeps } from '../deps.js';
 import { isUnavailable } from '../records/liveness.js';
+import { optionsOf, storingNode } from '../records/volume.js';
 import { fullText, stalledProblemOf } from '../upkeep/volume-use.js';
 import type { VolumeState } from './volume-service.js';
 
@@ -43,11 +44,11 @@ export function healthOf(
 }
 
 function fullProblemsOf(volume: VolumeRecord, { full, files }: SpaceReport): string[] {
-  return full === null ? [] : [fullText(full, volume, files?.used ?? 0)];
+  return full === null ? [] : [fullText(full, { ...optionsOf(volume), name: volume.name }, files?.used ?? 0)];
 }
 
 function isDataMissing(deps: ServiceDeps, volume: VolumeRecord, { nodes }: KnownHosts): boolean {
-  const host = deps.records.readableTarget(volume.id)?.node;
+  const host = storingNode(volume);
   if (host === deps.node) return isLostHere(deps, volume);
   return nodes.find(({ id }) => id === host)?.troubles?.lost?.includes(volume.name) === true;
 }
@@ -58,9 +59,9 @@ export function isLostHere({ work }: ServiceDeps, { name }: VolumeRecord): boole
 }
 
 /** Null if the host that stores the data runs, and its plugin too. */
-function absenceOf(deps: ServiceDeps, { id }: VolumeRecord, { nameOf }: KnownHosts): Health | null {
+function absenceOf(deps: ServiceDeps, volume: VolumeRecord, { nameOf }: KnownHosts): Health | null {
   const { liveness, node, records } = deps;
-  const host = records.readableTarget(id)?.node ?? node;
+  const host = storingNode(volume) ?? node;
   if (host === node) return null;
   if (liveness.unavailableMs(host) === null || deps.isCutOff?.() === true)
     return { state: 'unknown', problems: [] };
@@ -119,7 +120,7 @@ export function reportedProblemOf(deps: ServiceDeps, volume: VolumeRecord): stri
   const { node, records } = deps;
   const problem = ownProblemOf(deps, volume);
   if (problem === null) return null;
-  const isHere = [records.readableTarget(volume.id)?.node, records.holder(volume.id)].includes(node);
+  const isHere = [storingNode(volume), records.holder(volume.id)].includes(node);
   // A host can have lost the attachment while its containers still have the device.
   return isHere || problem.includes(STILL_USED) ? problem : null;
 }

@@ -5,6 +5,7 @@ import { formatSize } from '../../lib/size.js';
 import type { AttachmentRecord, SpaceReport, TargetRecord, VolumeRecord } from '../../state/records.js';
 import { inspectedOptions } from '../../volume-options/options.js';
 import type { UnreadableVolume } from '../records/known-volumes.js';
+import { optionsOf, isStoredOn } from '../records/volume.js';
 import { healthOf, type KnownHosts, ownProblemOf, reportedProblemOf } from './volume-health.js';
 import type { VolumeStatus, VolumeView } from './volume-service.js';
 import type { ServiceDeps } from '../deps.js';
@@ -21,7 +22,8 @@ export function knownHosts({ records }: ServiceDeps): KnownHosts {
 
 /** The output of `docker volume inspect`. It contains no secrets. */
 export function viewVolume(deps: ServiceDeps, volume: VolumeRecord, hosts = knownHosts(deps)): VolumeView {
-  const { id, name, createdAt, sizeBytes } = volume;
+  const { id, name, createdAt } = volume;
+  const options = optionsOf(volume);
   const { target, attachment, damage } = readRelated(deps, volume);
   const mountsHere = deps.counts.total(id);
   const mountpoint = `${deps.paths.mountpoint(id)}/${DATA_DIRECTORY}`;
@@ -38,13 +40,13 @@ export function viewVolume(deps: ServiceDeps, volume: VolumeRecord, hosts = know
     status: {
       id,
       state: damage !== null && state === 'ready' ? 'troubled' : state,
-      size: formatSize(sizeBytes),
-      ...inspectedOptions(volume),
+      size: formatSize(options.sizeBytes),
+      ...inspectedOptions(options),
       ...placeOf(target, hosts),
       ...(target && { vsm: vsmOf(deps, target, attachment) }),
       attachedTo,
       attachedHost: hosts.nameOf(attachedTo),
-      ...limitOf(deps, volume, attachment),
+      ...limitOf(volume, attachment),
       access: deps.converger.accessOf(id),
       mountsHere,
       ...spaceOf(volume, space),
@@ -85,11 +87,10 @@ function vsmOf(
 
 /** The restriction to one address applies only to iSCSI: a host that attaches its own volume directly uses no CHAP account. */
 function limitOf(
-  { records }: ServiceDeps,
   volume: VolumeRecord,
   attachment: AttachmentRecord | null,
 ): Pick<VolumeStatus, 'admittedFrom'> {
-  if (attachment?.onlyFrom === undefined || records.storedOn(volume).includes(attachment.node)) return {};
+  if (attachment?.onlyFrom === undefined || isStoredOn(volume, attachment.node)) return {};
   return { admittedFrom: attachment.onlyFrom };
 }
 

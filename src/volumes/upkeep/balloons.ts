@@ -19,7 +19,7 @@ import { msToBeat } from '../../lib/sleep.js';
 import type { TargetRecord, VolumeRecord } from '../../state/records.js';
 import type { Liveness } from '../records/liveness.js';
 import type { VolumeRecords } from '../records/volume-records.js';
-import { replicaOf } from '../records/volume.js';
+import { replicaOf, isStoredOn, activeReplica } from '../records/volume.js';
 import {
   enoughFreeBytes,
   planAround,
@@ -132,14 +132,14 @@ export class Balloons {
 
   /** Called before a mount is answered. Fast while the disk has plenty of space. */
   async mounted(ctx: Ctx, volume: VolumeRecord): Promise<void> {
-    const { records, node, store } = this.#deps;
+    const { node, store } = this.#deps;
     this.#usedPools = null;
-    if (records.readableTarget(volume.id)?.node !== node) return this.#remote.mounted(ctx, volume);
-    const disk = await store.diskOf(volume.pool);
+    if (!isStoredOn(volume, node)) return this.#remote.mounted(ctx, volume);
+    const disk = await store.diskOf(activeReplica(volume).pool);
     const [space] = await this.#measure([volume]);
     if (space && disk.freeBytes < enoughFreeBytes(disk)) await this.#prepareHuge(ctx, volume, disk, space);
     if (disk.freeBytes < enoughFreeBytes(disk) || (space?.balloon ?? 0) > 0)
-      await this.#keep(withDeadline(ctx, RESIZE_MS), volume.pool);
+      await this.#keep(withDeadline(ctx, RESIZE_MS), activeReplica(volume).pool);
     this.#schedule(this.#pauseAfter(disk));
   }
 
@@ -148,7 +148,7 @@ export class Balloons {
     const { fileSystems, paths, store } = this.#deps;
     const file = await store.usage(replicaOf(volume));
     if (!file || disk.freeBytes < reserveOf(disk)) return;
-    const [size = 0] = planBalloons(disk, [volumeSpace(space, file, volume.sizeBytes)]);
+    const [size = 0] = planBalloons(disk, [volumeSpace(space, file, activeReplica(volume).sizeBytes)]);
     if (size - space.balloon < HUGE.bytes) return;
     const limited = withDeadline(ctx, HUGE.waitMs);
     this.#preparing.add(volume.id);
@@ -193,7 +193,7 @@ export class Balloons {
     const hasChanged = this.#hasChanged;
     this.#hasChanged = false;
     if (hasChanged || this.#usedPools === null)
-      this.#usedPools = new Set(this.#ownVolumes().map(({ volume }) => volume.pool));
+      this.#usedPools = new Set(this.#ownVolumes().map(({ volume }) => activeReplica(volume).pool));
     const disks = new Map<string, PoolDisk & { readonly pool: string }>();
     for (const pool of this.#usedPools) {
       // Skips a missing pool: the Status of its volumes reports it.
@@ -281,11 +281,13 @@ export class Balloons {
     const own = this.#ownVolumes();
     const disk = await store.diskOf(pool);
     const sharing = new Set([pool]);
-    for (const other of new Set(own.map(({ volume }) => volume.pool))) {
+    for (const other of new Set(own.map(({ volume }) => activeReplica(volume).pool))) {
       const found = other === pool ? disk : await store.diskOf(other).catch(() => null);
       if (found?.id === disk.id) sharing.add(other);
     }
-    const here = own.filter(({ volume }) => sharing.has(volume.pool) && !this.#preparing.has(volume.id));
+    const here = own.filter(
+      ({ volume }) => sharing.has(activeReplica(volume).pool) && !this.#preparing.has(volume.id),
+    );
     const spaces = await this.#measure(here.map(({ volume }) => volume));
     const volumes = await Promise.all(
       here.map(({ volume, target }, index) => this.#mountedVolume(volume, target, spaces[index] ?? null)),
@@ -294,11 +296,12 @@ export class Balloons {
   }
 
   async #mountedVolume(
-    { id, pool, sizeBytes }: VolumeRecord,
+    volume: VolumeRecord,
     { balloonBytes: balloon = 0 }: TargetRecord,
     space: Space | null,
   ): Promise<MountedVolume | null> {
     const { node, records, store } = this.#deps;
+    const { volumeId: id, pool, sizeBytes } = replicaOf(volume);
     if (!space && !records.isAttachedElsewhere(id, node)) return null;
     const file = await store.usage({ pool, volumeId: id });
     if (!file) return null;
@@ -319,7 +322,10 @@ export class Balloons {
   #measure(volumes: readonly VolumeRecord[]): Promise<(Space | null)[]> {
     const { paths, fileSystems } = this.#deps;
     return fileSystems.measure(
-      volumes.map(({ id, sizeBytes }) => ({ mountpoint: paths.mountpoint(id), sizeBytes })),
+      volumes.map((volume) => ({
+        mountpoint: paths.mountpoint(volume.id),
+        sizeBytes: activeReplica(volume).sizeBytes,
+      })),
     );
   }
 }

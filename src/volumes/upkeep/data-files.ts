@@ -5,6 +5,7 @@ import { attempt } from '../../lib/attempt.js';
 import type { VolumeRecord } from '../../state/records.js';
 import { findReplacedFile } from '../converge/problems.js';
 import type { ServiceDeps } from '../deps.js';
+import { isStoredOn, replicaOf } from '../records/volume.js';
 
 /** While nothing happens on the host, and no initiator uses its targets, only one in this many checks runs. */
 const QUIET_CHECKS = 5;
@@ -26,11 +27,11 @@ export class DataFiles {
 
   /** Returns false if the volume is stored here, and changes of its files would go unnoticed. Never rejects. */
   async watch(volume: VolumeRecord): Promise<boolean> {
-    const { converger, node, records, sensors, work } = this.#deps;
-    const { id, name, pool, provision } = volume;
-    if (records.readableTarget(id)?.node !== node) return true;
+    const { converger, node, sensors, work } = this.#deps;
+    const { id, name, provision } = volume;
+    if (!isStoredOn(volume, node)) return true;
     const isDirect = converger.accessOf(id) === 'direct';
-    return sensors.watch({ volumeId: id, pool, isDirect }, (event) => {
+    return sensors.watch({ ...replicaOf(volume), isDirect }, (event) => {
       work.changes.note(name);
       // The plugin itself writes to the file of a thick volume, to allocate again what the volume has discarded.
       if (event !== 'written' || provision === 'thick' || this.#written.has(id)) return;
@@ -53,11 +54,8 @@ export class DataFiles {
   async guard(ctx: Ctx, name: string): Promise<void> {
     const { node, records, protection } = this.#deps;
     const volume = attempt(() => records.volume(name)) ?? null;
-    const isServed =
-      volume &&
-      records.readableTarget(volume.id)?.node === node &&
-      records.isAttachedElsewhere(volume.id, node);
-    const file = isServed === true ? { pool: volume.pool, volumeId: volume.id } : null;
+    const isServed = volume && isStoredOn(volume, node) && records.isAttachedElsewhere(volume.id, node);
+    const file = isServed === true ? replicaOf(volume) : null;
     await protection.guard(ctx, name, file).catch((err: unknown) => {
       ctx.log.debug({ volume: name, err }, 'cannot protect the data file from being mounted');
     });
@@ -82,8 +80,8 @@ export class DataFiles {
 
   /** Another host must not go on with a former directory or disk, which the target still has, or with a file that is mounted here. */
   async #isEndangered(volume: VolumeRecord): Promise<boolean> {
-    const { node, records, work } = this.#deps;
-    if (records.readableTarget(volume.id)?.node !== node) return false;
+    const { node, work } = this.#deps;
+    if (!isStoredOn(volume, node)) return false;
     const problem = await findReplacedFile(this.#deps, volume);
     // The regular check knows more: whether containers still use another file.
     if (problem !== null && !work.problems.has(volume.name))
@@ -91,18 +89,19 @@ export class DataFiles {
     return (await this.#hasOtherFile(volume)) || this.#isMountedTwice(volume);
   }
 
-  async #hasOtherFile({ id, pool }: VolumeRecord): Promise<boolean> {
-    const now = await this.#deps.protection.identify({ pool, volumeId: id }).catch(() => null);
+  async #hasOtherFile(volume: VolumeRecord): Promise<boolean> {
+    const { id } = volume;
+    const now = await this.#deps.protection.identify(replicaOf(volume)).catch(() => null);
     const before = this.#files.get(id);
     if (now !== null) this.#files.set(id, now);
     return now !== null && before !== undefined && now !== before;
   }
 
   /** Whether somebody has mounted the data file here while another host uses the volume. */
-  async #isMountedTwice({ id, pool }: VolumeRecord): Promise<boolean> {
+  async #isMountedTwice(volume: VolumeRecord): Promise<boolean> {
     const { node, records, protection } = this.#deps;
-    if (records.holder(id) === node) return false;
-    return protection.rejectOtherDevice({ pool, volumeId: id }).then(
+    if (records.holder(volume.id) === node) return false;
+    return protection.rejectOtherDevice(replicaOf(volume)).then(
       () => false,
       (reason: unknown) => hasCode(reason, 'conflict'),
     );
@@ -113,7 +112,7 @@ export class DataFiles {
     const { access, background, protection } = this.#deps;
     const written = this.#written.get(id);
     if (!written) return;
-    const file = { pool: written.volume.pool, volumeId: id };
+    const file = replicaOf(written.volume);
     try {
       written.isConfirmed ||= await protection.isUsedBy(file, (await access.observe(background, id)).file);
       if (written.isConfirmed) await protection.markOverwritten(file);

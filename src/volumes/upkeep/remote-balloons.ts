@@ -2,10 +2,10 @@
  * Balloons of volumes that one host stores and another one has mounted. The host that stores the volume records their size, and
  * the other one applies it. No mount of another volume waits for this, because etcd or the other host may be unavailable.
  */
-import type { Ctx } from '../../context.js';
-import { withDeadline } from '../../context.js';
+import { type Ctx, withDeadline } from '../../context.js';
 import { unlessAborted } from '../../lib/sleep.js';
 import type { VolumeRecord } from '../../state/records.js';
+import { isStoredOn, replicaOf } from '../records/volume.js';
 import type { BalloonsDeps } from './balloons.js';
 
 const STEP_MS = 5000;
@@ -35,7 +35,7 @@ export class RemoteBalloons {
       this.#resetReleased(ctx);
       for (const volume of records.volumes()) {
         if (names?.includes(volume.name) === false || records.holder(volume.id) !== node) continue;
-        if (records.readableTarget(volume.id)?.node !== node) void this.#apply(ctx, volume);
+        if (!isStoredOn(volume, node)) void this.#apply(ctx, volume);
       }
     };
     update();
@@ -54,7 +54,8 @@ export class RemoteBalloons {
     await this.#apply(ctx, volume);
   }
 
-  async #apply(ctx: Ctx, { id, sizeBytes }: VolumeRecord): Promise<void> {
+  async #apply(ctx: Ctx, volume: VolumeRecord): Promise<void> {
+    const { volumeId: id, sizeBytes } = replicaOf(volume);
     const { records, paths, fileSystems, liveness } = this.#deps;
     const target = records.readableTarget(id);
     // The kernel would block the resize, and then the plugin could not stop. After a start, etcd has not answered yet (null).

@@ -9,6 +9,7 @@ import type { Ctx } from '../../context.js';
 import { isShortOfSpace } from '../../dataplane/store/pool-space.js';
 import type { NodeRecord, SpaceReport, VolumeRecord } from '../../state/records.js';
 import type { VolumeRecords } from '../records/volume-records.js';
+import { storingNode, activeReplica } from '../records/volume.js';
 import { fullnessOf, type Use, type VolumeUse } from './volume-use.js';
 
 export interface SpaceReportsDeps {
@@ -51,7 +52,7 @@ export class SpaceReports {
     const report = measured ? reportOf(volume, measured) : this.#newest(volume.id, nodes);
     if (report?.full !== 'pool' || holder !== undefined) return report;
     // Nobody measures the volume now, but its host still reports the space of the pool.
-    const pool = nodes.find(({ id }) => id === this.#hostOf(volume.id))?.pools[volume.pool];
+    const pool = nodes.find(({ id }) => id === storingNode(volume))?.pools[activeReplica(volume).pool];
     return pool && isShortOfSpace(pool) ? report : { ...report, full: null };
   }
 

@@ -15,6 +15,7 @@ import { findDataProblem } from '../converge/problems.js';
 import { hasOutdatedAddress, targetSpec, wantedOf } from '../converge/situation.js';
 import { STALE_MOUNT_MS } from '../converge/volume-work.js';
 import type { ServiceDeps } from '../deps.js';
+import { isStoredOn, replicaOf } from '../records/volume.js';
 import { isCopyOfNode } from '../volume-errors.js';
 import { DataFiles } from './data-files.js';
 import { removeOrphans } from './orphans.js';
@@ -71,10 +72,11 @@ export class Upkeep {
   async reconcile(ctx: Ctx, which: Which | 'changed' = 'all'): Promise<void> {
     const { access, node, records, work } = this.#deps;
     const devices = new Set(await access.list(which === 'changed'));
-    const stored = new Set(records.targetsOn(node).map(({ volumeId }) => volumeId));
     const volumes = records.volumes();
     // First those that this host stores: the others may wait for their host.
-    const ordered = [true, false].flatMap((isHere) => volumes.filter(({ id }) => stored.has(id) === isHere));
+    const ordered = [true, false].flatMap((isHere) =>
+      volumes.filter((volume) => isStoredOn(volume, node) === isHere),
+    );
     work.changes.keepOnly(new Set(volumes.map(({ name }) => name)));
     const settled = ordered.filter(({ name }) => work.changes.isSettled(name));
     const inTurn = settled[this.#passes++ % settled.length];
@@ -231,11 +233,12 @@ export class Upkeep {
   }
 
   /** For a copy of another host: it must not serve that host's volumes, because its data is outdated. */
-  async #stopServing(ctx: Ctx, { id, name, pool }: VolumeRecord): Promise<void> {
+  async #stopServing(ctx: Ctx, volume: VolumeRecord): Promise<void> {
+    const { name } = volume;
     const { targets } = this.#deps;
     const wanted = wantedOf(this.#deps, name, 'direct');
     if (wanted?.isStoredHere !== true) return;
-    const target = await targets.observe(ctx, { pool, volumeId: id });
+    const target = await targets.observe(ctx, replicaOf(volume));
     if (!target.present || targets.isReleased(target) || target.settings.get('local') === 'yes') return;
     // Such a target closes the data file, and needs no address: the other host may have it.
     await targets.release(ctx, { ...targetSpec(wanted, null), isDirect: true });
@@ -245,7 +248,7 @@ export class Upkeep {
   #concernsThisHost(volume: VolumeRecord): boolean {
     const { records, counts, node, converger } = this.#deps;
     if (counts.total(volume.id) > 0 || converger.deadDevices.has(volume.id)) return true;
-    return records.storedOn(volume).includes(node) || records.usedBy(volume) === node;
+    return isStoredOn(volume, node) || records.usedBy(volume) === node;
   }
 
   /**
@@ -258,7 +261,7 @@ export class Upkeep {
    */
   #isUrgent(volume: VolumeRecord): boolean {
     const { records, node, counts } = this.#deps;
-    if (counts.total(volume.id) > 0 && records.storedOn(volume).includes(node)) return true;
+    if (counts.total(volume.id) > 0 && isStoredOn(volume, node)) return true;
     if (volume.status !== 'ready' || records.isAttachedElsewhere(volume.id, node)) return true;
     return hasOutdatedAddress(this.#deps, volume);
   }

@@ -11,13 +11,14 @@ import type { Measured } from '../../dataplane/file-systems/balloon.js';
 import { type PoolSpace, isShortOfSpace } from '../../dataplane/store/pool-space.js';
 import { formatSize } from '../../lib/size.js';
 import { unlessAborted } from '../../lib/sleep.js';
-import type { SpaceReport, VolumeRecord } from '../../state/records.js';
+import type { SpaceReport, VolumeRecord, ReplicaRecord } from '../../state/records.js';
 import type { MountCounts } from '../converge/mount-counts.js';
 import type { VolumeRecords } from '../records/volume-records.js';
+import { activeReplica, replicaOf, isStoredOn } from '../records/volume.js';
 
 export interface VolumeUseDeps {
   readonly node: string;
-  readonly records: Pick<VolumeRecords, 'volumes' | 'readableTarget'>;
+  readonly records: Pick<VolumeRecords, 'volumes'>;
   readonly counts: Pick<MountCounts, 'total'>;
   readonly paths: Pick<HostPaths, 'mountpoint'>;
   readonly fileSystems: Pick<FileSystems, 'measure'>;
@@ -88,7 +89,10 @@ export class VolumeUse {
       return known?.activity === undefined || known.activity !== activityOf(known.device);
     });
     const spaces = await fileSystems.measure(
-      changed.map(({ id, sizeBytes }) => ({ mountpoint: paths.mountpoint(id), sizeBytes })),
+      changed.map((volume) => ({
+        mountpoint: paths.mountpoint(volume.id),
+        sizeBytes: activeReplica(volume).sizeBytes,
+      })),
     );
     const measured = new Map(mounted.map(({ id }) => [id, this.#measured.get(id)]));
     for (const [index, { id }] of changed.entries()) {
@@ -108,7 +112,7 @@ export class VolumeUse {
   /** Measures a mounted volume now. Null if that fails or takes too long. */
   async measureOne(ctx: Ctx, volume: VolumeRecord): Promise<Use | null> {
     const { fileSystems, paths } = this.#deps;
-    const { id, sizeBytes } = volume;
+    const { volumeId: id, sizeBytes } = replicaOf(volume);
     const measuring = fileSystems.measure([{ mountpoint: paths.mountpoint(id), sizeBytes }]);
     const [found] = await unlessAborted(measuring, withDeadline(ctx, MEASURE_ONE_MS).signal).catch(() => []);
     if (!found) return null;
@@ -117,13 +121,14 @@ export class VolumeUse {
     return use;
   }
 
-  #useOf({ id, name, pool, sizeBytes }: VolumeRecord, found: Measured, isBusy: boolean): Use {
+  #useOf(volume: VolumeRecord, found: Measured, isBusy: boolean): Use {
+    const { pool, sizeBytes } = activeReplica(volume);
     const { free, balloon, used, files, device } = found;
     const stalledMs = this.#howLong('stalled', device) ?? 0;
-    const isStoredHere = this.#deps.records.readableTarget(id)?.node === this.#deps.node;
+    const isStoredHere = isStoredOn(volume, this.#deps.node);
     const isPoolFull = balloon > FULL_BYTES && (!isStoredHere || this.#isPoolFull(pool));
     const space = { sizeBytes, free, balloon, used, files };
-    return { volume: name, pool, ...space, stalledMs, isPoolFull, isStoredHere, isBusy };
+    return { volume: volume.name, pool, ...space, stalledMs, isPoolFull, isStoredHere, isBusy };
   }
 
   /**
@@ -197,7 +202,7 @@ export function fullnessOf({ sizeBytes, free, balloon, files, isPoolFull }: Use)
 /** `files`: how many the volume has. */
 export function fullText(
   full: NonNullable<SpaceReport['full']>,
-  { name, pool, sizeBytes }: Pick<VolumeRecord, 'name' | 'pool' | 'sizeBytes'>,
+  { name, pool, sizeBytes }: Pick<VolumeRecord, 'name'> & Pick<ReplicaRecord, 'pool' | 'sizeBytes'>,
   files: number,
 ): string {
   if (full === 'pool')

@@ -10,7 +10,7 @@ import type { ContainerState, StoppedContainer } from '../../docker/container-st
 import type { VolumeRecord } from '../../state/records.js';
 import type { KnownVolumes } from '../records/known-volumes.js';
 import { isUnavailable, type Liveness } from '../records/liveness.js';
-import { lastUseElsewhere, withKnownUse } from '../records/volume.js';
+import { lastUseElsewhere, withKnownUse, storingNode } from '../records/volume.js';
 
 /** What the plugin knows about a failed start beyond the engine's error (failed-starts.ts). */
 export interface FailedStart {
@@ -28,10 +28,7 @@ export interface FailedStart {
 /** Everything that a verdict depends on. */
 export interface Evidence {
   readonly node: string;
-  readonly records: Pick<
-    KnownVolumes,
-    'complete' | 'holder' | 'readableAttachment' | 'readableTarget' | 'nodeName'
-  >;
+  readonly records: Pick<KnownVolumes, 'complete' | 'holder' | 'readableAttachment' | 'nodeName'>;
   readonly liveness: Pick<Liveness, 'unavailableMs'>;
   /** By name. */
   readonly volumes: ReadonlyMap<string, VolumeRecord>;
@@ -139,10 +136,13 @@ function volumeVerdict(name: string, container: ContainerState, evidence: Eviden
 }
 
 /** Null unless the host with the data is known to be unavailable. */
-function hostVerdict({ id, name }: VolumeRecord, { node, records, liveness }: Evidence): Verdict | null {
-  const host = records.readableTarget(id)?.node ?? node;
+function hostVerdict(volume: VolumeRecord, { node, records, liveness }: Evidence): Verdict | null {
+  const host = storingNode(volume) ?? node;
   if (host === node || !isUnavailable(liveness, host)) return null;
-  return { kind: 'waiting', cause: `volume ${name}, whose host ${records.nodeName(host)} is unavailable` };
+  return {
+    kind: 'waiting',
+    cause: `volume ${volume.name}, whose host ${records.nodeName(host)} is unavailable`,
+  };
 }
 
 /** Without a note, the times decide. The volume's creation is by the clock of another host, so that alone is no proof. */

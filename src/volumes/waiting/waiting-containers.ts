@@ -14,7 +14,7 @@ import type { DockerEvent, StreamItem } from '../../docker/docker-event.js';
 import type { AppError } from '../../errors.js';
 import type { ContainerTrouble, VolumeRecord } from '../../state/records.js';
 import type { ServiceDeps } from '../deps.js';
-import { lastUseElsewhere } from '../records/volume.js';
+import { lastUseElsewhere, isStoredOn } from '../records/volume.js';
 import { isCopyOfNode, UsedElsewhereError } from '../volume-errors.js';
 import { findDeadDeviceUsers } from './dead-device-users.js';
 import { FailedStarts, type SeenVolume } from './failed-starts.js';
@@ -267,7 +267,7 @@ export class WaitingContainers {
   async #refresh(ctx: Ctx, volume: VolumeRecord): Promise<void> {
     const { node, records } = this.#deps;
     await records.fetch(withDeadline(ctx, FETCH_MS), volume.name).catch((reason: unknown) => {
-      if (!records.storedOn(volume).includes(node) && records.usedBy(volume) !== node) throw reason;
+      if (!isStoredOn(volume, node) && records.usedBy(volume) !== node) throw reason;
     });
   }
 }

@@ -7,8 +7,10 @@ import {
   readFileSync,
   renameSync,
   rmSync,
+  symlinkSync,
+  truncateSync,
+  writeFileSync,
 } from 'node:fs';
-import { symlinkSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest';
 import { sleep, waitFor } from '../../support/exec.js';
@@ -442,7 +444,7 @@ describe('missing or damaged data is reported and never replaced by empty data',
     await createTwoVolumes();
     const { id } = await statusOf(host, 'hurt');
     const plugin = await host.pluginPid();
-    for (const key of [`/openebs/targets/${id}/0`, '/openebs/volumes/hurt', `/openebs/attachments/${id}`]) {
+    for (const key of [`/openebs/targets/${id}`, '/openebs/volumes/hurt', `/openebs/attachments/${id}`]) {
       const good = await get(key);
       await put(key, '{"schema":1,');
       await waitFor('a mount fails because of the damaged record', async () => {
@@ -466,7 +468,7 @@ describe('missing or damaged data is reported and never replaced by empty data',
     const known = await host.ok('volume', 'ls', '-q');
     const reason =
       'written by a newer version of this plugin (schema 2; the version on this host reads only schema 1): upgrade the plugin';
-    for (const key of ['/openebs/volumes/hurt', `/openebs/targets/${id}/0`, `/openebs/attachments/${id}`]) {
+    for (const key of ['/openebs/volumes/hurt', `/openebs/targets/${id}`, `/openebs/attachments/${id}`]) {
       const good = await get(key);
       const newer = JSON.stringify({
         ...(JSON.parse(good) as object),

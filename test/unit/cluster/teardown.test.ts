@@ -13,7 +13,7 @@ import { keys } from '../../../src/state/keys.js';
 import { records } from '../../../src/state/records.js';
 import type { State } from '../../../src/state/state.js';
 import { createMemoryState } from '../../fakes/memory-state.js';
-import { readyVolume } from '../../fakes/volume.js';
+import { readyVolumeWith } from '../../fakes/volume.js';
 
 const stopping = new AbortController();
 const ctx: Ctx = { log: createLog('silent'), signal: stopping.signal, requestId: 'test' };
@@ -61,10 +61,10 @@ async function addNode(id: string, isAlive = true): Promise<void> {
 }
 
 async function addVolume(name: string, id: string, node: string): Promise<void> {
-  await put(keys.volume(name), records.volume.encode({ ...readyVolume, name, id }));
-  const place = { node, iqn: 'iqn.x', address: '10.0.0.1', port: 1, pool: 'default' };
-  const target = { schema: 1, volume: name, volumeId: id, copy: 0, ...place } as const;
-  await put(keys.target(id, 0), records.target.encode(target));
+  await put(keys.volume(name), records.volume.encode({ ...readyVolumeWith({ node }), name, id }));
+  const place = { node, iqn: 'iqn.x', address: '10.0.0.1', port: 1 };
+  const target = { schema: 1, volume: name, volumeId: id, ...place } as const;
+  await put(keys.target(id), records.target.encode(target));
 }
 
 async function addAttachment(volume: string, volumeId: string, node: string): Promise<void> {

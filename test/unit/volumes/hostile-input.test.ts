@@ -13,7 +13,12 @@ import { describeMkfsOptions } from '../../../src/volume-options/mkfs-options.js
 import { describeMountOptions } from '../../../src/volume-options/mount-options.js';
 import { optionTable, parseOptions, type VolumeSpec } from '../../../src/volume-options/options.js';
 import { newTargetRecord, newVolumeRecord } from '../../../src/volumes/service/creation.js';
-import { newAttachmentRecord, parseVolumeName } from '../../../src/volumes/records/volume.js';
+import {
+  newAttachmentRecord,
+  parseVolumeName,
+  withActiveReplica,
+  activeReplica,
+} from '../../../src/volumes/records/volume.js';
 import { fileSystems } from '../../../src/config/values.js';
 
 const defaults = { sizeBytes: 2 ** 30, fs: 'ext4', pool: 'default' } as const;
@@ -229,7 +234,7 @@ describe('a volume name', () => {
   it('is not part of any path, because paths use the id', () => {
     fc.assert(
       fc.property(fc.constantFrom('a..b', 'con.', 'x'.repeat(255), 'UPPER', 'disk.img'), (name) => {
-        const volume = newVolumeRecord(name, parseOptions({}, defaults));
+        const volume = newVolumeRecord(name, parseOptions({}, defaults), 'n');
         expect(volume.id).toMatch(/^v[a-z0-9]{9}$/);
         const placement = { node: 'n', address: '127.0.0.1', port: 13_260 };
         const made = [newTargetRecord(volume, placement), newAttachmentRecord(volume, 'n/../x,y z')];
@@ -256,7 +261,7 @@ describe('options', () => {
         for (const owner of [spec.uid, spec.gid]) expect(owner >= 0 && owner < 2 ** 32 - 1).toBe(true);
         expect(spec.mode & ~0o7777).toBe(0);
         // The record can be read back: its schema allows everything that users may request.
-        const volume = newVolumeRecord('db', spec);
+        const volume = newVolumeRecord('db', spec, 'n');
         expect(records.volume.decode('k', records.volume.encode(volume))).toMatchObject(volume);
       }),
       { numRuns: 8000 },
@@ -378,27 +383,34 @@ describe('options', () => {
 });
 
 describe('a record', () => {
-  const volume = newVolumeRecord('db', parseOptions({}, defaults));
+  const volume = newVolumeRecord('db', parseOptions({}, defaults), 'n');
   const target = newTargetRecord(volume, { node: 'n', address: '127.0.0.1', port: 13_260 });
   const attachment = newAttachmentRecord(volume, 'n');
+  const inPool = (pool: string) => withActiveReplica(volume, { pool });
 
   it('of shared state cannot lead to a path outside of its directory', () => {
     fc.assert(
       fc.property(hostile, fc.constantFrom('id', 'pool', 'name'), (value, field) => {
         let read;
         try {
-          read = records.volume.decode('k', JSON.stringify({ ...volume, [field]: value }));
+          read = records.volume.decode(
+            'k',
+            JSON.stringify(field === 'pool' ? inPool(value) : { ...volume, [field]: value }),
+          );
         } catch (reason) {
           expect(reason).toMatchObject({ code: 'internal' });
           return;
         }
         expect(
-          inside(`${state}pools/`, backingDirectory(paths, { pool: read.pool, volumeId: read.id })),
+          inside(
+            `${state}pools/`,
+            backingDirectory(paths, { pool: activeReplica(read).pool, volumeId: read.id }),
+          ),
         ).toBe(true);
         expect(
           inside(
-            `${state}pools/${read.pool}/`,
-            backingDirectory(paths, { pool: read.pool, volumeId: read.id }),
+            `${state}pools/${activeReplica(read).pool}/`,
+            backingDirectory(paths, { pool: activeReplica(read).pool, volumeId: read.id }),
           ),
         ).toBe(true);
         expect(inside(`${state}containers/`, paths.container(`openebs-target-${read.id}`))).toBe(true);
@@ -412,8 +424,9 @@ describe('a record', () => {
     [{ id: '../../../etc' }],
     [{ id: '' }],
     [{ id: '.' }],
-    [{ pool: '..' }],
-    [{ pool: 'a/b' }],
+    [{ replicas: inPool('..').replicas }],
+    [{ replicas: inPool('a/b').replicas }],
+    [{ replicas: [] }],
     [{ name: 'a/b' }],
     [{ mkfsOptions: ['-L', '/dev/sda'] }],
     [{ mkfsOptions: ['a b'] }],
@@ -432,7 +445,6 @@ describe('a record', () => {
     [{ port: 0 }],
     [{ port: 65_536 }],
     [{ volumeId: '../x' }],
-    [{ pool: '../x' }],
   ])('of a target with %j is damaged', (change) => {
     expect(() => records.target.decode('k', JSON.stringify({ ...target, ...change }))).toThrow('is damaged');
   });

@@ -110,7 +110,7 @@ it('a volume of a newer version is also shown if the cache does not have it yet'
 });
 
 it.each<['target' | 'attachment', (id: string) => string]>([
-  ['target', (id) => keys.target(id, 0)],
+  ['target', (id) => keys.target(id)],
   ['attachment', (id) => keys.attachment(id)],
 ])(
   'a newer %s record is reported in the Status of its volume, which cannot be mounted or removed',

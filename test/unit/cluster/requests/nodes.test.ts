@@ -6,7 +6,7 @@ import { readNames } from '../../../../src/state/node-names.js';
 import { createMemoryState } from '../../../fakes/memory-state.js';
 import { records, type VolumeRecord } from '../../../../src/state/records.js';
 import type { State } from '../../../../src/state/state.js';
-import { readyVolume } from '../../../fakes/volume.js';
+import { readyVolumeWith } from '../../../fakes/volume.js';
 
 const ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
 const id = '1'.repeat(8);
@@ -24,13 +24,13 @@ async function put(key: string, value: string): Promise<void> {
 }
 
 async function createVolume(storedOn: string, status: VolumeRecord['status'] = 'ready'): Promise<void> {
-  const volume = records.volume.encode({ ...readyVolume, id, status });
+  const volume = records.volume.encode({ ...readyVolumeWith({ node: storedOn }), id, status });
   const target = records.target.encode({
-    ...{ schema: 1, volume: 'db', volumeId: id, copy: 0, node: storedOn },
-    ...{ iqn: 'iqn.x', address: '10.0.0.1', port: 1, pool: 'p' },
+    ...{ schema: 1, volume: 'db', volumeId: id, node: storedOn },
+    ...{ iqn: 'iqn.x', address: '10.0.0.1', port: 1 },
   });
   await put(keys.volume('db'), volume);
-  await put(keys.target(id, 0), target);
+  await put(keys.target(id), target);
 }
 
 const remove = (force = false) => createNodeRequests(ctx, { node: 'a', state }).removeNode('old', { force });

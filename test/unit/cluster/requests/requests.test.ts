@@ -56,15 +56,13 @@ async function recordTarget(volume: string): Promise<void> {
     schema: 1,
     volume,
     volumeId: id,
-    copy: 0,
     node: 'a',
     iqn: 'iqn.x',
     address: '10.0.0.1',
     port: 1,
-    pool: 'p',
   };
   await put(keys.volume(volume), '{}');
-  await put(keys.target(id, 0), JSON.stringify(target));
+  await put(keys.target(id), JSON.stringify(target));
 }
 
 function actions(advertise: string | null, others: Partial<MoveDeps> = {}) {

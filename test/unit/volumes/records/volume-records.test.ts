@@ -41,7 +41,7 @@ async function host(name: string): Promise<VolumeRecords> {
 }
 
 async function insert(on: VolumeRecords): Promise<string> {
-  const volume = newVolumeRecord('db', defaultOptions);
+  const volume = newVolumeRecord('db', defaultOptions, 'a');
   const target = newTargetRecord(volume, { node: 'a', address: '127.0.0.1', port: 13_260 });
   expect(await on.insert(ctx, volume, target)).toBe(true);
   return volume.id;
@@ -52,7 +52,7 @@ describe('the records of a volume', () => {
     const hosts = await Promise.all(['a', 'b', 'c'].map(host));
     const results = await Promise.all(
       hosts.map((on) => {
-        const volume = newVolumeRecord('db', defaultOptions);
+        const volume = newVolumeRecord('db', defaultOptions, 'a');
         return on.insert(ctx, volume, newTargetRecord(volume, { node: 'a', address: '127.0.0.1', port: 1 }));
       }),
     );

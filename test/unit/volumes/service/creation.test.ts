@@ -229,7 +229,7 @@ it('a host that is still creating a volume does not mark a newer volume of the s
   const replace = async () => {
     const { entries } = await memory.range(ctx, keys.volumes);
     const former = records.volume.decode(entries[0]!.key, entries[0]!.value);
-    const { key, value } = (await memory.get(ctx, keys.target(former.id, 0)))!;
+    const { key, value } = (await memory.get(ctx, keys.target(former.id)))!;
     const target = records.target.decode(key, value);
     const next = { ...former, id: 'v999999999' };
     await memory.transact(ctx, {
@@ -237,7 +237,7 @@ it('a host that is still creating a volume does not mark a newer volume of the s
       then: [
         { put: keys.volume('db'), value: records.volume.encode(next) },
         { delete: key },
-        { put: keys.target(next.id, 0), value: records.target.encode({ ...target, volumeId: next.id }) },
+        { put: keys.target(next.id), value: records.target.encode({ ...target, volumeId: next.id }) },
       ],
     });
     await sleep(50);

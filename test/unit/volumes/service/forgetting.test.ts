@@ -34,7 +34,7 @@ beforeEach(async () => {
   cache = await openRecordCache({ state, prefixes, file: join(directory, 'records.json'), log });
   await cache.synced;
   known = new VolumeRecords(state, cache);
-  const volume = { ...newVolumeRecord('db', defaultOptions), status: 'ready' as const };
+  const volume = { ...newVolumeRecord('db', defaultOptions, 'h3'), status: 'ready' as const };
   await known.insert(ctx, volume, newTargetRecord(volume, { node: 'h3', address: '10.0.0.3', port: 1 }));
 });
 

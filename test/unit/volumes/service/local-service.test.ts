@@ -259,7 +259,7 @@ describe('a damaged record', () => {
     await service.create(ctx, 'db', {});
     await service.create(ctx, 'other', {});
     const id = String((await service.get(ctx, 'db')).status.id);
-    await memory.transact(ctx, { if: [], then: [{ put: keys.target(id, 0), value: '{' }] });
+    await memory.transact(ctx, { if: [], then: [{ put: keys.target(id), value: '{' }] });
   });
 
   it('is reported in the Status of its volume and hides no other volume', async () => {

@@ -4,6 +4,7 @@ import { AppError } from '../../../../src/errors.js';
 import { Balloons } from '../../../../src/volumes/upkeep/balloons.js';
 import type { TargetRecord, VolumeRecord } from '../../../../src/state/records.js';
 import { ctx } from '../../../fakes/volume-host.js';
+import { readyVolumeWith } from '../../../fakes/volume.js';
 
 const GIB = 2 ** 30;
 
@@ -63,11 +64,13 @@ function put(id: string, node: string | null, used = 0): Volume {
 
 const allocatedBy = ({ used, deleted, lost }: Volume) => used + deleted + lost;
 const freeIn = ({ sizeBytes, used, balloon }: Volume) => sizeBytes - used - balloon;
-// The cast: balloons read only these fields.
-const recordOf = (id: string) =>
-  ({ id, name: id, pool: 'default', sizeBytes: volumes.get(id)?.sizeBytes }) as VolumeRecord;
+const recordOf = (id: string): VolumeRecord => ({
+  ...readyVolumeWith({ node: 'host', sizeBytes: volumes.get(id)?.sizeBytes ?? 0 }),
+  id,
+  name: id,
+});
 const targetOf = (id: string) =>
-  // The cast: as above.
+  // The cast: balloons read only these fields.
   ({ volumeId: id, node: 'host', balloonBytes: requested.get(id) }) as TargetRecord;
 
 /** The node `host` stores all volumes, on a disk of 20 GiB. */

@@ -5,7 +5,7 @@ import { newTargetRecord, newVolumeRecord } from '../../../../src/volumes/servic
 import { Requests } from '../../../../src/volumes/upkeep/requests.js';
 import { defaultOptions } from '../../../fakes/volume.js';
 
-const volume = newVolumeRecord('db', defaultOptions);
+const volume = newVolumeRecord('db', defaultOptions, 'a');
 const asleep = {
   ...newTargetRecord(volume, { node: 'a', address: '10.0.0.1', port: 13260 }),
   isAsleep: true,

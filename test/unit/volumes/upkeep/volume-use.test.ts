@@ -1,7 +1,6 @@
 /** Problems that are reported for full volumes, and for volumes whose reads and writes get no answer. */
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import type { Measured } from '../../../../src/dataplane/file-systems/balloon.js';
-import type { TargetRecord, VolumeRecord } from '../../../../src/state/records.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import {
   fullnessOf,
@@ -9,6 +8,7 @@ import {
   stalledProblemOf,
   VolumeUse,
 } from '../../../../src/volumes/upkeep/volume-use.js';
+import { readyVolumeWith } from '../../../fakes/volume.js';
 
 const MIB = 2 ** 20;
 let space: Measured;
@@ -30,14 +30,14 @@ beforeEach(() => {
   activity = { ended: '1 1', waiting: 0 };
   poolFree = 0;
   measured = 0;
-  // The cast: VolumeUse reads only these fields.
-  const volumes = ['db', 'away'].map(
-    (name) => ({ id: name, name, pool: 'default', sizeBytes: 1024 * MIB }) as VolumeRecord,
-  );
+  const volumes = ['db', 'away'].map((name) => ({
+    ...readyVolumeWith({ node: 'here', sizeBytes: 1024 * MIB }),
+    id: name,
+    name,
+  }));
   use = new VolumeUse({
     node: 'here',
-    // The cast: as above.
-    records: { volumes: () => volumes, readableTarget: () => ({ node: 'here' }) as TargetRecord },
+    records: { volumes: () => volumes },
     counts: { total: (id) => (id === 'db' ? 1 : 0) },
     paths: { mountpoint: (id) => id },
     fileSystems: {
