@@ -14,7 +14,7 @@ import { keys } from '../state/keys.js';
 import { type ContainerTrouble, records, type NodeRecord } from '../state/records.js';
 import { type Entry, type Lease, putEntries, type State, type Watch } from '../state/state.js';
 import { unchanged } from '../state/transaction.js';
-import type { SpaceReports } from '../volumes/upkeep/space-reports.js';
+import type { SpaceReports } from '../volumes/space/space-reports.js';
 import { CLONE_REMEDY } from '../volumes/volume-errors.js';
 import { CopyDetection, type DuplicateNode, readAddresses } from './duplicate-node.js';
 

@@ -22,7 +22,7 @@ import type { HiddenVolumes } from '../volumes/upkeep/hidden-volumes.js';
 import type { RepairLog } from '../volumes/upkeep/repair-log.js';
 import type { Stray } from '../volumes/upkeep/strays.js';
 import type { Upkeep } from '../volumes/upkeep/upkeep.js';
-import type { VolumeUse } from '../volumes/upkeep/volume-use.js';
+import type { VolumeUse } from '../volumes/space/volume-use.js';
 import type { WaitingContainers } from '../volumes/waiting/waiting-containers.js';
 import type { startSyslog } from './syslog.js';
 import { duplicateNodeText } from '../volumes/volume-errors.js';

@@ -20,7 +20,7 @@ import type { RecordCache } from '../state/record-cache.js';
 import type { State } from '../state/state.js';
 import type { Liveness } from '../volumes/records/liveness.js';
 import type { Upkeep } from '../volumes/upkeep/upkeep.js';
-import type { VolumeUse } from '../volumes/upkeep/volume-use.js';
+import type { VolumeUse } from '../volumes/space/volume-use.js';
 import type { WaitingContainers } from '../volumes/waiting/waiting-containers.js';
 
 export interface ReporterDeps

@@ -10,7 +10,7 @@ import { Counter, Gauge, Histogram, Registry } from 'prom-client';
 import type { PoolSpace } from '../dataplane/store/pool-space.js';
 import { actionName, type StreamItem } from '../docker/docker-event.js';
 import type { EventStreamStats } from '../docker/event-stream.js';
-import type { Use } from '../volumes/upkeep/volume-use.js';
+import type { Use } from '../volumes/space/volume-use.js';
 import type { PolicyCall } from './evaluation.js';
 import type { JournalStats } from './journal.js';
 import type { RegistratorStats } from './registrator.js';

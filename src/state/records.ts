@@ -247,7 +247,7 @@ export const records = {
     chapSecret: account,
     /**
      * The target has admitted this account, and has noted that on its host. If the note is missing later, somebody has restored an
-     * earlier state of that host (volumes/converge/attach.ts).
+     * earlier state of that host (volumes/using/attach.ts).
      */
     admitted: z.boolean().optional(),
     /** The target accepts this CHAP account only from this IP address (cluster/rotation/rotation.ts). */
@@ -292,7 +292,7 @@ export const records = {
         containers: z.array(containerTrouble).readonly().optional(),
       })
       .optional(),
-    /** Volumes that this node stores or has had mounted, by their id (volumes/upkeep/space-reports.ts). */
+    /** Volumes that this node stores or has had mounted, by their id (volumes/space/space-reports.ts). */
     spaces: z.record(z.string(), spaceReport).optional(),
   }),
   formerNode: codec('former node', { id: z.string(), hostname: z.string() }),

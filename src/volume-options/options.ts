@@ -156,7 +156,7 @@ export type OptionDefaults = Pick<VolumeOptions, 'sizeBytes' | 'fs' | 'pool'>;
 
 /**
  * The options of the volume's root directory. Docker replaces them when it copies an image's directory into the empty volume. The
- * plugin then sets those again that the user gave (volumes/service/kept-owners.ts).
+ * plugin then sets those again that the user gave (volumes/using/kept-owners.ts).
  */
 export const directoryOptions = ['uid', 'gid', 'mode'] as const;
 export type DirectoryOption = (typeof directoryOptions)[number];

@@ -13,15 +13,15 @@ import type { Engine } from '../docker/engine.js';
 import type { Inventory } from '../inventory/inventory.js';
 import type { Scheduler } from '../scheduler/scheduler.js';
 import type { Converger } from './converge/converge.js';
-import type { MountCounts } from './converge/mount-counts.js';
+import type { MountCounts } from './using/mount-counts.js';
 import type { VolumeWork } from './converge/volume-work.js';
 import type { Liveness } from './records/liveness.js';
 import type { VolumeRecords } from './records/volume-records.js';
-import type { Balloons } from './upkeep/balloons.js';
+import type { Balloons } from './space/balloons.js';
 import type { HiddenVolumes } from './upkeep/hidden-volumes.js';
 import type { RepairLog } from './upkeep/repair-log.js';
-import type { SpaceReports } from './upkeep/space-reports.js';
-import type { VolumeUse } from './upkeep/volume-use.js';
+import type { SpaceReports } from './space/space-reports.js';
+import type { VolumeUse } from './space/volume-use.js';
 import type { WaitingContainers } from './waiting/waiting-containers.js';
 
 type Settings =

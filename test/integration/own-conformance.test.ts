@@ -12,7 +12,7 @@ import { records } from '../../src/state/records.js';
 import { openRecordCache } from '../../src/state/record-cache.js';
 import { createVolumeDriver } from '../../src/volume-driver/server.js';
 import { connectVolumes } from '../../src/volumes/build.js';
-import { loadMountCounts } from '../../src/volumes/converge/mount-counts.js';
+import { loadMountCounts } from '../../src/volumes/using/mount-counts.js';
 import { VolumeRecords } from '../../src/volumes/records/volume-records.js';
 import { createFakeDataPlane } from '../fakes/data-plane.js';
 import { volumeDeps } from '../fakes/volume-deps.js';

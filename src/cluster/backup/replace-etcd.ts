@@ -169,7 +169,7 @@ export async function loadBackup(
 /**
  * A volume that was being created during the backup may contain data by now. So it counts as ready, and no host treats it as
  * empty. Each attachment gets a new password. If a target still uses the old password, its host records that one again
- * (volumes/converge/attach.ts).
+ * (volumes/using/attach.ts).
  */
 function asRestored([key, value]: Backup['entries'][number]): Backup['entries'][number] {
   if (key.startsWith(keys.volumes)) return [key, value.replace('"status":"creating"', '"status":"ready"')];

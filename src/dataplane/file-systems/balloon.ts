@@ -1,7 +1,7 @@
 /**
  * A balloon is a file that takes free space away from the users of a volume's file system: it reserves blocks without writing
  * data, so it needs almost no space in the pool. It is beside `data`, where containers do not see it.
- * volumes/upkeep/balloons.ts decides its size.
+ * volumes/space/balloons.ts decides its size.
  */
 import { constants } from 'node:fs';
 import { type FileHandle, lstat, open, readdir, readFile, rename, statfs } from 'node:fs/promises';

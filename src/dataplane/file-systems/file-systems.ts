@@ -253,7 +253,7 @@ async function observeData(mountpoint: string): Promise<'present' | 'missing' | 
   );
 }
 
-/** Owner and permissions of `data`. volumes/service/kept-owners.ts decides when they are set again. */
+/** Owner and permissions of `data`. volumes/using/kept-owners.ts decides when they are set again. */
 type RootOwner = Pick<VolumeSpec, DirectoryOption | 'given'>;
 
 const DIRECTORY = constants.O_RDONLY | constants.O_DIRECTORY | constants.O_NOFOLLOW;

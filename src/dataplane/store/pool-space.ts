@@ -21,7 +21,7 @@ export function reserveOf({ sizeBytes }: Pick<PoolSpace, 'sizeBytes'>): number {
   return Math.min(1024, Math.max(128, mib)) * 2 ** 20;
 }
 
-/** Volumes get the space of their pool in steps, so they are full a little before it is (volumes/upkeep/balloon-plan.ts). */
+/** Volumes get the space of their pool in steps, so they are full a little before it is (volumes/space/balloon-plan.ts). */
 const UNUSABLE_BYTES = 8 * 2 ** 20;
 
 /** Whether the pool has no more space to give to this number of mounted volumes. */

@@ -20,9 +20,9 @@ import {
   attachDevice,
   replaceAttachment,
   restoreAttachment,
-} from './attach.js';
-import { DeadDevices } from './dead-devices.js';
-import { IdleTimes } from './idle-times.js';
+} from '../using/attach.js';
+import { DeadDevices } from '../using/dead-devices.js';
+import { IdleTimes } from '../storing/idle-times.js';
 import { type ConvergeStep, planSteps, type WantedVolume } from './plan.js';
 import {
   deleteData,
@@ -30,7 +30,7 @@ import {
   endCachedReads,
   rejectReplacedFile,
   rethrowWithPoolProblem,
-} from './problems.js';
+} from '../storing/data-problems.js';
 import {
   type ConvergeOptions,
   type ConvergeSituation,

@@ -9,7 +9,7 @@ import { sleep } from '../../lib/sleep.js';
 import type { AttachmentRecord, VolumeRecord } from '../../state/records.js';
 import type { VolumeDeps } from '../deps.js';
 import { replicaOf, isStoredOn, activeReplica, optionsOf } from '../records/volume.js';
-import type { IdleTimes } from './idle-times.js';
+import type { IdleTimes } from '../storing/idle-times.js';
 import type { ObservedVolume, WantedVolume } from './plan.js';
 
 export interface ConvergeSituation {

@@ -7,7 +7,7 @@ import type { VolumeRecord } from '../../state/records.js';
 import type { ServiceDeps } from '../deps.js';
 import { isCopyOfNode, rejectIfDuplicateNode } from '../volume-errors.js';
 import { Changes } from './changes.js';
-import { explainMissingData, type Problem } from './problems.js';
+import { explainMissingData, type Problem } from '../storing/data-problems.js';
 import type { ConvergeOptions } from './situation.js';
 
 /**

@@ -6,11 +6,11 @@ import { IMPORTING } from '../../docker/own-image.js';
 import { attempt } from '../../lib/attempt.js';
 import type { NameOf } from '../../lib/host-names.js';
 import type { NodeRecord, SpaceReport, VolumeRecord } from '../../state/records.js';
-import { STILL_USED } from '../converge/dead-devices.js';
+import { STILL_USED } from '../using/dead-devices.js';
 import type { ServiceDeps } from '../deps.js';
 import { isUnavailable } from '../records/liveness.js';
 import { optionsOf, storingNode } from '../records/volume.js';
-import { fullText, stalledProblemOf } from '../upkeep/volume-use.js';
+import { fullText, stalledProblemOf } from '../space/volume-use.js';
 import type { VolumeState } from './volume-service.js';
 
 /** The hosts of the cluster, read once for many volumes. */

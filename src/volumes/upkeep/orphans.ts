@@ -13,7 +13,7 @@ import { AppError } from '../../errors.js';
 import { removeLeftoverMountpoints } from '../../dataplane/mounts/mountpoints.js';
 import type { Device } from '../../dataplane/access/access.js';
 import { eachOf } from '../../lib/each-of.js';
-import { detachByForce } from '../converge/problems.js';
+import { detachByForce } from '../storing/data-problems.js';
 import type { ServiceDeps } from '../deps.js';
 
 const AT_ONCE = 4;

@@ -9,19 +9,19 @@ import { attempt } from '../../lib/attempt.js';
 import { eachOf } from '../../lib/each-of.js';
 import { sleep, unlessAborted } from '../../lib/sleep.js';
 import type { VolumeRecord } from '../../state/records.js';
-import { recordAdmission, recordDirectAttachment } from '../converge/attach.js';
-import type { MountOrigin } from '../converge/mount-counts.js';
-import { findDataProblem } from '../converge/problems.js';
+import { recordAdmission, recordDirectAttachment } from '../using/attach.js';
+import type { MountOrigin } from '../using/mount-counts.js';
+import { findDataProblem } from '../storing/data-problems.js';
 import { hasOutdatedAddress, targetSpec, wantedOf } from '../converge/situation.js';
 import { STALE_MOUNT_MS } from '../converge/volume-work.js';
 import type { ServiceDeps } from '../deps.js';
 import { isStoredOn, replicaOf } from '../records/volume.js';
 import { isCopyOfNode } from '../volume-errors.js';
-import { DataFiles } from './data-files.js';
+import { DataFiles } from '../storing/data-files.js';
 import { removeOrphans } from './orphans.js';
 import { pressingVolumes } from './pressing.js';
 import { Requests } from './requests.js';
-import { SleepTimers } from './sleep-timers.js';
+import { SleepTimers } from '../storing/sleep-timers.js';
 
 const UNMOUNT_MS = 2000;
 /** Lets the engine finish what has caused an event, for example a restart of the container. */

@@ -9,7 +9,7 @@ import { createFileSystems } from '../../../../src/dataplane/file-systems/file-s
 import { createHostPaths } from '../../../../src/dataplane/host-paths.js';
 import { backingFile } from '../../../../src/dataplane/store/file/layout.js';
 import { readUsage } from '../../../../src/dataplane/store/file/usage.js';
-import { volumeSpace } from '../../../../src/volumes/upkeep/balloon-plan.js';
+import { volumeSpace } from '../../../../src/volumes/space/balloon-plan.js';
 import { defaultOptions } from '../../../fakes/volume.js';
 import { ctx } from '../../../fakes/volume-host.js';
 

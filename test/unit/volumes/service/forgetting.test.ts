@@ -12,7 +12,7 @@ import { keys } from '../../../../src/state/keys.js';
 import { records } from '../../../../src/state/records.js';
 import { openRecordCache, type RecordCache } from '../../../../src/state/record-cache.js';
 import type { State } from '../../../../src/state/state.js';
-import { checkRemovable } from '../../../../src/volumes/converge/problems.js';
+import { checkRemovable } from '../../../../src/volumes/storing/data-problems.js';
 import { newTargetRecord, newVolumeRecord } from '../../../../src/volumes/service/creation.js';
 import { VolumeRecords } from '../../../../src/volumes/records/volume-records.js';
 import { forgetVolume } from '../../../../src/volumes/service/forgetting.js';

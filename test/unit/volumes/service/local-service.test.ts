@@ -13,7 +13,7 @@ import { records as nodeRecords } from '../../../../src/state/records.js';
 import { openRecordCache, type RecordCache } from '../../../../src/state/record-cache.js';
 import type { State } from '../../../../src/state/state.js';
 import { connectVolumes } from '../../../../src/volumes/build.js';
-import { loadMountCounts } from '../../../../src/volumes/converge/mount-counts.js';
+import { loadMountCounts } from '../../../../src/volumes/using/mount-counts.js';
 import type { LocalVolumeService } from '../../../../src/volumes/service/local-service.js';
 import type { Upkeep } from '../../../../src/volumes/upkeep/upkeep.js';
 import { VolumeRecords } from '../../../../src/volumes/records/volume-records.js';

@@ -9,7 +9,7 @@ import type { VolumeDeps } from '../../../../src/volumes/deps.js';
 import { Liveness } from '../../../../src/volumes/records/liveness.js';
 import { limitProblems } from '../../../../src/volumes/service/volume-health.js';
 import type { VolumeStatus } from '../../../../src/volumes/service/volume-service.js';
-import type { Use } from '../../../../src/volumes/upkeep/volume-use.js';
+import type { Use } from '../../../../src/volumes/space/volume-use.js';
 import { createFakeDataPlane } from '../../../fakes/data-plane.js';
 import { createMemoryState } from '../../../fakes/memory-state.js';
 import { createVolumeHost, ctx, type VolumeHost, type VolumeProcess } from '../../../fakes/volume-host.js';

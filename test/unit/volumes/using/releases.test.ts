@@ -4,7 +4,7 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import type { Ctx } from '../../../../src/context.js';
 import type { StreamItem } from '../../../../src/docker/docker-event.js';
 import { sleep } from '../../../../src/lib/sleep.js';
-import { loadMountCounts } from '../../../../src/volumes/converge/mount-counts.js';
+import { loadMountCounts } from '../../../../src/volumes/using/mount-counts.js';
 import { createVolumeHost, ctx, type VolumeHost, type VolumeProcess } from '../../../fakes/volume-host.js';
 import { eventually } from '../../../support/eventually.js';
 import { ownAttributes } from '../../../fakes/own-container.js';

@@ -7,7 +7,7 @@ import {
   fullText,
   stalledProblemOf,
   VolumeUse,
-} from '../../../../src/volumes/upkeep/volume-use.js';
+} from '../../../../src/volumes/space/volume-use.js';
 import { readyVolumeWith } from '../../../fakes/volume.js';
 
 const MIB = 2 ** 20;

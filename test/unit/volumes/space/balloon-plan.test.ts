@@ -8,7 +8,7 @@ import {
   unclaimedBytes,
   volumeSpace,
   type VolumeSpace,
-} from '../../../../src/volumes/upkeep/balloon-plan.js';
+} from '../../../../src/volumes/space/balloon-plan.js';
 
 const MIB = 2 ** 20;
 const GIB = 2 ** 30;

@@ -3,7 +3,7 @@ import type { Ctx } from '../../context.js';
 import { hasCode } from '../../errors.js';
 import { attempt } from '../../lib/attempt.js';
 import type { VolumeRecord } from '../../state/records.js';
-import { findReplacedFile } from '../converge/problems.js';
+import { findReplacedFile } from './data-problems.js';
 import type { ServiceDeps } from '../deps.js';
 import { isStoredOn, replicaOf } from '../records/volume.js';
 

@@ -1,7 +1,7 @@
 /** Balloons of volumes on one disk: the host that stores them has mounted some, other hosts have mounted others. */
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { AppError } from '../../../../src/errors.js';
-import { Balloons } from '../../../../src/volumes/upkeep/balloons.js';
+import { Balloons } from '../../../../src/volumes/space/balloons.js';
 import type { TargetRecord, VolumeRecord } from '../../../../src/state/records.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { readyVolumeWith } from '../../../fakes/volume.js';

@@ -8,7 +8,7 @@ import { isEmptyDirectory, restoreOwner } from '../../../../src/dataplane/file-s
 import { AppError } from '../../../../src/errors.js';
 import { createLog } from '../../../../src/log.js';
 import type { VolumeRecord } from '../../../../src/state/records.js';
-import { KeptOwners } from '../../../../src/volumes/service/kept-owners.js';
+import { KeptOwners } from '../../../../src/volumes/using/kept-owners.js';
 import { readyVolume } from '../../../fakes/volume.js';
 
 const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };

@@ -32,8 +32,8 @@ import {
   UsedElsewhereError,
   volumeInUseError,
 } from '../volume-errors.js';
-import type { WantedVolume } from './plan.js';
-import { type ConvergeSituation, deviceSpec, targetSpec } from './situation.js';
+import type { WantedVolume } from '../converge/plan.js';
+import { type ConvergeSituation, deviceSpec, targetSpec } from '../converge/situation.js';
 
 const POLL_MS = 250;
 /**

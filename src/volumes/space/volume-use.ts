@@ -12,7 +12,7 @@ import { type PoolSpace, isShortOfSpace } from '../../dataplane/store/pool-space
 import { formatSize } from '../../lib/size.js';
 import { unlessAborted } from '../../lib/sleep.js';
 import type { SpaceReport, VolumeRecord, ReplicaRecord } from '../../state/records.js';
-import type { MountCounts } from '../converge/mount-counts.js';
+import type { MountCounts } from '../using/mount-counts.js';
 import type { VolumeRecords } from '../records/volume-records.js';
 import { activeReplica, replicaOf, isStoredOn } from '../records/volume.js';
 

@@ -152,7 +152,7 @@ function countIn(volumes: Map<string, Mounts>) {
   const mountsOf = (volumeId: string): Mounts => volumes.get(volumeId) ?? new Map<string, number>();
   return {
     mountsOf,
-    /** IDs of the volumes that Docker is about to mount (service/preparation.ts). They are never saved. */
+    /** IDs of the volumes that Docker is about to mount (using/preparation.ts). They are never saved. */
     expected: new Set<string>(),
     total: (volumeId: string) => sum(mountsOf(volumeId).values()),
     set: (volumeId: string, mountId: string, count: number): void => {

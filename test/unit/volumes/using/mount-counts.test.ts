@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { createLog } from '../../../../src/log.js';
-import { loadMountCounts } from '../../../../src/volumes/converge/mount-counts.js';
+import { loadMountCounts } from '../../../../src/volumes/using/mount-counts.js';
 import { eventually } from '../../../support/eventually.js';
 
 const log = createLog('silent');
