@@ -28,7 +28,7 @@ export function createFakeStore(world: StoreWorld, effect: Effect): Store {
   const store: Store = {
     async create(_ctx, { pool, volumeId, sizeBytes }) {
       await store.requireSpace(pool);
-      await effect(`createBacking ${volumeId}`, () => world.backing.set(volumeId, sizeBytes));
+      await effect(`createReplica ${volumeId}`, () => world.backing.set(volumeId, sizeBytes));
       return false;
     },
     sizeOf: ({ volumeId }) => Promise.resolve(world.backing.get(volumeId) ?? null),
@@ -49,7 +49,7 @@ export function createFakeStore(world: StoreWorld, effect: Effect): Store {
         world.backing.has(volumeId) ? { allocatedBytes: 0, sharedBytes: 0, idleBytes: 0 } : null,
       ),
     delete: ({ volumeId }) =>
-      effect(`deleteBacking ${volumeId}`, () => {
+      effect(`deleteReplica ${volumeId}`, () => {
         world.backing.delete(volumeId);
         world.formatted.delete(volumeId);
       }),

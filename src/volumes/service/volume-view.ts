@@ -47,7 +47,7 @@ export function viewVolume(deps: ServiceDeps, volume: VolumeRecord, hosts = know
       attachedTo,
       attachedHost: hosts.nameOf(attachedTo),
       ...limitOf(volume, attachment),
-      access: deps.converger.accessOf(id),
+      access: deps.converger.using.accessOf(id),
       mountsHere,
       ...spaceOf(volume, space),
       error: errors.filter((error) => error !== null).join('. Also, '),
@@ -80,8 +80,8 @@ function vsmOf(
   { volumeId, node, isAsleep }: TargetRecord,
   attachment: AttachmentRecord | null,
 ): NonNullable<VolumeStatus['vsm']> {
-  const isNeeded = converger.accessOf(volumeId) === 'iscsi' || (attachment?.node ?? node) !== node;
-  const sleeps = !isNeeded && (converger.idle.isAsleep(volumeId) ?? isAsleep) === true;
+  const isNeeded = converger.using.accessOf(volumeId) === 'iscsi' || (attachment?.node ?? node) !== node;
+  const sleeps = !isNeeded && (converger.storing.idle.isAsleep(volumeId) ?? isAsleep) === true;
   return sleeps ? 'asleep until another host mounts the volume' : 'awake';
 }
 

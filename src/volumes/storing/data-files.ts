@@ -30,7 +30,7 @@ export class DataFiles {
     const { converger, node, sensors, work } = this.#deps;
     const { id, name, provision } = volume;
     if (!isStoredOn(volume, node)) return true;
-    const isDirect = converger.accessOf(id) === 'direct';
+    const isDirect = converger.using.accessOf(id) === 'direct';
     return sensors.watch({ ...replicaOf(volume), isDirect }, (event) => {
       work.changes.note(name);
       // The plugin itself writes to the file of a thick volume, to allocate again what the volume has discarded.
@@ -63,7 +63,8 @@ export class DataFiles {
 
   async #check(): Promise<VolumeRecord[]> {
     const { converger, node, records, sensors, work } = this.#deps;
-    const isServed = (id: string) => records.holder(id) !== undefined && converger.accessOf(id) !== 'direct';
+    const isServed = (id: string) =>
+      records.holder(id) !== undefined && converger.using.accessOf(id) !== 'direct';
     this.#isServing = records.targetsOn(node).some(({ volumeId }) => isServed(volumeId));
     const { hasPoolChanged, hasOtherChange, remounted } = await sensors.lookAtHost();
     if (hasPoolChanged) work.changes.noteAll();

@@ -1,11 +1,10 @@
-/** Finds out why a volume does not work on this host: its data is not where the records say, or its device failed. */
+/** Finds out what is wrong with the data of a volume that this host stores. */
 import type { Ctx } from '../../context.js';
-import type { DeadFileSystem } from '../../dataplane/file-systems/file-systems.js';
 import { LostDataError } from '../../dataplane/store/store.js';
 import { AppError, hasCode } from '../../errors.js';
 import type { VolumeRecord } from '../../state/records.js';
 import type { VolumeDeps } from '../deps.js';
-import { replicaOf, isStoredOn, activeReplica, withActiveReplica } from '../records/volume.js';
+import { replicaOf, isStoredOn, activeReplica } from '../records/volume.js';
 
 /** What is wrong with a volume on this host. */
 export interface Problem {
@@ -26,20 +25,6 @@ export async function checkRemovable(ctx: Ctx, deps: Deps, volume: VolumeRecord)
   const reported = await deps.records.reportedProblem(ctx, volume);
   if (reported?.isLost === true)
     throw new AppError('unavailable', `host ${reported.node} reports: ${reported.problem}`);
-}
-
-/**
- * Another host may have requested the removal while the pool's disk is not mounted here. So missing data counts as deleted only
- * if the pool holds other data. The state `deleting` is recorded before the deletion, and skips that check in a retry: after a crash,
- * the pool may be empty because the deletion had succeeded.
- */
-export async function deleteData(ctx: Ctx, { records, store }: Deps, volume: VolumeRecord): Promise<void> {
-  const { pool, state } = activeReplica(volume);
-  if (state === 'ready') {
-    await store.requirePool(pool);
-    await records.change(ctx, volume, (now) => withActiveReplica(now, { state: 'deleting' }));
-  }
-  await store.delete(replicaOf(volume));
 }
 
 /**
@@ -137,27 +122,4 @@ export async function rethrowWithPoolProblem(
     throw new AppError(code, text, { cause: reason });
   });
   throw reason;
-}
-
-/** For a host that has lost the volume to another one. Containers that have it mounted get I/O errors. */
-export async function detachByForce(
-  ctx: Ctx,
-  deps: Pick<VolumeDeps, 'access' | 'fileSystems' | 'paths'>,
-  volumeId: string,
-  dead?: DeadFileSystem,
-): Promise<void> {
-  await deps.access.detach(ctx, volumeId, { force: true });
-  await endCachedReads(ctx, deps, volumeId, dead);
-}
-
-/** For a dead device: the files that this host has in its cache are outdated as soon as anybody writes through another device. */
-export async function endCachedReads(
-  ctx: Ctx,
-  { fileSystems, paths }: Pick<VolumeDeps, 'fileSystems' | 'paths'>,
-  volumeId: string,
-  dead?: DeadFileSystem,
-): Promise<void> {
-  await fileSystems.shutDown(ctx, paths.mountpoint(volumeId), dead).catch((err: unknown) => {
-    ctx.log.debug({ volumeId, err }, 'containers may still read outdated files of the volume');
-  });
 }

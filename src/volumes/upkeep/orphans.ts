@@ -13,8 +13,8 @@ import { AppError } from '../../errors.js';
 import { removeLeftoverMountpoints } from '../../dataplane/mounts/mountpoints.js';
 import type { Device } from '../../dataplane/access/access.js';
 import { eachOf } from '../../lib/each-of.js';
-import { detachByForce } from '../storing/data-problems.js';
 import type { ServiceDeps } from '../deps.js';
+import { detachByForce } from '../using/fencing.js';
 
 const AT_ONCE = 4;
 const TIMEOUT_MS = 25_000;

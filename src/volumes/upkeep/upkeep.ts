@@ -9,10 +9,11 @@ import { attempt } from '../../lib/attempt.js';
 import { eachOf } from '../../lib/each-of.js';
 import { sleep, unlessAborted } from '../../lib/sleep.js';
 import type { VolumeRecord } from '../../state/records.js';
-import { recordAdmission, recordDirectAttachment } from '../using/attach.js';
+import { wantedOf, targetSpec, hasOutdatedAddress } from '../converge/wanted.js';
+import { recordAdmission } from '../storing/admissions.js';
+import { recordDirectAttachment } from '../using/attach.js';
 import type { MountOrigin } from '../using/mount-counts.js';
 import { findDataProblem } from '../storing/data-problems.js';
-import { hasOutdatedAddress, targetSpec, wantedOf } from '../converge/situation.js';
 import { STALE_MOUNT_MS } from '../converge/volume-work.js';
 import type { ServiceDeps } from '../deps.js';
 import { isStoredOn, replicaOf } from '../records/volume.js';
@@ -173,7 +174,7 @@ export class Upkeep {
     const isMounted = ({ id }: VolumeRecord) => counts.total(id) > 0 || records.holder(id) === node;
     // Only an initiator stops, and Docker's event about that unsettles its volume.
     const mayStop = ({ id, name }: VolumeRecord) =>
-      !work.changes.isSettled(name) && converger.accessOf(id) !== 'direct';
+      !work.changes.isSettled(name) && converger.using.accessOf(id) !== 'direct';
     const mounted = records.volumes().filter((volume) => mayStop(volume) && isMounted(volume));
     await Promise.allSettled(
       mounted.map(({ name }) => {
@@ -192,7 +193,7 @@ export class Upkeep {
 
   /** Watches the volume's files, and sets the time at which its target falls asleep. */
   #followVolume(volume: VolumeRecord): void {
-    this.#sleepTimers?.set(volume.name, this.#deps.converger.idle.sleepsInMs(volume.id));
+    this.#sleepTimers?.set(volume.name, this.#deps.converger.storing.idle.sleepsInMs(volume.id));
     void this.#files.watch(volume);
   }
 
@@ -247,7 +248,7 @@ export class Upkeep {
 
   #concernsThisHost(volume: VolumeRecord): boolean {
     const { records, counts, node, converger } = this.#deps;
-    if (counts.total(volume.id) > 0 || converger.deadDevices.has(volume.id)) return true;
+    if (counts.total(volume.id) > 0 || converger.using.deadDevices.has(volume.id)) return true;
     return isStoredOn(volume, node) || records.usedBy(volume) === node;
   }
 
@@ -292,7 +293,7 @@ export class Upkeep {
     const { converger, work } = this.#deps;
     const problem =
       (await findDataProblem(ctx, this.#deps, volume)) ??
-      (await converger.deadDevices.problemOf(volume).then((text) => (text === null ? null : { text })));
+      (await converger.using.deadDevices.problemOf(volume).then((text) => (text === null ? null : { text })));
     if (problem === null) work.problems.delete(volume.name);
     else work.problems.set(volume.name, problem);
     return problem === null;
@@ -313,8 +314,12 @@ export class Upkeep {
     const { converger, counts, node, records } = this.#deps;
     const attachment = records.attachment(id);
     const isMounted = counts.total(id) > 0;
-    const isAttached = [attachment?.node === node && !records.isAssumed(id), converger.accessOf(id) !== ''];
-    if (isAttached.some((one) => one !== isMounted) || converger.idle.sleepsInMs(id) === 0) return false;
+    const isAttached = [
+      attachment?.node === node && !records.isAssumed(id),
+      converger.using.accessOf(id) !== '',
+    ];
+    if (isAttached.some((one) => one !== isMounted) || converger.storing.idle.sleepsInMs(id) === 0)
+      return false;
     // Another host may discard blocks of a thick volume, or get another address.
     const isServed = records.isAttachedElsewhere(id, node);
     return (
@@ -327,7 +332,10 @@ export class Upkeep {
     const { converger, node, records } = this.#deps;
     try {
       await recordAdmission(ctx, this.#deps, volume);
-      const [target, isAsleep] = [records.target(volume.id), converger.idle.isAsleep(volume.id) === true];
+      const [target, isAsleep] = [
+        records.target(volume.id),
+        converger.storing.idle.isAsleep(volume.id) === true,
+      ];
       if (target?.node === node && (target.isAsleep === true) !== isAsleep)
         await records.changeTarget(withDeadline(ctx, RECORD_MS), volume.id, { isAsleep });
       return true;

@@ -10,7 +10,7 @@ export async function findDeadDeviceUsers(
 ): Promise<ContainerTrouble[]> {
   const found: ContainerTrouble[] = [];
   for (const volume of records.volumes()) {
-    const dead = await converger.deadDevices.stillUsed(volume.id);
+    const dead = await converger.using.deadDevices.stillUsed(volume.id);
     if (!dead) continue;
     for (const name of new Set(await engine.volumeUsers(ctx, volume.name))) {
       const container = await engine.inspectContainer(ctx, name);

@@ -62,7 +62,7 @@ export class WaitingContainers {
     this.#deps = deps;
     this.#failedStarts = new FailedStarts(deps.paths.view(path.join(deps.paths.cache, 'failed-starts.json')));
     this.#inspection = new Inspection(deps.engine);
-    deps.converger.deadDevices.onDeath = () => {
+    deps.converger.using.deadDevices.onDeath = () => {
       this.#watch();
     };
   }

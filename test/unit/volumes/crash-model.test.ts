@@ -31,7 +31,7 @@ const run: Record<Operation, (process: VolumeProcess) => Promise<unknown>> = {
 
 /** Fail points that each operation must pass. */
 const expected: Record<Operation, readonly FailPoint[]> = {
-  create: ['before createAndFormat', 'before updateTarget', 'before markReady'],
+  create: ['before createReplica', 'before updateTarget', 'before markReady'],
   mount: [
     'before acquireAttachment',
     'before attachDevice',
@@ -41,7 +41,7 @@ const expected: Record<Operation, readonly FailPoint[]> = {
   'second mount': ['before count add'],
   unmount: ['before count drop'],
   'last unmount': ['before unmountFileSystem', 'before detachDevice', 'before releaseAttachment'],
-  remove: ['before removeTarget', 'before deleteBacking', 'before deleteRecords'],
+  remove: ['before removeTarget', 'before deleteReplica', 'before deleteRecords'],
 };
 
 async function pointsOf(operation: Operation): Promise<FailPoint[]> {

@@ -5,12 +5,8 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import type { AttachmentRecord, TargetRecord, VolumeRecord } from '../../../src/state/records.js';
-import {
-  type ConvergeStep,
-  planSteps,
-  type ObservedVolume,
-  type WantedVolume,
-} from '../../../src/volumes/converge/plan.js';
+import { type ConvergeStep, planSteps, type ObservedVolume } from '../../../src/volumes/converge/plan.js';
+import type { WantedVolume } from '../../../src/volumes/converge/wanted.js';
 
 const nodes = ['host', 'other'] as const;
 type Node = (typeof nodes)[number];
@@ -64,7 +60,7 @@ class World {
   #observe(node: Node): ObservedVolume {
     const { initiator, mount, detachable, mounted } = this.at[node];
     return {
-      hasBackingFile: node === 'host' && this.backing,
+      hasData: node === 'host' && this.backing,
       target: this.#observeTarget(node === 'host' ? this.target : null),
       device: {
         present: initiator !== null,
@@ -126,7 +122,7 @@ class World {
   }
 
   readonly #executors: Record<ConvergeStep, (node: Node, volume: NonNullable<World['volume']>) => void> = {
-    createAndFormat: (_node, { status }) => {
+    createReplica: (_node, { status }) => {
       expect(status, 'status when a data file is created').toBe('creating');
       this.backing = true;
     },
@@ -165,7 +161,7 @@ class World {
         throw new Refused('login');
       local.initiator = { epoch, device: ++this.#devices, up: true, draining: false };
     },
-    forfeitDevice: (node) => {
+    fenceDevice: (node) => {
       this.at[node].initiator = null;
     },
     formatIfBlank: (node, volume) => {
@@ -211,7 +207,7 @@ class World {
       expect(status, 'status when the target is stopped').toBe('removing');
       this.target = null;
     },
-    deleteBacking: (_node, { status }) => {
+    deleteReplica: (_node, { status }) => {
       expect(status, 'status when data is deleted').toBe('removing');
       expect([this.target, this.at.host.mount, this.at.other.mount], 'users of deleted data').toEqual([
         null,

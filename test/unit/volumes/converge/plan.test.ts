@@ -1,11 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import type { AttachmentRecord, TargetRecord } from '../../../../src/state/records.js';
-import {
-  type ConvergeStep,
-  planSteps,
-  type ObservedVolume,
-  type WantedVolume,
-} from '../../../../src/volumes/converge/plan.js';
+import { type ConvergeStep, planSteps, type ObservedVolume } from '../../../../src/volumes/converge/plan.js';
+import type { WantedVolume } from '../../../../src/volumes/converge/wanted.js';
 import { readyVolume } from '../../../fakes/volume.js';
 
 const volume = readyVolume;
@@ -24,7 +20,7 @@ const settled: Wanted = {
   mounted: false,
 };
 const idle: ObservedVolume = {
-  hasBackingFile: true,
+  hasData: true,
   target: { present: true, upToDate: true, released: false, canRecreate: 'no' },
   device: { present: false, usable: false, draining: false, superseded: false },
   detachable: true,
@@ -125,8 +121,8 @@ describe('a plan', () => {
     [
       'all steps to create a volume',
       { volume: { ...volume, status: 'creating' } },
-      { hasBackingFile: false },
-      ['createAndFormat', 'updateTarget', 'markReady'],
+      { hasData: false },
+      ['createReplica', 'updateTarget', 'markReady'],
     ],
     [
       'the remaining steps of an interrupted create',
@@ -137,7 +133,7 @@ describe('a plan', () => {
     [
       'nothing for a new volume that another node stores',
       { volume: { ...volume, status: 'creating' }, target: { node: 'there' } as TargetRecord },
-      { hasBackingFile: false },
+      { hasData: false },
       [],
     ],
     [
@@ -150,7 +146,7 @@ describe('a plan', () => {
       'no new data file for a ready volume that lost its data file',
       {},
       {
-        hasBackingFile: false,
+        hasData: false,
         target: { present: false, upToDate: false, released: false, canRecreate: 'no' },
       },
       ['updateTarget'],
@@ -236,25 +232,25 @@ describe('a plan', () => {
       'first the removal of a superseded device, even if it is mounted',
       { mounted: true, attachment: theirs },
       { device: superseded, mount },
-      ['forfeitDevice'],
+      ['fenceDevice'],
     ],
     [
       'the removal of a superseded device that is not mounted',
       { attachment: theirs },
       { device: superseded },
-      ['forfeitDevice'],
+      ['fenceDevice'],
     ],
     [
       'the removal of a superseded device even while the engine starts',
       { attachment: theirs },
       { device: superseded, mount, detachable: false },
-      ['forfeitDevice'],
+      ['fenceDevice'],
     ],
     [
       'the removal of a superseded device if the volume is being removed',
       { volume: { ...volume, status: 'removing' }, target: { node: 'there' } as TargetRecord },
       { device: superseded },
-      ['forfeitDevice'],
+      ['fenceDevice'],
     ],
     [
       'a new attachment for the node that uses the volume if its writes are lost',
@@ -290,7 +286,7 @@ describe('a plan', () => {
     [
       'only the attachment if the data file is lost, because no target can run',
       { attachment: ours },
-      { hasBackingFile: false, target: { ...idle.target, upToDate: false } },
+      { hasData: false, target: { ...idle.target, upToDate: false } },
       ['releaseAttachment'],
     ],
     ['no detach while the engine stops', { attachment: ours }, { device: usable, detachable: false }, []],
@@ -311,16 +307,16 @@ describe('a plan', () => {
       'the deletion of data and records after the stop of the target',
       { volume: { ...volume, status: 'removing' } },
       { target: { present: false, upToDate: false, released: false, canRecreate: 'no' } },
-      ['deleteBacking', 'deleteRecords'],
+      ['deleteReplica', 'deleteRecords'],
     ],
     [
       'the deletion of data even without a file, because its directory may remain',
       { volume: { ...volume, status: 'removing' } },
       {
         target: { present: false, upToDate: false, released: false, canRecreate: 'no' },
-        hasBackingFile: false,
+        hasData: false,
       },
-      ['deleteBacking', 'deleteRecords'],
+      ['deleteReplica', 'deleteRecords'],
     ],
     [
       'no deletion of data on a node that does not store it',

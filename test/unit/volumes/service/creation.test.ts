@@ -123,8 +123,8 @@ describe('a volume for another host', () => {
 });
 
 it.each([
-  'before createAndFormat',
-  'after createAndFormat',
+  'before createReplica',
+  'after createReplica',
   'before updateTarget',
   'after updateTarget',
   'before markReady',

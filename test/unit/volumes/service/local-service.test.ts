@@ -1210,7 +1210,7 @@ describe('a plugin that dies', () => {
       await next.mount(ctx, 'db', 'z');
       expect(plane.world.mounts.size).toBe(1);
       expect(plane.effects.filter((name) => name.startsWith('mkfs')).length).toBeLessThanOrEqual(
-        plane.effects.filter((name) => name.startsWith('createBacking')).length,
+        plane.effects.filter((name) => name.startsWith('createReplica')).length,
       );
       await next.unmount(ctx, 'db', 'z');
       await next.remove(ctx, 'db');
@@ -1254,7 +1254,7 @@ describe('a pool whose disk is not mounted', () => {
     plane.world.emptyPool = false;
     plane.dieAt(0, 'after', () => undefined);
     await service.upkeep.reconcile(ctx);
-    expect(plane.effects.at(-1)).toMatch(/^deleteBacking/);
+    expect(plane.effects.at(-1)).toMatch(/^deleteReplica/);
     plane.revive();
     // A crash after the data was deleted leaves an empty pool as well.
     plane.world.emptyPool = true;

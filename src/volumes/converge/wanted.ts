@@ -1,0 +1,82 @@
+/** The requested state of a volume on this host, and what follows from it for the target and the device. */
+import type { AccessKind, DeviceSpec } from '../../dataplane/access/access.js';
+import type { TargetSpec } from '../../dataplane/targets/targets.js';
+import { AppError } from '../../errors.js';
+import { hostPort } from '../../lib/addresses.js';
+import type { VolumeRecord, TargetRecord, AttachmentRecord } from '../../state/records.js';
+import type { VolumeDeps } from '../deps.js';
+import { isStoredOn, replicaOf, optionsOf } from '../records/volume.js';
+
+export interface WantedVolume {
+  readonly volume: VolumeRecord;
+  /** This host stores the data. */
+  readonly isStoredHere: boolean;
+  /** The attachment belongs to this host. */
+  readonly isUsedHere: boolean;
+  readonly target: TargetRecord | null;
+  readonly attachment: AttachmentRecord | null;
+  /** How this host has the volume attached, or would attach it now. */
+  readonly access: AccessKind;
+  /** Containers on this host mount the volume. */
+  readonly mounted: boolean;
+}
+
+/** Null: there is no such volume. */
+export function wantedOf(deps: VolumeDeps, name: string, access: AccessKind): WantedVolume | null {
+  const { records, counts, node } = deps;
+  const volume = records.volume(name);
+  if (!volume) return null;
+  return {
+    volume,
+    isStoredHere: isStoredOn(volume, node),
+    isUsedHere: records.usedBy(volume) === node,
+    target: records.target(volume.id),
+    attachment: records.attachment(volume.id),
+    access,
+    mounted: counts.total(volume.id) > 0 || counts.expected.has(volume.id),
+  };
+}
+
+/** Whether TARGET_ADDRESS has changed. False while a host has the volume attached, because that host uses the old address. */
+export function hasOutdatedAddress(
+  { node, records, targetAddress }: VolumeDeps,
+  volume: VolumeRecord,
+): boolean {
+  if (!isStoredOn(volume, node) || records.usedBy(volume) !== undefined) return false;
+  return records.target(volume.id)?.address !== targetAddress;
+}
+
+export function targetSpec(
+  { volume, target, access, isStoredHere, isUsedHere }: WantedVolume,
+  attachment: AttachmentRecord | null,
+): TargetSpec {
+  const isLocal = attachment !== null && isStoredHere && isUsedHere;
+  return {
+    ...requirePlanned(target, 'target'),
+    ...replicaOf(volume),
+    admit: attachment,
+    isDirect: access === 'direct' && isLocal,
+    isLocal,
+  };
+}
+
+export function deviceSpec({ volume, target, attachment, access }: WantedVolume): DeviceSpec {
+  const { iqn, address, port } = requirePlanned(target, 'target');
+  return {
+    ...optionsOf(volume),
+    kind: access,
+    volume: volume.name,
+    volumeId: volume.id,
+    iqn,
+    portal: hostPort(address, port),
+    account: requirePlanned(attachment, 'attachment'),
+  };
+}
+
+export function requirePlanned<T>(value: T | null, what: string): T {
+  if (value !== null) return value;
+  throw new AppError(
+    'internal',
+    `internal error: the plugin did not find the ${what} that it needs. Try again`,
+  );
+}

@@ -1,0 +1,81 @@
+/**
+ * Decides the next steps of the host that stores a volume: for its replica, and for the target that serves it. A pure function.
+ *
+ * INVARIANTS
+ * - Data is created only for volumes that were never ready. If the data of a ready volume is missing, it is lost, and an empty disk
+ *   would hide that.
+ * - An upgrade of the plugin changes nothing that is in use. A target with an older image is replaced when no initiator is
+ *   logged in. A running target that the engine reports as exited is replaced at once, even in use, because nothing could stop it
+ *   later.
+ * - A target falls asleep only after it admits no initiator, and wakes for each attachment that needs it. Only the records count:
+ *   a host that is idle or cut off keeps its target awake.
+ */
+import type { CanRecreate } from '../../dataplane/targets/targets.js';
+import type { VolumeRecord } from '../../state/records.js';
+
+export interface ObservedStorage {
+  /** The store has the data of the replica. */
+  readonly hasData: boolean;
+  readonly target: {
+    readonly present: boolean;
+    /** The target needs no change: it is ready and admits the initiator in the records, or direct access does not need it. */
+    readonly upToDate: boolean;
+    /** Epoch of an attachment that the target rejects, because its last writes may have been lost when this host lost power. */
+    readonly lostEpoch?: number | undefined;
+    /** The target does not use the data file: this host uses it directly, or was the last to do so. */
+    readonly released: boolean;
+    /** `no` also while the engine does not answer. */
+    readonly canRecreate: CanRecreate;
+    /** No initiator has needed it for VSM_IDLE, so it need not run. `due`: it still does, and can be stopped now. */
+    readonly sleep?: 'due' | 'allowed' | undefined;
+  };
+}
+
+export type StoringStep =
+  /** Creates the data of the replica, with its file system if that is fast. */
+  | 'createReplica'
+  /** Starts or changes the target to match the records. For direct access, it closes the data file instead. */
+  | 'updateTarget'
+  | 'recreateTarget'
+  | 'sleepTarget'
+  | 'markReady'
+  /** Gives the host that has the volume a new attachment, because its last writes may be lost. */
+  | 'replaceAttachment'
+  /** The target rejects all initiators, and keeps running. */
+  | 'admitNobody'
+  | 'removeTarget'
+  | 'deleteReplica'
+  | 'deleteRecords';
+
+/** @param isUnused no device on any host needs the target now */
+export function planStoring(
+  volume: VolumeRecord,
+  observed: ObservedStorage,
+  isUnused: boolean,
+): StoringStep[] {
+  const { hasData, target } = observed;
+  switch (volume.status) {
+    case 'creating':
+      return hasData ? ['updateTarget', 'markReady'] : ['createReplica', 'updateTarget', 'markReady'];
+    case 'ready':
+      return target.lostEpoch === undefined ? planTarget(target, isUnused) : ['replaceAttachment'];
+    case 'removing':
+      // The records go last, so that a crash leaves no data without a record.
+      return target.present ? ['removeTarget'] : ['deleteReplica', 'deleteRecords'];
+  }
+}
+
+function planTarget(
+  { upToDate, canRecreate, sleep }: ObservedStorage['target'],
+  isUnused: boolean,
+): StoringStep[] {
+  if (canRecreate === 'at once' || (canRecreate === 'when unused' && isUnused && !sleep))
+    return ['recreateTarget'];
+  if (!upToDate) return ['updateTarget'];
+  return sleep === 'due' ? ['sleepTarget'] : [];
+}
+
+/** True if the target may still admit an initiator. Without its data file a target cannot start, so it admits nobody. */
+export function mayAdmit({ hasData, target }: ObservedStorage): boolean {
+  return !target.released && (hasData || target.upToDate);
+}

@@ -1,0 +1,277 @@
+/** The part of a convergence on the host that stores a volume: observes its replica and its target, and carries out plan.ts. */
+import type { Ctx } from '../../context.js';
+import { findFreePort } from '../../dataplane/targets/ports.js';
+import type { TargetObservation } from '../../dataplane/targets/targets.js';
+import { hasCode, AppError } from '../../errors.js';
+import type { VolumeRecord } from '../../state/records.js';
+import type { Executor, ConvergeOptions, ConvergeSituation } from '../converge/situation.js';
+import {
+  targetSpec,
+  type WantedVolume,
+  hasOutdatedAddress,
+  requirePlanned,
+  wantedOf,
+} from '../converge/wanted.js';
+import type { VolumeDeps } from '../deps.js';
+import { activeReplica, isStoredOn, replicaOf, optionsOf, withActiveReplica } from '../records/volume.js';
+import { replaceAttachment } from './admissions.js';
+import { rejectReplacedFile } from './data-problems.js';
+import { IdleTimes } from './idle-times.js';
+import type { StoringStep, ObservedStorage } from './plan.js';
+
+/** What the store and the target report about a volume. */
+export interface StorageFacts {
+  /** Null: the store has no data of the volume. */
+  readonly storedBytes: number | null;
+  readonly target: TargetObservation;
+}
+
+const PORT_ATTEMPTS = 5;
+
+const NO_TARGET: TargetObservation = {
+  present: false,
+  generation: null,
+  settings: new Map(),
+  status: null,
+  asleep: 'no',
+  backingBytes: null,
+  lostAccount: null,
+  lastAccount: '',
+};
+
+export class Storing {
+  readonly idle: IdleTimes;
+  readonly #deps: VolumeDeps;
+
+  readonly steps: Readonly<Record<StoringStep, Executor>> = {
+    createReplica: (ctx, { wanted }) => this.#createReplica(ctx, wanted.volume),
+    updateTarget: (ctx, situation) => this.#updateTarget(ctx, situation),
+    recreateTarget: (ctx, { wanted }) =>
+      this.#deps.targets.recreate(ctx, targetSpec(wanted, wanted.attachment)),
+    sleepTarget: (ctx, { wanted }) => this.#deps.targets.sleep(ctx, targetSpec(wanted, wanted.attachment)),
+    markReady: (ctx, { wanted }) => this.#markReady(ctx, wanted.volume),
+    replaceAttachment: (ctx, situation) => replaceAttachment(ctx, this.#deps.records, situation),
+    admitNobody: (ctx, situation) => this.#ensureTarget(ctx, situation, null),
+    removeTarget: (ctx, { wanted: { volume } }) =>
+      this.#deps.targets.remove(ctx, volume.id, activeReplica(volume).pool),
+    deleteReplica: (ctx, { wanted }) => this.#deleteReplica(ctx, wanted.volume),
+    deleteRecords: (ctx, { wanted }) => this.#deps.records.delete(ctx, wanted.volume),
+  };
+
+  constructor(deps: VolumeDeps) {
+    this.#deps = deps;
+    this.idle = new IdleTimes(deps.vsmIdleMs);
+  }
+
+  /** Asks the store and the target. On a host that does not store the volume, there is nothing to ask. */
+  async look(ctx: Ctx, volume: VolumeRecord): Promise<StorageFacts> {
+    const { node, records, store, targets } = this.#deps;
+    if (!isStoredOn(volume, node)) return { storedBytes: null, target: NO_TARGET };
+    // The record of the target can arrive later than that of the volume, because they have separate watches.
+    if (volume.status === 'creating' && records.target(volume.id) === null)
+      await records.fetch(ctx, volume.name);
+    const replica = replicaOf(volume);
+    const [storedBytes, target] = await Promise.all([store.sizeOf(replica), targets.observe(ctx, replica)]);
+    return { storedBytes, target };
+  }
+
+  /** Compares the facts with the requested state. Also notes whether the target is idle. */
+  async assess(
+    ctx: Ctx,
+    wanted: WantedVolume,
+    facts: StorageFacts,
+    options: ConvergeOptions,
+  ): Promise<ObservedStorage> {
+    return {
+      hasData: hasData(wanted.volume, facts.storedBytes),
+      target: await this.#observedTarget(ctx, { wanted, target: facts.target, options }),
+    };
+  }
+
+  async #observedTarget(ctx: Ctx, seen: SeenTarget): Promise<ObservedStorage['target']> {
+    const { targets, engine } = this.#deps;
+    const { wanted, target, options } = seen;
+    const mayRest = this.#mayRest(seen);
+    const canRecreate = targets.canRecreate(target);
+    const isBusy = options.inBackground !== true || target.status?.holding === 'yes';
+    const isDue = mayRest && target.asleep !== 'yes' && !isBusy && (await engine.answers(ctx));
+    return {
+      present: target.present,
+      upToDate: isTargetUpToDate(this.#deps, seen, mayRest),
+      lostEpoch: lostEpochOf(wanted, target),
+      released: targets.isReleased(target),
+      canRecreate: canRecreate !== 'no' && (await engine.answers(ctx)) ? canRecreate : 'no',
+      ...(mayRest && { sleep: isDue ? 'due' : 'allowed' }),
+    };
+  }
+
+  /** Whether the target is asleep and may stay so, or has been idle for long enough. */
+  #mayRest({ wanted, target }: SeenTarget): boolean {
+    const { records, vsmIdleMs } = this.#deps;
+    const { id } = wanted.volume;
+    const isNeeded = needsTarget(wanted) || vsmIdleMs === Infinity;
+    this.idle.note(id, isNeeded ? 'needed' : target.asleep === 'no' || target.status ? 'idle' : 'asleep');
+    // Cached records may lack an attachment.
+    return !isNeeded && (target.asleep !== 'no' || (records.current && this.idle.sleepsInMs(id) === 0));
+  }
+
+  async #createReplica(ctx: Ctx, volume: VolumeRecord): Promise<void> {
+    const { fileSystems, node, records, store } = this.#deps;
+    const replica = replicaOf(volume);
+    this.#rejectIfTooManyVolumes(volume.name);
+    if (records.isPoolUsed(node, replica.pool)) await store.requirePool(replica.pool);
+    const format = (file: string) => fileSystems.makeBeforeFirstMount(ctx, file, optionsOf(volume));
+    const formatted = await store.create(ctx, replica, format);
+    // An earlier attempt may have recorded a file system that was deleted with its file.
+    if (formatted !== volume.formatted) await records.change(ctx, volume, (now) => ({ ...now, formatted }));
+  }
+
+  async #markReady(ctx: Ctx, volume: VolumeRecord): Promise<void> {
+    await this.#deps.records.change(ctx, volume, (now) =>
+      now.status === 'removing'
+        ? now
+        : { ...withActiveReplica(now, { state: 'ready' }), status: 'ready', failure: undefined },
+    );
+    this.idle.note(volume.id, 'idle');
+  }
+
+  /**
+   * Another host may have requested the removal while the pool's disk is not mounted here. So missing data counts as deleted only
+   * if the pool holds other data. The state `deleting` is recorded before the deletion, and skips that check in a retry: after a
+   * crash, the pool may be empty because the deletion had succeeded.
+   */
+  async #deleteReplica(ctx: Ctx, volume: VolumeRecord): Promise<void> {
+    const { records, store } = this.#deps;
+    const { pool, state } = activeReplica(volume);
+    if (state === 'ready') {
+      await store.requirePool(pool);
+      await records.change(ctx, volume, (now) => withActiveReplica(now, { state: 'deleting' }));
+    }
+    await store.delete(replicaOf(volume));
+  }
+
+  async #updateTarget(ctx: Ctx, situation: ConvergeSituation): Promise<void> {
+    const { records, protection, targets, targetAddress: address } = this.#deps;
+    const { wanted, observed, options } = situation;
+    const spec = targetSpec(wanted, wanted.attachment);
+    const admits = spec.admit !== null && !spec.isDirect;
+    if (admits) await protection.rejectOtherDevice(spec, true);
+    const needNotRun = observed.target.sleep !== undefined || (spec.isDirect && !options.inBackground);
+    if (admits || !needNotRun) return this.#ensureTarget(ctx, situation);
+    if (!hasOutdatedAddress(this.#deps, wanted.volume)) return targets.release(ctx, spec);
+    await targets.release(ctx, { ...spec, address });
+    await records.changeTarget(ctx, wanted.volume.id, { address });
+  }
+
+  /** Retries with other ports: another process may have taken the port while the target did not run. */
+  async #ensureTarget(
+    ctx: Ctx,
+    { wanted: { volume, access }, observed }: ConvergeSituation,
+    admit?: null,
+  ): Promise<void> {
+    const { records, targets, targetAddress: address } = this.#deps;
+    for (let attempt = 1; ; attempt++) {
+      if (hasOutdatedAddress(this.#deps, volume)) await records.changeTarget(ctx, volume.id, { address });
+      await this.#moveIntoPortRange(ctx, volume);
+      const wanted = requirePlanned(wantedOf(this.#deps, volume.name, access), 'volume');
+      const spec = targetSpec(wanted, admit === null ? null : wanted.attachment);
+      try {
+        await targets.ensure(ctx, spec);
+        return;
+      } catch (reason) {
+        // The target does not know the file's path on the host.
+        await rejectReplacedFile(this.#deps, volume);
+        if (attempt === PORT_ATTEMPTS || !hasCode(reason, 'conflict')) throw reason;
+        // The port must not change while an initiator uses it: the initiator reconnects to the same port.
+        if (observed.mount !== null || (await this.#mayBeLoggedIn(ctx, wanted))) throw reason;
+        await this.#changePort(ctx, wanted, reason);
+      }
+    }
+  }
+
+  /** False if the target has certainly never admitted the attachment of another host, for example because it was asleep. */
+  async #mayBeLoggedIn(ctx: Ctx, { volume, attachment, isUsedHere }: WantedVolume): Promise<boolean> {
+    if (attachment === null || isUsedHere) return false;
+    const { lastAccount } = await this.#deps.targets.observe(ctx, replicaOf(volume));
+    return attachment.admitted === true || lastAccount === null || lastAccount === attachment.chapUser;
+  }
+
+  /** Limits the resources that users can take from the host: each volume may need a container. @throws `no_space` */
+  #rejectIfTooManyVolumes(name: string): void {
+    const { records, node, maxVolumes } = this.#deps;
+    const others = records.targetsOn(node).length - 1;
+    if (others < maxVolumes) return;
+    throw new AppError(
+      'no_space',
+      `volume ${name} cannot be created: host ${records.nodeName(node)} stores ${String(others)} volumes, and its setting MAX_VOLUMES is ` +
+        `${String(maxVolumes)}. Remove volumes or raise MAX_VOLUMES`,
+    );
+  }
+
+  /** For a new volume another host may have chosen a port outside this host's TARGET_PORTS. */
+  async #moveIntoPortRange(ctx: Ctx, volume: VolumeRecord): Promise<void> {
+    const { records, targetPorts: ports } = this.#deps;
+    const target = records.target(volume.id);
+    if (volume.status !== 'creating' || !target || (target.port >= ports.first && target.port <= ports.last))
+      return;
+    await records.changeTarget(ctx, volume.id, { port: await this.#findPort(target.address) });
+  }
+
+  async #changePort(ctx: Ctx, { volume, target }: WantedVolume, err: unknown): Promise<void> {
+    const port = await this.#findPort(requirePlanned(target, 'target').address);
+    ctx.log.warn({ volume: volume.name, port, err }, 'moving the target to another port: its port is in use');
+    await this.#deps.records.changeTarget(ctx, volume.id, { port });
+  }
+
+  #findPort(address: string): Promise<number> {
+    const { records, targetPorts, node } = this.#deps;
+    return findFreePort(address, targetPorts, records.portsOn(node));
+  }
+}
+
+interface SeenTarget extends Pick<ConvergeSituation, 'wanted' | 'options'> {
+  readonly target: TargetObservation;
+}
+
+/** Also true if this host cannot decide it, because it does not store the volume. */
+function needsTarget({ volume, attachment, access, isStoredHere, isUsedHere }: WantedVolume): boolean {
+  if (!isStoredHere || volume.status !== 'ready') return true;
+  return attachment !== null && !(isUsedHere && access === 'direct');
+}
+
+/** While a volume is being created, a data file of another size does not count: the plugin was killed while writing it. */
+function hasData(volume: VolumeRecord, storedBytes: number | null): boolean {
+  return volume.status === 'creating'
+    ? storedBytes === activeReplica(volume).sizeBytes
+    : storedBytes !== null;
+}
+
+/** The account is also lost if the target has admitted it, but does not know it any more: then this host is in an earlier state. */
+function lostEpochOf(
+  { isStoredHere, isUsedHere, attachment }: WantedVolume,
+  { lostAccount, lastAccount }: TargetObservation,
+): number | undefined {
+  if (attachment === null) return undefined;
+  const { chapUser, epoch, admitted } = attachment;
+  const isServed = isStoredHere && !isUsedHere;
+  const isForgotten = isServed && admitted === true && lastAccount !== null && lastAccount !== chapUser;
+  return isForgotten || chapUser === lostAccount ? epoch : undefined;
+}
+
+function isTargetUpToDate(
+  deps: VolumeDeps,
+  { wanted, target, options }: SeenTarget,
+  mayRest: boolean,
+): boolean {
+  const { targets } = deps;
+  if (wanted.target === null || hasOutdatedAddress(deps, wanted.volume)) return false;
+  const matches = targets.matches(targetSpec(wanted, wanted.attachment), target, mayRest);
+  // The next container may use the data directly again, so a call does not wait for the target to start.
+  const needNotRun = mayRest || (!options.inBackground && !needsTarget(wanted));
+  if (needNotRun) return matches || (wanted.attachment === null && targets.isReleased(target));
+  return matches && isAwake(target);
+}
+
+function isAwake({ status, asleep }: TargetObservation): boolean {
+  return status !== null && asleep === 'no';
+}

@@ -1,0 +1,85 @@
+/**
+ * Decides the next steps of a host that uses a volume, or has used it: for its attachment, its device and its mount. A pure function,
+ * which knows nothing about where the data is.
+ *
+ * INVARIANTS
+ * - Order to mount: attachment, device, file system, mount. To unmount: the reverse.
+ * - If another node took an attachment over, this host removes its device at once, even while containers have it mounted: that
+ *   node writes now, so the data seen here is stale. The file system is unmounted afterwards, when it can no longer write. The
+ *   same happens after the host that stores the data lost power, because the attachment is then replaced.
+ * - While the engine stops or starts, only the file system is unmounted. The device, its container and the attachment stay: the
+ *   engine mounts again right after its start, before they could be recreated.
+ * - An initiator with an older image is replaced only at the next attach.
+ */
+import type { VolumeRecord } from '../../state/records.js';
+import type { WantedVolume } from '../converge/wanted.js';
+
+export interface ObservedUse {
+  readonly device: {
+    readonly present: boolean;
+    /** Ready, and belongs to the current attachment. */
+    readonly usable: boolean;
+    /** Its container has received a stop signal, and waits for the device's last user. */
+    readonly draining: boolean;
+    /** Belongs to an earlier attachment than the current one, so the target rejects it. */
+    readonly superseded: boolean;
+  };
+  /** The device may be detached: false while the engine seems to be starting or stopping. */
+  readonly detachable: boolean;
+  readonly mount: {
+    /** The mount is complete and, if the device is known, uses the current one. */
+    readonly current: boolean;
+    /** Made read-only by the kernel. */
+    readonly readOnly: boolean;
+  } | null;
+}
+
+export type UsingStep =
+  | 'acquireAttachment'
+  | 'attachDevice'
+  /** Detaches the device even while containers use it: the attachment is no longer valid. */
+  | 'fenceDevice'
+  | 'formatIfBlank'
+  | 'mountFileSystem'
+  | 'unmountFileSystem'
+  | 'detachDevice'
+  | 'releaseAttachment';
+
+export function planUsing(wanted: WantedVolume, observed: ObservedUse): UsingStep[] {
+  if (observed.device.superseded) return ['fenceDevice'];
+  switch (wanted.volume.status) {
+    case 'creating':
+      return [];
+    case 'ready':
+      return wanted.mounted ? planToMount(wanted, observed) : planToRelease(wanted, observed);
+    case 'removing':
+      return planToRelease(wanted, { ...observed, detachable: true });
+  }
+}
+
+function planToMount({ volume, isUsedHere }: WantedVolume, { device, mount }: ObservedUse): UsingStep[] {
+  if (mount && mustBeReplaced(mount, device)) return ['unmountFileSystem'];
+  if (!isUsedHere) return ['acquireAttachment'];
+  if (!device.usable) return ['attachDevice'];
+  return mount ? [] : planMount(volume);
+}
+
+/** The steps from a usable device to a mounted file system. */
+export function planMount({ formatted }: VolumeRecord): UsingStep[] {
+  return formatted ? ['mountFileSystem'] : ['formatIfBlank', 'mountFileSystem'];
+}
+
+/** True for a mount on a dead, older or stopping device, and for one that the kernel made read-only. */
+function mustBeReplaced(mount: NonNullable<ObservedUse['mount']>, device: ObservedUse['device']): boolean {
+  return !mount.current || mount.readOnly || device.draining;
+}
+
+function planToRelease(
+  { isUsedHere }: WantedVolume,
+  { device, detachable, mount }: ObservedUse,
+): UsingStep[] {
+  if (mount) return ['unmountFileSystem'];
+  if (!detachable) return [];
+  if (device.present) return ['detachDevice'];
+  return isUsedHere ? ['releaseAttachment'] : [];
+}
