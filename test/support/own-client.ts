@@ -2,6 +2,7 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Ctx } from '../../src/context.js';
+import { attempt } from '../../src/lib/attempt.js';
 import { createLog } from '../../src/log.js';
 import { createEtcdState } from '../../src/state/etcd/etcd-state.js';
 import type { State } from '../../src/state/state.js';
@@ -23,7 +24,8 @@ export function connectToOwn(
   const ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: name };
   const state = createEtcdState({ endpoints, tls, log: ctx.log });
   setInterval(() => {
-    const now = readTls();
+    // The disk of a lab host that loses power fails a moment before its processes end.
+    const now = attempt(readTls) ?? tls;
     if (now.ca.equals(tls.ca) && now.certificate.equals(tls.certificate)) return;
     tls = now;
     state.renew(tls);
