@@ -174,6 +174,8 @@ export class VolumeRecords extends KnownVolumes {
       const volume = this.volume(name);
       if (volume?.id !== id || volume.status === 'removing') return null;
       if (unlessReady && volume.status === 'ready') return null;
+      // Throws if a newer version has written the target: this one could not finish the removal.
+      this.target(id);
       // Each attachment writes the volume's record.
       isUsed = (this.cache.get(keys.volume(name))?.modRevision ?? 0) > unlessUsedSince;
       if (isUsed) return null;

@@ -7,6 +7,7 @@ import { keys } from '../../../../src/state/keys.js';
 import { records } from '../../../../src/state/records.js';
 import { openRecordCache, type RecordCache } from '../../../../src/state/record-cache.js';
 import { VolumeRecords } from '../../../../src/volumes/records/volume-records.js';
+import { withActiveReplica } from '../../../../src/volumes/records/volume.js';
 import { usedByCopyError } from '../../../../src/volumes/volume-errors.js';
 import { type FakeContainer, StartingEngine } from '../../../fakes/starting-engine.js';
 import { createVolumeHost, ctx, type VolumeHost, type VolumeProcess } from '../../../fakes/volume-host.js';
@@ -246,8 +247,8 @@ describe('a container whose start has failed', () => {
     }
     broken.clear();
     engine.hanging.add('first').add('second');
-    const moved = { address: '10.0.0.2', node: 'node-b' };
-    await other.changeTarget(ctx, idOf('logs'), moved);
+    const logs = { name: 'logs', id: idOf('logs') };
+    await other.change(ctx, logs, (volume) => withActiveReplica(volume, { node: 'node-b' }));
     isOtherDown = true;
     void pass();
     await eventually(() => {
