@@ -5,7 +5,7 @@
 
 lock_build
 
-image_hash=$(hash_of plugin/base/common.sh plugin/base/image.sh plugin/base/compile.sh plugin/build-image.sh plugin/image)
+image_hash=$(hash_of plugin/base/common.sh plugin/base/image.sh plugin/base/compile.sh plugin/build-image.sh plugin/roles)
 reference=openebs/dataplane:$(printf %.12s "$image_hash")
 entry_point=/usr/local/lib/openebs/openebs-role
 tree=$build/image
@@ -16,8 +16,8 @@ if [ "$(cat "$build/image.hash" 2>/dev/null)" = "$image_hash" ] && [ -e "$build/
     exit 0
 fi
 
-[ -e "$top/plugin/image/openebs-role" ] || die 'plugin/image/openebs-role, the entry point of the image, is missing' \
-    'restore it: git checkout plugin/image/openebs-role'
+[ -e "$top/plugin/roles/openebs-role" ] || die 'plugin/roles/openebs-role, the entry point of the image, is missing' \
+    'restore it: git checkout plugin/roles/openebs-role'
 base=$(made_in_debian plugin/base/image.sh)
 libraries=$(compiled)
 say "image: building $reference"
@@ -25,7 +25,7 @@ rm -rf "$build/image.hash" "$tree.new"
 cp -a "$base" "$tree.new"
 scripts=$tree.new/usr/local/lib/openebs
 mkdir -p "$scripts"
-for file in "$top"/plugin/image/*; do
+for file in "$top"/plugin/roles/*; do
     case $file in *.c | *.h) ;; *) cp "$file" "$scripts/" ;; esac
 done
 cp "$libraries"/*.so "$libraries/openebs-mounter" "$libraries/openebs-gate" "$scripts/"

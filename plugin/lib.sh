@@ -164,9 +164,9 @@ made_in_debian() {
 
 # compiled: prints the folder with the compiled C programs and libraries, for the image and for the plugin.
 compiled() {
-    made_in_debian plugin/base/compile.sh plugin/image/preload.h plugin/image/trim.c plugin/image/space.c plugin/image/reconnect.c \
-        plugin/image/login.c plugin/image/login.h plugin/image/writer.c plugin/image/mounter.c plugin/image/watcher.c \
-        plugin/image/host-mount.c plugin/image/waiting-room.c plugin/image/waiting-room.h plugin/image/portal.c plugin/image/gate.c
+    made_in_debian plugin/base/compile.sh plugin/roles/preload.h plugin/roles/trim.c plugin/roles/space.c plugin/roles/reconnect.c \
+        plugin/roles/login.c plugin/roles/login.h plugin/roles/writer.c plugin/roles/mounter.c plugin/roles/watcher.c \
+        plugin/roles/host-mount.c plugin/roles/waiting-room.c plugin/roles/waiting-room.h plugin/roles/portal.c plugin/roles/gate.c
 }
 
 # tar_of TREE: writes a tar of the tree to the output. It is reproducible: without times and user names, in a fixed order.

@@ -63,7 +63,7 @@ export function createSensors(paths: HostPaths, mounter: Pick<Mounter, 'connectW
   };
 }
 
-/** The protocol is in plugin/image/watcher.c. */
+/** The protocol is in plugin/roles/watcher.c. */
 class DirectoryWatcher {
   readonly #mounter: Pick<Mounter, 'connectWatcher'>;
   #socket: Promise<Socket> | null = null;

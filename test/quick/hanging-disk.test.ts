@@ -41,7 +41,7 @@ const role = `package Idle; use Role; our @ISA = ('Role'); sub apply_spec { } su
 
 beforeAll(async () => {
   for (const directory of [pool, programs, target]) mkdirSync(directory, { recursive: true });
-  symlinkSync(join(repository, 'plugin/image/Role.pm'), join(programs, 'Role.pm'));
+  symlinkSync(join(repository, 'plugin/roles/Role.pm'), join(programs, 'Role.pm'));
   const mounter = join(repository, 'build/plugin/rootfs/usr/bin/openebs-mounter');
   symlinkSync(mounter, join(programs, 'openebs-mounter'));
   vi.stubEnv('PATH', `${programs}:${process.env['PATH'] ?? ''}`);

@@ -25,7 +25,7 @@ import { createTcpProxy } from '../support/tcp-proxy.js';
 const SIZE = 2 ** 24;
 const ACCOUNT = 'v1-1';
 const SECRET = 'a-secret-of-a-test';
-/** Exit codes of an initiator that the target has refused (plugin/image/login.h). */
+/** Exit codes of an initiator that the target has refused (plugin/roles/login.h). */
 const [REPLACED, IN_USE] = [70, 71];
 
 const ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'one-writer' };

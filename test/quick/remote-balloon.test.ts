@@ -37,7 +37,7 @@ let stopContainer = (): boolean => false;
 
 beforeAll(async () => {
   for (const directory of [pool, programs, initiator]) mkdirSync(directory, { recursive: true });
-  symlinkSync(join(repository, 'plugin/image/Role.pm'), join(programs, 'Role.pm'));
+  symlinkSync(join(repository, 'plugin/roles/Role.pm'), join(programs, 'Role.pm'));
   symlinkSync(
     join(repository, 'build/plugin/rootfs/usr/bin/openebs-mounter'),
     join(programs, 'openebs-mounter'),

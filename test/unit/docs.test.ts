@@ -204,7 +204,7 @@ describe('the documentation', () => {
   });
 
   it('quotes messages exactly as the code writes them', () => {
-    const files = [...globSync('src/**/*.ts'), ...globSync('plugin/image/*')];
+    const files = [...globSync('src/**/*.ts'), ...globSync('plugin/roles/*')];
     const written = files.map((file) => messagesOf(textOf(file))).join('\n');
     const quoted = textOf('docs/troubleshooting.md')
       .split('\n')

@@ -6,20 +6,20 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 
-const modules = readdirSync('plugin/image').filter((file) => file.endsWith('.pm'));
+const modules = readdirSync('plugin/roles').filter((file) => file.endsWith('.pm'));
 
 describe('the roles', () => {
   it.each(modules)('%s compiles without a warning', (file) => {
     const loaded = file === 'Role.pm' ? [] : ['-MRole'];
-    const check = spawnSync('perl', ['-Iplugin/image', ...loaded, '-wc', `plugin/image/${file}`], {
+    const check = spawnSync('perl', ['-Iplugin/roles', ...loaded, '-wc', `plugin/roles/${file}`], {
       encoding: 'utf8',
     });
-    expect(check.stderr.trim()).toBe(`plugin/image/${file} syntax OK`);
+    expect(check.stderr.trim()).toBe(`plugin/roles/${file} syntax OK`);
   });
 
   it('detect the mount that a killed daemon left behind', () => {
     const program = "print join ' ', map { Initiator::mounted($_) ? 1 : 0 } '/proc', '/run/no-lun';";
-    const { stdout } = spawnSync('perl', ['-Iplugin/image', '-MRole', '-MInitiator', '-e', program], {
+    const { stdout } = spawnSync('perl', ['-Iplugin/roles', '-MRole', '-MInitiator', '-e', program], {
       encoding: 'utf8',
     });
     expect(stdout).toBe('1 0');
@@ -30,7 +30,7 @@ describe('the roles', () => {
     ['fd00::1', '[fd00::1]:13260'],
   ])('write the portal for %s as %s', (address, portal) => {
     const program = `print Target::portal_of({ address => '${address}', port => 13260 });`;
-    const { stdout } = spawnSync('perl', ['-Iplugin/image', '-MRole', '-MTarget', '-e', program], {
+    const { stdout } = spawnSync('perl', ['-Iplugin/roles', '-MRole', '-MTarget', '-e', program], {
       encoding: 'utf8',
     });
     expect(stdout).toBe(portal);
@@ -53,7 +53,7 @@ describe('the roles', () => {
     const directory = mkdtempSync(join(tmpdir(), 'spec-'));
     writeFileSync(join(directory, 'spec'), `generation 0a\n${line}\nfuture anything at all\n`);
     const program = `Role::set_spec_dir('${directory}'); print ref Role->new->read_spec('arg');`;
-    const { stdout, stderr } = spawnSync('perl', ['-Iplugin/image', '-MRole', '-e', program], {
+    const { stdout, stderr } = spawnSync('perl', ['-Iplugin/roles', '-MRole', '-e', program], {
       encoding: 'utf8',
     });
     rmSync(directory, { recursive: true });
@@ -73,7 +73,7 @@ describe('the roles', () => {
     ];
     writeFileSync(join(directory, 'spec'), `${lines.join('\n')}\n`);
     const program = `Role::set_spec_dir('${directory}'); print scalar keys %{ Role->new->read_spec('arg') };`;
-    const { stdout, stderr } = spawnSync('perl', ['-Iplugin/image', '-MRole', '-e', program], {
+    const { stdout, stderr } = spawnSync('perl', ['-Iplugin/roles', '-MRole', '-e', program], {
       encoding: 'utf8',
     });
     rmSync(directory, { recursive: true });
@@ -88,7 +88,7 @@ describe('the roles', () => {
       spawnSync(
         'perl',
         [
-          '-Iplugin/image',
+          '-Iplugin/roles',
           '-MRole',
           '-MTarget',
           '-e',
@@ -122,7 +122,7 @@ describe('the roles', () => {
       $role->abandon;
       $role->tick;
       print kill(0, $pid) ? 'alive' : 'dead', " $role->{state}: $role->{error}, ", $role->drained ? 'drained' : 'waits';`;
-    const { stdout, stderr } = spawnSync('perl', ['-Iplugin/image', '-MRole', '-MInitiator', '-e', program], {
+    const { stdout, stderr } = spawnSync('perl', ['-Iplugin/roles', '-MRole', '-MInitiator', '-e', program], {
       encoding: 'utf8',
     });
     expect(stderr).toBe('');
@@ -148,7 +148,7 @@ describe('the roles', () => {
           *Initiator::line_of = sub { $_[0] =~ /diskseq/ ? '${now}' : $_[0] =~ /backing_file/ ? '${backing}' : $line->(@_) };
           *Initiator::backing_device = sub { '' }; *Initiator::is_bound = sub { 1 } }
         Initiator::detach_dead_device($role, '${note}');`;
-      const { stdout, stderr } = spawnSync('perl', ['-Iplugin/image', '-MRole', '-e', program], {
+      const { stdout, stderr } = spawnSync('perl', ['-Iplugin/roles', '-MRole', '-e', program], {
         encoding: 'utf8',
       });
       rmSync(directory, { recursive: true });
@@ -183,7 +183,7 @@ describe('the roles', () => {
       print 'lost' if $role->has_lost_writes;
       $role->note_served('${user} ' . Role::boot_id());
       print 'still lost' if $role->has_lost_writes;`;
-    const { stdout, stderr } = spawnSync('perl', ['-Iplugin/image', '-MRole', '-MTarget', '-e', program], {
+    const { stdout, stderr } = spawnSync('perl', ['-Iplugin/roles', '-MRole', '-MTarget', '-e', program], {
       encoding: 'utf8',
     });
     rmSync(directory, { recursive: true });
@@ -212,7 +212,7 @@ describe('the roles', () => {
       $role->apply_spec; $role->tick; print $role->{state};`;
     const { stdout, stderr } = spawnSync(
       'perl',
-      ['-Iplugin/image', '-MRole', '-MEtcdMember', '-e', program],
+      ['-Iplugin/roles', '-MRole', '-MEtcdMember', '-e', program],
       {
         encoding: 'utf8',
       },
@@ -239,7 +239,7 @@ describe('the roles', () => {
       print scalar grep { !$role->is_surplus($_) } ($rejected, '{"level":"warn","msg":"slow disk"}') x 100;`;
     const { stdout, stderr } = spawnSync(
       'perl',
-      ['-Iplugin/image', '-MRole', '-MEtcdMember', '-e', program],
+      ['-Iplugin/roles', '-MRole', '-MEtcdMember', '-e', program],
       {
         encoding: 'utf8',
       },
@@ -256,7 +256,7 @@ describe('the roles', () => {
         @tables = @$case;
         print $role->has_foreign_connections ? 1 : 0;
       }`;
-    const { stdout, stderr } = spawnSync('perl', ['-Iplugin/image', '-MRole', '-MTarget', '-e', program], {
+    const { stdout, stderr } = spawnSync('perl', ['-Iplugin/roles', '-MRole', '-MTarget', '-e', program], {
       encoding: 'utf8',
     });
     expect([stdout, stderr]).toEqual(['01', '']);
@@ -276,7 +276,7 @@ describe('the roles', () => {
       $role->tick; print " $role->{state}";`;
     const { stdout, stderr } = spawnSync(
       'perl',
-      ['-Iplugin/image', '-MRole', '-MEtcdMember', '-e', program],
+      ['-Iplugin/roles', '-MRole', '-MEtcdMember', '-e', program],
       { encoding: 'utf8' },
     );
     expect([stdout, stderr]).toEqual(['starting ready', '']);
@@ -296,7 +296,7 @@ describe('the roles', () => {
       }`;
     const { stdout, stderr } = spawnSync(
       'perl',
-      ['-Iplugin/image', '-MRole', '-MEtcdMember', '-e', program],
+      ['-Iplugin/roles', '-MRole', '-MEtcdMember', '-e', program],
       { encoding: 'utf8' },
     );
     expect(stderr).toBe('');
@@ -304,7 +304,7 @@ describe('the roles', () => {
   });
 
   it('never pass a secret to a program as an argument, only the name of its file', () => {
-    const text = modules.map((file) => readFileSync(`plugin/image/${file}`, 'utf8')).join('\n');
+    const text = modules.map((file) => readFileSync(`plugin/roles/${file}`, 'utf8')).join('\n');
     const commands = text.match(/(spawn|system|exec)\b[^;]*;/g) ?? [];
     expect(commands.length).toBeGreaterThan(4);
     expect(commands.filter((command) => /read_secret|\$secret|password=/.test(command))).toEqual([]);
@@ -349,7 +349,7 @@ describe('tgtd', () => {
 
   /** Passes the program over stdin, so that no secret in it appears in the arguments. */
   async function perl(program: string): Promise<{ code: number; stdout: string; stderr: string }> {
-    const child = spawn('perl', ['-Iplugin/image', '-MTgt', '-', socketPath]);
+    const child = spawn('perl', ['-Iplugin/roles', '-MTgt', '-', socketPath]);
     let stdout = '';
     let stderr = '';
     child.stdout.on('data', (chunk: Buffer) => (stdout += chunk.toString()));

@@ -304,7 +304,7 @@ function configurationOf(
   { port, advertise }: EtcdContainerOptions,
   { token, name, initialCluster }: MemberIdentity,
 ) {
-  // Other hosts reach these ports through the gate, which bounds what strangers cost (plugin/image/gate.c).
+  // Other hosts reach these ports through the gate, which bounds what strangers cost (plugin/roles/gate.c).
   const loopback = urlsOf(LOOPBACK, port);
   const { clientUrl, peerUrl } = urlsOf(advertise ?? LOOPBACK, port);
   const security = (side: 'server' | 'peer') => ({

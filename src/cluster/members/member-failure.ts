@@ -68,7 +68,7 @@ export interface Circumstances {
   readonly hasWorked: boolean;
 }
 
-/** Null unless etcd crashes again and again (plugin/image/EtcdMember.pm). */
+/** Null unless etcd crashes again and again (plugin/roles/EtcdMember.pm). */
 export function findCrashLoop(
   status: RoleStatus | null,
   { freeBytes, hasWorked }: Circumstances,

@@ -1,7 +1,7 @@
 /**
  * Attaches a volume on the host that stores it, without a target: with a loop device on the volume's file.
  *
- * INVARIANT: the device holds the exclusive lock of the file (plugin/image/mounter.c), so no target serves the file at the same
+ * INVARIANT: the device holds the exclusive lock of the file (plugin/roles/mounter.c), so no target serves the file at the same
  * time. The kernel removes the device only after its last user has closed it, even if the plugin was killed or removed.
  */
 import { type FileHandle, readdir, readFile } from 'node:fs/promises';

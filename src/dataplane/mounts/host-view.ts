@@ -169,7 +169,7 @@ export class HostView {
     await this.#change('umount', ['--lazy', '--no-canonicalize', path.join(directories.inPlugin, at)]);
   }
 
-  /** `at`, `former`: relative to the state directory. See plugin/image/host-mount.c. */
+  /** `at`, `former`: relative to the state directory. See plugin/roles/host-mount.c. */
   #copy({ parent, onHost, inPlugin }: Directories, at: string, former: readonly string[]): Promise<void> {
     const replaced = former.toReversed().map((one) => path.join(inPlugin, one));
     const places = [path.join(onHost, at), path.join(inPlugin, at), ...replaced];

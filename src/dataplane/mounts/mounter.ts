@@ -1,5 +1,5 @@
 /**
- * Attaches loop devices, and mounts and unmounts file systems, with the program openebs-mounter (plugin/image/mounter.c). The
+ * Attaches loop devices, and mounts and unmounts file systems, with the program openebs-mounter (plugin/roles/mounter.c). The
  * first request starts it.
  *
  * The plugin never waits for a disk or for another host. While these do not answer, the kernel blocks each process that mounts
@@ -58,7 +58,7 @@ export function createMounter(life: Ctx, paths: Pick<HostPaths, 'view' | 'contai
     /** Lets the keeper write to the directory, however long that takes. busy: its last write to this disk still waits. */
     letKeeperWrite: async (directory: string, how: 'write' | 'sync') =>
       parseAnswer(await readLine(await connect(['try', directory, how, socketOf(KEEPER_NAME)]))),
-    /** For the protocol in plugin/image/watcher.c. */
+    /** For the protocol in plugin/roles/watcher.c. */
     connectWatcher: async () => (await connect(['watch'])).unref(),
     /** `options`: as for mount(8), separated by commas. */
     async mount(

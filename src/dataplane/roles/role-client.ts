@@ -129,7 +129,7 @@ export function parseRoleName(name: string): { role: 'initiator' | 'target'; vol
   return { role: role === 'target' ? 'target' : 'initiator', volumeId };
 }
 
-/** The status that a role container reports (plugin/image/Role.pm). */
+/** The status that a role container reports (plugin/roles/Role.pm). */
 const roleStatus = z.looseObject({
   role: z.string(),
   state: z.enum(['starting', 'ready', 'draining', 'error']),

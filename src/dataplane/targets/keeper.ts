@@ -1,5 +1,5 @@
 /**
- * The keeper is one container that waits for disks in place of the plugin (plugin/image/Keeper.pm). A target does that for its own
+ * The keeper is one container that waits for disks in place of the plugin (plugin/roles/Keeper.pm). A target does that for its own
  * volume, so a host needs the keeper only while one of its targets is asleep. mounts/mounter.ts says why the plugin must not wait.
  */
 import type { Ctx } from '../../context.js';

@@ -97,7 +97,7 @@ it('the container counts crashes, keeps their reason, and is not ready between t
     open my $file, '>', '${directory}/well' or die;
     $show->($_) for 5, 10, 50;
     $role->shut_down;`;
-  const { stdout, stderr } = spawnSync('perl', ['-Iplugin/image', '-MRole', '-MEtcdMember', '-e', program], {
+  const { stdout, stderr } = spawnSync('perl', ['-Iplugin/roles', '-MRole', '-MEtcdMember', '-e', program], {
     encoding: 'utf8',
     env: { PATH: `${directory}:${process.env['PATH'] ?? ''}` },
   });

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { writeSpec } from '../../../../src/dataplane/roles/role-client.js';
 
-const IMAGE = join(import.meta.dirname, '../../../../plugin/image');
+const IMAGE = join(import.meta.dirname, '../../../../plugin/roles');
 
 /** The files beside the spec that the code of the roles names. */
 function notesOfRoles(): Set<string> {

@@ -13,7 +13,7 @@ it('a role that is starting delays its answer to `wait`, answers others meanwhil
     sub tick { $_[0]->set_state('ready') if -e '${directory}/go' }
     package main; Role::set_spec_dir('${directory}'); Slow->new->run`;
   const env = { ...process.env, OPENEBS_IMAGE: 'image' };
-  const role = spawn('perl', ['-Iplugin/image', '-MRole', '-e', program], { env, stdio: 'ignore' });
+  const role = spawn('perl', ['-Iplugin/roles', '-MRole', '-e', program], { env, stdio: 'ignore' });
   onTestFinished(() => {
     role.kill('SIGKILL');
     rmSync(directory, { recursive: true });

@@ -50,7 +50,7 @@ function target(account: string | null, code: string): string {
     $role->{spec} = { file => 'disk.img'${admit} };
     sub use_file { open $role->{data}, '+<', shift or die; $role->hold_file('${account ?? ''}') }
     ${code}`;
-  const { stdout, stderr } = spawnSync('perl', ['-Iplugin/image', '-MRole', '-MTarget', '-we', program], {
+  const { stdout, stderr } = spawnSync('perl', ['-Iplugin/roles', '-MRole', '-MTarget', '-we', program], {
     encoding: 'utf8',
   });
   return stderr === '' ? stdout : stderr;
