@@ -75,32 +75,30 @@ interface Fault {
   readonly what: string;
   readonly begin: () => Promise<unknown>;
   readonly end: () => Promise<unknown>;
-  /** What the clients of the host print when their connections end. */
-  readonly error: RegExp;
+  /** The connections to the host break. Otherwise its containers end, and with them their clients. */
+  readonly isLost: boolean;
   /** The plugin cannot save which lines it has sent to syslog, so it sends the last ones again. */
   readonly isSudden: boolean;
 }
 
-const named = /host two/;
 const nothing = () => Promise.resolve();
 const faults: readonly Fault[] = [
-  { what: 'is cut off', begin: () => two.cut(), end: () => two.mend(), error: named, isSudden: false },
-  // Its containers end, and the clients get to know that.
+  { what: 'is cut off', begin: () => two.cut(), end: () => two.mend(), isLost: true, isSudden: false },
   {
     what: 'restarts its engine',
     begin: () => two.stopEngine(),
     end: () => two.startEngine(),
-    error: /^/,
+    isLost: false,
     isSudden: false,
   },
   {
     what: 'loses its power',
     begin: () => two.powerOff(),
     end: () => two.powerOn(),
-    error: named,
+    isLost: true,
     isSudden: true,
   },
-  { what: 'loses its plugin', begin: () => two.killPlugin(), end: nothing, error: named, isSudden: true },
+  { what: 'loses its plugin', begin: () => two.killPlugin(), end: nothing, isLost: true, isSudden: true },
 ];
 
 it.each(faults)(
@@ -109,10 +107,10 @@ it.each(faults)(
     const all = one.spawn('docker', ['openebs', 'logs', '-f', '--tail', '0']);
     const events = start('events', '--filter', 'event=exec_create');
     const waits = ['sh', '-c', 'echo begun; exec sleep 1000'];
+    const attached = [start('attach', '--no-stdin', 'count-two'), start('exec', '-t', 'count-two', ...waits)];
     const talking = [
+      ...attached,
       start('logs', '-f', 'count-two'),
-      start('attach', '--no-stdin', 'count-two'),
-      start('exec', '-t', 'count-two', ...waits),
       start('run', '--rm', '--label', 'openebs.node=two', 'lab', ...waits),
     ];
     const lost = [...talking, start('wait', 'count-two')];
@@ -124,8 +122,10 @@ it.each(faults)(
     await fault.begin();
     for (const command of lost) {
       await command.ended;
+      // `docker run` ends with the first of two errors, that of its output or that of its wait.
+      const error = attached.includes(command) ? /host two/ : /host two|unexpected EOF/;
       // Soft, so that the fault ends, and the next tests can run.
-      expect.soft(command.output()).toMatch(fault.error);
+      if (fault.isLost) expect.soft(command.output()).toMatch(error);
     }
     expect(await onClusterOk(one, 'docker exec count-three echo hello')).toBe('hello');
     const before = kept.output().length;

@@ -35,9 +35,9 @@ const failed = 'HTTP/1.1 404 Not Found\r\nContent-Length: 2\r\n\r\n{}';
 
 it.each([
   ['has not answered', 'containers/json', '', `{"message":"${sentence.trim()}"}`],
-  ['waits', 'containers/wait', chunked, `\r\n${sentence}\r\n`],
-  ['sends a log', 'containers/logs', chunked, `\r\n\x03\0\0\0\0\0\0${length}${sentence}\r\n`],
-  ['sends the log of a terminal', 'containers/logs', `${chunked}|4\r\nsaid\r\n`, `said\r\n`],
+  ['waits', 'containers/wait', chunked, chunked],
+  ['sends a log', 'containers/logs', `${chunked}|4\r\nsaid\r\n`, `said\r\n`],
+  ['is attached', 'containers/attach', `${upgraded}# `, `# ${sentence}`],
   ['runs a command', 'exec/start', upgraded, `\x03\0\0\0\0\0\0${length}${sentence}`],
   ['sends the end of a frame', 'exec/start', `${upgraded}\x01\0\0\0\0\0\0\x04|said`, framed],
   [
@@ -48,21 +48,24 @@ it.each([
   ],
   ['runs a terminal', 'exec/start', `${upgraded}# `, `# ${sentence}`],
   ['has answered', 'containers/logs', `${chunked}0\r\n\r\n`, '0\r\n\r\n'],
-  ['has answered with an error', 'containers/logs', failed, failed],
+  ['has answered with an error', 'exec/start', failed, failed],
   ['sends an archive', 'containers/archive', chunked, chunked],
-])('a client learns that its host is lost which %s', async (_what, path, sent, end) => {
-  const [collection = '', action = ''] = path.split(/(?=\/)/);
-  const [docker, client] = await openPair();
-  const [engine, daemon] = await openPair();
-  nameLostHost({ collection, action }, { node: 'n2', name: 'two', peer: null }, client, engine);
-  connectClient(client, engine);
-  const received = text(docker.on('error', () => undefined));
-  if (sent !== '') {
-    for (const part of sent.split('|')) {
-      daemon.write(part);
-      await once(engine, 'data');
+])(
+  'a client gets an error only where it cannot notice the loss itself: its host %s',
+  async (_what, path, sent, end) => {
+    const [collection = '', action = ''] = path.split(/(?=\/)/);
+    const [docker, client] = await openPair();
+    const [engine, daemon] = await openPair();
+    nameLostHost({ collection, action }, { node: 'n2', name: 'two', peer: null }, client, engine);
+    connectClient(client, engine);
+    const received = text(docker.on('error', () => undefined));
+    if (sent !== '') {
+      for (const part of sent.split('|')) {
+        daemon.write(part);
+        await once(engine, 'data');
+      }
     }
-  }
-  engine.destroy();
-  expect((await received).endsWith(end)).toBe(true);
-});
+    engine.destroy();
+    expect((await received).endsWith(end)).toBe(true);
+  },
+);
