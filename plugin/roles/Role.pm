@@ -305,7 +305,6 @@ sub tell_status {
         error => $self->{error},
         generation => $self->{spec}{generation} // '',
         image => $ENV{OPENEBS_IMAGE},
-        waits => 'yes',
         holding => $self->is_holding ? 'yes' : 'no',
         $self->status,
     );

@@ -103,8 +103,6 @@ sub start {
     my @stat = lstat $file or die "the volume's data file $spec->{file} is missing from its pool ($!): restore the file, or mount the disk of the pool\n";
     -f _ or die "the volume's data file $spec->{file} is not a file: restore the file\n";
     die "the volume's data file has $stat[7] bytes, but the volume's record says $spec->{size} bytes: restore the file\n" if $stat[7] != $spec->{size};
-    # The mounter of the version before removes the permissions while its host uses the file.
-    chmod 0600, $file;
     # If the file is not writable, tgtd would open it read-only without an error, and never retry.
     if (!open $self->{data}, '+<', $file) {
         my $reason = "the volume's data file $spec->{file} cannot be opened for writing: $!\n";

@@ -139,8 +139,8 @@ function stateOf(
   heartbeats: EntriesByNode | null,
   id: string,
   { liveness, node }: ClusterViewDeps,
-): Pick<NodeMessage, 'state' | 'isStopped' | 'since' | 'awaySeconds'> {
-  if (heartbeats === null) return { state: 'unknown', since: null, awaySeconds: null };
+): Pick<NodeMessage, 'state' | 'isStopped' | 'since' | 'unavailableSeconds'> {
+  if (heartbeats === null) return { state: 'unknown', since: null, unavailableSeconds: null };
   const heartbeat = heartbeats.get(id);
   if (heartbeat !== undefined) {
     const { record } = read(records.alive, heartbeat);
@@ -150,11 +150,11 @@ function stateOf(
       state: 'alive',
       ...(isStopped && { isStopped }),
       since: record?.since ?? null,
-      awaySeconds: null,
+      unavailableSeconds: null,
     };
   }
-  const awaySeconds = Math.floor((liveness.unavailableMs(id) ?? 0) / 1000) || null;
-  return { state: 'away', since: null, awaySeconds };
+  const unavailableSeconds = Math.floor((liveness.unavailableMs(id) ?? 0) / 1000) || null;
+  return { state: 'unavailable', since: null, unavailableSeconds };
 }
 
 /** Returns the error instead of throwing it, so that a damaged record does not hide the others. */

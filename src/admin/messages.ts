@@ -232,8 +232,8 @@ export interface NodeMessage extends Readonly<Pick<NodeRecord, NodeFact>> {
   readonly id: string;
   /** True for the host that answers. */
   readonly self: boolean;
-  /** `away`: the heartbeat has expired. That takes 15 s after the plugin was killed. */
-  readonly state: 'alive' | 'away' | 'unknown';
+  /** `unavailable`: the heartbeat has expired. That takes 15 s after the plugin was killed. */
+  readonly state: 'alive' | 'unavailable' | 'unknown';
   /** The node is alive, but its plugin has stopped while containers use volumes there. */
   readonly isStopped?: boolean;
   /** Names of the node's pools that have no more space for volumes. Missing: none. */
@@ -241,7 +241,7 @@ export interface NodeMessage extends Readonly<Pick<NodeRecord, NodeFact>> {
   /** Start of the node's plugin, RFC 3339; null if the node is not alive. */
   readonly since: string | null;
   /** The node has been unavailable for at least this time. Null if the time is unknown, or if the node is alive. */
-  readonly awaySeconds: number | null;
+  readonly unavailableSeconds: number | null;
   /** Problems of volumes on the node, by volume name. */
   readonly troubles?: Readonly<Record<string, string>>;
   /** As in `HealthReport`. */

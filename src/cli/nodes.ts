@@ -56,15 +56,14 @@ export function namesOfNodes(nodes: readonly NodeMessage[], volumes: readonly Vo
   return (id) => (nodes.some((node) => node.id === id) ? nameOf(id) : (removed.get(id) ?? id));
 }
 
-/** The API keeps the value `away`, which scripts and earlier versions of this command read. */
+/** The state of a host as tables show it. */
 export function shownState({ state, isStopped }: NodeMessage): string {
-  if (isStopped === true) return 'plugin stopped';
-  return state === 'away' ? 'unavailable' : state;
+  return isStopped === true ? 'plugin stopped' : state;
 }
 
 export function stateOf(node: NodeMessage): string {
-  const { awaySeconds, drained, error } = node;
-  const duration = awaySeconds === null ? '' : ` ${span(awaySeconds)}`;
+  const { unavailableSeconds, drained, error } = node;
+  const duration = unavailableSeconds === null ? '' : ` ${span(unavailableSeconds)}`;
   return `${shownState(node)}${duration}${drained ? ', drained' : ''}${error === '' ? '' : ', no valid record'}`;
 }
 

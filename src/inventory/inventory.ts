@@ -23,7 +23,7 @@ import { unchanged } from '../state/transaction.js';
 /** What one host has reported. */
 export interface HostInventory {
   readonly containers: readonly ListedContainer[];
-  readonly localVolumes: NonNullable<InventoryRecord['localVolumes']>;
+  readonly localVolumes: InventoryRecord['localVolumes'];
   /** True if the list contains all containers that existed at the request (see `ask`). */
   readonly isCurrent: (request: number) => boolean;
 }
@@ -41,8 +41,8 @@ export function createInventory(state: Pick<State, 'get' | 'transact'>): Invento
       const entry = await state.get(ctx, keys.inventory(node));
       const record = entry && records.inventory.decodeOrNull(entry);
       if (!record) return null;
-      const isFinal = record.isFinal === true && (await hasNotRunSince(ctx, state, node, entry));
-      const { containers, localVolumes = [] } = record;
+      const isFinal = record.isFinal && (await hasNotRunSince(ctx, state, node, entry));
+      const { containers, localVolumes } = record;
       return {
         containers,
         localVolumes,
@@ -60,7 +60,7 @@ export function createInventory(state: Pick<State, 'get' | 'transact'>): Invento
 
 /**
  * Whether the plugin has not run on the host since that final list. Call it after the list was read, so that it notices a start.
- * A former version of the plugin may have run that keeps no list: then it has written its version into the host's record.
+ * The plugin may have crashed before its first report: then only a change of the host's record shows that it has run.
  */
 async function hasNotRunSince(
   ctx: Ctx,

@@ -124,8 +124,8 @@ export const records = {
     failure: z.object({ cause: z.string(), isDamaged: z.boolean() }).nullish(),
     /** The host is leaving the cluster: its member is removed first. */
     leaving: z.boolean(),
-    /** Other hosts can use its Docker engine. Missing in records of earlier versions. */
-    sharesEngine: z.boolean().optional(),
+    /** Other hosts can use its Docker engine. */
+    sharesEngine: z.boolean(),
   }),
   duty: codec('duty', {
     node: z.string(),
@@ -328,12 +328,9 @@ export const records = {
       )
       .readonly(),
     /** The named volumes of Docker's own driver. */
-    localVolumes: z
-      .array(z.object({ name: z.string(), project: z.string().optional() }))
-      .readonly()
-      .optional(),
+    localVolumes: z.array(z.object({ name: z.string(), project: z.string().optional() })).readonly(),
     /** The plugin has stopped: until it runs again, the host gets no container with one of its volumes. */
-    isFinal: z.boolean().optional(),
+    isFinal: z.boolean(),
   }),
   inventoryRequest: codec('inventory request', {}),
   containerName: codec('container name', { node: z.string() }),

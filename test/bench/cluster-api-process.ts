@@ -29,7 +29,15 @@ const certificates = await ensureCertificates(settings.certificates, { addresses
 const peers = settings.ports.map((port, index) => {
   const node = `n${String(index)}`;
   const value = records.peer.encode({
-    ...{ schema: 1, node, hostname: `host${String(index)}`, member: null, lost: false, leaving: false },
+    ...{
+      schema: 1,
+      node,
+      hostname: `host${String(index)}`,
+      member: null,
+      lost: false,
+      leaving: false,
+      sharesEngine: false,
+    },
     clientUrl: `https://127.0.0.1:${String(port - 2)}`,
     peerUrl: `https://127.0.0.1:${String(port - 1)}`,
   });

@@ -69,7 +69,7 @@ const node: NodeMessage = {
   self: true,
   state: 'alive',
   since: '2026-01-02T03:04:05Z',
-  awaySeconds: null,
+  unavailableSeconds: null,
   hostname: 'a',
   address: '127.0.0.1',
   engineVersion: '28.2.2',

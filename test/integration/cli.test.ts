@@ -42,7 +42,7 @@ function node(id: string, hostname: string, state: NodeMessage['state']): NodeMe
     hostname,
     state,
     since: state === 'alive' ? '2026-01-02T03:04:05Z' : null,
-    awaySeconds: state === 'away' ? 70 : null,
+    unavailableSeconds: state === 'unavailable' ? 70 : null,
     address: '10.0.0.1',
     engineVersion: '28.2.2',
     pluginVersion: '0.1.0',
@@ -245,7 +245,10 @@ describe('docker openebs node', () => {
   it('ls marks this host, and shows which node is unavailable', async () => {
     await restartWith({
       nodes: () =>
-        Promise.resolve({ nodes: [node('ID-A', 'a', 'alive'), node('ID-B', 'b', 'away')], problem: null }),
+        Promise.resolve({
+          nodes: [node('ID-A', 'a', 'alive'), node('ID-B', 'b', 'unavailable')],
+          problem: null,
+        }),
     });
     expect(await run('node', 'ls')).toEqual({
       code: 0,

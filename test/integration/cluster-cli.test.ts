@@ -692,7 +692,7 @@ describe('docker openebs: nodes and voters', () => {
   const known = {
     state: 'alive',
     since: null,
-    awaySeconds: null,
+    unavailableSeconds: null,
     address: '10.0.0.1',
     engineVersion: '28.2.2',
     pluginVersion: '0.1.0',

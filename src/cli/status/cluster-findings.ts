@@ -78,7 +78,7 @@ function* nodeFindings({ nodes: { nodes }, volumes: { volumes } }: Documents): G
   for (const node of nodes) {
     const { id, copy, state, error, drained } = node;
     const host = `host ${nameOf(id)}`;
-    if (state === 'away') yield unavailableNode(node, host, volumes);
+    if (state === 'unavailable') yield unavailableNode(node, host, volumes);
     if (node.isStopped === true) yield stoppedPlugin(node, host, volumes);
     else if (state === 'alive') yield* poolFindings(node, host, volumes);
     if (copy !== undefined)
@@ -137,11 +137,11 @@ function* poolFindings(
 }
 
 function unavailableNode(
-  { id, self, awaySeconds }: NodeMessage,
+  { id, self, unavailableSeconds }: NodeMessage,
   host: string,
   volumes: readonly VolumeMessage[],
 ): Finding {
-  const since = awaySeconds === null ? '' : ` for at least ${span(awaySeconds)}`;
+  const since = unavailableSeconds === null ? '' : ` for at least ${span(unavailableSeconds)}`;
   if (self)
     return wrong(
       'this host',

@@ -32,9 +32,9 @@ function summaryOf({ health, cluster, nodes, volumes: { volumes } }: Documents) 
     node: { id: cluster.node, version: health.version },
     etcd: cluster.etcd,
     formation: cluster.formation ?? null,
-    nodes: nodes.nodes.map(({ id, hostname, self, state, awaySeconds, pools }) => ({
+    nodes: nodes.nodes.map(({ id, hostname, self, state, unavailableSeconds, pools }) => ({
       ...{ id, hostname, self },
-      ...{ state, awaySeconds, pools },
+      ...{ state, unavailableSeconds, pools },
     })),
     volumes: {
       total: volumes.length,

@@ -31,8 +31,8 @@ export interface DirectAccessOptions {
 
 const BLOCK_DEVICES = '/sys/block';
 /**
- * For devices that an earlier version of the plugin has attached. Matches only the end of the path: its start differs if an earlier
- * process of the plugin attached the device.
+ * Finds the volume in the path of a device's file, without a request to a disk that may hang. Matches only the end of the path: its
+ * start differs if an earlier process of the plugin attached the device.
  */
 const BACKING = /\/([a-z0-9-]+)\/([a-z0-9-]+\.img)( \(deleted\))?$/;
 /** Error codes for the attributes of a device that has no file, or does not exist. */

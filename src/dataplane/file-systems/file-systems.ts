@@ -20,7 +20,6 @@ import { isDeviceInUse, sequenceOf } from '../access/access.js';
 import { type MountEntry, readMounts } from '../mounts/mount-info.js';
 import { DATA_DIRECTORY, makeMountpoint } from '../mounts/mountpoints.js';
 import type { Mounter as AnyMounter } from '../mounts/mounter.js';
-import { VOLUME_ID } from '../volume-id.js';
 import { limitUnwritten, makeBalloon, type Measured, measureSpace, resizeBalloon } from './balloon.js';
 import { createFileSystemTools, makeBeforeFirstMount } from './tools.js';
 import type { OwnerOnHost } from './user-remap.js';
@@ -160,9 +159,7 @@ async function unmount(ctx: Ctx, mounter: Mounter, mountpoint: string): Promise<
     if (entry.type !== 'btrfs') await limitUnwritten(ctx, entry, false);
   }
   await failPoint('before mountpoint remove');
-  // An earlier version has mounted volumes without the link. The unmount must not fail for it.
-  if (VOLUME_ID.test(path.basename(mountpoint))) await makeMountpoint(mountpoint).catch(() => undefined);
-  else await removeMountpoint(mountpoint);
+  await removeMountpoint(mountpoint);
 }
 
 export interface DeadFileSystem {

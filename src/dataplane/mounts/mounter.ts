@@ -27,7 +27,7 @@ export interface OpenDevice {
 interface LoopFile {
   /** As in store/file/identity.ts. */
   readonly identity: string;
-  /** Undefined for devices of other programs, and of earlier versions of the plugin. */
+  /** Undefined for devices of other programs. */
   readonly volumeId?: string;
 }
 

@@ -157,8 +157,6 @@ const roleStatus = z.looseObject({
   crashes: z.number().optional(),
   /** etcd: the line of its log with the reason for the last crash; null if it gave none. */
   fatal: z.string().nullish(),
-  /** `yes` if it knows the command `wait`: roles of older images do not. */
-  waits: z.string().optional(),
 });
 export type RoleStatus = z.infer<typeof roleStatus>;
 

@@ -255,7 +255,7 @@ async function waitReady(
 }
 
 function nextCommand(status: RoleStatus | null): 'wait' | 'status' {
-  return status?.state === 'starting' && status.waits === 'yes' ? 'wait' : 'status';
+  return status?.state === 'starting' ? 'wait' : 'status';
 }
 
 /** Ignores errors after the caller's time is over: the role's last status explains more than the aborted request. */

@@ -132,5 +132,5 @@ const remedies: Readonly<Record<string, readonly [ErrorCode, string]>> = {
   10: ['unavailable', 'its disk fails, or its quota is used up: check the kernel log and the quota'],
   [SQLITE_CORRUPT]: ['unavailable', `it is damaged: ${restore}`],
   13: ['no_space', 'its disk is full: free some space, and the plugin continues at once'],
-  26: ['unavailable', `it is damaged, or a build before version 0.1.0 wrote it: ${restore}`],
+  26: ['unavailable', `it is damaged: ${restore}`],
 };

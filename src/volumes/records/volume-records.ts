@@ -20,14 +20,7 @@ import {
   type VolumeRecord,
 } from '../../state/records.js';
 import { beingRemovedError, volumeInUseError } from '../volume-errors.js';
-import {
-  attachmentWith,
-  newAttachmentRecord,
-  withAttachment,
-  withKnownUse,
-  storingNode,
-  activeReplica,
-} from './volume.js';
+import { attachmentWith, newAttachmentRecord, withAttachment, storingNode, activeReplica } from './volume.js';
 
 const ATTEMPTS = 8;
 const isAbsent = (key: string): Comparison => ({ key, absent: true });
@@ -243,7 +236,7 @@ export class VolumeRecords extends KnownVolumes {
     const touched = [keys.volume(volume.name), keys.attachment(volume.id)];
     return this.#transact(ctx, {
       if: [...touched.map((key) => this.#unchanged(key)), noTeardown],
-      then: holding(withKnownUse(now, this.attachment(volume.id)), attachment),
+      then: holding(now, attachment),
     });
   }
 
@@ -259,21 +252,10 @@ export class VolumeRecords extends KnownVolumes {
 
   async release(ctx: Ctx, volumeId: string, node: string): Promise<void> {
     const key = keys.attachment(volumeId);
-    const name = this.attachment(volumeId)?.volume;
-    if (name === undefined) return;
-    const volumeKey = keys.volume(name);
-    await this.#retry(ctx, [key, volumeKey], () => {
-      const attachment = this.attachment(volumeId);
-      if (attachment?.node !== node) return null;
-      const release = { if: [this.#unchanged(key)], then: [{ delete: key }] };
-      const volume = this.readableVolume(name);
-      if (volume?.id !== volumeId || volume.lastUse) return release;
-      // Only this attachment still says who has used the volume last.
-      const value = records.volume.encode(withKnownUse(volume, attachment));
-      return {
-        if: [...release.if, this.#unchanged(volumeKey)],
-        then: [...release.then, { put: volumeKey, value }],
-      };
+    if (!this.attachment(volumeId)) return;
+    await this.#retry(ctx, [key], () => {
+      if (this.attachment(volumeId)?.node !== node) return null;
+      return { if: [this.#unchanged(key)], then: [{ delete: key }] };
     });
   }
 

@@ -103,22 +103,16 @@ export function withAttachment(
   { node, epoch, attachedAt }: AttachmentRecord,
 ): VolumeRecord {
   const last = volume.lastUse;
-  const before = last?.number ?? volume.epoch;
+  const before = last?.number ?? 0;
   const { after, since } = last?.node === node ? last : { after: before, since: attachedAt };
   return { ...volume, epoch, lastUse: { node, number: before + 1, after, since } };
 }
 
-/** Earlier versions did not write `lastUse`. It follows from an attachment that one of them has made, as long as that exists. */
-export function withKnownUse(volume: VolumeRecord, current: AttachmentRecord | null): VolumeRecord {
-  if (volume.lastUse || !current) return volume;
-  return { ...withAttachment(volume, current), epoch: volume.epoch };
-}
-
 /**
- * A number that changes whenever another host than `node` attaches the volume, and only then. 0: none ever has. Without `lastUse`,
- * any of the attachments may have been of another host.
+ * A number that changes whenever another host than `node` attaches the volume, and only then.
+ * 0: no other host ever has.
  */
-export function lastUseElsewhere({ lastUse, epoch }: VolumeRecord, node: string): number {
-  if (!lastUse) return epoch;
+export function lastUseElsewhere({ lastUse }: VolumeRecord, node: string): number {
+  if (!lastUse) return 0;
   return lastUse.node === node ? lastUse.after : lastUse.number;
 }

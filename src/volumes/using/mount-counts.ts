@@ -16,7 +16,7 @@ import type { Log } from '../../log.js';
 
 const shape = z.object({
   bootId: z.string(),
-  engineRun: z.string().default(''),
+  engineRun: z.string(),
   volumes: z.record(z.string(), z.record(z.string(), z.int().positive())),
 });
 /** Mount id -> count. */

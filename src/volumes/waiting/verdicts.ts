@@ -10,7 +10,7 @@ import type { ContainerState, StoppedContainer } from '../../docker/container-st
 import type { VolumeRecord } from '../../state/records.js';
 import type { KnownVolumes } from '../records/known-volumes.js';
 import { isUnavailable, type Liveness } from '../records/liveness.js';
-import { lastUseElsewhere, withKnownUse, storingNode } from '../records/volume.js';
+import { lastUseElsewhere, storingNode } from '../records/volume.js';
 
 /** What the plugin knows about a failed start beyond the engine's error (failed-starts.ts). */
 export interface FailedStart {
@@ -124,10 +124,9 @@ function readyVerdict(names: readonly string[], { failure }: ContainerState): Ve
 /** Null: nothing is known against this volume. */
 function volumeVerdict(name: string, container: ContainerState, evidence: Evidence): Verdict | null {
   const { records } = evidence;
-  const recorded = evidence.volumes.get(name);
-  if (!recorded && !records.complete)
+  const volume = evidence.volumes.get(name);
+  if (!volume && !records.complete)
     return { kind: 'waiting', cause: `volume ${name}, whose record this host still needs from etcd` };
-  const volume = recorded && withKnownUse(recorded, records.readableAttachment(recorded.id));
   if (!volume || isReplacement(volume, container, evidence))
     return { kind: 'held back', cause: `its volume ${name} was removed, or replaced by a new one` };
   if (wasUsedElsewhere(volume, container, evidence))
@@ -153,10 +152,9 @@ function isReplacement(volume: VolumeRecord, container: ContainerState, evidence
   return isNewer && !isOnlyUserSinceStart(volume, container, evidence);
 }
 
-/** The records name only the last user, and those of earlier versions none. */
+/** The records name only the last user. */
 function otherUseOf({ id, lastUse }: VolumeRecord, { node, records }: Evidence): string {
-  const user = records.holder(id) ?? lastUse?.node;
-  if (user === undefined) return 'another host may have used';
+  const user = records.holder(id) ?? lastUse?.node ?? node;
   return user === node ? 'another host has used' : `host ${records.nodeName(user)} has used`;
 }
 

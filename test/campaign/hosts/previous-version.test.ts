@@ -47,8 +47,7 @@ test.skipIf(previous === undefined)(
     const [before, now] = [previous ?? '', pluginFolder];
     const on = (host = await startLabHost({ name: 'versions' }));
     await install(on, before);
-    // Former versions do not wait for their etcd.
-    await waitFor('the first volume is created', () => createVolume(on, 'direct').then(() => true));
+    await createVolume(on, 'direct');
     await createVolume(on, 'iscsi', { access: 'iscsi' });
     await runOn(on, 'direct', 'echo kept > /data/note');
     const advertise = (await on.shellOk("hostname -I | cut -d' ' -f1")).trim();

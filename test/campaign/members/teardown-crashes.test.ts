@@ -157,7 +157,7 @@ test(
       'host c is reported as away',
       async () => {
         const { nodes } = await admin<NodesMessage>(a, 'GET', '/v1/nodes');
-        return nodes.some(({ hostname, state }) => hostname === 'end-c' && state === 'away');
+        return nodes.some(({ hostname, state }) => hostname === 'end-c' && state === 'unavailable');
       },
       { timeoutMs: 90_000, everyMs: 1000 },
     );

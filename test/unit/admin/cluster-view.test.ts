@@ -123,7 +123,7 @@ describe('the cluster', () => {
 describe('the nodes', () => {
   const shared = [nodeEntry('n2', 'b'), nodeEntry('n1', 'a'), aliveEntry('n1')];
 
-  it('have the state "alive" with a heartbeat and "away" without one, and are sorted by name', async () => {
+  it('have the state "alive" with a heartbeat and "unavailable" without one, and are sorted by name', async () => {
     const { nodes, problem } = await view(shared, { liveness: { unavailableMs: () => 61_900 } }).nodes(ctx);
     expect(problem).toBeNull();
     const facts = {
@@ -138,15 +138,23 @@ describe('the nodes', () => {
     };
     const since = '2026-01-02T03:04:05Z';
     expect(nodes).toEqual([
-      { id: 'n1', self: true, hostname: 'a', state: 'alive', since, awaySeconds: null, ...facts },
-      { id: 'n2', self: false, hostname: 'b', state: 'away', since: null, awaySeconds: 61, ...facts },
+      { id: 'n1', self: true, hostname: 'a', state: 'alive', since, unavailableSeconds: null, ...facts },
+      {
+        id: 'n2',
+        self: false,
+        hostname: 'b',
+        state: 'unavailable',
+        since: null,
+        unavailableSeconds: 61,
+        ...facts,
+      },
     ]);
   });
 
   it('come from the cache while etcd does not answer, with an unknown state', async () => {
     const remembering = view(null, { cache: { get: () => null, list: () => [nodeEntry('n1', 'a')] } });
     expect(await remembering.nodes(ctx)).toMatchObject({
-      nodes: [{ id: 'n1', self: true, hostname: 'a', state: 'unknown', awaySeconds: null }],
+      nodes: [{ id: 'n1', self: true, hostname: 'a', state: 'unknown', unavailableSeconds: null }],
       problem: 'etcd at x cannot be reached',
     });
   });
@@ -175,7 +183,12 @@ describe('the nodes', () => {
   it('are listed even if their record is damaged or missing, with an error that says so', async () => {
     const { nodes } = await view([entry(keys.node('n1'), '{"schema":1}'), aliveEntry('n3')]).nodes(ctx);
     expect(nodes).toMatchObject([
-      { id: 'n1', state: 'away', hostname: '', error: expect.stringContaining('is damaged') as unknown },
+      {
+        id: 'n1',
+        state: 'unavailable',
+        hostname: '',
+        error: expect.stringContaining('is damaged') as unknown,
+      },
       { id: 'n3', state: 'alive', hostname: '', error: 'its plugin has not written its record to etcd yet' },
     ]);
   });

@@ -15,7 +15,16 @@ const interfacesWith = (...addresses: string[]) => ({
 function cacheOf(members: Readonly<Record<string, string | null>>, current = true) {
   const entries = Object.entries(members).map(([node, member]) => {
     const urls = { peerUrl: 'https://10.0.0.2:23791', clientUrl: 'https://10.0.0.2:23790' };
-    const value = { schema: 1, node, hostname: node, ...urls, member, lost: false, leaving: false } as const;
+    const value = {
+      schema: 1,
+      node,
+      hostname: node,
+      ...urls,
+      member,
+      lost: false,
+      leaving: false,
+      sharesEngine: false,
+    } as const;
     return { key: keys.peer(node), value: records.peer.encode(value), createRevision: 1, modRevision: 1 };
   });
   return { current, list: () => entries };

@@ -136,7 +136,7 @@ it('a list stays current after the plugin has stopped, and until it starts again
   expect((await reported())?.isCurrent(await createInventory(state).ask(ctx))).toBe(true);
 });
 
-it('a final list proves nothing as soon as a plugin runs on the host again, even one that keeps no list', async () => {
+it('a final list proves nothing as soon as a plugin runs on the host again, even before its first report', async () => {
   await start().close();
   const request = await createInventory(state).ask(ctx);
   const isCurrent = async () => (await reported())?.isCurrent(request);
@@ -150,7 +150,7 @@ it('a final list proves nothing as soon as a plugin runs on the host again, even
   expect(await isCurrent()).toBe(false);
   await state.transact(ctx, { if: [], then: [{ delete: keys.alive('a') }] });
   expect(await isCurrent()).toBe(true);
-  await state.transact(ctx, { if: [], then: [{ put: keys.node('a'), value: '{"pluginVersion":"former"}' }] });
+  await state.transact(ctx, { if: [], then: [{ put: keys.node('a'), value: '{"pluginVersion":"next"}' }] });
   expect(await isCurrent()).toBe(false);
 });
 
@@ -185,7 +185,13 @@ it('reports nothing for a host that is not in the cluster, or that has the node 
 });
 
 it('a record from an etcd that was replaced since proves nothing', async () => {
-  const value = records.inventory.encode({ schema: 1, listedAt: 900_000, containers: [] });
+  const value = records.inventory.encode({
+    schema: 1,
+    listedAt: 900_000,
+    containers: [],
+    localVolumes: [],
+    isFinal: false,
+  });
   await state.transact(ctx, { if: [], then: [{ put: keys.inventory('a'), value }] });
   expect((await reported())?.isCurrent(await createInventory(state).ask(ctx))).toBe(false);
 });

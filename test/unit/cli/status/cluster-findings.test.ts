@@ -42,7 +42,12 @@ function node(id: string, hostname: string, more: Partial<NodeMessage> = {}): No
     labels: {},
     drained: false,
   };
-  const alive = { state: 'alive' as const, since: '2026-01-02T03:04:05Z', awaySeconds: null, error: '' };
+  const alive = {
+    state: 'alive' as const,
+    since: '2026-01-02T03:04:05Z',
+    unavailableSeconds: null,
+    error: '',
+  };
   return { id, self: id === 'ID-A', hostname, ...facts, ...alive, ...more };
 }
 
@@ -163,7 +168,7 @@ const cases: readonly Case[] = [
   {
     name: 'a node with data is unavailable',
     documents: {
-      ...withNodes(node('ID-A', 'a'), node('ID-B', 'b', { state: 'away', awaySeconds: 130 })),
+      ...withNodes(node('ID-A', 'a'), node('ID-B', 'b', { state: 'unavailable', unavailableSeconds: 130 })),
       volumes: { volumes: [volume('db', { attachedTo: 'ID-B' }), volume('web', { node: 'ID-B' })] },
     },
     wrong: ['host b: is unavailable: no heartbeat for at least 2 min; it stores 1 volume: web'],
@@ -171,12 +176,15 @@ const cases: readonly Case[] = [
   },
   {
     name: 'two nodes with one host name are told apart by the start of their IDs',
-    documents: withNodes(node('ID-A', 'a'), node('ID-B', 'a', { state: 'away' })),
+    documents: withNodes(node('ID-A', 'a'), node('ID-B', 'a', { state: 'unavailable' })),
     wrong: ['host a-ID-B: is unavailable'],
   },
   {
     name: 'this host has no heartbeat',
-    documents: withNodes(node('ID-A', 'a', { state: 'away', awaySeconds: 20 }), node('ID-B', 'b')),
+    documents: withNodes(
+      node('ID-A', 'a', { state: 'unavailable', unavailableSeconds: 20 }),
+      node('ID-B', 'b'),
+    ),
     wrong: ['this host: has written no heartbeat to etcd for at least 20 s'],
   },
   {

@@ -15,7 +15,7 @@ function node(id: string, more: Partial<NodeMessage>): NodeMessage {
     drained: false,
     state: 'alive',
     since: '2026-01-02T03:04:05Z',
-    awaySeconds: null,
+    unavailableSeconds: null,
     error: '',
     ...more,
   };
@@ -54,5 +54,5 @@ it('names the containers of other hosts, and skips kinds that it does not know',
 });
 
 it('does not repeat the last report of a host that is unavailable', () => {
-  expect(findings([], { state: 'away', containers: [waiting] })).toEqual([]);
+  expect(findings([], { state: 'unavailable', containers: [waiting] })).toEqual([]);
 });

@@ -24,7 +24,7 @@ function node(name: string, more: Partial<NodeMessage> = {}): NodeMessage {
     hostname: name,
     state: 'alive',
     since: '2026-01-02T03:04:05Z',
-    awaySeconds: null,
+    unavailableSeconds: null,
     address: '10.0.0.1',
     engineVersion: '28.2.2',
     pluginVersion: '0.1.0',

@@ -106,6 +106,7 @@ async function addPeer(node: string, address: string, alive: boolean): Promise<v
     member: null,
     lost: false,
     leaving: false,
+    sharesEngine: false,
   });
   const sign = records.alive.encode({ schema: 1, node, since: '', boot: '', addresses: [] });
   const then = [{ put: keys.peer(node), value }, ...(alive ? [{ put: keys.alive(node), value: sign }] : [])];

@@ -51,7 +51,7 @@ const others: Server[] = [];
 const clients: Socket[] = [];
 
 const peer = (node: string, hostname: string, joinPort = port): PeerRecord => ({
-  ...{ schema: 1, node, hostname, member: null, lost: false, leaving: false },
+  ...{ schema: 1, node, hostname, member: null, lost: false, leaving: false, sharesEngine: false },
   clientUrl: `https://127.0.0.1:${String(joinPort - 2)}`,
   peerUrl: `https://127.0.0.1:${String(joinPort - 1)}`,
 });

@@ -136,7 +136,16 @@ async function peerRecord() {
 
 async function putPeer(node: string, address: string, member: string): Promise<void> {
   const urls = { peerUrl: `https://${address}:23791`, clientUrl: `https://${address}:23790` };
-  const peer = { schema: 1, node, hostname: node, ...urls, member, lost: false, leaving: false } as const;
+  const peer = {
+    schema: 1,
+    node,
+    hostname: node,
+    ...urls,
+    member,
+    lost: false,
+    leaving: false,
+    sharesEngine: false,
+  } as const;
   const then = [
     { put: keys.peer(node), value: records.peer.encode(peer) },
     { put: keys.alive(node), value: '{}' },
@@ -156,6 +165,7 @@ describe('a host that reads the member list', () => {
       member: null,
       lost: false,
       leaving: false,
+      sharesEngine: false,
       peerUrl: mine,
       hostname: 'two',
     });

@@ -138,6 +138,7 @@ describe('leave while the member of another host is down', () => {
       member: '2',
       lost: false,
       leaving: false,
+      sharesEngine: false,
     } as const;
     await put(keys.peer('b'), records.peer.encode({ ...peer, ...urls }));
     const deadline = new AbortController();

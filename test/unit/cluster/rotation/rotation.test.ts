@@ -68,7 +68,15 @@ async function addHost(node: string): Promise<Host> {
   await put(
     keys.peer(node),
     records.peer.encode({
-      ...{ schema: 1, node, hostname: `host-${node}`, member: null, lost: false, leaving: false },
+      ...{
+        schema: 1,
+        node,
+        hostname: `host-${node}`,
+        member: null,
+        lost: false,
+        leaving: false,
+        sharesEngine: false,
+      },
       ...{ peerUrl: 'https://10.0.0.1:2', clientUrl: 'https://10.0.0.1:1' },
     }),
   );

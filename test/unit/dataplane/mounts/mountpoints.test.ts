@@ -22,17 +22,16 @@ it('removes the mountpoints of removed volumes, unless they contain files', asyn
   expect(readdirSync(join(root, 'exists'))).toEqual(['data']);
 });
 
-it('an unmount leaves the link, also in place of an empty directory, and keeps files', async () => {
+it('an unmount leaves the link, and keeps files', async () => {
   const root = mkdtempSync(join(tmpdir(), 'mountpoints-'));
   onTestFinished(() => {
     rmSync(root, { recursive: true });
   });
   // The cast: nothing is mounted, so any call would be a mistake, and throw.
   const fileSystems = createFileSystems({} as Mounter, (owner) => Promise.resolve(owner));
-  for (const directory of ['vformer000', 'vempty0000/data', 'vwritten00/data/kept'])
-    mkdirSync(join(root, directory), { recursive: true });
+  await makeMountpoint(join(root, 'vlinked000'));
+  mkdirSync(join(root, 'vwritten00/data/kept'), { recursive: true });
   for (const id of readdirSync(root)) await fileSystems.unmount(ctx, join(root, id));
-  for (const id of ['vformer000', 'vempty0000'])
-    expect(lstatSync(join(root, id, 'data')).isSymbolicLink()).toBe(true);
+  expect(lstatSync(join(root, 'vlinked000/data')).isSymbolicLink()).toBe(true);
   expect(readdirSync(join(root, 'vwritten00/data'))).toEqual(['kept']);
 });

@@ -19,7 +19,7 @@ it('a role that is starting delays its answer to `wait`, answers others meanwhil
     rmSync(directory, { recursive: true });
   });
   const ask = async (command: 'status' | 'wait') => (await askRole(ctx, directory, command))?.state;
-  await expect.poll(() => askRole(ctx, directory, 'status')).toMatchObject({ waits: 'yes' });
+  await expect.poll(() => askRole(ctx, directory, 'status')).toMatchObject({ state: 'starting' });
 
   const answers: string[] = [];
   await Promise.all(

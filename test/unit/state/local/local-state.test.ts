@@ -215,7 +215,7 @@ describe('the state file', () => {
     const changed = (at: number) => Buffer.from(whole).fill(whole[at]! ^ 1, at, at + 1);
     const state = await start();
     for (const content of [
-      Buffer.from('OBS1 from a build before the first version'),
+      Buffer.from('a text that is no database of SQLite at all'),
       whole.subarray(0, 5000),
       changed(0),
       changed(100),

@@ -600,7 +600,13 @@ describe('several nodes', () => {
     await before.create(ctx, 'db', {});
     const url = 'https://10.0.0.1:23790';
     const peer = { schema: 1, node: 'node-a', hostname: 'a', peerUrl: url, clientUrl: url } as const;
-    const value = nodeRecords.peer.encode({ ...peer, member: null, lost: false, leaving: false });
+    const value = nodeRecords.peer.encode({
+      ...peer,
+      member: null,
+      lost: false,
+      leaving: false,
+      sharesEngine: false,
+    });
     await memory.transact(ctx, { if: [], then: [{ put: keys.peer('node-a'), value }] });
     targetAddress = '0.0.0.0';
     return { one: await start('node-a'), two: await start('node-b', createFakeDataPlane(plane.world)) };

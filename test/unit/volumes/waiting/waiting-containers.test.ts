@@ -4,7 +4,6 @@ import { basename, join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { AppError } from '../../../../src/errors.js';
 import { keys } from '../../../../src/state/keys.js';
-import { records } from '../../../../src/state/records.js';
 import { openRecordCache, type RecordCache } from '../../../../src/state/record-cache.js';
 import { VolumeRecords } from '../../../../src/volumes/records/volume-records.js';
 import { withActiveReplica } from '../../../../src/volumes/records/volume.js';
@@ -420,49 +419,6 @@ describe('after its volume was replaced by a new one of the same name, a contain
     await pass();
     await forget();
     await plugin.service.create(ctx, 'db', {});
-    await startWithoutData('app');
-    broken.clear();
-    await pass();
-    expect(engine.get('app').status).toBe('running');
-  });
-});
-
-describe('after an upgrade from a version that did not record the last user, a container', () => {
-  async function upgrade(options = {}): Promise<void> {
-    const volume = await other.fetch(ctx, 'db');
-    if (!volume) throw new Error('no volume');
-    const value = records.volume.encode({ ...volume, lastUse: undefined });
-    await host.memory.transact(ctx, { if: [], then: [{ put: keys.volume('db'), value }] });
-    vi.advanceTimersByTime(1000);
-    await startPlugin(options);
-  }
-
-  it('stays down after a refusal, also when this host has used the volume since', async () => {
-    engine.create('app', { volumes: ['db'], error: 'error while mounting volume: it is in use on host b' });
-    await useElsewhere('db');
-    await upgrade();
-    await pass();
-    expect(reported()).toEqual(['app, held back: another host may have used its volume db meanwhile']);
-    engine.create('later', { volumes: ['db'] });
-    await engine.start('later');
-    await pass(600_000);
-    expect([starts(), reported()]).toEqual([[], [expect.stringMatching(/^app, held back: /)]]);
-  });
-
-  it('starts if this host has had the volume since its last start', async () => {
-    engine.create('app', { volumes: ['db'] });
-    await engine.start('app');
-    await upgrade();
-    Object.assign(engine.get('app'), { status: 'exited', error: 'error looking up volume plugin openebs' });
-    await pass();
-    expect(engine.get('app').status).toBe('running');
-  });
-
-  it('that has run during the upgrade waits after the next boot', async () => {
-    engine.create('app', { volumes: ['db'] });
-    await engine.start('app');
-    await upgrade({ hasEngineStarted: false });
-    await engine.stop('app');
     await startWithoutData('app');
     broken.clear();
     await pass();
