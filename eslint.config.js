@@ -18,13 +18,14 @@ const layers = [
 ];
 
 /**
- * Folders from which cli/ may import. It imports no packages, because the command must start within 0.1 s, on hosts without
- * them.
+ * Folders from which cli/ may import. Its only package is commander, because the command is bundled into one file and must
+ * start within 0.1 s.
  */
 const ofCommand = ['cli', 'lib', 'admin'];
 
 /** Packages that only the listed folders may import. */
 const owners = {
+  commander: ['cli'],
   dockerode: ['docker'],
   etcd3: ['state'],
   express: ['volume-driver', 'admin', 'standalone', 'cluster'],
@@ -44,7 +45,8 @@ const roomOf = (file) =>
 const layerOf = (room) => layers.findIndex((names) => names.includes(room));
 
 function problemOfPackage(from, name) {
-  if (from === 'cli' && !name.startsWith('node:')) return 'cli imports no package';
+  if (from === 'cli' && !name.startsWith('node:') && name !== 'commander')
+    return 'cli imports no package but commander';
   const rooms = owners[name];
   return rooms && !rooms.includes(from) ? `only ${rooms.join(', ')} may import ${name}` : null;
 }

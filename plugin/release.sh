@@ -35,6 +35,7 @@ make_folder() {
             tar -C "$build/$tree" -cf - -T - | tar -C "$target" -xf -
     done
     cp "$top"/node_modules/node-linux-*/LICENSE "$folder/licenses/node.txt"
+    cp "$top/node_modules/commander/LICENSE" "$folder/licenses/commander.txt"
 
     (cd "$folder" && find . -type f ! -name SHA256SUMS | LC_ALL=C sort | xargs -d '\n' sha256sum >SHA256SUMS)
     printf '%s\n' "$hash" >"$release.hash"

@@ -11,7 +11,7 @@ import { notListening } from './engine-client.js';
 
 /** Directory of all sockets of the plugin. */
 export function socketFolder(call: Call): string {
-  return path.dirname(call.text('socket') ?? DEFAULT_SOCKET);
+  return path.dirname(call.options.socket ?? DEFAULT_SOCKET);
 }
 
 export interface ClusterRequest {

@@ -1,38 +1,26 @@
-/** What a command is, what it gets, and what it returns or throws. */
-import { parseDuration } from '../lib/duration.js';
-import { quote } from '../lib/text.js';
+/** What the code of a command gets, and what it returns or throws. */
 import type { AdminClient } from './admin-client.js';
 import type { Engine } from './engine-client.js';
 
-/** A row of the table in commands.ts, written as the help shows it. Parsing, help and completion use that table. */
-export interface Command {
-  /**
-   * For example `volume inspect [OPTIONS] NAME...`. Arguments in brackets may be missing, and those with dots may be repeated.
-   * `1|3|5` lists the allowed values. An option in front of `[OPTIONS]` is required.
-   */
-  readonly usage: string;
-  /** A second name, to match other docker commands. */
-  readonly alias?: string;
-  /** One line for the list of commands. */
-  readonly summary: string;
-  /** More lines for the help of this command. */
-  readonly details?: string;
-  readonly options?: OptionTexts;
-  /** Loads the code only when the command runs: docker starts this program for every help text. */
-  load(): Promise<Run>;
-}
+/** The code of a command. `Options` has a field for each of its own options: see command-line/declaration.ts. */
+export type Run<Options = unknown> = (call: Call<Options>, context: CommandContext) => Promise<Output>;
 
-/** Maps each option, such as `-f, --filter KEY=VALUE...`, to its meaning. Dots: it may be repeated. */
-export type OptionTexts = Readonly<Record<string, string>>;
-
-export type Run = (call: Call, context: CommandContext) => Promise<Output>;
-
-export interface Call {
+/** What the user has typed after the name of a command. */
+export interface Call<Options = unknown> {
   /** The arguments that are not options. */
   readonly names: readonly string[];
-  text(option: string): string | undefined;
-  list(option: string): readonly string[];
-  has(option: string): boolean;
+  readonly options: Options & CommonOptions;
+}
+
+/** The options that every command takes. */
+export interface CommonOptions {
+  readonly format?: string | undefined;
+  readonly socket?: string | undefined;
+}
+
+/** The options of a command whose only option is `--quiet`. */
+export interface QuietOption {
+  readonly quiet: boolean;
 }
 
 /** What a command prints at its end. */
@@ -96,26 +84,4 @@ export class Failure extends Error {
     this.name = 'Failure';
     this.exitCode = exitCode;
   }
-}
-
-/** In milliseconds; undefined if the option is not given. @throws Failure `usage` */
-export function durationIn(call: Call, option: string): number | undefined {
-  const text = call.text(option);
-  if (text === undefined) return undefined;
-  const ms = parseDuration(text);
-  if (ms === undefined) throw invalid(option, text, 'a number with a unit, such as 90s, 10m or 1h');
-  return ms;
-}
-
-/** A whole number of 1 or more; undefined if the option is not given. @throws Failure `usage` */
-export function countIn(call: Call, option: string, least = 1): number | undefined {
-  const text = call.text(option);
-  if (text === undefined) return undefined;
-  if (!/^\d{1,9}$/.test(text) || Number(text) < least)
-    throw invalid(option, text, `a whole number of ${String(least)} or more`);
-  return Number(text);
-}
-
-function invalid(option: string, text: string, allowed: string): Failure {
-  return new Failure(exitCodes.usage, `invalid --${option} ${quote(text)}: use ${allowed}`);
 }

@@ -3,19 +3,29 @@ import { Failure, type Run } from './command.js';
 import { askNodes, findNode, namesOfNodes } from './nodes.js';
 import { count, table } from './output/table.js';
 
-export const showEvents: Run = async (call, context) => {
+interface EventsOptions {
+  readonly since: string | undefined;
+  readonly until: string | undefined;
+  readonly type: readonly string[];
+  readonly action: readonly string[];
+  readonly actor: string | undefined;
+  readonly node: string | undefined;
+  readonly limit: string | undefined;
+}
+
+export const showEvents: Run<EventsOptions> = async (call, context) => {
   const { nodes } = await askNodes(context);
-  const name = call.text('node');
+  const name = call.options.node;
   const node = name === undefined ? undefined : findNode(nodes, name);
   if (node instanceof Failure) throw node;
   const { events, truncated, damaged } = await context.admin.get<EventsMessage>('/v1/events', {
-    since: call.text('since'),
-    until: call.text('until'),
-    type: call.has('type') ? call.list('type').join(',') : undefined,
-    action: call.has('action') ? call.list('action').join(',') : undefined,
-    actor: call.text('actor'),
+    since: call.options.since,
+    until: call.options.until,
+    type: call.options.type.length > 0 ? call.options.type.join(',') : undefined,
+    action: call.options.action.length > 0 ? call.options.action.join(',') : undefined,
+    actor: call.options.actor,
     node: node?.id,
-    limit: call.text('limit'),
+    limit: call.options.limit,
   });
   const nameOf = namesOfNodes(nodes);
   const rows = events.map((event) => row(event, nameOf(event.node)));

@@ -2,15 +2,20 @@ import { few, nearest, quote } from '../lib/text.js';
 import { type Call, type CommandContext, exitCodes, Failure, type Output } from './command.js';
 import { json } from './output/table.js';
 
+/** The options of the commands `inspect`. */
+export interface InspectOptions {
+  readonly pretty: boolean;
+}
+
 /** Shows the objects that exist, as JSON like docker's own `inspect`. Reports each name that does not exist. */
 export function showFound<Thing extends object>(
-  call: Call,
+  call: Call<InspectOptions>,
   results: readonly (Thing | Failure)[],
   details: (thing: Thing) => string,
 ): Output {
   const found = results.filter((one): one is Thing => !(one instanceof Failure));
   const failures = results.filter((one) => one instanceof Failure);
-  const isPretty = call.has('pretty') || call.text('format') === 'table';
+  const isPretty = call.options.pretty || call.options.format === 'table';
   return {
     document: found,
     items: found,

@@ -6,19 +6,29 @@ import { parseDuration } from '../lib/duration.js';
 import { CLUSTER_WARNING } from '../lib/engine-api.js';
 import { asObject, asText, type JsonObject, parseJson } from '../lib/json.js';
 import { quote, splitPair } from '../lib/text.js';
-import { type Call, countIn, type ExitCode, exitCodes, Failure, type Run } from './command.js';
+import { type Call, type ExitCode, exitCodes, Failure, type Run } from './command.js';
 import { askCluster } from './cluster-engine.js';
+
+interface LogsOptions {
+  readonly follow: boolean;
+  readonly since: string | undefined;
+  readonly tail: number | undefined;
+  readonly timestamps: boolean;
+  readonly project: readonly string[];
+  readonly label: readonly string[];
+  readonly host: readonly string[];
+}
 
 const HOST = 'openebs.host';
 
-export const showLogs: Run = async (call, context) => {
+export const showLogs: Run<LogsOptions> = async (call, context) => {
   const ask = (path: string, signal: AbortSignal) => askCluster(call, { path, signal });
   const { signal } = new AbortController();
   const info = asObject(parseJson(await text(await ask('/info', signal))));
   const warnings = Array.isArray(info['Warnings']) ? info['Warnings'].map(String) : [];
   for (const warning of warnings.filter((one) => one.startsWith(CLUSTER_WARNING)))
     context.printError(`${warning}\n`);
-  const format = call.text('format') === 'json' ? (line: LogLine) => JSON.stringify(line) : plainLine(call);
+  const format = call.options.format === 'json' ? (line: LogLine) => JSON.stringify(line) : plainLine(call);
   let exitCode: ExitCode = exitCodes.ok;
   const fail = (problem: string) => {
     context.printError(`${problem}\n`);
@@ -45,12 +55,12 @@ export const showLogs: Run = async (call, context) => {
 };
 
 /** What the options ask for. @param unseen the query removes the names that it finds */
-export function queryOf(call: Call, unseen: Set<string>, inspectImage: InspectImage): LogQuery {
+export function queryOf(call: Call<LogsOptions>, unseen: Set<string>, inspectImage: InspectImage): LogQuery {
   const wanted = {
     names: call.names,
-    hosts: call.list('host'),
-    projects: call.list('project'),
-    labels: call.list('label'),
+    hosts: call.options.host,
+    projects: call.options.project,
+    labels: call.options.label,
   };
   const nameOf = (container: object) => {
     const { Names, Labels } = container as { Names?: unknown; Labels?: unknown };
@@ -63,9 +73,9 @@ export function queryOf(call: Call, unseen: Set<string>, inspectImage: InspectIm
     wanted.projects.includes(asText(labelsOf(container)[PROJECT_LABEL])) &&
     (await composeProjectOf(container, inspectImage)) !== '';
   return {
-    since: call.has('since') ? pointIn(call.text('since') ?? '') : '',
-    tail: String(countIn(call, 'tail', 0) ?? ''),
-    follow: call.has('follow'),
+    since: call.options.since === undefined ? '' : pointIn(call.options.since),
+    tail: String(call.options.tail ?? ''),
+    follow: call.options.follow,
     nameOf,
     async isWanted(container) {
       const full = nameOf(container);
@@ -99,5 +109,5 @@ function pointIn(given: string): string {
   );
 }
 
-const plainLine = (call: Call) => (line: LogLine) =>
-  `${call.has('timestamps') ? `${line.time} ` : ''}${line.container} | ${line.text}`;
+const plainLine = (call: Call<LogsOptions>) => (line: LogLine) =>
+  `${call.options.timestamps ? `${line.time} ` : ''}${line.container} | ${line.text}`;

@@ -7,6 +7,14 @@ import { count } from './output/table.js';
 import { votersFor } from './status/etcd-findings.js';
 import { waitFor } from './wait.js';
 
+interface DrainOptions {
+  readonly undo: boolean;
+}
+
+interface RemoveOptions {
+  readonly force: boolean;
+}
+
 export const labelNode: Run = async ({ names: [name = '', ...texts] }, context) => {
   const labels = labelsOf(texts);
   const found = await resolveNode(context, name);
@@ -16,9 +24,9 @@ export const labelNode: Run = async ({ names: [name = '', ...texts] }, context) 
   return { document, text: `host ${found.shown} now has ${text}\n` };
 };
 
-export const drainNode: Run = async (call, context) => {
+export const drainNode: Run<DrainOptions> = async (call, context) => {
   const found = await resolveNode(context, call.names[0] ?? '');
-  const drained = !call.has('undo');
+  const drained = !call.options.undo;
   const notes = drained ? await fewerVoters(context, found) : [];
   const document = await changeSettings(context, found, { drained });
   const text = drained
@@ -42,9 +50,9 @@ async function fewerVoters({ admin }: CommandContext, { node, nodes }: FoundNode
   return [`etcd will run on ${count(after, 'host')} instead of ${String(before)}: ${tolerance}`];
 }
 
-export const removeNode: Run = async (call, context) => {
+export const removeNode: Run<RemoveOptions> = async (call, context) => {
   const { node, shown } = await resolveNode(context, call.names[0] ?? '');
-  const force = call.has('force') ? '1' : undefined;
+  const force = call.options.force ? '1' : undefined;
   await context.admin.remove(`/v1/nodes/${encodeURIComponent(node.id)}`, { force });
   const notes = await untilMemberIsGone(context, node.id);
   return { document: { removed: node.id }, text: `removed host ${shown} from the cluster\n`, notes };

@@ -1,25 +1,25 @@
 import type { NodeMessage, NodesMessage, VolumeMessage } from '../admin/messages.js';
 import { type NameOf, namesOfHosts } from '../lib/host-names.js';
 import { few, quote } from '../lib/text.js';
-import { type CommandContext, exitCodes, Failure, type Run } from './command.js';
-import { notFound, showFound } from './inspect.js';
+import { type CommandContext, exitCodes, Failure, type QuietOption, type Run } from './command.js';
+import { type InspectOptions, notFound, showFound } from './inspect.js';
 import { facts, size, span, table } from './output/table.js';
 
-export const listNodes: Run = async (call, context) => {
+export const listNodes: Run<QuietOption> = async (call, context) => {
   const { nodes, problem } = await askNodes(context);
   const nameOf = namesOfNodes(nodes);
   const rows = nodes.map((node) => row(node, nameOf(node.id)));
   return {
     document: { nodes, problem },
     items: nodes,
-    text: call.has('quiet')
+    text: call.options.quiet
       ? nodes.map(({ id }) => `${id}\n`).join('')
       : table(['HOST', 'STATE', 'ADDRESS', 'ENGINE', 'PLUGIN', 'FREE'], rows),
     notes: problem === null ? [] : [`the state of the hosts is unknown: ${problem}`],
   };
 };
 
-export const inspectNodes: Run = async (call, context) => {
+export const inspectNodes: Run<InspectOptions> = async (call, context) => {
   const { nodes } = await askNodes(context);
   const found = call.names.map((name) => findNode(nodes, name));
   return showFound(call, found, details);

@@ -1,11 +1,11 @@
 /** Runs one command line and returns its exit code. */
 import { type AdminClient, createAdminClient, DEFAULT_SOCKET } from './admin-client.js';
-import { parseCommandLine, socketOf } from './command-line/arguments.js';
+import { parseCommandLine } from './command-line/parser.js';
 import { type CommandContext, type ExitCode, exitCodes, Failure, type ProcessContext } from './command.js';
-import { complete } from './command-line/completion.js';
+import { complete, socketOf } from './command-line/completion.js';
 import { configFolder, engineEndpoint, splitGlobals } from './command-line/docker-globals.js';
 import { createEngine, type Engine } from './engine-client.js';
-import { helpOf } from './command-line/help.js';
+import { formatterFor } from './output/format.js';
 import { plainLines } from './output/table.js';
 
 export interface Program extends ProcessContext {
@@ -51,13 +51,15 @@ async function run(program: Program): Promise<ExitCode> {
   }
   const parsed = parseCommandLine(rest);
   if (parsed.kind === 'help') {
-    await program.print(helpOf(parsed.words));
+    await program.print(parsed.text);
     return exitCodes.ok;
   }
-  const { command, call, render } = parsed;
+  const { command, call } = parsed;
+  // An invalid format must fail before the command changes anything.
+  const format = formatterFor(call.options.format);
   const runCommand = await command.load();
-  const output = await runCommand(call, contextFor(call.text('socket')));
-  await program.print(render(output));
+  const output = await runCommand(call, contextFor(call.options.socket));
+  await program.print(format(output));
   for (const note of output.notes ?? []) program.printError(`${note}\n`);
   return output.exitCode ?? exitCodes.ok;
 }

@@ -7,9 +7,21 @@ import { askCluster } from './cluster-engine.js';
 import { type Call, exitCodes, Failure, type Output, type Run } from './command.js';
 import { table } from './output/table.js';
 
-export const explainSchedule: Run = async (call, context) => {
-  if (call.has('container')) return explainContainer(call);
-  const request: ScheduleRequest = { name: call.names[0] ?? '', options: optionsOf(call.list('opt')) };
+interface ExplainOptions {
+  readonly opt: readonly string[];
+  readonly container: boolean;
+  readonly volume: readonly string[];
+  readonly label: readonly string[];
+  readonly project: string | undefined;
+}
+
+interface DefaultOptions {
+  readonly clear: boolean;
+}
+
+export const explainSchedule: Run<ExplainOptions> = async (call, context) => {
+  if (call.options.container) return explainContainer(call);
+  const request: ScheduleRequest = { name: call.names[0] ?? '', options: optionsOf(call.options.opt) };
   const { hosts } = await context.admin.post<ScheduleMessage>('/v1/schedule', request);
   const chosen = hosts.find(({ isPossible }) => isPossible);
   const rows = hosts.map((host) => {
@@ -25,11 +37,12 @@ export const explainSchedule: Run = async (call, context) => {
   };
 };
 
-async function explainContainer(call: Call): Promise<Output> {
-  const labels = [...call.list('label'), ...call.list('project').map((name) => `${PROJECT_LABEL}=${name}`)];
+async function explainContainer(call: Call<ExplainOptions>): Promise<Output> {
+  const { label, project } = call.options;
+  const labels = project === undefined ? label : [...label, `${PROJECT_LABEL}=${project}`];
   const spec = {
     Labels: Object.fromEntries(labels.map(splitPair)),
-    HostConfig: { Binds: call.list('volume') },
+    HostConfig: { Binds: call.options.volume },
   };
   const path = `/openebs/explain?${new URLSearchParams({ name: call.names[0] ?? '' }).toString()}`;
   const { host, why } = (await json(await askCluster(call, { path, body: JSON.stringify(spec) }))) as {
@@ -39,8 +52,8 @@ async function explainContainer(call: Call): Promise<Output> {
   return { document: { host, why }, text: table(['HOST', 'ANSWER', 'REASON'], [[host, 'chosen', why]]) };
 }
 
-export const defaultPlacement: Run = async (call, context) => {
-  const [isReset, isSet] = [call.has('clear'), call.names.length > 0];
+export const defaultPlacement: Run<DefaultOptions> = async (call, context) => {
+  const [isReset, isSet] = [call.options.clear, call.names.length > 0];
   if (isReset && isSet) throw new Failure(exitCodes.usage, 'use either --clear or OPTION=VALUE, not both');
   const request: PlacementMessage = { options: call.names.join(' ') };
   const { options } = await (isReset || isSet

@@ -1,29 +1,34 @@
 import type { NodesMessage, VolumesMessage } from '../admin/messages.js';
 import { quote } from '../lib/text.js';
 import { exitCodes, Failure, type Run } from './command.js';
-import { notFound, removeEach, showFound } from './inspect.js';
+import { type InspectOptions, notFound, removeEach, showFound } from './inspect.js';
 import { askNodes, findNode } from './nodes.js';
 import { facts, size, table } from './output/table.js';
 
+interface ListOptions {
+  readonly filter: readonly string[];
+  readonly quiet: boolean;
+}
+
 type Volume = VolumesMessage['volumes'][number];
 
-export const listVolumes: Run = async (call, context) => {
+export const listVolumes: Run<ListOptions> = async (call, context) => {
   const { nodes, problem } = await askNodes(context);
-  const matches = filterOf(call.list('filter'), nodes);
+  const matches = filterOf(call.options.filter, nodes);
   const { volumes } = await context.admin.get<VolumesMessage>('/v1/volumes');
   const found = volumes.filter(matches).sort((a, b) => (a.name < b.name ? -1 : 1));
   return {
     document: { volumes: found },
     items: found,
-    text: call.has('quiet') ? found.map(({ name }) => `${name}\n`).join('') : table(heads, found.map(row)),
+    text: call.options.quiet ? found.map(({ name }) => `${name}\n`).join('') : table(heads, found.map(row)),
     notes:
-      problem === null || call.has('quiet')
+      problem === null || call.options.quiet
         ? []
         : [`the state of volumes on other hosts is unknown or outdated: ${problem}`],
   };
 };
 
-export const inspectVolumes: Run = async (call, context) => {
+export const inspectVolumes: Run<InspectOptions> = async (call, context) => {
   const { volumes } = await context.admin.get<VolumesMessage>('/v1/volumes');
   const names = volumes.map(({ name }) => name);
   const found = call.names.map(

@@ -7,8 +7,10 @@ import { dirname, join } from 'node:path';
 import { format, resolveConfig } from 'prettier';
 import { describe, expect, it } from 'vitest';
 import { z } from 'zod';
-import { parseCommandLine, wordsOf } from '../../src/cli/command-line/arguments.js';
-import { commands, commonOptions } from '../../src/cli/commands.js';
+import { globalOptions } from '../../src/cli/command-line/declaration.js';
+import { termOfOption, usageOf } from '../../src/cli/command-line/help.js';
+import { parseCommandLine } from '../../src/cli/command-line/parser.js';
+import { commands } from '../../src/cli/commands/all.js';
 import { parseConfig, settings } from '../../src/config/config.js';
 import { createMetrics, type MetricsSource } from '../../src/registrator/metrics.js';
 import type { PolicyDefinition } from '../../src/registrator/policies/policy.js';
@@ -48,13 +50,17 @@ function settingsTable(all: Readonly<Record<string, readonly [string, string]>>)
 
 function optionsTable(): string {
   const rows = [
-    ...commands.map(({ options, ...command }) => [wordsOf(command).join(' '), options ?? {}] as const),
-    ['all', commonOptions] as const,
+    ...commands.map(({ name, options = {} }) => [name, options] as const),
+    ['all', globalOptions] as const,
   ];
   return table(
     ['Command', 'Option', 'Meaning'],
     rows.flatMap(([name, options]) =>
-      Object.entries(options).map(([option, meaning]) => [name, code(option), meaning]),
+      Object.entries(options).map(([field, option]) => [
+        name,
+        code(termOfOption(field, option)),
+        option.description,
+      ]),
     ),
   );
 }
@@ -101,7 +107,7 @@ async function tables(): Promise<Readonly<Record<string, string>>> {
     'registrator-settings': settingsTable(registratorSettings),
     commands: table(
       ['Command', 'What it does'],
-      commands.map(({ usage, summary }) => [code(`docker openebs ${usage}`), summary]),
+      commands.map((command) => [code(`docker openebs ${usageOf(command)}`), command.summary]),
     ),
     'command-options': optionsTable(),
     'policy-services': policyTable(services),

@@ -1,15 +1,18 @@
 /** `cluster ca`: shows or rotates the certificate authority that all hosts of the cluster trust. */
 import type { AuthorityMessage, ClusterMessage, RequestOf } from '../../admin/messages.js';
 import { few } from '../../lib/text.js';
-import { type Call, type CommandContext, durationIn, type Run } from '../command.js';
+import { type Call, type CommandContext, type Run } from '../command.js';
 import { facts, table } from '../output/table.js';
 import { waitFor } from '../wait.js';
-import { confirmed } from './change.js';
+import { confirmed, type ConfirmOption, type TimeoutOption } from './change.js';
+
+interface AuthorityOptions extends ConfirmOption, TimeoutOption {
+  readonly rotate: boolean;
+}
 
 type Rotation = NonNullable<AuthorityMessage['rotation']>;
 
 const PATH = '/v1/cluster/ca';
-const TIMEOUT_MS = 600_000;
 
 const steps: Readonly<Record<Rotation['step'], string>> = {
   trust: 'step 1 of 3, all hosts start to trust the new authority too',
@@ -17,15 +20,14 @@ const steps: Readonly<Record<Rotation['step'], string>> = {
   forget: 'step 3 of 3, all hosts stop trusting the old authority',
 };
 
-export const showAuthority: Run = async (call, context) => {
-  const authority = call.has('rotate')
+export const showAuthority: Run<AuthorityOptions> = async (call, context) => {
+  const authority = call.options.rotate
     ? await rotate(call, context)
     : await context.admin.get<AuthorityMessage>(PATH);
   return { document: authority, text: textOf(authority) };
 };
 
-async function rotate(call: Call, context: CommandContext): Promise<AuthorityMessage> {
-  const timeoutMs = durationIn(call, 'timeout') ?? TIMEOUT_MS;
+async function rotate(call: Call<AuthorityOptions>, context: CommandContext): Promise<AuthorityMessage> {
   const { id } = await context.admin.get<ClusterMessage>('/v1/cluster');
   const what =
     'This rotates the certificate authority: all hosts of the cluster get new certificates, and the etcd members restart one ' +
@@ -35,7 +37,7 @@ async function rotate(call: Call, context: CommandContext): Promise<AuthorityMes
   const started = await context.admin.post<AuthorityMessage>(PATH, request);
   const wanted = started.rotation?.fingerprint ?? started.fingerprint;
   return waitFor(context, {
-    timeoutMs,
+    timeoutMs: call.options.timeout,
     poll: (pollMs) => context.admin.get<AuthorityMessage>(PATH, {}, pollMs),
     missing: ({ fingerprint, rotation }) => {
       if (rotation !== null) return progressOf(rotation);

@@ -5,10 +5,26 @@
 import path from 'node:path';
 import type { BackupsMessage, ClusterMessage, RequestOf } from '../../admin/messages.js';
 import { quote } from '../../lib/text.js';
-import { type Call, type CommandContext, exitCodes, Failure, type Output, type Run } from '../command.js';
+import {
+  type Call,
+  type CommandContext,
+  exitCodes,
+  Failure,
+  type Output,
+  type QuietOption,
+  type Run,
+} from '../command.js';
 import { count, size, table } from '../output/table.js';
 import { readLog } from '../unreachable.js';
-import { changeCluster, confirmed, showMembership } from './change.js';
+import {
+  changeCluster,
+  confirmed,
+  type ConfirmOption,
+  showMembership,
+  type TimeoutOption,
+} from './change.js';
+
+type RecoverOptions = ConfirmOption & TimeoutOption;
 
 const PATH = '/v1/cluster/backups';
 /** Enough for a large etcd on a slow disk. */
@@ -28,22 +44,22 @@ export const makeBackup: Run = async (_call, context) => {
   return { document: created, text: `${file}\n`, notes: [note] };
 };
 
-export const listBackups: Run = async (call, context) => {
+export const listBackups: Run<QuietOption> = async (call, context) => {
   const { backups } = await context.admin.get<BackupsMessage>(PATH);
   const rows = backups.map(({ file, createdAt, cluster, keys, bytes, revision }) => [
     ...[file, createdAt, cluster],
     ...[String(keys), size(bytes), String(revision)],
   ]);
-  const text = call.has('quiet')
+  const text = call.options.quiet
     ? backups.map(({ file }) => `${file}\n`).join('')
     : table(['FILE', 'CREATED', 'CLUSTER', 'KEYS', 'SIZE', 'REVISION'], rows);
-  const notes = call.has('quiet')
+  const notes = call.options.quiet
     ? []
     : ['these files contain the records of the cluster, but not the data in volumes'];
   return { document: { backups }, items: backups, text, notes };
 };
 
-export const recoverCluster: Run = async (call, context) => {
+export const recoverCluster: Run<RecoverOptions> = async (call, context) => {
   const { id } = await context.admin.get<ClusterMessage>('/v1/cluster');
   const what =
     "This starts a new etcd with the data of this host's member. Records that only the other members have " +
@@ -51,7 +67,7 @@ export const recoverCluster: Run = async (call, context) => {
   return recover(call, context, { confirm: await confirmed(call, context, what, id) });
 };
 
-export const restoreCluster: Run = async (call, context) => {
+export const restoreCluster: Run<RecoverOptions> = async (call, context) => {
   const file = path.resolve(call.names[0] ?? '');
   const id = await clusterOfBackup(context, file);
   const what =
@@ -74,7 +90,11 @@ async function clusterOfBackup({ admin }: CommandContext, file: string): Promise
   return known ?? (await admin.get<ClusterMessage>('/v1/cluster')).id;
 }
 
-async function recover(call: Call, context: CommandContext, body: RequestOf<'recover'>): Promise<Output> {
+async function recover(
+  call: Call<RecoverOptions>,
+  context: CommandContext,
+  body: RequestOf<'recover'>,
+): Promise<Output> {
   const cluster = await changeCluster(call, context, {
     path: '/v1/cluster/recover',
     body,

@@ -3,10 +3,21 @@ import { hostname } from 'node:os';
 import type { ChangingMessage, ClusterMessage } from '../../admin/messages.js';
 import { CLUSTER_CHANGE_MS } from '../../lib/cluster-change.js';
 import { quote } from '../../lib/text.js';
-import { type Call, type CommandContext, durationIn, exitCodes, Failure, type Output } from '../command.js';
+import { type Call, type CommandContext, exitCodes, Failure, type Output } from '../command.js';
 import { socketFolder } from '../cluster-engine.js';
 import { followContexts } from '../contexts.js';
 import { waitFor } from '../wait.js';
+
+/** The option of commands that wait for a change. */
+export interface TimeoutOption {
+  /** In milliseconds. */
+  readonly timeout: number;
+}
+
+/** The option of commands that ask for the cluster ID. */
+export interface ConfirmOption {
+  readonly confirm: string | undefined;
+}
 
 export interface Change {
   readonly path: string;
@@ -18,7 +29,6 @@ export interface Change {
   missing(seen: ClusterMessage, answer: ChangingMessage): string | null;
 }
 
-const TIMEOUT_MS = 120_000;
 const ANSWER_MS = CLUSTER_CHANGE_MS + 30_000;
 
 /**
@@ -26,16 +36,15 @@ const ANSWER_MS = CLUSTER_CHANGE_MS + 30_000;
  * @throws Failure if the plugin refuses the change or does not complete it in time
  */
 export async function changeCluster(
-  call: Call,
+  call: Call<TimeoutOption>,
   context: CommandContext,
   change: Change,
 ): Promise<ClusterMessage> {
-  const timeoutMs = durationIn(call, 'timeout') ?? TIMEOUT_MS;
   // For a plugin that the installer has not installed. The change does not depend on it.
   await followContexts(context.dockerConfig, socketFolder(call)).catch(() => undefined);
   const answer = await context.admin.post<ChangingMessage>(change.path, change.body, ANSWER_MS);
   return waitFor(context, {
-    timeoutMs,
+    timeoutMs: call.options.timeout,
     poll: (pollMs) => context.admin.get<ClusterMessage>('/v1/cluster', {}, pollMs),
     missing: (seen) =>
       change.missing(seen, answer) ?? (seen.etcd.usable ? null : 'waiting for etcd to start'),
@@ -50,12 +59,12 @@ export async function changeCluster(
  * @throws Failure `usage` if the ID is wrong, or if there is no terminal and no `--confirm`
  */
 export async function confirmed(
-  call: Call,
+  call: Call<ConfirmOption>,
   context: CommandContext,
   what: string,
   id: string | null,
 ): Promise<string> {
-  const given = call.text('confirm') ?? (await ask(context, what, id));
+  const given = call.options.confirm ?? (await ask(context, what, id));
   if (id !== null && given !== id)
     throw new Failure(exitCodes.usage, `${quote(given)} is not the cluster ID ${id}: nothing was changed`);
   return given;

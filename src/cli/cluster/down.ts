@@ -5,17 +5,19 @@
 import { existsSync } from 'node:fs';
 import type { ClusterMessage, RequestOf, TeardownMessage } from '../../admin/messages.js';
 import { few } from '../../lib/text.js';
-import { type CommandContext, durationIn, exitCodes, Failure, type Run } from '../command.js';
+import { type CommandContext, exitCodes, Failure, type Run } from '../command.js';
 import { findPlugin } from '../engine-client.js';
 import { askNodes, namesOfNodes } from '../nodes.js';
 import { waitFor } from '../wait.js';
-import { confirmed } from './change.js';
+import { confirmed, type ConfirmOption, type TimeoutOption } from './change.js';
 
-const TIMEOUT_MS = 300_000;
+interface DownOptions extends ConfirmOption, TimeoutOption {
+  readonly purge: boolean;
+  readonly force: boolean;
+}
 
-export const takeClusterDown: Run = async (call, context) => {
-  const timeoutMs = durationIn(call, 'timeout') ?? TIMEOUT_MS;
-  const [purge, force] = [call.has('purge'), call.has('force')];
+export const takeClusterDown: Run<DownOptions> = async (call, context) => {
+  const { purge, force, timeout: timeoutMs } = call.options;
   const known = await clusterUnlessDown(context, purge);
   if (known === null)
     return {
@@ -24,7 +26,7 @@ export const takeClusterDown: Run = async (call, context) => {
     };
   const what = 'This removes all volumes, their data and all records from all hosts of the cluster.';
   // Only `--purge` needs a confirmation, because it deletes data.
-  const confirm = purge ? await confirmed(call, context, what, known.id) : call.text('confirm');
+  const confirm = purge ? await confirmed(call, context, what, known.id) : call.options.confirm;
   const request = { purge, force, confirm };
   const nameOf = namesOfNodes((await askNodes(context)).nodes);
   const { cluster } = await waitUntilDown(context, request, { timeoutMs, nameOf });

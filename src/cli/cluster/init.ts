@@ -1,32 +1,35 @@
 import { isIP } from 'node:net';
 import type { ClusterMessage, RequestOf, VotersRequest } from '../../admin/messages.js';
 import { quote } from '../../lib/text.js';
-import { countIn, durationIn, exitCodes, Failure, type Run } from '../command.js';
+import { exitCodes, Failure, type Run } from '../command.js';
 import { count } from '../output/table.js';
-import { changeCluster } from './change.js';
+import { changeCluster, type TimeoutOption } from './change.js';
 import { invite, requestToken } from './tokens.js';
+
+interface InitOptions extends TimeoutOption {
+  readonly advertise: string;
+  readonly voters: VotersRequest['voters'] | undefined;
+  readonly hosts: number | undefined;
+}
 
 /**
  * If the command runs again with the same address, it only creates another token. With another address, it moves this host there,
  * and creates a token only for `--hosts`.
  */
-export const initCluster: Run = async (call, context) => {
-  const address = call.text('advertise') ?? '';
+export const initCluster: Run<InitOptions> = async (call, context) => {
+  const { advertise: address, voters, hosts } = call.options;
   if (isIP(address) === 0)
     throw new Failure(
       exitCodes.usage,
       `invalid --advertise ${quote(address)}: use the IP address at which other hosts reach this host`,
     );
-  const [hosts, voters] = [countIn(call, 'hosts'), call.text('voters')];
-  // Rejects an invalid option before the first request.
-  durationIn(call, 'timeout');
   const { formation } = await context.admin.get<ClusterMessage>('/v1/cluster');
   const former = formation?.advertise ?? address;
   const cluster = await changeCluster(call, context, {
     path: '/v1/cluster/init',
     body: {
       advertise: address,
-      voters: voters === undefined ? undefined : votersOf(voters),
+      voters,
     } satisfies RequestOf<'init'>,
     missing: (seen) =>
       seen.formation?.advertise === address ? null : `restarting the plugin with the address ${address}`,
@@ -45,13 +48,9 @@ export const initCluster: Run = async (call, context) => {
   return { text: invite(context, created), document: { ...document, token, expiresAt } };
 };
 
-/** The table of commands lists the allowed values, so this is one of them. */
-function votersOf(text: string): VotersRequest['voters'] {
-  return Number(text) as VotersRequest['voters'];
-}
-
 export const setVoters: Run = async (call, context) => {
-  const request: VotersRequest = { voters: votersOf(call.names[0] ?? '') };
+  // The parser has checked that the argument is one of the allowed numbers.
+  const request: VotersRequest = { voters: Number(call.names[0]) as VotersRequest['voters'] };
   await context.admin.post('/v1/cluster/voters', request);
   return {
     document: request,

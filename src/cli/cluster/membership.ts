@@ -3,13 +3,22 @@ import type { ClusterMessage, RequestOf, VolumesMessage } from '../../admin/mess
 import { few } from '../../lib/text.js';
 import { type Call, type CommandContext, exitCodes, Failure, type Run } from '../command.js';
 import { count } from '../output/table.js';
-import { changeCluster, showMembership } from './change.js';
+import { changeCluster, showMembership, type TimeoutOption } from './change.js';
 
-export const joinCluster: Run = async (call, context) => {
+interface JoinOptions extends TimeoutOption {
+  readonly advertise: string | undefined;
+  readonly discovery: string | undefined;
+}
+
+interface LeaveOptions extends TimeoutOption {
+  readonly force: boolean;
+}
+
+export const joinCluster: Run<JoinOptions> = async (call, context) => {
   const body: RequestOf<'join'> = {
     token: await tokenOf(call, context),
-    advertise: call.text('advertise'),
-    discovery: call.text('discovery'),
+    advertise: call.options.advertise,
+    discovery: call.options.discovery,
   };
   const cluster = await changeCluster(call, context, {
     path: '/v1/cluster/join',
@@ -33,10 +42,10 @@ async function tokenOf({ names: [given = ''] }: Call, context: CommandContext): 
   return line;
 }
 
-export const leaveCluster: Run = async (call, context) => {
+export const leaveCluster: Run<LeaveOptions> = async (call, context) => {
   const before = await context.admin.get<ClusterMessage>('/v1/cluster');
-  const body: RequestOf<'leave'> = { force: call.has('force') };
-  if (call.has('force')) await reportLosses(context, before);
+  const body: RequestOf<'leave'> = { force: call.options.force };
+  if (call.options.force) await reportLosses(context, before);
   const cluster = await changeCluster(call, context, {
     path: '/v1/cluster/leave',
     body,

@@ -1,28 +1,35 @@
 import type { NewTokenMessage, TokenRequest, TokensMessage } from '../../admin/messages.js';
-import { type CommandContext, countIn, durationIn, type Run } from '../command.js';
+import { type CommandContext, type QuietOption, type Run } from '../command.js';
 import { removeEach } from '../inspect.js';
 import { table } from '../output/table.js';
 
+interface CreateOptions {
+  readonly hosts: number | undefined;
+  /** In milliseconds. */
+  readonly ttl: number | undefined;
+  readonly quiet: boolean;
+}
+
 const PATH = '/v1/cluster/tokens';
 
-export const createToken: Run = async (call, context) => {
+export const createToken: Run<CreateOptions> = async (call, context) => {
   const created = await requestToken(context, {
-    ttlMs: durationIn(call, 'ttl'),
-    hosts: countIn(call, 'hosts'),
+    ttlMs: call.options.ttl,
+    hosts: call.options.hosts,
   });
   return {
     document: created,
-    text: call.has('quiet') ? `${created.token}\n` : invite(context, created),
+    text: call.options.quiet ? `${created.token}\n` : invite(context, created),
   };
 };
 
-export const listTokens: Run = async (call, context) => {
+export const listTokens: Run<QuietOption> = async (call, context) => {
   const { tokens } = await context.admin.get<TokensMessage>(PATH);
   const rows = tokens.map(({ id, createdAt, expiresAt, joined, hosts }) => [
     ...[id, createdAt, expiresAt],
     `${String(joined)} of ${String(hosts)}`,
   ]);
-  const text = call.has('quiet')
+  const text = call.options.quiet
     ? tokens.map(({ id }) => `${id}\n`).join('')
     : table(['TOKEN', 'CREATED', 'EXPIRES', 'JOINED'], rows);
   return { document: { tokens }, items: tokens, text };

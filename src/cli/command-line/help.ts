@@ -1,81 +1,91 @@
-/** Generates the help from the table of commands. */
-import type { Command, OptionTexts } from '../command.js';
-import { commonOptions } from '../commands.js';
+/** Lays out the help as docker does. The layout of commander would list only the first word of each command. */
+import { sections } from '../commands/all.js';
 import { facts } from '../output/table.js';
-import { commandsBelow, findCommand, wordsOf } from './arguments.js';
-
-/** Help of a command, of a group such as `volume`, or of all commands if `words` is empty. */
-export function helpOf(words: readonly string[]): string {
-  const { command } = findCommand(words);
-  return command === null ? helpOfGroup(words) : helpOfCommand(command);
-}
-
-/** A command stands in the first section that has it, or the start of it. */
-const sections: Readonly<Record<string, readonly string[]>> = {
-  Volumes: ['volume', 'schedule'],
-  Health: ['cluster status', 'doctor', 'logs', 'events'],
-  Hosts: [
-    'node',
-    'context',
-    'cluster init',
-    'cluster join',
-    'cluster token',
-    'cluster leave',
-    'cluster remove-node',
-  ],
-  'Cluster upkeep': ['cluster'],
-  'Other commands': [''],
-};
+import {
+  type Argument,
+  type Command,
+  formsOf,
+  globalOptions,
+  longFormOf,
+  type Option,
+  type OptionTable,
+} from './declaration.js';
+import { beginsWith, commandNamed } from './lookup.js';
 
 const DOCKER_COMMANDS = `Docker's own commands create volumes and run containers:\n${facts([
   ['  docker volume create -d openebs -o size=10G NAME', 'Create a volume'],
   ['  docker --context openebs ps', 'Use all hosts as one engine (needs the setting CLUSTER_API=on)'],
 ])}`;
 
-function sectionOf(command: Command): string | undefined {
-  const name = wordsOf(command).join(' ');
-  return Object.entries(sections).find(([, starts]) => starts.some((start) => name.startsWith(start)))?.[0];
+/** Returns the help of a command, of a group such as `volume`, or of all commands if `words` is empty. */
+export function helpOf(words: readonly string[]): string {
+  const command = commandNamed(words);
+  return command === undefined ? helpOfGroup(words) : helpOfCommand(command);
 }
 
-function commandRows(commands: readonly Command[]): string {
-  return facts(
-    commands.map((command) => {
-      const alias = command.alias === undefined ? '' : ` (alias: ${command.alias})`;
-      return [`  ${wordsOf(command).join(' ')}`, command.summary + alias];
-    }),
+/** Returns how a command is called, for example `volume inspect [OPTIONS] NAME...`. */
+export function usageOf({ name, arguments: wanted = [], options }: Command): string {
+  const requiredOptions = Object.entries(options ?? {})
+    .filter(([, { kind }]) => kind === 'required')
+    .map(([field, option]) => longFormOf(field) + valueOf(option));
+  return [name, ...requiredOptions, ...(options ? ['[OPTIONS]'] : []), ...wanted.map(termOfArgument)].join(
+    ' ',
   );
 }
 
+/** Returns how an option is written, for example `-f, --filter KEY=VALUE...`. */
+export function termOfOption(field: string, option: Option<unknown>): string {
+  return formsOf(field, option) + valueOf(option);
+}
+
+function valueOf({ kind, type }: Option<unknown>): string {
+  return type === undefined ? '' : ` ${type.placeholder}${kind === 'repeated' ? '...' : ''}`;
+}
+
+function termOfArgument({ type, isOptional, isRepeated }: Argument): string {
+  const term = isRepeated === true ? `${type.placeholder}...` : type.placeholder;
+  return isOptional === true ? `[${term}]` : term;
+}
+
 function helpOfGroup(words: readonly string[]): string {
-  const bySection = Map.groupBy(commandsBelow(words), sectionOf);
-  const lists = Object.keys(sections).flatMap((title) => {
-    const commands = bySection.get(title);
-    return commands ? [`${title}:\n${commandRows(commands)}`] : [];
+  const lists = sections.flatMap(({ title, commands }) => {
+    const shown = commands.filter(({ name }) => beginsWith(name, words));
+    return shown.length === 0 ? [] : [`${title}:\n${commandRows(shown)}`];
   });
   const usage = ['docker openebs', ...words, 'COMMAND'].join(' ');
   return [
     `Usage:  ${usage}\n\nManage volumes, nodes and the cluster of the volume driver openebs\n`,
     ...(words.length === 0 || words[0] === 'volume' ? [DOCKER_COMMANDS] : []),
     ...lists,
-    `Global options:\n${optionRows(commonOptions)}`,
+    `Global options:\n${optionRows(globalOptions)}`,
     'Exit codes: 0 success, 1 failed or not found, 2 wrong usage, 3 the plugin does not answer\n',
     `Run '${usage} --help' for more information on a command.\n`,
   ].join('\n');
 }
 
-function helpOfCommand({ usage, summary, details, options }: Command): string {
+function helpOfCommand(command: Command): string {
+  const { summary, details, options } = command;
   return [
-    `Usage:  docker openebs ${usage}\n\n${summary}\n`,
+    `Usage:  docker openebs ${usageOf(command)}\n\n${summary}\n`,
     ...(details === undefined ? [] : [`${details}\n`]),
-    `Options:\n${optionRows({ ...options, ...commonOptions })}`,
+    `Options:\n${optionRows({ ...options, ...globalOptions })}`,
   ].join('\n');
 }
 
-function optionRows(options: OptionTexts): string {
+function commandRows(commands: readonly Command[]): string {
   return facts(
-    Object.entries(options).map(([name, meaning]) => [
-      name.startsWith('--') ? `      ${name}` : `  ${name}`,
-      meaning,
+    commands.map(({ name, alias, summary }) => [
+      `  ${name}`,
+      alias === undefined ? summary : `${summary} (alias: ${alias})`,
     ]),
+  );
+}
+
+function optionRows(options: OptionTable): string {
+  return facts(
+    Object.entries(options).map(([field, option]) => {
+      const indent = option.short === undefined ? '      ' : '  ';
+      return [indent + termOfOption(field, option), option.description];
+    }),
   );
 }

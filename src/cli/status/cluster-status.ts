@@ -8,7 +8,11 @@ import { findingsOf } from './cluster-findings.js';
 import { etcdDetails, etcdLine, hasUnsettledMembers } from './etcd-status.js';
 import type { Documents, Finding } from './finding.js';
 
-export const showStatus: Run = async (call, { admin }) => {
+interface StatusOptions {
+  readonly verbose: boolean;
+}
+
+export const showStatus: Run<StatusOptions> = async (call, { admin }) => {
   const [health, cluster, nodes, volumes] = await Promise.all([
     admin.get<Documents['health']>('/v1/health'),
     admin.get<Documents['cluster']>('/v1/cluster'),
@@ -20,7 +24,7 @@ export const showStatus: Run = async (call, { admin }) => {
   const healthy = !findings.some(({ level }) => level === 'wrong');
   return {
     document: { healthy, findings, ...summaryOf(documents) },
-    text: textOf(documents, findings, Date.now(), call.has('verbose')),
+    text: textOf(documents, findings, Date.now(), call.options.verbose),
     exitCode: healthy ? exitCodes.ok : exitCodes.failed,
   };
 };

@@ -3,12 +3,16 @@ import { queryOf } from '../../../src/cli/logs.js';
 
 it('--project skips a container that only has the labels of its image', async () => {
   const Labels = { 'com.docker.compose.project': 'shop' };
-  const call = {
-    names: [],
-    text: () => undefined,
-    has: () => false,
-    list: (option: string) => (option === 'project' ? ['shop'] : []),
+  const options = {
+    follow: false,
+    since: undefined,
+    tail: undefined,
+    timestamps: false,
+    project: ['shop'],
+    label: [],
+    host: [],
   };
+  const call = { names: [], options };
   const { isWanted } = queryOf(call, new Set(), () => Promise.resolve({ Config: { Labels } }));
   expect(await isWanted({ ImageID: 'built', Labels })).toBe(false);
   expect(

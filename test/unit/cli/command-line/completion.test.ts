@@ -1,6 +1,7 @@
 import { execFileSync } from 'node:child_process';
 import { describe, expect, it } from 'vitest';
-import { complete, scripts } from '../../../../src/cli/command-line/completion.js';
+import { scripts } from '../../../../src/cli/command-line/completion-scripts.js';
+import { complete, socketOf } from '../../../../src/cli/command-line/completion.js';
 
 const node = (id: string, hostname: string) => ({ id, hostname });
 const answers: Readonly<Record<string, unknown>> = {
@@ -26,14 +27,14 @@ describe('completion', () => {
     [
       [''],
       [
-        'cluster',
-        'node',
         'volume',
         'schedule',
-        'events',
-        'logs',
-        'context',
+        'cluster',
         'doctor',
+        'logs',
+        'events',
+        'node',
+        'context',
         'install',
         'version',
         'completion',
@@ -139,6 +140,13 @@ describe('completion', () => {
   it('describes commands and options', async () => {
     expect(await complete(['doc'], admin)).toMatch(/^doctor\tCheck whether this host/);
     expect(await complete(['volume', 'ls', '-'], admin)).toContain('--quiet\tOnly display names\n');
+  });
+
+  it('finds the socket in an incomplete command line', () => {
+    expect(socketOf(['volume', 'ls', '--socket', '/x', '--fo'])).toBe('/x');
+    expect(socketOf(['volume', '--socket=/x', ''])).toBe('/x');
+    expect(socketOf(['volume', '--socket'])).toBeUndefined();
+    expect(socketOf(['volume'])).toBeUndefined();
   });
 
   it('suggests no names if the plugin does not answer', async () => {

@@ -1,8 +1,9 @@
 import { describe, expect, it } from 'vitest';
-import { parseCommandLine, socketOf, wordsOf } from '../../../../src/cli/command-line/arguments.js';
-import { Failure, type Output } from '../../../../src/cli/command.js';
-import { commands, commonOptions } from '../../../../src/cli/commands.js';
-import { helpOf } from '../../../../src/cli/command-line/help.js';
+import { flag, globalOptions } from '../../../../src/cli/command-line/declaration.js';
+import { helpOf, termOfOption, usageOf } from '../../../../src/cli/command-line/help.js';
+import { parseCommandLine, toCommanderOption } from '../../../../src/cli/command-line/parser.js';
+import { Failure } from '../../../../src/cli/command.js';
+import { commands } from '../../../../src/cli/commands/all.js';
 
 function failureOf(...args: string[]): Failure {
   try {
@@ -17,15 +18,27 @@ function failureOf(...args: string[]): Failure {
 function callOf(...args: string[]) {
   const parsed = parseCommandLine(args);
   if (parsed.kind !== 'call') throw new Error('the arguments ask for help');
-  return { words: wordsOf(parsed.command).join(' '), ...parsed.call };
+  return { words: parsed.command.name, ...parsed.call };
 }
 
 describe('parseCommandLine', () => {
   it('accepts options in any order', () => {
     const call = callOf('events', '--type', 'container', '--since=10m', '--type', 'volume', '-n', '5');
     expect(call.words).toBe('events');
-    expect(call.list('type')).toEqual(['container', 'volume']);
-    expect([call.text('since'), call.text('limit'), call.text('until')]).toEqual(['10m', '5', undefined]);
+    expect(call.options).toEqual({ type: ['container', 'volume'], action: [], since: '10m', limit: '5' });
+  });
+
+  it('converts values to their declared types, and fills in defaults', () => {
+    expect(
+      callOf('cluster', 'init', '--advertise', '10.0.0.1', '--voters', '5', '--hosts=2').options,
+    ).toEqual({ advertise: '10.0.0.1', voters: 5, hosts: 2, timeout: 120_000 });
+    expect(callOf('cluster', 'leave', '--timeout', '90s').options).toEqual({ force: false, timeout: 90_000 });
+    expect(callOf('logs', '-ftn0').options).toMatchObject({ follow: true, timestamps: true, tail: 0 });
+  });
+
+  it('writes an option of several words with dashes, and reads it into the declared field', () => {
+    const option = toCommanderOption('dryRun', flag('Change nothing'));
+    expect([option.long, option.attributeName()]).toEqual(['--dry-run', 'dryRun']);
   });
 
   it('treats everything after -- as names', () => {
@@ -34,12 +47,10 @@ describe('parseCommandLine', () => {
 
   it('accepts common options before the command', () => {
     const call = callOf('--format', 'json', '--socket=/x', 'volume', 'ls', '-q');
-    expect([call.words, call.text('format'), call.text('socket'), call.has('quiet')]).toEqual([
-      'volume ls',
-      'json',
-      '/x',
-      true,
-    ]);
+    expect(call).toMatchObject({
+      words: 'volume ls',
+      options: { format: 'json', socket: '/x', quiet: true },
+    });
   });
 
   it.each([
@@ -62,7 +73,7 @@ describe('parseCommandLine', () => {
       ['volume', 'inspect'],
     ],
   ])('returns help for %j', (args, words) => {
-    expect(parseCommandLine(args)).toEqual({ kind: 'help', words });
+    expect(parseCommandLine(args)).toEqual({ kind: 'help', text: helpOf(words) });
   });
 
   it('distinguishes a command from a longer one that starts with the same words', () => {
@@ -110,9 +121,14 @@ describe('parseCommandLine', () => {
     [['volume', 'ls', '--quiet=yes'], '--quiet takes no value (see docker openebs volume ls --help)'],
     [['volume', 'inspect'], 'volume inspect needs NAME (see docker openebs volume inspect --help)'],
     [
-      ['volume', 'ls', '--format', 'yaml'],
-      `invalid --format "yaml": use table, json or a template such as '{{.Name}}' (see docker openebs --help)`,
+      ['cluster', 'token', 'create', '--hosts', '0'],
+      'invalid --hosts "0": use a whole number of 1 or more (see docker openebs cluster token create --help)',
     ],
+    [
+      ['volume', 'prune', '-f'],
+      "use Docker's own command instead: docker volume prune (see docker openebs volume --help)",
+    ],
+    [['volume', 'lss', '-q'], 'unknown command "lss"; did you mean ls? (see docker openebs volume --help)'],
     [
       ['completion', 'fish'],
       'invalid argument "fish": use bash or zsh (see docker openebs completion --help)',
@@ -134,55 +150,46 @@ describe('parseCommandLine', () => {
     expect(failure.message).toBe(message);
     expect(failure.exitCode).toBe(2);
   });
-
-  it('formats the output for people, as JSON, or with a template', () => {
-    const items = [{ name: 'a' }, { name: 'b' }];
-    const output = { text: 'a table\n', document: { volumes: items }, items };
-    const shown = (format: string, from: Output = output) => {
-      const parsed = parseCommandLine(['volume', 'ls', '--format', format]);
-      return parsed.kind === 'call' ? parsed.render(from) : '';
-    };
-    expect(shown('table')).toBe('a table\n');
-    expect(shown('table', { text: 'bad\u001b[2J\n' })).toBe('bad\\u{1b}[2J\n');
-    expect(JSON.parse(shown('json'))).toEqual({ volumes: items });
-    expect(shown('json', { text: '', items })).toBe('{"name":"a"}\n{"name":"b"}\n');
-    expect(shown('{{.Name}}')).toBe('a\nb\n');
-    expect(shown('{{.Name}}', { text: '', document: { name: 'c' } })).toBe('c\n');
-  });
-
-  it('finds the socket in an incomplete command line', () => {
-    expect(socketOf(['volume', 'ls', '--socket', '/x', '--fo'])).toBe('/x');
-    expect(socketOf(['volume', '--socket=/x', ''])).toBe('/x');
-    expect(socketOf(['volume', '--socket'])).toBeUndefined();
-    expect(socketOf(['volume'])).toBeUndefined();
-  });
 });
 
 describe('the help', () => {
-  it("begins with Docker's own commands and with volumes, and has the upkeep of the cluster near the end", () => {
+  it("begins with Docker's own commands and with volumes, and has the maintenance of the cluster near the end", () => {
     expect(helpOf([])).toMatch(
       /docker volume create -d openebs[^]*--context openebs[^]*Volumes:\n {2}volume ls[^]*doctor[^]*cluster init[^]*cluster ca/,
     );
   });
 
   it('lists all commands, or those of a group', () => {
-    for (const command of commands) expect(helpOf([])).toContain(`  ${wordsOf(command).join(' ')} `);
+    for (const command of commands) expect(helpOf([])).toContain(`  ${command.name} `);
     expect(helpOf(['volume'])).toContain('volume inspect');
     expect(helpOf(['volume'])).not.toContain('node ls');
   });
 
   it('lists all options of a command', () => {
     for (const command of commands) {
-      const text = helpOf(wordsOf(command));
-      expect(text).toContain(`Usage:  docker openebs ${command.usage}\n`);
+      const text = helpOf(command.name.split(' '));
+      expect(text).toContain(`Usage:  docker openebs ${usageOf(command)}\n`);
       expect(text).toContain(command.summary);
-      for (const [option, meaning] of Object.entries({ ...command.options, ...commonOptions }))
-        expect(text.replaceAll(/ +/g, ' ')).toContain(` ${option} ${meaning}\n`);
+      for (const [field, option] of Object.entries({ ...command.options, ...globalOptions }))
+        expect(text.replaceAll(/ +/g, ' ')).toContain(
+          ` ${termOfOption(field, option)} ${option.description}\n`,
+        );
     }
   });
 
+  it('shows required options and the kinds of arguments in the usage', () => {
+    expect(commands.map(usageOf)).toEqual(
+      expect.arrayContaining([
+        'cluster init --advertise ADDR [OPTIONS]',
+        'node label NODE KEY=VALUE...',
+        'logs [OPTIONS] [NAME...]',
+        'cluster voters 1|3|5',
+      ]),
+    );
+  });
+
   it('fits into a terminal of 130 columns', () => {
-    const texts = [helpOf([]), ...commands.map((command) => helpOf(wordsOf(command)))];
+    const texts = [helpOf([]), ...commands.map((command) => helpOf(command.name.split(' ')))];
     for (const line of texts.join('\n').split('\n')) expect(line.length).toBeLessThanOrEqual(130);
   });
 });

@@ -1,0 +1,121 @@
+/** How a command is declared. Parsing, help, completion and the tables in docs/command.md all follow from that. */
+import type { CommonOptions, Run } from '../command.js';
+import { always, text, type ValueType } from './values.js';
+
+/** A command of `docker openebs`. */
+export interface Command {
+  /** The words that the user types, for example `volume ls`. */
+  readonly name: string;
+  /** A second name, to match other docker commands. */
+  readonly alias?: string;
+  /** One line for the list of commands. */
+  readonly summary: string;
+  /** More lines for the help of this command. */
+  readonly details?: string;
+  readonly arguments?: readonly Argument[];
+  readonly options?: OptionTable;
+  /** Loads the code only when the command runs, so that the program starts fast. */
+  load(): Promise<Run>;
+}
+
+/** Options by the name of their field in `Call.options`. The field `dryRun` is the option `--dry-run`. */
+export type OptionTable = Readonly<Record<string, Option<unknown>>>;
+
+/** Declares each field of `Options` with the matching type. */
+export type OptionsFor<Options> = { readonly [Field in keyof Options]-?: Option<Options[Field]> };
+
+/** An option whose value the command receives as a `Value`. */
+export interface Option<Value> {
+  readonly description: string;
+  /** The letter of the short form. */
+  readonly short?: string | undefined;
+  readonly kind: 'flag' | 'optional' | 'required' | 'repeated';
+  /** Missing for a flag, which takes no value. */
+  readonly type?: ValueType<unknown>;
+  /** The value if the user does not give the option. */
+  readonly fallback?: Value;
+}
+
+/** A word after the name of a command that is not an option. The command finds it in `Call.names`. */
+export interface Argument {
+  readonly type: ValueType<unknown>;
+  readonly isOptional?: boolean;
+  /** Only the last argument can be repeated. */
+  readonly isRepeated?: boolean;
+}
+
+interface CommandWithOptions<Options> extends Omit<Command, 'options' | 'load'> {
+  readonly options: NoInfer<OptionsFor<Options>>;
+  load(): Promise<Run<Options>>;
+}
+
+/** Declares a command that has options. The compiler checks that they are exactly those that its code reads. */
+export function withOptions<Options>(command: CommandWithOptions<Options>): Command {
+  return command as Command;
+}
+
+/** Declares an option without a value. */
+export function flag(description: string, short?: string): Option<boolean> {
+  return { kind: 'flag', description, short, fallback: false };
+}
+
+/** Declares an option that takes a value, and that the user may leave out. */
+export function optional<Value>(
+  type: ValueType<Value>,
+  description: string,
+  short?: string,
+): Option<Value | undefined> {
+  return { kind: 'optional', type, description, short };
+}
+
+/** Declares an option that has a default, which is written as the user would type it. The help shows it. */
+export function withDefault<Value>(
+  type: ValueType<Value>,
+  description: string,
+  typed: string,
+): Option<Value> {
+  const fallback = type.parse(typed);
+  if (fallback === undefined) throw new TypeError(`the default ${typed} is not ${type.allowed}`);
+  return { kind: 'optional', type, description: `${description} (default ${typed})`, fallback };
+}
+
+/** Declares an option that the user must give. */
+export function required<Value>(type: ValueType<Value>, description: string): Option<Value> {
+  return { kind: 'required', type, description };
+}
+
+/** Declares an option that the user may give any number of times. */
+export function repeated<Value>(
+  type: ValueType<Value>,
+  description: string,
+  short?: string,
+): Option<readonly Value[]> {
+  return { kind: 'repeated', type, description, short, fallback: [] };
+}
+
+/** The options that every command takes, before or after its name. */
+export const commonOptions: OptionsFor<CommonOptions> = {
+  format: optional(
+    text('FORMAT', always(['table', 'json'])),
+    "Format the output: table, json, or a template such as '{{.Name}}'",
+  ),
+  socket: optional(text('PATH'), 'Admin socket of the plugin (default /run/openebs/admin.sock)'),
+};
+
+/** The options that the help and completion show for every command. */
+export const globalOptions: OptionTable = { ...commonOptions, help: flag('Print usage', 'h') };
+
+/** Returns the long form of an option: `--dry-run` for the field `dryRun`. */
+export function longFormOf(field: string): string {
+  return `--${field.replaceAll(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`)}`;
+}
+
+/** Returns all forms of an option, for example `-q, --quiet`. */
+export function formsOf(field: string, { short }: Option<unknown>): string {
+  return short === undefined ? longFormOf(field) : `-${short}, ${longFormOf(field)}`;
+}
+
+/** Returns the declaration of the argument at a position, or undefined if the command takes no more. */
+export function argumentAt({ arguments: wanted = [] }: Command, index: number): Argument | undefined {
+  return wanted[index] ?? wanted.find(({ isRepeated }) => isRepeated);
+}

@@ -1,0 +1,175 @@
+/** Reads the command line with commander, which gets one subcommand for each word in the name of a command. */
+import * as commander from 'commander';
+import { nearest, quote } from '../../lib/text.js';
+import { type Call, exitCodes, Failure } from '../command.js';
+import {
+  argumentAt,
+  type Command,
+  commonOptions,
+  formsOf,
+  globalOptions,
+  longFormOf,
+  type Option,
+  type OptionTable,
+} from './declaration.js';
+import { helpOf } from './help.js';
+import { acceptedWordsAfter, commandNamed, wordsAfter } from './lookup.js';
+import type { ValueType } from './values.js';
+
+/** What a command line asks for. */
+export type Parsed =
+  | { readonly kind: 'help'; readonly text: string }
+  | { readonly kind: 'call'; readonly command: Command; readonly call: Call };
+
+/** Commands of `docker volume` that users also try here. */
+const DOCKER_VOLUME_COMMANDS = ['create', 'rm', 'remove', 'prune'];
+
+/**
+ * Finds the command that the arguments name, and checks and converts its options.
+ * @throws Failure `usage` that says what is allowed
+ */
+export function parseCommandLine(args: readonly string[]): Parsed {
+  let parsed: Parsed = { kind: 'help', text: '' };
+  const program = new Subcommand([], (result) => {
+    parsed = result;
+  });
+  try {
+    program.parse(args, { from: 'user' });
+  } catch (reason) {
+    // After the help, commander throws where it would otherwise end the process.
+    if (!(reason instanceof commander.CommanderError && reason.code === 'commander.helpDisplayed'))
+      throw reason;
+  }
+  return parsed;
+}
+
+/** Translates the declaration of an option for commander. The result accepts any value. */
+export function toCommanderOption(field: string, option: Option<unknown>): commander.Option {
+  const value = option.type === undefined ? '' : ' <value>';
+  return new commander.Option(formsOf(field, option) + value);
+}
+
+/** The program, a group of commands such as `volume`, or a command, with everything below it. */
+class Subcommand extends commander.Command {
+  readonly #words: readonly string[];
+  readonly #declared: Command | undefined;
+
+  constructor(words: readonly string[], finish: (parsed: Parsed) => void) {
+    super(words.at(-1));
+    const declared = commandNamed(words);
+    this.#declared = declared;
+    this.#words = declared?.name.split(' ') ?? words;
+    this.exitOverride().allowExcessArguments();
+    this.configureOutput({
+      writeOut: (text) => {
+        finish({ kind: 'help', text });
+      },
+    });
+    // Commander recognizes the options of the program anywhere in the line.
+    if (words.length === 0) this.#addOptions(commonOptions);
+    if (declared === undefined) this.helpOption(false);
+    else this.#addOptions(declared.options ?? {});
+    this.action(() => {
+      finish(
+        declared === undefined
+          ? this.#readGroup()
+          : { kind: 'call', command: declared, call: this.#readCall(declared) },
+      );
+    });
+    for (const word of acceptedWordsAfter(words)) this.addCommand(new Subcommand([...words, word], finish));
+  }
+
+  override helpInformation(): string {
+    return helpOf(this.#words);
+  }
+
+  // Commander calls the next three methods to report wrong usage. Its types do not list them, so tests check each message.
+
+  unknownOption(typed: string): void {
+    // A group reports the first wrong word itself, which is more often a command than an option.
+    if (this.#declared === undefined) return;
+    const [given = ''] = typed.split('=');
+    const known = Object.keys({ ...this.#declared.options, ...globalOptions }).map(longFormOf);
+    if (known.includes(given)) throw this.#usage(`${given} takes no value`);
+    throw this.#unknown(
+      'option',
+      given,
+      known.map((form) => form.slice('--'.length)),
+    );
+  }
+
+  optionMissingArgument(option: commander.Option): never {
+    throw this.#usage(`--${option.name()} needs a value: ${this.#placeholderOf(option)}`);
+  }
+
+  missingMandatoryOptionValue(option: commander.Option): never {
+    throw this.#usage(`${this.#words.join(' ')} needs --${option.name()} ${this.#placeholderOf(option)}`);
+  }
+
+  #placeholderOf(option: commander.Option): string {
+    const options = { ...this.#declared?.options, ...globalOptions };
+    return options[option.attributeName()]?.type?.placeholder ?? '';
+  }
+
+  #addOptions(options: OptionTable): void {
+    for (const [field, declared] of Object.entries(options)) {
+      const { kind, type } = declared;
+      const option = toCommanderOption(field, declared).makeOptionMandatory(kind === 'required');
+      if (type !== undefined)
+        option.argParser((typed: string, previous: unknown) => {
+          if (typed === '') this.optionMissingArgument(option);
+          const value = this.#convert(type, typed, longFormOf(field));
+          if (kind === 'repeated') return [...((previous ?? []) as readonly unknown[]), value];
+          if (previous !== undefined) throw this.#usage(`${longFormOf(field)} is given more than once`);
+          return value;
+        });
+      this.addOption(option);
+    }
+  }
+
+  #convert(type: ValueType<unknown>, typed: string, label: string): unknown {
+    const value = type.parse(typed);
+    if (value === undefined) throw this.#usage(`invalid ${label} ${quote(typed)}: use ${type.allowed}`);
+    return value;
+  }
+
+  #readCall(command: Command): Call {
+    const { name, arguments: wanted = [], options = {} } = command;
+    const needed = wanted.filter(({ isOptional }) => isOptional !== true);
+    if (this.args.length < needed.length)
+      throw this.#usage(`${name} needs ${needed.map(({ type }) => type.placeholder).join(' ')}`);
+    for (const [index, typed] of this.args.entries()) {
+      const argument = argumentAt(command, index);
+      if (argument === undefined) throw this.#usage(`unexpected argument ${quote(typed)}`);
+      this.#convert(argument.type, typed, 'argument');
+    }
+    const fallbacks = Object.entries(options).map(([field, { fallback }]) => [field, fallback] as const);
+    return { names: this.args, options: { ...Object.fromEntries(fallbacks), ...this.optsWithGlobals() } };
+  }
+
+  /** Handles a line that names no command of this group: it asks for help, or it is wrong. */
+  #readGroup(): Parsed {
+    const words = this.#words;
+    const [first = '--help', ...more] = this.args;
+    if (first === '--help' || first === '-h') return { kind: 'help', text: this.helpInformation() };
+    if (first === 'help') return parseCommandLine([...words, ...more, '--help']);
+    if (first === '--version' && words.length === 0) return parseCommandLine(['version']);
+    if (words.join(' ') === 'volume' && DOCKER_VOLUME_COMMANDS.includes(first))
+      throw this.#usage(`use Docker's own command instead: docker volume ${first}`);
+    throw this.#unknown(first.startsWith('-') ? 'option' : 'command', first, wordsAfter(words));
+  }
+
+  #unknown(what: 'option' | 'command', given: string, known: readonly string[]): Failure {
+    const [, dashes = '', name = ''] = /^(-*)(.*)$/s.exec(given) ?? [];
+    const similar = nearest(name, known);
+    const hint = similar === undefined ? '' : `; did you mean ${dashes}${similar}?`;
+    return this.#usage(`unknown ${what} ${quote(given)}${hint}`);
+  }
+
+  #usage(text: string): Failure {
+    return new Failure(
+      exitCodes.usage,
+      `${text} (see ${['docker openebs', ...this.#words, '--help'].join(' ')})`,
+    );
+  }
+}

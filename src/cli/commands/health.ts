@@ -1,0 +1,71 @@
+/** Declares the commands that show what happens and what is wrong. */
+import { type Command, flag, optional, repeated, withOptions } from '../command-line/declaration.js';
+import { always, text, wholeNumber } from '../command-line/values.js';
+import { nodeName } from './shared.js';
+
+/** The commands that users need when something does not work. */
+export const healthCommands: readonly Command[] = [
+  withOptions({
+    name: 'cluster status',
+    alias: 'status',
+    summary: 'Show the state of the cluster, its problems and how to fix them',
+    details:
+      'Shows the cluster as this host sees it, with the volume problems that other hosts report. The exit\n' +
+      'code is 0 if there are no problems, and 1 if there are some.',
+    options: { verbose: flag('Also show the cluster ID and the details of a healthy etcd', 'v') },
+    load: async () => (await import('../status/cluster-status.js')).showStatus,
+  }),
+  {
+    name: 'doctor',
+    summary: 'Check whether this host can run volumes, and show how to fix problems',
+    details:
+      'Works without the plugin and etcd. Writes one temporary file to measure the disk and changes nothing else. The exit\n' +
+      'code is 1 if a check fails. Run it as root.',
+    load: async () => (await import('../doctor/doctor.js')).runDoctor,
+  },
+  withOptions({
+    name: 'logs',
+    summary: 'Show the logs of containers on all hosts, in the order of time',
+    details:
+      'Without NAME, shows all containers except those of the plugin. With --follow, also those that start later. Needs the setting\n' +
+      'CLUSTER_API=on. The order is as exact as the clocks of the hosts.',
+    arguments: [{ type: text('NAME'), isOptional: true, isRepeated: true }],
+    options: {
+      follow: flag('Wait for new lines', 'f'),
+      since: optional(text('TIME'), 'Only show lines since this time, such as 2026-01-02T03:04:05Z or 10m'),
+      tail: optional(wholeNumber(0), 'Show at most the newest NUMBER lines of each container', 'n'),
+      timestamps: flag('Show the time of each line', 't'),
+      project: repeated(text('PROJECT'), 'Only show containers of this Compose project'),
+      label: repeated(text('KEY=VALUE'), 'Only show containers with this label'),
+      host: repeated(text('HOST'), 'Only show containers of this host'),
+    },
+    load: async () => (await import('../logs.js')).showLogs,
+  }),
+  withOptions({
+    name: 'events',
+    summary: 'Show past Docker events of all hosts',
+    details:
+      'The newest event is last. TIME is a date such as 2026-01-02T03:04:05Z, seconds since 1970, or an age such as 10m or\n' +
+      '1h30m. With --format json each line is one event.',
+    options: {
+      since: optional(text('TIME'), 'Only display events since this time'),
+      until: optional(text('TIME'), 'Only display events until this time'),
+      type: repeated(
+        text('TYPE', always(['container', 'image', 'plugin', 'volume', 'network', 'daemon', 'journal'])),
+        'Only display container, image, plugin, volume, network, daemon or journal (possibly lost) events',
+      ),
+      action: repeated(text('ACTION'), 'Only display this action, such as start, die or mount'),
+      actor: optional(
+        text('OBJECT'),
+        'Only display events of the container, volume or other object with this ID or name',
+      ),
+      node: optional(nodeName, 'Only display events of this host'),
+      limit: optional(
+        text('NUMBER'),
+        'Show at most the newest NUMBER events (default 1000, maximum 10000)',
+        'n',
+      ),
+    },
+    load: async () => (await import('../events.js')).showEvents,
+  }),
+];

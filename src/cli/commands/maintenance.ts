@@ -1,0 +1,81 @@
+/** Declares the commands that maintain the cluster as a whole. */
+import type { BackupsMessage } from '../../admin/messages.js';
+import { type Command, flag, withOptions } from '../command-line/declaration.js';
+import { text } from '../command-line/values.js';
+import { confirm, timeout, voterCount } from './shared.js';
+
+const ASKS_FOR_ID = 'The command asks you to type the cluster ID.';
+
+const backupFile = text('FILE', async (admin) => {
+  const { backups } = await admin.get<BackupsMessage>('/v1/cluster/backups');
+  return backups.map(({ file }) => file);
+});
+
+/** The commands for etcd, its backups and the certificate authority, and `cluster down`. */
+export const maintenanceCommands: readonly Command[] = [
+  {
+    name: 'cluster voters',
+    summary: 'Set the number of hosts that run a voting etcd member: 1, 3 or 5',
+    arguments: [{ type: voterCount }],
+    load: async () => (await import('../cluster/init.js')).setVoters,
+  },
+  withOptions({
+    name: 'cluster ca',
+    summary: 'Show or rotate the certificate authority of the cluster',
+    details:
+      'With --rotate all hosts first trust the new authority too, then get certificates from it, then stop trusting the old\n' +
+      'one. Volumes stay in use; the etcd members restart one by one. All hosts must be up. Existing join tokens become\n' +
+      'invalid. Until the rotation is complete, anyone who has the private key of the old authority still has access and can\n' +
+      'read the new key: keep removed hosts switched off, and close ports 23790 to 23792 to machines outside the cluster.\n' +
+      '--rotate asks you to type the cluster ID.',
+    options: {
+      rotate: flag('Rotate the certificate authority and show the progress'),
+      confirm,
+      timeout: timeout('10m'),
+    },
+    load: async () => (await import('../cluster/authority.js')).showAuthority,
+  }),
+  {
+    name: 'cluster backup',
+    summary: 'Back up the records of the cluster (not the data in volumes) to a file on this host',
+    details:
+      'The file contains the records of all volumes, hosts and registrations. Back up the data in volumes separately.',
+    load: async () => (await import('../cluster/backups.js')).makeBackup,
+  },
+  withOptions({
+    name: 'cluster backup ls',
+    summary: 'List the backups of records (not of the data in volumes) on this host, newest first',
+    options: { quiet: flag('Only display paths', 'q') },
+    load: async () => (await import('../cluster/backups.js')).listBackups,
+  }),
+  withOptions({
+    name: 'cluster restore',
+    summary: 'Restore the records of the cluster from a backup; changes made after the backup are lost',
+    details: `FILE is a path on this host. Data in volumes does not change. ${ASKS_FOR_ID}`,
+    arguments: [{ type: backupFile }],
+    options: { confirm, timeout: timeout('2m') },
+    load: async () => (await import('../cluster/backups.js')).restoreCluster,
+  }),
+  withOptions({
+    name: 'cluster recover',
+    summary: 'Restart etcd with the data of this host after most voting members are permanently lost',
+    details: `Run the command on one host only: one that was running when the others failed, because it has the newest data.\nThe other hosts then use its etcd.\n${ASKS_FOR_ID}`,
+    options: { confirm, timeout: timeout('2m') },
+    load: async () => (await import('../cluster/backups.js')).recoverCluster,
+  }),
+  withOptions({
+    name: 'cluster down',
+    summary: 'Take the whole cluster down and keep all data',
+    details:
+      'Every host stops its volumes, then etcd, and disables its plugin. The command fails, and lists the reasons, if containers\n' +
+      'use volumes or if hosts are unavailable. To start the cluster again, run "docker plugin enable openebs" on each host.\n' +
+      'With --purge the command also removes all volumes and data, and asks you to type the cluster ID.',
+    options: {
+      purge: flag('Also remove all volumes, their data and all records'),
+      force: flag('Continue even if hosts are unavailable; these hosts keep their data'),
+      confirm,
+      timeout: timeout('5m'),
+    },
+    load: async () => (await import('../cluster/down.js')).takeClusterDown,
+  }),
+];

@@ -1,0 +1,101 @@
+/** Declares the commands with which hosts form, join and leave a cluster. */
+import type { TokensMessage } from '../../admin/messages.js';
+import { type Command, flag, optional, required, withOptions } from '../command-line/declaration.js';
+import { always, duration, text, wholeNumber } from '../command-line/values.js';
+import { nodeName, timeout, voterCount } from './shared.js';
+
+const hosts = optional(wholeNumber(1), 'Number of hosts that can join with the token, 1 to 100 (default 1)');
+
+const tokenId = text('ID', async (admin) => {
+  const { tokens } = await admin.get<TokensMessage>('/v1/cluster/tokens');
+  return tokens.map(({ id }) => id);
+});
+
+/** The commands that add and remove hosts. */
+export const membershipCommands: readonly Command[] = [
+  withOptions({
+    name: 'cluster init',
+    summary: 'Initialize a cluster on this host and print the command that other hosts join with',
+    details:
+      'Volumes and containers keep running while the plugin restarts. Run the command again with the same address to get\n' +
+      'another token; nothing else changes then.',
+    options: {
+      advertise: required(text('ADDR'), 'IP address at which other hosts reach this host'),
+      voters: optional(
+        voterCount,
+        'Number of hosts that run a voting etcd member: 1, 3 (one can fail) or 5 (two can fail); default 3',
+      ),
+      hosts,
+      timeout: timeout('2m'),
+    },
+    load: async () => (await import('../cluster/init.js')).initCluster,
+  }),
+  withOptions({
+    name: 'cluster join',
+    summary: 'Join a cluster with a token from one of its hosts',
+    details:
+      'Other users of the host can see the arguments of a running command. To hide the token from them,\n' +
+      'use - as TOKEN: the command then reads the token from standard input.\n' +
+      'By default the plugin joins through one of the hosts whose addresses are in the token.',
+    arguments: [{ type: text('TOKEN') }],
+    options: {
+      advertise: optional(
+        text('ADDR'),
+        'IP address at which other hosts reach this host (default: the address that it uses to join)',
+      ),
+      discovery: optional(
+        text('SPEC', always(['token', 'static:', 'dns:', 'multicast', 'swarm', 'unix:'])),
+        'How to find the cluster: token (default), static:HOST[:PORT],..., dns:NAME, multicast, swarm, unix:PATH',
+      ),
+      timeout: timeout('2m'),
+    },
+    load: async () => (await import('../cluster/membership.js')).joinCluster,
+  }),
+  withOptions({
+    name: 'cluster token create',
+    summary: 'Create a join token and print the command that other hosts join with',
+    options: {
+      hosts,
+      ttl: optional(duration, 'Time until the token expires, 1m to 7d (default 1h)'),
+      quiet: flag('Only display the token', 'q'),
+    },
+    load: async () => (await import('../cluster/tokens.js')).createToken,
+  }),
+  withOptions({
+    name: 'cluster token ls',
+    summary: 'List valid join tokens',
+    options: { quiet: flag('Only display IDs', 'q') },
+    load: async () => (await import('../cluster/tokens.js')).listTokens,
+  }),
+  {
+    name: 'cluster token revoke',
+    alias: 'cluster token rm',
+    summary: 'Revoke one or more join tokens',
+    details: 'Hosts that have already joined stay in the cluster.',
+    arguments: [{ type: tokenId, isRepeated: true }],
+    load: async () => (await import('../cluster/tokens.js')).revokeTokens,
+  },
+  withOptions({
+    name: 'cluster leave',
+    summary: 'Leave the cluster; this host continues as a cluster of its own',
+    details:
+      'The command fails, and lists the volumes, if volumes store their data on this host or are attached here. It also fails\n' +
+      'if the cluster does not answer. With --force the cluster loses the volumes that this host stores.',
+    options: {
+      force: flag('Leave even if the cluster loses volumes or does not answer'),
+      timeout: timeout('2m'),
+    },
+    load: async () => (await import('../cluster/membership.js')).leaveCluster,
+  }),
+  withOptions({
+    name: 'cluster remove-node',
+    alias: 'node rm',
+    summary: 'Remove a lost host from the cluster',
+    details:
+      'NODE is a name from "node ls", or a node ID. The command fails if the host is alive. It also fails, and lists the\n' +
+      'volumes, if volumes would lose their data.',
+    arguments: [{ type: nodeName }],
+    options: { force: flag('Remove the host even if volumes lose their data') },
+    load: async () => (await import('../node-settings.js')).removeNode,
+  }),
+];

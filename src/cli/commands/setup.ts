@@ -1,0 +1,29 @@
+/** Declares the commands that set up the plugin and this program. */
+import { type Command } from '../command-line/declaration.js';
+import { oneOf, text } from '../command-line/values.js';
+
+/** The commands `install`, `version` and `completion`. */
+export const setupCommands: readonly Command[] = [
+  {
+    name: 'install',
+    summary: 'Install or upgrade the plugin from an unpacked release archive',
+    details:
+      'install.sh in the archive runs this command. FOLDER is the folder "plugin" of the archive, NAME=VALUE changes a\n' +
+      'setting of the plugin. During an upgrade containers keep their volumes, and the plugin keeps its other settings. If the\n' +
+      'new plugin does not start, the command restores the previous one.',
+    arguments: [{ type: text('FOLDER') }, { type: text('NAME=VALUE'), isOptional: true, isRepeated: true }],
+    load: async () => (await import('../install/install.js')).installPlugin,
+  },
+  {
+    name: 'version',
+    summary: 'Show the versions of this command and of the plugin',
+    load: async () => (await import('../version.js')).showVersion,
+  },
+  {
+    name: 'completion',
+    summary: 'Generate the completion script for a shell',
+    details: 'In ~/.bashrc:  source <(docker openebs completion bash)',
+    arguments: [{ type: oneOf(['bash', 'zsh']) }],
+    load: async () => (await import('../command-line/completion-scripts.js')).printScript,
+  },
+];
