@@ -9,7 +9,8 @@
 import path from 'node:path';
 import { type ClusterViewDeps, createClusterView } from './admin/cluster-view.js';
 import type { VolumesMessage } from './admin/messages.js';
-import { type AdminDeps, type AdminServer, createAdminServer } from './admin/router.js';
+import type { AdminDeps } from './admin/router.js';
+import { type AdminServer, createAdminServer } from './admin/server.js';
 import { createNodeRequests } from './cluster/requests/nodes.js';
 import { applyRecovery, applyTransition } from './cluster/transition.js';
 import type { Config } from './config/config.js';

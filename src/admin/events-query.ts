@@ -1,11 +1,22 @@
+/** Parses the query of a request for events. */
 import { AppError } from '../errors.js';
 import { parseDuration } from '../lib/duration.js';
 import { quote } from '../lib/text.js';
+import { parametersOf } from './endpoints.js';
 
 /**
  * Selects events from the journals. An undefined field does not restrict the selection, except `limit`: then a default applies.
  */
-export type EventsQuery = ReturnType<typeof eventsQueryOf>;
+export interface EventsQuery {
+  /** Nanoseconds since 1970, like `untilNano`. Events at exactly these times match. */
+  readonly sinceNano: bigint | undefined;
+  readonly untilNano: bigint | undefined;
+  readonly types: readonly string[] | undefined;
+  readonly actions: readonly string[] | undefined;
+  readonly actor: string | undefined;
+  readonly node: string | undefined;
+  readonly limit: number | undefined;
+}
 
 /**
  * Parses the parameters of `GET /v1/events`: `since` and `until` (see `parseTimePoint`), `type` and `action` (several values
@@ -13,7 +24,7 @@ export type EventsQuery = ReturnType<typeof eventsQueryOf>;
  * @param nowMs current time; durations such as `10m` are subtracted from it
  * @throws AppError `invalid_argument` with the allowed values
  */
-export function eventsQueryOf(query: Readonly<Record<string, unknown>>, nowMs: number) {
+export function eventsQueryOf(query: Readonly<Record<string, unknown>>, nowMs: number): EventsQuery {
   const given = parametersOf(query, ['since', 'until', 'type', 'action', 'actor', 'node', 'limit']);
   const read = <Value>(
     name: keyof typeof given,
@@ -24,37 +35,17 @@ export function eventsQueryOf(query: Readonly<Record<string, unknown>>, nowMs: n
   };
   const time = (name: string, text: string) => parseTimePoint(name, text, nowMs);
   return {
-    /** Nanoseconds since 1970, like `untilNano`. Events at exactly these times match. */
     sinceNano: read('since', time),
     untilNano: read('until', time),
     types: read('type', listOf),
     actions: read('action', listOf),
-    actor: read('actor', filled),
-    node: read('node', filled),
+    actor: read('actor', nonEmpty),
+    node: read('node', nonEmpty),
     limit: read('limit', numberOf),
   };
 }
 
-/** @throws AppError `invalid_argument` for an unknown parameter, and for one that is given twice */
-export function parametersOf<Name extends string>(
-  query: Readonly<Record<string, unknown>>,
-  allowed: readonly Name[],
-): Partial<Record<Name, string>> {
-  const usage =
-    allowed.length === 0
-      ? 'this request takes no parameters'
-      : `this request takes ${allowed.join(', ')}, each at most once`;
-  for (const [name, value] of Object.entries(query)) {
-    if (!allowed.some((known) => known === name))
-      throw new AppError('invalid_argument', `unknown parameter ${quote(name)}: ${usage}`);
-    if (typeof value !== 'string')
-      throw new AppError('invalid_argument', `${name} is given more than once: ${usage}`);
-  }
-  // The loop has checked all names and values.
-  return query as Partial<Record<Name, string>>;
-}
-
-function filled(name: string, text: string): string {
+function nonEmpty(name: string, text: string): string {
   if (text !== '') return text;
   throw new AppError(
     'invalid_argument',
@@ -64,7 +55,7 @@ function filled(name: string, text: string): string {
 
 /** Splits at commas. So an action with a comma, such as `exec_start: ls a,b`, is only found by its name, `exec_start`. */
 function listOf(name: string, text: string): string[] {
-  return text.split(',').map((one) => filled(name, one));
+  return text.split(',').map((one) => nonEmpty(name, one));
 }
 
 function numberOf(name: string, text: string): number {
@@ -80,8 +71,8 @@ const timePointSyntax =
 const NANOS_PER_MS = 1_000_000n;
 
 /**
- * Converts a point in time, in the forms that `docker events --since` accepts, to nanoseconds since 1970. In a bigint: a number
- * is not precise enough to distinguish two events that follow each other closely. A time before 1970 becomes 0.
+ * Converts a point in time, in the forms that `docker events --since` accepts, to nanoseconds since 1970. The result is a bigint,
+ * because a number is not precise enough to distinguish two events that follow each other closely. A time before 1970 becomes 0.
  * @param name of the parameter, for the message
  * @param nowMs now, as Date.now(): durations count back from here
  * @throws AppError `invalid_argument` that says what is allowed

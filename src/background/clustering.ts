@@ -1,6 +1,6 @@
 /** Runs this host's part of the cluster, and answers requests about it. */
 import { X509Certificate } from 'node:crypto';
-import type { ClusterRequests } from '../admin/router.js';
+import type { ClusterRequests } from '../admin/routes/cluster.js';
 import type { FormationMessage } from '../admin/messages.js';
 import { fingerprintOf } from '../cluster/certificates/authority.js';
 import { announce, ownGroup } from '../cluster/discovery/multicast.js';

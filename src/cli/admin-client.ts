@@ -57,7 +57,7 @@ function failureFrom({ method, path }: SocketRequest, socketPath: string, answer
     const text = `the program that answers at ${socketPath} is not the openebs plugin: name the plugin's socket with --socket`;
     return new Failure(exitCodes.unreachable, text);
   }
-  if (error.code === 'not_found' && error.message.startsWith(`there is no ${method} `)) {
+  if (error.code === 'unknown_route') {
     const text = `the plugin on this host is older than docker openebs and does not support ${method} ${path}: upgrade the plugin`;
     return new Failure(exitCodes.failed, text);
   }

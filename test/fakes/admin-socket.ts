@@ -77,7 +77,7 @@ function routeOf(routes: AdminSocket['routes'], call: string): Route | undefined
 }
 
 function unknown(call: string): Scripted {
-  return refusal('not_found', `there is no ${call}`, 404);
+  return refusal('unknown_route', `there is no ${call}`, 404);
 }
 
 /** Sends a text unchanged, so that a test can answer with invalid JSON. */

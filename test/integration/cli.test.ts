@@ -5,7 +5,8 @@ import path from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import type { EventsQuery } from '../../src/admin/events-query.js';
 import type { ClusterMessage, HealthMessage, NodeMessage } from '../../src/admin/messages.js';
-import { type AdminDeps, type AdminServer, createAdminServer } from '../../src/admin/router.js';
+import type { AdminDeps } from '../../src/admin/router.js';
+import { type AdminServer, createAdminServer } from '../../src/admin/server.js';
 import { runProgram } from '../../src/cli/run.js';
 import { AppError } from '../../src/errors.js';
 import { createLog } from '../../src/log.js';
@@ -380,7 +381,7 @@ describe('docker openebs', () => {
   it.each([
     [
       404,
-      '{"error":{"code":"not_found","message":"there is no GET /v1/nodes"}}',
+      '{"error":{"code":"unknown_route","message":"there is no GET /v1/nodes"}}',
       1,
       /is older than docker openebs/,
     ],

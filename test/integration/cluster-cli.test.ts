@@ -276,7 +276,7 @@ describe('docker openebs cluster init', () => {
       '10.0.0.1 is not an address of this host',
     ],
     [refusal('conflict', 'it has joined c2 already'), 1, 'it has joined c2 already'],
-    [refusal('not_found', 'there is no POST /v1/cluster/init', 404), 1, 'is older than docker openebs'],
+    [refusal('unknown_route', 'there is no POST /v1/cluster/init', 404), 1, 'is older than docker openebs'],
     [{ body: '<html>' }, 3, 'is not the openebs plugin'],
     [{ status: 500, body: 'null' }, 3, 'is not the openebs plugin'],
     [{ status: 500, body: '{"error":{"code":"internal"}}' }, 3, 'is not the openebs plugin'],

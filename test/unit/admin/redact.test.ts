@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { redact, redactText } from '../../../src/admin/router.js';
+import { redact, redactText } from '../../../src/admin/redact.js';
 
 describe('redact', () => {
   it('replaces secrets at any depth and keeps the rest', () => {

@@ -1,0 +1,112 @@
+/** Messages about the cluster, its etcd, its join tokens and the backups of its records. */
+import type { BackupFile } from '../../cluster/backup/backups.js';
+import type { viewToken } from '../../cluster/join/tokens.js';
+import type { FormationView } from '../../cluster/members/formation.js';
+import type { MemberFailure } from '../../cluster/members/member-failure.js';
+import type { NeighbourReport } from '../../cluster/neighbours.js';
+import type { createClusterRequests } from '../../cluster/requests/requests.js';
+import type { VoterCount } from '../../state/records.js';
+
+/** One member of the plugin's own etcd. */
+export type { MemberReport as MemberMessage } from '../../cluster/members/formation.js';
+/** Why the etcd member of a host cannot run. */
+export type { MemberFailure };
+/** Answer to a change for which the plugin restarts. `/v1/cluster` shows the progress. */
+export type { ClusterChange as ChangingMessage } from '../../cluster/requests/requests.js';
+/** GET /v1/cluster/ca shows the certificate authority and the progress of its rotation. */
+export type { AuthorityView as AuthorityMessage } from '../../cluster/rotation/rotation.js';
+/** The progress of `cluster down`. */
+export type { Teardown as TeardownMessage } from '../../cluster/teardown.js';
+/** POST /v1/cluster/tokens. Answer: NewTokenMessage. */
+export type { TokenOptions as TokenRequest } from '../../cluster/join/tokens.js';
+/** The result of checking one other host. */
+export type NeighbourMessage = NeighbourReport;
+
+/** GET /v1/cluster. Reads shared state, with a time limit of a few seconds. */
+export interface ClusterMessage {
+  /** ID of the cluster; null until this host has read the cluster's record. */
+  readonly id: string | null;
+  /** RFC 3339. */
+  readonly createdAt: string | null;
+  /** Node ID of this host. */
+  readonly node: string;
+  readonly etcd: EtcdMessage;
+  /** Missing if the plugin does not run its own etcd. */
+  readonly formation?: FormationMessage;
+}
+
+/** The members of the plugin's own etcd. */
+export interface FormationMessage extends FormationView {
+  /** Address at which other hosts reach this one. Null: etcd listens only on loopback, and no host can join. */
+  readonly advertise: string | null;
+  /** `host:port` that accepts join requests; null if no host can join. */
+  readonly joinAt: string | null;
+  /** Why the etcd member of this host cannot run; null if it runs, or if there is none. Known even without a majority. */
+  readonly failure?: MemberFailure | null;
+  /** Newest backup on this host. */
+  readonly backup: BackupFile | null;
+  /** ID of the last recovery that this host completed (see ChangingMessage); null if there was none. */
+  readonly change: string | null;
+  /** Days until the certificate authority of the cluster expires. */
+  readonly authorityDays: number;
+}
+
+/** Where etcd is, and whether this host can use it. */
+export interface EtcdMessage extends StateLocation {
+  /** False if etcd does not answer, belongs to another cluster, or has lost its data. */
+  readonly usable: boolean;
+  /** Reason if `usable` is false, otherwise null. */
+  readonly problem: string | null;
+  /** How long the answer took; null if there was none. */
+  readonly answerMs: number | null;
+}
+
+/** Where shared state is stored. */
+export interface StateLocation {
+  /** True with CLUSTER=none: there is no etcd, and the records are in a file on this host. */
+  readonly none?: boolean;
+  /** True if the plugin runs etcd itself. */
+  readonly own: boolean;
+  readonly endpoints: readonly string[];
+}
+
+/** GET /v1/cluster/neighbours. Checks the other hosts now, with a time limit of a few seconds. Empty on a single host. */
+export interface NeighboursMessage {
+  readonly neighbours: readonly NeighbourMessage[];
+}
+
+type Requests = ReturnType<typeof createClusterRequests>;
+
+/**
+ * Body of a POST to the cluster, by the function that handles it:
+ * - `init` (/v1/cluster/init) allows other hosts to join this one, `join` joins their cluster, and `leave` leaves it. `recover`
+ *   creates a new etcd with one member on this host. Answer: ChangingMessage.
+ * - `teardown` (/v1/cluster/down): all hosts stop serving volumes, then stop etcd and disable the plugin. Repeat the request to
+ *   get the progress. Answer: TeardownMessage.
+ * - `rotateAuthority` (/v1/cluster/ca) starts a rotation, and answers without waiting for its end.
+ */
+export type RequestOf<Name extends 'init' | 'join' | 'leave' | 'recover' | 'teardown' | 'rotateAuthority'> =
+  Parameters<Requests[Name]>[0];
+
+/** POST /v1/cluster/voters. Sets the number of voting etcd members. */
+export interface VotersRequest {
+  readonly voters: VoterCount;
+}
+
+/** A join token without its secret. `hosts` says how many hosts can join with it, and `joined` how many have done so. */
+export type TokenMessage = Readonly<ReturnType<typeof viewToken>>;
+
+/** A new join token. No other answer contains the token itself, which is secret. */
+export interface NewTokenMessage extends TokenMessage {
+  readonly token: string;
+}
+
+/** GET /v1/cluster/tokens. DELETE /v1/cluster/tokens/ID revokes a token. */
+export interface TokensMessage {
+  readonly tokens: readonly TokenMessage[];
+}
+
+/** GET /v1/cluster/backups lists the backups on this host, the newest first. POST creates a backup, then lists them all. */
+export interface BackupsMessage {
+  readonly backups: readonly BackupFile[];
+}

@@ -1,0 +1,16 @@
+/** Messages about past Docker events. */
+import type { EventRecord } from '../../state/records.js';
+
+/** GET /v1/events */
+export interface EventsMessage {
+  /** Sorted by time, the newest last. */
+  readonly events: readonly EventMessage[];
+  /** True if more events matched: only the newest are listed. */
+  readonly truncated: boolean;
+  /** Number of records that could not be read. */
+  readonly damaged: number;
+}
+
+type EventField = 'node' | 'type' | 'action' | 'actor' | 'attributes' | 'timeNano';
+/** One Docker event of a host. */
+export type EventMessage = Readonly<Pick<EventRecord, EventField>>;

@@ -1,0 +1,48 @@
+/** Messages about the health of the plugin on this host. */
+import type { OlderRole } from '../../dataplane/roles/role-checks.js';
+import type { EventStreamStats } from '../../docker/event-stream.js';
+import type { ImageState } from '../../docker/own-image.js';
+import type { ContainerTrouble } from '../../state/records.js';
+import type { CacheStart } from '../../state/record-cache.js';
+import type { Repair } from '../../volumes/upkeep/repair-log.js';
+import type { Stray } from '../../volumes/upkeep/strays.js';
+import type { RegistryMessage } from './registry.js';
+
+/** GET /v1/health. Answered from memory. */
+export interface HealthMessage extends HealthReport {
+  readonly version: string;
+}
+
+/** The health of the plugin on this host. */
+export interface HealthReport {
+  readonly node: string;
+  /** Cluster ID in this host's own file. The ID in etcd (ClusterMessage) can differ, for example with an external etcd. */
+  readonly cluster: string;
+  readonly healthy: boolean;
+  /** Failed maintenance tasks and their reasons. A task is removed when it succeeds. */
+  readonly problems: Readonly<Record<string, string>>;
+  /** This field and the following ones are missing if the plugin only lists volumes because NODE_ID was changed. */
+  readonly recordsComplete?: boolean;
+  readonly cache?: CacheStart;
+  readonly repairs?: readonly Repair[];
+  /** Containers of this host that wait for a volume, are held back, or have a dead device. */
+  readonly containers?: readonly ContainerTrouble[];
+  readonly strays?: readonly Stray[];
+  /** No container of a volume can start until `state` is `ready`. */
+  readonly image?: {
+    readonly current: string;
+    readonly state?: ImageState;
+    readonly older: readonly OlderRole[];
+  };
+  readonly observed?: ObservedMessage;
+}
+
+/** What the plugin does with the events of this host's engine. */
+export interface ObservedMessage {
+  readonly stream: EventStreamStats;
+  readonly journal: { readonly lost: number; readonly failures: number; readonly queued: number };
+  readonly registrator: RegistryMessage | null;
+}
+
+/** A container that has a problem with a volume. */
+export type ContainerTroubleMessage = ContainerTrouble;

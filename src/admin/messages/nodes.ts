@@ -1,0 +1,47 @@
+/** Messages about the nodes of the cluster. */
+import type { ContainerTrouble, NodeRecord } from '../../state/records.js';
+
+/** POST /v1/nodes/NODE/settings. Answer: NodeSettingsMessage. DELETE /v1/nodes/NODE[?force=1] removes the node. */
+export type { NodeChange as NodeSettingsRequest } from '../../cluster/requests/nodes.js';
+
+/** GET /v1/nodes. Reads shared state, or this host's cache if shared state does not answer. */
+export interface NodesMessage {
+  readonly nodes: readonly NodeMessage[];
+  /** Why shared state did not answer: the nodes are then from the cache, and their state is unknown. Null if it answered. */
+  readonly problem: string | null;
+}
+
+type NodeFact = 'hostname' | 'address' | 'engineVersion' | 'pluginVersion' | 'pools' | 'labels';
+
+/** One node of the cluster. The facts of its record are empty if the record is missing or damaged. */
+export interface NodeMessage extends Readonly<Pick<NodeRecord, NodeFact>> {
+  readonly id: string;
+  /** True for the host that answers. */
+  readonly self: boolean;
+  /** `unavailable`: the heartbeat has expired. That takes 15 s after the plugin was killed. */
+  readonly state: 'alive' | 'unavailable' | 'unknown';
+  /** The node is alive, but its plugin has stopped while containers use volumes there. */
+  readonly isStopped?: boolean;
+  /** Names of the node's pools that have no more space for volumes. Missing: none. */
+  readonly fullPools?: readonly string[];
+  /** Start of the node's plugin, RFC 3339; null if the node is not alive. */
+  readonly since: string | null;
+  /** The node has been unavailable for at least this time. Null if the time is unknown, or if the node is alive. */
+  readonly unavailableSeconds: number | null;
+  /** Problems of volumes on the node, by volume name. */
+  readonly troubles?: Readonly<Record<string, string>>;
+  /** As in `HealthReport`. */
+  readonly containers?: readonly ContainerTrouble[];
+  /** Another host that runs with the same node ID, as "NAME (ADDRESS)". */
+  readonly copy?: string;
+  /** Set by `docker openebs node drain`. */
+  readonly drained: boolean;
+  /** Problem of the node's record; empty if there is none. */
+  readonly error: string;
+}
+
+/** The settings of a node after a change. */
+export interface NodeSettingsMessage {
+  readonly labels: Readonly<Record<string, string>>;
+  readonly drained: boolean;
+}

@@ -1,0 +1,13 @@
+/** Messages about volumes. */
+import type { VolumeView } from '../../volumes/service/volume-service.js';
+
+/** GET /v1/volumes */
+export interface VolumesMessage {
+  readonly volumes: readonly VolumeMessage[];
+}
+
+/** A volume as this host sees it. */
+export interface VolumeMessage extends VolumeView {
+  /** Disk space that the volume takes in its pool; `status.usedBytes` is what its files use. Null if another host stores the volume. */
+  readonly usedBytes?: number | null;
+}

@@ -1,0 +1,67 @@
+/** The routes that change the cluster. They only check a request; `ClusterRequests` carries it out. */
+import type { Express } from 'express';
+import { z } from 'zod';
+import type { createClusterRequests } from '../../cluster/requests/requests.js';
+import { AppError } from '../../errors.js';
+import { voterCounts } from '../../state/records.js';
+import { get, post } from '../endpoints.js';
+import type { BackupsMessage, NeighboursMessage, NewTokenMessage, TokensMessage } from '../messages.js';
+
+/** Requests about the cluster. They work only if the plugin runs its own etcd. */
+export type ClusterRequests = ReturnType<typeof createClusterRequests> & {
+  neighbours(): Promise<NeighboursMessage['neighbours']>;
+};
+
+const voters = z.literal(voterCounts, 'must be 1, 3 or 5');
+const confirm = z.string();
+const force = z.boolean().default(false);
+
+/** Adds the routes below `/v1/cluster/`. */
+export function addClusterRoutes(app: Express, requests: ClusterRequests): void {
+  get(app, '/v1/cluster/neighbours', async () => {
+    return { neighbours: await requests.neighbours() } satisfies NeighboursMessage;
+  });
+  const init = z.strictObject({ advertise: z.string(), voters: voters.optional() });
+  post(app, '/v1/cluster/init', init, (body) => requests.init(body));
+  const join = z.strictObject({
+    token: z.string(),
+    advertise: z.string().optional(),
+    discovery: z.string().optional(),
+  });
+  post(app, '/v1/cluster/join', join, (body) => requests.join(body));
+  post(app, '/v1/cluster/leave', z.strictObject({ force }), (body) => requests.leave(body));
+  const recover = z.strictObject({ backup: z.string().optional(), confirm });
+  post(app, '/v1/cluster/recover', recover, (body) => requests.recover(body));
+  const down = z.strictObject({ purge: z.boolean().default(false), confirm: confirm.optional(), force });
+  post(app, '/v1/cluster/down', down, (body) => requests.teardown(body));
+  post(app, '/v1/cluster/voters', z.strictObject({ voters }), async (body) => {
+    await requests.setVoters(body.voters);
+    return {};
+  });
+  get(app, '/v1/cluster/ca', () => requests.authority());
+  post(app, '/v1/cluster/ca', z.strictObject({ confirm }), (body) => requests.rotateAuthority(body));
+  const backups = async () => ({ backups: await requests.backups() }) satisfies BackupsMessage;
+  get(app, '/v1/cluster/backups', backups);
+  post(app, '/v1/cluster/backups', z.unknown(), async () => {
+    await requests.makeBackup();
+    return backups();
+  });
+  addTokenRoutes(app, requests);
+}
+
+function addTokenRoutes(app: Express, requests: ClusterRequests): void {
+  const token = z.strictObject({ ttlMs: z.int().optional(), hosts: z.int().optional() });
+  post(app, '/v1/cluster/tokens', token, (body): Promise<NewTokenMessage> => requests.createToken(body));
+  get(app, '/v1/cluster/tokens', async () => ({ tokens: await requests.tokens() }) satisfies TokensMessage);
+  app.delete('/v1/cluster/tokens/:id', async (request, response) => {
+    const { id } = request.params;
+    // The user may have passed the whole token. The error must not repeat it, because it contains a secret.
+    if (!/^[a-z0-9]{8,32}$/.test(id))
+      throw new AppError(
+        'invalid_argument',
+        'this is not the ID of a join token: "docker openebs cluster token ls" lists the IDs',
+      );
+    await requests.revokeToken(id);
+    response.json({});
+  });
+}
