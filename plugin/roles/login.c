@@ -8,7 +8,8 @@
  * libiscsi verifies the proof, but a false target can avoid that by sending login responses in the wrong order (libiscsi 1.20,
  * lib/login.c and lib/pdu.c). So this library checks each response until the login is complete. A response must answer the last
  * request. It must not redirect to another address, skip the security stage, or end that stage before the initiator's
- * challenge.
+ * challenge. It must not complete the login together with that stage: this library would count the login before libiscsi has
+ * verified the proof.
  */
 #define _GNU_SOURCE
 #include <errno.h>
@@ -126,6 +127,7 @@ static int is_in_order(struct login *login, const unsigned char *header)
 {
     const int stage = header[1] >> 2 & 3;
     const int transit = header[1] & TRANSIT;
+    const int ends_login = transit && (header[1] & 3) == FULL_FEATURE;
     const int is_refusal = header[STATUS] != 0;
     if ((header[0] & OPCODE) != LOGIN_RESPONSE || header[STATUS] == REDIRECT)
         return 0;
@@ -134,13 +136,14 @@ static int is_in_order(struct login *login, const unsigned char *header)
     login->is_waiting = 0;
     if (is_refusal && login->proven)
         exit_if_final(header[STATUS] << 8 | header[STATUS + 1]);
+    if (!is_refusal && stage == SECURITY && ends_login)
+        return 0;
     if (!is_refusal && stage == SECURITY && transit)
         login->proven = login->challenged;
     if (!is_refusal && !login->proven && (stage != SECURITY || transit))
         return 0;
-    login->is_last = transit && (header[1] & 3) == FULL_FEATURE;
-    const size_t length = (size_t)header[5] << 16 | (size_t)header[6] << 8 | header[7];
-    login->data_left = (length + 3) & ~(size_t)3;
+    login->is_last = ends_login && !is_refusal;
+    login->data_left = padded(data_length(header));
     return 1;
 }
 

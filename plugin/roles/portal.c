@@ -93,8 +93,7 @@ struct greeting read_greeting(const uint8_t *received, size_t length)
 {
     if (length < HEADER_BYTES)
         return (struct greeting){.is_complete = 0};
-    const uint8_t *size = received + DATA_LENGTH;
-    const size_t whole = HEADER_BYTES + ((size_t)size[0] << 16 | (size_t)size[1] << 8 | size[2]);
+    const size_t whole = HEADER_BYTES + data_length(received);
     if (whole > GREETING_BYTES)
         return (struct greeting){.is_complete = 1, .length = GREETING_BYTES};
     if (length < whole)

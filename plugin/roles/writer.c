@@ -46,8 +46,15 @@ enum { NOTE_SECONDS = 5 };
 enum { MAX_DESCRIPTORS = 1024, MAX_ACCOUNT = 255 };
 
 /* What tgtd has written to a connection. It asks for a password in each session that can reach the volume. */
-enum { NOTHING, CHALLENGE, FULL_LOGIN };
-static unsigned char progress[MAX_DESCRIPTORS];
+enum progress { NOTHING, CHALLENGE, FULL_LOGIN };
+
+struct connection {
+    enum progress progress;
+    /* The length of the data in the last message, and how much of that message tgtd has still to write. */
+    size_t data_bytes, bytes_left;
+};
+
+static struct connection connections[MAX_DESCRIPTORS];
 
 struct writer {
     char account[MAX_ACCOUNT + 1];
@@ -128,7 +135,7 @@ static void set_tcp(int fd, int option, int value) { setsockopt(fd, IPPROTO_TCP,
 static int other_connection(int fd)
 {
     for (int other = 0; other < MAX_DESCRIPTORS; other++)
-        if (other != fd && progress[other] == FULL_LOGIN)
+        if (other != fd && connections[other].progress == FULL_LOGIN)
             return other;
     return -1;
 }
@@ -231,30 +238,62 @@ static int completes_login(const uint8_t *header)
            (header[FLAGS] & 3) == FULL_FEATURE;
 }
 
-ssize_t write(int fd, const void *data, size_t length)
+static void admit(int fd)
 {
-    static const char challenge[] = "CHAP_C=0x";
-    const uint8_t *header = data;
-    if (fd < 0 || fd >= MAX_DESCRIPTORS)
-        return real_write(fd, data, length);
-    if (progress[fd] == NOTHING && memmem(data, length, challenge, sizeof challenge - 1))
-        progress[fd] = CHALLENGE;
-    if (progress[fd] == CHALLENGE && length == HEADER_BYTES && completes_login(header)) {
+    connections[fd].progress = FULL_LOGIN;
+    if (openebs_logged_in)
+        openebs_logged_in(fd);
+    start_noting();
+    set_tcp(fd, TCP_KEEPIDLE, IDLE_SECONDS);
+    set_tcp(fd, TCP_KEEPINTVL, PROBE_SECONDS);
+    set_tcp(fd, TCP_KEEPCNT, PROBES);
+    set_tcp(fd, TCP_USER_TIMEOUT, ANSWER_MS);
+}
+
+static ssize_t write_header(int fd, const uint8_t *header)
+{
+    struct connection *connection = &connections[fd];
+    if (connection->progress == CHALLENGE && completes_login(header)) {
         const int status = decide(fd, header + ISID);
         if (status != 0)
             return refuse(fd, header, status);
-        progress[fd] = FULL_LOGIN;
-        if (openebs_logged_in)
-            openebs_logged_in(fd);
-        start_noting();
-        set_tcp(fd, TCP_KEEPIDLE, IDLE_SECONDS);
-        set_tcp(fd, TCP_KEEPINTVL, PROBE_SECONDS);
-        set_tcp(fd, TCP_KEEPCNT, PROBES);
-        set_tcp(fd, TCP_USER_TIMEOUT, ANSWER_MS);
+        admit(fd);
     }
-    if (progress[fd] == FULL_LOGIN && length == HEADER_BYTES && (header[0] & OPCODE) == LOGOUT_RESPONSE)
+    if (connection->progress == FULL_LOGIN && (header[0] & OPCODE) == LOGOUT_RESPONSE)
         forget_writer();
-    return real_write(fd, data, length);
+    const ssize_t written = real_write(fd, header, HEADER_BYTES);
+    if (written > 0) {
+        connection->data_bytes = padded(data_length(header));
+        connection->bytes_left = HEADER_BYTES + connection->data_bytes - (size_t)written;
+    }
+    return written;
+}
+
+/* Writes the data of a message, or the rest of a header that the socket has accepted only in part. */
+static ssize_t write_rest(int fd, const void *rest, size_t length)
+{
+    static const char challenge[] = "CHAP_C=0x";
+    struct connection *connection = &connections[fd];
+    const int is_data = connection->bytes_left <= connection->data_bytes;
+    if (connection->progress == NOTHING && is_data && memmem(rest, length, challenge, sizeof challenge - 1))
+        connection->progress = CHALLENGE;
+    const ssize_t written = real_write(fd, rest, length);
+    if (written > 0)
+        connection->bytes_left -= (size_t)written < connection->bytes_left ? (size_t)written : connection->bytes_left;
+    return written;
+}
+
+/*
+ * tgtd writes the header of a message first, and then its data. Only the position tells them apart, because peers choose parts of
+ * both: a header repeats their ISID and tag, and data is the content of the volume or repeats their keys.
+ */
+ssize_t write(int fd, const void *data, size_t length)
+{
+    if (fd < 0 || fd >= MAX_DESCRIPTORS)
+        return real_write(fd, data, length);
+    if (connections[fd].bytes_left > 0)
+        return write_rest(fd, data, length);
+    return length == HEADER_BYTES ? write_header(fd, data) : real_write(fd, data, length);
 }
 
 int close(int fd)
@@ -262,9 +301,9 @@ int close(int fd)
     if (fd >= 0 && fd < MAX_DESCRIPTORS) {
         struct tcp_info info;
         socklen_t length = sizeof info;
-        if (progress[fd] == FULL_LOGIN && getsockopt(fd, IPPROTO_TCP, TCP_INFO, &info, &length) == 0)
+        if (connections[fd].progress == FULL_LOGIN && getsockopt(fd, IPPROTO_TCP, TCP_INFO, &info, &length) == 0)
             heard_at = now_ms() - info.tcpi_last_data_recv;
-        progress[fd] = NOTHING;
+        connections[fd] = (struct connection){.progress = NOTHING};
     }
     return real_close(fd);
 }

@@ -3,6 +3,7 @@
  * host, as those of its copy have.
  */
 import { type ChildProcess, spawn } from 'node:child_process';
+import { once } from 'node:events';
 import {
   existsSync,
   mkdirSync,
@@ -12,6 +13,7 @@ import {
   truncateSync,
   writeFileSync,
 } from 'node:fs';
+import { connect, createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeEach, expect, it } from 'vitest';
@@ -188,4 +190,58 @@ it('a target whose host went back to an earlier state never admits the initiator
   writeFileSync(logins, earlier);
   start(role, 'OPENEBS_IMAGE=test');
   await waitFor('the account is rejected', () => readFileSync(users, 'utf8') === `${ACCOUNT} lost\n`);
+});
+
+/** Flags of a message in the last stage of a login. */
+const [CONTINUES, COMPLETES] = [0x04, 0x87];
+
+/** Makes the header of a login request or response (RFC 7143, 11.12 and 11.13). */
+function loginHeader(opcode: number, flags: number, dataLength: number): Buffer {
+  const header = Buffer.alloc(48);
+  header.set([opcode, flags]);
+  header.writeUInt32BE(dataLength, 4);
+  return header;
+}
+
+it('a stranger without the password does not become the writer', async () => {
+  const keys = Buffer.from('InitiatorName=iqn.2016-09.com.stranger\0SessionType=Discovery\0\0\0\0');
+  const note = readFileSync(join(directory, 'spec/writer'), 'utf8');
+  const socket = connect(port, '127.0.0.1');
+  const ask = async (flags: number) => {
+    const request = loginHeader(0x43, flags, keys.length - 3);
+    // tgtd repeats these bytes, the ISID, the session and the tag, in its response. They look like its demand for a password.
+    request.write('\x80CHAP_C=0x', 8, 'latin1');
+    socket.write(Buffer.concat([request, keys]));
+    const [response] = (await once(socket, 'data')) as [Buffer];
+    return response;
+  };
+  const first = await ask(CONTINUES);
+  const last = await ask(COMPLETES);
+  socket.destroy();
+  expect(first.includes('CHAP_C=0x')).toBe(true);
+  expect(last[1]).toBe(COMPLETES);
+  expect(readFileSync(join(directory, 'spec/writer'), 'utf8')).toBe(note);
+});
+
+it('an initiator keeps its volume after a false target has refused it', async () => {
+  const initiator = startInitiator();
+  await waitFor('it serves', initiator.isServing);
+  await killTarget();
+  const falseTarget = createServer((socket) => {
+    socket.on('error', () => undefined);
+    socket.once('data', (request: Buffer) => {
+      const refusal = loginHeader(0x23, COMPLETES, 0);
+      request.copy(refusal, 16, 16, 20);
+      refusal.writeUInt16BE(0x0302, 36);
+      socket.end(refusal);
+      falseTarget.close();
+    });
+  });
+  const hasRefused = new Promise((resolve) => falseTarget.once('close', resolve));
+  await waitFor('the port is free', () =>
+    once(falseTarget.listen(port, '127.0.0.1'), 'listening').catch(() => false),
+  );
+  await hasRefused;
+  await startTarget();
+  expect(await initiator.write()).toBe(true);
 });
