@@ -52,7 +52,7 @@ union address {
 
 static struct side sides[MAX_DESCRIPTORS];
 static uint8_t is_expected[GREETING_BYTES + 1];
-static int events, expected_file;
+static int room, events, expected_file;
 
 struct greeting read_greeting(const uint8_t *received, size_t length)
 {
@@ -199,16 +199,36 @@ static void listen_at(const char *address, const char *port)
     }
 }
 
+static int watch_room(void)
+{
+    room = room_open();
+    events = epoll_create1(0);
+    struct epoll_event event = {.events = EPOLLIN, .data.fd = room};
+    return epoll_ctl(events, EPOLL_CTL_ADD, room, &event);
+}
+
+/* Waits for events, handles them, and returns their number. */
+static int step(int wait_ms)
+{
+    struct epoll_event ready[EVENTS_PER_STEP];
+    const int found = epoll_wait(events, ready, EVENTS_PER_STEP, wait_ms);
+    for (int at = 0; at < found; at++) {
+        const int caller = ready[at].data.fd == room ? room_next() : -1;
+        if (caller >= 0)
+            admit(caller);
+        else
+            serve(ready[at].data.fd);
+    }
+    return found;
+}
+
 int main(int count, char **arguments)
 {
     if (count < 4) {
         fprintf(stderr, "usage: openebs-gate FILE ADDRESS PORT...\n");
         return 2;
     }
-    const int room = room_open();
-    struct epoll_event event = {.events = EPOLLIN, .data.fd = room};
-    events = epoll_create1(0);
-    if (epoll_ctl(events, EPOLL_CTL_ADD, room, &event) < 0) {
+    if (watch_room() < 0) {
         perror("cannot wait for connections");
         return 1;
     }
@@ -220,15 +240,6 @@ int main(int count, char **arguments)
         is_expected[length] = is_expected[length] != 0;
     for (int at = 3; at < count; at++)
         listen_at(arguments[2], arguments[at]);
-    for (;;) {
-        struct epoll_event ready[EVENTS_PER_STEP];
-        const int found = epoll_wait(events, ready, EVENTS_PER_STEP, -1);
-        for (int at = 0; at < found; at++) {
-            const int caller = ready[at].data.fd == room ? room_next() : -1;
-            if (caller >= 0)
-                admit(caller);
-            else
-                serve(ready[at].data.fd);
-        }
-    }
+    for (;;)
+        step(-1);
 }

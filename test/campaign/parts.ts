@@ -59,6 +59,12 @@ const longRuns = {
   ...{ HISTORY_RUNS: '3000', CLAIM_RUNS: '6000', STATE_KILLS: '50' },
 };
 
+/** Other input in each run. The names of the tests contain the seed. */
+const longFuzzing = {
+  FUZZ_TIMES: '200',
+  FUZZ_SEED: String(Date.now()),
+};
+
 export const parts: readonly Part[] = [
   {
     name: 'crashes',
@@ -87,6 +93,7 @@ export const parts: readonly Part[] = [
     steps: [
       { name: 'histories', projects: ['unit'], files: ['history.test', 'etcd/model'], env: longRuns },
       { name: 'kills', projects: ['contract'], files: ['local-state-crash'], env: longRuns },
+      { name: 'fuzz', projects: ['integration'], files: ['fuzz.test'], env: longFuzzing },
       { name: 'soak', projects: ['soak'], env: { MINUTES: process.env['MINUTES'] ?? '4' } },
     ],
   },

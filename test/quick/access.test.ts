@@ -1,5 +1,5 @@
 /** The access modes iSCSI and direct on a real engine, without the plugin: both meet the contract and show the same data. */
-import { mkdirSync, mkdtempSync, rmSync, symlinkSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it, vi } from 'vitest';
@@ -22,17 +22,15 @@ import { type AccessWorld, describeAccess } from '../contract/access-contract.js
 import { waitFor } from '../support/exec.js';
 import { type LabHost, startLabHost } from '../support/lab.js';
 import { repository } from '../support/lab-seed.js';
+import { provideProgram } from '../support/sanitizers.js';
 import { defaultOptions } from '../fakes/volume.js';
 
 const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
 const SIZE = 128 * 2 ** 20;
 let host: LabHost;
-/** The plugin finds its program openebs-mounter in PATH. This folder provides it to the test. */
+/** The plugin finds its program openebs-mounter in PATH. This folder provides it to the test, with sanitizers. */
 const programs = mkdtempSync(join(tmpdir(), 'programs-'));
-symlinkSync(
-  join(repository, 'build/plugin/rootfs/usr/bin/openebs-mounter'),
-  join(programs, 'openebs-mounter'),
-);
+await provideProgram('openebs-mounter', programs);
 vi.stubEnv('PATH', `${programs}:${process.env['PATH'] ?? ''}`);
 let worlds: Readonly<Record<AccessKind, AccessWorld>>;
 /** Makes the target accept the volume's first attachment only from this address. */

@@ -1,4 +1,4 @@
-/** The gate of the image in front of a real etcd. campaign/cluster/strangers.test.ts floods it on real hosts. */
+/** The gate, with sanitizers, in front of a real etcd. campaign/cluster/strangers.test.ts floods it on real hosts. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
@@ -14,8 +14,8 @@ import { callHttp } from '../../src/lib/http-call.js';
 import { filesIn, startEtcd, type TestEtcd } from '../support/etcd.js';
 import { waitFor } from '../support/exec.js';
 import { type Attack, garbage, silent, tlsAttacks } from '../support/flood.js';
+import { provideProgram } from '../support/sanitizers.js';
 
-const GATE = join(import.meta.dirname, '../../build/image/usr/local/lib/openebs/openebs-gate');
 const host = '127.0.0.2';
 const directory = mkdtempSync(join(tmpdir(), 'gate-'));
 const callers = join(directory, 'callers');
@@ -27,7 +27,8 @@ let gate: ChildProcess;
 beforeAll(async () => {
   certificates = await ensureCertificates(directory, { addresses: [] });
   etcd = await startEtcd({ tls: filesIn(directory, 'server') });
-  gate = spawn(GATE, [callers, host, String(etcd.port)], { stdio: 'inherit' });
+  await provideProgram('openebs-gate', directory);
+  gate = spawn(join(directory, 'openebs-gate'), [callers, host, String(etcd.port)], { stdio: 'inherit' });
   await waitFor('the gate listens', () => Promise.all(open(silent, 1).map(connected)).catch(() => false));
 });
 

@@ -21,6 +21,7 @@ import { createFileStore } from '../../src/dataplane/store/file/file-store.js';
 import { createLog } from '../../src/log.js';
 import { waitFor } from '../support/exec.js';
 import { repository } from '../support/lab-seed.js';
+import { provideProgram } from '../support/sanitizers.js';
 import { defaultOptions } from '../fakes/volume.js';
 
 const root = mkdtempSync(join(tmpdir(), 'hanging-'));
@@ -42,8 +43,7 @@ const role = `package Idle; use Role; our @ISA = ('Role'); sub apply_spec { } su
 beforeAll(async () => {
   for (const directory of [pool, programs, target]) mkdirSync(directory, { recursive: true });
   symlinkSync(join(repository, 'plugin/roles/Role.pm'), join(programs, 'Role.pm'));
-  const mounter = join(repository, 'build/plugin/rootfs/usr/bin/openebs-mounter');
-  symlinkSync(mounter, join(programs, 'openebs-mounter'));
+  await provideProgram('openebs-mounter', programs);
   vi.stubEnv('PATH', `${programs}:${process.env['PATH'] ?? ''}`);
   run('truncate', '-s', '300M', join(root, 'pool.img'));
   run('mkfs.ext4', '-q', join(root, 'pool.img'));
