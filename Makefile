@@ -29,8 +29,8 @@ hosts: ## start three hosts with the plugin that form a cluster, to try things o
 campaign: ## run the long tests; PART=2/12 or PART=registrator runs a part, REPORT=1 shows what has run
 	@PART='$(PART)' REPORT='$(REPORT)' plugin/dev/campaign.sh
 
-check: ## check types, lint rules and format
-	@plugin/dev/setup.sh npm
+check: ## check types, lint rules, format and the Perl of the roles
+	@plugin/dev/setup.sh check
 	@plugin/dev/check.sh
 
 unit: ## run the unit tests, or those of one folder: make unit ONLY=volume-options

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Checks types, lint rules, format and scripts in parallel. A failed check does not stop the others.
+# Checks types, lint rules, format, scripts and Perl in parallel. A failed check does not stop the others.
 . "$(dirname "$0")/../lib.sh"
 
 cd "$top"
@@ -27,6 +27,7 @@ check_scripts() {
 types=$!
 check format prettier --check --log-level warn .
 check scripts check_scripts
+check perl perlcritic --quiet --profile plugin/dev/perlcriticrc plugin/roles/*.pm plugin/roles/openebs-role
 check lint eslint .
 wait "$types"
 [ ! -e "$out/failed" ]

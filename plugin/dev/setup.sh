@@ -1,6 +1,7 @@
 #!/bin/sh
 # Installs missing Debian packages and npm packages. Never starts, stops or restarts a service.
-# usage: setup.sh npm | build | up | test | campaign     each includes the packages of the ones before it
+# usage: setup.sh npm | check | build | up | test | campaign
+# Each includes the packages of the ones before it, except that build and up need none of check.
 . "$(dirname "$0")/../lib.sh"
 
 kind=${1:-test}
@@ -22,6 +23,10 @@ refresh_lists() {
     mkdir -p "$build"
     apt-get -q update >"$build/setup.log" 2>&1 </dev/null ||
         say 'apt-get update reported errors (see build/setup.log); continuing'
+}
+
+want_check() {
+    want 'have perlcritic' libperl-critic-perl 'checks the Perl of the roles'
 }
 
 want_build() {
@@ -65,6 +70,8 @@ want_test() {
     want 'have nsenter && have unshare && have setpriv' util-linux "the lab hosts' namespaces"
     want 'have ps' procps 'finds leftover processes'
     want 'ls /usr/lib/*/faketime/libfaketime.so.1' libfaketime 'tests with a wrong clock'
+    want 'have gcc' gcc 'compiles the C of the roles with sanitizers, for the fuzz tests'
+    want 'test -e /usr/include/stdio.h' libc6-dev 'the fuzz tests need the headers of libc'
 }
 
 want_campaign() {
@@ -155,11 +162,12 @@ fetch_consul() {
 
 case $kind in
 npm) ;;
+check) want_check ;;
 build) want_build ;;
 up) want_build; want_up ;;
-test) want_build; want_up; want_test ;;
-campaign) want_build; want_up; want_test; want_campaign ;;
-*) die "setup.sh does not support '$kind'" 'usage: setup.sh npm | build | up | test | campaign' ;;
+test) want_check; want_build; want_up; want_test ;;
+campaign) want_check; want_build; want_up; want_test; want_campaign ;;
+*) die "setup.sh does not support '$kind'" 'usage: setup.sh npm | check | build | up | test | campaign' ;;
 esac
 # Removes duplicates.
 # shellcheck disable=SC2086 # one word per package

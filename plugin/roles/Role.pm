@@ -174,10 +174,10 @@ sub json {
     my ($value) = @_;
     return 'null' if !defined $value;
     if (ref $value eq 'HASH') {
-        return '{' . join(',', map { json($_) . ':' . json($value->{$_}) } sort keys %$value) . '}';
+        return '{' . join(',', map { json($_) . ':' . json($value->{$_}) } sort keys %{$value}) . '}';
     }
-    return '[' . join(',', map { json($_) } @$value) . ']' if ref $value eq 'ARRAY';
-    return $$value if ref $value eq 'SCALAR';    # numbers are passed by reference
+    return '[' . join(',', map { json($_) } @{$value}) . ']' if ref $value eq 'ARRAY';
+    return ${$value} if ref $value eq 'SCALAR';    # numbers are passed by reference
     my $text = "$value";
     $text =~ s/([\\"])/\\$1/g;
     $text =~ s/([\x00-\x1f\x7f-\xff])/sprintf '\\u%04x', ord $1/ge;
@@ -329,8 +329,9 @@ sub run_mounter {
     }
     return if !$self->is_new_child($name);
     $SIG{$_} = 'DEFAULT' for qw(TERM INT PIPE CHLD);
-    open STDIN, '<&', $client and open STDOUT, '>&', $client and exec {$MOUNTER} $MOUNTER, @arguments;
-    exit 127;
+    open STDIN, '<&', $client or exit 127;
+    open STDOUT, '>&', $client or exit 127;
+    exec {$MOUNTER} $MOUNTER, @arguments or exit 127;
 }
 
 sub is_holding { my ($self) = @_; return $self->is_running('hold') }

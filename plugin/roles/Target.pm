@@ -274,9 +274,10 @@ sub open_portal {
     my @old = $self->{tgt}->portals;
     my $wanted = portal_of($spec);
     $self->{ports}{"$spec->{address} $spec->{port}"} = 1;
-    grep { $_ eq $wanted } @old
-        or eval { $self->{tgt}->call('new', 'portal', text => "portal=$wanted"); 1 }
-        or die "port taken: cannot listen on $wanted\n";
+    if (!grep { $_ eq $wanted } @old) {
+        eval { $self->{tgt}->call('new', 'portal', text => "portal=$wanted"); 1 }
+            or die "port taken: cannot listen on $wanted\n";
+    }
     for my $portal (grep { $_ ne $wanted } @old) {
         $self->{tgt}->call('delete', 'portal', text => "portal=$portal");
     }
