@@ -5,7 +5,10 @@
 
 lock_build
 
-image_hash=$(hash_of plugin/base/common.sh plugin/base/image.sh plugin/base/compile.sh plugin/build-image.sh plugin/roles)
+# Without the README: a new hash makes each host replace its containers.
+role_files=$(cd "$top" && find plugin/roles -type f ! -name README.md)
+# shellcheck disable=SC2086 # one word per file: no name contains a space
+image_hash=$(hash_of plugin/base/common.sh plugin/base/image.sh plugin/base/compile.sh plugin/build-image.sh $role_files)
 reference=openebs/dataplane:$(printf %.12s "$image_hash")
 entry_point=/usr/local/lib/openebs/openebs-role
 tree=$build/image
@@ -25,9 +28,7 @@ rm -rf "$build/image.hash" "$tree.new"
 cp -a "$base" "$tree.new"
 scripts=$tree.new/usr/local/lib/openebs
 mkdir -p "$scripts"
-for file in "$top"/plugin/roles/*; do
-    case $file in *.c | *.h) ;; *) cp "$file" "$scripts/" ;; esac
-done
+cp "$top"/plugin/roles/*.pm "$top/plugin/roles/openebs-role" "$scripts/"
 cp "$libraries"/*.so "$libraries/openebs-mounter" "$libraries/openebs-gate" "$scripts/"
 chmod 755 "$scripts"/*
 

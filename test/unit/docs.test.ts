@@ -26,6 +26,7 @@ const pages = ['README.md', 'CHANGELOG.md', ...globSync('docs/*.md').toSorted()]
 const maps = [
   'CONTRIBUTING.md',
   'src/README.md',
+  ...globSync('plugin/**/README.md').toSorted(),
   'test/README.md',
   ...globSync('docs/decisions/*.md').toSorted(),
 ];
@@ -210,7 +211,7 @@ describe('the documentation', () => {
   });
 
   it('quotes messages exactly as the code writes them', () => {
-    const files = [...globSync('src/**/*.ts'), ...globSync('plugin/roles/*')];
+    const files = [...globSync('src/**/*.ts'), ...globSync('plugin/roles/{*.pm,*.c,openebs-role}')];
     const written = files.map((file) => messagesOf(textOf(file))).join('\n');
     const quoted = textOf('docs/troubleshooting.md')
       .split('\n')
