@@ -16,6 +16,7 @@ export const errorCodes = [
 ] as const;
 export type ErrorCode = (typeof errorCodes)[number];
 
+/** An error with a code for programs, and a message for users. */
 export class AppError extends Error {
   readonly code: ErrorCode;
 
@@ -38,6 +39,7 @@ export function isTimeout(reason: unknown): boolean {
   return reason instanceof DOMException && reason.name === 'TimeoutError';
 }
 
+/** True if `reason` is an AppError with one of these codes. */
 export function hasCode(reason: unknown, ...codes: ErrorCode[]): reason is AppError {
   return reason instanceof AppError && codes.includes(reason.code);
 }

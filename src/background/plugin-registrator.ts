@@ -18,7 +18,7 @@ import { createBackends, type RegistryBackend } from '../registrator/backends/ba
 import { ConsulAgent } from '../registrator/backends/consul/agent.js';
 import { ConsulBackend } from '../registrator/backends/consul/consul-backend.js';
 import { type IsFormer, matchGliderlabsServices } from '../registrator/backends/consul/registration.js';
-import { ClaimKeeper } from '../registrator/backends/etcd/keeper.js';
+import { EtcdBackend } from '../registrator/backends/etcd/etcd-backend.js';
 import type { PolicyCall } from '../registrator/evaluation.js';
 import { followHostAddress, hostAddress } from '../registrator/host-address.js';
 import { VSM, type VsmFacts } from '../registrator/policies/built-in/vsm.js';
@@ -74,7 +74,7 @@ async function start(
     ? matchGliderlabsServices(hostname, (container) => registrator.mayRun(container))
     : undefined;
   const consul = await connectConsul(deps, ctx, isFormer);
-  const etcd = new ClaimKeeper({ state, owner: identity.node, log: ctx.log });
+  const etcd = new EtcdBackend({ state, owner: identity.node, log: ctx.log });
   const vsms = withTargetFacts(createEngineObjects(paths.view(config.dockerSocket)), roles);
   const { directory } = config.policies;
   const registrator: Registrator = new Registrator({

@@ -5,7 +5,7 @@ import { readPools } from '../dataplane/store/file/pools.js';
 import type { Engine } from '../docker/engine.js';
 import type { DockerEvent } from '../docker/docker-event.js';
 import { EventStream } from '../docker/event-stream.js';
-import { InventoryKeeper } from '../inventory/inventory.js';
+import { InventoryReporter } from '../inventory/reporter.js';
 import { attempt } from '../lib/attempt.js';
 import { roleInEvent } from '../lib/container-labels.js';
 import type { NodeIdentity } from '../startup/node-identity.js';
@@ -58,7 +58,7 @@ export function startReporter(ctx: Ctx, deps: ReporterDeps) {
     limits: { maxRecords: maxCount, maxAgeMs, includeRoutine },
   });
   const node = keepNodeRecord(ctx, deps);
-  const inventory = new InventoryKeeper({ ...deps, stream, node: identity.node, log: ctx.log });
+  const inventory = new InventoryReporter({ ...deps, stream, node: identity.node, log: ctx.log });
   const metrics = createMetrics(() => {
     const found = registrator.stats();
     const source = {

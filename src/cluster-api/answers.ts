@@ -57,7 +57,7 @@ interface Exchange extends Pick<Call, 'request' | 'response'> {
   readonly incoming: IncomingMessage;
 }
 
-/** Never rejects. */
+/** Runs the answerer of a request, and sends the client its result or its error. Never rejects. */
 export async function answerRequest(
   ctx: Ctx,
   api: AnswerDeps,

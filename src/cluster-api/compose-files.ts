@@ -28,7 +28,10 @@ interface Project {
   readonly directory: string;
 }
 
-/** Never rejects. @param first a container of the project */
+/**
+ * Reads the Compose files of a container's project, and returns what its services will need. Never rejects.
+ * @param first a container of the project
+ */
 export async function forecastFor(
   ctx: Ctx,
   files: Pick<HostFiles, 'read'>,
@@ -79,7 +82,7 @@ interface YamlDocument {
   toJS(): unknown;
 }
 
-/** Later files override earlier ones. */
+/** Merges the texts of a project's Compose files, and returns what its services will need. Later files override earlier ones. */
 export function readComposeFiles(project: Project, texts: readonly string[]): Forecast {
   // Loaded here, because most hosts never need it, and it takes memory.
   const yaml = createRequire(import.meta.url)('yaml') as Yaml;

@@ -15,7 +15,10 @@ export interface ContainerListDeps {
   readonly lookup: Pick<Lookup, 'find' | 'remember'>;
 }
 
-/** Newest first, and without the plugin's own: "docker rm -f $(docker ps -aq)" would end the volumes and etcd on all hosts at once. */
+/**
+ * Answers `docker ps` with the containers of all hosts, the newest first. It leaves out the plugin's own, because `docker rm
+ * -f $(docker ps -aq)` would otherwise stop the volumes and etcd on all hosts at once.
+ */
 export async function listContainers(
   ctx: Ctx,
   deps: ContainerListDeps,

@@ -14,7 +14,10 @@ interface Owner {
 const RESERVED_MS = 10_000;
 const PATIENCE_MS = 2000;
 
-/** Without etcd, the action runs without the lock. @throws `conflict` if another host has it */
+/**
+ * Runs the action while this host holds the lock for the name. If etcd is unavailable, the action runs without the lock.
+ * @throws `conflict` if another host has it
+ */
 export async function reserveName<T>(
   ctx: Ctx,
   owner: Owner,

@@ -8,6 +8,7 @@ import type { Needs } from '../scheduler/scheduler.js';
 /** The body of a request to create a container. */
 export type ContainerSpec = JsonObject;
 
+/** The container's Compose project; empty: none. */
 export const projectOf = (spec: ContainerSpec) => asText(asObject(spec['Labels'])[PROJECT_LABEL]);
 
 /** The service of a Compose project; empty: none. */
@@ -24,21 +25,30 @@ function placementOptionsOf(spec: ContainerSpec): (readonly [option: string, val
   return options.filter(([, value]) => value !== '');
 }
 
-/** The labels that restrict the choice, as one text to compare. Empty if there are none. */
+/** The labels that restrict the choice of the host, as one text to compare. Empty if there are none. */
 export function placementLabelsOf(spec: ContainerSpec): string {
   return placementOptionsOf(spec)
     .map((pair) => pair.join('='))
     .join(' ');
 }
 
-/** Null if no label restricts the choice. @throws `invalid_argument` */
+/**
+ * Reads where the container may run from its labels. Returns null if no label restricts the choice.
+ * @throws AppError `invalid_argument` for a label with an invalid value
+ */
 export function placementOf(spec: ContainerSpec): Placement | null {
   const options = placementOptionsOf(spec);
   return options.length === 0 ? null : (parsePlacement(Object.fromEntries(options), []) ?? anywhere);
 }
 
+function asList(value: unknown): unknown[] {
+  return Array.isArray(value) ? value : [];
+}
+
 function texts(value: unknown): string[] {
-  return Array.isArray(value) ? value.map(asText).filter((text) => text !== '') : [];
+  return asList(value)
+    .map(asText)
+    .filter((text) => text !== '');
 }
 
 /** The other containers that the container uses. */
@@ -51,90 +61,66 @@ export function containersOf(spec: ContainerSpec): string[] {
   return [...new Set([...modes, ...others].filter((name) => name !== ''))];
 }
 
-type Change = (value: unknown) => unknown;
-
-const withoutHost: Change = (value) => {
-  if (Array.isArray(value)) return value.map(withoutHost);
-  return typeof value === 'string' ? value.replace(/^((?:container:)?[^:@/]+)@[^:]+/, '$1') : value;
-};
-
-/** Changes these fields of an object, if it has them. */
-const inFields =
-  (changes: Readonly<Record<string, Change>>): Change =>
-  (value) => {
-    if (Array.isArray(value)) return value.map(inFields(changes));
-    if (typeof value !== 'object' || value === null) return value;
-    return Object.fromEntries(Object.entries(value).map(([key, one]) => [key, changes[key]?.(one) ?? one]));
-  };
-
-const inKeys: Change = (value) =>
-  Object.fromEntries(Object.entries(asObject(value)).map(([key, one]) => [withoutHost(key), one]));
-
-const inSpec = inFields({
-  HostConfig: inFields({
-    ...{ Binds: withoutHost, Mounts: inFields({ Source: withoutHost }), VolumesFrom: withoutHost },
-    ...{ IpcMode: withoutHost, Links: withoutHost, NetworkMode: withoutHost, PidMode: withoutHost },
-  }),
-  NetworkingConfig: inFields({ EndpointsConfig: inKeys }),
-});
-
-/** Removes the host from names such as `web@node-2`: the engine there does not know it. */
-export function withoutHosts(spec: ContainerSpec): ContainerSpec {
-  return asObject(inSpec(spec));
-}
-
 interface Mount {
   readonly type: string;
   readonly source: string;
 }
 
+/** The mounts that have a source, from both `-v` (Binds) and `--mount` (Mounts). Anonymous volumes have none. */
 function mountsOf(spec: ContainerSpec): Mount[] {
   const { Binds, Mounts } = asObject(spec['HostConfig']);
   const binds = texts(Binds).map((text) => {
     const [source = ''] = text.split(':');
     return { type: source.startsWith('/') ? 'bind' : 'volume', source: text.includes(':') ? source : '' };
   });
-  const mounts = (Array.isArray(Mounts) ? Mounts : []).map((mount) => {
+  const mounts = asList(Mounts).map((mount) => {
     const { Type, Source } = asObject(mount);
     return { type: asText(Type), source: asText(Source) };
   });
   return [...binds, ...mounts].filter(({ source }) => source !== '');
 }
 
-const sourcesOf = (wanted: string) => (spec: ContainerSpec) =>
-  mountsOf(spec).flatMap(({ type, source }) => (type === wanted ? [source] : []));
-const bindSourcesOf = sourcesOf('bind');
-export const volumesOf = sourcesOf('volume');
+function sourcesOf(spec: ContainerSpec, type: 'bind' | 'volume'): string[] {
+  return mountsOf(spec)
+    .filter((mount) => mount.type === type)
+    .map(({ source }) => source);
+}
 
-/** These are the same on every host, or those of the host that runs the container. */
+/** The named volumes that the container mounts. */
+export function volumesOf(spec: ContainerSpec): string[] {
+  return sourcesOf(spec, 'volume');
+}
+
+/** Paths that do not tie a container to a host: every host has them, and any host's version will do. */
 const SAME_EVERYWHERE =
   /^\/(etc\/(localtime|timezone|ssl\/certs)|usr\/share\/(zoneinfo|ca-certificates)|dev\/(null|zero|u?random|shm)|proc|sys)(\/|$)/;
 
-/** Stands among the paths for the devices of `--gpus`, which have none. */
+/** The devices of `--gpus` have no path, so `pathsOf` returns this word for them. */
 export const GRAPHICS_CARD = 'gpus';
 
 /** The files, directories and devices of its host that the container uses. */
 export function pathsOf(spec: ContainerSpec): string[] {
   const { Devices, DeviceRequests } = asObject(spec['HostConfig']);
-  const mounted = bindSourcesOf(spec)
+  const mounted = sourcesOf(spec, 'bind')
     .map((source) => posix.resolve('/', source))
     .filter((source) => !SAME_EVERYWHERE.test(source));
-  const devices = (Array.isArray(Devices) ? Devices : []).map((one) => asText(asObject(one)['PathOnHost']));
-  const hasRequests = Array.isArray(DeviceRequests) && DeviceRequests.length > 0;
+  const devices = asList(Devices).map((one) => asText(asObject(one)['PathOnHost']));
+  const hasRequests = asList(DeviceRequests).length > 0;
   return [...mounted, ...devices, ...(hasRequests ? [GRAPHICS_CARD] : [])];
 }
 
-/** Each engine has these itself. */
-const EVERYWHERE = /^(|default|bridge|host|none|nat|container:.*)$/;
+/** Network modes that every engine has, so that they do not tie a container to a host. */
+const BUILT_IN_NETWORK = /^(|default|bridge|host|none|nat|container:.*)$/;
 
+/** The networks that the container joins, except those that every engine has. */
 export function networksOf(spec: ContainerSpec): string[] {
   const { EndpointsConfig } = asObject(spec['NetworkingConfig']);
   const { NetworkMode } = asObject(spec['HostConfig']);
   const names = [asText(NetworkMode), ...Object.keys(asObject(EndpointsConfig))];
-  return [...new Set(names)].filter((name) => !EVERYWHERE.test(name));
+  return [...new Set(names)].filter((name) => !BUILT_IN_NETWORK.test(name));
 }
 
-/** What the container takes away from others on its host. */
+/** The ports, memory and processors that the container reserves on its host. */
 export function resourcesOf(spec: ContainerSpec): Needs {
   const { Memory, NanoCpus } = asObject(spec['HostConfig']);
   return {

@@ -6,8 +6,9 @@ import { isOwnDriver } from '../docker/containers.js';
 import { AppError } from '../errors.js';
 import type { HttpAnswer } from '../lib/http-call.js';
 import { asObject, asText, type JsonObject, parseJson } from '../lib/json.js';
-import { type ContainerSpec, projectOf, withoutHosts } from './container-spec.js';
+import { type ContainerSpec, projectOf } from './container-spec.js';
 import type { FormerContainers } from './former-containers.js';
+import { withoutHosts } from './host-suffixes.js';
 import type { Brought, Images } from './images.js';
 import { chooseHost, type NewContainer, type PlacementDeps } from './placement.js';
 import { type ApiRequest, isCompose, isDockerCommand } from './request.js';
@@ -16,11 +17,17 @@ import { creatorOf } from './volumes.js';
 export interface CreationDeps extends PlacementDeps {
   readonly formers: FormerContainers;
   readonly images: Images;
-  /** Runs the action while no other host creates a container with this name. @throws `conflict` if one does */
+  /**
+   * Runs the action while no other host creates a container with this name.
+   * @throws `conflict` if one does
+   */
   readonly reserveName: <T>(ctx: Ctx, name: string, action: () => Promise<T>) => Promise<T>;
 }
 
-/** Passes the answer of the engine on. @throws if no host can have the object */
+/**
+ * Chooses the host for a new object, creates it there, and returns the answer of that engine.
+ * @throws if no host can have the object
+ */
 export async function createObject(
   ctx: Ctx,
   deps: CreationDeps,

@@ -66,6 +66,7 @@ class EngineAgent extends Agent {
   }
 }
 
+/** Asks one engine or all of them, with a version of the API that each one knows. */
 export class EngineClient {
   readonly #deps: EngineClientDeps;
   /** By the node and its address. */
@@ -178,9 +179,11 @@ export class EngineClient {
 
   #optionsOf(ctx: Ctx, host: EngineHost, { method = 'GET', path, version, body }: EngineRequest) {
     return {
-      ...{ method, path: `${version === '' ? '' : `/v${version}`}${path}` },
+      method,
+      path: `${version === '' ? '' : `/v${version}`}${path}`,
       ...(body !== undefined && { headers: { 'content-type': 'application/json' } }),
-      ...{ agent: this.#agentOf(ctx, host), signal: ctx.signal },
+      agent: this.#agentOf(ctx, host),
+      signal: ctx.signal,
     };
   }
 

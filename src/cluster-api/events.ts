@@ -28,7 +28,7 @@ interface Merging extends EventDeps {
   readonly since: string;
 }
 
-/** Ends with the request's `until`, or when the signal aborts. */
+/** Streams the events of all hosts to the client. Ends with the request's `until`, or when the signal aborts. */
 export async function sendEvents(
   ctx: Ctx,
   deps: EventDeps,
@@ -106,7 +106,10 @@ class EventSource {
     this.#since = merging.since;
   }
 
-  /** Never rejects. @param first the stream, if it is already open */
+  /**
+   * Never rejects.
+   * @param first the stream, if it is already open
+   */
   async follow(ctx: Ctx, isEndless: boolean, first: IncomingMessage | null): Promise<void> {
     const { client, request } = this.#merging;
     let stream = first;

@@ -4,7 +4,7 @@ import { asObject, parseJson } from '../lib/json.js';
 /** Name of a filter -> its values. */
 export type Filters = Readonly<Partial<Record<string, readonly string[]>>>;
 
-/** Empty if the parameter is missing or invalid. */
+/** Reads the filters of a request, each with its values. Empty if the parameter is missing or invalid. */
 export function filtersIn(query: URLSearchParams): Filters {
   const given = Object.entries(asObject(parseJson(query.get('filters') ?? '')));
   // Older clients send lists, newer ones objects.

@@ -63,6 +63,7 @@ const ALL_CONTAINERS = { path: '/containers/json?all=1', version: '' };
 const keyOf = ({ name, project }: Pick<FormerContainer, 'name' | 'project'>) =>
   keys.formerContainers(hash('sha256', project || name, 'buffer').readUInt16BE() % RECORDS);
 
+/** Writes the records of former containers, and finds the predecessor of a new container in them. */
 export class FormerContainers {
   readonly #deps: FormerDeps;
   /** What this process has noted, by key. It also works without etcd. */
@@ -84,7 +85,10 @@ export class FormerContainers {
     return specOf(container);
   }
 
-  /** Call it before a prune. @throws if the host does not answer */
+  /**
+   * Call it before a prune.
+   * @throws if the host does not answer
+   */
   async noteStopped(ctx: Ctx, host: EngineHost): Promise<void> {
     const answer = await this.#deps.client.ask(ctx, host, ALL_CONTAINERS);
     const stopped = listedIn({ found: [answer] }).filter(({ object }) => object['State'] !== 'running');

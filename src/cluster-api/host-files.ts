@@ -31,6 +31,7 @@ const creationOf = (name: string, Mounts: readonly object[]) => ({
   body: JSON.stringify({ Cmd: ['true'], HostConfig: { Mounts, NetworkMode: 'none', UsernsMode: 'host' } }),
 });
 
+/** Reaches the files of a host through a helper container on its engine. */
 export class HostFiles {
   readonly #client: EngineClient;
   readonly #helper: string;
@@ -60,7 +61,10 @@ export class HostFiles {
     return (await this.kindOf(ctx, this.#client.own(), directory)) === 'directory';
   }
 
-  /** A small file of this host, or the files below a small directory. @throws if it is missing or too large */
+  /**
+   * A small file of this host, or the files below a small directory.
+   * @throws if it is missing or too large
+   */
   read(ctx: Ctx, file: string): Promise<readonly TarFile[]> {
     return this.#whileMounted(ctx, file, async (limited, archive) => {
       const answer = await this.#client.stream(limited, this.#client.own(), { path: archive, version: '' });

@@ -67,6 +67,7 @@ export interface Brought {
   readonly kept?: { readonly id: string; readonly warning: string };
 }
 
+/** Makes sure that the host of a new container has its image. */
 export class Images {
   /** Copies continue when the client that wanted them has gone: the next attempt then finds the image. */
   readonly #ctx: Ctx;

@@ -13,7 +13,10 @@ export interface Listed {
   readonly object: JsonObject;
 }
 
-/** @param field has the list; null: the answer is the list */
+/**
+ * Joins the lists that the hosts have answered, each object with its host.
+ * @param field has the list; null: the answer is the list
+ */
 export function listedIn({ found }: Pick<Answers, 'found'>, field: string | null = null): Listed[] {
   return found.flatMap(({ host, text }) => {
     const body = parseJson(text);

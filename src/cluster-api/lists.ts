@@ -9,7 +9,7 @@ import { answerWith, type Listed, listedIn, missingIn, namesOf, refusalIn } from
 import { type ApiRequest, isDockerCommand } from './request.js';
 import { listVolumes, type VolumesDeps } from './volumes.js';
 
-/** Containers, volumes, networks, or `docker info`. */
+/** Answers a request for the containers, volumes or networks of all hosts, or for `docker info`. */
 export async function answerList(
   ctx: Ctx,
   deps: ContainerListDeps & VolumesDeps,

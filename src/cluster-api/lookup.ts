@@ -62,6 +62,7 @@ interface Created extends Pick<ListedContainer, 'id' | 'name' | 'project'> {
   readonly at: number;
 }
 
+/** Resolves the name or ID of an object to its host. */
 export class Lookup {
   readonly #deps: LookupDeps;
   /** Full ID of a container or exec -> node; null: several hosts have it, because one was copied with its containers. */
@@ -187,7 +188,10 @@ export class Lookup {
     return ranks.length === 0 ? null : { host, rank: Math.min(...ranks), isUnavailable };
   }
 
-  /** What an unavailable host had when it was last seen. @throws `unavailable` without etcd */
+  /**
+   * What an unavailable host had when it was last seen.
+   * @throws `unavailable` without etcd
+   */
   async lastSeen(ctx: Ctx, host: EngineHost): Promise<LastSeen> {
     const { client, inventory } = this.#deps;
     const { containers, localVolumes } = (await inventory.read(ctx, host.node)) ?? NOTHING;
@@ -257,11 +261,13 @@ function rejectIfSilent(example: string, silent: readonly { readonly host: Engin
   );
 }
 
+/** The error for a name that several hosts have. It lists the names that are unambiguous. */
 export function ambiguousError(reference: string, matches: readonly Pick<Match, 'host'>[]): AppError {
   const names = matches.map(({ host }) => `${reference}@${host.name}`).join(', ');
   return new AppError('conflict', `several hosts have ${reference}; use one of: ${names}`);
 }
 
+/** The error for an object on a host that does not answer. */
 export function unavailableError(what: string, { name }: EngineHost): AppError {
   return new AppError(
     'unavailable',

@@ -66,8 +66,8 @@ export async function findNeeds(
 }
 
 /**
- * Unless something says whose directories and devices are meant, they are those of this host. But if this host lacks one that
- * another host has, that one is meant: here, the engine would mount a new, empty directory.
+ * Finds out to which hosts the directories and devices of these containers tie them. Usually that is this host. But if this
+ * host lacks a path that another host has, the user means that one: here, the engine would mount a new, empty directory.
  * @throws `unavailable` if a host that could have it does not answer
  */
 export async function pathNeeds(ctx: Ctx, deps: NeedsDeps, specs: readonly ContainerSpec[]): Promise<Need[]> {
@@ -111,9 +111,9 @@ interface Destination {
 }
 
 /**
- * An engine mounts a new, empty directory for a path that it lacks. That is right for a path that is new, but not if the user means
- * a file or directory that only this host has.
- * @throws `conflict` in that case
+ * Refuses a host that lacks a file or directory which the containers mount, and which this host has. The engine would mount
+ * a new, empty directory in its place.
+ * @throws `conflict` for such a host
  */
 export async function rejectMissingPaths(
   ctx: Ctx,

@@ -23,21 +23,14 @@ import type { EngineClient } from './engine-client.js';
 import type { FormerContainers, Predecessor, Successors } from './former-containers.js';
 import { ambiguousError } from './lookup.js';
 import { findNeeds, type Need, type NeedsDeps, pathNeeds, rejectMissingPaths } from './needs.js';
+import type { Choice } from './choice.js';
 
 export interface PlacementDeps extends NeedsDeps {
   readonly formers: Pick<FormerContainers, 'find'>;
   readonly scheduling: Pick<Scheduling, 'rankForContainer'>;
 }
 
-export interface Choice {
-  readonly host: EngineHost;
-  /** For users: a sentence without its beginning. */
-  readonly why: string;
-  /** The container gets the name back that it had on this host, even if other hosts have the same one. */
-  readonly keepsName?: boolean;
-}
-
-/** Changes nothing. */
+/** Says which host a container would get, and why. Changes nothing. */
 export async function explainHost(
   ctx: Ctx,
   deps: PlacementDeps,
@@ -59,7 +52,10 @@ export interface NewContainer {
   readonly isByCompose: boolean;
 }
 
-/** Also moves the new networks and volumes of a new project to its host, or removes them if no host can run the project. */
+/**
+ * Chooses the host of a new container. Also moves the new networks and volumes of a new project to that host, or removes
+ * them if no host can run the project.
+ */
 export async function chooseHost(ctx: Ctx, deps: PlacementDeps, container: NewContainer): Promise<Choice> {
   const { isByCompose, name, spec } = container;
   const project = projectOf(spec);
@@ -71,7 +67,10 @@ export async function chooseHost(ctx: Ctx, deps: PlacementDeps, container: NewCo
   return choose(ctx, deps, { ...alone, project }, await projectNeed(ctx, deps, container));
 }
 
-/** The host of the container's project. @throws if one of its services cannot run there */
+/**
+ * The host of the container's project.
+ * @throws if one of its services cannot run there
+ */
 async function projectNeed(ctx: Ctx, deps: PlacementDeps, container: NewContainer): Promise<Need> {
   const { files, projects } = deps;
   const { isByCompose, name, spec } = container;
@@ -201,7 +200,10 @@ interface Demands {
   readonly needs: readonly Need[];
 }
 
-/** Null if the container need not stay on the host of the one that it replaces. @throws `unavailable` if it must, but cannot */
+/**
+ * Null if the container need not stay on the host of the one that it replaces.
+ * @throws `unavailable` if it must, but cannot
+ */
 function formerNeed(
   { client }: PlacementDeps,
   { name, project }: Successors,
@@ -221,7 +223,10 @@ function formerNeed(
   return isBound || isPossible ? { hosts: [host], why: `${what} was there before` } : null;
 }
 
-/** Null if no container has such labels. @throws `unavailable` if no host meets those of all */
+/**
+ * Null if no container has such labels.
+ * @throws `unavailable` if no host meets those of all
+ */
 async function chooseByAllLabels(ctx: Ctx, deps: PlacementDeps, options: Options): Promise<Choice | null> {
   const labeled = options.specs.flatMap((spec) => {
     const placement = placementOf(spec);
@@ -254,7 +259,10 @@ function chooseByData(deps: PlacementDeps, { forecast, needs, possible, specs }:
 const prefersThisHost = (needs: readonly Need[], forecast: Forecast) =>
   forecast.isUncertain || needs.some(({ localVolume }) => localVolume !== undefined);
 
-/** This host is the first one. @throws `conflict` if there is none, or if it is unclear which local volume is meant */
+/**
+ * This host is the first one.
+ * @throws `conflict` if there is none, or if it is unclear which local volume is meant
+ */
 function possibleHosts(
   hosts: readonly EngineHost[],
   name: string,

@@ -10,7 +10,7 @@ export interface Members extends Pick<Answers, 'missing'> {
   readonly found: readonly { readonly host: EngineHost; readonly ids: readonly string[] }[];
 }
 
-/** Asks all hosts. Stopped containers count too. */
+/** Asks all hosts for the containers of a Compose project. Stopped containers count too. */
 export async function findMembers(ctx: Ctx, client: EngineClient, project: string): Promise<Members> {
   const filters = encodeURIComponent(JSON.stringify({ label: [`${PROJECT_LABEL}=${project}`] }));
   const path = `/containers/json?all=1&filters=${filters}`;

@@ -6,9 +6,9 @@ import { AppError } from '../errors.js';
 import type { HttpAnswer } from '../lib/http-call.js';
 import { asObject, asText, type JsonObject, parseJson } from '../lib/json.js';
 import { sleep } from '../lib/sleep.js';
+import type { Choice } from './choice.js';
 import type { EngineAnswer, EngineClient } from './engine-client.js';
 import { unavailableError, type Lookup } from './lookup.js';
-import type { Choice } from './placement.js';
 import { findMembers } from './project-members.js';
 
 /**
@@ -39,6 +39,7 @@ const CHECKED_MS = 3000;
 /** Compose creates the first container at once. Later, somebody may have stored data in a new volume, so it stays where it is. */
 const EMPTY_MS = 30_000;
 
+/** Finds the host of a project, and makes sure that the host of a new one is chosen only once. */
 export class Projects {
   readonly #client: EngineClient;
   readonly #lookup: Lookup;

@@ -19,7 +19,10 @@ interface PruneDeps {
   readonly formers: Pick<FormerContainers, 'noteStopped'>;
 }
 
-/** Adds up the reports. @throws `unavailable` if a host fails; the others have pruned then */
+/**
+ * Prunes on all hosts, and adds up their reports.
+ * @throws `unavailable` if a host fails; the others have pruned then
+ */
 export async function prune(
   ctx: Ctx,
   { client, formers }: PruneDeps,

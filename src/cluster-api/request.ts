@@ -56,17 +56,20 @@ export interface ApiRequest {
   readonly userAgent: string;
 }
 
-/** False for Compose, also before 2.24, and for all programs that are not used by hand. */
+/** True if the client is the command `docker` itself. False for Compose, also before 2.24, and for all other programs. */
 export function isDockerCommand({ userAgent }: Pick<ApiRequest, 'userAgent'>): boolean {
   return /^Docker-Client\/\d/.test(userAgent);
 }
 
-/** Before 2.24, Compose has the name of the command `docker`, but no version. */
+/** True if the client is Compose. Before 2.24, Compose calls itself like the command `docker`, but without a version. */
 export function isCompose({ userAgent }: Pick<ApiRequest, 'userAgent'>): boolean {
   return /compose|^Docker-Client\/unknown/i.test(userAgent);
 }
 
-/** @param head the first line and the headers */
+/**
+ * Reads the method, the object and the client's name from a request.
+ * @param head the first line and the headers
+ */
 export function parseRequest(head: string): ApiRequest {
   const [method = '', url = ''] = head.split(/\s/, 2);
   const [, version = '', path = '', query = ''] = /^(?:\/v([\d.]+))?([^?]*)\??(.*)$/.exec(url) ?? [];
@@ -82,6 +85,7 @@ function parsePath(method: string, path: string) {
 
 type Target = Pick<ApiRequest, 'version' | 'collection' | 'name' | 'action' | 'query'>;
 
+/** Builds the path and query of a request from the parts that `parseRequest` returns. */
 export function formatTarget({ version, collection, name, action, query }: Target): string {
   const parts = [version === '' ? '' : `v${version}`, collection, encodeURIComponent(name)];
   const path = parts.filter((part) => part !== '').join('/');

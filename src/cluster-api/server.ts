@@ -39,7 +39,7 @@ interface ClusterApi extends AnswerDeps {
   readonly engines: ClusterApiDeps['engines'];
 }
 
-/** Serves until the signal aborts. */
+/** Serves Docker's API for the whole cluster, until the signal aborts. */
 export function serveClusterApi(ctx: Ctx, deps: ClusterApiDeps): Promise<void> {
   const client = new EngineClient(deps);
   const lookup = new Lookup({ ...deps, client });

@@ -1,10 +1,13 @@
 import { readFileSync } from 'node:fs';
 import { z } from 'zod';
 import {
+  type AccessMode,
   accessModes,
   address,
+  type BuiltInName,
   duration,
   endpoint,
+  type FileSystem,
   fileSystems,
   hostPath,
   labels,
@@ -14,6 +17,7 @@ import {
   scheduler,
   size,
   sizeLimits,
+  type Syslog,
   syslog,
   targetPorts,
   text,
@@ -37,6 +41,73 @@ const { env: declared } = JSON.parse(
 export const settings: Readonly<Record<string, readonly [fallback: string, description: string]>> =
   Object.fromEntries(declared.map(({ name, value, description }) => [name, [value, description]]));
 
+/** The settings of the plugin, checked and converted. Paths are those on the host: `HostPaths.view` converts them for the plugin. */
+export interface Config extends VolumeConfig {
+  readonly logLevel: (typeof logLevels)[number];
+  /** Empty: the ID of the engine. */
+  readonly nodeId: string;
+  readonly dockerSocket: string;
+  readonly cluster: 'etcd' | 'none';
+  readonly etcd: EtcdConfig;
+  /** Whether hosts of the cluster can use each other's Docker engine. */
+  readonly clusterApi: boolean;
+  readonly syslog: { readonly to: Syslog; readonly caFile: string | undefined };
+  readonly memberGraceMs: number;
+  readonly discovery: 'multicast' | 'none';
+  readonly backup: { readonly everyMs: number; readonly keep: number };
+  readonly events: { readonly maxCount: number; readonly maxAgeMs: number; readonly includeRoutine: boolean };
+  readonly policies: {
+    /** Null: the registrator is off. */
+    readonly defaults: readonly BuiltInName[] | null;
+    readonly directory: string;
+  };
+  readonly registry: { readonly closeMode: 'hand-over' | 'withdraw' };
+  readonly consul: ConsulConfig;
+  readonly nodeLabels: Readonly<Record<string, string>>;
+}
+
+interface EtcdConfig {
+  /** Empty: the plugin runs its own etcd, unless `cluster` is none. */
+  readonly endpoints: readonly string[];
+  readonly caFile: string | undefined;
+  readonly certFile: string | undefined;
+  readonly keyFile: string | undefined;
+  readonly user: string | undefined;
+  readonly passwordFile: string | undefined;
+  /** Client port of the plugin's own etcd. The next port is its peer port, the one after that accepts join requests. */
+  readonly port: number;
+}
+
+interface ConsulConfig {
+  /** Undefined: no Consul. */
+  readonly address: string | undefined;
+  readonly takesOver: boolean;
+  readonly tokenFile: string | undefined;
+  readonly caFile: string | undefined;
+  readonly certFile: string | undefined;
+  readonly keyFile: string | undefined;
+}
+
+interface VolumeConfig {
+  readonly targetAddress: string;
+  readonly targetPorts: { readonly first: number; readonly last: number };
+  readonly maxVolumes: number;
+  readonly defaults: { readonly sizeBytes: number; readonly fs: FileSystem; readonly pool: string };
+  readonly access: AccessMode;
+  /** The defaults for the placement options of volumes, by option. */
+  readonly placement: Readonly<Record<string, string>>;
+  readonly scheduler: {
+    /** The scheduler's socket on the host; null: the built-in scheduler. */
+    readonly path: string | null;
+    readonly onFailure: 'built-in' | 'refuse';
+  };
+  readonly mountTimeoutMs: number;
+  readonly drainTimeoutMs: number;
+  /** Infinity: never. */
+  readonly vsmIdleMs: number;
+  readonly failoverAfterMs: number;
+}
+
 type Read = <T>(name: string, type: z.ZodType<T>) => T;
 
 const varLib = hostPath('/var/lib');
@@ -44,19 +115,16 @@ const varLib = hostPath('/var/lib');
 const optional = <T>(read: (value: string) => T) => text((value) => (value === '' ? undefined : read(value)));
 const file = optional(varLib);
 
-function readSettings(read: Read) {
+function readSettings(read: Read): Config {
   return {
     logLevel: read('LOG_LEVEL', z.enum(logLevels)),
-    /** Empty: the ID of the engine. */
     nodeId: read(
       'NODE_ID',
       matching(/^([a-zA-Z0-9][a-zA-Z0-9_.:-]{0,127})?$/, 'letters, digits, "_", ".", ":" and "-"'),
     ),
-    /** A path on the host, like all paths here. `HostPaths.view` converts them to paths that the plugin can open. */
     dockerSocket: read('DOCKER_SOCKET', text(hostPath('/run'))),
     cluster: read('CLUSTER', z.enum(['etcd', 'none'])),
     etcd: readEtcd(read),
-    /** Whether hosts of the cluster can use each other's Docker engine. */
     clusterApi: read('CLUSTER_API', z.enum(['off', 'on'])) === 'on',
     syslog: { to: read('SYSLOG', text(syslog)), caFile: read('SYSLOG_CA_FILE', file) },
     memberGraceMs: read('MEMBER_GRACE', duration('5s', '30d')),
@@ -72,13 +140,11 @@ function readSettings(read: Read) {
       includeRoutine: read('EVENTS_NOISE', z.stringbool({ truthy: ['true', '1'], falsy: ['false', '0'] })),
     },
     policies: {
-      /** Null: the registrator is off. */
       defaults: read('POLICIES', text(policies)),
       directory: read('POLICY_DIR', text(varLib)),
     },
     registry: { closeMode: read('REGISTRY_AT_STOP', z.enum(['hand-over', 'withdraw'])) },
     consul: {
-      /** Undefined: no Consul. */
       address: read('CONSUL_ADDRESS', optional(endpoint)),
       takesOver: read('CONSUL_TAKE_OVER', z.enum(['no', 'yes'])) === 'yes',
       tokenFile: read('CONSUL_TOKEN_FILE', file),
@@ -90,22 +156,20 @@ function readSettings(read: Read) {
   };
 }
 
-function readEtcd(read: Read) {
+function readEtcd(read: Read): EtcdConfig {
   const urls = (value: string) => (value === '' ? [] : value.split(',').map((url) => endpoint(url.trim())));
   return {
-    /** Empty: the plugin runs its own etcd, unless `cluster` is none. */
     endpoints: read('ETCD_ENDPOINTS', text(urls)),
     caFile: read('ETCD_CA_FILE', file),
     certFile: read('ETCD_CERT_FILE', file),
     keyFile: read('ETCD_KEY_FILE', file),
     user: read('ETCD_USER', optional(String)),
     passwordFile: read('ETCD_PASSWORD_FILE', file),
-    /** Client port of the plugin's own etcd. The next port is its peer port, the one after that accepts join requests. */
     port: read('ETCD_PORT', wholeNumber(1024, 65_533)),
   };
 }
 
-function readVolumeSettings(read: Read) {
+function readVolumeSettings(read: Read): VolumeConfig {
   const poolNames = 'lower case letters, digits, "_", "." and "-", beginning with a letter or a digit';
   return {
     targetAddress: read('TARGET_ADDRESS', text(address)),
@@ -119,21 +183,15 @@ function readVolumeSettings(read: Read) {
     access: read('ACCESS', z.enum(accessModes)),
     placement: read('PLACEMENT', text(parsePlacementDefaults)),
     scheduler: {
-      /** The scheduler's socket on the host; null: the built-in scheduler. */
       path: read('SCHEDULER', text(scheduler)),
       onFailure: read('SCHEDULER_FAILURE', z.enum(['built-in', 'refuse'])),
     },
     mountTimeoutMs: read('MOUNT_TIMEOUT', duration('1s', '110s')),
     drainTimeoutMs: read('DRAIN_TIMEOUT', duration('1s', '1h')),
-    /** Infinity: never. */
     vsmIdleMs: read('VSM_IDLE', duration('1s', '365d', 'never')),
     failoverAfterMs: read('FAILOVER_AFTER', duration('1s', '365d')),
   };
 }
-
-export type Config = DeepReadonly<ReturnType<typeof readSettings>>;
-
-type DeepReadonly<T> = T extends object ? { readonly [Key in keyof T]: DeepReadonly<T[Key]> } : T;
 
 /** Settings that contradict each other, each with the reason. */
 function* conflictsIn({ etcd, consul, defaults }: Config): Generator<[string, string]> {

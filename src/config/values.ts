@@ -41,6 +41,7 @@ function notAllowed(value: string, allowed: string): AppError {
   return new AppError('invalid_argument', `${quote(value)} is not allowed: give ${allowed}`);
 }
 
+/** A setting that must match the pattern. `allowed` describes that for users. */
 export function matching(pattern: RegExp, allowed: string) {
   return text((value) => {
     if (!pattern.test(value)) throw notAllowed(value, allowed);
@@ -48,6 +49,7 @@ export function matching(pattern: RegExp, allowed: string) {
   });
 }
 
+/** A setting that is a decimal number from `min` to `max`. */
 export function wholeNumber(min: number, max: number) {
   return text((value) => {
     const number = /^\d{1,10}$/.test(value) ? Number(value) : NaN;
@@ -56,6 +58,7 @@ export function wholeNumber(min: number, max: number) {
   });
 }
 
+/** A setting such as `30s`, in milliseconds. If `infinite` is given, that word is also allowed, and means Infinity. */
 export function duration(shortest: string, longest: string, infinite?: 'never') {
   const [minMs, maxMs] = [parseDuration(shortest) ?? 0, parseDuration(longest) ?? 0];
   return text((value) => {
@@ -86,6 +89,7 @@ export function scheduler(value: string): string | null {
   throw notAllowed(value, 'built-in, or unix:PATH with a path on the host below /run or /var/lib');
 }
 
+/** Checks the URL of a server, which may have no user, path or query. `syntax` describes it in the error. */
 export function endpoint(
   value: string,
   syntax = 'http://HOST:PORT or https://HOST:PORT (in ETCD_ENDPOINTS also several, separated by commas); user and password have their own settings',
@@ -96,10 +100,19 @@ export function endpoint(
   throw notAllowed(value, syntax);
 }
 
-export type Syslog = ReturnType<typeof syslog>;
+/** A receiver of syslog. */
+export interface SyslogReceiver {
+  readonly url: string;
+  readonly isTls: boolean;
+  readonly host: string;
+  readonly port: number;
+}
+
+/** The value of the setting SYSLOG; null: the logs go nowhere. */
+export type Syslog = SyslogReceiver | null;
 
 /** Where to send the logs of containers; null: nowhere. */
-export function syslog(value: string) {
+export function syslog(value: string): Syslog {
   if (value === '') return null;
   const [, protocol, host = '', port] =
     /^(tcp|tls):\/\/(\[[0-9a-fA-F:.]+\]|[\w.-]+):(\d{1,5})$/.exec(value) ?? [];
@@ -108,6 +121,7 @@ export function syslog(value: string) {
   throw notAllowed(value, 'tcp://HOST:PORT or tls://HOST:PORT');
 }
 
+/** Reads a range of ports, `FIRST-LAST`. */
 export function targetPorts(value: string) {
   const match = /^(\d{1,5})-(\d{1,5})$/.exec(value);
   const [first, last] = [Number(match?.[1]), Number(match?.[2])];
@@ -115,6 +129,7 @@ export function targetPorts(value: string) {
   throw notAllowed(value, 'FIRST-LAST, two ports from 1024 to 65535');
 }
 
+/** Reads pairs `KEY=VALUE` that are separated by commas. */
 export function labels(value: string): Readonly<Record<string, string>> {
   const pairs = value === '' ? [] : value.split(',').map((pair) => pair.trim());
   const entries = pairs.map((pair): [string, string] => {
@@ -131,7 +146,7 @@ export function labels(value: string): Readonly<Record<string, string>> {
 export const builtInNames = ['objects', 'services', 'vsm', 'skydns', 'loadbalancer', 'traefik'] as const;
 export type BuiltInName = (typeof builtInNames)[number];
 
-/** Null: no policies at all, not even those of the user. */
+/** Reads which built-in policies run. Returns null for `none`, which also turns off the policies of the user. */
 export function policies(value: string): readonly BuiltInName[] | null {
   if (value === 'none') return null;
   if (value === 'own') return [];
@@ -145,11 +160,13 @@ export function policies(value: string): readonly BuiltInName[] | null {
   });
 }
 
+/** Checks an IP address at which other hosts can reach this one, so `0.0.0.0` and `::` are not allowed. */
 export function address(value: string): string {
   if (isIP(value) !== 0 && value !== '0.0.0.0' && value !== '::') return value;
   throw notAllowed(value, 'an IP address at which other hosts reach this host');
 }
 
+/** Reads the size of a volume, such as `10G`, in bytes. */
 export function size(value: string): number {
   const bytes = parseSize(value, sizeLimits.multipleBytes);
   if (bytes === undefined) throw notAllowed(value, sizeSyntax);

@@ -22,7 +22,10 @@ export interface EngineInfo {
   readonly remappedRoot?: Owner;
 }
 
-/** @throws `unavailable` while the API does not answer. */
+/**
+ * Asks the engine for its identity, its version and the facts about its host.
+ * @throws `unavailable` while the API does not answer.
+ */
 export function readInfo(ctx: Ctx, docker: Docker): Promise<EngineInfo> {
   return call(ctx, 'query the Docker engine', async (signal) => {
     const info = (await request(docker, '/info', signal)) as EngineInfoAnswer;
@@ -59,7 +62,8 @@ interface EngineInfoAnswer extends RemapFacts {
 }
 
 /**
- * Docker 20.10 is the first engine that handles plugins, mounts and restart policies as the driver needs them.
+ * Checks that the engine is new enough. Docker 20.10 is the first engine that handles plugins, mounts and restart policies
+ * as the driver needs them.
  * @throws `unavailable` for an engine that is too old. Accepts a version that it cannot parse.
  */
 export function checkEngineVersion(version: string): void {

@@ -49,7 +49,7 @@ const FAILED_MOUNT = new RegExp(
 /** The engine's words differ with its version, and with the kind of dependency. */
 const FAILED_DEPENDENCY = /non[- ]running container|container \S+ is (not running|restarting)/i;
 
-/** Translates the engine's answer. */
+/** Reads what the plugin needs to know about a container from its inspection. */
 export function containerStateOf(inspected: Docker.ContainerInspectInfo): ContainerState {
   const { Id, Name, Created, State, HostConfig, Mounts } = inspected;
   const startedAtMs = Date.parse(State.StartedAt);
@@ -69,7 +69,7 @@ export function containerStateOf(inspected: Docker.ContainerInspectInfo): Contai
   };
 }
 
-/** Leaves out what the engine puts before the error of a volume driver. */
+/** The error of a container's last start, without the text that the engine puts before the error of a volume driver. */
 export function driverErrorOf({ error }: ContainerState): string {
   return error.replace(/^error while mounting volume '[^']*': (VolumeDriver\.Mount: )?/, '');
 }

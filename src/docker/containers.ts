@@ -16,6 +16,7 @@ export interface ListedContainer {
 
 export { PROJECT_LABEL } from '../lib/container-labels.js';
 
+/** True for the name of this plugin, with or without a tag. */
 export const isOwnDriver = (driver: string) => /^openebs(:|$)/.test(driver);
 
 /** A volume of Docker's own driver. */
@@ -27,11 +28,12 @@ export interface LocalVolume {
 
 type Mounts = readonly { readonly Name?: string | undefined; readonly Driver?: string | undefined }[];
 
-/** Leaves out volumes of other drivers, because they can have the same names. */
+/** The names of a container's volumes that belong to this plugin. Volumes of other drivers can have the same names. */
 export function ownVolumesOf(mounts: Mounts): string[] {
   return volumesOf(mounts, isOwnDriver);
 }
 
+/** The sorted names of a container's volumes whose driver is wanted. */
 export function volumesOf(mounts: Mounts, isWanted: (driver: string) => boolean): string[] {
   const own = mounts.flatMap(({ Name, Driver = '' }) =>
     Name !== undefined && Driver !== '' && isWanted(Driver) ? [Name] : [],
@@ -51,6 +53,7 @@ export interface OwnContainer {
 /** @param mounted the directories of the host that the container mounts */
 export type IsOrphaned = (name: string, mounted: readonly string[]) => Promise<boolean>;
 
+/** The name of a listed container, without Docker's leading slash. */
 export function nameOf({ Names, Id }: Docker.ContainerInfo): string {
   return (Names[0] ?? Id).replace(/^\//, '');
 }

@@ -15,7 +15,7 @@ export interface DockerEvent {
   readonly timeNano: string;
 }
 
-/** Null if the line is not an event: not JSON, no action, or no time. */
+/** Parses one line of the event stream. Returns null if it is not JSON, or has no action or no time. */
 export function parseDockerEvent(line: string): DockerEvent | null {
   const message = asObject(parseJson(line));
   const action = asText(message['Action']);
@@ -38,7 +38,7 @@ export function parseDockerEvent(line: string): DockerEvent | null {
   };
 }
 
-/** Equal for two deliveries of one event: after a reconnect, the engine repeats some events. */
+/** Returns a text that is equal for two deliveries of one event. After a reconnect, the engine repeats some events. */
 export function eventIdentity(event: DockerEvent): string {
   return `${event.type}\n${event.action}\n${event.actorId}\n${event.timeNano}`;
 }
@@ -54,8 +54,14 @@ export function actionName({ action }: Pick<DockerEvent, 'action'>): string {
  * skips them, and the registrator does not inspect a container after them.
  */
 export const routineActions = [
-  ...['exec_create', 'exec_start', 'exec_die', 'exec_detach'],
-  ...['top', 'resize', 'attach', 'detach'],
+  'exec_create',
+  'exec_start',
+  'exec_die',
+  'exec_detach',
+  'top',
+  'resize',
+  'attach',
+  'detach',
 ];
 
 /**

@@ -12,6 +12,7 @@ import { unlessAborted } from '../lib/sleep.js';
 /** Limit for one call: a starting engine accepts connections without answering. */
 export const CALL_TIMEOUT_MS = 20_000;
 
+/** The HTTP status in an error of dockerode; undefined if the error is no answer of the engine. */
 export function statusOf(reason: unknown): number | undefined {
   if (typeof reason !== 'object' || reason === null || !('statusCode' in reason)) return undefined;
   return typeof reason.statusCode === 'number' ? reason.statusCode : undefined;
@@ -27,7 +28,10 @@ export async function orAbsent<T>(operation: () => Promise<T>, absent: T): Promi
   }
 }
 
-/** @param what completes "cannot ..." in the error message */
+/**
+ * Runs an operation on the engine within a time limit, and translates its failure to an AppError.
+ * @param what completes "cannot ..." in the error message
+ */
 export async function call<T>(
   ctx: Ctx,
   what: string,
@@ -90,7 +94,7 @@ export function request(
   return promisify(modem.dial.bind(modem))({ path, method, options, abortSignal, statusCodes });
 }
 
-/** For the containers of one list: asks the engine once for each image. */
+/** Returns a function that inspects images, and asks the engine only once for each. Use a new one for each list of containers. */
 export function inspectImages(docker: Docker, signal: AbortSignal): InspectImage {
   const known = new Map<string, Promise<unknown>>();
   return (id) => {
@@ -139,7 +143,8 @@ export function openEngine(
   agent: Agent = new BoundedAgent({ keepAlive: false }),
 ): Docker {
   // dockerode's types lack the option `agent`.
-  const docker = new Docker({ socketPath, ...{ agent } });
+  const options: Docker.DockerOptions & { agent: Agent } = { socketPath, agent };
+  const docker = new Docker(options);
   const modem = docker.modem as Dialer;
   const dial = promisify(modem.dial.bind(modem));
   let prefix: string | undefined;

@@ -32,10 +32,12 @@ const statuses = {
   all: ['running', 'paused', 'created', 'restarting', 'exited'],
 };
 
+/** Creates the client for the engine at this socket. `packed` is the image of the plugin's own containers. */
 export function createEngine(socketPath: string, packed: PackedImage): Engine {
   return new DockerEngine(openEngine(socketPath), packed);
 }
 
+/** The engine's API as the plugin uses it: the plugin's own containers, and queries about everything else. */
 export class DockerEngine extends OwnContainers {
   readonly #docker: Docker;
   readonly #image: OwnImage;
@@ -137,7 +139,8 @@ export class DockerEngine extends OwnContainers {
    * which the engine copies files of an image.
    *
    * The engine remembers 256 events, and none after a restart, which containers survive with live-restore. So it has forgotten
-   * nothing only if it still knows an earlier event. @throws `unavailable` otherwise
+   * nothing only if it still knows an earlier event.
+   * @throws `unavailable` otherwise
    */
   mountsOf(ctx: Ctx, volume: string, sinceMs: number): Promise<number> {
     return call(ctx, `read the recent mounts of volume ${volume}`, async (abortSignal) => {

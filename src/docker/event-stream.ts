@@ -60,8 +60,18 @@ export interface EventStreamOptions {
 
 const SILENT = new Error('the stream was silent for too long');
 
-export type EventStreamStats = ReturnType<EventStream['stats']>;
+/** The counters start at 0 with each process. */
+export interface EventStreamStats {
+  readonly connected: boolean;
+  readonly connects: number;
+  readonly events: number;
+  /** Events that arrived again after a reconnect, and were skipped. */
+  readonly duplicates: number;
+  /** Lines that were too long, or no event. */
+  readonly malformed: number;
+}
 
+/** Delivers events and gaps to its listeners. It connects when it is created. */
 export class EventStream {
   readonly #log: Log;
   readonly #socketPath: string;
@@ -101,7 +111,7 @@ export class EventStream {
     return { close: () => void this.#listeners.delete(listener) };
   }
 
-  stats() {
+  stats(): EventStreamStats {
     return { connected: this.#connected, ...this.#counts };
   }
 
@@ -136,7 +146,10 @@ export class EventStream {
     }
   }
 
-  /** Returns when a connection was silent for too long. @throws if it fails */
+  /**
+   * Returns when a connection was silent for too long.
+   * @throws if it fails
+   */
   async #readUntilSilent(reason: GapReason): Promise<void> {
     const { goodAfterMs, maxLineChars, silentMs } = this.#limits;
     const response = await this.#open();

@@ -30,7 +30,7 @@ export interface ObjectName {
   readonly id: string;
 }
 
-/** `container 4f2a…` */
+/** Returns a text that identifies an object among all kinds, such as `container 4f2a…`. */
 export function objectKeyOf({ kind, id }: ObjectName): string {
   return `${kind} ${id}`;
 }
@@ -45,7 +45,10 @@ const MAX_EVENT_CHARS = 4 * 2 ** 20;
 const MAX_NETWORK_CHAIN = 5;
 
 export interface EngineObjects {
-  /** IDs; for volumes, names. Empty for swarm's kinds if the engine is not a manager. @throws AppError `unavailable` */
+  /**
+   * IDs; for volumes, names. Empty for swarm's kinds if the engine is not a manager.
+   * @throws AppError `unavailable`
+   */
   list(ctx: Ctx, kind: ObjectKind): Promise<string[]>;
   /**
    * Null if the object is gone. A container that was started by the ID of its image also has the field `ImageTags`, and one
@@ -58,6 +61,7 @@ export interface EngineObjects {
   pastSignals?(ctx: Ctx): Promise<DockerEvent[]>;
 }
 
+/** Creates the reader for the engine at this socket. `timeoutMs` limits each call. */
 export function createEngineObjects(socketPath: string, timeoutMs = TIMEOUT_MS): EngineObjects {
   const docker = openEngine(socketPath);
   // All kinds are listed at the same time, and share one answer: the engine starts several programs for it.

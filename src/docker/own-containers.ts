@@ -35,6 +35,7 @@ type CreateOptions = Docker.ContainerCreateOptions & { readonly name: string };
 const CREATE_TIMEOUT_MS = 120_000;
 const POLL_MS = 100;
 
+/** The operations on the plugin's own containers, which run the image of own-image.ts. */
 export class OwnContainers {
   readonly #docker: Docker;
   readonly #image: OwnImage;

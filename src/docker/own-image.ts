@@ -28,6 +28,7 @@ export interface PackedImage extends z.infer<typeof shape> {
   readonly archive: string;
 }
 
+/** Reads the description of the image that the plugin contains in this directory. */
 export async function readPackedImage(directory: string): Promise<PackedImage> {
   const description = shape.parse(JSON.parse(await readFile(path.join(directory, 'image.json'), 'utf8')));
   return { ...description, archive: path.join(directory, 'image.tar.gz') };
@@ -41,6 +42,7 @@ export const IMPORTING =
 
 export type ImageState = 'unknown' | 'importing' | 'ready';
 
+/** Makes sure that the engine has the plugin's image, with the expected content. */
 export class OwnImage {
   readonly #docker: Docker;
   readonly #packed: PackedImage;

@@ -17,17 +17,19 @@ export interface SwarmNode {
  */
 const NO_MANAGER = /not (a swarm manager|part of a swarm)/i;
 
-export type EngineSwarm = ReturnType<typeof createEngineSwarm>;
+export interface EngineSwarm {
+  /**
+   * All nodes. On a worker, which cannot list them, only the managers.
+   * @throws AppError `unavailable` when the engine does not answer, is not part of a Swarm, or the Swarm has no leader.
+   */
+  nodes(ctx: Ctx): Promise<readonly SwarmNode[]>;
+}
 
-export function createEngineSwarm(socketPath: string) {
+/** Creates the reader for the Swarm of the engine at this socket. */
+export function createEngineSwarm(socketPath: string): EngineSwarm {
   const docker = openEngine(socketPath);
   return {
-    /**
-     * All nodes. On a worker, which cannot list them, only the managers.
-     * @throws AppError `unavailable` when the engine does not answer, is not part of a Swarm, or the Swarm has no leader.
-     */
-    nodes: (ctx: Ctx): Promise<readonly SwarmNode[]> =>
-      call(ctx, 'list the nodes of the Swarm', (signal) => nodesOf(docker, signal)),
+    nodes: (ctx) => call(ctx, 'list the nodes of the Swarm', (signal) => nodesOf(docker, signal)),
   };
 }
 
@@ -54,8 +56,8 @@ async function readSwarmInfo(docker: Docker, signal: AbortSignal): Promise<Swarm
 }
 
 /**
- * False for a worker and for an engine without Swarm. Ask before a request for Swarm's objects: such an engine logs an error
- * for each one. A locked or starting member may be a manager.
+ * True if the engine may be a manager of a Swarm; a locked or starting member may be one. Ask before a request for Swarm's
+ * objects, because any other engine logs an error for each such request.
  */
 export async function mayBeManager(docker: Docker, signal: AbortSignal): Promise<boolean> {
   const { LocalNodeState: state, ControlAvailable: isManager } = await readSwarmInfo(docker, signal);

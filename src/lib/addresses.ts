@@ -1,17 +1,17 @@
 import { isIP, isIPv6 } from 'node:net';
-import type { networkInterfaces } from 'node:os';
+import type { NetworkInterfaceInfo } from 'node:os';
 
 /** True for an IP address that only this machine can reach. False for a host name. */
 export function isLoopback(address: string): boolean {
   return isIP(address) === 4 ? address.startsWith('127.') : address === '::1';
 }
 
-/** `10.0.0.1:80`, `[fd00::1]:80` */
+/** Joins a host and a port: `10.0.0.1:80`, or `[fd00::1]:80`. */
 export function hostPort(host: string, port: number): string {
   return `${isIPv6(host) ? `[${host}]` : host}:${String(port)}`;
 }
 
-export type Interfaces = ReturnType<typeof networkInterfaces>;
+export type Interfaces = NodeJS.Dict<NetworkInterfaceInfo[]>;
 
 /** Other hosts cannot reach this host on the networks of its containers. */
 const CONTAINER_NETWORKS = /^(docker|br-[0-9a-f]{12}$|veth|cni|flannel|virbr)/;

@@ -14,7 +14,10 @@ import { readTimedLines, type TimedLine } from './log-lines.js';
 import { RecentMap } from './recent-map.js';
 import { isAborted, sleep } from './sleep.js';
 
-/** Sends a GET request to the engine. @throws if it does not answer with status 200 */
+/**
+ * Sends a GET request to the engine.
+ * @throws if it does not answer with status 200
+ */
 export type AskEngine = (path: string, signal: AbortSignal) => Promise<Readable>;
 
 export interface LogLine extends TimedLine {
@@ -41,6 +44,7 @@ export interface LogQuery {
 
 /** What a line occupies in memory besides its text. */
 const LINE_BYTES = 500;
+/** Estimates the memory that a line occupies, in bytes. */
 export const sizeOf = ({ text }: LogLine) => text.length + LINE_BYTES;
 
 /** Lines of other hosts have this time to arrive and take their place. */
@@ -66,6 +70,7 @@ const MOST_POSITIONS = 10_000;
 /** At least this number of the newest lines is recognized if the engine repeats them. */
 const RECENT_LINES = 30_000;
 
+/** Yields the lines that the matching containers have logged until now. */
 export async function* readLogs(
   ask: AskEngine,
   query: LogQuery,
@@ -86,7 +91,10 @@ interface Container {
   readonly name: string;
 }
 
-/** One container can have hundreds of megabytes of labels, and an engine can accept a request without answering it. */
+/**
+ * Asks the engine for JSON, with limits for size and time. One container can have hundreds of megabytes of labels, and an
+ * engine can accept a request without answering it.
+ */
 export async function readJson(ask: AskEngine, path: string, signal: AbortSignal): Promise<unknown> {
   const limited = AbortSignal.any([signal, AbortSignal.timeout(ANSWER_MS)]);
   return parseJson(await readText(await ask(path, limited), 'the answer', MAX_ANSWER_BYTES));
@@ -125,7 +133,10 @@ async function* inOrder(sources: readonly AsyncGenerator<LogLine>[]): AsyncGener
   }
 }
 
-/** Never ends by itself: also follows containers that start later. */
+/**
+ * Yields the lines of the matching containers as they arrive, until the signal aborts. Also follows containers that start
+ * later.
+ */
 export async function* followLogs(
   ask: AskEngine,
   query: LogQuery,
@@ -317,7 +328,10 @@ async function* readOnce(
     const both = AbortSignal.any([signal, silent.signal]);
     const given = Object.entries({ since, until, tail }).filter(([, value]) => value !== '');
     const query = new URLSearchParams([
-      ...[...given, ['stdout', '1'], ['stderr', '1'], ['timestamps', '1']],
+      ...given,
+      ['stdout', '1'],
+      ['stderr', '1'],
+      ['timestamps', '1'],
       ['follow', follow ? '1' : '0'],
     ] as [string, string][]);
     const stream = await ask(`/containers/${id}/logs?${query.toString()}`, both);

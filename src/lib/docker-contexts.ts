@@ -28,6 +28,7 @@ export interface ContextChanges {
 }
 
 /**
+ * Decides which contexts to write and which to remove, so that there is one for each host, and one for the cluster.
  * @param existing the content of each context's file
  * @param sockets directory of the plugin's sockets
  */

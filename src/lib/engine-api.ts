@@ -33,7 +33,7 @@ function isVersion(text: string): boolean {
   return /^\d+\.\d+$/.test(text);
 }
 
-/** Compares the first two numbers. False for a text that is not a version. */
+/** True if `version` is older than `other`, by their first two numbers. False for a text that is not a version. */
 export function isOlder(version: string, other: string): boolean {
   const [major = NaN, minor = NaN] = version.split(/[.-]/).map(Number);
   const [otherMajor = NaN, otherMinor = NaN] = other.split('.').map(Number);

@@ -17,17 +17,20 @@ export type FailPoint = `${'before' | 'after'} ${string}`;
 type Hook = (point: FailPoint) => Promise<void> | undefined;
 let hook: Hook | null = null;
 
-/** Returns undefined if the points are not armed: then callers do not wait. */
+/**
+ * Marks a place where a test can kill or fail the process. Returns undefined if the points are not armed, so that callers do
+ * not wait.
+ */
 export function failPoint(point: FailPoint): Promise<void> | undefined {
   return hook?.(point);
 }
 
-/** For tests in this process: sets what happens at each point. */
+/** Sets what happens at each point, for tests that run in this process. */
 export function hookFailPoints(armed: Hook | null): void {
   hook = armed;
 }
 
-/** From now on, the process reads the file at each point. Does nothing without a file name. */
+/** Arms the points: from now on, the process reads this file at each of them. Does nothing without a file name. */
 export function armFailPoints(file: string | undefined): void {
   if (file === undefined || file === '') return;
   let last = '';

@@ -58,7 +58,7 @@ export async function readJsonFile<T>(file: string, shape: z.ZodType<T>, damaged
   }
 }
 
-/** Also false if a parent directory cannot be read. */
+/** True if the file exists. False if it does not, or if a parent directory cannot be read. */
 export function exists(file: string): Promise<boolean> {
   return stat(file).then(
     () => true,
@@ -68,7 +68,7 @@ export function exists(file: string): Promise<boolean> {
 
 const MISSING = new Set(['ENOENT', 'ENOTDIR']);
 
-/** Null if the file of this call does not exist. Any other error says nothing about that, so it stays an error. */
+/** Returns the result of a call on a file, or null if that file does not exist. Any other error stays an error. */
 export async function unlessMissing<T>(call: Promise<T>): Promise<T | null> {
   return call.catch((reason: unknown) => {
     if (MISSING.has((reason as NodeJS.ErrnoException).code ?? '')) return null;

@@ -40,7 +40,10 @@ export async function callHttp(
   return { status: response.statusCode ?? 0, text };
 }
 
-/** @throws AppError `unavailable` if the stream has more than `maxBytes` */
+/**
+ * Reads a whole stream as text. `what` names it in the error.
+ * @throws AppError `unavailable` if the stream has more than `maxBytes`
+ */
 export async function readText(
   stream: AsyncIterable<Buffer>,
   what: string,

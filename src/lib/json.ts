@@ -3,15 +3,17 @@ import { attempt } from './attempt.js';
 
 export type JsonObject = Readonly<Record<string, unknown>>;
 
-/** Undefined if the text is not JSON. */
+/** Parses JSON without throwing. Returns undefined if the text is not JSON. */
 export function parseJson(text: string): unknown {
   return attempt(() => JSON.parse(text) as unknown);
 }
 
+/** Returns the value if it is an object, and otherwise an empty object. An array is no object. */
 export function asObject(value: unknown): JsonObject {
   return typeof value === 'object' && value !== null && !Array.isArray(value) ? (value as JsonObject) : {};
 }
 
+/** Returns the value if it is a string, and otherwise an empty string. */
 export function asText(value: unknown): string {
   return typeof value === 'string' ? value : '';
 }

@@ -22,7 +22,11 @@ const FAILURE = 3;
 const MAX_LINE_CHARS = 2 ** 20;
 const TIME = /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d+Z /;
 
-/** Docker splits a line after 16 KiB, and each part has a time of its own. @throws if the log breaks off */
+/**
+ * Yields the lines of a container's log with their times. It joins long lines again: Docker splits them after 16 KiB, and
+ * gives each part a time of its own.
+ * @throws if the log breaks off
+ */
 export async function* readTimedLines(log: Readable): AsyncGenerator<TimedLine> {
   const begun = new Map<boolean, string>();
   for await (const { isError, data } of partsOf(log)) {

@@ -27,7 +27,10 @@ export interface Placement {
 
 type Texts = Readonly<Record<string, string>>;
 
-/** Accepts the syntax of Docker's classic Swarm, `-o constraint:disk==ssd`. Docker splits such an option at its first `=`. */
+/**
+ * Rewrites options in the syntax of Docker's classic Swarm, `-o constraint:disk==ssd`, as `constraint=disk==ssd`. Docker has
+ * split such an option at its first `=`.
+ */
 export function joinConditions(options: Texts): Texts {
   const joined = new Map<string, string>();
   for (const [name, value] of Object.entries(options)) {
@@ -39,9 +42,11 @@ export function joinConditions(options: Texts): Texts {
 }
 
 /**
- * @param defaults as read by `parsePlacementDefaults`, the most important first. They apply to options that the volume does not
- *   set. If the volume or one of the defaults sets `node`, all defaults after it are ignored.
- * @returns null if nothing restricts the choice (any host, strategy `local`): then the host that creates the volume stores it
+ * Reads the placement options of a volume or container, and fills in the defaults.
+ * @param defaults as read by `parsePlacementDefaults`, the most important first. They apply to options that the volume does
+ *   not set. If the volume or one of the defaults sets `node`, all defaults after it are ignored.
+ * @returns null if nothing restricts the choice (any host, strategy `local`): then the host that creates the volume stores
+ *   it
  * @throws `invalid_argument` that names the option, the value and what is allowed
  */
 export function parsePlacement(options: Texts, defaults: readonly Texts[]): Placement | null {
@@ -128,7 +133,10 @@ const MOST_CHARS = 255;
 
 const CONDITION = /^([a-zA-Z0-9_][a-zA-Z0-9_./-]{0,127})(==?|!=)(~?)([^\s,]{1,200})$/;
 
-/** @throws `invalid_argument` that names the item and the syntax */
+/**
+ * Reads the conditions of the option `constraint` or `affinity`, which are separated by commas.
+ * @throws `invalid_argument` that names the item and the syntax
+ */
 export function parseConditions(option: 'constraint' | 'affinity', text: string): readonly Condition[] {
   const items = text.split(',').map((item) => item.trim().replace(new RegExp(`^${option}:`), ''));
   const given = items.filter((item) => item !== '');
@@ -152,7 +160,7 @@ function parseCondition(option: string, text: string): Condition {
   );
 }
 
-/** For `==`, one of the host's values must match; for `!=`, none may match. */
+/** True if a host with these values meets the condition. For `==`, one of the values must match; for `!=`, none may match. */
 export function isMet({ isWanted, pattern }: Condition, values: readonly string[]): boolean {
   return values.some((value) => matchesGlob(pattern, value.slice(0, MOST_CHARS))) === isWanted;
 }

@@ -17,6 +17,7 @@ interface PluginClientOptions {
 
 const MAX_ANSWER_BYTES = 64 * 1024;
 
+/** Creates the client for a program that must implement the interface named in `implementing`. */
 export function createPluginClient({ socketPath, implementing }: PluginClientOptions) {
   const post = async (ctx: Ctx, path: string, body: object): Promise<unknown> => {
     const sent = JSON.stringify(body);

@@ -1,7 +1,10 @@
 import type { Ctx } from '../context.js';
 import { sleep } from './sleep.js';
 
-/** For endless retries. The random half prevents many hosts from retrying at the same moment. */
+/**
+ * Creates the growing pauses between retries. Half of each pause is random, so that many hosts do not retry at the same
+ * moment.
+ */
 export function createBackoff(options: { minMs: number; maxMs: number; random?: () => number }) {
   const random = options.random ?? Math.random;
   let currentMs = options.minMs;

@@ -6,6 +6,7 @@ import { randomBytes } from 'node:crypto';
 /** More than CHAP's 16-byte digest can use. As text it stays below tgt's limit of 255 characters. */
 const SECRET_BYTES = 24;
 
+/** Generates a random secret that is safe in URLs and file names. */
 export function newSecret(): string {
   return randomBytes(SECRET_BYTES).toString('base64url');
 }
@@ -13,10 +14,12 @@ export function newSecret(): string {
 const NAME = /secret|passw|passphrase|token|credential|private_?key|api_?key/i;
 const URL_WITH_PASSWORD = /(:\/\/[^/\s:@]*:)[^/\s]+@/;
 
+/** True if the name of a label or variable suggests a secret, such as `DB_PASSWORD`. */
 export function isSecretName(name: string): boolean {
   return NAME.test(name);
 }
 
+/** True if the name suggests a secret, or if the value is a URL with a password. */
 export function isSecret(name: string, value: string): boolean {
   return isSecretName(name) || URL_WITH_PASSWORD.test(value);
 }

@@ -17,7 +17,7 @@ export function parseSize(text: string, multipleBytes = 1): number | undefined {
   return Math.ceil(bytes / multipleBytes) * multipleBytes;
 }
 
-/** For people, e.g. `10 GiB`. A value that needs more than two decimals is marked: `about 73.42 GiB`. */
+/** Formats bytes for people, such as `10 GiB`. A value that needs more than two decimals is marked: `about 73.42 GiB`. */
 export function formatSize(bytes: number): string {
   const exponent = Math.max(0, Math.min(6, Math.floor(Math.log2(Math.max(bytes, 1)) / 10)));
   const value = bytes / 1024 ** exponent;

@@ -9,13 +9,14 @@ export async function sleep(ms: number, signal?: AbortSignal): Promise<void> {
 const EARLY_MS = 2;
 
 /**
- * For regular checks: waits until the monotonic clock reaches the next multiple of `ms`. So they wake the process together, which costs
- * less than one wake-up for each.
+ * Waits until the monotonic clock reaches the next multiple of `ms`. So regular checks wake the process together, which
+ * costs less than one wake-up for each.
  */
 export function sleepToBeat(ms: number, signal?: AbortSignal): Promise<void> {
   return sleep(msToBeat(ms), signal);
 }
 
+/** The milliseconds that `sleepToBeat` would wait now. */
 export function msToBeat(ms: number): number {
   return ms + EARLY_MS - ((performance.now() + EARLY_MS) % ms);
 }

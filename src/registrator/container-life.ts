@@ -9,7 +9,7 @@ import { z } from 'zod';
 import type { DockerEvent } from '../docker/docker-event.js';
 import type { Inspected } from '../docker/objects.js';
 import { asObject, asText } from '../lib/json.js';
-import type { Note } from './notes.js';
+import type { RunFile } from './run-files.js';
 
 const withState = (inspected: Inspected, change: object): Inspected => ({
   ...inspected,
@@ -26,6 +26,7 @@ const changes = new Map<string, (inspected: Inspected) => Inspected | null>([
   ['health_status: unhealthy', (inspected) => withState(inspected, { Health: { Status: 'unhealthy' } })],
 ]);
 
+/** True for an event after which a container must not get requests any more. */
 export function takesOutOfService({ type, action }: DockerEvent): boolean {
   return type === 'container' && changes.has(action);
 }
@@ -75,16 +76,16 @@ type Signals = z.infer<typeof signalsNote>;
  * Knows the containers that are being stopped: from their stop signal until they exit. There is no time limit, because no
  * inspection shows that of `docker stop -t`.
  *
- * The engine remembers only its last 256 events, so the signals are also in a note for the next process.
+ * The engine remembers only its last 256 events, so the signals are also in a file for the next process.
  */
 export class StoppingContainers {
-  readonly #note: Note<Signals> | undefined;
+  readonly #runFile: RunFile<Signals> | undefined;
   readonly #signals: Map<string, Signals[string]>;
   #saving: NodeJS.Timeout | undefined;
 
-  constructor(note?: Note<Signals>) {
-    this.#note = note;
-    this.#signals = new Map(Object.entries(note?.read() ?? {}));
+  constructor(runFile?: RunFile<Signals>) {
+    this.#runFile = runFile;
+    this.#signals = new Map(Object.entries(runFile?.read() ?? {}));
   }
 
   /** The containers that have got any signal. */
@@ -117,12 +118,12 @@ export class StoppingContainers {
     return isStopping && isRunning(inspected) ? withState(inspected, { Stopping: true }) : inspected;
   }
 
-  /** Writes what has changed to the note. */
+  /** Writes what has changed to the file. */
   save(): void {
     if (this.#saving === undefined) return;
     clearTimeout(this.#saving);
     this.#saving = undefined;
-    this.#note?.write(Object.fromEntries(this.#signals));
+    this.#runFile?.write(Object.fromEntries(this.#signals));
   }
 
   #saveSoon(): void {
@@ -132,6 +133,7 @@ export class StoppingContainers {
   }
 }
 
+/** True if the inspection of a container says that it runs. */
 export function isRunning(inspected: Inspected): boolean {
   return asObject(inspected['State'])['Running'] === true;
 }

@@ -63,6 +63,7 @@ interface PolicyState {
   wasInTime: boolean;
 }
 
+/** Holds the running policies, passes their results to the registry, and remembers their failures. */
 export class Evaluation {
   readonly #options: EvaluationOptions;
   #node: NodeOfSubject;

@@ -20,6 +20,7 @@ function preferred(all: readonly HostAddress[]): HostAddress | undefined {
   return all.find(({ family }) => family === 'IPv4') ?? all[0];
 }
 
+/** Decides when the registered address of this host changes to another one. */
 export class AddressWatch {
   #current: string;
   /** When the host lost the current address, by the monotonic clock. Null: it has the address. */

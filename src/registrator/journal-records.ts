@@ -99,8 +99,8 @@ export function noteOf(node: string, action: 'gap' | 'lost', gap: Omit<Gap, 'rea
 }
 
 /**
- * An event has the same key on every delivery, so it is never saved twice. Keys sort by time. A hash of the event distinguishes
- * events of the same nanosecond.
+ * The key of an event in the journal. It is the same on every delivery, so no event is saved twice. Keys sort by time, and a
+ * hash distinguishes events of the same nanosecond.
  */
 export function keyOf(node: string, event: DockerEvent): string {
   const hash = createHash('sha256').update(eventIdentity(event)).digest('hex').slice(0, 16);
@@ -154,7 +154,23 @@ export interface JournalQuery {
   readonly limit?: number | undefined;
 }
 
-type JournalEvent = NonNullable<ReturnType<typeof decodeEvent>>;
+/** An event as the journal has saved it. */
+export interface JournalEvent {
+  readonly node: string;
+  readonly type: string;
+  readonly action: string;
+  readonly actor: string;
+  readonly attributes: Readonly<Record<string, string>>;
+  readonly scope: string;
+  readonly timeNano: string;
+  /** Set if the event was too large to be saved completely. */
+  readonly truncated?: true;
+}
+
+interface TimeRange {
+  readonly sinceNano: bigint;
+  readonly untilNano: bigint;
+}
 
 const DEFAULT_LIMIT = 1_000;
 const MAX_LIMIT = 10_000;
@@ -166,10 +182,11 @@ const SLICE_DIGITS = 8;
 const SLICE_NANO = 10n ** BigInt(TIME_DIGITS - SLICE_DIGITS);
 
 /**
- * @returns `events`: sorted by time, the newest last. `truncated`: more events match, and `events` has only the newest of them.
- *   `damaged`: number of skipped records, which are damaged or of a newer version.
+ * Reads the events that match the query from the journals of one host, or of all.
+ * @returns `events`: sorted by time, the newest last. `truncated`: more events match, and `events` has only the newest of
+ *   them. `damaged`: number of skipped records, which are damaged or of a newer version.
  * @throws AppError `invalid_argument` for an invalid limit or range, `deadline_exceeded` after 20 s, and what `State.range`
- * throws
+ *   throws
  */
 export async function readJournal(ctx: Ctx, state: Pick<State, 'range'>, query: JournalQuery) {
   const limit = limitOf(query);
@@ -225,7 +242,7 @@ function limitOf({ limit = DEFAULT_LIMIT }: JournalQuery): number {
   );
 }
 
-function rangeOf({ sinceNano = 0n, untilNano }: JournalQuery) {
+function rangeOf({ sinceNano = 0n, untilNano }: JournalQuery): TimeRange {
   const soon = BigInt(Date.now()) * 1_000_000n + CLOCK_TOLERANCE_NANO;
   if (untilNano !== undefined && untilNano < sinceNano)
     throw new AppError('invalid_argument', 'the time range ends before it begins: swap since and until');
@@ -256,7 +273,7 @@ function newerFirst(a: Found, b: Found): number {
   return a.at < b.at ? 1 : -1;
 }
 
-function selectEvents(entries: readonly Entry[], query: JournalQuery, range: ReturnType<typeof rangeOf>) {
+function selectEvents(entries: readonly Entry[], query: JournalQuery, range: TimeRange) {
   const [since, until] = [timeDigits(range.sinceNano), timeDigits(range.untilNano)];
   const found: Found[] = [];
   let damaged = 0;
@@ -272,7 +289,7 @@ function selectEvents(entries: readonly Entry[], query: JournalQuery, range: Ret
 }
 
 /** Null for a damaged record, so that the others are still shown. */
-function decodeEvent(key: string, value: string) {
+function decodeEvent(key: string, value: string): JournalEvent | null {
   try {
     const record = records.event.decode(key, value);
     const { node, type, action, actor, attributes, scope, timeNano } = record;

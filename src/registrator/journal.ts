@@ -38,7 +38,18 @@ export interface JournalOptions {
   limits?: Partial<JournalLimits>;
 }
 
-export type JournalStats = ReturnType<Journal['stats']>;
+/** Numbers of events. metrics.ts explains each of them. */
+export interface JournalStats {
+  readonly records: number;
+  readonly queued: number;
+  readonly written: number;
+  readonly duplicates: number;
+  readonly filtered: number;
+  readonly lost: number;
+  readonly trimmed: number;
+  /** Number of writes that have failed. */
+  readonly failures: number;
+}
 
 type Put = Pick<Entry, 'key' | 'value'>;
 
@@ -51,6 +62,7 @@ interface Loss {
 /** Attempts for a transaction that the store rejects for a permanent reason. */
 const MAX_REJECTIONS = 3;
 
+/** Queues the events of the stream, writes them in groups, and deletes old records. */
 export class Journal {
   readonly #options: JournalOptions;
   readonly #limits: JournalLimits;
@@ -80,7 +92,7 @@ export class Journal {
     this.#running = this.#run();
   }
 
-  stats() {
+  stats(): JournalStats {
     return { ...this.#counts, queued: this.#queue.length, records: this.#index.size };
   }
 

@@ -15,10 +15,22 @@ import type { PolicyCall } from './evaluation.js';
 import type { JournalStats } from './journal.js';
 import type { RegistratorStats } from './registrator.js';
 
-export type Metrics = ReturnType<typeof createMetrics>;
+export interface Metrics {
+  /** Counts an item of the event stream that has arrived at `now`, in milliseconds since 1970. */
+  readonly event: (item: StreamItem, now: number) => void;
+  /** Counts a call of a policy. */
+  readonly evaluated: (call: PolicyCall) => void;
+  /** All metrics in the text format of Prometheus. */
+  text(): Promise<string>;
+  /** The content type of `text`. */
+  readonly contentType: string;
+}
 
-/** Creates the metrics in a registry of their own. @param read called once per scrape */
-export function createMetrics(read: () => MetricsSource) {
+/**
+ * Creates the metrics in a registry of their own.
+ * @param read called once per scrape
+ */
+export function createMetrics(read: () => MetricsSource): Metrics {
   const registry = new Registry();
   const contentType: string = registry.contentType;
   const event = createEventMetrics(registry);
@@ -27,7 +39,6 @@ export function createMetrics(read: () => MetricsSource) {
   return {
     event,
     evaluated,
-    /** All metrics in the text format of Prometheus. @throws what `read` throws */
     async text() {
       const before = performance.now();
       await nextTurn();
@@ -44,7 +55,6 @@ const LAG_BUCKETS = [0.005, 0.025, 0.1, 0.5, 2.5, 10, 60];
 /** In seconds. A policy call takes about 0.2 ms and is stopped after 100 ms. */
 const EVALUATION_BUCKETS = [0.0002, 0.001, 0.005, 0.02, 0.1, 0.5];
 
-/** @returns counts an item of the event stream; `now` is in milliseconds since 1970 */
 function createEventMetrics(registry: Registry) {
   const registers = [registry];
   const events = new Counter({
@@ -173,10 +183,13 @@ const groups: readonly MetricGroup[] = [
         volumes.map(({ volume, sizeBytes, used, free, stalledMs, files }) => [
           volume,
           {
-            ...{ size_bytes: sizeBytes, used_bytes: used, free_bytes: free },
+            size_bytes: sizeBytes,
+            used_bytes: used,
+            free_bytes: free,
             stalled_seconds: stalledMs / 1e3,
             // btrfs does not count files.
-            ...{ files: files?.used, free_files: files?.free },
+            files: files?.used,
+            free_files: files?.free,
           },
         ]),
       ),
@@ -192,7 +205,9 @@ const groups: readonly MetricGroup[] = [
     },
     read: ({ pools }) =>
       mapped(pools, ({ sizeBytes, freeBytes, freeFiles }) => ({
-        ...{ size_bytes: sizeBytes, free_bytes: freeBytes, free_files: freeFiles },
+        size_bytes: sizeBytes,
+        free_bytes: freeBytes,
+        free_files: freeFiles,
       })),
   },
   {
@@ -275,8 +290,13 @@ const groups: readonly MetricGroup[] = [
       mapped(
         registrator?.backends,
         ({ conflicts, foreign, leaseAgeSeconds, wanted, pending, writes, failures }) => ({
-          ...{ wanted, pending, writes, failures },
-          ...{ conflicts: conflicts.length, foreign: foreign.length, lease_age_seconds: leaseAgeSeconds },
+          wanted,
+          pending,
+          writes,
+          failures,
+          conflicts: conflicts.length,
+          foreign: foreign.length,
+          lease_age_seconds: leaseAgeSeconds,
         }),
       ),
   },

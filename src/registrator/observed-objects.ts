@@ -25,11 +25,13 @@ import {
   objectKinds,
 } from '../docker/objects.js';
 import { AppError } from '../errors.js';
-import { ASLEEP, roleInEvent } from '../lib/container-labels.js';
-import { asObject, asText } from '../lib/json.js';
+import { ASLEEP } from '../lib/container-labels.js';
+import { asText } from '../lib/json.js';
 import type { Log } from '../log.js';
-import { actionName, type DockerEvent, routineActions } from '../docker/docker-event.js';
+import type { DockerEvent } from '../docker/docker-event.js';
+import { type Affected, affectedBy, canWait } from './affected-objects.js';
 import { afterEvents, isRunning, StoppingContainers, takesOutOfService } from './container-life.js';
+import { stablePart } from './stable-part.js';
 
 export interface ObservedObjectsOptions {
   readonly stream: Pick<EventStream, 'subscribe'>;
@@ -97,6 +99,18 @@ interface Query extends Affected {
   timer?: NodeJS.Timeout;
 }
 
+export interface ObjectStats {
+  /** The number of objects of each kind. */
+  readonly known: Partial<Record<ObjectKind, number>>;
+  /** The number of objects that wait for an inspection. */
+  readonly pending: number;
+  readonly inspections: number;
+  readonly changes: number;
+  readonly reconciles: number;
+  readonly failures: number;
+}
+
+/** Schedules the lists and inspections, and compares each result with the last one. */
 export class ObservedObjects {
   readonly #options: ObservedObjectsOptions;
   readonly #limits: ObjectLimits;
@@ -173,7 +187,7 @@ export class ObservedObjects {
     this.#requestLists();
   }
 
-  stats() {
+  stats(): ObjectStats {
     const known: Partial<Record<ObjectKind, number>> = {};
     for (const { kind, digest } of this.#objects()) if (digest !== null) known[kind] = (known[kind] ?? 0) + 1;
     const pending = [...this.#queries.values()].filter((query) => this.#isPending(query)).length;
@@ -341,7 +355,10 @@ export class ObservedObjects {
     await this.#report(query, id, () => afterEvents(inspected, heard));
   }
 
-  /** Reports an object after its earlier reports. @param read returns its inspection then; undefined: there is none */
+  /**
+   * Reports an object after its earlier reports.
+   * @param read returns its inspection then; undefined: there is none
+   */
   #report(query: Query, id: string, read: () => Inspected | null | undefined): Promise<void> {
     const report = (query.reporting ?? Promise.resolve()).then(async () => {
       const object = read();
@@ -397,83 +414,4 @@ function uncompress(bytes: Uint8Array): Inspected {
 
 function nameOf({ kind, id }: Affected): string {
   return id === null ? `list the objects of the kind ${kind}` : objectKeyOf({ kind, id });
-}
-
-/**
- * The inspection without values that change while the object stays the same: counters, clocks, and the log of a health check,
- * whose result is in the status. The labels of the engine are sorted, because it returns them in a new order each time.
- */
-export function stablePart(kind: ObjectKind, inspected: Inspected): Inspected {
-  if (kind === 'daemon') {
-    const { Labels: labels } = inspected;
-    const stable = without(inspected, volatileOfDaemon);
-    return Array.isArray(labels) ? { ...stable, Labels: labels.toSorted() } : stable;
-  }
-  if (kind !== 'container') return inspected;
-  const state = asObject(inspected['State']);
-  if (!state['Health']) return inspected;
-  const health = without(asObject(state['Health']), ['Log', 'FailingStreak']);
-  return { ...inspected, State: { ...state, Health: health } };
-}
-
-const volatileOfDaemon = [
-  ...['SystemTime', 'NFd', 'NGoroutines', 'NEventsListener', 'MemTotal'],
-  ...['Containers', 'ContainersRunning', 'ContainersPaused', 'ContainersStopped', 'Images', 'DriverStatus'],
-];
-
-function without(object: Inspected, names: readonly string[]): Inspected {
-  return Object.fromEntries(Object.entries(object).filter(([name]) => !names.includes(name)));
-}
-
-interface Affected {
-  readonly kind: ObjectKind;
-  /** Null: the event names no object, so all objects of the kind are listed again. */
-  readonly id: string | null;
-}
-
-/** Frequent actions that never change what an inspection returns. */
-const ignoredActions = new Set([
-  ...routineActions,
-  ...['archive-path', 'extract-to-dir', 'export', 'copy', 'push', 'save'],
-]);
-/**
- * These actions can move a tag from one image to another. The engine sends no event for the image that loses the tag, so all
- * images are listed again.
- */
-const taggingActions = new Set(['tag', 'load', 'import', 'pull', 'create']);
-
-/**
- * The objects that an event may have changed: the one that it names, and the container that it involves, because a
- * container's inspection includes its networks and volumes.
- */
-function affectedBy(event: DockerEvent): Affected[] {
-  const kind = objectKinds.find((known) => known === event.type);
-  const action = actionName(event);
-  if (kind === undefined || ignoredActions.has(action)) return [];
-  // Older engines send no other event for the image that `docker commit` creates.
-  if (kind === 'container' && action === 'commit') return [{ kind: 'image', id: null }];
-  // In events of containers and images, this attribute is a label that a user has set.
-  const container = kind === 'network' || kind === 'volume' ? (event.attributes['container'] ?? '') : '';
-  const involved: Affected[] = container === '' ? [] : [{ kind: 'container', id: container }];
-  const id = namesOneObject(event, kind) ? event.actorId : null;
-  return [{ kind, id }, ...involved];
-}
-
-/** True for what happens while a container waits for its volumes: an inspection at once would take processor time from that. */
-function canWait(event: DockerEvent, { kind }: Affected): boolean {
-  if (event.type === 'volume') return kind === 'volume' && event.action === 'mount';
-  // The event for the start of the container follows.
-  if (event.type === 'network') return event.action === 'connect' && event.attributes['name'] === 'host';
-  const isStarting = ['create', 'start'].includes(event.action);
-  return isStarting && roleInEvent(event.attributes) === 'initiator';
-}
-
-function namesOneObject(event: DockerEvent, kind: ObjectKind): boolean {
-  const { actorId } = event;
-  // Some events name no object, for example a prune.
-  if (actorId === '') return false;
-  // An image can be named by its tag instead of its ID.
-  if (kind === 'image') return actorId.startsWith('sha256:') && !taggingActions.has(actionName(event));
-  // The event for the pull of a plugin contains the plugin's name and tag instead of its ID.
-  return kind !== 'plugin' || /^[0-9a-f]{64}$/.test(actorId);
 }

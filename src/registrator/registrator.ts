@@ -7,7 +7,7 @@
  * 2. observed object: an inspection finds out whether the object has changed (observed-objects.ts).
  * 3. policies: each one returns the keys and values for this object (evaluation.ts; policies/library.ts loads them).
  * 4. wanted registrations: keys that several policies or objects return are merged (registry.ts).
- * 5. backend: writes what is wanted to etcd (backends/etcd/keeper.ts) or Consul, and restores it if it changes there.
+ * 5. backend: writes what is wanted to etcd (backends/etcd/etcd-backend.ts) or Consul, and restores it if it changes there.
  *
  * For Traefik, traefik/files.ts then reads what all hosts have registered, and writes it to a file.
  */
@@ -17,11 +17,11 @@ import type { EngineObjects, Inspected, ObjectKind } from '../docker/objects.js'
 import { isAborted, sleep } from '../lib/sleep.js';
 import type { Log } from '../log.js';
 import type { State } from '../state/state.js';
-import type { Backends, CloseMode } from './backends/backend.js';
+import type { Backends, CloseMode, BackendStats } from './backends/backend.js';
 import { signalsNote, StoppingContainers } from './container-life.js';
-import { openNote, type RunDirectory } from './notes.js';
+import { openRunFile, type RunDirectory } from './run-files.js';
 import { type PolicyCall, Evaluation } from './evaluation.js';
-import { type ObjectLimits, ObservedObjects } from './observed-objects.js';
+import { type ObjectLimits, ObservedObjects, type ObjectStats } from './observed-objects.js';
 import { PolicyLibrary, type PolicyLibraryOptions, type PolicyStatus } from './policies/library.js';
 import { Sandbox } from './policies/sandbox.js';
 import type { NodeOfSubject } from './policies/policy.js';
@@ -37,7 +37,7 @@ export interface RegistratorOptions {
   readonly node: NodeOfSubject;
   readonly backends: Backends;
   readonly policies: PolicySources;
-  /** For notes and the files for Traefik. Missing: this registrator writes no files. */
+  /** For the files of run-files.ts, and those for Traefik. Missing: this registrator writes no files. */
   readonly directory?: RunDirectory | undefined;
   readonly log: Log;
   /** Called after each policy call, for metrics. */
@@ -47,8 +47,18 @@ export interface RegistratorOptions {
 
 export type PolicySources = Pick<PolicyLibraryOptions, 'defaults' | 'presets' | 'directory'>;
 
-export type RegistratorStats = ReturnType<Registrator['stats']>;
+export interface RegistratorStats {
+  /** True once all objects that existed at the start are registered. */
+  readonly ready: boolean;
+  readonly objects: ObjectStats;
+  /** By name: `etcd`, `consul`. */
+  readonly backends: Readonly<Record<string, BackendStats>>;
+  readonly policies: readonly PolicyStatus[];
+  /** Why something is not registered. What is wrong comes before what is expected. */
+  readonly problems: readonly Problem[];
+}
 
+/** Connects the five stages. It starts to work when it is created. */
 export class Registrator {
   readonly #options: RegistratorOptions;
   readonly #sandbox = new Sandbox();
@@ -77,7 +87,7 @@ export class Registrator {
       backends,
       log,
       undefined,
-      directory && openNote(directory, 'replicas', z.array(z.string()), log),
+      directory && openRunFile(directory, 'replicas', z.array(z.string()), log),
     );
     this.#evaluation = new Evaluation({ registry: this.#registry, node, log, evaluated });
     this.#observed = new ObservedObjects({
@@ -85,7 +95,7 @@ export class Registrator {
       objects,
       log,
       onChange: (kind, id, object) => this.#onChange(kind, id, object),
-      stopping: new StoppingContainers(directory && openNote(directory, 'signals', signalsNote, log)),
+      stopping: new StoppingContainers(directory && openRunFile(directory, 'signals', signalsNote, log)),
       ...(limits ? { limits } : {}),
     });
     const started = Promise.race([this.ready, sleep(START_MS, this.#closing.signal)]);
@@ -182,19 +192,20 @@ export class Registrator {
       this.#withdrawSoon.refresh();
   }
 
-  stats() {
+  stats(): RegistratorStats {
     return {
-      /** True once all objects that existed at the start are registered. */
       ready: this.#isReady,
       objects: this.#observed.stats(),
       backends: this.#options.backends.stats(),
       policies: this.#policies(),
-      /** Why something is not registered. What is wrong comes before what is expected. */
       problems: this.#problems().toSorted((a, b) => Number(a.expected) - Number(b.expected)),
     };
   }
 
-  /** False only if the container certainly does not run. @param container its name */
+  /**
+   * False only if the container certainly does not run.
+   * @param container its name
+   */
   mayRun(container: string): boolean {
     return this.#observed.isUnknown('container', null) || this.#evaluation.isRunning(container);
   }

@@ -12,7 +12,7 @@ import { attempt } from '../lib/attempt.js';
 import type { Log } from '../log.js';
 import type { RegistryBackend } from './backends/backend.js';
 import { type Candidate, isConflict, mergedValue, ProblemKeys, type WantedValue } from './backends/common.js';
-import type { Note } from './notes.js';
+import type { RunFile } from './run-files.js';
 import { keysOf, type Policy } from './policies/policy.js';
 import type { KeyProblem } from './problems.js';
 
@@ -46,6 +46,7 @@ const MAX_CHARS = 32 * 1024 * 1024;
  */
 const LARGE_CHARS = 64 * 1024;
 
+/** Remembers the keys of each source, and tells the backend the merged value of each key that changes. */
 export class Registry {
   readonly #backend: Pick<RegistryBackend, 'want'>;
   /** Key -> source -> value. */
@@ -57,15 +58,20 @@ export class Registry {
   /** `SOURCE KEY` of the sources that have yielded: now, and in the previous process. */
   readonly #yielded = new Set<string>();
   readonly #yieldedBefore: Set<string>;
-  readonly #note: Note<string[]> | undefined;
+  readonly #runFile: RunFile<string[]> | undefined;
   readonly #conflicts: ProblemKeys;
   readonly #maxChars: number;
   #chars = 0;
   #sequence = 0;
 
-  constructor(backend: Pick<RegistryBackend, 'want'>, log: Log, maxChars = MAX_CHARS, note?: Note<string[]>) {
-    this.#note = note;
-    this.#yieldedBefore = new Set(note?.read());
+  constructor(
+    backend: Pick<RegistryBackend, 'want'>,
+    log: Log,
+    maxChars = MAX_CHARS,
+    runFile?: RunFile<string[]>,
+  ) {
+    this.#runFile = runFile;
+    this.#yieldedBefore = new Set(runFile?.read());
     this.#backend = backend;
     this.#conflicts = new ProblemKeys(
       log,
@@ -162,7 +168,7 @@ export class Registry {
     if (!sources || !removed) return;
     this.#chars -= this.#charsOf(key, removed);
     sources.delete(source);
-    if (this.#yielded.delete(`${source} ${key}`)) this.#note?.write([...this.#yielded]);
+    if (this.#yielded.delete(`${source} ${key}`)) this.#runFile?.write([...this.#yielded]);
     if (sources.size === 0) {
       this.#byKey.delete(key);
       this.#takenElsewhere.delete(key);
@@ -208,7 +214,7 @@ export class Registry {
 
   #yield(key: string, source: SourceValue): void {
     source.hasYielded = true;
-    this.#note?.write([...this.#yielded.add(`${source.owner} ${key}`)]);
+    this.#runFile?.write([...this.#yielded.add(`${source.owner} ${key}`)]);
   }
 }
 
@@ -242,6 +248,7 @@ function sourceOf(policy: string, objectName: string): string {
   return `${policy} ${objectName}`;
 }
 
+/** Splits the name of a source, `POLICY KIND ID`, into its parts. */
 export function parseSource(source: string): ObjectName & { readonly policy: string } {
   const [policy = '', kind = '', ...id] = source.split(' ');
   return { policy, kind: kind as ObjectKind, id: id.join(' ') };

@@ -12,14 +12,17 @@ export const builtInScheduler: Scheduler = {
   rank: (_ctx, workload, hosts) => Promise.resolve(rankHosts(workload, hosts)),
 };
 
-/** @param random returns a number from 0 to 1, for the strategy `random` */
+/**
+ * Returns a verdict for each host: first the possible ones, the best first, and then the rejected ones.
+ * @param random returns a number from 0 to 1, for the strategy `random`
+ */
 export function rankHosts(
   workload: Workload,
   hosts: readonly Host[],
   random: () => number = Math.random,
 ): readonly Verdict[] {
   const rejected: Verdict[] = [];
-  const candidates: ReturnType<typeof candidateOf>[] = [];
+  const candidates: Candidate[] = [];
   for (const host of hosts) {
     const reason = findRejection(workload, host);
     if (reason !== null) rejected.push({ host: host.id, isPossible: false, reason });
@@ -32,7 +35,15 @@ export function rankHosts(
   ];
 }
 
-function candidateOf(workload: Workload, host: Host, random: () => number) {
+/** A host that has passed all filters. */
+interface Candidate {
+  readonly host: Host;
+  /** Lower is better, and the first score that differs decides. */
+  readonly scores: readonly number[];
+  readonly reason: string;
+}
+
+function candidateOf(workload: Workload, host: Host, random: () => number): Candidate {
   const { strategy, name, from } = workload;
   const used = usedShare(workload, host);
   const order: Readonly<Record<Strategy, readonly number[]>> = {
@@ -47,7 +58,6 @@ function candidateOf(workload: Workload, host: Host, random: () => number) {
   const place = strategy === 'local' && host.id === from ? 'the requesting host, ' : '';
   return {
     host,
-    // Lower is better, and the first score that differs decides.
     // Among equal hosts, the name of the workload decides: this spreads workloads, and all hosts come to the same result.
     scores: [unmet, ...order[strategy], count, tieBreaker(name, host.id)],
     reason: `${place}${String(Math.round(100 * used))} % of its capacity used or promised to volumes, ${String(host.volumes.length)} volumes${preferences}`,
@@ -124,6 +134,7 @@ function countUnmetPreferences({ constraints, affinities }: Workload, host: Host
   return unmet(constraints, (key) => factsOf(host, key)) + unmet(affinities, (key) => contentsOf(host, key));
 }
 
+/** True if `name` is the host's ID or its hostname. The case of a hostname does not matter. */
 export function hasName({ id, hostname }: Host, name: string): boolean {
   return id === name || hostname.toLowerCase() === name.toLowerCase();
 }

@@ -17,6 +17,7 @@ interface SchedulerOptions {
   readonly view: (hostPath: string) => string;
 }
 
+/** Returns the scheduler that the settings ask for: the built-in one, or an external one with or without a fallback. */
 export function createScheduler({ path, onFailure, view }: SchedulerOptions): Scheduler {
   if (path === null) return builtInScheduler;
   const external = createExternalScheduler({ path, socketPath: view(path) });
@@ -53,23 +54,49 @@ function withFallback(scheduler: Scheduler): Scheduler {
   };
 }
 
+/** The body of `/Scheduler.Rank`. */
+interface RankRequest {
+  readonly Workload: {
+    readonly Kind: Workload['kind'];
+    readonly Name: string;
+    readonly From: string;
+    readonly Pool: string;
+    readonly Bytes: number;
+  };
+  readonly Nodes: readonly OfferedNode[];
+}
+
+interface OfferedNode {
+  readonly ID: string;
+  readonly Hostname: string;
+  readonly Labels: Readonly<Record<string, string>>;
+  readonly Volumes: number;
+  readonly SizeBytes: number;
+  readonly FreeBytes: number;
+  readonly PromisedBytes: number;
+}
+
+interface ExternalSchedulerOptions {
+  /** The socket on the host, for messages. */
+  readonly path: string;
+  /** The same socket as this process sees it. */
+  readonly socketPath: string;
+  readonly limitMs?: number;
+}
+
 const LIMIT_MS = 3000;
 const answer = z.object({
   Nodes: z.array(z.object({ ID: z.string(), Reason: z.string().max(300).optional() })),
 });
 
-/** `path`: the socket on the host, for messages. `socketPath`: the same socket as this process sees it. */
+/** Creates a scheduler that asks the program at the socket, and fails if that program does. */
 export function createExternalScheduler({
   path,
   socketPath,
   limitMs = LIMIT_MS,
-}: {
-  readonly path: string;
-  readonly socketPath: string;
-  readonly limitMs?: number;
-}): Scheduler {
+}: ExternalSchedulerOptions): Scheduler {
   const plugin = createPluginClient({ socketPath, implementing: 'openebs.scheduler' });
-  const ask = async (caller: Ctx, request: ReturnType<typeof requestOf>) => {
+  const ask = async (caller: Ctx, request: RankRequest) => {
     try {
       const reply = await plugin.call(withDeadline(caller, limitMs), '/Scheduler.Rank', request);
       return readOrder(reply, new Set(request.Nodes.map(({ ID }) => ID)));
@@ -97,7 +124,7 @@ export function createExternalScheduler({
   };
 }
 
-function requestOf(workload: Workload, hosts: readonly Host[], possible: readonly Verdict[]) {
+function requestOf(workload: Workload, hosts: readonly Host[], possible: readonly Verdict[]): RankRequest {
   const { kind, name, from, needs } = workload;
   const { pool = '', bytes = 0 } = needs.disk ?? {};
   const byId = new Map(hosts.map((host) => [host.id, host]));
@@ -108,8 +135,13 @@ function requestOf(workload: Workload, hosts: readonly Host[], possible: readonl
       if (!found) return [];
       const { sizeBytes = 0, freeBytes = 0, promisedBytes = 0 } = found.pools[pool] ?? {};
       return {
-        ...{ ID: host, Hostname: found.hostname, Labels: found.labels, Volumes: found.volumes.length },
-        ...{ SizeBytes: sizeBytes, FreeBytes: freeBytes, PromisedBytes: promisedBytes },
+        ID: host,
+        Hostname: found.hostname,
+        Labels: found.labels,
+        Volumes: found.volumes.length,
+        SizeBytes: sizeBytes,
+        FreeBytes: freeBytes,
+        PromisedBytes: promisedBytes,
       };
     }),
   };
@@ -129,6 +161,10 @@ function readOrder(reply: unknown, offered: Set<string>): readonly Verdict[] {
       `its answer contains host ${host}, which was not offered or is named twice`,
     );
   });
-  const reason = 'rejected by the scheduler';
-  return [...chosen, ...[...offered].map((host) => ({ host, isPossible: false, reason }))];
+  const rejected = [...offered].map((host) => ({
+    host,
+    isPossible: false,
+    reason: 'rejected by the scheduler',
+  }));
+  return [...chosen, ...rejected];
 }

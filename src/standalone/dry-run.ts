@@ -9,7 +9,13 @@ import { keyOf } from '../state/transaction.js';
 import { connectStores, startRegistrator, type Stores } from './run.js';
 import type { StandaloneSettings } from './settings.js';
 
-export type DryRun = Awaited<ReturnType<typeof dryRun>>;
+export interface DryRun {
+  readonly differences: readonly Difference[];
+  /** Number of keys that already have the right value. */
+  readonly unchanged: number;
+  /** What cannot be registered. `name` is that of the policy. */
+  readonly problems: readonly { readonly name: string; readonly object: string; readonly problem: string }[];
+}
 
 export interface Difference {
   readonly key: string;
@@ -25,8 +31,11 @@ export interface Difference {
 type Changes = Map<string, string | null>;
 type Agent = NonNullable<Stores['agent']>;
 
-/** Returns what `run` would change in etcd and at Consul. @throws AppError if one of them does not answer */
-export async function dryRun(ctx: Ctx, settings: StandaloneSettings) {
+/**
+ * Returns what `run` would change in etcd and at Consul.
+ * @throws AppError if one of them does not answer
+ */
+export async function dryRun(ctx: Ctx, settings: StandaloneSettings): Promise<DryRun> {
   const { state, agent } = await connectStores(settings, ctx.log);
   // Unlike `run`, a dry run does not wait until etcd and Consul are available: these calls fail if one does not answer.
   await state?.range(ctx, keys.policies);
@@ -56,7 +65,6 @@ export async function dryRun(ctx: Ctx, settings: StandaloneSettings) {
     const wanted = Object.values(backends).reduce((sum, backend) => sum + backend.wanted, 0);
     return {
       differences,
-      /** Number of keys that already have the right value. */
       unchanged: wanted - differences.filter(({ then }) => then !== null).length,
       problems: problems.flatMap(({ policy, object, problem, expected }) =>
         expected ? [] : [{ name: policy ?? 'all', object, problem }],
@@ -67,6 +75,7 @@ export async function dryRun(ctx: Ctx, settings: StandaloneSettings) {
   }
 }
 
+/** Compares the recorded changes with the current values, and lists those that differ, and the foreign keys. */
 export async function differencesOf(
   changes: Changes,
   foreign: readonly string[],

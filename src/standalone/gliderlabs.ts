@@ -6,22 +6,30 @@ import { existsSync } from 'node:fs';
 import { hostname } from 'node:os';
 import { AppError } from '../errors.js';
 import { quote } from '../lib/text.js';
-import type { SettingName } from './settings.js';
+import type { SettingName } from './setting-table.js';
 
 type Env = Readonly<Record<string, string | undefined>>;
 type Settings = Readonly<Partial<Record<SettingName, string>>>;
 
 const SWITCHES = new Set(['internal', 'explicit', 'cleanup']);
 const WITH_VALUE = new Set([
-  ...['ip', 'useIpFromLabel', 'tags', 'ttl', 'ttl-refresh', 'resync'],
-  ...['deregister', 'retry-attempts', 'retry-interval'],
+  'ip',
+  'useIpFromLabel',
+  'tags',
+  'ttl',
+  'ttl-refresh',
+  'resync',
+  'deregister',
+  'retry-attempts',
+  'retry-interval',
 ]);
 const ADDRESS = /^(consul(?:-tls|-unix|kv|kv-unix)?|etcd|skydns2|zookeeper):(?:\/\/([^/]*)(\/.*)?)?$/;
 /** Where gliderlabs/registrator expects the engine's socket. */
 const OLD_SOCKET = '/tmp/docker.sock';
 
 /**
- * Returns null if the command line contains no registry address: then it is not one of gliderlabs/registrator.
+ * Returns the settings that correspond to a command line of gliderlabs/registrator. Returns null if the command line
+ * contains no registry address: then it is not one of gliderlabs/registrator.
  * @throws AppError `invalid_argument` for flags and addresses that are not supported
  */
 export function translate(args: readonly string[], env: Env) {

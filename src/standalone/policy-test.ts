@@ -5,7 +5,7 @@ import { type Inspected, type ObjectKind, objectKinds } from '../docker/objects.
 import { AppError } from '../errors.js';
 import { asText } from '../lib/json.js';
 import { quote } from '../lib/text.js';
-import { builtIn } from '../registrator/policies/library.js';
+import { builtIn } from '../registrator/policies/built-in/built-in.js';
 import {
   createInstance,
   invalidArgument,
@@ -32,7 +32,10 @@ export interface PolicyTest {
   readonly remark: (text: string) => void;
 }
 
-/** Returns the keys and values for all objects of the input together. @throws AppError `invalid_argument` */
+/**
+ * Returns the keys and values for all objects of the input together.
+ * @throws AppError `invalid_argument`
+ */
 export async function testPolicy(test: PolicyTest): Promise<ReadonlyMap<string, string>> {
   const objects = await readObjects(test.input);
   const config = test.config === undefined ? {} : await readJson(test.config);

@@ -17,17 +17,24 @@ import { createBackends } from '../registrator/backends/backend.js';
 import { ConsulAgent } from '../registrator/backends/consul/agent.js';
 import { type ConsulBackendOptions, ConsulBackend } from '../registrator/backends/consul/consul-backend.js';
 import { matchGliderlabsServices } from '../registrator/backends/consul/registration.js';
-import { ClaimKeeper } from '../registrator/backends/etcd/keeper.js';
+import { EtcdBackend } from '../registrator/backends/etcd/etcd-backend.js';
 import { followHostAddress, hostAddress } from '../registrator/host-address.js';
-import { createMetrics } from '../registrator/metrics.js';
+import { createMetrics, type Metrics } from '../registrator/metrics.js';
 import type { NodeOfSubject } from '../registrator/policies/policy.js';
 import { createPolicyDirectory } from '../registrator/policies/user-policies.js';
 import { type PolicySources, Registrator, type RegistratorStats } from '../registrator/registrator.js';
 import { createEtcdState } from '../state/etcd/etcd-state.js';
 import type { State } from '../state/state.js';
-import type { SettingName, StandaloneSettings } from './settings.js';
+import type { SettingName } from './setting-table.js';
+import type { StandaloneSettings } from './settings.js';
 
-export type Running = Awaited<ReturnType<typeof startRegistrator>>;
+/** A registrator that has started. */
+export interface Running {
+  readonly registrator: Registrator;
+  readonly metrics: Metrics;
+  /** Stops the registrator, and closes its connections. */
+  close(): Promise<void>;
+}
 
 /** Where the registrator writes. Null: not configured. */
 export interface Stores {
@@ -37,12 +44,12 @@ export interface Stores {
   readonly isDryRun?: boolean;
 }
 
-/** Waits until the Docker engine answers, however long that takes. */
+/** Starts the registrator. First waits until the Docker engine answers, however long that takes. */
 export async function startRegistrator(
   ctx: Ctx,
   settings: StandaloneSettings,
   { state, agent, isDryRun = false }: Stores,
-) {
+): Promise<Running> {
   const { log } = ctx;
   const node = await identify(ctx, settings);
   const owner = `${node.id}.${settings.INSTANCE}`;
@@ -51,7 +58,7 @@ export async function startRegistrator(
       ? matchGliderlabsServices(node.hostname, (container) => registrator.mayRun(container))
       : undefined;
   const consul = agent && new ConsulBackend({ agent, owner, isFormer, log });
-  const etcd = state && new ClaimKeeper({ state, owner, log, leaseMs: settings.LEASE });
+  const etcd = state && new EtcdBackend({ state, owner, log, leaseMs: settings.LEASE });
   const stream = new EventStream({ socketPath: settings.DOCKER_SOCKET, log });
   const metrics = createMetrics(() => ({
     registrator: registrator.stats(),
@@ -62,7 +69,10 @@ export async function startRegistrator(
     metrics.event(item, Date.now());
   });
   const registrator: Registrator = new Registrator({
-    ...{ log, node, stream, evaluated: metrics.evaluated },
+    log,
+    node,
+    stream,
+    evaluated: metrics.evaluated,
     state: settings.POLICIES && state,
     backends: createBackends({ etcd, consul }, log),
     objects: createEngineObjects(settings.DOCKER_SOCKET),
@@ -111,7 +121,10 @@ async function identify(ctx: Ctx, settings: StandaloneSettings): Promise<NodeOfS
   };
 }
 
-/** @throws AppError `invalid_argument` for a file that cannot be read */
+/**
+ * Creates the clients for etcd and Consul, as far as the settings name them.
+ * @throws AppError `invalid_argument` for a file that cannot be read
+ */
 export async function connectStores(settings: StandaloneSettings, log: Log): Promise<Stores> {
   return { state: await connectEtcd(settings, log), agent: await connectConsul(settings) };
 }
@@ -189,7 +202,7 @@ const REQUESTS_PER_SECOND = 20;
 /** Null while the registrator waits for the Docker engine. */
 export type Current = () => Running | null;
 
-/** Rejects with the error of the kernel if the address is not available. */
+/** Serves the metrics and the health checks. Rejects with the error of the kernel if the address is not available. */
 export async function serveHttp(
   { host, port }: { readonly host: string; readonly port: number },
   current: Current,

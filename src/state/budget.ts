@@ -17,6 +17,7 @@ export interface Budget {
   failure(doing: string, last?: AppError): AppError;
 }
 
+/** Starts the time that one call may take with all its retries. */
 export function createBudget(ctx: Ctx, timeoutMs: number): Budget {
   const endsAt = performance.now() + timeoutMs;
   const { signal } = ctx;

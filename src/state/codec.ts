@@ -19,13 +19,19 @@ export interface Codec<T> {
   decodeOrNull(stored: StoredRecord): T | null;
   /** Skips records that `decode` would reject. */
   decodeAll(stored: readonly StoredRecord[]): T[];
-  /** For a record that is about to be replaced: null if it is damaged. @throws AppError `conflict` as `decode` */
+  /**
+   * For a record that is about to be replaced: null if it is damaged.
+   * @throws AppError `conflict` as `decode`
+   */
   decodeToReplace(stored: StoredRecord | null): T | null;
 }
 
 type Shape<Fields extends z.ZodRawShape> = z.ZodObject<{ schema: z.ZodLiteral<1> } & Fields, z.core.$loose>;
 
-/** @param kind names the record in errors */
+/**
+ * Creates the codec for one kind of record from the shapes of its fields.
+ * @param kind names the record in errors
+ */
 export function codec<Fields extends z.ZodRawShape>(
   kind: string,
   fields: Fields,

@@ -1,5 +1,5 @@
 /** The members of an etcd cluster. */
-import type { Etcd3 } from 'etcd3';
+import type { IMember } from 'etcd3';
 import type { Ctx } from '../context.js';
 import { AppError } from '../errors.js';
 import { EtcdClient, type EtcdOptions, type Send } from './etcd/client.js';
@@ -55,7 +55,7 @@ export type Members = Pick<
 export type EtcdMaintenance = Omit<Pick<EtcdMembers, keyof EtcdMembers>, keyof Members>;
 
 /**
- * Each change is sent only once.
+ * Lists, changes and maintains the members of an etcd cluster. Each change is sent only once.
  * @throws `conflict` when a member has this URL already; `unavailable` when etcd refuses the change at the moment (too few
  *   members are connected). After any other error, the result is unknown: list again.
  */
@@ -122,7 +122,10 @@ export class EtcdMembers {
     );
   }
 
-  /** Asks one member about itself, with or without a majority. @throws when it does not answer */
+  /**
+   * Asks one member about itself, with or without a majority.
+   * @throws when it does not answer
+   */
   async status(ctx: Ctx, clientUrl: string): Promise<MemberStatus> {
     const status = await this.#only(clientUrl).once(ctx, (etcd, options) => etcd.maintenance.status(options));
     return {
@@ -238,9 +241,7 @@ export class EtcdMembers {
 /** etcd's errors for a change that it refuses now, but may accept later. Source: server/etcdserver/errors.go */
 const temporaryRefusal = /unhealthy cluster|not enough started members|too many learner|too many members/i;
 
-type RawMember = Awaited<ReturnType<Etcd3['cluster']['memberList']>>['members'][number];
-
-function toMember({ ID, name, peerURLs, clientURLs, isLearner }: RawMember): Member {
+function toMember({ ID, name, peerURLs, clientURLs, isLearner }: IMember): Member {
   return { id: ID, name, peerUrls: peerURLs, clientUrls: clientURLs, learner: isLearner };
 }
 

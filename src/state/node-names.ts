@@ -5,7 +5,10 @@ import { keys } from './keys.js';
 import { records } from './records.js';
 import type { State } from './state.js';
 
-/** Includes removed hosts that still store volumes. `KnownVolumes.nodeNames` does the same without shared state. */
+/**
+ * Reads the names of all hosts, for messages. Includes removed hosts that still store volumes. `KnownVolumes.nodeNames` does
+ * the same without shared state.
+ */
 export async function readNames(ctx: Ctx, state: Pick<State, 'range'>): Promise<NameOf> {
   const [nodes, former] = await Promise.all([
     state.range(ctx, keys.nodes),

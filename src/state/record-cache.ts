@@ -42,6 +42,7 @@ export async function openRecordCache(options: RecordCacheOptions): Promise<Reco
   return new RecordCache(options, loaded);
 }
 
+/** Answers reads from memory, also while etcd is unavailable. */
 export class RecordCache {
   /** Resolves when the first snapshot of every prefix has arrived from shared state. */
   readonly synced: Promise<void>;

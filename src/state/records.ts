@@ -7,7 +7,7 @@ import { isIP } from 'node:net';
 import { z } from 'zod';
 import { poolPattern } from '../config/values.js';
 import { directoryOptions, recordedOptions } from '../volume-options/options.js';
-import { codec } from './codec.js';
+import { type Codec, codec } from './codec.js';
 
 /** Allowed numbers of voting etcd members. */
 export const voterCounts = [1, 3, 5] as const;
@@ -319,7 +319,9 @@ export const records = {
     containers: z
       .array(
         z.object({
-          ...{ id: z.string(), name: z.string(), image: z.string() },
+          id: z.string(),
+          name: z.string(),
+          image: z.string(),
           /** Names of its volumes that belong to this plugin. */
           volumes: z.array(z.string()).readonly(),
           /** Its Compose project. */
@@ -363,7 +365,9 @@ export const records = {
   sharedKey: codec('shared key', { key: z.string().min(1) }),
 } as const;
 
-type Decoded<Kind extends keyof typeof records> = ReturnType<(typeof records)[Kind]['decode']>;
+/** The type of the records of one kind. */
+type Decoded<Kind extends keyof typeof records> =
+  (typeof records)[Kind] extends Codec<infer Value> ? Value : never;
 export type PeerRecord = Decoded<'peer'>;
 export type DutyRecord = Decoded<'duty'>;
 export type ManagerRecord = Decoded<'manager'>;

@@ -41,6 +41,7 @@ export interface SameClusterOptions {
 
 const RETRY_MS = 2000;
 
+/** Wraps a `State`, and fails its calls while it belongs to another cluster. */
 export class SameClusterState implements State {
   readonly #state: State;
   readonly #options: SameClusterOptions;

@@ -1,4 +1,5 @@
 import type { Ctx } from '../context.js';
+import { AppError } from '../errors.js';
 import { InterruptiblePause } from '../lib/sleep.js';
 
 /**
@@ -169,4 +170,11 @@ export interface Lease {
   ageMs(): number;
   /** Revokes the lease and deletes its keys. Succeeds if it is gone already. `lost` aborts at once. */
   revoke(ctx: Ctx): Promise<void>;
+}
+
+/** The user of the store has no permission for a key. Other keys may still work, unlike with other errors that are `unavailable`. */
+export class AccessDeniedError extends AppError {
+  constructor(message: string, options?: { cause?: unknown }) {
+    super('unavailable', message, options);
+  }
 }

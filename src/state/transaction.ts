@@ -4,6 +4,7 @@ import type { Comparison, Entry, Operation, Transaction } from './state.js';
 /** etcd's default for --max-txn-ops. */
 export const maxOperations = 128;
 
+/** The key that an operation writes or deletes. */
 export function keyOf(operation: Operation): string {
   return 'delete' in operation ? operation.delete : operation.put;
 }
@@ -13,6 +14,7 @@ export function unchanged(key: string, entry: Pick<Entry, 'modRevision'> | null)
   return entry === null ? { key, absent: true } : { key, modRevision: entry.modRevision };
 }
 
+/** True if the comparison succeeds on these entries, as it would in etcd. */
 export function holds(comparison: Comparison, entries: ReadonlyMap<string, Entry>): boolean {
   if ('prefix' in comparison) {
     const { prefix, noPutAfter } = comparison;
@@ -48,7 +50,10 @@ export function mayBeSentTwice({ if: comparisons, then: operations }: Transactio
   });
 }
 
-/** @throws AppError `invalid_argument` if etcd would reject the transaction, `conflict` if a lease may have expired. */
+/**
+ * Checks a transaction before it is sent, so that all adapters reject the same ones.
+ * @throws AppError `invalid_argument` if etcd would reject the transaction, `conflict` if a lease may have expired.
+ */
 export function checkTransaction({ if: comparisons, then: operations }: Transaction): void {
   if (operations.length > maxOperations || comparisons.length > maxOperations) {
     throw new AppError(

@@ -47,6 +47,7 @@ function timeoutOf(path: string): number {
   return ['/VolumeDriver.Create', '/VolumeDriver.Mount'].includes(path) ? 110_000 : 50_000;
 }
 
+/** Creates the handler for all calls of the protocol. */
 export function createRouter(deps: RouterDeps): Express {
   const app = express();
   app.disable('x-powered-by').disable('etag').enable('case sensitive routing').enable('strict routing');
@@ -219,7 +220,10 @@ function isEmptyBody(body: Buffer | undefined): boolean {
   return body === undefined || body.toString('utf8').trim() === '';
 }
 
-/** Parses the body as a JSON object; ignores the Content-Type. @throws AppError `invalid_argument` */
+/**
+ * Parses the body as a JSON object; ignores the Content-Type.
+ * @throws AppError `invalid_argument`
+ */
 function parseBody(body: Buffer | undefined): Readonly<Record<string, unknown>> {
   if (isEmptyBody(body)) {
     throw new AppError(
@@ -244,7 +248,10 @@ function readName(body: Readonly<Record<string, unknown>>): string {
   return readString(body, 'Name');
 }
 
-/** The name of an existing volume. @throws AppError `not_found` for a name that no volume can have */
+/**
+ * The name of an existing volume.
+ * @throws AppError `not_found` for a name that no volume can have
+ */
 function readKnownName(body: Readonly<Record<string, unknown>>): string {
   const name = readName(body);
   try {

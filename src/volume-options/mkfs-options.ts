@@ -38,10 +38,27 @@ const ext4: Flags = new Map<string, ValueRule | null>([
   [
     '-O',
     features(
-      ...['64bit', 'dir_index', 'dir_nlink', 'ea_inode', 'extra_isize', 'fast_commit', 'flex_bg'],
-      ...['has_journal', 'huge_file', 'inline_data', 'large_dir', 'large_file', 'metadata_csum'],
-      ...['metadata_csum_seed', 'orphan_file', 'project', 'quota', 'resize_inode', 'sparse_super'],
-      ...['uninit_bg', 'verity'],
+      '64bit',
+      'dir_index',
+      'dir_nlink',
+      'ea_inode',
+      'extra_isize',
+      'fast_commit',
+      'flex_bg',
+      'has_journal',
+      'huge_file',
+      'inline_data',
+      'large_dir',
+      'large_file',
+      'metadata_csum',
+      'metadata_csum_seed',
+      'orphan_file',
+      'project',
+      'quota',
+      'resize_inode',
+      'sparse_super',
+      'uninit_bg',
+      'verity',
     ),
   ],
 ]);
@@ -77,6 +94,7 @@ const btrfs: Flags = new Map<string, ValueRule | null>([
 
 const flagsOf: Readonly<Record<FileSystem, Flags>> = { ext4, xfs, btrfs };
 
+/** Lists the allowed flags of a file system's mkfs, for users. */
 export function describeMkfsOptions(fs: FileSystem): string {
   return Array.from(flagsOf[fs], ([flag, rule]) => (rule === null ? flag : `${flag} VALUE`)).join(', ');
 }
@@ -93,7 +111,10 @@ function rejection(fs: FileSystem, problem: string, allowed: string): AppError {
   return new AppError('invalid_argument', `option mkfs: ${problem} for ${fs}; allowed: ${allowed}`);
 }
 
-/** Returns the arguments for mkfs, one token each. @throws AppError `invalid_argument` */
+/**
+ * Returns the arguments for mkfs, one token each.
+ * @throws AppError `invalid_argument`
+ */
 export function parseMkfsOptions(fs: FileSystem, text: string): string[] {
   const flags = flagsOf[fs];
   const given = text.split(/[ \t]+/).filter((token) => token !== '');

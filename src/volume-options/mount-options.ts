@@ -20,8 +20,19 @@ function rules(plain: readonly string[], valued: Readonly<Record<string, ValueRu
 }
 
 const common = [
-  ...['noatime', 'relatime', 'strictatime', 'nodiratime', 'lazytime', 'nolazytime'],
-  ...['nosuid', 'nodev', 'noexec', 'sync', 'dirsync', 'discard', 'nodiscard'],
+  'noatime',
+  'relatime',
+  'strictatime',
+  'nodiratime',
+  'lazytime',
+  'nolazytime',
+  'nosuid',
+  'nodev',
+  'noexec',
+  'sync',
+  'dirsync',
+  'discard',
+  'nodiscard',
 ];
 const commitSeconds = wholeNumber(1, 900);
 const compression = matching(
@@ -33,9 +44,22 @@ const rulesOf: Readonly<Record<FileSystem, Rules>> = {
   ext4: rules(
     [
       ...common,
-      ...['barrier', 'nobarrier', 'delalloc', 'nodelalloc', 'auto_da_alloc', 'noauto_da_alloc'],
-      ...['journal_checksum', 'nojournal_checksum', 'acl', 'noacl', 'user_xattr', 'noinit_itable'],
-      ...['usrquota', 'grpquota', 'prjquota', 'noquota'],
+      'barrier',
+      'nobarrier',
+      'delalloc',
+      'nodelalloc',
+      'auto_da_alloc',
+      'noauto_da_alloc',
+      'journal_checksum',
+      'nojournal_checksum',
+      'acl',
+      'noacl',
+      'user_xattr',
+      'noinit_itable',
+      'usrquota',
+      'grpquota',
+      'prjquota',
+      'noquota',
     ],
     {
       barrier: oneOf('0', '1'),
@@ -48,8 +72,21 @@ const rulesOf: Readonly<Record<FileSystem, Rules>> = {
   xfs: rules(
     [
       ...common,
-      ...['inode32', 'inode64', 'largeio', 'nolargeio', 'filestreams', 'swalloc', 'noalign', 'wsync'],
-      ...['usrquota', 'grpquota', 'prjquota', 'uquota', 'gquota', 'pquota', 'noquota'],
+      'inode32',
+      'inode64',
+      'largeio',
+      'nolargeio',
+      'filestreams',
+      'swalloc',
+      'noalign',
+      'wsync',
+      'usrquota',
+      'grpquota',
+      'prjquota',
+      'uquota',
+      'gquota',
+      'pquota',
+      'noquota',
     ],
     {
       allocsize: matching(/^(4|8|16|32|64|128|256|512)k$|^(1|2|4|8|16|32|64|128|256|512)m$|^1g$/, '4k to 1g'),
@@ -60,9 +97,23 @@ const rulesOf: Readonly<Record<FileSystem, Rules>> = {
   btrfs: rules(
     [
       ...common,
-      ...['compress', 'compress-force', 'autodefrag', 'noautodefrag', 'ssd', 'nossd', 'acl', 'noacl'],
-      ...['datacow', 'nodatacow', 'datasum', 'nodatasum', 'barrier', 'nobarrier'],
-      ...['flushoncommit', 'noflushoncommit', 'space_cache'],
+      'compress',
+      'compress-force',
+      'autodefrag',
+      'noautodefrag',
+      'ssd',
+      'nossd',
+      'acl',
+      'noacl',
+      'datacow',
+      'nodatacow',
+      'datasum',
+      'nodatasum',
+      'barrier',
+      'nobarrier',
+      'flushoncommit',
+      'noflushoncommit',
+      'space_cache',
     ],
     {
       commit: commitSeconds,
@@ -75,6 +126,7 @@ const rulesOf: Readonly<Record<FileSystem, Rules>> = {
   ),
 };
 
+/** Lists the allowed mount options of a file system with their values, for users. */
 export function describeMountOptions(fs: FileSystem): string {
   return Array.from(rulesOf[fs], ([name, forms]) => {
     const rule = forms.find((form) => form !== null);
@@ -104,7 +156,10 @@ function rejection(problem: string, allowed: string): AppError {
   return new AppError('invalid_argument', `option mount: ${problem}; allowed: ${allowed}`);
 }
 
-/** Returns the mount options, one item each. @throws AppError `invalid_argument` */
+/**
+ * Returns the mount options, one item each.
+ * @throws AppError `invalid_argument`
+ */
 export function parseMountOptions(fs: FileSystem, text: string): string[] {
   if (text.trim() === '') return [];
   const items = text.split(',').map((item) => item.trim());

@@ -4,10 +4,12 @@ export interface ValueRule {
   accepts(value: string): boolean;
 }
 
+/** A rule that accepts exactly these texts. */
 export function oneOf(...values: readonly string[]): ValueRule {
   return { allowed: values.join('|'), accepts: (value) => values.includes(value) };
 }
 
+/** A rule that accepts decimal numbers from `min` to `max`, without a sign or leading zeros. */
 export function wholeNumber(min: number, max: number): ValueRule {
   return {
     allowed: `${String(min)} to ${String(max)}`,
@@ -15,6 +17,7 @@ export function wholeNumber(min: number, max: number): ValueRule {
   };
 }
 
+/** A rule that accepts what the pattern matches. `allowed` describes that for users. */
 export function matching(pattern: RegExp, allowed: string): ValueRule {
   return { allowed, accepts: (value) => pattern.test(value) };
 }

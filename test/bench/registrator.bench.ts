@@ -9,7 +9,7 @@ import { afterAll, afterEach, beforeAll, test } from 'vitest';
 import type { Ctx } from '../../src/context.js';
 import { EventStream } from '../../src/docker/event-stream.js';
 import { createLog } from '../../src/log.js';
-import { ClaimKeeper } from '../../src/registrator/backends/etcd/keeper.js';
+import { EtcdBackend } from '../../src/registrator/backends/etcd/etcd-backend.js';
 import { loadUserPolicy } from '../../src/registrator/policies/user-policies.js';
 import { Sandbox } from '../../src/registrator/policies/sandbox.js';
 import { createInstance, subjectOf } from '../../src/registrator/policies/policy.js';
@@ -86,13 +86,13 @@ test('measures registrations in bulk', async () => {
     }
   });
   const own = createEtcdState({ endpoints: [etcd.endpoint], log });
-  const keeper = new ClaimKeeper({ state: own, owner: 'bulk', log });
+  const backend = new EtcdBackend({ state: own, owner: 'bulk', log });
   const wanted = (index: number) =>
     ({ value: value(index), merge: 'min', overwrite: false, source: 'bench' }) as const;
   const tookMs = await timedMs(async () => {
-    for (let index = 0; index < count; index += 1) keeper.want(`/bulk/${String(index)}`, wanted(index));
-    keeper.complete();
-    await keeper.settled();
+    for (let index = 0; index < count; index += 1) backend.want(`/bulk/${String(index)}`, wanted(index));
+    backend.complete();
+    await backend.settled();
   });
   const { entries } = await state.range(ctx, '/bulk/');
   if (entries.length !== count)
@@ -102,7 +102,7 @@ test('measures registrations in bulk', async () => {
     unit: '/s',
     yardstick: `fixed; raw puts, 60 in a transaction: ${((count / rawMs) * 1000).toFixed(0)}/s, and a registration needs two`,
   });
-  await keeper.close('withdraw');
+  await backend.close('withdraw');
   await own.close();
 });
 

@@ -4,6 +4,7 @@ import { createEtcdState } from '../../src/state/etcd/etcd-state.js';
 import { startEtcd, type TestEtcd } from '../support/etcd.js';
 import { ctx, log } from './bad-wire.js';
 import { createMirror, until } from './state-contract.js';
+import { AccessDeniedError } from '../../src/state/state.js';
 
 const base64 = (text: string) => Buffer.from(text).toString('base64');
 
@@ -51,6 +52,8 @@ describe('a login to etcd', () => {
     await missing.close();
     const outside = login('volumes', 'right');
     await expect(outside.get(ctx, '/elsewhere')).rejects.toThrow(/denies user volumes access/);
+    const write = outside.transact(ctx, { if: [], then: [{ put: '/elsewhere', value: 'v' }] });
+    await expect(write).rejects.toBeInstanceOf(AccessDeniedError);
     await outside.close();
   });
 

@@ -11,7 +11,7 @@ import {
   type ConsulBackendOptions,
   ConsulBackend,
 } from '../../src/registrator/backends/consul/consul-backend.js';
-import { ClaimKeeper } from '../../src/registrator/backends/etcd/keeper.js';
+import { EtcdBackend } from '../../src/registrator/backends/etcd/etcd-backend.js';
 import { createEtcdState } from '../../src/state/etcd/etcd-state.js';
 import { startConsul, type TestConsul, whyNoConsul } from '../support/consul.js';
 import { filesIn, startEtcd } from '../support/etcd.js';
@@ -33,7 +33,7 @@ async function etcdWorld(forgets: boolean): Promise<BackendWorld> {
     read: (keys) => Promise.all(keys.map(async (key) => (await look.get(ctx, key))?.value)),
     start(owner, log) {
       const state = connect();
-      const backend = new ClaimKeeper({ state, owner, log, leaseMs: 5_000 });
+      const backend = new EtcdBackend({ state, owner, log, leaseMs: 5_000 });
       return {
         backend,
         async kill() {

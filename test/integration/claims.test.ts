@@ -2,7 +2,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest';
 import { createLog } from '../../src/log.js';
 import type { RegistryBackend } from '../../src/registrator/backends/backend.js';
-import { ClaimKeeper } from '../../src/registrator/backends/etcd/keeper.js';
+import { EtcdBackend } from '../../src/registrator/backends/etcd/etcd-backend.js';
 import { createEtcdState } from '../../src/state/etcd/etcd-state.js';
 import { keys } from '../../src/state/keys.js';
 import type { State } from '../../src/state/state.js';
@@ -15,7 +15,7 @@ const LEASE_MS = 3_000;
 
 interface Owner {
   readonly state: State;
-  readonly keeper: RegistryBackend;
+  readonly backend: RegistryBackend;
 }
 
 let etcd: TestEtcd;
@@ -41,8 +41,8 @@ beforeEach(() => {
 });
 
 afterEach(async () => {
-  for (const { keeper, state } of owners) {
-    await keeper.close('withdraw');
+  for (const { backend, state } of owners) {
+    await backend.close('withdraw');
     await state.close();
   }
 });
@@ -51,7 +51,7 @@ function start(name: string, ownLog = log): Owner {
   const state = createEtcdState({ endpoints: [etcd.endpoint], log });
   const owner = {
     state,
-    keeper: new ClaimKeeper({ state, owner: `${name}-${String(next)}`, log: ownLog, leaseMs: LEASE_MS }),
+    backend: new EtcdBackend({ state, owner: `${name}-${String(next)}`, log: ownLog, leaseMs: LEASE_MS }),
   };
   owners.push(owner);
   return owner;
@@ -61,7 +61,7 @@ function start(name: string, ownLog = log): Owner {
 async function kill(owner: Owner): Promise<void> {
   owners = owners.filter((other) => other !== owner);
   await owner.state.close();
-  void owner.keeper.close('hand-over');
+  void owner.backend.close('hand-over');
 }
 
 function wanted(value: string) {
@@ -105,8 +105,8 @@ describe('claims in etcd', () => {
   it('register and remove a thousand keys, and write no existing key again', async () => {
     const first = start('one');
     const names = Array.from({ length: 1000 }, (_, index) => `${prefix}/${String(index)}`);
-    for (const name of names) first.keeper.want(name, wanted(name));
-    await first.keeper.settled();
+    for (const name of names) first.backend.want(name, wanted(name));
+    await first.backend.settled();
     expect((await reader.range(ctx, `${prefix}/`)).entries.map(({ value }) => value)).toEqual(
       names.toSorted(),
     );
@@ -116,15 +116,15 @@ describe('claims in etcd', () => {
     await kill(first);
     const before = await revision();
     const second = start('one');
-    for (const name of names.slice(1)) second.keeper.want(name, wanted(name));
-    await second.keeper.settled();
+    for (const name of names.slice(1)) second.backend.want(name, wanted(name));
+    await second.backend.settled();
     expect(await revision()).toBe(before);
-    second.keeper.complete();
-    await second.keeper.settled();
+    second.backend.complete();
+    await second.backend.settled();
     expect(await valueOf(names[0]!)).toBeUndefined();
     await delay(LEASE_MS + 1_500);
     expect((await reader.range(ctx, `${prefix}/`)).entries).toHaveLength(999);
-    await second.keeper.close('withdraw');
+    await second.backend.close('withdraw');
     expect((await reader.range(ctx, `${prefix}/`)).entries).toEqual([]);
     expect((await reader.range(ctx, keys.registry)).entries).toEqual([]);
   });
@@ -132,19 +132,19 @@ describe('claims in etcd', () => {
   it('keep a shared key until its last owner is gone', async () => {
     const key = `${prefix}/shared`;
     const [one, two] = [start('one'), start('two')];
-    one.keeper.want(key, wanted('v'));
-    await one.keeper.settled();
+    one.backend.want(key, wanted('v'));
+    await one.backend.settled();
     const seen = recordChanges();
-    two.keeper.want(key, wanted('v'));
-    await two.keeper.settled();
+    two.backend.want(key, wanted('v'));
+    await two.backend.settled();
     await kill(one);
     await delay(LEASE_MS + 1_500);
     expect(await valueOf(key)).toBe('v');
     const again = start('one');
-    again.keeper.want(key, wanted('v'));
-    await again.keeper.settled();
-    two.keeper.want(key, null);
-    await two.keeper.settled();
+    again.backend.want(key, wanted('v'));
+    await again.backend.settled();
+    two.backend.want(key, null);
+    await two.backend.settled();
     await delay(LEASE_MS + 1_500);
     expect(await valueOf(key)).toBe('v');
     await kill(again);
@@ -157,9 +157,9 @@ describe('claims in etcd', () => {
   it('use leases with at most a thousand keys each', async () => {
     const names = Array.from({ length: 3000 }, (_, index) => `${prefix}/${String(index)}`);
     const [one, two] = [start('one'), start('two')];
-    for (const name of names.slice(0, 2500)) one.keeper.want(name, wanted('v'));
-    for (const name of names.slice(500)) two.keeper.want(name, wanted('v'));
-    await Promise.all([one.keeper.settled(), two.keeper.settled()]);
+    for (const name of names.slice(0, 2500)) one.backend.want(name, wanted('v'));
+    for (const name of names.slice(500)) two.backend.want(name, wanted('v'));
+    await Promise.all([one.backend.settled(), two.backend.settled()]);
     expect((await reader.range(ctx, `${prefix}/`)).entries).toHaveLength(3000);
     expect((await reader.range(ctx, keys.claims)).entries).toHaveLength(5000);
     await expectFewKeysPerLease();
@@ -175,70 +175,70 @@ describe('claims in etcd', () => {
           lines.filter(({ msg }) => msg.startsWith('hosts or policies want different values')).length,
       );
     const seen = recordChanges();
-    one.keeper.want(key, wanted('b'));
-    await one.keeper.settled();
-    two.keeper.want(key, wanted('a'));
-    await two.keeper.settled();
+    one.backend.want(key, wanted('b'));
+    await one.backend.settled();
+    two.backend.want(key, wanted('a'));
+    await two.backend.settled();
     await delay(2_000);
     expect(seen).toEqual([`${key}=b`, `${key}=a`]);
-    expect([one.keeper.stats().conflicts, two.keeper.stats().conflicts]).toEqual([[key], [key]]);
+    expect([one.backend.stats().conflicts, two.backend.stats().conflicts]).toEqual([[key], [key]]);
     expect(warnings()).toEqual([1, 1]);
     // A third value or a new lease causes no other warning.
-    two.keeper.want(key, wanted('c'));
-    await two.keeper.settled();
+    two.backend.want(key, wanted('c'));
+    await two.backend.settled();
     await expect.poll(() => valueOf(key)).toBe('b');
     expect(warnings()).toEqual([1, 1]);
-    two.keeper.want(key, null);
-    await two.keeper.settled();
+    two.backend.want(key, null);
+    await two.backend.settled();
     await delay(200);
     expect(await valueOf(key)).toBe('b');
-    expect(one.keeper.stats().conflicts).toEqual([]);
+    expect(one.backend.stats().conflicts).toEqual([]);
   });
 
   it('are written for all other keys if etcd rejects one key', async () => {
-    const { keeper } = start('a');
+    const { backend } = start('a');
     const want = (key: string, value: string) => {
-      keeper.want(`${prefix}/${key}`, { value, merge: 'min', overwrite: false, source: 'test' });
+      backend.want(`${prefix}/${key}`, { value, merge: 'min', overwrite: false, source: 'test' });
     };
     for (let index = 0; index < 60; index += 1) want(`large-${String(index)}`, 'x'.repeat(60_000));
     want('too-large', 'x'.repeat(2_000_000));
     for (let index = 0; index < 60; index += 1) want(`small-${String(index)}`, 'x');
-    keeper.complete();
-    await keeper.settled();
+    backend.complete();
+    await backend.settled();
     const { entries } = await reader.range(ctx, `${prefix}/`);
     expect(entries).toHaveLength(120);
-    expect(keeper.stats().failures).toBeGreaterThan(0);
+    expect(backend.stats().failures).toBeGreaterThan(0);
   });
 
   it('of an earlier process stay while it is unknown whether they are wanted', async () => {
     const before = start('a');
     for (const source of ['p/known container 1', 'p/unknown container 2'])
-      before.keeper.want(`${prefix}/${source.split(' ')[2]!}`, {
+      before.backend.want(`${prefix}/${source.split(' ')[2]!}`, {
         value: 'v',
         merge: 'min',
         overwrite: false,
         source,
       });
-    await before.keeper.settled();
+    await before.backend.settled();
     await kill(before);
-    const { keeper } = start('a');
-    keeper.complete((source) => source.startsWith('p/unknown'));
-    await keeper.settled();
+    const { backend } = start('a');
+    backend.complete((source) => source.startsWith('p/unknown'));
+    await backend.settled();
     const left = async () => (await reader.range(ctx, `${prefix}/`)).entries.map(({ key }) => key);
     expect(await left()).toEqual([`${prefix}/2`]);
-    keeper.complete();
-    await keeper.settled();
+    backend.complete();
+    await backend.settled();
     expect(await left()).toEqual([]);
   });
 
   it('are restored after an outage of etcd that is longer than their lease', async () => {
     const key = `${prefix}/back`;
     const one = start('one');
-    one.keeper.want(key, wanted('v'));
-    await one.keeper.settled();
+    one.backend.want(key, wanted('v'));
+    await one.backend.settled();
     etcd.kill('SIGSTOP');
     await delay(LEASE_MS + 2_000);
-    one.keeper.want(`${key}2`, wanted('w'));
+    one.backend.want(`${key}2`, wanted('w'));
     etcd.kill('SIGCONT');
     await expect.poll(() => valueOf(`${key}2`), { timeout: 15_000 }).toBe('w');
     await delay(LEASE_MS + 1_500);

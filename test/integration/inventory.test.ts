@@ -1,7 +1,8 @@
 import { expect, test } from 'vitest';
 import { createEngine } from '../../src/docker/engine.js';
 import { EventStream } from '../../src/docker/event-stream.js';
-import { createInventory, InventoryKeeper } from '../../src/inventory/inventory.js';
+import { createInventory } from '../../src/inventory/inventory.js';
+import { InventoryReporter } from '../../src/inventory/reporter.js';
 import { createLog } from '../../src/log.js';
 import { createEtcdState } from '../../src/state/etcd/etcd-state.js';
 import { keys } from '../../src/state/keys.js';
@@ -32,7 +33,7 @@ test('another host sees a container that was created during an outage of etcd as
   const there = createEtcdState({ endpoints: [`http://127.0.0.1:${String(proxy.port)}`], log });
   const stream = new EventStream({ socketPath: engine.socketPath, log });
   await here.transact(context(), { if: [], then: [{ put: keys.node('b'), value: '{}' }] });
-  const keeper = new InventoryKeeper({
+  const reporter = new InventoryReporter({
     ...{ node: 'b', state: there, stream, log, duplicate: { host: null } },
     engine: createEngine(engine.socketPath, packedImage),
   });
@@ -54,7 +55,7 @@ test('another host sees a container that was created during an outage of etcd as
     const after = await waitFor('the host has answered again', () => answer(second), { timeoutMs: 60_000 });
     expect(after.containers.find(({ name }) => name === 'late')?.volumes).toEqual(['db']);
   } finally {
-    await keeper.close();
+    await reporter.close();
     stream.close();
     await Promise.all([here.close(), there.close()]);
     await engine.close();

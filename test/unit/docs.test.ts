@@ -18,7 +18,7 @@ import { loadbalancer } from '../../src/registrator/policies/built-in/loadbalanc
 import { services } from '../../src/registrator/policies/built-in/services.js';
 import { skydns } from '../../src/registrator/policies/built-in/skydns.js';
 import { traefik } from '../../src/registrator/policies/built-in/traefik.js';
-import { settings as registratorSettings } from '../../src/standalone/settings.js';
+import { settings as registratorSettings } from '../../src/standalone/setting-table.js';
 import { optionTable } from '../../src/volume-options/options.js';
 
 const pages = ['README.md', 'CHANGELOG.md', ...globSync('docs/*.md').toSorted()];

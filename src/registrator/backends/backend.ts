@@ -59,6 +59,7 @@ export const CONSUL_SCHEME = 'consul:/';
 /** The ID is part of a URL path, in which `.` and `..` have a meaning. So these two are invalid. */
 const SERVICE_ID = /^(?!\.{1,2}$)[A-Za-z0-9_.:-]{1,256}$/;
 
+/** The key under which policies return a service for the Consul agent of this host. */
 export function consulKey(serviceId: string): string {
   return `${CONSUL_SCHEME}${serviceId}`;
 }

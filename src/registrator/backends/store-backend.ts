@@ -135,7 +135,7 @@ export abstract class StoreBackend implements RegistryBackend {
     this.#wake();
   }
 
-  /** True if a replica must not take this key yet: the one that had it before the restart may only not be inspected yet. */
+  /** True if a replica must not take this key yet. The container that had it before the restart may still wait for its inspection. */
   protected isTooEarly(key: string, formerSource: string | undefined): boolean {
     const { source, onTaken } = this.wanted.get(key) ?? {};
     return !this.isComplete && onTaken !== undefined && (formerSource ?? source) !== source;

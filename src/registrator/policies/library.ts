@@ -6,18 +6,13 @@
  * If instances have the same name, a file of this host overrides shared state, and shared state overrides the defaults. A
  * policy from a file replaces the built-in policy of the same name.
  */
-import { type BuiltInName, builtInNames } from '../../config/values.js';
+import type { BuiltInName } from '../../config/values.js';
 import { AppError, hasCode } from '../../errors.js';
 import { sleepToBeat } from '../../lib/sleep.js';
 import type { Log } from '../../log.js';
 import { keys } from '../../state/keys.js';
 import { changesOf, type State, type Watch, type WatchEvent } from '../../state/state.js';
-import { loadbalancer } from './built-in/loadbalancer.js';
-import { objects } from './built-in/objects.js';
-import { services } from './built-in/services.js';
-import { skydns } from './built-in/skydns.js';
-import { traefik } from './built-in/traefik.js';
-import { vsm } from './built-in/vsm.js';
+import { builtIn } from './built-in/built-in.js';
 import {
   type FoundText,
   loadUserPolicy,
@@ -72,11 +67,19 @@ interface LoadedModule extends FoundText {
   readonly policy: PolicyDefinition | null;
 }
 
+/** Why a policy or an instance is not loaded. */
+interface LoadProblem {
+  /** As in `PolicyStatus`. */
+  readonly from: string;
+  readonly problem: string;
+}
+
 /** By name of the instance or path of the file. */
-type LoadProblems = Map<string, Pick<PolicyStatus, 'from'> & { readonly problem: string }>;
+type LoadProblems = Map<string, LoadProblem>;
 
 const EMPTY_CONFIG = '{}';
 
+/** Watches the files and shared state, and keeps the instances in `evaluation` equal to those that they define. */
 export class PolicyLibrary {
   readonly #options: PolicyLibraryOptions;
   readonly #closing = new AbortController();
@@ -91,17 +94,19 @@ export class PolicyLibrary {
   readonly loadedWithState = this.#loadedWithState.promise;
   /** Resolves when shared state is known, or after `STATE_WAIT_MS`. */
   readonly #stateWait = Promise.withResolvers<undefined>();
+  /** Resolves when the directory has been read for the first time. */
   readonly #filesRead = Promise.withResolvers<undefined>();
   /** The policies from files, by name. */
   readonly #modules = new Map<string, LoadedModule>();
   readonly #running = new Map<string, RunningInstance>();
   #problems: LoadProblems = new Map();
-  readonly #inState = new Map<string, FoundText>();
+  readonly #instancesInState = new Map<string, FoundText>();
   #files: PolicyFiles = { modules: new Map(), instances: new Map(), problems: new Map() };
   #stateIsKnown: boolean;
   /** True if a policy could not be loaded for a reason other than its own mistake, so that a retry may succeed. */
-  #isUnfinished = false;
+  #needsRetry = false;
   readonly #watch: Watch | undefined;
+  /** The end of the queue of changes. The first change waits for the files and for shared state. */
   #lastApply: Promise<unknown> = Promise.all([this.#filesRead.promise, this.#stateWait.promise]);
   readonly #polling: Promise<void>;
 
@@ -126,11 +131,11 @@ export class PolicyLibrary {
    * Nobody knows what the instance would register, so its registrations from before the restart must stay.
    */
   hasNeverRun(instance: string): boolean {
-    return (
-      !this.#running.has(instance) && (this.#problems.has(instance) || this.#policyOf(instance) === null)
-    );
+    if (this.#running.has(instance)) return false;
+    return this.#problems.has(instance) || this.#policyOf(instance) === 'invalid';
   }
 
+  /** Lists the running instances, and then everything that could not be loaded. */
   status(): PolicyStatus[] {
     const running = [...this.#running].map(([name, { from }]) => {
       const problem = this.#problems.get(name)?.problem ?? null;
@@ -169,16 +174,17 @@ export class PolicyLibrary {
     }
   }
 
+  /** The first poll always applies the instances, because the defaults must run even without a directory. */
   #isRetryDue(polls: number): boolean {
-    return polls === 0 || (this.#isUnfinished && polls % RETRY_POLLS === 0);
+    return polls === 0 || (this.#needsRetry && polls % RETRY_POLLS === 0);
   }
 
   #onStateEvent(event: WatchEvent): void {
-    if (event.type === 'snapshot') this.#inState.clear();
+    if (event.type === 'snapshot') this.#instancesInState.clear();
     for (const { name, entry } of changesOf(event)) {
       const instance = name.slice(keys.policies.length);
-      if (entry) this.#inState.set(instance, { text: entry.value, from: name });
-      else this.#inState.delete(instance);
+      if (entry) this.#instancesInState.set(instance, { text: entry.value, from: name });
+      else this.#instancesInState.delete(instance);
     }
   }
 
@@ -198,10 +204,10 @@ export class PolicyLibrary {
     const problems: LoadProblems = new Map();
     for (const [from, problem] of this.#files.problems) problems.set(from, { from, problem });
     await this.#loadModules(problems);
-    const wanted = this.#wanted(problems);
+    const wanted = this.#wantedInstances(problems);
     // The instances of an invalid policy keep running. They stop only if the policy is removed.
     const stopped = [...this.#running.keys()].filter(
-      (name) => !wanted.has(name) || this.#policyOf(name) === undefined,
+      (name) => !wanted.has(name) || this.#policyOf(name) === 'missing',
     );
     for (const name of stopped) {
       this.#options.evaluation.remove(name);
@@ -222,7 +228,7 @@ export class PolicyLibrary {
   /** Loads new and changed policies. Retries those that were invalid. */
   async #loadModules(problems: LoadProblems): Promise<void> {
     const { modules: found } = this.#files;
-    this.#isUnfinished = false;
+    this.#needsRetry = false;
     for (const name of this.#modules.keys()) if (!found.has(name)) this.#modules.delete(name);
     for (const [name, { text, from }] of found) {
       const before = this.#modules.get(name);
@@ -232,21 +238,22 @@ export class PolicyLibrary {
         this.#modules.set(name, { text, from, policy });
       } catch (reason) {
         problems.set(from, loadProblemOf(from, reason));
-        this.#isUnfinished ||= hasCode(reason, 'unavailable');
+        this.#needsRetry ||= hasCode(reason, 'unavailable');
+        // No valid version exists. The empty text differs from the file's, so the next change loads the file again.
         if (!before) this.#modules.set(name, { text: '', from, policy: null });
       }
     }
   }
 
-  /** The policy of an instance: from a file, or else the built-in one. Null: its file was never valid. Undefined: none. */
-  #policyOf(instance: string): PolicyDefinition | null | undefined {
+  /** Finds the policy of an instance: that of a file, or else the built-in one. `invalid` means that its file was never valid. */
+  #policyOf(instance: string): PolicyDefinition | 'invalid' | 'missing' {
     const [name = ''] = instance.split('/');
     const module = this.#modules.get(name);
-    return module ? module.policy : (builtIn(name) ?? undefined);
+    return module ? (module.policy ?? 'invalid') : (builtIn(name) ?? 'missing');
   }
 
   /** The configuration of each instance by name, after all overrides. */
-  #wanted(problems: LoadProblems): Map<string, FoundText> {
+  #wantedInstances(problems: LoadProblems): Map<string, FoundText> {
     const wanted = new Map<string, FoundText>();
     const modules = [...this.#modules.values()].flatMap(({ from, policy }) =>
       policy ? [{ from, policy }] : [],
@@ -255,7 +262,7 @@ export class PolicyLibrary {
       wanted.set(`${name}/${name}`, { text: EMPTY_CONFIG, from: 'default' });
     for (const { from, policy } of modules)
       if (!policy.takesConfig) wanted.set(`${policy.name}/${policy.name}`, { text: EMPTY_CONFIG, from });
-    for (const [name, found] of [...this.#inState, ...this.#files.instances]) {
+    for (const [name, found] of [...this.#instancesInState, ...this.#files.instances]) {
       const parts = name.split('/');
       const { from } = found;
       if (parts.length === 2 && parts.every((part) => policyName.test(part))) wanted.set(name, found);
@@ -270,21 +277,18 @@ export class PolicyLibrary {
     return wanted;
   }
 
-  /** False if the instance runs already, unchanged. @throws AppError `invalid_argument` */
+  /**
+   * Starts the instance, or replaces the running one. Returns false if it runs already with this policy and configuration.
+   * @throws AppError `invalid_argument` if the policy or the configuration is invalid
+   */
   #startInstance(name: string, { text, from }: FoundText): boolean {
-    const [policyOf = '', instance = ''] = name.split('/');
+    const [nameOfPolicy = '', instance = ''] = name.split('/');
     const policy = this.#policyOf(name);
-    if (!policy) {
-      const problem =
-        policy === null
-          ? `cannot be loaded: see the error about ${policyOf}.js in the log`
-          : `does not exist: write ${policyOf}.js, or use a built-in policy`;
-      throw new AppError('invalid_argument', `the policy ${policyOf} ${problem}`);
-    }
+    if (typeof policy === 'string') throw unusablePolicyError(nameOfPolicy, policy);
     const before = this.#running.get(name);
     const isChanged = before?.policy !== policy || before.text !== text;
     if (isChanged) {
-      const preset = builtIn(policyOf) === policy ? this.#options.presets?.[policyOf] : undefined;
+      const preset = builtIn(nameOfPolicy) === policy ? this.#options.presets?.[nameOfPolicy] : undefined;
       this.#options.evaluation.add(createInstance(policy, instance, parseInstance(text, preset)));
     }
     this.#running.set(name, { policy, text, from });
@@ -307,21 +311,14 @@ export class PolicyLibrary {
   }
 }
 
-function loadProblemOf(from: string, reason: unknown) {
-  return { from, problem: AppError.from(reason).message };
+function unusablePolicyError(name: string, why: 'invalid' | 'missing'): AppError {
+  const problem =
+    why === 'invalid'
+      ? `cannot be loaded: see the error about ${name}.js in the log`
+      : `does not exist: write ${name}.js, or use a built-in policy`;
+  return new AppError('invalid_argument', `the policy ${name} ${problem}`);
 }
 
-/** The type requires a policy for each name that the settings accept. */
-const all: Readonly<Record<BuiltInName, PolicyDefinition>> = {
-  objects,
-  services,
-  vsm,
-  skydns,
-  loadbalancer,
-  traefik,
-};
-
-export function builtIn(name: string): PolicyDefinition | null {
-  const known = builtInNames.find((one) => one === name);
-  return known === undefined ? null : all[known];
+function loadProblemOf(from: string, reason: unknown): LoadProblem {
+  return { from, problem: AppError.from(reason).message };
 }

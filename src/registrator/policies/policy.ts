@@ -19,7 +19,10 @@ export interface Policy {
   readonly kinds: ReadonlySet<ObjectKind>;
   /** Limit for the keys of one object; missing: no limit. */
   readonly maxKeys?: number;
-  /** Returns the policy's result for an object; `keysOf` checks it. @throws AppError `invalid_argument` if the policy fails. */
+  /**
+   * Returns the policy's result for an object; `keysOf` checks it.
+   * @throws AppError `invalid_argument` if the policy fails.
+   */
   run(subject: Subject, remarks?: Remarks): Promise<unknown>;
   /** What the instance was created from. */
   readonly origin?: { readonly definition: PolicyDefinition; readonly config: unknown };
@@ -40,6 +43,7 @@ export interface Remarks {
 
 const ignored: Remarks = { problem: () => undefined, expected: () => undefined, ifTaken: () => undefined };
 
+/** True if a policy's export `merge` names a known rule. */
 export const isMergeRule = (value: unknown): value is MergeRule => mergeRules.some((rule) => rule === value);
 
 const MAX_KEY_CHARS = 1024;
@@ -109,6 +113,7 @@ function toValue(key: string, value: unknown): string {
   return text;
 }
 
+/** The error for a mistake in a policy, its configuration or its input, which no retry can mend. */
 export function invalidArgument(text: string): AppError {
   return new AppError('invalid_argument', text);
 }
@@ -164,6 +169,7 @@ export interface PortOfSubject {
   readonly published: readonly { readonly ip: string; readonly port: number }[];
 }
 
+/** Builds the argument that policies get for an object, from its inspection. */
 export function subjectOf(kind: ObjectKind, id: string, inspect: Inspected, node: NodeOfSubject): Subject {
   const common = { kind, id, name: nameOf(kind, id, inspect), labels: labelsOf(inspect), node, inspect };
   return kind === 'container' ? { ...common, container: containerOf(inspect) } : common;
@@ -264,7 +270,10 @@ export interface PolicyDefinition<Config = unknown> {
   readonly functions: Readonly<Partial<Record<ObjectKind, PolicyFunction<Config>>>>;
 }
 
-/** @throws AppError `invalid_argument` for an invalid configuration */
+/**
+ * Checks a configuration, and binds the functions of the policy to it.
+ * @throws AppError `invalid_argument` for an invalid configuration
+ */
 export function createInstance(definition: PolicyDefinition, instance: string, config: unknown): Policy {
   const { name, functions, merge = 'min', overwrite = false, maxKeys = Infinity } = definition;
   const parsed = definition.config.safeParse(config);

@@ -10,6 +10,7 @@
 import { parentPort } from 'node:worker_threads';
 import variant from '@jitl/quickjs-wasmfile-release-sync';
 import {
+  type DisposableResult,
   newQuickJSWASMModuleFromVariant,
   type QuickJSContext,
   type QuickJSHandle,
@@ -41,7 +42,18 @@ export interface SandboxFailure {
   readonly code: ErrorCode;
 }
 
-type Loaded = ReturnType<typeof load>;
+/** A policy in its own JavaScript engine. */
+interface Loaded {
+  readonly runtime: QuickJSRuntime;
+  readonly context: QuickJSContext;
+  readonly module: QuickJSHandle;
+  /** The function of the prelude that calls the policy. */
+  readonly call: QuickJSHandle;
+  /** The exports of the policy, as JSON. */
+  readonly described: string;
+  /** All handles, which must be disposed of before the engine. */
+  readonly handles: QuickJSHandle[];
+}
 
 /** This build of QuickJS applies the limit to each single allocation, not to their sum. */
 const MEMORY_BYTES = 16 * 1024 * 1024;
@@ -125,7 +137,7 @@ function isFull(): boolean {
 }
 
 /** @throws PolicyError */
-function load(quickJs: QuickJSWASMModule, { source, file }: PolicyModule, limitMs: number) {
+function load(quickJs: QuickJSWASMModule, { source, file }: PolicyModule, limitMs: number): Loaded {
   const runtime = quickJs.newRuntime();
   runtime.setMemoryLimit(MEMORY_BYTES);
   runtime.setMaxStackSize(STACK_BYTES);
@@ -144,7 +156,6 @@ function load(quickJs: QuickJSWASMModule, { source, file }: PolicyModule, limitM
     const call = kept(context.evalCode(PRELUDE, 'prelude.js'));
     const module = kept(context.evalCode(source, file, { type: 'module' }));
     const describe = kept(context.evalCode(DESCRIBE, 'describe.js'));
-    /** The exports, as JSON. */
     const described = textOf(context, kept(context.callFunction(describe, context.undefined, module)));
     return { runtime, context, module, call, described, handles };
   } catch (reason) {
@@ -213,7 +224,7 @@ function usedMs(): number {
   return (user + system) / 1000;
 }
 
-type Outcome = ReturnType<QuickJSContext['evalCode']>;
+type Outcome = DisposableResult<QuickJSHandle, QuickJSHandle>;
 
 /** @throws PolicyError with the error that the policy threw */
 function valueOf(context: QuickJSContext, outcome: Outcome): QuickJSHandle {

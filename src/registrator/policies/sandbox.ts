@@ -24,7 +24,10 @@ const LIMITS = {
 /** For the first call of a thread. Generous, because a thread starts slowly while the host boots, for example. */
 const START_MS = 60_000;
 
-/** Each call throws AppError `unavailable` if the thread ended or cannot be started: a retry may succeed. */
+/**
+ * Runs the policies of users in a thread of their own.
+ * @throws AppError `unavailable` in all calls if the thread has ended or cannot be started; a retry may succeed
+ */
 export class Sandbox {
   readonly #limits: typeof LIMITS;
   readonly #closing = new AbortController();
@@ -36,7 +39,10 @@ export class Sandbox {
     this.#limits = { ...LIMITS, ...limits };
   }
 
-  /** Compiles and runs the module. @throws AppError `invalid_argument` for a mistake in the module */
+  /**
+   * Compiles and runs the module.
+   * @throws AppError `invalid_argument` for a mistake in the module
+   */
   async load(module: PolicyModule): Promise<SandboxExports> {
     return JSON.parse(await this.#ask({ module, limits: this.#limits })) as SandboxExports;
   }

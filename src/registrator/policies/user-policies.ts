@@ -32,7 +32,13 @@ export interface FoundText {
   readonly from: string;
 }
 
-export type PolicyDirectory = ReturnType<typeof createPolicyDirectory>;
+export interface PolicyDirectory {
+  /**
+   * Reads all files of the directory. Returns null if nothing has changed since the last call.
+   * @throws AppError `unavailable` if the directory cannot be read now
+   */
+  read(): Promise<PolicyFiles | null>;
+}
 
 /** For the names of policies and instances, which are part of keys and messages. */
 export const policyName = /^[A-Za-z0-9][A-Za-z0-9_.-]{0,62}$/;
@@ -40,14 +46,13 @@ export const noPolicyName =
   'names of policies and instances may have up to 63 letters, digits, "_", "." and "-", and begin with a letter or digit';
 const MAX_BYTES = 256 * 1024;
 
-/** @param shown the directory's path on the host, for messages, if this process sees it under another path */
-export function createPolicyDirectory(directory: string, shown = directory) {
+/**
+ * Creates the reader of a directory with policies.
+ * @param shown the directory's path on the host, for messages, if this process sees it under another path
+ */
+export function createPolicyDirectory(directory: string, shown = directory): PolicyDirectory {
   let last: PolicyFiles | null = null;
   return {
-    /**
-     * Null if nothing has changed since the last call.
-     * @throws AppError `unavailable` if the directory cannot be read now
-     */
     async read(): Promise<PolicyFiles | null> {
       try {
         const found = await readAll(directory, shown);
@@ -154,7 +159,10 @@ export function parseInstance(text: string, preset: Readonly<Record<string, unkn
 
 const MAX_KEYS = 1000;
 
-/** @throws AppError like `Sandbox.load`, and `invalid_argument` for wrong exports */
+/**
+ * Loads the source of a policy into the sandbox, and checks its exports.
+ * @throws AppError like `Sandbox.load`, and `invalid_argument` for wrong exports
+ */
 export async function loadUserPolicy(
   sandbox: Pick<Sandbox, 'load' | 'run'>,
   name: string,

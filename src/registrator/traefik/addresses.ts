@@ -78,7 +78,10 @@ function parseAddress(text: string): Address {
   };
 }
 
-/** @param text a URL, or `HOST:PORT`; any other text stays as it is */
+/**
+ * Rewrites an address that names the container itself, so that Traefik reaches it from any host.
+ * @param text a URL, or `HOST:PORT`; any other text stays as it is
+ */
 export function translateAddress(text: string, owner: AddressOwner, nameCheck: NameCheck): Translation {
   const address = parseAddress(text);
   const { start, name, port, hasTls, rest } = address;

@@ -78,7 +78,10 @@ const MAX_PROBLEMS = 10;
 
 type Container = Omit<PublishedContainer, 'endpoints'>;
 
-/** Like the Docker provider, returns nothing for a container with a wrong label: it may be the one that asks for a password. */
+/**
+ * Turns the labels of a container into definitions. Like the Docker provider, it returns none if any label is wrong, because
+ * that label may be the one that asks for a password.
+ */
 export function routesOf(container: Container, version: Version, find: FindEndpoint): ContainerRoutes {
   try {
     const { tree, problems } = readLabels(container.labels, container.prefix, version);
@@ -225,7 +228,7 @@ function mistakeIn(middleware: JsonObject): string | null {
     : null;
 }
 
-/** Names of the Docker provider, and of Redis for users of traefik-kop, are now in the same file. */
+/** Removes `@docker` from a reference, and `@redis` for users of traefik-kop. What these providers had is now in the same file. */
 export function withoutProvider(reference: string): string {
   return reference.replace(/@(docker|redis)$/, '');
 }

@@ -12,7 +12,7 @@ import { parseJson } from '../../lib/json.js';
 import type { Log } from '../../log.js';
 import { keys } from '../../state/keys.js';
 import { changesOf, type State, type Watch, type WatchEvent } from '../../state/state.js';
-import { type Note, openNote, replaceFile, type RunDirectory } from '../notes.js';
+import { type RunFile, openRunFile, replaceFile, type RunDirectory } from '../run-files.js';
 import { PRESENCE, traefik, type TraefikConfig } from '../policies/built-in/traefik.js';
 import type { Policy } from '../policies/policy.js';
 import { policyName } from '../policies/user-policies.js';
@@ -50,18 +50,24 @@ function fileOf(instance: string): string {
   return path.join(instance === 'traefik' ? 'traefik' : `traefik-${instance}`, 'openebs.yml');
 }
 
+/** Watches the routes in etcd, and writes the files when they change. */
 export class TraefikFiles {
   readonly #options: TraefikFilesOptions;
   /** By `traefik/INSTANCE`. */
   readonly #files = new Map<string, TraefikFile>();
   /** The instances for which this registrator has a file, also from an earlier process. */
   readonly #owned: Set<string>;
-  readonly #note: Note<string[]>;
+  readonly #runFile: RunFile<string[]>;
 
   constructor(options: TraefikFilesOptions) {
     this.#options = options;
-    this.#note = openNote(options.directory, 'traefik', z.array(z.string().regex(policyName)), options.log);
-    this.#owned = new Set(this.#note.read());
+    this.#runFile = openRunFile(
+      options.directory,
+      'traefik',
+      z.array(z.string().regex(policyName)),
+      options.log,
+    );
+    this.#owned = new Set(this.#runFile.read());
   }
 
   /** Takes any policy that starts or changes. */
@@ -76,7 +82,7 @@ export class TraefikFiles {
     if (this.#files.get(name)?.version === version) return;
     this.#files.get(name)?.close();
     this.#files.set(name, new TraefikFile(instance, version, this.#options));
-    if (!this.#owned.has(instance)) this.#note.write([...this.#owned.add(instance)]);
+    if (!this.#owned.has(instance)) this.#runFile.write([...this.#owned.add(instance)]);
   }
 
   remove(name: string): void {
@@ -84,7 +90,10 @@ export class TraefikFiles {
     if (this.#files.delete(name)) this.#delete(path.basename(name));
   }
 
-  /** Removes the files of instances that ended while no registrator ran. @param keep true for an instance that is only invalid */
+  /**
+   * Removes the files of instances that ended while no registrator ran.
+   * @param keep true for an instance that is only invalid
+   */
   removeLeftovers(keep: (name: string) => boolean): void {
     for (const instance of this.#owned) {
       const name = `${traefik.name}/${instance}`;
@@ -107,7 +116,7 @@ export class TraefikFiles {
       rmSync(path.join(this.#options.directory.path, fileOf(instance)));
     });
     this.#owned.delete(instance);
-    this.#note.write([...this.#owned]);
+    this.#runFile.write([...this.#owned]);
   }
 }
 

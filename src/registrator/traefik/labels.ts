@@ -25,7 +25,10 @@ const READ = /^(enable$|docker\.|http|tcp|udp|tls\.stores\.default)/i;
 const MEANT =
   /^(tls\.|enabled$|frontend|backend|port$|protocol$)|(^|\.)(routers?|services?|middlewares?|frontend)\./i;
 
-/** True for a label such as `traefik.constraint-label`, which users invent to select containers. @param name without the prefix */
+/**
+ * True for a label such as `traefik.constraint-label`, which users invent to select containers.
+ * @param name without the prefix
+ */
 export function isInvented(name: string): boolean {
   return !READ.test(name) && !MEANT.test(name);
 }
@@ -38,6 +41,7 @@ export interface ReadLabels {
 }
 
 /**
+ * Builds the tree of a container's labels, and checks it against the options that this version of Traefik knows.
  * @param labels by name without the prefix
  * @param prefix `traefik.`, for messages
  * @throws AppError `invalid_argument` that names the first label that is wrong
@@ -190,6 +194,7 @@ function textOf(part: Part): string {
   return value;
 }
 
+/** Reads a boolean in the spellings that Go accepts. Returns undefined for any other text. */
 export function readBoolean(value: string): boolean | undefined {
   if (/^(1|t|T|true|True|TRUE)$/.test(value)) return true;
   return /^(0|f|F|false|False|FALSE)$/.test(value) ? false : undefined;

@@ -32,7 +32,7 @@ export interface Member {
 /** Traefik needs minutes for a few chains that each name the next one twice. */
 export const MAX_CHAIN = 200;
 
-/** Equal for the definitions of one name. */
+/** Returns a text that is equal for all definitions of one name. */
 export const keyOf = ({ protocol, kind, name }: Pick<Definition, 'protocol' | 'kind' | 'name'>) =>
   `${protocol} ${kind} ${name}`;
 const digestOf = (value: unknown) => hash('sha1', JSON.stringify(value));
@@ -106,12 +106,12 @@ export class Names {
     return this.#reserved.has(keyOf(definition));
   }
 
-  /** For each name its variants, each with its members. */
+  /** The members, grouped by name, and within each name by variant. */
   all(): Member[][][] {
     return [...this.#members.values()].map(byVariant);
   }
 
-  /** A difference can cause another one in what refers to it, so this repeats until nothing changes. */
+  /** Splits the variants whose members refer to different things. That can split what refers to them, so it repeats until nothing changes. */
   separateVariants(): void {
     const due = new Set(this.#members.keys());
     for (const key of due) {
@@ -147,7 +147,7 @@ export class Names {
     if (!('chain' in member.definition.settings)) return 1;
     const known = depth > MAX_CHAIN ? Infinity : this.#lengths.get(member);
     if (known !== undefined) return known;
-    // If the chain contains itself, that call finds this.
+    // The chain counts as endless until its length is known. So a chain that contains itself ends the recursion, and stays endless.
     this.#lengths.set(member, Infinity);
     const parts = referencesOf(member.definition).flatMap(({ kind, name }) =>
       this.resolve(member, kind, name).slice(0, 1),
@@ -168,12 +168,12 @@ export class Names {
     });
   }
 
-  /** No label can define the name of a variant, because a name in a label has no dot. */
+  /** The name in Traefik's file: the name itself, or with the variant's hash after a dot. No label can define a name with a dot. */
   finalName({ definition, variant }: Member): string {
     const key = keyOf(definition);
     const variants = this.#variantsOf(key);
     if (variants.length === 1 && !this.#reserved.has(key)) return definition.name;
-    // Somebody can search for settings whose hash starts like that of another variant.
+    // An attacker can search for settings whose hash starts like that of another variant. Then the names have the whole hash.
     const short = variant.slice(0, 8);
     const isShared = variants.some((other) => other.variant !== variant && other.variant.startsWith(short));
     return `${definition.name}.${isShared ? variant : short}`;
@@ -206,7 +206,7 @@ function middlewareKeysOf({ definition }: Member): string[] {
   );
 }
 
-/** Those that its own container does not define. */
+/** The middlewares that a definition names, but that its own container does not define. */
 function borrowedMiddlewaresOf(member: Member): string[] {
   return middlewareKeysOf(member).filter((key) => !member.siblings.has(key));
 }
@@ -311,7 +311,10 @@ export function referencesOf(definition: Definition): readonly Reference[] {
   const known = references.get(definition);
   if (known) return known;
   const found: Reference[] = [];
-  withReferences(definition, (kind, name) => String(found.push({ kind, name })));
+  withReferences(definition, (kind, name) => {
+    found.push({ kind, name });
+    return name;
+  });
   references.set(definition, found);
   return found;
 }

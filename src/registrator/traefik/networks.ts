@@ -2,7 +2,10 @@
 import { BlockList, isIP, isIPv4, isIPv6 } from 'node:net';
 import { attempt } from '../../lib/attempt.js';
 
-/** @param subnet `172.18.0.5/16`; false if that is invalid, or if `address` is no IP address */
+/**
+ * True if the address belongs to the subnet.
+ * @param subnet `172.18.0.5/16`; false if that is invalid, or if `address` is no IP address
+ */
 export function isInSubnet(address: string, subnet: string): boolean {
   const [start = '', length] = subnet.split('/');
   if (isIP(address) === 0 || isIP(address) !== isIP(start)) return false;

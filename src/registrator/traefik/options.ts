@@ -51,7 +51,11 @@ const dispensable = (type: OptionType): OptionType => ({ ...type, isDispensable:
 const domain = group({ main: text, sans: texts });
 const routerTls = { options: text, certResolver: text, domains: { kind: 'list', of: domain } } as const;
 const router = {
-  ...{ entryPoints: texts, middlewares: texts, service: text, rule: text, priority: integer },
+  entryPoints: texts,
+  middlewares: texts,
+  service: text,
+  rule: text,
+  priority: integer,
   ...since('3.0', { ruleSyntax: text }),
 };
 
@@ -68,7 +72,10 @@ const httpRouter = group({
 });
 
 const cookie = onOff({
-  ...{ name: text, secure: boolean, httpOnly: boolean, sameSite: text },
+  name: text,
+  secure: boolean,
+  httpOnly: boolean,
+  sameSite: text,
   ...since('3.0', { maxAge: integer }),
   ...since('3.3', { path: text }),
   ...since('3.4', { domain: text }),
@@ -87,13 +94,11 @@ const httpService = group({
     sticky: onOff({ cookie }),
     healthCheck: group({
       ...all(text, 'scheme path method hostname'),
-      ...{
-        port: integer,
-        interval: duration,
-        timeout: duration,
-        followRedirects: boolean,
-        headers: mapOf(text),
-      },
+      port: integer,
+      interval: duration,
+      timeout: duration,
+      followRedirects: boolean,
+      headers: mapOf(text),
       ...since('3.0', { mode: text, status: integer }),
       ...since('3.5', { unhealthyInterval: duration }),
     }),
@@ -132,7 +137,10 @@ const forwardAuth = group({
 });
 
 const redis = group({
-  ...{ endpoints: texts, username: text, password: text, tls: group(clientTls) },
+  endpoints: texts,
+  username: text,
+  password: text,
+  tls: group(clientTls),
   db: integer,
   ...all({ kind: 'poolSize' }, 'poolSize minIdleConns maxActiveConns'),
   ...all(duration, 'readTimeout writeTimeout dialTimeout'),
@@ -165,7 +173,10 @@ const httpMiddleware = group({
   contentType: { ...onOff({ autoDetect: boolean }), switchSince: '3.0' },
   ipAllowList: group({ ...allowList, ...since('3.0', { rejectStatusCode: integer }) }),
   ipWhiteList: group(allowList),
-  ...{ basicAuth: passwords, digestAuth: passwords, forwardAuth, headers },
+  basicAuth: passwords,
+  digestAuth: passwords,
+  forwardAuth,
+  headers,
   rateLimit: group({
     average: integer,
     period: duration,
@@ -184,18 +195,22 @@ const httpMiddleware = group({
     ...since('3.0', { responseCode: integer }),
   }),
   compress: onOff({
-    ...{ excludedContentTypes: texts, minResponseBodyBytes: integer },
+    excludedContentTypes: texts,
+    minResponseBodyBytes: integer,
     ...since('3.0', { includedContentTypes: texts }),
     ...since('3.0.2', { defaultEncoding: dispensable(text) }),
     ...since('3.2', { encodings: texts }),
   }),
   errors: group({
-    ...{ status: texts, service: text, query: text },
+    status: texts,
+    service: text,
+    query: text,
     ...since('3.4', { statusRewrites: mapOf(integer) }),
     ...since('2.11.44 3.6.15', { errorRequestHeaders: texts }),
   }),
   retry: group({
-    ...{ attempts: integer, initialInterval: duration },
+    attempts: integer,
+    initialInterval: duration,
     ...since('3.7', { timeout: duration, maxRequestBodyBytes: integer, status: texts }),
     ...since('3.7', all(boolean, 'disableRetryOnNetworkError retryNonIdempotentMethod')),
   }),
@@ -220,7 +235,9 @@ const tcpService = group({
     ...since('3.0', { serversTransport: text }),
     ...since('3.6', {
       healthCheck: onOff({
-        ...{ port: integer, send: text, expect: text },
+        port: integer,
+        send: text,
+        expect: text,
         ...all(duration, 'interval unhealthyInterval timeout'),
       }),
     }),
@@ -248,12 +265,15 @@ export const options: Fields = {
   enable: boolean,
   docker: group({ network: text, lbSwarm: boolean, allowNonRunning: boolean }),
   http: group({
-    ...{ routers: mapOf(httpRouter), services: mapOf(httpService), middlewares: mapOf(httpMiddleware) },
+    routers: mapOf(httpRouter),
+    services: mapOf(httpService),
+    middlewares: mapOf(httpMiddleware),
     serversTransports: ignored,
   }),
   tcp: group({
     routers: mapOf(group({ ...router, tls: onOff({ ...routerTls, passthrough: boolean }) })),
-    ...{ services: mapOf(tcpService), middlewares: mapOf(tcpMiddleware) },
+    services: mapOf(tcpService),
+    middlewares: mapOf(tcpMiddleware),
     serversTransports: ignored,
   }),
   udp: group({ routers: mapOf(group({ entryPoints: texts, service: text })), services: mapOf(udpService) }),

@@ -3,7 +3,7 @@
  * showed that its other features do not fit, so they are disabled or replaced here:
  *
  * - It retries writes, and its circuit breaker also blocks reads. Here, its retry policy does nothing: this client retries by
- *   itself, and distinguishes reads from writes. hosts.ts replaces the circuit breaker, and avoids members that do not serve
+ *   itself, and distinguishes reads from writes. member-selector.ts replaces the circuit breaker, and avoids members that do not serve
  *   requests.
  * - It has no deadlines. Each call gets one from gRPC and a second one from our own timer, because a call can hang before it
  *   reaches gRPC.
@@ -20,8 +20,8 @@ import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { createBackoff } from '../../lib/retry.js';
 import { createBudget, type Budget } from '../budget.js';
-import { classify, expiredToken, nameOf } from './errors.js';
-import { EtcdHosts, type HostPolicy, plainPolicy } from './hosts.js';
+import { classify, expiredToken, type Failure, nameOf } from './errors.js';
+import { MemberSelector, type HostPolicy, plainPolicy } from './member-selector.js';
 
 export interface EtcdOptions {
   /** http://host:port or https://host:port, one per member. */
@@ -47,6 +47,8 @@ export type CallOptions = NonNullable<Parameters<KVClient['range']>[1]>;
 /** One request to etcd. */
 export type Send<T> = (etcd: Etcd3, options: CallOptions) => Promise<T>;
 type Interceptor = NonNullable<CallOptions['interceptors']>[number];
+/** gRPC's class for a call that passes an interceptor. etcd3 does not export it. */
+type InterceptedCall = Interceptor extends (...args: never[]) => infer Call ? Call : never;
 
 /** Part of the remaining time for one try. The rest is for another try, perhaps with another member. */
 const shareOfOneTry = 0.4;
@@ -58,6 +60,7 @@ const shortestTryMs = 500;
 const LATE_MS = 100;
 const CLOSE_DELAY_MS = 2000;
 
+/** Sends requests to etcd, with deadlines, login and retries. */
 export class EtcdClient {
   #options: EtcdOptions;
   readonly #timeoutMs: number;
@@ -65,7 +68,7 @@ export class EtcdClient {
   #token: string | undefined;
   #login: Promise<string> | undefined;
   #closed = false;
-  readonly #hosts = new EtcdHosts();
+  readonly #hosts = new MemberSelector();
 
   constructor(options: EtcdOptions, timeoutMs: number) {
     this.#options = options;
@@ -123,7 +126,7 @@ export class EtcdClient {
   }
 
   /** Translates an error. Forgets the login token if the error is about the token. */
-  failed(reason: unknown): ReturnType<typeof classify> {
+  failed(reason: unknown): Failure {
     const failure = classify(reason, this.#options);
     if (failure.outcome === 'token') this.#token = undefined;
     return failure;
@@ -227,12 +230,12 @@ export class EtcdClient {
       };
       // gRPC only uses the interface of this object.
       // eslint-disable-next-line @typescript-eslint/no-unsafe-class-instance-assignment -- etcd3 does not export its class
-      return call as ReturnType<Interceptor>;
+      return call as InterceptedCall;
     };
   }
 }
 
-/** The budget often cuts the last try short. Then the error of an earlier try says more. */
+/** Chooses which error of two tries to report. The budget often cuts the last try short, and then the earlier error says more. */
 export function moreTelling(before: AppError | undefined, now: AppError): AppError {
   return before !== undefined && now.code === 'deadline_exceeded' ? before : now;
 }

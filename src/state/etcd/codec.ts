@@ -1,6 +1,7 @@
 import type { ICompare, IKeyValue, IRequestOp } from 'etcd3';
 import type { Comparison, Entry, Operation } from '../state.js';
 
+/** Converts a key and its value from etcd's protocol. */
 export function toEntry(kv: IKeyValue): Entry {
   return {
     key: kv.key.toString(),
@@ -11,6 +12,7 @@ export function toEntry(kv: IKeyValue): Entry {
   };
 }
 
+/** Converts a comparison of a transaction to etcd's protocol. */
 export function toCompare(comparison: Comparison): ICompare {
   if ('prefix' in comparison) {
     const { prefix, noPutAfter } = comparison;
@@ -28,6 +30,7 @@ export function toCompare(comparison: Comparison): ICompare {
   return { key, target: 'Mod', result: 'Equal', mod_revision: comparison.modRevision };
 }
 
+/** Converts an operation of a transaction to etcd's protocol. */
 export function toRequest(operation: Operation): IRequestOp {
   if ('delete' in operation) return { request_delete_range: { key: Buffer.from(operation.delete) } };
   const { put, value, lease } = operation;

@@ -1,8 +1,11 @@
 import { AppError, type ErrorCode } from '../../errors.js';
-import type { EtcdOptions } from './client.js';
+import { AccessDeniedError } from '../state.js';
 
 /** The etcd that was called, for error messages. */
-type CalledEtcd = Pick<EtcdOptions, 'endpoints' | 'auth'>;
+interface CalledEtcd {
+  readonly endpoints: readonly string[];
+  readonly auth?: { readonly username: string };
+}
 
 /**
  * What a failed call means for the next step:
@@ -32,7 +35,9 @@ interface Rule {
 /** Replaces etcd's text for an expired token, because etcd3 logs in again in an endless loop when it sees that text. */
 export const expiredToken = 'the login token is no longer valid';
 
-/** First match wins. */
+const PERMISSION_DENIED = /permission denied/i;
+
+/** The first rule that matches etcd's text applies. */
 const rules: readonly Rule[] = [
   {
     match: /database space exceeded/,
@@ -61,7 +66,7 @@ const rules: readonly Rule[] = [
   },
   { match: /user name is empty/, say: 'requires a login: set an etcd user name and password' },
   {
-    match: /permission denied/i,
+    match: PERMISSION_DENIED,
     say: 'denies user USER access: grant its role readwrite on the prefix /openebs/',
   },
   {
@@ -109,17 +114,17 @@ const rules: readonly Rule[] = [
 export function classify(cause: unknown, target: CalledEtcd): Failure {
   if (cause instanceof AppError) return { outcome: 'final', error: cause };
   const text = cause instanceof Error ? cause.message : String(cause);
-  const {
-    outcome = 'final',
-    code = 'unavailable',
-    say = '',
-  } = rules.find(({ match }) => match.test(text)) ?? {};
+  const rule = rules.find(({ match }) => match.test(text));
+  const { outcome = 'final', code = 'unavailable', say = '' } = rule ?? {};
   const what = say.replace(/CAUSE|USER/, (name) =>
     name === 'USER' ? (target.auth?.username ?? '(none)') : shorten(text),
   );
-  return { outcome, error: new AppError(code, `${nameOf(target)} ${what}`, { cause }) };
+  const message = `${nameOf(target)} ${what}`;
+  if (rule?.match === PERMISSION_DENIED) return { outcome, error: new AccessDeniedError(message, { cause }) };
+  return { outcome, error: new AppError(code, message, { cause }) };
 }
 
+/** Names an etcd in a message, by its endpoints. */
 export function nameOf(target: CalledEtcd): string {
   return `etcd at ${target.endpoints.join(', ')}`;
 }

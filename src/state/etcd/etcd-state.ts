@@ -46,7 +46,9 @@ export function createEtcdState(options: EtcdStateOptions): EtcdState {
   const closing = new AbortController();
   const closed = closing.signal;
   const watches = new EtcdWatches({
-    ...{ client, log, closed },
+    client,
+    log,
+    closed,
     confirmTimeoutMs: callTimeoutMs,
     list: (prefix, signal) => range(client, { log, signal, requestId: 'watch' }, prefix),
   });
@@ -129,6 +131,7 @@ async function rangeInPages(client: EtcdClient, ctx: Ctx, prefix: string, except
 /** Others can overwrite a key many times while this process waits for an answer. */
 const versionsToSearch = 500;
 
+/** Sends a transaction, with retries. If an answer is lost, it reads the keys back to find out whether etcd has carried it out. */
 export async function transact(
   client: EtcdClient,
   ctx: Ctx,

@@ -24,6 +24,7 @@ type Stream = IDuplexStream<ILeaseKeepAliveRequest, ILeaseKeepAliveResponse>;
 
 const RUNNING_OUT_MS = 250;
 
+/** Grants a lease, or takes over the one with this ID, and keeps it alive. */
 export async function grantLease(
   client: EtcdClient,
   ctx: Ctx,

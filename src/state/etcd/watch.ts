@@ -36,6 +36,7 @@ interface Follower {
   onEnd(reason: unknown): void;
 }
 
+/** All watches of one client. */
 export class EtcdWatches {
   readonly #options: WatchOptions;
   /** By the ID of the watch. This class chooses it, so that etcd's confirmation shows which request it belongs to. */

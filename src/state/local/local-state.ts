@@ -33,7 +33,10 @@ export async function openLocalState(options: LocalStateOptions): Promise<State>
   return new SqliteState(new StateFile(options));
 }
 
-/** Null: there is no file. @throws AppError like the state itself */
+/**
+ * Reads the entries with a prefix from the file of a state that is not open. Returns null if there is no file.
+ * @throws AppError like the state itself
+ */
 export async function readLocalState(
   options: LocalStateOptions,
   prefix: string,

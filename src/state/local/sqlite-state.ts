@@ -29,7 +29,10 @@ import type { Step, Tables } from './tables.js';
 export interface Place {
   /** While this throws, each call fails with that error. */
   open(): Tables;
-  /** Saves everything that `work` writes to the tables, or nothing. @throws if it cannot be saved */
+  /**
+   * Saves everything that `work` writes to the tables, or nothing.
+   * @throws if it cannot be saved
+   */
   save<T>(tables: Tables, work: () => T): T;
   /** Adds the remedy. Returns an AppError unchanged. */
   explain(reason: unknown): AppError;
@@ -45,6 +48,7 @@ interface Call {
 
 const RETRY_MS = 1000;
 
+/** Implements `State` on the tables of tables.ts. */
 export class SqliteState implements State {
   readonly #place: Place;
   #opened: Tables | null = null;

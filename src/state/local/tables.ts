@@ -2,7 +2,7 @@
  * The records of shared state in a SQLite database, with etcd's revisions, comparisons and leases. All calls are synchronous.
  * Those that write belong into `atomically`.
  */
-import type { DatabaseSync } from 'node:sqlite';
+import type { DatabaseSync, SQLOutputValue } from 'node:sqlite';
 import { AppError } from '../../errors.js';
 import type { Change, Comparison, Entry, Operation, Snapshot, Transaction } from '../state.js';
 import { holds } from '../transaction.js';
@@ -24,6 +24,7 @@ const COLUMNS = 'key, value, createRevision, modRevision, leaseId';
 /** Sorts after all characters that keys contain. */
 const LAST = '\u{10ffff}';
 
+/** The SQL statements on one open database. */
 export class Tables {
   readonly #database: DatabaseSync;
   readonly #sql;
@@ -77,7 +78,10 @@ export class Tables {
     return { entries: this.#sql.list.all(prefix, prefix + LAST).map(entryOf), revision: this.#revision() };
   }
 
-  /** Null: a comparison does not hold. @throws AppError `conflict`, before it writes, for a put under a lease that is gone */
+  /**
+   * Null: a comparison does not hold.
+   * @throws AppError `conflict`, before it writes, for a put under a lease that is gone
+   */
   transact({ if: comparisons, then: operations }: Transaction): Step | null {
     if (!comparisons.every((comparison) => this.#holds(comparison))) return null;
     for (const operation of operations) this.#rejectIfLeaseIsGone(operation);
@@ -134,7 +138,7 @@ export class Tables {
   }
 }
 
-type Row = ReturnType<ReturnType<DatabaseSync['prepare']>['all']>[number];
+type Row = Record<string, SQLOutputValue>;
 
 function entryOf(row: Row): Entry {
   // The cast: the statements of this file select exactly these columns.

@@ -7,7 +7,7 @@ import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { replaceFile } from '../../../src/registrator/notes.js';
+import { replaceFile } from '../../../src/registrator/run-files.js';
 import { condaProgram, whyNoConda } from '../../support/conda.js';
 import { waitFor } from '../../support/exec.js';
 import { freePort } from '../../support/free-ports.js';

@@ -3,7 +3,8 @@ import type { Ctx } from '../../../src/context.js';
 import type { ListedContainer } from '../../../src/docker/containers.js';
 import type { EventListener } from '../../../src/docker/docker-event.js';
 import { AppError } from '../../../src/errors.js';
-import { createInventory, InventoryKeeper } from '../../../src/inventory/inventory.js';
+import { createInventory } from '../../../src/inventory/inventory.js';
+import { InventoryReporter } from '../../../src/inventory/reporter.js';
 import { createLog } from '../../../src/log.js';
 import { keys } from '../../../src/state/keys.js';
 import { records } from '../../../src/state/records.js';
@@ -22,21 +23,21 @@ let containers: ListedContainer[] | null;
 /** How often the engine was asked. */
 let calls: number;
 let listeners: EventListener[];
-let keepers: InventoryKeeper[];
+let reporters: InventoryReporter[];
 
 beforeEach(async () => {
   state = createMemoryState();
-  [containers, calls, listeners, keepers] = [[web], 0, [], []];
+  [containers, calls, listeners, reporters] = [[web], 0, [], []];
   await state.transact(ctx, { if: [], then: [{ put: keys.node('a'), value: '{}' }] });
 });
 
 afterEach(async () => {
-  await Promise.all(keepers.map((keeper) => keeper.close()));
+  await Promise.all(reporters.map((reporter) => reporter.close()));
   await state.close();
 });
 
-function start(duplicate: { host: string | null } = { host: null }): InventoryKeeper {
-  const keeper = new InventoryKeeper({
+function start(duplicate: { host: string | null } = { host: null }): InventoryReporter {
+  const reporter = new InventoryReporter({
     ...{ node: 'a', state, duplicate, log, pauseMs: 1 },
     engine: {
       containers: () => {
@@ -60,8 +61,8 @@ function start(duplicate: { host: string | null } = { host: null }): InventoryKe
       },
     },
   });
-  keepers.push(keeper);
-  return keeper;
+  reporters.push(reporter);
+  return reporter;
 }
 
 function hear(action: string): void {
@@ -131,7 +132,7 @@ it('a list stays current after the plugin has stopped, and until it starts again
     expect(records.inventory.decode('', value).isFinal).toBe(false);
   });
   containers = null;
-  await keepers.at(-1)!.close();
+  await reporters.at(-1)!.close();
   expect(await reported()).toMatchObject({ containers: [web] });
   expect((await reported())?.isCurrent(await createInventory(state).ask(ctx))).toBe(true);
 });
@@ -157,7 +158,7 @@ it('a final list proves nothing as soon as a plugin runs on the host again, even
 it.each([true, false])(
   'a list that an event has made outdated does not become final without the engine',
   async (attempted) => {
-    const keeper = start();
+    const reporter = start();
     await untilReported(web);
     const before = calls;
     containers = null;
@@ -167,7 +168,7 @@ it.each([true, false])(
       await eventually(() => {
         expect(calls).toBeGreaterThan(before);
       });
-    await keeper.close();
+    await reporter.close();
     expect((await reported())?.isCurrent(await createInventory(state).ask(ctx))).toBe(false);
   },
 );
@@ -177,7 +178,7 @@ it('reports nothing for a host that is not in the cluster, or that has the node 
   start();
   await new Promise((resolve) => setTimeout(resolve, 50));
   expect(await reported()).toBeNull();
-  await keepers.pop()!.close();
+  await reporters.pop()!.close();
   await state.transact(ctx, { if: [], then: [{ put: keys.node('a'), value: '{}' }] });
   start({ host: 'original' });
   await new Promise((resolve) => setTimeout(resolve, 50));

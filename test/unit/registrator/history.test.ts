@@ -9,8 +9,8 @@ import type { ObjectKind } from '../../../src/docker/objects.js';
 import { AppError } from '../../../src/errors.js';
 import { createLog } from '../../../src/log.js';
 import type { CloseMode, RegistryBackend } from '../../../src/registrator/backends/backend.js';
-import { ClaimKeeper } from '../../../src/registrator/backends/etcd/keeper.js';
 import type { MergeRule } from '../../../src/registrator/backends/common.js';
+import { EtcdBackend } from '../../../src/registrator/backends/etcd/etcd-backend.js';
 import { Evaluation } from '../../../src/registrator/evaluation.js';
 import { ObservedObjects } from '../../../src/registrator/observed-objects.js';
 import type { Policy } from '../../../src/registrator/policies/policy.js';
@@ -59,7 +59,7 @@ const kindsOf = (version: number): ObjectKind[] =>
 interface Registrator {
   readonly observed: ObservedObjects;
   readonly evaluation: Evaluation;
-  readonly keeper: RegistryBackend;
+  readonly backend: RegistryBackend;
   /** The leases that it renews. */
   readonly leases: Set<string>;
   complete(): void;
@@ -117,9 +117,9 @@ class Host {
       },
       close: () => Promise.resolve(),
     };
-    const keeper = new ClaimKeeper({ state, owner: this.name, log, retryMinMs: 1 });
+    const backend = new EtcdBackend({ state, owner: this.name, log, retryMinMs: 1 });
     const node = { id: this.name, hostname: this.name, address: '192.0.2.7' };
-    const evaluation = new Evaluation({ registry: new Registry(keeper, log), node, log });
+    const evaluation = new Evaluation({ registry: new Registry(backend, log), node, log });
     for (const { policy } of this.policies.values()) evaluation.add(policy);
     const observed = new ObservedObjects({
       ...{ stream: this.engine.stream, objects: this.engine, log },
@@ -128,9 +128,9 @@ class Host {
     });
     observed.start();
     const complete = () => {
-      keeper.complete((source) => observed.isUnknown(parseSource(source).kind, parseSource(source).id));
+      backend.complete((source) => observed.isUnknown(parseSource(source).kind, parseSource(source).id));
     };
-    const registrator: Registrator = { observed, evaluation, keeper, leases, complete };
+    const registrator: Registrator = { observed, evaluation, backend, leases, complete };
     this.registrator = registrator;
     void observed.complete.then(() => {
       if (this.registrator === registrator) complete();
@@ -141,13 +141,13 @@ class Host {
     const ended = this.registrator;
     this.registrator = null;
     await ended?.observed.close();
-    await ended?.keeper.close(how);
+    await ended?.backend.close(how);
   }
 
   get isBusy(): boolean {
     if (!this.registrator) return false;
-    const { observed, keeper } = this.registrator;
-    if (this.engine.isAsked || observed.stats().pending > 0 || keeper.stats().pending > 0) return true;
+    const { observed, backend } = this.registrator;
+    if (this.engine.isAsked || observed.stats().pending > 0 || backend.stats().pending > 0) return true;
     return objects.some((key) => observed.isUnknown(...split(key)));
   }
 }

@@ -15,7 +15,7 @@ import {
   type ConsulBackendOptions,
 } from '../../../src/registrator/backends/consul/consul-backend.js';
 import type { AgentService } from '../../../src/registrator/backends/consul/registration.js';
-import { ClaimKeeper } from '../../../src/registrator/backends/etcd/keeper.js';
+import { EtcdBackend } from '../../../src/registrator/backends/etcd/etcd-backend.js';
 import { createPolicyDirectory } from '../../../src/registrator/policies/user-policies.js';
 import { Registrator } from '../../../src/registrator/registrator.js';
 import type { State } from '../../../src/state/state.js';
@@ -104,7 +104,7 @@ function createHost(number: number, policies: Record<string, string> = {}, hasCo
         node: { id, hostname: 'host', address: `10.0.0.${String(number)}` },
         backends: createBackends(
           {
-            etcd: new ClaimKeeper({ state, owner: id, log }),
+            etcd: new EtcdBackend({ state, owner: id, log }),
             consul: hasConsul ? new ConsulBackend({ agent, owner: id, log }) : null,
           },
           log,

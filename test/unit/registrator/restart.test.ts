@@ -6,7 +6,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import type { EngineObjects, Inspected } from '../../../src/docker/objects.js';
 import { createBackends } from '../../../src/registrator/backends/backend.js';
-import { ClaimKeeper } from '../../../src/registrator/backends/etcd/keeper.js';
+import { EtcdBackend } from '../../../src/registrator/backends/etcd/etcd-backend.js';
 import { createPolicyDirectory } from '../../../src/registrator/policies/user-policies.js';
 import { Registrator } from '../../../src/registrator/registrator.js';
 import { keys } from '../../../src/state/keys.js';
@@ -75,7 +75,7 @@ async function start({ leaseMs = TTL_MS, late = Promise.resolve() } = {}): Promi
     },
     objects,
     node: { id: 'n1', hostname: 'host-1', address: '192.0.2.1' },
-    backends: createBackends({ etcd: new ClaimKeeper({ state, owner: 'n1', log, leaseMs }) }, log),
+    backends: createBackends({ etcd: new EtcdBackend({ state, owner: 'n1', log, leaseMs }) }, log),
     policies: { defaults: [], directory: createPolicyDirectory(directory) },
     log,
     limits: { debounceMs: 1, retryMinMs: 5, retryMaxMs: 50 },

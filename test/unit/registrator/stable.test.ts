@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { stablePart } from '../../../src/registrator/observed-objects.js';
+import { stablePart } from '../../../src/registrator/stable-part.js';
 
 it('treats an engine as unchanged if only its clock or the order of its labels differs', () => {
   const inspected = (SystemTime: string, Labels: readonly string[]) =>

@@ -1,7 +1,8 @@
 import { describe, expect, it } from 'vitest';
 import { AppError } from '../../../src/errors.js';
 import { AddressWatch, hostAddress } from '../../../src/registrator/host-address.js';
-import { otherFlags, readCommandLine, settings, usage } from '../../../src/standalone/settings.js';
+import { settings } from '../../../src/standalone/setting-table.js';
+import { otherFlags, readCommandLine, usage } from '../../../src/standalone/settings.js';
 
 const of = (args: string[], env: Record<string, string> = {}) => readCommandLine(args, env).settings;
 

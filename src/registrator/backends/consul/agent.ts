@@ -40,7 +40,10 @@ const listed = z.record(
   }),
 );
 
-/** All calls throw AppError: `unavailable` if the agent does not answer, `deadline_exceeded` after 5 s. */
+/**
+ * The client for the HTTP API of the Consul agent.
+ * @throws AppError in all calls: `unavailable` if the agent does not answer, `deadline_exceeded` after 5 s
+ */
 export class ConsulAgent {
   readonly #address: string;
   readonly #url: URL;

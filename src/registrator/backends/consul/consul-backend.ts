@@ -36,6 +36,7 @@ const PASS_MS = 30_000;
 /** Stands for all services in a list of keys. */
 const ALL = '';
 
+/** The backend for Consul. registration.ts decides what to do about a service; this class carries it out. */
 export class ConsulBackend extends StoreBackend {
   readonly #options: ConsulBackendOptions;
   /** Services that this process has registered or found up to date. */
@@ -96,7 +97,10 @@ export class ConsulBackend extends StoreBackend {
       .map(([id]) => consulKey(id));
   }
 
-  /** Registers or removes one service if needed. @throws AppError if the agent does not answer */
+  /**
+   * Registers or removes one service if needed.
+   * @throws AppError if the agent does not answer
+   */
   async #updateService(ctx: Ctx, key: string, services: ReadonlyMap<string, AgentService>): Promise<void> {
     const id = serviceIdOf(key) ?? '';
     const there = services.get(id);

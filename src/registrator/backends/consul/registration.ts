@@ -13,7 +13,9 @@ import type { WantedValue } from '../common.js';
 
 /** Our entries in the Meta of a service. */
 export const marks = {
-  ...{ owner: 'openebs-owner', source: 'openebs-source', digest: 'openebs-digest' },
+  owner: 'openebs-owner',
+  source: 'openebs-source',
+  digest: 'openebs-digest',
   /**
    * Tells which token has registered the service. The agent uses that token for all later changes of the catalog, even for the
    * removal, and fails without a word when it is revoked. So a service has to be registered again with each new token.
@@ -21,13 +23,21 @@ export const marks = {
   token: 'openebs-login',
 } as const;
 
-export type AgentService = ReturnType<typeof agentService>;
-
 /** A service as the agent lists it, with the fields that are compared. */
+export interface AgentService {
+  readonly name: string;
+  readonly tags: readonly string[];
+  readonly meta: Readonly<Record<string, string>>;
+  readonly port: number;
+  readonly address: string;
+  readonly enableTagOverride: boolean;
+}
+
+/** Reduces a service to the fields that are compared, and fills in the agent's defaults. */
 export function agentService(
   name: string,
   { Tags, Meta, Port, Address, EnableTagOverride }: Partial<z.infer<typeof shape>>,
-) {
+): AgentService {
   return {
     name,
     tags: Tags ?? [],
@@ -38,7 +48,13 @@ export function agentService(
   };
 }
 
-export type Registration = ReturnType<typeof registrationOf>;
+export interface Registration {
+  readonly id: string;
+  /** Body of the request that registers the service. */
+  readonly body: string;
+  /** How the agent lists the service afterwards. */
+  readonly service: AgentService;
+}
 
 export type ConsulStep =
   | { readonly kind: 'none' }
@@ -93,12 +109,16 @@ export function matchGliderlabsServices(hostname: string, mayRun: (container: st
   };
 }
 
+/** True if the service has this owner's mark, or has no mark and is taken over from a former registrator. */
 export function isOurs(id: string, { there, owner, isFormer }: Found, isWanted: boolean): boolean {
   const mark = there?.meta[marks.owner];
   return mark === owner || (there !== undefined && mark === undefined && isFormer?.(id, isWanted) === true);
 }
 
-/** @throws AppError `invalid_argument` for a value that is not a valid service */
+/**
+ * Compares the wanted service with the one at the agent, and returns the step that makes them equal.
+ * @throws AppError `invalid_argument` for a value that is not a valid service
+ */
 export function planService(id: string, wanted: WantedValue | null, found: Found): ConsulStep {
   const { there } = found;
   const isOwn = isOurs(id, found, wanted !== null);
@@ -116,12 +136,15 @@ function planRemoval(id: string, { there, owner, tokenDigest }: Found): ConsulSt
   return { kind: 'deregister', first };
 }
 
-/** @throws AppError `invalid_argument` */
+/**
+ * Builds the registration of a wanted service, with the marks by which its owner recognizes it later.
+ * @throws AppError `invalid_argument`
+ */
 export function registrationOf(
   id: string,
   { value, source }: Pick<WantedValue, 'value' | 'source'>,
   { owner, isReturning = false, tokenDigest }: Pick<Found, 'owner' | 'isReturning' | 'tokenDigest'>,
-) {
+): Registration {
   const given = parseService(value);
   const digest = createHash('sha256')
     .update(JSON.stringify(withSortedFields(given)))
@@ -135,7 +158,6 @@ export function registrationOf(
   };
   return {
     id,
-    /** Body of the request that registers the service. */
     body: JSON.stringify({ ...given, ...(isReturning && asReturning(given)), ID: id, Meta: meta }),
     service: agentService(given.Name, { ...given, Meta: meta }),
   };
@@ -151,7 +173,10 @@ function asReturning({ Check, Checks }: z.infer<typeof shape>): object {
   return { ...(Check && { Check: checkOf(Check) }), ...(Checks && { Checks: Checks.map(checkOf) }) };
 }
 
-/** @throws AppError `invalid_argument` for a value that is not a valid service */
+/**
+ * Reads the service that a policy has returned as JSON.
+ * @throws AppError `invalid_argument` for a value that is not a valid service
+ */
 export function parseService(value: string): z.infer<typeof shape> {
   const parsed = shape.safeParse(parseJson(value));
   if (!parsed.success) {

@@ -42,7 +42,10 @@ export interface KeyUpdate {
   readonly leases: readonly string[];
 }
 
-/** @param wanted null: the owner does not want the key */
+/**
+ * Returns the transaction that brings this owner's claim, the key and its marker up to date.
+ * @param wanted null: the owner does not want the key
+ */
 export function planKeyUpdate(
   key: string,
   wanted: WantedValue | null,

@@ -59,6 +59,7 @@ function parseClaims(entries: Iterable<Entry>, log: Log): StoredClaim[] {
   return held;
 }
 
+/** This process's copy of the registry. It reports the keys whose state has changed. */
 export class RegistryView {
   readonly #state: Pick<State, 'watch'>;
   readonly #log: Log;

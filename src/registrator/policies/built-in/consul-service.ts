@@ -13,7 +13,7 @@
 import { few } from '../../../lib/text.js';
 import { MAX_META_VALUE, marks } from '../../backends/consul/registration.js';
 import { consulKey } from '../../backends/backend.js';
-import type { Service } from './services.js';
+import type { Service } from './service.js';
 import { endpointOf } from './serving.js';
 
 /** Data of the container for checks that run a command. */
@@ -26,9 +26,21 @@ export interface CheckedContainer {
 export type Check = Readonly<Record<string, unknown>>;
 
 const CHECK_ATTRIBUTES = new Set([
-  ...['check_http', 'check_http_method', 'check_https', 'check_https_method', 'check_tcp'],
-  ...['check_grpc', 'check_grpc_use_tls', 'check_script', 'check_cmd', 'check_ttl', 'check_interval'],
-  ...['check_timeout', 'check_initial_status', 'check_deregister_after', 'check_tls_skip_verify'],
+  'check_http',
+  'check_http_method',
+  'check_https',
+  'check_https_method',
+  'check_tcp',
+  'check_grpc',
+  'check_grpc_use_tls',
+  'check_script',
+  'check_cmd',
+  'check_ttl',
+  'check_interval',
+  'check_timeout',
+  'check_initial_status',
+  'check_deregister_after',
+  'check_tls_skip_verify',
 ]);
 
 /** Consul's limit is 64. The backend adds entries of its own. */
@@ -36,6 +48,7 @@ const MAX_META_ENTRIES = 64 - Object.keys(marks).length;
 const MAX_META_NAME = 128;
 const MAX_ID = 256;
 
+/** Returns the key and the value that register a service at the Consul agent. */
 export function consulEntry(service: Service, container: CheckedContainer): [string, unknown] {
   const { id, name, tags, port, address, attributes } = service;
   const check = checkOf(service, container);
@@ -69,7 +82,7 @@ export function whatConsulLacks(
   return texts.filter((text) => text !== false);
 }
 
-/** Null if the container defines no check. */
+/** Builds Consul's check from the attributes of a service. Null if the container defines no check. */
 export function checkOf(service: Service, container: CheckedContainer): Check | null {
   const valueOf = (name: string) => service.checks[name] ?? '';
   const [attribute, check] = Object.entries(CHECK_KINDS).find(([name]) => valueOf(name) !== '') ?? [];

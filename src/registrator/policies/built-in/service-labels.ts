@@ -14,7 +14,7 @@ const FIELDS = ['name', 'id', 'tags', 'ignore'];
 export function readDeclaredMetadata(
   { env }: Pick<ContainerOfSubject, 'env'>,
   labels: Readonly<Record<string, string>>,
-) {
+): DeclaredMetadata {
   const items = [...Object.entries(env), ...Object.entries(labels)].flatMap(
     ([name, value]) => parse(name, value) ?? [],
   );
@@ -25,11 +25,20 @@ export function readDeclaredMetadata(
   );
   // The common metadata counts once more for each port with metadata of its own, because it is processed again there.
   const chars = charsOf(items) + byPort.size * charsOf(common);
-  // Thousands of ports without metadata of their own can share one object.
   return { common, byPort, shared: metadataFrom(common), chars };
 }
 
-export type DeclaredMetadata = ReturnType<typeof readDeclaredMetadata>;
+/** What the labels and variables of one container declare. */
+export interface DeclaredMetadata {
+  /** The items for all ports. */
+  readonly common: readonly Item[];
+  /** The items for single ports. */
+  readonly byPort: ReadonlyMap<number, readonly Item[]>;
+  /** The metadata of all ports that have no items of their own. There can be thousands of them, so they share this object. */
+  readonly shared: ServiceMetadata;
+  /** The number of characters that the plugin has to process. */
+  readonly chars: number;
+}
 
 /**
  * The ports for which the container declares a service; an empty protocol stands for any. Other variables with a number, such as
@@ -43,6 +52,7 @@ export function declaredPorts({ byPort }: DeclaredMetadata): { port: number; pro
   });
 }
 
+/** The metadata of the service at one port: the items for all ports, overridden by those for this one. */
 export function metadataOf(
   { common, byPort, shared: usual }: DeclaredMetadata,
   { port, protocol }: { readonly port: number; readonly protocol: string },
@@ -51,9 +61,25 @@ export function metadataOf(
   return own.length === 0 ? usual : metadataFrom([...common, ...own]);
 }
 
-export type ServiceMetadata = ReturnType<typeof metadataFrom>;
+/** The metadata of the service at one port. A text is empty if the container does not declare it. */
+export interface ServiceMetadata {
+  /** The number of its characters. It is limited, because the service of each port repeats them. */
+  readonly chars: number;
+  readonly name: string;
+  readonly id: string;
+  readonly tags: readonly string[];
+  readonly ignore: boolean;
+  /** True if the name was declared for this port alone. */
+  readonly isNamedByPort: boolean;
+  /** All other metadata, without secrets. */
+  readonly attributes: Readonly<Record<string, string>>;
+  /** The keys that `attributes` leaves out. */
+  readonly secrets: readonly string[];
+  /** The attributes that define a check. They include passwords, because the check would fail without them. */
+  readonly checks: Readonly<Record<string, string>>;
+}
 
-function metadataFrom(declared: readonly Item[]) {
+function metadataFrom(declared: readonly Item[]): ServiceMetadata {
   // The map keeps the last item of each key, which is the most specific one. The sort is stable, so a label overrides an
   // environment variable that is equally specific.
   const all = new Map(
@@ -63,22 +89,17 @@ function metadataFrom(declared: readonly Item[]) {
   const others = [...all.values()].filter(({ key, value }) => !FIELDS.includes(key) && value !== '');
   const isPublic = ({ key, value }: Item) => (isCheck(key) && !isSecretName(key)) || !isSecret(key, value);
   return {
-    /** Limited, because the service of each port repeats them. */
     chars: charsOf(declared),
     name: textOf('name'),
     id: textOf('id'),
     tags: tagsOf(textOf('tags')),
     // Any value counts, even "false", as in gliderlabs/registrator.
     ignore: textOf('ignore') !== '',
-    /** True if the name was declared for this port alone. */
     isNamedByPort: all.get('name')?.port !== undefined,
-    /** All other metadata, without secrets. */
     attributes: Object.fromEntries(
       others.filter(isPublic).map(({ key, value }) => [key, isCheck(key) ? withoutPassword(value) : value]),
     ),
-    /** The keys that `attributes` leaves out. */
     secrets: others.filter((item) => !isPublic(item)).map(({ key }) => key),
-    /** Including passwords: the check would fail without them. */
     checks: Object.fromEntries(
       others.filter(({ key }) => isCheck(key)).map(({ key, value }) => [key, value]),
     ),

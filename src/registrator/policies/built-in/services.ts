@@ -51,6 +51,7 @@ import {
   type ServiceMetadata,
   tagsOf,
 } from './service-labels.js';
+import type { Service } from './service.js';
 
 const config = z.strictObject({
   layout: z
@@ -98,8 +99,6 @@ const config = z.strictObject({
 });
 export type ServicesConfig = z.infer<typeof config>;
 
-export type Service = ReturnType<typeof serviceOf>;
-
 export const services: PolicyDefinition<ServicesConfig> = {
   name: 'services',
   config,
@@ -134,7 +133,7 @@ function entriesOf(subject: Subject, given: ServicesConfig, remarks: Remarks): R
   return Object.fromEntries(entries);
 }
 
-/** A function of its own, so that its result does not keep the whole inspection in memory. */
+/** Returns the entry to use if a replica has taken the key. It is a function of its own, so that the closure does not keep the whole inspection in memory. */
 function asReplica(containerId: string, service: Service, given: ServicesConfig) {
   return () => entryOf(containerId, { ...service, id: replicaId(service.id, containerId) }, given);
 }
@@ -233,7 +232,7 @@ function unreachableServices(
   ];
 }
 
-/** Also says why not, and what the registration lacks. */
+/** Decides whether the service at this endpoint is registered. Tells `remarks` why not, or what its registration lacks. */
 function isRegistered(
   subject: Subject,
   { endpoint, metadata }: { readonly endpoint: Endpoint; readonly metadata: ServiceMetadata },
@@ -344,7 +343,7 @@ function serviceOf(
   { port, address, number, isFurther }: Endpoint,
   metadata: ServiceMetadata,
   { given, isOnly }: { given: ServicesConfig; isOnly: boolean },
-) {
+): Service {
   const base = metadata.name || defaultName(details, given) || container;
   const udp = port.protocol === 'udp' ? ['udp'] : [];
   const further = isFurther ? [String(number)] : [];
@@ -354,7 +353,6 @@ function serviceOf(
     name: isOnly || metadata.isNamedByPort ? base : `${base}-${String(port.port)}`,
     address,
     port: number,
-    /** The port inside the container. */
     exposedPort: port.port,
     protocol: port.protocol,
     tags: [...new Set([...metadata.tags, ...tagsOf(given.tags), ...udp])],

@@ -35,7 +35,10 @@ const UNHEALTHY: Partial<Record<ContainerOfSubject['health'], string>> = {
   unhealthy: 'its health check fails',
 };
 
-/** Such a container has the labels, variables and host name of its service, but runs another command. */
+/**
+ * True for a container of `docker compose run`. It has the labels, variables and host name of its service, but runs another
+ * command.
+ */
 export function isOneOff(labels: Subject['labels']): boolean {
   return labels['com.docker.compose.oneoff']?.toLowerCase() === 'true';
 }
@@ -112,6 +115,7 @@ export function replicaId(id: string, containerId: string): string {
   return `${id.slice(0, 200)}-${containerId.slice(0, 12)}`;
 }
 
+/** Formats `ADDRESS:PORT`, with brackets around an IPv6 address. */
 export function endpointOf({ address, port }: { address: string; port: number | string }): string {
   return `${isIPv6(address) ? `[${address}]` : address}:${String(port)}`;
 }

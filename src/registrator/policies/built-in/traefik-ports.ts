@@ -91,7 +91,10 @@ function forValue(names: readonly string[]): string[] {
   return [...new Set(all.map((name) => name.toLowerCase()))].slice(0, MAX_NAMES);
 }
 
-/** @param label the port; empty: the lowest one that the container exposes, as for the Docker provider */
+/**
+ * Returns the address and port at which other hosts reach a port of the container, or why they do not.
+ * @param label the port; empty: the lowest one that the container exposes, as for the Docker provider
+ */
 export function findEndpoint(
   subject: Subject,
   options: PortOptions,

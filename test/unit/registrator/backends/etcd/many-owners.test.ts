@@ -3,13 +3,13 @@ import fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { createLog } from '../../../../../src/log.js';
 import type { CloseMode, RegistryBackend } from '../../../../../src/registrator/backends/backend.js';
-import { ClaimKeeper } from '../../../../../src/registrator/backends/etcd/keeper.js';
 import {
   type Candidate,
   decisive,
   mergedValue,
   type MergeRule,
 } from '../../../../../src/registrator/backends/common.js';
+import { EtcdBackend } from '../../../../../src/registrator/backends/etcd/etcd-backend.js';
 import { createMemoryState } from '../../../../fakes/memory-state.js';
 
 const ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
@@ -51,7 +51,7 @@ it.each(['min', 'first', 'union'] as const)(
     const wish = (value: string) => ({ value, merge, overwrite: false, source: 'test' });
     let failures = 0;
     const open = (index: number) =>
-      new ClaimKeeper({
+      new EtcdBackend({
         state,
         owner: `host-${String(index)}`,
         log: ctx.log,
@@ -59,22 +59,22 @@ it.each(['min', 'first', 'union'] as const)(
         leaseMs: 600_000,
       });
     const wanting = async (index: number, wanted: string) => {
-      const keeper = open(index);
-      keeper.want(key, wish(wanted));
-      keeper.complete();
-      await keeper.settled();
-      return keeper;
+      const backend = open(index);
+      backend.want(key, wish(wanted));
+      backend.complete();
+      await backend.settled();
+      return backend;
     };
-    const end = async (keeper: RegistryBackend, how: CloseMode) => {
-      failures += keeper.stats().failures;
-      await keeper.close(how);
+    const end = async (backend: RegistryBackend, how: CloseMode) => {
+      failures += backend.stats().failures;
+      await backend.close(how);
     };
-    // One keeper at a time, and each leaves its claim. 130 keepers at once would all react to each write.
+    // One backend at a time, and each leaves its claim. 130 backends at once would all react to each write.
     for (let index = 0; index < OWNERS; index += 1) await end(await wanting(index, 'm'), 'hand-over');
     const value = async () => (await state.get(ctx, key))?.value ?? null;
     const [first, last] = [await wanting(0, 'b'), await wanting(OWNERS - 1, 'b')];
     expect(await value()).toBe({ min: 'b', first: 'b', union: '["b","m"]' }[merge]);
-    for (const keeper of [first, last]) await end(keeper, 'withdraw');
+    for (const backend of [first, last]) await end(backend, 'withdraw');
     expect(await value()).toBe({ min: 'm', first: 'm', union: '["m"]' }[merge]);
     for (let index = 1; index < OWNERS - 1; index += 1) await end(await wanting(index, 'm'), 'withdraw');
     expect(await value()).toBeNull();

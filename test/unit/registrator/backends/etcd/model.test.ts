@@ -7,8 +7,8 @@ import { describe, expect, it } from 'vitest';
 import { createLog } from '../../../../../src/log.js';
 import type { RegistryBackend } from '../../../../../src/registrator/backends/backend.js';
 import { sharedLeaseOf } from '../../../../../src/registrator/backends/etcd/claims.js';
-import { ClaimKeeper } from '../../../../../src/registrator/backends/etcd/keeper.js';
 import { isConflict, mergedValue, type MergeRule } from '../../../../../src/registrator/backends/common.js';
+import { EtcdBackend } from '../../../../../src/registrator/backends/etcd/etcd-backend.js';
 import { keys } from '../../../../../src/state/keys.js';
 import { createMemoryState } from '../../../../fakes/memory-state.js';
 import { records } from '../../../../../src/state/records.js';
@@ -27,7 +27,7 @@ const rules: Record<string, MergeRule> = { '/reg/a': 'min', '/reg/b': 'first', '
 const shared = new Set(names.map(sharedLeaseOf));
 
 interface Process {
-  readonly keeper: RegistryBackend;
+  readonly backend: RegistryBackend;
   readonly leases: Set<string>;
 }
 
@@ -113,26 +113,26 @@ class World {
       },
       close: () => Promise.resolve(),
     };
-    const keeper = new ClaimKeeper({ state, owner, log, retryMinMs: 1 });
-    this.processes.set(owner, { keeper, leases });
+    const backend = new EtcdBackend({ state, owner, log, retryMinMs: 1 });
+    this.processes.set(owner, { backend, leases });
     const wanted = this.wanted.get(owner) ?? new Map<string, string>();
     this.wanted.set(owner, wanted);
     for (const [key, value] of wanted) this.want(owner, key, value);
-    keeper.complete();
+    backend.complete();
   }
 
   want(owner: string, key: string, value: string | null): void {
     if (value === null) this.wanted.get(owner)?.delete(key);
     else this.wanted.get(owner)?.set(key, value);
     const wanted = value === null ? null : { value, merge: rules[key]!, overwrite: false, source: 'test' };
-    this.processes.get(owner)?.keeper.want(key, wanted);
+    this.processes.get(owner)?.backend.want(key, wanted);
   }
 
   /** Kills the owner, and lets all leases expire that nobody renews any more. */
   async crash(owner: string): Promise<void> {
     const process = this.processes.get(owner)!;
     this.processes.delete(owner);
-    await process.keeper.close('hand-over');
+    await process.backend.close('hand-over');
     for (const id of process.leases) if (!shared.has(id)) await this.#expire(id);
     // Leases last long enough for the other owners to notice and renew them.
     const { trouble } = this;
@@ -166,7 +166,7 @@ class World {
   async stop(owner: string): Promise<void> {
     const process = this.processes.get(owner)!;
     this.trouble = 0;
-    await process.keeper.close('withdraw');
+    await process.backend.close('withdraw');
     this.processes.delete(owner);
     // If the answer to a write was lost, the owner may not know of that claim yet. Then it ends with its lease.
     if (this.hasLostAnswer) for (const id of process.leases) if (!shared.has(id)) await this.#expire(id);
@@ -185,9 +185,9 @@ class World {
   async settle(): Promise<void> {
     for (let quiet = 0; quiet < 4; quiet += 1) {
       await new Promise((resolve) => setImmediate(resolve));
-      for (const { keeper } of this.processes.values()) {
-        if (keeper.stats().pending === 0) continue;
-        await keeper.settled();
+      for (const { backend } of this.processes.values()) {
+        if (backend.stats().pending === 0) continue;
+        await backend.settled();
         quiet = 0;
       }
     }
@@ -205,7 +205,7 @@ class World {
       const merged = claims.length === 0 ? undefined : mergedValue(claims);
       expect(this.store.get(key)?.value, `${what}: ${key}`).toBe(this.foreign.get(key) ?? merged);
       for (const owner of alive) {
-        const { conflicts, foreign } = this.processes.get(owner)!.keeper.stats();
+        const { conflicts, foreign } = this.processes.get(owner)!.backend.stats();
         expect(foreign.includes(key), `${what}: ${owner} tells of ${key}`).toBe(this.foreign.has(key));
         expect(conflicts.includes(key), `${what}: ${owner} tells of ${key}`).toBe(isConflict(claims));
       }
@@ -268,12 +268,12 @@ async function history(seed: number): Promise<void> {
   await world.rest();
   world.check(`seed ${String(seed)}, end: ${told.join('; ')}`);
   const { revision } = await world.state.range(ctx, '/none');
-  for (const { keeper } of world.processes.values()) keeper.complete();
+  for (const { backend } of world.processes.values()) backend.complete();
   await world.settle();
   expect((await world.state.range(ctx, '/none')).revision, `seed ${String(seed)}: written again`).toBe(
     revision,
   );
-  for (const { keeper } of world.processes.values()) await keeper.close('hand-over');
+  for (const { backend } of world.processes.values()) await backend.close('hand-over');
 }
 
 describe('claims of one to three owners', () => {

@@ -2,7 +2,7 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { AppError } from '../../../../../src/errors.js';
 import { createLog } from '../../../../../src/log.js';
 import type { RegistryBackend } from '../../../../../src/registrator/backends/backend.js';
-import { ClaimKeeper } from '../../../../../src/registrator/backends/etcd/keeper.js';
+import { EtcdBackend } from '../../../../../src/registrator/backends/etcd/etcd-backend.js';
 import { keys } from '../../../../../src/state/keys.js';
 import { createMemoryState } from '../../../../fakes/memory-state.js';
 import type { State } from '../../../../../src/state/state.js';
@@ -17,7 +17,7 @@ let memory: State;
 let isFull: boolean;
 /** The full store still renews existing leases. */
 let hasLeases: boolean;
-let keepers: RegistryBackend[];
+let backends: RegistryBackend[];
 let granted: Set<string | undefined>;
 let leasesRefused: number;
 
@@ -25,17 +25,17 @@ beforeEach(() => {
   memory = createMemoryState();
   isFull = false;
   hasLeases = true;
-  keepers = [];
+  backends = [];
   granted = new Set();
   leasesRefused = 0;
 });
 
 afterEach(async () => {
-  await Promise.all(keepers.map((keeper) => keeper.close('hand-over')));
+  await Promise.all(backends.map((backend) => backend.close('hand-over')));
   await memory.close();
 });
 
-/** Starts a keeper, as the registrator does. */
+/** Starts a backend, as the registrator does. */
 function start(owner: string, retryMinMs = 1): RegistryBackend {
   const state: State = {
     get: (...args) => memory.get(...args),
@@ -55,16 +55,16 @@ function start(owner: string, retryMinMs = 1): RegistryBackend {
       return memory.transact(caller, transaction);
     },
   };
-  const keeper = new ClaimKeeper({ state, owner, log, retryMinMs });
-  keepers.push(keeper);
-  return keeper;
+  const backend = new EtcdBackend({ state, owner, log, retryMinMs });
+  backends.push(backend);
+  return backend;
 }
 
 /** Sets all wanted values and waits until they are written. */
-async function wants(keeper: RegistryBackend, wishes: Record<string, string>): Promise<void> {
-  for (const [key, value] of Object.entries(wishes)) keeper.want(key, wish(value));
-  keeper.complete();
-  await keeper.settled();
+async function wants(backend: RegistryBackend, wishes: Record<string, string>): Promise<void> {
+  for (const [key, value] of Object.entries(wishes)) backend.want(key, wish(value));
+  backend.complete();
+  await backend.settled();
 }
 
 const valueOf = async (key: string) => (await memory.get(ctx, key))?.value;
@@ -75,13 +75,13 @@ const becomes = (key: string, value: string | undefined) =>
 
 describe('a store without space', () => {
   it('still removes keys, while new ones wait', async () => {
-    const keeper = start('one');
-    await wants(keeper, { '/reg/goes': 'a' });
+    const backend = start('one');
+    await wants(backend, { '/reg/goes': 'a' });
     expect(await valueOf('/reg/goes')).toBe('a');
 
     isFull = true;
-    keeper.want('/reg/comes', wish('b'));
-    keeper.want('/reg/goes', null);
+    backend.want('/reg/comes', wish('b'));
+    backend.want('/reg/goes', null);
     await becomes('/reg/goes', undefined);
     expect(await valueOf('/reg/comes')).toBeUndefined();
     isFull = false;
@@ -129,11 +129,11 @@ describe('a store without space', () => {
 
   it('gets few requests for leases, even if many keys need one', async () => {
     [isFull, hasLeases] = [true, false];
-    const keeper = start('one', 10_000);
-    for (let index = 0; index < 100; index += 1) keeper.want(`/reg/${String(index)}`, wish('a'));
-    keeper.complete();
+    const backend = start('one', 10_000);
+    for (let index = 0; index < 100; index += 1) backend.want(`/reg/${String(index)}`, wish('a'));
+    backend.complete();
     await eventually(() => {
-      expect(keeper.stats().failures).toBeGreaterThan(0);
+      expect(backend.stats().failures).toBeGreaterThan(0);
     });
     expect(leasesRefused).toBeLessThan(10);
   });

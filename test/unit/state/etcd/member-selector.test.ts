@@ -4,7 +4,7 @@
  */
 import { PassThrough } from 'node:stream';
 import { beforeEach, describe, expect, it, vi } from 'vitest';
-import { EtcdHosts, type HostPolicy } from '../../../../src/state/etcd/hosts.js';
+import { type HostPolicy, MemberSelector } from '../../../../src/state/etcd/member-selector.js';
 
 const noLeader = '14 UNAVAILABLE: etcdserver: no leader';
 const late = '4 DEADLINE_EXCEEDED: Deadline exceeded after 2.0s';
@@ -14,7 +14,7 @@ const refused = '14 UNAVAILABLE: No connection established. Last error: connect 
 class Recoverable extends Error {}
 
 const members = ['http://a', 'http://b', 'http://c'];
-let hosts: EtcdHosts;
+let hosts: MemberSelector;
 let now: number;
 let policies: readonly HostPolicy[];
 /** Errors with which members answer, by member. */
@@ -27,7 +27,7 @@ beforeEach(() => {
   failing = new Map();
   closed = [];
   first = 0;
-  hosts = new EtcdHosts(() => now);
+  hosts = new MemberSelector(() => now);
   reconnect();
 });
 

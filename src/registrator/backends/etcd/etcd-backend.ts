@@ -9,15 +9,16 @@ import { AppError, hasCode } from '../../../errors.js';
 import { eachOf } from '../../../lib/each-of.js';
 import { sleep } from '../../../lib/sleep.js';
 import { few } from '../../../lib/text.js';
-import type { Lease, State, Transaction } from '../../../state/state.js';
+import { type Lease, type State, type Transaction, AccessDeniedError } from '../../../state/state.js';
 import type { KeyProblem } from '../../problems.js';
 import type { BackendStats, CloseMode } from '../backend.js';
 import { isConflict, mergedValue, ProblemKeys, type WantedValue } from '../common.js';
 import { StoreBackend, type StoreBackendOptions } from '../store-backend.js';
 import { isAbandoned, type KeyState, type KeyUpdate, planKeyUpdate } from './claims.js';
 import { readKeyState, RegistryView } from './view.js';
+import { type KeyWrite, groupWrites } from './write-groups.js';
 
-export interface ClaimKeeperOptions extends StoreBackendOptions {
+export interface EtcdBackendOptions extends StoreBackendOptions {
   readonly state: State;
   /** Identifies this registrator. Unique in the cluster, and the same after a restart. */
   readonly owner: string;
@@ -27,18 +28,22 @@ export interface ClaimKeeperOptions extends StoreBackendOptions {
 
 const LEASE_MS = 30_000;
 const CALL_MS = 5_000;
+/** How many keys share one time limit of `CALL_MS`. */
 const BATCH_KEYS = 120;
-const SIDE_BY_SIDE = 8;
+/** How many keys are written at the same time after their common transaction has failed. */
+const CONCURRENT_WRITES = 8;
+/** How often a single key is read and written while others keep changing it. */
 const ATTEMPTS = 5;
 
-export class ClaimKeeper extends StoreBackend {
-  readonly #options: ClaimKeeperOptions;
+/** The backend for etcd. claims.ts decides what to write for a key; this class groups the writes, and renews the leases. */
+export class EtcdBackend extends StoreBackend {
+  readonly #options: EtcdBackendOptions;
   readonly #view: RegistryView;
   /** By ID: the leases of this owner's claims, and those of shared keys. */
   readonly #leases = new Map<string, Lease>();
   readonly #conflicts: ProblemKeys;
 
-  constructor(options: ClaimKeeperOptions) {
+  constructor(options: EtcdBackendOptions) {
     super('etcd', options);
     const { state, log } = options;
     this.#options = options;
@@ -82,16 +87,17 @@ export class ClaimKeeper extends StoreBackend {
     this.#view.close();
   }
 
-  /** A full store still accepts deletes, so removals come first. */
   protected async update(ctx: Ctx, due: readonly string[]): Promise<void> {
-    // Whether a fallback is wanted follows from its main key, and has to be known before anything is removed.
+    // A source whose key another owner has taken wants a fallback key instead. It must learn that first, so that the removals below
+    // do not delete a fallback that is still needed.
     for (const key of due) {
       const wanted = this.wanted.get(key);
       const seen = wanted?.onTaken && this.#view.stateOf(key);
       if (seen) this.#updateConflict(key, seen, wanted);
     }
-    const isWanted = (key: string) => Number(Boolean(this.wanted.get(key)));
-    const sorted = due.toSorted((a, b) => isWanted(a) - isWanted(b));
+    // A full store still accepts deletes, so removals come first.
+    const isWanted = (key: string) => Boolean(this.wanted.get(key));
+    const sorted = [...due.filter((key) => !isWanted(key)), ...due.filter(isWanted)];
     for (let from = 0; from < sorted.length; from += BATCH_KEYS)
       await this.#updateBatch(withDeadline(ctx, CALL_MS), sorted.slice(from, from + BATCH_KEYS));
   }
@@ -103,18 +109,20 @@ export class ClaimKeeper extends StoreBackend {
       const seen = isOurs ? this.#view.stateOf(key) : null;
       return seen ? [{ key, ...this.#plan(key, seen) }] : [];
     });
-    const prepared = updates.flatMap(({ key, transaction }) => (transaction ? [{ key, transaction }] : []));
-    const isRemoval = ({ transaction }: Prepared) => transaction.then.every((one) => 'delete' in one);
-    for (const pack of packed(prepared.filter(isRemoval))) await this.#write(ctx, pack);
+    const writes = updates.flatMap(({ key, transaction }) => (transaction ? [{ key, transaction }] : []));
+    const isRemoval = ({ transaction }: KeyWrite) => transaction.then.every((one) => 'delete' in one);
+    for (const group of groupWrites(writes.filter(isRemoval))) await this.#write(ctx, group);
+    // A full store grants no lease, so this comes after the removals.
     await this.#keepAlive(ctx, new Set(updates.flatMap(({ leases }) => leases)));
-    for (const pack of packed(prepared.filter((one) => !isRemoval(one)))) await this.#write(ctx, pack);
+    for (const group of groupWrites(writes.filter((one) => !isRemoval(one)))) await this.#write(ctx, group);
   }
 
+  /** Decides what to write for a key, and records its conflicts and problems. */
   #plan(key: string, seen: KeyState): KeyUpdate {
     const { owner } = this.#options;
     const own = seen.claims.find((claim) => claim.owner === owner);
-    const wanted = own && this.#stays(key, own.source) ? own : (this.wanted.get(key) ?? null);
-    // Its owners may just be starting.
+    const wanted = own && this.#keepsFormerClaim(key, own.source) ? own : (this.wanted.get(key) ?? null);
+    // A shared key without claims looks abandoned. But while this process starts, a policy may still want it.
     if (!wanted && isAbandoned(seen) && !this.isComplete) return NOTHING_TO_DO;
     const update = planKeyUpdate(key, wanted, seen, owner);
     this.#updateProblems(key, seen, wanted, update);
@@ -123,13 +131,15 @@ export class ClaimKeeper extends StoreBackend {
   }
 
   /** True if the claim of an earlier process stays as it is. */
-  #stays(key: string, source: string): boolean {
+  #keepsFormerClaim(key: string, source: string): boolean {
     return this.wanted.has(key) ? this.isTooEarly(key, source) : this.keeps(source);
   }
 
+  /** Records whether the owners want different values for the key, and tells a source with a fallback whether it has lost. */
   #updateConflict(key: string, { claims }: KeyState, wanted: WantedValue | null): void {
     const { owner } = this.#options;
     const others = claims.filter((claim) => claim.owner !== owner);
+    // A claim that is not written yet will be the newest one.
     const { createRevision = Number.MAX_SAFE_INTEGER } = claims.find((claim) => claim.owner === owner) ?? {};
     const all = wanted ? [...others, { ...wanted, owner, createRevision }] : [];
     const owners = others.map((claim) => claim.owner);
@@ -160,18 +170,19 @@ export class ClaimKeeper extends StoreBackend {
     await Promise.all(granting);
   }
 
-  async #write(ctx: Ctx, pack: readonly Prepared[]): Promise<void> {
-    const all = pack.map(({ transaction }) => transaction);
+  /** Writes a group of keys in one transaction. If that fails, writes each of them alone. */
+  async #write(ctx: Ctx, group: readonly KeyWrite[]): Promise<void> {
+    const all = group.map(({ transaction }) => transaction);
     const transaction = { if: all.flatMap((one) => one.if), then: all.flatMap((one) => one.then) };
     const isWritten = await this.#transact(ctx, transaction).catch((reason: unknown) => {
       if (!isRefusal(reason)) throw reason;
       return false;
     });
-    if (isWritten) for (const { key } of pack) this.rejected.delete(key);
-    else await eachOf(pack, SIDE_BY_SIDE, ({ key }) => this.#writeAlone(ctx, key));
+    if (isWritten) for (const { key } of group) this.rejected.delete(key);
+    else await eachOf(group, CONCURRENT_WRITES, ({ key }) => this.#writeAlone(ctx, key));
   }
 
-  /** A key that etcd rejects does not delay the others. */
+  /** Reads and writes one key. If etcd rejects it, records that and returns, so that it does not delay the other keys. */
   async #writeAlone(ctx: Ctx, key: string): Promise<void> {
     try {
       for (let tries = 0; tries < ATTEMPTS; tries += 1) {
@@ -195,7 +206,7 @@ export class ClaimKeeper extends StoreBackend {
     );
   }
 
-  /** False if the state that led to the transaction has changed. */
+  /** Sends the transaction, and waits until the view shows it. Returns false if the keys have changed since they were read. */
   async #transact(ctx: Ctx, transaction: Transaction): Promise<boolean> {
     const result = await this.#options.state.transact(ctx, transaction);
     if (!result.ok) return false;
@@ -207,35 +218,7 @@ export class ClaimKeeper extends StoreBackend {
 
 const NOTHING_TO_DO: KeyUpdate = { transaction: null, isForeign: false, leases: [] };
 
-interface Prepared {
-  readonly key: string;
-  readonly transaction: Transaction;
-}
-
-/** etcd accepts 128 comparisons, 128 operations and 1.5 MiB per transaction. */
-const MAX_OPERATIONS = 120;
-const MAX_CHARS = 400_000;
-
-/** Groups the updates, in order, so that each group fits into one transaction. */
-function packed(all: readonly Prepared[]): Prepared[][] {
-  const packs: Prepared[][] = [];
-  let [size, chars] = [Infinity, 0];
-  for (const one of all) {
-    const more = Math.max(one.transaction.if.length, one.transaction.then.length);
-    const longer = JSON.stringify(one.transaction.then).length;
-    if (size + more > MAX_OPERATIONS || chars + longer > MAX_CHARS) {
-      packs.push([]);
-      [size, chars] = [0, 0];
-    }
-    packs.at(-1)?.push(one);
-    size += more;
-    chars += longer;
-  }
-  return packs;
-}
-
 /** True if a retry would fail again, for example because the etcd user has no permission to write the key. */
 function isRefusal(reason: unknown): boolean {
-  const { message } = AppError.from(reason);
-  return hasCode(reason, 'invalid_argument', 'internal') || message.includes('denies user');
+  return hasCode(reason, 'invalid_argument', 'internal') || reason instanceof AccessDeniedError;
 }

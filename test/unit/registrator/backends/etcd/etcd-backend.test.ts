@@ -2,11 +2,12 @@ import { expect, it } from 'vitest';
 import { AppError } from '../../../../../src/errors.js';
 import { createLog } from '../../../../../src/log.js';
 import { sharedLeaseOf } from '../../../../../src/registrator/backends/etcd/claims.js';
-import { ClaimKeeper } from '../../../../../src/registrator/backends/etcd/keeper.js';
+import { EtcdBackend } from '../../../../../src/registrator/backends/etcd/etcd-backend.js';
 import { keys } from '../../../../../src/state/keys.js';
 import { createMemoryState } from '../../../../fakes/memory-state.js';
 import { records } from '../../../../../src/state/records.js';
 import { createLogLines } from '../../../../support/log-lines.js';
+import { AccessDeniedError } from '../../../../../src/state/state.js';
 
 const log = createLog('silent');
 const ctx = { log, signal: new AbortController().signal, requestId: 'test' };
@@ -22,39 +23,39 @@ it('removes a shared key without owners as soon as all wanted keys are known', a
     { put: keys.sharedKey(key), value: marker, lease },
   ];
   await state.transact(ctx, { if: [], then });
-  const keeper = new ClaimKeeper({ state, owner: 'one', log });
-  keeper.want('/reg/other', { value: 'v', merge: 'min', overwrite: false, source: 'test' });
-  await keeper.settled();
+  const backend = new EtcdBackend({ state, owner: 'one', log });
+  backend.want('/reg/other', { value: 'v', merge: 'min', overwrite: false, source: 'test' });
+  await backend.settled();
   expect(await state.get(ctx, key)).not.toBeNull();
-  keeper.complete();
-  await keeper.settled();
+  backend.complete();
+  await backend.settled();
   expect(await state.get(ctx, key)).toBeNull();
   expect(await state.get(ctx, keys.sharedKey(key))).toBeNull();
-  await keeper.close('hand-over');
+  await backend.close('hand-over');
 });
 
 it('removes a key that is unwanted, even if its source is unknown at that moment', async () => {
   const state = createMemoryState();
   const wish = { value: 'v', merge: 'min', overwrite: false, source: 'test' } as const;
-  const before = new ClaimKeeper({ state, owner: 'one', log });
+  const before = new EtcdBackend({ state, owner: 'one', log });
   before.want('/reg/before', wish);
   before.complete();
   await before.settled();
   await before.close('hand-over');
 
-  const keeper = new ClaimKeeper({ state, owner: 'one', log });
-  keeper.want('/reg/goes', wish);
-  keeper.complete(() => true);
-  await keeper.settled();
-  keeper.want('/reg/goes', null);
-  await keeper.settled();
+  const backend = new EtcdBackend({ state, owner: 'one', log });
+  backend.want('/reg/goes', wish);
+  backend.complete(() => true);
+  await backend.settled();
+  backend.want('/reg/goes', null);
+  await backend.settled();
   expect(await state.get(ctx, '/reg/goes')).toBeNull();
   expect(await state.get(ctx, '/reg/before')).not.toBeNull();
-  // The keeper forgets the request to remove a key once the key is removed.
-  keeper.complete(() => true);
-  await keeper.settled();
-  expect(keeper.stats().wanted).toBe(0);
-  await keeper.close('hand-over');
+  // The backend forgets the request to remove a key once the key is removed.
+  backend.complete(() => true);
+  await backend.settled();
+  expect(backend.stats().wanted).toBe(0);
+  await backend.close('hand-over');
 });
 
 it.each([
@@ -68,12 +69,28 @@ it.each([
     return Promise.reject(new AppError('invalid_argument', 'the value is too long'));
   };
   const logged = createLogLines();
-  const keeper = new ClaimKeeper({ state, owner: 'one', log: logged.log });
+  const backend = new EtcdBackend({ state, owner: 'one', log: logged.log });
   for (const value of values) {
-    keeper.want('/reg/a', { value, merge: 'min', overwrite: false, source: 'test' });
-    await keeper.settled();
+    backend.want('/reg/a', { value, merge: 'min', overwrite: false, source: 'test' });
+    await backend.settled();
   }
   const rejected = logged.lines.filter(({ msg }) => msg.startsWith('key not registered'));
   expect(rejected).toHaveLength(2);
-  await keeper.close('hand-over');
+  await backend.close('hand-over');
+});
+
+it('registers the other keys if the user of etcd may not write one of them', async () => {
+  const state = createMemoryState();
+  const transact = state.transact.bind(state);
+  state.transact = (caller, transaction) => {
+    if (!JSON.stringify(transaction.then).includes('forbidden')) return transact(caller, transaction);
+    return Promise.reject(new AccessDeniedError('no access'));
+  };
+  const backend = new EtcdBackend({ state, owner: 'one', log });
+  for (const key of ['/forbidden/a', '/reg/a'])
+    backend.want(key, { value: 'v', merge: 'min', overwrite: false, source: 'test' });
+  await backend.settled();
+  expect(await state.get(ctx, '/reg/a')).toMatchObject({ value: 'v' });
+  expect(backend.problems()).toEqual([{ source: 'test', problem: 'etcd rejects /forbidden/a: no access' }]);
+  await backend.close('hand-over');
 });

@@ -21,20 +21,27 @@ export interface RunDirectory {
   readonly path: string;
   /** Its path on the host, for messages. */
   readonly shown: string;
-  /** Tells this registrator's notes from those of other registrators on the same host. */
+  /** Tells this registrator's files from those of other registrators on the same host. */
   readonly instance: string;
   /** For a dry run. */
   readonly isReadOnly?: boolean;
 }
 
-export interface Note<T> {
-  /** Undefined: there is none, or it is damaged. */
+/** A file with one value as JSON. */
+export interface RunFile<T> {
+  /** Returns the saved value; undefined if the file is missing or damaged. */
   read(): T | undefined;
-  /** Never throws: the registrator also works without notes. */
+  /** Saves the value. Never throws: the registrator also works without these files. */
   write(value: T): void;
 }
 
-export function openNote<T>(directory: RunDirectory, name: string, shape: z.ZodType<T>, log: Log): Note<T> {
+/** Returns this registrator's file with this name. Its content must have the given shape. */
+export function openRunFile<T>(
+  directory: RunDirectory,
+  name: string,
+  shape: z.ZodType<T>,
+  log: Log,
+): RunFile<T> {
   const file = path.join(directory.path, 'registrators', `${directory.instance}.${name}.json`);
   let isReported = false;
   return {
@@ -51,7 +58,7 @@ export function openNote<T>(directory: RunDirectory, name: string, shape: z.ZodT
   };
 }
 
-/** Readers find the old or the new content, never a part. Without a flush, because the directory is in memory. */
+/** Replaces a file, so that readers find the old or the new content, never a part. It does not flush, because the directory is in memory. */
 export function replaceFile(file: string, content: string, readers: 'owner' | 'group' = 'group'): void {
   const temporary = `${file}.tmp`;
   const [directory, mode] = [path.dirname(file), readers === 'group' ? 0o750 : 0o700];

@@ -1,0 +1,15 @@
+/** One port of a container, as the policy `services` registers it. */
+export interface Service {
+  readonly id: string;
+  readonly name: string;
+  readonly address: string;
+  /** The port at `address`. */
+  readonly port: number;
+  /** The port inside the container. */
+  readonly exposedPort: number;
+  readonly protocol: string;
+  readonly tags: readonly string[];
+  readonly attributes: Readonly<Record<string, string>>;
+  /** The attributes that define a check for Consul. */
+  readonly checks: Readonly<Record<string, string>>;
+}
