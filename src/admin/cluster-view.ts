@@ -16,6 +16,7 @@ import type {
   StateLocation,
 } from './messages.js';
 
+/** The sources of the view. */
 export interface ClusterViewDeps {
   readonly node: string;
   /** Shared state. Calls fail if this host knows volumes and the shared state belongs to another cluster. */
@@ -30,11 +31,19 @@ export interface ClusterViewDeps {
 /** An etcd that answers more slowly has a problem, and users do not want to wait longer. */
 const TIMEOUT_MS = 3000;
 
-export function createClusterView(deps: ClusterViewDeps, timeoutMs = TIMEOUT_MS) {
+/** Describes the cluster. No method rejects: if shared state does not answer, the result says so. */
+export interface ClusterView {
+  cluster(ctx: Ctx): Promise<ClusterMessage>;
+  nodes(ctx: Ctx): Promise<NodesMessage>;
+}
+
+/**
+ * Creates the view.
+ * @param timeoutMs how long it waits for shared state
+ */
+export function createClusterView(deps: ClusterViewDeps, timeoutMs = TIMEOUT_MS): ClusterView {
   return {
-    /** Never rejects: if shared state does not answer, the result says so. */
     cluster: (ctx: Ctx) => readCluster(withDeadline(ctx, timeoutMs), deps),
-    /** Like `cluster`. */
     nodes: (ctx: Ctx) => readNodes(withDeadline(ctx, timeoutMs), deps),
   };
 }
@@ -73,7 +82,7 @@ type EntriesByNode = ReadonlyMap<string, Entry>;
 interface NodeEntries {
   readonly known: EntriesByNode;
   readonly settings: EntriesByNode;
-  readonly copies: EntriesByNode;
+  readonly duplicates: EntriesByNode;
   /** Null if shared state could not be read. */
   readonly heartbeats: EntriesByNode | null;
 }
@@ -84,16 +93,16 @@ async function readNodes(ctx: Ctx, deps: ClusterViewDeps): Promise<NodesMessage>
   const range = async (prefix: string) => byNode(prefix, (await deps.state.range(ctx, prefix)).entries);
   const list = (prefix: string) => byNode(prefix, deps.cache.list(prefix));
   try {
-    const [known, settings, copies, heartbeats] = await Promise.all([
+    const [known, settings, duplicates, heartbeats] = await Promise.all([
       range(keys.nodes),
       range(keys.allNodeSettings),
       range(keys.duplicateNodes),
       range(keys.allAlive),
     ]);
-    return { nodes: nodesOf(deps, { known, settings, copies, heartbeats }), problem: null };
+    return { nodes: nodesOf(deps, { known, settings, duplicates, heartbeats }), problem: null };
   } catch (reason) {
     const [known, settings] = [list(keys.nodes), list(keys.allNodeSettings)];
-    const nodes = nodesOf(deps, { known, settings, copies: new Map(), heartbeats: null });
+    const nodes = nodesOf(deps, { known, settings, duplicates: new Map(), heartbeats: null });
     return { nodes, problem: problemOf(reason, deps) };
   }
 }
@@ -109,29 +118,42 @@ function nodesOf(deps: ClusterViewDeps, entries: NodeEntries): NodeMessage[] {
 /** What the view shows of a node without a valid record. */
 const noRecord: NodeRecord = {
   schema: 1,
-  ...{ id: '', hostname: '', address: '', engineVersion: '', pluginVersion: '' },
-  ...{ pools: {}, labels: {} },
+  id: '',
+  hostname: '',
+  address: '',
+  engineVersion: '',
+  pluginVersion: '',
+  pools: {},
+  labels: {},
 };
 
 function nodeOf(
   deps: ClusterViewDeps,
   id: string,
-  { known, settings, copies, heartbeats }: NodeEntries,
+  { known, settings, duplicates, heartbeats }: NodeEntries,
 ): NodeMessage {
   const { record, error } = read(records.node, known.get(id));
   const { hostname, address, engineVersion, pluginVersion, pools, labels, troubles } = record ?? noRecord;
   const state = stateOf(heartbeats, id, deps);
-  const copy = read(records.duplicateNode, copies.get(id)).record;
+  const duplicate = read(records.duplicateNode, duplicates.get(id)).record;
   const fullPools = Object.entries(pools).flatMap(([name, space]) => (isNearlyFull(space) ? [name] : []));
   return {
-    ...{ id, self: id === deps.node, ...state },
-    ...{ hostname, address, engineVersion, pluginVersion, pools, labels, error },
+    id,
+    self: id === deps.node,
+    ...state,
+    hostname,
+    address,
+    engineVersion,
+    pluginVersion,
+    pools,
+    labels,
+    error,
     drained: read(records.nodeSettings, settings.get(id)).record?.drained === true,
     // Volume problems that an earlier process of the node's plugin reported are outdated.
     ...(troubles?.since === state.since && { troubles: troubles.volumes }),
     ...(troubles?.since === state.since && troubles.containers && { containers: troubles.containers }),
     ...(fullPools.length > 0 && { fullPools }),
-    ...(copy && { copy: `${copy.hostname} (${copy.address})` }),
+    ...(duplicate && { duplicate: `${duplicate.hostname} (${duplicate.address})` }),
   };
 }
 

@@ -1,22 +1,23 @@
 /** Client of the plugin's admin socket. It reports every error as a Failure. */
 import type { ErrorMessage } from '../admin/messages.js';
 import { parseJson } from '../lib/json.js';
-import { askSocket, notListening, type SocketRequest } from './engine-client.js';
+import { askSocket, notListening, type SocketRequest } from './socket-request.js';
 import { exitCodes, Failure } from './command.js';
 import { explainUnreachable, type SocketSituation } from './unreachable.js';
+import type { AdminClient, Query } from './clients.js';
 
-export type AdminClient = ReturnType<typeof createAdminClient>;
-
-type Parameters = Readonly<Record<string, string | undefined>>;
-
+/** Where the plugin listens, unless `--socket` names another path. */
 export const DEFAULT_SOCKET = '/run/openebs/admin.sock';
-/** Enough for most requests. Slower ones, such as backups, set their own `timeoutMs`. */
+/** This is enough for most requests. Slower ones, such as backups, set their own `timeoutMs`. */
 const TIMEOUT_MS = 30_000;
 /** The system's error codes that mean that the plugin has not received the request. */
 const notSent = new Set([...notListening, 'EACCES', 'EPERM']);
 
-/** Each method rejects with a Failure. `timeoutMs` limits the whole exchange. */
-export function createAdminClient(situation: SocketSituation, usualMs = TIMEOUT_MS) {
+/**
+ * Creates the client.
+ * @param usualMs the time limit of requests that set none
+ */
+export function createAdminClient(situation: SocketSituation, usualMs = TIMEOUT_MS): AdminClient {
   const { socketPath } = situation;
   async function ask(request: SocketRequest, timeoutMs = usualMs): Promise<unknown> {
     const { status, text } = await askSocket(socketPath, request, timeoutMs).catch(
@@ -34,20 +35,20 @@ export function createAdminClient(situation: SocketSituation, usualMs = TIMEOUT_
   }
 
   return {
-    async get<Message>(path: string, parameters: Parameters = {}, timeoutMs?: number) {
-      return (await ask({ method: 'GET', path: path + queryOf(parameters) }, timeoutMs)) as Message;
+    async get<Message>(path: string, query: Query = {}, timeoutMs?: number) {
+      return (await ask({ method: 'GET', path: path + queryString(query) }, timeoutMs)) as Message;
     },
     async post<Message>(path: string, body: object, timeoutMs?: number) {
       return (await ask({ method: 'POST', path, body: JSON.stringify(body) }, timeoutMs)) as Message;
     },
-    async remove(path: string, parameters: Parameters = {}) {
-      await ask({ method: 'DELETE', path: path + queryOf(parameters) });
+    async remove(path: string, query: Query = {}) {
+      await ask({ method: 'DELETE', path: path + queryString(query) });
     },
   };
 }
 
-function queryOf(parameters: Parameters): string {
-  const given = Object.entries(parameters).filter((pair): pair is [string, string] => pair[1] !== undefined);
+function queryString(query: Query): string {
+  const given = Object.entries(query).filter((pair): pair is [string, string] => pair[1] !== undefined);
   return given.length === 0 ? '' : `?${new URLSearchParams(given).toString()}`;
 }
 

@@ -7,21 +7,25 @@ import { openHttp } from '../lib/http-call.js';
 import { asObject, asText, parseJson } from '../lib/json.js';
 import { DEFAULT_SOCKET } from './admin-client.js';
 import { type Call, exitCodes, Failure } from './command.js';
-import { notListening } from './engine-client.js';
+import { notListening } from './socket-request.js';
 
-/** Directory of all sockets of the plugin. */
+/** Returns the directory of all sockets of the plugin. */
 export function socketFolder(call: Call): string {
   return path.dirname(call.options.socket ?? DEFAULT_SOCKET);
 }
 
+/** A request to the Docker API of the cluster. */
 export interface ClusterRequest {
   readonly path: string;
-  /** JSON. With it, this is a POST request. */
+  /** A request with this JSON text is a POST, and one without it a GET. */
   readonly body?: string;
   readonly signal?: AbortSignal;
 }
 
-/** Returns the answer as soon as it begins. @throws Failure */
+/**
+ * Sends a request, and resolves as soon as the answer begins.
+ * @throws Failure if the socket does not answer, or answers with an error
+ */
 export async function askCluster(
   call: Call,
   { path: at, body, signal }: ClusterRequest,

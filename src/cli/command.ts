@@ -1,6 +1,5 @@
 /** What the code of a command gets, and what it returns or throws. */
-import type { AdminClient } from './admin-client.js';
-import type { Engine } from './engine-client.js';
+import type { AdminClient, Engine } from './clients.js';
 
 /** The code of a command. `Options` has a field for each of its own options: see command-line/declaration.ts. */
 export type Run<Options = unknown> = (call: Call<Options>, context: CommandContext) => Promise<Output>;
@@ -25,15 +24,15 @@ export interface QuietOption {
 
 /** What a command prints at its end. */
 export interface Output {
-  /** For people. */
+  /** The output for people. */
   readonly text: string;
-  /** For programs, as JSON. Missing: each item is a line of JSON. */
+  /** The output for programs, printed as JSON. If it is missing, each item is a line of JSON. */
   readonly document?: unknown;
-  /** The objects to which a template of the user applies. Default: the document. */
+  /** The objects to which a template of the user applies. By default it applies to the document. */
   readonly items?: readonly unknown[];
-  /** For standard error, after the output. */
+  /** Lines for standard error, printed after the output. */
   readonly notes?: readonly string[];
-  /** Default: success. */
+  /** If it is missing, the command has succeeded. */
   readonly exitCode?: ExitCode;
 }
 
@@ -53,10 +52,11 @@ export interface ProcessContext {
   readonly input: Input;
   /** Writes to standard error: progress, and questions. */
   printError(text: string): void;
-  /** For commands that print while they run. Resolves when the reader of the output keeps up. */
+  /** Writes to standard output while the command runs. Resolves when the reader of the output keeps up. */
   print(text: string): Promise<void> | void;
 }
 
+/** Everything that a command can use besides its arguments. */
 export interface CommandContext extends ProcessContext {
   readonly admin: AdminClient;
   /** The engine that the docker command uses. */
@@ -65,6 +65,7 @@ export interface CommandContext extends ProcessContext {
   readonly dockerConfig: string;
 }
 
+/** The exit codes of the program, which the help lists. */
 export const exitCodes = {
   ok: 0,
   /** The command failed, or an object does not exist. */
@@ -73,6 +74,7 @@ export const exitCodes = {
   /** The plugin does not answer. */
   unreachable: 3,
 } as const;
+/** One of `exitCodes`. */
 export type ExitCode = (typeof exitCodes)[keyof typeof exitCodes];
 
 /** Ends a command. The message names the object, the cause and the remedy. */

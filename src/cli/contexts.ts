@@ -13,9 +13,10 @@ import { socketFolder } from './cluster-engine.js';
 import { exitCodes, Failure, type Run } from './command.js';
 import { table } from './output/table.js';
 
-/** Bits of a mode. A link has them too. */
+/** The bits of a mode that let other users write. A symbolic link has them too. */
 const WRITABLE_BY_OTHERS = 0o022;
 
+/** Runs `context update`. */
 export const updateContexts: Run = async (call, context) => {
   const { dockerConfig } = context;
   const made = await writeContexts(dockerConfig, socketFolder(call));
@@ -30,9 +31,9 @@ export const updateContexts: Run = async (call, context) => {
 };
 
 /**
- * Also removes the contexts of hosts that have left the cluster.
- * @param sockets directory of the plugin's sockets
- * @throws Failure if there are none for Docker
+ * Writes a context for each host and one for all, and removes those of hosts that have left the cluster.
+ * @param sockets the directory of the plugin's sockets
+ * @throws Failure if the plugin does not serve Docker's API
  */
 export async function writeContexts(
   dockerConfig: string,
@@ -78,7 +79,10 @@ export async function followContexts(
   if (!known.split('\n').includes(folder)) await appendFile(list, `${folder}\n`, { mode: 0o600 });
 }
 
-/** The first of a directory and its parents that is a link, or that another user can change. Also /tmp: its contents expire. */
+/**
+ * Finds the first of a directory and its parents that is a link, or that another user can change. That includes /tmp, whose
+ * contents expire.
+ */
 async function findOpenDirectory(directory: string, top: string): Promise<string | null> {
   const { mode, uid } = await lstat(directory);
   if (![0, process.getuid?.()].includes(uid) || (mode & WRITABLE_BY_OTHERS) !== 0) return directory;
@@ -96,7 +100,10 @@ async function findHosts(sockets: string): Promise<readonly string[]> {
   return files.map((file) => path.basename(file, '.sock'));
 }
 
-/** @throws Failure if the configuration belongs to another user, as it can with `sudo`: that user could no longer use it afterwards */
+/**
+ * Creates the folder of the contexts, and returns its path.
+ * @throws Failure if the configuration belongs to another user, as it can with `sudo`: that user could no longer use it
+ */
 async function makeFolder(dockerConfig: string): Promise<string> {
   const found = (await stat(dockerConfig).catch(() => null)) ?? (await stat(path.dirname(dockerConfig)));
   if (found.uid !== process.getuid?.()) {

@@ -1,3 +1,4 @@
+/** Shows past Docker events from the journals of all hosts. */
 import type { EventMessage, EventsMessage } from '../admin/messages.js';
 import { Failure, type Run } from './command.js';
 import { askNodes, findNode, namesOfNodes } from './nodes.js';
@@ -13,6 +14,7 @@ interface EventsOptions {
   readonly limit: string | undefined;
 }
 
+/** Runs `events`. */
 export const showEvents: Run<EventsOptions> = async (call, context) => {
   const { nodes } = await askNodes(context);
   const name = call.options.node;

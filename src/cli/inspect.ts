@@ -1,3 +1,4 @@
+/** What the commands that take names of objects have in common. */
 import { few, nearest, quote } from '../lib/text.js';
 import { type Call, type CommandContext, exitCodes, Failure, type Output } from './command.js';
 import { json } from './output/table.js';
@@ -56,7 +57,7 @@ export async function removeEach(
 }
 
 /**
- * Suggests the most similar name, or lists the names that exist.
+ * Returns the failure for an unknown name. It suggests the most similar name, or lists the names that exist.
  * @param kind `volume` or `node`
  */
 export function notFound(kind: string, name: string, names: readonly string[]): Failure {

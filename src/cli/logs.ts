@@ -21,6 +21,7 @@ interface LogsOptions {
 
 const HOST = 'openebs.host';
 
+/** Runs `logs`. */
 export const showLogs: Run<LogsOptions> = async (call, context) => {
   const ask = (path: string, signal: AbortSignal) => askCluster(call, { path, signal });
   const { signal } = new AbortController();
@@ -54,7 +55,10 @@ export const showLogs: Run<LogsOptions> = async (call, context) => {
   return { text: '', exitCode };
 };
 
-/** What the options ask for. @param unseen the query removes the names that it finds */
+/**
+ * Translates the command line into a query for logs.
+ * @param unseen the query removes from this set the names of the containers that it finds
+ */
 export function queryOf(call: Call<LogsOptions>, unseen: Set<string>, inspectImage: InspectImage): LogQuery {
   const wanted = {
     names: call.names,
@@ -73,7 +77,7 @@ export function queryOf(call: Call<LogsOptions>, unseen: Set<string>, inspectIma
     wanted.projects.includes(asText(labelsOf(container)[PROJECT_LABEL])) &&
     (await composeProjectOf(container, inspectImage)) !== '';
   return {
-    since: call.options.since === undefined ? '' : pointIn(call.options.since),
+    since: call.options.since === undefined ? '' : parseSince(call.options.since),
     tail: String(call.options.tail ?? ''),
     follow: call.options.follow,
     nameOf,
@@ -97,8 +101,11 @@ export function queryOf(call: Call<LogsOptions>, unseen: Set<string>, inspectIma
   };
 }
 
-/** Seconds since 1970. @throws Failure `usage` */
-function pointIn(given: string): string {
+/**
+ * Converts the value of `--since` to seconds since 1970.
+ * @throws Failure `usage` if it is neither a time nor an age
+ */
+function parseSince(given: string): string {
   if (/^\d+(\.\d+)?$/.test(given)) return given;
   const ago = parseDuration(given);
   const at = ago === undefined ? Date.parse(given) : Date.now() - ago;

@@ -1,5 +1,10 @@
 /** Changes one node: its labels, whether it is drained, or whether it belongs to the cluster. */
-import type { ClusterMessage, NodeSettingsMessage, NodeSettingsRequest } from '../admin/messages.js';
+import type {
+  ClusterMessage,
+  NodeMessage,
+  NodeSettingsMessage,
+  NodeSettingsRequest,
+} from '../admin/messages.js';
 import { quote } from '../lib/text.js';
 import { type CommandContext, exitCodes, Failure, type Run } from './command.js';
 import { askNodes, findNode, namesOfNodes } from './nodes.js';
@@ -15,6 +20,7 @@ interface RemoveOptions {
   readonly force: boolean;
 }
 
+/** Runs `node label`. */
 export const labelNode: Run = async ({ names: [name = '', ...texts] }, context) => {
   const labels = labelsOf(texts);
   const found = await resolveNode(context, name);
@@ -24,10 +30,11 @@ export const labelNode: Run = async ({ names: [name = '', ...texts] }, context) 
   return { document, text: `host ${found.shown} now has ${text}\n` };
 };
 
+/** Runs `node drain`. */
 export const drainNode: Run<DrainOptions> = async (call, context) => {
   const found = await resolveNode(context, call.names[0] ?? '');
   const drained = !call.options.undo;
-  const notes = drained ? await fewerVoters(context, found) : [];
+  const notes = drained ? await warnOfFewerVoters(context, found) : [];
   const document = await changeSettings(context, found, { drained });
   const text = drained
     ? 'is drained: it gets no new volumes, and other hosts run etcd. Its volumes and containers stay on it'
@@ -35,8 +42,8 @@ export const drainNode: Run<DrainOptions> = async (call, context) => {
   return { document, text: `host ${found.shown} ${text}\n`, notes };
 };
 
-/** After a drain, etcd may run on fewer hosts, and then tolerates fewer failures. */
-async function fewerVoters({ admin }: CommandContext, { node, nodes }: FoundNode): Promise<string[]> {
+/** Returns a warning if etcd runs on fewer hosts after the drain, because it then tolerates fewer failures. */
+async function warnOfFewerVoters({ admin }: CommandContext, { node, nodes }: FoundNode): Promise<string[]> {
   const { formation } = await admin.get<ClusterMessage>('/v1/cluster');
   if (formation === undefined) return [];
   const before = votersFor(formation.voters, nodes);
@@ -50,6 +57,7 @@ async function fewerVoters({ admin }: CommandContext, { node, nodes }: FoundNode
   return [`etcd will run on ${count(after, 'host')} instead of ${String(before)}: ${tolerance}`];
 }
 
+/** Runs `cluster remove-node`. */
 export const removeNode: Run<RemoveOptions> = async (call, context) => {
   const { node, shown } = await resolveNode(context, call.names[0] ?? '');
   const force = call.options.force ? '1' : undefined;
@@ -58,7 +66,7 @@ export const removeNode: Run<RemoveOptions> = async (call, context) => {
   return { document: { removed: node.id }, text: `removed host ${shown} from the cluster\n`, notes };
 };
 
-/** Longer than a lost host keeps the right to change the etcd members. */
+/** This is longer than a lost host keeps the right to change the etcd members. */
 const MEMBER_MS = 30_000;
 
 /** Waits until the etcd member of a removed host is gone too, so that the next command finds none. Returns notes for the user. */
@@ -94,21 +102,30 @@ async function changeSettings(
   return { node: node.id, labels, drained };
 }
 
-type FoundNode = Awaited<ReturnType<typeof resolveNode>>;
+interface FoundNode {
+  readonly node: NodeMessage;
+  /** Its name for messages. */
+  readonly shown: string;
+  /** All nodes of the cluster. */
+  readonly nodes: readonly NodeMessage[];
+}
 
 /**
- * `shown`: its name for messages. `nodes`: all nodes of the cluster.
- * @param name ID or host name, as typed
+ * Finds the node that the user means.
+ * @param name an ID or a host name, as typed
  * @throws Failure unless exactly one node matches
  */
-async function resolveNode(context: CommandContext, name: string) {
+async function resolveNode(context: CommandContext, name: string): Promise<FoundNode> {
   const { nodes } = await askNodes(context);
   const node = findNode(nodes, name);
   if (node instanceof Failure) throw node;
   return { node, shown: namesOfNodes(nodes)(node.id), nodes };
 }
 
-/** Parses `KEY=VALUE`, which sets a label, and `KEY-`, which removes it (null). @throws Failure `usage` */
+/**
+ * Parses `KEY=VALUE`, which sets a label, and `KEY-`, which removes it (null).
+ * @throws Failure `usage`
+ */
 export function labelsOf(texts: readonly string[]): Readonly<Record<string, string | null>> {
   const labels = new Map<string, string | null>();
   for (const text of texts) {

@@ -1,3 +1,4 @@
+/** Lists and inspects nodes, and finds them by the names that users type. */
 import type { NodeMessage, NodesMessage, VolumeMessage } from '../admin/messages.js';
 import { type NameOf, namesOfHosts } from '../lib/host-names.js';
 import { few, quote } from '../lib/text.js';
@@ -5,6 +6,7 @@ import { type CommandContext, exitCodes, Failure, type QuietOption, type Run } f
 import { type InspectOptions, notFound, showFound } from './inspect.js';
 import { facts, size, span, table } from './output/table.js';
 
+/** Runs `node ls`. */
 export const listNodes: Run<QuietOption> = async (call, context) => {
   const { nodes, problem } = await askNodes(context);
   const nameOf = namesOfNodes(nodes);
@@ -19,12 +21,14 @@ export const listNodes: Run<QuietOption> = async (call, context) => {
   };
 };
 
+/** Runs `node inspect`. */
 export const inspectNodes: Run<InspectOptions> = async (call, context) => {
   const { nodes } = await askNodes(context);
   const found = call.names.map((name) => findNode(nodes, name));
   return showFound(call, found, details);
 };
 
+/** Asks the plugin for all nodes of the cluster. */
 export function askNodes({ admin }: Pick<CommandContext, 'admin'>): Promise<NodesMessage> {
   return admin.get<NodesMessage>('/v1/nodes');
 }
@@ -44,7 +48,10 @@ export function findNode(nodes: readonly NodeMessage[], name: string): NodeMessa
   return new Failure(exitCodes.failed, text);
 }
 
-/** @param volumes they also know the names of removed hosts that still store them */
+/**
+ * Returns the function that names a node for users.
+ * @param volumes supply the names of removed hosts that still store volumes
+ */
 export function namesOfNodes(nodes: readonly NodeMessage[], volumes: readonly VolumeMessage[] = []): NameOf {
   const removed = new Map(
     volumes.flatMap(({ status }) => [
@@ -56,11 +63,12 @@ export function namesOfNodes(nodes: readonly NodeMessage[], volumes: readonly Vo
   return (id) => (nodes.some((node) => node.id === id) ? nameOf(id) : (removed.get(id) ?? id));
 }
 
-/** The state of a host as tables show it. */
+/** Returns the state of a node for users, for whom a stopped plugin is a state of its own. */
 export function shownState({ state, isStopped }: NodeMessage): string {
   return isStopped === true ? 'plugin stopped' : state;
 }
 
+/** Describes the state of a node in full, for example `unavailable 3 min, drained`. */
 export function stateOf(node: NodeMessage): string {
   const { unavailableSeconds, drained, error } = node;
   const duration = unavailableSeconds === null ? '' : ` ${span(unavailableSeconds)}`;

@@ -1,13 +1,15 @@
 /** Runs one command line and returns its exit code. */
-import { type AdminClient, createAdminClient, DEFAULT_SOCKET } from './admin-client.js';
+import type { AdminClient, Engine } from './clients.js';
+import { createAdminClient, DEFAULT_SOCKET } from './admin-client.js';
 import { parseCommandLine } from './command-line/parser.js';
 import { type CommandContext, type ExitCode, exitCodes, Failure, type ProcessContext } from './command.js';
 import { complete, socketOf } from './command-line/completion.js';
 import { configFolder, engineEndpoint, splitGlobals } from './command-line/docker-globals.js';
-import { createEngine, type Engine } from './engine-client.js';
+import { createEngine } from './engine-client.js';
 import { formatterFor } from './output/format.js';
 import { plainLines } from './output/table.js';
 
+/** The process, with its arguments and environment. */
 export interface Program extends ProcessContext {
   /** As docker passes them to a plugin: with docker's own flags before the name of the plugin. */
   readonly args: readonly string[];
@@ -17,7 +19,7 @@ export interface Program extends ProcessContext {
 /** Completion gives up after this time, because the user waits after pressing Tab. */
 const COMPLETION_MS = 1500;
 
-/** Never rejects: prints a failure and resolves to its exit code. */
+/** Runs the command line and resolves to its exit code. It prints a failure instead of rejecting. */
 export async function runProgram(program: Program): Promise<ExitCode> {
   const printError = (text: string) => {
     program.printError(plainLines(text));
@@ -64,7 +66,10 @@ async function run(program: Program): Promise<ExitCode> {
   return output.exitCode ?? exitCodes.ok;
 }
 
-/** @param givenSocket value of `--socket` */
+/**
+ * Creates the client of the admin socket, which refuses all requests if docker uses a remote engine.
+ * @param givenSocket the value of `--socket`
+ */
 function createAdmin(engine: Engine, givenSocket?: string, timeoutMs?: number): AdminClient {
   // The user means the host of the remote engine, but the admin socket belongs to this host.
   if (givenSocket === undefined && engine.socketPath === null) {

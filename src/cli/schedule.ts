@@ -1,6 +1,6 @@
 /** `schedule explain` shows which host would store a new volume. `schedule default` shows or changes the default placement. */
-import type { PlacementMessage, ScheduleMessage, ScheduleRequest } from '../admin/messages.js';
 import { json } from 'node:stream/consumers';
+import type { PlacementMessage, ScheduleMessage, ScheduleRequest } from '../admin/messages.js';
 import { PROJECT_LABEL } from '../lib/container-labels.js';
 import { quote, splitPair } from '../lib/text.js';
 import { askCluster } from './cluster-engine.js';
@@ -19,6 +19,7 @@ interface DefaultOptions {
   readonly clear: boolean;
 }
 
+/** Runs `schedule explain`. */
 export const explainSchedule: Run<ExplainOptions> = async (call, context) => {
   if (call.options.container) return explainContainer(call);
   const request: ScheduleRequest = { name: call.names[0] ?? '', options: optionsOf(call.options.opt) };
@@ -52,6 +53,7 @@ async function explainContainer(call: Call<ExplainOptions>): Promise<Output> {
   return { document: { host, why }, text: table(['HOST', 'ANSWER', 'REASON'], [[host, 'chosen', why]]) };
 }
 
+/** Runs `schedule default`. */
 export const defaultPlacement: Run<DefaultOptions> = async (call, context) => {
   const [isReset, isSet] = [call.options.clear, call.names.length > 0];
   if (isReset && isSet) throw new Failure(exitCodes.usage, 'use either --clear or OPTION=VALUE, not both');
@@ -62,7 +64,10 @@ export const defaultPlacement: Run<DefaultOptions> = async (call, context) => {
   return { document: { options }, text: `${options === '' ? 'strategy=local' : options}\n` };
 };
 
-/** Parses the values of `--opt`. @throws Failure `usage` */
+/**
+ * Parses the values of `--opt`.
+ * @throws Failure `usage`
+ */
 function optionsOf(texts: readonly string[]): Readonly<Record<string, string>> {
   return Object.fromEntries(
     texts.map((text): [string, string] => {

@@ -2,9 +2,12 @@
  * Explains why nothing answers at the admin socket and what to do. Asks the engine whether the plugin is installed and enabled.
  */
 import { explainEngine } from './doctor/engine.js';
-import { type Engine, findPlugin, notListening } from './engine-client.js';
+import type { Engine } from './clients.js';
+import { findPlugin } from './engine-client.js';
+import { notListening } from './socket-request.js';
 import { exitCodes, Failure } from './command.js';
 
+/** Where the command has looked for the plugin. */
 export interface SocketSituation {
   readonly socketPath: string;
   /** The path comes from `--socket`. */
@@ -12,19 +15,24 @@ export interface SocketSituation {
   readonly engine: Engine;
 }
 
-export const howToInstall =
+/** The remedy if the plugin is not installed. */
+export const HOW_TO_INSTALL =
   'run install.sh from the release archive, "make up" in the source folder, or ' +
   'docker plugin install --alias openebs --grant-all-permissions HOST/NAME:TAG';
 
-/** Shows the log of the plugin, if the engine logs to the journal. */
-export const readLog = 'journalctl -u docker | grep plugin=';
-/** Docker reports this while a process of the stopped plugin still exists. */
-export const stillWaits =
+/** The command that shows the log of the plugin, if the engine logs to the journal. */
+export const LOG_COMMAND = 'journalctl -u docker | grep plugin=';
+/** Explains the error that Docker reports while a process of the stopped plugin still exists. */
+export const STUCK_PLUGIN_HINT =
   'if Docker reports "id already in use", the stopped plugin still waits for a disk or another host: "ps -eLo stat,args | grep ^D" ' +
   'shows what waits; bring that disk or host back';
-const howToReadLog = `see its log: ${readLog} (or the same lines in /var/log/dockerd.log)`;
+const HOW_TO_READ_LOG = `see its log: ${LOG_COMMAND} (or the same lines in /var/log/dockerd.log)`;
 
-/** @param code the system's error code */
+/**
+ * Returns the failure for a request that got no answer, with its cause and remedy.
+ * @param code the system's error code
+ * @param detail the system's error message
+ */
 export async function explainUnreachable(
   { socketPath, isGiven, engine }: SocketSituation,
   code: string,
@@ -34,7 +42,7 @@ export async function explainUnreachable(
     if (code === 'EACCES' || code === 'EPERM')
       return `only root can use ${socketPath}: run the command as root (sudo docker openebs ...)`;
     if (!notListening.has(code))
-      return `the plugin does not answer at ${socketPath} (${detail}): try again in a few seconds. If it still fails, ${howToReadLog}`;
+      return `the plugin does not answer at ${socketPath} (${detail}): try again in a few seconds. If it still fails, ${HOW_TO_READ_LOG}`;
     if (isGiven) return `no plugin listens at ${socketPath}: correct --socket, or start the plugin`;
     return findReason(engine, socketPath);
   };
@@ -44,12 +52,12 @@ export async function explainUnreachable(
 async function findReason(engine: Engine, socketPath: string): Promise<string> {
   try {
     const plugin = await findPlugin(engine);
-    if (plugin === null) return `the plugin openebs is not installed on this host: ${howToInstall}`;
+    if (plugin === null) return `the plugin openebs is not installed on this host: ${HOW_TO_INSTALL}`;
     const name = plugin.Name.replace(/:latest$/, '');
     if (!plugin.Enabled) return `the plugin ${name} is disabled: run docker plugin enable ${name}`;
     return (
       `the plugin ${name} is enabled, but does not listen at ${socketPath} yet: it is starting or restarting. ` +
-      `Try again in a few seconds. If it still does not listen, ${howToReadLog}`
+      `Try again in a few seconds. If it still does not listen, ${HOW_TO_READ_LOG}`
     );
   } catch (reason) {
     const { found, todo } = explainEngine(engine, reason as NodeJS.ErrnoException);

@@ -3,7 +3,7 @@ import type { HealthMessage } from '../admin/messages.js';
 import { Failure, type Run } from './command.js';
 import { facts } from './output/table.js';
 
-/** Prints the version of this command even if the plugin does not answer. */
+/** Runs `version`. It prints the version of this program even if the plugin does not answer. */
 export const showVersion: Run = async (_call, context) => {
   const client = { version: context.version, node: process.version };
   const own = ['docker openebs', client.version] as const;

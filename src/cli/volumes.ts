@@ -1,3 +1,4 @@
+/** Lists, inspects and forgets volumes. */
 import type { NodesMessage, VolumesMessage } from '../admin/messages.js';
 import { quote } from '../lib/text.js';
 import { exitCodes, Failure, type Run } from './command.js';
@@ -12,6 +13,7 @@ interface ListOptions {
 
 type Volume = VolumesMessage['volumes'][number];
 
+/** Runs `volume ls`. */
 export const listVolumes: Run<ListOptions> = async (call, context) => {
   const { nodes, problem } = await askNodes(context);
   const matches = filterOf(call.options.filter, nodes);
@@ -28,6 +30,7 @@ export const listVolumes: Run<ListOptions> = async (call, context) => {
   };
 };
 
+/** Runs `volume inspect`. */
 export const inspectVolumes: Run<InspectOptions> = async (call, context) => {
   const { volumes } = await context.admin.get<VolumesMessage>('/v1/volumes');
   const names = volumes.map(({ name }) => name);
@@ -37,6 +40,7 @@ export const inspectVolumes: Run<InspectOptions> = async (call, context) => {
   return showFound(call, found, details);
 };
 
+/** Runs `volume forget`. */
 export const forgetVolumes: Run = (call, context) => removeEach(call, context, '/v1/volumes', 'forgotten');
 
 type Matches = (volume: Volume, value: string, idOf: (node: string) => string) => boolean;
@@ -51,7 +55,10 @@ const filters: Readonly<Record<string, Matches>> = {
   troubled: ({ status }, value) => String((status.error ?? '') !== '') === value,
 };
 
-/** Filters with the same key are alternatives; filters with different keys must all match. @throws Failure `usage` */
+/**
+ * Combines the values of `--filter`. Filters with the same key are alternatives; filters with different keys must all match.
+ * @throws Failure `usage` for an invalid filter
+ */
 function filterOf(texts: readonly string[], nodes: NodesMessage['nodes']): (volume: Volume) => boolean {
   const idOf = (name: string): string => {
     const found = findNode(nodes, name);

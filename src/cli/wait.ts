@@ -3,6 +3,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { formatDuration } from '../lib/duration.js';
 import { type CommandContext, exitCodes, Failure } from './command.js';
 
+/** What to poll, and how to tell that the change is complete. */
 export interface Wait<Seen> {
   readonly timeoutMs: number;
   poll(timeoutMs: number): Promise<Seen>;
@@ -10,19 +11,20 @@ export interface Wait<Seen> {
   missing(seen: Seen): string | null;
   /** Why it is not done yet, if known. Shown only after the timeout: a service that is starting fails in many harmless ways. */
   reason?(seen: Seen): string | null;
-  /** True if the caller undoes the change after a timeout. Default: the plugin continues, and the error says so. */
+  /** True if the caller undoes the change after a timeout. Otherwise the plugin continues, and the error says so. */
   readonly isUndone?: boolean;
 }
 
 const STARTING = 'waiting for the plugin to start';
 const POLL_MS = 250;
-/** Longer than the plugin waits for etcd (5 s for each call), so that its reason arrives. */
+/** This is longer than the plugin waits for etcd (5 s for each call), so that its reason arrives. */
 const POLL_TIMEOUT_MS = 15_000;
 const HINT_AFTER_MS = 60_000;
 const HINT = 'still working; "docker openebs status" in another terminal shows the details';
 
 /**
- * Keeps polling after a Failure: a plugin that restarts does not answer at first, and then is not ready.
+ * Polls until nothing is missing, and resolves to the last answer. It continues after a Failure, because a plugin that restarts
+ * does not answer at first, and then is not ready.
  * @throws Failure after the timeout, with what is still missing
  */
 export async function waitFor<Seen>(context: CommandContext, wait: Wait<Seen>): Promise<Seen> {
@@ -49,7 +51,7 @@ export async function waitFor<Seen>(context: CommandContext, wait: Wait<Seen>): 
   }
 }
 
-/** Texts that differ only in numbers count as the same. */
+/** Returns a function that prints each text only once. Texts that differ only in numbers count as the same. */
 function printEachOnce(context: CommandContext): (text: string) => void {
   const printed = new Set<string>();
   return (text) => {

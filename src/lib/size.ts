@@ -17,11 +17,24 @@ export function parseSize(text: string, multipleBytes = 1): number | undefined {
   return Math.ceil(bytes / multipleBytes) * multipleBytes;
 }
 
-/** Formats bytes for people, such as `10 GiB`. A value that needs more than two decimals is marked: `about 73.42 GiB`. */
+/** Formats a size for people, for example `10 GiB`. It marks a value that needs more than two decimals: `about 73.42 GiB`. */
 export function formatSize(bytes: number): string {
+  const { text, isExact } = roundSize(bytes);
+  return isExact ? text : `about ${text}`;
+}
+
+/** A size in the largest unit that fits, with at most two decimals. */
+export interface RoundedSize {
+  /** For example `73.42 GiB`. */
+  readonly text: string;
+  readonly isExact: boolean;
+}
+
+/** Rounds a size for people. */
+export function roundSize(bytes: number): RoundedSize {
   const exponent = Math.max(0, Math.min(6, Math.floor(Math.log2(Math.max(bytes, 1)) / 10)));
   const value = bytes / 1024 ** exponent;
   const unit = exponent === 0 ? 'bytes' : `${units[exponent] ?? ''}iB`;
   const rounded = Math.round(value * 100) / 100;
-  return `${rounded === value ? '' : 'about '}${String(rounded)} ${unit}`;
+  return { text: `${String(rounded)} ${unit}`, isExact: rounded === value };
 }

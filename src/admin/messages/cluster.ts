@@ -1,10 +1,8 @@
 /** Messages about the cluster, its etcd, its join tokens and the backups of its records. */
 import type { BackupFile } from '../../cluster/backup/backups.js';
-import type { viewToken } from '../../cluster/join/tokens.js';
 import type { FormationView } from '../../cluster/members/formation.js';
 import type { MemberFailure } from '../../cluster/members/member-failure.js';
 import type { NeighbourReport } from '../../cluster/neighbours.js';
-import type { createClusterRequests } from '../../cluster/requests/requests.js';
 import type { VoterCount } from '../../state/records.js';
 
 /** One member of the plugin's own etcd. */
@@ -26,7 +24,7 @@ export type NeighbourMessage = NeighbourReport;
 export interface ClusterMessage {
   /** ID of the cluster; null until this host has read the cluster's record. */
   readonly id: string | null;
-  /** RFC 3339. */
+  /** When the cluster was created, in the format of RFC 3339. */
   readonly createdAt: string | null;
   /** Node ID of this host. */
   readonly node: string;
@@ -37,7 +35,7 @@ export interface ClusterMessage {
 
 /** The members of the plugin's own etcd. */
 export interface FormationMessage extends FormationView {
-  /** Address at which other hosts reach this one. Null: etcd listens only on loopback, and no host can join. */
+  /** Address at which other hosts reach this one. Null if etcd listens only on loopback, so that no host can join. */
   readonly advertise: string | null;
   /** `host:port` that accepts join requests; null if no host can join. */
   readonly joinAt: string | null;
@@ -75,26 +73,44 @@ export interface NeighboursMessage {
   readonly neighbours: readonly NeighbourMessage[];
 }
 
-type Requests = ReturnType<typeof createClusterRequests>;
-
+/** POST /v1/cluster/init allows other hosts to join this one. Answer: ChangingMessage. */
+export type { InitOptions as InitRequest } from '../../cluster/requests/requests.js';
+/** POST /v1/cluster/join joins the cluster of another host. Answer: ChangingMessage. */
+export type { JoinOptions as JoinRequest } from '../../cluster/requests/requests.js';
+/** POST /v1/cluster/recover creates a new etcd with one member on this host. Answer: ChangingMessage. */
+export type { RecoveryOptions as RecoverRequest } from '../../cluster/requests/requests.js';
 /**
- * Body of a POST to the cluster, by the function that handles it:
- * - `init` (/v1/cluster/init) allows other hosts to join this one, `join` joins their cluster, and `leave` leaves it. `recover`
- *   creates a new etcd with one member on this host. Answer: ChangingMessage.
- * - `teardown` (/v1/cluster/down): all hosts stop serving volumes, then stop etcd and disable the plugin. Repeat the request to
- *   get the progress. Answer: TeardownMessage.
- * - `rotateAuthority` (/v1/cluster/ca) starts a rotation, and answers without waiting for its end.
+ * POST /v1/cluster/down makes all hosts stop serving volumes, then stop etcd and disable the plugin. Repeat the request to get
+ * the progress. Answer: TeardownMessage.
  */
-export type RequestOf<Name extends 'init' | 'join' | 'leave' | 'recover' | 'teardown' | 'rotateAuthority'> =
-  Parameters<Requests[Name]>[0];
+export type { TeardownOptions as TeardownRequest } from '../../cluster/teardown.js';
+
+/** POST /v1/cluster/leave takes this host out of the cluster. Answer: ChangingMessage. */
+export interface LeaveRequest {
+  readonly force: boolean;
+}
+
+/** POST /v1/cluster/ca starts a rotation, and answers without waiting for its end. Answer: AuthorityMessage. */
+export interface RotateRequest {
+  /** The ID of the cluster. */
+  readonly confirm: string;
+}
 
 /** POST /v1/cluster/voters. Sets the number of voting etcd members. */
 export interface VotersRequest {
   readonly voters: VoterCount;
 }
 
-/** A join token without its secret. `hosts` says how many hosts can join with it, and `joined` how many have done so. */
-export type TokenMessage = Readonly<ReturnType<typeof viewToken>>;
+/** A join token without its secret. */
+export interface TokenMessage {
+  readonly id: string;
+  readonly createdAt: string;
+  readonly expiresAt: string;
+  /** How many hosts have joined with the token. */
+  readonly joined: number;
+  /** How many hosts can join with it. */
+  readonly hosts: number;
+}
 
 /** A new join token. No other answer contains the token itself, which is secret. */
 export interface NewTokenMessage extends TokenMessage {

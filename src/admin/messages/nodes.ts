@@ -22,7 +22,7 @@ export interface NodeMessage extends Readonly<Pick<NodeRecord, NodeFact>> {
   readonly state: 'alive' | 'unavailable' | 'unknown';
   /** The node is alive, but its plugin has stopped while containers use volumes there. */
   readonly isStopped?: boolean;
-  /** Names of the node's pools that have no more space for volumes. Missing: none. */
+  /** Names of the node's pools that have no more space for volumes. It is missing if there are none. */
   readonly fullPools?: readonly string[];
   /** Start of the node's plugin, RFC 3339; null if the node is not alive. */
   readonly since: string | null;
@@ -33,7 +33,7 @@ export interface NodeMessage extends Readonly<Pick<NodeRecord, NodeFact>> {
   /** As in `HealthReport`. */
   readonly containers?: readonly ContainerTrouble[];
   /** Another host that runs with the same node ID, as "NAME (ADDRESS)". */
-  readonly copy?: string;
+  readonly duplicate?: string;
   /** Set by `docker openebs node drain`. */
   readonly drained: boolean;
   /** Problem of the node's record; empty if there is none. */

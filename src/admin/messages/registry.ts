@@ -12,7 +12,7 @@ export interface RegistryMessage {
 
 /** Why a policy does not register an object. */
 export interface ProblemMessage {
-  /** Null: it concerns all policies. */
+  /** Null if the problem concerns all policies. */
   readonly policy: string | null;
   readonly object: string;
   readonly problem: string;

@@ -1,16 +1,43 @@
 /** The routes that change the cluster. They only check a request; `ClusterRequests` carries it out. */
 import type { Express } from 'express';
 import { z } from 'zod';
-import type { createClusterRequests } from '../../cluster/requests/requests.js';
 import { AppError } from '../../errors.js';
-import { voterCounts } from '../../state/records.js';
+import { type VoterCount, voterCounts } from '../../state/records.js';
 import { get, post } from '../endpoints.js';
-import type { BackupsMessage, NeighboursMessage, NewTokenMessage, TokensMessage } from '../messages.js';
+import type {
+  AuthorityMessage,
+  BackupsMessage,
+  ChangingMessage,
+  InitRequest,
+  JoinRequest,
+  LeaveRequest,
+  NeighboursMessage,
+  NewTokenMessage,
+  RecoverRequest,
+  RotateRequest,
+  TeardownMessage,
+  TeardownRequest,
+  TokenRequest,
+  TokensMessage,
+} from '../messages.js';
 
 /** Requests about the cluster. They work only if the plugin runs its own etcd. */
-export type ClusterRequests = ReturnType<typeof createClusterRequests> & {
+export interface ClusterRequests {
+  init(request: InitRequest): Promise<ChangingMessage>;
+  join(request: JoinRequest): Promise<ChangingMessage>;
+  leave(request: LeaveRequest): Promise<ChangingMessage>;
+  recover(request: RecoverRequest): Promise<ChangingMessage>;
+  teardown(request: TeardownRequest): Promise<TeardownMessage>;
+  setVoters(voters: VoterCount): Promise<void>;
+  makeBackup(): Promise<void>;
+  backups(): Promise<BackupsMessage['backups']>;
+  createToken(request: TokenRequest): Promise<NewTokenMessage>;
+  tokens(): Promise<TokensMessage['tokens']>;
+  revokeToken(id: string): Promise<void>;
+  authority(): Promise<AuthorityMessage>;
+  rotateAuthority(request: RotateRequest): Promise<AuthorityMessage>;
   neighbours(): Promise<NeighboursMessage['neighbours']>;
-};
+}
 
 const voters = z.literal(voterCounts, 'must be 1, 3 or 5');
 const confirm = z.string();

@@ -1,12 +1,14 @@
 /** The routes that change or remove a node. */
 import type { Express } from 'express';
 import { z } from 'zod';
-import type { createNodeRequests } from '../../cluster/requests/nodes.js';
 import { parametersOf, post } from '../endpoints.js';
-import type { NodeSettingsMessage } from '../messages.js';
+import type { NodeSettingsMessage, NodeSettingsRequest } from '../messages.js';
 
 /** Requests about one node. Unlike ClusterRequests, they also work if the plugin does not run its own etcd. */
-export type NodeRequests = ReturnType<typeof createNodeRequests>;
+export interface NodeRequests {
+  removeNode(node: string, options: { readonly force: boolean }): Promise<void>;
+  setNode(node: string, request: NodeSettingsRequest): Promise<NodeSettingsMessage>;
+}
 
 /** Adds the routes below `/v1/nodes/NODE`. */
 export function addNodeRoutes(app: Express, requests: NodeRequests): void {

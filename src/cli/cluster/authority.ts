@@ -1,10 +1,11 @@
 /** `cluster ca`: shows or rotates the certificate authority that all hosts of the cluster trust. */
-import type { AuthorityMessage, ClusterMessage, RequestOf } from '../../admin/messages.js';
+import type { AuthorityMessage, ClusterMessage, RotateRequest } from '../../admin/messages.js';
 import { few } from '../../lib/text.js';
-import { type Call, type CommandContext, type Run } from '../command.js';
+import type { Call, CommandContext, Run } from '../command.js';
 import { facts, table } from '../output/table.js';
 import { waitFor } from '../wait.js';
-import { confirmed, type ConfirmOption, type TimeoutOption } from './change.js';
+import type { TimeoutOption } from './change.js';
+import { confirmClusterId, type ConfirmOption } from './confirm.js';
 
 interface AuthorityOptions extends ConfirmOption, TimeoutOption {
   readonly rotate: boolean;
@@ -20,6 +21,7 @@ const steps: Readonly<Record<Rotation['step'], string>> = {
   forget: 'step 3 of 3, all hosts stop trusting the old authority',
 };
 
+/** Runs `cluster ca`. */
 export const showAuthority: Run<AuthorityOptions> = async (call, context) => {
   const authority = call.options.rotate
     ? await rotate(call, context)
@@ -33,7 +35,7 @@ async function rotate(call: Call<AuthorityOptions>, context: CommandContext): Pr
     'This rotates the certificate authority: all hosts of the cluster get new certificates, and the etcd members restart one ' +
     'by one. Existing join tokens become invalid. Until the rotation is complete, anyone who has the private key of the old authority still has access ' +
     'and can read the new key: keep removed hosts switched off, and close ports 23790 to 23792 to machines outside the cluster.';
-  const request: RequestOf<'rotateAuthority'> = { confirm: await confirmed(call, context, what, id) };
+  const request: RotateRequest = { confirm: await confirmClusterId(call, context, what, id) };
   const started = await context.admin.post<AuthorityMessage>(PATH, request);
   const wanted = started.rotation?.fingerprint ?? started.fingerprint;
   return waitFor(context, {

@@ -1,9 +1,8 @@
-/** What the commands that change the cluster have in common: confirmation, request, progress and result. */
+/** What the commands that change the cluster have in common: request, progress and result. */
 import { hostname } from 'node:os';
 import type { ChangingMessage, ClusterMessage } from '../../admin/messages.js';
 import { CLUSTER_CHANGE_MS } from '../../lib/cluster-change.js';
-import { quote } from '../../lib/text.js';
-import { type Call, type CommandContext, exitCodes, Failure, type Output } from '../command.js';
+import type { Call, CommandContext, Output } from '../command.js';
 import { socketFolder } from '../cluster-engine.js';
 import { followContexts } from '../contexts.js';
 import { waitFor } from '../wait.js';
@@ -14,11 +13,7 @@ export interface TimeoutOption {
   readonly timeout: number;
 }
 
-/** The option of commands that ask for the cluster ID. */
-export interface ConfirmOption {
-  readonly confirm: string | undefined;
-}
-
+/** A POST request after which the plugin restarts. */
 export interface Change {
   readonly path: string;
   readonly body: object;
@@ -40,7 +35,7 @@ export async function changeCluster(
   context: CommandContext,
   change: Change,
 ): Promise<ClusterMessage> {
-  // For a plugin that the installer has not installed. The change does not depend on it.
+  // The installer does this too, but Docker's own commands can also install the plugin. The change does not depend on it.
   await followContexts(context.dockerConfig, socketFolder(call)).catch(() => undefined);
   const answer = await context.admin.post<ChangingMessage>(change.path, change.body, ANSWER_MS);
   return waitFor(context, {
@@ -53,38 +48,8 @@ export async function changeCluster(
 }
 
 /**
- * Asks the user to type the cluster ID, or takes it from `--confirm`.
- * @param what sentences that describe the consequences
- * @param id null if this program does not know it: the plugin then checks the typed ID
- * @throws Failure `usage` if the ID is wrong, or if there is no terminal and no `--confirm`
- */
-export async function confirmed(
-  call: Call<ConfirmOption>,
-  context: CommandContext,
-  what: string,
-  id: string | null,
-): Promise<string> {
-  const given = call.options.confirm ?? (await ask(context, what, id));
-  if (id !== null && given !== id)
-    throw new Failure(exitCodes.usage, `${quote(given)} is not the cluster ID ${id}: nothing was changed`);
-  return given;
-}
-
-async function ask(context: CommandContext, what: string, id: string | null): Promise<string> {
-  if (!context.input.isTerminal)
-    throw new Failure(
-      exitCodes.usage,
-      `${what} Confirm this: run the command in a terminal, or add --confirm ${id ?? 'ID'}`,
-    );
-  context.printError(`${what}\nType the cluster ID${id === null ? '' : ` ${id}`} to continue: `);
-  const line = await context.input.readLine();
-  if (line === null) throw new Failure(exitCodes.usage, 'no cluster ID was typed: nothing was changed');
-  return line;
-}
-
-/**
- * The result of a command that has changed the cluster of this host. The text leaves out its role in etcd, which the plugin may
- * still change.
+ * Returns the output of a command that has changed the cluster of this host. The text leaves out its role in etcd, which the
+ * plugin may still change.
  * @param what follows the name of the host
  */
 export function showMembership({ id, node, formation }: ClusterMessage, what: string): Output {

@@ -3,19 +3,21 @@
  * disabled.
  */
 import { existsSync } from 'node:fs';
-import type { ClusterMessage, RequestOf, TeardownMessage } from '../../admin/messages.js';
+import type { ClusterMessage, TeardownMessage, TeardownRequest } from '../../admin/messages.js';
 import { few } from '../../lib/text.js';
 import { type CommandContext, exitCodes, Failure, type Run } from '../command.js';
 import { findPlugin } from '../engine-client.js';
 import { askNodes, namesOfNodes } from '../nodes.js';
 import { waitFor } from '../wait.js';
-import { confirmed, type ConfirmOption, type TimeoutOption } from './change.js';
+import type { TimeoutOption } from './change.js';
+import { confirmClusterId, type ConfirmOption } from './confirm.js';
 
 interface DownOptions extends ConfirmOption, TimeoutOption {
   readonly purge: boolean;
   readonly force: boolean;
 }
 
+/** Runs `cluster down`. */
 export const takeClusterDown: Run<DownOptions> = async (call, context) => {
   const { purge, force, timeout: timeoutMs } = call.options;
   const known = await clusterUnlessDown(context, purge);
@@ -26,7 +28,7 @@ export const takeClusterDown: Run<DownOptions> = async (call, context) => {
     };
   const what = 'This removes all volumes, their data and all records from all hosts of the cluster.';
   // Only `--purge` needs a confirmation, because it deletes data.
-  const confirm = purge ? await confirmed(call, context, what, known.id) : call.options.confirm;
+  const confirm = purge ? await confirmClusterId(call, context, what, known.id) : call.options.confirm;
   const request = { purge, force, confirm };
   const nameOf = namesOfNodes((await askNodes(context)).nodes);
   const { cluster } = await waitUntilDown(context, request, { timeoutMs, nameOf });
@@ -42,7 +44,7 @@ export const takeClusterDown: Run<DownOptions> = async (call, context) => {
 
 async function waitUntilDown(
   context: CommandContext,
-  request: RequestOf<'teardown'>,
+  request: TeardownRequest,
   { timeoutMs, nameOf }: { readonly timeoutMs: number; readonly nameOf: (id: string) => string },
 ): Promise<TeardownMessage> {
   /** The same request starts the teardown and returns its progress. */
@@ -73,8 +75,8 @@ async function waitUntilDown(
 }
 
 /**
- * Null if a teardown has disabled the plugin of this host. If a user has disabled it by hand, the other hosts may still run. A
- * teardown writes finished-teardown.json, or with `--purge` removes finished-teardown.json and node.json.
+ * Asks for the cluster, and resolves to null if a teardown has disabled the plugin of this host. If a user has disabled it by
+ * hand, the other hosts may still run. A teardown writes finished-teardown.json, or with `--purge` removes it and node.json.
  */
 async function clusterUnlessDown(context: CommandContext, purge: boolean): Promise<ClusterMessage | null> {
   try {

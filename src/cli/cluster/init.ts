@@ -1,5 +1,6 @@
+/** Opens a single host for others to join, and sets the number of voting etcd members. */
 import { isIP } from 'node:net';
-import type { ClusterMessage, RequestOf, VotersRequest } from '../../admin/messages.js';
+import type { ClusterMessage, InitRequest, VotersRequest } from '../../admin/messages.js';
 import { quote } from '../../lib/text.js';
 import { exitCodes, Failure, type Run } from '../command.js';
 import { count } from '../output/table.js';
@@ -13,8 +14,8 @@ interface InitOptions extends TimeoutOption {
 }
 
 /**
- * If the command runs again with the same address, it only creates another token. With another address, it moves this host there,
- * and creates a token only for `--hosts`.
+ * Runs `cluster init`. If it runs again with the same address, it only creates another token. With another address, it moves
+ * this host there, and creates a token only for `--hosts`.
  */
 export const initCluster: Run<InitOptions> = async (call, context) => {
   const { advertise: address, voters, hosts } = call.options;
@@ -30,7 +31,7 @@ export const initCluster: Run<InitOptions> = async (call, context) => {
     body: {
       advertise: address,
       voters,
-    } satisfies RequestOf<'init'>,
+    } satisfies InitRequest,
     missing: (seen) =>
       seen.formation?.advertise === address ? null : `restarting the plugin with the address ${address}`,
   });
@@ -48,6 +49,7 @@ export const initCluster: Run<InitOptions> = async (call, context) => {
   return { text: invite(context, created), document: { ...document, token, expiresAt } };
 };
 
+/** Runs `cluster voters`. */
 export const setVoters: Run = async (call, context) => {
   // The parser has checked that the argument is one of the allowed numbers.
   const request: VotersRequest = { voters: Number(call.names[0]) as VotersRequest['voters'] };

@@ -1,5 +1,5 @@
 /** `cluster join` and `cluster leave`. */
-import type { ClusterMessage, RequestOf, VolumesMessage } from '../../admin/messages.js';
+import type { ClusterMessage, JoinRequest, LeaveRequest, VolumesMessage } from '../../admin/messages.js';
 import { few } from '../../lib/text.js';
 import { type Call, type CommandContext, exitCodes, Failure, type Run } from '../command.js';
 import { count } from '../output/table.js';
@@ -14,8 +14,9 @@ interface LeaveOptions extends TimeoutOption {
   readonly force: boolean;
 }
 
+/** Runs `cluster join`. */
 export const joinCluster: Run<JoinOptions> = async (call, context) => {
-  const body: RequestOf<'join'> = {
+  const body: JoinRequest = {
     token: await tokenOf(call, context),
     advertise: call.options.advertise,
     discovery: call.options.discovery,
@@ -42,9 +43,10 @@ async function tokenOf({ names: [given = ''] }: Call, context: CommandContext): 
   return line;
 }
 
+/** Runs `cluster leave`. */
 export const leaveCluster: Run<LeaveOptions> = async (call, context) => {
   const before = await context.admin.get<ClusterMessage>('/v1/cluster');
-  const body: RequestOf<'leave'> = { force: call.options.force };
+  const body: LeaveRequest = { force: call.options.force };
   if (call.options.force) await reportLosses(context, before);
   const cluster = await changeCluster(call, context, {
     path: '/v1/cluster/leave',

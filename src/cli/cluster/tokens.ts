@@ -1,5 +1,6 @@
+/** Creates, lists and revokes join tokens. */
 import type { NewTokenMessage, TokenRequest, TokensMessage } from '../../admin/messages.js';
-import { type CommandContext, type QuietOption, type Run } from '../command.js';
+import type { CommandContext, QuietOption, Run } from '../command.js';
 import { removeEach } from '../inspect.js';
 import { table } from '../output/table.js';
 
@@ -12,6 +13,7 @@ interface CreateOptions {
 
 const PATH = '/v1/cluster/tokens';
 
+/** Runs `cluster token create`. */
 export const createToken: Run<CreateOptions> = async (call, context) => {
   const created = await requestToken(context, {
     ttlMs: call.options.ttl,
@@ -23,10 +25,13 @@ export const createToken: Run<CreateOptions> = async (call, context) => {
   };
 };
 
+/** Runs `cluster token ls`. */
 export const listTokens: Run<QuietOption> = async (call, context) => {
   const { tokens } = await context.admin.get<TokensMessage>(PATH);
   const rows = tokens.map(({ id, createdAt, expiresAt, joined, hosts }) => [
-    ...[id, createdAt, expiresAt],
+    id,
+    createdAt,
+    expiresAt,
     `${String(joined)} of ${String(hosts)}`,
   ]);
   const text = call.options.quiet
@@ -35,8 +40,10 @@ export const listTokens: Run<QuietOption> = async (call, context) => {
   return { document: { tokens }, items: tokens, text };
 };
 
+/** Runs `cluster token revoke`. */
 export const revokeTokens: Run = (call, context) => removeEach(call, context, PATH, 'revoked');
 
+/** Asks the plugin for a new join token. */
 export function requestToken({ admin }: CommandContext, request: TokenRequest): Promise<NewTokenMessage> {
   return admin.post<NewTokenMessage>(PATH, request);
 }

@@ -3,7 +3,7 @@
  * candidate per line, optionally a tab and a description, and a last line with a colon and a number whose bits are flags.
  */
 import * as commander from 'commander';
-import type { AdminClient } from '../admin-client.js';
+import type { AdminClient } from '../clients.js';
 import { argumentAt, commonOptions, globalOptions, longFormOf, type OptionTable } from './declaration.js';
 import { acceptedWordsAfter, commandNamed, wordsAfter } from './lookup.js';
 import { toCommanderOption } from './parser.js';

@@ -8,6 +8,7 @@ import path from 'node:path';
 import { parseArgs } from 'node:util';
 import { attempt } from '../../lib/attempt.js';
 
+/** The flags of docker that select an engine. */
 export interface DockerGlobals {
   readonly host?: string;
   readonly context?: string;
@@ -38,8 +39,15 @@ const dockerOptions = {
 /** Words that docker puts before the name of the plugin. */
 const before = ['help', '__complete', '__completeNoDesc'];
 
-/** `rest`: the arguments after `openebs`. */
-export function splitGlobals(args: readonly string[]) {
+/** A command line, divided at the name of the plugin. */
+export interface SplitArguments {
+  readonly globals: DockerGlobals;
+  /** The arguments after `openebs`. */
+  readonly rest: readonly string[];
+}
+
+/** Separates docker's own flags from the arguments of this program. */
+export function splitGlobals(args: readonly string[]): SplitArguments {
   const { tokens } = parseArgs({ args: [...args], options: dockerOptions, strict: false, tokens: true });
   const globals: Record<string, string> = {};
   const words: string[] = [];
@@ -57,13 +65,13 @@ export function splitGlobals(args: readonly string[]) {
   return { globals, rest: words };
 }
 
-/** Address of the engine that docker uses: from its flags, else the environment, else the current context. */
+/** Returns the address of the engine that docker uses: from its flags, else the environment, else the current context. */
 export function engineEndpoint(globals: DockerGlobals, env: Environment): string {
   const named = firstGiven(globals.host, globals.context === undefined ? env['DOCKER_HOST'] : undefined);
   return named ?? contextEndpoint(globals, env) ?? DEFAULT_ENGINE;
 }
 
-/** Directory of docker's configuration. */
+/** Returns the directory of docker's configuration. */
 export function configFolder({ config }: DockerGlobals, env: Environment): string {
   const home = firstGiven(env['HOME']) ?? '/root';
   return firstGiven(config, env['DOCKER_CONFIG']) ?? path.join(home, '.docker');

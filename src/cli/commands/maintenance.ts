@@ -54,14 +54,14 @@ export const maintenanceCommands: readonly Command[] = [
     details: `FILE is a path on this host. Data in volumes does not change. ${ASKS_FOR_ID}`,
     arguments: [{ type: backupFile }],
     options: { confirm, timeout: timeout('2m') },
-    load: async () => (await import('../cluster/backups.js')).restoreCluster,
+    load: async () => (await import('../cluster/recovery.js')).restoreCluster,
   }),
   withOptions({
     name: 'cluster recover',
     summary: 'Restart etcd with the data of this host after most voting members are permanently lost',
     details: `Run the command on one host only: one that was running when the others failed, because it has the newest data.\nThe other hosts then use its etcd.\n${ASKS_FOR_ID}`,
     options: { confirm, timeout: timeout('2m') },
-    load: async () => (await import('../cluster/backups.js')).recoverCluster,
+    load: async () => (await import('../cluster/recovery.js')).recoverCluster,
   }),
   withOptions({
     name: 'cluster down',

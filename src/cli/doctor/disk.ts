@@ -1,3 +1,4 @@
+/** Checks the space and the speed of the disk that holds the plugin's state. */
 import { mkdtemp, open, rm, statfs } from 'node:fs/promises';
 import path from 'node:path';
 import { exists } from '../../lib/files.js';
@@ -10,6 +11,7 @@ const MIN_FREE_BYTES = 64 * 2 ** 20;
 const LOW_FREE_BYTES = 2 ** 30;
 const TMPFS = 0x01021994;
 
+/** Checks the free space in the state directory, or in its parent before the first start. */
 export async function checkStateDirectory(): Promise<Check> {
   const directory = await existingDirectory();
   try {
@@ -30,12 +32,14 @@ async function existingDirectory(): Promise<string> {
   return (await exists(STATE)) ? STATE : path.dirname(STATE);
 }
 
+/** The file system of the state directory. */
 export interface SpaceFacts {
   readonly exists: boolean;
   readonly freeBytes: number;
   readonly isMemory: boolean;
 }
 
+/** Judges whether etcd and volumes have enough lasting space. */
 export function judgeSpace({ exists, freeBytes, isMemory }: SpaceFacts): Check {
   const where = exists ? STATE : `${STATE} (the plugin creates this directory when it first starts)`;
   const found = `${size(freeBytes)} free at ${where}`;
@@ -57,7 +61,7 @@ const WRITES = 128;
 const WRITE_BYTES = 2300;
 const MAX_MS = 5000;
 
-/** Writes like etcd writes its log: small blocks, and a flush to the disk after each. */
+/** Measures the disk by writing as etcd writes its log: small blocks, and a flush to the disk after each. */
 export async function checkDisk(): Promise<Check> {
   const base = await existingDirectory();
   try {
@@ -91,6 +95,7 @@ async function measure(base: string): Promise<number[]> {
 /** The etcd documentation recommends a disk on which 99 % of the flushes take less than this. */
 const GOOD_P99_MS = 10;
 
+/** Judges whether the measured writes in the directory `base` are fast enough for etcd. */
 export function judgeLatency(takenMs: readonly number[], base: string): Check {
   const ascending = [...takenMs].sort((a, b) => a - b);
   const at = (share: number) =>

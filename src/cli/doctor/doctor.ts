@@ -9,6 +9,7 @@ import { checkCgroups, checkFuse, checkKernel, checkLoopDevices } from './kernel
 import { checkAdminSocket, checkMember, checkNeighbours, checkPlugin, checkVolumes } from './plugin.js';
 import { checkPorts } from './ports.js';
 
+/** Runs `doctor`. */
 export const runDoctor: Run = async (_call, context) => {
   const checks = await runChecks(context);
   const healthy = !checks.some(({ state }) => state === 'fail');
@@ -51,6 +52,7 @@ function checkUser(isRoot: boolean): Check {
   return fail('user', 'not root', means, 'run the command as root: sudo docker openebs doctor');
 }
 
+/** Formats one line for each check, then the details of the problems, then the verdict. */
 export function textOf(checks: readonly Check[]): string {
   const rows = checks.map(
     ({ name, state, found }) => [`${state.toUpperCase().padEnd(4)}   ${name}`, found] as const,

@@ -1,6 +1,8 @@
+/** Checks the Docker engine. */
 import { isOlder } from '../../lib/engine-api.js';
 import type { RemapFacts } from '../../lib/user-remap.js';
-import { type Engine, notListening } from '../engine-client.js';
+import type { Engine } from '../clients.js';
+import { notListening } from '../socket-request.js';
 import { type Check, fail, ok, warn } from './check.js';
 import { checkUserRemap } from './user-remap.js';
 
@@ -12,6 +14,7 @@ export interface EngineFacts extends RemapFacts {
   readonly Architecture?: string;
 }
 
+/** Checks that the engine answers, and that it can run the plugin. */
 export async function checkEngine(engine: Engine): Promise<Check[]> {
   try {
     const info = (await engine.ask('/info')) as EngineFacts;
@@ -21,6 +24,7 @@ export async function checkEngine(engine: Engine): Promise<Check[]> {
   }
 }
 
+/** Judges the version and the kind of an engine. */
 export function judgeEngine(endpoint: string, info: EngineFacts): Check[] {
   const { ServerVersion: version = '' } = info;
   const found = `Docker ${version} at ${endpoint}`;
@@ -51,6 +55,7 @@ function judgeKind({
   return ok(name, `runs as root, ${platform}`);
 }
 
+/** Explains why a request to the engine has failed. */
 export function explainEngine({ endpoint, socketPath }: Engine, reason: NodeJS.ErrnoException): Check {
   const { code = '', message } = reason;
   if (socketPath === null) {

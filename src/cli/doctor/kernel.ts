@@ -1,12 +1,14 @@
-import { existsSync, readdirSync, readFileSync } from 'node:fs';
+/** Checks the kernel and the devices that volumes need. */
+import { existsSync } from 'node:fs';
 import { open } from 'node:fs/promises';
 import { release } from 'node:os';
 import path from 'node:path';
-import { attempt } from '../../lib/attempt.js';
 import { isOlder } from '../../lib/engine-api.js';
 import { count } from '../output/table.js';
 import { type Check, fail, ok, warn } from './check.js';
+import { namesIn, readText } from './system-files.js';
 
+/** Checks that the cgroup controllers that Docker needs are mounted. */
 export function checkCgroups(): Check {
   if (existsSync('/sys/fs/cgroup/cgroup.controllers')) return ok('cgroups', 'version 2');
   const controllers = ['memory', 'pids', 'devices'];
@@ -17,12 +19,13 @@ export function checkCgroups(): Check {
   return fail('cgroups', found, 'Docker cannot run the containers that serve volumes', todo);
 }
 
-/** 5.10 is the oldest version that the plugin is tested with. */
+/** Checks that the kernel is at least 5.10, the oldest version that the plugin is tested with. */
 export function checkKernel(version = release()): Check {
   if (!isOlder(version, '5.10')) return ok('kernel', version);
   return warn('kernel', version, 'volumes are not tested with kernels older than 5.10', 'upgrade the kernel');
 }
 
+/** Checks that /dev/fuse can be opened. */
 export async function checkFuse(): Promise<Check> {
   return judgeDevice('FUSE', '/dev/fuse', 'fuse', await openError('/dev/fuse'));
 }
@@ -38,7 +41,11 @@ async function openError(device: string): Promise<string> {
   }
 }
 
-/** @param code the system's error code when the device is opened; empty if there is no error */
+/**
+ * Judges the attempt to open a device.
+ * @param module the kernel module that provides the device
+ * @param code the system's error code; empty if there was no error
+ */
 export function judgeDevice(name: string, device: string, module: string, code: string): Check {
   if (code === '') return ok(name, device);
   if (code === 'EACCES' || code === 'EPERM') {
@@ -50,6 +57,7 @@ export function judgeDevice(name: string, device: string, module: string, code: 
   return fail(name, found, means, `load the kernel module: modprobe ${module}`);
 }
 
+/** Checks that the host has a free loop device, or can create one. */
 export async function checkLoopDevices(): Promise<Check> {
   const device = '/dev/loop-control';
   const control = judgeDevice('loop devices', device, 'loop', await openError(device));
@@ -64,6 +72,7 @@ export async function checkLoopDevices(): Promise<Check> {
   });
 }
 
+/** The loop devices of a host. */
 export interface LoopFacts {
   /** Loop devices in /dev. */
   readonly nodes: number;
@@ -73,6 +82,7 @@ export interface LoopFacts {
   readonly grows: boolean;
 }
 
+/** Judges whether another volume can get a loop device. */
 export function judgeLoop({ nodes, free, used, grows }: LoopFacts): Check {
   const found = `${count(used, 'device')} in use, ${String(free)} free`;
   if (grows) return ok('loop devices', `${found}; the kernel creates more when needed`);
@@ -80,12 +90,4 @@ export function judgeLoop({ nodes, free, used, grows }: LoopFacts): Check {
   const means = 'each mounted volume needs one, and the kernel does not add new ones to /dev';
   const todo = `create another one with mknod /dev/loop${String(nodes)} b 7 ${String(nodes)}, or mount a devtmpfs at /dev`;
   return warn('loop devices', found, means, todo);
-}
-
-export function readText(file: string): string {
-  return attempt(() => readFileSync(file, 'utf8')) ?? '';
-}
-
-export function namesIn(directory: string): string[] {
-  return attempt(() => readdirSync(directory)) ?? [];
 }

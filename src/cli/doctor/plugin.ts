@@ -7,40 +7,45 @@ import type {
   VolumesMessage,
 } from '../../admin/messages.js';
 import { few } from '../../lib/text.js';
-import type { AdminClient } from '../admin-client.js';
+import type { AdminClient } from '../clients.js';
 import type { InstalledPlugin } from '../engine-client.js';
 import { count } from '../output/table.js';
 import { taskNames } from '../status/finding.js';
 import { ownMemberFailure } from '../status/member-failure.js';
-import { howToInstall, readLog, stillWaits } from '../unreachable.js';
+import { HOW_TO_INSTALL, LOG_COMMAND, STUCK_PLUGIN_HINT } from '../unreachable.js';
 import { type Check, fail, ok, warn } from './check.js';
 
-/** @param plugin null if it is not installed; undefined if the engine did not answer */
+/**
+ * Checks that the plugin is installed and enabled.
+ * @param plugin null if it is not installed; undefined if the engine did not answer
+ */
 export function checkPlugin(plugin: InstalledPlugin | null | undefined): Check {
   if (plugin === undefined) {
     const todo = 'first fix the problem that the check "engine" reports';
     return warn('plugin', 'unknown', 'Docker does not answer, so the plugin cannot be checked', todo);
   }
   if (plugin === null)
-    return warn('plugin', 'not installed', 'this host cannot use openebs volumes yet', howToInstall);
+    return warn('plugin', 'not installed', 'this host cannot use openebs volumes yet', HOW_TO_INSTALL);
   const { Name: name, Enabled: enabled } = plugin;
   if (enabled) return ok('plugin', `${name}, enabled`);
   const means = 'volumes cannot be created or mounted; running containers keep writing to their volumes';
-  const todo = `docker plugin enable ${name.replace(/:latest$/, '')} (${stillWaits})`;
+  const todo = `docker plugin enable ${name.replace(/:latest$/, '')} (${STUCK_PLUGIN_HINT})`;
   return warn('plugin', `${name}, disabled`, means, todo);
 }
 
 const seeStatus = 'run "docker openebs cluster status": it shows the causes and what to do';
 
+/** Checks that the plugin answers. */
 export async function checkAdminSocket(admin: Pick<AdminClient, 'get'>): Promise<Check> {
   try {
     return judgeHealth(await admin.get<HealthMessage>('/v1/health'));
   } catch (reason) {
-    const todo = `find the reason in the plugin's log: ${readLog}`;
+    const todo = `find the reason in the plugin's log: ${LOG_COMMAND}`;
     return fail('admin socket', 'no answer', (reason as Error).message, todo);
   }
 }
 
+/** Judges the health that the plugin reports. */
 export function judgeHealth({ problems, version }: HealthMessage): Check {
   const tasks = Object.keys(problems);
   if (tasks.length === 0) return ok('admin socket', `the plugin answers, version ${version}`);
@@ -48,7 +53,7 @@ export function judgeHealth({ problems, version }: HealthMessage): Check {
   return warn('admin socket', 'the plugin answers, but has problems', means, seeStatus);
 }
 
-/** Empty unless the etcd member of this host cannot run. */
+/** Checks the etcd member of this host. It returns a result only if the member cannot run. */
 export async function checkMember(admin: Pick<AdminClient, 'get'>): Promise<Check[]> {
   const cluster = await admin.get<ClusterMessage>('/v1/cluster').catch(() => null);
   const failure = cluster && ownMemberFailure(cluster);
@@ -57,7 +62,7 @@ export async function checkMember(admin: Pick<AdminClient, 'get'>): Promise<Chec
   return [check('etcd member', failure.what, failure.meanwhile, failure.todo)];
 }
 
-/** Empty if the plugin does not answer: the check of the admin socket reports that. */
+/** Checks for volumes with errors. It returns nothing if the plugin does not answer: `checkAdminSocket` reports that. */
 export async function checkVolumes(admin: Pick<AdminClient, 'get'>): Promise<Check[]> {
   const answer = await admin.get<VolumesMessage>('/v1/volumes').catch(() => null);
   if (answer === null) return [];
@@ -80,6 +85,7 @@ export async function checkNeighbours(admin: Pick<AdminClient, 'get'>): Promise<
 
 const HOSTS = 'other hosts';
 
+/** Judges the ports and clocks of the other hosts. */
 export function judgeNeighbours(neighbours: readonly NeighbourMessage[]): Check[] {
   if (neighbours.length === 0) return [];
   const problems = neighbours.flatMap(judgeHost);

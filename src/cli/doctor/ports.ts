@@ -4,11 +4,12 @@ import { basename } from 'node:path';
 import { attempt } from '../../lib/attempt.js';
 import { isOwnContainer, ROLE_LABEL } from '../../lib/container-labels.js';
 import { few } from '../../lib/text.js';
-import type { Engine } from '../engine-client.js';
+import type { Engine } from '../clients.js';
 import { count } from '../output/table.js';
 import { type Check, fail, ok, warn } from './check.js';
-import { namesIn, readText } from './kernel.js';
+import { namesIn, readText } from './system-files.js';
 
+/** A TCP port on which a process listens. */
 export interface Listener {
   readonly port: number;
   /** Process ID; 0 if unknown, because only root can see the processes of other users. */
@@ -18,6 +19,10 @@ export interface Listener {
   readonly isOurs: boolean;
 }
 
+/**
+ * Checks the ports of etcd and of volumes.
+ * @param settings the settings of the plugin
+ */
 export async function checkPorts(engine: Engine, settings: ReadonlyMap<string, string>): Promise<Check[]> {
   const wanted = wantedPorts(settings);
   const ours = await ourContainers(engine).catch(() => null);
@@ -27,18 +32,31 @@ export async function checkPorts(engine: Engine, settings: ReadonlyMap<string, s
   return [warn('ports', found, means, 'start Docker, and run this command again')];
 }
 
-/** `etcd` is null if the plugin runs no etcd. */
-export function wantedPorts(settings: ReadonlyMap<string, string>) {
+/** The ports that the plugin needs. */
+export interface WantedPorts {
+  /** The client port of etcd, which the peer port follows; null if the plugin runs no etcd. */
+  readonly etcd: number | null;
+  /** The range from `first` to `last` is for the targets of volumes. */
+  readonly first: number;
+  readonly last: number;
+}
+
+/** A socket in the state LISTEN. */
+export interface ListeningSocket {
+  readonly port: number;
+  readonly inode: string;
+}
+
+/** Returns the ports that the plugin needs with these settings. */
+export function wantedPorts(settings: ReadonlyMap<string, string>): WantedPorts {
   const [, first = '13260', last = '14259'] = /^(\d+)-(\d+)$/.exec(settings.get('TARGET_PORTS') ?? '') ?? [];
   const isOwn = (settings.get('ETCD_ENDPOINTS') ?? '') === '' && settings.get('CLUSTER') !== 'none';
   const port = Number(settings.get('ETCD_PORT') ?? '') || 23_790;
   return { etcd: isOwn ? port : null, first: Number(first), last: Number(last) };
 }
 
-export function judgePorts(
-  { etcd, first, last }: ReturnType<typeof wantedPorts>,
-  listeners: readonly Listener[],
-): Check[] {
+/** Judges whether other programs listen on the wanted ports. */
+export function judgePorts({ etcd, first, last }: WantedPorts, listeners: readonly Listener[]): Check[] {
   const volumes = judgeTargetPorts(first, last, listeners);
   return etcd === null ? [volumes] : [judgeEtcdPorts(etcd, listeners), volumes];
 }
@@ -84,7 +102,7 @@ function describe({ port, pid, command }: Listener): string {
 const LISTEN = '0A';
 
 /** Finds the listening sockets in the text of /proc/net/tcp or tcp6. */
-export function parseSockets(text: string) {
+export function parseSockets(text: string): ListeningSocket[] {
   return text.split('\n').flatMap((line) => {
     const fields = line.trim().split(/\s+/);
     const [, local = '', , state] = fields;
@@ -101,13 +119,13 @@ function listenersOf(ours: ReadonlySet<string>): Listener[] {
   return sockets.map(({ port, inode }) => {
     const pid = owners.get(inode) ?? 0;
     const process = `/proc/${String(pid)}`;
-    // Not the name in `comm`, which may be that of a thread, as with newer versions of Node.
+    // The name in `comm` is of no use: with newer versions of Node it is that of a thread.
     const command = basename(readLink(`${process}/exe`).replace(/ \(deleted\)$/, ''));
     return { port, pid, command, isOurs: isInContainer(readText(`${process}/cgroup`), ours) };
   });
 }
 
-/** Inode of a socket -> process ID. */
+/** Maps the inode of each socket to the ID of a process that has it open. */
 function socketOwners(): ReadonlyMap<string, number> {
   const owners = new Map<string, number>();
   for (const pid of namesIn('/proc').filter((name) => /^\d+$/.test(name)))

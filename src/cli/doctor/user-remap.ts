@@ -5,7 +5,7 @@ import { type Check, ok, warn } from './check.js';
 
 const NAME = 'userns-remap';
 
-/** Empty without userns-remap. */
+/** Checks the ranges of user and group IDs. It returns nothing for an engine without userns-remap. */
 export async function checkUserRemap(
   info: RemapFacts,
   read = (file: string) => readFile(file, 'utf8'),

@@ -10,7 +10,16 @@ import { createHash } from 'node:crypto';
 import path from 'node:path';
 import { exitCodes, Failure } from '../command.js';
 
-export type Archive = Awaited<ReturnType<typeof readArchive>>;
+/** The plugin of a release. */
+export interface Archive {
+  readonly folder: string;
+  /** The content of `manifest.json`. */
+  readonly manifest: Buffer;
+  /** The names of all settings of the plugin. */
+  readonly settings: readonly string[];
+  /** The checksums of the layers of its root file system. */
+  readonly layers: readonly string[];
+}
 
 interface Manifest {
   readonly mediaType: string;
@@ -23,10 +32,10 @@ interface PluginConfig {
 }
 
 /**
- * `settings`: the names of all settings of the plugin. `layers`: the checksums of the layers of its root file system.
+ * Reads the description of the plugin in a folder.
  * @throws Failure if the folder contains no plugin
  */
-export async function readArchive(folder: string) {
+export async function readArchive(folder: string): Promise<Archive> {
   try {
     const manifest = await readFile(path.join(folder, 'manifest.json'));
     const { config } = JSON.parse(manifest.toString()) as Manifest;

@@ -2,23 +2,21 @@
 import { chmod, copyFile, cp, mkdir, rename, rm } from 'node:fs/promises';
 import path from 'node:path';
 import { isSea } from 'node:sea';
-import { quote } from '../../lib/text.js';
 import type { ClusterMessage, HealthMessage } from '../../admin/messages.js';
+import { quote } from '../../lib/text.js';
 import { type CommandContext, exitCodes, Failure, type Run } from '../command.js';
 import { socketFolder } from '../cluster-engine.js';
 import { followContexts, writeContexts } from '../contexts.js';
-import { readLog, stillWaits } from '../unreachable.js';
 import { waitFor } from '../wait.js';
-import { type Archive, readArchive, whileServed } from './archive.js';
-import { createPlugins, type ManagedPlugin, type Plugins } from './plugins.js';
+import { type Archive, readArchive } from './archive.js';
+import { createPlugins } from './plugins.js';
+import { PLUGIN_COPY, replacePlugin } from './replace.js';
 
-/** Copy of the installed plugin, to restore it if an upgrade fails. */
-const PLUGIN_COPY = '/var/lib/openebs/plugin';
 const COMMANDS = '/usr/local/lib/docker/cli-plugins';
-const START_MS = 60_000;
-/** Long enough for the plugin to import its image on a slow disk. */
+/** This is long enough for the plugin to import its image on a slow disk. */
 const USABLE_MS = 180_000;
 
+/** Runs `install`. */
 export const installPlugin: Run = async (call, context) => {
   const [folder = '', ...settings] = call.names;
   const { socketPath } = context.engine;
@@ -34,7 +32,7 @@ export const installPlugin: Run = async (call, context) => {
   const plugins = createPlugins(socketPath);
   const before = await plugins.find();
   warnBeforeInterruption(context);
-  await replace({ context, plugins, archive, settings }, before);
+  await replacePlugin({ context, plugins, archive, settings }, before);
   await keepArchive(archive).catch(async (reason: unknown) => {
     await rm(`${PLUGIN_COPY}.new`, { recursive: true, force: true });
     context.printError(
@@ -44,7 +42,7 @@ export const installPlugin: Run = async (call, context) => {
   });
   await installCommand();
   const { health } = await untilUsable(context);
-  // They only exist with CLUSTER_API=on.
+  // Contexts exist only with CLUSTER_API=on, so a failure is normal.
   await followContexts(context.dockerConfig, socketFolder(call)).catch(() => undefined);
   await writeContexts(context.dockerConfig, socketFolder(call)).catch(() => undefined);
   const text = `the plugin openebs ${health.version} is running. To create a volume: docker volume create -d openebs -o size=10G NAME\n`;
@@ -70,14 +68,6 @@ function warnBeforeInterruption(context: CommandContext): void {
     });
 }
 
-interface Installer {
-  readonly context: CommandContext;
-  readonly plugins: Plugins;
-  readonly archive: Archive;
-  /** `NAME=VALUE` */
-  readonly settings: readonly string[];
-}
-
 function checkSettings({ settings: known }: Archive, given: readonly string[]): void {
   const invalid = given.find((text) => !known.includes(text.split('=')[0] ?? '') || !text.includes('='));
   if (invalid !== undefined)
@@ -87,90 +77,15 @@ function checkSettings({ settings: known }: Archive, given: readonly string[]): 
     );
 }
 
-function isSame(plugin: ManagedPlugin | null, { layers }: Archive): boolean {
-  return JSON.stringify(plugin?.Config.rootfs?.diff_ids) === JSON.stringify(layers);
-}
-
-async function replace(installer: Installer, before: ManagedPlugin | null): Promise<void> {
-  const { context, plugins, archive, settings } = installer;
-  const isInstalled = isSame(before, archive);
-  if (before === null) {
-    context.printError('installing the plugin openebs\n');
-    await whileServed(archive, (reference) => plugins.pull(reference));
-  } else if (isInstalled) {
-    context.printError('this version of the plugin is already installed\n');
-    if (before.Enabled && settings.length === 0) return;
-  } else context.printError('upgrading the plugin openebs; containers keep their volumes\n');
-  if (before?.Enabled === true) await plugins.disable();
-  try {
-    if (before !== null && !isInstalled)
-      await whileServed(archive, (reference) => plugins.upgrade(reference));
-    await start(context, plugins, settings);
-  } catch (reason) {
-    throw await rollBack(installer, before, reason as Error);
-  }
-}
-
-/** Restores the previous state after a failed start. Resolves to a failure that describes the error and the present state. */
-async function rollBack(installer: Installer, before: ManagedPlugin | null, cause: Error): Promise<Failure> {
-  const now = await restore(installer, before).catch(
-    (another: unknown) =>
-      `Restoring the previous state failed too: ${(another as Error).message}. Run the command again`,
-  );
-  const { settings } = installer;
-  const given = settings.length === 0 ? '' : ` with ${settings.join(' ')}`;
-  const log = `The plugin's log shows the reason: ${readLog}`;
-  const hint = cause.message.includes('already in use') ? `Note: ${stillWaits}` : log;
-  const text = `the plugin does not start${given}: ${cause.message}. ${now}. ${hint}`;
-  return new Failure(exitCodes.failed, text, { cause });
-}
-
-async function restore(installer: Installer, before: ManagedPlugin | null): Promise<string> {
-  const { context, plugins, archive, settings } = installer;
-  if (before === null) {
-    await plugins.remove();
-    return 'The command has removed the plugin, and kept the volumes in /var/lib/openebs';
-  }
-  context.printError('restoring the previous state\n');
-  await plugins.disable().catch(() => undefined);
-  await plugins.settle();
-  await restorePlugin(plugins, before);
-  // Restores only the settings that this command has changed, because Docker keeps the others.
-  const nameOf = (setting: string) => setting.split('=')[0];
-  const names = settings.map(nameOf);
-  const changed = (before.Settings.Env ?? []).filter((setting) => names.includes(nameOf(setting)));
-  if (before.Enabled) await start(context, plugins, changed);
-  else if (changed.length > 0) await plugins.set(changed);
-  const what = isSame(before, archive) ? 'settings are' : 'plugin is';
-  return before.Enabled
-    ? `The previous ${what} restored`
-    : `The previous ${what} restored, and the plugin is disabled as before. To enable it: docker plugin enable openebs`;
-}
-
-/** Uses the copy on this host, or else the registry that the plugin came from. */
-async function restorePlugin(plugins: Plugins, before: ManagedPlugin): Promise<void> {
-  const now = await plugins.find();
-  if (JSON.stringify(now?.Config.rootfs) === JSON.stringify(before.Config.rootfs)) return;
-  const kept = await readArchive(PLUGIN_COPY).catch(() => null);
-  if (kept && isSame(before, kept)) await whileServed(kept, (reference) => plugins.upgrade(reference));
-  else await plugins.upgrade(before.PluginReference ?? '');
-}
-
-async function start(context: CommandContext, plugins: Plugins, settings: readonly string[]): Promise<void> {
-  if (settings.length > 0) await plugins.set(settings);
-  await plugins.enable();
-  await waitFor(context, {
-    timeoutMs: START_MS,
-    poll: (pollMs) => context.admin.get('/v1/health', {}, pollMs),
-    missing: () => null,
-    isUndone: true,
-  });
+interface PluginState {
+  readonly cluster: ClusterMessage;
+  readonly health: HealthMessage;
 }
 
 /**
  * Waits until volumes can be created and mounted. If etcd is unavailable, the new plugin stays: the old one would not help.
  */
-export function untilUsable(context: CommandContext) {
+export function untilUsable(context: CommandContext): Promise<PluginState> {
   return waitFor(context, {
     timeoutMs: USABLE_MS,
     poll: async (pollMs) => ({
@@ -178,7 +93,7 @@ export function untilUsable(context: CommandContext) {
       health: await context.admin.get<HealthMessage>('/v1/health', {}, pollMs),
     }),
     missing({ cluster, health }) {
-      // In a cluster, and after an upgrade, etcd answers long before that.
+      // In a cluster, and after an upgrade, etcd answers long before the image is ready.
       if ((health.image?.state ?? 'ready') !== 'ready')
         return 'waiting for Docker to import the image of the plugin';
       return cluster.etcd.usable ? null : 'waiting for etcd to start';

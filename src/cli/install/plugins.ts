@@ -2,9 +2,11 @@
 import { stat } from 'node:fs/promises';
 import { setTimeout as delay } from 'node:timers/promises';
 import { parseDuration } from '../../lib/duration.js';
-import { askEngine, type SocketRequest } from '../engine-client.js';
+import { askEngine } from '../engine-client.js';
+import type { SocketRequest } from '../socket-request.js';
 import { exitCodes, Failure } from '../command.js';
 
+/** The fields of the installed plugin that the installer reads. */
 export interface ManagedPlugin {
   readonly Id: string;
   readonly Enabled: boolean;
@@ -14,15 +16,32 @@ export interface ManagedPlugin {
   readonly Config: { readonly rootfs?: { readonly diff_ids?: readonly string[] } };
 }
 
-export type Plugins = ReturnType<typeof createPlugins>;
+/** Manages the plugin openebs in the engine. */
+export interface Plugins {
+  /** Inspects the plugin. Resolves to null if it is not installed. */
+  find(): Promise<ManagedPlugin | null>;
+  /** Installs the plugin from a registry, without enabling it. */
+  pull(reference: string): Promise<void>;
+  /** Replaces the installed plugin, which must be disabled. */
+  upgrade(reference: string): Promise<void>;
+  /** Changes settings, each written as `NAME=VALUE`. */
+  set(settings: readonly string[]): Promise<unknown>;
+  enable(): Promise<void>;
+  /** Disables the plugin, even if containers use its volumes. */
+  disable(): Promise<unknown>;
+  /** Waits until Docker has cleaned up after a failed start, so that the plugin can be started again. */
+  settle(): Promise<void>;
+  remove(): Promise<unknown>;
+}
 
 const NAME = 'openebs';
-/** Enough for Docker to unpack 200 MB on a slow disk. */
+/** This is enough for Docker to unpack 200 MB on a slow disk. */
 const TIMEOUT_MS = 600_000;
 const SETTLE_MS = 30_000;
 const QUIET_MS = 1000;
 
-export function createPlugins(socketPath: string) {
+/** Creates the client for the engine at this socket. */
+export function createPlugins(socketPath: string): Plugins {
   /** Resolves to the body of the answer; null if the object of a GET does not exist. */
   async function ask(method: SocketRequest['method'], path: string, sent?: unknown): Promise<string | null> {
     const body = sent === undefined ? {} : { body: JSON.stringify(sent) };
@@ -53,16 +72,13 @@ export function createPlugins(socketPath: string) {
   return {
     find,
     pull: (reference: string) => download('/plugins/pull', reference),
-    /** Replaces the installed plugin, which must be disabled. */
     upgrade: (reference: string) => download(`/plugins/${NAME}/upgrade`, reference),
     set: (settings: readonly string[]) => ask('POST', `/plugins/${NAME}/set`, settings),
     async enable() {
       const timeout = String(callSeconds((await find())?.Settings.Env ?? []));
       await retryWhileBusy(() => ask('POST', `/plugins/${NAME}/enable?timeout=${timeout}`));
     },
-    /** Works even if containers use its volumes. */
     disable: () => ask('POST', `/plugins/${NAME}/disable?force=1`),
-    /** Call it after a failed start. Resolves when Docker has cleaned up and the plugin can be started again. */
     async settle() {
       const plugin = await find();
       if (plugin) await untilGone(`/run/docker/plugins/${plugin.Id}`);

@@ -1,22 +1,22 @@
 /** Formats text for a terminal: tables, sizes and durations. Escapes control characters in values. */
-import { formatSize } from '../../lib/size.js';
+import { roundSize } from '../../lib/size.js';
 import { plain } from '../../lib/text.js';
 
-/** Like `plain`, but keeps line breaks. All text output passes through it. */
+/** Escapes control characters like `plain`, but keeps line breaks. All text output passes through it. */
 export function plainLines(text: string): string {
   return text.split('\n').map(plain).join('\n');
 }
 
 const GAP = '   ';
 
-/** A table with column headings. Lines have no trailing spaces. */
+/** Formats a table with column headings. Lines have no trailing spaces. */
 export function table(heads: readonly string[], rows: readonly (readonly string[])[]): string {
   const shown = [heads, ...rows.map((row) => row.map(plain))];
   const widths = heads.map((_, column) => Math.max(...shown.map((row) => widthOf(row[column] ?? ''))));
   return lines(shown.map((row) => row.map((cell, column) => pad(cell, widths[column] ?? 0)).join(GAP)));
 }
 
-/** One line `name   value` for each row that has a value. */
+/** Formats one line `name   value` for each row that has a value. */
 export function facts(rows: readonly (readonly [name: string, value: string | undefined])[]): string {
   const given = rows.filter(([, value = '']) => value !== '');
   const width = Math.max(...given.map(([name]) => widthOf(name)));
@@ -35,7 +35,7 @@ function pad(text: string, width: number): string {
   return text + ' '.repeat(Math.max(0, width - widthOf(text)));
 }
 
-/** Escapes invisible characters as JSON does, so that `plainLines` leaves the text alone. */
+/** Formats a value as indented JSON. It escapes invisible characters as JSON does, so that `plainLines` leaves the text alone. */
 export function json(value: unknown): string {
   const escape = (character: string) =>
     Array.from(
@@ -45,9 +45,9 @@ export function json(value: unknown): string {
   return `${JSON.stringify(value, null, 2).replaceAll(/[^\P{C}\n]|[\p{Zl}\p{Zp}]/gu, escape)}\n`;
 }
 
-/** For example `73.42 GiB`. */
+/** Formats a size in bytes, for example `73.42 GiB`. */
 export function size(bytes: number): string {
-  return formatSize(bytes).replace('about ', '');
+  return roundSize(bytes).text;
 }
 
 const spans: readonly (readonly [seconds: number, unit: string])[] = [
@@ -56,13 +56,13 @@ const spans: readonly (readonly [seconds: number, unit: string])[] = [
   [60, 'min'],
 ];
 
-/** Rounds down to one unit: `45 s`, `12 min`, `3 h`, `2 d`. */
+/** Formats a duration, rounded down to one unit: `45 s`, `12 min`, `3 h`, `2 d`. */
 export function span(seconds: number): string {
   const [factor, unit] = spans.find(([least]) => seconds >= 2 * least) ?? [1, 's'];
   return `${String(Math.floor(seconds / factor))} ${unit}`;
 }
 
-/** `1 volume`, `2 volumes`. */
+/** Formats a number with its noun: `1 volume`, `2 volumes`. */
 export function count(number: number, thing: string, things = `${thing}s`): string {
   return `${String(number)} ${number === 1 ? thing : things}`;
 }

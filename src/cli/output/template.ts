@@ -34,7 +34,7 @@ export function parseTemplate(source: string): (items: readonly unknown[]) => st
   const unescaped = body.replaceAll(String.raw`\t`, '\t').replaceAll(String.raw`\n`, '\n');
   if (head === '') {
     const parts = partsOf(unescaped);
-    return (items) => renderAll(items, parts, (item) => `${filled(parts, item)}\n`).join('');
+    return (items) => renderAll(items, parts, (item) => `${fillIn(parts, item)}\n`).join('');
   }
   const columns = unescaped.split('\t').map(partsOf);
   const heads = columns.map((parts) =>
@@ -43,7 +43,7 @@ export function parseTemplate(source: string): (items: readonly unknown[]) => st
   return (items) =>
     table(
       heads.map((one) => one.toUpperCase()),
-      renderAll(items, columns.flat(), (item) => columns.map((parts) => filled(parts, item))),
+      renderAll(items, columns.flat(), (item) => columns.map((parts) => fillIn(parts, item))),
     );
 }
 
@@ -54,7 +54,7 @@ function partsOf(source: string): Part[] {
   return parts.map((part, index) => (index % 2 === 0 ? part : actionOf(part.trim())));
 }
 
-/** `.Name`, `json .Status`, `.Name | upper` */
+/** Parses the text between double braces, such as `.Name`, `json .Status` or `.Name | upper`. */
 function actionOf(source: string): Action {
   if (source === '') throw invalidTemplate(source, 'it is empty');
   const steps = source.split('|').map((step) => step.match(/"[^"]*"|\S+/g) ?? []);
@@ -85,20 +85,23 @@ function invalidTemplate(source: string, why: string): Failure {
   );
 }
 
-/** Ignores case: Docker's field names start with a capital letter, but the names in this program's JSON do not. */
+/** Reads a field by its path. It ignores case, because Docker's field names start with a capital letter and ours do not. */
 function fieldOf(item: unknown, path: string): unknown {
   return path
     .split('.')
     .filter((name) => name !== '')
     .reduce<unknown>((value, name) => {
-      // A field of an object that is missing now, such as the version of a plugin that does not answer.
+      // The field is known even if its object is missing now, like the version of a plugin that does not answer.
       if (value === null) return null;
       if (typeof value !== 'object') return undefined;
       return Object.entries(value).find(([key]) => key.toLowerCase() === name.toLowerCase())?.[1];
     }, item);
 }
 
-/** Renders each item. A field that only some items have is empty in the others. @throws Failure if no item has the field */
+/**
+ * Renders each item. A field that only some items have is empty in the others.
+ * @throws Failure if no item has the field
+ */
 function renderAll<Result>(
   items: readonly unknown[],
   parts: readonly Part[],
@@ -114,7 +117,7 @@ function renderAll<Result>(
   return items.map(render);
 }
 
-function filled(parts: readonly Part[], item: unknown): string {
+function fillIn(parts: readonly Part[], item: unknown): string {
   return parts.map((part) => (typeof part === 'string' ? part : plain(text(part.value(item))))).join('');
 }
 

@@ -1,3 +1,4 @@
+/** Shows the state of the cluster for people and for programs. */
 import type { ClusterMessage, NodeMessage, RegistryMessage, VolumeMessage } from '../../admin/messages.js';
 import type { NameOf } from '../../lib/host-names.js';
 import { few } from '../../lib/text.js';
@@ -12,6 +13,7 @@ interface StatusOptions {
   readonly verbose: boolean;
 }
 
+/** Runs `cluster status`. */
 export const showStatus: Run<StatusOptions> = async (call, { admin }) => {
   const [health, cluster, nodes, volumes] = await Promise.all([
     admin.get<Documents['health']>('/v1/health'),
@@ -29,7 +31,7 @@ export const showStatus: Run<StatusOptions> = async (call, { admin }) => {
   };
 };
 
-/** The facts for programs. */
+/** Collects the facts for `--format json`. */
 function summaryOf({ health, cluster, nodes, volumes: { volumes } }: Documents) {
   return {
     cluster: { id: cluster.id, createdAt: cluster.createdAt },
@@ -37,8 +39,12 @@ function summaryOf({ health, cluster, nodes, volumes: { volumes } }: Documents) 
     etcd: cluster.etcd,
     formation: cluster.formation ?? null,
     nodes: nodes.nodes.map(({ id, hostname, self, state, unavailableSeconds, pools }) => ({
-      ...{ id, hostname, self },
-      ...{ state, unavailableSeconds, pools },
+      id,
+      hostname,
+      self,
+      state,
+      unavailableSeconds,
+      pools,
     })),
     volumes: {
       total: volumes.length,
@@ -52,7 +58,10 @@ function summaryOf({ health, cluster, nodes, volumes: { volumes } }: Documents) 
   };
 }
 
-/** The verdict first, then what the cluster consists of. `isVerbose`: shows the details of etcd even if it is healthy. */
+/**
+ * Formats the verdict first, then what the cluster consists of.
+ * @param isVerbose shows the details of etcd even if it is healthy
+ */
 export function textOf(
   documents: Documents,
   findings: readonly Finding[],
@@ -96,8 +105,9 @@ const MOST_HOSTS = 10;
 
 /** For example `2 alive: a (this host), b; 1 unavailable: c`. */
 function hostsLine(nodes: readonly NodeMessage[], nameOf: NameOf): string {
-  const byState = Map.groupBy(nodes, shownState);
-  return Array.from(byState, ([state, found]) => {
+  // The script also runs on Node 20, which has no Map.groupBy.
+  return Array.from(new Set(nodes.map(shownState)), (state) => {
+    const found = nodes.filter((node) => shownState(node) === state);
     const names = found.map(({ id, self }) => (self ? `${nameOf(id)} (this host)` : nameOf(id)));
     return `${String(found.length)} ${state}: ${few(names, MOST_HOSTS)}`;
   }).join('; ');
@@ -161,7 +171,7 @@ function listed(texts: readonly string[]): string {
     .join(', ');
 }
 
-/** A row for each pool. Empty if no host has reported its pools. */
+/** Formats a row for each pool, or nothing if no host has reported its pools. */
 function poolTable(nodes: readonly NodeMessage[], volumes: readonly VolumeMessage[], nameOf: NameOf): string {
   const rows = nodes.flatMap(({ id, pools }) =>
     Object.entries(pools).map(([pool, { sizeBytes, freeBytes }]) => {

@@ -3,7 +3,7 @@ import type { ContainerTroubleMessage } from '../../admin/messages.js';
 import { namesOfNodes } from '../nodes.js';
 import { type Documents, type Finding, note, wrong } from './finding.js';
 
-/** This host answers from memory, also without etcd. The others report through their records. */
+/** Reports the containers of all hosts. This host answers from memory, also without etcd; the others through their records. */
 export function* waitingContainerFindings({ health, nodes: { nodes } }: Documents): Generator<Finding> {
   const nameOf = namesOfNodes(nodes);
   for (const trouble of health.containers ?? []) yield* findingOf(trouble, null);
@@ -13,7 +13,10 @@ export function* waitingContainerFindings({ health, nodes: { nodes } }: Document
   }
 }
 
-/** `host`: null for this host. Skips kinds that only a newer plugin knows. */
+/**
+ * Reports one container, and skips kinds that only a newer plugin knows.
+ * @param host null for this host
+ */
 function* findingOf({ name, kind, cause }: ContainerTroubleMessage, host: string | null): Generator<Finding> {
   const object = `container ${name}`;
   const where = host === null ? '' : `on host ${host}: `;

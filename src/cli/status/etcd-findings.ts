@@ -3,13 +3,25 @@ import type { FormationMessage, MemberMessage, NodeMessage } from '../../admin/m
 import { few } from '../../lib/text.js';
 import { namesOfNodes } from '../nodes.js';
 import { count, span } from '../output/table.js';
-import { readLog } from '../unreachable.js';
+import { LOG_COMMAND } from '../unreachable.js';
 import { type Documents, type Finding, note, wrong } from './finding.js';
 import { isOnlyVoter, ownMemberFailure, remedyWithMajority } from './member-failure.js';
 
-type Analysis = ReturnType<typeof analyze>;
+/** The facts that several findings about the members need. */
+interface Analysis {
+  readonly formation: FormationMessage;
+  readonly documents: Documents;
+  readonly voters: readonly MemberMessage[];
+  /** The members that do not answer, except those that are starting. */
+  readonly down: readonly MemberMessage[];
+  readonly nameOf: (member: MemberMessage) => string;
+  /** The change that the manager is making; null if there is none. */
+  readonly doing: string | null;
+  /** True if another host can replace a member. */
+  readonly hasSpare: boolean;
+}
 
-function analyze(formation: FormationMessage, documents: Documents) {
+function analyze(formation: FormationMessage, documents: Documents): Analysis {
   const { nodes } = documents.nodes;
   const { members, doing, manager } = formation;
   const nameOf = namesOfNodes(nodes);
@@ -17,18 +29,15 @@ function analyze(formation: FormationMessage, documents: Documents) {
     formation,
     documents,
     voters: members.filter(({ role }) => role === 'voter'),
-    /** Without the members that are starting. */
     down: members.filter(({ healthy, coming }) => !healthy && coming === null),
     nameOf: ({ node, peerUrl }: MemberMessage) =>
       node === null ? `at ${new URL(peerUrl).hostname}` : nameOf(node),
-    /** What the manager changes now; null: nothing. */
     doing: doing === null || manager === null ? doing : `${doing} (by ${nameOf(manager)})`,
-    /** Another host can replace a member. */
     hasSpare: nodes.some((node) => canRunEtcd(node) && !members.some((member) => member.node === node.id)),
   };
 }
 
-/** For a host that other hosts cannot join yet, checks only its own member: one member is normal there. */
+/** Reports alarms and the problems of members. On a host that others cannot join yet, one member is normal. */
 export function* formationFindings(documents: Documents): Generator<Finding> {
   const { formation } = documents.cluster;
   if (formation === undefined) return;
@@ -50,7 +59,7 @@ export function* formationFindings(documents: Documents): Generator<Finding> {
 }
 
 /**
- * Call it if etcd is not usable. Returns undefined if its members are not the cause.
+ * Reports a lost majority as the reason why etcd is not usable. Returns undefined if the members are not the cause.
  * @param why the error that this host got
  */
 export function majorityLost(documents: Documents, why: string): Finding | undefined {
@@ -84,7 +93,7 @@ const alarms: ReadonlyMap<string, Finding> = new Map([
     wrong(
       'etcd',
       'its storage quota is used up (NOSPACE): it rejects writes, so volumes cannot be created or mounted, and nothing is registered',
-      `wait some minutes. If the alarm stays, the plugin's log on one of the hosts shows which data you can delete: ${readLog}`,
+      `wait some minutes. If the alarm stays, the plugin's log on one of the hosts shows which data you can delete: ${LOG_COMMAND}`,
       'the plugin frees space in one member after the other, and then clears the alarm; reads still work',
     ),
   ],
@@ -134,7 +143,7 @@ function* ownMemberFindings(
     );
 }
 
-/** The certificate authority expires soon, or the member of this host has lost its data. */
+/** Reports a certificate authority that expires soon, and a member on this host that has lost its data. */
 function* lossFindings(
   { authorityDays, role, doing, failure = null }: FormationMessage,
   { cluster: { etcd } }: Documents,
@@ -219,7 +228,7 @@ function canRunEtcd({ state, drained }: NodeMessage): boolean {
   return state === 'alive' && !drained;
 }
 
-/** How many hosts will run etcd: the largest odd number that `wanted` and the available hosts allow, but at least one. */
+/** Returns how many hosts will run etcd: the largest odd number that `wanted` and the available hosts allow, but at least one. */
 export function votersFor(wanted: number, nodes: readonly NodeMessage[]): number {
   const most = Math.min(wanted, nodes.filter(canRunEtcd).length);
   return Math.max(1, most % 2 === 0 ? most - 1 : most);

@@ -10,7 +10,7 @@ import type { NameOf } from '../../lib/host-names.js';
 import { count, facts, size, span, table } from '../output/table.js';
 import type { Documents } from './finding.js';
 
-/** The state of etcd in one line. */
+/** Describes the state of etcd in one line. */
 export function etcdLine(cluster: ClusterMessage): string {
   const { etcd, formation } = cluster;
   if (etcd.none === true) {
@@ -32,7 +32,7 @@ export function hasUnsettledMembers({ etcd, formation }: ClusterMessage): boolea
   return !etcd.usable || doing !== null || members.length === 0 || members.some(({ healthy }) => !healthy);
 }
 
-/** The cluster's ID, this host's part in etcd, and all members. */
+/** Formats the cluster's ID, this host's part in etcd, and all members. */
 export function etcdDetails({ cluster, health }: Documents, nameOf: NameOf): string {
   const { id, createdAt, etcd, formation } = cluster;
   const isReachable = etcd.usable && etcd.none !== true;
@@ -57,7 +57,7 @@ function recordsLine({ recordsComplete, cache, strays = [] }: HealthMessage): st
   return `${known}; cache ${cache?.state === 'missing' ? 'new' : (cache?.state ?? 'unknown')}; ${orphaned}`;
 }
 
-/** Empty for a host that no other host can join yet. */
+/** Describes this host's part in etcd. A host that no other host can join yet has no such rows. */
 function formationRows(formation: FormationMessage | undefined, nameOf: NameOf): [string, string][] {
   if (formation === undefined || formation.role === 'alone') return [];
   const { role, advertise, joinAt, manager, doing } = formation;
@@ -83,7 +83,7 @@ function votersLine({ members, voters }: FormationMessage): string {
   ].join('; ');
 }
 
-/** Empty if the members are unknown, or if this host is alone. */
+/** Formats a row for each member, or nothing if the members are unknown or this host is alone. */
 function membersTable(formation: FormationMessage | undefined, nameOf: NameOf): string {
   if (formation === undefined || formation.role === 'alone' || formation.members.length === 0) return '';
   const rows = formation.members.map((member) => {

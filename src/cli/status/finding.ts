@@ -1,5 +1,7 @@
+/** What `status` reads, and what it finds there. */
 import type { ClusterMessage, HealthMessage, NodesMessage, VolumesMessage } from '../../admin/messages.js';
 
+/** The answers of the plugin from which `status` draws its findings. */
 export interface Documents {
   readonly health: HealthMessage;
   readonly cluster: ClusterMessage;
@@ -7,10 +9,11 @@ export interface Documents {
   readonly volumes: VolumesMessage;
 }
 
+/** A problem or a note, with its remedy. */
 export interface Finding {
-  /** wrong: something does not work, or is at risk. note: information, nothing is broken. */
+  /** `wrong` means that something does not work, or is at risk. A `note` only informs. */
   readonly level: 'wrong' | 'note';
-  /** `etcd`, `node b`, `volume db` ... */
+  /** What the finding is about, for example `etcd`, `host b` or `volume db`. */
   readonly object: string;
   /** The problem and its cause. */
   readonly what: string;
@@ -20,10 +23,12 @@ export interface Finding {
   readonly todo: string;
 }
 
+/** Returns a finding about something that does not work, or is at risk. */
 export function wrong(object: string, what: string, todo: string, meanwhile = ''): Finding {
   return { level: 'wrong', object, what, meanwhile, todo };
 }
 
+/** Returns a finding that only informs. */
 export function note(object: string, what: string, todo = ''): Finding {
   return { level: 'note', object, what, meanwhile: '', todo };
 }

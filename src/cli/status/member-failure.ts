@@ -6,7 +6,7 @@ const RESTORE =
   'restore the newest backup of the records: docker openebs cluster restore FILE ("docker openebs cluster backup ls" lists them)';
 const STOPPED = 'attached volumes keep working, but no volume can be created, removed or attached';
 
-/** About the member of this host; null if it runs, or if there is none. */
+/** Reports why the member of this host cannot run. Returns null if it runs, or if there is none. */
 export function ownMemberFailure(cluster: ClusterMessage): Finding | null {
   const { etcd, formation } = cluster;
   const failure = formation?.failure ?? null;
@@ -27,7 +27,7 @@ export function ownMemberFailure(cluster: ClusterMessage): Finding | null {
   );
 }
 
-/** By the last member list that this host has seen. */
+/** Tells whether this host runs the only voter, according to the last member list that it has seen. */
 export function isOnlyVoter({ etcd, formation }: ClusterMessage): boolean {
   const own = formation?.advertise ?? null;
   return (
@@ -35,7 +35,10 @@ export function isOnlyVoter({ etcd, formation }: ClusterMessage): boolean {
   );
 }
 
-/** @param host `this host`, or `host NAME` */
+/**
+ * Says what to do about a failed member while etcd still has its majority.
+ * @param host `this host`, or `host NAME`
+ */
 export function remedyWithMajority({ isDamaged }: MemberFailure, host: string): string {
   return isDamaged
     ? 'nothing: the plugin replaces the member, and copies the records from the other members'

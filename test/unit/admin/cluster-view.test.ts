@@ -177,7 +177,7 @@ describe('the nodes', () => {
   it('name a copy of a node', async () => {
     const copy = records.duplicateNode.encode({ schema: 1, hostname: 'b', address: '10.0.0.7' });
     const { nodes } = await view([nodeEntry('n1', 'a'), entry(keys.duplicateNode('n1'), copy)]).nodes(ctx);
-    expect(nodes).toMatchObject([{ id: 'n1', copy: 'b (10.0.0.7)' }]);
+    expect(nodes).toMatchObject([{ id: 'n1', duplicate: 'b (10.0.0.7)' }]);
   });
 
   it('are listed even if their record is damaged or missing, with an error that says so', async () => {

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import type { Engine } from '../../../src/cli/engine-client.js';
+import type { Engine } from '../../../src/cli/clients.js';
 import { explainUnreachable } from '../../../src/cli/unreachable.js';
 
 const socketPath = '/run/openebs/admin.sock';

@@ -199,7 +199,7 @@ const cases: readonly Case[] = [
   },
   {
     name: 'a copy of a node runs',
-    documents: withNodes(node('ID-A', 'a'), node('ID-B', 'b', { copy: 'b2 (10.0.0.7)' })),
+    documents: withNodes(node('ID-A', 'a'), node('ID-B', 'b', { duplicate: 'b2 (10.0.0.7)' })),
     wrong: ['host b: host b2 (10.0.0.7) has the same node ID ID-B'],
   },
   {

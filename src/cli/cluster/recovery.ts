@@ -1,0 +1,61 @@
+/** Starts a new etcd with one member, on this host. The other hosts then switch to it. */
+import path from 'node:path';
+import type { BackupsMessage, ClusterMessage, RecoverRequest } from '../../admin/messages.js';
+import { quote } from '../../lib/text.js';
+import { type Call, type CommandContext, Failure, type Output, type Run } from '../command.js';
+import { changeCluster, showMembership, type TimeoutOption } from './change.js';
+import { confirmClusterId, type ConfirmOption } from './confirm.js';
+
+type RecoverOptions = ConfirmOption & TimeoutOption;
+
+/** Runs `cluster recover`, which uses the data of the member on this host. */
+export const recoverCluster: Run<RecoverOptions> = async (call, context) => {
+  const { id } = await context.admin.get<ClusterMessage>('/v1/cluster');
+  const what =
+    "This starts a new etcd with the data of this host's member. Records that only the other members have " +
+    'are lost. Continue only if most voting members are permanently lost.';
+  return recover(call, context, { confirm: await confirmClusterId(call, context, what, id) });
+};
+
+/** Runs `cluster restore`, which uses a backup. */
+export const restoreCluster: Run<RecoverOptions> = async (call, context) => {
+  const file = path.resolve(call.names[0] ?? '');
+  const id = await clusterOfBackup(context, file);
+  const what =
+    `This starts a new etcd with the backup ${quote(file, 200)}. All records that are newer than the backup are lost. The data of ` +
+    'volumes that are not in the backup stays on the hosts.';
+  return recover(call, context, { backup: file, confirm: await confirmClusterId(call, context, what, id) });
+};
+
+/**
+ * Takes the cluster ID from the list of backups, because a host that has lost its data does not know its former cluster. If the
+ * file is not in the list, resolves to the ID of this host's cluster. Null if that is unknown too: the plugin then checks the
+ * typed ID.
+ */
+async function clusterOfBackup({ admin }: CommandContext, file: string): Promise<string | null> {
+  const { backups } = await admin
+    .get<BackupsMessage>('/v1/cluster/backups')
+    .catch((reason: unknown): BackupsMessage => {
+      if (reason instanceof Failure) return { backups: [] };
+      throw reason;
+    });
+  const known = backups.find((backup) => backup.file === file)?.cluster;
+  return known ?? (await admin.get<ClusterMessage>('/v1/cluster')).id;
+}
+
+async function recover(
+  call: Call<RecoverOptions>,
+  context: CommandContext,
+  body: RecoverRequest,
+): Promise<Output> {
+  const cluster = await changeCluster(call, context, {
+    path: '/v1/cluster/recover',
+    body,
+    // Only this ID shows that the recovery is complete: the cluster looks the same before and after.
+    missing: ({ formation }, { change }) => (formation?.change === change ? null : 'replacing etcd'),
+  });
+  return showMembership(
+    cluster,
+    'runs the new etcd of the cluster. To check the other hosts: docker openebs status',
+  );
+}

@@ -1,0 +1,104 @@
+/** Replaces the installed plugin, and restores the previous one if the new one does not start. */
+import { type CommandContext, exitCodes, Failure } from '../command.js';
+import { LOG_COMMAND, STUCK_PLUGIN_HINT } from '../unreachable.js';
+import { waitFor } from '../wait.js';
+import { type Archive, readArchive, whileServed } from './archive.js';
+import type { ManagedPlugin, Plugins } from './plugins.js';
+
+/** Where a copy of the installed plugin is kept, to restore it if an upgrade fails. */
+export const PLUGIN_COPY = '/var/lib/openebs/plugin';
+
+const START_MS = 60_000;
+
+interface Installer {
+  readonly context: CommandContext;
+  readonly plugins: Plugins;
+  readonly archive: Archive;
+  /** The settings to change, each written as `NAME=VALUE`. */
+  readonly settings: readonly string[];
+}
+
+function isSame(plugin: ManagedPlugin | null, { layers }: Archive): boolean {
+  return JSON.stringify(plugin?.Config.rootfs?.diff_ids) === JSON.stringify(layers);
+}
+
+/**
+ * Installs or upgrades the plugin, applies the settings and starts it.
+ * @param before the installed plugin; null if there is none
+ * @throws Failure if the plugin does not start, after the previous state has been restored
+ */
+export async function replacePlugin(installer: Installer, before: ManagedPlugin | null): Promise<void> {
+  const { context, plugins, archive, settings } = installer;
+  const isInstalled = isSame(before, archive);
+  if (before === null) {
+    context.printError('installing the plugin openebs\n');
+    await whileServed(archive, (reference) => plugins.pull(reference));
+  } else if (isInstalled) {
+    context.printError('this version of the plugin is already installed\n');
+    if (before.Enabled && settings.length === 0) return;
+  } else context.printError('upgrading the plugin openebs; containers keep their volumes\n');
+  if (before?.Enabled === true) await plugins.disable();
+  try {
+    if (before !== null && !isInstalled)
+      await whileServed(archive, (reference) => plugins.upgrade(reference));
+    await start(context, plugins, settings);
+  } catch (reason) {
+    throw await rollBack(installer, before, reason as Error);
+  }
+}
+
+/** Restores the previous state after a failed start. Resolves to a failure that describes the error and the present state. */
+async function rollBack(installer: Installer, before: ManagedPlugin | null, cause: Error): Promise<Failure> {
+  const now = await restore(installer, before).catch(
+    (another: unknown) =>
+      `Restoring the previous state failed too: ${(another as Error).message}. Run the command again`,
+  );
+  const { settings } = installer;
+  const given = settings.length === 0 ? '' : ` with ${settings.join(' ')}`;
+  const log = `The plugin's log shows the reason: ${LOG_COMMAND}`;
+  const hint = cause.message.includes('already in use') ? `Note: ${STUCK_PLUGIN_HINT}` : log;
+  const text = `the plugin does not start${given}: ${cause.message}. ${now}. ${hint}`;
+  return new Failure(exitCodes.failed, text, { cause });
+}
+
+async function restore(installer: Installer, before: ManagedPlugin | null): Promise<string> {
+  const { context, plugins, archive, settings } = installer;
+  if (before === null) {
+    await plugins.remove();
+    return 'The command has removed the plugin, and kept the volumes in /var/lib/openebs';
+  }
+  context.printError('restoring the previous state\n');
+  await plugins.disable().catch(() => undefined);
+  await plugins.settle();
+  await restorePlugin(plugins, before);
+  // Restores only the settings that this command has changed, because Docker keeps the others.
+  const nameOf = (setting: string) => setting.split('=')[0];
+  const names = settings.map(nameOf);
+  const changed = (before.Settings.Env ?? []).filter((setting) => names.includes(nameOf(setting)));
+  if (before.Enabled) await start(context, plugins, changed);
+  else if (changed.length > 0) await plugins.set(changed);
+  const what = isSame(before, archive) ? 'settings are' : 'plugin is';
+  return before.Enabled
+    ? `The previous ${what} restored`
+    : `The previous ${what} restored, and the plugin is disabled as before. To enable it: docker plugin enable openebs`;
+}
+
+/** Uses the copy on this host, or else the registry that the plugin came from. */
+async function restorePlugin(plugins: Plugins, before: ManagedPlugin): Promise<void> {
+  const now = await plugins.find();
+  if (JSON.stringify(now?.Config.rootfs) === JSON.stringify(before.Config.rootfs)) return;
+  const kept = await readArchive(PLUGIN_COPY).catch(() => null);
+  if (kept && isSame(before, kept)) await whileServed(kept, (reference) => plugins.upgrade(reference));
+  else await plugins.upgrade(before.PluginReference ?? '');
+}
+
+async function start(context: CommandContext, plugins: Plugins, settings: readonly string[]): Promise<void> {
+  if (settings.length > 0) await plugins.set(settings);
+  await plugins.enable();
+  await waitFor(context, {
+    timeoutMs: START_MS,
+    poll: (pollMs) => context.admin.get('/v1/health', {}, pollMs),
+    missing: () => null,
+    isUndone: true,
+  });
+}

@@ -1,0 +1,121 @@
+/** Finds the problems of the hosts of a cluster and of their pools. */
+import type { NodeMessage, VolumeMessage } from '../../admin/messages.js';
+import { few } from '../../lib/text.js';
+import { namesOfNodes } from '../nodes.js';
+import { count, span } from '../output/table.js';
+import { LOG_COMMAND } from '../unreachable.js';
+import { type Documents, type Finding, note, wrong } from './finding.js';
+
+/** Reports hosts that are unavailable, stopped, duplicated or drained, full pools, and different versions of the plugin. */
+export function* nodeFindings({ nodes: { nodes }, volumes: { volumes } }: Documents): Generator<Finding> {
+  const nameOf = namesOfNodes(nodes);
+  for (const node of nodes) {
+    const { id, duplicate, state, error, drained } = node;
+    const host = `host ${nameOf(id)}`;
+    if (state === 'unavailable') yield unavailableNode(node, host, volumes);
+    if (node.isStopped === true) yield stoppedPlugin(node, host, volumes);
+    else if (state === 'alive') yield* poolFindings(node, host, volumes);
+    if (duplicate !== undefined)
+      yield wrong(
+        host,
+        `host ${duplicate} has the same node ID ${id}, so it can use no volumes`,
+        'on that host, run "docker openebs status" and follow it',
+      );
+    if (error !== '' && state !== 'unknown')
+      yield wrong(
+        host,
+        error,
+        'if that host has a newer plugin, upgrade the plugin on this host. Otherwise restart the plugin on that host: it then writes its record again',
+      );
+    if (drained)
+      yield note(
+        host,
+        'is drained: it gets no new volumes, and other hosts run etcd',
+        `to use it again: docker openebs node drain --undo ${nameOf(id)}`,
+      );
+  }
+  const versions = [...new Set(nodes.map(({ pluginVersion }) => pluginVersion).filter(Boolean))];
+  const different = count(versions.length, 'different version');
+  if (versions.length > 1) yield note('hosts', `they run ${different} of the plugin: ${few(versions)}`);
+}
+
+function stoppedPlugin({ id }: NodeMessage, host: string, volumes: readonly VolumeMessage[]): Finding {
+  const names = volumes
+    .filter(({ status }) => status.node === id || status.attachedTo === id)
+    .map(({ name }) => name);
+  return wrong(
+    host,
+    'its plugin is stopped',
+    'if an upgrade is in progress there, wait for it. Otherwise start Docker on that host, and enable the plugin: docker plugin enable openebs',
+    names.length === 0
+      ? ''
+      : `running containers keep their volumes, but no other container can mount ${few(names)}`,
+  );
+}
+
+function* poolFindings(
+  { id, fullPools = [] }: NodeMessage,
+  host: string,
+  volumes: readonly VolumeMessage[],
+): Generator<Finding> {
+  for (const pool of fullPools) {
+    const names = volumes
+      .filter(({ status }) => status.node === id && status.pool === pool)
+      .map(({ name }) => name);
+    const what = `pool ${pool} is full`;
+    const todo = 'free some space on the disk of the pool';
+    yield names.length > 0
+      ? wrong(host, what, todo, `writes to ${few(names)} may fail`)
+      : note(host, `${what}, so it has no space for new volumes`, todo);
+  }
+}
+
+function unavailableNode(
+  { id, self, unavailableSeconds }: NodeMessage,
+  host: string,
+  volumes: readonly VolumeMessage[],
+): Finding {
+  const since = unavailableSeconds === null ? '' : ` for at least ${span(unavailableSeconds)}`;
+  if (self)
+    return wrong(
+      'this host',
+      `has written no heartbeat to etcd${since}`,
+      `find the reason in the plugin's log: ${LOG_COMMAND}`,
+      'other hosts can take over volumes that containers here use but other hosts store; these containers then get I/O errors',
+    );
+  const names = (found: readonly VolumeMessage[]) => few(found.map((volume) => volume.name));
+  const stored = volumes.filter(({ status }) => status.node === id);
+  // Leaves out volumes that the unavailable node itself stores, because no host can mount them.
+  const held = volumes.filter(({ status }) => status.attachedTo === id && status.node !== id);
+  const data = stored.length > 0 ? `; it stores ${count(stored.length, 'volume')}: ${names(stored)}` : '';
+  const takeover =
+    held.length > 0
+      ? `other hosts can mount ${names(held)} when that host has been unavailable for FAILOVER_AFTER (a setting, default 30 s)`
+      : '';
+  return wrong(
+    host,
+    `is unavailable: no heartbeat${since}${data}`,
+    'start that host again: Docker must run there, and the plugin must be enabled. "docker openebs doctor" on that host shows problems. ' +
+      'If the host is permanently lost, remove it with "docker openebs node rm"',
+    takeover,
+  );
+}
+
+/** Reports hosts that were removed, or have left with --force, and still store volumes. */
+export function* removedHostFindings({
+  cluster,
+  nodes,
+  volumes: { volumes },
+}: Documents): Generator<Finding> {
+  if (nodes.problem !== null) return;
+  const known = new Set(['', cluster.node, ...nodes.nodes.map(({ id }) => id)]);
+  for (const id of new Set(volumes.map(({ status }) => status.node ?? ''))) {
+    if (known.has(id)) continue;
+    const stored = volumes.filter(({ status }) => status.node === id).map(({ name }) => name);
+    yield wrong(
+      `host ${namesOfNodes(nodes.nodes, volumes)(id)}`,
+      `is not in the cluster any more, but stores ${count(stored.length, 'volume')}: ${few(stored)}`,
+      'to keep the data, let that host join again. To give it up, remove the containers of these volumes, then run "docker volume rm" for each',
+    );
+  }
+}

@@ -1,0 +1,66 @@
+/** Finds the problems that hosts report about volumes. */
+import type { NodeMessage, VolumeMessage } from '../../admin/messages.js';
+import type { NameOf } from '../../lib/host-names.js';
+import { few } from '../../lib/text.js';
+import { namesOfNodes } from '../nodes.js';
+import { count } from '../output/table.js';
+import { type Documents, type Finding, note, wrong } from './finding.js';
+
+/** The finding about a host that is unavailable or was removed stands for all of its volumes. */
+function isExplainedByHost({ state, node }: VolumeMessage['status'], { cluster, nodes }: Documents): boolean {
+  if (state !== 'lost') return state === 'unavailable';
+  return node !== cluster.node && nodes.nodes.every(({ id }) => id !== node);
+}
+
+/** Reports volumes that have an error or are in transition, and what other hosts report about themselves. */
+export function* volumeFindings(documents: Documents): Generator<Finding> {
+  const { nodes } = documents.nodes;
+  const { volumes } = documents.volumes;
+  const nameOf = namesOfNodes(nodes, volumes);
+  for (const { name, status } of volumes) {
+    const { state = 'unknown', node = '', error = '' } = status;
+    if (isExplainedByHost(status, documents)) continue;
+    const here = node === documents.cluster.node ? ' (this host)' : '';
+    const place = node === '' ? '' : `, its data on ${nameOf(node)}${here}`;
+    const details = `for details: docker openebs volume inspect ${name}`;
+    if (error !== '') yield wrong(`volume ${name}`, `${state}${place}: ${error}`, details);
+    else if (['creating', 'removing'].includes(state)) yield note(`volume ${name}`, state + place);
+  }
+  yield* problemsOfOtherHosts(nodes, nameOf);
+  yield* exposedPasswordFindings(documents);
+}
+
+function* exposedPasswordFindings({ volumes: { volumes } }: Documents): Generator<Finding> {
+  for (const { name, status } of volumes)
+    if (status.admittedFrom !== undefined)
+      yield note(
+        `volume ${name}`,
+        'hosts that were removed from the cluster may know its iSCSI password',
+        'restart its containers when you can: this changes the password',
+      );
+}
+
+/** Among the problems that a host reports, the empty name is the host itself. */
+function* problemsOfOtherHosts(nodes: readonly NodeMessage[], nameOf: NameOf): Generator<Finding> {
+  for (const { id, self, state, troubles = {} } of nodes) {
+    const problem = troubles[''];
+    if (!self && state === 'alive' && problem !== undefined)
+      yield wrong(`host ${nameOf(id)}`, problem, 'do this on that host');
+  }
+}
+
+/** Reports the volumes that containers use over the network. */
+export function* remoteUseFindings({ nodes, volumes }: Documents): Generator<Finding> {
+  const nameOf = namesOfNodes(nodes.nodes, volumes.volumes);
+  const remote = volumes.volumes.flatMap(({ name, status: { node = '', attachedTo = '' } }) =>
+    attachedTo === '' || node === attachedTo
+      ? []
+      : [`${name} (data on ${nameOf(node)}, containers on ${nameOf(attachedTo)})`],
+  );
+  if (remote.length > 0)
+    yield note(
+      'distance',
+      `${count(remote.length, 'volume is', 'volumes are')} used over the network: ${few(remote)}`,
+      'to get the full speed of the disk, run the containers on the host with the data',
+    );
+}
