@@ -3,6 +3,7 @@ import { type Ctx, withDeadline } from '../context.js';
 import { isNearlyFull } from '../dataplane/store/pool-space.js';
 import { AppError } from '../errors.js';
 import type { Codec } from '../state/codec.js';
+import { findEtcdError } from '../state/etcd-error.js';
 import { keys } from '../state/keys.js';
 import { type NodeRecord, records } from '../state/records.js';
 import type { RecordCache } from '../state/record-cache.js';
@@ -48,14 +49,13 @@ export function createClusterView(deps: ClusterViewDeps, timeoutMs = TIMEOUT_MS)
   };
 }
 
-/** The message of a timeout may contain the last error of etcd. If so, returns only that error, because it says more. */
+/** Says why shared state did not answer. After a timeout it prefers the last error of etcd, which says more. */
 function problemOf(reason: unknown, { etcd }: ClusterViewDeps): string {
   const { code, message } = AppError.from(reason);
   if (code !== 'deadline_exceeded' || etcd.none === true) return message;
-  const start = message.indexOf('etcd at ');
-  return start >= 0
-    ? message.slice(start)
-    : `etcd at ${etcd.endpoints.join(', ')} does not answer (${message})`;
+  return (
+    findEtcdError(reason)?.message ?? `etcd at ${etcd.endpoints.join(', ')} does not answer (${message})`
+  );
 }
 
 async function readCluster(ctx: Ctx, deps: ClusterViewDeps): Promise<ClusterMessage> {

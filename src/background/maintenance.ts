@@ -16,6 +16,7 @@ import { type Reporter, type ReporterDeps, recordCluster, startReporter } from '
 import { findLostAddress } from './lost-address.js';
 import type { Scheduler } from '../scheduler/scheduler.js';
 import type { SharedState } from '../startup/shared-state.js';
+import { findEtcdError } from '../state/etcd-error.js';
 import type { RecordCache } from '../state/record-cache.js';
 import type { Liveness } from '../volumes/records/liveness.js';
 import type { HiddenVolumes } from '../volumes/upkeep/hidden-volumes.js';
@@ -104,6 +105,7 @@ export function startMaintenance(ctx: Ctx, deps: MaintenanceDeps) {
     isCutOff: reporter.isCutOff,
     health: (): HealthReport => ({
       ...hostHealth(health.problems, deps),
+      blockedByEtcd: [...health.blockedByEtcd],
       recordsComplete: cache.complete,
       cache: cache.fileState,
       repairs: deps.repairs.all(),
@@ -182,19 +184,24 @@ type Attempt = ReturnType<typeof createHealth>['attempt'];
 /** Remembers each failed operation until it succeeds. Logs each new reason once. */
 function createHealth(ctx: Ctx) {
   const problems = new Map<string, string>();
+  const blockedByEtcd = new Set<string>();
   return {
     problems,
+    blockedByEtcd,
     /** Returns true if the operation succeeded; never throws. */
     attempt: async (...[what, operation]: Step): Promise<boolean> => {
       try {
         await operation(withDeadline(ctx, STEP_TIMEOUT_MS));
         problems.delete(what);
+        blockedByEtcd.delete(what);
         return true;
       } catch (err) {
         const problem = AppError.from(err).message;
         if (problems.get(what) !== problem && !ctx.signal.aborted)
           ctx.log.warn({ err, what }, 'a maintenance task failed; retrying');
         problems.set(what, problem);
+        if (findEtcdError(err)) blockedByEtcd.add(what);
+        else blockedByEtcd.delete(what);
         return false;
       }
     },

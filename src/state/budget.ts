@@ -48,8 +48,12 @@ export function createBudget(ctx: Ctx, timeoutMs: number): Budget {
         return new AppError('deadline_exceeded', `${doing} took longer than ${String(timeoutMs)} ms`);
       }
       return isTimeout(signal.reason) || hasCode(signal.reason, 'deadline_exceeded')
-        ? new AppError('deadline_exceeded', `${doing} did not finish in time${suffix}`)
-        : new AppError('canceled', `${doing} was canceled${suffix}`);
+        ? new AppError(
+            'deadline_exceeded',
+            `${doing} did not finish in time${suffix}`,
+            last && { cause: last },
+          )
+        : new AppError('canceled', `${doing} was canceled${suffix}`, last && { cause: last });
     },
   };
 }

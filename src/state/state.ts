@@ -1,5 +1,5 @@
 import type { Ctx } from '../context.js';
-import { AppError } from '../errors.js';
+import { EtcdError } from './etcd-error.js';
 import { InterruptiblePause } from '../lib/sleep.js';
 
 /**
@@ -173,7 +173,7 @@ export interface Lease {
 }
 
 /** The user of the store has no permission for a key. Other keys may still work, unlike with other errors that are `unavailable`. */
-export class AccessDeniedError extends AppError {
+export class AccessDeniedError extends EtcdError {
   constructor(message: string, options?: { cause?: unknown }) {
     super('unavailable', message, options);
   }

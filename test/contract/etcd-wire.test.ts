@@ -3,6 +3,7 @@ import { describe, expect, it } from 'vitest';
 import { createEtcdState } from '../../src/state/etcd/etcd-state.js';
 import { createFaultyConnection, ctx, log, untilAnswered } from './bad-wire.js';
 import { context, createMirror, freshPrefix, until } from './state-contract.js';
+import { EtcdError, findEtcdError } from '../../src/state/etcd-error.js';
 
 const wire = createFaultyConnection();
 
@@ -193,6 +194,7 @@ describe('state in etcd over a failing connection', () => {
     await expect(error).rejects.toThrow(/etcd at http:\/\/127\.0\.0\.1:1 cannot be reached .*ECONNREFUSED/);
     const write = nobody.transact(ctx, { if: [], then: [{ put: '/openebs/x', value: 'x' }] });
     await expect(write).rejects.toMatchObject({ code: 'unavailable' });
+    for (const call of [error, write]) expect(await call.catch(findEtcdError)).toBeInstanceOf(EtcdError);
     await nobody.close();
   });
 

@@ -283,6 +283,13 @@ describe('the admin API', () => {
     expect(logged).toHaveLength(1);
   });
 
+  it('answers a request that has no route with a code of its own', async () => {
+    expect(await get('/v1/future')).toEqual({
+      status: 404,
+      body: { error: { code: 'unknown_route', message: 'there is no GET /v1/future' } },
+    });
+  });
+
   it.each([
     ['GET', '/', 404],
     ['POST', '/v1/health', 404],

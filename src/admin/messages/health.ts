@@ -23,6 +23,8 @@ export interface HealthReport {
   readonly problems: Readonly<Record<string, string>>;
   /** This field and the following ones are missing if the plugin only lists volumes because NODE_ID was changed. */
   readonly recordsComplete?: boolean;
+  /** The tasks among `problems` that have failed in a call to etcd. */
+  readonly blockedByEtcd?: readonly string[];
   readonly cache?: CacheStart;
   readonly repairs?: readonly Repair[];
   /** Containers of this host that wait for a volume, are held back, or have a dead device. */

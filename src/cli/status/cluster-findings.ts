@@ -56,9 +56,10 @@ function etcdUnusable({ etcd }: ClusterMessage, cause: string): Finding {
 /** Reports the tasks of the plugin that fail, except those that fail only because etcd is unusable. */
 function* taskFindings({ health, cluster }: Documents): Generator<Finding> {
   const { etcd } = cluster;
+  const needsEtcd = new Set(['etcd', ...(health.blockedByEtcd ?? [])]);
   for (const [task, why] of Object.entries(health.problems)) {
     if (task === 'etcd' && ownMemberFailure(cluster)) continue;
-    if (!etcd.usable && (task === 'etcd' || why === etcd.problem || why.includes('etcd at '))) continue;
+    if (!etcd.usable && (needsEtcd.has(task) || why === etcd.problem)) continue;
     const todo = `fix the cause that is named above; the plugin's log shows more: ${LOG_COMMAND}`;
     const impact =
       task === 'node'

@@ -17,9 +17,10 @@
  */
 import { Etcd3, type IOptions, type KVClient } from 'etcd3';
 import type { Ctx } from '../../context.js';
-import { AppError } from '../../errors.js';
+import type { AppError } from '../../errors.js';
 import { createBackoff } from '../../lib/retry.js';
 import { createBudget, type Budget } from '../budget.js';
+import { EtcdError } from '../etcd-error.js';
 import { classify, expiredToken, type Failure, nameOf } from './errors.js';
 import { MemberSelector, type HostPolicy, plainPolicy } from './member-selector.js';
 
@@ -161,7 +162,7 @@ export class EtcdClient {
 
   async #ready(): Promise<Etcd3> {
     if (this.#closed) {
-      throw new AppError(
+      throw new EtcdError(
         'unavailable',
         `the connection to ${nameOf(this.#options)} was closed by this process`,
       );
@@ -206,7 +207,7 @@ export class EtcdClient {
       });
     } catch (cause) {
       const why = cause instanceof Error ? cause.message : String(cause);
-      throw new AppError(
+      throw new EtcdError(
         'invalid_argument',
         `${nameOf(this.#options)} cannot be used with these settings (${why}): check the endpoints, and check that CA, ` +
           'certificate and key are PEM files that belong together',

@@ -1,4 +1,5 @@
 import { AppError, type ErrorCode } from '../../errors.js';
+import { EtcdError } from '../etcd-error.js';
 import { AccessDeniedError } from '../state.js';
 
 /** The etcd that was called, for error messages. */
@@ -121,7 +122,7 @@ export function classify(cause: unknown, target: CalledEtcd): Failure {
   );
   const message = `${nameOf(target)} ${what}`;
   if (rule?.match === PERMISSION_DENIED) return { outcome, error: new AccessDeniedError(message, { cause }) };
-  return { outcome, error: new AppError(code, message, { cause }) };
+  return { outcome, error: new EtcdError(code, message, { cause }) };
 }
 
 /** Names an etcd in a message, by its endpoints. */

@@ -6,6 +6,8 @@ import { createLog } from '../../../src/log.js';
 import { keys } from '../../../src/state/keys.js';
 import { records } from '../../../src/state/records.js';
 import type { Entry, State } from '../../../src/state/state.js';
+import { createBudget } from '../../../src/state/budget.js';
+import { EtcdError } from '../../../src/state/etcd-error.js';
 
 const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
 const etcd = { own: true, endpoints: ['https://127.0.0.1:23790'] };
@@ -39,6 +41,8 @@ const clusterEntry = entry(
   keys.cluster,
   records.cluster.encode({ schema: 1, id: 'c1', createdAt: '2026-01-01T00:00:00Z' }),
 );
+
+const expired = { ...ctx, signal: AbortSignal.abort(new DOMException('too late', 'TimeoutError')) };
 
 /** @param shared the entries in etcd; null if it does not answer */
 function view(shared: readonly Entry[] | null, more: Partial<ClusterViewDeps> = {}, timeoutMs = 3000) {
@@ -100,18 +104,24 @@ describe('the cluster', () => {
     });
   });
 
-  it.each([
-    ['etcd at x does not serve', 'etcd at x does not serve'],
-    ['reading it was not finished: etcd at x cannot be reached', 'etcd at x cannot be reached'],
+  it.each<[AppError, string]>([
+    [new EtcdError('deadline_exceeded', 'etcd at x does not serve'), 'etcd at x does not serve'],
     [
-      'reading it was not finished',
-      'etcd at https://127.0.0.1:23790 does not answer (reading it was not finished)',
+      createBudget(expired, 0).failure(
+        'reading it',
+        new EtcdError('unavailable', 'etcd at x cannot be reached'),
+      ),
+      'etcd at x cannot be reached',
     ],
-  ])('is returned within the time limit, even if etcd does not answer: %s', async (message, problem) => {
+    [
+      createBudget(expired, 0).failure('reading it'),
+      'etcd at https://127.0.0.1:23790 does not answer (reading it did not finish in time)',
+    ],
+  ])('is returned within the time limit, even if etcd does not answer: %s', async (error, problem) => {
     const range: State['range'] = ({ signal }) =>
       new Promise((_resolve, reject) => {
         signal.addEventListener('abort', () => {
-          reject(new AppError('deadline_exceeded', message));
+          reject(error);
         });
       });
     const silent = view([], { state: { range } }, 20);

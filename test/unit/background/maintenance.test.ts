@@ -1,7 +1,7 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterEach, beforeEach, expect, it } from 'vitest';
+import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import {
   startMaintenance,
   type Maintenance,
@@ -22,6 +22,7 @@ import { Changes } from '../../../src/volumes/converge/changes.js';
 import type { Stray } from '../../../src/volumes/upkeep/strays.js';
 import type { Upkeep } from '../../../src/volumes/upkeep/upkeep.js';
 import { eventually } from '../../support/eventually.js';
+import { EtcdError } from '../../../src/state/etcd-error.js';
 
 let root: string;
 let state: State;
@@ -216,6 +217,23 @@ it('reports a failed task with its reason until it succeeds', async () => {
   failing.clear();
   await eventually(() => {
     expect(running.health()).toMatchObject({ healthy: true, problems: {} });
+  });
+});
+
+it('names a task that has failed in a call to etcd until it succeeds', async () => {
+  const cause = new EtcdError('unavailable', 'etcd at x cannot be reached');
+  const range = vi.spyOn(state, 'range').mockRejectedValue(new Error('reading was too slow', { cause }));
+  failing.set('reconcile', 'the disk is gone');
+  const running = start();
+  await eventually(() => {
+    expect(running.health()).toMatchObject({
+      problems: { cluster: 'reading was too slow', volumes: 'the disk is gone' },
+      blockedByEtcd: ['cluster'],
+    });
+  });
+  range.mockRestore();
+  await eventually(() => {
+    expect(running.health().blockedByEtcd).toEqual([]);
   });
 });
 

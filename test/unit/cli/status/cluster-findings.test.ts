@@ -124,7 +124,10 @@ const cases: readonly Case[] = [
   {
     name: 'etcd is down: one finding, although other tasks fail too',
     documents: {
-      ...withHealth({ problems: { cluster: down.problem, volumes: 'etcd at x did not answer in time' } }),
+      ...withHealth({
+        problems: { cluster: down.problem, volumes: 'no answer in time' },
+        blockedByEtcd: ['volumes'],
+      }),
       cluster: { ...well.cluster, etcd: down },
       nodes: { nodes: [node('ID-A', 'a', { state: 'unknown' })], problem: down.problem },
     },
