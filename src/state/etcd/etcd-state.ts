@@ -146,6 +146,8 @@ export async function transact(
   const failure = (error: AppError) => (doubt.exists ? unknownOutcome(error) : error);
   /** For an unclear answer. Returns undefined if the transaction can be sent again. */
   const clarify = async (isFull: boolean, error: AppError): Promise<TransactResult | undefined> => {
+    // No time is left to find out the outcome. A lookup would only hide this error behind a timeout of its own.
+    if (budget.spent()) throw unknownOutcome(error);
     const result = await lookUp(client, budget, transaction);
     if (result) return result;
     // etcd has answered this copy, so it can no longer take effect. An earlier copy still can, so `failure` checks whether
