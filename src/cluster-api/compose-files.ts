@@ -206,7 +206,7 @@ function externalNetworksOf({ file }: ReadProject, service: JsonObject): string[
   return keys.flatMap((key) => externalName(key, asObject(asObject(file['networks'])[key])) ?? []);
 }
 
-/** Null if Compose creates this volume or network itself. */
+/** The name of an external volume or network. Returns null if Compose creates it itself. */
 function externalName(key: string, { external = false, name }: JsonObject): string | null {
   return external === false ? null : asText(name ?? asObject(external)['name']) || key;
 }

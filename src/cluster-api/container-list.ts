@@ -100,7 +100,7 @@ interface Period {
   readonly before: number;
 }
 
-/** Null if a filter names a container that does not exist. */
+/** Converts the filters `since` and `before` to times. Returns null if one names a container that does not exist. */
 async function periodOf(ctx: Ctx, deps: ContainerListDeps, filters: Filters): Promise<Period | null> {
   const timesOf = (references: readonly string[] = []) =>
     Promise.all(

@@ -76,7 +76,7 @@ async function sendPast(ctx: Ctx, merging: Merging, first: IncomingMessage): Pro
   for (const { line } of all) response.write(line);
 }
 
-/** Also follows hosts that were unavailable, and new ones. */
+/** Follows the events of all hosts, including new hosts and those that were unavailable. */
 async function followAll(ctx: Ctx, merging: Merging, first: IncomingMessage): Promise<void> {
   const { client, request } = merging;
   const isEndless = !request.query.has('until');

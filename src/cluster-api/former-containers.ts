@@ -43,7 +43,7 @@ export interface Predecessor {
   readonly isBound: boolean;
   /** The new one was made from the inspection of the former one: it even has its host name. */
   readonly isCopy: boolean;
-  /** It is a copy, and the former one had its name. */
+  /** The new container is a copy, and has the name that the former one had. */
   readonly getsNameBack: boolean;
   readonly wasInProject: boolean;
   /** The labels of the new one ask for another placement. */
@@ -116,7 +116,7 @@ export class FormerContainers {
     return project === '' ? [byName] : [byName, { ...byName, project, name: serviceOf(spec) }];
   }
 
-  /** Never rejects. */
+  /** Saves the former containers on this host and in etcd. Never rejects: a failure is only logged. */
   async #remember(ctx: Ctx, notes: readonly FormerContainer[]): Promise<void> {
     const limited = withDeadline(ctx, PATIENCE_MS);
     const writes = [...Map.groupBy(notes, keyOf)].map(([key, formers]) => {
@@ -211,7 +211,7 @@ export class FormerContainers {
     return free.find(({ isCopy }) => isCopy) ?? free.find(({ isBound }) => isBound) ?? free[0] ?? null;
   }
 
-  /** Null if etcd does not answer. */
+  /** Reads one record from etcd. Returns null if etcd does not answer. */
   async #readShared(ctx: Ctx, key: string): Promise<readonly FormerContainer[] | null> {
     try {
       const entry = await this.#deps.state.get(withDeadline(ctx, PATIENCE_MS), key);

@@ -174,7 +174,7 @@ export class Lookup {
 
   /** A container or local volume that the host had when it was last seen. */
   async #matchLastSeen(ctx: Ctx, host: EngineHost, { collection, reference }: Search): Promise<Match | null> {
-    // Without etcd, the engines that answer have to do.
+    // If etcd does not answer, only the answers of the engines count.
     const seen = await this.lastSeen(ctx, host).catch(() => NOTHING);
     const objects = {
       containers: seen.containers,

@@ -71,7 +71,7 @@ export class Projects {
       const { containers, localVolumes } = await this.#lookup.lastSeen(ctx, silent);
       if (![...containers, ...localVolumes].some((one) => one.project === project)) continue;
       if (this.#client.isUnavailable(silent)) throw unavailableError(`project ${project}`, silent);
-      // It is only slow.
+      // The host is only slow, so the project stays there.
       return silent;
     }
     const volumes = await this.#list(ctx, '/volumes', { label, driver: ['local'] });

@@ -123,7 +123,7 @@ interface FirstRequest {
   readonly head: string;
   /** What has arrived after them. */
   readonly rest: Buffer;
-  /** Both. */
+  /** All bytes that have arrived: the head and the rest. */
   readonly received: Buffer;
 }
 

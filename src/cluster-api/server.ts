@@ -57,7 +57,7 @@ export function serveClusterApi(ctx: Ctx, deps: ClusterApiDeps): Promise<void> {
   return serveSockets(ctx, () => sockets);
 }
 
-/** Never rejects. */
+/** Serves one connection: answers its request, or connects it to an engine. Never rejects. */
 async function serve(ctx: Ctx, api: ClusterApi, socket: Socket): Promise<void> {
   socket.on('error', () => undefined);
   const first = await readHead(socket).catch(() => null);

@@ -162,7 +162,7 @@ class RecentLines {
   #newer = new Set<string>();
   #older = new Set<string>();
 
-  /** Also remembers the line. */
+  /** True if the line has been seen recently. Otherwise remembers it. */
   repeats({ id, time, text }: LogLine): boolean {
     const digest = hash('sha1', `${id} ${time} ${text}`, 'base64');
     if (this.#newer.has(digest) || this.#older.has(digest)) return true;

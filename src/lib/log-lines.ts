@@ -17,7 +17,7 @@ interface Part {
 
 const HEADER_BYTES = 8;
 const STDERR = 2;
-/** Its text says why the log breaks off. */
+/** The stream number of a frame whose text says why the log breaks off. */
 const FAILURE = 3;
 const MAX_LINE_CHARS = 2 ** 20;
 const TIME = /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d+Z /;

@@ -171,7 +171,7 @@ export class WaitingRoom {
 /** A connection that has not proved who it is. */
 class Guest {
   readonly socket: Socket;
-  /** It has sent its greeting, and needs a turn. */
+  /** True if the guest has sent its greeting, and needs a turn. */
   isWaiting = false;
   place: Place = { address: '', kind: '', lot: 0 };
   /** What the server has not got yet. */

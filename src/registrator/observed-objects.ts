@@ -79,7 +79,7 @@ interface Query extends Affected {
   digest: string | null;
   /** Requested, but not begun. */
   isDue: boolean;
-  /** Only hints that can wait have requested it. */
+  /** True if only events that can wait have requested this query (affected-objects.ts). */
   canWait?: boolean;
   /** A volume, or a target that is asleep. A host can have hundreds, and they rarely change without an event. */
   isDormant?: boolean;

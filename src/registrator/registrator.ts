@@ -221,7 +221,7 @@ export class Registrator {
     this.#observed.request({ kind, id });
   }
 
-  /** Never throws. */
+  /** Stops all stages. Never throws. */
   async close(closeMode: CloseMode): Promise<void> {
     this.#closing.abort();
     clearInterval(this.#withdrawTimer);

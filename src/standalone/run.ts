@@ -199,7 +199,7 @@ function readFiles(
 /** Nobody has credentials for this port, and anybody may ask. */
 const REQUESTS_PER_SECOND = 20;
 
-/** Null while the registrator waits for the Docker engine. */
+/** Returns the running registrator, or null while it waits for the Docker engine. */
 export type Current = () => Running | null;
 
 /** Serves the metrics and the health checks. Rejects with the error of the kernel if the address is not available. */

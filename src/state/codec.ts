@@ -15,7 +15,7 @@ export interface Codec<T> {
   encode(record: T): string;
   /** @throws AppError `internal` for a damaged value, `conflict` for one written by a newer version. */
   decode(key: string, value: string): T;
-  /** Null for a record that `decode` would reject. */
+  /** Decodes a record, or returns null if `decode` would reject it. */
   decodeOrNull(stored: StoredRecord): T | null;
   /** Skips records that `decode` would reject. */
   decodeAll(stored: readonly StoredRecord[]): T[];

@@ -188,7 +188,7 @@ export class SameClusterState implements State {
     return record && id !== null ? { record, id } : null;
   }
 
-  /** Only if shared state still has one of the known volumes. */
+  /** Writes the cluster's record back, if shared state still has one of the known volumes. Returns false if it has none. */
   async #restoreRecord(ctx: Ctx, { value }: Entry, volumes: readonly Entry[]): Promise<boolean> {
     if (volumes.length === 0) return false;
     const known = new Map(volumes.map((volume) => [volume.key, volume.createRevision]));

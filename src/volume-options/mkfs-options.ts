@@ -22,7 +22,7 @@ import { quote } from '../lib/text.js';
 import { assignments, features, label, matching, oneOf, wholeNumber, type ValueRule } from './value-rule.js';
 import type { FileSystem } from '../config/values.js';
 
-/** Null: a flag without a value. */
+/** The allowed flags, each with the rule for its value; null for a flag without a value. */
 type Flags = ReadonlyMap<string, ValueRule | null>;
 
 const bit = oneOf('0', '1');

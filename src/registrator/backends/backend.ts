@@ -79,7 +79,7 @@ export function proxiedBy(serviceId: string): string | null {
   return /^(.*)-sidecar-proxy$/s.exec(serviceId)?.[1] ?? null;
 }
 
-/** Null or missing: the backend is not configured. */
+/** The backends by name. One that is null or missing is not configured. */
 export type ConfiguredBackends = Readonly<Partial<Record<'etcd' | 'consul', RegistryBackend | null>>>;
 
 /** Passes each key on to its backend: keys that begin with `consul:/` to Consul, all others to etcd. */

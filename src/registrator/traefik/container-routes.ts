@@ -156,7 +156,7 @@ function addMiddleware(routes: ContainerRoutes, context: Context, name: string, 
     if (doubt !== mistake) routes.problems.push(`the middleware ${name} may not work, because ${doubt}`);
 }
 
-/** Null if no address keeps the middleware from working. */
+/** Says which address keeps the middleware from working. Returns null if none does. */
 function wrongAddressIn(
   given: JsonObject,
   translations: readonly Translation[],
@@ -217,7 +217,7 @@ function isKept({ settings }: Definition, services: readonly Definition[]): bool
   return hasMiddlewares(settings) || hasMiddlewares(service.settings) || hasTlsOptions;
 }
 
-/** Null if Traefik can build the middleware. */
+/** Says why Traefik cannot build the middleware. Returns null if it can. */
 function mistakeIn(middleware: JsonObject): string | null {
   const types = Object.keys(middleware);
   if (types.length !== 1) return `it needs exactly one type, but has ${few(types) || 'none'}`;

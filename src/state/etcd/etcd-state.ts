@@ -17,7 +17,7 @@ export interface EtcdStateOptions extends EtcdOptions {
   readonly callTimeoutMs?: number;
 }
 
-/** Also gives access to the members of this etcd. */
+/** Shared state in etcd, with access to the members of that etcd. */
 export interface EtcdState extends State {
   readonly members: Pick<EtcdMembers, keyof EtcdMembers>;
   /**

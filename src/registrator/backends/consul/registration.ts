@@ -208,7 +208,7 @@ function isSame(there: AgentService, wanted: AgentService): boolean {
   return isDeepStrictEqual({ ...compared, meta: { ...compared.meta } }, wanted);
 }
 
-/** Never cuts in the middle of a character. */
+/** Shortens a text to this number of bytes, but never in the middle of a character. */
 function cutToBytes(text: string, bytes: number): string {
   const all = Buffer.from(text);
   if (all.length <= bytes) return text;

@@ -137,7 +137,7 @@ function defaultPortOf(subject: Subject, transport: string): number | Unreachabl
   return lowest.port;
 }
 
-/** Null if the port has to be published. */
+/** The endpoint of a port that is reachable without being published. Returns null for any other port. */
 function directEndpoint(
   holder: Subject,
   { host, port }: WantedPort,
@@ -164,7 +164,7 @@ function portsOf({ container }: Subject, transport: string): PortOfSubject[] {
   return (container?.ports ?? []).filter(({ protocol }) => protocol === transport);
 }
 
-/** Null if other hosts reach none of the bindings. */
+/** The endpoint of a published port. Returns null if other hosts reach none of its bindings. */
 function boundEndpoint(holder: Subject, bindings: PortOfSubject['published'], host: string): Endpoint | null {
   const usable = reachableAt(host, bindings).filter(
     ({ ip }) => !isLoopback(ip) && (ip === host || !isBridgeGateway(holder, ip)),
