@@ -1,6 +1,6 @@
 /**
  * Tells a client that the host which serves its request has been lost. Most clients notice that themselves, because their answer is
- * incomplete. But the output of `docker exec` and `docker attach` has no marked end, so these commands would seem to succeed.
+ * incomplete. But the output of a process has no marked end, so `docker exec` would seem to succeed.
  */
 import type { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';

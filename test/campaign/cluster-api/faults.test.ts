@@ -107,9 +107,10 @@ it.each(faults)(
     const all = one.spawn('docker', ['openebs', 'logs', '-f', '--tail', '0']);
     const events = start('events', '--filter', 'event=exec_create');
     const waits = ['sh', '-c', 'echo begun; exec sleep 1000'];
-    const attached = [start('attach', '--no-stdin', 'count-two'), start('exec', '-t', 'count-two', ...waits)];
+    const exec = start('exec', '-t', 'count-two', ...waits);
     const talking = [
-      ...attached,
+      exec,
+      start('attach', '--no-stdin', 'count-two'),
       start('logs', '-f', 'count-two'),
       start('run', '--rm', '--label', 'openebs.node=two', 'lab', ...waits),
     ];
@@ -122,8 +123,8 @@ it.each(faults)(
     await fault.begin();
     for (const command of lost) {
       await command.ended;
-      // `docker run` ends with the first of two errors, that of its output or that of its wait.
-      const error = attached.includes(command) ? /host two/ : /host two|unexpected EOF/;
+      // `docker run` and `attach` also wait for the container, and may fail with the error of that wait.
+      const error = command === exec ? /host two/ : /host two|unexpected EOF/;
       // Soft, so that the fault ends, and the next tests can run.
       if (fault.isLost) expect.soft(command.output()).toMatch(error);
     }
