@@ -6,7 +6,8 @@
  * The test takes half of MINUTES, and SEED repeats the moves and faults of a run. FAULTS=WORD,WORD uses only faults with such a
  * word in their names.
  */
-import { rmSync } from 'node:fs';
+import { readdirSync, rmSync } from 'node:fs';
+import { join } from 'node:path';
 import { afterAll, expect, test } from 'vitest';
 import { type Cluster, startCluster } from '../support/cluster.js';
 import { exec, sleep, waitFor } from '../support/exec.js';
@@ -114,7 +115,7 @@ async function startCopy(original: LabHost): Promise<void> {
   const cutting = setInterval(() => void copy.cut().catch(() => undefined), 50);
   await copy
     .powerOn(async () => {
-      rmSync(copy.lib, { recursive: true, force: true });
+      for (const name of readdirSync(copy.lib)) rmSync(join(copy.lib, name), { recursive: true });
       // `cp` reports files that vanish while it runs.
       await exec('cp', ['-aT', original.lib, copy.lib], { timeoutMs: 120_000 });
     })
