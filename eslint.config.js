@@ -10,6 +10,7 @@ const layers = [
   ['background'],
   ['startup'],
   ['volume-driver', 'admin', 'registrator', 'cluster-api'],
+  ['operations'],
   ['volumes'],
   ['cluster', 'scheduler', 'inventory'],
   ['state', 'dataplane'],

@@ -27,6 +27,8 @@ import { AppError } from './errors.js';
 import { createInventory } from './inventory/inventory.js';
 import { retryUntilDone } from './lib/retry.js';
 import type { Log } from './log.js';
+import { Operations } from './operations/operations.js';
+import { startRunner } from './operations/runner.js';
 import { readJournal } from './registrator/journal-records.js';
 import { type Clustering, startClustering } from './background/clustering.js';
 import {
@@ -160,10 +162,12 @@ async function openState(ctx: Ctx, parts: Awaited<ReturnType<typeof connect>>) {
   // and `join` restart the plugin.
   const isAlone = shared.location.none === true || shared.cluster?.membership().advertise === null;
   const duplicate = isAlone ? { host: null, isChecked: true } : await findDuplicateAtStart(ctx, state, self);
-  const records = new VolumeRecords(rejectWritesOfCopy(state, duplicate, self), cache);
+  const ownState = rejectWritesOfCopy(state, duplicate, self);
+  const records = new VolumeRecords(ownState, cache);
+  const operations = new Operations({ state: ownState, records });
   const liveness = new Liveness(state);
   const inventory = createInventory(state);
-  return { ...parts, state, cache, liveness, records, inventory, boot, isAlone, duplicate };
+  return { ...parts, state, cache, liveness, records, operations, inventory, boot, isAlone, duplicate };
 }
 
 type KnownParts = Awaited<ReturnType<typeof openState>>;
@@ -207,6 +211,14 @@ async function startServing(ctx: Ctx, parts: KnownParts, { restart }: AppEnviron
   built.balloons.start(ctx);
   service.waitsForImage(() => parts.engine.imageState() === 'importing');
   service.ready(volumes);
+  startRunner(ctx, {
+    node: identity.node,
+    state,
+    records: parts.records,
+    operations: parts.operations,
+    kinds: [],
+    converge: (caller, name) => built.work.convergeInTurn(caller, name),
+  });
   const clustering = (started.clustering = startClustering(ctx, { ...parts, scheduling, restart }));
   const maintenance = startMaintenance(ctx, {
     ...parts,

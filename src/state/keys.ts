@@ -67,6 +67,9 @@ export const keys = {
   targets: `${root}/targets/`,
   attachment: (volumeId: string) => `${root}/attachments/${volumeId}`,
   attachments: `${root}/attachments/`,
+  /** Long work on volumes. The record stays for a while after its end, so that users can see the result. */
+  operation: (id: string) => `${root}/operations/${id}`,
+  operations: `${root}/operations/`,
   eviction: (node: string, volumeId: string) => `${root}/evictions/${node}/${volumeId}`,
   evictionsOf: (node: string) => `${root}/evictions/${node}/`,
   event: (node: string, time: string, sequence: string) => `${root}/events/${node}/${time}-${sequence}`,

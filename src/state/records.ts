@@ -98,6 +98,20 @@ const replica = z.looseObject({
 });
 export type ReplicaRecord = z.infer<typeof replica>;
 
+/** An operation has the volume for itself: no other one can begin, and nobody can remove the volume. */
+const reservation = z.looseObject({
+  /** ID and kind of the operation, and the node that runs it. */
+  operation: id,
+  kind: z.string(),
+  node: z.string(),
+  /**
+   * none: containers use the volume as always. mounted: that node keeps it mounted, as it does for a container. exclusive: no host may
+   * attach it.
+   */
+  hold: z.enum(['none', 'mounted', 'exclusive']),
+});
+export type Reservation = z.infer<typeof reservation>;
+
 const { sizeBytes: wantedBytes, pool: _pool, ...fixedOptions } = recordedOptions;
 
 export const records = {
@@ -199,6 +213,7 @@ export const records = {
     given: z.array(z.enum(directoryOptions)).readonly().optional(),
     /** creating: the target does not run yet. removing: cannot be undone. */
     status: z.enum(['creating', 'ready', 'removing']),
+    reservation: reservation.optional(),
     /** True once mkfs has succeeded. After that, mkfs never runs again. */
     formatted: z.boolean(),
     /** Epoch of the newest attachment. Each new attachment adds one. */
@@ -268,6 +283,34 @@ export const records = {
     unmadeIn: pool.optional(),
     /** Set if the node stored the volume, and the user has confirmed that the data is lost. */
     isLost: z.boolean().optional(),
+  }),
+  operation: codec('operation', {
+    id,
+    /** Name of its `OperationKind`. */
+    kind: z.string(),
+    /** What users call its object: the name of a volume or of a project. */
+    subject: z.string(),
+    volumes: z.array(z.object({ name: z.string(), id })).readonly(),
+    /** The host that runs it. */
+    node: z.string(),
+    /** The kind says what they are. */
+    parameters: z.unknown(),
+    state: z.enum(['running', 'succeeded', 'failed', 'canceled']),
+    /** Name of the step that runs, or has run last; empty before the first one. */
+    step: z.string(),
+    /** False from the first step on that cannot be undone. */
+    canCancel: z.boolean(),
+    /** Set while it cleans up: how it will end. */
+    ending: z.enum(['failed', 'canceled']).nullable(),
+    /** Of the current step, in bytes; null if the step reports none. */
+    progress: z.object({ doneBytes: bytes, totalBytes: bytes }).nullable(),
+    /** Why it has failed, or why its step is being retried; empty: no error. */
+    error: z.string(),
+    /** What the user should know about its result; empty: nothing. */
+    remark: z.string(),
+    /** RFC 3339. */
+    createdAt: z.string(),
+    endedAt: z.string().nullable(),
   }),
   node: codec('node', {
     id: z.string(),
@@ -380,6 +423,7 @@ export type VolumeRecord = Decoded<'volume'>;
 export type TargetRecord = Decoded<'target'>;
 export type AttachmentRecord = Decoded<'attachment'>;
 export type EvictionRecord = Decoded<'eviction'>;
+export type OperationRecord = Decoded<'operation'>;
 export type NodeRecord = Decoded<'node'>;
 export type AliveRecord = Decoded<'alive'>;
 export type NodeSettingsRecord = Decoded<'nodeSettings'>;

@@ -103,5 +103,5 @@ export function connectVolumes(deps: VolumeDeps) {
   const working = { ...converging, work: new VolumeWork(converging) };
   const all = { ...working, waiting: new WaitingContainers(working) };
   const { spaces, waiting } = all;
-  return { service: new LocalVolumeService(all), upkeep: new Upkeep(all), spaces, waiting };
+  return { service: new LocalVolumeService(all), upkeep: new Upkeep(all), spaces, waiting, work: all.work };
 }

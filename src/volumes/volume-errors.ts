@@ -1,7 +1,8 @@
 /** Errors that several files report about an unavailable volume. */
 import type { Ctx } from '../context.js';
-import { AppError, hasCode, isTimeout } from '../errors.js';
+import { AppError, hasCode, isTimeout, type ErrorCode } from '../errors.js';
 import { few, quote } from '../lib/text.js';
+import type { Reservation } from '../state/records.js';
 import type { VolumeRecords } from './records/volume-records.js';
 
 export const CLONE_REMEDY =
@@ -26,6 +27,23 @@ export function recordsChangedError(name: string): AppError {
 export function volumeInUseError(name: string, node: string): AppError {
   const text = `volume ${name} is in use on host ${node}: stop the containers that use it there first`;
   return new UsedElsewhereError(text);
+}
+
+/**
+ * Says that an operation has reserved the volume.
+ * @param host name of the host that runs the operation
+ * @param code with `unavailable`, a container that needs the volume waits for it
+ */
+export function reservedError(
+  name: string,
+  { operation, kind }: Reservation,
+  host: string,
+  code: ErrorCode,
+): AppError {
+  const text =
+    `volume ${name} is busy with a ${kind} on host ${host}: wait until that has ended ("docker openebs operation ls"), ` +
+    `or run "docker openebs operation cancel ${operation}"`;
+  return new AppError(code, text);
 }
 
 export function beingRemovedError(name: string, hint = 'try again in a moment'): AppError {

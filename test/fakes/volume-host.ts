@@ -16,6 +16,9 @@ import { removeUnfinished } from '../../src/lib/files.js';
 import { sleep } from '../../src/lib/sleep.js';
 import { AppError } from '../../src/errors.js';
 import { createLog } from '../../src/log.js';
+import type { OperationKind } from '../../src/operations/operation.js';
+import { Operations } from '../../src/operations/operations.js';
+import { startRunner } from '../../src/operations/runner.js';
 import { keys } from '../../src/state/keys.js';
 import { records } from '../../src/state/records.js';
 import { createMemoryState } from './memory-state.js';
@@ -40,6 +43,7 @@ export interface VolumeProcess {
   readonly upkeep: Upkeep;
   readonly spaces: SpaceReports;
   readonly waiting: WaitingContainers;
+  readonly operations: Operations;
   /** Runs a call in this process. The promise never settles if the process dies meanwhile. */
   call<T>(operation: () => Promise<T>): Promise<T>;
   die(): void;
@@ -61,6 +65,8 @@ export interface VolumeHost {
   pause: (() => Promise<void>) | null;
   /** What the next process gets instead of the defaults, for example settings. */
   changed?: Partial<VolumeDeps>;
+  /** The kinds of operations that the next process can run. Without any, it has no runner. */
+  kinds?: (deps: VolumeDeps) => readonly OperationKind[];
   start(): Promise<VolumeProcess>;
   storedKeys(): Promise<string[]>;
   /**
@@ -267,8 +273,21 @@ export function createVolumeHost(accessMode: AccessMode = 'iscsi', cluster?: Sha
         background: ctx,
         ...host.changed,
       });
+      const connected = connectVolumes(deps);
+      const operations = new Operations({ state, records: volumeRecords });
+      if (host.kinds) {
+        const stopping = new AbortController();
+        closing.push(() => {
+          stopping.abort();
+          return Promise.resolve();
+        });
+        const converge = (caller: Ctx, name: string) => connected.work.convergeInTurn(caller, name);
+        const runner = { node: deps.node, state, records: volumeRecords, operations, converge };
+        startRunner({ ...ctx, signal: stopping.signal }, { ...runner, kinds: host.kinds(deps) });
+      }
       return {
-        ...connectVolumes(deps),
+        ...connected,
+        operations,
         call: (operation) => lives.run(life, operation),
         die() {
           life.dead = true;

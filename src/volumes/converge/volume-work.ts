@@ -63,6 +63,15 @@ export class VolumeWork {
     return volume !== null && records.isAttachedElsewhere(volume.id, node);
   }
 
+  /**
+   * Waits for the volume's lock, and converges. For an operation, which holds no lock between its steps.
+   * @throws what `converge` throws
+   */
+  convergeInTurn(caller: Ctx, name: string): Promise<void> {
+    const ctx = withDeadline(caller, this.#deps.mountTimeoutMs);
+    return this.locks.run(ctx, name, () => this.converge(ctx, name, { detachNow: true }));
+  }
+
   /** Converges without throwing: if it fails, the timer retries. */
   async tryConverge(name: string, timeoutMs: number, options: ConvergeOptions = {}): Promise<void> {
     const ctx = withDeadline(this.#deps.background, timeoutMs);

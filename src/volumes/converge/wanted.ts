@@ -5,7 +5,7 @@ import { AppError } from '../../errors.js';
 import { hostPort } from '../../lib/addresses.js';
 import type { VolumeRecord, TargetRecord, AttachmentRecord } from '../../state/records.js';
 import type { VolumeDeps } from '../deps.js';
-import { isStoredOn, replicaOf, optionsOf } from '../records/volume.js';
+import { isStoredOn, replicaOf, optionsOf, isHeldByOperation } from '../records/volume.js';
 
 export interface WantedVolume {
   readonly volume: VolumeRecord;
@@ -17,7 +17,7 @@ export interface WantedVolume {
   readonly attachment: AttachmentRecord | null;
   /** How this host has the volume attached, or would attach it now. */
   readonly access: AccessKind;
-  /** Containers on this host mount the volume. */
+  /** The volume has holders on this host: containers, or an operation. */
   readonly mounted: boolean;
 }
 
@@ -33,7 +33,7 @@ export function wantedOf(deps: VolumeDeps, name: string, access: AccessKind): Wa
     target: records.target(volume.id),
     attachment: records.attachment(volume.id),
     access,
-    mounted: counts.total(volume.id) > 0 || counts.expected.has(volume.id),
+    mounted: counts.total(volume.id) > 0 || counts.expected.has(volume.id) || isHeldByOperation(volume, node),
   };
 }
 

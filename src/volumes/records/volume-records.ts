@@ -3,7 +3,7 @@
  * changed them. When a write returns, this host's cache contains the change. It is also on disk, unless saving failed.
  */
 import type { Ctx } from '../../context.js';
-import { AppError } from '../../errors.js';
+import { AppError, type ErrorCode } from '../../errors.js';
 import { failPoint } from '../../lib/fail-points.js';
 import { keys } from '../../state/keys.js';
 import type { RecordedChange, RecordCache } from '../../state/record-cache.js';
@@ -18,9 +18,10 @@ import {
   type NodeRecord,
   type TargetRecord,
   type VolumeRecord,
+  type Reservation,
 } from '../../state/records.js';
-import { beingRemovedError, volumeInUseError } from '../volume-errors.js';
-import { attachmentWith, newAttachmentRecord, withAttachment, storingNode, activeReplica } from './volume.js';
+import { beingRemovedError, reservedError, volumeInUseError } from '../volume-errors.js';
+import { activeReplica, attachmentWith, newAttachmentRecord, storingNode, withAttachment } from './volume.js';
 
 const ATTEMPTS = 8;
 const isAbsent = (key: string): Comparison => ({ key, absent: true });
@@ -130,12 +131,63 @@ export class VolumeRecords extends KnownVolumes {
   ): Promise<void> {
     const key = keys.volume(name);
     await this.#retry(ctx, [key], () => {
-      const volume = this.#existing(name);
-      if (volume.id !== id)
-        throw new AppError('not_found', `volume ${name} was removed, and another volume has its name now`);
+      const volume = this.#existing(name, id);
       const value = records.volume.encode(change(volume));
       return { if: [this.#unchanged(key)], then: [{ put: key, value }] };
     });
+  }
+
+  /**
+   * Reserves the volume for an operation, or changes how that operation holds it.
+   * @throws `not_found`; `conflict` if another operation has the volume, or if it is not ready; `in_use` for an exclusive hold of a
+   * volume that is attached
+   */
+  async reserve(ctx: Ctx, { name, id }: VolumeKey, reservation: Reservation): Promise<void> {
+    const [key, attachmentKey] = [keys.volume(name), keys.attachment(id)];
+    await this.fetch(ctx, name);
+    await this.#retry(ctx, [key, attachmentKey], () => {
+      const volume = this.#existing(name, id);
+      this.rejectIfBusy(volume, reservation.operation);
+      const isExclusive = reservation.hold === 'exclusive';
+      const user = this.usedBy(volume);
+      if (isExclusive && user !== undefined) throw volumeInUseError(name, this.nodeName(user));
+      return {
+        if: [this.#unchanged(key), ...(isExclusive ? [isAbsent(attachmentKey)] : [])],
+        then: [{ put: key, value: records.volume.encode({ ...volume, reservation }) }],
+      };
+    });
+  }
+
+  /** Ends the reservation of this operation. Does nothing if there is none. */
+  async unreserve(ctx: Ctx, name: string, operation: string): Promise<void> {
+    const key = keys.volume(name);
+    await this.fetch(ctx, name);
+    await this.#retry(ctx, [key], () => {
+      const volume = this.volume(name);
+      if (volume?.reservation?.operation !== operation) return null;
+      const value = records.volume.encode({ ...volume, reservation: undefined });
+      return { if: [this.#unchanged(key)], then: [{ put: key, value }] };
+    });
+  }
+
+  /**
+   * Checks that an operation can have the volume. `own`: the ID of that operation, if it exists already.
+   * @throws `conflict`
+   */
+  rejectIfBusy({ name, status, reservation }: VolumeRecord, own?: string): void {
+    if (status === 'removing') throw beingRemovedError(name);
+    if (status !== 'ready')
+      throw new AppError('conflict', `volume ${name} is not created yet: try again in a moment`);
+    if (reservation && reservation.operation !== own)
+      throw this.#reservedError(name, reservation, 'conflict');
+  }
+
+  /**
+   * Checks that no operation keeps all hosts from attaching the volume.
+   * @throws `unavailable`
+   */
+  rejectIfExclusive({ name, reservation }: VolumeRecord): void {
+    if (reservation?.hold === 'exclusive') throw this.#reservedError(name, reservation, 'unavailable');
   }
 
   async changeTarget(
@@ -167,6 +219,7 @@ export class VolumeRecords extends KnownVolumes {
       const volume = this.volume(name);
       if (volume?.id !== id || volume.status === 'removing') return null;
       if (unlessReady && volume.status === 'ready') return null;
+      if (volume.reservation) throw this.#reservedError(name, volume.reservation, 'in_use');
       // Throws if a newer version has written the target: this one could not finish the removal.
       this.target(id);
       // Each attachment writes the volume's record.
@@ -195,6 +248,7 @@ export class VolumeRecords extends KnownVolumes {
       if (current?.node === node) return null;
       if (current) throw volumeInUseError(name, this.nodeName(current.node));
       if (volume.status === 'removing') throw beingRemovedError(name);
+      this.rejectIfExclusive(volume);
       const attachment =
         last?.epoch === volume.epoch ? attachmentWith(volume, node, last) : newAttachmentRecord(volume, node);
       return {
@@ -334,10 +388,16 @@ export class VolumeRecords extends KnownVolumes {
     return unchanged(key, entry?.modRevision ? entry : null);
   }
 
-  #existing(name: string): VolumeRecord {
+  /** `id`: the volume must also have this ID. */
+  #existing(name: string, id?: string): VolumeRecord {
     const volume = this.volume(name);
-    if (volume) return volume;
-    throw new AppError('not_found', `volume ${name} does not exist`);
+    if (!volume) throw new AppError('not_found', `volume ${name} does not exist`);
+    if (id === undefined || volume.id === id) return volume;
+    throw new AppError('not_found', `volume ${name} was removed, and another volume has its name now`);
+  }
+
+  #reservedError(name: string, reservation: Reservation, code: ErrorCode): AppError {
+    return reservedError(name, reservation, this.nodeName(reservation.node), code);
   }
 }
 
@@ -364,7 +424,7 @@ function evictFrom(
 }
 
 /** Identifies a volume: its name can later belong to another volume. */
-type VolumeKey = Pick<VolumeRecord, 'name' | 'id'>;
+export type VolumeKey = Pick<VolumeRecord, 'name' | 'id'>;
 
 /** Undefined if the process that has reported them no longer runs. */
 function currentTroubles(alive: Entry, node: Entry): NodeRecord['troubles'] {

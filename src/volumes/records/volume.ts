@@ -54,6 +54,11 @@ export function isStoredOn(volume: VolumeRecord, node: string): boolean {
   return storingNode(volume) === node;
 }
 
+/** True if an operation on this node keeps the volume mounted. Such an operation is a holder, as a container is. */
+export function isHeldByOperation({ reservation }: VolumeRecord, node: string): boolean {
+  return reservation?.hold === 'mounted' && reservation.node === node;
+}
+
 /** Describes the active replica for its store. */
 export function replicaOf(volume: VolumeRecord): Replica {
   const { pool, sizeBytes } = activeReplica(volume);

@@ -16,7 +16,7 @@ import type { MountOrigin } from '../using/mount-counts.js';
 import { findDataProblem } from '../storing/data-problems.js';
 import { STALE_MOUNT_MS } from '../converge/volume-work.js';
 import type { ServiceDeps } from '../deps.js';
-import { isStoredOn, replicaOf } from '../records/volume.js';
+import { isStoredOn, replicaOf, isHeldByOperation } from '../records/volume.js';
 import { isCopyOfNode } from '../volume-errors.js';
 import { DataFiles } from '../storing/data-files.js';
 import { removeOrphans } from './orphans.js';
@@ -249,7 +249,7 @@ export class Upkeep {
   #concernsThisHost(volume: VolumeRecord): boolean {
     const { records, counts, node, converger } = this.#deps;
     if (counts.total(volume.id) > 0 || converger.using.deadDevices.has(volume.id)) return true;
-    return isStoredOn(volume, node) || records.usedBy(volume) === node;
+    return isStoredOn(volume, node) || records.usedBy(volume) === node || isHeldByOperation(volume, node);
   }
 
   /**

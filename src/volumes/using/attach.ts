@@ -17,12 +17,19 @@ import type { AttachmentRecord, TargetRecord, VolumeRecord } from '../../state/r
 import { type WantedVolume, deviceSpec, targetSpec } from '../converge/wanted.js';
 import type { VolumeDeps } from '../deps.js';
 import { isUnavailable } from '../records/liveness.js';
-import { initiatorIqn, newAttachmentRecord, replicaOf, isStoredOn } from '../records/volume.js';
+import {
+  initiatorIqn,
+  newAttachmentRecord,
+  replicaOf,
+  isStoredOn,
+  isHeldByOperation,
+} from '../records/volume.js';
 import {
   rejectIfDuplicateNode,
   usedByCopyError,
   UsedElsewhereError,
   volumeInUseError,
+  reservedError,
 } from '../volume-errors.js';
 
 const POLL_MS = 250;
@@ -70,17 +77,33 @@ async function tryToAttach(
   rejectIfDuplicateNode(deps, name);
   const volume = records.volume(name);
   const holder = volume && (await findHolder(ctx, deps, volume));
-  if (holder && !isUnavailable(liveness, holder.node)) {
-    const inUse = volumeInUseError(name, records.nodeName(holder.node));
-    if (performance.now() < releasedBy) return inUse;
-    throw inUse;
-  }
+  if (holder && !isUnavailable(liveness, holder.node))
+    return waitForRelease(deps, volume, holder, releasedBy);
   if (holder) rejectIfTargetAway(deps, volume);
   const unreachable = volume && findUnreachable(deps, volume);
   if (unreachable) return unreachable;
   if (holder) return takeOver(ctx, deps, name, holder);
   await records.attach(ctx, name, node, last);
   return null;
+}
+
+/**
+ * Returns why the caller has to wait for the live host that has the volume.
+ * @throws `in_use` after `releasedBy`, unless an operation holds the volume there: that ends by itself
+ */
+function waitForRelease(
+  { records }: VolumeDeps,
+  volume: VolumeRecord,
+  holder: AttachmentRecord,
+  releasedBy: number,
+): AppError {
+  const { name, reservation } = volume;
+  const host = records.nodeName(holder.node);
+  if (reservation && isHeldByOperation(volume, holder.node))
+    return reservedError(name, reservation, host, 'unavailable');
+  const inUse = volumeInUseError(name, host);
+  if (performance.now() < releasedBy) return inUse;
+  throw inUse;
 }
 
 /** Returns an error if the holder has not been unavailable long enough, or is back. */
@@ -243,6 +266,7 @@ export async function acquireDirectAttachment(
 async function attachWithoutEtcd(ctx: Ctx, deps: VolumeDeps, volume: VolumeRecord): Promise<boolean> {
   const { node, records, targets } = deps;
   rejectIfDuplicateNode(deps, volume.name);
+  records.rejectIfExclusive(volume);
   const { generation } = await targets.observe(ctx, replicaOf(volume));
   const last = await targets.readAdmission(volume.id);
   if (!generation || (last !== null && last.initiatorIqn !== initiatorIqn(node))) return false;

@@ -1,0 +1,59 @@
+/**
+ * The contract of long work on volumes. An operation is a record in shared state and a list of steps; runner.ts runs the steps on one
+ * host, continues after a crash, and cancels. To add a kind of operation, see src/README.md.
+ */
+import type { z } from 'zod';
+import type { Ctx } from '../context.js';
+import type { Reservation } from '../state/records.js';
+import type { VolumeKey } from '../volumes/records/volume-records.js';
+
+export interface OperationKind<Parameters = unknown> {
+  /** A noun that users read, such as `resize`. */
+  readonly name: string;
+  /** Checks the parameters, which are stored as JSON. They must not contain secrets. */
+  readonly parameters: z.ZodType<Parameters>;
+  readonly steps: readonly OperationStep<Parameters>[];
+  /** Removes what the steps have left, after a failure or a cancellation. It can be repeated, and is retried like a step. */
+  cleanUp?(ctx: Ctx, operation: RunningOperation<Parameters>): Promise<void>;
+}
+
+export interface OperationStep<Parameters> {
+  /** Tells users what happens, such as `growing the file system`. It also identifies the step after a restart. */
+  readonly name: string;
+  /** From this step on, the operation cannot be canceled. */
+  readonly isPointOfNoReturn?: boolean;
+  /**
+   * Does the work. After a crash it runs again, so it must find out what is left to do. It must end soon after `ctx.signal` has
+   * aborted. The runner retries it after `unavailable`, `no_leader` and `deadline_exceeded`; any other error fails the operation.
+   */
+  run(ctx: Ctx, operation: RunningOperation<Parameters>): Promise<void>;
+}
+
+/** What a step can use. */
+export interface RunningOperation<Parameters> {
+  readonly id: string;
+  readonly parameters: Parameters;
+  /** The volumes that the operation has reserved. */
+  readonly volumes: readonly VolumeKey[];
+  /**
+   * Changes how the operation holds its volumes, until the next call or its end. With `mounted`, resolves when they are mounted on
+   * this host. To get from `mounted` to `exclusive`, hold `none` in between.
+   * @throws `in_use` if another host has a volume attached, or with `exclusive` any host
+   */
+  hold(ctx: Ctx, hold: Reservation['hold']): Promise<void>;
+  /** Reports the progress of the current step. Cheap: the runner records it once a second at most. */
+  reportProgress(doneBytes: number, totalBytes: number): void;
+  /** Records what the user should know about the result. */
+  remark(ctx: Ctx, text: string): Promise<void>;
+}
+
+/** Asks for a new operation. */
+export interface OperationRequest<Parameters> {
+  /** What users call its object: the name of a volume or of a project. */
+  readonly subject: string;
+  /** Names of the volumes to reserve. */
+  readonly volumes: readonly string[];
+  /** The node that runs it. */
+  readonly node: string;
+  readonly parameters: Parameters;
+}

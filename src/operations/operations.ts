@@ -1,0 +1,168 @@
+/** Begins, lists and cancels operations, from any host. It only reads and writes records: runner.ts of their host does the work. */
+import { randomBytes } from 'node:crypto';
+import type { Ctx } from '../context.js';
+import { AppError } from '../errors.js';
+import { failPoint } from '../lib/fail-points.js';
+import { quote } from '../lib/text.js';
+import { keys } from '../state/keys.js';
+import { type OperationRecord, records } from '../state/records.js';
+import type { State, Entry } from '../state/state.js';
+import { unchanged, maxOperations } from '../state/transaction.js';
+import type { VolumeRecords, VolumeKey } from '../volumes/records/volume-records.js';
+import type { OperationKind, OperationRequest } from './operation.js';
+
+export interface OperationsDeps {
+  readonly state: State;
+  readonly records: VolumeRecords;
+}
+
+/** This many ended operations stay in shared state. */
+const KEPT = 50;
+
+export class Operations {
+  readonly #deps: OperationsDeps;
+
+  constructor(deps: OperationsDeps) {
+    this.#deps = deps;
+  }
+
+  /**
+   * Records a new operation, and returns before it has run.
+   * @throws `not_found` if a volume does not exist; `conflict` if one is not ready, or if another operation has it
+   */
+  async begin<Parameters>(
+    ctx: Ctx,
+    kind: OperationKind<Parameters>,
+    request: OperationRequest<Parameters>,
+  ): Promise<OperationRecord> {
+    const operation: OperationRecord = {
+      schema: 1,
+      id: randomBytes(4).toString('hex'),
+      kind: kind.name,
+      subject: request.subject,
+      volumes: await Promise.all(request.volumes.map((name) => this.#freeVolume(ctx, name))),
+      node: request.node,
+      parameters: request.parameters,
+      state: 'running',
+      step: '',
+      canCancel: true,
+      ending: null,
+      progress: null,
+      error: '',
+      remark: '',
+      createdAt: new Date().toISOString(),
+      endedAt: null,
+    };
+    await this.#forgetOld(ctx);
+    if (await this.#write(ctx, operation, null)) return operation;
+    return this.begin(ctx, kind, request);
+  }
+
+  /** Returns the operations of all hosts, the oldest first. */
+  async list(ctx: Ctx): Promise<OperationRecord[]> {
+    const { entries } = await this.#deps.state.range(ctx, keys.operations);
+    return records.operation.decodeAll(
+      entries.toSorted((one, other) => one.createRevision - other.createRevision),
+    );
+  }
+
+  /**
+   * Reads one operation from shared state.
+   * @throws `not_found`
+   */
+  async get(ctx: Ctx, id: string): Promise<OperationRecord> {
+    const { key, value } = await this.#entry(ctx, id);
+    return records.operation.decode(key, value);
+  }
+
+  /**
+   * Asks the host of the operation to stop it and to clean up. If that host was removed from the cluster, ends the operation at once.
+   * @throws `not_found`; `conflict` if it has ended, or has passed its point of no return
+   */
+  async cancel(ctx: Ctx, id: string): Promise<OperationRecord> {
+    const operation = await this.get(ctx, id);
+    if (operation.state === 'running' && !this.#deps.records.isOfCluster(operation.node))
+      return this.end(ctx, operation, 'canceled');
+    return this.change(ctx, id, (now) => {
+      rejectUnlessCancelable(now);
+      return { ...now, ending: now.ending ?? 'canceled' };
+    });
+  }
+
+  /** For the runner: frees the volumes of the operation, and then records its end. */
+  async end(
+    ctx: Ctx,
+    { id, volumes }: OperationRecord,
+    state: Exclude<OperationRecord['state'], 'running'>,
+  ): Promise<OperationRecord> {
+    for (const { name } of volumes) await this.#deps.records.unreserve(ctx, name, id);
+    await failPoint('before operation end');
+    const endedAt = new Date().toISOString();
+    return this.change(ctx, id, (now) => {
+      if (now.state !== 'running') return now;
+      return { ...now, state, ending: null, endedAt, error: state === 'failed' ? now.error : '' };
+    });
+  }
+
+  /**
+   * For the runner: changes the record, and calls `change` again if somebody else was faster.
+   * @throws `not_found`
+   */
+  async change(
+    ctx: Ctx,
+    id: string,
+    change: (now: OperationRecord) => OperationRecord,
+  ): Promise<OperationRecord> {
+    for (;;) {
+      const entry = await this.#entry(ctx, id);
+      const changed = change(records.operation.decode(entry.key, entry.value));
+      if (await this.#write(ctx, changed, entry)) return changed;
+    }
+  }
+
+  /** The runner checks this again in a transaction. Here it only spares users an operation that fails at once. */
+  async #freeVolume(ctx: Ctx, name: string): Promise<VolumeKey> {
+    const volume = await this.#deps.records.fetch(ctx, name);
+    if (!volume) throw new AppError('not_found', `volume ${name} does not exist`);
+    this.#deps.records.rejectIfBusy(volume);
+    return { name, id: volume.id };
+  }
+
+  async #entry(ctx: Ctx, id: string): Promise<Entry> {
+    const entry = await this.#deps.state.get(ctx, keys.operation(id));
+    if (entry) return entry;
+    throw new AppError(
+      'not_found',
+      `operation ${quote(id)} does not exist: "docker openebs operation ls" lists all`,
+    );
+  }
+
+  async #write(ctx: Ctx, operation: OperationRecord, before: Entry | null): Promise<boolean> {
+    const key = keys.operation(operation.id);
+    const value = records.operation.encode(operation);
+    const { ok } = await this.#deps.state.transact(ctx, {
+      if: [unchanged(key, before)],
+      then: [{ put: key, value }],
+    });
+    return ok;
+  }
+
+  async #forgetOld(ctx: Ctx): Promise<void> {
+    const ended = (await this.list(ctx)).filter(({ state }) => state !== 'running');
+    const old = ended
+      .toSorted((one, other) => ((one.endedAt ?? '') < (other.endedAt ?? '') ? -1 : 1))
+      .slice(0, -KEPT);
+    const then = old.slice(0, maxOperations).map(({ id }) => ({ delete: keys.operation(id) }));
+    if (then.length > 0) await this.#deps.state.transact(ctx, { if: [], then });
+  }
+}
+
+function rejectUnlessCancelable({ kind, subject, state, canCancel }: OperationRecord): void {
+  const what = `the ${kind} of ${subject}`;
+  if (state !== 'running') throw new AppError('conflict', `${what} has already ended (${state})`);
+  if (!canCancel)
+    throw new AppError(
+      'conflict',
+      `${what} cannot be canceled, because its last steps cannot be undone: wait for its end`,
+    );
+}

@@ -1,0 +1,240 @@
+/**
+ * Runs the operations of this host, side by side.
+ *
+ * INVARIANTS
+ * - The record names a step before that step runs, so a new process continues with it.
+ * - An operation reserves its volumes before its first step, and frees them before its record says that it has ended.
+ * - The transaction that enters a step also finds a cancellation. So nothing is canceled after its point of no return.
+ * - The runner holds the lock of a volume only to mount it. Containers start and stop while an operation runs.
+ */
+import type { Ctx } from '../context.js';
+import { hasCode, AppError } from '../errors.js';
+import { failPoint } from '../lib/fail-points.js';
+import { createBackoff } from '../lib/retry.js';
+import { sleep } from '../lib/sleep.js';
+import { quote } from '../lib/text.js';
+import { keys } from '../state/keys.js';
+import { records, type OperationRecord, type Reservation } from '../state/records.js';
+import { type State, putEntries } from '../state/state.js';
+import type { VolumeRecords } from '../volumes/records/volume-records.js';
+import type { OperationKind, RunningOperation, OperationStep } from './operation.js';
+import type { Operations } from './operations.js';
+
+export interface RunnerDeps {
+  /** This host. */
+  readonly node: string;
+  readonly state: Pick<State, 'watch'>;
+  readonly records: Pick<VolumeRecords, 'reserve'>;
+  readonly operations: Operations;
+  readonly kinds: readonly OperationKind[];
+  /** Brings the volume with this name to its requested state on this host. */
+  readonly converge: (ctx: Ctx, volume: string) => Promise<void>;
+}
+
+const PROGRESS_MS = 1000;
+const RETRY = { minMs: 500, maxMs: 30_000 };
+
+/** Runs what the records ask of this host, until `ctx.signal` aborts. An operation that is interrupted then stays `running`. */
+export function startRunner(ctx: Ctx, deps: RunnerDeps): void {
+  const runs = new Map<string, Run>();
+  const watch = deps.state.watch(keys.operations, (event) => {
+    for (const operation of records.operation.decodeAll(putEntries(event))) {
+      const { id, node, state, ending } = operation;
+      if (node !== deps.node) continue;
+      if (state !== 'running' || ending === 'canceled') runs.get(id)?.interrupt();
+      if (state !== 'running' || runs.has(id)) continue;
+      const run = new Run(deps, operation);
+      runs.set(id, run);
+      void run.untilEnded(ctx).finally(() => runs.delete(id));
+    }
+  });
+  ctx.signal.addEventListener('abort', () => {
+    watch.close();
+  });
+}
+
+/** One operation, from where its record says that it is to its end. */
+class Run {
+  readonly #deps: RunnerDeps;
+  readonly #begun: OperationRecord;
+  readonly #interruption = new AbortController();
+  /** What the current step has reported, and the record does not have yet. */
+  #progress: OperationRecord['progress'] = null;
+
+  constructor(deps: RunnerDeps, operation: OperationRecord) {
+    this.#deps = deps;
+    this.#begun = operation;
+  }
+
+  /** Ends the current step. */
+  interrupt(): void {
+    this.#interruption.abort();
+  }
+
+  /** Never rejects. */
+  async untilEnded(ctx: Ctx): Promise<void> {
+    const { id, kind, subject } = this.#begun;
+    const backoff = createBackoff(RETRY);
+    while (!ctx.signal.aborted) {
+      try {
+        const { state, error } = await this.#continue(ctx);
+        ctx.log.info({ operation: id, kind, subject, state, error }, 'operation ended');
+        return;
+      } catch (err) {
+        // Somebody has deleted the record, or has restored older ones.
+        if (hasCode(err, 'not_found')) return;
+        ctx.log.debug({ operation: id, err }, 'the operation cannot continue yet: retrying');
+      }
+      // A cancellation ends one pause.
+      const { signal } = this.#interruption;
+      await sleep(backoff.nextMs(), signal.aborted ? ctx.signal : AbortSignal.any([ctx.signal, signal]));
+    }
+  }
+
+  /** Returns the record of the ended operation. Rejects if it has to be called again. */
+  async #continue(ctx: Ctx): Promise<OperationRecord> {
+    const { operations } = this.#deps;
+    let operation = await operations.get(ctx, this.#begun.id);
+    if (isAdvancing(operation)) operation = await this.#advance(ctx, operation);
+    if (operation.state !== 'running') return operation;
+    if (operation.ending !== null) await this.#cleanUp(ctx, operation);
+    return operations.end(ctx, operation, operation.ending ?? 'succeeded');
+  }
+
+  /** Runs the remaining steps. Returns the record after the last one, or after a failure or a cancellation. */
+  async #advance(life: Ctx, operation: OperationRecord): Promise<OperationRecord> {
+    const ctx = { ...life, signal: AbortSignal.any([life.signal, this.#interruption.signal]) };
+    try {
+      const { kind, running } = this.#prepare(operation);
+      if (operation.step === '') await this.#reserve(ctx, 'none');
+      for (const step of remainingSteps(kind, operation)) {
+        const entered = await this.#change(life, (now) => enter(now, step));
+        if (!isAdvancing(entered)) return entered;
+        await failPoint(`before ${kind.name}: ${step.name}`);
+        await this.#withProgress(life, () => step.run(ctx, running));
+        await failPoint(`after ${kind.name}: ${step.name}`);
+      }
+    } catch (reason) {
+      life.signal.throwIfAborted();
+      return this.#recordError(life, AppError.from(reason));
+    }
+    return this.#deps.operations.get(life, operation.id);
+  }
+
+  /** Rejects with the error if the step may succeed later. */
+  async #recordError(ctx: Ctx, error: AppError): Promise<OperationRecord> {
+    const isFinal = !isTemporary(error);
+    const change = (now: OperationRecord): OperationRecord =>
+      isAdvancing(now) ? { ...now, error: error.message, ending: isFinal ? 'failed' : null } : now;
+    const operation = await this.#change(ctx, change);
+    if (isAdvancing(operation)) throw error;
+    return operation;
+  }
+
+  /** A clean-up that cannot succeed must not keep the volumes reserved for ever. */
+  async #cleanUp(ctx: Ctx, operation: OperationRecord): Promise<void> {
+    if (operation.step === '') return;
+    try {
+      const { kind, running } = this.#prepare(operation);
+      await kind.cleanUp?.(ctx, running);
+    } catch (reason) {
+      ctx.signal.throwIfAborted();
+      const error = AppError.from(reason);
+      await this.#change(ctx, (now) => ({ ...now, remark: `cannot clean up: ${error.message}` }));
+      if (isTemporary(error)) throw error;
+    }
+  }
+
+  #prepare({ id, kind: name, parameters, volumes }: OperationRecord): Prepared {
+    const kind = this.#deps.kinds.find((one) => one.name === name);
+    if (!kind)
+      throw new AppError('conflict', `the plugin on its host cannot run a ${name}: upgrade it there`);
+    const running: RunningOperation<unknown> = {
+      id,
+      volumes,
+      parameters: kind.parameters.parse(parameters),
+      hold: (ctx, hold) => this.#hold(ctx, hold),
+      reportProgress: (doneBytes, totalBytes) => {
+        this.#progress = { doneBytes, totalBytes };
+      },
+      remark: async (ctx, remark) => {
+        await this.#change(ctx, (now) => ({ ...now, remark }));
+      },
+    };
+    return { kind, running };
+  }
+
+  async #hold(ctx: Ctx, hold: Reservation['hold']): Promise<void> {
+    await this.#reserve(ctx, hold);
+    if (hold === 'exclusive') return;
+    for (const { name } of this.#begun.volumes) await this.#deps.converge(ctx, name);
+  }
+
+  async #reserve(ctx: Ctx, hold: Reservation['hold']): Promise<void> {
+    const { id, kind, node, volumes } = this.#begun;
+    for (const volume of volumes)
+      await this.#deps.records.reserve(ctx, volume, { operation: id, kind, node, hold });
+  }
+
+  /** Records the progress that the step reports while it runs. */
+  async #withProgress(life: Ctx, step: () => Promise<void>): Promise<void> {
+    const ended = new AbortController();
+    const record = async () => {
+      for (;;) {
+        await sleep(PROGRESS_MS, ended.signal);
+        if (ended.signal.aborted) return;
+        const progress = this.#progress;
+        this.#progress = null;
+        // The next report replaces one that is lost.
+        if (progress) await this.#change(life, (now) => ({ ...now, progress })).catch(() => undefined);
+      }
+    };
+    this.#progress = null;
+    const recording = record();
+    try {
+      await step();
+    } finally {
+      ended.abort();
+      await recording;
+    }
+  }
+
+  #change(ctx: Ctx, change: (now: OperationRecord) => OperationRecord): Promise<OperationRecord> {
+    return this.#deps.operations.change(ctx, this.#begun.id, change);
+  }
+}
+
+interface Prepared {
+  readonly kind: OperationKind;
+  readonly running: RunningOperation<unknown>;
+}
+
+function isAdvancing({ state, ending }: OperationRecord): boolean {
+  return state === 'running' && ending === null;
+}
+
+function isTemporary(error: AppError): boolean {
+  return ['unavailable', 'no_leader', 'deadline_exceeded'].includes(error.code);
+}
+
+function remainingSteps(
+  { name, steps }: OperationKind,
+  { step }: OperationRecord,
+): readonly OperationStep<unknown>[] {
+  const index = step === '' ? 0 : steps.findIndex((one) => one.name === step);
+  if (index >= 0) return steps.slice(index);
+  throw new AppError(
+    'conflict',
+    `another version of the plugin has begun this ${name}, and this one has no step ${quote(step)}`,
+  );
+}
+
+/** Keeps the error of a step that is retried, so that users see it between two attempts too. */
+function enter(
+  now: OperationRecord,
+  { name, isPointOfNoReturn = false }: OperationStep<unknown>,
+): OperationRecord {
+  if (!isAdvancing(now)) return now;
+  const error = now.step === name ? now.error : '';
+  return { ...now, step: name, canCancel: now.canCancel && !isPointOfNoReturn, progress: null, error };
+}

@@ -1,0 +1,243 @@
+/** Operations on two hosts in memory, with a kind that only these tests have. */
+import { once } from 'node:events';
+import { afterEach, beforeEach, expect, it } from 'vitest';
+import { z } from 'zod';
+import type { Ctx } from '../../../src/context.js';
+import { AppError } from '../../../src/errors.js';
+import type { RunningOperation, OperationKind } from '../../../src/operations/operation.js';
+import { keys } from '../../../src/state/keys.js';
+import { records, type OperationRecord } from '../../../src/state/records.js';
+import type { State } from '../../../src/state/state.js';
+import { createMemoryState } from '../../fakes/memory-state.js';
+import { createVolumeHost, ctx, type VolumeHost, type VolumeProcess } from '../../fakes/volume-host.js';
+
+type Work = (ctx: Ctx, operation: RunningOperation<string>) => Promise<void>;
+
+let memory: State;
+let hosts: Record<'one' | 'two', VolumeHost>;
+let one: VolumeProcess;
+let two: VolumeProcess;
+/** The names of the steps that have begun. */
+let ran: string[];
+let work: Partial<Record<string, Work>>;
+
+const run =
+  (name: string): Work =>
+  async (caller, operation) => {
+    ran.push(name);
+    await work[name]?.(caller, operation);
+  };
+const polish: OperationKind<string> = {
+  name: 'polish',
+  parameters: z.string(),
+  steps: [
+    { name: 'first', run: run('first') },
+    { name: 'second', run: run('second') },
+    { name: 'last', run: run('last'), isPointOfNoReturn: true },
+  ],
+  cleanUp: run('clean-up'),
+};
+
+beforeEach(async () => {
+  [ran, work, memory] = [[], {}, createMemoryState()];
+  const hostOf = (node: string) => {
+    const host = createVolumeHost('auto', { node, memory, unavailableMs: () => 0 });
+    host.kinds = () => [polish];
+    return host;
+  };
+  hosts = { one: hostOf('one'), two: hostOf('two') };
+  for (const id of ['one', 'two']) {
+    const facts = { hostname: id, address: '127.0.0.1', engineVersion: '', pluginVersion: '' };
+    const value = records.node.encode({ schema: 1, id, ...facts, pools: {}, labels: {} });
+    await memory.transact(ctx, { if: [], then: [{ put: keys.node(id), value }] });
+  }
+  [one, two] = [await hosts.one.start(), await hosts.two.start()];
+  await one.service.create(ctx, 'db', {});
+});
+
+afterEach(async () => {
+  for (const host of Object.values(hosts)) await host.close();
+  await memory.close();
+});
+
+/** Host two asks, and host one does the work. */
+async function begin(kind = polish): Promise<string> {
+  const request = { subject: 'db', volumes: ['db'], node: 'one', parameters: 'shiny' };
+  return (await two.operations.begin(ctx, kind, request)).id;
+}
+
+const until = (id: string, expected: Partial<OperationRecord>) =>
+  expect.poll(() => two.operations.get(ctx, id), { timeout: 20_000 }).toMatchObject(expected);
+
+/** Makes the step do `before`, and then wait until the test lets it go on, or until it is canceled. */
+function pauseIn(step: string, before?: Work) {
+  const [reached, gate] = [Promise.withResolvers<undefined>(), Promise.withResolvers<undefined>()];
+  work[step] = async (caller, operation) => {
+    await before?.(caller, operation);
+    const aborted = once(caller.signal, 'abort');
+    reached.resolve(undefined);
+    await Promise.race([gate.promise, aborted]);
+    caller.signal.throwIfAborted();
+  };
+  return {
+    reached: reached.promise,
+    goOn: () => {
+      gate.resolve(undefined);
+    },
+  };
+}
+
+async function expectFree(): Promise<void> {
+  const { key, value } = (await memory.get(ctx, keys.volume('db')))!;
+  expect(records.volume.decode(key, value).reservation).toBeUndefined();
+}
+
+it('runs the steps in order, and shows progress and remark on other hosts', async () => {
+  work['first'] = (caller, operation) => operation.remark(caller, `now ${operation.parameters}`);
+  const second = pauseIn('second', (_caller, operation) => {
+    operation.reportProgress(1, 4);
+    return Promise.resolve();
+  });
+  const id = await begin();
+  await until(id, { state: 'running', step: 'second', progress: { doneBytes: 1, totalBytes: 4 } });
+  second.goOn();
+  await until(id, { state: 'succeeded', remark: 'now shiny', error: '' });
+  expect(ran).toEqual(['first', 'second', 'last']);
+  await expectFree();
+});
+
+it.each([
+  ['before record write', 'first second last'],
+  ['after record write', 'first second last'],
+  ['before polish: first', 'first second last'],
+  ['after polish: first', 'first first second last'],
+  ['after polish: second', 'first second second last'],
+  ['before polish: last', 'first second last'],
+  ['before operation end', 'first second last last'],
+])('continues in the next process after a kill %s', async (point, expected) => {
+  hosts.one.atPoint = (reached) => reached === point;
+  const id = await begin();
+  await one.died;
+  hosts.one.atPoint = null;
+  await hosts.one.start();
+  await until(id, { state: 'succeeded' });
+  expect(ran.join(' ')).toBe(expected);
+  await expectFree();
+});
+
+it('retries a step whose dependency is unavailable, and shows why', async () => {
+  work['second'] = () => Promise.reject(new AppError('unavailable', 'the disk is gone'));
+  const id = await begin();
+  await until(id, { state: 'running', step: 'second', error: 'the disk is gone' });
+  work = {};
+  await until(id, { state: 'succeeded', error: '' });
+  expect(ran.filter((step) => step !== 'second')).toEqual(['first', 'last']);
+});
+
+it('cleans up after any other error, and frees the volume even if that fails too', async () => {
+  work['second'] = () => Promise.reject(new AppError('no_space', 'the pool is full'));
+  work['clean-up'] = () => Promise.reject(new Error('broken'));
+  await until(await begin(), {
+    state: 'failed',
+    error: 'the pool is full',
+    remark: 'cannot clean up: broken',
+  });
+  expect(ran).toEqual(['first', 'second', 'clean-up']);
+  await expectFree();
+});
+
+it('is canceled in the middle of a step, from another host', async () => {
+  const second = pauseIn('second');
+  const id = await begin();
+  await second.reached;
+  await two.operations.cancel(ctx, id);
+  await until(id, { state: 'canceled', error: '' });
+  expect(ran).toEqual(['first', 'second', 'clean-up']);
+  await expectFree();
+  await expect(two.operations.cancel(ctx, id)).rejects.toThrow(
+    'the polish of db has already ended (canceled)',
+  );
+});
+
+it('is not canceled after its point of no return', async () => {
+  const last = pauseIn('last');
+  const id = await begin();
+  await last.reached;
+  await expect(two.operations.cancel(ctx, id)).rejects.toThrow('cannot be canceled');
+  last.goOn();
+  await until(id, { state: 'succeeded' });
+});
+
+it('is canceled at once if its host was removed from the cluster', async () => {
+  const last = pauseIn('last');
+  const id = await begin();
+  await last.reached;
+  one.die();
+  await memory.transact(ctx, { if: [], then: [{ delete: keys.node('one') }] });
+  await expect.poll(() => two.operations.cancel(ctx, id)).toMatchObject({ state: 'canceled' });
+  await expectFree();
+});
+
+it('of two operations at once, one gets the volume, and nobody can remove it meanwhile', async () => {
+  const first = pauseIn('first');
+  await Promise.allSettled([begin(), begin()]);
+  await first.reached;
+  const running = async () => (await two.operations.list(ctx)).filter(({ state }) => state === 'running');
+  await expect.poll(running).toHaveLength(1);
+  const busy = /volume db is busy with a polish on host one.*operation cancel [0-9a-f]{8}/;
+  await expect(begin()).rejects.toThrow(busy);
+  await expect(one.service.remove(ctx, 'db')).rejects.toThrow(busy);
+  first.goOn();
+  await expect.poll(running).toHaveLength(0);
+  expect(ran).toEqual(['first', 'second', 'last']);
+});
+
+it('keeps a volume mounted as a container does, also across a restart of the plugin', async () => {
+  const { mounts, devices } = hosts.one.plane.world;
+  work['first'] = (caller, operation) => operation.hold(caller, 'mounted');
+  const second = pauseIn('second');
+  const id = await begin();
+  await second.reached;
+  await one.service.mount(ctx, 'db', 'container');
+  await one.service.unmount(ctx, 'db', 'container');
+  expect(mounts.size).toBe(1);
+  one.die();
+  one = await hosts.one.start();
+  await one.upkeep.reconcile(ctx);
+  expect(mounts.size).toBe(1);
+  second.goOn();
+  await until(id, { state: 'succeeded' });
+  await one.upkeep.reconcile(ctx);
+  expect([mounts.size, devices.size]).toEqual([0, 0]);
+});
+
+it('an exclusive hold keeps containers out, and is refused while one has the volume', async () => {
+  const first = pauseIn('first', (caller, operation) => operation.hold(caller, 'exclusive'));
+  const id = await begin();
+  await first.reached;
+  await expect(one.service.mount(ctx, 'db', 'container')).rejects.toThrow('busy with a polish');
+  first.goOn();
+  await until(id, { state: 'succeeded' });
+  await one.service.mount(ctx, 'db', 'container');
+  await until(await begin(), {
+    state: 'failed',
+    error: expect.stringContaining('in use on host one') as string,
+  });
+});
+
+it('fails with the remedy on a host that does not know its kind', async () => {
+  await until(await begin({ ...polish, name: 'wax' }), {
+    state: 'failed',
+    error: expect.stringContaining('upgrade') as string,
+  });
+});
+
+it('keeps only the newest operations that have ended', async () => {
+  for (let count = 0; count < 52; count++) {
+    const id = await begin();
+    await expect
+      .poll(async () => (await two.operations.get(ctx, id)).state, { interval: 1 })
+      .toBe('succeeded');
+  }
+  expect(await two.operations.list(ctx)).toHaveLength(51);
+});
