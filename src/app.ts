@@ -265,6 +265,7 @@ function openAdminSocket(ctx: Ctx, parts: AdminParts): AdminServer {
     events: (query) => readJournal(ctx, shared.state, query),
     registry: () => maintenance.registry(),
     metrics: () => maintenance.metrics(),
+    operationRoutes: { ctx, operations: parts.operations, nameOf: (node) => parts.records.nodeName(node) },
     log: ctx.log,
   });
   admin.serve(ctx, paths.view(path.join(paths.run, 'admin.sock')));

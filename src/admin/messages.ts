@@ -8,6 +8,7 @@ export type * from './messages/cluster.js';
 export type * from './messages/events.js';
 export type * from './messages/health.js';
 export type * from './messages/nodes.js';
+export type * from './messages/operations.js';
 export type * from './messages/placement.js';
 export type * from './messages/registry.js';
 export type * from './messages/volumes.js';

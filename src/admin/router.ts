@@ -10,12 +10,14 @@ import type { Scheduling } from '../volumes/placement.js';
 import type { ErrorMessage } from './messages.js';
 import { addClusterRoutes, type ClusterRequests } from './routes/cluster.js';
 import { addNodeRoutes, type NodeRequests } from './routes/nodes.js';
+import { addOperationRoutes, type OperationRouteDeps } from './routes/operations.js';
 import { addPlacementRoutes } from './routes/placement.js';
 import { addReportRoutes, type ReportRouteDeps } from './routes/reports.js';
 import { addVolumeRoutes, type VolumeRouteDeps } from './routes/volumes.js';
 
 /** What the routes need from the rest of the plugin. */
 export interface AdminDeps extends ReportRouteDeps, VolumeRouteDeps {
+  readonly operationRoutes?: OperationRouteDeps;
   /** Null if the plugin does not run its own etcd, or if it only lists volumes (see `nodeRequests`). */
   readonly requests?: ClusterRequests | null;
   /** Null if NODE_ID was changed while volumes depend on the old one: then the plugin only lists volumes. */
@@ -76,6 +78,7 @@ export function createRouter(deps: AdminDeps): Express {
     });
   if (deps.placement) addPlacementRoutes(app, deps.placement);
   if (deps.nodeRequests) addNodeRoutes(app, deps.nodeRequests);
+  if (deps.operationRoutes) addOperationRoutes(app, deps.operationRoutes);
   if (deps.requests) addClusterRoutes(app, deps.requests);
   else
     app.use('/v1/cluster', () => {

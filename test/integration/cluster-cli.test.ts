@@ -418,6 +418,42 @@ describe('docker openebs cluster token', () => {
   });
 });
 
+describe('docker openebs operation', () => {
+  const ended = {
+    id: 'a1',
+    kind: 'resize',
+    subject: 'db',
+    host: 'web1',
+    state: 'failed',
+    step: 'growing',
+    ending: null,
+    progress: null,
+    error: 'pool default is full',
+    remark: '',
+  };
+  const running = {
+    ...ended,
+    id: 'b2',
+    state: 'running',
+    error: '',
+    progress: { doneBytes: 2 ** 30, totalBytes: 2 ** 32 },
+  };
+
+  it('ls shows what each operation does, or why it has failed', async () => {
+    plugin.routes = { 'GET /v1/operations': answer({ operations: [ended, running] }) };
+    expect((await run('operation', 'ls')).out).toBe(
+      'OPERATION   KIND     SUBJECT   HOST   STATE     DETAILS\n' +
+        'a1          resize   db        web1   failed    pool default is full\n' +
+        'b2          resize   db        web1   running   growing: 1 GiB of 4 GiB\n',
+    );
+  });
+
+  it('cancel names the operations that it has canceled', async () => {
+    plugin.routes = { 'DELETE /v1/operations/b2': answer(running) };
+    expect(await run('operation', 'cancel', 'b2')).toMatchObject({ code: 0, out: 'b2\n' });
+  });
+});
+
 describe('docker openebs cluster down', () => {
   const nodes = answer({ nodes: [{ id: 'ID-B', hostname: 'b' }], problem: null });
   const teardown = (...waitingFor: string[]) => ({ cluster: 'c1', purge: false, waitingFor });

@@ -4,6 +4,7 @@ import { healthCommands } from './health.js';
 import { maintenanceCommands } from './maintenance.js';
 import { membershipCommands } from './membership.js';
 import { nodeCommands } from './nodes.js';
+import { operationCommands } from './operations.js';
 import { scheduleCommands } from './schedule.js';
 import { setupCommands } from './setup.js';
 import { volumeCommands } from './volumes.js';
@@ -16,7 +17,7 @@ export interface Section {
 
 /** The sections of the help, in the order in which users need them. */
 export const sections: readonly Section[] = [
-  { title: 'Volumes', commands: [...volumeCommands, ...scheduleCommands] },
+  { title: 'Volumes', commands: [...volumeCommands, ...operationCommands, ...scheduleCommands] },
   { title: 'Health', commands: healthCommands },
   { title: 'Hosts', commands: [...nodeCommands, ...membershipCommands] },
   { title: 'Cluster maintenance', commands: maintenanceCommands },

@@ -28,6 +28,7 @@ describe('completion', () => {
       [''],
       [
         'volume',
+        'operation',
         'schedule',
         'cluster',
         'doctor',

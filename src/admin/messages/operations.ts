@@ -1,0 +1,27 @@
+/** Messages about operations. */
+import type { OperationRecord } from '../../state/records.js';
+
+type Shown =
+  | 'id'
+  | 'kind'
+  | 'subject'
+  | 'node'
+  | 'state'
+  | 'step'
+  | 'ending'
+  | 'progress'
+  | 'error'
+  | 'remark'
+  | 'createdAt'
+  | 'endedAt';
+
+/** An operation, without its parameters. */
+export interface OperationMessage extends Readonly<Pick<OperationRecord, Shown>> {
+  /** Name of the host that runs it. */
+  readonly host: string;
+}
+
+/** GET /v1/operations. The oldest is first. */
+export interface OperationsMessage {
+  readonly operations: readonly OperationMessage[];
+}

@@ -1,0 +1,28 @@
+/** Declares the commands for operations. */
+import type { OperationsMessage } from '../../admin/messages.js';
+import { type Command, flag, withOptions } from '../command-line/declaration.js';
+import { text } from '../command-line/values.js';
+
+const runningOperation = text('OPERATION', async (admin) => {
+  const { operations } = await admin.get<OperationsMessage>('/v1/operations');
+  return operations.filter(({ state }) => state === 'running').map(({ id }) => id);
+});
+
+/** The commands `operation ...`. */
+export const operationCommands: readonly Command[] = [
+  withOptions({
+    name: 'operation ls',
+    summary: 'List long work on volumes',
+    details: 'Shows the operations of all hosts: those that run, and the last 50 that have ended.',
+    options: { quiet: flag('Only display IDs', 'q') },
+    load: async () => (await import('../operations.js')).listOperations,
+  }),
+  {
+    name: 'operation cancel',
+    summary: 'Cancel operations',
+    details:
+      'The host of the operation stops it and cleans up. An operation whose last steps cannot be undone is not canceled.',
+    arguments: [{ type: runningOperation, isRepeated: true }],
+    load: async () => (await import('../operations.js')).cancelOperations,
+  },
+];
