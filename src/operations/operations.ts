@@ -80,6 +80,8 @@ export class Operations {
    * @throws `not_found`; `conflict` if it has ended, or has passed its point of no return
    */
   async cancel(ctx: Ctx, id: string): Promise<OperationRecord> {
+    // An operation without a record cannot free its volumes itself after a restart.
+    if ((await this.#deps.state.get(ctx, keys.operation(id))) === null) await this.freeVolumes(ctx, id);
     const operation = await this.get(ctx, id);
     if (operation.state === 'running' && !this.#deps.records.isOfCluster(operation.node))
       return this.end(ctx, operation, 'canceled');
@@ -87,6 +89,15 @@ export class Operations {
       rejectUnlessCancelable(now);
       return { ...now, ending: now.ending ?? 'canceled' };
     });
+  }
+
+  /** Ends all reservations of an operation whose record is missing. */
+  async freeVolumes(ctx: Ctx, id: string): Promise<void> {
+    const { entries } = await this.#deps.state.range(ctx, keys.volumes);
+    const reserved = records.volume
+      .decodeAll(entries)
+      .filter(({ reservation }) => reservation?.operation === id);
+    for (const { name } of reserved) await this.#deps.records.unreserve(ctx, name, id);
   }
 
   /** For the runner: frees the volumes of the operation, and then records its end. */

@@ -81,14 +81,21 @@ class Run {
         ctx.log.info({ operation: id, kind, subject, state, error }, 'operation ended');
         return;
       } catch (err) {
-        // Somebody has deleted the record, or has restored older ones.
-        if (hasCode(err, 'not_found')) return;
+        if (hasCode(err, 'not_found') && (await this.#freeVolumes(ctx))) return;
         ctx.log.debug({ operation: id, err }, 'the operation cannot continue yet: retrying');
       }
       // A cancellation ends one pause.
       const { signal } = this.#interruption;
       await sleep(backoff.nextMs(), signal.aborted ? ctx.signal : AbortSignal.any([ctx.signal, signal]));
     }
+  }
+
+  /** For an operation whose record somebody has deleted, or has replaced with older records. Returns false if that fails. */
+  #freeVolumes(ctx: Ctx): Promise<boolean> {
+    return this.#deps.operations.freeVolumes(ctx, this.#begun.id).then(
+      () => true,
+      () => false,
+    );
   }
 
   /** Returns the record of the ended operation. Rejects if it has to be called again. */

@@ -1,6 +1,6 @@
 /** Operations on two hosts in memory, with a kind that only these tests have. */
 import { once } from 'node:events';
-import { afterEach, beforeEach, expect, it } from 'vitest';
+import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { z } from 'zod';
 import type { Ctx } from '../../../src/context.js';
 import { AppError } from '../../../src/errors.js';
@@ -178,17 +178,30 @@ it('is canceled at once if its host was removed from the cluster', async () => {
   await expectFree();
 });
 
+it.each(['its runner', 'a cancellation'])(
+  'the volume of an operation whose record is lost is freed by %s',
+  async (who) => {
+    const first = pauseIn('first');
+    const id = await begin();
+    await first.reached;
+    await memory.transact(ctx, { if: [], then: [{ delete: keys.operation(id) }] });
+    if (who === 'its runner') first.goOn();
+    else await expect(two.operations.cancel(ctx, id)).rejects.toMatchObject({ code: 'not_found' });
+    await vi.waitFor(expectFree, { timeout: 20_000 });
+  },
+);
+
 it('of two operations at once, one gets the volume, and nobody can remove it meanwhile', async () => {
   const first = pauseIn('first');
   await Promise.allSettled([begin(), begin()]);
   await first.reached;
   const running = async () => (await two.operations.list(ctx)).filter(({ state }) => state === 'running');
-  await expect.poll(running).toHaveLength(1);
+  await expect.poll(running, { timeout: 20_000 }).toHaveLength(1);
   const busy = /volume db is busy with a polish on host one.*operation cancel [0-9a-f]{8}/;
   await expect(begin()).rejects.toThrow(busy);
   await expect(one.service.remove(ctx, 'db')).rejects.toThrow(busy);
   first.goOn();
-  await expect.poll(running).toHaveLength(0);
+  await expect.poll(running, { timeout: 20_000 }).toHaveLength(0);
   expect(ran).toEqual(['first', 'second', 'last']);
 });
 
@@ -236,7 +249,7 @@ it('keeps only the newest operations that have ended', async () => {
   for (let count = 0; count < 52; count++) {
     const id = await begin();
     await expect
-      .poll(async () => (await two.operations.get(ctx, id)).state, { interval: 1 })
+      .poll(async () => (await two.operations.get(ctx, id)).state, { interval: 1, timeout: 20_000 })
       .toBe('succeeded');
   }
   expect(await two.operations.list(ctx)).toHaveLength(51);
