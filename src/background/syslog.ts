@@ -118,7 +118,11 @@ export class SyslogSender {
     const ask = askEngine(this.#deps.engineSocket);
     const isWanted = unlessExcluded(ask, signal);
     const query = {
-      ...{ since: String(this.#since), tail: '', follow: true, isWanted, positions: this.#positions },
+      since: String(this.#since),
+      tail: '',
+      follow: true,
+      isWanted,
+      positions: this.#positions,
       nameOf: ({ Names }: { readonly Names?: unknown }) =>
         String(Array.isArray(Names) ? Names[0] : '').replace(/^\//, ''),
     };

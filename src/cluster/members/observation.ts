@@ -100,7 +100,9 @@ export class Observation {
       const unreachableMs = lastsMs(this.#unreachableSince, id, !isHealthy, now);
       const peerUrl = peerUrls[0] ?? '';
       return {
-        ...{ id, peerUrl, learner },
+        id,
+        peerUrl,
+        learner,
         /** Null while it does not answer. */
         status,
         /** Empty until its first start. */
@@ -126,7 +128,10 @@ export class Observation {
       const unavailableMs = this.#deps.unavailableMs(node) ?? 0;
       const isDrained = read(records.nodeSettings, settings, keys.nodeSettings(node))?.drained === true;
       return {
-        ...{ node, peerUrl, lost, unavailableMs },
+        node,
+        peerUrl,
+        lost,
+        unavailableMs,
         /** ID of the member that this host has, even if its data is lost. */
         member,
         /** Why that member cannot run; null if the host knows no reason. */

@@ -65,8 +65,14 @@ export function createNodeRequests(ctx: Ctx, { node: self, state }: Pick<MoveDep
 /** Deletes the records and events of the node, but no records of volumes. If its plugin still runs, it registers again. */
 export async function forgetNode(ctx: Ctx, state: State, node: string): Promise<void> {
   const obsolete = [
-    ...[keys.peer(node), keys.duty(node), keys.node(node), keys.nodeSettings(node), keys.alive(node)],
-    ...[keys.rotationProgress(node), keys.arrival(node), keys.inventory(node)],
+    keys.peer(node),
+    keys.duty(node),
+    keys.node(node),
+    keys.nodeSettings(node),
+    keys.alive(node),
+    keys.rotationProgress(node),
+    keys.arrival(node),
+    keys.inventory(node),
   ];
   const deletions = obsolete.map((key): Operation => ({ delete: key }));
   await state.transact(ctx, { if: [], then: [...deletions, ...(await keepName(ctx, state, node))] });
