@@ -1,3 +1,4 @@
+import { readFileSync, statSync } from 'node:fs';
 import path from 'node:path';
 import tseslint from 'typescript-eslint';
 
@@ -63,13 +64,24 @@ function problemOfRoom(from, to, isType) {
   return other < own || isBeside ? `${from} may not import ${to}: see the layers in src/README.md` : null;
 }
 
+/** Returns the listeners that call `check` with each import or re-export of a file, and with the name of its module. */
+function onEachImport(check) {
+  const listener = (node) => {
+    if (typeof node.source?.value === 'string') check(node, node.source.value);
+  };
+  return {
+    ImportDeclaration: listener,
+    ImportExpression: listener,
+    ExportNamedDeclaration: listener,
+    ExportAllDeclaration: listener,
+  };
+}
+
 /** Imports go downwards only, and every file has a layer. */
 const imports = {
   create(context) {
     const from = roomOf(context.filename);
-    const check = (node) => {
-      const name = node.source?.value;
-      if (typeof name !== 'string') return;
+    const check = (node, name) => {
       const isType = (node.importKind ?? node.exportKind) === 'type';
       const message = name.startsWith('.')
         ? problemOfRoom(from, roomOf(path.resolve(path.dirname(context.filename), name)), isType)
@@ -81,13 +93,103 @@ const imports = {
         if (layerOf(from) === -1)
           context.report({ node, message: `${from} has no layer: give it one in eslint.config.js` });
       },
-      ImportDeclaration: check,
-      ImportExpression: check,
-      ExportNamedDeclaration: check,
-      ExportAllDeclaration: check,
+      ...onEachImport(check),
     };
   },
 };
+
+/** Finds `from './x.js'` and `import('./x.js')`. Parsing every imported file again would take much longer. */
+const RELATIVE_IMPORT = /(?:\bfrom |\bimport\(?\s*)'(\.[^']*)'/g;
+const resolveImport = (file, name) => path.resolve(path.dirname(file), name).replace(/\.js$/, '.ts');
+/** By file. An editor keeps this process running, so an entry counts only while the file has the same time. */
+const knownImports = new Map();
+
+function importsOf(file) {
+  const changedAt = statSync(file, { throwIfNoEntry: false })?.mtimeMs;
+  if (changedAt === undefined) return [];
+  if (knownImports.get(file)?.changedAt !== changedAt) {
+    const found = readFileSync(file, 'utf8').matchAll(RELATIVE_IMPORT);
+    knownImports.set(file, { changedAt, files: Array.from(found, ([, name]) => resolveImport(file, name)) });
+  }
+  return knownImports.get(file).files;
+}
+
+/** The files through which `from` imports `to`, both included; null if it does not. Skips the files in `visited`, and adds to them. */
+function findImportChain(from, to, visited) {
+  if (from === to) return [to];
+  if (visited.has(from)) return null;
+  visited.add(from);
+  for (const next of importsOf(from)) {
+    const rest = findImportChain(next, to, visited);
+    if (rest) return [from, ...rest];
+  }
+  return null;
+}
+
+/** No file imports itself through other files. Imports of types count too: a reader has to follow them just the same. */
+const noCycles = {
+  create(context) {
+    const visited = new Set();
+    return onEachImport((node, name) => {
+      if (!name.startsWith('.')) return;
+      const chain = findImportChain(resolveImport(context.filename, name), context.filename, visited);
+      if (chain === null) return;
+      const files = chain.map((file) => path.relative(source, file)).join(' → ');
+      context.report({
+        node,
+        message: `import cycle: ${files}. Move what they share into a file of its own`,
+      });
+    });
+  },
+};
+
+const FUNCTIONS_AND_CLASSES = [
+  'FunctionDeclaration',
+  'ClassDeclaration',
+  'ArrowFunctionExpression',
+  'FunctionExpression',
+];
+
+function exportsFunctionOrClass({ declaration }) {
+  const declared = declaration?.declarations?.[0].init ?? declaration;
+  return FUNCTIONS_AND_CLASSES.includes(declared?.type);
+}
+
+/** Each exported function and class has a docstring that begins with a description, and has each `@throws` on a line of its own. */
+const docstrings = {
+  create: (context) => ({
+    ExportNamedDeclaration(node) {
+      if (!exportsFunctionOrClass(node)) return;
+      const comment = context.sourceCode.getCommentsBefore(node).at(-1);
+      const text =
+        comment?.type === 'Block' && comment.loc.end.line === node.loc.start.line - 1 ? comment.value : '';
+      if (!/^\*[\s*]*[^\s*@]/.test(text))
+        context.report({ node, message: 'an export needs a docstring that first says what it does' });
+      else if (/[^\s*] +@throws/.test(text))
+        context.report({ node: comment, message: 'put @throws on a line of its own' });
+    },
+  }),
+};
+
+const restrictedSyntax = [
+  { selector: 'ExportDefaultDeclaration', message: 'named exports only' },
+  {
+    selector: "ThrowStatement > NewExpression[callee.name='Error']",
+    message: 'throw an AppError with a code',
+  },
+];
+
+/** These make code shorter, but harder to read. */
+const denseSyntax = [
+  {
+    selector: "TSTypeReference[typeName.name='ReturnType']",
+    message: 'declare a named interface, and let the function return it',
+  },
+  {
+    selector: 'SpreadElement > :matches(ObjectExpression, ArrayExpression)',
+    message: 'write the fields or items in place, without spreading a literal',
+  },
+];
 
 export default tseslint.config(
   { ignores: ['dist/', 'build/', 'node_modules/'] },
@@ -108,14 +210,7 @@ export default tseslint.config(
       'max-lines-per-function': ['error', { max: 50, skipBlankLines: true, skipComments: true }],
       complexity: ['error', 10],
       'max-params': ['error', 4],
-      'no-restricted-syntax': [
-        'error',
-        { selector: 'ExportDefaultDeclaration', message: 'named exports only' },
-        {
-          selector: "ThrowStatement > NewExpression[callee.name='Error']",
-          message: 'throw an AppError with a code',
-        },
-      ],
+      'no-restricted-syntax': ['error', ...restrictedSyntax, ...denseSyntax],
       'no-restricted-properties': [
         'error',
         { object: 'process', property: 'env', message: 'settings come from config/' },
@@ -124,9 +219,15 @@ export default tseslint.config(
   },
   {
     files: ['src/**/*.ts'],
-    plugins: { layers: { rules: { imports } } },
-    rules: { 'layers/imports': 'error' },
+    plugins: { layers: { rules: { imports, 'no-cycles': noCycles } }, readers: { rules: { docstrings } } },
+    rules: { 'layers/imports': 'error', 'layers/no-cycles': 'error', 'readers/docstrings': 'error' },
   },
+  // These parts do not follow the rules for readers yet. Remove each from its list when it does, and add none.
+  {
+    files: ['src/app.ts', 'src/{background,cluster,dataplane,link,startup,volumes}/**/*.ts'],
+    rules: { 'readers/docstrings': 'off', 'no-restricted-syntax': ['error', ...restrictedSyntax] },
+  },
+  { files: ['src/{cluster,volumes}/**/*.ts'], rules: { 'layers/no-cycles': 'off' } },
   {
     files: ['src/main.ts', 'src/standalone/main.ts', 'src/cli/main.ts'],
     rules: { 'no-restricted-properties': 'off' },

@@ -19,6 +19,7 @@ export interface OperationsDeps {
 /** This many ended operations stay in shared state. */
 const KEPT = 50;
 
+/** Reads and changes the records of operations in shared state. */
 export class Operations {
   readonly #deps: OperationsDeps;
 
