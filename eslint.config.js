@@ -14,7 +14,7 @@ const layers = [
   ['operations'],
   ['volumes'],
   ['cluster', 'scheduler', 'inventory'],
-  ['state', 'dataplane'],
+  ['state', 'dataplane', 'link'],
   ['docker', 'volume-options'],
   ['config', 'context', 'errors', 'log', 'lib'],
 ];
@@ -30,7 +30,7 @@ const owners = {
   commander: ['cli'],
   dockerode: ['docker'],
   etcd3: ['state'],
-  express: ['volume-driver', 'admin', 'standalone', 'cluster'],
+  express: ['volume-driver', 'admin', 'standalone'],
   'node:child_process': ['dataplane'],
   'node:dgram': ['cluster'],
   '@peculiar/x509': ['cluster'],

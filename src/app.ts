@@ -48,6 +48,7 @@ import {
   readPluginVersion,
   saveCluster,
 } from './startup/node-identity.js';
+import { openLink } from './startup/open-link.js';
 import { connectState, openRecords, withAdvertisedAddress } from './startup/shared-state.js';
 import { keys } from './state/keys.js';
 import { buildVolumes } from './volumes/build.js';
@@ -167,7 +168,26 @@ async function openState(ctx: Ctx, parts: Awaited<ReturnType<typeof connect>>) {
   const operations = new Operations({ state: ownState, records });
   const liveness = new Liveness(state);
   const inventory = createInventory(state);
-  return { ...parts, state, cache, liveness, records, operations, inventory, boot, isAlone, duplicate };
+  const { link, linkRecord } = await openLink(ctx, {
+    node: identity.node,
+    config: parts.config,
+    cache,
+    cluster: shared.cluster,
+  });
+  return {
+    ...parts,
+    state,
+    cache,
+    link,
+    linkRecord,
+    liveness,
+    records,
+    operations,
+    inventory,
+    boot,
+    isAlone,
+    duplicate,
+  };
 }
 
 type KnownParts = Awaited<ReturnType<typeof openState>>;
@@ -234,17 +254,17 @@ async function startServing(ctx: Ctx, parts: KnownParts, { restart }: AppEnviron
   // In a cluster, other members may answer.
   if (parts.isAlone && shared.location.own) service.waitsForEtcd(maintenance.etcdStart);
   ctx.log.info({ node: identity.node, cluster: identity.cluster }, 'started');
-  const { requests, view: formation } = clustering;
+  const { requests, neighbours, view: formation } = clustering;
   const nodeRequests = createNodeRequests(ctx, { node: identity.node, state });
   const known = { ...parts, maintenance, volumes, formation };
   return {
     maintenance,
-    admin: openAdminSocket(ctx, { ...known, requests, nodeRequests, placement: scheduling }),
+    admin: openAdminSocket(ctx, { ...known, requests, neighbours, nodeRequests, placement: scheduling }),
   };
 }
 
 interface AdminParts
-  extends KnownParts, Pick<AdminDeps, 'requests' | 'nodeRequests' | 'placement' | 'refusal'> {
+  extends KnownParts, Pick<AdminDeps, 'requests' | 'neighbours' | 'nodeRequests' | 'placement' | 'refusal'> {
   readonly maintenance: Maintenance;
   readonly volumes: VolumeService;
   readonly formation: ClusterViewDeps['formation'];

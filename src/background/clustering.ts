@@ -5,9 +5,11 @@ import type { FormationMessage } from '../admin/messages.js';
 import { fingerprintOf } from '../cluster/certificates/authority.js';
 import { announce, ownGroup } from '../cluster/discovery/multicast.js';
 import { createDiscovery, parseDiscovery } from '../cluster/discovery/spec.js';
-import { Tunnels } from '../cluster/engines/tunnels.js';
-import { joinPortOf } from '../cluster/members/membership.js';
-import { checkNeighbours, knownPeers } from '../cluster/neighbours.js';
+import { serveEngine } from '../cluster/engines/own-engine.js';
+import { acceptJoins } from '../cluster/join/accept.js';
+import { linkPortOf } from '../cluster/members/membership.js';
+import { knownPeers } from '../cluster/members/peers.js';
+import { checkNeighbours, type NeighbourReport } from '../cluster/neighbours.js';
 import type { OwnCluster } from '../cluster/own-cluster.js';
 import { createClusterRequests, type MoveDeps } from '../cluster/requests/requests.js';
 import { followRotation } from '../cluster/rotation/rotation.js';
@@ -19,6 +21,7 @@ import type { RoleContainers } from '../dataplane/roles/role-container.js';
 import type { Engine } from '../docker/engine.js';
 import { createEngineSwarm } from '../docker/swarm.js';
 import { hostPort } from '../lib/addresses.js';
+import type { HostLink } from '../link/host-link.js';
 import type { NodeIdentity } from '../startup/node-identity.js';
 import type { SharedState } from '../startup/shared-state.js';
 import { keys } from '../state/keys.js';
@@ -29,6 +32,7 @@ import { isUnavailable, type Liveness } from '../volumes/records/liveness.js';
 import type { StartingService } from '../volumes/service/starting-service.js';
 import { type SharedEngines, shareEngines } from './shared-engines.js';
 
+/** What this host's part of the cluster needs. */
 export interface ClusteringParts extends Pick<SharedEngines, 'inventory' | 'records' | 'scheduling'> {
   readonly config: Config;
   readonly engine: Pick<Engine, 'info'>;
@@ -38,36 +42,70 @@ export interface ClusteringParts extends Pick<SharedEngines, 'inventory' | 'reco
   /** Shared state. Calls fail if it belongs to another cluster than the volumes that this host knows. */
   readonly state: State;
   readonly cache: RecordCache;
+  readonly link: HostLink;
   readonly liveness: Liveness;
   readonly roles: RoleContainers;
   readonly service: Pick<StartingService, 'pause'>;
   readonly restart: (why: string) => void;
 }
 
-export type Clustering = ReturnType<typeof startClustering>;
+/** This host's running part of the cluster. */
+export interface Clustering extends OwnEtcdTasks {
+  /** Checks the ports and clocks of the other hosts. */
+  readonly neighbours: () => Promise<NeighbourReport[]>;
+}
+
+/** The tasks that exist only if the plugin runs its own etcd. Otherwise `view` and `requests` are null. */
+interface OwnEtcdTasks {
+  readonly view: ((ctx: Ctx) => Promise<FormationMessage>) | null;
+  readonly requests: ClusterRequests | null;
+  /** True once `cluster down` has begun. Then this host must not repair anything. */
+  readonly isBeingTakenDown: () => boolean;
+  /** Resolves when all tasks have ended, after the signal has aborted. */
+  readonly close: () => Promise<void>;
+}
+
+const NO_TASKS: OwnEtcdTasks = {
+  view: null,
+  requests: null,
+  isBeingTakenDown: () => false,
+  close: () => Promise.resolve(),
+};
 
 /** Leaves the caller time to read the answer before the process ends. */
 const RESTART_MS = 300;
 
-/** `view` and `requests` are null if the plugin does not run its own etcd. */
-export function startClustering(ctx: Ctx, parts: ClusteringParts) {
-  const { config, engine, identity, liveness, paths, cache, shared } = parts;
-  const own = shared.cluster;
-  if (own === null)
-    return {
-      ...{ view: null, requests: null, isBeingTakenDown: () => false },
-      close: () => Promise.resolve(),
-    };
+/** Starts this host's part of the cluster, and lets its link listen. Everything runs until the signal aborts. */
+export function startClustering(ctx: Ctx, parts: ClusteringParts): Clustering {
+  const { cache, link, liveness, shared } = parts;
+  const tasks = shared.cluster === null ? NO_TASKS : startOwnEtcdTasks(ctx, parts, shared.cluster);
+  void link.listen();
+  const isAlive = (node: string) => !isUnavailable(liveness, node);
+  return { ...tasks, neighbours: () => checkNeighbours(ctx, { link, peers: knownPeers(cache), isAlive }) };
+}
+
+/** Serves the routes of a host that others can join. */
+function serveRoutes(ctx: Ctx, { config, link, paths }: ClusteringParts, own: OwnCluster): void {
+  acceptJoins(ctx, link, {
+    state: own.state,
+    tokens: own.tokens,
+    certificates: () => own.certificates(),
+    membership: () => own.membership(),
+  });
+  serveEngine(ctx, link, { engineSocket: config.clusterApi ? paths.view(config.dockerSocket) : null });
+}
+
+function startOwnEtcdTasks(ctx: Ctx, parts: ClusteringParts, own: OwnCluster): OwnEtcdTasks {
+  const { config, engine, identity, liveness, cache } = parts;
   const hostname = rememberHostname(engine);
-  const tunnels = new Tunnels();
   const formation = own.startFormation(ctx, {
     node: identity.node,
-    engineSocket: config.clusterApi ? paths.view(config.dockerSocket) : null,
-    tunnels,
+    sharesEngine: config.clusterApi,
     unavailableMs: (node) => liveness.unavailableMs(node),
     hostname,
     knownUrls: () => knownPeers(cache).map(({ clientUrl }) => clientUrl),
   });
+  if (formation !== null) serveRoutes({ ...ctx, signal: formation.stopped }, parts, own);
   const teardown = new HostTeardown({ ...parts, node: identity.node });
   const loops = [
     teardown.run(ctx),
@@ -79,9 +117,7 @@ export function startClustering(ctx: Ctx, parts: ClusteringParts) {
       take: (caller, rotation) => own.takeRotationStep(caller, rotation),
     }),
   ];
-  const engines = config.clusterApi
-    ? shareEngines(ctx, { ...parts, tunnels, certificates: () => own.certificates() })
-    : null;
+  const engines = config.clusterApi ? shareEngines(ctx, parts) : null;
   announceHost(ctx, parts, own);
   return {
     view: async (caller: Ctx): Promise<FormationMessage> => {
@@ -89,7 +125,6 @@ export function startClustering(ctx: Ctx, parts: ClusteringParts) {
       return { ...(view ?? own.viewAlone()), ...host };
     },
     requests: requestsOf(ctx, parts, { own, formation, hostname }),
-    /** Then this host must not repair anything. */
     isBeingTakenDown: () => teardown.hasBegun,
     async close(): Promise<void> {
       await Promise.all([...loops, engines, formation?.stop()]);
@@ -116,7 +151,7 @@ async function viewHost(ctx: Ctx, own: OwnCluster) {
   const { validTo } = new X509Certificate(own.certificates().authority);
   return {
     advertise,
-    joinAt: advertise === null ? null : hostPort(advertise, joinPortOf(own.port)),
+    joinAt: advertise === null ? null : hostPort(advertise, linkPortOf(own.port)),
     change,
     authorityDays: Math.floor((Date.parse(validTo) - Date.now()) / DAY_MS),
     failure: await own.memberFailure(ctx),
@@ -129,8 +164,8 @@ function requestsOf(
   parts: ClusteringParts,
   { own, formation, hostname }: Pick<MoveDeps, 'own' | 'formation' | 'hostname'>,
 ): ClusterRequests {
-  const { config, identity, liveness, paths, cache, service, state } = parts;
-  const requests = createClusterRequests(ctx, {
+  const { config, identity, paths, cache, service, state } = parts;
+  return createClusterRequests(ctx, {
     ...{ own, formation, paths, hostname, state },
     node: identity.node,
     clusterId() {
@@ -143,7 +178,7 @@ function requestsOf(
       createDiscovery(parseDiscovery(specification), {
         addresses,
         fingerprint: authority,
-        defaultPort: joinPortOf(own.port),
+        defaultPort: linkPortOf(own.port),
         view: (hostPath) => paths.view(hostPath),
         swarm: createEngineSwarm(paths.view(config.dockerSocket)),
       }).find(caller),
@@ -151,15 +186,6 @@ function requestsOf(
       setTimeout(parts.restart, RESTART_MS, why);
     },
   });
-  return {
-    ...requests,
-    neighbours: () =>
-      checkNeighbours({
-        peers: formation === null ? [] : knownPeers(cache).filter(({ node }) => node !== identity.node),
-        isAlive: (node) => !isUnavailable(liveness, node),
-        certificates: own.certificates(),
-      }),
-  };
 }
 
 function announceHost(ctx: Ctx, { config }: ClusteringParts, own: OwnCluster): void {
@@ -167,7 +193,7 @@ function announceHost(ctx: Ctx, { config }: ClusteringParts, own: OwnCluster): v
   if (advertise === null || config.discovery === 'none') return;
   void announce(ctx, {
     ...ownGroup,
-    self: { host: advertise, port: joinPortOf(own.port) },
+    self: { host: advertise, port: linkPortOf(own.port) },
     fingerprint: () => fingerprintOf(own.certificates().authority),
   });
 }

@@ -45,7 +45,7 @@ export interface HeartbeatOptions {
 /** A list of fields, because `Omit` does not work on types with an index signature. */
 export type NodeDescription = Pick<
   NodeRecord,
-  'id' | 'hostname' | 'address' | 'engineVersion' | 'pluginVersion' | 'pools' | 'labels' | 'facts'
+  'id' | 'hostname' | 'address' | 'engineVersion' | 'pluginVersion' | 'pools' | 'labels' | 'facts' | 'link'
 >;
 
 const LEASE_MS = 15_000;

@@ -1,6 +1,6 @@
 /** Detects that this host no longer has the address at which other hosts reach its volumes and its etcd member. */
 import { networkInterfaces } from 'node:os';
-import { knownPeers } from '../cluster/neighbours.js';
+import { knownPeers } from '../cluster/members/peers.js';
 import type { Config } from '../config/config.js';
 import { few } from '../lib/text.js';
 import { isLoopback, reachableAddresses } from '../lib/addresses.js';

@@ -15,7 +15,7 @@ import { Heartbeat, type HeartbeatOptions } from './heartbeat.js';
 import { type PluginRegistratorDeps, startPluginRegistrator } from './plugin-registrator.js';
 import { keys } from '../state/keys.js';
 import { settingsOf } from '../volumes/records/known-volumes.js';
-import { records } from '../state/records.js';
+import { type LinkRecord, records } from '../state/records.js';
 import type { RecordCache } from '../state/record-cache.js';
 import type { State } from '../state/state.js';
 import type { Liveness } from '../volumes/records/liveness.js';
@@ -38,6 +38,7 @@ export interface ReporterDeps
   /** Ends the pause before the next check of etcd. Called when somebody has removed etcd's container. */
   readonly etcdCheck: { request(): void };
   readonly version: string;
+  readonly linkRecord: LinkRecord | null;
   readonly upkeep: Pick<Upkeep, 'hear'>;
   readonly waiting: Pick<WaitingContainers, 'hear' | 'troubles'>;
 }
@@ -141,6 +142,7 @@ function keepNodeRecord(ctx: Ctx, deps: ReporterDeps): Heartbeat {
         // Labels from `docker openebs node label` override the setting NODE_LABELS, which overrides labels of the engine.
         labels: { ...info.labels, ...config.nodeLabels, ...settingsOf(cache, identity.node).labels },
         facts: info.facts,
+        link: deps.linkRecord,
       };
     },
   });

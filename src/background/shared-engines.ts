@@ -21,7 +21,7 @@ import type { Liveness } from '../volumes/records/liveness.js';
 import type { VolumeRecords } from '../volumes/records/volume-records.js';
 import { storingNode } from '../volumes/records/volume.js';
 
-export interface SharedEngines extends Pick<EnginesDeps, 'certificates' | 'tunnels'> {
+export interface SharedEngines extends Pick<EnginesDeps, 'link'> {
   readonly config: Pick<Config, 'dockerSocket'>;
   readonly engine: Pick<Engine, 'info'>;
   readonly identity: Pick<NodeIdentity, 'node'>;
@@ -56,7 +56,6 @@ async function serveEngines(ctx: Ctx, parts: SharedEngines, hostname: string): P
     sockets: paths.run,
   });
   await Promise.all([
-    engines.endLost(ctx),
     serveHostSockets(ctx, { engines, directory: paths.view(paths.hostSockets), onHosts }),
     serveClusterApi(ctx, {
       ...parts,

@@ -1,56 +1,78 @@
 /** Checks which ports of the other hosts this host can reach, and compares their clocks. Checks all hosts at the same time. */
 import { once } from 'node:events';
 import { connect } from 'node:net';
-import { json } from 'node:stream/consumers';
-import { z } from 'zod';
-import { keys } from '../state/keys.js';
-import { type PeerRecord, records } from '../state/records.js';
-import type { RecordCache } from '../state/record-cache.js';
-import type { Certificates } from './certificates/certificates.js';
-import type { Address } from './discovery/discovery.js';
-import { askHost } from './link/link.js';
-import { joinPortOf } from './members/membership.js';
+import { type Ctx, withDeadline } from '../context.js';
+import { clockRoute } from '../link/clock.js';
+import type { Address, LinkCalls, LinkHost } from '../link/link.js';
+import type { PeerRecord } from '../state/records.js';
 
-export type NeighbourReport = Awaited<ReturnType<typeof checkNeighbour>>;
+/** The result of the check of one other host. */
+export interface NeighbourReport {
+  readonly node: string;
+  readonly hostname: string;
+  readonly address: string;
+  /** It has a heartbeat. */
+  readonly alive: boolean;
+  readonly ports: readonly PortReport[];
+  /** Null if the host does not tell its time. */
+  readonly clock: ClockReport | null;
+}
 
+/** The result of the check of one port. */
 export interface PortReport {
   readonly port: number;
-  readonly purpose: 'etcd' | 'members of etcd' | 'joining';
+  /** The port of the link is `joining` if the plugin runs its own etcd, and otherwise `link`. */
+  readonly purpose: 'etcd' | 'members of etcd' | 'joining' | 'link';
   /** Null if the port accepts connections. */
   readonly problem: string | null;
 }
 
+/** How the clock of another host differs from that of this one. */
+export interface ClockReport {
+  /** Negative if the other clock is behind. */
+  readonly aheadMs: number;
+  /** The maximum error, which is half of the time for the answer. */
+  readonly withinMs: number;
+}
+
+/** What the check needs. */
 export interface NeighboursDeps {
-  /** All hosts of the cluster except this one. */
+  readonly link: Pick<LinkCalls, 'hosts' | 'request'>;
+  /** The records about the plugin's own etcd. There are none with the user's etcd. */
   readonly peers: readonly PeerRecord[];
   readonly isAlive: (node: string) => boolean;
-  readonly certificates: Pick<Certificates, 'ca' | 'caKey' | 'host'>;
   readonly now?: () => number;
   readonly timeoutMs?: number;
 }
 
 const TIMEOUT_MS = 3000;
-const answer = z.object({ node: z.string(), now: z.number() });
 
-export function checkNeighbours(deps: NeighboursDeps): Promise<NeighbourReport[]> {
-  return Promise.all(deps.peers.map((peer) => checkNeighbour(peer, deps)));
+/** Checks all other hosts that listen. Never rejects. */
+export function checkNeighbours(ctx: Ctx, deps: NeighboursDeps): Promise<NeighbourReport[]> {
+  const checks = deps.link
+    .hosts()
+    .flatMap((host) => (host.address ? [checkNeighbour(ctx, host, host.address, deps)] : []));
+  return Promise.all(checks);
 }
 
-async function checkNeighbour(peer: PeerRecord, deps: NeighboursDeps) {
-  const { node, hostname, member, clientUrl } = peer;
-  const at = joinAddressOf(peer);
-  const address = at.host;
-  const etcd = Number(new URL(clientUrl).port);
+async function checkNeighbour(
+  ctx: Ctx,
+  { node, hostname }: LinkHost,
+  at: Address,
+  deps: NeighboursDeps,
+): Promise<NeighbourReport> {
   const check = async (port: number, purpose: PortReport['purpose']): Promise<PortReport> => {
-    return { port, purpose, problem: await findPortProblem(address, port, deps.timeoutMs) };
+    return { port, purpose, problem: await findPortProblem(at.host, port, deps.timeoutMs) };
   };
-  const clock = askClock(node, at, deps).catch(() => null);
-  const ports: readonly PortReport[] = await Promise.all([
-    // A host without an etcd member only accepts join requests.
-    ...(member === null ? [] : [check(etcd, 'etcd'), check(etcd + 1, 'members of etcd')]),
-    check(at.port, 'joining'),
+  const clock = askClock(ctx, node, deps).catch(() => null);
+  const peer = deps.peers.find((one) => one.node === node);
+  // A host without an etcd member listens only on the port of the link.
+  const etcd = peer?.member ? Number(new URL(peer.clientUrl).port) : null;
+  const ports = await Promise.all([
+    ...(etcd === null ? [] : [check(etcd, 'etcd'), check(etcd + 1, 'members of etcd')]),
+    check(at.port, peer ? 'joining' : 'link'),
   ]);
-  return { node, hostname, address, alive: deps.isAlive(node), ports, clock: await clock };
+  return { node, hostname, address: at.host, alive: deps.isAlive(node), ports, clock: await clock };
 }
 
 async function findPortProblem(host: string, port: number, timeoutMs = TIMEOUT_MS): Promise<string | null> {
@@ -68,27 +90,10 @@ async function findPortProblem(host: string, port: number, timeoutMs = TIMEOUT_M
   }
 }
 
-/**
- * `aheadMs`: of the other clock; negative if it is behind. `withinMs`: maximum error, half of the time for the answer. Null if another host
- * answers at that address.
- */
-async function askClock(node: string, at: Address, deps: NeighboursDeps) {
-  const { certificates, now = Date.now, timeoutMs = TIMEOUT_MS } = deps;
-  const signal = AbortSignal.timeout(timeoutMs);
+async function askClock(ctx: Ctx, node: string, deps: NeighboursDeps): Promise<ClockReport> {
+  const { link, now = Date.now, timeoutMs = TIMEOUT_MS } = deps;
   const askedAt = now();
-  const found = answer.parse(await json(await askHost({ signal }, { ...at, path: '/', certificates })));
+  const found = await link.request(withDeadline(ctx, timeoutMs), node, clockRoute, undefined);
   const answeredAt = now();
-  if (found.node !== node) return null;
-  return { aheadMs: found.now - (askedAt + answeredAt) / 2, withinMs: (answeredAt - askedAt) / 2 };
-}
-
-/** Where the host accepts join requests, and requests of other hosts. */
-export function joinAddressOf({ clientUrl }: PeerRecord): Address {
-  const { hostname, port } = new URL(clientUrl);
-  return { host: hostname.replace(/^\[|\]$/g, ''), port: joinPortOf(Number(port)) };
-}
-
-/** Hosts of the cluster, from the local cache. So this works without etcd. */
-export function knownPeers(cache: Pick<RecordCache, 'list'>): PeerRecord[] {
-  return records.peer.decodeAll(cache.list(keys.peers));
+  return { aheadMs: found - (askedAt + answeredAt) / 2, withinMs: (answeredAt - askedAt) / 2 };
 }

@@ -177,9 +177,8 @@ export class OwnCluster {
     const { log } = this.#parts;
     return new Formation(ctx, {
       ...{ ...this.#parts, ...surroundings, advertise },
-      ...{ state: this.state, etcd: this.#etcd, members: this.members, tokens: this.tokens },
+      ...{ state: this.state, etcd: this.#etcd, members: this.members },
       ...{ membership: this.#membership, member: this.#member },
-      certificates: () => this.#certificates,
       isLeaving: () => this.isLeaving,
       connectTo: (url) => createEtcdState({ endpoints: [url], tls: tlsOf(this.#certificates), log }),
     });
@@ -188,7 +187,7 @@ export class OwnCluster {
 
 type Surroundings = Pick<
   FormationParts,
-  'node' | 'engineSocket' | 'tunnels' | 'unavailableMs' | 'hostname' | 'knownUrls'
+  'node' | 'sharesEngine' | 'unavailableMs' | 'hostname' | 'knownUrls'
 >;
 
 /** Names the cause if the disk of this host is full: etcd stops at its next write, and its callers only see no answer. */

@@ -15,7 +15,7 @@ import { failPoint } from '../lib/fail-points.js';
 import { retryUntilDone } from '../lib/retry.js';
 import { unlessAborted } from '../lib/sleep.js';
 import { installAuthority } from './certificates/authority.js';
-import { joinAnswer } from './join/client.js';
+import { joinAnswer } from './join/protocol.js';
 import { ETCD_CONTAINER } from './members/member-container.js';
 import { putAside } from './members/member-identity.js';
 import { writeMembership } from './members/membership.js';

@@ -74,7 +74,7 @@ interface EtcdConfig {
   readonly keyFile: string | undefined;
   readonly user: string | undefined;
   readonly passwordFile: string | undefined;
-  /** Client port of the plugin's own etcd. The next port is its peer port, the one after that accepts join requests. */
+  /** Client port of the plugin's own etcd. The next port is its peer port, the one after that is for the link between hosts. */
   readonly port: number;
 }
 
@@ -232,7 +232,7 @@ function* clusterConflictsIn(config: Config): Generator<[string, string]> {
       yield [name, `CLUSTER=none uses no etcd: clear ${name}, or set CLUSTER=etcd`];
   const runsEtcd = cluster === 'etcd' && etcd.endpoints.length === 0;
   yield* clusterApiConflictsIn(config, runsEtcd);
-  if (runsEtcd && etcd.port >= targetPorts.first - 2 && etcd.port <= targetPorts.last)
+  if (cluster === 'etcd' && etcd.port >= targetPorts.first - 2 && etcd.port <= targetPorts.last)
     yield ['ETCD_PORT', 'this port and the next two must be outside of TARGET_PORTS'];
 }
 

@@ -58,6 +58,21 @@ export interface ContainerTrouble {
 
 const containerTrouble = z.object({ name: z.string(), kind: z.string(), cause: z.string() });
 
+/** How other hosts reach and recognize a host that uses the user's etcd (cluster/trust/key-trust.ts). */
+const link = z.object({
+  /** PEM. It contains no secret. */
+  certificate: z.string().max(4000),
+  /** Null if the host does not listen. */
+  address: z
+    .object({
+      host: z.string().refine((value) => isIP(value) !== 0, 'not an IP address'),
+      port: z.int().min(1).max(65_535),
+    })
+    .nullable(),
+});
+/** The part of a node's record that is about its link. */
+export type LinkRecord = z.infer<typeof link>;
+
 export const mergeRules = ['min', 'first', 'union'] as const;
 
 const formerContainer = z.object({
@@ -320,6 +335,7 @@ export const records = {
     pluginVersion: z.string(),
     pools: z.record(z.string(), z.object({ sizeBytes: bytes, freeBytes: bytes })),
     labels: z.record(z.string(), z.string()),
+    link: link.nullish(),
     /** Facts about the node's engine. Placement conditions use the same names (scheduler/scheduler.ts). */
     facts: z.record(z.string(), z.string()).optional(),
     /**

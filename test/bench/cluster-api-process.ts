@@ -5,12 +5,12 @@
 import { ensureCertificates } from '../../src/cluster/certificates/certificates.js';
 import { Engines } from '../../src/cluster/engines/engines.js';
 import { serveHostSockets } from '../../src/cluster/engines/host-sockets.js';
-import { Tunnels } from '../../src/cluster/engines/tunnels.js';
 import { serveClusterApi } from '../../src/cluster-api/server.js';
 import { createLog } from '../../src/log.js';
 import { keys } from '../../src/state/keys.js';
 import { records } from '../../src/state/records.js';
 import { createMemoryState } from '../fakes/memory-state.js';
+import { peerAt, startAuthorityLink } from '../support/link.js';
 
 export interface AskingHost {
   readonly engineSocket: string;
@@ -20,33 +20,31 @@ export interface AskingHost {
   readonly hostSockets: string;
   /** Folder with the certificates of the cluster. */
   readonly certificates: string;
-  /** The ports for join requests of all hosts, which also accept tunnels. The first one is this host. */
+  /** The ports of the links of all hosts. The first one is this host. */
   readonly ports: readonly number[];
 }
 
 const settings = JSON.parse(process.argv[2] ?? '') as AskingHost;
 const certificates = await ensureCertificates(settings.certificates, { addresses: [] });
-const peers = settings.ports.map((port, index) => {
-  const node = `n${String(index)}`;
-  const value = records.peer.encode({
-    ...{
-      schema: 1,
-      node,
-      hostname: `host${String(index)}`,
-      member: null,
-      lost: false,
-      leaving: false,
-      sharesEngine: false,
-    },
-    clientUrl: `https://127.0.0.1:${String(port - 2)}`,
-    peerUrl: `https://127.0.0.1:${String(port - 1)}`,
-  });
-  return { key: keys.peer(node), value, createRevision: 1, modRevision: 1 };
-});
+const peers = settings.ports.map((port, index) => peerAt(`n${String(index)}`, `host${String(index)}`, port));
+const entries = peers.map((peer) => ({
+  key: keys.peer(peer.node),
+  value: records.peer.encode(peer),
+  createRevision: 1,
+  modRevision: 1,
+}));
 const ctx = { log: createLog('warn'), signal: new AbortController().signal, requestId: 'bench' };
+const link = await startAuthorityLink(ctx, {
+  node: 'n0',
+  certificates: () => certificates,
+  peers: () => peers,
+});
 const engines = new Engines({
-  ...{ node: 'n0', hostname: 'host0', engineSocket: settings.engineSocket, cache: { list: () => peers } },
-  ...{ certificates: () => certificates, tunnels: new Tunnels() },
+  node: 'n0',
+  hostname: 'host0',
+  engineSocket: settings.engineSocket,
+  cache: { list: () => entries },
+  link,
 });
 void serveHostSockets(ctx, { directory: settings.hostSockets, engines });
 await serveClusterApi(ctx, {

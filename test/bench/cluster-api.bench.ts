@@ -10,13 +10,9 @@ import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { afterAll, beforeAll, test } from 'vitest';
 import { type Certificates, ensureCertificates } from '../../src/cluster/certificates/certificates.js';
-import { Tunnels } from '../../src/cluster/engines/tunnels.js';
-import { serveJoins } from '../../src/cluster/join/server.js';
-import { Tokens } from '../../src/cluster/join/tokens.js';
 import { asObject, type JsonObject } from '../../src/lib/json.js';
 import { createLog } from '../../src/log.js';
 import { containerEvent, type FakeEngine, startFakeEngine } from '../fakes/engine-server.js';
-import { createMemoryState } from '../fakes/memory-state.js';
 import { execOk, sleep, waitFor } from '../support/exec.js';
 import { freePort } from '../support/free-ports.js';
 import { startLabHost } from '../support/lab.js';
@@ -25,6 +21,8 @@ import { inspectionOf } from './fake-containers.js';
 import { rssMb } from './registrator-process.js';
 import { atLeast, atMost, median, report, sized, timedMs } from './table.js';
 import { nodeOptions } from './node-options.js';
+import { startAuthorityLink } from '../support/link.js';
+import { serveEngine } from '../../src/cluster/engines/own-engine.js';
 
 const HOSTS = 10;
 /** On each host. */
@@ -54,14 +52,8 @@ afterAll(() => {
 /** Lets other hosts use an engine. Returns the port. */
 async function share(node: string, engineSocket: string): Promise<number> {
   const port = await freePort();
-  const state = createMemoryState();
-  await serveJoins(ctx, {
-    ...{ node, advertise: '127.0.0.1', port: port - 2, state, tokens: new Tokens(state), engineSocket },
-    ...{
-      tunnels: new Tunnels(),
-      certificates: () => certificates,
-      membership: { current: { endpoints: [] } },
-    },
+  serveEngine(ctx, await startAuthorityLink(ctx, { node, port, certificates: () => certificates }), {
+    engineSocket,
   });
   return port;
 }

@@ -4,7 +4,8 @@ import { once } from 'node:events';
 import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { type Address, type Discovery, formatAddress } from '../../src/cluster/discovery/discovery.js';
+import { type Discovery, formatAddress } from '../../src/cluster/discovery/discovery.js';
+import type { Address } from '../../src/link/link.js';
 import { announce } from '../../src/cluster/discovery/multicast.js';
 import {
   createDiscovery,

@@ -11,7 +11,6 @@ import type {
   InitRequest,
   JoinRequest,
   LeaveRequest,
-  NeighboursMessage,
   NewTokenMessage,
   RecoverRequest,
   RotateRequest,
@@ -36,7 +35,6 @@ export interface ClusterRequests {
   revokeToken(id: string): Promise<void>;
   authority(): Promise<AuthorityMessage>;
   rotateAuthority(request: RotateRequest): Promise<AuthorityMessage>;
-  neighbours(): Promise<NeighboursMessage['neighbours']>;
 }
 
 const voters = z.literal(voterCounts, 'must be 1, 3 or 5');
@@ -45,9 +43,6 @@ const force = z.boolean().default(false);
 
 /** Adds the routes below `/v1/cluster/`. */
 export function addClusterRoutes(app: Express, requests: ClusterRequests): void {
-  get(app, '/v1/cluster/neighbours', async () => {
-    return { neighbours: await requests.neighbours() } satisfies NeighboursMessage;
-  });
   const init = z.strictObject({ advertise: z.string(), voters: voters.optional() });
   post(app, '/v1/cluster/init', init, (body) => requests.init(body));
   const join = z.strictObject({

@@ -7,6 +7,7 @@ import type {
   ClusterMessage,
   EventsMessage,
   HealthMessage,
+  NeighboursMessage,
   NodesMessage,
   RegistryMessage,
 } from '../messages.js';
@@ -17,6 +18,8 @@ export interface ReportRouteDeps {
   health(): HealthMessage;
   cluster(): Promise<ClusterMessage>;
   nodes(): Promise<NodesMessage>;
+  /** Checks the other hosts. Missing if NODE_ID was changed, and the plugin only lists volumes. */
+  readonly neighbours?: () => Promise<NeighboursMessage['neighbours']>;
   /** Reads the records of shared state whose key starts with the prefix. */
   records(prefix: string): Promise<readonly Pick<Entry, 'key' | 'value' | 'modRevision'>[]>;
   /**
@@ -38,6 +41,9 @@ export function addReportRoutes(app: Express, deps: ReportRouteDeps): void {
   };
   report('/v1/health', () => deps.health());
   report('/v1/cluster', () => deps.cluster());
+  report('/v1/cluster/neighbours', async (): Promise<NeighboursMessage> => ({
+    neighbours: (await deps.neighbours?.()) ?? [],
+  }));
   report('/v1/registry', () => deps.registry());
   app.get('/v1/nodes', async (_request, response) => {
     const { nodes, problem } = await deps.nodes();

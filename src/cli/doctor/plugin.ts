@@ -90,8 +90,16 @@ export function judgeNeighbours(neighbours: readonly NeighbourMessage[]): Check[
   if (neighbours.length === 0) return [];
   const problems = neighbours.flatMap(judgeHost);
   const answering = count(neighbours.length, 'host answers', 'hosts answer');
-  const fine = ok(HOSTS, `${answering} on the ports for etcd and for joining`);
+  const where = neighbours.every(({ ports }) => isOnlyLink(ports))
+    ? 'the port of the link'
+    : 'the ports for etcd and for joining';
+  const fine = ok(HOSTS, `${answering} on ${where}`);
   return [...(problems.length > 0 ? problems : [fine]), ...judgeClocks(neighbours)];
+}
+
+/** With the user's etcd, a host has no ports for etcd or for joining. */
+function isOnlyLink(ports: NeighbourMessage['ports']): boolean {
+  return ports.every(({ purpose }) => purpose === 'link');
 }
 
 function judgeHost({ hostname, address, alive, ports }: NeighbourMessage): Check[] {
@@ -108,7 +116,9 @@ function judgeHost({ hostname, address, alive, ports }: NeighbourMessage): Check
     const means = 'that host is unavailable, or this host cannot reach it';
     return [warn(HOSTS, found, means, `start that host again; if it is running, ${todo}`)];
   }
-  const means = 'the etcd members lose their connection, or hosts cannot join through that host';
+  const means = isOnlyLink(ports)
+    ? 'this host cannot send requests to that host'
+    : 'the etcd members lose their connection, or hosts cannot join through that host';
   return [fail(HOSTS, found, means, todo)];
 }
 

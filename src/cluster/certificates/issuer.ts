@@ -28,6 +28,8 @@ const algorithm = { name: 'ECDSA', namedCurve: 'P-256', hash: 'SHA-256' };
 const dayMs = 24 * 60 * 60 * 1000;
 /** In the past: otherwise a certificate from a host whose clock is ahead would not be valid yet on the others. */
 const validFrom = Date.UTC(2016, 8, 1);
+/** The date of RFC 5280 for a certificate that does not expire. */
+const noExpiry = Date.UTC(9999, 11, 31, 23, 59, 59);
 const authorityLifeMs = 20 * 365 * dayMs;
 /** Long, so that certificates do not expire on running hosts when a clock jumps ahead. */
 export const leafLifeMs = 10 * 365 * dayMs;
@@ -52,6 +54,25 @@ export async function issueAuthority(keyPem: string, now: Date): Promise<string>
         new KeyUsagesExtension(KeyUsageFlags.keyCertSign | KeyUsageFlags.cRLSign, true),
         await SubjectKeyIdentifierExtension.create(publicKey, false, webcrypto),
       ],
+    },
+    webcrypto,
+  );
+  return `${certificate.toString('pem')}\n`;
+}
+
+/** Issues a certificate that signs only itself. Whoever accepts it has to know it beforehand. Returns PEM. */
+export async function issueSelfSigned(keyPem: string, now: Date): Promise<string> {
+  const certificate = await X509CertificateGenerator.createSelfSigned(
+    {
+      name: [{ CN: ['openebs host'] }],
+      keys: {
+        publicKey: await importPublic(keyPem),
+        privateKey: await importSigning(createPrivateKey(keyPem)),
+      },
+      signingAlgorithm: algorithm,
+      notBefore: new Date(Math.min(now.getTime(), validFrom)),
+      notAfter: new Date(noExpiry),
+      extensions: [new BasicConstraintsExtension(false, undefined, true)],
     },
     webcrypto,
   );

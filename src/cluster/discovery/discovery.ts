@@ -4,12 +4,7 @@ import { type Ctx, withDeadline } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { hostPort } from '../../lib/addresses.js';
 import { unlessAborted } from '../../lib/sleep.js';
-
-export interface Address {
-  /** An IP address (IPv6 without brackets), or a name that the system can resolve. */
-  readonly host: string;
-  readonly port: number;
-}
+import type { Address } from '../../link/link.js';
 
 export type Discovery = ReturnType<typeof createBoundedDiscovery>;
 

@@ -8,7 +8,8 @@ import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { sleep } from '../../lib/sleep.js';
 import { retryUntilDone } from '../../lib/retry.js';
-import { type Address, findLimits, formatAddress, isPort, readIp, type Search } from './discovery.js';
+import { findLimits, formatAddress, isPort, readIp, type Search } from './discovery.js';
+import type { Address } from '../../link/link.js';
 
 /** All hosts answer here. The address is in the range for private use within a site (RFC 2365). */
 export const ownGroup = { group: '239.255.79.69', port: 23_793 };

@@ -1,21 +1,17 @@
 /** Connections to the Docker engines of all hosts of the cluster. */
-import { once } from 'node:events';
 import { createServer as createHttpServer, type RequestListener } from 'node:http';
-import { connect, type Socket } from 'node:net';
+import type { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 import { type Ctx, withDeadline } from '../../context.js';
 import { AppError, type ErrorCode } from '../../errors.js';
-import { hostPort } from '../../lib/addresses.js';
 import { namesOfHosts } from '../../lib/host-names.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
-import { sleep } from '../../lib/sleep.js';
 import type { PeerRecord } from '../../state/records.js';
 import type { RecordCache } from '../../state/record-cache.js';
-import { type Certificates, isHost } from '../certificates/certificates.js';
-import { askHost, connectStreams, openTunnel } from '../link/link.js';
-import { joinAddressOf, knownPeers } from '../neighbours.js';
-import { ENGINE } from './own-engine.js';
-import type { Tunnels } from './tunnels.js';
+import type { Link } from '../../link/link.js';
+import { connectStreams } from '../../lib/connect-streams.js';
+import { knownPeers } from '../members/peers.js';
+import { connectEngine, engineRoute, OPEN_MS } from './own-engine.js';
 
 export interface EnginesDeps {
   /** This host. */
@@ -24,8 +20,7 @@ export interface EnginesDeps {
   /** Docker's socket on this host. */
   readonly engineSocket: string;
   readonly cache: Pick<RecordCache, 'list'>;
-  readonly certificates: () => Pick<Certificates, 'ca' | 'caKey' | 'host'>;
-  readonly tunnels: Tunnels;
+  readonly link: Pick<Link, 'tunnel'>;
 }
 
 export interface EngineHost {
@@ -39,11 +34,6 @@ export interface EngineHost {
 /** This host is the first one. */
 export type Hosts = readonly [own: EngineHost, ...others: EngineHost[]];
 
-/** The command `docker` waits 2 s for its first answer. Afterwards it would connect again, and wait once more. */
-const OPEN_MS = 1500;
-/** The heartbeats in etcd do not tell whether a host is lost, because etcd can be on that host. */
-const CHECK_MS = 5000;
-const MOST_FAILURES = 2;
 /** Connections to one host that are opened at once. With more, the last handshake would not finish within `OPEN_MS`. */
 const AT_ONCE = 24;
 /** With `/run/openebs/hosts/` before it and `.sock` after it, this is the longest path of a socket that Linux accepts. */
@@ -58,42 +48,6 @@ export class Engines {
 
   constructor(deps: EnginesDeps) {
     this.#deps = deps;
-  }
-
-  /**
-   * Ends the connections to and from hosts that are gone, until the signal aborts. The kernel would need 15 minutes for a connection on
-   * which somebody still tries to send: then a container whose output goes there would have to wait.
-   */
-  async endLost(ctx: Ctx): Promise<void> {
-    const { certificates, tunnels } = this.#deps;
-    /** Node -> number of checks in a row that failed. */
-    const failures = new Map<string, number>();
-    let trusted = certificates();
-    while (!ctx.signal.aborted) {
-      await sleep(CHECK_MS, ctx.signal);
-      const used = this.hosts().filter(({ node }) => tunnels.has(node));
-      await Promise.all(
-        used.map(async ({ node, peer }) => {
-          const isLost = peer !== null && !(await this.#answers(ctx, peer));
-          failures.set(node, isLost ? (failures.get(node) ?? 0) + 1 : 0);
-          if (failures.get(node) === MOST_FAILURES) tunnels.end(node);
-        }),
-      );
-      const now = certificates();
-      if (now !== trusted) tunnels.endUntrusted((caller) => isHost(caller, now));
-      trusted = now;
-    }
-  }
-
-  async #answers(ctx: Ctx, peer: PeerRecord): Promise<boolean> {
-    const to = { ...joinAddressOf(peer), path: '/', certificates: this.#deps.certificates() };
-    return askHost(withDeadline(ctx, CHECK_MS), to).then(
-      (answer) => {
-        answer.resume();
-        return true;
-      },
-      () => false,
-    );
   }
 
   /** All hosts of the cluster, this one first, then by name. */
@@ -122,46 +76,17 @@ export class Engines {
    */
   async open(ctx: Ctx, { peer }: Pick<EngineHost, 'peer'>): Promise<Duplex> {
     if (peer === null) return this.#openOwn(withDeadline(ctx, OPEN_MS));
-    let limited = ctx;
-    try {
-      const { certificates, node: from, tunnels } = this.#deps;
-      const to = { ...joinAddressOf(peer), node: peer.node, path: ENGINE };
-      this.#turn = (this.#turn + 1) % AT_ONCE;
-      const stream = await this.#turns.run(`${peer.node} ${String(this.#turn)}`, ctx.signal, () => {
-        limited = withDeadline(ctx, OPEN_MS);
-        return openTunnel(limited, { ...to, from, certificates: certificates() });
-      });
-      tunnels.keep(peer.node, { stream, isAccepted: false });
-      return stream;
-    } catch (reason) {
-      throw explain(limited.signal.aborted ? NO_ANSWER : reason, peer);
-    }
+    this.#turn = (this.#turn + 1) % AT_ONCE;
+    return this.#turns.run(`${peer.node} ${String(this.#turn)}`, ctx.signal, () =>
+      this.#deps.link.tunnel(ctx, peer.node, engineRoute, undefined),
+    );
   }
 
-  async #openOwn({ signal }: Ctx): Promise<Duplex> {
-    const socket = connect({ path: this.#deps.engineSocket, allowHalfOpen: true });
-    try {
-      await once(socket, 'connect', { signal });
-      return socket;
-    } catch (reason) {
-      socket.destroy();
+  #openOwn(ctx: Ctx): Promise<Duplex> {
+    return connectEngine(ctx, this.#deps.engineSocket).catch((reason: unknown) => {
       throw AppError.from(reason, 'unavailable', 'the Docker engine of this host does not answer: start it');
-    }
+    });
   }
-}
-
-const NO_ANSWER = `no answer within ${String(OPEN_MS / 1000)} s`;
-
-function explain(reason: unknown, peer: PeerRecord): AppError {
-  const { code, message } = AppError.from(reason, 'unavailable');
-  if (reason instanceof AppError)
-    return new AppError(code, `cannot use the Docker engine of host ${peer.hostname}: ${message}`);
-  const { host, port } = joinAddressOf(peer);
-  return new AppError(
-    code,
-    `cannot reach host ${peer.hostname} at ${hostPort(host, port)} (${message}): check that the host runs and that the plugin ` +
-      'is enabled there; "docker openebs doctor" tests the connection',
-  );
 }
 
 /** Copies bytes between a client and an engine until both have finished. */

@@ -2,74 +2,56 @@
  * Connects other hosts of the cluster with the Docker engine of this host, if CLUSTER_API is on. It only copies bytes: Docker's API
  * upgrades connections in several ways, and a proxy that interprets them breaks some.
  */
-import type { IncomingMessage } from 'node:http';
-import { connect } from 'node:net';
-import type { Duplex } from 'node:stream';
-import { TLSSocket } from 'node:tls';
+import { once } from 'node:events';
+import { connect, type Socket } from 'node:net';
+import { z } from 'zod';
+import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
-import { type Certificates, isHost } from '../certificates/certificates.js';
-import { connectStreams, FOR_NODE, FROM_NODE, LINK } from '../link/link.js';
-import type { Tunnels } from './tunnels.js';
+import type { LinkRoutes, Route } from '../../link/link.js';
 
-/** Path of the tunnel, without `LINK`. */
-export const ENGINE = '/engine';
+/** The command `docker` waits 2 s for its first answer. Afterwards it would connect again, and wait once more. */
+export const OPEN_MS = 1500;
 
+/** The tunnel to the Docker engine of a host. */
+export const engineRoute: Route<undefined> = {
+  name: 'engine',
+  action: 'use the Docker engine of',
+  input: z.undefined(),
+  timeoutMs: OPEN_MS,
+};
+
+/** Whether and where this host shares its engine. */
 export interface SharedEngine {
-  readonly node: string;
-  readonly certificates: () => Pick<Certificates, 'ca'>;
-  readonly tunnels: Pick<Tunnels, 'keep'>;
   /** Docker's socket; null if CLUSTER_API is off. */
   readonly engineSocket: string | null;
 }
 
-export function isTunnel(request: IncomingMessage, shared: SharedEngine): boolean {
-  const { url } = request;
-  return url === `${LINK}${ENGINE}` && refusalOf(request, shared) === null;
-}
-
-/** The messages call this host `it`. */
-export function refusalOf(
-  { headers, socket }: IncomingMessage,
-  { certificates, node, engineSocket }: SharedEngine,
-): AppError | null {
-  if (!(socket instanceof TLSSocket && isHost(socket, certificates())))
-    return new AppError('invalid_argument', 'only the plugins of the cluster may use it');
-  if (engineSocket === null)
-    return new AppError(
-      'invalid_argument',
-      'its setting CLUSTER_API is off. To share its Docker engine with the cluster, run there: ' +
-        'docker plugin disable -f openebs; docker plugin set openebs CLUSTER_API=on; docker plugin enable openebs',
-    );
-  if ((headers[FOR_NODE] ?? node) === node) return null;
-  return new AppError(
-    'unavailable',
-    'another host has its address now. To find out why, run: docker openebs cluster status',
-  );
-}
-
-/** Answers the request for a tunnel. `head` is what the other host has already sent after it. */
-export function openEngine(
-  shared: SharedEngine,
-  request: IncomingMessage,
-  { caller, head }: { readonly caller: Duplex; readonly head: Buffer },
-): void {
-  // Node before 24.9 ignores `shouldUpgradeCallback`, and would let everybody in.
-  if (!isTunnel(request, shared)) {
-    caller.destroy();
-    return;
-  }
-  shared.tunnels.keep(String(request.headers[FROM_NODE]), { stream: caller, isAccepted: true });
-  // At once: after the end of the input it would be too late.
-  caller.unshift(head);
-  const engine = connect({ path: shared.engineSocket ?? '', allowHalfOpen: true });
-  const refuse = ({ message }: Error) => {
-    const error = { message: `its Docker engine does not answer (${message}): start Docker there` };
-    caller.end(`HTTP/1.1 503 Unavailable\r\nConnection: close\r\n\r\n${JSON.stringify({ error })}`);
-  };
-  caller.on('error', () => engine.destroy());
-  engine.once('error', refuse).once('connect', () => {
-    engine.off('error', refuse);
-    caller.write('HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n');
-    connectStreams(caller, engine);
+/** Serves the tunnel to this host's engine. If CLUSTER_API is off, callers learn how to turn it on. */
+export function serveEngine(ctx: Ctx, link: LinkRoutes, shared: SharedEngine): void {
+  link.serveTunnel(ctx, engineRoute, async (caller) => {
+    if (shared.engineSocket === null)
+      throw new AppError(
+        'invalid_argument',
+        'its setting CLUSTER_API is off. To share its Docker engine with the cluster, run there: ' +
+          'docker plugin disable -f openebs; docker plugin set openebs CLUSTER_API=on; docker plugin enable openebs',
+      );
+    return connectEngine(caller, shared.engineSocket).catch((reason: unknown) => {
+      throw new AppError(
+        'unavailable',
+        `its Docker engine does not answer (${AppError.from(reason).message}): start Docker there`,
+      );
+    });
   });
+}
+
+/** Connects to Docker's socket on this host. @throws the error of the system or of the signal */
+export async function connectEngine({ signal }: Ctx, path: string): Promise<Socket> {
+  const socket = connect({ path, allowHalfOpen: true });
+  try {
+    await once(socket, 'connect', { signal });
+    return socket;
+  } catch (reason) {
+    socket.destroy();
+    throw reason;
+  }
 }

@@ -3,14 +3,21 @@ import { hash, X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
 import { request } from 'node:https';
 import { connect } from 'node:tls';
-import { z } from 'zod';
 import { type Ctx, withDeadline } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { callHttp, type HttpAnswer } from '../../lib/http-call.js';
 import { hostPort, isLoopback } from '../../lib/addresses.js';
-import type { Address } from '../discovery/discovery.js';
-import { withPass } from '../link/pass.js';
+import type { Address } from '../../link/link.js';
+import { withPass } from '../../link/pass.js';
 import type { JoinToken } from './tokens.js';
+import {
+  BODY_LIMIT_BYTES,
+  JOIN_PATH,
+  type JoinAnswer,
+  joinAnswer,
+  type JoinRequestBody,
+  refusal,
+} from './protocol.js';
 
 export interface Joining extends Omit<JoinRequestBody, 'id' | 'secret' | 'advertise'> {
   readonly token: JoinToken;
@@ -44,7 +51,7 @@ export async function askToJoin(ctx: Ctx, candidates: readonly Address[], joinin
       const options = {
         ...candidate,
         ...tlsFor(token),
-        path: '/v1/join',
+        path: JOIN_PATH,
         method: 'POST',
         ca: authority,
         signal,
@@ -124,30 +131,3 @@ function parse(text: string): unknown {
 function tlsFor({ id, secret }: JoinToken) {
   return { servername: 'localhost', minVersion: 'TLSv1.3', ...withPass(id, hash('sha256', secret)) } as const;
 }
-
-/** Request and answers of a join: JSON over TLS, `POST /v1/join`. */
-export const joinRequest = z.object({
-  id: z.string().max(64),
-  secret: z.string().max(200),
-  node: z.string().regex(/^[a-zA-Z0-9][a-zA-Z0-9_.:-]{0,127}$/),
-  hostname: z.string().max(255),
-  advertise: z.string().max(64),
-  port: z.int().min(1).max(65_535),
-  /** Secret ID of this join. A retry has the same one, so that the token counts the host once. */
-  attempt: z.string().min(20).max(100),
-});
-export type JoinRequestBody = z.infer<typeof joinRequest>;
-
-export const joinAnswer = z.object({
-  cluster: z.string().min(1),
-  incarnation: z.int().nonnegative(),
-  /** Certificate and key of the certificate authority, PEM. */
-  authority: z.string().min(1).max(20_000),
-  authorityKey: z.string().min(1).max(20_000),
-  endpoints: z.array(z.url()).min(1).max(32).readonly(),
-});
-export type JoinAnswer = z.infer<typeof joinAnswer>;
-
-const refusal = z.object({ error: z.object({ code: z.string(), message: z.string() }) });
-
-export const BODY_LIMIT_BYTES = 64 * 1024;

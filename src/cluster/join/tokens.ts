@@ -10,7 +10,7 @@ import { type JoinTokenRecord, records } from '../../state/records.js';
 import type { State } from '../../state/state.js';
 import { unchanged } from '../../state/transaction.js';
 import { fingerprintOf } from '../certificates/authority.js';
-import { joinPortOf } from '../members/membership.js';
+import { linkPortOf } from '../members/membership.js';
 import type { OwnCluster } from '../own-cluster.js';
 
 export interface TokenOptions {
@@ -201,9 +201,9 @@ export async function createToken(ctx: Ctx, own: OwnCluster, options: TokenOptio
   const peers = records.peer.decodeAll((await own.state.range(ctx, keys.peers)).entries);
   const others = peers.map(({ clientUrl }) => {
     const { hostname, port } = new URL(clientUrl);
-    return `${hostname}:${String(joinPortOf(Number(port)))}`;
+    return `${hostname}:${String(linkPortOf(Number(port)))}`;
   });
-  const self = hostPort(advertise, joinPortOf(own.port));
+  const self = hostPort(advertise, linkPortOf(own.port));
   const addresses = [...new Set([self, ...others])].slice(0, MAX_ADDRESSES);
   const authority = fingerprintOf(own.certificates().authority);
   return { ...viewToken(record), token: formatToken({ addresses, authority, id: record.id, secret }) };

@@ -9,7 +9,6 @@ import { keys } from '../../state/keys.js';
 import type { EtcdMaintenance, MemberList, Members } from '../../state/members.js';
 import { pauseUntilChange, type State } from '../../state/state.js';
 import { DatabaseUpkeep, hasNoSpace, isUpkeepHost } from '../database-upkeep.js';
-import { type JoinServerParts, serveJoins } from '../join/server.js';
 import { LocalMember, type LocalMemberDeps } from './local-member.js';
 import { createManagerLock, manage, type ManagerDeps } from './manager.js';
 import type { MemberContainer } from './member-container.js';
@@ -19,8 +18,7 @@ import { type ConnectionDeps, endpointsOf, EtcdConnection } from './membership.j
 import { type MemberView, Observation, type ObservationDeps, type ObservedCluster } from './observation.js';
 import { planMembers } from './plan.js';
 
-export interface FormationParts
-  extends ConnectionDeps, LocalMemberDeps, ObservationDeps, Omit<JoinServerParts, 'membership' | 'state'> {
+export interface FormationParts extends ConnectionDeps, LocalMemberDeps, ObservationDeps {
   readonly state: ObservationDeps['state'] &
     LocalMemberDeps['state'] &
     Pick<State, 'watch'> &
@@ -46,6 +44,8 @@ const STALL_MS = 5 * 60_000;
 
 export class Formation {
   readonly local: LocalMember;
+  /** Aborts when this host stops to take part in its cluster. */
+  readonly stopped: AbortSignal;
   readonly #members: Members;
   readonly #connection: EtcdConnection;
   readonly #manager: ManagerDeps;
@@ -83,7 +83,7 @@ export class Formation {
       ...[keys.peers, keys.duties, keys.allAlive, keys.allNodeSettings],
       ...[keys.formation, keys.memberRestart, keys.manager],
     ]);
-    void serveJoins(running, parts);
+    this.stopped = running.signal;
     this.#ended = this.#run(running);
   }
 

@@ -39,8 +39,8 @@ export interface LocalMemberDeps {
   readonly hostname: (ctx: Ctx) => Promise<string>;
   readonly member: Pick<MemberContainer, 'run' | 'retire' | 'findFailure'>;
   readonly isLeaving: () => boolean;
-  /** Docker's socket; null: other hosts cannot use this engine. */
-  readonly engineSocket: string | null;
+  /** True if other hosts can use the Docker engine of this one. */
+  readonly sharesEngine: boolean;
 }
 
 export class LocalMember {
@@ -168,7 +168,7 @@ export class LocalMember {
   }
 
   async #report(ctx: Ctx, failure: MemberFailure | null): Promise<void> {
-    const { advertise, engineSocket, hostname, isLeaving, node, port, state } = this.#deps;
+    const { advertise, hostname, isLeaving, node, port, sharesEngine, state } = this.#deps;
     const key = keys.peer(node);
     const entry = await state.get(ctx, key);
     const before = records.peer.decodeToReplace(entry);
@@ -182,7 +182,7 @@ export class LocalMember {
       lost: this.lost,
       failure,
       leaving: isLeaving(),
-      sharesEngine: engineSocket !== null,
+      sharesEngine,
     };
     if (isDeepStrictEqual(now, before)) return;
     await state.transact(ctx, {

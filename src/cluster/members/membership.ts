@@ -77,8 +77,8 @@ export function isLoopbackUrl(url: string): boolean {
   return /^https:\/\/(127\.|\[::1\])/.test(url);
 }
 
-/** The port on which a host accepts join requests. */
-export function joinPortOf(port: number): number {
+/** Returns the port of the link, on which a host accepts other hosts and join requests. `port` is etcd's client port. */
+export function linkPortOf(port: number): number {
   return port + 2;
 }
 

@@ -11,7 +11,7 @@ import type { State } from '../../state/state.js';
 import { unchanged } from '../../state/transaction.js';
 import { BACKUP_SUFFIX, readBackup } from '../backup/backups.js';
 import { fingerprintOf } from '../certificates/authority.js';
-import type { Address } from '../discovery/discovery.js';
+import type { Address } from '../../link/link.js';
 import { askToJoin } from '../join/client.js';
 import { createToken, type JoinToken, parseToken, type TokenOptions, viewToken } from '../join/tokens.js';
 import type { Formation, FormationView } from '../members/formation.js';

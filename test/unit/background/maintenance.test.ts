@@ -75,6 +75,7 @@ function start(duplicate: DuplicateNode = { host: null, isChecked: true }): Main
   };
   // The casts: the fakes only have what maintenance calls; any other call would throw.
   const deps: MaintenanceDeps = {
+    linkRecord: null,
     config: parseConfig({}),
     engine: {
       info: refuse,

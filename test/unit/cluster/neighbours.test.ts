@@ -1,18 +1,15 @@
-/** Tests how a host checks the ports and clocks of other hosts, with real ports on loopback and a real join server. */
+/** Tests how a host checks the ports and clocks of other hosts, with real ports on loopback and a real link. */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { createServer, type Server } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
 import { type Certificates, ensureCertificates } from '../../../src/cluster/certificates/certificates.js';
-import { Tunnels } from '../../../src/cluster/engines/tunnels.js';
-import { serveJoins } from '../../../src/cluster/join/server.js';
-import { Tokens } from '../../../src/cluster/join/tokens.js';
 import { checkNeighbours, type NeighboursDeps } from '../../../src/cluster/neighbours.js';
 import type { Ctx } from '../../../src/context.js';
 import { createLog } from '../../../src/log.js';
-import { createMemoryState } from '../../fakes/memory-state.js';
 import type { PeerRecord } from '../../../src/state/records.js';
+import { startAuthorityLink } from '../../support/link.js';
 
 const directory = mkdtempSync(join(tmpdir(), 'neighbours-'));
 const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
@@ -49,27 +46,14 @@ function listen(port: number): Promise<void> {
   });
 }
 
-/** A host with a join server. `open`: which of its two etcd ports accept connections. */
+/** A host with a link. `open`: which of its two etcd ports accept connections. */
 async function host(more: Partial<PeerRecord> = {}, tls = certificates, open = [0, 1]): Promise<PeerRecord> {
   const port = (next += 3);
   for (const offset of open) await listen(port + offset);
-  const state = createMemoryState();
   joining = new AbortController();
-  await serveJoins(
+  await startAuthorityLink(
     { ...ctx, signal: joining.signal },
-    {
-      ...{
-        node: 'n2',
-        advertise: '127.0.0.1',
-        port,
-        state,
-        tokens: new Tokens(state),
-        engineSocket: null,
-        tunnels: new Tunnels(),
-      },
-      certificates: () => tls,
-      membership: { current: { endpoints: [] } },
-    },
+    { node: 'n2', port: port + 2, certificates: () => tls },
   );
   return {
     ...{
@@ -87,8 +71,13 @@ async function host(more: Partial<PeerRecord> = {}, tls = certificates, open = [
 }
 
 async function look(peer: PeerRecord, more: Partial<NeighboursDeps> = {}) {
-  const deps = { peers: [peer], isAlive: () => true, certificates, ...more };
-  const [report] = await checkNeighbours(deps);
+  const link = await startAuthorityLink(ctx, {
+    node: 'n1',
+    certificates: () => certificates,
+    peers: () => [peer],
+  });
+  const deps = { link, peers: [peer], isAlive: () => true, ...more };
+  const [report] = await checkNeighbours(ctx, deps);
   return report!;
 }
 
@@ -121,6 +110,12 @@ describe('the check of another host', () => {
   it('does not check the ports of etcd on a host without a member', async () => {
     const { ports } = await look(await host({ member: null }, certificates, []));
     expect(ports.map(({ purpose }) => purpose)).toEqual(['joining']);
+  });
+
+  it("checks only the port of the link with the user's etcd", async () => {
+    const { ports, clock } = await look(await host(), { peers: [] });
+    expect(ports.map(({ purpose, problem }) => [purpose, problem])).toEqual([['link', null]]);
+    expect(clock).not.toBeNull();
   });
 
   it('ignores the clock of a host in another cluster', async () => {

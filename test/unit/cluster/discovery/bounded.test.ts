@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import { type Address, createBoundedDiscovery } from '../../../../src/cluster/discovery/discovery.js';
+import { createBoundedDiscovery } from '../../../../src/cluster/discovery/discovery.js';
+import type { Address } from '../../../../src/link/link.js';
 import type { Ctx } from '../../../../src/context.js';
 import { AppError } from '../../../../src/errors.js';
 import { createLog } from '../../../../src/log.js';

@@ -5,10 +5,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { type Certificates, ensureCertificates } from '../../../../src/cluster/certificates/certificates.js';
-import type { Address } from '../../../../src/cluster/discovery/discovery.js';
+import type { Address } from '../../../../src/link/link.js';
 import { askToJoin, type Joining } from '../../../../src/cluster/join/client.js';
-import { Tunnels } from '../../../../src/cluster/engines/tunnels.js';
-import { serveJoins } from '../../../../src/cluster/join/server.js';
+import { acceptJoins } from '../../../../src/cluster/join/accept.js';
 import { type JoinToken, Tokens } from '../../../../src/cluster/join/tokens.js';
 import type { Ctx } from '../../../../src/context.js';
 import type { AppError } from '../../../../src/errors.js';
@@ -19,6 +18,7 @@ import { records } from '../../../../src/state/records.js';
 import type { State } from '../../../../src/state/state.js';
 import { waitFor } from '../../../support/exec.js';
 import { freePort } from '../../../support/free-ports.js';
+import { startAuthorityLink } from '../../../support/link.js';
 
 const directory = mkdtempSync(join(tmpdir(), 'join-'));
 let stopping: AbortController;
@@ -45,21 +45,15 @@ beforeEach(async () => {
   await start();
 });
 
-function start(): Promise<void> {
-  return serveJoins(ctx, {
-    node: 'n1',
-    engineSocket: null,
-    tunnels: new Tunnels(),
-    advertise: '127.0.0.1',
-    port: port - 2,
+async function start(): Promise<void> {
+  const link = await startAuthorityLink(ctx, { node: 'n1', port, certificates: () => certificates });
+  acceptJoins(ctx, link, {
     state,
     tokens,
     certificates: () => certificates,
-    membership: {
-      get current() {
-        answered += 1;
-        return { endpoints: ['https://10.0.0.1:23790'] };
-      },
+    membership() {
+      answered += 1;
+      return { endpoints: ['https://10.0.0.1:23790'] };
     },
   });
 }

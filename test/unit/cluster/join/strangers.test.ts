@@ -9,13 +9,11 @@ import { text } from 'node:stream/consumers';
 import { connect, type ConnectionOptions } from 'node:tls';
 import { afterAll, afterEach, beforeAll, beforeEach, expect, it, onTestFinished, vi } from 'vitest';
 import { type Certificates, ensureCertificates } from '../../../../src/cluster/certificates/certificates.js';
-import { Tunnels } from '../../../../src/cluster/engines/tunnels.js';
 import { askToJoin } from '../../../../src/cluster/join/client.js';
-import { serveJoins } from '../../../../src/cluster/join/server.js';
-import { createStandingCheck } from '../../../../src/cluster/join/standing.js';
+import { acceptJoins } from '../../../../src/cluster/join/accept.js';
+import { createStandingCheck } from '../../../../src/link/standing.js';
 import { Tokens } from '../../../../src/cluster/join/tokens.js';
-import { askHost } from '../../../../src/cluster/link/link.js';
-import { HOST_PASS, withPass } from '../../../../src/cluster/link/pass.js';
+import { HOST_PASS, withPass } from '../../../../src/link/pass.js';
 import type { Ctx } from '../../../../src/context.js';
 import { MAX_GUESTS, TURNS_AT_ONCE } from '../../../../src/lib/waiting-room.js';
 import { createLog } from '../../../../src/log.js';
@@ -24,6 +22,11 @@ import { records } from '../../../../src/state/records.js';
 import { createMemoryState } from '../../../fakes/memory-state.js';
 import { type Attack, silent, tlsAttacks } from '../../../support/flood.js';
 import { freePort } from '../../../support/free-ports.js';
+import { peerAt, startAuthorityLink } from '../../../support/link.js';
+import { serveEngine } from '../../../../src/cluster/engines/own-engine.js';
+import { AuthorityTrust } from '../../../../src/cluster/trust/authority-trust.js';
+import { clockRoute } from '../../../../src/link/clock.js';
+import type { HostLink } from '../../../../src/link/host-link.js';
 
 const directory = mkdtempSync(join(tmpdir(), 'strangers-'));
 const engineSocket = join(directory, 'docker.sock');
@@ -32,6 +35,7 @@ let stopping: AbortController;
 let ctx: Ctx;
 let tokens: Tokens;
 let at: { host: string; port: number };
+let link: HostLink;
 let opened: Socket[];
 
 beforeAll(async () => {
@@ -49,17 +53,10 @@ beforeEach(async () => {
   tokens = new Tokens(state);
   at = { host: '127.0.0.1', port: await freePort() };
   opened = [];
-  await serveJoins(ctx, {
-    node: 'n1',
-    advertise: at.host,
-    port: at.port - 2,
-    state,
-    tokens,
-    engineSocket,
-    tunnels: new Tunnels(),
-    certificates: () => certificates,
-    membership: { current: { endpoints: ['https://10.0.0.1:23790'] } },
-  });
+  link = await startAuthorityLink(ctx, { node: 'n1', port: at.port, certificates: () => certificates });
+  const membership = () => ({ endpoints: ['https://10.0.0.1:23790'] });
+  acceptJoins(ctx, link, { state, tokens, certificates: () => certificates, membership });
+  serveEngine(ctx, link, { engineSocket });
 });
 
 afterEach(() => {
@@ -108,7 +105,9 @@ it('lets hosts and holders of tokens through from the address of strangers that 
     });
   await usedUp.promise;
 
-  expect(await text(await askHost(ctx, { ...at, path: '/', certificates }))).toContain('"node":"n1"');
+  const peers = () => [peerAt('n1', 'one', at.port)];
+  const other = await startAuthorityLink(ctx, { node: 'n3', certificates: () => certificates, peers });
+  expect(await other.request(ctx, 'n1', clockRoute, undefined)).toBeGreaterThan(0);
   const { record, secret } = await tokens.create(ctx);
   const authority = hash('sha256', new X509Certificate(certificates.ca).raw);
   const token = { addresses: [], authority, id: record.id, secret };
@@ -120,7 +119,7 @@ it('lets hosts and holders of tokens through from the address of strangers that 
 it('does not count the turns of a host without a pass', async () => {
   for (let left = TURNS_AT_ONCE + 1; left > 0; left--) {
     const socket = connectAsHost();
-    socket.write('GET /v1/host HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n');
+    socket.write('GET /v1/host/clock HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n');
     expect(await text(socket)).toMatch(/^HTTP\/1.1 200 /);
   }
 });
@@ -135,7 +134,8 @@ it('gives a host without a pass a tunnel without limits, whose directions end on
 });
 
 it('accepts a pass once, and only with the right key of a token that is valid', async () => {
-  const standingOf = createStandingCheck(ctx, { certificates: () => certificates, tokens });
+  const trust = new AuthorityTrust({ node: 'n1', certificates: () => certificates, peers: () => [] });
+  const standingOf = createStandingCheck(ctx, { trust, routes: link });
   const greeting = (holder: string, key: string) => Buffer.from(withPass(holder, key).ALPNProtocols.join());
   const ofHost = greeting(HOST_PASS, certificates.caKey.toString());
   expect([await standingOf(ofHost), await standingOf(ofHost)]).toEqual(['trusted', 'stranger']);

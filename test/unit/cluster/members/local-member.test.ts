@@ -93,7 +93,7 @@ function host(): LocalMember {
       status: (_ctx: Ctx, url: string) => Promise.resolve({ id: url === 'x' ? '1' : '2', clusterId: '77' }),
       // The cast: a local member calls nothing else. Any other call would throw.
     } as unknown as Members,
-    engineSocket: null,
+    sharesEngine: false,
     hostname: () => Promise.resolve('two'),
     member: {
       run: (_ctx, { member: id = '', initialCluster = 'alone' }) => {

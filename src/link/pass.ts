@@ -5,9 +5,10 @@
  */
 import { createHmac, randomBytes, timingSafeEqual } from 'node:crypto';
 
-/** The holder of a pass that is made with the key of the certificate authority. That of any other pass is the ID of a token. */
+/** The holder in the pass of a host begins with this. In any other pass, the holder is the ID of a join token. */
 export const HOST_PASS = 'host';
 
+/** A pass, as the server finds it. */
 export interface Pass {
   readonly holder: string;
   /** Anybody on the way can read a pass, so each is valid once. */
@@ -15,17 +16,17 @@ export interface Pass {
   readonly proof: string;
 }
 
-const PASS = /openebs-pass\.(host|[0-9a-f]{12})\.([0-9a-f]{24})\.([0-9a-f]{32})/;
+const PASS = /openebs-pass\.(host|(?:host-)?[0-9a-f]{12})\.([0-9a-f]{24})\.([0-9a-f]{32})/;
 /** The protocols come before the key of the client, which is the only long part of its first message. */
 const SEARCHED_BYTES = 2048;
 
-/** Options for one TLS connection. */
+/** Returns the options that put a new pass into one TLS connection. */
 export function withPass(holder: string, key: string): { readonly ALPNProtocols: string[] } {
   const nonce = randomBytes(12).toString('hex');
   return { ALPNProtocols: ['http/1.1', `openebs-pass.${holder}.${nonce}.${proofOf(nonce, key)}`] };
 }
 
-/** Null if the first bytes of a connection contain no pass. */
+/** Finds the pass in the first bytes of a connection. Returns null if there is none. */
 export function findPass(greeting: Buffer): Pass | null {
   const [, holder, nonce, proof] = PASS.exec(greeting.toString('latin1', 0, SEARCHED_BYTES)) ?? [];
   return holder === undefined || nonce === undefined || proof === undefined ? null : { holder, nonce, proof };

@@ -21,15 +21,13 @@ import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it, vi } 
 import { type Certificates, ensureCertificates } from '../../../../src/cluster/certificates/certificates.js';
 import { Engines } from '../../../../src/cluster/engines/engines.js';
 import { serveHostSockets } from '../../../../src/cluster/engines/host-sockets.js';
-import { Tunnels } from '../../../../src/cluster/engines/tunnels.js';
-import { serveJoins } from '../../../../src/cluster/join/server.js';
-import { Tokens } from '../../../../src/cluster/join/tokens.js';
 import { parseJson } from '../../../../src/lib/json.js';
 import { createLog } from '../../../../src/log.js';
 import { keys } from '../../../../src/state/keys.js';
 import { type PeerRecord, records } from '../../../../src/state/records.js';
-import { createMemoryState } from '../../../fakes/memory-state.js';
 import { freePort } from '../../../support/free-ports.js';
+import { peerAt, startAuthorityLink } from '../../../support/link.js';
+import { serveEngine } from '../../../../src/cluster/engines/own-engine.js';
 
 const directory = mkdtempSync(join(tmpdir(), 'engines-'));
 const sockets = join(directory, 'hosts');
@@ -50,25 +48,16 @@ const asked: { engineSocket: string | null } = { engineSocket };
 const others: Server[] = [];
 const clients: Socket[] = [];
 
-const peer = (node: string, hostname: string, joinPort = port): PeerRecord => ({
-  ...{ schema: 1, node, hostname, member: null, lost: false, leaving: false, sharesEngine: false },
-  clientUrl: `https://127.0.0.1:${String(joinPort - 2)}`,
-  peerUrl: `https://127.0.0.1:${String(joinPort - 1)}`,
-});
+const peer = (node: string, hostname: string, linkPort = port) => peerAt(node, hostname, linkPort);
 
 beforeAll(async () => {
   certificates = await ensureCertificates(join(directory, 'ours'), { addresses: [] });
   port = await freePort();
-  const state = createMemoryState();
-  await serveJoins(ctx, {
-    ...{ node: 'n2', advertise: '127.0.0.1', port: port - 2, state, tokens: new Tokens(state) },
-    tunnels: new Tunnels(),
-    get engineSocket() {
-      return asked.engineSocket;
-    },
-    certificates: () => certificates,
-    membership: { current: { endpoints: [] } },
-  });
+  serveEngine(
+    ctx,
+    await startAuthorityLink(ctx, { node: 'n2', port, certificates: () => certificates }),
+    asked,
+  );
   await once(engine.listen(engineSocket), 'listening');
   // An earlier process was killed and left these.
   mkdirSync(sockets, { mode: 0o700 });
@@ -85,14 +74,12 @@ beforeAll(async () => {
         ...{ createRevision: 1, modRevision: 1 },
       })),
   };
-  const engines = new Engines({
-    tunnels: new Tunnels(),
+  const link = await startAuthorityLink(ctx, {
     node: 'n1',
-    hostname: 'one',
-    engineSocket,
-    cache,
     certificates: () => certificates,
+    peers: () => peers,
   });
+  const engines = new Engines({ node: 'n1', hostname: 'one', engineSocket, cache, link });
   serving = serveHostSockets(ctx, { directory: sockets, engines });
   // The socket that the killed process left refuses connections.
   await vi.waitFor(async () => {

@@ -1,0 +1,101 @@
+/** The cluster's side of a join: a public route of the link. It gives the same answer for every wrong token. */
+import { isIP } from 'node:net';
+import { type Ctx, withDeadline } from '../../context.js';
+import { AppError } from '../../errors.js';
+import { quote } from '../../lib/text.js';
+import type { LinkRoutes } from '../../link/link.js';
+import { keys } from '../../state/keys.js';
+import { records } from '../../state/records.js';
+import type { State } from '../../state/state.js';
+import type { Certificates } from '../certificates/certificates.js';
+import { type Membership, urlsOf } from '../members/membership.js';
+import { expectArrival } from '../rotation/rotation.js';
+import {
+  BODY_LIMIT_BYTES,
+  JOIN_PATH,
+  type JoinAnswer,
+  joinRequest,
+  type JoinRequestBody,
+} from './protocol.js';
+import type { Tokens } from './tokens.js';
+
+/** What a host needs to accept others. */
+export interface JoinDeps {
+  readonly state: Pick<State, 'get' | 'range' | 'transact' | 'lease'>;
+  readonly tokens: Tokens;
+  /** Returns the current certificates, which change while the plugin runs. */
+  readonly certificates: () => Certificates;
+  readonly membership: () => Pick<Membership, 'endpoints'>;
+}
+
+const ANSWER_MS = 15_000;
+
+/** Accepts new hosts until the signal aborts. */
+export function acceptJoins(ctx: Ctx, link: LinkRoutes, deps: JoinDeps): void {
+  link.servePublic(ctx, {
+    path: JOIN_PATH,
+    maxBytes: BODY_LIMIT_BYTES,
+    answer: (caller, body) => accept(withDeadline(caller, ANSWER_MS), deps, body),
+    passKeys: (caller) => deps.tokens.secretSums(caller),
+  });
+}
+
+async function accept(ctx: Ctx, deps: JoinDeps, body: unknown): Promise<JoinAnswer> {
+  const parsed = joinRequest.safeParse(body);
+  if (!parsed.success)
+    throw new AppError(
+      'invalid_argument',
+      'invalid join request: check that both hosts run the same version of the plugin',
+    );
+  const { id, secret, attempt, node, hostname } = parsed.data;
+  // The number of attempts is not limited: 192 bits cannot be guessed, and a limit would also block valid tokens.
+  await deps.tokens.check(ctx, id, secret);
+  await rejectDuplicates(ctx, deps, parsed.data);
+  await deps.tokens.use(ctx, id, attempt);
+  await expectArrival(ctx, deps.state, parsed.data);
+  ctx.log.info({ node, hostname }, 'a host joins the cluster');
+  return describeCluster(ctx, deps);
+}
+
+async function describeCluster(ctx: Ctx, deps: JoinDeps): Promise<JoinAnswer> {
+  const entry = await deps.state.get(ctx, keys.cluster);
+  if (!entry)
+    throw new AppError('unavailable', 'the cluster has no record in etcd yet: try again in a moment');
+  const { id, incarnation = 0 } = records.cluster.decode(entry.key, entry.value);
+  const { authority, caKey } = deps.certificates();
+  return {
+    cluster: id,
+    incarnation,
+    authority: authority.toString(),
+    authorityKey: caKey.toString(),
+    endpoints: deps.membership().endpoints,
+  };
+}
+
+/** Cloned machines have the same node ID, and copied settings contain the same address. */
+async function rejectDuplicates(ctx: Ctx, { state }: JoinDeps, newHost: JoinRequestBody): Promise<void> {
+  if (isIP(newHost.advertise) === 0)
+    throw new AppError(
+      'invalid_argument',
+      `${quote(newHost.advertise)} cannot be advertised: give an IP address`,
+    );
+  const { peerUrl } = urlsOf(newHost.advertise, newHost.port);
+  const { entries } = await state.range(ctx, keys.peers);
+  const peers = records.peer.decodeAll(entries);
+  const namesake = peers.find(({ node }) => node === newHost.node);
+  const isAlive = async (node: string) => (await state.get(ctx, keys.alive(node))) !== null;
+  if (namesake && namesake.peerUrl !== peerUrl && (await isAlive(newHost.node)))
+    throw new AppError(
+      'conflict',
+      `host ${namesake.hostname} of the cluster is alive and has the same node ID ${newHost.node} as the new host. Cloned machines have the same ` +
+        'engine ID, from which the node ID comes. On the new host, run: docker plugin disable -f openebs; rm /var/lib/openebs/node.json; ' +
+        'docker plugin set openebs NODE_ID=NAME; docker plugin enable openebs. Then join again',
+    );
+  const neighbour = peers.find((peer) => peer.peerUrl === peerUrl && peer.node !== newHost.node);
+  if (neighbour && (await isAlive(neighbour.node)))
+    throw new AppError(
+      'conflict',
+      `host ${neighbour.hostname} of the cluster already uses the address ${newHost.advertise} and is alive: give the new host its ` +
+        'own address with --advertise',
+    );
+}

@@ -1,0 +1,76 @@
+/** The TCP port of the link. A connection passes the waiting room (lib/waiting-room.ts), then TLS, and then gets its answer (answers.ts). */
+import { addAbortListener, once } from 'node:events';
+import type { IncomingMessage, RequestListener } from 'node:http';
+import { createServer, type Server } from 'node:https';
+import type { Ctx } from '../context.js';
+import { answerOnce, WaitingRoom } from '../lib/waiting-room.js';
+import { Answers, type AnswersDeps } from './answers.js';
+import type { Address } from './link.js';
+import { createStandingCheck } from './standing.js';
+import type { Trust } from './trust.js';
+
+/** What the server needs. */
+export interface ServerDeps extends AnswersDeps {
+  readonly trust: Trust;
+}
+
+/** A handshake and a request cost about 5 ms of processor time. */
+const STRANGERS_PER_SECOND = 5;
+const HANDSHAKE_MS = 5000;
+const HEADERS_MS = 15_000;
+const TIMEOUT_CHECK_MS = 2000;
+
+/** Listens until the signal aborts. @throws the error of the system if the address is not available */
+export async function listen(ctx: Ctx, { host, port }: Address, deps: ServerDeps): Promise<void> {
+  const { routes, trust } = deps;
+  const server = createTlsServer(trust, new Answers(ctx, deps));
+  const standingOf = createStandingCheck(ctx, { trust, routes });
+  const room = new WaitingRoom(server, { turnsPerSecond: STRANGERS_PER_SECOND, standingOf });
+  // A host has no valid pass while the hosts change to a new certificate authority.
+  server.on('secureConnection', (socket) => {
+    if (trust.identify(socket, '') !== null) room.trustCurrent();
+  });
+  server.listen(port, host).unref();
+  await once(server, 'listening');
+  server.on('error', () => undefined);
+  addAbortListener(ctx.signal, () => {
+    server.close();
+    room.close();
+    server.closeAllConnections();
+  });
+}
+
+function createTlsServer(trust: Trust, answers: Answers): Server {
+  const isFromHost = (request: IncomingMessage) => answers.callerOf(request) !== null;
+  const answerHost: RequestListener = (request, response) => void answers.answer(request, response);
+  const answerStranger = answerOnce(answerHost);
+  let presented = trust.serverTls();
+  const options = {
+    ...presented,
+    minVersion: 'TLSv1.3' as const,
+    handshakeTimeout: HANDSHAKE_MS,
+    connectionsCheckingInterval: TIMEOUT_CHECK_MS,
+    // A host that wants to join has no certificate yet, so `Trust` decides, and not TLS.
+    requestCert: true,
+    rejectUnauthorized: false,
+    // A tunnel must still carry output after the input has ended.
+    allowHalfOpen: true,
+    // A stranger who asks for a tunnel gets an ordinary answer.
+    shouldUpgradeCallback: isFromHost,
+  };
+  const server = createServer(options, (request, response) => {
+    (isFromHost(request) ? answerHost : answerStranger)(request, response);
+  });
+  server.on('upgrade', (request, caller, head) => void answers.openTunnel(request, caller, head));
+  // This runs before Node's own listener, which starts TLS, so the new connection already uses the current certificates.
+  server.prependListener('connection', () => {
+    const current = trust.serverTls();
+    if (current === presented) return;
+    server.setSecureContext({ ...current, minVersion: 'TLSv1.3' });
+    presented = current;
+  });
+  // Hosts of the cluster may send bodies for as long as they need. The waiting room limits all others.
+  server.requestTimeout = 0;
+  server.headersTimeout = HEADERS_MS;
+  return server;
+}
