@@ -227,7 +227,7 @@ export default tseslint.config(
     files: ['src/app.ts', 'src/{background,cluster,dataplane,link,startup,volumes}/**/*.ts'],
     rules: { 'readers/docstrings': 'off', 'no-restricted-syntax': ['error', ...restrictedSyntax] },
   },
-  { files: ['src/{cluster,volumes}/**/*.ts'], rules: { 'layers/no-cycles': 'off' } },
+  { files: ['src/volumes/**/*.ts'], rules: { 'layers/no-cycles': 'off' } },
   {
     files: ['src/main.ts', 'src/standalone/main.ts', 'src/cli/main.ts'],
     rules: { 'no-restricted-properties': 'off' },

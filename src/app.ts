@@ -35,7 +35,7 @@ import {
   findDuplicateAtStart,
   readAddresses,
   readBoot,
-  rejectWritesOfCopy,
+  rejectWritesOfClone,
 } from './background/duplicate-node.js';
 import { returnMemory } from './background/memory.js';
 import { startSyslog } from './background/syslog.js';
@@ -163,7 +163,7 @@ async function openState(ctx: Ctx, parts: Awaited<ReturnType<typeof connect>>) {
   // and `join` restart the plugin.
   const isAlone = shared.location.none === true || shared.cluster?.membership().advertise === null;
   const duplicate = isAlone ? { host: null, isChecked: true } : await findDuplicateAtStart(ctx, state, self);
-  const ownState = rejectWritesOfCopy(state, duplicate, self);
+  const ownState = rejectWritesOfClone(state, duplicate, self);
   const records = new VolumeRecords(ownState, cache);
   const operations = new Operations({ state: ownState, records });
   const liveness = new Liveness(state);

@@ -1,6 +1,5 @@
 /** Runs this host's part of the cluster, and answers requests about it. */
 import { X509Certificate } from 'node:crypto';
-import type { ClusterRequests } from '../admin/routes/cluster.js';
 import type { FormationMessage } from '../admin/messages.js';
 import { fingerprintOf } from '../cluster/certificates/authority.js';
 import { announce, ownGroup } from '../cluster/discovery/multicast.js';
@@ -11,7 +10,8 @@ import { linkPortOf } from '../cluster/members/membership.js';
 import { knownPeers } from '../cluster/members/peers.js';
 import { checkNeighbours, type NeighbourReport } from '../cluster/neighbours.js';
 import type { OwnCluster } from '../cluster/own-cluster.js';
-import { createClusterRequests, type MoveDeps } from '../cluster/requests/requests.js';
+import { createClusterRequests, type ClusterRequests } from '../cluster/requests/requests.js';
+import type { RequestDeps } from '../cluster/requests/deps.js';
 import { followRotation } from '../cluster/rotation/rotation.js';
 import { HostTeardown } from '../cluster/teardown.js';
 import type { Config } from '../config/config.js';
@@ -96,7 +96,7 @@ function serveRoutes(ctx: Ctx, { config, link, paths }: ClusteringParts, own: Ow
 }
 
 function startOwnEtcdTasks(ctx: Ctx, parts: ClusteringParts, own: OwnCluster): OwnEtcdTasks {
-  const { config, engine, identity, liveness, cache } = parts;
+  const { cache, config, engine, identity, liveness, paths, restart, roles, state } = parts;
   const hostname = rememberHostname(engine);
   const formation = own.startFormation(ctx, {
     node: identity.node,
@@ -106,12 +106,12 @@ function startOwnEtcdTasks(ctx: Ctx, parts: ClusteringParts, own: OwnCluster): O
     knownUrls: () => knownPeers(cache).map(({ clientUrl }) => clientUrl),
   });
   if (formation !== null) serveRoutes({ ...ctx, signal: formation.stopped }, parts, own);
-  const teardown = new HostTeardown({ ...parts, node: identity.node });
+  const teardown = new HostTeardown({ node: identity.node, state, paths, roles, restart });
   const loops = [
     teardown.run(ctx),
     own.backups.run(ctx),
     followRotation(ctx, {
-      ...parts,
+      state,
       node: identity.node,
       recall: () => own.currentRotation(),
       take: (caller, rotation) => own.takeRotationStep(caller, rotation),
@@ -162,11 +162,15 @@ async function viewHost(ctx: Ctx, own: OwnCluster) {
 function requestsOf(
   ctx: Ctx,
   parts: ClusteringParts,
-  { own, formation, hostname }: Pick<MoveDeps, 'own' | 'formation' | 'hostname'>,
+  { own, formation, hostname }: Pick<RequestDeps, 'own' | 'formation' | 'hostname'>,
 ): ClusterRequests {
   const { config, identity, paths, cache, service, state } = parts;
   return createClusterRequests(ctx, {
-    ...{ own, formation, paths, hostname, state },
+    own,
+    formation,
+    paths,
+    hostname,
+    state,
     node: identity.node,
     clusterId() {
       const entry = cache.get(keys.cluster);

@@ -1,8 +1,8 @@
 /**
  * Detects another live host with this host's node ID: a clone, or a restored backup that runs beside the original. Both would
- * write to the same volumes. The copy is the host whose first heartbeat since its start has the higher revision: both hosts see
+ * write to the same volumes. The clone is the host whose first heartbeat since its start has the higher revision: both hosts see
  * the same order, so exactly one of them yields. The original writes a replaced heartbeat again. That tells the other host that it
- * is a copy, even if both have the same name and address.
+ * is a clone, even if both have the same name and address.
  */
 import { randomUUID } from 'node:crypto';
 import { readFile, writeFile } from 'node:fs/promises';
@@ -17,6 +17,7 @@ import { type AliveRecord, records } from '../state/records.js';
 import type { Entry, State } from '../state/state.js';
 import { duplicateNodeText } from '../volumes/volume-errors.js';
 
+/** What this host knows about another one with its node ID. */
 export interface DuplicateNode {
   /** Name of the other host, which registered first; null if there is none. */
   host: string | null;
@@ -24,6 +25,7 @@ export interface DuplicateNode {
   isChecked: boolean;
 }
 
+/** What tells this host from a clone of it. */
 export interface ThisHost {
   readonly id: string;
   /** Undefined if the engine has not reported it yet. */
@@ -37,7 +39,10 @@ export interface ThisHost {
 const FIRST_CHECKS = 2;
 const FIRST_CHECK_MS = 450;
 
-/** Not the configured ones, which a copy has too. IPv6 only without IPv4: temporary IPv6 addresses change at each start. */
+/**
+ * Returns the addresses that this host really has: a clone has the configured ones too. IPv6 addresses count only if there is
+ * no IPv4 address, because temporary ones change at each start.
+ */
 export function readAddresses(): string[] {
   const found = reachableAddresses(networkInterfaces());
   const v4 = found.filter(({ family }) => family === 'IPv4');
@@ -45,8 +50,9 @@ export function readAddresses(): string[] {
 }
 
 /**
- * Returns the name of the other host, or null. `alive`: the current heartbeat of this node ID. It is from this host if this host
- * has written it since its start, or if it has restarted and still has the addresses in the heartbeat.
+ * Looks for another live host with this node ID. Returns the name of the other host, or null. `alive`: the current heartbeat of
+ * this node ID. It is from this host if this host has written it since its start, or if it has restarted and still has the
+ * addresses in the heartbeat.
  */
 export async function findDuplicate(
   ctx: Ctx,
@@ -86,8 +92,8 @@ async function checkOnce(
   if (!duplicate.isChecked) Object.assign(duplicate, { host, isChecked: true });
 }
 
-/** Rejects the writes of a copy that started without etcd: it would release the volumes that the original uses. */
-export function rejectWritesOfCopy(state: State, duplicate: DuplicateNode, self: ThisHost): State {
+/** Rejects the writes of a clone that started without etcd: it would release the volumes that the original uses. */
+export function rejectWritesOfClone(state: State, duplicate: DuplicateNode, self: ThisHost): State {
   return {
     get: (ctx, key) => state.get(ctx, key),
     range: (ctx, prefix) => state.range(ctx, prefix),
@@ -112,7 +118,8 @@ export async function readBoot(paths: Pick<HostPaths, 'run' | 'view'>): Promise<
   return `${kernel.trim()} ${await readFile(file, 'utf8')}`;
 }
 
-export interface CopyDetectionOptions {
+/** What `CloneDetection` needs. */
+export interface CloneDetectionOptions {
   readonly state: Pick<State, 'get'>;
   readonly duplicate: DuplicateNode;
   readonly boot: string;
@@ -120,16 +127,17 @@ export interface CopyDetectionOptions {
 
 type Self = Pick<ThisHost, 'id' | 'hostname'>;
 
-export class CopyDetection {
-  readonly #options: CopyDetectionOptions;
+/** Decides at each heartbeat whether this host is the clone or the original. */
+export class CloneDetection {
+  readonly #options: CloneDetectionOptions;
   /** Revision of the other host's heartbeat, as first found. */
   #found: number | null = null;
   /** Revision of this host's first heartbeat since its start. */
   #first = Infinity;
   /** True if one of these hosts runs. Then this host never takes over: its copies of the other's volumes are outdated. */
-  #isCopy = false;
+  #isClone = false;
 
-  constructor(options: CopyDetectionOptions) {
+  constructor(options: CloneDetectionOptions) {
     this.#options = options;
   }
 
@@ -146,18 +154,18 @@ export class CopyDetection {
   async check(ctx: Ctx, alive: Entry | null, self: Self): Promise<void> {
     const { duplicate } = this.#options;
     const order = this.#orderOf(alive, records.alive.decodeToReplace(alive));
-    if (order !== 'later' && !this.#isCopy) {
+    if (order !== 'later' && !this.#isClone) {
       const { boot, state } = this.#options;
       duplicate.host = await findDuplicate(ctx, state, alive, { ...self, boot, addresses: readAddresses() });
-      this.#isCopy = order === 'back' || this.#isWrittenAgain(duplicate.host, alive);
-      if (this.#isCopy) duplicate.host ??= self.hostname ?? self.id;
+      this.#isClone = order === 'back' || this.#isWrittenAgain(duplicate.host, alive);
+      if (this.#isClone) duplicate.host ??= self.hostname ?? self.id;
     }
     duplicate.isChecked = true;
   }
 
   /**
    * After a restart with another name or address, this host's own heartbeat looks like that of another host until it expires. But
-   * nobody writes it again, as a running host does when its copy reports itself.
+   * nobody writes it again, as a running host does when its clone reports itself.
    */
   #isWrittenAgain(host: string | null, alive: Entry | null): boolean {
     const revision = alive?.modRevision ?? 0;

@@ -16,8 +16,9 @@ import { type Entry, type Lease, putEntries, type State, type Watch } from '../s
 import { unchanged } from '../state/transaction.js';
 import type { SpaceReports } from '../volumes/space/space-reports.js';
 import { CLONE_REMEDY } from '../volumes/volume-errors.js';
-import { CopyDetection, type DuplicateNode, readAddresses } from './duplicate-node.js';
+import { CloneDetection, type DuplicateNode, readAddresses } from './duplicate-node.js';
 
+/** What the heartbeat reports, and where. */
 export interface HeartbeatOptions {
   state: State;
   node: string;
@@ -42,7 +43,7 @@ export interface HeartbeatOptions {
   isLeaving: () => boolean;
 }
 
-/** A list of fields, because `Omit` does not work on types with an index signature. */
+/** What a host says about itself. A list of fields, because `Omit` does not work on types with an index signature. */
 export type NodeDescription = Pick<
   NodeRecord,
   'id' | 'hostname' | 'address' | 'engineVersion' | 'pluginVersion' | 'pools' | 'labels' | 'facts' | 'link'
@@ -60,17 +61,18 @@ const lingerMs = 300_000;
 const freeBytesStep = 1024 ** 3;
 const freeShareStep = 0.05;
 
+/** Keeps the record and the heartbeat of this node up to date, until it is closed. */
 export class Heartbeat {
   readonly #options: HeartbeatOptions;
   readonly #closing = new AbortController();
   readonly #since = new Date().toISOString();
-  readonly #copies: CopyDetection;
+  readonly #clones: CloneDetection;
   readonly #backoff;
   #lease: Lease | null = null;
-  /** See `#reportCopy`. */
-  #copyLease: Lease | null = null;
-  readonly #copyWatch: Watch;
-  /** A copy of this host may have reported itself since the last heartbeat was written. */
+  /** See `#reportClone`. */
+  #cloneLease: Lease | null = null;
+  readonly #cloneWatch: Watch;
+  /** A clone of this host may have reported itself since the last heartbeat was written. */
   #hasReport = false;
   #aliveRevision = 0;
   #failing = false;
@@ -84,9 +86,9 @@ export class Heartbeat {
 
   constructor(options: HeartbeatOptions) {
     this.#options = options;
-    this.#copies = new CopyDetection(options);
+    this.#clones = new CloneDetection(options);
     this.#backoff = createBackoff({ minMs: 500, maxMs: Math.min(options.intervalMs, 5_000) });
-    this.#copyWatch = options.state.watch(keys.duplicateNode(options.node), (event) => {
+    this.#cloneWatch = options.state.watch(keys.duplicateNode(options.node), (event) => {
       if (putEntries(event).length === 0) return;
       this.#hasReport = true;
       void this.refresh();
@@ -109,7 +111,7 @@ export class Heartbeat {
   /** Ends the heartbeat: immediately, or after `lingerMs` if containers still use volumes on this host. */
   async close(): Promise<void> {
     this.#closing.abort();
-    this.#copyWatch.close();
+    this.#cloneWatch.close();
     await this.#loop;
     const ctx: Ctx = {
       log: this.#options.log,
@@ -121,7 +123,7 @@ export class Heartbeat {
   }
 
   async #signOff(ctx: Ctx): Promise<void> {
-    await this.#copyLease?.revoke(ctx);
+    await this.#cloneLease?.revoke(ctx);
     const former = this.#lease;
     if (this.#options.isInUse()) {
       const entry = await this.#options.state.get(ctx, keys.alive(this.#options.node));
@@ -247,7 +249,7 @@ export class Heartbeat {
     if (lease !== null && entry?.leaseId === lease.id) {
       // If the answer to the last write was lost, this host does not know the revision of that write yet.
       this.#noteWritten(entry.modRevision);
-      // Only a host that runs can write it again, which proves to the copy that it is one.
+      // Only a host that runs can write it again, which proves to the clone that it is one.
       if (!this.#hasReport) return;
     }
     await this.#rejectIfDuplicate(ctx, entry);
@@ -255,7 +257,7 @@ export class Heartbeat {
     await this.#writeAlive(ctx, entry, LEASE_MS);
   }
 
-  /** Another process on this host, for example of a second plugin. For other hosts see `CopyDetection`. */
+  /** Another process on this host, for example of a second plugin. For other hosts see `CloneDetection`. */
   #rejectIfOverwritten(entry: Entry | null): void {
     // No conflict if this host was the last to write the key: a new lease was granted, but not written to the key.
     if (entry === null || entry.modRevision === this.#aliveRevision) return;
@@ -268,27 +270,27 @@ export class Heartbeat {
     const { duplicate, isAlone, node: id } = this.#options;
     if (isAlone) return;
     const hostname = this.#hostname;
-    await this.#copies.check(ctx, alive, { id, ...(hostname !== undefined && { hostname }) });
+    await this.#clones.check(ctx, alive, { id, ...(hostname !== undefined && { hostname }) });
     if (duplicate.host === null) {
-      await this.#copyLease?.revoke(ctx);
-      this.#copyLease = null;
+      await this.#cloneLease?.revoke(ctx);
+      this.#cloneLease = null;
       return;
     }
-    await this.#reportCopy(ctx, id, hostname ?? id);
+    await this.#reportClone(ctx, id, hostname ?? id);
     throw new AppError(
       'conflict',
       `host ${duplicate.host} is alive and has the same node ID ${id} as this host. ${CLONE_REMEDY}`,
     );
   }
 
-  /** Other hosts show it in their status: a copy may run where nobody looks. */
-  async #reportCopy(ctx: Ctx, node: string, hostname: string): Promise<void> {
+  /** Other hosts show it in their status: a clone may run where nobody looks. */
+  async #reportClone(ctx: Ctx, node: string, hostname: string): Promise<void> {
     const { state } = this.#options;
-    if (this.#copyLease?.lost.aborted === false) return;
+    if (this.#cloneLease?.lost.aborted === false) return;
     const lease = await state.lease(ctx, LEASE_MS);
     const value = records.duplicateNode.encode({ schema: 1, hostname, address: readAddresses().join(', ') });
     await state.transact(ctx, { if: [], then: [{ put: keys.duplicateNode(node), value, lease }] });
-    this.#copyLease = lease;
+    this.#cloneLease = lease;
   }
 
   /**
@@ -305,7 +307,7 @@ export class Heartbeat {
       node,
       since: this.#since,
       boot,
-      first: this.#copies.first,
+      first: this.#clones.first,
       addresses: this.#ownAddresses(),
       lingers: leaseMs === lingerMs,
     });
@@ -320,7 +322,7 @@ export class Heartbeat {
 
   #noteWritten(revision: number): void {
     this.#aliveRevision = revision;
-    this.#copies.noteWritten(revision);
+    this.#clones.noteWritten(revision);
   }
 
   /** Other addresses can move between hosts, or be missing after a restart. */
@@ -331,7 +333,10 @@ export class Heartbeat {
   }
 }
 
-/** Free space changes all the time. All hosts receive every write, so it takes a change of 5 % or 1 GiB, or to or from full. */
+/**
+ * Decides whether a new description is worth a write. Free space changes all the time. All hosts receive every write, so it
+ * takes a change of 5 % or 1 GiB, or to or from full.
+ */
 export function hasRelevantChange(known: NodeDescription, now: NodeDescription): boolean {
   if (!isDeepStrictEqual({ ...known, ...now, pools: {} }, { ...known, pools: {} })) return true;
   const names = new Set([...Object.keys(known.pools), ...Object.keys(now.pools)]);

@@ -9,6 +9,7 @@ import type { RecordCache } from '../state/record-cache.js';
 
 const ANY = ['0.0.0.0', '::'];
 
+/** What it takes to find a lost address. */
 export interface LostAddressParts {
   readonly config: Pick<Config, 'targetAddress'>;
   readonly shared: Pick<SharedState, 'cluster'>;
@@ -17,12 +18,15 @@ export interface LostAddressParts {
   readonly duplicate: { readonly host: string | null };
 }
 
-/** Null if the host has its addresses, or if it has none at all, for example while it boots. */
+/**
+ * Describes the loss of an address, with the remedy. Null if the host has its addresses, or if it has none at all, for example
+ * while it boots.
+ */
 export function findLostAddress(
   { config: { targetAddress: target }, duplicate, identity, cache, shared }: LostAddressParts,
   interfaces = networkInterfaces(),
 ): string | null {
-  // The address of a copy belongs to the original.
+  // The address of a clone belongs to the original.
   if (duplicate.host !== null) return null;
   const advertise = shared.cluster?.membership().advertise;
   const present = Object.values(interfaces).flatMap((found) => (found ?? []).map(({ address }) => address));

@@ -12,7 +12,7 @@ import type { RoleContainers } from '../dataplane/roles/role-container.js';
 import type { MountCheck } from '../dataplane/mounts/host-mounts.js';
 import { AppError } from '../errors.js';
 import { InterruptiblePause, sleep, sleepToBeat } from '../lib/sleep.js';
-import { type Reporter, type ReporterDeps, recordCluster, startReporter } from './reporter.js';
+import { type Reporter, type ReporterDeps, recordCluster, startReporter, type Metrics } from './reporter.js';
 import { findLostAddress } from './lost-address.js';
 import type { Scheduler } from '../scheduler/scheduler.js';
 import type { SharedState } from '../startup/shared-state.js';
@@ -25,9 +25,10 @@ import type { Stray } from '../volumes/upkeep/strays.js';
 import type { Upkeep } from '../volumes/upkeep/upkeep.js';
 import type { VolumeUse } from '../volumes/space/volume-use.js';
 import type { WaitingContainers } from '../volumes/waiting/waiting-containers.js';
-import type { startSyslog } from './syslog.js';
+import type { SyslogTask } from './syslog.js';
 import { duplicateNodeText } from '../volumes/volume-errors.js';
 
+/** What the background tasks need. */
 export interface MaintenanceDeps extends Omit<ReporterDeps, 'etcdCheck' | 'state' | 'isInUse' | 'isHealthy'> {
   readonly image: string;
   readonly shared: SharedState;
@@ -42,12 +43,28 @@ export interface MaintenanceDeps extends Omit<ReporterDeps, 'etcdCheck' | 'state
   readonly findStrays: (ctx: Ctx) => Promise<Stray[]>;
   readonly seenMounts: MountCheck;
   readonly clustering: { close(): Promise<void> };
-  readonly syslog: ReturnType<typeof startSyslog>;
+  readonly syslog: SyslogTask;
   readonly scheduler: Pick<Scheduler, 'check'>;
   readonly pace?: typeof PACE;
 }
 
-export type Maintenance = Omit<ReturnType<typeof startMaintenance>, 'etcdStart' | 'isCutOff'>;
+/** What the background tasks report, and how to wait for their end. */
+export interface Maintenance {
+  health(): HealthReport;
+  /** Returns the state of the registrator, or null until it runs. */
+  registry(): RegistryMessage | null;
+  metrics(): Promise<Metrics>;
+  /** Resolves when all tasks have ended after the signal has aborted, and closes shared state. */
+  close(): Promise<void>;
+}
+
+/** The background tasks, with what the start of the plugin needs from them. */
+export interface StartedMaintenance extends Maintenance {
+  /** Resolves after the first attempt to start etcd. */
+  readonly etcdStart: Promise<undefined>;
+  /** Returns true while the heartbeat of this host may have expired. */
+  readonly isCutOff: () => boolean;
+}
 
 const PACE = {
   /** From the end of one repair pass to the start of the next. */
@@ -65,7 +82,7 @@ const FIRST_PAUSE_MS = 200;
 /** While nothing happens, only every second measurement is made. */
 const MEASURE_MS = 5000;
 const FILES_MS = 2000;
-/** The same beat, so that an idle host does not wake more often. */
+/** This check has the same beat as that of the files, so that an idle host does not wake more often. */
 const WAITING_MS = FILES_MS;
 /** For this many passes after a change, each checks all containers and directories: some findings need a second look. */
 const QUIET_PASSES = 3;
@@ -73,7 +90,8 @@ const QUIET_PASSES = 3;
 const [FEWEST_PASSES, MOST_PASSES] = [4, 20];
 const ROLES_PER_PASS = 4;
 
-export function startMaintenance(ctx: Ctx, deps: MaintenanceDeps) {
+/** Starts all repairs and reports, which run until the signal aborts. */
+export function startMaintenance(ctx: Ctx, deps: MaintenanceDeps): StartedMaintenance {
   const { shared, cache } = deps;
   const health = createHealth(ctx);
   const findings: Findings = { strays: [], older: [] };
@@ -94,13 +112,13 @@ export function startMaintenance(ctx: Ctx, deps: MaintenanceDeps) {
   });
   const reporter = startReporter(ctx, {
     ...deps,
-    ...{ state: shared.state, etcdCheck },
+    state: shared.state,
+    etcdCheck,
     isInUse: () => deps.upkeep.hasMounts(),
     isHealthy: () => hostHealth(health.problems, deps).healthy,
   });
   startTimers(ctx, deps, reporter);
   return {
-    /** Resolves after the first attempt to start etcd. */
     etcdStart: etcdStart.promise,
     isCutOff: reporter.isCutOff,
     health: (): HealthReport => ({
@@ -114,7 +132,6 @@ export function startMaintenance(ctx: Ctx, deps: MaintenanceDeps) {
       image: { current: deps.image, state: deps.engine.imageState(), older: findings.older },
       observed: reporter.stats(),
     }),
-    /** State of the registrator; null until it runs. */
     registry: (): RegistryMessage | null => reporter.registry(),
     metrics: () => reporter.metrics(),
     async close(): Promise<void> {
@@ -127,7 +144,7 @@ export function startMaintenance(ctx: Ctx, deps: MaintenanceDeps) {
   };
 }
 
-/** They end when the signal aborts. */
+/** Starts the regular checks of the volumes, which end when the signal aborts. */
 function startTimers(
   ctx: Ctx,
   { upkeep, use, waiting, pace = PACE }: MaintenanceDeps,
@@ -150,7 +167,7 @@ function startTimers(
   void every(ctx, WAITING_MS, () => waiting.check(ctx));
 }
 
-/** Does not wait for a check: it may wait for one disk, while the next check finds a problem of another one. */
+/** Starts a check at each beat. It does not wait for a check, which may wait for one disk, while the next check finds a problem of another one. */
 async function every(ctx: Ctx, pauseMs: number, check: () => Promise<void>): Promise<void> {
   for (;;) {
     await sleepToBeat(pauseMs, ctx.signal);
@@ -170,16 +187,19 @@ function hostHealth(
   const { host } = deps.duplicate;
   const clone = host === null ? {} : { clone: duplicateNodeText(host, node) };
   const lost = findLostAddress(deps);
-  // First, because it causes others.
+  // A lost address comes first, because it causes the other problems.
   const problems = {
     ...(lost !== null && { address: lost }),
-    ...{ ...Object.fromEntries(found), ...deps.syslog.problems(), ...clone },
+    ...Object.fromEntries(found),
+    ...deps.syslog.problems(),
+    ...clone,
   };
   return { node, cluster, healthy: Object.keys(problems).length === 0, problems };
 }
 
 type Step = readonly [what: string, operation: (limited: Ctx) => Promise<void>];
-type Attempt = ReturnType<typeof createHealth>['attempt'];
+/** Runs a step, and returns true if it has succeeded. Never rejects. */
+type Attempt = (...step: Step) => Promise<boolean>;
 
 /** Remembers each failed operation until it succeeds. Logs each new reason once. */
 function createHealth(ctx: Ctx) {
@@ -188,7 +208,6 @@ function createHealth(ctx: Ctx) {
   return {
     problems,
     blockedByEtcd,
-    /** Returns true if the operation succeeded; never throws. */
     attempt: async (...[what, operation]: Step): Promise<boolean> => {
       try {
         await operation(withDeadline(ctx, STEP_TIMEOUT_MS));
@@ -269,7 +288,7 @@ async function maintainVolumes(
     roles.noteForgotten(names);
     if (names.length > 0) upkeep.changes.noteAll();
   };
-  /** The third value: an event tells when it has something to do. */
+  /** A rare step is skipped in most passes of a quiet host, because an event tells when it has something to do. */
   const steps: readonly (readonly [...Step, isRare?: true])[] = [
     ['owners', (limited) => keepOwnedByRoot(limited, deps.paths), true],
     ['containers', createForgottenWatch({ ...deps, roles: { ...roles, noteForgotten } }), true],

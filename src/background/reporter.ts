@@ -1,5 +1,5 @@
 /** Reports about this host in shared state: heartbeat, containers, events, registrations. Also provides the metrics. */
-import type { ObservedMessage } from '../admin/messages.js';
+import type { ObservedMessage, RegistryMessage } from '../admin/messages.js';
 import type { Ctx } from '../context.js';
 import { readPools } from '../dataplane/store/file/pools.js';
 import type { Engine } from '../docker/engine.js';
@@ -23,6 +23,7 @@ import type { Upkeep } from '../volumes/upkeep/upkeep.js';
 import type { VolumeUse } from '../volumes/space/volume-use.js';
 import type { WaitingContainers } from '../volumes/waiting/waiting-containers.js';
 
+/** What the reports about this host need. */
 export interface ReporterDeps
   extends
     Omit<PluginRegistratorDeps, 'stream' | 'evaluated'>,
@@ -43,11 +44,31 @@ export interface ReporterDeps
   readonly waiting: Pick<WaitingContainers, 'hear' | 'troubles'>;
 }
 
-export type Reporter = ReturnType<typeof startReporter>;
+/** Metrics in the format of Prometheus. */
+export interface Metrics {
+  readonly contentType: string;
+  readonly text: string;
+}
+
+/** The running tasks that report about this host. */
+export interface Reporter {
+  stats(): ObservedMessage;
+  /** Writes the record of this host if its reports about volumes have changed. */
+  reportVolumes(): void;
+  /** Returns true while the heartbeat of this host may have expired. */
+  readonly isCutOff: () => boolean;
+  /** Returns true while the stream of Docker's events is connected. */
+  hearsEvents(): boolean;
+  /** Returns the state of the registrator, or null until it runs. */
+  registry(): RegistryMessage | null;
+  metrics(): Promise<Metrics>;
+  close(): Promise<void>;
+}
 
 const NODE_INTERVAL_MS = 30_000;
 
-export function startReporter(ctx: Ctx, deps: ReporterDeps) {
+/** Starts to follow Docker's events, and to report about this host. */
+export function startReporter(ctx: Ctx, deps: ReporterDeps): Reporter {
   const { config, identity, state, paths } = deps;
   const stream = new EventStream({ socketPath: paths.view(config.dockerSocket), log: ctx.log });
   const { maxCount, maxAgeMs, includeRoutine } = config.events;
@@ -63,8 +84,11 @@ export function startReporter(ctx: Ctx, deps: ReporterDeps) {
   const metrics = createMetrics(() => {
     const found = registrator.stats();
     const source = {
-      ...{ stream: stream.stats(), journal: journal.stats(), healthy: deps.isHealthy() },
-      ...{ volumes: deps.use.all(), pools: deps.use.pools() },
+      stream: stream.stats(),
+      journal: journal.stats(),
+      healthy: deps.isHealthy(),
+      volumes: deps.use.all(),
+      pools: deps.use.pools(),
     };
     return found ? { ...source, registrator: found } : source;
   });
@@ -158,7 +182,10 @@ function keepNodeRecord(ctx: Ctx, deps: ReporterDeps): Heartbeat {
   return heartbeat;
 }
 
-/** Writes the ID of the cluster if there is none. @throws `conflict` if a newer version wrote it, or for another cluster */
+/**
+ * Writes the ID of the cluster if there is none.
+ * @throws `conflict` if a newer version wrote it, or for another cluster
+ */
 export async function recordCluster(ctx: Ctx, state: State, { cluster }: NodeIdentity): Promise<void> {
   const [existing] = (await state.range(ctx, keys.cluster)).entries;
   if (existing) {

@@ -21,6 +21,7 @@ import type { Liveness } from '../volumes/records/liveness.js';
 import type { VolumeRecords } from '../volumes/records/volume-records.js';
 import { storingNode } from '../volumes/records/volume.js';
 
+/** What the sockets for the engines need. */
 export interface SharedEngines extends Pick<EnginesDeps, 'link'> {
   readonly config: Pick<Config, 'dockerSocket'>;
   readonly engine: Pick<Engine, 'info'>;
@@ -34,7 +35,7 @@ export interface SharedEngines extends Pick<EnginesDeps, 'link'> {
   readonly state: State;
 }
 
-/** Runs until the signal aborts. Never rejects. */
+/** Serves the sockets for the engines. Runs until the signal aborts. Never rejects. */
 export async function shareEngines(ctx: Ctx, parts: SharedEngines): Promise<void> {
   const serve = async () => {
     const { hostname } = await retryUntilDone(ctx, 'read the name of this host', () =>
@@ -46,9 +47,9 @@ export async function shareEngines(ctx: Ctx, parts: SharedEngines): Promise<void
 }
 
 async function serveEngines(ctx: Ctx, parts: SharedEngines, hostname: string): Promise<void> {
-  const { config, identity, liveness, paths, records, state } = parts;
+  const { cache, config, identity, inventory, link, liveness, paths, records, scheduling, state } = parts;
   const { node } = identity;
-  const engines = new Engines({ ...parts, node, hostname, engineSocket: paths.view(config.dockerSocket) });
+  const engines = new Engines({ cache, link, node, hostname, engineSocket: paths.view(config.dockerSocket) });
   const unavailableMs = (other: string) => liveness.unavailableMs(other);
   const onHosts = createContextFollower(ctx, {
     files: new HostFiles(new EngineClient({ engines, unavailableMs }), 'openebs-contexts'),
@@ -58,7 +59,9 @@ async function serveEngines(ctx: Ctx, parts: SharedEngines, hostname: string): P
   await Promise.all([
     serveHostSockets(ctx, { engines, directory: paths.view(paths.hostSockets), onHosts }),
     serveClusterApi(ctx, {
-      ...parts,
+      inventory,
+      scheduling,
+      state,
       engines: {
         hosts() {
           const [own, ...others] = engines.hosts();

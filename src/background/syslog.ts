@@ -33,14 +33,23 @@ import { RecentMap } from '../lib/recent-map.js';
 import { createBackoff, retryUntilDone } from '../lib/retry.js';
 import { isAborted, sleep, unlessAborted } from '../lib/sleep.js';
 
+/** What `startSyslog` needs. */
 export interface SyslogParts {
   readonly config: Pick<Config, 'dockerSocket' | 'syslog'>;
   readonly engine: Pick<Engine, 'info'>;
   readonly paths: HostPaths;
 }
 
-/** Runs until the signal aborts, if SYSLOG is set. */
-export function startSyslog(ctx: Ctx, { config, engine, paths }: SyslogParts) {
+/** The task that sends logs. */
+export interface SyslogTask {
+  /** Resolves when the task has ended. */
+  readonly closed: Promise<void>;
+  /** Returns its problem for the status of this host, if it has one. */
+  problems(): Readonly<Record<string, string>>;
+}
+
+/** Starts to send logs if SYSLOG is set, until the signal aborts. */
+export function startSyslog(ctx: Ctx, { config, engine, paths }: SyslogParts): SyslogTask {
   const { caFile, to } = config.syslog;
   let sender: SyslogSender | null = null;
   const run = async () => {
@@ -61,13 +70,14 @@ export function startSyslog(ctx: Ctx, { config, engine, paths }: SyslogParts) {
   };
 }
 
+/** Where a `SyslogSender` reads and sends. */
 export interface SyslogDeps {
   readonly to: NonNullable<Syslog>;
-  /** Of the receiver's certificate; undefined: a public authority. */
+  /** The authority of the receiver's certificate. Without it, public authorities count. */
   readonly ca: Buffer | undefined;
   readonly hostname: string;
   readonly engineSocket: string;
-  /** Remembers what was sent. */
+  /** The file that remembers what was sent. */
   readonly file: string;
 }
 
@@ -81,6 +91,7 @@ const CONNECT_MS = 10_000;
 const IDLE_MS = 100;
 const SYSLOG_LABEL = 'openebs.syslog';
 
+/** Reads the logs of all containers, and sends them to one receiver. */
 export class SyslogSender {
   readonly #deps: SyslogDeps;
   readonly #waiting = new Queue<LogLine>();
@@ -98,7 +109,7 @@ export class SyslogSender {
     this.#deps = deps;
   }
 
-  /** For the status of this host; null if all lines arrive. */
+  /** Describes the problem for the status of this host. Null if all lines arrive. */
   problem(): string | null {
     const { url } = this.#deps.to;
     const lost = this.#lost === 0 ? '' : `${String(this.#lost)} lines of containers are lost`;
@@ -200,7 +211,7 @@ export class SyslogSender {
         continue;
       }
       await unlessAborted(write(socket, formatSyslog(line, this.#deps.hostname)), signal);
-      // It may have been given up meanwhile.
+      // The line may have been dropped meanwhile, because too many were waiting.
       if (this.#waiting.first === line) this.#finishFirst();
     }
   }
@@ -268,6 +279,7 @@ const USER = 1 * 8;
 const ERROR = 3;
 const INFO = 6;
 
+/** Formats a line as a syslog message, with its length in front. */
 export function formatSyslog({ time, id, container, isError, text }: LogLine, hostname: string): string {
   const priority = `<${String(USER + (isError ? ERROR : INFO))}>1`;
   // The format allows six digits of a second, and 48 characters for the name of a program.

@@ -1,7 +1,7 @@
 /** Answers the requests that concern several hosts, and those whose container is not in the path. */
 import { once } from 'node:events';
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import { statusOf } from '../cluster/engines/engines.js';
+import { statusOf } from '../cluster/engines/docker-client.js';
 import type { Ctx } from '../context.js';
 import { AppError } from '../errors.js';
 import { type HttpAnswer, readText } from '../lib/http-call.js';

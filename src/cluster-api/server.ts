@@ -3,7 +3,7 @@
  * may be for another host. Most requests are copied to an engine byte for byte; `answers.ts` has the others.
  */
 import type { Socket } from 'node:net';
-import { answerClient, connectClient, refuse } from '../cluster/engines/engines.js';
+import { answerClient, connectClient, refuse } from '../cluster/engines/docker-client.js';
 import type { Ctx } from '../context.js';
 import { AppError } from '../errors.js';
 import { serveSockets } from '../lib/socket-server.js';

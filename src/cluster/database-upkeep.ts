@@ -12,11 +12,12 @@ import { type Ctx, withDeadline } from '../context.js';
 import { hasCode } from '../errors.js';
 import { keys } from '../state/keys.js';
 import type { EtcdMaintenance, Members, MemberStatus } from '../state/members.js';
-import type { ManagerLock } from './members/manager.js';
-import { QUOTA_BYTES } from './members/member-container.js';
+import type { ManagerLock } from './members/manager-lock.js';
+import { QUOTA_BYTES } from './members/etcd-container.js';
 import type { MemberView, ObservedCluster } from './members/observation.js';
 import { nameOf, namesOf } from './members/plan.js';
 
+/** What `DatabaseUpkeep` needs. */
 export interface DatabaseUpkeepDeps {
   readonly members: Pick<Members, 'status'> &
     Pick<EtcdMaintenance, 'compact' | 'count' | 'defragment' | 'disarmNoSpace'>;
@@ -32,6 +33,7 @@ const AGAIN_MS = 5 * 60_000;
 const COUNT_MS = 10_000;
 const PROBLEM = 'etcd is out of space';
 
+/** Compacts and defragments a full etcd, and then clears its alarm. */
 export class DatabaseUpkeep {
   readonly #deps: Required<DatabaseUpkeepDeps>;
   /** Largest database after a defragmentation. With more, etcd would be full again within moments. */
@@ -166,6 +168,7 @@ const REMEDY =
   'Delete what you do not need: events (set a lower EVENTS_MAX_COUNT), registrations (let policies register fewer keys), ' +
   'volumes, or keys of other programs. The plugin then frees the space automatically';
 
+/** Checks whether etcd reports that it is full. */
 export function hasNoSpace({ alarms }: ObservedCluster): boolean {
   return alarms.includes('NOSPACE');
 }
@@ -174,7 +177,10 @@ function mebibytes(bytes: number): string {
   return `${String(Math.ceil(bytes / 2 ** 20))} MiB`;
 }
 
-/** True on the host with the manager lock. If no host can take a free lock, because etcd is full: on that of the leader. */
+/**
+ * Decides whether this host repairs a full etcd. That is the host with the manager lock, or the one with the leader if etcd is
+ * too full for anybody to take the lock.
+ */
 export async function isUpkeepHost(
   ctx: Ctx,
   lock: Pick<ManagerLock, 'hold'>,

@@ -6,19 +6,23 @@ import { KeyedMutex } from '../lib/keyed-mutex.js';
 import type { Log } from '../log.js';
 import { createEtcdState, type EtcdState } from '../state/etcd/etcd-state.js';
 import type { State } from '../state/state.js';
-import { Backups, type BackupsDeps, readRecords } from './backup/backups.js';
+import { Backups, type BackupsDeps } from './backup/backups.js';
+import { readRecords } from './backup/format.js';
 import { recover } from './backup/replace-etcd.js';
 import { readRotationProgress, type RotationProgress, saveRotationStep } from './certificates/authority.js';
 import { type Certificates, ensureCertificates, tlsOf } from './certificates/certificates.js';
 import { DatabaseUpkeep } from './database-upkeep.js';
 import { Tokens } from './join/tokens.js';
-import { Formation, type FormationParts, type FormationView } from './members/formation.js';
-import { type EtcdContainerOptions, MemberContainer } from './members/member-container.js';
+import { Formation, type FormationParts } from './members/formation.js';
+import type { FormationView } from './members/formation-view.js';
+import { MemberContainer } from './members/member-container.js';
+import type { EtcdContainerOptions } from './members/etcd-container.js';
 import { LEAST_FREE_BYTES, type MemberFailure, readFreeBytes } from './members/member-failure.js';
 import { type Membership, openMembership, type SavedMembership, urlOf } from './members/membership.js';
 import { Observation } from './members/observation.js';
 import type { Recovery } from './transition.js';
 
+/** What the plugin's own etcd needs. */
 export interface OwnClusterParts extends Omit<EtcdContainerOptions, 'advertise' | 'certificates'> {
   readonly log: Log;
   /** If a member is unreachable for this long, the manager replaces it with a member on another host. */
@@ -26,6 +30,7 @@ export interface OwnClusterParts extends Omit<EtcdContainerOptions, 'advertise' 
   readonly backup: Pick<BackupsDeps, 'everyMs' | 'keep'>;
 }
 
+/** Loads the membership and the certificates of this host. It does not start etcd. */
 export async function openOwnCluster(parts: OwnClusterParts): Promise<OwnCluster> {
   const membership = await openMembership(parts.paths, parts.port);
   return new OwnCluster(parts, membership, await certificatesOf(parts, membership.current));
@@ -47,6 +52,7 @@ async function withDirectory<T>(paths: HostPaths, operation: (directory: string)
   }
 }
 
+/** Holds the connection to the plugin's own etcd, and what this host contributes to it. */
 export class OwnCluster {
   /** Client port of etcd on this host. */
   readonly port: number;
@@ -67,18 +73,25 @@ export class OwnCluster {
   #certificates: Certificates;
 
   constructor(parts: OwnClusterParts, membership: SavedMembership, certificates: Certificates) {
-    const { paths, port, log } = parts;
+    const { cluster, graceMs, image, log, paths, port, roles, targetPorts } = parts;
     this.#parts = parts;
     this.#membership = membership;
     this.#certificates = certificates;
     this.#etcd = createEtcdState({ endpoints: membership.current.endpoints, tls: tlsOf(certificates), log });
     this.#member = new MemberContainer({
-      ...{ ...parts, membership, members: this.members },
+      roles,
+      paths,
+      image,
+      cluster,
+      port,
+      targetPorts,
+      membership,
+      members: this.members,
       certificates: () => this.#certificates,
     });
     this.#observation = new Observation({ state: this.#etcd, members: this.members, unavailableMs: () => 0 });
     this.#upkeep = new DatabaseUpkeep({
-      ...parts,
+      graceMs,
       members: this.members,
       isMine: () => Promise.resolve(true),
     });
@@ -125,8 +138,14 @@ export class OwnCluster {
   /** What `Formation.view` returns, for a host that runs alone. */
   viewAlone(): FormationView {
     return {
-      ...{ role: 'alone', voters: 1, members: [], manager: null, problem: null, renewal: null },
-      ...{ doing: this.#upkeep.doing, alarms: this.#alarms },
+      role: 'alone',
+      voters: 1,
+      members: [],
+      manager: null,
+      problem: null,
+      renewal: null,
+      doing: this.#upkeep.doing,
+      alarms: this.#alarms,
     };
   }
 
@@ -174,11 +193,23 @@ export class OwnCluster {
   startFormation(ctx: Ctx, surroundings: Surroundings): Formation | null {
     const { advertise } = this.#membership.current;
     if (advertise === null) return null;
-    const { log } = this.#parts;
+    const { graceMs, log, paths, port } = this.#parts;
+    const { hostname, knownUrls, node, sharesEngine, unavailableMs } = surroundings;
     return new Formation(ctx, {
-      ...{ ...this.#parts, ...surroundings, advertise },
-      ...{ state: this.state, etcd: this.#etcd, members: this.members },
-      ...{ membership: this.#membership, member: this.#member },
+      node,
+      hostname,
+      advertise,
+      port,
+      paths,
+      graceMs,
+      sharesEngine,
+      unavailableMs,
+      knownUrls,
+      state: this.state,
+      etcd: this.#etcd,
+      members: this.members,
+      membership: this.#membership,
+      member: this.#member,
       isLeaving: () => this.isLeaving,
       connectTo: (url) => createEtcdState({ endpoints: [url], tls: tlsOf(this.#certificates), log }),
     });

@@ -1,9 +1,4 @@
-/**
- * Decides to take the whole cluster down. Rejects this while containers use volumes. Without `force`, also rejects it while a
- * host is unavailable, because its containers may use volumes. The decision has three steps: write a request with a lease,
- * check the volumes again, confirm the request. While a request exists, no host can attach a volume, so the check misses none.
- */
-import { randomUUID } from 'node:crypto';
+/** Carries out `cluster down` on this host, after teardown-decision.ts has decided it. */
 import { rm } from 'node:fs/promises';
 import { z } from 'zod';
 import { type Ctx, withDeadline } from '../context.js';
@@ -16,144 +11,15 @@ import { failPoint } from '../lib/fail-points.js';
 import { readJsonFile } from '../lib/files.js';
 import { sleep } from '../lib/sleep.js';
 import { keys } from '../state/keys.js';
-import { readNames } from '../state/node-names.js';
 import { records, type TeardownRecord } from '../state/records.js';
 import { type Operation, pauseUntilChange, type State } from '../state/state.js';
 import { unchanged } from '../state/transaction.js';
-import { ETCD_CONTAINER } from './members/member-container.js';
+import { ETCD_CONTAINER } from './members/etcd-container.js';
 import { readable } from './readable.js';
-import { listNames } from './requests/nodes.js';
 import { decideTransition } from './transition.js';
+import { readTeardown, findUnfinishedNodes } from './teardown-decision.js';
 
-export interface TeardownOptions {
-  readonly purge: boolean;
-  /** ID of the cluster; required for `purge`. */
-  readonly confirm?: string | undefined;
-  /** Continue although hosts are unavailable; they keep their data. */
-  readonly force: boolean;
-}
-
-export type Teardown = Awaited<ReturnType<typeof decideTeardown>>;
-
-const REQUEST_TTL_MS = 15_000;
-
-/** If it is decided already, returns the progress. @throws `in_use` with the volumes, `unavailable` with the hosts */
-export async function decideTeardown(ctx: Ctx, state: State, options: TeardownOptions) {
-  const entry = await state.get(ctx, keys.cluster);
-  if (entry === null) throw new AppError('not_found', 'the cluster has no ID yet: try again in a moment');
-  const { id: cluster } = records.cluster.decode(entry.key, entry.value);
-  checkConfirmed(cluster, options);
-  const existing = await readTeardown(ctx, state);
-  const teardown = existing?.decided === true ? existing : await decide(ctx, state, cluster, options);
-  if (teardown.purge !== options.purge)
-    throw new AppError(
-      'conflict',
-      `the cluster is already being taken down ${teardown.purge ? 'and its data is being removed' : 'without removing its data'}`,
-    );
-  return { cluster, purge: teardown.purge, waitingFor: await findUnfinishedNodes(ctx, state, teardown) };
-}
-
-function checkConfirmed(cluster: string, { purge, confirm }: TeardownOptions): void {
-  if (confirm === undefined ? !purge : confirm === cluster) return;
-  throw new AppError(
-    'invalid_argument',
-    purge
-      ? `this removes all volumes of cluster ${cluster} and their data: to confirm, add --confirm ${cluster}`
-      : `${JSON.stringify(confirm?.slice(0, 64))} is not the ID of this cluster, which is ${cluster}. Nothing was changed`,
-  );
-}
-
-async function decide(
-  ctx: Ctx,
-  state: State,
-  cluster: string,
-  { purge, force }: TeardownOptions,
-): Promise<TeardownRecord> {
-  const { alive, away } = await findHosts(ctx, state);
-  if (away.length > 0 && !force)
-    throw new AppError(
-      'unavailable',
-      `${away.join(', ')} ${away.length > 1 ? 'are' : 'is'} unavailable: start each unavailable host again, or remove it with "docker openebs cluster ` +
-        'remove-node". With --force, the other hosts are taken down, and hosts that are unavailable keep their data',
-    );
-  // With `force`, ignores containers on hosts that are unavailable or were removed.
-  const counts = force ? (node: string) => alive.includes(node) : () => true;
-  await rejectIfInUse(ctx, state, counts);
-  const key = keys.teardown;
-  const decided = { schema: 1, id: randomUUID(), cluster, purge, nodes: alive, decided: true } as const;
-  const value = records.teardown.encode({ ...decided, decided: false });
-  const lease = await state.lease(ctx, REQUEST_TTL_MS);
-  try {
-    const asked = await state.transact(ctx, {
-      if: [{ key, absent: true }],
-      then: [{ put: key, value, lease }],
-    });
-    if (asked.ok) {
-      await rejectIfInUse(ctx, state, counts);
-      const { ok } = await state.transact(ctx, {
-        if: [{ key, modRevision: asked.revision }],
-        then: [{ put: key, value: records.teardown.encode(decided) }],
-      });
-      if (ok) return decided;
-    }
-    throw new AppError(
-      'conflict',
-      'another request to take the cluster down is in progress: check the cluster, and try again',
-    );
-  } finally {
-    // The confirmed record no longer depends on the lease.
-    await lease.revoke(ctx).catch(() => undefined);
-  }
-}
-
-/** `alive`: node IDs. `away`: names for messages. */
-async function findHosts(ctx: Ctx, state: State): Promise<{ alive: string[]; away: string[] }> {
-  const [nodes, living] = await Promise.all([state.range(ctx, keys.nodes), state.range(ctx, keys.allAlive)]);
-  const nameOf = await readNames(ctx, state);
-  const aliveKeys = new Set(living.entries.map(({ key }) => key));
-  const found: { alive: string[]; away: string[] } = { alive: [], away: [] };
-  for (const entry of nodes.entries) {
-    const node = entry.key.slice(keys.nodes.length);
-    if (aliveKeys.has(keys.alive(node))) found.alive.push(node);
-    else found.away.push(`host ${nameOf(node)}`);
-  }
-  return found;
-}
-
-/** @throws `in_use` with the volumes that containers use on nodes for which `counts` returns true */
-async function rejectIfInUse(ctx: Ctx, state: State, counts: (node: string) => boolean): Promise<void> {
-  const { entries } = await state.range(ctx, keys.attachments);
-  const used = entries
-    .map(({ key, value }) => records.attachment.decode(key, value))
-    .filter(({ node }) => counts(node));
-  if (used.length === 0) return;
-  const nameOf = await readNames(ctx, state);
-  const names = used.map(({ volume, node }) => `${volume} (on host ${nameOf(node)})`);
-  throw new AppError(
-    'in_use',
-    `containers use ${String(used.length)} volume(s): ${listNames(names, 20)}. Stop these containers first. Nothing was changed`,
-  );
-}
-
-async function readTeardown(ctx: Ctx, state: State): Promise<TeardownRecord | null> {
-  const entry = await state.get(ctx, keys.teardown);
-  return entry && records.teardown.decode(entry.key, entry.value);
-}
-
-/** IDs of the nodes that still serve volumes, without those that were removed from the cluster. */
-async function findUnfinishedNodes(ctx: Ctx, state: State, { id, nodes }: TeardownRecord): Promise<string[]> {
-  const [known, finished] = await Promise.all([
-    state.range(ctx, keys.nodes),
-    state.range(ctx, keys.finishedTeardowns),
-  ]);
-  const reports = finished.entries.map(({ key, value }) => records.finishedTeardown.decode(key, value));
-  return nodes.filter(
-    (node) =>
-      known.entries.some(({ key }) => key === keys.node(node)) &&
-      !reports.some((report) => report.node === node && report.teardown === id),
-  );
-}
-
+/** What `HostTeardown` needs. */
 export interface HostTeardownDeps {
   readonly node: string;
   readonly state: State;

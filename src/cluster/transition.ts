@@ -16,10 +16,9 @@ import { retryUntilDone } from '../lib/retry.js';
 import { unlessAborted } from '../lib/sleep.js';
 import { installAuthority } from './certificates/authority.js';
 import { joinAnswer } from './join/protocol.js';
-import { ETCD_CONTAINER } from './members/member-container.js';
-import { putAside } from './members/member-identity.js';
+import { ETCD_CONTAINER } from './members/etcd-container.js';
+import { archiveMemberData } from './members/member-identity.js';
 import { writeMembership } from './members/membership.js';
-import type { OwnCluster } from './own-cluster.js';
 
 const shape = z.discriminatedUnion('kind', [
   /** This host joins another cluster. */
@@ -43,14 +42,22 @@ const shape = z.discriminatedUnion('kind', [
     purge: z.boolean(),
   }),
 ]);
+/** A decision that the next start of the plugin carries out. */
 export type Transition = z.infer<typeof shape>;
-export type Move = Exclude<Transition, { kind: 'recover' | 'teardown' }>;
+/** A join or a leave. */
+export type ClusterSwitch = Exclude<Transition, { kind: 'recover' | 'teardown' }>;
+/** The replacement of the cluster's etcd. */
 export type Recovery = Extract<Transition, { kind: 'recover' }>;
 
+/** Stores a decision for the next start. */
 export async function decideTransition(paths: HostPaths, transition: Transition): Promise<void> {
   await writeFileAtomic(paths.view(paths.transition), JSON.stringify(transition));
 }
 
+/**
+ * Reads the pending decision; null if there is none.
+ * @throws AppError if the file is damaged
+ */
 export function readTransition(paths: HostPaths): Promise<Transition | null> {
   const damaged =
     `${paths.transition}, which stores a pending join, leave, recovery or teardown of this host, is damaged: remove this file, ` +
@@ -58,6 +65,7 @@ export function readTransition(paths: HostPaths): Promise<Transition | null> {
   return readJsonFile(paths.view(paths.transition), shape, damaged);
 }
 
+/** What it takes to carry out a decision. */
 export interface TransitionParts {
   readonly paths: HostPaths;
   readonly roles: Pick<RoleContainers, 'list' | 'remove'>;
@@ -72,7 +80,7 @@ export async function applyTransition(ctx: Ctx, parts: TransitionParts): Promise
   if (transition === null) return;
   if (transition.kind === 'teardown') return carryOutTeardown(ctx, transition, parts);
   if (transition.kind === 'recover') await parts.keepCluster(transition.cluster);
-  else await carryOutMove(ctx, transition, parts);
+  else await switchCluster(ctx, transition, parts);
 }
 
 /** Completes a recovery when etcd is connected: replaces its data. */
@@ -80,7 +88,7 @@ export async function applyRecovery(
   ctx: Ctx,
   paths: HostPaths,
   engine: Pick<Engine, 'ensureImage'>,
-  cluster: OwnCluster | null,
+  cluster: { recover(ctx: Ctx, recovery: Recovery): Promise<void> } | null,
 ): Promise<void> {
   const transition = await readTransition(paths);
   if (transition?.kind !== 'recover' || cluster === null) return;
@@ -90,16 +98,16 @@ export async function applyRecovery(
   await rm(paths.view(paths.transition), { force: true });
 }
 
-async function carryOutMove(
+async function switchCluster(
   ctx: Ctx,
-  transition: Move,
+  transition: ClusterSwitch,
   { paths, roles, keepCluster }: TransitionParts,
 ): Promise<void> {
   ctx.log.info({ kind: transition.kind, cluster: transition.cluster }, 'moving this host to another cluster');
   await failPoint('before transition');
   await roles.remove(ctx, ETCD_CONTAINER, 0);
   await failPoint('after transition engine');
-  await putAside(paths);
+  await archiveMemberData(paths);
   const certificates = paths.view(paths.certificates);
   await rm(certificates, { recursive: true, force: true });
   if (transition.kind === 'join') await installAuthority(certificates, transition);
@@ -133,7 +141,7 @@ async function carryOutTeardown(
   return unlessAborted(new Promise<never>(() => undefined), ctx.signal);
 }
 
-/** What the plugin stores on this host, except pools and this decision. */
+/** Lists what the plugin stores on this host, except pools and the pending decision. */
 export function ownFiles(paths: HostPaths): string[] {
   return [
     ...[paths.containers, paths.etcdData, paths.etcdIncarnation, paths.membership, paths.finishedTeardown],

@@ -11,7 +11,10 @@ import { AppError } from '../errors.js';
 import { unlessMissing } from '../lib/files.js';
 import { few } from '../lib/text.js';
 
-/** @throws `unavailable` if the state is missing, or if that is unknown because the engine does not answer */
+/**
+ * Checks that the state directory is not missing.
+ * @throws `unavailable` if the state is missing, or if that is unknown because the engine does not answer
+ */
 export async function rejectLostState(
   ctx: Ctx,
   paths: HostPaths,

@@ -14,10 +14,12 @@ import type { VolumeRecords } from '../volumes/records/volume-records.js';
 import { renameProblem } from '../volumes/volume-errors.js';
 
 const shape = z.object({ node: z.string().min(1), cluster: z.string().min(1) });
+/** The IDs of this host and of its cluster. */
 export type NodeIdentity = z.infer<typeof shape>;
 
 type IdentityPath = Pick<HostPaths, 'identity' | 'view'>;
 
+/** The identity at the start of the plugin. */
 export interface LoadedIdentity extends NodeIdentity {
   /** The previous node ID if NODE_ID has changed and the new ID is not stored yet, otherwise null. */
   readonly former: string | null;
@@ -39,6 +41,7 @@ export async function loadNodeIdentity(
   return { ...identity, former: kept && kept.node !== node ? kept.node : null };
 }
 
+/** Stores the identity on disk. */
 export async function saveNodeIdentity(paths: IdentityPath, { node, cluster }: NodeIdentity): Promise<void> {
   await writeFileAtomic(paths.view(paths.identity), JSON.stringify({ node, cluster }));
 }
@@ -69,7 +72,10 @@ function read(paths: IdentityPath): Promise<NodeIdentity | null> {
   return readJsonFile(paths.view(paths.identity), shape, damaged);
 }
 
-/** Finds the ID of this plugin in a path of its mounts: `DATA-ROOT/plugins/ID/propagated-mount`. @throws `unavailable` */
+/**
+ * Finds the ID of this plugin in a path of its mounts: `DATA-ROOT/plugins/ID/propagated-mount`.
+ * @throws `unavailable`
+ */
 export async function readPluginId(): Promise<string> {
   const [id] = (await readMounts()).flatMap(({ root }) => PROPAGATED_MOUNT.exec(root)?.[2] ?? []);
   if (id !== undefined) return id;
@@ -79,6 +85,7 @@ export async function readPluginId(): Promise<string> {
   );
 }
 
+/** Reads the version from package.json in this directory. */
 export async function readPluginVersion(directory: string): Promise<string> {
   const text = await readFile(path.join(directory, 'package.json'), 'utf8');
   const { version } = JSON.parse(text) as { version?: string };

@@ -1,23 +1,22 @@
 /** Connects to shared state: the user's etcd, the plugin's own etcd, or a file on this host. */
 import { isDeepStrictEqual } from 'node:util';
-import { z } from 'zod';
 import type { StateLocation } from '../admin/messages.js';
-import { ETCD_CONTAINER } from '../cluster/members/member-container.js';
+import { ETCD_CONTAINER } from '../cluster/members/etcd-container.js';
 import { openOwnCluster, type OwnCluster, type OwnClusterParts } from '../cluster/own-cluster.js';
 import type { Config } from '../config/config.js';
 import { readSettingFile } from '../config/setting-file.js';
 import type { Ctx } from '../context.js';
 import type { HostPaths } from '../dataplane/host-paths.js';
-import { AppError } from '../errors.js';
-import { readJsonFile, writeFileAtomic } from '../lib/files.js';
 import type { EtcdOptions } from '../state/etcd/client.js';
 import { createEtcdState } from '../state/etcd/etcd-state.js';
 import { keys } from '../state/keys.js';
-import { openLocalState, readLocalState } from '../state/local/local-state.js';
-import { openRecordCache, readCachedEntries, type RecordCache } from '../state/record-cache.js';
+import { openLocalState } from '../state/local/local-state.js';
+import { openRecordCache, type RecordCache } from '../state/record-cache.js';
 import { SameClusterState } from '../state/same-cluster.js';
 import type { State } from '../state/state.js';
+import { recordStateLocation } from './state-location.js';
 
+/** The connection to shared state, wherever that is. */
 export interface SharedState {
   readonly state: State;
   readonly location: StateLocation;
@@ -29,10 +28,13 @@ export interface SharedState {
 
 type SharedStateParts = Pick<OwnClusterParts, 'paths' | 'roles' | 'image' | 'cluster'>;
 
+/**
+ * Connects to shared state as the settings say. If CLUSTER was changed while volumes exist, each call of the result fails.
+ */
 export async function connectState(ctx: Ctx, config: Config, parts: SharedStateParts): Promise<SharedState> {
   const { endpoints } = config.etcd;
   const isLocal = config.cluster === 'none';
-  const refusal = await noteKeptIn(parts.paths, config.cluster);
+  const refusal = await recordStateLocation(parts.paths, config.cluster);
   if (refusal !== null) {
     ctx.log.error(
       { err: refusal },
@@ -41,7 +43,10 @@ export async function connectState(ctx: Ctx, config: Config, parts: SharedStateP
     const refuse = () => Promise.reject(refusal);
     return {
       state: {
-        ...{ get: refuse, range: refuse, transact: refuse, lease: refuse },
+        get: refuse,
+        range: refuse,
+        transact: refuse,
+        lease: refuse,
         watch: () => ({ close: () => undefined }),
         close: () => Promise.resolve(),
       },
@@ -76,7 +81,8 @@ async function connectExternal(ctx: Ctx, { etcd }: Config, paths: HostPaths): Pr
   const reread = async () => (await readSettingFile(paths, passwordFile))?.toString('utf8').trim();
   const password = await reread();
   const state = createEtcdState({
-    ...{ endpoints, log: ctx.log },
+    endpoints,
+    log: ctx.log,
     ...(tls && { tls }),
     ...(user !== undefined && password !== undefined && { auth: { username: user, password, reread } }),
   });
@@ -128,14 +134,20 @@ async function connectOwn(ctx: Ctx, config: Config, parts: SharedStateParts): Pr
   };
 }
 
-/** If other hosts can join, targets listen at the address that those hosts reach, unless TARGET_ADDRESS names another one. */
+/**
+ * Returns the settings that apply in a cluster. If other hosts can join, targets listen at the address that those hosts reach,
+ * unless TARGET_ADDRESS names another one.
+ */
 export function withAdvertisedAddress(config: Config, cluster: OwnCluster | null): Config {
   const { advertise = null } = cluster?.membership() ?? {};
   const isDefault = config.targetAddress === '127.0.0.1';
   return advertise !== null && isDefault ? { ...config, targetAddress: advertise } : config;
 }
 
-/** If they belong to different clusters and the cache has volumes, shared state rejects reads and writes. */
+/**
+ * Opens the record cache, and guards shared state with it. If they belong to different clusters and the cache has volumes,
+ * shared state rejects reads and writes.
+ */
 export async function openRecords(
   ctx: Ctx,
   { paths, shared }: { readonly paths: HostPaths; readonly shared: SharedState },
@@ -156,48 +168,4 @@ export async function openRecords(
     log: ctx.log,
   });
   return { state, cache };
-}
-
-type Location = Config['cluster'];
-
-const storedShape = z.object({ cluster: z.enum(['etcd', 'none']) });
-
-/**
- * Prevents a change of the setting CLUSTER from hiding volumes: it decides whether records are in etcd or in a file. So the plugin
- * stores on this host where the records are, and rejects a change while there are volumes.
- * @returns an error if volumes would be hidden @throws AppError if the stored location is damaged
- */
-export async function noteKeptIn(paths: HostPaths, location: Location): Promise<AppError | null> {
-  const file = paths.view(paths.keptIn);
-  const damaged = `${paths.keptIn} is damaged: replace its content with the previous value of CLUSTER, {"cluster":"etcd"} or {"cluster":"none"}`;
-  const stored = (await readJsonFile(file, storedShape, damaged))?.cluster;
-  if (stored === location) return null;
-  if (stored !== undefined) {
-    const count = await countVolumes(paths, stored);
-    if (count !== 0) return hiddenVolumes(paths, stored, count);
-  }
-  await writeFileAtomic(file, JSON.stringify({ cluster: location }));
-  return null;
-}
-
-async function countVolumes(paths: HostPaths, former: Location): Promise<number | null> {
-  const known = await readCachedEntries(paths.view(paths.recordCache), keys.volumes);
-  if (former === 'etcd') return known?.length ?? null;
-  const shown = paths.localState;
-  const read = readLocalState({ directory: paths.view(shown), shown }, keys.volumes);
-  // If the file is missing or damaged, count the volumes in the cache.
-  const volumes = (await read.catch(() => null)) ?? known;
-  return volumes?.length ?? null;
-}
-
-function hiddenVolumes(paths: HostPaths, former: Location, count: number | null): AppError {
-  const volumes = count === null ? 'volumes may be' : `${String(count)} volume(s) are`;
-  const where = former === 'etcd' ? 'in etcd' : `in ${paths.localState}`;
-  const now = former === 'etcd' ? 'none' : 'etcd';
-  return new AppError(
-    'conflict',
-    `CLUSTER=${now}, but ${volumes} recorded ${where}, where the plugin cannot find them with this setting. Volumes in use continue to work, but none can be created ` +
-      `or removed. Disable the plugin, run "docker plugin set openebs CLUSTER=${former}", and enable the plugin. To change CLUSTER, ` +
-      'remove the volumes first',
-  );
 }

@@ -1,6 +1,6 @@
 import { afterEach, expect, it } from 'vitest';
 import { DatabaseUpkeep, isUpkeepHost } from '../../src/cluster/database-upkeep.js';
-import { createManagerLock } from '../../src/cluster/members/manager.js';
+import { createManagerLock } from '../../src/cluster/members/manager-lock.js';
 import { Observation } from '../../src/cluster/members/observation.js';
 import { createLog } from '../../src/log.js';
 import { createEtcdState, type EtcdState } from '../../src/state/etcd/etcd-state.js';

@@ -52,5 +52,5 @@ export function viewCluster(
   members: readonly MemberView[],
   more: Partial<ObservedCluster> = {},
 ): ObservedCluster {
-  return { members, hosts: [], voters: 3, alarms: [], restarting: null, hasStranger: false, ...more };
+  return { members, hosts: [], voters: 3, alarms: [], restarting: null, hasForeignMember: false, ...more };
 }

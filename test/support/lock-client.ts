@@ -6,7 +6,7 @@
  * Arguments: name, prefix of its keys, folder with the certificates, and the URLs of etcd.
  */
 import { setTimeout as delay } from 'node:timers/promises';
-import { createManagerLock } from '../../src/cluster/members/manager.js';
+import { createManagerLock } from '../../src/cluster/members/manager-lock.js';
 import type { Comparison, Operation } from '../../src/state/state.js';
 import { connectToOwn } from './own-client.js';
 import { say } from './say.js';

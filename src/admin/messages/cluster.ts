@@ -1,20 +1,20 @@
 /** Messages about the cluster, its etcd, its join tokens and the backups of its records. */
 import type { BackupFile } from '../../cluster/backup/backups.js';
-import type { FormationView } from '../../cluster/members/formation.js';
+import type { FormationView } from '../../cluster/members/formation-view.js';
 import type { MemberFailure } from '../../cluster/members/member-failure.js';
 import type { NeighbourReport } from '../../cluster/neighbours.js';
 import type { VoterCount } from '../../state/records.js';
 
 /** One member of the plugin's own etcd. */
-export type { MemberReport as MemberMessage } from '../../cluster/members/formation.js';
+export type { MemberReport as MemberMessage } from '../../cluster/members/formation-view.js';
 /** Why the etcd member of a host cannot run. */
 export type { MemberFailure };
 /** Answer to a change for which the plugin restarts. `/v1/cluster` shows the progress. */
-export type { ClusterChange as ChangingMessage } from '../../cluster/requests/requests.js';
+export type { ClusterChange as ChangingMessage } from '../../cluster/requests/deps.js';
 /** GET /v1/cluster/ca shows the certificate authority and the progress of its rotation. */
-export type { AuthorityView as AuthorityMessage } from '../../cluster/rotation/rotation.js';
+export type { AuthorityView as AuthorityMessage } from '../../cluster/requests/authority.js';
 /** The progress of `cluster down`. */
-export type { Teardown as TeardownMessage } from '../../cluster/teardown.js';
+export type { Teardown as TeardownMessage } from '../../cluster/teardown-decision.js';
 /** POST /v1/cluster/tokens. Answer: NewTokenMessage. */
 export type { TokenOptions as TokenRequest } from '../../cluster/join/tokens.js';
 /** The result of checking one other host. */
@@ -76,14 +76,14 @@ export interface NeighboursMessage {
 /** POST /v1/cluster/init allows other hosts to join this one. Answer: ChangingMessage. */
 export type { InitOptions as InitRequest } from '../../cluster/requests/requests.js';
 /** POST /v1/cluster/join joins the cluster of another host. Answer: ChangingMessage. */
-export type { JoinOptions as JoinRequest } from '../../cluster/requests/requests.js';
+export type { JoinOptions as JoinRequest } from '../../cluster/requests/join-leave.js';
 /** POST /v1/cluster/recover creates a new etcd with one member on this host. Answer: ChangingMessage. */
-export type { RecoveryOptions as RecoverRequest } from '../../cluster/requests/requests.js';
+export type { RecoveryOptions as RecoverRequest } from '../../cluster/requests/recovery.js';
 /**
  * POST /v1/cluster/down makes all hosts stop serving volumes, then stop etcd and disable the plugin. Repeat the request to get
  * the progress. Answer: TeardownMessage.
  */
-export type { TeardownOptions as TeardownRequest } from '../../cluster/teardown.js';
+export type { TeardownOptions as TeardownRequest } from '../../cluster/teardown-decision.js';
 
 /** POST /v1/cluster/leave takes this host out of the cluster. Answer: ChangingMessage. */
 export interface LeaveRequest {

@@ -26,12 +26,14 @@ import {
   type EtcdContainerOptions,
   RESCUE_CONTAINER,
   runRescueEtcd,
-} from '../members/member-container.js';
-import { hasMemberData, putAside } from '../members/member-identity.js';
+} from '../members/etcd-container.js';
+import { hasMemberData, archiveMemberData } from '../members/member-identity.js';
 import { urlOf } from '../members/membership.js';
 import type { Recovery } from '../transition.js';
-import { type Backup, BACKUP_SUFFIX, readBackup, readRecords, withSecret, writeBackup } from './backups.js';
+import { BACKUP_SUFFIX, readBackup, writeBackup } from './backups.js';
+import { type Backup, readRecords, withSecret, type BackupEntry } from './format.js';
 
+/** What a recovery needs. */
 export interface RecoverParts extends EtcdContainerOptions {
   readonly certificates: Certificates;
   readonly log: Log;
@@ -41,7 +43,10 @@ export interface RecoverParts extends EtcdContainerOptions {
 const READ_TIMEOUT_MS = 300_000;
 const PATIENCE_MS = 600_000;
 
-/** Can run again after a crash. @returns the new incarnation of the cluster; null if nothing was changed */
+/**
+ * Replaces the etcd of the cluster. Can run again after a crash.
+ * @returns the new incarnation of the cluster; null if nothing was changed
+ */
 export async function recover(
   ctx: Ctx,
   { backup, rescue: name }: Recovery,
@@ -59,8 +64,8 @@ export async function recover(
   await failPoint('after transition engine');
   const found = await readSource(ctx, { backup, name }, parts);
   if (found === null) return null;
-  // putAside never overwrites a copy with the same name, so the data from before the first attempt is kept.
-  await putAside(paths, path.basename(name, BACKUP_SUFFIX));
+  // archiveMemberData never overwrites a copy with the same name, so the data from before the first attempt is kept.
+  await archiveMemberData(paths, path.basename(name, BACKUP_SUFFIX));
   await failPoint('after transition files');
   await ensureOwnEtcd(ctx, parts);
   return withEtcd(parts, (state) => loadBackup(ctx, found, state, parts.incarnation));
@@ -171,7 +176,7 @@ export async function loadBackup(
  * empty. Each attachment gets a new password. If a target still uses the old password, its host records that one again
  * (volumes/using/attach.ts).
  */
-function asRestored([key, value]: Backup['entries'][number]): Backup['entries'][number] {
+function asRestored([key, value]: BackupEntry): BackupEntry {
   if (key.startsWith(keys.volumes)) return [key, value.replace('"status":"creating"', '"status":"ready"')];
   return [key, withSecret(key, value, newSecret())];
 }

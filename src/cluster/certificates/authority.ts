@@ -17,10 +17,17 @@ import { z } from 'zod';
 import { AppError } from '../../errors.js';
 import { readJsonFile, unlessMissing, writeFileAtomic } from '../../lib/files.js';
 import { rotationSteps, type RotationRecord } from '../../state/records.js';
-import { issueAuthority, newKeyPem } from './issuer.js';
+import { issueAuthority, newKeyPem, type Signer } from './issuer.js';
 
-export type Authority = Readonly<ReturnType<typeof checkAuthority>>;
+/** The authority that signs on this host. */
+export interface Authority extends Signer {
+  readonly certificate: X509Certificate;
+  readonly keyPem: Buffer;
+  /** Certificates of all trusted authorities, PEM. They are sorted, so that the text does not change when another authority signs. */
+  readonly trusted: Buffer;
+}
 
+/** The step of a rotation that a host has reached, with the new authority. */
 export type RotationProgress = Pick<RotationRecord, 'id' | 'step' | 'authority' | 'privateKey'>;
 
 const shape = z.object({
@@ -34,12 +41,15 @@ const shape = z.object({
 });
 type StoredProgress = z.infer<typeof shape>;
 
-/** SHA-256 of a certificate (DER), hexadecimal. Join tokens and discovery identify an authority by it. */
+/** Returns the SHA-256 of a certificate (DER), hexadecimal. Join tokens and discovery identify an authority by it. */
 export function fingerprintOf(pem: string | Buffer): string {
   return hash('sha256', new X509Certificate(pem).raw);
 }
 
-/** Creates an authority if `ca.crt` and all issued certificates are missing. @throws AppError `internal` for an unusable one */
+/**
+ * Creates an authority if `ca.crt` and all issued certificates are missing.
+ * @throws AppError `internal` for an unusable one
+ */
 export async function ensureAuthority(
   directory: string,
   { hasIssued, now }: { hasIssued: boolean; now: Date },
@@ -58,7 +68,10 @@ export async function ensureAuthority(
   return checkAuthority(directory, { pem: Buffer.from(newPem), keyPem: Buffer.from(newKey), now });
 }
 
-/** The rotation that this host takes part in; null if there is none. @throws AppError `internal` if the file is damaged */
+/**
+ * Reads the rotation that this host takes part in; null if there is none.
+ * @throws AppError `internal` if the file is damaged
+ */
 export function readRotationProgress(directory: string): Promise<StoredProgress | null> {
   const file = path.join(directory, 'successor.json');
   const damaged =
@@ -67,7 +80,10 @@ export function readRotationProgress(directory: string): Promise<StoredProgress 
   return readJsonFile(file, shape, damaged);
 }
 
-/** The next `ensureAuthority` applies the step. Does nothing if this host has taken it, or trusts only the new authority. */
+/**
+ * Stores a step of a rotation on disk. The next `ensureAuthority` applies the step. Does nothing if this host has taken it, or
+ * trusts only the new authority.
+ */
 export async function saveRotationStep(
   directory: string,
   { id, step, authority, privateKey }: RotationProgress,
@@ -118,7 +134,10 @@ function writeProgress(directory: string, progress: StoredProgress): Promise<voi
   return writeFileAtomic(path.join(directory, 'successor.json'), JSON.stringify(progress));
 }
 
-function checkAuthority(directory: string, { pem, keyPem, now }: { pem: Buffer; keyPem: Buffer; now: Date }) {
+function checkAuthority(
+  directory: string,
+  { pem, keyPem, now }: { pem: Buffer; keyPem: Buffer; now: Date },
+): Authority {
   const all = certificatesIn(pem);
   const [signing = pem.toString()] = all;
   const certificate = parseOrNull(() => new X509Certificate(signing));
@@ -134,7 +153,6 @@ function checkAuthority(directory: string, { pem, keyPem, now }: { pem: Buffer; 
     key,
     pem: Buffer.from(signing),
     keyPem,
-    /** Certificates of all trusted authorities, PEM. Sorted, so that the text does not change when another authority signs. */
     trusted: Buffer.from(all.toSorted().join('')),
   };
 }
@@ -156,6 +174,7 @@ function parseOrNull<T>(parse: () => T): T | null {
   }
 }
 
+/** Reads a file in a directory. Returns null if it is missing. */
 export function readIn(directory: string, name: string): Promise<Buffer | null> {
   return unlessMissing(readFile(path.join(directory, name)));
 }

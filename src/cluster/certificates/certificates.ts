@@ -13,7 +13,31 @@ import { writeFileAtomic } from '../../lib/files.js';
 import { type Authority, ensureAuthority, readIn } from './authority.js';
 import { issueLeaf, leafLifeMs, newKeyPem, type Usage } from './issuer.js';
 
-export type Certificates = Readonly<Awaited<ReturnType<typeof ensureCertificates>>>;
+/** A certificate with its key. Both are PEM. */
+export interface KeyPair {
+  readonly certificate: Buffer;
+  readonly key: Buffer;
+}
+
+/** The certificates of this host and of its cluster. */
+export interface Certificates {
+  /** Certificates of all trusted authorities, PEM. During a rotation there are two. */
+  readonly ca: Buffer;
+  /** The certificate of the authority that signs. */
+  readonly authority: Buffer;
+  /** Key of that authority. A host that joins gets it too, so that each host can renew its own certificates. */
+  readonly caKey: Buffer;
+  /** etcd and the link present it to their clients. It is valid for all addresses of this host. */
+  readonly server: KeyPair;
+  /** The members of etcd present it to each other. */
+  readonly peer: KeyPair;
+  /** The plugin presents it to etcd. */
+  readonly client: KeyPair;
+  /** Identifies this host to the plugins of the other hosts. */
+  readonly host: KeyPair;
+  /** The names of the certificates that were just issued. */
+  readonly renewed: readonly string[];
+}
 
 const leafNames = ['server', 'peer', 'client', 'host'] as const;
 type LeafName = (typeof leafNames)[number];
@@ -28,10 +52,11 @@ const usages: Record<LeafName, readonly Usage[]> = {
 const subjectOf = (name: LeafName) => `openebs ${name}`;
 const alwaysReachableAt = ['localhost', '127.0.0.1', '::1'];
 
+/** Reads the certificates of this host, and issues those that are missing or no longer usable. */
 export async function ensureCertificates(
   directory: string,
   options: { addresses: readonly string[]; now?: Date },
-) {
+): Promise<Certificates> {
   const now = options.now ?? new Date();
   const addresses = [...new Set([...alwaysReachableAt, ...options.addresses])];
   try {
@@ -43,17 +68,12 @@ export async function ensureCertificates(
     const renewed: string[] = [];
     const ensure = (name: LeafName) => ensureLeaf(directory, name, { authority, addresses, now, renewed });
     return {
-      /** Certificates of all trusted authorities, PEM. During a rotation there are two. */
       ca: authority.trusted,
       authority: authority.pem,
-      /** Key of that authority. A host that joins gets it too, so that each host can renew its own certificates. */
       caKey: authority.keyPem,
-      /** etcd presents it to its clients. Valid for all addresses of this host. */
       server: await ensure('server'),
       peer: await ensure('peer'),
-      /** For etcd. */
       client: await ensure('client'),
-      /** Identifies this host to the plugins of the other hosts. */
       host: await ensure('host'),
       renewed,
     };
@@ -68,8 +88,8 @@ export async function ensureCertificates(
 const CERTIFICATES = /-----BEGIN CERTIFICATE-----[^]+?-----END CERTIFICATE-----/g;
 
 /**
- * Whether the other side has proven that it is the plugin of a host, and not another program with a certificate of the cluster. Also
- * checks the authority, which can have changed since the connection was opened.
+ * Checks that the other side has proven to be the plugin of a host, and not another program with a certificate of the cluster.
+ * It also checks the authority, which can have changed since the connection was opened.
  */
 export function isHost(socket: TLSSocket, { ca }: Pick<Certificates, 'ca'>): boolean {
   const certificate = socket.getPeerX509Certificate();
@@ -78,6 +98,7 @@ export function isHost(socket: TLSSocket, { ca }: Pick<Certificates, 'ca'>): boo
   return authorities.some((pem) => certificate.verify(new X509Certificate(pem).publicKey));
 }
 
+/** Returns the TLS options of a client of the plugin's etcd. */
 export function tlsOf({ ca, client: { certificate, key } }: Certificates) {
   // Node.js warns if the TLS server name is an IP address. All server certificates are also valid for `localhost`.
   return { ca, certificate, key, serverName: 'localhost' };
@@ -90,7 +111,7 @@ interface LeafOptions {
   readonly renewed: string[];
 }
 
-async function ensureLeaf(directory: string, name: LeafName, options: LeafOptions) {
+async function ensureLeaf(directory: string, name: LeafName, options: LeafOptions): Promise<KeyPair> {
   const { authority, now } = options;
   const addresses = usages[name].includes('server') ? options.addresses : [];
   const [certificate, key] = await Promise.all([

@@ -20,26 +20,34 @@ import {
   type KeyObject,
 } from 'node:crypto';
 import { isIP } from 'node:net';
-import type { Authority } from './authority.js';
 
+/** What it takes to sign: the certificate of an authority as PEM, and its key. */
+export interface Signer {
+  readonly pem: Buffer;
+  readonly key: KeyObject;
+}
+
+/** The side of a TLS connection for which a certificate is valid. */
 export type Usage = 'server' | 'client';
 
 const algorithm = { name: 'ECDSA', namedCurve: 'P-256', hash: 'SHA-256' };
 const dayMs = 24 * 60 * 60 * 1000;
-/** In the past: otherwise a certificate from a host whose clock is ahead would not be valid yet on the others. */
+/** This date is in the past: otherwise a certificate from a host whose clock is ahead would not be valid yet on the others. */
 const validFrom = Date.UTC(2016, 8, 1);
 /** The date of RFC 5280 for a certificate that does not expire. */
 const noExpiry = Date.UTC(9999, 11, 31, 23, 59, 59);
 const authorityLifeMs = 20 * 365 * dayMs;
-/** Long, so that certificates do not expire on running hosts when a clock jumps ahead. */
+/** How long a host's certificates are valid. It is long, so that they do not expire on running hosts when a clock jumps ahead. */
 export const leafLifeMs = 10 * 365 * dayMs;
 
+/** Creates a private key (ECDSA, P-256), as PEM. */
 export function newKeyPem(): string {
   return generateKeyPairSync('ec', { namedCurve: 'prime256v1' })
     .privateKey.export({ type: 'pkcs8', format: 'pem' })
     .toString();
 }
 
+/** Issues the certificate of a new authority, as PEM. */
 export async function issueAuthority(keyPem: string, now: Date): Promise<string> {
   const publicKey = await importPublic(keyPem);
   const certificate = await X509CertificateGenerator.createSelfSigned(
@@ -79,15 +87,17 @@ export async function issueSelfSigned(keyPem: string, now: Date): Promise<string
   return `${certificate.toString('pem')}\n`;
 }
 
+/** What a certificate says, and who signs it. */
 export interface LeafRequest {
   readonly commonName: string;
   readonly keyPem: string;
-  readonly authority: Pick<Authority, 'pem' | 'key'>;
+  readonly authority: Signer;
   readonly usages: readonly Usage[];
   readonly addresses: readonly string[];
   readonly now: Date;
 }
 
+/** Issues a certificate below an authority, as PEM. It expires with the authority at the latest. */
 export async function issueLeaf(request: LeafRequest): Promise<string> {
   const authority = new X509Certificate(request.authority.pem.toString());
   const publicKey = await importPublic(request.keyPem);

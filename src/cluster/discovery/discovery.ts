@@ -6,7 +6,24 @@ import { hostPort } from '../../lib/addresses.js';
 import { unlessAborted } from '../../lib/sleep.js';
 import type { Address } from '../../link/link.js';
 
-export type Discovery = ReturnType<typeof createBoundedDiscovery>;
+/** Finds hosts through which this one can join a cluster. */
+export interface Discovery {
+  /**
+   * Returns possible hosts of the cluster without duplicates, in the order in which to try them. Returns at most
+   * `findLimits.peers` within `findLimits.ms`. An empty result is not an error.
+   *
+   * @throws AppError that names the discovery, the cause and the remedy: `unavailable` if the source does not answer or its
+   * answer is invalid, `invalid_argument` if the search can never succeed, `canceled` if ctx.signal aborts.
+   */
+  find(ctx: Ctx): Promise<readonly Address[]>;
+}
+
+/** A host as a user or a token names it. */
+export interface ListedHost {
+  readonly host: string;
+  /** Null: the default port of the link. */
+  readonly port: number | null;
+}
 
 /** One way to find hosts. `createBoundedDiscovery` turns it into a `Discovery`. */
 export interface Search {
@@ -18,18 +35,15 @@ export interface Search {
   readonly find: (ctx: Ctx) => Promise<readonly Address[]>;
 }
 
+/** The most hosts that a search returns, and the longest time that it takes. */
 export const findLimits = { peers: 64, ms: 5_000 } as const;
 
 /** Turns any `Search` into a `Discovery`: limits its time and its number of hosts, removes duplicates, translates errors. */
-export function createBoundedDiscovery({ name, remedy, find }: Search, limitMs: number = findLimits.ms) {
+export function createBoundedDiscovery(
+  { name, remedy, find }: Search,
+  limitMs: number = findLimits.ms,
+): Discovery {
   return {
-    /**
-     * Returns possible hosts of the cluster without duplicates, in the order in which to try them. Returns at most
-     * `findLimits.peers` within `findLimits.ms`. An empty result is not an error.
-     *
-     * @throws AppError that names the discovery, the cause and the remedy: `unavailable` if the source does not answer or its
-     * answer is invalid, `invalid_argument` if the search can never succeed, `canceled` if ctx.signal aborts.
-     */
     async find(ctx: Ctx): Promise<readonly Address[]> {
       const within = withDeadline(ctx, limitMs);
       try {
@@ -78,16 +92,18 @@ export function readIp(text: string): string | null {
   return notHosts.check(text, family) ? null : new SocketAddress({ address: text, family }).address;
 }
 
+/** Returns an IP address or a domain name in its usual form, or null for any other text. */
 export function readHost(text: string): string | null {
   return readIp(text) ?? readName(text);
 }
 
+/** Checks whether a number is a TCP or UDP port. */
 export function isPort(port: number): boolean {
   return Number.isInteger(port) && port >= 1 && port <= 65_535;
 }
 
 /** Parses `HOST`, `HOST:PORT` or `[IPv6]:PORT`; the port is null if it is missing. Returns null for anything else. */
-export function readAddress(text: string): { readonly host: string; readonly port: number | null } | null {
+export function readAddress(text: string): ListedHost | null {
   const [, bracketed, plain = '', digits] =
     /^(?:\[([0-9a-fA-F:.]{2,45})\]|([^:[\]]{1,254}))(?::(\d{1,5}))?$/.exec(text) ?? [];
   const host = bracketed === undefined ? readHost(plain) : readIp(bracketed);
@@ -95,6 +111,7 @@ export function readAddress(text: string): { readonly host: string; readonly por
   return host === null || (port !== null && !isPort(port)) ? null : { host, port };
 }
 
+/** Formats an address as `HOST:PORT`. */
 export function formatAddress({ host, port }: Address): string {
   return hostPort(host, port);
 }

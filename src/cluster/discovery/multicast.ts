@@ -1,5 +1,5 @@
 /** Discovery without configuration: sends a query on all networks of this host. Replies of other hosts are unsigned hints. */
-import { createHash, randomBytes } from 'node:crypto';
+import { randomBytes } from 'node:crypto';
 import { createSocket, type RemoteInfo, type Socket } from 'node:dgram';
 import { addAbortListener, once } from 'node:events';
 import { BlockList } from 'node:net';
@@ -8,13 +8,19 @@ import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { sleep } from '../../lib/sleep.js';
 import { retryUntilDone } from '../../lib/retry.js';
-import { findLimits, formatAddress, isPort, readIp, type Search } from './discovery.js';
+import { findLimits, formatAddress, isPort, type Search } from './discovery.js';
 import type { Address } from '../../link/link.js';
+import { NONCE_BYTES, clusterDigest, encode, decode } from './datagram.js';
 
-/** All hosts answer here. The address is in the range for private use within a site (RFC 2365). */
+/**
+ * The multicast group of the plugin. All hosts answer here. The address is in the range for private use within a site (RFC
+ * 2365).
+ */
 export const ownGroup = { group: '239.255.79.69', port: 23_793 };
+/** The address and the port of a multicast group. */
 export type MulticastGroup = Readonly<typeof ownGroup>;
 
+/** Where to search, and for which cluster. */
 export interface MulticastOptions extends MulticastGroup {
   /** Fingerprint of the cluster's authority. Hosts of other clusters do not reply. */
   readonly fingerprint: string;
@@ -24,6 +30,7 @@ export interface MulticastOptions extends MulticastGroup {
 const PAUSES_MS = [200, 400, 900];
 const REMEDY = 'name the hosts with --discovery static:HOST,...';
 
+/** Creates a search that asks all networks of this host. */
 export function createMulticastSearch(options: MulticastOptions): Search {
   const name = `multicast:${options.group}:${String(options.port)}`;
   return { name, remedy: REMEDY, find: (ctx) => search(ctx, options) };
@@ -89,6 +96,7 @@ async function openSender(address: string, receive: (datagram: Buffer) => void):
   }
 }
 
+/** Where this host answers queries, and what. */
 export interface AnnounceOptions extends MulticastGroup {
   /** IP address and port at which this host accepts join requests. */
   readonly self: Address;
@@ -204,76 +212,13 @@ function answer(
   socket.send(encode({ ...query, peer: options.self }), port, address, () => undefined);
 }
 
-/**
- * Wire format of the multicast discovery. Query and reply have the same length, so a query with a forged sender cannot be
- * used to amplify an attack.
- *
- * | Bytes  | Query                  | Reply                                      |
- * | ------ | ---------------------- | ------------------------------------------ |
- * | 0-3    | `oebs`                 | the same                                   |
- * | 4      | version, 1             | the same                                   |
- * | 5      | 1                      | 2                                          |
- * | 6-21   | nonce                  | nonce of the query                         |
- * | 22-37  | digest of the cluster  | digest of the query                        |
- * | 38-39  | 0                      | port, big-endian                           |
- * | 40     | 0                      | length of the address text                 |
- * | 41-95  | 0                      | address text, padded with 0                |
- *
- * The zero bytes of a query, and those after the address text of a reply, are reserved for later versions. Readers ignore them.
- */
-
-export const DATAGRAM_BYTES = 96;
-const NONCE_BYTES = 16;
-const DIGEST_BYTES = 16;
-const MAGIC = Buffer.from('oebs\x01');
-const QUERY = 1;
-const REPLY = 2;
-
-export interface Datagram {
-  /** Random for each search: only a host that received the query can answer it. */
-  readonly nonce: Buffer;
-  readonly cluster: Buffer;
-  /** Only in a reply. Its host is an IP address. */
-  readonly peer?: Address;
-}
-
-/** Identifies a cluster without showing the fingerprint of its authority to the network. */
-export function clusterDigest(fingerprint: string): Buffer {
-  return createHash('sha256').update(`openebs discovery\0${fingerprint}`).digest().subarray(0, DIGEST_BYTES);
-}
-
-export function encode({ nonce, cluster, peer }: Datagram): Buffer {
-  const datagram = Buffer.alloc(DATAGRAM_BYTES);
-  MAGIC.copy(datagram);
-  datagram.writeUInt8(peer ? REPLY : QUERY, 5);
-  nonce.copy(datagram, 6);
-  cluster.copy(datagram, 22);
-  if (peer) {
-    datagram.writeUInt16BE(peer.port, 38);
-    datagram.writeUInt8(datagram.write(peer.host, 41, 'latin1'), 40);
-  }
-  return datagram;
-}
-
-/** Returns null if the datagram is neither a query nor a reply with a valid address. */
-export function decode(datagram: Buffer): Datagram | null {
-  const isOurs = datagram.length === DATAGRAM_BYTES && datagram.subarray(0, MAGIC.length).equals(MAGIC);
-  const type = isOurs ? datagram.readUInt8(5) : 0;
-  const query = { nonce: datagram.subarray(6, 22), cluster: datagram.subarray(22, 38) };
-  if (type === QUERY) return query;
-  if (type !== REPLY) return null;
-  // A length beyond the end of the datagram gives a text that is too long for an address, so `readIp` rejects it.
-  const host = readIp(datagram.toString('latin1', 41, 41 + datagram.readUInt8(40)));
-  const port = datagram.readUInt16BE(38);
-  return host !== null && isPort(port) ? { ...query, peer: { host, port } } : null;
-}
-
-/** `cidr`: `ADDRESS/BITS` */
+/** One address of this host. `cidr`: `ADDRESS/BITS` */
 export type OwnNetwork = Readonly<Record<'address' | 'cidr', string>>;
 
 /** Docker's own networks connect containers, not hosts. The kernel allows a socket at most 20 multicast memberships. */
 const DOCKER_INTERFACE = /^(docker0|docker_gwbridge|br-[0-9a-f]{12})$/;
 
+/** Lists the IPv4 networks of this host, without those of Docker. */
 export function ownNetworks(interfaces = networkInterfaces()): OwnNetwork[] {
   return Object.entries(interfaces)
     .filter(([name]) => !DOCKER_INTERFACE.test(name))
@@ -281,6 +226,7 @@ export function ownNetworks(interfaces = networkInterfaces()): OwnNetwork[] {
     .flatMap(({ family, address, cidr }) => (family === 'IPv4' && cidr !== null ? [{ address, cidr }] : []));
 }
 
+/** Returns a function that checks whether an address is on one of these networks. */
 export function neighboursOn(networks: readonly OwnNetwork[]): (address: string) => boolean {
   const subnets = new BlockList();
   for (const { cidr } of networks) {

@@ -17,7 +17,10 @@ const ABSENT = ['ENOTFOUND', 'ENODATA'];
 const REMEDY =
   'check the name servers of this host (/etc/resolv.conf), or name the hosts with --discovery static:HOST,...';
 
-/** @param name full name of the SRV records */
+/**
+ * Creates a search that reads SRV records.
+ * @param name full name of the SRV records
+ */
 export function createDnsSearch(
   name: string,
   resolver: Pick<Resolver, 'resolveSrv'> = new Resolver({ timeout: TRY_MS, tries: 2 }),
@@ -49,6 +52,7 @@ function addressOf({ name, port }: SrvRecord): Address[] {
   return host !== null && isPort(port) ? [{ host, port }] : [];
 }
 
+/** Creates a search that lists the nodes of this host's swarm, the ready ones first. */
 export function createSwarmSearch(swarm: EngineSwarm, port: number): Search {
   return {
     name: 'swarm',
@@ -74,7 +78,10 @@ function isReachable(host: string | null | undefined): host is string {
   return host != null && isIP(host) !== 0 && !isLoopback(host);
 }
 
-/** For a program that listens on a unix socket, like Docker's plugins. Protocol: docs/discovery.md. */
+/**
+ * Where the user's program for discovery is. For a program that listens on a unix socket, like Docker's plugins. Protocol:
+ * docs/discovery.md.
+ */
 export interface ExternalOptions {
   readonly path: string;
   /** The same socket as this process sees it. */
@@ -94,6 +101,7 @@ const answer = z.object({
   Peers: z.array(z.object({ Host: host, Port: z.number().refine(isPort, 'is not a port number').nullish() })),
 });
 
+/** Creates a search that asks a program of the user. */
 export function createExternalSearch(options: ExternalOptions): Search {
   const { path, socketPath, fingerprint, defaultPort } = options;
   const plugin = createPluginClient({ socketPath, implementing: 'openebs.discovery' });

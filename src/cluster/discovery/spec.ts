@@ -11,20 +11,28 @@ import {
   readAddress,
   readName,
   type Search,
+  type ListedHost,
 } from './discovery.js';
 import { createDnsSearch, createExternalSearch, createSwarmSearch } from './searches.js';
 import { createMulticastSearch, type MulticastGroup, ownGroup } from './multicast.js';
 
+/** The words with which the option --discovery can begin. */
 export const discoveryKinds = ['token', 'static', 'dns', 'multicast', 'swarm', 'unix'] as const;
 
-/** A null port means the default port of the join server. */
-type ListedHost = NonNullable<ReturnType<typeof readAddress>>;
-
-export type DiscoverySpec = Readonly<ReturnType<typeof parseKind>>;
+/** The discovery that a user has chosen, with its argument. */
+export type DiscoverySpec =
+  | { readonly kind: 'token' | 'multicast' | 'swarm' }
+  | { readonly kind: 'static'; readonly hosts: readonly ListedHost[] }
+  | { readonly kind: 'dns'; readonly name: string }
+  | { readonly kind: 'unix'; readonly path: string };
 
 const FORMS =
   'token, static:HOST[:PORT],..., dns:NAME, multicast, swarm, or unix:PATH of a socket below /run or /var/lib';
 
+/**
+ * Parses the option --discovery.
+ * @throws `invalid_argument`
+ */
 export function parseDiscovery(text: string): DiscoverySpec {
   const spec = text.trim();
   const colon = spec.indexOf(':');
@@ -39,7 +47,7 @@ export function parseDiscovery(text: string): DiscoverySpec {
 }
 
 /** @param argument the text after the colon; null if there is no colon */
-function parseKind(word: string, argument: string | null) {
+function parseKind(word: string, argument: string | null): DiscoverySpec {
   const kind = discoveryKinds.find((one) => one === word);
   const text = argument ?? '';
   if (kind === undefined) {
@@ -84,11 +92,12 @@ function readPath(argument: string): string {
   return hostPath(path.startsWith('/var/lib/') ? '/var/lib' : '/run')(path);
 }
 
+/** What the kinds of discovery need. */
 export interface DiscoveryDeps {
   /** Addresses in the join token, each `HOST:PORT`. */
   readonly addresses: readonly string[];
   readonly fingerprint: string;
-  /** Port of the join server, for discoveries that find only host names. */
+  /** Port of the link, for discoveries that find only host names. */
   readonly defaultPort: number;
   /** Translates a path on the host to the path that this process sees. */
   readonly view: (hostPath: string) => string;
@@ -98,7 +107,7 @@ export interface DiscoveryDeps {
   readonly limitMs?: number;
 }
 
-/** Sends nothing until `find` is called. */
+/** Creates the discovery that a user has chosen. Sends nothing until `find` is called. */
 export function createDiscovery(spec: DiscoverySpec, deps: DiscoveryDeps): Discovery {
   return createBoundedDiscovery(createSearch(spec, deps), deps.limitMs);
 }

@@ -8,8 +8,10 @@ import path from 'node:path';
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { serveSockets } from '../../lib/socket-server.js';
-import { connectClient, type EngineHost, type Engines, refuse } from './engines.js';
+import type { EngineHost, Engines } from './engines.js';
+import { connectClient, refuse } from './docker-client.js';
 
+/** Where the sockets are, and what they connect to. */
 export interface HostSocketsDeps {
   readonly directory: string;
   readonly engines: Pick<Engines, 'hosts' | 'open'>;
@@ -17,7 +19,7 @@ export interface HostSocketsDeps {
   readonly onHosts?: (names: readonly string[]) => void;
 }
 
-/** Follows the records until the signal aborts. */
+/** Serves one socket for each host. Follows the records until the signal aborts. */
 export async function serveHostSockets(ctx: Ctx, deps: HostSocketsDeps): Promise<void> {
   const { directory } = deps;
   // An earlier process can have left the sockets of hosts that are no longer in the cluster.

@@ -44,7 +44,10 @@ export function serveEngine(ctx: Ctx, link: LinkRoutes, shared: SharedEngine): v
   });
 }
 
-/** Connects to Docker's socket on this host. @throws the error of the system or of the signal */
+/**
+ * Connects to Docker's socket on this host.
+ * @throws the error of the system or of the signal
+ */
 export async function connectEngine({ signal }: Ctx, path: string): Promise<Socket> {
   const socket = connect({ path, allowHalfOpen: true });
   try {

@@ -9,7 +9,7 @@ import { records } from '../../state/records.js';
 import type { State } from '../../state/state.js';
 import type { Certificates } from '../certificates/certificates.js';
 import { type Membership, urlsOf } from '../members/membership.js';
-import { expectArrival } from '../rotation/rotation.js';
+import { expectArrival } from '../rotation/arrival.js';
 import {
   BODY_LIMIT_BYTES,
   JOIN_PATH,

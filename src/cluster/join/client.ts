@@ -9,7 +9,7 @@ import { callHttp, type HttpAnswer } from '../../lib/http-call.js';
 import { hostPort, isLoopback } from '../../lib/addresses.js';
 import type { Address } from '../../link/link.js';
 import { withPass } from '../../link/pass.js';
-import type { JoinToken } from './tokens.js';
+import type { JoinToken } from './token-text.js';
 import {
   BODY_LIMIT_BYTES,
   JOIN_PATH,
@@ -19,6 +19,7 @@ import {
   refusal,
 } from './protocol.js';
 
+/** What a host tells the cluster that it wants to join. */
 export interface Joining extends Omit<JoinRequestBody, 'id' | 'secret' | 'advertise'> {
   readonly token: JoinToken;
   /** Null: the local address of the connection to the cluster. */
@@ -31,7 +32,10 @@ const WRONG_AUTHORITY =
   'the certificate authority of that host is not the one in the token. Either the host belongs to another cluster, or its cluster has replaced ' +
   'the authority since the token was created: then create a new token there with "docker openebs cluster token create"';
 
-/** @throws AppError `invalid_argument` or `conflict` if the cluster rejects this host, `unavailable` with all reasons */
+/**
+ * Asks the candidates in order, until one accepts this host.
+ * @throws AppError `invalid_argument` or `conflict` if the cluster rejects this host, `unavailable` with all reasons
+ */
 export async function askToJoin(ctx: Ctx, candidates: readonly Address[], joining: Joining) {
   const { token, ...host } = joining;
   const { id, secret } = token;

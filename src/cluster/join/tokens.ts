@@ -1,18 +1,15 @@
 /** Join tokens in shared state: the hash of the secret, the time of expiry, and the number of hosts that may join. */
-import { hash, randomBytes, timingSafeEqual } from 'node:crypto';
-import { z } from 'zod';
+import { hash, timingSafeEqual } from 'node:crypto';
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
-import { hostPort } from '../../lib/addresses.js';
 import { newSecret } from '../../lib/secrets.js';
 import { keys } from '../../state/keys.js';
 import { type JoinTokenRecord, records } from '../../state/records.js';
 import type { State } from '../../state/state.js';
 import { unchanged } from '../../state/transaction.js';
-import { fingerprintOf } from '../certificates/authority.js';
-import { linkPortOf } from '../members/membership.js';
-import type { OwnCluster } from '../own-cluster.js';
+import { newTokenId } from './token-text.js';
 
+/** The limits of a new token. */
 export interface TokenOptions {
   /** 1 minute to 7 days; default: 1 hour. */
   readonly ttlMs?: number | undefined;
@@ -26,6 +23,7 @@ const MAX_TRIES = 20;
 const HOUR_MS = 60 * 60_000;
 const DAY_MS = 24 * HOUR_MS;
 
+/** Creates, checks, counts and revokes join tokens. */
 export class Tokens {
   readonly #state: Pick<State, 'get' | 'range' | 'transact'>;
   readonly #now: () => number;
@@ -137,78 +135,4 @@ function unknownToken(): AppError {
 
 function isSame(one: string, other: string): boolean {
   return one.length === other.length && timingSafeEqual(Buffer.from(one), Buffer.from(other));
-}
-
-/** What the text of a join token contains. It allows a host to join, and gives no other access. */
-
-const shape = z.object({
-  /** `host:port` */
-  addresses: z.array(z.string().min(3).max(300)).max(16).readonly(),
-  /** SHA-256 of the authority's certificate (DER), hexadecimal. */
-  authority: z.string().regex(/^[0-9a-f]{64}$/),
-  id: z.string().regex(/^[a-z0-9]{8,32}$/),
-  secret: z.string().regex(/^[A-Za-z0-9_-]{20,100}$/),
-});
-export type JoinToken = z.infer<typeof shape>;
-
-const PREFIX = 'openebs-join-1-';
-const SUM_LENGTH = 8;
-
-export function newTokenId(): string {
-  return randomBytes(6).toString('hex');
-}
-
-export function formatToken(token: JoinToken): string {
-  const body = Buffer.from(JSON.stringify(token)).toString('base64url');
-  return `${PREFIX}${body}-${hash('sha256', body).slice(0, SUM_LENGTH)}`;
-}
-
-/** @throws AppError `invalid_argument`; the message never contains the text, because it is a secret */
-export function parseToken(given: string): JoinToken {
-  const text = given.trim();
-  if (!text.startsWith('openebs-join-')) throw invalidToken('it does not start with openebs-join-');
-  if (!text.startsWith(PREFIX))
-    throw invalidToken('it is from another version of the plugin, so install the same version on both hosts');
-  const [, body = '', sum = ''] = /^openebs-join-1-([A-Za-z0-9_-]+)-([0-9a-f]+)$/.exec(text) ?? [];
-  if (sum.length !== SUM_LENGTH || !hash('sha256', body).startsWith(sum))
-    throw invalidToken('it is incomplete or was changed');
-  try {
-    return shape.parse(JSON.parse(Buffer.from(body, 'base64url').toString('utf8')));
-  } catch {
-    throw invalidToken('its content is wrong');
-  }
-}
-
-function invalidToken(why: string): AppError {
-  return new AppError(
-    'invalid_argument',
-    `invalid join token: ${why}. Copy the whole token that "docker openebs cluster token create" prints on a host of the ` +
-      'cluster',
-  );
-}
-
-/** A token names this many hosts, so that it works after some of them have left. */
-const MAX_ADDRESSES = 5;
-
-export async function createToken(ctx: Ctx, own: OwnCluster, options: TokenOptions) {
-  const { advertise } = own.membership();
-  if (advertise === null)
-    throw new AppError(
-      'conflict',
-      'no host can join this one yet: run "docker openebs cluster init --advertise ADDRESS" with the address at which other hosts reach this one',
-    );
-  const { record, secret } = await own.tokens.create(ctx, options);
-  const peers = records.peer.decodeAll((await own.state.range(ctx, keys.peers)).entries);
-  const others = peers.map(({ clientUrl }) => {
-    const { hostname, port } = new URL(clientUrl);
-    return `${hostname}:${String(linkPortOf(Number(port)))}`;
-  });
-  const self = hostPort(advertise, linkPortOf(own.port));
-  const addresses = [...new Set([self, ...others])].slice(0, MAX_ADDRESSES);
-  const authority = fingerprintOf(own.certificates().authority);
-  return { ...viewToken(record), token: formatToken({ addresses, authority, id: record.id, secret }) };
-}
-
-export function viewToken({ id, createdAt, expiresAt, joined, hosts }: JoinTokenRecord) {
-  return { id, createdAt, expiresAt, joined, hosts };
 }

@@ -10,19 +10,19 @@ import type { EtcdMaintenance, MemberList, Members } from '../../state/members.j
 import { pauseUntilChange, type State } from '../../state/state.js';
 import { DatabaseUpkeep, hasNoSpace, isUpkeepHost } from '../database-upkeep.js';
 import { LocalMember, type LocalMemberDeps } from './local-member.js';
-import { createManagerLock, manage, type ManagerDeps } from './manager.js';
+import { manage, type ManagerDeps } from './manager.js';
+import { createManagerLock } from './manager-lock.js';
 import type { MemberContainer } from './member-container.js';
-import type { MemberFailure } from './member-failure.js';
-import { createRestartLock, MemberRestart } from './member-restart.js';
-import { type ConnectionDeps, endpointsOf, EtcdConnection } from './membership.js';
-import { type MemberView, Observation, type ObservationDeps, type ObservedCluster } from './observation.js';
+import { MemberRestart } from './member-restart.js';
+import { createRestartLock } from './restart-lock.js';
+import { type ConnectionDeps, endpointsOf, EtcdConnection } from './etcd-connection.js';
+import { Observation, type ObservationDeps, type ObservedCluster } from './observation.js';
 import { planMembers } from './plan.js';
+import { roleOf, reportOf, type FormationView } from './formation-view.js';
 
+/** What `Formation` needs. */
 export interface FormationParts extends ConnectionDeps, LocalMemberDeps, ObservationDeps {
-  readonly state: ObservationDeps['state'] &
-    LocalMemberDeps['state'] &
-    Pick<State, 'watch'> &
-    Parameters<typeof createManagerLock>[1];
+  readonly state: State;
   readonly members: Members & EtcdMaintenance;
   readonly member: MemberContainer;
   readonly graceMs: number;
@@ -42,6 +42,7 @@ const FIRST_SEARCH = 3;
 /** A learner that has not caught up after this time is removed, and another host gets a member. */
 const STALL_MS = 5 * 60_000;
 
+/** Runs the rounds in which this host follows and manages the etcd members, until it is stopped. */
 export class Formation {
   readonly local: LocalMember;
   /** Aborts when this host stops to take part in its cluster. */
@@ -70,13 +71,18 @@ export class Formation {
     this.#connection = new EtcdConnection(parts);
     this.#manager = { members, lock, observation, graceMs, stallMs: STALL_MS };
     this.#databaseUpkeep = new DatabaseUpkeep({
-      ...{ members, graceMs },
+      members,
+      graceMs,
       isMine: (caller, seen) =>
         isUpkeepHost(caller, lock, seen.members.find(({ leader }) => leader)?.id === local.memberId),
     });
     this.#memberRestart = new MemberRestart({
-      ...parts,
-      ...{ local, observation, lock: createRestartLock(node, state) },
+      members,
+      hostname: parts.hostname,
+      member: parts.member,
+      local,
+      observation,
+      lock: createRestartLock(node, state),
     });
     const running = { ...ctx, signal: AbortSignal.any([ctx.signal, this.#stopping.signal]) };
     this.#pause = pauseUntilChange(running, state, [
@@ -180,7 +186,7 @@ export class Formation {
     const seen = (this.#seen = await observation.observe(ctx, list));
     this.#rounds += 1;
     const isSearchDue = this.#rounds >= FIRST_SEARCH && performance.now() - this.#searchedAt >= SEARCH_MS;
-    if (seen.hasStranger || isSearchDue) await this.#followRecovery(ctx);
+    if (seen.hasForeignMember || isSearchDue) await this.#followRecovery(ctx);
     // A full etcd cannot store what the manager is about to do.
     if (hasNoSpace(seen)) return false;
     const hasChanged = await manage(ctx, this.#manager, seen);
@@ -219,72 +225,3 @@ export class Formation {
     }
   }
 }
-
-function roleOf({ memberId, lost }: LocalMember, members: readonly MemberView[]): MemberRole {
-  if (lost) return 'lost';
-  if (memberId === null) return 'spare';
-  return members.some(({ id, learner }) => learner && id === memberId) ? 'learner' : 'voter';
-}
-
-export type MemberReport = ReturnType<typeof reportOf>;
-
-export function reportOf(member: MemberView) {
-  const { host, id, lag, leader, learner, peerUrl, status, unreachableMs } = member;
-  return {
-    ...{ id, peerUrl, leader },
-    /** Number of log entries that the member is missing compared with the leader; null if unknown. */
-    lag,
-    node: host?.node ?? null,
-    role: learner ? 'learner' : 'voter',
-    /** It answers and follows the leader. */
-    healthy: unreachableMs === 0,
-    /** Why an unhealthy member does not count as down yet; otherwise null. */
-    coming: comingOf(member),
-    /** Why it cannot run, as its host reports; null if that knows no reason. */
-    failure: failureOf(member),
-    unreachableSeconds: unreachableMs === 0 ? null : Math.floor(unreachableMs / 1000),
-    dbBytes: status?.dbBytes ?? null,
-    version: status?.version ?? '',
-  } as const;
-}
-
-/** The report of a host that is unavailable is outdated. */
-function failureOf({ host, id }: MemberView): MemberFailure | null {
-  return host?.alive === true && host.member === id ? host.failure : null;
-}
-
-/** Longer than the time between two observations. */
-const SURE_MS = 2500;
-
-/** The first check may come before the member has started, so a single failed check does not mean that it is down. */
-function comingOf({ started, unreachableMs, wasHealthy }: MemberView): Coming | null {
-  if (wasHealthy) return null;
-  if (!started) return 'not started';
-  return unreachableMs < SURE_MS ? 'unseen' : null;
-}
-
-export interface FormationView {
-  /**
-   * `voter`, `learner`: this host runs an etcd member. `spare`: it could run one. `lost`: the data of its member is missing or unusable.
-   * `alone`: no other host can join this one.
-   */
-  readonly role: MemberRole;
-  /** Wanted number of voters. There are fewer if there are not enough hosts. */
-  readonly voters: number;
-  /** Empty while etcd does not answer. */
-  readonly members: readonly MemberReport[];
-  /** What the plugin does about the members, or what it waits for; null if there is nothing to do. */
-  readonly doing: string | null;
-  readonly manager: string | null;
-  /** Why this host could not manage the etcd members at its last attempt; null after the next success. */
-  readonly problem: string | null;
-  /** Active alarms of etcd: `NOSPACE` (its database is full), `CORRUPT` (its data is corrupt). */
-  readonly alarms: readonly string[];
-  /** State of a restart for a new plugin version or certificate authority; null if the member needs none. */
-  readonly renewal: MemberRestart['view'];
-}
-
-export type MemberRole = 'alone' | 'voter' | 'learner' | 'spare' | 'lost';
-
-/** `unseen`: this host started to check the member a moment ago, and has got no answer yet. */
-export type Coming = 'not started' | 'unseen';

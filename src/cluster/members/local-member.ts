@@ -29,6 +29,7 @@ import {
 import { urlOf, urlsOf } from './membership.js';
 import type { MemberContainer } from './member-container.js';
 
+/** What `LocalMember` needs. */
 export interface LocalMemberDeps {
   readonly node: string;
   readonly advertise: string;
@@ -43,6 +44,7 @@ export interface LocalMemberDeps {
   readonly sharesEngine: boolean;
 }
 
+/** Starts, moves or retires the etcd member of this host, as the member list says. */
 export class LocalMember {
   readonly #deps: LocalMemberDeps;
   /** ID of this host's member, even if its data is lost; null if the host has none, or if its ID is not known yet. */

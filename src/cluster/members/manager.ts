@@ -2,21 +2,24 @@
 import type { Ctx } from '../../context.js';
 import { AppError, hasCode } from '../../errors.js';
 import { failPoint } from '../../lib/fail-points.js';
-import { revokeUnlessHeld } from '../../state/leases.js';
 import { keys } from '../../state/keys.js';
 import type { EtcdMaintenance, MemberList, Members } from '../../state/members.js';
-import { type ManagerRecord, records } from '../../state/records.js';
-import type { Comparison, Lease, Operation, State } from '../../state/state.js';
+import { records } from '../../state/records.js';
 import type { HostView, Observation, ObservedCluster } from './observation.js';
 import { type MemberStep, type PlanLimits, planMembers } from './plan.js';
+import type { ManagerLock } from './manager-lock.js';
 
+/** What the manager needs. */
 export interface ManagerDeps extends PlanLimits {
   readonly members: Members & EtcdMaintenance;
   readonly lock: ManagerLock;
   readonly observation: Observation;
 }
 
-/** @returns whether it changed something, so that the next step can follow at once */
+/**
+ * Takes the next step of the plan, if this host has the lock or can get it.
+ * @returns whether it changed something, so that the next step can follow at once
+ */
 export async function manage(ctx: Ctx, deps: ManagerDeps, observed: ObservedCluster): Promise<boolean> {
   const { lock } = deps;
   if (!(await lock.hold(ctx))) return false;
@@ -102,65 +105,4 @@ function initialCluster({ members }: MemberList, id: string, name: string): stri
       ),
     )
     .join(',');
-}
-
-const TTL_MS = 10_000;
-
-export type ManagerLock = ReturnType<typeof createManagerLock>;
-
-/** The host that created this key, with a lease, changes the etcd members. Each write checks that the key is still its own. */
-export function createManagerLock(node: string, state: Pick<State, 'get' | 'lease' | 'transact'>) {
-  const key = keys.manager;
-  let held: { readonly lease: Lease; readonly createRevision: number } | null = null;
-  let published = '';
-  const valueOf = (doing: string) => records.manager.encode({ schema: 1, node, doing });
-
-  async function take(ctx: Ctx): Promise<boolean> {
-    if ((await state.get(ctx, key)) !== null) return false;
-    const lease = await state.lease(ctx, TTL_MS);
-    held = await revokeUnlessHeld(ctx, lease, async () => {
-      const put = { put: key, value: valueOf(''), lease };
-      const taken = await state.transact(ctx, { if: [{ key, absent: true }], then: [put] });
-      return taken.ok ? { lease, createRevision: taken.revision } : null;
-    });
-    published = '';
-    return held !== null;
-  }
-
-  async function put(ctx: Ctx, doing: string, unless: readonly Comparison[], then: readonly Operation[]) {
-    if (held === null || held.lease.lost.aborted) return false;
-    const { createRevision, lease } = held;
-    const fence = { key, createRevision };
-    const own = { put: key, value: valueOf(doing), lease };
-    const { ok } = await state.transact(ctx, { if: [fence, ...unless], then: [own, ...then] });
-    if (ok) published = doing;
-    // If this host still has the lock, another one is restarting its member.
-    else if ((await state.get(ctx, key))?.createRevision !== createRevision) held = null;
-    return ok;
-  }
-
-  return {
-    /** Takes the lock if it is free. @returns whether this host holds it now */
-    async hold(ctx: Ctx): Promise<boolean> {
-      if (held?.lease.lost.aborted === true) held = null;
-      return held !== null || take(ctx);
-    },
-    /** Publishes what the manager does, together with `then`. @returns false if this host has lost the lock */
-    async write(ctx: Ctx, doing: string, then: readonly Operation[] = []): Promise<boolean> {
-      const isPublished = held?.lease.lost.aborted === false && doing === published && then.length === 0;
-      return isPublished || put(ctx, doing, [], then);
-    },
-    /** Publishes a change before it starts. @returns false without the lock, or while another host restarts its member */
-    begin: (ctx: Ctx, doing: string): Promise<boolean> =>
-      put(ctx, doing, [{ key: keys.memberRestart, absent: true }], []),
-    async read(ctx: Ctx): Promise<ManagerRecord | null> {
-      const entry = await state.get(ctx, key);
-      return entry && records.manager.decode(entry.key, entry.value);
-    },
-    async release(ctx: Ctx): Promise<void> {
-      const { lease } = held ?? {};
-      held = null;
-      await lease?.revoke(ctx);
-    },
-  };
 }

@@ -3,6 +3,7 @@ import { statfs } from 'node:fs/promises';
 import type { RoleStatus } from '../../dataplane/roles/role-client.js';
 import { asObject, asText, parseJson } from '../../lib/json.js';
 
+/** Why an etcd member cannot run. */
 export interface MemberFailure {
   /** What happens and why, as a sentence about etcd. */
   readonly cause: string;
@@ -13,7 +14,7 @@ export interface MemberFailure {
 /** etcd allocates its log in files of this size. Source: SegmentSizeBytes in its package wal. */
 export const LEAST_FREE_BYTES = 64 * 2 ** 20;
 
-/** Free space of the disk with this directory. */
+/** Reads the free space of the disk with this directory. */
 export async function readFreeBytes(directory: string): Promise<number> {
   const space = await statfs(directory);
   return space.bavail * space.bsize;
@@ -55,6 +56,7 @@ const HOST_FAULTS = new RegExp(
 /** Errors of raft, of etcd's log and of its database that no image or setting can cause. */
 const DATA_FAULTS = /tocommit\(|crc mismatch|invalid database|checksum error/i;
 
+/** What else tells whether a crash comes from the member's data. */
 export interface Circumstances {
   /** Of the disk with the member's data. */
   readonly freeBytes: number;
@@ -62,7 +64,7 @@ export interface Circumstances {
   readonly hasWorked: boolean;
 }
 
-/** Null unless etcd crashes again and again (plugin/roles/EtcdMember.pm). */
+/** Explains why etcd crashes. Null unless etcd crashes again and again (plugin/roles/EtcdMember.pm). */
 export function findCrashLoop(
   status: RoleStatus | null,
   { freeBytes, hasWorked }: Circumstances,
@@ -102,7 +104,10 @@ function reasonIn(line: string): string {
   return parts.length > 0 ? parts.join(': ') : line;
 }
 
-/** Ignores numbers, which differ from crash to crash: each new text would be logged, and written to etcd. */
+/**
+ * Checks whether two failures have the same cause. Ignores numbers, which differ from crash to crash: each new text would be
+ * logged, and written to etcd.
+ */
 export function isSameFailure(one: MemberFailure | null, other: MemberFailure | null): boolean {
   const kindOf = (failure: MemberFailure | null) => failure?.cause.replaceAll(/\w*\d\w*/g, '#');
   return kindOf(one) === kindOf(other);

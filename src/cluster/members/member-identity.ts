@@ -1,6 +1,6 @@
 /** Identity of the etcd member in the data directory, stored outside of it: so the plugin notices a missing or swapped one. */
 import { randomBytes } from 'node:crypto';
-import { mkdir, open, readdir, rename, rm, stat } from 'node:fs/promises';
+import { mkdir, readdir, rename, rm, stat } from 'node:fs/promises';
 import path from 'node:path';
 import { z } from 'zod';
 import { type Ctx, withDeadline } from '../../context.js';
@@ -9,6 +9,7 @@ import { AppError } from '../../errors.js';
 import { exists, readJsonFile, unlessMissing, writeFileAtomic } from '../../lib/files.js';
 import type { Members } from '../../state/members.js';
 import { isLoopbackUrl } from './membership.js';
+import { logFilesIn, readDataOwner } from './etcd-log.js';
 
 const shape = z.object({
   /** Token of the etcd cluster: a new one each time a cluster is created. */
@@ -24,20 +25,27 @@ const shape = z.object({
   /** Checksum of the image and the settings with which the member has last answered. */
   workedWith: z.string().optional(),
 });
+/** Which etcd member the data on this host belongs to. */
 export type MemberIdentity = z.infer<typeof shape>;
 
 const KEPT = 3;
 
+/**
+ * Reads the identity of this host's member; null if it has none.
+ * @throws AppError if the file is damaged
+ */
 export function readMemberIdentity(paths: HostPaths): Promise<MemberIdentity | null> {
   const file = paths.etcdIncarnation;
   const damaged = `${file} is damaged, so the plugin does not know its etcd member and cannot start etcd: restore that file. If most etcd members work on other hosts, move the file and ${paths.etcdData}/member away instead: this host then gets a new member`;
   return readJsonFile(paths.view(file), shape, damaged);
 }
 
+/** Stores the identity of this host's member. */
 export async function writeMemberIdentity(paths: HostPaths, identity: MemberIdentity): Promise<void> {
   await writeFileAtomic(paths.view(paths.etcdIncarnation), JSON.stringify(identity));
 }
 
+/** Creates and stores the identity of the first member of a new etcd. */
 export async function createMemberIdentity(paths: HostPaths): Promise<MemberIdentity> {
   await rejectUnknownData(paths);
   const identity = { token: `openebs-${randomBytes(8).toString('hex')}`, formed: false, name: 'openebs' };
@@ -45,6 +53,10 @@ export async function createMemberIdentity(paths: HostPaths): Promise<MemberIden
   return identity;
 }
 
+/**
+ * Checks that a new member finds no data.
+ * @throws `conflict` if there is data without an identity
+ */
 export async function rejectUnknownData(paths: HostPaths): Promise<void> {
   if (!(await exists(path.join(paths.view(paths.etcdData), 'member')))) return;
   throw new AppError(
@@ -54,18 +66,14 @@ export async function rejectUnknownData(paths: HostPaths): Promise<void> {
   );
 }
 
-/** Whether the data directory contains an etcd log. Without one, etcd would start as a new member. As in EtcdMember.pm, an empty file is none. */
+/**
+ * Checks whether the data directory contains an etcd log. Without one, etcd would start as a new member. As in EtcdMember.pm,
+ * an empty file does not count.
+ */
 export async function hasMemberData(paths: HostPaths): Promise<boolean> {
   const files = await logFilesIn(paths.view(paths.etcdData));
   const found = await Promise.all(files.map((file) => unlessMissing(stat(file))));
   return found.some((file) => (file?.size ?? 0) > 0);
-}
-
-/** Paths of etcd's log files, the oldest first. */
-async function logFilesIn(dataDirectory: string): Promise<string[]> {
-  const folder = path.join(dataDirectory, 'member', 'wal');
-  const names = (await readdir(folder).catch(() => [])).filter((name) => name.endsWith('.wal'));
-  return names.toSorted().map((name) => path.join(folder, name));
 }
 
 /**
@@ -74,7 +82,7 @@ async function logFilesIn(dataDirectory: string): Promise<string[]> {
  * @param name of the new directory below `former`. Names must sort by time. An operation that may run several times passes the
  * same name each time: then only the data from before its first run is kept
  */
-export async function putAside(
+export async function archiveMemberData(
   paths: HostPaths,
   name = new Date().toISOString().replace(/[:.]/g, '-'),
 ): Promise<void> {
@@ -107,7 +115,10 @@ export interface Suspect {
 
 const LIST_MS = 2000;
 
-/** @throws AppError `conflict` if somebody has put data of another member, or of another etcd cluster, into the directory */
+/**
+ * Checks that the data on this host belongs to its member.
+ * @throws AppError `conflict` if somebody has put data of another member, or of another etcd cluster, into the directory
+ */
 export async function rejectForeignData(
   paths: HostPaths,
   { member, clusterId }: Pick<MemberIdentity, 'member' | 'clusterId'>,
@@ -125,8 +136,8 @@ export async function rejectForeignData(
 }
 
 /**
- * Call it only while no member runs on this host: then any process that answers with the member's ID is a second one. Also checks
- * the member's address in the member list, if etcd has a majority.
+ * Checks that no other host runs this member. Call it only while no member runs on this host: then any process that answers
+ * with the member's ID is a second one. Also checks the member's address in the member list, if etcd has a majority.
  * @throws AppError `conflict` if the member runs elsewhere
  */
 export async function rejectCopiedData(
@@ -142,7 +153,10 @@ export async function rejectCopiedData(
   if (listed) await rejectDuplicateMember(ctx, deps, { ...suspect, known: listed.clientUrls });
 }
 
-/** @throws AppError `conflict` if the member answers at one of the known URLs of other hosts */
+/**
+ * Asks the known URLs of other hosts for their member.
+ * @throws AppError `conflict` if the member answers at one of the known URLs of other hosts
+ */
 export async function rejectDuplicateMember(
   ctx: Ctx,
   { members, paths }: { readonly members: Pick<Members, 'status'>; readonly paths: HostPaths },
@@ -154,7 +168,10 @@ export async function rejectDuplicateMember(
   if (at !== undefined) throw copiedDataError(paths, `another host, whose etcd member answers at ${at}`);
 }
 
-/** @param owner the host with the original */
+/**
+ * Returns the error for a copy of another host's data.
+ * @param owner the host with the original
+ */
 export function copiedDataError(paths: HostPaths, owner: string): AppError {
   return new AppError(
     'conflict',
@@ -162,68 +179,4 @@ export function copiedDataError(paths: HostPaths, owner: string): AppError {
       `Move ${paths.etcdData}/member and ${paths.etcdIncarnation} away: this host gets a new member when the cluster ` +
       'needs one',
   );
-}
-
-type DataOwner = Readonly<Record<'member' | 'clusterId', string>>;
-
-const METADATA = 1n;
-const HEAD_BYTES = 4096;
-
-/**
- * Reads from an etcd log which member it belongs to. The files of the log begin with two records: a checksum, then the IDs of
- * the member and its cluster. Each record starts with eight bytes, little-endian: the length of its protobuf, with the number
- * of padding bytes in the highest byte. The protobuf and the padding follow. Source: etcd's package wal; the format is the same
- * from etcd 3.0 to 3.6.
- *
- * Null if there is no log, or if its beginning is not readable. etcd itself rejects a damaged log.
- */
-export async function readDataOwner(dataDirectory: string): Promise<DataOwner | null> {
-  const [oldest] = await logFilesIn(dataDirectory);
-  if (oldest === undefined) return null;
-  await using file = await open(oldest, 'r');
-  const { buffer, bytesRead } = await file.read(Buffer.alloc(HEAD_BYTES), 0, HEAD_BYTES, 0);
-  return ownerIn(buffer.subarray(0, bytesRead));
-}
-
-function ownerIn(head: Buffer): DataOwner | null {
-  let at = 0;
-  while (at + 8 <= head.length) {
-    const word = head.readBigUInt64LE(at);
-    const length = Number(word & 0xff_ffff_ffff_ffffn);
-    const padding = word >> 63n === 1n ? Number((word >> 56n) & 7n) : 0;
-    if (length === 0 || at + 8 + length > head.length) return null;
-    const record = fieldsOf(head.subarray(at + 8, at + 8 + length));
-    const data = record.get(3);
-    if (record.get(1) === METADATA && Buffer.isBuffer(data)) {
-      const numbers = fieldsOf(data);
-      const [member, clusterId] = [numbers.get(1), numbers.get(2)];
-      if (typeof member !== 'bigint' || typeof clusterId !== 'bigint') return null;
-      return { member: String(member), clusterId: String(clusterId) };
-    }
-    at += 8 + length + padding;
-  }
-  return null;
-}
-
-/** Parses a protobuf message that contains only numbers and bytes. The keys are its field numbers. */
-function fieldsOf(message: Buffer): Map<number, bigint | Buffer> {
-  const fields = new Map<number, bigint | Buffer>();
-  let at = 0;
-  const varint = (): bigint => {
-    let value = 0n;
-    for (let shift = 0n; at < message.length; shift += 7n) {
-      const byte = BigInt(message[at++] ?? 0);
-      value |= (byte & 127n) << shift;
-      if (byte < 128n) break;
-    }
-    return BigInt.asUintN(64, value);
-  };
-  while (at < message.length) {
-    const tag = varint();
-    const value = varint();
-    const isBytes = (tag & 7n) === 2n;
-    if (!isBytes) fields.set(Number(tag >> 3n), value);
-    else fields.set(Number(tag >> 3n), message.subarray(at, (at += Number(value))));
-  }
-  return fields;
 }

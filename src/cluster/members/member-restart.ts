@@ -1,22 +1,27 @@
 /**
- * Restarts the etcd member of this host for a new plugin version or certificate authority, when `gateOf` allows it and this host
+ * Restarts the etcd member of this host for a new plugin version or certificate authority, when `planRestart` allows it and this host
  * has the lock. If a member does not work with the new image, it keeps that image: its data may have the new format already,
  * which an older etcd refuses. The other hosts then do not restart theirs.
  */
 import { type Ctx, withDeadline } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { sleep } from '../../lib/sleep.js';
-import { revokeUnlessHeld } from '../../state/leases.js';
-import { keys } from '../../state/keys.js';
 import type { EtcdMaintenance, Members } from '../../state/members.js';
-import { records } from '../../state/records.js';
-import type { Comparison, Lease, State } from '../../state/state.js';
-import { unchanged } from '../../state/transaction.js';
 import type { LocalMember } from './local-member.js';
 import type { MemberContainer } from './member-container.js';
 import type { MemberView, Observation, ObservedCluster } from './observation.js';
-import { describeRestart, hasCaughtUp, nameOf, namesOf } from './plan.js';
+import { hasCaughtUp, nameOf, namesOf } from './plan.js';
+import type { RestartLock } from './restart-lock.js';
 
+/** The state of a restart that is due or has failed. */
+export interface RestartView {
+  /** What the restart waits for, or why it has failed. */
+  readonly why: string;
+  /** The member has not worked since its restart. */
+  readonly failed: boolean;
+}
+
+/** What `MemberRestart` needs. */
 export interface MemberRestartDeps {
   readonly lock: RestartLock;
   readonly members: Pick<Members, 'list'> & Pick<EtcdMaintenance, 'moveLeader'>;
@@ -32,6 +37,7 @@ const RESTART_MS = 180_000;
 const HEALTHY_MS = 60_000;
 const POLL_MS = 200;
 
+/** Restarts the etcd member of this host when it is due and safe. */
 export class MemberRestart {
   readonly #deps: MemberRestartDeps;
   #waitReason = 'the other members have not been checked yet';
@@ -41,11 +47,8 @@ export class MemberRestart {
     this.#deps = deps;
   }
 
-  /**
-   * Null if the member needs no restart. `why`: what it waits for, or why it failed. `failed`: the member has not worked since its
-   * restart.
-   */
-  get view() {
+  /** Describes the restart that is due or has failed. Null if the member needs none. */
+  get view(): RestartView | null {
     if (this.#failure !== null) return { why: this.#failure, failed: true };
     return this.#deps.member.isDue ? { why: this.#waitReason, failed: false } : null;
   }
@@ -57,8 +60,8 @@ export class MemberRestart {
     if (!member.isDue) return false;
     const limited = withDeadline(ctx, RESTART_MS);
     try {
-      const gate = gateOf(observed, local.memberId, await lock.busy(limited));
-      return gate.kind === 'wait' ? this.#wait(gate.why) : await this.#takeTurn(limited);
+      const step = planRestart(observed, local.memberId, await lock.busy(limited));
+      return step.kind === 'wait' ? this.#wait(step.why) : await this.#takeTurn(limited);
     } catch (reason) {
       return this.#wait(AppError.from(reason).message);
     } finally {
@@ -78,14 +81,14 @@ export class MemberRestart {
     if (busy !== null) return this.#wait(busy);
     for (;;) {
       // Check again: until now another host could still start a change.
-      const gate = gateOf(await this.#observe(ctx), local.memberId, null);
-      if (gate.kind === 'wait') return this.#wait(gate.why);
-      if (gate.kind === 'restart') break;
+      const step = planRestart(await this.#observe(ctx), local.memberId, null);
+      if (step.kind === 'wait') return this.#wait(step.why);
+      if (step.kind === 'restart') break;
       ctx.log.info(
-        { to: nameOf(gate.to) },
+        { to: nameOf(step.to) },
         'making another etcd member the leader before restarting the one on this host',
       );
-      await members.moveLeader(ctx, gate.from.clientUrl, gate.to.id);
+      await members.moveLeader(ctx, step.from.clientUrl, step.to.id);
       await sleep(pollMs, ctx.signal);
     }
     if (!lock.held)
@@ -127,7 +130,8 @@ export class MemberRestart {
   }
 }
 
-export type Gate =
+/** What a host whose member needs a restart does next. */
+export type RestartStep =
   | { readonly kind: 'wait'; readonly why: string }
   | { readonly kind: 'hand over'; readonly from: MemberView; readonly to: MemberView }
   | { readonly kind: 'restart' };
@@ -145,11 +149,11 @@ export type Gate =
  * @param ownId ID of the member on this host; null if unknown yet
  * @param busy what another host is doing that a restart would disturb; null if nothing
  */
-export function gateOf(
+export function planRestart(
   { alarms, members }: Pick<ObservedCluster, 'alarms' | 'members'>,
   ownId: string | null,
   busy: string | null,
-): Gate {
+): RestartStep {
   if (alarms.length > 0) return wait(`etcd reports the alarm ${alarms.join(', ')}`);
   if (busy !== null) return wait(busy);
   const mine = members.find(({ id }) => id === ownId);
@@ -166,65 +170,6 @@ export function gateOf(
   return mine.leader && nextLeader ? { kind: 'hand over', from: mine, to: nextLeader } : { kind: 'restart' };
 }
 
-function wait(why: string): Gate {
+function wait(why: string): RestartStep {
   return { kind: 'wait', why };
-}
-
-/** Longer than the etcd client of this host needs to switch to another member while its own restarts. */
-const TTL_MS = 30_000;
-
-export type RestartLock = ReturnType<typeof createRestartLock>;
-
-/**
- * Decides which host restarts its etcd member: the one that holds the key `renewal`, with a lease. A host gets it only
- * while the manager of the members is idle, and the manager starts a change only while nobody holds it. Both check this in the
- * transaction that writes their own key, so only the first of them succeeds.
- */
-export function createRestartLock(node: string, state: Pick<State, 'get' | 'transact' | 'lease'>) {
-  let lease: Lease | null = null;
-
-  async function check(ctx: Ctx): Promise<{ busy: string | null; same: Comparison }> {
-    const [restart, manager] = await Promise.all([
-      state.get(ctx, keys.memberRestart),
-      state.get(ctx, keys.manager),
-    ]);
-    const same = unchanged(keys.manager, manager);
-    if (restart) {
-      const { hostname } = records.memberRestart.decode(restart.key, restart.value);
-      return { busy: describeRestart(hostname), same };
-    }
-    const doing = manager ? records.manager.decode(manager.key, manager.value).doing : '';
-    return { busy: doing === '' ? null : doing, same };
-  }
-
-  return {
-    /** What prevents this host from taking the lock; null if nothing. */
-    busy: async (ctx: Ctx): Promise<string | null> => (await check(ctx)).busy,
-    /** Takes the lock. @returns what prevents that; null if this host has it now */
-    async take(ctx: Ctx, hostname: string): Promise<string | null> {
-      const { busy, same } = await check(ctx);
-      if (busy !== null) return busy;
-      const granted = await state.lease(ctx, TTL_MS);
-      const value = records.memberRestart.encode({ schema: 1, node, hostname });
-      lease = await revokeUnlessHeld(ctx, granted, async () => {
-        const { ok } = await state.transact(ctx, {
-          if: [{ key: keys.memberRestart, absent: true }, same],
-          then: [{ put: keys.memberRestart, value, lease: granted }],
-        });
-        return ok ? granted : null;
-      });
-      return lease
-        ? null
-        : 'another host restarts its etcd member first, or the plugin is changing the etcd members';
-    },
-    /** Whether this host certainly holds the lock. */
-    get held(): boolean {
-      return lease?.lost.aborted === false;
-    },
-    async release(ctx: Ctx): Promise<void> {
-      const before = lease;
-      lease = null;
-      await before?.revoke(ctx);
-    },
-  };
 }

@@ -5,7 +5,9 @@ import { keys } from '../../state/keys.js';
 import type { EtcdMaintenance, Member, MemberList, Members, MemberStatus } from '../../state/members.js';
 import { records } from '../../state/records.js';
 import { type Entry, readTogether, type State } from '../../state/state.js';
+import type { MemberFailure } from './member-failure.js';
 
+/** What `Observation` needs. */
 export interface ObservationDeps {
   readonly state: Pick<State, 'get' | 'range' | 'readAll'>;
   readonly members: Members & EtcdMaintenance;
@@ -24,16 +26,64 @@ export interface ObservedCluster {
   /** Name of the host that is restarting its member; null if none is. */
   readonly restarting: string | null;
   /** A member of another etcd cluster answers at an address in the member list. */
-  readonly hasStranger: boolean;
+  readonly hasForeignMember: boolean;
 }
 
-export type MemberView = ReturnType<Observation['viewMembers']>[number];
-export type HostView = ReturnType<Observation['viewHosts']>[number];
+/** One etcd member, as this host sees it. */
+export interface MemberView extends Progress {
+  readonly id: string;
+  readonly peerUrl: string;
+  /** Empty until its first start. */
+  readonly clientUrl: string;
+  readonly learner: boolean;
+  /** Null while it does not answer. */
+  readonly status: MemberStatus | null;
+  /** Null if no host of the cluster has it. */
+  readonly host: HostView | null;
+  readonly started: boolean;
+  /** 0 while it answers and follows a leader. At least 1 otherwise, also at the first check that fails. */
+  readonly unreachableMs: number;
+  /** False if this process has never seen it healthy. */
+  readonly wasHealthy: boolean;
+  /** Time since it was first seen as a learner. */
+  readonly learnerMs: number;
+}
+
+/** How far a member has followed the leader. */
+interface Progress {
+  /** Number of log entries that the member is missing compared with the leader; null if unknown. */
+  readonly lag: number | null;
+  /** Log entries of the leader; 0 if unknown. */
+  readonly log: number;
+  readonly leader: boolean;
+}
+
+/** One host of the cluster, as this host sees it. */
+export interface HostView {
+  readonly node: string;
+  readonly name: string;
+  readonly peerUrl: string;
+  /** ID of the member that this host has, even if its data is lost. */
+  readonly member: string | null;
+  /** The data of that member is missing or unusable. */
+  readonly lost: boolean;
+  /** Why that member cannot run; null if the host knows no reason. */
+  readonly failure: MemberFailure | null;
+  readonly alive: boolean;
+  readonly unavailableMs: number;
+  /** It is leaving or drained, so it must not run a member. */
+  readonly unwanted: boolean;
+  /** A new member has just failed on it. */
+  readonly hasFailedRecently: boolean;
+  /** ID of the member that the manager has assigned to this host. */
+  readonly duty: string | null;
+}
 
 const DEFAULT_VOTERS = 3;
 /** How long the manager waits after a new member has failed on a host, before it adds another one there. */
 const REST_MS = 60_000;
 
+/** Observes members and hosts, and remembers between two observations when each state began. */
 export class Observation {
   readonly #deps: Required<ObservationDeps>;
   readonly #unreachableSince = new Map<string, number>();
@@ -74,7 +124,7 @@ export class Observation {
       voters: (formation && records.formation.decodeOrNull(formation)?.voters) ?? DEFAULT_VOTERS,
       alarms: [...new Set(alarms.map(({ kind }) => kind))],
       restarting: (memberRestart && records.memberRestart.decodeOrNull(memberRestart)?.hostname) ?? null,
-      hasStranger: answers.some((answer) => answer !== null && answer.clusterId !== clusterId),
+      hasForeignMember: answers.some((answer) => answer !== null && answer.clusterId !== clusterId),
     };
   }
 
@@ -86,7 +136,7 @@ export class Observation {
     members: readonly Member[],
     answers: readonly (MemberStatus | null)[],
     hosts: readonly HostView[],
-  ) {
+  ): MemberView[] {
     const now = this.#deps.now();
     // The address may belong to another member now.
     const statuses = members.map(({ id }, index) => (answers[index]?.id === id ? answers[index] : null));
@@ -103,24 +153,19 @@ export class Observation {
         id,
         peerUrl,
         learner,
-        /** Null while it does not answer. */
         status,
-        /** Empty until its first start. */
         clientUrl: clientUrls[0] ?? '',
         host: findHost(hosts, { id, peerUrl }),
         started: name !== '',
-        /** 0 while it answers and follows a leader. At least 1 otherwise, also at the first check that fails. */
         unreachableMs: isHealthy ? 0 : Math.max(1, unreachableMs),
-        /** False if this process has never seen it healthy. */
         wasHealthy: this.#seen.has(id),
         ...progressOf(status, leader ?? null),
-        /** Time since it was first seen as a learner. */
         learnerMs: lastsMs(this.#learnerSince, id, learner, now),
       };
     });
   }
 
-  viewHosts(peers: readonly Entry[], duties: readonly Entry[], settings: readonly Entry[]) {
+  viewHosts(peers: readonly Entry[], duties: readonly Entry[], settings: readonly Entry[]): HostView[] {
     const now = this.#deps.now();
     return records.peer.decodeAll(peers).map((peer) => {
       const { node, hostname, peerUrl, member, lost, leaving, failure = null } = peer;
@@ -132,26 +177,21 @@ export class Observation {
         peerUrl,
         lost,
         unavailableMs,
-        /** ID of the member that this host has, even if its data is lost. */
         member,
-        /** Why that member cannot run; null if the host knows no reason. */
         failure,
         name: hostname === '' ? node : hostname,
         alive: unavailableMs === 0,
         unwanted: leaving || isDrained,
         hasFailedRecently: (this.#restingUntil.get(node) ?? 0) > now,
-        /** ID of the member that the manager has assigned to this host. */
         duty: read(records.duty, duties, keys.duty(node))?.member ?? null,
       };
     });
   }
 }
 
-function progressOf(status: MemberStatus | null, leader: MemberStatus | null) {
+function progressOf(status: MemberStatus | null, leader: MemberStatus | null): Progress {
   return {
-    /** Number of log entries that the member is missing compared with the leader; null if unknown. */
     lag: status && leader && Math.max(0, leader.appliedIndex - status.appliedIndex),
-    /** Log entries of the leader; 0 if unknown. */
     log: leader?.appliedIndex ?? 0,
     leader: leader !== null && leader === status,
   };
@@ -162,7 +202,10 @@ function read<T>(codec: Codec<T>, entries: readonly Entry[], key: string): T | n
   return entry === undefined ? null : codec.decodeOrNull(entry);
 }
 
-/** Compares IDs if no host has the address: after a change of address, etcd knows the new one before the host's record. */
+/**
+ * Finds the host of a member. Compares IDs if no host has the address: after a change of address, etcd knows the new one before
+ * the host's record.
+ */
 export function findHost(
   hosts: readonly HostView[],
   { id, peerUrl }: { readonly id: string; readonly peerUrl: string },

@@ -21,14 +21,17 @@
  */
 import type { HostView, MemberView, ObservedCluster } from './observation.js';
 
+/** Names the host of a member, for messages. */
 export function nameOf({ host, peerUrl }: MemberView): string {
   return host ? `host ${host.name}` : `the removed host at ${URL.parse(peerUrl)?.hostname ?? peerUrl}`;
 }
 
+/** Names the hosts of several members, for messages. */
 export function namesOf(members: readonly MemberView[]): string {
   return members.map(nameOf).join(', ');
 }
 
+/** How long the plan waits for a member. */
 export interface PlanLimits {
   /** A voter that is unreachable for this time counts as dead. */
   readonly graceMs: number;
@@ -36,6 +39,7 @@ export interface PlanLimits {
   readonly stallMs: number;
 }
 
+/** One change of the etcd members, or the reason to wait. */
 export type MemberStep = { readonly why: string } & (
   | { readonly kind: 'none' }
   | { readonly kind: 'add'; readonly host: HostView }
@@ -48,6 +52,7 @@ export type MemberStep = { readonly why: string } & (
 /** An empty reason means that nothing has to change. */
 const nothingToDo: MemberStep = { kind: 'none', why: '' };
 
+/** Decides the next step. It has no side effects. */
 export function planMembers(cluster: ObservedCluster, limits: PlanLimits): MemberStep {
   if (cluster.alarms.includes('CORRUPT'))
     return wait(
@@ -60,25 +65,34 @@ export function planMembers(cluster: ObservedCluster, limits: PlanLimits): Membe
   return planDead(analysis) ?? planSize(cluster, analysis);
 }
 
-type Analysis = ReturnType<typeof analyze>;
+/** The voters and the hosts without a member, sorted by what the plan can do with them. */
+interface Analysis {
+  readonly voters: readonly MemberView[];
+  /** The voters that never return, and then those that are unreachable for longer than the grace time. */
+  readonly dead: readonly MemberView[];
+  /** All voters that do not answer now, including the dead ones. */
+  readonly unhealthy: readonly MemberView[];
+  /** Voters to remove, because their host is unwanted or unknown. */
+  readonly leaving: readonly MemberView[];
+  /** Hosts that can run a new member now. */
+  readonly spares: readonly HostView[];
+  /** Hosts that have no member and cannot run one now, but may be able to soon. */
+  readonly expected: readonly HostView[];
+}
 
-function analyze({ hosts, members: voters }: ObservedCluster, { graceMs }: PlanLimits) {
+function analyze({ hosts, members: voters }: ObservedCluster, { graceMs }: PlanLimits): Analysis {
   const taken = new Set(voters.map(({ host }) => host));
   const free = hosts.filter((host) => !taken.has(host) && !host.unwanted);
   return {
     voters,
-    /** Those that never return, and then those that are unreachable for longer than the grace time. */
     dead: [
       ...voters.filter(isGone),
       ...voters.filter((member) => !isGone(member) && member.unreachableMs >= graceMs),
     ],
-    /** All that do not answer now, including the dead ones. */
     unhealthy: voters.filter((member) => member.unreachableMs > 0 || isLost(member)),
-    /** Voters to remove, because their host is unwanted or unknown. */
     leaving: voters.filter(({ host }) => host?.unwanted ?? true),
     // A host must move the data of a former member aside before it can run a new one.
     spares: free.filter((host) => host.alive && host.member === null && !host.hasFailedRecently),
-    /** Hosts that have no member and cannot run one now, but may be able to soon. */
     expected: free.filter((host) =>
       host.alive ? host.hasFailedRecently || host.member !== null : host.unavailableMs < graceMs,
     ),
@@ -120,6 +134,7 @@ function planLearner(learner: MemberView, { stallMs }: PlanLimits): MemberStep {
 const UNWANTED = 'the host is drained, leaving or unknown';
 const UNUSABLE = 'its data is missing or unusable';
 
+/** Checks whether a member answers and has nearly all of the leader's log. */
 export function hasCaughtUp({ started, unreachableMs, lag, log }: MemberView): boolean {
   return started && unreachableMs === 0 && lag !== null && lag <= Math.min(NEAR, log * MISSING);
 }
@@ -194,6 +209,7 @@ function oddUpTo(count: number): number {
   return Math.max(1, count % 2 === 1 ? count : count - 1);
 }
 
+/** Says that a host restarts its member, as a reason to wait. */
 export function describeRestart(name: string): string {
   return `host ${name} is restarting its etcd member for a new plugin version or certificate authority`;
 }

@@ -7,18 +7,30 @@ import { readNames } from '../../state/node-names.js';
 import { type NodeSettingsRecord, records } from '../../state/records.js';
 import type { Entry, Operation, State } from '../../state/state.js';
 import { maxOperations, unchanged } from '../../state/transaction.js';
-import type { MoveDeps } from './requests.js';
 
 const JOURNAL_MS = 20_000;
 
+/** A change of the settings of a node. */
 export interface NodeChange {
   /** Null removes the label. */
   readonly labels?: Readonly<Record<string, string | null>> | undefined;
   readonly drained?: boolean | undefined;
 }
 
-/** @param ctx of the plugin, because a request continues after its caller has disconnected */
-export function createNodeRequests(ctx: Ctx, { node: self, state }: Pick<MoveDeps, 'node' | 'state'>) {
+/** The requests about one node. They also work if the plugin does not run its own etcd. */
+export interface NodeRequests {
+  removeNode(node: string, options: { force: boolean }): Promise<void>;
+  setNode(node: string, options: NodeChange): Promise<NodeSettingsRecord>;
+}
+
+/**
+ * Creates the requests about one node.
+ * @param ctx of the plugin, because a request continues after its caller has disconnected
+ */
+export function createNodeRequests(
+  ctx: Ctx,
+  { node: self, state }: { readonly node: string; readonly state: State },
+): NodeRequests {
   return {
     async removeNode(node: string, { force }: { force: boolean }): Promise<void> {
       const host = await nameOf(ctx, state, node);
@@ -122,7 +134,11 @@ const MOVE = 'Copy the data to volumes on other hosts, or remove the volumes';
 const RESCUE =
   'The host is unavailable, and no other host has this data. If the host or its disk can be repaired, bring it back instead of removing it';
 
-/** `isLost`: the host does not come back, so others can take over the volumes that it used. @throws `in_use` */
+/**
+ * Checks that no volume needs a node. With `isLost`, the host does not come back, so others can take over the volumes that it
+ * used.
+ * @throws `in_use`
+ */
 export async function rejectIfNodeInUse(
   ctx: Ctx,
   state: Pick<State, 'range'>,
@@ -168,6 +184,7 @@ function volumesOf(
   });
 }
 
+/** Lists names in order, up to a limit, for messages. */
 export function listNames(names: readonly string[], max = 50): string {
   return names.toSorted().slice(0, max).join(', ') + (names.length > max ? ', ...' : '');
 }

@@ -8,29 +8,22 @@
  *   certificate of the new authority before all trust it, and none stops trusting the former one while a host still uses it.
  * - A host that joins during a rotation takes part from the moment when it receives the authority.
  */
-import { randomUUID, X509Certificate } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import { type Ctx, withDeadline } from '../../context.js';
-import { AppError } from '../../errors.js';
 import { retryUntilDone } from '../../lib/retry.js';
-import type { Codec } from '../../state/codec.js';
-import { namesOfHosts } from '../../lib/host-names.js';
 import { keys } from '../../state/keys.js';
-import { revokeUnlessHeld } from '../../state/leases.js';
 import {
   records,
   type RotationProgressRecord,
   type RotationRecord,
   type RotationStep,
-  rotationSteps,
 } from '../../state/records.js';
 import { type Operation, pauseUntilChange, type State } from '../../state/state.js';
-import { unchanged } from '../../state/transaction.js';
-import { fingerprintOf, type RotationProgress } from '../certificates/authority.js';
-import { issueAuthority, newKeyPem } from '../certificates/issuer.js';
+import type { RotationProgress } from '../certificates/authority.js';
 import { readable } from '../readable.js';
-import type { MoveDeps } from '../requests/requests.js';
+import { type RotationState, readRotation, participantsOf, nextStepOf } from './progress.js';
 
+/** What a host needs to take part in rotations. */
 export interface RotationDeps {
   readonly node: string;
   readonly state: Pick<State, 'get' | 'range' | 'transact' | 'watch'>;
@@ -47,7 +40,7 @@ const TURN_TIMEOUT_MS = 180_000;
 /** Number of tokens that fit into one transaction. */
 const MOST_TOKENS = 100;
 
-/** Runs until the signal aborts. Never rejects. */
+/** Takes part in each rotation. Runs until the signal aborts. Never rejects. */
 export async function followRotation(ctx: Ctx, deps: RotationDeps): Promise<void> {
   const pause = pauseUntilChange(ctx, deps.state, [keys.authority]);
   for (let idleMs = IDLE_MS; !ctx.signal.aborted;) {
@@ -59,7 +52,10 @@ export async function followRotation(ctx: Ctx, deps: RotationDeps): Promise<void
   }
 }
 
-/** Starts the next step when all hosts have taken the current one. @returns whether a rotation is in progress */
+/**
+ * Starts the next step when all hosts have taken the current one.
+ * @returns whether a rotation is in progress
+ */
 export async function takeNextStep(ctx: Ctx, deps: RotationDeps): Promise<boolean> {
   const { state, recall, take } = deps;
   const seen = await readRotation(ctx, state);
@@ -85,7 +81,7 @@ export async function takeNextStep(ctx: Ctx, deps: RotationDeps): Promise<boolea
 async function report(
   ctx: Ctx,
   { node, state }: RotationDeps,
-  { hosts, arrivals }: Seen,
+  { hosts, arrivals }: RotationState,
   taken: RotationProgressRecord['taken'],
 ): Promise<boolean> {
   const before = hosts.get(node);
@@ -128,7 +124,7 @@ async function resume(
 async function changeStep(
   ctx: Ctx,
   state: RotationDeps['state'],
-  { same, rotation }: Seen & { readonly rotation: RotationRecord },
+  { same, rotation }: RotationState & { readonly rotation: RotationRecord },
   step: RotationStep | null,
 ): Promise<boolean> {
   const then: Operation[] =
@@ -170,207 +166,4 @@ async function confineAccounts(ctx: Ctx, state: Pick<State, 'range' | 'transact'
       await state.transact(ctx, { if: [isSame], then: [{ put: key, value }] });
     }
   }
-}
-
-type Seen = Awaited<ReturnType<typeof readRotation>>;
-
-/** Reads all records below `keys.authority`, at one moment. */
-export async function readRotation(ctx: Ctx, state: Pick<State, 'range'>) {
-  const { entries } = await state.range(ctx, keys.authority);
-  const found = entries.find(({ key }) => key === keys.rotation);
-  const below = <T extends { readonly node: string }>(prefix: string, codec: Codec<T>) =>
-    new Map(
-      entries
-        .filter(({ key }) => key.startsWith(prefix))
-        .map(({ key, value }) => codec.decode(key, value))
-        .map((record) => [record.node, record]),
-    );
-  return {
-    rotation: found ? records.rotation.decode(found.key, found.value) : null,
-    /** Condition for a transaction: the rotation has not changed since. */
-    same: unchanged(keys.rotation, found ?? null),
-    hosts: below(keys.allRotationProgress, records.rotationProgress),
-    arrivals: below(keys.arrivals, records.arrival),
-  };
-}
-
-/** Reads the host records after the arrivals, which a host deletes only after its host record exists. So it misses none. */
-export async function participantsOf(ctx: Ctx, state: Pick<State, 'range'>, { hosts, arrivals }: Seen) {
-  const [nodes, peers, living] = await Promise.all(
-    [keys.nodes, keys.peers, keys.allAlive].map((prefix) => state.range(ctx, prefix)),
-  );
-  const names = new Map([...arrivals.values()].map(({ node, hostname }) => [node, hostname]));
-  // A host with a damaged record takes part too. Its ID then replaces the host name.
-  const add = (node: string, record: { readonly hostname: string } | null) =>
-    names.set(node, record?.hostname ?? names.get(node) ?? node);
-  for (const entry of nodes?.entries ?? [])
-    add(entry.key.slice(keys.nodes.length), records.node.decodeOrNull(entry));
-  for (const entry of peers?.entries ?? [])
-    add(entry.key.slice(keys.peers.length), records.peer.decodeOrNull(entry));
-  const alive = new Set(living?.entries.map(({ key }) => key.slice(keys.allAlive.length)));
-  const nameOf = namesOfHosts(Array.from(names, ([id, hostname]) => ({ id, hostname })));
-  return [...names.keys()].map((node) => ({
-    node,
-    hostname: nameOf(node),
-    alive: alive.has(node),
-    /** It has received the authority, but has not reported to shared state yet. */
-    arriving: arrivals.has(node) || !hosts.has(node),
-    taken: hosts.get(node)?.taken ?? null,
-  }));
-}
-
-export type Participant = Awaited<ReturnType<typeof participantsOf>>[number];
-
-type Rotation = Pick<RotationRecord, 'id' | 'step'>;
-
-/** Null: the rotation is complete. */
-export function nextStepOf(
-  rotation: Rotation,
-  participants: readonly Participant[],
-): RotationStep | 'wait' | null {
-  if (!participants.every((one) => hasTaken(one, rotation))) return 'wait';
-  return rotationSteps[rotationSteps.indexOf(rotation.step) + 1] ?? null;
-}
-
-/** Also true if the host has taken a later step. That happens after shared state was restored from a backup. */
-export function hasTaken({ arriving, taken }: Participant, { id, step }: Rotation): boolean {
-  if (arriving || taken?.rotation !== id) return false;
-  return rotationSteps.indexOf(taken.step) >= rotationSteps.indexOf(step);
-}
-
-/** Why a host cannot take part now, as the rest of a sentence that begins with its name; null if it can. */
-export function reasonNotReady(host: Participant): string | null {
-  if (host.arriving) return 'is still joining';
-  return host.alive ? null : 'is unavailable';
-}
-
-/** A host that has received the authority normally reports within seconds. A rotation waits for it at most this long. */
-const PATIENCE_MS = 10 * 60_000;
-const REVOKE_MS = 5000;
-
-/**
- * Call it before a joining host receives the authority: from then on each rotation waits for that host. Deletes what the host
- * reported before it last left the cluster.
- * @throws `conflict` while hosts use certificates of both authorities, because the new host would know only one; also if the
- * rotation has started another step at this moment
- */
-export async function expectArrival(
-  ctx: Ctx,
-  state: Pick<State, 'get' | 'range' | 'transact' | 'lease'>,
-  { node, hostname }: { readonly node: string; readonly hostname: string },
-): Promise<void> {
-  const { rotation, same } = await readRotation(ctx, state);
-  if (rotation?.step === 'issue') throw rotationInProgress();
-  const value = records.arrival.encode({ schema: 1, node, hostname });
-  const lease = await state.lease(ctx, PATIENCE_MS);
-  const arrival = { put: keys.arrival(node), value, lease };
-  const then: Operation[] = [arrival, { delete: keys.rotationProgress(node) }];
-  // Writes the unchanged record again. If another host is about to start the next step, its transaction then fails, and it
-  // checks all hosts again.
-  if (rotation) then.push({ put: keys.rotation, value: records.rotation.encode(rotation) });
-  const held = await revokeUnlessHeld(ctx, lease, async () =>
-    (await state.transact(ctx, { if: [same], then })).ok ? lease : null,
-  );
-  if (held === null) throw rotationInProgress();
-  setTimeout(() => {
-    lease.revoke({ ...ctx, signal: AbortSignal.timeout(REVOKE_MS) }).catch(() => undefined);
-  }, PATIENCE_MS).unref();
-}
-
-function rotationInProgress(): AppError {
-  return new AppError(
-    'conflict',
-    'the cluster is rotating its certificate authority and accepts no new hosts for some seconds. Try again with a new ' +
-      'token. To see the progress, run "docker openebs cluster ca" on a host of the cluster',
-  );
-}
-
-export type AuthorityView = Awaited<ReturnType<typeof viewAuthority>>;
-
-/** Fingerprints: SHA-256 of the certificate, hexadecimal. Times: RFC 3339. */
-export async function viewAuthority(ctx: Ctx, { own, state }: Pick<MoveDeps, 'own' | 'state'>) {
-  const seen = await readRotation(ctx, state);
-  const { rotation } = seen;
-  const hosts = rotation === null ? [] : await participantsOf(ctx, state, seen);
-  const { authority } = own.certificates();
-  return {
-    fingerprint: fingerprintOf(authority),
-    goodUntil: new Date(new X509Certificate(authority).validTo).toISOString(),
-    /** The rotation in progress. */
-    rotation: rotation && {
-      fingerprint: fingerprintOf(rotation.authority),
-      step: rotation.step,
-      startedAt: rotation.startedAt,
-      hosts: hosts.map((host) => {
-        const done = hasTaken(host, rotation);
-        const { node, hostname } = host;
-        return { node, hostname, done, problem: done ? null : reasonNotReady(host) };
-      }),
-    },
-  };
-}
-
-export async function rotateAuthority(
-  ctx: Ctx,
-  deps: MoveDeps,
-  { confirm }: { readonly confirm: string },
-): Promise<AuthorityView> {
-  const cluster = deps.clusterId();
-  if (cluster === null)
-    throw new AppError(
-      'not_found',
-      'this host does not know the ID of its cluster yet: try again in a moment',
-    );
-  if (confirm !== cluster)
-    throw new AppError(
-      'invalid_argument',
-      `this rotates the certificate authority of cluster ${cluster}: to confirm, add --confirm ${cluster}`,
-    );
-  const { step } = await beginRotation(ctx, deps.state, deps.node);
-  ctx.log.info({ step }, 'rotating the certificate authority of the cluster');
-  return viewAuthority(ctx, deps);
-}
-
-/** If a rotation is in progress already, returns that one. @throws `unavailable` with the hosts that cannot take part */
-export async function beginRotation(
-  ctx: Ctx,
-  state: Pick<State, 'get' | 'range' | 'transact'>,
-  node: string,
-): Promise<RotationRecord> {
-  const seen = await readRotation(ctx, state);
-  if (seen.rotation !== null) return seen.rotation;
-  rejectIfHostsMissing(await participantsOf(ctx, state, seen));
-  const now = new Date();
-  const privateKey = newKeyPem();
-  const rotation: RotationRecord = {
-    schema: 1,
-    id: randomUUID(),
-    step: 'trust',
-    authority: await issueAuthority(privateKey, now),
-    privateKey,
-    node,
-    startedAt: now.toISOString(),
-  };
-  const { ok } = await state.transact(ctx, {
-    if: [seen.same, { key: keys.teardown, absent: true }],
-    then: [{ put: keys.rotation, value: records.rotation.encode(rotation) }],
-  });
-  if (ok) return rotation;
-  const other = (await readRotation(ctx, state)).rotation;
-  if (other !== null) return other;
-  throw new AppError('conflict', 'cannot rotate the certificate authority: the cluster is being taken down');
-}
-
-function rejectIfHostsMissing(participants: readonly Participant[]): void {
-  const missing = participants.flatMap((one) => {
-    const why = reasonNotReady(one);
-    return why === null ? [] : [`host ${one.hostname} ${why}`];
-  });
-  if (missing.length === 0) return;
-  throw new AppError(
-    'unavailable',
-    `cannot rotate the certificate authority, because all hosts must take part: ${missing.join(', ')}. Nothing was ` +
-      'changed. Wait for a host that is joining. Bring back a host that is unavailable, or remove it with ' +
-      '"docker openebs cluster remove-node"',
-  );
 }

@@ -1,7 +1,7 @@
 import { resolve } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { createDiscovery, parseDiscovery } from '../../../src/cluster/discovery/spec.js';
-import { clusterDigest, encode } from '../../../src/cluster/discovery/multicast.js';
+import { clusterDigest, encode } from '../../../src/cluster/discovery/datagram.js';
 import { formatAddress } from '../../../src/cluster/discovery/discovery.js';
 import { createEngineSwarm } from '../../../src/docker/swarm.js';
 import { createLog } from '../../../src/log.js';

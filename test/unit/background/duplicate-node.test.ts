@@ -2,7 +2,7 @@ import { expect, it } from 'vitest';
 import {
   type DuplicateNode,
   findDuplicate,
-  rejectWritesOfCopy,
+  rejectWritesOfClone,
 } from '../../../src/background/duplicate-node.js';
 import { keys } from '../../../src/state/keys.js';
 import { records } from '../../../src/state/records.js';
@@ -56,12 +56,12 @@ it('a copy that could not reach etcd at its start writes nothing once it can', a
   await state.transact(ctx, { if: [], then: [{ put: keys.alive('n1'), value: alive }] });
   const write = { if: [], then: [{ put: 'key', value: 'changed' }] };
   const duplicate: DuplicateNode = { host: null, isChecked: false };
-  await expect(rejectWritesOfCopy(state, duplicate, self).transact(ctx, write)).rejects.toThrow(
+  await expect(rejectWritesOfClone(state, duplicate, self).transact(ctx, write)).rejects.toThrow(
     'host host1 (10.0.0.7) has the same node ID n1',
   );
   expect(await state.get(ctx, 'key')).toBeNull();
   expect(duplicate).toEqual({ host: 'host1 (10.0.0.7)', isChecked: true });
   const original = { ...self, addresses: ['10.0.0.7'] };
-  const checked = rejectWritesOfCopy(state, { host: null, isChecked: false }, original);
+  const checked = rejectWritesOfClone(state, { host: null, isChecked: false }, original);
   expect(await checked.transact(ctx, write)).toMatchObject({ ok: true });
 });

@@ -4,7 +4,7 @@ import type { RoleObservation } from '../../../src/dataplane/roles/role-client.j
 import type { EngineObjects, Inspected } from '../../../src/docker/objects.js';
 import { createLog } from '../../../src/log.js';
 import { VSM } from '../../../src/registrator/policies/built-in/vsm.js';
-import type { TargetFacts, withTargetFacts as WithVsms } from '../../../src/background/plugin-registrator.js';
+import type { TargetFacts, withTargetFacts as WithVsms } from '../../../src/background/target-facts.js';
 import { eventually } from '../../support/eventually.js';
 import { imitation, ownContainer } from '../../fakes/own-container.js';
 
@@ -40,7 +40,7 @@ const inner: EngineObjects = {
 // Another test file may have loaded the module in this process without the mock.
 beforeAll(async () => {
   vi.resetModules();
-  ({ withTargetFacts } = await import('../../../src/background/plugin-registrator.js'));
+  ({ withTargetFacts } = await import('../../../src/background/target-facts.js'));
 });
 
 afterAll(() => {

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { nameLostHost } from '../../../src/cluster-api/lost-host.js';
-import { connectClient } from '../../../src/cluster/engines/engines.js';
+import { connectClient } from '../../../src/cluster/engines/docker-client.js';
 
 const directory = mkdtempSync(join(tmpdir(), 'lost-'));
 const socketPath = join(directory, 'socket');

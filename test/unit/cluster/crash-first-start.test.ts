@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, describe, expect, it } from 'vitest';
 import { ensureCertificates, type Certificates } from '../../../src/cluster/certificates/certificates.js';
-import { ensureOwnEtcd } from '../../../src/cluster/members/member-container.js';
+import { ensureOwnEtcd } from '../../../src/cluster/members/etcd-container.js';
 import type { Ctx } from '../../../src/context.js';
 import { createHostPaths } from '../../../src/dataplane/host-paths.js';
 import type { RoleContainer, RoleContainers } from '../../../src/dataplane/roles/role-container.js';

@@ -3,7 +3,8 @@ import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync 
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
-import { decideTeardown, HostTeardown } from '../../../src/cluster/teardown.js';
+import { HostTeardown } from '../../../src/cluster/teardown.js';
+import { decideTeardown } from '../../../src/cluster/teardown-decision.js';
 import { applyTransition, readTransition } from '../../../src/cluster/transition.js';
 import type { Ctx } from '../../../src/context.js';
 import { createHostPaths, type HostPaths } from '../../../src/dataplane/host-paths.js';

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { createHostPaths } from '../../../src/dataplane/host-paths.js';
 import { createLog } from '../../../src/log.js';
-import { noteKeptIn } from '../../../src/startup/shared-state.js';
+import { recordStateLocation } from '../../../src/startup/state-location.js';
 import { keys } from '../../../src/state/keys.js';
 import { openLocalState } from '../../../src/state/local/local-state.js';
 import { createMemoryState } from '../../fakes/memory-state.js';
@@ -25,7 +25,7 @@ afterEach(() => {
   rmSync(root, { recursive: true });
 });
 
-const change = (to: 'etcd' | 'none') => noteKeptIn(createHostPaths(root, '/mnt/none'), to);
+const change = (to: 'etcd' | 'none') => recordStateLocation(createHostPaths(root, '/mnt/none'), to);
 const puts = (count: number) =>
   Array.from({ length: count }, (_, index) => ({ put: keys.volume(`v${String(index)}`), value: 'x' }));
 

@@ -1,12 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import {
-  clusterDigest,
-  DATAGRAM_BYTES,
-  decode,
-  encode,
-} from '../../../../src/cluster/discovery/multicast.js';
+import { clusterDigest, DATAGRAM_BYTES, decode, encode } from '../../../../src/cluster/discovery/datagram.js';
 import { isPort, readIp } from '../../../../src/cluster/discovery/discovery.js';
 
 const nonce = randomBytes(16);

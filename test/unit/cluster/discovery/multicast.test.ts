@@ -12,14 +12,11 @@ import {
 } from '../../../../src/cluster/discovery/discovery.js';
 import {
   announce as announceHost,
-  clusterDigest,
   createMulticastSearch,
-  DATAGRAM_BYTES,
-  decode,
-  encode,
   neighboursOn,
   ownNetworks,
 } from '../../../../src/cluster/discovery/multicast.js';
+import { clusterDigest, DATAGRAM_BYTES, decode, encode } from '../../../../src/cluster/discovery/datagram.js';
 import type { Ctx } from '../../../../src/context.js';
 import { createLog } from '../../../../src/log.js';
 

@@ -8,7 +8,8 @@ import { type Certificates, ensureCertificates } from '../../../../src/cluster/c
 import type { Address } from '../../../../src/link/link.js';
 import { askToJoin, type Joining } from '../../../../src/cluster/join/client.js';
 import { acceptJoins } from '../../../../src/cluster/join/accept.js';
-import { type JoinToken, Tokens } from '../../../../src/cluster/join/tokens.js';
+import { Tokens } from '../../../../src/cluster/join/tokens.js';
+import type { JoinToken } from '../../../../src/cluster/join/token-text.js';
 import type { Ctx } from '../../../../src/context.js';
 import type { AppError } from '../../../../src/errors.js';
 import { createLog } from '../../../../src/log.js';

@@ -1,6 +1,6 @@
 import { hash } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
-import { formatToken, newTokenId, parseToken } from '../../../../src/cluster/join/tokens.js';
+import { formatToken, newTokenId, parseToken } from '../../../../src/cluster/join/token-text.js';
 import { newSecret } from '../../../../src/lib/secrets.js';
 
 const token = {

@@ -2,7 +2,8 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { readDataOwner, rejectForeignData } from '../../../../src/cluster/members/member-identity.js';
+import { rejectForeignData } from '../../../../src/cluster/members/member-identity.js';
+import { readDataOwner } from '../../../../src/cluster/members/etcd-log.js';
 import { createHostPaths } from '../../../../src/dataplane/host-paths.js';
 
 /** The start of a log from etcd 3.4: a checksum, the IDs, a snapshot, and the start of an entry. */

@@ -12,14 +12,14 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import {
-  putAside,
+  archiveMemberData,
   readMemberIdentity,
   writeMemberIdentity,
 } from '../../../../src/cluster/members/member-identity.js';
 import {
   applyTransition,
   decideTransition,
-  type Move,
+  type ClusterSwitch,
   readTransition,
 } from '../../../../src/cluster/transition.js';
 import { LocalMember } from '../../../../src/cluster/members/local-member.js';
@@ -104,7 +104,7 @@ function host(): LocalMember {
       findFailure: () => Promise.resolve(failure),
       retire: async () => {
         stops += 1;
-        await putAside(paths);
+        await archiveMemberData(paths);
       },
     },
     isLeaving: () => leaving,
@@ -204,7 +204,7 @@ describe('a host that reads the member list', () => {
     createData();
     await host().follow(ctx, listOf(member('1'), member('2')));
     expect(await peerRecord()).toMatchObject({ member: '2', lost: false });
-    await putAside(paths);
+    await archiveMemberData(paths);
     await host().follow(ctx, listOf(member('1'), member('2')));
     expect(runs).toEqual([]);
     expect(await peerRecord()).toMatchObject({ member: '2', lost: true });
@@ -329,7 +329,7 @@ describe('a host that reads the member list', () => {
   it('keeps the last three data directories of former members', async () => {
     for (let day = 1; day <= 5; day++) {
       createData();
-      await putAside(paths, new Date(Date.UTC(2026, 0, day)).toISOString());
+      await archiveMemberData(paths, new Date(Date.UTC(2026, 0, day)).toISOString());
     }
     expect(readdirSync(join(root, 'var/lib/openebs/etcd/former')).map((name) => name.slice(0, 10))).toEqual([
       '2026-01-03',
@@ -339,13 +339,13 @@ describe('a host that reads the member list', () => {
   });
 });
 
-describe('putAside with a name', () => {
+describe('archiveMemberData with a name', () => {
   it('keeps only the data of the first call if it is called again with the same name', async () => {
     const former = join(root, 'var/lib/openebs/etcd/former');
     for (let attempt = 1; attempt <= 6; attempt++) {
       createData();
       writeFileSync(join(root, 'var/lib/openebs/etcd/member/attempt'), String(attempt));
-      await putAside(paths, '2026-01-01-rescue');
+      await archiveMemberData(paths, '2026-01-01-rescue');
       expect(existsSync(join(root, 'var/lib/openebs/etcd/member'))).toBe(false);
     }
     expect(readdirSync(former)).toEqual(['2026-01-01-rescue']);
@@ -354,7 +354,7 @@ describe('putAside with a name', () => {
 });
 
 describe('a change to another cluster, with a process that dies at each fail point', () => {
-  const join2: Move = {
+  const join2: ClusterSwitch = {
     kind: 'join',
     cluster: 'c-other',
     incarnation: 4,
@@ -377,7 +377,7 @@ describe('a change to another cluster, with a process that dies at each fail poi
   }
 
   it.each([['join'], ['leave']] as const)('%s is completed by the next start', async (kind) => {
-    const transition: Move = kind === 'join' ? join2 : { kind: 'leave', cluster: 'c-new' };
+    const transition: ClusterSwitch = kind === 'join' ? join2 : { kind: 'leave', cluster: 'c-new' };
     for (let at = 0; ; at++) {
       rmSync(join(root, 'var/lib/openebs'), { recursive: true });
       mkdirSync(join(root, 'var/lib/openebs/cache'), { recursive: true });

@@ -3,13 +3,15 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import {
-  ensureOwnEtcd,
-  type EtcdContainerOptions,
   MemberContainer,
   type MemberContainerDeps,
+} from '../../../../src/cluster/members/member-container.js';
+import {
+  ensureOwnEtcd,
+  type EtcdContainerOptions,
   runMember,
   type Turn,
-} from '../../../../src/cluster/members/member-container.js';
+} from '../../../../src/cluster/members/etcd-container.js';
 import type { Ctx } from '../../../../src/context.js';
 import { createHostPaths } from '../../../../src/dataplane/host-paths.js';
 import type { RoleStatus } from '../../../../src/dataplane/roles/role-client.js';

@@ -1,7 +1,8 @@
 /** Several hosts want to restart their members at the same time, with one shared state. */
 import { afterEach, describe, expect, it } from 'vitest';
-import { createManagerLock } from '../../../../src/cluster/members/manager.js';
-import { createRestartLock, MemberRestart } from '../../../../src/cluster/members/member-restart.js';
+import { createManagerLock } from '../../../../src/cluster/members/manager-lock.js';
+import { MemberRestart } from '../../../../src/cluster/members/member-restart.js';
+import { createRestartLock } from '../../../../src/cluster/members/restart-lock.js';
 import type { Ctx } from '../../../../src/context.js';
 import { AppError } from '../../../../src/errors.js';
 import { sleep } from '../../../../src/lib/sleep.js';

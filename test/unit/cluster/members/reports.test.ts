@@ -1,7 +1,7 @@
 /** A member counts as down only after enough checks have failed. */
 import { describe, expect, it } from 'vitest';
 import { Observation, type ObservationDeps } from '../../../../src/cluster/members/observation.js';
-import { reportOf } from '../../../../src/cluster/members/formation.js';
+import { reportOf } from '../../../../src/cluster/members/formation-view.js';
 import type { Ctx } from '../../../../src/context.js';
 import { createLog } from '../../../../src/log.js';
 import type { Member } from '../../../../src/state/members.js';

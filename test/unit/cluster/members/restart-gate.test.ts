@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { gateOf } from '../../../../src/cluster/members/member-restart.js';
+import { planRestart } from '../../../../src/cluster/members/member-restart.js';
 import type { MemberView } from '../../../../src/cluster/members/observation.js';
 import { viewCluster, viewMember as member } from '../../../fakes/member-view.js';
 
@@ -13,7 +13,7 @@ interface Situation {
 }
 
 function decide(members: readonly MemberView[], { ownId = 'a', busy, alarms = [] }: Situation = {}): string {
-  const gate = gateOf(viewCluster(members, { alarms }), ownId, busy ?? null);
+  const gate = planRestart(viewCluster(members, { alarms }), ownId, busy ?? null);
   switch (gate.kind) {
     case 'wait':
       return `waits: ${gate.why}`;

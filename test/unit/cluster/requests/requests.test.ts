@@ -3,10 +3,11 @@ import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
-import { createClusterRequests, type MoveDeps } from '../../../../src/cluster/requests/requests.js';
+import { createClusterRequests } from '../../../../src/cluster/requests/requests.js';
+import type { RequestDeps } from '../../../../src/cluster/requests/deps.js';
 import { type Certificates, ensureCertificates } from '../../../../src/cluster/certificates/certificates.js';
 import { readTransition } from '../../../../src/cluster/transition.js';
-import { formatToken } from '../../../../src/cluster/join/tokens.js';
+import { formatToken } from '../../../../src/cluster/join/token-text.js';
 import type { Ctx } from '../../../../src/context.js';
 import { createHostPaths, type HostPaths } from '../../../../src/dataplane/host-paths.js';
 import { AppError } from '../../../../src/errors.js';
@@ -65,7 +66,7 @@ async function recordTarget(volume: string): Promise<void> {
   await put(keys.target(id), JSON.stringify(target));
 }
 
-function actions(advertise: string | null, others: Partial<MoveDeps> = {}) {
+function actions(advertise: string | null, others: Partial<RequestDeps> = {}) {
   let restarts = 0;
   const local = { memberId: 'm1' as string | null };
   const own = {
@@ -93,7 +94,7 @@ function actions(advertise: string | null, others: Partial<MoveDeps> = {}) {
     restart: () => (restarts += 1),
     ...others,
     // The cast: join and leave call nothing else; any other call would throw.
-  } as unknown as MoveDeps;
+  } as unknown as RequestDeps;
   return { of: createClusterRequests(ctx, deps), local, seen: () => ({ leaving: own.isLeaving, restarts }) };
 }
 

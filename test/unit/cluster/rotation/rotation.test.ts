@@ -13,7 +13,9 @@ import {
   readRotationProgress,
   saveRotationStep,
 } from '../../../../src/cluster/certificates/authority.js';
-import { beginRotation, expectArrival, takeNextStep } from '../../../../src/cluster/rotation/rotation.js';
+import { takeNextStep } from '../../../../src/cluster/rotation/rotation.js';
+import { expectArrival } from '../../../../src/cluster/rotation/arrival.js';
+import { beginRotation } from '../../../../src/cluster/requests/authority.js';
 import { type Certificates, ensureCertificates } from '../../../../src/cluster/certificates/certificates.js';
 import type { Ctx } from '../../../../src/context.js';
 import { hookFailPoints } from '../../../../src/lib/fail-points.js';

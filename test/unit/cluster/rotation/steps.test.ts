@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { reasonNotReady, nextStepOf, type Participant } from '../../../../src/cluster/rotation/rotation.js';
+import { reasonNotReady, nextStepOf, type Participant } from '../../../../src/cluster/rotation/progress.js';
 import type { RotationStep } from '../../../../src/state/records.js';
 
 const rotation = (step: RotationStep) => ({ id: 'x', step });

@@ -1,7 +1,7 @@
 /** Locks that are keys with a lease, when the answer to the write is lost. */
 import { beforeEach, expect, it } from 'vitest';
-import { createManagerLock } from '../../../../src/cluster/members/manager.js';
-import { createRestartLock } from '../../../../src/cluster/members/member-restart.js';
+import { createManagerLock } from '../../../../src/cluster/members/manager-lock.js';
+import { createRestartLock } from '../../../../src/cluster/members/restart-lock.js';
 import { AppError } from '../../../../src/errors.js';
 import { createLog } from '../../../../src/log.js';
 import { keys } from '../../../../src/state/keys.js';

@@ -1,0 +1,108 @@
+/**
+ * The format of backups: one gzipped text file. The first line describes the backup, and each other line is one entry. A backup
+ * does not contain:
+ * - events
+ * - records with a lease: their owner writes them again
+ * - the inventory: containers change too quickly, and each host writes its list again
+ * - a rotation of the certificate authority: it contains the new private key, and somebody may copy a backup anywhere. Each
+ *   host has the rotation on its disk
+ * - the passwords with which hosts log in to targets: a restore creates new ones (replace-etcd.ts)
+ */
+import { hash } from 'node:crypto';
+import { promisify } from 'node:util';
+import { gunzip, gzip } from 'node:zlib';
+import { z } from 'zod';
+import type { Ctx } from '../../context.js';
+import { AppError } from '../../errors.js';
+import type { EtcdState } from '../../state/etcd/etcd-state.js';
+import { keys } from '../../state/keys.js';
+import { records } from '../../state/records.js';
+import type { Snapshot } from '../../state/state.js';
+
+const head = z.object({
+  schema: z.literal(1),
+  cluster: z.string().min(1),
+  incarnation: z.int().nonnegative(),
+  createdAt: z.string(),
+  revision: z.int(),
+  keys: z.int().nonnegative(),
+  /** SHA-256 of the lines that follow, hexadecimal. */
+  sum: z.string(),
+});
+/** The first line of a backup. */
+export type BackupHead = z.infer<typeof head>;
+const line = z.tuple([z.string().min(1), z.string()]);
+
+/** The content of a backup. */
+export interface Backup {
+  readonly head: BackupHead;
+  readonly entries: readonly BackupEntry[];
+}
+
+/** One record in a backup. */
+export type BackupEntry = readonly [key: string, value: string];
+
+/** Reads what a backup contains: no events, because they are most of the data, and a restored cluster does not need them. */
+export function readRecords(ctx: Ctx, etcd: Pick<EtcdState, 'rangeInPages'>): Promise<Snapshot> {
+  return etcd.rangeInPages(ctx, keys.root, keys.events);
+}
+
+/**
+ * Returns the content of a backup file.
+ * @throws `unavailable` without the record of the cluster
+ */
+export async function encodeBackup({ entries, revision }: Snapshot, now: Date): Promise<Buffer> {
+  const record = entries.find(({ key }) => key === keys.cluster);
+  if (!record)
+    throw new AppError(
+      'unavailable',
+      'cannot create a backup: etcd has no record of the cluster. If the plugin has just started, try again in a moment. Otherwise etcd may have lost its data: restore a backup with "docker openebs cluster restore FILE"',
+    );
+  const { id, incarnation = 0 } = records.cluster.decode(record.key, record.value);
+  const omitted = [keys.authority, keys.inventories];
+  const kept = entries.filter(
+    ({ key, leaseId }) => leaseId === undefined && !omitted.some((prefix) => key.startsWith(prefix)),
+  );
+  const lines = kept.map(({ key, value }) => JSON.stringify([key, withSecret(key, value, '')])).join('\n');
+  const first: BackupHead = {
+    schema: 1,
+    cluster: id,
+    incarnation,
+    createdAt: now.toISOString(),
+    revision,
+    keys: kept.length,
+    sum: hash('sha256', lines),
+  };
+  return promisify(gzip)(`${JSON.stringify(first)}\n${lines}`);
+}
+
+/** Replaces the secret of an attachment. Returns a damaged record unchanged, so that it does not stop a backup. */
+export function withSecret(key: string, value: string, chapSecret: string): string {
+  if (!key.startsWith(keys.attachments)) return value;
+  try {
+    return JSON.stringify({ ...(JSON.parse(value) as object), chapSecret });
+  } catch {
+    return value;
+  }
+}
+
+/**
+ * Parses the content of a backup file.
+ * @throws `invalid_argument` if it is damaged
+ */
+export async function decodeBackup(file: string, content: Buffer): Promise<Backup> {
+  try {
+    const text = (await promisify(gunzip)(content)).toString('utf8');
+    const end = text.indexOf('\n');
+    const first = head.parse(JSON.parse(text.slice(0, end)));
+    const lines = text.slice(end + 1);
+    if (hash('sha256', lines) !== first.sum) throw new AppError('invalid_argument', 'its checksum is wrong');
+    const entries = lines === '' ? [] : lines.split('\n').map((one) => line.parse(JSON.parse(one)));
+    if (entries.length !== first.keys) throw new AppError('invalid_argument', 'entries are missing');
+    return { head: first, entries };
+  } catch (cause) {
+    const why = cause instanceof AppError ? cause.message : 'unknown format';
+    const text = `${file} is not a complete backup of the cluster: ${why}. Use another one: "docker openebs cluster backup ls" lists them`;
+    throw new AppError('invalid_argument', text, { cause });
+  }
+}

@@ -1,0 +1,164 @@
+/** The requests `cluster join` and `cluster leave`. The next start of the plugin carries them out (transition.ts). */
+import { hash, randomUUID } from 'node:crypto';
+import { type Ctx, withDeadline } from '../../context.js';
+import { AppError } from '../../errors.js';
+import { sleep } from '../../lib/sleep.js';
+import { keys } from '../../state/keys.js';
+import { type PeerRecord, records } from '../../state/records.js';
+import { fingerprintOf } from '../certificates/authority.js';
+import { askToJoin } from '../join/client.js';
+import { parseToken } from '../join/token-text.js';
+import type { FormationView } from '../members/formation-view.js';
+import { checkAdvertised } from '../members/membership.js';
+import { decideTransition } from '../transition.js';
+import { forgetNode, listNames, rejectIfNodeInUse } from './nodes.js';
+import { type RequestDeps, type ClusterChange, ETCD_MS } from './deps.js';
+
+/** The options of `cluster join`. */
+export interface JoinOptions {
+  readonly token: string;
+  /** IP address at which other hosts reach this one. Default: the local address of the connection to them. */
+  readonly advertise?: string | undefined;
+  /** How to find hosts of the cluster. Default: the addresses in the token. */
+  readonly discovery?: string | undefined;
+}
+
+const LEAVE_MS = 60_000;
+/** Time for creates and mounts in progress. Docker's default limit for such a call is 30 s. */
+const PAUSE_MS = 30_000;
+const POLL_MS = 500;
+
+/** Asks a cluster to accept this host, and restarts the plugin as a part of it. */
+export async function join(ctx: Ctx, deps: RequestDeps, options: JoinOptions): Promise<ClusterChange> {
+  const { own, paths, restart } = deps;
+  const token = parseToken(options.token);
+  if (options.advertise !== undefined) checkAdvertised(options.advertise);
+  const { authority, caKey } = own.certificates();
+  const { advertise } = own.membership();
+  // The same authority alone does not prove that this host is in the token's cluster: cloned virtual machines share one.
+  if (advertise !== null && fingerprintOf(authority) === token.authority)
+    return { cluster: deps.clusterId(), advertise };
+  rejectIfUnableToJoin(deps, deps.volumes());
+  const candidates = await deps.discover(ctx, options.discovery ?? 'token', token);
+  const paused = deps.pause(withDeadline(ctx, PAUSE_MS), 'this host joins another cluster');
+  return whilePaused(paused, async () => {
+    rejectIfUnableToJoin(deps, await readVolumes(ctx, deps));
+    const joined = await askToJoin(ctx, candidates, {
+      token,
+      node: deps.node,
+      hostname: await deps.hostname(ctx).catch(() => ''),
+      advertise: options.advertise ?? null,
+      port: own.port,
+      attempt: hash('sha256', `${token.id} ${caKey.toString()}`),
+    });
+    await decideTransition(paths, { kind: 'join', ...joined });
+    restart(`this host joins cluster ${joined.cluster}`);
+    return { cluster: joined.cluster, advertise: joined.advertise };
+  });
+}
+
+/** Creates and mounts stay paused until this process ends or the operation fails: the host would lose access to the volumes. */
+async function whilePaused<T>(paused: Promise<() => void>, operation: () => Promise<T>): Promise<T> {
+  const resume = await paused;
+  try {
+    return await operation();
+  } catch (reason) {
+    resume();
+    throw reason;
+  }
+}
+
+/** Reads from etcd, because the cache may be behind. Without etcd the cache is enough: nobody can create a volume then. */
+async function readVolumes(ctx: Ctx, { state, volumes }: RequestDeps): Promise<readonly string[]> {
+  const found = await state.range(withDeadline(ctx, ETCD_MS), keys.volumes).catch(() => null);
+  return found ? found.entries.map(({ key }) => key.slice(keys.volumes.length)) : volumes();
+}
+
+function rejectIfUnableToJoin({ own }: RequestDeps, names: readonly string[]): void {
+  if (names.length > 0)
+    throw new AppError(
+      'conflict',
+      `this host has ${String(names.length)} volume(s) (${listNames(names, 5)}), and would lose them by joining: remove them, or run ` +
+        '"docker openebs cluster init" here and let the other hosts join this one',
+    );
+  if (own.membership().advertise !== null)
+    throw new AppError(
+      'conflict',
+      'this host already belongs to a cluster that others can join: run "docker openebs cluster leave" first',
+    );
+}
+
+/** Takes this host out of its cluster, and restarts the plugin on its own. */
+export async function leave(
+  ctx: Ctx,
+  deps: RequestDeps,
+  options: { force: boolean },
+): Promise<ClusterChange> {
+  if (deps.own.membership().advertise === null)
+    throw new AppError('conflict', 'this host is not in a cluster with others: there is nothing to leave');
+  const paused = deps.pause(withDeadline(ctx, PAUSE_MS), 'this host leaves its cluster');
+  const tolerated = paused.catch((err: unknown) => {
+    if (!options.force) throw err;
+    ctx.log.warn({ err }, 'leaving while volumes are being created or mounted');
+    return () => undefined;
+  });
+  return whilePaused(tolerated, () => leaveNow(ctx, deps, options));
+}
+
+async function leaveNow(ctx: Ctx, deps: RequestDeps, { force }: { force: boolean }): Promise<ClusterChange> {
+  const { formation, node, own, paths, restart, state } = deps;
+  let hasLeftEtcd = false;
+  try {
+    if (!force) await rejectIfNodeInUse(ctx, state, { node, isLost: false });
+    await removeMember(ctx, deps);
+    hasLeftEtcd = true;
+    await formation?.stop();
+    await forgetNode(ctx, state, node);
+  } catch (reason) {
+    own.isLeaving = false;
+    if (!force) {
+      // This host stays in the cluster, but its tasks there start again only in a new process.
+      if (hasLeftEtcd) restart('this host could not leave its cluster, and stays in it');
+      throw reason;
+    }
+    ctx.log.warn({ err: reason }, 'leaving although the cluster could not be informed');
+  }
+  await decideTransition(paths, { kind: 'leave', cluster: randomUUID() });
+  restart('this host leaves its cluster');
+  return { cluster: null, advertise: null };
+}
+
+/** Waits until the manager has removed the etcd member of this host, and replaced it if necessary. */
+async function removeMember(ctx: Ctx, { formation, own, state }: RequestDeps): Promise<void> {
+  const { entries } = await state.range(withDeadline(ctx, ETCD_MS), keys.peers);
+  if (entries.length <= 1)
+    throw new AppError(
+      'conflict',
+      'this is the last host of the cluster: if it leaves, all records of the cluster are lost. To leave anyway, use --force',
+    );
+  own.isLeaving = true;
+  const limited = withDeadline(ctx, LEAVE_MS);
+  while (formation !== null && formation.local.memberId !== null) {
+    if (limited.signal.aborted) {
+      const view = await formation.view(ctx);
+      throw new AppError(
+        'unavailable',
+        `this host cannot leave yet, because the cluster did not remove the host's etcd member within ${String(LEAVE_MS / 1000)} s: ` +
+          explainWait(view, records.peer.decodeAll(entries)),
+      );
+    }
+    await sleep(POLL_MS, limited.signal);
+  }
+}
+
+/** The manager changes nothing while a member is down, so users have to deal with that one first. */
+function explainWait({ doing, members, problem }: FormationView, peers: readonly PeerRecord[]): string {
+  const down = peers.find(({ node }) =>
+    members.some((member) => member.node === node && !member.healthy && member.role === 'voter'),
+  );
+  if (!down) return doing ?? problem ?? 'no host can change the etcd members now';
+  return (
+    `the member on host ${down.hostname} does not answer. Bring it back ("docker openebs status" shows how), or if that host is ` +
+    `lost, run "docker openebs node rm ${down.hostname}". Then run this command again`
+  );
+}

@@ -1,0 +1,83 @@
+/** The requests `cluster recover` and `cluster restore`. The next start of the plugin carries them out (backup/replace-etcd.ts). */
+import { type Ctx, withDeadline } from '../../context.js';
+import { AppError } from '../../errors.js';
+import { BACKUP_SUFFIX, readBackup } from '../backup/backups.js';
+import { hasMemberData } from '../members/member-identity.js';
+import { checkAdvertised } from '../members/membership.js';
+import { decideTransition } from '../transition.js';
+import { type RequestDeps, type ClusterChange, ETCD_MS } from './deps.js';
+
+/** The options of `cluster recover` and `cluster restore`. */
+export interface RecoveryOptions {
+  /** Path of a backup on this host. Without it, the data of this host's etcd member is used. */
+  readonly backup?: string | undefined;
+  readonly confirm: string;
+}
+
+/** Checks that a recovery is confirmed and safe, records it, and restarts the plugin. */
+export async function decideRecovery(
+  ctx: Ctx,
+  deps: RequestDeps,
+  { backup, confirm }: RecoveryOptions,
+): Promise<ClusterChange> {
+  const { own, paths, clusterId, restart } = deps;
+  const cluster = backup === undefined ? clusterId() : (await readBackup(paths, backup)).head.cluster;
+  if (cluster === null)
+    throw new AppError(
+      'not_found',
+      'this host does not know the ID of its cluster: run this command on another host, or restore a backup with "docker openebs cluster restore FILE"',
+    );
+  if (confirm !== cluster)
+    throw new AppError(
+      'invalid_argument',
+      `a recovery replaces the etcd of cluster ${cluster} with a new one: to confirm, add --confirm ${cluster}`,
+    );
+  await rejectWhileUnsafe(ctx, deps, backup);
+  rejectFormerAddress(deps);
+  const change = `${new Date().toISOString().replace(/[:.]/g, '-')}-rescue${BACKUP_SUFFIX}`;
+  await decideTransition(paths, { kind: 'recover', cluster, backup: backup ?? null, rescue: change });
+  restart('the etcd of this cluster is replaced by a new one');
+  return { cluster, advertise: own.membership().advertise, change };
+}
+
+/** Only a host with a member may replace an etcd that has a majority: the old members would continue beside the new one. */
+async function rejectWhileUnsafe(
+  ctx: Ctx,
+  { own, paths }: RequestDeps,
+  backup: string | undefined,
+): Promise<void> {
+  const hasData = await hasMemberData(paths);
+  if (!hasData && backup === undefined)
+    throw new AppError(
+      'not_found',
+      `this host has no data of an etcd member in ${paths.etcdData}: run this command on a host that has such data, or restore a backup with "docker openebs cluster restore FILE"`,
+    );
+  if (backup !== undefined && (hasData || own.membership().advertise === null)) return;
+  // Null without a majority.
+  const list = await own.members.list(withDeadline(ctx, ETCD_MS)).catch(() => null);
+  if (list === null) return;
+  if (backup !== undefined) {
+    const where = list.members.flatMap(({ clientUrls }) => clientUrls).map((url) => new URL(url).hostname);
+    throw new AppError(
+      'conflict',
+      `this host has no etcd member, and etcd has a majority: restore on a host with a member (${where.join(', ')})`,
+    );
+  }
+  if (list.members.length > 1)
+    throw new AppError(
+      'conflict',
+      'etcd has a majority, so there is nothing to recover. To return to an earlier state, run "docker openebs cluster restore FILE"',
+    );
+}
+
+/** @throws `conflict` if the advertised address is no longer an address of this host: the new etcd could not listen there */
+function rejectFormerAddress({ own }: RequestDeps): void {
+  const { advertise } = own.membership();
+  if (advertise === null) return;
+  try {
+    checkAdvertised(advertise);
+  } catch (cause) {
+    const text = `${AppError.from(cause).message}. Set the new address with "docker openebs cluster init --advertise ADDRESS", then run this command again`;
+    throw new AppError('conflict', text, { cause });
+  }
+}

@@ -1,0 +1,49 @@
+/** Makes each rotation of the certificate authority wait for a host that is joining. */
+import type { Ctx } from '../../context.js';
+import { AppError } from '../../errors.js';
+import { keys } from '../../state/keys.js';
+import { revokeUnlessHeld } from '../../state/leases.js';
+import { records } from '../../state/records.js';
+import type { Operation, State } from '../../state/state.js';
+import { readRotation } from './progress.js';
+
+/** A host that has received the authority normally reports within seconds. A rotation waits for it at most this long. */
+const PATIENCE_MS = 10 * 60_000;
+const REVOKE_MS = 5000;
+
+/**
+ * Records that a host is joining. Call it before a joining host receives the authority: from then on each rotation waits for
+ * that host. Deletes what the host reported before it last left the cluster.
+ * @throws `conflict` while hosts use certificates of both authorities, because the new host would know only one; also if the
+ * rotation has started another step at this moment
+ */
+export async function expectArrival(
+  ctx: Ctx,
+  state: Pick<State, 'get' | 'range' | 'transact' | 'lease'>,
+  { node, hostname }: { readonly node: string; readonly hostname: string },
+): Promise<void> {
+  const { rotation, same } = await readRotation(ctx, state);
+  if (rotation?.step === 'issue') throw rotationInProgress();
+  const value = records.arrival.encode({ schema: 1, node, hostname });
+  const lease = await state.lease(ctx, PATIENCE_MS);
+  const arrival = { put: keys.arrival(node), value, lease };
+  const then: Operation[] = [arrival, { delete: keys.rotationProgress(node) }];
+  // Writes the unchanged record again. If another host is about to start the next step, its transaction then fails, and it
+  // checks all hosts again.
+  if (rotation) then.push({ put: keys.rotation, value: records.rotation.encode(rotation) });
+  const held = await revokeUnlessHeld(ctx, lease, async () =>
+    (await state.transact(ctx, { if: [same], then })).ok ? lease : null,
+  );
+  if (held === null) throw rotationInProgress();
+  setTimeout(() => {
+    lease.revoke({ ...ctx, signal: AbortSignal.timeout(REVOKE_MS) }).catch(() => undefined);
+  }, PATIENCE_MS).unref();
+}
+
+function rotationInProgress(): AppError {
+  return new AppError(
+    'conflict',
+    'the cluster is rotating its certificate authority and accepts no new hosts for some seconds. Try again with a new ' +
+      'token. To see the progress, run "docker openebs cluster ca" on a host of the cluster',
+  );
+}
