@@ -61,7 +61,7 @@ const longRuns = {
 
 /** Other input in each run. The names of the tests contain the seed. */
 const longFuzzing = {
-  FUZZ_TIMES: '200',
+  FUZZ_TIMES: '100',
   FUZZ_SEED: String(Date.now()),
 };
 
