@@ -22,8 +22,8 @@ test: ## install missing packages, build and run the main tests (15 minutes); ON
 
 hosts: ## start three hosts with the plugin that form a cluster, to try things on
 	@plugin/dev/setup.sh test
-	@plugin/build-cli.sh
-	@plugin/release.sh --folder
+	@plugin/build/cli.sh
+	@plugin/release/archive.sh --folder
 	@node --import tsx test/hosts.ts
 
 campaign: ## run the long tests; PART=2/12 or PART=registrator runs a part, REPORT=1 shows what has run
@@ -47,39 +47,39 @@ integration: ## run the integration tests: the plugin's process with real socket
 
 quick: ## run the quick end-to-end tests: the installed plugin on real Docker engines
 	@plugin/dev/setup.sh test
-	@plugin/build-cli.sh
-	@plugin/release.sh --folder
+	@plugin/build/cli.sh
+	@plugin/release/archive.sh --folder
 	@$(VITEST) quick
 
 bench: ## measure the performance, compare it with the limits, and write build/bench.json
 	@plugin/dev/setup.sh test
-	@plugin/build-plugin.sh
-	@plugin/build-cli.sh
+	@plugin/build/plugin.sh
+	@plugin/build/cli.sh
 	@$(VITEST) bench
 
 image: ## build the data-plane image: build/image.tar.gz
 	@plugin/dev/setup.sh build
-	@plugin/build-image.sh
+	@plugin/build/image.sh
 
 plugin: ## build the plugin, which contains the data-plane image: build/plugin
 	@plugin/dev/setup.sh build
-	@plugin/build-plugin.sh
+	@plugin/build/plugin.sh
 
 registrator: ## build the image of the stand-alone registrator; IMPORT=1 also loads it into Docker as openebs/registrator
 	@plugin/dev/setup.sh build
-	@plugin/build-registrator.sh $(if $(IMPORT),--import)
+	@plugin/build/registrator.sh $(if $(IMPORT),--import)
 
 cli: ## build the command `docker openebs`: build/docker-openebs, and build/docker-openebs-static, which contains Node
 	@plugin/dev/setup.sh npm
-	@plugin/build-cli.sh
+	@plugin/build/cli.sh
 
 release: ## build the release archive; ARCH=arm64 or ARCH=amd64 selects the architecture
 	@ARCH='$(ARCH)' plugin/dev/setup.sh build
-	@ARCH='$(ARCH)' plugin/release.sh
+	@ARCH='$(ARCH)' plugin/release/archive.sh
 
 push: ## push the plugin to a registry: make push PLUGIN=host/name:tag
 	@plugin/dev/setup.sh build
-	@plugin/push.sh "$(PLUGIN)"
+	@plugin/release/push.sh "$(PLUGIN)"
 
 clean: ## remove all build results, but not node_modules
 	@rm -rf build dist

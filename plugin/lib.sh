@@ -1,11 +1,9 @@
-# Shared variables and functions of the scripts in this folder, which source it. POSIX sh.
+# Shared variables and functions of the scripts in build/, release/ and dev/, which source it. POSIX sh.
 # shellcheck shell=sh disable=SC2034
 set -eu
 umask 022
 
-top=$(cd "$(dirname "$0")/.." && pwd)
-# For the scripts in dev/.
-[ -e "$top/package.json" ] || top=${top%/*}
+top=$(cd "$(dirname "$0")/../.." && pwd)
 build=$top/build
 # The architecture to build for, with its name in Docker and Debian. ARCH selects it. Builds for an architecture other than this
 # machine's go to build/ARCH.
@@ -73,7 +71,7 @@ check_size() {
     mb=$(size_mb "$2")
     say "$1: $mb MB unpacked (limit $3 MB)"
     [ "$mb" -le "$3" ] || die "$1 is too large: $mb MB unpacked, with a limit of $3 MB" \
-        "find large files: du -xh --max-depth=4 ${2#"$top"/} | sort -rh | head -30; then change the script in plugin/base/ so that it removes them"
+        "find large files: du -xh --max-depth=4 ${2#"$top"/} | sort -rh | head -30; then change the script in plugin/build/base/ so that it removes them"
 }
 
 # Prevents two builds from using the same folders at once: the second waits for the first.
@@ -151,7 +149,7 @@ in_debian() {
 # Only the named files count as inputs. To get newer Debian packages, run `make clean` first.
 made_in_debian() {
     name=base-$(basename "$1" .sh)
-    result=$cache/$name-$(hash_of plugin/base/common.sh "$@" | cut -c1-12)
+    result=$cache/$name-$(hash_of plugin/build/base/common.sh "$@" | cut -c1-12)
     if [ ! -e "$result" ]; then
         rm -rf "$cache/$name"-*
         say "unpacking Debian packages ($1)" >&2
@@ -164,7 +162,7 @@ made_in_debian() {
 
 # compiled: prints the folder with the compiled C programs and libraries, for the image and for the plugin.
 compiled() {
-    made_in_debian plugin/base/compile.sh plugin/roles/preload.h plugin/roles/trim.c plugin/roles/space.c plugin/roles/reconnect.c \
+    made_in_debian plugin/build/base/compile.sh plugin/roles/preload.h plugin/roles/trim.c plugin/roles/space.c plugin/roles/reconnect.c \
         plugin/roles/login.c plugin/roles/login.h plugin/roles/writer.c plugin/roles/mounter.c plugin/roles/watcher.c \
         plugin/roles/host-mount.c plugin/roles/waiting-room.c plugin/roles/waiting-room.h plugin/roles/portal.c plugin/roles/gate.c
 }

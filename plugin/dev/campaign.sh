@@ -6,8 +6,8 @@
 cd "$top"
 if [ -z "${REPORT:-}" ]; then
     "$top/plugin/dev/setup.sh" campaign
-    "$top/plugin/build-cli.sh"
-    "$top/plugin/release.sh" --folder
+    "$top/plugin/build/cli.sh"
+    "$top/plugin/release/archive.sh" --folder
 fi
 [ -x node_modules/.bin/node ] || die 'the npm packages are not installed' 'run make campaign without REPORT=1, which installs them'
 exec node_modules/.bin/node test/campaign/main.ts ${REPORT:+--report} ${PART:+"$PART"}

@@ -19,8 +19,8 @@ check() {
 }
 
 check_scripts() {
-    for script in plugin/*.sh plugin/dev/*.sh plugin/base/*.sh .ci/run; do sh -n "$script" || return 1; done
-    ! have shellcheck || shellcheck -x -S warning plugin/*.sh plugin/dev/*.sh plugin/base/*.sh
+    for script in plugin/*.sh plugin/*/*.sh plugin/build/base/*.sh .ci/run; do sh -n "$script" || return 1; done
+    ! have shellcheck || shellcheck -x -S warning plugin/*.sh plugin/*/*.sh plugin/build/base/*.sh
 }
 
 (check types tsc -p tsconfig.json --noEmit && check test-types tsc -p test/tsconfig.json) &

@@ -14,7 +14,7 @@ folder=$cache/engine$1
 if [ ! -e "$folder/usr/bin/docker" ]; then
     say "unpacking engine $1 of Debian $suite" >&2
     rm -rf "$folder.new"
-    in_debian plugin/base/engine.sh "${folder#"$top"/}.new" "$suite" >&2 ||
+    in_debian plugin/build/base/engine.sh "${folder#"$top"/}.new" "$suite" >&2 ||
         die "cannot unpack engine $1" 'see the messages above; this machine must reach deb.debian.org'
     rm -rf "$folder"
     mv "$folder.new" "$folder"

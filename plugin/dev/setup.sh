@@ -150,7 +150,7 @@ fetch_consul() {
     say 'unpacking a Consul agent for the tests, from an old Debian release'
     mkdir -p "$cache"
     new=$consul.new.$$
-    if (in_debian plugin/base/consul.sh "${new#"$top"/}") >"$build/consul.log" 2>&1; then
+    if (in_debian plugin/build/base/consul.sh "${new#"$top"/}") >"$build/consul.log" 2>&1; then
         rm -rf "$consul"
         mv "$new" "$consul"
         return 0

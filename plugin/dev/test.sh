@@ -31,7 +31,7 @@ run_tests() {
 }
 
 build_all() {
-    plugin/build-cli.sh && plugin/release.sh --folder
+    plugin/build/cli.sh && plugin/release/archive.sh --folder
 }
 
 part set-up "$top/plugin/dev/setup.sh" test || exit 1

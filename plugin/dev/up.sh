@@ -33,7 +33,7 @@ host_has_node() {
 # Installs the plugin in the same way as the release archive.
 install_plugin() {
     if host_has_node; then built=docker-openebs kind=script; else built=docker-openebs-static kind=static; fi
-    "$top/plugin/build-cli.sh" "$kind"
+    "$top/plugin/build/cli.sh" "$kind"
     try "$engine_log" "$build/$built" install "$build/packed"
 }
 
@@ -103,7 +103,7 @@ step 'Set-up'
 check_kernel
 ensure_engine
 step 'Build'
-"$top/plugin/pack-plugin.sh"
+"$top/plugin/release/pack.sh"
 step 'Install'
 install_plugin
 make_demo_image

@@ -5,7 +5,7 @@
 import { once } from 'node:events';
 import { isatty } from 'node:tty';
 
-/** Defined by the build (plugin/build-cli.sh). */
+/** Defined by the build (plugin/build/cli.sh). */
 declare const OPENEBS_VERSION: string | undefined;
 const version = typeof OPENEBS_VERSION === 'string' ? OPENEBS_VERSION : 'unknown';
 

@@ -82,7 +82,7 @@ test('the stand-alone image registers services in an existing etcd', async () =>
   const urls = ['--listen-client-urls', url, '--advertise-client-urls', url];
   host.spawn('/usr/bin/etcd', ['--data-dir', '/var/lib/etcd-of-the-test', ...urls]);
   const env = { DOCKER_HOST: 'unix:///run/docker.sock' };
-  await host.shellOk(`cd ${repository} && plugin/build-registrator.sh --import`, { env, timeoutMs: 180_000 });
+  await host.shellOk(`cd ${repository} && plugin/build/registrator.sh --import`, { env, timeoutMs: 180_000 });
   await startWeb();
   const run = ['run', '-d', '--name', 'registrator', '--net', 'host', '-v', '/var/run:/var/run'];
   await host.ok(...run, 'openebs/registrator', '--etcd-endpoints', url, '--policies', 'services,traefik');

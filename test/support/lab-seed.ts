@@ -173,7 +173,7 @@ async function makePlugin(folder: string, options: SeedOptions): Promise<void> {
   try {
     await startRegistry(host, join(folder, 'registry'));
     const env = { DOCKER_HOST: 'unix:///run/docker.sock', PLUGIN_FOLDER: pluginFolder };
-    await host.shellOk(`${repository}/plugin/push.sh ${registryName}`, { env, timeoutMs: 300_000 });
+    await host.shellOk(`${repository}/plugin/release/push.sh ${registryName}`, { env, timeoutMs: 300_000 });
     await installFromRegistry(host);
     await host.stopEngine();
     await copyTree(join(host.lib, 'docker/plugins'), join(folder, 'plugins'));

@@ -57,7 +57,7 @@ export async function laterArchive(): Promise<string> {
       const plugin = join(scratch, 'plugin');
       await copyTree(pluginFolder, plugin);
       await makeLater(join(plugin, 'rootfs/app'), scratch);
-      const script = join(repository, 'plugin/pack-plugin.sh');
+      const script = join(repository, 'plugin/release/pack.sh');
       await execOk(script, [plugin, join(folder, 'plugin')], { env: { GZIP: '-1' }, timeoutMs: 240_000 });
     } finally {
       rmSync(scratch, { recursive: true, force: true });

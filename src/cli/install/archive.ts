@@ -1,6 +1,6 @@
 /**
  * A plugin in a folder, in the format of a registry: `manifest.json` and the files that it refers to, named after their
- * checksums. plugin/pack-plugin.sh creates the folder.
+ * checksums. plugin/release/pack.sh creates the folder.
  */
 import { createReadStream } from 'node:fs';
 import { readFile, stat } from 'node:fs/promises';

@@ -1,7 +1,7 @@
 #!/bin/sh
 # Pushes the plugin to a registry, so that `docker plugin install` can install it from there.
 # usage: push.sh HOST/NAME:TAG   (make push PLUGIN=HOST/NAME:TAG)   PLUGIN_FOLDER=DIR pushes another build
-. "$(dirname "$0")/lib.sh"
+. "$(dirname "$0")/../lib.sh"
 
 plugin=${1:-}
 case $plugin in
@@ -14,7 +14,7 @@ engine_answers || die 'the Docker engine does not answer, but is needed to push'
     die "the plugin $plugin already exists on this engine" "remove it (docker plugin rm $plugin), or push under another name"
 
 folder=${PLUGIN_FOLDER:-$build/plugin}
-[ "$folder" != "$build/plugin" ] || "$top/plugin/build-plugin.sh"
+[ "$folder" != "$build/plugin" ] || "$top/plugin/build/plugin.sh"
 trap 'docker plugin rm -f "$plugin" >/dev/null 2>&1 || true' EXIT
 say "creating $plugin (takes half a minute, because the engine compresses it)"
 docker plugin create "$plugin" "$folder" >/dev/null

@@ -1,15 +1,15 @@
 #!/bin/sh
 # Packs a plugin for `docker openebs install`, in the format of a registry: {manifest.json,sha256-*}
-# usage: pack-plugin.sh                  packs build/plugin into build/packed; does nothing if the plugin has not changed
-#        pack-plugin.sh FOLDER TARGET    packs another plugin
-. "$(dirname "$0")/lib.sh"
+# usage: pack.sh                  packs build/plugin into build/packed; does nothing if the plugin has not changed
+#        pack.sh FOLDER TARGET    packs another plugin
+. "$(dirname "$0")/../lib.sh"
 
 folder=${1:-$build/plugin}
 packed=${2:-$build/packed}
 if [ $# = 0 ]; then
     lock_build
-    "$top/plugin/build-plugin.sh"
-    hash=$(hash_text "$(cat "$build/plugin.hash") $(hash_of plugin/pack-plugin.sh)")
+    "$top/plugin/build/plugin.sh"
+    hash=$(hash_text "$(cat "$build/plugin.hash") $(hash_of plugin/release/pack.sh)")
     if [ "$(cat "$packed.hash" 2>/dev/null)" = "$hash" ]; then exit 0; fi
     say 'plugin: packing build/packed'
 fi

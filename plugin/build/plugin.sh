@@ -1,10 +1,10 @@
 #!/bin/sh
 # Builds the managed plugin for `docker plugin create`: build/plugin/{rootfs/,config.json}.
 # Does nothing if its inputs have not changed. If only src/ has changed, it takes seconds.
-. "$(dirname "$0")/lib.sh"
+. "$(dirname "$0")/../lib.sh"
 
 lock_build
-"$top/plugin/build-image.sh"
+"$top/plugin/build/image.sh"
 
 rootfs=$build/plugin/rootfs
 
@@ -15,7 +15,7 @@ rootfs=$build/plugin/rootfs
 plugin_sources=$(cd "$top" && find src -mindepth 1 -maxdepth 1 ! -name cli | LC_ALL=C sort)
 # shellcheck disable=SC2086 # one word per file: no name contains a space
 plugin_hash=$(hash_text "$(cat "$build/image.hash") $node_version $(hash_of $plugin_sources config.json package.json package-lock.json \
-    tsconfig.json plugin/base/common.sh plugin/base/plugin.sh plugin/build-plugin.sh)")
+    tsconfig.json plugin/build/base/common.sh plugin/build/base/plugin.sh plugin/build/plugin.sh)")
 
 if [ "$(cat "$build/plugin.hash" 2>/dev/null)" = "$plugin_hash" ] && [ -d "$rootfs" ]; then
     say 'plugin: build/plugin is up to date'
@@ -25,7 +25,7 @@ fi
 
 # production_modules: prints the folder with the npm packages that the plugin needs at run time; installs them if necessary.
 production_modules() {
-    dir=$cache/modules-$(hash_of package.json package-lock.json plugin/build-plugin.sh | cut -c1-12)
+    dir=$cache/modules-$(hash_of package.json package-lock.json plugin/build/plugin.sh | cut -c1-12)
     if [ ! -d "$dir" ]; then
         rm -rf "$cache"/modules-*
         say 'plugin: installing the npm packages for production' >&2
@@ -54,7 +54,7 @@ prune_modules() {
     find "$1" -type d -empty -delete
 }
 
-base=$(made_in_debian plugin/base/plugin.sh)
+base=$(made_in_debian plugin/build/base/plugin.sh)
 programs=$(compiled)
 modules=$(production_modules)
 node=$(linux_node)
@@ -86,7 +86,7 @@ if is_root && [ "$(uname -s)" = Linux ]; then
     chroot "$new" /usr/bin/node -e 'Promise.all([import("/app/dist/app.js"), import("/app/dist/config/config.js")])
         .catch((error) => { console.error(error); process.exit(1); })' ||
         die 'the plugin does not load in its root file system' \
-            'if a package is missing, prune_modules in plugin/build-plugin.sh has removed too much'
+            'if a package is missing, prune_modules in plugin/build/plugin.sh has removed too much'
     rm "$new/dev/null" "$new/dev/urandom"
 fi
 

@@ -10,7 +10,7 @@ version=1.8.7+dfsg1-2+b3
 case $(dpkg --print-architecture) in
 amd64) sum=e4e888bba104daba1d9161f49bfc52649a7e4efd45b1a7ead5bc54f2cb9c89d9 ;;
 arm64) sum=7318cfa77a7ba6f71dd096e44353279de246ffc6561216ace42353685dcf8255 ;;
-*) echo "error: plugin/base/consul.sh has no checksum of consul for $(dpkg --print-architecture)" >&2; exit 1 ;;
+*) echo "error: plugin/build/base/consul.sh has no checksum of consul for $(dpkg --print-architecture)" >&2; exit 1 ;;
 esac
 
 work=$(mktemp -d)

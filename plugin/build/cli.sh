@@ -1,8 +1,8 @@
 #!/bin/sh
 # Builds the command `docker openebs` in two forms: build/docker-openebs, a script for hosts with Node 20.12 or newer, and
 # build/docker-openebs-static, an executable that contains Node. Does nothing if its inputs have not changed.
-# usage: build-cli.sh [script | static]     default: both
-. "$(dirname "$0")/lib.sh"
+# usage: cli.sh [script | static]     default: both
+. "$(dirname "$0")/../lib.sh"
 
 kind=${1:-both}
 lock_build
@@ -12,7 +12,7 @@ static=$build/docker-openebs-static
 work=$build/cli
 
 [ -e "$top/node_modules/esbuild" ] || die 'the npm packages are not installed' 'run: npm ci'
-hash=$(hash_text "$node_version $(hash_of src/cli src/lib package.json package-lock.json plugin/build-cli.sh)")
+hash=$(hash_text "$node_version $(hash_of src/cli src/lib package.json package-lock.json plugin/build/cli.sh)")
 
 is_built() { [ -x "$1" ] && [ "$(cat "$work/$(basename "$1").hash" 2>/dev/null)" = "$hash" ]; }
 
@@ -65,6 +65,6 @@ is_built "$script" || build_script
 case $kind in
 script) ;;
 both | static) is_built "$static" || build_static ;;
-*) die "build-cli.sh does not support '$kind'" 'usage: build-cli.sh [script | static]' ;;
+*) die "cli.sh does not support '$kind'" 'usage: cli.sh [script | static]' ;;
 esac
 say "cli: ready in build/ (version $version)"

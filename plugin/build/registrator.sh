@@ -1,16 +1,16 @@
 #!/bin/sh
 # Builds the image of the stand-alone registrator for `docker load`: build/registrator.tar.gz. It contains the plugin's program
 # and Node. --import also loads it into the Docker engine of this host, as openebs/registrator.
-. "$(dirname "$0")/lib.sh"
+. "$(dirname "$0")/../lib.sh"
 
 lock_build
-"$top/plugin/build-plugin.sh"
+"$top/plugin/build/plugin.sh"
 
 tree=$build/registrator
-hash=$(hash_text "$(cat "$build/plugin.hash") $(hash_of plugin/base/common.sh plugin/base/registrator.sh plugin/build-registrator.sh)")
+hash=$(hash_text "$(cat "$build/plugin.hash") $(hash_of plugin/build/base/common.sh plugin/build/base/registrator.sh plugin/build/registrator.sh)")
 
 if [ "$(cat "$build/registrator.hash" 2>/dev/null)" != "$hash" ] || [ ! -e "$build/registrator.tar.gz" ]; then
-    base=$(made_in_debian plugin/base/registrator.sh)
+    base=$(made_in_debian plugin/build/base/registrator.sh)
     say 'registrator: building build/registrator.tar.gz'
     rm -rf "$build/registrator.hash" "$tree"
     cp -a "$base" "$tree"
@@ -21,7 +21,7 @@ if [ "$(cat "$build/registrator.hash" 2>/dev/null)" != "$hash" ] || [ ! -e "$bui
         mknod -m 666 "$tree/dev/null" c 1 3
         mknod -m 666 "$tree/dev/urandom" c 1 9
         chroot "$tree" /usr/bin/node /app/dist/standalone/main.js --version >/dev/null ||
-            die 'the registrator does not load in its root file system' 'see the messages above; if a program or library is missing, add it in plugin/base/registrator.sh'
+            die 'the registrator does not load in its root file system' 'see the messages above; if a program or library is missing, add it in plugin/build/base/registrator.sh'
         rm "$tree/dev/null" "$tree/dev/urandom"
     fi
     # The format of `docker save`, which includes how to start the program.

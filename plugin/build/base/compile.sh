@@ -5,7 +5,7 @@
 . "$(dirname "$0")/common.sh"
 
 output=$1
-sources=$(cd "$(dirname "$0")/../roles" && pwd)
+sources=$(cd "$(dirname "$0")/../../roles" && pwd)
 unpack "$output.compiler" base-files base-passwd libc-bin gcc libc6-dev
 with_devices
 rm -rf "$output"

@@ -1,23 +1,23 @@
 #!/bin/sh
 # Builds the release archive, which contains everything that a host with Docker needs: build/openebs-VERSION-linux-ARCH.tar.gz
-# usage: release.sh [--folder]     --folder: builds only the folder build/release/, not the archive
-. "$(dirname "$0")/lib.sh"
+# usage: archive.sh [--folder]     --folder: builds only the folder build/release/, not the archive
+. "$(dirname "$0")/../lib.sh"
 
-"$top/plugin/pack-plugin.sh"
-"$top/plugin/build-registrator.sh"
-"$top/plugin/build-cli.sh" static
+"$top/plugin/release/pack.sh"
+"$top/plugin/build/registrator.sh"
+"$top/plugin/build/cli.sh" static
 
 name=openebs-$version-linux-$architecture
 release=$build/release
 folder=$release/$name
 hash=$(hash_text "$(cat "$build/packed.hash" "$build/registrator.hash" "$build/cli/docker-openebs-static.hash")" \
-    "$(hash_of README.md CHANGELOG.md LICENSE docs plugin/release plugin/release.sh)")
+    "$(hash_of README.md CHANGELOG.md LICENSE docs plugin/release)")
 
 make_folder() {
     rm -rf "$release" "$release.hash"
     mkdir -p "$folder"
 
-    cp "$top"/plugin/release/*.sh "$top/CHANGELOG.md" "$top/LICENSE" "$folder/"
+    cp "$top/plugin/release/install.sh" "$top/plugin/release/uninstall.sh" "$top/CHANGELOG.md" "$top/LICENSE" "$folder/"
     # The archive has no source code. So this removes the README's section for developers, whose links would be broken.
     sed '/^## Develop/,/^License:/{/^License:/!d;}' "$top/README.md" >"$folder/README.md"
     cp -r "$top/docs" "$folder/docs"
