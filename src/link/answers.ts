@@ -94,9 +94,8 @@ export class Answers {
       connectStreams(caller, end);
     } catch (reason) {
       const error = this.#noteFailure(reason);
-      caller
-        .resume()
-        .end(`HTTP/1.1 ${String(statusOf(error))} Refused\r\nConnection: close\r\n\r\n${encodeError(error)}`);
+      const refusal = `HTTP/1.1 ${String(statusOf(error))} Refused\r\nConnection: close\r\n\r\n`;
+      caller.resume().end(`${refusal}${encodeError(error)}`);
     }
   }
 
@@ -104,12 +103,13 @@ export class Answers {
   #accept(request: IncomingMessage, from: string): IncomingCall {
     const { node, connections } = this.#deps;
     const { headers, socket, url = '' } = request;
+    // Before any refusal: a caller can keep a refused connection open too.
+    connections.add({ node: from, socket, isTrusted: () => this.callerOf(request) === from });
     if ((headers[FOR_NODE] ?? node) !== node)
       throw new AppError(
         'unavailable',
         'another host has its address now. To find out why, run: docker openebs cluster status',
       );
-    connections.add({ node: from, socket, isTrusted: () => this.callerOf(request) === from });
     const gone = new AbortController();
     socket.once('close', () => {
       gone.abort();
