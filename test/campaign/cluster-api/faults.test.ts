@@ -119,7 +119,10 @@ it.each(faults)(
     await waitFor('all hosts are shown', () => names.every((name) => shownOf(all.output(), name).length > 3));
     await waitFor('all clients are connected', () =>
       [...talking, kept].every((command) => /^(n \d|begun)/m.test(command.output())),
-    );
+    ).catch((cause: unknown) => {
+      const outputs = [...talking, kept].map((command) => command.output().slice(0, 300));
+      throw new Error(`a client is not connected: ${JSON.stringify(outputs)}`, { cause });
+    });
     await fault.begin();
     for (const command of lost) {
       await command.ended;
