@@ -10,6 +10,7 @@ import path from 'node:path';
 import { type ClusterViewDeps, createClusterView } from './admin/cluster-view.js';
 import type { VolumesMessage } from './admin/messages.js';
 import type { AdminDeps } from './admin/router.js';
+import type { TrashRequests } from './admin/routes/trash.js';
 import { type AdminServer, createAdminServer } from './admin/server.js';
 import { createNodeRequests } from './cluster/requests/nodes.js';
 import { applyRecovery, applyTransition } from './cluster/transition.js';
@@ -58,6 +59,7 @@ import { forgetVolume } from './volumes/service/forgetting.js';
 import type { StartingService } from './volumes/service/starting-service.js';
 import { findLostAddress } from './background/lost-address.js';
 import type { VolumeService, VolumeView } from './volumes/service/volume-service.js';
+import type { TrashService } from './volumes/trash/trash-service.js';
 import { createRepairLog } from './volumes/upkeep/repair-log.js';
 
 export interface AppEnvironment {
@@ -256,15 +258,34 @@ async function startServing(ctx: Ctx, parts: KnownParts, { restart }: AppEnviron
   ctx.log.info({ node: identity.node, cluster: identity.cluster }, 'started');
   const { requests, neighbours, view: formation } = clustering;
   const nodeRequests = createNodeRequests(ctx, { node: identity.node, state });
+  const trashRequests = createTrashRequests(ctx, built.trashService, service);
   const known = { ...parts, maintenance, volumes, formation };
   return {
     maintenance,
-    admin: openAdminSocket(ctx, { ...known, requests, neighbours, nodeRequests, placement: scheduling }),
+    admin: openAdminSocket(ctx, {
+      ...known,
+      requests,
+      neighbours,
+      nodeRequests,
+      trashRequests,
+      placement: scheduling,
+    }),
+  };
+}
+
+/** A restore is like a create: a host that joins or leaves a cluster waits for it. */
+function createTrashRequests(ctx: Ctx, trash: TrashService, service: StartingService): TrashRequests {
+  return {
+    list: () => trash.list(),
+    restore: (name, newName) => service.unlessPaused(name, () => trash.restore(ctx, name, newName)),
+    remove: (name, now) => trash.remove(ctx, name, { now }),
   };
 }
 
 interface AdminParts
-  extends KnownParts, Pick<AdminDeps, 'requests' | 'neighbours' | 'nodeRequests' | 'placement' | 'refusal'> {
+  extends
+    KnownParts,
+    Pick<AdminDeps, 'requests' | 'neighbours' | 'nodeRequests' | 'trashRequests' | 'placement' | 'refusal'> {
   readonly maintenance: Maintenance;
   readonly volumes: VolumeService;
   readonly formation: ClusterViewDeps['formation'];

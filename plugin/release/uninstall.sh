@@ -236,6 +236,8 @@ unmount_left
 rm -rf "$run_dir"
 if [ -n "$purge" ] && [ -e "$state_dir" ]; then
     say "removing $state_dir"
+    # The volumes that this script has removed are in the trash, also on the disks that remove_state leaves alone.
+    rm -rf "$state_dir"/pools/*/deleted-v?????????-[0-9]* || true
     remove_state 2>/dev/null || say "not removed, usually because a disk or folder is mounted there: $(find "$state_dir" -maxdepth 3 2>/dev/null | tr '\n' ' ')"
 fi
 [ -n "$keep_command" ] || rm -rf "$command" "$kept_dir"

@@ -13,6 +13,7 @@ import { addNodeRoutes, type NodeRequests } from './routes/nodes.js';
 import { addOperationRoutes, type OperationRouteDeps } from './routes/operations.js';
 import { addPlacementRoutes } from './routes/placement.js';
 import { addReportRoutes, type ReportRouteDeps } from './routes/reports.js';
+import { addTrashRoutes, type TrashRequests } from './routes/trash.js';
 import { addVolumeRoutes, type VolumeRouteDeps } from './routes/volumes.js';
 
 /** What the routes need from the rest of the plugin. */
@@ -24,6 +25,8 @@ export interface AdminDeps extends ReportRouteDeps, VolumeRouteDeps {
   readonly nodeRequests?: NodeRequests | null;
   /** Null if the plugin only lists volumes (see `nodeRequests`). */
   readonly placement?: Scheduling | null;
+  /** Missing if the plugin only lists volumes (see `nodeRequests`). */
+  readonly trashRequests?: TrashRequests;
   readonly log: Log;
 }
 
@@ -77,6 +80,7 @@ export function createRouter(deps: AdminDeps): Express {
       throw refusal;
     });
   if (deps.placement) addPlacementRoutes(app, deps.placement);
+  if (deps.trashRequests) addTrashRoutes(app, deps.trashRequests);
   if (deps.nodeRequests) addNodeRoutes(app, deps.nodeRequests);
   if (deps.operationRoutes) addOperationRoutes(app, deps.operationRoutes);
   if (deps.requests) addClusterRoutes(app, deps.requests);

@@ -19,6 +19,7 @@ import type { SharedState } from '../startup/shared-state.js';
 import { findEtcdError } from '../state/etcd-error.js';
 import type { RecordCache } from '../state/record-cache.js';
 import type { Liveness } from '../volumes/records/liveness.js';
+import type { Trash } from '../volumes/trash/trash.js';
 import type { HiddenVolumes } from '../volumes/upkeep/hidden-volumes.js';
 import type { RepairLog } from '../volumes/upkeep/repair-log.js';
 import type { Stray } from '../volumes/upkeep/strays.js';
@@ -37,6 +38,7 @@ export interface MaintenanceDeps extends Omit<ReporterDeps, 'etcdCheck' | 'state
   readonly upkeep: Upkeep;
   readonly waiting: Pick<WaitingContainers, 'check' | 'hear' | 'troubles'>;
   readonly use: Pick<VolumeUse, 'measure' | 'all' | 'pools'>;
+  readonly trash: Pick<Trash, 'tidy'>;
   readonly hidden: Pick<HiddenVolumes, 'find'>;
   readonly roles: Pick<RoleContainers, 'list' | 'observe' | 'isAsleep' | 'noteForgotten'>;
   readonly repairs: Pick<RepairLog, 'all'>;
@@ -295,6 +297,7 @@ async function maintainVolumes(
     ['volumes', () => upkeep.reconcile(ctx, 'changed')],
     ['keeper', (limited) => upkeep.maintainKeeper(limited), true],
     ['hidden', (limited) => deps.hidden.find(limited), true],
+    ['trash', (limited) => deps.trash.tidy(limited), true],
     ['strays', (limited) => updateStrays(limited, deps, findings), true],
     ['leftovers', (limited) => removeLeftoverContainers(limited, deps.engine, deps.paths), true],
     ['older', async (limited) => void (findings.older = await findOlderRoles(limited, roles, image)), true],

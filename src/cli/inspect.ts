@@ -30,17 +30,26 @@ export function showFound<Thing extends object>(
  * Deletes each object that the user names. Continues after a failure, unless the plugin does not answer.
  * @param field lists the deleted objects in the JSON output
  */
-export async function removeEach(
+export function removeEach(
   { names }: Call,
   { admin }: CommandContext,
   path: string,
   field: string,
 ): Promise<Output> {
+  return forEachName(names, field, (name) => admin.remove(`${path}/${encodeURIComponent(name)}`));
+}
+
+/** Like `removeEach`, with any request that removes one object. */
+export async function forEachName(
+  names: readonly string[],
+  field: string,
+  remove: (name: string) => Promise<unknown>,
+): Promise<Output> {
   const removed: string[] = [];
   const failures: Failure[] = [];
   for (const name of names) {
     try {
-      await admin.remove(`${path}/${encodeURIComponent(name)}`);
+      await remove(name);
       removed.push(name);
     } catch (reason) {
       if (!(reason instanceof Failure)) throw reason;

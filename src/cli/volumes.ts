@@ -1,14 +1,16 @@
 /** Lists, inspects and forgets volumes. */
-import type { NodesMessage, VolumesMessage } from '../admin/messages.js';
+import type { NodesMessage, TrashMessage, VolumesMessage } from '../admin/messages.js';
 import { quote } from '../lib/text.js';
-import { exitCodes, Failure, type Run } from './command.js';
+import { type CommandContext, exitCodes, Failure, type Output, type Run } from './command.js';
 import { type InspectOptions, notFound, removeEach, showFound } from './inspect.js';
 import { askNodes, findNode } from './nodes.js';
 import { facts, size, table } from './output/table.js';
+import { deletedTable } from './trash.js';
 
 interface ListOptions {
   readonly filter: readonly string[];
   readonly quiet: boolean;
+  readonly deleted: boolean;
 }
 
 type Volume = VolumesMessage['volumes'][number];
@@ -17,6 +19,7 @@ type Volume = VolumesMessage['volumes'][number];
 export const listVolumes: Run<ListOptions> = async (call, context) => {
   const { nodes, problem } = await askNodes(context);
   const matches = filterOf(call.options.filter, nodes);
+  if (call.options.deleted) return listDeleted(context, matches, call.options.quiet);
   const { volumes } = await context.admin.get<VolumesMessage>('/v1/volumes');
   const found = volumes.filter(matches).sort((a, b) => (a.name < b.name ? -1 : 1));
   return {
@@ -29,6 +32,18 @@ export const listVolumes: Run<ListOptions> = async (call, context) => {
         : [`the state of volumes on other hosts is unknown or outdated: ${problem}`],
   };
 };
+
+/** Lists the trash. `isQuiet` shows IDs: if a volume that exists has the same name, "volume rm --now" would delete that one. */
+async function listDeleted(
+  { admin }: CommandContext,
+  matches: (volume: Filtered) => boolean,
+  isQuiet: boolean,
+): Promise<Output> {
+  const { volumes } = await admin.get<TrashMessage>('/v1/trash');
+  const found = volumes.filter((volume) => matches({ name: volume.name, status: volume }));
+  const text = isQuiet ? found.map(({ id }) => `${id}\n`).join('') : deletedTable(found);
+  return { document: { volumes: found }, items: found, text };
+}
 
 /** Runs `volume inspect`. */
 export const inspectVolumes: Run<InspectOptions> = async (call, context) => {
@@ -43,7 +58,10 @@ export const inspectVolumes: Run<InspectOptions> = async (call, context) => {
 /** Runs `volume forget`. */
 export const forgetVolumes: Run = (call, context) => removeEach(call, context, '/v1/volumes', 'forgotten');
 
-type Matches = (volume: Volume, value: string, idOf: (node: string) => string) => boolean;
+/** What filters look at. */
+type Filtered = Pick<Volume, 'name' | 'status'>;
+
+type Matches = (volume: Filtered, value: string, idOf: (node: string) => string) => boolean;
 
 const filters: Readonly<Record<string, Matches>> = {
   name: ({ name }, value) => name.includes(value),
@@ -59,7 +77,7 @@ const filters: Readonly<Record<string, Matches>> = {
  * Combines the values of `--filter`. Filters with the same key are alternatives; filters with different keys must all match.
  * @throws Failure `usage` for an invalid filter
  */
-function filterOf(texts: readonly string[], nodes: NodesMessage['nodes']): (volume: Volume) => boolean {
+function filterOf(texts: readonly string[], nodes: NodesMessage['nodes']): (volume: Filtered) => boolean {
   const idOf = (name: string): string => {
     const found = findNode(nodes, name);
     if (!(found instanceof Failure)) return found.id;
@@ -71,7 +89,7 @@ function filterOf(texts: readonly string[], nodes: NodesMessage['nodes']): (volu
     const [, key = '', value = ''] = /^([^=]*)=(.*)$/.exec(text) ?? [];
     const isValid = key !== 'troubled' || ['true', 'false'].includes(value);
     const matches = Object.hasOwn(filters, key) && isValid ? filters[key] : undefined;
-    if (matches) return { key, matches: (volume: Volume) => matches(volume, value, idOf) };
+    if (matches) return { key, matches: (volume: Filtered) => matches(volume, value, idOf) };
     const allowed = `${Object.keys(filters).join(', ')} (true or false)`;
     const problem = `invalid --filter ${quote(text)}: use KEY=VALUE, where KEY is one of ${allowed}`;
     throw new Failure(exitCodes.usage, problem);
@@ -118,6 +136,7 @@ function details({ name, usedBytes, hostMountpoint, createdAt, status }: Volume)
     ['mounts here', mountsHere === undefined ? undefined : String(mountsHere)],
     ['mounted at', hostMountpoint],
     ['error', status.error],
+    ['restorable', status.restorable],
     ['repaired', status.repaired],
   ]);
 }

@@ -4,6 +4,7 @@ import { z } from 'zod';
 import { type Ctx, withDeadline } from '../context.js';
 import type { HostPaths } from '../dataplane/host-paths.js';
 import type { RoleContainers } from '../dataplane/roles/role-container.js';
+import { deleteFromTrash, listTrash } from '../dataplane/store/file/trash.js';
 import { deleteBacking } from '../dataplane/store/file/file-store.js';
 import { requirePool } from '../dataplane/store/file/pools.js';
 import { AppError } from '../errors.js';
@@ -156,7 +157,7 @@ export class HostTeardown {
   }
 }
 
-/** Deletes the data of the volumes that this host stores. Data without a record stays: it may be somebody's only copy. */
+/** Deletes the data of the volumes that this host stores, and its trash. Data without a record stays: it may be somebody's only copy. */
 async function deleteVolumes(ctx: Ctx, { node, state, paths }: HostTeardownDeps): Promise<void> {
   const { entries } = await state.range(ctx, keys.volumes);
   for (const { record } of readable(ctx, records.volume, entries, 'the data of its volume is not deleted')) {
@@ -167,6 +168,7 @@ async function deleteVolumes(ctx: Ctx, { node, state, paths }: HostTeardownDeps)
       await deleteBacking(paths, { pool: replica.pool, volumeId: record.id });
     }
   }
+  for (const deleted of await listTrash(paths)) await deleteFromTrash(paths, deleted);
 }
 
 /** Deletes the decision from shared state. Only a host that has carried it out may do that. */

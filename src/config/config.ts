@@ -105,6 +105,8 @@ interface VolumeConfig {
   readonly drainTimeoutMs: number;
   /** Infinity: never. */
   readonly vsmIdleMs: number;
+  /** 0 means that there is no trash. */
+  readonly trashKeepMs: number;
   readonly failoverAfterMs: number;
 }
 
@@ -189,6 +191,7 @@ function readVolumeSettings(read: Read): VolumeConfig {
     mountTimeoutMs: read('MOUNT_TIMEOUT', duration('1s', '110s')),
     drainTimeoutMs: read('DRAIN_TIMEOUT', duration('1s', '1h')),
     vsmIdleMs: read('VSM_IDLE', duration('1s', '365d', 'never')),
+    trashKeepMs: read('TRASH_KEEP', duration('1s', '365d', '0')),
     failoverAfterMs: read('FAILOVER_AFTER', duration('1s', '365d')),
   };
 }

@@ -58,15 +58,15 @@ export function wholeNumber(min: number, max: number) {
   });
 }
 
-/** A setting such as `30s`, in milliseconds. If `infinite` is given, that word is also allowed, and means Infinity. */
-export function duration(shortest: string, longest: string, infinite?: 'never') {
+/** A setting such as `30s`, in milliseconds. If `word` is given, it is also allowed: `never` means Infinity. */
+export function duration(shortest: string, longest: string, word?: 'never' | '0') {
   const [minMs, maxMs] = [parseDuration(shortest) ?? 0, parseDuration(longest) ?? 0];
   return text((value) => {
-    if (value === infinite) return Infinity;
+    if (value === word) return word === 'never' ? Infinity : 0;
     const ms = parseDuration(value);
     if (ms !== undefined && ms >= minMs && ms <= maxMs) return ms;
     const allowed = `a duration from ${shortest} to ${longest}, with its unit: ms, s, m, h or d`;
-    throw notAllowed(value, infinite ? `${infinite}, or ${allowed}` : allowed);
+    throw notAllowed(value, word ? `${word}, or ${allowed}` : allowed);
   });
 }
 

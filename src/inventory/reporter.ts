@@ -6,6 +6,7 @@ import type { EventStream } from '../docker/event-stream.js';
 import type { Engine } from '../docker/engine.js';
 import { AppError } from '../errors.js';
 import { roleInEvent } from '../lib/container-labels.js';
+import { isAnonymousVolume } from '../lib/anonymous-volumes.js';
 import { createBackoff } from '../lib/retry.js';
 import { sleep } from '../lib/sleep.js';
 import type { Log } from '../log.js';
@@ -16,9 +17,6 @@ import { unchanged } from '../state/transaction.js';
 import { isNewerThan } from './inventory.js';
 
 type Listed = Pick<InventoryRecord, 'containers' | 'localVolumes'>;
-
-/** Docker gives such names to volumes without one. */
-const ANONYMOUS = /^[0-9a-f]{64}$/;
 
 export interface InventoryReporterOptions {
   /** This host. */
@@ -166,7 +164,7 @@ export class InventoryReporter {
       return {
         containers: containers.toSorted((one, other) => (one.id < other.id ? -1 : 1)),
         localVolumes: [...volumes]
-          .filter(([name]) => !ANONYMOUS.test(name))
+          .filter(([name]) => !isAnonymousVolume(name))
           .map(([name, { project }]) => ({ name, ...(project !== undefined && { project }) }))
           .toSorted((one, other) => (one.name < other.name ? -1 : 1)),
       };

@@ -161,7 +161,7 @@ export async function openRecords(
   cache = await openRecordCache({
     state,
     prefixes: [
-      ...[keys.volumes, keys.targets, keys.attachments],
+      ...[keys.volumes, keys.targets, keys.attachments, keys.trash],
       ...[keys.cluster, keys.nodes, keys.formerNodes, keys.peers, keys.allNodeSettings, keys.placement],
     ],
     file: paths.view(paths.recordCache),

@@ -63,6 +63,9 @@ export const keys = {
   /** The key contains the name, so the host that creates the key reserves the name. */
   volume: (name: string) => `${root}/volumes/${name}`,
   volumes: `${root}/volumes/`,
+  /** The record of a deleted volume that can still be restored. Several can have had the same name. */
+  deletedVolume: (volumeId: string) => `${root}/trash/${volumeId}`,
+  trash: `${root}/trash/`,
   target: (volumeId: string) => `${root}/targets/${volumeId}`,
   targets: `${root}/targets/`,
   attachment: (volumeId: string) => `${root}/attachments/${volumeId}`,

@@ -106,8 +106,11 @@ const replica = z.looseObject({
   pool,
   /** The size that the data has now. */
   sizeBytes: recordedOptions.sizeBytes,
-  /** Missing data is an error only while the replica is ready: it may not exist yet, or its host has begun to delete it. */
-  state: z.enum(['creating', 'ready', 'deleting']),
+  /**
+   * Missing data is an error only while the replica is ready: it may not exist yet, may still be in the trash, or its host has begun
+   * to delete it.
+   */
+  state: z.enum(['creating', 'restoring', 'ready', 'deleting']),
   /** Each deliberate change of the data's size or place adds one. */
   generation: z.int().positive(),
 });
@@ -126,6 +129,19 @@ const reservation = z.looseObject({
   hold: z.enum(['none', 'mounted', 'exclusive']),
 });
 export type Reservation = z.infer<typeof reservation>;
+
+/** What the record of a volume gets when it moves to the trash. */
+const deletion = z.object({
+  /** RFC 3339, by the clock of the host with the data. */
+  deletedAt: z.string(),
+  /** RFC 3339. Only for showing: that host decides (volumes/trash/expiry.ts). */
+  expiresAt: z.string(),
+  /** What its pool gets back when it is purged. */
+  allocatedBytes: bytes,
+  /** Its host deletes the data now, so it cannot be restored any more. */
+  isPurging: z.boolean(),
+});
+export type Deletion = z.infer<typeof deletion>;
 
 const { sizeBytes: wantedBytes, pool: _pool, ...fixedOptions } = recordedOptions;
 
@@ -226,9 +242,13 @@ export const records = {
     replicas: z.tuple([replica], replica).readonly(),
     /** Which of these the user gave. */
     given: z.array(z.enum(directoryOptions)).readonly().optional(),
-    /** creating: the target does not run yet. removing: cannot be undone. */
+    /** creating: the target does not run yet. removing: cannot be canceled. */
     status: z.enum(['creating', 'ready', 'removing']),
     reservation: reservation.optional(),
+    /** Set with the status `removing`: its host keeps the data for TRASH_KEEP. */
+    goesToTrash: z.boolean().optional(),
+    /** Only in the trash. */
+    deletion: deletion.optional(),
     /** True once mkfs has succeeded. After that, mkfs never runs again. */
     formatted: z.boolean(),
     /** Epoch of the newest attachment. Each new attachment adds one. */

@@ -28,6 +28,8 @@ import { createScheduling } from './placement.js';
 import type { Liveness } from './records/liveness.js';
 import { LocalVolumeService } from './service/local-service.js';
 import { Balloons } from './space/balloons.js';
+import { TrashService } from './trash/trash-service.js';
+import { Trash } from './trash/trash.js';
 import { HiddenVolumes } from './upkeep/hidden-volumes.js';
 import type { RepairLog } from './upkeep/repair-log.js';
 import { SpaceReports } from './space/space-reports.js';
@@ -63,7 +65,8 @@ export async function buildVolumes(ctx: Ctx, parts: VolumesParts) {
   };
   const fileSystems = createFileSystems(mounter, followUserRemap(ctx, parts.engine));
   const store = createFileStore(dataPlane);
-  const balloons = new Balloons({ ...parts, store, fileSystems });
+  const trash = new Trash({ ...parts, store, trashKeepMs: config.trashKeepMs });
+  const balloons = new Balloons({ ...parts, store, trash, fileSystems });
   const counts = await loadMountCounts(paths.view(path.join(paths.run, 'mounts.json')), bootId, ctx.log, () =>
     identifyEngineRun(paths.view, config.dockerSocket),
   );
@@ -76,6 +79,7 @@ export async function buildVolumes(ctx: Ctx, parts: VolumesParts) {
   const deps: VolumeDeps = {
     ...{ ...config, ...parts, fileSystems, balloons, counts, use, hidden, scheduler },
     store,
+    trash,
     protection: createFileProtection(dataPlane.paths, mounter),
     targets: createTargets(dataPlane),
     sensors: createSensors(paths, mounter),
@@ -93,6 +97,7 @@ export async function buildVolumes(ctx: Ctx, parts: VolumesParts) {
   return {
     ...{ ...connectVolumes(deps), balloons, use, hidden, fileSystems },
     ...{ scheduler, scheduling: createScheduling(ctx, deps) },
+    trash,
     findStrays: (limited: Ctx) => findStrays(limited, { ...deps, ...parts }),
   };
 }
@@ -103,5 +108,12 @@ export function connectVolumes(deps: VolumeDeps) {
   const working = { ...converging, work: new VolumeWork(converging) };
   const all = { ...working, waiting: new WaitingContainers(working) };
   const { spaces, waiting } = all;
-  return { service: new LocalVolumeService(all), upkeep: new Upkeep(all), spaces, waiting, work: all.work };
+  return {
+    service: new LocalVolumeService(all),
+    trashService: new TrashService(all),
+    upkeep: new Upkeep(all),
+    spaces,
+    waiting,
+    work: all.work,
+  };
 }

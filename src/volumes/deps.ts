@@ -22,6 +22,7 @@ import type { HiddenVolumes } from './upkeep/hidden-volumes.js';
 import type { RepairLog } from './upkeep/repair-log.js';
 import type { SpaceReports } from './space/space-reports.js';
 import type { VolumeUse } from './space/volume-use.js';
+import type { Trash } from './trash/trash.js';
 import type { WaitingContainers } from './waiting/waiting-containers.js';
 
 type Settings =
@@ -32,6 +33,7 @@ type Settings =
   | 'mountTimeoutMs'
   | 'targetAddress'
   | 'targetPorts'
+  | 'trashKeepMs'
   | 'vsmIdleMs';
 
 /** The settings of this host are as in config.json. */
@@ -44,6 +46,7 @@ export interface VolumeDeps extends Pick<Config, Settings> {
   readonly scheduler: Scheduler;
   readonly counts: MountCounts;
   readonly store: Store;
+  readonly trash: Trash;
   readonly protection: FileProtection;
   readonly targets: Targets;
   readonly access: Access;

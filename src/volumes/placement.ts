@@ -1,5 +1,6 @@
 /** Chooses the host that stores a new volume, and answers requests about that choice. */
 import type { Ctx } from '../context.js';
+import type { PoolSpace } from '../dataplane/store/pool-space.js';
 import { AppError } from '../errors.js';
 import {
   anywhere,
@@ -14,6 +15,8 @@ import { hasName } from '../scheduler/built-in.js';
 import type { Host, Verdict, Workload } from '../scheduler/scheduler.js';
 import { parseOptions, type VolumeSpec } from '../volume-options/options.js';
 import type { VolumeDeps } from './deps.js';
+import type { DeletedVolume } from './records/trash-records.js';
+import { activeReplica, isStoredOn } from './records/volume.js';
 import { drainedNodeError } from './volume-errors.js';
 
 export type PlaceDeps = Pick<VolumeDeps, 'node' | 'records' | 'liveness' | 'scheduler' | 'inventory'>;
@@ -160,6 +163,7 @@ async function hostsOf(
     .volumes()
     .flatMap(({ name, replicas }) => replicas.map((replica) => ({ name, replica })));
   const byNode = Map.groupBy(replicas, ({ replica }) => replica.node);
+  const deleted = records.trash.all();
   const wantsContainers = affinities.some(({ key }) => key !== 'volume');
   return Promise.all(
     records.nodeRecords().map(async (record): Promise<Host> => {
@@ -168,16 +172,27 @@ async function hostsOf(
       const stored = byNode.get(id) ?? [];
       const promisedIn = (pool: string) =>
         stored.reduce((sum, { replica }) => sum + (replica.pool === pool ? replica.sizeBytes : 0), 0);
+      const trashIn = (pool: string) =>
+        deleted.filter(({ volume }) => isStoredOn(volume, id) && activeReplica(volume).pool === pool);
       return {
         ...{ id, hostname, labels: records.labelsOf(record), facts, ports: ports.get(id) ?? [] },
         unavailableMs: id === node ? 0 : liveness.unavailableMs(id),
         isDrained: records.isDrained(id),
         pools: Object.fromEntries(
-          Object.entries(pools).map(([name, pool]) => [name, { ...pool, promisedBytes: promisedIn(name) }]),
+          Object.entries(pools).map(([name, pool]) => [
+            name,
+            { ...withEmptyTrash(pool, trashIn(name)), promisedBytes: promisedIn(name) },
+          ]),
         ),
         volumes: stored.map(({ name }) => name),
         containers: (known?.containers ?? []).map(({ volumes: _, ...container }) => container),
       };
     }),
   );
+}
+
+/** A pool takes the space of its trash back for a new volume, so that space counts as free. */
+function withEmptyTrash({ sizeBytes, freeBytes }: PoolSpace, trash: readonly DeletedVolume[]): PoolSpace {
+  const trashBytes = trash.reduce((sum, { deletion }) => sum + deletion.allocatedBytes, 0);
+  return { sizeBytes, freeBytes: Math.min(sizeBytes, freeBytes + trashBytes) };
 }

@@ -93,6 +93,48 @@ export function describeStore(name: string, ctx: Ctx, start: () => StoreUnderTes
       await expect(store.verify(one)).rejects.toBeInstanceOf(LostDataError);
     });
 
+    it('keeps data in the trash, out of sight, and gives it back, also if it is asked twice', async () => {
+      await store.create(ctx, one, leaveBlank);
+      for (const label of ['first', 'second']) await store.trash(one, label);
+      expect([await store.sizeOf(one), await store.list()]).toEqual([null, []]);
+      expect(await store.listTrash()).toMatchObject([
+        { volumeId: one.volumeId, label: 'first', hasData: true },
+      ]);
+      expect(await store.findInTrash(other)).toBeNull();
+      // The pool has nothing but trash, and its disk is there all the same.
+      await store.requirePool(one.pool);
+      await expect(store.verify(one)).rejects.toThrow('is in the trash');
+      await expect(store.verify(one)).rejects.not.toBeInstanceOf(LostDataError);
+      await store.restore(one);
+      await store.restore(one);
+      await store.verify(one);
+      expect(await store.listTrash()).toEqual([]);
+    });
+
+    it('purges only what is in the trash, and never restores blank data instead', async () => {
+      for (const replica of [one, other]) await store.create(ctx, replica, leaveBlank);
+      await store.trash(one, '');
+      for (const replica of [one, one, other]) await store.purge(ctx, replica);
+      await expect(store.restore(one)).rejects.toBeInstanceOf(LostDataError);
+      expect([await store.sizeOf(one), await store.listTrash()]).toEqual([null, []]);
+      await store.verify(other);
+    });
+
+    it('deletes data also from the trash', async () => {
+      await store.create(ctx, one, leaveBlank);
+      await store.trash(one, '');
+      await store.delete(one);
+      expect(await store.findInTrash(one)).toBeNull();
+    });
+
+    it('moves data to the trash of a full pool, and back', async () => {
+      await store.create(ctx, one, leaveBlank);
+      world.fillPool();
+      await store.trash(one, '');
+      await store.restore(one);
+      await store.verify(one);
+    });
+
     it('creates nothing in a full pool, but still opens and deletes what is there', async () => {
       await store.create(ctx, one, leaveBlank);
       expect(isNearlyFull(await store.diskOf(one.pool))).toBe(false);

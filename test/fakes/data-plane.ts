@@ -91,6 +91,8 @@ export function createFakeDataPlane(hosting?: World): FakeDataPlane {
     heldDevices: new Set(),
     readOnlyDevices: new Set(),
     shutDownDevices: new Set(),
+    trash: new Map(),
+    otherBytes: 0,
     replaced: new Set(),
     takenPorts: new Set(),
     emptyPool: false,

@@ -1,6 +1,6 @@
 /** A store in memory, with the pool `default`. It passes the same contract as the real one (contract/store-contract.ts). */
 import type { FileSystem } from '../../src/config/values.js';
-import { type Store, LostDataError } from '../../src/dataplane/store/store.js';
+import { type Store, type TrashedReplica, LostDataError } from '../../src/dataplane/store/store.js';
 import { AppError } from '../../src/errors.js';
 
 /** What the store keeps. Tests change it to cause faults. */
@@ -9,17 +9,28 @@ export interface StoreWorld {
   readonly backing: Map<string, number>;
   /** volume id -> file system on its disk */
   readonly formatted: Map<string, FileSystem>;
+  /** By volume ID. */
+  readonly trash: Map<string, FakeTrash>;
   /** IDs of volumes whose data file somebody replaced while containers used it. */
   readonly replaced: Set<string>;
   /** True: the pool's disk is not mounted. */
   emptyPool: boolean;
   fullPool: boolean;
+  /** What other programs occupy on the pool's disk. Of the volumes, only those in the trash take space: their whole size. */
+  otherBytes: number;
+}
+
+/** The data of a deleted volume. Its file system stays in `formatted`. */
+export interface FakeTrash {
+  readonly sizeBytes: number;
+  readonly deletedAtMs: number;
+  readonly label: string;
 }
 
 /** Makes a change, unless the test has planned a failure for it. */
 export type Effect = (name: string, change: () => void) => Promise<void>;
 
-const DISK_BYTES = 2 ** 40;
+export const DISK_BYTES = 2 ** 40;
 
 export const replacedError = (): AppError =>
   new AppError('conflict', 'the data file was replaced while containers used it');
@@ -36,6 +47,8 @@ export function createFakeStore(world: StoreWorld, effect: Effect): Store {
       await store.requirePool(pool);
       if (world.replaced.has(volumeId)) throw replacedError();
       const found = world.backing.get(volumeId);
+      if (found === undefined && world.trash.has(volumeId))
+        throw new AppError('unavailable', "the volume's data is in the trash");
       if (found === undefined) throw new LostDataError("the volume's data disk.img is missing from its pool");
       if (found !== sizeBytes)
         throw new AppError('conflict', `the volume's data disk.img has ${String(found)} bytes`);
@@ -51,8 +64,10 @@ export function createFakeStore(world: StoreWorld, effect: Effect): Store {
     delete: ({ volumeId }) =>
       effect(`deleteReplica ${volumeId}`, () => {
         world.backing.delete(volumeId);
+        world.trash.delete(volumeId);
         world.formatted.delete(volumeId);
       }),
+    ...createFakeTrash(world, effect),
     list: () =>
       Promise.resolve(
         Array.from(world.backing.keys(), (volumeId) => ({
@@ -62,7 +77,8 @@ export function createFakeStore(world: StoreWorld, effect: Effect): Store {
         })),
       ),
     diskOf() {
-      const freeBytes = world.fullPool ? 0 : DISK_BYTES;
+      const trashBytes = [...world.trash.values()].reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
+      const freeBytes = world.fullPool ? 0 : Math.max(0, DISK_BYTES - world.otherBytes - trashBytes);
       return Promise.resolve({ id: 'disk', sizeBytes: DISK_BYTES, freeBytes, rootFreeBytes: freeBytes });
     },
     requirePool: (pool) =>
@@ -73,4 +89,46 @@ export function createFakeStore(world: StoreWorld, effect: Effect): Store {
       world.fullPool ? Promise.reject(new AppError('no_space', `pool ${pool} is full`)) : Promise.resolve(),
   };
   return store;
+}
+
+type TrashMethods = Pick<Store, 'trash' | 'restore' | 'purge' | 'findInTrash' | 'listTrash'>;
+
+function createFakeTrash(world: StoreWorld, effect: Effect): TrashMethods {
+  const visible = (): TrashedReplica[] =>
+    Array.from(world.emptyPool ? [] : world.trash, ([volumeId, { sizeBytes, deletedAtMs, label }]) => ({
+      pool: 'default',
+      volumeId,
+      location: `/deleted-${volumeId}`,
+      deletedAtMs,
+      allocatedBytes: sizeBytes,
+      hasData: true,
+      label,
+    }));
+  let lastMs = 0;
+  return {
+    trash: ({ volumeId }, label) =>
+      effect(`trashReplica ${volumeId}`, () => {
+        const sizeBytes = world.backing.get(volumeId);
+        if (sizeBytes === undefined) return;
+        // No real store deletes two volumes in the same millisecond.
+        lastMs = Math.max(Date.now(), lastMs + 1);
+        world.trash.set(volumeId, { sizeBytes, deletedAtMs: lastMs, label });
+        world.backing.delete(volumeId);
+      }),
+    restore: ({ volumeId }) =>
+      effect(`restoreReplica ${volumeId}`, () => {
+        const sizeBytes = world.backing.get(volumeId) ?? world.trash.get(volumeId)?.sizeBytes;
+        if (sizeBytes === undefined || world.emptyPool)
+          throw new LostDataError("the volume's data is no longer in the trash");
+        world.backing.set(volumeId, sizeBytes);
+        world.trash.delete(volumeId);
+      }),
+    purge: (_ctx, { volumeId }) =>
+      effect(`purge ${volumeId}`, () => {
+        if (world.trash.delete(volumeId)) world.formatted.delete(volumeId);
+      }),
+    findInTrash: ({ volumeId }) =>
+      Promise.resolve(visible().find((one) => one.volumeId === volumeId) ?? null),
+    listTrash: () => Promise.resolve(visible()),
+  };
 }

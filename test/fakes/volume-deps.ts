@@ -5,6 +5,7 @@
 import type { Ctx } from '../../src/context.js';
 import { builtInScheduler } from '../../src/scheduler/built-in.js';
 import type { VolumeDeps } from '../../src/volumes/deps.js';
+import { Trash } from '../../src/volumes/trash/trash.js';
 import type { FakeDataPlane } from './data-plane.js';
 
 /** An engine that answers. `users`: names of the containers that use a volume. */
@@ -32,7 +33,7 @@ export function volumeDeps(
   plane: Pick<FakeDataPlane, 'store' | 'protection' | 'targets' | 'access' | 'fileSystems'>,
   given: Pick<VolumeDeps, Given> & Partial<VolumeDeps>,
 ): VolumeDeps {
-  return {
+  const deps: Omit<VolumeDeps, 'trash'> = {
     node: 'node-a',
     store: plane.store,
     protection: plane.protection,
@@ -52,6 +53,7 @@ export function volumeDeps(
     mountTimeoutMs: 20_000,
     failoverAfterMs: 30_000,
     maxVolumes: 500,
+    trashKeepMs: 0,
     vsmIdleMs: Infinity,
     sensors: {
       watch: () => Promise.resolve(true),
@@ -66,4 +68,5 @@ export function volumeDeps(
     hostPathOf: (mountpoint) => mountpoint,
     ...given,
   };
+  return { ...deps, trash: new Trash(deps) };
 }

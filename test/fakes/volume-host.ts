@@ -29,6 +29,8 @@ import { loadMountCounts } from '../../src/volumes/using/mount-counts.js';
 import type { VolumeDeps } from '../../src/volumes/deps.js';
 import type { LocalVolumeService } from '../../src/volumes/service/local-service.js';
 import type { SpaceReports } from '../../src/volumes/space/space-reports.js';
+import type { TrashService } from '../../src/volumes/trash/trash-service.js';
+import type { Trash } from '../../src/volumes/trash/trash.js';
 import type { Upkeep } from '../../src/volumes/upkeep/upkeep.js';
 import { VolumeRecords } from '../../src/volumes/records/volume-records.js';
 import type { WaitingContainers } from '../../src/volumes/waiting/waiting-containers.js';
@@ -40,6 +42,8 @@ export const ctx: Ctx = { log, signal: new AbortController().signal, requestId: 
 
 export interface VolumeProcess {
   readonly service: LocalVolumeService;
+  readonly trashService: TrashService;
+  readonly trash: Trash;
   readonly upkeep: Upkeep;
   readonly spaces: SpaceReports;
   readonly waiting: WaitingContainers;
@@ -242,7 +246,7 @@ export function createVolumeHost(accessMode: AccessMode = 'iscsi', cluster?: Sha
       const cache = await openRecordCache({
         state,
         prefixes: [
-          ...[keys.volumes, keys.targets, keys.attachments],
+          ...[keys.volumes, keys.targets, keys.attachments, keys.trash],
           ...(cluster ? [keys.nodes, keys.formerNodes, keys.allNodeSettings] : []),
         ],
         file: join(directory, 'cache/records.json'),
@@ -288,6 +292,7 @@ export function createVolumeHost(accessMode: AccessMode = 'iscsi', cluster?: Sha
       return {
         ...connected,
         operations,
+        trash: deps.trash,
         call: (operation) => lives.run(life, operation),
         die() {
           life.dead = true;

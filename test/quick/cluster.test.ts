@@ -30,7 +30,7 @@ let c: LabHost;
 beforeAll(async () => {
   hosts = [];
   // Which volumes can be removed must not depend on what the registrator does.
-  const settings = { ...GRACE, FAILOVER_AFTER: '5s', POLICIES: 'services' };
+  const settings = { ...GRACE, FAILOVER_AFTER: '5s', POLICIES: 'services', TRASH_KEEP: '3d' };
   const sleepy = { CLUSTER_API: 'off', VSM_IDLE: '1s', POLICIES: 'services,vsm' };
   for (const name of ['one', 'two', 'three'])
     hosts.push(
@@ -227,7 +227,18 @@ test('a constraint selects the host that stores a volume, no matter which host c
   expect(refused.stderr).toMatch(
     /no host can store volume slow.*two: does not meet disk==tape: its disk is ssd/s,
   );
+});
+
+test('a removed volume is restored with its data, on any host', async () => {
   await a.ok('volume', 'rm', 'fast');
+  await waitFor('the third host lists it', async () =>
+    /^fast .* two /m.test(await runOk(c, 'volume ls --deleted')),
+  );
+  await runOk(c, 'volume restore fast');
+  expect(await runOn(a, 'fast', 'cat /data/word')).toBe('word');
+  await waitFor('the volume is released', async () => (await statusOf(a, 'fast')).attachedTo === '');
+  await runOk(a, 'volume rm --now fast');
+  expect(await runOk(a, 'volume ls --deleted -q -f name=fast')).toBe('');
 });
 
 test('another host can mount a volume only after the host that uses it has lost its power', async () => {

@@ -20,13 +20,16 @@ export interface InstallOptions {
 
 /** Installs and enables the plugin. `copy` needs a host that was started with `plugin: true`. */
 export async function installPlugin(host: LabHost, options: InstallOptions = {}): Promise<void> {
-  const settings = Object.entries(options.settings ?? {}).map(([name, value]) => `${name}=${value}`);
+  // Most tests check that a removed volume leaves nothing behind. Those about the trash turn it on.
+  const settings = Object.entries({ TRASH_KEEP: '0', ...options.settings }).map(
+    ([name, value]) => `${name}=${value}`,
+  );
   if (options.from === 'registry') {
     const storage = await registryStorage((name) => startLabHost({ name, images: false }));
     const registry = await startRegistry(host, storage);
     await installFromRegistry(host, ...settings);
     await registry.stop();
-  } else if (settings.length > 0) {
+  } else {
     await host.ok('plugin', 'set', 'openebs', ...settings);
   }
   await host.ok('plugin', 'enable', 'openebs');

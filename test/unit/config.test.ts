@@ -68,6 +68,7 @@ describe('settings', () => {
       drainTimeoutMs: 90_000,
       failoverAfterMs: 30_000,
       vsmIdleMs: 60_000,
+      trashKeepMs: 259_200_000,
       memberGraceMs: 300_000,
       discovery: 'multicast',
       backup: { everyMs: 21_600_000, keep: 8 },

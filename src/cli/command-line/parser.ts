@@ -22,7 +22,7 @@ export type Parsed =
   | { readonly kind: 'call'; readonly command: Command; readonly call: Call };
 
 /** Commands of `docker volume` that users also try here. */
-const DOCKER_VOLUME_COMMANDS = ['create', 'rm', 'remove', 'prune'];
+const DOCKER_VOLUME_COMMANDS = ['create', 'prune'];
 
 /**
  * Finds the command that the arguments name, and checks and converts its options.

@@ -1,7 +1,13 @@
 /** Declares the commands for volumes. */
+import type { TrashMessage } from '../../admin/messages.js';
 import { type Command, flag, repeated, withOptions } from '../command-line/declaration.js';
 import { text } from '../command-line/values.js';
 import { pretty, volumeName } from './shared.js';
+
+const deletedVolumeName = text('NAME', async (admin) => {
+  const { volumes } = await admin.get<TrashMessage>('/v1/trash');
+  return [...new Set(volumes.map(({ name }) => name))];
+});
 
 /** The commands `volume ...`. */
 export const volumeCommands: readonly Command[] = [
@@ -16,7 +22,8 @@ export const volumeCommands: readonly Command[] = [
       'filters with different keys must all match.',
     options: {
       filter: repeated(text('KEY=VALUE'), 'Only display volumes that match', 'f'),
-      quiet: flag('Only display names', 'q'),
+      quiet: flag('Only display names; with --deleted, IDs', 'q'),
+      deleted: flag('List the removed volumes that can be restored'),
     },
     load: async () => (await import('../volumes.js')).listVolumes,
   }),
@@ -27,6 +34,26 @@ export const volumeCommands: readonly Command[] = [
     options: { pretty },
     load: async () => (await import('../volumes.js')).inspectVolumes,
   }),
+  withOptions({
+    name: 'volume rm',
+    alias: 'volume remove',
+    summary: 'Remove volumes, or delete them for good',
+    details:
+      'Like "docker volume rm", it keeps the data in the trash for TRASH_KEEP. With --now, NAME can also be the name or ID of a\n' +
+      'volume in the trash. If a volume with that name exists, only that one is deleted.',
+    arguments: [{ type: volumeName, isRepeated: true }],
+    options: { now: flag('Delete the data at once: nobody can restore it') },
+    load: async () => (await import('../trash.js')).removeVolumes,
+  }),
+  {
+    name: 'volume restore',
+    summary: 'Restore a removed volume from the trash',
+    details:
+      'NAME is a name or ID from "volume ls --deleted". Of several volumes with one name, the command restores the one that was\n' +
+      'deleted last. Give it a NEW_NAME if another volume has its name now.',
+    arguments: [{ type: deletedVolumeName }, { type: text('NEW_NAME'), isOptional: true }],
+    load: async () => (await import('../trash.js')).restoreVolume,
+  },
   {
     name: 'volume forget',
     summary: 'Remove volumes whose data is lost',

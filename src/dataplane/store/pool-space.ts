@@ -34,5 +34,10 @@ export function isNearlyFull(space: PoolSpace, volumes = 1): boolean {
  * example to journals that have no blocks yet.
  */
 export function isShortOfSpace(space: PoolSpace, volumes = 1): boolean {
-  return isNearlyFull(space, volumes) || space.freeBytes < 1.5 * reserveOf(space);
+  return isNearlyFull(space, volumes) || shortfallOf(space) > 0;
+}
+
+/** Returns how many more free bytes a pool needs to be clear of its reserve; 0 or less if it has enough. */
+export function shortfallOf(space: PoolSpace): number {
+  return 1.5 * reserveOf(space) - space.freeBytes;
 }

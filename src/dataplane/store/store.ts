@@ -35,9 +35,26 @@ export interface Store {
   maintain(ctx: Ctx, replica: Replica): Promise<void>;
   /** Returns what the replica takes from its pool, or null if its data is missing or unreadable. */
   usage(replica: ReplicaKey): Promise<ReplicaUsage | null>;
-  /** Deletes the data for good. Missing data counts as deleted, so call `requirePool` first. */
+  /** Deletes the data for good, also from the trash. Missing data counts as deleted, so call `requirePool` first. */
   delete(replica: ReplicaKey): Promise<void>;
-  /** Lists the data in all pools that answer, with or without a record. */
+  /**
+   * Moves the data to the trash of its pool, where it keeps its space. Does nothing if there is no data outside of the trash.
+   * @param label a text that stays with the data, if the pool has room for it
+   * @throws `no_space` if the pool is too full even for that
+   */
+  trash(replica: ReplicaKey, label: string): Promise<void>;
+  /**
+   * Moves the data out of the trash. Does nothing if it is already in its place.
+   * @throws LostDataError if there is no data
+   */
+  restore(replica: ReplicaKey): Promise<void>;
+  /** Deletes the data for good if it is in the trash, and only then. Resolves when the pool has the space back. */
+  purge(ctx: Ctx, replica: ReplicaKey): Promise<void>;
+  /** Returns null if the replica is not in the trash. @throws `unavailable` if the pool cannot be read */
+  findInTrash(replica: ReplicaKey): Promise<TrashedReplica | null>;
+  /** Lists the trash of all pools that answer, the oldest first. */
+  listTrash(): Promise<TrashedReplica[]>;
+  /** Lists the data in all pools that answer, with or without a record. Leaves out the trash. */
   list(): Promise<StoredReplica[]>;
   /** Measures the disk of a pool. @throws if the pool cannot be read */
   diskOf(pool: string): Promise<PoolDisk>;
@@ -82,6 +99,18 @@ export interface ReplicaUsage {
 export interface StoredReplica extends ReplicaKey {
   /** Where a user finds the data, for example a directory of the host. */
   readonly location: string;
+}
+
+/** The data of a deleted volume. */
+export interface TrashedReplica extends StoredReplica {
+  /** Milliseconds since 1970. */
+  readonly deletedAtMs: number;
+  /** What a purge gives back to the pool. */
+  readonly allocatedBytes: number;
+  /** False for the remains of an interrupted purge. */
+  readonly hasData: boolean;
+  /** As it was passed to `trash`; null if the pool had no room for it. */
+  readonly label: string | null;
 }
 
 /** The data of a volume is missing. Only the user knows whether it can return, so the code is `unavailable`. */

@@ -19,13 +19,20 @@ export type ConvergeStep = StoringStep | UsingStep;
 /** These steps work only while the target matches the records. */
 const NEEDS_TARGET: ReadonlySet<UsingStep> = new Set(['attachDevice', 'formatIfBlank', 'mountFileSystem']);
 
+/** Nobody can use the volume until these steps are done. */
+const BEFORE_ANY_USE: ReadonlySet<StoringStep> = new Set([
+  'replaceAttachment',
+  'restoreReplica',
+  'markReady',
+]);
+
 export function planSteps(wanted: WantedVolume, observed: ObservedVolume): ConvergeStep[] {
   const using = planUsing(wanted, observed);
   const [next] = using;
   if (!wanted.isStoredHere || next === 'fenceDevice') return using;
   const isUnused = wanted.mounted ? !observed.device.present : wanted.attachment === null;
   const storing = planStoring(wanted.volume, observed, isUnused);
-  if (storing.includes('replaceAttachment')) return storing;
+  if (storing.some((step) => BEFORE_ANY_USE.has(step))) return storing;
   if (next === undefined) return waitsToDetach(wanted, observed) ? [] : storing;
   if (!NEEDS_TARGET.has(next)) return withLocalSteps(next, wanted, observed);
   // Sleep comes last: it may fail, and the volume must work all the same.

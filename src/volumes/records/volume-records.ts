@@ -10,6 +10,7 @@ import type { RecordedChange, RecordCache } from '../../state/record-cache.js';
 import type { Comparison, State, Entry } from '../../state/state.js';
 import { unchanged } from '../../state/transaction.js';
 import { KnownVolumes, decode, decodeAll } from './known-volumes.js';
+import { type Decision, TrashRecords } from './trash-records.js';
 import type { Admission } from '../../dataplane/targets/targets.js';
 import {
   records,
@@ -28,17 +29,14 @@ const isAbsent = (key: string): Comparison => ({ key, absent: true });
 /** Condition of a transaction: the cluster is not being taken down. */
 const noTeardown = isAbsent(keys.teardown);
 
-interface Decision {
-  readonly if: readonly Comparison[];
-  readonly then: readonly RecordedChange[];
-}
-
 export class VolumeRecords extends KnownVolumes {
+  readonly trash: TrashRecords;
   readonly #state: State;
 
   constructor(state: State, cache: RecordCache) {
     super(cache);
     this.#state = state;
+    this.trash = new TrashRecords(cache, (ctx, decision) => this.#transact(ctx, decision));
   }
 
   /** Reads the volume, its target and its attachment from shared state into the cache. */
@@ -99,7 +97,7 @@ export class VolumeRecords extends KnownVolumes {
         { put: keys.target(volume.id), value: records.target.encode(target) },
       ],
     });
-    if (!done) await this.#rejectDuringTeardown(ctx, volume.name);
+    if (!done) await this.rejectDuringTeardown(ctx, volume.name);
     return done;
   }
 
@@ -206,19 +204,19 @@ export class VolumeRecords extends KnownVolumes {
 
   /**
    * `unlessReady`: does nothing if it is ready. `unlessUsedSince`: returns false if a node has attached it after this revision.
+   * `skipsTrash`: its host deletes the data, as it always does for a volume that was never ready.
    * @throws `in_use` while the volume is attached to any node
    */
   async markRemoving(
     ctx: Ctx,
     { name, id }: VolumeKey,
-    { unlessReady = false, unlessUsedSince = Infinity } = {},
+    { unlessReady = false, unlessUsedSince = Infinity, skipsTrash = false } = {},
   ): Promise<boolean> {
     const attachmentKey = keys.attachment(id);
     let isUsed = false;
     await this.#retry(ctx, [keys.volume(name), attachmentKey], () => {
       const volume = this.volume(name);
-      if (volume?.id !== id || volume.status === 'removing') return null;
-      if (unlessReady && volume.status === 'ready') return null;
+      if (volume?.id !== id || !needsMark(volume, { unlessReady, skipsTrash })) return null;
       if (volume.reservation) throw this.#reservedError(name, volume.reservation, 'in_use');
       // Throws if a newer version has written the target: this one could not finish the removal.
       this.target(id);
@@ -227,7 +225,8 @@ export class VolumeRecords extends KnownVolumes {
       if (isUsed) return null;
       const attachment = this.attachment(volume.id);
       if (attachment) throw volumeInUseError(name, this.nodeName(attachment.node));
-      const removing: VolumeRecord = { ...volume, status: 'removing' };
+      const goesToTrash = volume.status === 'ready' && !skipsTrash;
+      const removing: VolumeRecord = { ...volume, status: 'removing', goesToTrash };
       return {
         if: [this.#unchanged(keys.volume(name)), isAbsent(attachmentKey)],
         then: [{ put: keys.volume(name), value: records.volume.encode(removing) }],
@@ -361,7 +360,7 @@ export class VolumeRecords extends KnownVolumes {
       const decision = decide();
       if (!decision || (await this.#transact(ctx, decision))) return;
       if (decision.if.includes(noTeardown))
-        await this.#rejectDuringTeardown(ctx, (touched[0] ?? '').slice(keys.volumes.length));
+        await this.rejectDuringTeardown(ctx, (touched[0] ?? '').slice(keys.volumes.length));
       for (const key of touched) await this.cache.refresh(ctx, key);
     }
     const text = `cannot write ${touched[0] ?? ''}: other hosts changed it during ${String(ATTEMPTS)} attempts. Try again`;
@@ -377,7 +376,8 @@ export class VolumeRecords extends KnownVolumes {
     return result.ok;
   }
 
-  async #rejectDuringTeardown(ctx: Ctx, name: string): Promise<void> {
+  /** @throws `conflict` while the cluster is being taken down */
+  async rejectDuringTeardown(ctx: Ctx, name: string): Promise<void> {
     if ((await this.#state.get(ctx, keys.teardown)) === null) return;
     const text = `volume ${name} is unavailable: the cluster is being taken down ("docker openebs cluster down")`;
     throw new AppError('conflict', text);
@@ -399,6 +399,15 @@ export class VolumeRecords extends KnownVolumes {
   #reservedError(name: string, reservation: Reservation, code: ErrorCode): AppError {
     return reservedError(name, reservation, this.nodeName(reservation.node), code);
   }
+}
+
+/** A removal that has begun can only change from keeping the data to deleting it. */
+function needsMark(
+  { status, goesToTrash }: VolumeRecord,
+  { unlessReady, skipsTrash }: { readonly unlessReady: boolean; readonly skipsTrash: boolean },
+): boolean {
+  if (status === 'removing') return skipsTrash && goesToTrash === true;
+  return status === 'creating' || !unlessReady;
 }
 
 function holding(volume: VolumeRecord, attachment: AttachmentRecord): RecordedChange[] {

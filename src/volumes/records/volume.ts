@@ -59,6 +59,11 @@ export function isHeldByOperation({ reservation }: VolumeRecord, node: string): 
   return reservation?.hold === 'mounted' && reservation.node === node;
 }
 
+/** True until the host with the data has taken a restored volume out of the trash. */
+export function isRestoring(volume: VolumeRecord): boolean {
+  return activeReplica(volume).state === 'restoring';
+}
+
 /** Describes the active replica for its store. */
 export function replicaOf(volume: VolumeRecord): Replica {
   const { pool, sizeBytes } = activeReplica(volume);

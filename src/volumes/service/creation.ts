@@ -28,7 +28,7 @@ const CANCEL_MS = 60_000;
 const REMOVAL_MS = 5000;
 const POLL_MS = 25;
 /** Key of the lock under which one volume at a time gets its host and port. No volume has an empty name. */
-const PLACEMENT_LOCK = '';
+export const PLACEMENT_LOCK = '';
 
 /** The records of a volume that is being created. */
 interface Begun {
@@ -126,7 +126,7 @@ async function insertRecords(
 }
 
 /** Proposes a port for another host, which chooses another one if the port is in use or outside its own TARGET_PORTS. */
-async function placeOn(
+export async function placeOn(
   { node: here, records, targetAddress, targetPorts: ports }: ServiceDeps,
   node: string,
 ): Promise<Pick<TargetRecord, 'address' | 'port'>> {

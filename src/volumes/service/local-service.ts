@@ -18,6 +18,7 @@ import type { VolumeWork } from '../converge/volume-work.js';
 import type { ServiceDeps } from '../deps.js';
 import { readNewVolume } from '../placement.js';
 import { parseVolumeName, isStoredOn } from '../records/volume.js';
+import { restorableVolumes } from '../trash/deleted-volumes.js';
 import { mountFailure, beingRemovedError } from '../volume-errors.js';
 import { createVolume, waitUntilCreated } from './creation.js';
 import { KeptOwners } from '../using/kept-owners.js';
@@ -78,7 +79,7 @@ export class LocalVolumeService implements VolumeService {
 
   async remove(caller: Ctx, name: string): Promise<void> {
     const ctx = withDeadline(caller, REMOVE_MS);
-    await this.#work.locks.run(ctx, name, () => removeVolume(ctx, this.#deps, name));
+    await this.#work.locks.run(ctx, name, () => removeVolume(ctx, this.#deps, name, { skipsTrash: false }));
     this.#work.forget(name);
     this.#releases.interrupt(name);
     caller.log.info({ volume: name }, 'volume removed');
@@ -194,11 +195,12 @@ export class LocalVolumeService implements VolumeService {
   list(): readonly VolumeView[] {
     const { records } = this.#deps;
     const hosts = knownHosts(this.#deps);
+    const deleted = restorableVolumes(this.#deps);
     return [
       ...records
         .volumes()
         .filter((volume) => !isRemovedElsewhere(this.#deps, volume))
-        .map((volume) => viewVolume(this.#deps, volume, hosts)),
+        .map((volume) => viewVolume(this.#deps, volume, hosts, deleted)),
       ...records.unreadableVolumes().map(viewUnreadable),
     ];
   }

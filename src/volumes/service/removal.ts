@@ -1,11 +1,12 @@
 /**
  * Removes volumes, and reports removals that are still in progress.
  *
- * A removal cannot be undone. If the host that stores the data is unavailable, the volume is gone for Docker, and that host
- * deletes the data when it is back.
+ * A removal cannot be canceled, but the data goes to the trash (trash/). If the host that stores the data is unavailable, the volume
+ * is gone for Docker, and that host finishes the removal when it is back.
  */
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
+import { isAnonymousVolume } from '../../lib/anonymous-volumes.js';
 import { sleep } from '../../lib/sleep.js';
 import type { VolumeRecord } from '../../state/records.js';
 import { acquireAttachment } from '../using/attach.js';
@@ -20,10 +21,15 @@ const POLL_MS = 25;
 const CHECKS = 3;
 
 /**
- * The caller holds the volume's lock. Succeeds if there is no such volume.
+ * The caller holds the volume's lock. Succeeds if there is no such volume. Anonymous volumes skip the trash.
  * @throws `in_use` while it is attached to any node, or belongs to a container, even a stopped one
  */
-export async function removeVolume(ctx: Ctx, deps: ServiceDeps, name: string): Promise<void> {
+export async function removeVolume(
+  ctx: Ctx,
+  deps: ServiceDeps,
+  name: string,
+  { skipsTrash }: { readonly skipsTrash: boolean },
+): Promise<void> {
   const { counts, node, records, work } = deps;
   rejectIfDuplicateNode(deps, name);
   const volume = records.volume(name) ?? (await records.fetch(ctx, name));
@@ -36,17 +42,22 @@ export async function removeVolume(ctx: Ctx, deps: ServiceDeps, name: string): P
   // Finishes an earlier detach that was interrupted.
   if (attachedHere) await work.converge(ctx, name, { detachNow: true });
   await checkRemovable(ctx, deps, volume);
-  await markRemoving(ctx, deps, volume);
+  await markRemoving(ctx, deps, volume, skipsTrash || isAnonymousVolume(name));
   await work.converge(ctx, name);
   await waitUntilRemoved(ctx, deps, volume);
 }
 
 /** Checks again if a container has used the volume during the check. @throws `in_use` if that happens again and again */
-async function markRemoving(ctx: Ctx, deps: ServiceDeps, volume: VolumeRecord): Promise<void> {
+async function markRemoving(
+  ctx: Ctx,
+  deps: ServiceDeps,
+  volume: VolumeRecord,
+  skipsTrash: boolean,
+): Promise<void> {
   for (let check = 0; check < CHECKS; check += 1) {
     const unlessUsedSince = await rejectIfOwned(ctx, deps, volume);
     if (await releaseFromAwayNode(ctx, deps, volume)) continue;
-    if (await deps.records.markRemoving(ctx, volume, { unlessUsedSince })) return;
+    if (await deps.records.markRemoving(ctx, volume, { unlessUsedSince, skipsTrash })) return;
   }
   throw new AppError('in_use', `volume ${volume.name} is in use: containers keep starting with it`);
 }
@@ -74,7 +85,7 @@ async function releaseFromAwayNode(ctx: Ctx, deps: ServiceDeps, volume: VolumeRe
 
 /**
  * Waits until the node that stores the volume has removed it. If that node is unavailable, the volume counts as removed: a
- * removal cannot be undone, and the node finishes it when it is back. @throws `unavailable` if the deadline is exceeded
+ * removal cannot be canceled, and the node finishes it when it is back. @throws `unavailable` if the deadline is exceeded
  */
 export async function waitUntilRemoved(
   ctx: Ctx,
@@ -90,7 +101,7 @@ export async function waitUntilRemoved(
     if (isUnavailable(liveness, node)) {
       ctx.log.warn(
         { volume: name, node },
-        'the host that stores the data is unavailable: it deletes the data when it is back',
+        'the host that stores the data is unavailable: it finishes the removal when it is back',
       );
       return;
     }

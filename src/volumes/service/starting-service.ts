@@ -83,7 +83,7 @@ export class StartingService implements VolumeService {
       await unlessAborted(this.#etcdStart, limited.signal).catch(() => {
         throw stillStarting('its image to be imported and its etcd to start; try again');
       });
-    await this.#unlessPaused(name, () => service.create(ctx, name, options));
+    await this.unlessPaused(name, () => service.create(ctx, name, options));
   }
 
   async remove(ctx: Ctx, name: string): Promise<void> {
@@ -92,7 +92,7 @@ export class StartingService implements VolumeService {
 
   async mount(ctx: Ctx, name: string, mountId: string): Promise<string> {
     const service = await this.#waitForService(ctx);
-    return this.#unlessPaused(name, () => service.mount(ctx, name, mountId));
+    return this.unlessPaused(name, () => service.mount(ctx, name, mountId));
   }
 
   async unmount(ctx: Ctx, name: string, mountId: string): Promise<void> {
@@ -113,7 +113,8 @@ export class StartingService implements VolumeService {
     return this.#refusal ? { ...view, status: { ...view.status, error: this.#refusal.message } } : view;
   }
 
-  async #unlessPaused<T>(name: string, operation: () => Promise<T>): Promise<T> {
+  /** Runs an operation that makes a volume exist or uses it, so that `pause` waits for it. @throws `unavailable` while paused */
+  async unlessPaused<T>(name: string, operation: () => Promise<T>): Promise<T> {
     if (this.#paused !== null)
       throw new AppError(
         'unavailable',

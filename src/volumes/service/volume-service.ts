@@ -73,6 +73,8 @@ export interface VolumeStatus extends Partial<Omit<VolumeOptions, 'access'>> {
   readonly freeFiles?: number;
   /** The volume's problems on all hosts, then those that concern only this host; empty: none. */
   readonly error?: string;
+  /** How to restore a deleted volume that had the same name; missing: there is none. */
+  readonly restorable?: string;
   /** The last repair; empty: none. */
   readonly repaired?: string;
 }

@@ -5,9 +5,11 @@ import { formatSize } from '../../lib/size.js';
 import type { AttachmentRecord, SpaceReport, TargetRecord, VolumeRecord } from '../../state/records.js';
 import { inspectedOptions } from '../../volume-options/options.js';
 import type { UnreadableVolume } from '../records/known-volumes.js';
+import type { DeletedVolume } from '../records/trash-records.js';
 import { optionsOf, isStoredOn } from '../records/volume.js';
 import { healthOf, type KnownHosts, ownProblemOf, reportedProblemOf } from './volume-health.js';
 import type { VolumeStatus, VolumeView } from './volume-service.js';
+import { restorableVolumes, restoreHint } from '../trash/deleted-volumes.js';
 import type { ServiceDeps } from '../deps.js';
 
 /** A volume with an unreadable record is listed too, with the reason: Docker forgets volumes that a driver does not list. */
@@ -21,7 +23,12 @@ export function knownHosts({ records }: ServiceDeps): KnownHosts {
 }
 
 /** The output of `docker volume inspect`. It contains no secrets. */
-export function viewVolume(deps: ServiceDeps, volume: VolumeRecord, hosts = knownHosts(deps)): VolumeView {
+export function viewVolume(
+  deps: ServiceDeps,
+  volume: VolumeRecord,
+  hosts = knownHosts(deps),
+  deleted = restorableVolumes(deps),
+): VolumeView {
   const { id, name, createdAt } = volume;
   const options = optionsOf(volume);
   const { target, attachment, damage } = readRelated(deps, volume);
@@ -51,9 +58,15 @@ export function viewVolume(deps: ServiceDeps, volume: VolumeRecord, hosts = know
       mountsHere,
       ...spaceOf(volume, space),
       error: errors.filter((error) => error !== null).join('. Also, '),
+      ...restorableOf(name, deleted),
       repaired: deps.repairs.of(name),
     },
   };
+}
+
+function restorableOf(name: string, deleted: readonly DeletedVolume[]): Pick<VolumeStatus, 'restorable'> {
+  const restorable = restoreHint(name, deleted);
+  return restorable === null ? {} : { restorable };
 }
 
 function placeOf(

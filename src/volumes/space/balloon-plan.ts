@@ -7,7 +7,7 @@
  * changes for another reason, even while the plugin does not run.
  */
 import type { Space } from '../../dataplane/file-systems/balloon.js';
-import { type PoolSpace, reserveOf } from '../../dataplane/store/pool-space.js';
+import { type PoolSpace, reserveOf, shortfallOf } from '../../dataplane/store/pool-space.js';
 import type { ReplicaUsage } from '../../dataplane/store/store.js';
 
 export interface VolumeSpace extends Pick<Space, 'free' | 'balloon'> {
@@ -96,4 +96,15 @@ function shareOf(disk: PoolSpace, volumes: readonly VolumeSpace[]): number {
 export function unclaimedBytes(disk: PoolSpace, volumes: readonly VolumeSpace[]): number {
   const claims = volumes.map(({ free, pending, growth }) => pending + Math.min(free, growth));
   return disk.freeBytes - reserveOf(disk) - claims.reduce((total, claim) => total + claim, 0);
+}
+
+/**
+ * Returns how much space the trash has to give back, so that the volumes need no balloons and the disk stays clear of its reserve.
+ * A trash that is smaller than what balloons hold back in any case (`GIVEN`) limits no volume, so it stays until the disk is fuller.
+ */
+export function demandOnTrash(disk: PoolSpace, volumes: readonly VolumeSpace[], trashBytes: number): number {
+  const withoutBalloons = volumes.map((volume) => ({ ...volume, free: volume.free + volume.balloon }));
+  const missing = Math.min(-unclaimedBytes(disk, withoutBalloons), enoughFreeBytes(disk) - disk.freeBytes);
+  const matters = trashBytes > (1 - GIVEN) * (disk.freeBytes - reserveOf(disk));
+  return Math.max(shortfallOf(disk), matters ? missing : 0);
 }

@@ -20,7 +20,9 @@ import type { TargetRecord, VolumeRecord } from '../../state/records.js';
 import type { Liveness } from '../records/liveness.js';
 import type { VolumeRecords } from '../records/volume-records.js';
 import { replicaOf, isStoredOn, activeReplica } from '../records/volume.js';
+import type { Trash } from '../trash/trash.js';
 import {
+  demandOnTrash,
   enoughFreeBytes,
   planAround,
   planBalloons,
@@ -45,6 +47,7 @@ export interface BalloonsDeps {
   readonly liveness: Pick<Liveness, 'unavailableMs'>;
   readonly paths: Pick<HostPaths, 'mountpoint'>;
   readonly store: Pick<Store, 'diskOf' | 'usage'>;
+  readonly trash: Pick<Trash, 'reclaim'>;
   readonly fileSystems: Pick<FileSystems, 'measure' | 'resizeBalloon'>;
 }
 
@@ -229,7 +232,7 @@ export class Balloons {
       /** Volumes whose balloon cannot be resized now, or should not. */
       const stuck = new Set<string>();
       for (let round = 1; ; round++) {
-        const { disk, volumes } = await this.#measureDisk(pool);
+        const { disk, volumes } = await this.#measureAfterReclaim(ctx, pool);
         const changes = await this.#resize(ctx, disk, volumes, stuck);
         if (changes === 'more' && round < ROUNDS) continue;
         const isComplete = changes === 'none' && stuck.size === 0;
@@ -241,6 +244,15 @@ export class Balloons {
         return;
       }
     });
+  }
+
+  /** The trash gives its space back before any volume has to. */
+  async #measureAfterReclaim(ctx: Ctx, pool: string): Promise<{ disk: PoolDisk; volumes: MountedVolume[] }> {
+    const measured = await this.#measureDisk(pool);
+    const hasFreed = await this.#deps.trash.reclaim(ctx, pool, (disk, trashBytes) =>
+      demandOnTrash(disk, measured.volumes, trashBytes),
+    );
+    return hasFreed ? this.#measureDisk(pool) : measured;
   }
 
   /** Enlarges balloons first, and shrinks others only when none has to grow. Returns `more` if it has to be called again. */

@@ -4,7 +4,7 @@ import { LostDataError } from '../../dataplane/store/store.js';
 import { AppError, hasCode } from '../../errors.js';
 import type { VolumeRecord } from '../../state/records.js';
 import type { VolumeDeps } from '../deps.js';
-import { replicaOf, isStoredOn, activeReplica } from '../records/volume.js';
+import { replicaOf, isRestoring, isStoredOn, activeReplica } from '../records/volume.js';
 
 /** What is wrong with a volume on this host. */
 export interface Problem {
@@ -99,7 +99,7 @@ export async function explainMissingData(
   volume: VolumeRecord | null,
   failure: AppError,
 ): Promise<AppError> {
-  if (volume?.status !== 'ready' || !isStoredOn(volume, deps.node)) return failure;
+  if (volume?.status !== 'ready' || isRestoring(volume) || !isStoredOn(volume, deps.node)) return failure;
   try {
     await deps.store.verify(replicaOf(volume));
     return failure;

@@ -4,6 +4,7 @@
  * INVARIANTS
  * - Data is created only for volumes that were never ready. If the data of a ready volume is missing, it is lost, and an empty disk
  *   would hide that.
+ * - The data of a volume that exists leaves the trash, whether a user has restored the volume, or somebody has restored older records.
  * - An upgrade of the plugin changes nothing that is in use. A target with an older image is replaced when no initiator is
  *   logged in. A running target that the engine reports as exited is replaced at once, even in use, because nothing could stop it
  *   later.
@@ -12,10 +13,15 @@
  */
 import type { CanRecreate } from '../../dataplane/targets/targets.js';
 import type { VolumeRecord } from '../../state/records.js';
+import { isRestoring } from '../records/volume.js';
 
 export interface ObservedStorage {
   /** The store has the data of the replica. */
   readonly hasData: boolean;
+  /** Its data is in the trash, and the records are current: cached ones may be older than its removal. */
+  readonly isInTrash?: boolean;
+  /** This host keeps the data of removed volumes (TRASH_KEEP). */
+  readonly hasTrash?: boolean;
   readonly target: {
     readonly present: boolean;
     /** The target needs no change: it is ready and admits the initiator in the records, or direct access does not need it. */
@@ -44,6 +50,11 @@ export type StoringStep =
   /** The target rejects all initiators, and keeps running. */
   | 'admitNobody'
   | 'removeTarget'
+  | 'trashReplica'
+  /** Moves the record to the trash, which frees the name. */
+  | 'trashRecords'
+  /** Moves the data out of the trash. Never creates any. */
+  | 'restoreReplica'
   | 'deleteReplica'
   | 'deleteRecords';
 
@@ -54,15 +65,27 @@ export function planStoring(
   isUnused: boolean,
 ): StoringStep[] {
   const { hasData, target } = observed;
+  if (mustLeaveTrash(volume, observed)) return ['restoreReplica'];
   switch (volume.status) {
     case 'creating':
       return hasData ? ['updateTarget', 'markReady'] : ['createReplica', 'updateTarget', 'markReady'];
     case 'ready':
-      return target.lostEpoch === undefined ? planTarget(target, isUnused) : ['replaceAttachment'];
+      if (target.lostEpoch !== undefined) return ['replaceAttachment'];
+      return isRestoring(volume) ? ['updateTarget', 'markReady'] : planTarget(target, isUnused);
     case 'removing':
-      // The records go last, so that a crash leaves no data without a record.
-      return target.present ? ['removeTarget'] : ['deleteReplica', 'deleteRecords'];
+      return planRemoval(volume, observed);
   }
+}
+
+function mustLeaveTrash(volume: VolumeRecord, { hasData, isInTrash }: ObservedStorage): boolean {
+  return volume.status !== 'removing' && !hasData && (isRestoring(volume) || isInTrash === true);
+}
+
+/** The records go last, so that a crash leaves no data without a record. */
+function planRemoval({ goesToTrash }: VolumeRecord, { target, hasTrash }: ObservedStorage): StoringStep[] {
+  if (target.present) return ['removeTarget'];
+  const isKept = goesToTrash === true && hasTrash === true;
+  return isKept ? ['trashReplica', 'trashRecords'] : ['deleteReplica', 'deleteRecords'];
 }
 
 function planTarget(

@@ -13,7 +13,14 @@ import {
   wantedOf,
 } from '../converge/wanted.js';
 import type { VolumeDeps } from '../deps.js';
-import { activeReplica, isStoredOn, replicaOf, optionsOf, withActiveReplica } from '../records/volume.js';
+import {
+  activeReplica,
+  isRestoring,
+  isStoredOn,
+  replicaOf,
+  optionsOf,
+  withActiveReplica,
+} from '../records/volume.js';
 import { replaceAttachment } from './admissions.js';
 import { rejectReplacedFile } from './data-problems.js';
 import { IdleTimes } from './idle-times.js';
@@ -23,10 +30,13 @@ import type { StoringStep, ObservedStorage } from './plan.js';
 export interface StorageFacts {
   /** Null: the store has no data of the volume. */
   readonly storedBytes: number | null;
+  readonly isInTrash: boolean;
   readonly target: TargetObservation;
 }
 
 const PORT_ATTEMPTS = 5;
+/** What the pool needs for a new replica besides its data. */
+const DIRECTORY_BYTES = 2 ** 20;
 
 const NO_TARGET: TargetObservation = {
   present: false,
@@ -54,6 +64,9 @@ export class Storing {
     admitNobody: (ctx, situation) => this.#ensureTarget(ctx, situation, null),
     removeTarget: (ctx, { wanted: { volume } }) =>
       this.#deps.targets.remove(ctx, volume.id, activeReplica(volume).pool),
+    trashReplica: (ctx, { wanted }) => this.#trashReplica(ctx, wanted.volume),
+    trashRecords: (ctx, { wanted }) => this.#deps.trash.record(ctx, wanted.volume),
+    restoreReplica: (ctx, { wanted }) => this.#restoreReplica(ctx, wanted.volume),
     deleteReplica: (ctx, { wanted }) => this.#deleteReplica(ctx, wanted.volume),
     deleteRecords: (ctx, { wanted }) => this.#deps.records.delete(ctx, wanted.volume),
   };
@@ -66,13 +79,14 @@ export class Storing {
   /** Asks the store and the target. On a host that does not store the volume, there is nothing to ask. */
   async look(ctx: Ctx, volume: VolumeRecord): Promise<StorageFacts> {
     const { node, records, store, targets } = this.#deps;
-    if (!isStoredOn(volume, node)) return { storedBytes: null, target: NO_TARGET };
+    if (!isStoredOn(volume, node)) return { storedBytes: null, isInTrash: false, target: NO_TARGET };
     // The record of the target can arrive later than that of the volume, because they have separate watches.
-    if (volume.status === 'creating' && records.target(volume.id) === null)
+    if ((volume.status === 'creating' || isRestoring(volume)) && records.target(volume.id) === null)
       await records.fetch(ctx, volume.name);
     const replica = replicaOf(volume);
     const [storedBytes, target] = await Promise.all([store.sizeOf(replica), targets.observe(ctx, replica)]);
-    return { storedBytes, target };
+    const deleted = storedBytes === null ? await store.findInTrash(replica) : null;
+    return { storedBytes, isInTrash: deleted?.hasData === true, target };
   }
 
   /** Compares the facts with the requested state. Also notes whether the target is idle. */
@@ -84,6 +98,8 @@ export class Storing {
   ): Promise<ObservedStorage> {
     return {
       hasData: hasData(wanted.volume, facts.storedBytes),
+      isInTrash: facts.isInTrash && this.#deps.records.current,
+      hasTrash: this.#deps.trashKeepMs > 0,
       target: await this.#observedTarget(ctx, { wanted, target: facts.target, options }),
     };
   }
@@ -116,10 +132,11 @@ export class Storing {
   }
 
   async #createReplica(ctx: Ctx, volume: VolumeRecord): Promise<void> {
-    const { fileSystems, node, records, store } = this.#deps;
+    const { fileSystems, node, records, store, trash } = this.#deps;
     const replica = replicaOf(volume);
-    this.#rejectIfTooManyVolumes(volume.name);
+    rejectIfTooManyVolumes(this.#deps, volume);
     if (records.isPoolUsed(node, replica.pool)) await store.requirePool(replica.pool);
+    await trash.makeRoom(ctx, replica.pool, replica.isThick ? replica.sizeBytes + DIRECTORY_BYTES : 0);
     const format = (file: string) => fileSystems.makeBeforeFirstMount(ctx, file, optionsOf(volume));
     const formatted = await store.create(ctx, replica, format);
     // An earlier attempt may have recorded a file system that was deleted with its file.
@@ -135,19 +152,33 @@ export class Storing {
     this.idle.note(volume.id, 'idle');
   }
 
+  async #restoreReplica(ctx: Ctx, volume: VolumeRecord): Promise<void> {
+    if (isRestoring(volume)) rejectIfTooManyVolumes(this.#deps, volume);
+    await this.#deps.trash.takeOut(ctx, replicaOf(volume));
+    ctx.log.info({ volume: volume.name }, 'moved the data of the volume out of the trash');
+  }
+
+  async #trashReplica(ctx: Ctx, volume: VolumeRecord): Promise<void> {
+    await this.#markDeleting(ctx, volume);
+    await this.#deps.trash.put(volume);
+  }
+
+  async #deleteReplica(ctx: Ctx, volume: VolumeRecord): Promise<void> {
+    await this.#markDeleting(ctx, volume);
+    await this.#deps.store.delete(replicaOf(volume));
+  }
+
   /**
    * Another host may have requested the removal while the pool's disk is not mounted here. So missing data counts as deleted only
    * if the pool holds other data. The state `deleting` is recorded before the deletion, and skips that check in a retry: after a
    * crash, the pool may be empty because the deletion had succeeded.
    */
-  async #deleteReplica(ctx: Ctx, volume: VolumeRecord): Promise<void> {
+  async #markDeleting(ctx: Ctx, volume: VolumeRecord): Promise<void> {
     const { records, store } = this.#deps;
     const { pool, state } = activeReplica(volume);
-    if (state === 'ready') {
-      await store.requirePool(pool);
-      await records.change(ctx, volume, (now) => withActiveReplica(now, { state: 'deleting' }));
-    }
-    await store.delete(replicaOf(volume));
+    if (state === 'creating' || state === 'deleting') return;
+    await store.requirePool(pool);
+    await records.change(ctx, volume, (now) => withActiveReplica(now, { state: 'deleting' }));
   }
 
   async #updateTarget(ctx: Ctx, situation: ConvergeSituation): Promise<void> {
@@ -196,24 +227,12 @@ export class Storing {
     return attachment.admitted === true || lastAccount === null || lastAccount === attachment.chapUser;
   }
 
-  /** Limits the resources that users can take from the host: each volume may need a container. @throws `no_space` */
-  #rejectIfTooManyVolumes(name: string): void {
-    const { records, node, maxVolumes } = this.#deps;
-    const others = records.targetsOn(node).length - 1;
-    if (others < maxVolumes) return;
-    throw new AppError(
-      'no_space',
-      `volume ${name} cannot be created: host ${records.nodeName(node)} stores ${String(others)} volumes, and its setting MAX_VOLUMES is ` +
-        `${String(maxVolumes)}. Remove volumes or raise MAX_VOLUMES`,
-    );
-  }
-
   /** For a new volume another host may have chosen a port outside this host's TARGET_PORTS. */
   async #moveIntoPortRange(ctx: Ctx, volume: VolumeRecord): Promise<void> {
     const { records, targetPorts: ports } = this.#deps;
     const target = records.target(volume.id);
-    if (volume.status !== 'creating' || !target || (target.port >= ports.first && target.port <= ports.last))
-      return;
+    const isNew = volume.status === 'creating' || (isRestoring(volume) && !records.attachment(volume.id));
+    if (!isNew || !target || (target.port >= ports.first && target.port <= ports.last)) return;
     await records.changeTarget(ctx, volume.id, { port: await this.#findPort(target.address) });
   }
 
@@ -229,13 +248,27 @@ export class Storing {
   }
 }
 
+/** Limits the resources that users can take from the host: each volume may need a container. @throws `no_space` */
+export function rejectIfTooManyVolumes(
+  { records, node, maxVolumes }: VolumeDeps,
+  volume: VolumeRecord,
+): void {
+  const others = records.targetsOn(node).filter(({ volumeId }) => volumeId !== volume.id).length;
+  if (others < maxVolumes) return;
+  throw new AppError(
+    'no_space',
+    `volume ${volume.name} cannot be ${isRestoring(volume) ? 'restored' : 'created'}: host ${records.nodeName(node)} stores ` +
+      `${String(others)} volumes, and its setting MAX_VOLUMES is ${String(maxVolumes)}. Remove volumes or raise MAX_VOLUMES`,
+  );
+}
+
 interface SeenTarget extends Pick<ConvergeSituation, 'wanted' | 'options'> {
   readonly target: TargetObservation;
 }
 
 /** Also true if this host cannot decide it, because it does not store the volume. */
 function needsTarget({ volume, attachment, access, isStoredHere, isUsedHere }: WantedVolume): boolean {
-  if (!isStoredHere || volume.status !== 'ready') return true;
+  if (!isStoredHere || volume.status !== 'ready' || isRestoring(volume)) return true;
   return attachment !== null && !(isUsedHere && access === 'direct');
 }
 

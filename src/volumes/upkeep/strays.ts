@@ -20,6 +20,7 @@ import type { Engine } from '../../docker/engine.js';
 import { few } from '../../lib/text.js';
 import type { TargetRecord } from '../../state/records.js';
 import { isUnavailable, type Liveness } from '../records/liveness.js';
+import type { TrashRecords } from '../records/trash-records.js';
 import type { VolumeRecords } from '../records/volume-records.js';
 
 export interface Stray {
@@ -35,7 +36,9 @@ export interface StrayDeps {
   readonly paths: HostPaths;
   readonly hostPathOf: HostPathOf;
   readonly roles: Pick<RoleContainers, 'list'>;
-  readonly records: Pick<VolumeRecords, 'hasRecordOf' | 'nodeName' | 'readableTarget' | 'volume'>;
+  readonly records: Pick<VolumeRecords, 'hasRecordOf' | 'nodeName' | 'readableTarget' | 'volume'> & {
+    readonly trash: Pick<TrashRecords, 'get'>;
+  };
   readonly liveness: Pick<Liveness, 'unavailableMs'>;
   readonly access: Pick<Access, 'list'>;
   readonly store: Pick<Store, 'list'>;
@@ -80,6 +83,9 @@ async function hintFor(
   { pool, id, isUsedHere }: { readonly pool: string; readonly id: string; readonly isUsedHere: boolean },
 ): Promise<string> {
   const target = targetName(id);
+  const deleted = deps.records.trash.get(id)?.volume;
+  if (deleted)
+    return `data of volume ${deleted.name}, which the records call deleted, because they are older than its restore. Restore it again: docker openebs volume restore ${id}`;
   if (isUsedHere) return hintForUsed(ctx, deps, target, 'on this host');
   const status = await deps.targets.observe(ctx, { pool, volumeId: id }).then(
     (observed) => observed.status,

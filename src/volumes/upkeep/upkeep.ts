@@ -16,7 +16,7 @@ import type { MountOrigin } from '../using/mount-counts.js';
 import { findDataProblem } from '../storing/data-problems.js';
 import { STALE_MOUNT_MS } from '../converge/volume-work.js';
 import type { ServiceDeps } from '../deps.js';
-import { isStoredOn, replicaOf, isHeldByOperation } from '../records/volume.js';
+import { isRestoring, isStoredOn, replicaOf, isHeldByOperation } from '../records/volume.js';
 import { isCopyOfNode } from '../volume-errors.js';
 import { DataFiles } from '../storing/data-files.js';
 import { removeOrphans } from './orphans.js';
@@ -125,6 +125,7 @@ export class Upkeep {
   /** Applies changes of the records at once, without waiting for the timer. */
   follow(ctx: Ctx, hasEngineStarted: () => boolean = () => true): void {
     const { records, access, work } = this.#deps;
+    this.#deps.trash.follow(ctx);
     this.#sleepTimers = new SleepTimers(ctx.signal, (name) =>
       this.#reconcileNamed(ctx, name, new Set(), 'all'),
     );
@@ -254,7 +255,7 @@ export class Upkeep {
 
   /**
    * Urgent volumes do not wait until the engine has started. No container on this host mounts them, but other hosts may wait:
-   * the volume is attached elsewhere, its target has an outdated address, or an earlier process died while creating or removing
+   * the volume is attached elsewhere, its target has an outdated address, or an earlier process died while creating, restoring or removing
    * it. This host must finish such a create itself: the engine does not repeat it once Get returns the unfinished volume.
    *
    * Also volumes of this host that containers used when the plugin stopped: its new process has to mount them again before it
@@ -263,8 +264,8 @@ export class Upkeep {
   #isUrgent(volume: VolumeRecord): boolean {
     const { records, node, counts } = this.#deps;
     if (counts.total(volume.id) > 0 && isStoredOn(volume, node)) return true;
-    if (volume.status !== 'ready' || records.isAttachedElsewhere(volume.id, node)) return true;
-    return hasOutdatedAddress(this.#deps, volume);
+    if (volume.status !== 'ready' || isRestoring(volume)) return true;
+    return records.isAttachedElsewhere(volume.id, node) || hasOutdatedAddress(this.#deps, volume);
   }
 
   async #reconcileOne(ctx: Ctx, name: string): Promise<void> {

@@ -138,6 +138,7 @@ function start(duplicate: DuplicateNode = { host: null, isChecked: true }): Main
         });
       },
     },
+    trash: { tidy: () => Promise.resolve() },
     hidden: { find: () => Promise.resolve() },
     findStrays: () => done('strays').then(() => strays),
     seenMounts: {

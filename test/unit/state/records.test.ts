@@ -48,7 +48,7 @@ describe('records', () => {
     ['without a schema', JSON.stringify({ ...volume, schema: undefined })],
     ['of schema zero', JSON.stringify({ ...volume, schema: 0 })],
     ['without its id', JSON.stringify({ ...volume, id: undefined })],
-    ['of size zero', JSON.stringify({ ...volume, sizeBytes: 0 })],
+    ['of size zero', JSON.stringify({ ...volume, wantedBytes: 0 })],
     ['with an unknown file system', JSON.stringify({ ...volume, fs: 'fat' })],
     ['of another kind', JSON.stringify({ schema: 1, node: 'n', since: 'x' })],
   ])('that are %s are rejected as damaged, with their key', (_what, value) => {

@@ -5,6 +5,7 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import type { AttachmentRecord, TargetRecord, VolumeRecord } from '../../../src/state/records.js';
+import { readyVolume } from '../../fakes/volume.js';
 import { type ConvergeStep, planSteps, type ObservedVolume } from '../../../src/volumes/converge/plan.js';
 import type { WantedVolume } from '../../../src/volumes/converge/wanted.js';
 
@@ -47,8 +48,7 @@ class World {
     return {
       isStoredHere: node === 'host',
       isUsedHere: attachment?.node === node,
-      // The cast: the plan reads only the fields that this model has.
-      volume: this.volume as unknown as VolumeRecord,
+      volume: { ...readyVolume, ...this.volume },
       target: { node: 'host' } as TargetRecord,
       // The cast: the plan reads only the fields that this model has.
       attachment: attachment as unknown as AttachmentRecord | null,
@@ -207,6 +207,10 @@ class World {
       expect(status, 'status when the target is stopped').toBe('removing');
       this.target = null;
     },
+    // This world has no trash: trash/trash.test.ts checks these steps.
+    trashReplica: () => expect.unreachable(),
+    trashRecords: () => expect.unreachable(),
+    restoreReplica: () => expect.unreachable(),
     deleteReplica: (_node, { status }) => {
       expect(status, 'status when data is deleted').toBe('removing');
       expect([this.target, this.at.host.mount, this.at.other.mount], 'users of deleted data').toEqual([

@@ -23,6 +23,7 @@ import { rejectOtherDevice } from './other-devices.js';
 import { requireDisk } from './pool-disks.js';
 import { probePool, type Pools } from './pool-probe.js';
 import {
+  BTRFS_MAGIC,
   checkPool,
   onPool,
   poolError,
@@ -34,6 +35,7 @@ import {
 } from './pools.js';
 import { exists } from '../../../lib/files.js';
 import type { HostPaths } from '../../host-paths.js';
+import { deleteFromTrash, findInTrash, listTrash, moveToTrash, purge, restoreFromTrash } from './trash.js';
 import { readUsage, usedBytes } from './usage.js';
 
 export interface FileStoreOptions {
@@ -56,7 +58,7 @@ export function createFileStore(options: FileStoreOptions): Store {
       return readBackingSize(paths, replica);
     },
     async verify(replica) {
-      await checkPoolHasVolumes(paths, replica.pool);
+      await requireUsedPool(paths, replica.pool);
       // Before the size, because this error names the file that still has the data.
       await rejectReplaced(paths, replica);
       await checkBacking(paths, replica);
@@ -64,11 +66,21 @@ export function createFileStore(options: FileStoreOptions): Store {
     maintain: (ctx, replica) => maintain(ctx, options, replica),
     usage: (replica) => readUsage(paths, replica),
     delete: (replica) => deleteBacking(paths, replica),
+    trash: (replica, label) => moveToTrash(paths, replica, label),
+    restore: (replica) => restoreFromTrash(paths, replica),
+    purge: (ctx, replica) => purge(ctx, paths, replica),
+    findInTrash: (replica) => findInTrash(paths, replica),
+    listTrash: () => listTrash(paths),
     list: () => listReplicas(paths),
     diskOf: (pool) => diskOf(paths, pool),
-    requirePool: (pool) => checkPoolHasVolumes(paths, pool),
+    requirePool: (pool) => requireUsedPool(paths, pool),
     requireSpace: (pool) => requireSpace(paths, pool),
   };
+}
+
+/** The mountpoint of a pool's disk can still have the trash from the time before the pool got that disk. */
+async function requireUsedPool(paths: HostPaths, pool: string): Promise<void> {
+  if ((await checkPoolHasVolumes(paths, pool)) === 'trash') await requireDisk(paths, pool);
 }
 
 async function requireSpace(paths: HostPaths, pool: string): Promise<void> {
@@ -79,7 +91,7 @@ async function requireSpace(paths: HostPaths, pool: string): Promise<void> {
 async function maintain(ctx: Ctx, { paths, mounter }: FileStoreOptions, replica: Replica): Promise<void> {
   const { pool } = replica;
   await rejectOtherDevice({ paths, mounter }, replica);
-  await checkPoolHasVolumes(paths, pool);
+  await requireUsedPool(paths, pool);
   await checkBacking(paths, replica);
   await rejectFailedPool(paths, pool);
   if (replica.isThick)
@@ -108,8 +120,6 @@ async function listReplicas(paths: HostPaths): Promise<StoredReplica[]> {
 
 /** Never follows a link, because the file must be in the volume's pool. */
 const MAKE_OR_GROW = constants.O_WRONLY | constants.O_CREAT | constants.O_APPEND | constants.O_NOFOLLOW;
-
-const BTRFS_MAGIC = 0x9123683e;
 
 async function rejectLink(directory: string, hostDirectory: string): Promise<void> {
   if ((await lstat(directory)).isDirectory()) return;
@@ -212,6 +222,7 @@ export async function deleteBacking(paths: Pools, { pool, volumeId }: ReplicaKey
       throw poolError(reason, pool);
     },
   );
+  await deleteFromTrash(paths, { pool, volumeId });
 }
 
 function movedToPool(paths: HostPaths, { pool, volumeId }: ReplicaKey, other: string): AppError {
@@ -230,8 +241,18 @@ function missingDirectory(file: string): AppError {
   return new LostDataError(text);
 }
 
-async function isDirectoryMissing(paths: HostPaths, { pool, volumeId }: ReplicaKey): Promise<boolean> {
-  return !(await onPool(pool, () => exists(paths.view(backingDirectory(paths, { pool, volumeId })))));
+/** The records are older than the removal of the volume. */
+function inTrash({ location }: StoredReplica): AppError {
+  const text =
+    `the volume's data is in the trash (${location}). The plugin moves it back as soon as it has read the records from etcd: ` +
+    '"docker openebs cluster status" shows whether etcd is available';
+  return new AppError('unavailable', text);
+}
+
+async function rejectMissingDirectory(paths: HostPaths, replica: ReplicaKey): Promise<void> {
+  if (await onPool(replica.pool, () => exists(paths.view(backingDirectory(paths, replica))))) return;
+  const deleted = await findInTrash(paths, replica);
+  throw deleted?.hasData === true ? inTrash(deleted) : missingDirectory(backingFile(paths, replica));
 }
 
 /** @throws `unavailable` if the backing file is missing, `conflict` if its size differs from the record */
@@ -241,7 +262,7 @@ async function checkBacking(paths: HostPaths, { pool, volumeId, sizeBytes }: Rep
   const file = backingFile(paths, { pool, volumeId });
   const other = found === null ? await findPool(paths, volumeId).catch(() => undefined) : undefined;
   if (other !== undefined && other !== pool) throw movedToPool(paths, { pool, volumeId }, other);
-  if (found === null && (await isDirectoryMissing(paths, { pool, volumeId }))) throw missingDirectory(file);
+  if (found === null) await rejectMissingDirectory(paths, { pool, volumeId });
   const problem =
     found === null ? 'is missing' : `has ${String(found)} bytes instead of ${String(sizeBytes)}`;
   throw new AppError(

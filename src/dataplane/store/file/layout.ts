@@ -1,7 +1,7 @@
 /** Where the file store keeps the data of a replica: `POOL/VOLUME-ID/disk.img`. All paths are those of the host. */
 import path from 'node:path';
 import type { HostPaths } from '../../host-paths.js';
-import type { ReplicaKey } from '../store.js';
+import type { ReplicaKey, TrashedReplica } from '../store.js';
 
 export const BACKING_FILE = 'disk.img';
 
@@ -13,4 +13,22 @@ export function backingDirectory(paths: Pick<HostPaths, 'pool'>, { pool, volumeI
 /** The file with the blocks of a replica. */
 export function backingFile(paths: Pick<HostPaths, 'pool'>, replica: ReplicaKey): string {
   return path.join(backingDirectory(paths, replica), BACKING_FILE);
+}
+
+/** plugin/release/uninstall.sh knows these names too. */
+const TRASH_NAME = /^deleted-(v[a-z0-9]{9})-(\d{1,15})$/;
+
+/** The directory of a replica in the trash. `deletedAtMs`: milliseconds since 1970. */
+export function trashDirectory(
+  paths: Pick<HostPaths, 'pool'>,
+  { pool, volumeId }: ReplicaKey,
+  deletedAtMs: number,
+): string {
+  return path.join(paths.pool(pool), `deleted-${volumeId}-${String(deletedAtMs)}`);
+}
+
+/** Reads the name of a directory in a pool. Null: it is not in the trash. */
+export function parseTrashName(name: string): Pick<TrashedReplica, 'volumeId' | 'deletedAtMs'> | null {
+  const [, volumeId, time] = TRASH_NAME.exec(name) ?? [];
+  return volumeId === undefined ? null : { volumeId, deletedAtMs: Number(time) };
 }

@@ -10,7 +10,7 @@ import { ext4BlocksForRoot } from '../../sysfs.js';
 import { VOLUME_ID } from '../../volume-id.js';
 import { type PoolSpace, type PoolDisk, reserveOf } from '../pool-space.js';
 import { LostDataError, FORGET } from '../store.js';
-import { backingDirectory } from './layout.js';
+import { backingDirectory, parseTrashName } from './layout.js';
 
 /** Use it for each call to a pool: other pools still work if the disk of one does not answer. */
 export function onPool<T>(pool: string, operation: () => Promise<T>): Promise<T> {
@@ -68,6 +68,8 @@ export async function findPool(paths: HostPaths, volumeId: string): Promise<stri
 }
 
 const EXT4 = 0xef53;
+/** The type that statfs(2) reports for btrfs. */
+export const BTRFS_MAGIC = 0x9123683e;
 
 /** @throws the error of Node.js if the pool cannot be read */
 export async function diskOf(paths: HostPaths, pool: string): Promise<PoolDisk> {
@@ -130,14 +132,18 @@ export async function rejectFailedPool(paths: HostPaths, pool: string, read = re
   );
 }
 
-/** For a pool that has volumes according to the records. @throws `unavailable` if it contains none */
-export async function checkPoolHasVolumes(paths: HostPaths, pool: string): Promise<void> {
+/**
+ * For a pool that has volumes according to the records. Returns `trash` if it contains only deleted ones.
+ * @throws `unavailable` if it contains none
+ */
+export async function checkPoolHasVolumes(paths: HostPaths, pool: string): Promise<'volumes' | 'trash'> {
   await requirePool(paths, pool);
   const directory = paths.pool(pool);
   const names = await onPool(pool, () => readdir(paths.view(directory))).catch((reason: unknown) => {
     throw poolError(reason, pool);
   });
-  if (names.some((name) => VOLUME_ID.test(name))) return;
+  if (names.some((name) => VOLUME_ID.test(name))) return 'volumes';
+  if (names.some((name) => parseTrashName(name) !== null)) return 'trash';
   throw new LostDataError(
     `pool ${pool} is empty, although volumes are recorded in it: mount its disk at ${directory}. If another disk is ` +
       'mounted there, it may hide the data: unmount it, and copy the data to it first. If the data is lost, remove each of these volumes: ' +

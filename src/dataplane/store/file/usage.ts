@@ -16,11 +16,14 @@ export async function usedBytes(
   paths: HostPaths,
   { pool, volumeId }: ReplicaKey,
 ): Promise<number | undefined> {
+  const file = paths.view(backingFile(paths, { pool, volumeId }));
+  return onPool(pool, () => allocatedBytesOf(file)).catch(() => undefined);
+}
+
+/** Returns how many bytes a file occupies on the disk. */
+export async function allocatedBytesOf(file: string): Promise<number> {
   // stat(2) counts blocks of 512 bytes, regardless of the block size of the file system.
-  const found = await onPool(pool, () => lstat(paths.view(backingFile(paths, { pool, volumeId })))).catch(
-    () => undefined,
-  );
-  return found && found.blocks * 512;
+  return (await lstat(file)).blocks * 512;
 }
 
 /** Covers the superblocks of ext4 and xfs. */

@@ -45,7 +45,7 @@ describe('completion', () => {
     [['v'], ['volume', 'version', ':4']],
     [
       ['volume', ''],
-      ['ls', 'inspect', 'forget', ':4'],
+      ['ls', 'inspect', 'rm', 'restore', 'forget', ':4'],
     ],
     [
       ['volume', 'inspect', 'd'],
@@ -140,7 +140,9 @@ describe('completion', () => {
 
   it('describes commands and options', async () => {
     expect(await complete(['doc'], admin)).toMatch(/^doctor\tCheck whether this host/);
-    expect(await complete(['volume', 'ls', '-'], admin)).toContain('--quiet\tOnly display names\n');
+    expect(await complete(['volume', 'ls', '-'], admin)).toContain(
+      '--quiet\tOnly display names; with --deleted, IDs\n',
+    );
   });
 
   it('finds the socket in an incomplete command line', () => {

@@ -114,9 +114,11 @@ describe('a volume for another host', () => {
   });
 
   it('is rejected with the reason if the only possible host fails', async () => {
-    hosts.two.plane.failAt(0, 'before', new AppError('no_space', 'pool default is full'));
+    // The fault lasts, because the host may try again before the caller hears of the failure.
+    hosts.two.plane.world.fullPool = true;
     await expect(create('db', { node: 'two' })).rejects.toThrow('two-host: pool default is full');
     await expectNothingLeft();
+    hosts.two.plane.world.fullPool = false;
     await create('db', { node: 'two' });
     expect(stored()).toEqual([0, 1, 0]);
   });

@@ -1,5 +1,6 @@
 /** Balloons of volumes on one disk: the host that stores them has mounted some, other hosts have mounted others. */
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
+import type { PoolDisk } from '../../../../src/dataplane/store/pool-space.js';
 import { AppError } from '../../../../src/errors.js';
 import { Balloons } from '../../../../src/volumes/space/balloons.js';
 import type { TargetRecord, VolumeRecord } from '../../../../src/state/records.js';
@@ -29,6 +30,8 @@ const volumes = new Map<string, Volume>();
 const requested = new Map<string, number>();
 const order: string[] = [];
 let otherData: number;
+/** The bytes of each deleted volume, the oldest first. */
+let trash: number[];
 let keptForRoot: number;
 /** Number of volumes that were measured. */
 let measured: number;
@@ -44,6 +47,7 @@ beforeEach(() => {
   requested.clear();
   order.length = 0;
   otherData = 0;
+  trash = [];
   keptForRoot = 0;
   measured = 0;
   isEtcdAvailable = true;
@@ -73,19 +77,29 @@ const targetOf = (id: string) =>
   // The cast: balloons read only these fields.
   ({ volumeId: id, node: 'host', balloonBytes: requested.get(id) }) as TargetRecord;
 
+const trashBytes = () => trash.reduce((sum, bytes) => sum + bytes, 0);
+
+function disk(): PoolDisk {
+  const used = [...volumes.values()].reduce((sum, volume) => sum + allocatedBy(volume), otherData);
+  const free = 20 * GIB - used - trashBytes();
+  return { id: 'disk', sizeBytes: 20 * GIB, freeBytes: Math.max(0, free - keptForRoot), rootFreeBytes: free };
+}
+
 /** The node `host` stores all volumes, on a disk of 20 GiB. */
 function start(node: string): Balloons {
   const balloons = new Balloons({
     node,
     liveness: { unavailableMs: () => unavailableMs },
     paths: { mountpoint: (id) => id },
-    store: {
-      diskOf: () => {
-        const used = [...volumes.values()].reduce((sum, volume) => sum + allocatedBy(volume), otherData);
-        const free = 20 * GIB - used;
-        const space = { freeBytes: Math.max(0, free - keptForRoot), rootFreeBytes: free };
-        return Promise.resolve({ id: 'disk', sizeBytes: 20 * GIB, ...space });
+    trash: {
+      reclaim(_ctx, _pool, demand) {
+        const before = trash.length;
+        while (trash.length > 0 && demand(disk(), trashBytes()) > 0) trash.shift();
+        return Promise.resolve(trash.length < before);
       },
+    },
+    store: {
+      diskOf: () => Promise.resolve(disk()),
       usage: ({ volumeId: id }) => {
         const volume = volumes.get(id);
         return Promise.resolve(
@@ -136,6 +150,26 @@ function start(node: string): Balloons {
 }
 
 const promised = () => [...volumes.values()].reduce((sum, volume) => sum + freeIn(volume), 0);
+
+it('the trash gives back as much as is needed, before any volume gets a balloon', async () => {
+  const balloons = start('host');
+  trash = [5 * GIB, 5 * GIB, 5 * GIB];
+  put('one', 'host');
+  await balloons.mounted(ctx, recordOf('one'));
+  expect([trash.length, order]).toEqual([2, []]);
+});
+
+it('a trash that is too small to matter stays until the disk is almost full', async () => {
+  const balloons = start('host');
+  balloons.start({ ...ctx, signal: stopping.signal });
+  [trash, otherData] = [[GIB / 8], 15 * GIB];
+  const volume = put('one', 'host');
+  await balloons.mounted(ctx, recordOf('one'));
+  expect([trash.length, order]).toEqual([1, ['take one']]);
+  volume.used = 3 * GIB;
+  await vi.advanceTimersByTimeAsync(1000);
+  expect(trash).toEqual([]);
+});
 
 it('a disk is still checked after the call that has mounted a volume is over', async () => {
   const balloons = start('host');

@@ -51,6 +51,7 @@ const look = (containers: string[], isAlive = false, { here = [], elsewhere = []
     node: 'NOW',
     records: {
       hasRecordOf: (id) => id.startsWith('vknown'),
+      trash: { get: () => null },
       nodeName: (id) => id,
       volume: () => null,
       // The cast: only these fields are read.

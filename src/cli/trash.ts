@@ -1,0 +1,35 @@
+/** The commands that remove volumes and restore them, and the table of `volume ls --deleted`. */
+import type { DeletedVolumeMessage, RestoreMessage } from '../admin/messages.js';
+import type { Run } from './command.js';
+import { forEachName } from './inspect.js';
+import { count, size, span, table } from './output/table.js';
+
+/** Longer than the plugin waits for the host with the data. */
+const TIMEOUT_MS = 60_000;
+
+/** The command `volume rm`. */
+export const removeVolumes: Run<{ readonly now: boolean }> = ({ names, options: { now } }, { admin }) =>
+  forEachName(names, 'removed', (name) => admin.post('/v1/trash/remove', { name, now }, TIMEOUT_MS));
+
+/** The command `volume restore`. */
+export const restoreVolume: Run = async ({ names: [name, newName] }, { admin }) => {
+  const answer = await admin.post<RestoreMessage>('/v1/trash/restore', { name, newName }, TIMEOUT_MS);
+  const { restored, others } = answer;
+  const note =
+    `this is the volume ${restored.name} that was deleted last (${restored.deletedAt}). The trash still has ` +
+    `${count(others.length, 'older one')}: "docker openebs volume ls --deleted" lists the IDs by which you can restore them`;
+  return { document: answer, text: `${answer.name}\n`, notes: others.length === 0 ? [] : [note] };
+};
+
+/** Formats deleted volumes for people. */
+export function deletedTable(volumes: readonly DeletedVolumeMessage[]): string {
+  return table(['NAME', 'ID', 'SIZE', 'ON DISK', 'DATA ON', 'DELETED', 'KEPT FOR'], volumes.map(row));
+}
+
+function row(volume: DeletedVolumeMessage): readonly string[] {
+  const { name, id, sizeBytes, allocatedBytes, host, deletedAt, expiresAt } = volume;
+  const between = (fromMs: number, toMs: number) => span(Math.max(0, toMs - fromMs) / 1000);
+  const age = between(Date.parse(deletedAt), Date.now());
+  const left = between(Date.now(), Date.parse(expiresAt));
+  return [name, id, size(sizeBytes), size(allocatedBytes), host, `${age} ago`, `up to ${left}`];
+}

@@ -1,0 +1,138 @@
+/**
+ * The trash of the file store. The directory of a deleted replica is renamed to `POOL/deleted-ID-TIME`. That is one atomic step, needs
+ * no space, and takes the directory out of reach of the volume's target.
+ */
+import { open, readFile, readdir, rename, rm, statfs } from 'node:fs/promises';
+import path from 'node:path';
+import type { Ctx } from '../../../context.js';
+import { failPoint } from '../../../lib/fail-points.js';
+import { unlessMissing, writeFileAtomic } from '../../../lib/files.js';
+import { sleep } from '../../../lib/sleep.js';
+import { runCommand } from '../../command.js';
+import type { HostPaths } from '../../host-paths.js';
+import { LostDataError, type ReplicaKey, type TrashedReplica } from '../store.js';
+import { isDataFile } from './identity.js';
+import { BACKING_FILE, backingDirectory, parseTrashName, trashDirectory } from './layout.js';
+import { type Pools, probePool } from './pool-probe.js';
+import { BTRFS_MAGIC, checkPoolHasVolumes, diskOf, onPool, poolError } from './pools.js';
+import { allocatedBytesOf } from './usage.js';
+
+const LABEL_FILE = 'volume.json';
+/** How long a purge waits for the file system to count the space as free. Other programs may take it meanwhile. */
+const RELEASE = { polls: 20, pauseMs: 50 };
+
+/** `Store.trash`. */
+export async function moveToTrash(paths: Pools, replica: ReplicaKey, label: string): Promise<void> {
+  const directory = paths.view(backingDirectory(paths, replica));
+  await inPool(replica.pool, async () => {
+    await probePool(paths, replica.pool, 'sync');
+    if ((await unlessMissing(readdir(directory))) === null) return;
+    // The target could write to this directory, so a file that is already there proves nothing.
+    await rm(path.join(directory, LABEL_FILE), { recursive: true, force: true });
+    // A full pool has no room for the label, and the data matters more.
+    await writeFileAtomic(path.join(directory, LABEL_FILE), label).catch(() => undefined);
+    await renameDurably(directory, paths.view(trashDirectory(paths, replica, Date.now())));
+  });
+}
+
+/** `Store.restore`. */
+export async function restoreFromTrash(paths: Pools, replica: ReplicaKey): Promise<void> {
+  const directory = paths.view(backingDirectory(paths, replica));
+  await checkPoolHasVolumes(paths, replica.pool);
+  if ((await onPool(replica.pool, () => unlessMissing(readdir(directory)))) !== null) return;
+  const found = await findInTrash(paths, replica);
+  if (found?.hasData !== true)
+    throw new LostDataError(`the volume's data is no longer in the trash of pool ${replica.pool}`);
+  await inPool(replica.pool, async () => {
+    await probePool(paths, replica.pool, 'sync');
+    await renameDurably(paths.view(found.location), directory);
+    await rm(path.join(directory, LABEL_FILE), { force: true });
+  });
+}
+
+/** `Store.findInTrash`. */
+export async function findInTrash(paths: HostPaths, replica: ReplicaKey): Promise<TrashedReplica | null> {
+  return (await readTrash(paths, replica.pool, replica.volumeId)).at(-1) ?? null;
+}
+
+/** `Store.listTrash`. */
+export async function listTrash(paths: HostPaths): Promise<TrashedReplica[]> {
+  const pools = await readdir(paths.view(paths.pools)).catch(() => []);
+  const found = await Promise.all(pools.map((pool) => readTrash(paths, pool).catch(() => [])));
+  return found.flat().sort(oldestFirst);
+}
+
+/** Deletes what the trash has of the replica. Returns how many bytes that occupied. */
+export async function deleteFromTrash(paths: Pools, { pool, volumeId }: ReplicaKey): Promise<number> {
+  let deletedBytes = 0;
+  for (const { location, allocatedBytes } of await readTrash(paths, pool, volumeId)) {
+    await probePool(paths, pool);
+    await inPool(pool, () => rm(paths.view(location), { recursive: true, force: true }));
+    deletedBytes += allocatedBytes;
+  }
+  return deletedBytes;
+}
+
+/** `Store.purge`. xfs frees the blocks of a deleted file in the background, and btrfs at its next commit. */
+export async function purge(ctx: Ctx, paths: Pools, replica: ReplicaKey): Promise<void> {
+  const { pool } = replica;
+  const before = await diskOf(paths, pool);
+  const deletedBytes = await deleteFromTrash(paths, replica);
+  const directory = paths.view(paths.pool(pool));
+  if ((await onPool(pool, () => statfs(directory))).type === BTRFS_MAGIC)
+    await runCommand(ctx, 'sync', ['--file-system', directory]);
+  for (let poll = 0; poll < RELEASE.polls; poll++) {
+    if ((await diskOf(paths, pool)).rootFreeBytes >= before.rootFreeBytes + 0.9 * deletedBytes) return;
+    await sleep(RELEASE.pauseMs, ctx.signal);
+  }
+}
+
+/** Lists the trash of a pool, or only what it has of one volume. The oldest comes first. */
+async function readTrash(paths: HostPaths, pool: string, onlyId?: string): Promise<TrashedReplica[]> {
+  const read = async () => {
+    const found: TrashedReplica[] = [];
+    for (const name of (await unlessMissing(readdir(paths.view(paths.pool(pool))))) ?? []) {
+      const parsed = parseTrashName(name);
+      if (parsed === null || (onlyId !== undefined && parsed.volumeId !== onlyId)) continue;
+      const location = path.join(paths.pool(pool), name);
+      const contents = await readContents(paths.view(location));
+      if (contents !== null) found.push({ pool, location, ...parsed, ...contents });
+    }
+    return found.sort(oldestFirst);
+  };
+  return inPool(pool, () => onPool(pool, read));
+}
+
+type Contents = Pick<TrashedReplica, 'hasData' | 'allocatedBytes' | 'label'>;
+
+/** Null if the directory was restored or purged meanwhile. */
+async function readContents(directory: string): Promise<Contents | null> {
+  const names = await unlessMissing(readdir(directory));
+  if (names === null) return null;
+  const dataFile = names.includes(BACKING_FILE) ? BACKING_FILE : names.find(isDataFile);
+  const allocated = dataFile && (await unlessMissing(allocatedBytesOf(path.join(directory, dataFile))));
+  return {
+    hasData: dataFile !== undefined,
+    allocatedBytes: typeof allocated === 'number' ? allocated : 0,
+    label: await unlessMissing(readFile(path.join(directory, LABEL_FILE), 'utf8')),
+  };
+}
+
+function oldestFirst(one: TrashedReplica, other: TrashedReplica): number {
+  return one.deletedAtMs - other.deletedAtMs;
+}
+
+/** The records change next, so a power failure must not undo the rename. */
+async function renameDurably(from: string, to: string): Promise<void> {
+  await failPoint('before trash rename');
+  await rename(from, to);
+  await failPoint('after trash rename');
+  await using pool = await open(path.dirname(to), 'r');
+  await pool.sync();
+}
+
+function inPool<T>(pool: string, operation: () => Promise<T>): Promise<T> {
+  return operation().catch((reason: unknown) => {
+    throw poolError(reason, pool);
+  });
+}

@@ -1,0 +1,127 @@
+/**
+ * The records of deleted volumes. The record of a volume moves between the key with its name and the key with its ID in one
+ * transaction. A restore and a purge both compare the record in the trash, so only one of them succeeds.
+ */
+import type { Ctx } from '../../context.js';
+import { keys } from '../../state/keys.js';
+import type { RecordCache, RecordedChange } from '../../state/record-cache.js';
+import { type Deletion, records, type TargetRecord, type VolumeRecord } from '../../state/records.js';
+import type { Comparison } from '../../state/state.js';
+import { unchanged } from '../../state/transaction.js';
+import { decodeAll } from './known-volumes.js';
+
+/** The record of a volume in the trash. */
+export interface DeletedVolume {
+  readonly volume: VolumeRecord;
+  readonly deletion: Deletion;
+  /** True in a transaction while the record is still as it was read. */
+  readonly isUnchanged: Comparison;
+}
+
+/** The conditions and changes of one transaction. */
+export interface Decision {
+  readonly if: readonly Comparison[];
+  readonly then: readonly RecordedChange[];
+}
+
+/** Writes to shared state and to the cache. Returns false if a condition was false. */
+type Transact = (ctx: Ctx, decision: Decision) => Promise<boolean>;
+
+/** Reads from the cache. Each write returns false if another host has changed the records first. */
+export class TrashRecords {
+  readonly #cache: RecordCache;
+  readonly #transact: Transact;
+
+  constructor(cache: RecordCache, transact: Transact) {
+    this.#cache = cache;
+    this.#transact = transact;
+  }
+
+  /** Lists the deleted volumes of all hosts, the most recently deleted first. Skips damaged records. */
+  all(): DeletedVolume[] {
+    return this.#cache
+      .list(keys.trash)
+      .flatMap(({ key }) => this.get(key.slice(keys.trash.length)) ?? [])
+      .sort((one, other) => other.deletion.deletedAt.localeCompare(one.deletion.deletedAt));
+  }
+
+  /** Null also for a damaged record. */
+  get(volumeId: string): DeletedVolume | null {
+    const key = keys.deletedVolume(volumeId);
+    const entry = this.#cache.get(key);
+    const [volume] = decodeAll(records.volume, entry ? [entry] : []);
+    return volume?.deletion
+      ? { volume, deletion: volume.deletion, isUnchanged: unchanged(key, entry) }
+      : null;
+  }
+
+  /** Reads one record from shared state into the cache. */
+  async fetch(ctx: Ctx, volumeId: string): Promise<DeletedVolume | null> {
+    await this.#cache.refresh(ctx, keys.deletedVolume(volumeId));
+    return this.get(volumeId);
+  }
+
+  /** Calls the listener when another host has changed a record in the trash. */
+  onChange(listener: () => void): void {
+    this.#cache.onChange((changed) => {
+      if (changed.some((key) => key.startsWith(keys.trash))) listener();
+    });
+  }
+
+  /** Moves the record of a volume into the trash, which frees its name. Pass the record that the cache has now. */
+  moveIn(ctx: Ctx, volume: VolumeRecord, deletion: Deletion): Promise<boolean> {
+    const key = keys.volume(volume.name);
+    return this.#transact(ctx, {
+      if: [unchanged(key, this.#cache.get(key))],
+      then: [
+        { delete: key },
+        { delete: keys.target(volume.id) },
+        { delete: keys.attachment(volume.id) },
+        put(volume, deletion),
+      ],
+    });
+  }
+
+  /** Replaces a record in the trash with those of the restored volume. Fails also if its name is taken, and during a teardown. */
+  moveOut(ctx: Ctx, deleted: DeletedVolume, volume: VolumeRecord, target: TargetRecord): Promise<boolean> {
+    const key = keys.volume(volume.name);
+    return this.#transact(ctx, {
+      if: [deleted.isUnchanged, { key, absent: true }, { key: keys.teardown, absent: true }],
+      then: [
+        { delete: keys.deletedVolume(volume.id) },
+        { put: key, value: records.volume.encode(volume) },
+        { put: keys.target(volume.id), value: records.target.encode(target) },
+      ],
+    });
+  }
+
+  /** Adds or replaces the record of a volume that is in the trash. `known`: the record that it replaces. */
+  write(ctx: Ctx, known: DeletedVolume | null, volume: VolumeRecord, deletion: Deletion): Promise<boolean> {
+    return this.#transact(ctx, { if: stillDeleted(volume.id, known), then: [put(volume, deletion)] });
+  }
+
+  /** Forbids the restore of a volume, so that its host can delete the data. */
+  markPurging(ctx: Ctx, known: DeletedVolume): Promise<boolean> {
+    return this.write(ctx, known, known.volume, { ...known.deletion, isPurging: true });
+  }
+
+  /** Removes a record from the trash. Without `known`, it confirms that shared state has no record of the volume at all. */
+  drop(ctx: Ctx, volumeId: string, known: DeletedVolume | null): Promise<boolean> {
+    return this.#transact(ctx, {
+      if: stillDeleted(volumeId, known),
+      then: [{ delete: keys.deletedVolume(volumeId) }],
+    });
+  }
+}
+
+/** Each volume outside of the trash has a target record, whose key does not depend on the volume's name. */
+function stillDeleted(volumeId: string, known: DeletedVolume | null): Comparison[] {
+  return [
+    known?.isUnchanged ?? { key: keys.deletedVolume(volumeId), absent: true },
+    { key: keys.target(volumeId), absent: true },
+  ];
+}
+
+function put(volume: VolumeRecord, deletion: Deletion): RecordedChange {
+  return { put: keys.deletedVolume(volume.id), value: records.volume.encode({ ...volume, deletion }) };
+}

@@ -1,0 +1,72 @@
+/** Finds deleted volumes for users, and describes them. Answers from the cache. */
+import type { FileSystem } from '../../config/values.js';
+import { AppError } from '../../errors.js';
+import { quote } from '../../lib/text.js';
+import type { VolumeDeps } from '../deps.js';
+import type { DeletedVolume } from '../records/trash-records.js';
+import { activeReplica, storingNode } from '../records/volume.js';
+
+type Deps = Pick<VolumeDeps, 'node' | 'records'>;
+
+/** A volume in the trash, as `docker openebs volume ls --deleted` shows it. */
+export interface DeletedVolumeView {
+  readonly name: string;
+  readonly id: string;
+  readonly sizeBytes: number;
+  /** Space that it takes in its pool. */
+  readonly allocatedBytes: number;
+  readonly fs: FileSystem;
+  readonly pool: string;
+  /** Node that stores the data. */
+  readonly node: string;
+  /** Name of that node. */
+  readonly host: string;
+  /** RFC 3339. */
+  readonly deletedAt: string;
+  /** RFC 3339. It goes earlier if its pool needs the space. */
+  readonly expiresAt: string;
+}
+
+/** Lists the volumes that can be restored, the most recently deleted first. */
+export function restorableVolumes({ node, records }: Deps): DeletedVolume[] {
+  return records.trash.all().filter(({ volume, deletion }) => {
+    const host = storingNode(volume) ?? node;
+    return !deletion.isPurging && (host === node || records.isOfCluster(host));
+  });
+}
+
+/** Returns the deleted volumes with this name, the most recently deleted first; otherwise the one with this ID. */
+export function findDeleted(deps: Deps, nameOrId: string): DeletedVolume[] {
+  const all = restorableVolumes(deps);
+  const named = all.filter(({ volume }) => volume.name === nameOrId);
+  return named.length > 0 ? named : all.filter(({ volume }) => volume.id === nameOrId);
+}
+
+/** Describes a deleted volume. */
+export function viewDeleted({ records }: Deps, { volume, deletion }: DeletedVolume): DeletedVolumeView {
+  const { name, id, fs } = volume;
+  const { node, pool, sizeBytes } = activeReplica(volume);
+  const { allocatedBytes, deletedAt, expiresAt } = deletion;
+  const host = node === null ? '' : records.nodeName(node);
+  return { name, id, sizeBytes, allocatedBytes, fs, pool, node: node ?? '', host, deletedAt, expiresAt };
+}
+
+/** Tells the user of a volume how to get an earlier one with the same name back. Null: there is none. */
+export function restoreHint(name: string, restorable: readonly DeletedVolume[]): string | null {
+  const [newest, ...older] = restorable.filter(({ volume }) => volume.name === name);
+  if (newest === undefined) return null;
+  const { deletedAt, expiresAt } = newest.deletion;
+  const more = older.length === 0 ? '' : '. "docker openebs volume ls --deleted" also lists older ones';
+  return (
+    `an earlier volume ${name} was deleted at ${deletedAt}, and can be restored until ${expiresAt} unless its pool needs the ` +
+    `space: docker openebs volume restore ${newest.volume.id} NEW_NAME${more}`
+  );
+}
+
+/** The error for a name or ID that the trash does not have. */
+export function notInTrashError(nameOrId: string): AppError {
+  return new AppError(
+    'not_found',
+    `the trash has no volume ${quote(nameOrId)}: "docker openebs volume ls --deleted" lists those that can be restored`,
+  );
+}

@@ -1,0 +1,48 @@
+/** Decides when a deleted volume has been in the trash for long enough, without trusting the wall clock alone. */
+
+/** After a boot, the clock has this long to become correct. */
+const GRACE_MS = 3_600_000;
+/** If the clock says that a volume should have been purged longer ago than this, the clock is probably wrong. */
+const PLAUSIBLE_MS = 30 * 86_400_000;
+
+/** When this process has first seen a deleted volume. */
+interface Sighting {
+  readonly deletedAtMs: number;
+  /** By the monotonic clock. */
+  readonly seenAtMs: number;
+  /** How long after that the wall clock may end its time. */
+  readonly leastWaitMs: number;
+}
+
+/** Remembers by the monotonic clock how long each deleted volume has been known. */
+export class Expiry {
+  readonly #keepMs: number;
+  /** By volume ID. */
+  readonly #sightings = new Map<string, Sighting>();
+
+  constructor(keepMs: number) {
+    this.#keepMs = keepMs;
+  }
+
+  /** True if the volume's time in the trash is over. The first call for a volume starts to measure. */
+  isOver(volumeId: string, deletedAtMs: number): boolean {
+    const leftMs = deletedAtMs + this.#keepMs - Date.now();
+    let sighting = this.#sightings.get(volumeId);
+    if (sighting?.deletedAtMs !== deletedAtMs) {
+      sighting = { deletedAtMs, seenAtMs: performance.now(), leastWaitMs: leastWaitMs(leftMs) };
+      this.#sightings.set(volumeId, sighting);
+    }
+    const waitedMs = performance.now() - sighting.seenAtMs;
+    return waitedMs >= this.#keepMs || (leftMs <= 0 && waitedMs >= sighting.leastWaitMs);
+  }
+
+  /** Forgets the volumes that have left the trash. */
+  keepOnly(volumeIds: ReadonlySet<string>): void {
+    for (const id of this.#sightings.keys()) if (!volumeIds.has(id)) this.#sightings.delete(id);
+  }
+}
+
+function leastWaitMs(leftMs: number): number {
+  if (leftMs > 0) return leftMs;
+  return -leftMs < PLAUSIBLE_MS ? GRACE_MS : Infinity;
+}

@@ -1,0 +1,194 @@
+/**
+ * Carries out the commands of users about the trash, on any host. Each only changes the records, and then waits for the host that
+ * stores the data. That host finishes the work even if this one fails.
+ *
+ * A restored volume has the status `ready` from the start, and only its replica says `restoring`. So nothing that creates a volume, or
+ * undoes a failed create, ever applies to it.
+ */
+import { type Ctx, withDeadline } from '../../context.js';
+import { AppError } from '../../errors.js';
+import { sleep } from '../../lib/sleep.js';
+import type { VolumeRecord } from '../../state/records.js';
+import type { ServiceDeps } from '../deps.js';
+import { isUnavailable } from '../records/liveness.js';
+import type { DeletedVolume } from '../records/trash-records.js';
+import { isRestoring, parseVolumeName, storingNode, withActiveReplica } from '../records/volume.js';
+import { newTargetRecord, PLACEMENT_LOCK, placeOn } from '../service/creation.js';
+import { removalPending, removeVolume } from '../service/removal.js';
+import { rejectIfTooManyVolumes } from '../storing/storing.js';
+import { recordsChangedError, rejectIfDuplicateNode } from '../volume-errors.js';
+import {
+  type DeletedVolumeView,
+  findDeleted,
+  notInTrashError,
+  restorableVolumes,
+  viewDeleted,
+} from './deleted-volumes.js';
+
+const COMMAND_MS = 50_000;
+const POLL_MS = 25;
+
+/** The answer to a restore. */
+export interface RestoredVolume {
+  /** The name that the volume has now. */
+  readonly name: string;
+  readonly restored: DeletedVolumeView;
+  /** Volumes with the same former name that are still in the trash. */
+  readonly others: readonly DeletedVolumeView[];
+}
+
+/** Lists, restores and purges deleted volumes. */
+export class TrashService {
+  readonly #deps: ServiceDeps;
+
+  constructor(deps: ServiceDeps) {
+    this.#deps = deps;
+  }
+
+  /** Lists the volumes that can be restored, the most recently deleted first. */
+  list(): DeletedVolumeView[] {
+    return restorableVolumes(this.#deps).map((deleted) => viewDeleted(this.#deps, deleted));
+  }
+
+  /**
+   * Restores a deleted volume; of several with one name, the most recently deleted.
+   * @throws `not_found`; `conflict` if the name is taken; `unavailable` if the host with the data is
+   */
+  async restore(caller: Ctx, nameOrId: string, newName?: string): Promise<RestoredVolume> {
+    const { records, work } = this.#deps;
+    const ctx = withDeadline(caller, COMMAND_MS);
+    if (newName !== undefined) parseVolumeName(newName);
+    rejectIfDuplicateNode(this.#deps, nameOrId);
+    const current = await records.fetch(ctx, nameOrId);
+    // The volume that the user means has not arrived in the trash yet.
+    if (current?.status === 'removing') throw removalPending(this.#deps, current);
+    const [deleted, ...others] = findDeleted(this.#deps, nameOrId);
+    if (deleted === undefined) throw notInTrashError(nameOrId);
+    const name = newName ?? deleted.volume.name;
+    await work.locks.run(ctx, name, async () => {
+      await this.#waitUntilRestored(ctx, await this.#writeRecords(ctx, deleted, name));
+    });
+    ctx.log.info({ volume: name, formerName: deleted.volume.name }, 'volume restored');
+    const view = (one: DeletedVolume) => viewDeleted(this.#deps, one);
+    return { name, restored: view(deleted), others: others.map(view) };
+  }
+
+  /**
+   * Removes a volume as `docker volume rm` does. `now`: deletes its data for good, and also finds a volume in the trash.
+   * @throws `not_found`; `in_use`; `conflict` if several deleted volumes have the name
+   */
+  async remove(caller: Ctx, nameOrId: string, { now }: { readonly now: boolean }): Promise<void> {
+    const { records, work } = this.#deps;
+    const ctx = withDeadline(caller, COMMAND_MS);
+    rejectIfDuplicateNode(this.#deps, nameOrId);
+    const volume = await records.fetch(ctx, nameOrId);
+    if (volume === null && now) return this.#purge(ctx, this.#onlyDeleted(nameOrId).volume.id);
+    if (volume === null) throw new AppError('not_found', `volume ${nameOrId} does not exist`);
+    await work.locks.run(ctx, volume.name, async () => {
+      if (records.volume(volume.name)?.id !== volume.id) return;
+      await removeVolume(ctx, this.#deps, volume.name, { skipsTrash: now });
+      work.forget(volume.name);
+    });
+    // Another removal may have been faster, and have moved it to the trash.
+    if (now) await this.#purge(ctx, volume.id);
+    ctx.log.info({ volume: volume.name, now }, 'volume removed');
+  }
+
+  #onlyDeleted(nameOrId: string): DeletedVolume {
+    const [deleted, ...others] = findDeleted(this.#deps, nameOrId);
+    if (deleted === undefined)
+      throw new AppError('not_found', `volume ${nameOrId} does not exist, and is not in the trash`);
+    if (others.length === 0) return deleted;
+    const ids = [deleted, ...others].map(({ volume }) => volume.id).join(', ');
+    const text = `the trash has several volumes ${nameOrId}: name those to delete by their ID (${ids})`;
+    throw new AppError('conflict', text);
+  }
+
+  /** If the host with the data is unavailable, it deletes the data when it is back. */
+  async #purge(ctx: Ctx, volumeId: string): Promise<void> {
+    const { liveness, node, records, trash } = this.#deps;
+    const deleted = await records.trash.fetch(ctx, volumeId);
+    if (deleted === null) return;
+    const { name } = deleted.volume;
+    await this.#markPurging(ctx, deleted);
+    const host = storingNode(deleted.volume) ?? node;
+    if (host === node) await trash.tidy(ctx);
+    while (records.trash.get(volumeId) !== null && !isUnavailable(liveness, host)) {
+      if (ctx.signal.aborted) {
+        const text = `host ${records.nodeName(host)} has not deleted the data of volume ${name} yet: it keeps trying`;
+        throw new AppError('unavailable', text);
+      }
+      await sleep(POLL_MS, ctx.signal);
+    }
+  }
+
+  async #markPurging(ctx: Ctx, deleted: DeletedVolume): Promise<void> {
+    const { records } = this.#deps;
+    const { id, name } = deleted.volume;
+    if (await records.trash.markPurging(ctx, deleted)) return;
+    // Another purge is as good as this one, but a restore is not.
+    const isPurging = (await records.trash.fetch(ctx, id))?.deletion.isPurging;
+    if (!(isPurging ?? (await records.isGone(ctx, id)))) throw recordsChangedError(name);
+  }
+
+  async #writeRecords(ctx: Ctx, deleted: DeletedVolume, name: string): Promise<VolumeRecord> {
+    const { liveness, node, records, work } = this.#deps;
+    const volume = restoredRecord(deleted.volume, name);
+    const host = storingNode(volume) ?? node;
+    if (host === node) rejectIfTooManyVolumes(this.#deps, volume);
+    else if (isUnavailable(liveness, host)) {
+      const text = `volume ${name} cannot be restored now: its data is on host ${records.nodeName(host)}, which is unavailable. Bring that host back`;
+      throw new AppError('unavailable', text);
+    }
+    records.checkCluster();
+    const isWritten = await work.locks.run(ctx, PLACEMENT_LOCK, async () => {
+      const target = newTargetRecord(volume, { node: host, ...(await placeOn(this.#deps, host)) });
+      return records.trash.moveOut(ctx, deleted, volume, target);
+    });
+    if (!isWritten) await this.#explainRefusal(ctx, volume);
+    return volume;
+  }
+
+  /** Returns if another call has just begun the same restore. */
+  async #explainRefusal(ctx: Ctx, { name, id }: VolumeRecord): Promise<void> {
+    const { records } = this.#deps;
+    const existing = await records.fetch(ctx, name);
+    if (existing?.id === id && existing.status === 'ready') return;
+    if (existing !== null) {
+      const text = `volume ${name} already exists: restore the deleted one under another name ("docker openebs volume restore ${id} NEW_NAME")`;
+      throw new AppError('conflict', text);
+    }
+    await records.rejectDuringTeardown(ctx, name);
+    const deleted = await records.trash.fetch(ctx, id);
+    throw deleted?.deletion.isPurging === false ? recordsChangedError(name) : notInTrashError(id);
+  }
+
+  async #waitUntilRestored(ctx: Ctx, restored: VolumeRecord): Promise<void> {
+    const { liveness, node, records, work } = this.#deps;
+    const { name } = restored;
+    const host = storingNode(restored) ?? node;
+    const unfinished = (why: string) =>
+      new AppError('unavailable', `volume ${name} is not restored yet, and its host keeps trying: ${why}`);
+    if (host === node)
+      await work.converge(ctx, name).catch((reason: unknown) => {
+        throw unfinished(AppError.from(reason).message);
+      });
+    for (;;) {
+      const volume = records.volume(name);
+      if (volume === null || !records.isReady(restored))
+        throw new AppError('conflict', `volume ${name} was removed again during its restore`);
+      if (!isRestoring(volume)) return;
+      const problem = records.problemOn(host, name);
+      if (problem !== null) throw unfinished(problem);
+      if (ctx.signal.aborted || isUnavailable(liveness, host))
+        throw unfinished(`host ${records.nodeName(host)} is slow or unavailable`);
+      await sleep(POLL_MS, ctx.signal);
+    }
+  }
+}
+
+/** The volume keeps its ID and its epoch, so no host can use an attachment from before the removal. */
+function restoredRecord(deleted: VolumeRecord, name: string): VolumeRecord {
+  const volume = withActiveReplica(deleted, { state: 'restoring' });
+  return { ...volume, name, status: 'ready', goesToTrash: undefined, deletion: undefined };
+}

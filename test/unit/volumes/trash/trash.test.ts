@@ -1,0 +1,409 @@
+/** The trash on two hosts in memory. `home` stores the volumes, and `other` only sends commands. */
+import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import type { FailPoint } from '../../../../src/lib/fail-points.js';
+import { keys } from '../../../../src/state/keys.js';
+import { records } from '../../../../src/state/records.js';
+import type { Entry, State } from '../../../../src/state/state.js';
+import type { VolumeDeps } from '../../../../src/volumes/deps.js';
+import { createMemoryState } from '../../../fakes/memory-state.js';
+import { DISK_BYTES } from '../../../fakes/store.js';
+import { createVolumeHost, ctx, type VolumeHost, type VolumeProcess } from '../../../fakes/volume-host.js';
+import { eventually } from '../../../support/eventually.js';
+
+const GIB = 2 ** 30;
+const DAY = 86_400_000;
+/** That of the fake disk. */
+const RESERVE = GIB;
+
+let memory: State;
+let host: VolumeHost;
+let otherHost: VolumeHost;
+let home: VolumeProcess;
+let other: VolumeProcess;
+let isHomeAway: boolean;
+
+async function setUp(): Promise<void> {
+  memory = createMemoryState();
+  isHomeAway = false;
+  for (const node of ['home', 'other']) await recordNode(node, DISK_BYTES);
+  const unavailableMs = (node: string) => (node === 'home' && isHomeAway ? 1000 : 0);
+  host = createVolumeHost('iscsi', { node: 'home', memory, unavailableMs });
+  otherHost = createVolumeHost('iscsi', { node: 'other', memory, unavailableMs });
+  host.changed = { trashKeepMs: 3 * DAY };
+  [home, other] = [await start(host), await start(otherHost)];
+}
+
+async function tearDown(): Promise<void> {
+  for (const process of [home, other]) process.die();
+  for (const one of [host, otherHost]) await one.close();
+  await memory.close();
+}
+
+beforeEach(setUp);
+afterEach(async () => {
+  vi.restoreAllMocks();
+  await tearDown();
+});
+
+async function recordNode(id: string, freeBytes: number): Promise<void> {
+  const value = records.node.encode({
+    schema: 1,
+    id,
+    hostname: `${id}-host`,
+    address: '127.0.0.1',
+    engineVersion: '',
+    pluginVersion: '',
+    labels: {},
+    pools: { default: { sizeBytes: DISK_BYTES, freeBytes } },
+  });
+  await memory.transact(ctx, { if: [], then: [{ put: keys.node(id), value }] });
+}
+
+async function start(on: VolumeHost): Promise<VolumeProcess> {
+  const process = await on.start();
+  await process.call(async () => {
+    process.upkeep.follow(ctx);
+    await process.upkeep.reconcile(ctx, 'urgent');
+  });
+  return process;
+}
+
+async function restartHome(changed: Partial<VolumeDeps> = {}): Promise<void> {
+  home.die();
+  host.changed = { ...host.changed, ...changed };
+  home = await start(host);
+}
+
+const world = () => host.plane.world;
+const inTrash = () => [...world().trash.keys()];
+const listed = (on = home) => on.trashService.list().map(({ id }) => id);
+const tidy = () => home.call(() => home.trash.tidy(ctx));
+const remove = (name: string, on = home) => on.call(() => on.service.remove(ctx, name));
+const removeNow = (name: string, on = home) =>
+  on.call(() => on.trashService.remove(ctx, name, { now: true }));
+const restore = (name: string, newName?: string, on = home) =>
+  on.call(() => on.trashService.restore(ctx, name, newName));
+const statusOf = async (name: string, on = home) => (await on.call(() => on.service.get(ctx, name))).status;
+
+async function create(name: string, options: Record<string, string> = {}): Promise<string> {
+  await home.call(() => home.service.create(ctx, name, { size: '1G', ...options }));
+  return (await statusOf(name)).id ?? '';
+}
+
+async function use(name: string): Promise<void> {
+  await home.call(() => home.service.mount(ctx, name, 'mount'));
+  await home.call(() => home.service.unmount(ctx, name, 'mount'));
+}
+
+/** Creates a volume with a file system, and removes it. Returns its ID once both hosts list it. */
+async function deleted(name: string): Promise<string> {
+  const id = await create(name);
+  await use(name);
+  await remove(name);
+  await eventually(() => {
+    expect(listed(other)).toContain(id);
+  });
+  return id;
+}
+
+/** Checks that the volume works, and that nothing has created or formatted its data a second time. */
+async function expectRestored(name: string, id: string): Promise<void> {
+  await use(name);
+  expect(await statusOf(name)).toMatchObject({ id, state: 'ready', error: '' });
+  const made = host.plane.effects.filter((one) => [`createReplica ${id}`, `mkfs ${id}`].includes(one));
+  expect(made).toHaveLength(2);
+  expect([inTrash().includes(id), listed().includes(id)]).toEqual([false, false]);
+}
+
+async function volumeRecords(): Promise<readonly Entry[]> {
+  return (await memory.range(ctx, keys.root)).entries.filter(({ key }) => !key.startsWith(keys.nodes));
+}
+
+async function expectNothingLeft(): Promise<void> {
+  expect([inTrash(), world().backing.size, world().targets.size]).toEqual([[], 0, 0]);
+  expect(await volumeRecords()).toEqual([]);
+}
+
+/** Replaces the records of all volumes while the plugin is stopped, as the restore of a backup does. */
+async function restoreRecords(backup: readonly Entry[]): Promise<void> {
+  home.die();
+  await memory.transact(ctx, { if: [], then: (await volumeRecords()).map(({ key }) => ({ delete: key })) });
+  await memory.transact(ctx, { if: [], then: backup.map(({ key, value }) => ({ put: key, value })) });
+  await restartHome();
+  await home.call(() => home.upkeep.reconcile(ctx));
+  await tidy();
+}
+
+describe('a removed volume', () => {
+  it('frees its name, and comes back with its data on the command of another host', async () => {
+    const id = await deleted('db');
+    expect([home.service.list(), inTrash(), world().targets.size]).toEqual([[], [id], 0]);
+    expect(other.trashService.list()).toMatchObject([{ name: 'db', host: 'home-host', sizeBytes: GIB }]);
+    await restore('db', undefined, other);
+    await expectRestored('db', id);
+    // The attachment before the removal had the first epoch.
+    expect((await volumeRecords()).find(({ key }) => key === keys.volume('db'))?.value).toContain(
+      '"epoch":2',
+    );
+  });
+
+  it('is named in the status of a new volume with its name, and needs another name then', async () => {
+    const id = await deleted('db');
+    const newId = await create('db');
+    expect((await statusOf('db')).restorable).toContain(`docker openebs volume restore ${id} NEW_NAME`);
+    await expect(restore('db')).rejects.toMatchObject({ code: 'conflict' });
+    await expect(restore('db', '../x')).rejects.toMatchObject({ code: 'invalid_argument' });
+    await restore(id, 'db-old');
+    await expectRestored('db-old', id);
+    expect(await statusOf('db')).toMatchObject({ id: newId });
+    expect(await statusOf('db')).not.toHaveProperty('restorable');
+  });
+
+  it('is the newest of its name, unless the user gives an ID', async () => {
+    const [first, second] = [await deleted('db'), await deleted('db')];
+    await expect(removeNow('db')).rejects.toThrow(`${second}, ${first}`);
+    expect(await restore('db')).toMatchObject({ restored: { id: second }, others: [{ id: first }] });
+    await removeNow('db', other);
+    expect([inTrash(), world().backing.size]).toEqual([[first], 0]);
+    await removeNow(first, other);
+    await expectNothingLeft();
+    await expect(restore('db')).rejects.toMatchObject({ code: 'not_found' });
+  });
+
+  it('skips the trash if it is anonymous, was never ready, or TRASH_KEEP is 0', async () => {
+    await create('a'.repeat(64));
+    await remove('a'.repeat(64));
+    host.plane.failAt(1, 'before');
+    await expect(create('broken')).rejects.toThrow('injected');
+    await expectNothingLeft();
+    await deleted('earlier');
+    await restartHome({ trashKeepMs: 0 });
+    await create('db');
+    await remove('db');
+    expect(inTrash()).toHaveLength(1);
+    await tidy();
+    await expectNothingLeft();
+  });
+
+  it('is purged when its time is over, and not before', async () => {
+    const id = await deleted('db');
+    await tidy();
+    const now = performance.now.bind(performance);
+    const clock = vi.spyOn(performance, 'now').mockImplementation(() => now() + 2.9 * DAY);
+    await tidy();
+    expect(inTrash()).toEqual([id]);
+    clock.mockImplementation(() => now() + 3 * DAY);
+    await tidy();
+    await expectNothingLeft();
+  });
+
+  it('does not count for MAX_VOLUMES, but its restore does', async () => {
+    await restartHome({ maxVolumes: 1 });
+    const id = await deleted('db');
+    await create('new');
+    await expect(restore('db')).rejects.toThrow('MAX_VOLUMES');
+    expect([listed(), inTrash()]).toEqual([[id], [id]]);
+  });
+
+  it('keeps its record while the disk of its pool is missing', async () => {
+    const id = await deleted('db');
+    world().emptyPool = true;
+    await tidy();
+    await expect(restore('db')).rejects.toThrow('keeps trying');
+    world().emptyPool = false;
+    await expectRestored('db', id);
+  });
+
+  it('cannot be restored while its host is unavailable, which purges it on request when it is back', async () => {
+    await deleted('db');
+    home.die();
+    isHomeAway = true;
+    await expect(restore('db', undefined, other)).rejects.toThrow('host home-host, which is unavailable');
+    await removeNow('db', other);
+    expect(listed(other)).toEqual([]);
+    await restartHome();
+    await tidy();
+    await expectNothingLeft();
+  });
+});
+
+describe('a pool that runs short', () => {
+  const leaveFree = (bytes: number) => (world().otherBytes = DISK_BYTES - inTrash().length * GIB - bytes);
+
+  it('purges the oldest volumes for a thick one, and only as many as it needs', async () => {
+    const ids = [await deleted('one'), await deleted('two'), await deleted('three')];
+    leaveFree(RESERVE + GIB);
+    await create('thick', { size: '2500M', provision: 'thick' });
+    expect([inTrash(), listed()]).toEqual([ids.slice(2), ids.slice(2)]);
+  });
+
+  it('purges nothing for a volume that would not fit anyway', async () => {
+    const id = await deleted('db');
+    leaveFree(RESERVE + GIB);
+    await home.call(() => home.trash.makeRoom(ctx, 'default', 3 * GIB));
+    expect(inTrash()).toEqual([id]);
+  });
+
+  it('purges without etcd, and corrects the records later', async () => {
+    const ids = [await deleted('one'), await deleted('two')];
+    leaveFree(RESERVE);
+    host.stateAway = true;
+    await tidy();
+    expect(inTrash()).toEqual(ids.slice(1));
+    host.stateAway = false;
+    await tidy();
+    expect(listed()).toEqual(ids.slice(1));
+  });
+
+  it('offers the space of its trash to the scheduler', async () => {
+    await recordNode('home', RESERVE + GIB / 2);
+    await deleted('db');
+    const options = { size: '1G', provision: 'thick', node: 'home-host' };
+    await other.call(() => other.service.create(ctx, 'fits', options));
+    await expect(
+      other.call(() => other.service.create(ctx, 'large', { ...options, size: '2G' })),
+    ).rejects.toThrow('no host can store');
+  });
+});
+
+describe('older records', () => {
+  it('that still have a deleted volume bring it back, even if the pool is short', async () => {
+    const id = await create('db');
+    await use('db');
+    const backup = await volumeRecords();
+    await remove('db');
+    world().otherBytes = DISK_BYTES;
+    await restoreRecords(backup);
+    await expectRestored('db', id);
+  });
+
+  it('that do not know a deleted volume get its record back', async () => {
+    const id = await deleted('db');
+    await restoreRecords([]);
+    await restore('db');
+    await expectRestored('db', id);
+  });
+
+  it('that call a restored volume deleted never cost its data', async () => {
+    const id = await deleted('db');
+    const backup = await volumeRecords();
+    await restore('db');
+    host.changed = { trashKeepMs: 0 };
+    await restoreRecords(backup);
+    await restore('db');
+    await expectRestored('db', id);
+  });
+
+  it('that list a purged volume lose it', async () => {
+    await create('stays');
+    await deleted('db');
+    const backup = await volumeRecords();
+    await removeNow('db');
+    await restoreRecords(backup);
+    expect(listed()).toEqual([]);
+  });
+});
+
+describe('two commands at once', () => {
+  it('restore a volume under one name only', async () => {
+    const id = await deleted('db');
+    const results = await Promise.allSettled([restore('db', 'aa'), restore('db', 'bb', other)]);
+    const names = results.flatMap((result) => (result.status === 'fulfilled' ? [result.value.name] : []));
+    expect(names).toHaveLength(1);
+    await expectRestored(names[0] ?? '', id);
+  });
+
+  it('remove a volume once', async () => {
+    const id = await create('db');
+    await Promise.all([remove('db'), remove('db', other)]);
+    expect([inTrash(), listed()]).toEqual([[id], [id]]);
+  });
+
+  it('a purge spares a volume whose restore its host has not heard of', async () => {
+    const id = await deleted('db');
+    const restored = Promise.withResolvers<undefined>();
+    // The purge has read the cache. It goes on after the other host has written the records.
+    host.pause = () => restored.promise;
+    world().otherBytes = DISK_BYTES;
+    const purging = tidy();
+    const restoring = restore('db', undefined, other);
+    await eventually(async () => {
+      expect(await memory.get(ctx, keys.volume('db'))).not.toBeNull();
+    });
+    restored.resolve(undefined);
+    await Promise.all([purging, restoring]);
+    await expectRestored('db', id);
+  });
+
+  it('a restore fails once a purge has begun', async () => {
+    await deleted('db');
+    world().otherBytes = DISK_BYTES;
+    host.atPoint = (point) => point === 'before purge';
+    void tidy();
+    await home.died;
+    await expect(restore('db', undefined, other)).rejects.toMatchObject({ code: 'not_found' });
+  });
+});
+
+describe('a process that dies at any point', () => {
+  /** Runs the operation once for each of its fail points, each time on new hosts. Returns the points. */
+  async function killEverywhere(
+    prepare: () => Promise<string>,
+    operation: () => Promise<unknown>,
+    check: (id: string) => Promise<void>,
+  ): Promise<FailPoint[]> {
+    const points: FailPoint[] = [];
+    for (;;) {
+      const id = await prepare();
+      let left = points.length;
+      host.atPoint = (point) => left-- === 0 && points.push(point) > 0;
+      const hasDied = await Promise.race([operation().then(() => false), home.died.then(() => true)]);
+      host.atPoint = null;
+      if (!hasDied) return points;
+      await restartHome();
+      await tidy();
+      await check(id).catch((cause: unknown) => {
+        throw new Error(`killed ${points.at(-1) ?? ''} (point ${String(points.length)})`, { cause });
+      });
+      await tearDown();
+      await setUp();
+    }
+  }
+
+  async function used(): Promise<string> {
+    const id = await create('db');
+    await use('db');
+    return id;
+  }
+
+  async function expectRestorable(id: string): Promise<void> {
+    // The volume is either in the trash, or the next process has finished its restore, or its removal never began.
+    expect(listed().length + home.service.list().length).toBe(1);
+    if (listed().length > 0) await restore('db');
+    await expectRestored('db', id);
+  }
+
+  it('of a removal loses no data', async () => {
+    const points = await killEverywhere(used, () => remove('db'), expectRestorable);
+    expect(points).toEqual(expect.arrayContaining(['after trashReplica', 'before trashRecords']));
+  });
+
+  it('of a restore loses no data', async () => {
+    const points = await killEverywhere(
+      () => deleted('db'),
+      () => restore('db'),
+      expectRestorable,
+    );
+    expect(points).toEqual(expect.arrayContaining(['after restoreReplica', 'before markReady']));
+  });
+
+  it('of a purge leaves the whole volume, or nothing', async () => {
+    const check = (id: string) => (listed().length > 0 ? expectRestorable(id) : expectNothingLeft());
+    const points = await killEverywhere(
+      () => deleted('db'),
+      () => removeNow('db'),
+      check,
+    );
+    expect(points).toEqual(expect.arrayContaining(['before purge', 'after purge']));
+  });
+});
