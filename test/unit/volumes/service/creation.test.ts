@@ -104,7 +104,10 @@ describe('a volume for another host', () => {
   it('is created on the next host if that host fails, and leaves nothing on the first', async () => {
     await recordNode('one', 10 * GiB);
     await recordNode('three', 20 * GiB);
-    hosts.two.plane.failAt(1, 'after', new AppError('no_space', 'pool default is full'));
+    hosts.two.atPoint = (point) => {
+      if (point === 'after updateTarget') throw new AppError('no_space', 'pool default is full');
+      return false;
+    };
     await create('db', { strategy: 'spread' });
     expect(stored()[2]).toBe(1);
     await running.two.call(() => running.two.upkeep.reconcile(ctx));
