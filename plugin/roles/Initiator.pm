@@ -4,18 +4,22 @@ package Initiator;
 # LUN as a file over FUSE; a loop device with direct I/O is attached to that file.
 #
 # INVARIANTS
-# - The role reports a device only when its size matches the record. Until the target is ready, the exported file has size 0,
+# - The role reports a device only when it is at least as large as the record says. Until the target is ready, the exported file has size 0,
 #   and a mount of it would fail permanently.
 # - libiscsi reconnects for ever (timeout=0). So a restart of the target delays I/O, but causes no errors.
 # - On shutdown it detaches the loop device lazily, and keeps serving until the last user has closed the device.
 use strict;
 use warnings;
 use parent -norequire, 'Role';
-use Role qw(boot_id is_port_closed line_of now nap);
+use Role qw(boot_id connect_to is_port_closed line_of now nap);
 
 my $DEVICE_FILE = '/spec/device';    # notes the loop device that was attached last
 # Built from trim.c, reconnect.c and login.c.
 my $LIBRARIES = join ':', map { "/usr/local/lib/openebs/libopenebs-$_.so" } qw(trim reconnect login);
+my $MONITOR = '/run/qmp';    # the socket on which QEMU takes commands
+my $LOOP_SET_CAPACITY = 0x4C07;
+# The kernel remembers the size of the exported file for a second.
+my $SIZE_SECONDS = 3;
 my $LOOP_TRIES = 50;
 my $RETRY_SECONDS = 0.1;
 my $MAX_RETRY_SECONDS = 2;
@@ -101,6 +105,8 @@ sub start_qemu {
     local $ENV{LD_PRELOAD} = $LIBRARIES;
     $self->{qemu} = $self->spawn('qemu-storage-daemon',
         '--object', 'secret,id=chap,file=' . $self->secret_path($spec->{secret}),
+        '--chardev', "socket,id=monitor,path=$MONITOR,server=on,wait=off",
+        '--monitor', 'chardev=monitor',
         '--blockdev', $lun,
         '--export', "type=fuse,id=export,node-name=lun,mountpoint=$export,writable=on,growable=off,allow-other=off");
     return;
@@ -161,6 +167,42 @@ sub hold {
     return syswrite $client, "this container does not serve $mount[0]\n";
 }
 
+# In a process of its own, because QEMU waits for the target.
+sub grow {
+    my ($self, $client, $bytes) = @_;
+    if ($self->is_running('grow')) {
+        syswrite $client, "2 an earlier request still waits for the host that stores the data\n";
+        return;
+    }
+    return if !$self->is_new_child('grow');
+    syswrite $client, eval { $self->grow_export($bytes); $self->grow_loop; 1 } ? "0 \n" : "1 $@";
+    exit 0;
+}
+
+# QEMU asks the target for the size of the LUN, and fails if that is smaller than $bytes. It writes nothing.
+sub grow_export {
+    my ($self, $bytes) = @_;
+    my $monitor = connect_to($MONITOR) or die "qemu-storage-daemon does not answer: $!\n";
+    syswrite $monitor, qq({"execute":"qmp_capabilities"}\n);
+    syswrite $monitor, qq({"execute":"block_resize","arguments":{"node-name":"lun","size":$bytes},"id":"grow"}\n);
+    my $answer = '';
+    $answer = <$monitor> // die "qemu-storage-daemon has stopped\n" while $answer !~ /"id": "grow"/;
+    close $monitor;
+    die "the target does not serve $bytes bytes yet\n" if $answer =~ /"error"/;
+    my $deadline = now() + $SIZE_SECONDS;
+    nap(0.05) while (-s $self->export_file // 0) < $bytes && now() < $deadline;
+    return;
+}
+
+sub grow_loop {
+    my ($self) = @_;
+    $self->is_loop_attached or die "this container has no device\n";
+    open my $device, '<', $self->{device} or die "cannot open $self->{device}: $!\n";
+    ioctl $device, $LOOP_SET_CAPACITY, 0 or die "cannot extend $self->{device}: $!\n";
+    close $device;
+    return;
+}
+
 sub tick {
     my ($self) = @_;
     $self->handle_qemu_exit if $self->{qemu};
@@ -182,8 +224,11 @@ sub tick {
     # Checks often while QEMU starts, because every mount waits for it. If that takes long, the host is busy, and checks only delay it.
     $self->{tick_seconds} = now() - $self->{started_at} < $QUICK_SECONDS ? 0.005 : 0.025;
     return if $size == 0;
-    if ($size != $self->{spec}{size}) {
+    if ($size < $self->{spec}{size}) {
         $self->set_state('error', "the target serves $size bytes, but the volume's record says $self->{spec}{size} bytes");
+        # The target may be about to grow, and QEMU reads the size at its start.
+        $self->end_child($self->{qemu}, $QUIT_SECONDS);
+        @{$self}{qw(qemu retry_at tick_seconds)} = (undef, now() + $MAX_RETRY_SECONDS, undef);
         return;
     }
     $self->attach_loop;

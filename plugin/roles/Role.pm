@@ -11,6 +11,7 @@ package Role;
 #   wait     like status, but answer only when the role is no longer starting, or after a second
 #   reload   read the spec again and apply it, then answer like status
 #   abandon  initiator: stop at once, even if the device is in use, then answer like status
+#   grow     initiator: extend the device to the number of bytes that follows; answers like openebs-mounter (mounter.c)
 #   hold     keep the file system of the volume mounted until the connection ends; answers like openebs-mounter (mounter.c)
 #   write    target: write to the disk of the volume, in a process of its own, and answer "0" afterwards (store/file/identity.ts)
 #   sync     like write, but wait until the disk has the change
@@ -263,6 +264,10 @@ sub answer {
     }
     if ($command =~ /\A(?:write|sync)\b/) {
         $self->try_disk($client, split / /, $command);
+        return;
+    }
+    if ($command =~ /\Agrow (\d+)\z/ && $self->can('grow')) {
+        $self->grow($client, $1);
         return;
     }
     if ($command eq 'wait') {

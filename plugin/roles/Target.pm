@@ -3,7 +3,7 @@ package Target;
 # The VSM (virtual storage machine): runs one tgtd, which serves the backing file of a volume (disk.img) as LUN 1 of one target.
 #
 # INVARIANTS
-# - It never creates the backing file, and rejects one with another size. An empty disk would hide the loss of the volume.
+# - It never creates the backing file, and rejects one that is too small. An empty disk would hide the loss of the volume.
 # - If the pool is full, writers get ENOSPC, and their file system stays writable (space.c).
 # - bstype is rdwr: tgt's aio backing store answers SYNCHRONIZE CACHE with success without flushing.
 # - The portal opens after the target is complete, and before an initiator is admitted. Until then tgtd listens on a random
@@ -68,6 +68,7 @@ sub apply_spec {
     }
     # If the file was restored while no initiator was admitted, this tgtd would still write to the old, deleted file.
     $self->stop_tgtd if $self->{tgtd} && !$self->{admitted} && !$self->serves_file;
+    $self->stop_for_growth if $self->{tgtd} && $self->has_grown;
     if (!$self->{tgtd}) {
         $self->start;
         return;
@@ -102,7 +103,7 @@ sub start {
     my $file = $self->last_file // $self->new_file;
     my @stat = lstat $file or die "the volume's data file $spec->{file} is missing from its pool ($!): restore the file, or mount the disk of the pool\n";
     -f _ or die "the volume's data file $spec->{file} is not a file: restore the file\n";
-    die "the volume's data file has $stat[7] bytes, but the volume's record says $spec->{size} bytes: restore the file\n" if $stat[7] != $spec->{size};
+    die "the volume's data file has $stat[7] bytes, but the volume's record says $spec->{size} bytes: restore the file\n" if $stat[7] < $spec->{size};
     # If the file is not writable, tgtd would open it read-only without an error, and never retry.
     if (!open $self->{data}, '+<', $file) {
         my $reason = "the volume's data file $spec->{file} cannot be opened for writing: $!\n";
@@ -139,6 +140,7 @@ sub start {
     $self->{admitted} = undef;
     $self->{portal} = undef;
     $self->{ports} = {};
+    $self->{lun_bytes} = $stat[7];
     my $done = eval {
         my $tgt = $self->{tgt};
         $tgt->call('new', 'target', text => "targetname=$spec->{iqn}");
@@ -156,6 +158,25 @@ sub start {
         die $reason;
     }
     $self->set_state('ready');
+    return;
+}
+
+# Returns true if the plugin has extended the file that tgtd serves. Not for a deleted file, which a new tgtd could not open.
+sub has_grown {
+    my ($self) = @_;
+    return 0 if !$self->{data} || $self->{lun_bytes} >= $self->{spec}{size};
+    my ($links, $bytes) = (stat $self->{data})[3, 7];
+    return $links && $bytes >= $self->{spec}{size};
+}
+
+# tgtd reads the size of its file only once, so a larger file needs a new tgtd. The initiator reconnects.
+sub stop_for_growth {
+    my ($self) = @_;
+    $self->say_log('the volume has grown: restarting tgtd');
+    $self->save_peer if $self->{admitted} && defined $self->{spec}{from};
+    # The growth has changed the time of the file. tgtd has served the file until now, but notes that only after a login (writer.c).
+    utime undef, undef, $self->secret_path('writer');
+    $self->stop_tgtd;
     return;
 }
 

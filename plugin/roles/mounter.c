@@ -2,6 +2,7 @@
  * Attaches, mounts and unmounts volumes for the plugin. Usage: openebs-mounter SOCKET
  *                                                              openebs-mounter hold [DEVICE TYPE OPTIONS [BYTES]]
  *                                                              openebs-mounter write|sync
+ *                                                              openebs-mounter grow DIRECTORY ST_DEV BYTES (see grow.h)
  *                                                              openebs-mounter copy ... (see host-mount.c)
  *
  * Node needs about 15 ms to start a program, because the kernel first copies the page tables of the large process. This program
@@ -9,7 +10,9 @@
  * when its standard input is closed.
  *
  * A connection carries one request: the number of fields (one byte), then the fields, each with a zero byte at its end.
- *   attach FILE BYTES                     creates a block device for a volume's file, and answers with its path
+ *   attach FILE BYTES                     creates a block device for a volume's file of at least this size, and answers with its path
+ *   grow-file FILE BYTES                  see grow.h
+ *   grow-device DEVICE                    see grow.h
  *   mount DEVICE DIRECTORY TYPE OPTIONS
  *   guard FILE                            like attach, but the device is read-only and has only the first block (other-devices.ts)
  *   unmount DIRECTORY SOCKET KEEPER SOCKET  answers when all data is on the device
@@ -60,6 +63,7 @@
 #include <sys/vfs.h>
 #include <sys/wait.h>
 #include <unistd.h>
+#include "grow.h"
 
 enum { SECTOR_BYTES = 512, TRIES = 100, FAILED = 1, LOCKED = 3, MOST_FIELDS = 5, REQUEST_BYTES = 16384, HAND_OVER_SECONDS = 10 };
 /* A keeper that somebody has paused must not stop all volumes. */
@@ -67,6 +71,8 @@ enum { KEEPER_SECONDS = 2 };
 /* The first bytes cover the superblocks of ext4, xfs and btrfs. The plugin needs only some of them. */
 enum { HEAD_BYTES = 128 * 1024, ANSWERED_BYTES = 4096 };
 enum { LEAST_STEP_BYTES = 1024 * 1024, GUARD_BYTES = 4096 };
+/* The size limit of a volume's device. No file reaches it, so the device can grow: a change of the limit would wait for the disk. */
+static const off_t UNREACHED_BYTES = (off_t)1 << 62;
 
 int watch(int connection);
 int copy_host_mount(const char *namespace, const char *source, const char *destination, char **former);
@@ -220,10 +226,10 @@ static int attach(int connection, const char *name, const char *bytes)
     struct stat found;
     if (fstat(file, &found) < 0)
         return fail(connection, "check", name);
-    if (!S_ISREG(found.st_mode) || found.st_size != atoll(bytes))
-        return answer(connection, FAILED, "the volume's data file is not a regular file, or has the wrong size: restore the file");
+    if (!S_ISREG(found.st_mode) || found.st_size < atoll(bytes))
+        return answer(connection, FAILED, "the volume's data file is not a regular file, or is too small: restore the file");
     if (flock(file, LOCK_EX | LOCK_NB) == 0)
-        return make_device(connection, file, found.st_size, volume);
+        return make_device(connection, file, UNREACHED_BYTES, volume);
     if (errno == EWOULDBLOCK)
         return answer(connection, LOCKED, "another program has locked the volume's data file");
     return fail(connection, "lock", name);
@@ -560,6 +566,10 @@ static int serve(int connection)
     const int count = receive(connection, buffer, fields);
     if (count == 3 && strcmp(fields[0], "attach") == 0)
         return attach(connection, fields[1], fields[2]);
+    if (count == 3 && strcmp(fields[0], "grow-file") == 0)
+        return grow_file(fields[1], atoll(fields[2])) < 0 ? fail(connection, "extend", "the data file") : answer(connection, 0, "");
+    if (count == 2 && strcmp(fields[0], "grow-device") == 0)
+        return grow_device(fields[1]) < 0 ? fail(connection, "extend", fields[1]) : answer(connection, 0, "");
     if (count == 5 && strcmp(fields[0], "mount") == 0)
         return mount_device(connection, fields[1], fields[2], fields[3], fields[4]) || answer(connection, 0, "");
     if (count == 5 && strcmp(fields[0], "unmount") == 0)
@@ -595,6 +605,15 @@ static int start_listening(const char *path)
     return listener;
 }
 
+/* Prints only the reason for a failure, which the plugin shows to users. */
+static int grow(const char *directory, const char *device, const char *bytes)
+{
+    if (grow_file_system(directory, strtoull(device, NULL, 10), strtoull(bytes, NULL, 10)) == 0)
+        return 0;
+    puts(strerror(errno));
+    return FAILED;
+}
+
 int main(int count, char **arguments)
 {
     if (count == 2 && strcmp(arguments[1], "hold") == 0)
@@ -604,10 +623,12 @@ int main(int count, char **arguments)
     /* The list of arguments ends with NULL. */
     if ((count == 5 || count == 6) && strcmp(arguments[1], "hold") == 0)
         return hold(arguments[2], arguments[3], arguments[4], arguments[5]);
+    if (count == 5 && strcmp(arguments[1], "grow") == 0)
+        return grow(arguments[2], arguments[3], arguments[4]);
     if (count >= 5 && strcmp(arguments[1], "copy") == 0)
         return copy_host_mount(arguments[2], arguments[3], arguments[4], arguments + 5);
     if (count != 2) {
-        fprintf(stderr, "usage: openebs-mounter SOCKET | hold [DEVICE TYPE OPTIONS [BYTES]] | write | sync | copy ...\n");
+        fprintf(stderr, "usage: openebs-mounter SOCKET | hold [DEVICE TYPE OPTIONS [BYTES]] | write | sync | grow ... | copy ...\n");
         return 2;
     }
     const int listener = start_listening(arguments[1]);

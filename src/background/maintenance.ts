@@ -24,6 +24,7 @@ import type { HiddenVolumes } from '../volumes/upkeep/hidden-volumes.js';
 import type { RepairLog } from '../volumes/upkeep/repair-log.js';
 import type { Stray } from '../volumes/upkeep/strays.js';
 import type { Upkeep } from '../volumes/upkeep/upkeep.js';
+import type { Autogrow } from '../volumes/space/autogrow.js';
 import type { VolumeUse } from '../volumes/space/volume-use.js';
 import type { WaitingContainers } from '../volumes/waiting/waiting-containers.js';
 import type { SyslogTask } from './syslog.js';
@@ -37,6 +38,7 @@ export interface MaintenanceDeps extends Omit<ReporterDeps, 'etcdCheck' | 'state
   readonly liveness: Liveness;
   readonly upkeep: Upkeep;
   readonly waiting: Pick<WaitingContainers, 'check' | 'hear' | 'troubles'>;
+  readonly autogrow: Pick<Autogrow, 'check'>;
   readonly use: Pick<VolumeUse, 'measure' | 'all' | 'pools'>;
   readonly trash: Pick<Trash, 'tidy'>;
   readonly hidden: Pick<HiddenVolumes, 'find'>;
@@ -149,7 +151,7 @@ export function startMaintenance(ctx: Ctx, deps: MaintenanceDeps): StartedMainte
 /** Starts the regular checks of the volumes, which end when the signal aborts. */
 function startTimers(
   ctx: Ctx,
-  { upkeep, use, waiting, pace = PACE }: MaintenanceDeps,
+  { autogrow, upkeep, use, waiting, pace = PACE }: MaintenanceDeps,
   reporter: Reporter,
 ): void {
   const isHostQuiet = () => isQuiet({ upkeep, pace });
@@ -164,6 +166,7 @@ function startTimers(
     for (const name of await use.measure(ctx)) upkeep.changes.note(name);
     // A mount on another host names the problem if it knows it before its time is over.
     if (!isHostQuiet()) reporter.reportVolumes();
+    for (const name of await autogrow.check(ctx)) upkeep.followGrowth(name);
   });
   void every(ctx, FILES_MS, () => upkeep.checkDataFiles(ctx, isHostQuiet()));
   void every(ctx, WAITING_MS, () => waiting.check(ctx));

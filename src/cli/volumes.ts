@@ -122,6 +122,8 @@ function details({ name, usedBytes, hostMountpoint, createdAt, status }: Volume)
     ['id', status.id],
     ['state', status.state],
     ['size', status.size],
+    ['resize', status.resize],
+    ['autogrow', (status.autogrowBytes ?? 0) > 0 ? `up to ${shownSize(status.autogrowBytes)}` : undefined],
     ['used', shownSize(status.usedBytes)],
     ['free', shownSize(status.freeBytes)],
     ['on disk', shownSize(usedBytes)],

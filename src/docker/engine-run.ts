@@ -2,7 +2,8 @@
 import { statSync } from 'node:fs';
 import { attempt } from '../lib/attempt.js';
 
-const PID_FILE = '/run/docker.pid';
+/** Contains the number of the engine's process. */
+export const ENGINE_PID_FILE = '/run/docker.pid';
 
 /**
  * Returns a text that changes when the engine restarts; empty: unknown. The socket is only the second choice, because systemd keeps
@@ -10,7 +11,7 @@ const PID_FILE = '/run/docker.pid';
  * @param view converts a path on the host to the path in this process
  */
 export function identifyEngineRun(view: (hostPath: string) => string, socket: string): string {
-  for (const file of [PID_FILE, socket]) {
+  for (const file of [ENGINE_PID_FILE, socket]) {
     const found = attempt(() => statSync(view(file)));
     if (found) return `${String(found.ino)} ${String(found.mtimeMs)}`;
   }

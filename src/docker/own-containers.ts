@@ -29,6 +29,13 @@ export interface ContainerSpec {
   readonly canSleep?: boolean;
 }
 
+/** How a container that runs once has ended. */
+export interface JobResult {
+  readonly code: number;
+  /** What it has printed. */
+  readonly output: string;
+}
+
 type CreateOptions = Docker.ContainerCreateOptions & { readonly name: string };
 
 /** Limit for the creation of a container: the engine may never answer it. */
@@ -69,6 +76,32 @@ export class OwnContainers {
       await failPoint('after container create');
       await container.start({ abortSignal });
       return found ? 'replaced' : 'created';
+    });
+  }
+
+  /**
+   * Runs `command`, a program of the plugin's image, to its end in a new container, and removes that. If an earlier call has left a
+   * container of this name, waits for its end first.
+   */
+  async runJob(ctx: Ctx, spec: ContainerSpec): Promise<JobResult> {
+    const options = asJob(await this.#optionsOf(ctx, spec));
+    return call(ctx, `run container ${spec.name}`, async (abortSignal) => {
+      const container = this.#docker.getContainer(spec.name);
+      while (await this.#create(options, abortSignal)) {
+        await orAbsent(() => container.wait({ abortSignal }), undefined);
+        await stopAndRemove(container, 0, abortSignal);
+      }
+      try {
+        await failPoint('before job start');
+        await container.start({ abortSignal });
+        const { StatusCode: code } = (await container.wait({ abortSignal })) as { StatusCode: number };
+        await failPoint('after job end');
+        const printed = code === 0 ? '' : await container.logs({ stdout: true, abortSignal });
+        return { code, output: String(printed).trim() };
+      } finally {
+        // After a timeout, the job goes on.
+        if (!abortSignal.aborted) await stopAndRemove(container, 0, abortSignal);
+      }
     });
   }
 
@@ -212,6 +245,16 @@ const OPEN_FILES = 65_536;
 async function openFilesLimit(): Promise<number> {
   const limits = await readFile('/proc/self/limits', 'utf8');
   return Number(/^Max open files +\d+ +(\d+)/m.exec(limits)?.[1] ?? OPEN_FILES);
+}
+
+/** With a terminal, the engine returns the output as plain text. */
+function asJob({ Cmd = [], HostConfig, ...options }: CreateOptions): CreateOptions {
+  return {
+    ...options,
+    Entrypoint: Cmd,
+    Tty: true,
+    HostConfig: { ...HostConfig, RestartPolicy: { Name: 'no' } },
+  };
 }
 
 function createOptions(

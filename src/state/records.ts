@@ -106,6 +106,8 @@ const replica = z.looseObject({
   pool,
   /** The size that the data has now. */
   sizeBytes: recordedOptions.sizeBytes,
+  /** The size for which its file system was made. Only set from a growth of the data until the file system has grown too. */
+  fileSystemBytes: recordedOptions.sizeBytes.optional(),
   /**
    * Missing data is an error only while the replica is ready: it may not exist yet, may still be in the trash, or its host has begun
    * to delete it.
@@ -238,6 +240,10 @@ export const records = {
     ...fixedOptions,
     /** The size that the user has asked for. */
     wantedBytes,
+    /** Why the last growth was given up, or why the file system cannot grow now. */
+    growthFailure: z.string().optional(),
+    /** The host that uses the volume cannot grow its file system while it is mounted. */
+    growsAtNextMount: z.boolean().optional(),
     /** Containers use the first one, the active replica. Any others belong to a move. */
     replicas: z.tuple([replica], replica).readonly(),
     /** Which of these the user gave. */

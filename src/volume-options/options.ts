@@ -1,5 +1,5 @@
 /**
- * What users choose when they create a volume: `docker volume create -o NAME=VALUE`. It does not change later.
+ * What users choose when they create a volume: `docker volume create -o NAME=VALUE`. Only the size can change later.
  *
  * To add an option, add an entry to `volumeOptions`. From it follow the check of the value, the field of the volume's record
  * (state/records.ts), the comparison when the volume is created again, `docker volume inspect`, `-o help` and the table in
@@ -46,6 +46,11 @@ const readNumber = (text: string) => (/^(0|[1-9]\d{0,14})$/.test(text) ? Number(
 const maxOwner = 2 ** 32 - 2;
 const owner = z.int().min(0).max(maxOwner);
 
+function showSize(bytes: number): string {
+  const text = formatSize(bytes);
+  return text.startsWith('about') ? `${String(bytes)} bytes` : text;
+}
+
 const provisions = ['thin', 'thick'] as const;
 
 export const volumeOptions = {
@@ -57,10 +62,18 @@ export const volumeOptions = {
     record: z.int().min(1).max(sizeLimits.maxBytes),
     fallback: null,
     read: (text) => parseSize(text, sizeLimits.multipleBytes),
-    show: (bytes) => {
-      const text = formatSize(bytes);
-      return text.startsWith('about') ? `${String(bytes)} bytes` : text;
-    },
+    show: showSize,
+    isInspected: true,
+  }),
+  autogrowBytes: option({
+    name: 'autogrow',
+    otherNames: ['maxsize', 'autoresize'],
+    meaning: 'the volume grows by half whenever it is 90 % full, up to this size',
+    allowed: 'a size, e.g. 100G, that is at least the option size; 0: never',
+    record: z.int().min(0).max(sizeLimits.maxBytes),
+    fallback: 0,
+    read: (text) => parseSize(text, sizeLimits.multipleBytes),
+    show: (bytes) => (bytes === 0 ? '0' : showSize(bytes)),
     isInspected: true,
   }),
   fs: option({
@@ -288,6 +301,11 @@ function rejectIfTooSmall({ sizeBytes, fs }: VolumeOptions, text = formatSize(si
   throw rejection('size', text, `at least ${formatSize(least)} for ${fs}${unitMissing}`);
 }
 
+function rejectIfAboveAutogrow({ sizeBytes, autogrowBytes }: VolumeOptions, text = ''): void {
+  if (autogrowBytes === 0 || autogrowBytes >= sizeBytes) return;
+  throw rejection('autogrow', text, `0, or at least the size of the volume, ${formatSize(sizeBytes)}`);
+}
+
 /**
  * Turns the strings of `-o key=value` into a spec.
  * @throws AppError `invalid_argument` with the option, its value and the allowed values; for `help`, with the table of options
@@ -309,6 +327,7 @@ export function parseOptions(
   // The cast: TypeScript does not know that `fromEntries` returns all fields.
   const spec = Object.fromEntries(values) as unknown as VolumeOptions;
   rejectIfTooSmall(spec, given.get(volumeOptions.sizeBytes.name));
+  rejectIfAboveAutogrow(spec, given.get(volumeOptions.autogrowBytes.name));
   const ofDirectory = directoryOptions.filter((field) => given.has(volumeOptions[field].name));
   return { ...spec, ...(ofDirectory.length > 0 && { given: ofDirectory }) };
 }

@@ -7,6 +7,7 @@ import { createCombinedAccess, isDeviceInUse, readActivities } from '../dataplan
 import { createDirectAccess } from '../dataplane/access/direct-access.js';
 import { createIscsiAccess } from '../dataplane/access/iscsi-access.js';
 import { createFileSystems } from '../dataplane/file-systems/file-systems.js';
+import { createGrower } from '../dataplane/file-systems/grower.js';
 import { followUserRemap } from '../dataplane/file-systems/user-remap.js';
 import { followHostMounts } from '../dataplane/mounts/host-mounts.js';
 import { createMounter } from '../dataplane/mounts/mounter.js';
@@ -27,6 +28,7 @@ import type { VolumeDeps } from './deps.js';
 import { createScheduling } from './placement.js';
 import type { Liveness } from './records/liveness.js';
 import { LocalVolumeService } from './service/local-service.js';
+import { Autogrow } from './space/autogrow.js';
 import { Balloons } from './space/balloons.js';
 import { TrashService } from './trash/trash-service.js';
 import { Trash } from './trash/trash.js';
@@ -76,6 +78,7 @@ export async function buildVolumes(ctx: Ctx, parts: VolumesParts) {
   });
   const hidden = new HiddenVolumes(parts);
   const scheduler = createScheduler({ ...config.scheduler, view: paths.view });
+  const hostPathOf = followHostMounts(ctx, parts.engine, path.dirname(paths.mountpoint('any')));
   const deps: VolumeDeps = {
     ...{ ...config, ...parts, fileSystems, balloons, counts, use, hidden, scheduler },
     store,
@@ -89,7 +92,8 @@ export async function buildVolumes(ctx: Ctx, parts: VolumesParts) {
     }),
     isDeviceInUse,
     isImportingImage: () => parts.engine.imageState() === 'importing',
-    hostPathOf: followHostMounts(ctx, parts.engine, path.dirname(paths.mountpoint('any'))),
+    hostPathOf,
+    grower: createGrower({ engine: parts.engine, paths, hostPathOf, cluster: parts.cluster }),
     accessMode: config.access,
     placementDefaults: config.placement,
     background: ctx,
@@ -98,6 +102,8 @@ export async function buildVolumes(ctx: Ctx, parts: VolumesParts) {
     ...{ ...connectVolumes(deps), balloons, use, hidden, fileSystems },
     ...{ scheduler, scheduling: createScheduling(ctx, deps) },
     trash,
+    store,
+    autogrow: new Autogrow(deps),
     findStrays: (limited: Ctx) => findStrays(limited, { ...deps, ...parts }),
   };
 }

@@ -3,6 +3,7 @@ import type { Config } from '../config/config.js';
 import type { Ctx } from '../context.js';
 import type { Access, IsDeviceInUse } from '../dataplane/access/access.js';
 import type { FileSystems } from '../dataplane/file-systems/file-systems.js';
+import type { Grower } from '../dataplane/file-systems/grower.js';
 import type { HostPaths } from '../dataplane/host-paths.js';
 import type { HostPathOf } from '../dataplane/mounts/host-mounts.js';
 import type { Sensors } from '../dataplane/sensors.js';
@@ -53,6 +54,7 @@ export interface VolumeDeps extends Pick<Config, Settings> {
   readonly isDeviceInUse: IsDeviceInUse;
   readonly sensors: Sensors;
   readonly fileSystems: FileSystems;
+  readonly grower: Grower;
   readonly paths: HostPaths;
   readonly hostPathOf: HostPathOf;
   readonly engine: Pick<

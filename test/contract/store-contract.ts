@@ -85,6 +85,43 @@ export function describeStore(name: string, ctx: Ctx, start: () => StoreUnderTes
       await expect(store.verify(one)).rejects.toMatchObject({ code: 'conflict' });
     });
 
+    it('grows data without taking space, and never makes it smaller', async () => {
+      await store.create(ctx, one, leaveBlank);
+      for (const mib of [2048, 2048, 128]) await store.grow(ctx, one, mib * MIB);
+      expect(await store.sizeOf(one)).toBe(2048 * MIB);
+      expect((await store.usage(one))?.allocatedBytes).toBeLessThan(MIB);
+      await store.verify({ ...one, sizeBytes: 2048 * MIB });
+    });
+
+    it('accepts data that is larger than the records say', async () => {
+      await store.create(ctx, one, leaveBlank);
+      await store.grow(ctx, one, 2 * one.sizeBytes);
+      await store.verify(one);
+      await store.maintain(ctx, one);
+    });
+
+    it('grows neither lost data nor data that has lost its end', async () => {
+      for (const replica of [one, other]) await store.create(ctx, replica, leaveBlank);
+      world.lose(one);
+      world.truncate(other, MIB);
+      await expect(store.grow(ctx, one, 128 * MIB)).rejects.toBeInstanceOf(LostDataError);
+      await expect(store.grow(ctx, other, 128 * MIB)).rejects.toMatchObject({ code: 'conflict' });
+      expect([await store.sizeOf(one), await store.sizeOf(other)]).toEqual([null, MIB]);
+    });
+
+    it('keeps the size if the pool is full, or too small for a thick replica', async () => {
+      const thick = { ...one, isThick: true };
+      await store.create(ctx, thick, leaveBlank);
+      await store.grow(ctx, thick, 96 * MIB);
+      await expect(store.grow(ctx, thick, 2 ** 42)).rejects.toMatchObject({ code: 'no_space' });
+      expect(await store.sizeOf(thick)).toBe(96 * MIB);
+      await store.delete(thick);
+      await store.create(ctx, other, leaveBlank);
+      world.fillPool();
+      await expect(store.grow(ctx, other, 128 * MIB)).rejects.toMatchObject({ code: 'no_space' });
+      expect(await store.sizeOf(other)).toBe(other.sizeBytes);
+    });
+
     it('tells a pool whose disk is missing from one that has its data', async () => {
       await store.create(ctx, one, leaveBlank);
       await store.requirePool(one.pool);

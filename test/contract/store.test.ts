@@ -10,6 +10,7 @@ import { backingDirectory, backingFile } from '../../src/dataplane/store/file/la
 import { createLog } from '../../src/log.js';
 import { createFakeDataPlane } from '../fakes/data-plane.js';
 import { describeStore } from './store-contract.js';
+import { storeMounter } from '../fakes/mounter.js';
 
 const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
 
@@ -22,7 +23,7 @@ describeStore('of files', ctx, () => {
   // Lazy, because a lab host that has started meanwhile has a copy of the mount.
   const unmount = () => execFileSync('sh', ['-c', '! mountpoint -q "$0" || umount -l "$0"', pool]);
   return {
-    store: createFileStore({ paths, mounter: { fileOf: () => Promise.resolve({ identity: '' }) } }),
+    store: createFileStore({ paths, mounter: storeMounter }),
     lose(replica) {
       rmSync(paths.view(backingDirectory(paths, replica)), { recursive: true });
     },

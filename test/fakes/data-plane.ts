@@ -4,6 +4,7 @@
  * error or a crash.
  */
 import type { FileSystems } from '../../src/dataplane/file-systems/file-systems.js';
+import type { Grower } from '../../src/dataplane/file-systems/grower.js';
 import type { Access, Device, DeviceSpec } from '../../src/dataplane/access/access.js';
 import type { RoleObservation } from '../../src/dataplane/roles/role-client.js';
 import type { FileProtection } from '../../src/dataplane/store/file/file-protection.js';
@@ -21,6 +22,7 @@ export interface FakeDataPlane {
   readonly targets: Targets;
   readonly access: Access;
   readonly fileSystems: FileSystems;
+  readonly grower: Grower;
   readonly world: World;
   /** All effects in order, for example `serve v1`. */
   readonly effects: string[];
@@ -37,6 +39,10 @@ export interface World extends StoreWorld {
   readonly asleep: Set<string>;
   /** volume id -> how it was attached, and its block device */
   readonly devices: Map<string, DeviceSpec & { device: string }>;
+  /** volume id -> size of the file system on its disk */
+  readonly fileSystemBytes: Map<string, number>;
+  /** True: this host can grow a mounted ext4. */
+  hasSysResource: boolean;
   /** mountpoint -> device */
   readonly mounts: Map<string, string>;
   /** Devices that a container still uses. */
@@ -63,13 +69,7 @@ const same = (one: unknown, other: unknown) => JSON.stringify(one) === JSON.stri
 /** Compares only the fields that belong to an iSCSI session. */
 const isSameSession = (one: DeviceSpec, other: DeviceSpec) =>
   [one, other]
-    .map(({ iqn, portal, sizeBytes, account }) => [
-      iqn,
-      portal,
-      sizeBytes,
-      account.initiatorIqn,
-      account.chapUser,
-    ])
+    .map(({ iqn, portal, account }) => [iqn, portal, account.initiatorIqn, account.chapUser])
     .every((session, _index, [first]) => same(session, first));
 
 function rejectUnlessAdmitted(target: TargetSpec | undefined, { kind, account }: DeviceSpec): void {
@@ -82,12 +82,14 @@ function rejectUnlessAdmitted(target: TargetSpec | undefined, { kind, account }:
 /** @param hosting the world of another host, whose targets and disks this host attaches */
 export function createFakeDataPlane(hosting?: World): FakeDataPlane {
   const world: World = {
-    backing: hosting?.backing ?? new Map<never, never>(),
-    targets: hosting?.targets ?? new Map<never, never>(),
-    asleep: hosting?.asleep ?? new Set<never>(),
+    backing: new Map(),
+    targets: new Map(),
+    asleep: new Set(),
     devices: new Map(),
     mounts: new Map(),
-    formatted: hosting?.formatted ?? new Map<never, never>(),
+    formatted: new Map(),
+    fileSystemBytes: new Map(),
+    hasSysResource: false,
     heldDevices: new Set(),
     readOnlyDevices: new Set(),
     shutDownDevices: new Set(),
@@ -103,6 +105,10 @@ export function createFakeDataPlane(hosting?: World): FakeDataPlane {
     removedByHand: new Set(),
     unprepared: new Set(),
   };
+  if (hosting) {
+    const { backing, targets, asleep, formatted, fileSystemBytes } = hosting;
+    Object.assign(world, { backing, targets, asleep, formatted, fileSystemBytes });
+  }
   const effects: string[] = [];
   let failure: { left: number; when: 'before' | 'after'; reason: AppError } | null = null;
   let onDeath: (() => void) | null = null;
@@ -180,7 +186,7 @@ export function createFakeDataPlane(hosting?: World): FakeDataPlane {
           new AppError('unavailable', 'the host that stores the volume uses it directly'),
         );
       const bytes = world.backing.get(spec.volumeId);
-      if (bytes !== spec.sizeBytes) {
+      if (bytes === undefined || bytes < spec.sizeBytes) {
         const what = bytes === undefined ? 'is missing from its pool' : `has ${String(bytes)} bytes`;
         return Promise.reject(new AppError('unavailable', `the volume's data disk.img ${what}`));
       }
@@ -226,6 +232,15 @@ export function createFakeDataPlane(hosting?: World): FakeDataPlane {
       await effect(`attach ${spec.volumeId}`, () => world.devices.set(spec.volumeId, { ...spec, device }));
       return device;
     },
+    grow: async (_ctx, { volumeId, sizeBytes }) => {
+      const attached = world.devices.get(volumeId);
+      if (attached && attached.sizeBytes >= sizeBytes) return;
+      const served =
+        attached?.kind === 'direct' ? world.backing.get(volumeId) : world.targets.get(volumeId)?.sizeBytes;
+      if (!attached || (served ?? 0) < sizeBytes)
+        throw new AppError('unavailable', 'the data has not grown yet');
+      await effect(`growDevice ${volumeId}`, () => world.devices.set(volumeId, { ...attached, sizeBytes }));
+    },
     detach: (_ctx, volumeId, { force = false } = {}) => {
       const { device = '', kind } = world.devices.get(volumeId) ?? {};
       const isForced = force && kind !== 'direct';
@@ -245,13 +260,39 @@ export function createFakeDataPlane(hosting?: World): FakeDataPlane {
     return found[0];
   };
 
+  const fillDevice = (id: string) => {
+    const bytes = Math.max(world.devices.get(id)?.sizeBytes ?? 0, world.fileSystemBytes.get(id) ?? 0);
+    world.fileSystemBytes.set(id, bytes);
+  };
+
+  const grower: Grower = {
+    canGrow: (fs) => Promise.resolve(fs !== 'ext4' || world.hasSysResource),
+    async grow(_ctx, { id, fs }) {
+      if (!(await grower.canGrow(fs))) throw new AppError('internal', 'Operation not permitted');
+      await effect(`growMounted ${id}`, () => {
+        fillDevice(id);
+      });
+    },
+  };
+
   const fileSystems: FileSystems = {
+    sizeOfExt4: (_ctx, device) => Promise.resolve(world.fileSystemBytes.get(volumeOf(device)) ?? 0),
+    async growUnmountedExt4(_ctx, device) {
+      if ([...world.mounts.values(), ...world.heldDevices].includes(device))
+        throw new AppError('in_use', `${device} is still mounted`);
+      await effect(`growUnmounted ${volumeOf(device)}`, () => {
+        fillDevice(volumeOf(device));
+      });
+    },
     probe: (_ctx, device) => Promise.resolve(world.formatted.get(volumeOf(device)) ?? null),
     make: (_ctx, device, { fs: type }) => {
       const id = volumeOf(device);
       if (world.formatted.has(id))
         return Promise.reject(new AppError('internal', 'mkfs was called for a disk that has a file system'));
-      return effect(`mkfs ${id}`, () => world.formatted.set(id, type));
+      return effect(`mkfs ${id}`, () => {
+        world.formatted.set(id, type);
+        fillDevice(id);
+      });
     },
     makeBeforeFirstMount: () => Promise.resolve(false),
     mount: async (_ctx, { device, mountpoint, volume }) => {
@@ -294,6 +335,7 @@ export function createFakeDataPlane(hosting?: World): FakeDataPlane {
     targets,
     access,
     fileSystems,
+    grower,
     world,
     effects,
     failAt(effectNumber, when, reason = new AppError('internal', 'injected failure')) {

@@ -42,6 +42,14 @@ export function createFakeStore(world: StoreWorld, effect: Effect): Store {
       await effect(`createReplica ${volumeId}`, () => world.backing.set(volumeId, sizeBytes));
       return false;
     },
+    async grow(_ctx, replica, sizeBytes) {
+      const { pool, volumeId, isThick } = replica;
+      await store.verify(replica);
+      if ((world.backing.get(volumeId) ?? 0) >= sizeBytes) return;
+      await store.requireSpace(pool);
+      if (isThick && sizeBytes > DISK_BYTES) throw new AppError('no_space', `pool ${pool} is too small`);
+      await effect(`growReplica ${volumeId}`, () => world.backing.set(volumeId, sizeBytes));
+    },
     sizeOf: ({ volumeId }) => Promise.resolve(world.backing.get(volumeId) ?? null),
     async verify({ pool, volumeId, sizeBytes }) {
       await store.requirePool(pool);
@@ -50,7 +58,7 @@ export function createFakeStore(world: StoreWorld, effect: Effect): Store {
       if (found === undefined && world.trash.has(volumeId))
         throw new AppError('unavailable', "the volume's data is in the trash");
       if (found === undefined) throw new LostDataError("the volume's data disk.img is missing from its pool");
-      if (found !== sizeBytes)
+      if (found < sizeBytes)
         throw new AppError('conflict', `the volume's data disk.img has ${String(found)} bytes`);
     },
     async maintain(_ctx, replica) {

@@ -30,7 +30,7 @@ export const emptyInventory: VolumeDeps['inventory'] = {
 type Given = 'records' | 'counts' | 'paths' | 'background';
 
 export function volumeDeps(
-  plane: Pick<FakeDataPlane, 'store' | 'protection' | 'targets' | 'access' | 'fileSystems'>,
+  plane: Pick<FakeDataPlane, 'store' | 'protection' | 'targets' | 'access' | 'fileSystems' | 'grower'>,
   given: Pick<VolumeDeps, Given> & Partial<VolumeDeps>,
 ): VolumeDeps {
   const deps: Omit<VolumeDeps, 'trash'> = {
@@ -41,6 +41,7 @@ export function volumeDeps(
     access: plane.access,
     isDeviceInUse: () => Promise.resolve(false),
     fileSystems: plane.fileSystems,
+    grower: plane.grower,
     balloons: { mounted: () => Promise.resolve(), unmounted: () => undefined },
     accessMode: 'iscsi',
     targetPorts: { first: 51_100, last: 51_199 },

@@ -261,6 +261,7 @@ export function createVolumeHost(accessMode: AccessMode = 'iscsi', cluster?: Sha
         targets: guarded(plane.targets),
         access: guarded(plane.access),
         fileSystems: guarded(plane.fileSystems),
+        grower: guarded(plane.grower),
       };
       const deps = volumeDeps(adapters, {
         node: cluster?.node ?? 'node-a',

@@ -13,6 +13,7 @@ import { backingFile } from '../../src/dataplane/store/file/layout.js';
 import type { Store, Replica } from '../../src/dataplane/store/store.js';
 import { createLog } from '../../src/log.js';
 import { defaultOptions } from '../fakes/volume.js';
+import { storeMounter } from '../fakes/mounter.js';
 
 const MIB = 2 ** 20;
 const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
@@ -29,7 +30,7 @@ const run = (program: string, ...args: string[]) =>
 beforeEach(() => {
   directory = mkdtempSync(join(tmpdir(), 'pool-'));
   paths = createHostPaths(directory, '/mnt');
-  store = createFileStore({ paths, mounter: { fileOf: () => Promise.resolve({ identity: '' }) } });
+  store = createFileStore({ paths, mounter: storeMounter });
   pool = paths.view(paths.pool('p'));
   file = paths.view(backingFile(paths, { pool: 'p', volumeId: backing.volumeId }));
   mkdirSync(pool, { recursive: true });

@@ -23,6 +23,7 @@ import { waitFor } from '../support/exec.js';
 import { repository } from '../support/lab-seed.js';
 import { provideProgram } from '../support/sanitizers.js';
 import { defaultOptions } from '../fakes/volume.js';
+import { storeMounter } from '../fakes/mounter.js';
 
 const root = mkdtempSync(join(tmpdir(), 'hanging-'));
 const paths = createHostPaths(root, join(root, 'mnt'));
@@ -132,7 +133,7 @@ it('a flush waits for a frozen disk even if nothing has changed, and the file sy
 
 it('the plugin does not write to a pool while a target waits for its disk', async () => {
   const newVolume = { pool: 'hanging', volumeId: 'vhanging2', sizeBytes: 2 ** 20, isThick: false };
-  const store = createFileStore({ paths, mounter: { fileOf: () => Promise.resolve({ identity: '' }) } });
+  const store = createFileStore({ paths, mounter: storeMounter });
   const create = () => store.create(within(20_000), newVolume, () => Promise.resolve(false));
   run('fsfreeze', '-f', pool);
   try {

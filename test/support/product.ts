@@ -69,6 +69,8 @@ export interface Status {
   readonly id: string;
   readonly size: string;
   readonly sizeBytes: number;
+  /** What a resize still waits for. */
+  readonly resize?: string;
   readonly fs: string;
   readonly state: string;
   readonly node: string;

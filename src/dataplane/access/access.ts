@@ -59,11 +59,16 @@ export interface DetachOptions {
 
 export interface Access {
   /**
-   * Returns the path of a block device with `sizeBytes` bytes. Idempotent.
+   * Returns the path of a block device. A new one has at least `sizeBytes` bytes. Idempotent.
    * @throws `in_use` if the device of an earlier attachment is still mounted
    */
   attach(ctx: Ctx, spec: DeviceSpec): Promise<string>;
   observe(ctx: Ctx, volumeId: string): Promise<Device>;
+  /**
+   * Extends the device to at least `sizeBytes` after its data has grown, also while it is mounted. Idempotent.
+   * @throws `unavailable` if there is no device, or if it cannot reach that much data yet
+   */
+  grow(ctx: Ctx, spec: DeviceSpec): Promise<void>;
   /**
    * Idempotent.
    * @throws `in_use` while the device is mounted in any mount namespace of the host, for example by a container: the container
@@ -82,6 +87,7 @@ export function createCombinedAccess(adapters: Readonly<Record<AccessKind, Acces
   const { direct, iscsi } = adapters;
   return {
     attach: (ctx, spec) => adapters[spec.kind].attach(ctx, spec),
+    grow: (ctx, spec) => adapters[spec.kind].grow(ctx, spec),
     async observe(ctx, volumeId) {
       const device = await direct.observe(ctx, volumeId);
       return device.state === 'absent' ? iscsi.observe(ctx, volumeId) : device;
@@ -126,6 +132,26 @@ export async function sequenceOf(device: string): Promise<string> {
     () => '',
   );
   return text.trim();
+}
+
+const SECTOR_BYTES = 512;
+
+/** Returns the size of a block device in bytes, without reading from it. */
+export async function sizeOfDevice(device: string): Promise<number> {
+  const sectors = await readFile(path.join('/sys/block', path.basename(device), 'size'), 'utf8');
+  return Number(sectors) * SECTOR_BYTES;
+}
+
+/** Implements `Access.grow` with `extend`, which is called only for a device that is too small. */
+export async function growDevice(
+  device: string | null,
+  { volume, sizeBytes }: DeviceSpec,
+  extend: (device: string) => Promise<void>,
+): Promise<void> {
+  if (device === null) throw new AppError('unavailable', `volume ${volume} has no device on this host`);
+  if ((await sizeOfDevice(device)) < sizeBytes) await extend(device);
+  if ((await sizeOfDevice(device)) < sizeBytes)
+    throw new AppError('unavailable', `the device of volume ${volume}, ${device}, has not grown yet`);
 }
 
 export type IsDeviceInUse = (device: string) => Promise<boolean>;

@@ -20,12 +20,13 @@ import {
   type Device,
   type DeviceSpec,
   explainMissingDevice,
+  growDevice,
   sequenceOf,
   waitUntilUnused,
 } from './access.js';
 
 export interface DirectAccessOptions {
-  readonly mounter: Pick<Mounter, 'attach' | 'fileOf'>;
+  readonly mounter: Pick<Mounter, 'attach' | 'fileOf' | 'growDevice'>;
   readonly paths: Pools;
 }
 
@@ -58,6 +59,10 @@ export function createDirectAccess(options: DirectAccessOptions): Access {
       handles.set(spec.volumeId, handle);
       await devices.add(spec, device);
       return device;
+    },
+    async grow(ctx, spec) {
+      const found = await devices.find(spec.volumeId);
+      await growDevice(found?.device ?? null, spec, (device) => options.mounter.growDevice(ctx, device));
     },
     async detach(ctx, volumeId, { patienceMs } = {}) {
       const { device } = (await devices.find(volumeId)) ?? {};

@@ -4,9 +4,11 @@
  */
 import { readFile } from 'node:fs/promises';
 import path from 'node:path';
-import type { Ctx } from '../../context.js';
+import { type Ctx, withDeadline } from '../../context.js';
 import { AppError } from '../../errors.js';
+import { sleep } from '../../lib/sleep.js';
 import { runCommand } from '../command.js';
+import type { Mounter } from '../mounts/mounter.js';
 import { initiatorName, parseRoleName, type RoleObservation } from '../roles/role-client.js';
 import type { RoleContainer, RoleContainers } from '../roles/role-container.js';
 import {
@@ -15,6 +17,7 @@ import {
   type Device,
   type DeviceSpec,
   explainMissingDevice,
+  growDevice,
   type IsDeviceInUse,
   waitUntilUnused,
 } from './access.js';
@@ -25,6 +28,7 @@ const BACKING = 'BACK-MAJ:MIN';
 
 export interface IscsiAccessOptions {
   readonly roles: RoleContainers;
+  readonly mounter: Pick<Mounter, 'growInitiator'>;
   readonly cluster: string;
   /** How long an initiator keeps running after SIGTERM while it is in use (DRAIN_TIMEOUT), in whole seconds. */
   readonly drainSeconds: number;
@@ -67,6 +71,7 @@ export function createIscsiAccess(options: IscsiAccessOptions): Access {
       if (typeof status.device === 'string') return status.device;
       throw new AppError('internal', `${initiatorName(spec.volumeId)} is ready, but reports no device`);
     },
+    grow: (ctx, spec) => grow(ctx, options, spec),
     detach: remove,
     async list() {
       const parsed = (await roles.list()).map(parseRoleName);
@@ -74,6 +79,26 @@ export function createIscsiAccess(options: IscsiAccessOptions): Access {
     },
     isInitiatorRemoved: async (ctx, volumeId) => !(await roles.hasContainer(ctx, initiatorName(volumeId))),
   };
+}
+
+/** The host with the data records the new size a moment before its target serves it. */
+const GROW_MS = 5000;
+const GROW_POLL_MS = 100;
+
+async function grow(ctx: Ctx, { mounter, roles }: IscsiAccessOptions, spec: DeviceSpec): Promise<void> {
+  const { status } = await roles.observe(ctx, initiatorName(spec.volumeId));
+  const limited = withDeadline(ctx, GROW_MS);
+  await growDevice(status?.device ?? null, spec, async () => {
+    for (;;) {
+      try {
+        await mounter.growInitiator(limited, spec.volumeId, spec.sizeBytes);
+        return;
+      } catch (reason) {
+        await sleep(GROW_POLL_MS, limited.signal);
+        if (limited.signal.aborted) throw reason;
+      }
+    }
+  });
 }
 
 /** No container uses the device any more, but its file system is still being unmounted. */
@@ -119,11 +144,10 @@ function isSameSession(spec: DeviceSpec, { settings }: RoleObservation): boolean
   return sessionOf(spec).every(([key, value]) => settings.get(key) === value);
 }
 
-function sessionOf({ iqn, portal, sizeBytes, account }: DeviceSpec): [key: string, value: string][] {
+function sessionOf({ iqn, portal, account }: DeviceSpec): [key: string, value: string][] {
   return [
     ['iqn', iqn],
     ['portal', portal],
-    ['size', String(sizeBytes)],
     ['initiator', account.initiatorIqn],
     ['user', account.chapUser],
   ];
@@ -204,6 +228,7 @@ function initiatorContainer(options: IscsiAccessOptions, spec: DeviceSpec): Role
       lines: [
         ['volume', spec.volumeId],
         ...sessionOf(spec),
+        ['size', String(spec.sizeBytes)],
         ['secret', 'secret'],
         ['drain', String(options.drainSeconds)],
       ],

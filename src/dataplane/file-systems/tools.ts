@@ -1,4 +1,4 @@
-/** Creates, detects and checks file systems with mkfs, blkid and e2fsck. */
+/** Creates, detects, checks and grows file systems that are not mounted, with mkfs, blkid, e2fsck and resize2fs. */
 import { open, stat, statfs, truncate } from 'node:fs/promises';
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
@@ -7,15 +7,13 @@ import type { VolumeOptions } from '../../volume-options/options.js';
 import { isDeviceInUse } from '../access/access.js';
 import { type CommandResult, mustSucceed, runCommand } from '../command.js';
 import type { Mounter } from '../mounts/mounter.js';
+import { ext4Bytes, FSCK_REPAIRED, growExt4, isGrowthInterrupted, repairExt4 } from './ext4-growth.js';
 
 /** Exit code of `blkid -p` if it finds nothing. Other codes except 0 are failures. */
 const BLKID_NOTHING = 2;
-/** Exit codes of e2fsck: 0 clean, 1 repaired. */
-const FSCK_REPAIRED = 1;
 
 export function createFileSystemTools(mounter: Pick<Mounter, 'readHead'>) {
   const formatting = new LongCommands('is being created (mkfs)');
-  const checks = new LongCommands('is being checked and repaired (e2fsck)');
   /** Call it before blkid, which reports an unreadable device as blank. @throws `unavailable` if the device cannot be read */
   const readHead = (ctx: Ctx, device: string) =>
     mounter.readHead(ctx, device).catch((cause: unknown) => {
@@ -38,27 +36,62 @@ export function createFileSystemTools(mounter: Pick<Mounter, 'readHead'>) {
       const force = volume.fs === 'xfs' && isUnfinishedXfs(await readHead(ctx, device)) ? ['-f'] : [];
       const program = `mkfs.${volume.fs}`;
       const args = [...mkfsArguments(volume), ...force, device];
-      mustSucceed(program, await formatting.run(ctx, device, program, args));
+      mustSucceed(program, await formatting.run(ctx, device, command(program, args)));
     },
+    ...ext4Tools(readHead),
+  };
+}
+
+type ReadHead = (ctx: Ctx, device: string) => Promise<Buffer>;
+
+function ext4Tools(readHead: ReadHead) {
+  const checks = new LongCommands('is being checked and repaired (e2fsck)');
+  const growths = new LongCommands('is being checked and extended (e2fsck, resize2fs)');
+  /** Null: the file system needs no check. */
+  async function runCheck(ctx: Ctx, device: string): Promise<CommandResult | null> {
+    const preen = command('e2fsck', ['-p', device]);
+    // A device that is still mounted, for example by a running container, needs no check: both mounts share the file system.
+    // This comes before `readHead`, which reads from the device: its host may be unavailable.
+    if (!checks.isRunning(device) && (await isDeviceInUse(device)) && !checks.isRunning(device)) return null;
+    if (checks.isRunning(device)) return checks.run(ctx, device, preen);
+    const head = await readHead(ctx, device);
+    if (isGrowthInterrupted(head)) return checks.run(ctx, device, (long) => repairExt4(long, device));
+    return isClean(head) ? null : checks.run(ctx, device, preen);
+  }
+  /** @throws `unavailable` if e2fsck cannot repair the file system automatically, or needs more time than the caller has */
+  async function check(ctx: Ctx, device: string): Promise<void> {
+    await growths.wait(ctx, device);
+    const result = await runCheck(ctx, device);
+    if (result !== null && result.code > FSCK_REPAIRED) throw damagedError(device, result);
+  }
+  return {
     /**
      * Runs e2fsck, unless the file system was unmounted cleanly. It replays the journal and makes all safe repairs. That takes
      * milliseconds for a clean file system, but possibly hours for a large damaged one, which is longer than a mount may take.
-     * @throws `unavailable` if e2fsck cannot repair the file system automatically, or needs more time than the caller has
      */
-    check: async (ctx: Ctx, device: string): Promise<void> => {
-      // A device that is still mounted, for example by a running container, needs no check: both mounts share the file system.
-      // This comes before `readHead`, which reads from the device: its host may be unavailable.
-      if (!checks.isRunning(device) && (await isDeviceInUse(device)) && !checks.isRunning(device)) return;
-      if (!checks.isRunning(device) && isClean(await readHead(ctx, device))) return;
-      const result = await checks.run(ctx, device, 'e2fsck', ['-p', device]);
-      if (result.code <= FSCK_REPAIRED) return;
-      throw new AppError(
-        'unavailable',
-        `the file system on ${device} is damaged beyond automatic repair (e2fsck exit ${String(result.code)}): ` +
-          `${result.stdout.trim().split('\n').at(-1) ?? ''}; on the host that stores the volume, copy its file disk.img with "cp --reflink=never --sparse=always", and repair the copy by hand with e2fsck`,
-      );
+    check,
+    /** Returns the size of the ext4 on the device in bytes, also while it is mounted. */
+    sizeOfExt4: async (ctx: Ctx, device: string) => ext4Bytes(await readHead(ctx, device)),
+    /**
+     * Extends an ext4 to its device, which has at least `sizeBytes`. Outlives the caller's timeout.
+     * @throws `in_use` if a container has it mounted; what `check` throws; `internal` if resize2fs fails
+     */
+    async growUnmountedExt4(ctx: Ctx, device: string, sizeBytes: number): Promise<void> {
+      await check(ctx, device);
+      if (await isDeviceInUse(device)) throw new AppError('in_use', `${device} is still mounted`);
+      const head = await readHead(ctx, device);
+      if (ext4Bytes(head) >= sizeBytes) return;
+      mustSucceed('resize2fs', await growths.run(ctx, device, (long) => growExt4(long, device, head)));
     },
   };
+}
+
+function damagedError(device: string, { code, stdout }: CommandResult): AppError {
+  return new AppError(
+    'unavailable',
+    `the file system on ${device} is damaged beyond automatic repair (e2fsck exit ${String(code)}): ` +
+      `${stdout.trim().split('\n').at(-1) ?? ''}; on the host that stores the volume, copy its file disk.img with "cp --reflink=never --sparse=always", and repair the copy by hand with e2fsck`,
+  );
 }
 
 const EARLY_FORMAT_TIMEOUT_MS = 10_000;
@@ -177,6 +210,23 @@ function names(options: readonly string[], setting: string): boolean {
 
 const LONGEST_MS = 24 * 60 * 60_000;
 
+/** One or several programs that work on a device. */
+type LongWork = (ctx: Ctx) => Promise<CommandResult>;
+
+function command(program: string, args: readonly string[]): LongWork {
+  return (ctx) => runCommand(ctx, program, args, { timeoutMs: Infinity });
+}
+
+/** Keeps the device open between two programs, so that no other volume can get its name. */
+async function whileOpen(ctx: Ctx, device: string, work: LongWork): Promise<CommandResult> {
+  const handle = await open(device, 'r');
+  try {
+    return await work({ ...ctx, signal: AbortSignal.timeout(LONGEST_MS) });
+  } finally {
+    await handle.close();
+  }
+}
+
 /**
  * Runs programs that must not be interrupted, even if they take longer than a mount may take. After the caller's timeout, the
  * program continues, and later callers wait for it. The program opens the device exclusively, which prevents a detach.
@@ -199,11 +249,10 @@ class LongCommands {
    * Runs the program, or waits for the one that already runs on the device.
    * @throws `unavailable` if it needs more time than the caller has
    */
-  run(ctx: Ctx, device: string, program: string, args: readonly string[]): Promise<CommandResult> {
+  run(ctx: Ctx, device: string, work: LongWork): Promise<CommandResult> {
     let result = this.#running.get(device);
     if (!result) {
-      const uncancelable = { ...ctx, signal: new AbortController().signal };
-      result = runCommand(uncancelable, program, args, { timeoutMs: LONGEST_MS }).finally(() => {
+      result = whileOpen(ctx, device, work).finally(() => {
         this.#running.delete(device);
       });
       this.#running.set(device, result);

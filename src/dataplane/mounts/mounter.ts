@@ -67,16 +67,7 @@ export function createMounter(life: Ctx, paths: Pick<HostPaths, 'view' | 'contai
     ): Promise<void> {
       const [initiator, keeper, target] = holdersOf(directory);
       const release = await hold(ctx, initiator, device, `hold ${device} ${type} ${options}`);
-      if (release === null) {
-        // These cannot mount, but they know whether an earlier unmount still waits for the disk: this mount would wait as well.
-        if (await isHolding(ctx, keeper))
-          await (
-            await hold(ctx, keeper, device, `hold ${path.basename(directory)}`)
-          )?.(ctx);
-        await (
-          await hold(ctx, target, device, 'hold')
-        )?.(ctx);
-      }
+      if (release === null) await awaitEarlierUnmount(ctx, { device, directory }, keeper, target);
       try {
         await ask(ctx, ['mount', device, directory, type, options], done);
       } finally {
@@ -93,6 +84,12 @@ export function createMounter(life: Ctx, paths: Pick<HostPaths, 'view' | 'contai
         throw limited.signal.aborted ? noAnswer(device, reason) : reason;
       });
     },
+    /**
+     * Lets the initiator of a volume extend its device.
+     * @throws `unavailable` if there is no initiator, or if its target does not serve that size yet
+     */
+    growInitiator: (ctx: Ctx, volumeId: string, bytes: number) =>
+      growInitiator(ctx, socketOf(initiatorName(volumeId)), bytes),
     /** Sets the size of the balloon in a mounted file system (file-systems/balloon.ts). Returns false without an initiator. */
     async resizeBalloon(ctx: Ctx, { device, directory, type }: Mounted, bytes: number): Promise<boolean> {
       const [initiator] = holdersOf(directory);
@@ -102,6 +99,29 @@ export function createMounter(life: Ctx, paths: Pick<HostPaths, 'view' | 'contai
       return release !== null;
     },
   };
+}
+
+/** The keeper and the target cannot mount, but they know whether an earlier unmount still waits for the disk: a mount would wait as well. */
+async function awaitEarlierUnmount(
+  ctx: Ctx,
+  { device, directory }: Omit<Mounted, 'type'>,
+  keeper: string,
+  target: string,
+): Promise<void> {
+  if (await isHolding(ctx, keeper)) {
+    const releaseKeeper = await hold(ctx, keeper, device, `hold ${path.basename(directory)}`);
+    await releaseKeeper?.(ctx);
+  }
+  const releaseTarget = await hold(ctx, target, device, 'hold');
+  await releaseTarget?.(ctx);
+}
+
+async function growInitiator(ctx: Ctx, socketPath: string, bytes: number): Promise<void> {
+  const name = path.basename(path.dirname(socketPath));
+  const { answer } = await askHolder(ctx, socketPath, name, `grow ${String(bytes)}`);
+  if (answer.startsWith(HELD)) return;
+  const why = answer.slice(FAILED.length).trim() || 'it does not run';
+  throw new AppError('unavailable', `${name} cannot extend its device: ${why}`);
 }
 
 /** Repeats the request while the other container still waits for an earlier one. */
@@ -125,6 +145,11 @@ function deviceRequests(life: Ctx, ask: ReturnType<typeof askWith>) {
     /** Makes a loop device from the file. @throws `in_use` if another program has locked the file */
     attach: (ctx: Ctx, file: string, sizeBytes: number) =>
       ask(ctx, ['attach', file, String(sizeBytes)], openDevice),
+    /** Extends a backing file to at least this size, in a way that its target does not take for a foreign write. */
+    growFile: (ctx: Ctx, file: string, sizeBytes: number): Promise<void> =>
+      ask(ctx, ['grow-file', file, String(sizeBytes)], done),
+    /** Gives a loop device the size that its file has now. */
+    growDevice: (ctx: Ctx, device: string): Promise<void> => ask(ctx, ['grow-device', device], done),
     /** Makes a read-only loop device from the first block of the file (file/other-devices.ts). */
     guard: (ctx: Ctx, file: string) => ask(ctx, ['guard', file], openDevice),
     /** Ends a file system whose device is gone: containers that have it mounted cannot even read cached files any more. */

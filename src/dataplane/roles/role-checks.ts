@@ -7,7 +7,7 @@ import { ASLEEP } from '../../lib/container-labels.js';
 import { eachOf } from '../../lib/each-of.js';
 import { unlessMissing } from '../../lib/files.js';
 import type { HostPaths } from '../host-paths.js';
-import { parseRoleName } from './role-client.js';
+import { GROWER_PREFIX, parseRoleName } from './role-client.js';
 import type { RoleContainers } from './role-container.js';
 
 export interface ForgottenWatchDeps {
@@ -79,6 +79,9 @@ export async function removeLeftoverContainers(
 ): Promise<void> {
   if (!(await engine.answers(ctx))) return;
   const isLeftover = async (name: string, mounted: readonly string[]) => {
+    // The plugin was killed before it could remove this container.
+    if (name.startsWith(GROWER_PREFIX))
+      return mounted.some((source) => source.includes('/propagated-mount/'));
     const directory = paths.container(name.endsWith(ASLEEP) ? name.slice(0, -ASLEEP.length) : name);
     // Labels and names prove nothing: a user's container can have them too.
     if (parseRoleName(name) === null || !mounted.includes(directory)) return false;

@@ -114,6 +114,9 @@ async function removeOthers(directory: string, keep: ReadonlySet<string>): Promi
 
 export const KEEPER_NAME = 'openebs-keeper';
 
+/** The start of the names of the containers that grow a file system (file-systems/grower.ts). */
+export const GROWER_PREFIX = 'openebs-grower-';
+
 export function targetName(volumeId: string): string {
   return `openebs-target-${volumeId}`;
 }

@@ -19,13 +19,19 @@ export interface Store {
    */
   create(ctx: Ctx, replica: Replica, format: Format): Promise<boolean>;
   /**
+   * Extends the data of a replica to at least `sizeBytes`, also while a writer uses it. The new part reads as zeros, and survives a
+   * power failure. Never makes the data smaller.
+   * @throws what `verify` throws; `no_space` or `invalid_argument` if the pool cannot store that much: then the size stays
+   */
+  grow(ctx: Ctx, replica: Replica, sizeBytes: number): Promise<void>;
+  /**
    * Returns the size of the replica's data in bytes, or null if there is no data.
    * @throws `conflict` if something else has taken the place of the data
    */
   sizeOf(replica: ReplicaKey): Promise<number | null>;
   /**
    * Checks that the data is that of the replica. Call it before the replica gets a new writer.
-   * @throws LostDataError if the data is missing; `conflict` if somebody has replaced it or changed its size
+   * @throws LostDataError if the data is missing; `conflict` if somebody has replaced it or made it smaller
    */
   verify(replica: Replica): Promise<void>;
   /**
@@ -78,6 +84,7 @@ export interface ReplicaKey {
 
 /** The data of a volume in one pool, as the records describe it. */
 export interface Replica extends ReplicaKey {
+  /** The data has at least this size. It has more after a growth that the records do not know yet, or not any more. */
   readonly sizeBytes: number;
   /** A thick replica takes all of its space from the pool at once. */
   readonly isThick: boolean;

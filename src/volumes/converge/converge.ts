@@ -12,7 +12,7 @@ import type { VolumeDeps } from '../deps.js';
 import { restoreAttachment } from '../storing/admissions.js';
 import { Storing } from '../storing/storing.js';
 import { Using, chooseAccess } from '../using/using.js';
-import { type ConvergeStep, planSteps } from './plan.js';
+import { type ConvergeStep, OPTIONAL_STEPS, planSteps } from './plan.js';
 import { rejectReplacedFile, rethrowWithPoolProblem } from '../storing/data-problems.js';
 import type { ConvergeOptions, ConvergeSituation, Executor } from './situation.js';
 import { wantedOf } from './wanted.js';
@@ -57,17 +57,16 @@ export class Converger {
     return false;
   }
 
-  /** Returns false if the caller wants no more steps, or if a target did not fall asleep: its volume works all the same. */
+  /** Returns false if the caller wants no more steps, or if an optional step has failed: the volume works all the same. */
   async #tryAll(ctx: Ctx, steps: readonly ConvergeStep[], situation: ConvergeSituation): Promise<boolean> {
     try {
       await this.#executeAll(ctx, steps, situation);
       return situation.options.until?.aborted !== true;
     } catch (err) {
-      if (!steps.includes('sleepTarget')) throw err;
-      ctx.log.info(
-        { volume: situation.wanted.volume.name, err },
-        'cannot put the VSM to sleep yet: retrying',
-      );
+      const step = steps.find((one) => OPTIONAL_STEPS.has(one));
+      if (step === undefined) throw err;
+      const what = step === 'sleepTarget' ? 'put the VSM to sleep' : 'extend the volume';
+      ctx.log.info({ volume: situation.wanted.volume.name, err }, `cannot ${what} yet: retrying`);
       return false;
     }
   }

@@ -8,8 +8,20 @@
  * - The target follows the attachment, and the device follows the target.
  * - The host releases its attachment only after its device is gone and the target admits nobody.
  */
-import { type ObservedStorage, type StoringStep, planStoring, mayAdmit } from '../storing/plan.js';
-import { type ObservedUse, type UsingStep, planUsing, planMount } from '../using/plan.js';
+import {
+  type ObservedStorage,
+  type StoringStep,
+  planStoring,
+  planReplicaGrowth,
+  mayAdmit,
+} from '../storing/plan.js';
+import {
+  type ObservedUse,
+  type UsingStep,
+  planUsing,
+  planFileSystemGrowth,
+  planMount,
+} from '../using/plan.js';
 import type { WantedVolume } from './wanted.js';
 
 export interface ObservedVolume extends ObservedStorage, ObservedUse {}
@@ -17,7 +29,12 @@ export interface ObservedVolume extends ObservedStorage, ObservedUse {}
 export type ConvergeStep = StoringStep | UsingStep;
 
 /** These steps work only while the target matches the records. */
-const NEEDS_TARGET: ReadonlySet<UsingStep> = new Set(['attachDevice', 'formatIfBlank', 'mountFileSystem']);
+const NEEDS_TARGET: ReadonlySet<UsingStep> = new Set([
+  'attachDevice',
+  'formatIfBlank',
+  'growBeforeMount',
+  'mountFileSystem',
+]);
 
 /** Nobody can use the volume until these steps are done. */
 const BEFORE_ANY_USE: ReadonlySet<StoringStep> = new Set([
@@ -26,7 +43,25 @@ const BEFORE_ANY_USE: ReadonlySet<StoringStep> = new Set([
   'markReady',
 ]);
 
+/** The volume works without these steps, so they come last, and their failure is not that of the convergence. */
+export const OPTIONAL_STEPS: ReadonlySet<ConvergeStep> = new Set([
+  'growReplica',
+  'growMounted',
+  'sleepTarget',
+]);
+
+/** Returns the next steps. None: the volume is in its requested state. */
 export function planSteps(wanted: WantedVolume, observed: ObservedVolume): ConvergeStep[] {
+  const steps = planForUse(wanted, observed);
+  if (wanted.volume.status !== 'ready' || steps.some((step) => !OPTIONAL_STEPS.has(step))) return steps;
+  const [growth] = [
+    ...(wanted.isStoredHere ? planReplicaGrowth(observed) : []),
+    ...planFileSystemGrowth(wanted, observed),
+  ];
+  return growth === undefined ? steps : [growth];
+}
+
+function planForUse(wanted: WantedVolume, observed: ObservedVolume): ConvergeStep[] {
   const using = planUsing(wanted, observed);
   const [next] = using;
   if (!wanted.isStoredHere || next === 'fenceDevice') return using;

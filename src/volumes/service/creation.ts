@@ -15,6 +15,7 @@ import { sleep } from '../../lib/sleep.js';
 import type { TargetRecord, VolumeRecord } from '../../state/records.js';
 import { describeDifference, type VolumeSpec } from '../../volume-options/options.js';
 import type { ServiceDeps } from '../deps.js';
+import { mustReplicaGrow } from '../records/growth.js';
 import { chooseHost, isPlaced, type NewVolume } from '../placement.js';
 import { isUnavailable } from '../records/liveness.js';
 import { newVolumeId, targetIqn, optionsOf, storingNode, activeReplica } from '../records/volume.js';
@@ -75,13 +76,20 @@ async function begin(
 ): Promise<Begun | null> {
   const { records } = deps;
   const existing = await findExisting(ctx, deps, order.name);
-  const difference =
-    existing && describeDifference({ ...optionsOf(existing), sizeBytes: existing.wantedBytes }, order.spec);
+  const difference = existing && differenceTo(existing, order.spec);
   if (difference)
     throw new AppError('conflict', `volume ${order.name} already exists with other options: ${difference}`);
   if (!existing && !(await insertRecords(ctx, deps, order, failed))) return null;
   const volume = records.volume(order.name) ?? (await records.fetch(ctx, order.name));
   return volume && { volume, host: storingNode(volume) ?? deps.node, isNew: existing === null };
+}
+
+/** A volume that has grown still matches the smaller size with which it was created, for example in a Compose file. */
+function differenceTo(existing: VolumeRecord, spec: VolumeSpec): string | undefined {
+  const { wantedBytes } = existing;
+  const hasGrown = activeReplica(existing).generation > 1 || mustReplicaGrow(existing);
+  const sizeBytes = hasGrown ? Math.min(wantedBytes, spec.sizeBytes) : wantedBytes;
+  return describeDifference({ ...optionsOf(existing), sizeBytes }, spec);
 }
 
 /** Returns the volume that has this name; null if the name is free. @throws `conflict` while that volume is being removed */

@@ -8,6 +8,7 @@ import type { NameOf } from '../../lib/host-names.js';
 import type { NodeRecord, SpaceReport, VolumeRecord } from '../../state/records.js';
 import { STILL_USED } from '../using/dead-devices.js';
 import type { ServiceDeps } from '../deps.js';
+import { fileSystemBytesOf } from '../records/growth.js';
 import { isUnavailable } from '../records/liveness.js';
 import { optionsOf, storingNode } from '../records/volume.js';
 import { fullText, stalledProblemOf } from '../space/volume-use.js';
@@ -44,7 +45,8 @@ export function healthOf(
 }
 
 function fullProblemsOf(volume: VolumeRecord, { full, files }: SpaceReport): string[] {
-  return full === null ? [] : [fullText(full, { ...optionsOf(volume), name: volume.name }, files?.used ?? 0)];
+  const described = { ...optionsOf(volume), name: volume.name, sizeBytes: fileSystemBytesOf(volume) };
+  return full === null ? [] : [fullText(full, described, files?.used ?? 0)];
 }
 
 function isDataMissing(deps: ServiceDeps, volume: VolumeRecord, { nodes }: KnownHosts): boolean {

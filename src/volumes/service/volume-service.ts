@@ -45,6 +45,8 @@ export interface VolumeStatus extends Partial<Omit<VolumeOptions, 'access'>> {
   readonly state?: VolumeState;
   /** For people; `sizeBytes` is for programs. */
   readonly size?: string;
+  /** What a resize still waits for, or why it has failed; missing: nothing. */
+  readonly resize?: string;
   /** Node that stores the data. */
   readonly node?: string;
   /** Name of that node. */

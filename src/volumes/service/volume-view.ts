@@ -4,6 +4,7 @@ import { hostPort } from '../../lib/addresses.js';
 import { formatSize } from '../../lib/size.js';
 import type { AttachmentRecord, SpaceReport, TargetRecord, VolumeRecord } from '../../state/records.js';
 import { inspectedOptions } from '../../volume-options/options.js';
+import { describeGrowth } from '../records/growth.js';
 import type { UnreadableVolume } from '../records/known-volumes.js';
 import type { DeletedVolume } from '../records/trash-records.js';
 import { optionsOf, isStoredOn } from '../records/volume.js';
@@ -49,6 +50,7 @@ export function viewVolume(
       state: damage !== null && state === 'ready' ? 'troubled' : state,
       size: formatSize(options.sizeBytes),
       ...inspectedOptions(options),
+      ...growthOf(volume),
       ...placeOf(target, hosts),
       ...(target && { vsm: vsmOf(deps, target, attachment) }),
       attachedTo,
@@ -67,6 +69,11 @@ export function viewVolume(
 function restorableOf(name: string, deleted: readonly DeletedVolume[]): Pick<VolumeStatus, 'restorable'> {
   const restorable = restoreHint(name, deleted);
   return restorable === null ? {} : { restorable };
+}
+
+function growthOf(volume: VolumeRecord): Pick<VolumeStatus, 'resize'> {
+  const resize = describeGrowth(volume);
+  return resize === null ? {} : { resize };
 }
 
 function placeOf(

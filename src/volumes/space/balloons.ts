@@ -17,6 +17,7 @@ import { eachOf } from '../../lib/each-of.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import { msToBeat } from '../../lib/sleep.js';
 import type { TargetRecord, VolumeRecord } from '../../state/records.js';
+import { fileSystemBytesOf } from '../records/growth.js';
 import type { Liveness } from '../records/liveness.js';
 import type { VolumeRecords } from '../records/volume-records.js';
 import { replicaOf, isStoredOn, activeReplica } from '../records/volume.js';
@@ -133,7 +134,7 @@ export class Balloons {
     });
   }
 
-  /** Called before a mount is answered. Fast while the disk has plenty of space. */
+  /** Called before a mount is answered, and after a mounted file system has grown. Fast while the disk has plenty of space. */
   async mounted(ctx: Ctx, volume: VolumeRecord): Promise<void> {
     const { node, store } = this.#deps;
     this.#usedPools = null;
@@ -336,7 +337,7 @@ export class Balloons {
     return fileSystems.measure(
       volumes.map((volume) => ({
         mountpoint: paths.mountpoint(volume.id),
-        sizeBytes: activeReplica(volume).sizeBytes,
+        sizeBytes: fileSystemBytesOf(volume),
       })),
     );
   }

@@ -5,6 +5,7 @@
 import { type Ctx, withDeadline } from '../../context.js';
 import { unlessAborted } from '../../lib/sleep.js';
 import type { VolumeRecord } from '../../state/records.js';
+import { fileSystemBytesOf } from '../records/growth.js';
 import { isStoredOn, replicaOf } from '../records/volume.js';
 import type { BalloonsDeps } from './balloons.js';
 
@@ -66,10 +67,10 @@ export class RemoteBalloons {
     const limited = withDeadline(ctx, STEP_MS);
     const mountpoint = paths.mountpoint(id);
     const resizing = (async () => {
-      const [space] = await fileSystems.measure([{ mountpoint, sizeBytes }]);
+      const [space] = await fileSystems.measure([{ mountpoint, sizeBytes: fileSystemBytesOf(volume) }]);
       if (!space) return;
       const { free, balloon, used } = space;
-      // The host with the data does not know which part of the free space this file system keeps for itself.
+      // The host with the data does not know which part of the free space this file system keeps for itself, or has not grown into yet.
       const kept = sizeBytes - free - balloon - used;
       const wanted = Math.min(Math.max(0, recorded - kept), balloon + free);
       if (Math.abs(wanted - balloon) >= LEAST_CHANGE_BYTES)

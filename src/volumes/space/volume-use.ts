@@ -13,8 +13,9 @@ import { formatSize } from '../../lib/size.js';
 import { unlessAborted } from '../../lib/sleep.js';
 import type { SpaceReport, VolumeRecord, ReplicaRecord } from '../../state/records.js';
 import type { MountCounts } from '../using/mount-counts.js';
+import { fileSystemBytesOf } from '../records/growth.js';
 import type { VolumeRecords } from '../records/volume-records.js';
-import { activeReplica, replicaOf, isStoredOn } from '../records/volume.js';
+import { activeReplica, isStoredOn } from '../records/volume.js';
 
 export interface VolumeUseDeps {
   readonly node: string;
@@ -42,6 +43,7 @@ export interface Use extends Omit<Measured, 'device'> {
 /** What was measured, and the activity of its device before. */
 interface Measurement extends Measured {
   readonly activity: string | undefined;
+  readonly sizeBytes: number;
 }
 
 /** If reads or writes wait for this long and none completes, the volume has a problem. A working disk is faster. */
@@ -84,20 +86,24 @@ export class VolumeUse {
     const mounted = records.volumes().filter(({ id }) => counts.total(id) > 0);
     if (mounted.length > 0) await this.#readActivities();
     const activityOf = (device: string) => this.#activities.get(path.basename(device))?.activity;
-    const changed = mounted.filter(({ id }) => {
-      const known = this.#measured.get(id);
-      return known?.activity === undefined || known.activity !== activityOf(known.device);
+    const changed = mounted.filter((volume) => {
+      const known = this.#measured.get(volume.id);
+      if (known?.sizeBytes !== fileSystemBytesOf(volume)) return true;
+      return known.activity === undefined || known.activity !== activityOf(known.device);
     });
     const spaces = await fileSystems.measure(
       changed.map((volume) => ({
         mountpoint: paths.mountpoint(volume.id),
-        sizeBytes: activeReplica(volume).sizeBytes,
+        sizeBytes: fileSystemBytesOf(volume),
       })),
     );
     const measured = new Map(mounted.map(({ id }) => [id, this.#measured.get(id)]));
-    for (const [index, { id }] of changed.entries()) {
-      const space = spaces[index];
-      measured.set(id, space ? { ...space, activity: activityOf(space.device) } : undefined);
+    for (const [index, volume] of changed.entries()) {
+      const [space, sizeBytes] = [spaces[index], fileSystemBytesOf(volume)];
+      measured.set(
+        volume.id,
+        space ? { ...space, sizeBytes, activity: activityOf(space.device) } : undefined,
+      );
     }
     this.#measured = new Map([...measured].flatMap(([id, space]) => (space ? [[id, space]] : [])));
     this.#uses = new Map(
@@ -112,7 +118,7 @@ export class VolumeUse {
   /** Measures a mounted volume now. Null if that fails or takes too long. */
   async measureOne(ctx: Ctx, volume: VolumeRecord): Promise<Use | null> {
     const { fileSystems, paths } = this.#deps;
-    const { volumeId: id, sizeBytes } = replicaOf(volume);
+    const [id, sizeBytes] = [volume.id, fileSystemBytesOf(volume)];
     const measuring = fileSystems.measure([{ mountpoint: paths.mountpoint(id), sizeBytes }]);
     const [found] = await unlessAborted(measuring, withDeadline(ctx, MEASURE_ONE_MS).signal).catch(() => []);
     if (!found) return null;
@@ -122,7 +128,7 @@ export class VolumeUse {
   }
 
   #useOf(volume: VolumeRecord, found: Measured, isBusy: boolean): Use {
-    const { pool, sizeBytes } = activeReplica(volume);
+    const [{ pool }, sizeBytes] = [activeReplica(volume), fileSystemBytesOf(volume)];
     const { free, balloon, used, files, device } = found;
     const stalledMs = this.#howLong('stalled', device) ?? 0;
     const isStoredHere = isStoredOn(volume, this.#deps.node);
@@ -208,7 +214,7 @@ export function fullText(
   if (full === 'pool')
     return `volume ${name} is full, because pool ${pool} is full: free some space on the disk of the pool`;
   if (full === 'space')
-    return `volume ${name} is full (${formatSize(sizeBytes)}): delete files, or copy the data to a larger volume`;
+    return `volume ${name} is full (${formatSize(sizeBytes)}): delete files, or make it larger with "docker openebs volume resize ${name} SIZE"`;
   return (
     `volume ${name} has ${String(files)} files, the maximum of its file system: delete files, or copy the data to a ` +
     'volume with a higher maximum (option mkfs)'

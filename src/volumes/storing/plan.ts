@@ -22,6 +22,8 @@ export interface ObservedStorage {
   readonly isInTrash?: boolean;
   /** This host keeps the data of removed volumes (TRASH_KEEP). */
   readonly hasTrash?: boolean;
+  /** The replica is smaller than it should be, and may grow now. */
+  readonly growsReplica?: boolean;
   readonly target: {
     readonly present: boolean;
     /** The target needs no change: it is ready and admits the initiator in the records, or direct access does not need it. */
@@ -40,6 +42,8 @@ export interface ObservedStorage {
 export type StoringStep =
   /** Creates the data of the replica, with its file system if that is fast. */
   | 'createReplica'
+  /** Extends the data, and records its size. */
+  | 'growReplica'
   /** Starts or changes the target to match the records. For direct access, it closes the data file instead. */
   | 'updateTarget'
   | 'recreateTarget'
@@ -96,6 +100,14 @@ function planTarget(
     return ['recreateTarget'];
   if (!upToDate) return ['updateTarget'];
   return sleep === 'due' ? ['sleepTarget'] : [];
+}
+
+/**
+ * Plans the growth of the replica. Only a target that matches the records can tell that growth from a foreign write: one that is
+ * stopped would later find its file changed, and reject its initiator.
+ */
+export function planReplicaGrowth({ growsReplica, target }: ObservedStorage): StoringStep[] {
+  return growsReplica === true && target.upToDate ? ['growReplica'] : [];
 }
 
 /** True if the target may still admit an initiator. Without its data file a target cannot start, so it admits nobody. */

@@ -25,6 +25,7 @@ import { replaceAttachment } from './admissions.js';
 import { rejectReplacedFile } from './data-problems.js';
 import { IdleTimes } from './idle-times.js';
 import type { StoringStep, ObservedStorage } from './plan.js';
+import { growReplica, neededBytes } from './replica-growth.js';
 
 /** What the store and the target report about a volume. */
 export interface StorageFacts {
@@ -55,6 +56,7 @@ export class Storing {
 
   readonly steps: Readonly<Record<StoringStep, Executor>> = {
     createReplica: (ctx, { wanted }) => this.#createReplica(ctx, wanted.volume),
+    growReplica: (ctx, { wanted }) => growReplica(ctx, this.#deps, wanted.volume),
     updateTarget: (ctx, situation) => this.#updateTarget(ctx, situation),
     recreateTarget: (ctx, { wanted }) =>
       this.#deps.targets.recreate(ctx, targetSpec(wanted, wanted.attachment)),
@@ -96,10 +98,13 @@ export class Storing {
     facts: StorageFacts,
     options: ConvergeOptions,
   ): Promise<ObservedStorage> {
+    const { volume } = wanted;
+    const isSmall = neededBytes(volume, facts.storedBytes) > activeReplica(volume).sizeBytes;
     return {
-      hasData: hasData(wanted.volume, facts.storedBytes),
+      hasData: hasData(volume, facts.storedBytes),
       isInTrash: facts.isInTrash && this.#deps.records.current,
       hasTrash: this.#deps.trashKeepMs > 0,
+      growsReplica: isSmall && options.inBackground === true && this.#deps.records.current,
       target: await this.#observedTarget(ctx, { wanted, target: facts.target, options }),
     };
   }

@@ -16,6 +16,7 @@ import type { MountOrigin } from '../using/mount-counts.js';
 import { findDataProblem } from '../storing/data-problems.js';
 import { STALE_MOUNT_MS } from '../converge/volume-work.js';
 import type { ServiceDeps } from '../deps.js';
+import { mustGrowMounted, mustReplicaGrow } from '../records/growth.js';
 import { isRestoring, isStoredOn, replicaOf, isHeldByOperation } from '../records/volume.js';
 import { isCopyOfNode } from '../volume-errors.js';
 import { DataFiles } from '../storing/data-files.js';
@@ -139,6 +140,7 @@ export class Upkeep {
       void this.#files.guard(ctx, name);
       const volume = attempt(() => records.volume(name));
       if (volume) this.#followVolume(volume);
+      this.followGrowth(name);
     };
     const reconcile = async (names: readonly string[]): Promise<void> => {
       if (names.length === 0) return;
@@ -159,6 +161,14 @@ export class Upkeep {
         ctx.log.warn({ err }, 'cannot apply a change of the records now: retrying at the next regular check');
       });
     });
+  }
+
+  /** Continues a growth of the volume soon. Call it after asking for one: a host does not hear of its own changes of the records. */
+  followGrowth(name: string): void {
+    const volume = attempt(() => this.#deps.records.volume(name));
+    if (!volume || !this.#isGrowing(volume)) return;
+    this.#deps.work.changes.note(name);
+    this.#checkSoon([name]);
   }
 
   hasMounts(): boolean {
@@ -286,6 +296,7 @@ export class Upkeep {
     }
     const isRecorded = await this.#recordTarget(ctx, volume);
     const isWell = await this.#reportProblem(ctx, volume);
+    if (this.#isGrowing(volume)) return;
     if (isWell && isRecorded && users === 'counted' && this.#isAtRest(volume)) settle();
   }
 
@@ -308,6 +319,13 @@ export class Upkeep {
     return () => {
       settle(pulse);
     };
+  }
+
+  /** True if this host has a step of a growth left. */
+  #isGrowing(volume: VolumeRecord): boolean {
+    const { counts, node } = this.#deps;
+    if (isStoredOn(volume, node) && mustReplicaGrow(volume)) return true;
+    return (counts.total(volume.id) > 0 || isHeldByOperation(volume, node)) && mustGrowMounted(volume);
   }
 
   /** False while a step waits for the engine, for etcd or for time, and while the volume can change without notice. */

@@ -13,6 +13,7 @@
  */
 import type { VolumeRecord } from '../../state/records.js';
 import type { WantedVolume } from '../converge/wanted.js';
+import { mustFileSystemGrow } from '../records/growth.js';
 
 export interface ObservedUse {
   readonly device: {
@@ -26,6 +27,8 @@ export interface ObservedUse {
   };
   /** The device may be detached: false while the engine seems to be starting or stopping. */
   readonly detachable: boolean;
+  /** The file system is smaller than the replica, and may grow now if it is mounted. */
+  readonly growsFileSystem?: boolean;
   readonly mount: {
     /** The mount is complete and, if the device is known, uses the current one. */
     readonly current: boolean;
@@ -40,7 +43,11 @@ export type UsingStep =
   /** Detaches the device even while containers use it: the attachment is no longer valid. */
   | 'fenceDevice'
   | 'formatIfBlank'
+  /** For ext4, which not every host can grow while it is mounted. */
+  | 'growBeforeMount'
   | 'mountFileSystem'
+  /** Extends the device, then the file system. */
+  | 'growMounted'
   | 'unmountFileSystem'
   | 'detachDevice'
   | 'releaseAttachment';
@@ -65,8 +72,18 @@ function planToMount({ volume, isUsedHere }: WantedVolume, { device, mount }: Ob
 }
 
 /** The steps from a usable device to a mounted file system. */
-export function planMount({ formatted }: VolumeRecord): UsingStep[] {
-  return formatted ? ['mountFileSystem'] : ['formatIfBlank', 'mountFileSystem'];
+export function planMount(volume: VolumeRecord): UsingStep[] {
+  const steps: UsingStep[] = volume.formatted ? [] : ['formatIfBlank'];
+  if (volume.fs === 'ext4' && mustFileSystemGrow(volume)) steps.push('growBeforeMount');
+  return [...steps, 'mountFileSystem'];
+}
+
+/** Plans the growth of a mounted file system. */
+export function planFileSystemGrowth(
+  { mounted }: WantedVolume,
+  { growsFileSystem, device, mount }: ObservedUse,
+): UsingStep[] {
+  return growsFileSystem === true && mounted && device.usable && mount ? ['growMounted'] : [];
 }
 
 /** True for a mount on a dead, older or stopping device, and for one that the kernel made read-only. */

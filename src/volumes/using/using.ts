@@ -9,11 +9,13 @@ import type { VolumeRecord } from '../../state/records.js';
 import type { Executor, ConvergeOptions, ConvergeSituation } from '../converge/situation.js';
 import { type WantedVolume, requirePlanned, deviceSpec } from '../converge/wanted.js';
 import type { VolumeDeps } from '../deps.js';
+import { mustGrowMounted } from '../records/growth.js';
 import { activeReplica, replicaOf, optionsOf, isStoredOn } from '../records/volume.js';
 import { rethrowWithPoolProblem } from '../storing/data-problems.js';
 import { acquireDirectAttachment, acquireAttachment, attachDevice } from './attach.js';
 import { DeadDevices } from './dead-devices.js';
 import { endCachedReads, detachByForce } from './fencing.js';
+import { growBeforeMount, growMounted } from './file-system-growth.js';
 import type { UsingStep, ObservedUse } from './plan.js';
 
 /** What the kernel and the initiator report about a volume. */
@@ -55,7 +57,9 @@ export class Using {
     attachDevice: (ctx, { wanted }) => attachDevice(ctx, this.#deps, wanted),
     fenceDevice: (ctx, situation) => this.#fence(ctx, situation),
     formatIfBlank: (ctx, situation) => this.#formatIfBlank(ctx, situation),
+    growBeforeMount: (ctx, situation) => growBeforeMount(ctx, this.#deps, situation),
     mountFileSystem: (ctx, situation) => this.#mount(ctx, situation),
+    growMounted: (ctx, situation) => growMounted(ctx, this.#deps, situation),
     unmountFileSystem: (ctx, situation) => this.#unmount(ctx, situation),
     detachDevice: (ctx, { wanted }) => this.#detach(ctx, wanted.volume),
     releaseAttachment: (ctx, situation) => this.#releaseAttachment(ctx, situation),
@@ -91,8 +95,16 @@ export class Using {
     return {
       device: observedDevice(wanted, device),
       detachable,
+      growsFileSystem: await this.#mayGrow(ctx, wanted, options),
       mount: mount && observedMount(mount, device.path),
     };
+  }
+
+  /** A mounted file system grows in a container, so that needs the engine, and no call of the engine may wait for it. */
+  async #mayGrow(ctx: Ctx, { volume, mounted }: WantedVolume, options: ConvergeOptions): Promise<boolean> {
+    const { engine, records } = this.#deps;
+    const isDue = mounted && mustGrowMounted(volume) && options.inBackground === true;
+    return isDue && records.current && engine.answers(ctx);
   }
 
   /** How the volume was attached to this host at the last observation; empty: not attached. */

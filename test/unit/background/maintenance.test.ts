@@ -117,6 +117,7 @@ function start(duplicate: DuplicateNode = { host: null, isChecked: true }): Main
     } as unknown as Upkeep,
     paths: createHostPaths(root, '/mnt'),
     repairs: { all: () => [] },
+    autogrow: { check: () => Promise.resolve([]) },
     use: { measure: () => Promise.resolve([]), all: () => [], pools: () => ({}) },
     troubles: () => ({}),
     lostVolumes: () => [],

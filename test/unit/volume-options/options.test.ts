@@ -30,6 +30,7 @@ describe('parseOptions', () => {
   it('uses the defaults for missing options', () => {
     expect(parse({})).toEqual({
       sizeBytes: 10 * gib,
+      autogrowBytes: 0,
       fs: 'ext4',
       mkfsOptions: [],
       mountOptions: [],
@@ -124,7 +125,7 @@ describe('parseOptions', () => {
     [{ mode: 'rwx' }, 'option mode:'],
     [{ pool: '..' }, 'option pool: ".."'],
     [{ pool: 'a/b' }, 'option pool:'],
-    [{ siez: '1G' }, 'no option "siez"', 'did you mean size?', 'allowed: size, fs, mkfs'],
+    [{ siez: '1G' }, 'no option "siez"', 'did you mean size?', 'allowed: size, autogrow, fs'],
     [{ fsType: 'xfs' }, 'did you mean fs?'],
     [{ replicas: '3' }, 'no option "replicas"', '-o help'],
     [{ __proto__x: '1' }, 'no option'],

@@ -126,6 +126,9 @@ class World {
       expect(status, 'status when a data file is created').toBe('creating');
       this.backing = true;
     },
+    growReplica: () => expect.unreachable('nobody resizes a volume in this world'),
+    growBeforeMount: () => expect.unreachable('nobody resizes a volume in this world'),
+    growMounted: () => expect.unreachable('nobody resizes a volume in this world'),
     updateTarget: (node) => {
       this.#serve(node, this.attachment?.epoch ?? null);
     },

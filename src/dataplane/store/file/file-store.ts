@@ -17,7 +17,7 @@ import {
   FORGET,
   LostDataError,
 } from '../store.js';
-import { readBackingSize, rejectReplaced, COPY_OUT } from './identity.js';
+import { readBackingSize, rejectReplaced, withSecondName, COPY_OUT } from './identity.js';
 import { backingFile, backingDirectory } from './layout.js';
 import { rejectOtherDevice } from './other-devices.js';
 import { requireDisk } from './pool-disks.js';
@@ -40,7 +40,7 @@ import { readUsage, usedBytes } from './usage.js';
 
 export interface FileStoreOptions {
   readonly paths: Pools;
-  readonly mounter: Pick<Mounter, 'fileOf'>;
+  readonly mounter: Pick<Mounter, 'fileOf' | 'growFile'>;
 }
 
 export function createFileStore(options: FileStoreOptions): Store {
@@ -57,12 +57,8 @@ export function createFileStore(options: FileStoreOptions): Store {
       await paths.awaitMounts(backingDirectory(paths, replica));
       return readBackingSize(paths, replica);
     },
-    async verify(replica) {
-      await requireUsedPool(paths, replica.pool);
-      // Before the size, because this error names the file that still has the data.
-      await rejectReplaced(paths, replica);
-      await checkBacking(paths, replica);
-    },
+    grow: (ctx, replica, sizeBytes) => grow(ctx, options, replica, sizeBytes),
+    verify: (replica) => verify(paths, replica),
     maintain: (ctx, replica) => maintain(ctx, options, replica),
     usage: (replica) => readUsage(paths, replica),
     delete: (replica) => deleteBacking(paths, replica),
@@ -81,6 +77,35 @@ export function createFileStore(options: FileStoreOptions): Store {
 /** The mountpoint of a pool's disk can still have the trash from the time before the pool got that disk. */
 async function requireUsedPool(paths: HostPaths, pool: string): Promise<void> {
   if ((await checkPoolHasVolumes(paths, pool)) === 'trash') await requireDisk(paths, pool);
+}
+
+async function verify(paths: HostPaths, replica: Replica): Promise<void> {
+  await requireUsedPool(paths, replica.pool);
+  // Before the size, because this error names the file that still has the data.
+  await rejectReplaced(paths, replica);
+  await checkBacking(paths, replica);
+}
+
+async function grow(
+  ctx: Ctx,
+  { paths, mounter }: FileStoreOptions,
+  replica: Replica,
+  sizeBytes: number,
+): Promise<void> {
+  const { pool } = replica;
+  await verify(paths, replica);
+  // The file takes no more space, but its file system needs some to grow.
+  if (((await readBackingSize(paths, replica)) ?? 0) < sizeBytes) await requireSpace(paths, pool);
+  await probePool(paths, pool, 'sync');
+  // Before the size changes, because that cannot be undone.
+  if (replica.isThick) await allocateBacking(ctx, paths, { ...replica, sizeBytes });
+  const extend = (file: string) => mounter.growFile(ctx, file, sizeBytes);
+  await withSecondName(paths, replica, extend).catch((reason: unknown) => {
+    // The text of EFBIG.
+    if (!AppError.from(reason).message.includes('File too large')) throw reason;
+    const text = `the file system of pool ${pool} cannot store a file of ${formatSize(sizeBytes)}: choose a smaller size`;
+    throw new AppError('invalid_argument', text, { cause: reason });
+  });
 }
 
 async function requireSpace(paths: HostPaths, pool: string): Promise<void> {
@@ -200,7 +225,7 @@ async function allocateBacking(
     throw new AppError(
       'no_space',
       `pool ${pool} has ${formatSize(available)} available, but a volume with provision=thick needs ${formatSize(wanted)} ` +
-        'now: free some space on its disk, or create a smaller volume',
+        'now: free some space on its disk, or choose a smaller size',
     );
   const file = paths.view(backingFile(paths, { pool, volumeId }));
   // Without --keep-size, it would create a missing file.
@@ -255,10 +280,10 @@ async function rejectMissingDirectory(paths: HostPaths, replica: ReplicaKey): Pr
   throw deleted?.hasData === true ? inTrash(deleted) : missingDirectory(backingFile(paths, replica));
 }
 
-/** @throws `unavailable` if the backing file is missing, `conflict` if its size differs from the record */
+/** @throws `unavailable` if the backing file is missing, `conflict` if it is smaller than the record says */
 async function checkBacking(paths: HostPaths, { pool, volumeId, sizeBytes }: Replica): Promise<void> {
   const found = await readBackingSize(paths, { pool, volumeId });
-  if (found === sizeBytes) return requireDisk(paths, pool);
+  if (found !== null && found >= sizeBytes) return requireDisk(paths, pool);
   const file = backingFile(paths, { pool, volumeId });
   const other = found === null ? await findPool(paths, volumeId).catch(() => undefined) : undefined;
   if (other !== undefined && other !== pool) throw movedToPool(paths, { pool, volumeId }, other);

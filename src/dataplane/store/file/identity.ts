@@ -83,6 +83,20 @@ export function holdFile(paths: HostPaths, { pool, volumeId }: ReplicaKey): Prom
   });
 }
 
+/** Lets the plugin change the data file through its second name, because a change through disk.img counts as a foreign write. */
+export async function withSecondName(
+  paths: Pools,
+  volume: ReplicaKey,
+  change: (file: string) => Promise<void>,
+): Promise<void> {
+  const isUsed = await isUsedBy(paths, volume, (await identifyBacking(paths, volume)) ?? undefined);
+  try {
+    await change(await holdFile(paths, volume));
+  } finally {
+    if (!isUsed) await removeSecondName(paths, volume);
+  }
+}
+
 /**
  * Removes the second name after the last use. Keeps it if disk.img is another file now: it may be the only name of the data.
  * `lastFile`: identifies the file that containers have used, if known.

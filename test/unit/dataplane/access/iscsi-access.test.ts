@@ -82,7 +82,13 @@ function fakeHost() {
     if (host.held) return Promise.resolve(true);
     return Promise.resolve(host.heldFor-- > 0);
   };
-  const options = { cluster: 'cluster', drainSeconds: 1, isInUse, roles };
+  const options = {
+    cluster: 'cluster',
+    drainSeconds: 1,
+    isInUse,
+    roles,
+    mounter: { growInitiator: () => Promise.resolve() },
+  };
   return Object.assign(host, {
     access: createIscsiAccess(options),
     /** The plugin with another setting, which would write another spec. */

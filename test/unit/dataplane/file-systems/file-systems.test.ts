@@ -36,6 +36,9 @@ const refuse = (...request: string[]) => {
   return Promise.reject(new Error('refused'));
 };
 const fileSystems = createFileSystems({
+  growFile: () => refuse('grow'),
+  growDevice: () => refuse('grow'),
+  growInitiator: () => refuse('grow'),
   attach: (_ctx, file, sizeBytes) => refuse('attach', file, String(sizeBytes)),
   mount: (_ctx, { device, directory, type, options }) => refuse('mount', device, directory, type, options),
   unmount: (_ctx, { directory }) => refuse('unmount', directory),

@@ -95,6 +95,7 @@ function fakeEngine(given: Partial<Engine>): Engine {
   return {
     answers: refuse('answers'),
     info: refuse('info'),
+    runJob: refuse('runJob'),
     ensureImage: refuse('ensureImage'),
     imageState: () => 'ready',
     findsDirectory: refuse('findsDirectory'),

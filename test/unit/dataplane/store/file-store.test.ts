@@ -6,6 +6,7 @@ import { createHostPaths } from '../../../../src/dataplane/host-paths.js';
 import { createFileStore } from '../../../../src/dataplane/store/file/file-store.js';
 import { backingDirectory } from '../../../../src/dataplane/store/file/layout.js';
 import type { ReplicaKey } from '../../../../src/dataplane/store/store.js';
+import { storeMounter } from '../../../fakes/mounter.js';
 
 /** Returns a function that verifies a replica of the pool `default`, on a host that has only these empty directories. */
 function verifierWith(...directories: readonly ReplicaKey[]): (volumeId: string) => Promise<void> {
@@ -16,7 +17,7 @@ function verifierWith(...directories: readonly ReplicaKey[]): (volumeId: string)
   const paths = createHostPaths(root, '/mnt');
   for (const replica of directories)
     mkdirSync(paths.view(backingDirectory(paths, replica)), { recursive: true });
-  const store = createFileStore({ paths, mounter: { fileOf: () => Promise.resolve({ identity: '' }) } });
+  const store = createFileStore({ paths, mounter: storeMounter });
   return (volumeId) => store.verify({ pool: 'default', volumeId, sizeBytes: 1, isThick: false });
 }
 

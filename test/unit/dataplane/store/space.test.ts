@@ -25,6 +25,9 @@ const unused = () => Promise.reject(new Error('unused'));
 const fileSystems = createFileSystems({
   ...{ attach: unused, mount: unused, unmount: unused, readHead: unused, fileOf: unused, shutDown: unused },
   flush: unused,
+  growFile: unused,
+  growDevice: unused,
+  growInitiator: unused,
   resizeBalloon: () => Promise.resolve(false),
 });
 

@@ -195,7 +195,8 @@ it('a volume that a short-lived container has filled stays full, also after a re
   onDisk = use(1024);
   await unmount('b');
   const full = { state: 'full', usedBytes: 1024 * MIB } as const;
-  const error = 'volume db is full (1 GiB): delete files, or copy the data to a larger volume';
+  const error =
+    'volume db is full (1 GiB): delete files, or make it larger with "docker openebs volume resize db SIZE"';
   await expectEverywhere({ ...full, error });
   await stop('b');
   await start('b');

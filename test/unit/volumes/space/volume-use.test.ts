@@ -89,7 +89,10 @@ it('says that the pool is full only while it is', async () => {
 });
 
 it.each([
-  [{ free: MIB }, 'volume db is full (1 GiB): delete files, or copy the data to a larger volume'],
+  [
+    { free: MIB },
+    'volume db is full (1 GiB): delete files, or make it larger with "docker openebs volume resize db SIZE"',
+  ],
   [{ free: 0, balloon: 800 * MIB }, 'volume db is full, because pool default is full: free some space'],
   [{ files: { used: 65_536, free: 0 } }, 'volume db has 65536 files, the maximum of its file system'],
   [{ files: null }, null],

@@ -1,7 +1,7 @@
 import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterEach, beforeEach, expect, it, vi } from 'vitest';
+import { afterEach, beforeEach, expect, it } from 'vitest';
 import type { Ctx } from '../../../../src/context.js';
 import { createHostPaths } from '../../../../src/dataplane/host-paths.js';
 import { createFileStore } from '../../../../src/dataplane/store/file/file-store.js';
@@ -11,6 +11,7 @@ import { createLog } from '../../../../src/log.js';
 import type { TargetRecord } from '../../../../src/state/records.js';
 import { findStrays } from '../../../../src/volumes/upkeep/strays.js';
 import { newVolumeId } from '../../../../src/volumes/records/volume.js';
+import { storeMounter } from '../../../fakes/mounter.js';
 
 let root: string;
 
@@ -32,7 +33,7 @@ const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signa
 const look = (containers: string[], isAlive = false, { here = [], elsewhere = [] }: Use = {}) =>
   findStrays(ctx, {
     access: { list: () => Promise.resolve([...here]) },
-    store: createFileStore({ paths: createHostPaths(root, '/mnt'), mounter: { fileOf: vi.fn() } }),
+    store: createFileStore({ paths: createHostPaths(root, '/mnt'), mounter: storeMounter }),
     targets: {
       // The cast: only the initiators are read.
       observe: (_ctx, { volumeId: id }) =>

@@ -1,0 +1,70 @@
+/**
+ * Reads and changes what the record of a volume says about its growth. Pure functions.
+ *
+ * A growth passes three sizes, each of which only rises: `wantedBytes` (a user or autogrow), the `sizeBytes` of the replica (the host
+ * that stores it), and its `fileSystemBytes` (the host that mounts it). Only a size that the pool refuses is taken back.
+ */
+import { formatSize } from '../../lib/size.js';
+import type { VolumeRecord } from '../../state/records.js';
+import { activeReplica, withActiveReplica } from './volume.js';
+
+/** Returns the part of the replica that its file system uses, in bytes. */
+export function fileSystemBytesOf(volume: VolumeRecord): number {
+  const { fileSystemBytes, sizeBytes } = activeReplica(volume);
+  return fileSystemBytes ?? sizeBytes;
+}
+
+/** True if the replica is smaller than the user wants it. */
+export function mustReplicaGrow(volume: VolumeRecord): boolean {
+  return volume.wantedBytes > activeReplica(volume).sizeBytes;
+}
+
+/** True if the replica has grown, and its file system not yet. */
+export function mustFileSystemGrow(volume: VolumeRecord): boolean {
+  return fileSystemBytesOf(volume) < activeReplica(volume).sizeBytes;
+}
+
+/** True if the host that has the volume mounted is to grow its file system now. */
+export function mustGrowMounted(volume: VolumeRecord): boolean {
+  return mustFileSystemGrow(volume) && volume.growsAtNextMount !== true;
+}
+
+/** Asks for at least this size. */
+export function withWantedSize(volume: VolumeRecord, sizeBytes: number): VolumeRecord {
+  return { ...volume, wantedBytes: Math.max(volume.wantedBytes, sizeBytes), growthFailure: undefined };
+}
+
+/** Notes that the data of the replica has this size now. */
+export function withGrownReplica(volume: VolumeRecord, sizeBytes: number): VolumeRecord {
+  const before = activeReplica(volume);
+  if (sizeBytes <= before.sizeBytes) return volume;
+  const grown = { sizeBytes, fileSystemBytes: fileSystemBytesOf(volume), generation: before.generation + 1 };
+  return withActiveReplica(withWantedSize(volume, sizeBytes), grown);
+}
+
+/** Takes back a size that the pool has refused, unless somebody has asked for another one meanwhile. */
+export function withRefusedSize(volume: VolumeRecord, sizeBytes: number, reason: string): VolumeRecord {
+  if (volume.wantedBytes !== sizeBytes) return volume;
+  const growthFailure = `cannot grow to ${formatSize(sizeBytes)}: ${reason}`;
+  return { ...volume, wantedBytes: activeReplica(volume).sizeBytes, growthFailure };
+}
+
+/** Notes that the file system has this size now. The replica may have grown again meanwhile. */
+export function withGrownFileSystem(volume: VolumeRecord, sizeBytes: number): VolumeRecord {
+  const fileSystemBytes = sizeBytes < activeReplica(volume).sizeBytes ? sizeBytes : undefined;
+  const grown = withActiveReplica(volume, { fileSystemBytes });
+  return { ...grown, growsAtNextMount: undefined, growthFailure: undefined };
+}
+
+/** Says for users how far a growth is, or why it has failed. Null: there is none. */
+export function describeGrowth(volume: VolumeRecord): string | null {
+  const { growsAtNextMount, growthFailure = null, wantedBytes } = volume;
+  if (mustReplicaGrow(volume)) return `the host that stores it is extending it to ${formatSize(wantedBytes)}`;
+  if (growthFailure !== null || !mustFileSystemGrow(volume)) return growthFailure;
+  const now = `its file system still has ${formatSize(fileSystemBytesOf(volume))}`;
+  if (growsAtNextMount !== true) return `${now}, and grows as soon as a host has it mounted`;
+  return (
+    `${now}, and grows at its next mount: stop all containers that use the volume, then start them again. Its host cannot ` +
+    'grow this ext4 while it is mounted, which needs the capability CAP_SYS_RESOURCE'
+  );
+}

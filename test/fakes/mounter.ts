@@ -1,0 +1,11 @@
+/** Stands in for the program openebs-mounter in tests of the file store. test/quick runs the real one. */
+import { mustRun } from '../../src/dataplane/command.js';
+import type { FileStoreOptions } from '../../src/dataplane/store/file/file-store.js';
+
+/** Knows no loop devices. */
+export const storeMounter: FileStoreOptions['mounter'] = {
+  fileOf: () => Promise.resolve({ identity: '' }),
+  async growFile(ctx, file, sizeBytes) {
+    await mustRun(ctx, 'truncate', ['--no-create', '--size', `>${String(sizeBytes)}`, file]);
+  },
+};

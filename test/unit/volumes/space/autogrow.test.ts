@@ -1,0 +1,73 @@
+import { afterEach, expect, it, vi } from 'vitest';
+import type { VolumeRecord } from '../../../../src/state/records.js';
+import { parseOptions } from '../../../../src/volume-options/options.js';
+import { withGrownReplica, withRefusedSize, withWantedSize } from '../../../../src/volumes/records/growth.js';
+import { Autogrow, nextSize } from '../../../../src/volumes/space/autogrow.js';
+import type { Use } from '../../../../src/volumes/space/volume-use.js';
+import { ctx } from '../../../fakes/volume-host.js';
+import { defaultOptions, readyVolume } from '../../../fakes/volume.js';
+
+const [MIB, GIB] = [2 ** 20, 2 ** 30];
+const volume: VolumeRecord = { ...readyVolume, autogrowBytes: 100 * GIB };
+const full: Use = {
+  volume: 'db',
+  pool: 'default',
+  sizeBytes: GIB,
+  free: 102 * MIB,
+  balloon: 0,
+  used: 922 * MIB,
+  files: null,
+  stalledMs: 0,
+  isPoolFull: false,
+  isStoredHere: false,
+  isBusy: false,
+};
+
+afterEach(() => vi.useRealTimers());
+
+it.each<[string, VolumeRecord, Partial<Use>, number | null]>([
+  ['grows by half when it is 90 % full', volume, {}, 1.5 * GIB],
+  ['stays while it has more free space', volume, { free: 103 * MIB }, null],
+  ['grows up to its limit', { ...volume, autogrowBytes: 1100 * MIB }, {}, 1100 * MIB],
+  ['stays at its limit', { ...volume, autogrowBytes: GIB }, {}, null],
+  ['stays without the option', readyVolume, {}, null],
+  ['stays if only its pool is full', volume, { free: 0, balloon: 500 * MIB }, null],
+  ['waits for its replica', withWantedSize(volume, 1100 * MIB), {}, null],
+  ['waits for its file system', withGrownReplica(volume, 1100 * MIB), {}, null],
+  ['ignores a measurement from before its last growth', volume, { sizeBytes: GIB / 2 }, null],
+])('a volume %s', (_what, record, use, expected) => {
+  expect(nextSize(record, { ...full, ...use })).toBe(expected);
+});
+
+it('the host that has the volume mounted asks for the size, and after a refusal only once a minute', async () => {
+  vi.useFakeTimers({ toFake: ['performance'] });
+  let [record, holder] = [volume, 'node-a'];
+  const autogrow = new Autogrow({
+    node: 'node-b',
+    use: { of: () => full },
+    records: {
+      volumes: () => [record],
+      holder: () => holder,
+      change(_ctx, _volume, change) {
+        record = change(record);
+        return Promise.resolve();
+      },
+    },
+  });
+  const wantedAfterCheck = () => autogrow.check(ctx).then(() => record.wantedBytes / GIB);
+  expect(await wantedAfterCheck()).toBe(1);
+  holder = 'node-b';
+  expect(await wantedAfterCheck()).toBe(1.5);
+  record = withRefusedSize(record, 1.5 * GIB, 'the pool is full');
+  expect(await wantedAfterCheck()).toBe(1);
+  vi.advanceTimersByTime(61_000);
+  expect(await wantedAfterCheck()).toBe(1.5);
+});
+
+it('the option takes a size that is at least that of the volume', () => {
+  expect(parseOptions({ autogrow: '100G' }, defaultOptions).autogrowBytes).toBe(100 * GIB);
+  expect(() => parseOptions({ autogrow: '500M' }, defaultOptions)).toThrow(
+    /at least the size of the volume, 1 GiB/,
+  );
+  expect(() => parseOptions({ autogrow: 'yes' }, defaultOptions)).toThrow(/option autogrow/);
+});
