@@ -24,11 +24,13 @@ import { createRoleContainers } from './dataplane/roles/role-container.js';
 import { usedBytes } from './dataplane/store/file/usage.js';
 import { createEngine, disablePlugin } from './docker/engine.js';
 import { readPackedImage } from './docker/own-image.js';
+import type { ResizeRequests } from './admin/routes/resize.js';
 import { AppError } from './errors.js';
 import { createInventory } from './inventory/inventory.js';
 import { retryUntilDone } from './lib/retry.js';
 import type { Log } from './log.js';
 import { Operations } from './operations/operations.js';
+import { beginResize, resizeKind } from './operations/resize.js';
 import { startRunner } from './operations/runner.js';
 import { readJournal } from './registrator/journal-records.js';
 import { type Clustering, startClustering } from './background/clustering.js';
@@ -233,12 +235,13 @@ async function startServing(ctx: Ctx, parts: KnownParts, { restart }: AppEnviron
   built.balloons.start(ctx);
   service.waitsForImage(() => parts.engine.imageState() === 'importing');
   service.ready(volumes);
+  const resizing = { ...parts, store: built.store, upkeep: built.upkeep };
   startRunner(ctx, {
     node: identity.node,
     state,
     records: parts.records,
     operations: parts.operations,
-    kinds: [],
+    kinds: [resizeKind(resizing)],
     converge: (caller, name) => built.work.convergeInTurn(caller, name),
   });
   const clustering = (started.clustering = startClustering(ctx, { ...parts, scheduling, restart }));
@@ -259,7 +262,11 @@ async function startServing(ctx: Ctx, parts: KnownParts, { restart }: AppEnviron
   const { requests, neighbours, view: formation } = clustering;
   const nodeRequests = createNodeRequests(ctx, { node: identity.node, state });
   const trashRequests = createTrashRequests(ctx, built.trashService, service);
-  const known = { ...parts, maintenance, volumes, formation };
+  const resizes: ResizeRequests = {
+    begin: ({ volume, size }) => beginResize(ctx, resizing, volume, size),
+    get: (id) => parts.operations.get(ctx, id),
+  };
+  const known = { ...parts, maintenance, volumes, formation, resizes };
   return {
     maintenance,
     admin: openAdminSocket(ctx, {
@@ -285,7 +292,10 @@ function createTrashRequests(ctx: Ctx, trash: TrashService, service: StartingSer
 interface AdminParts
   extends
     KnownParts,
-    Pick<AdminDeps, 'requests' | 'neighbours' | 'nodeRequests' | 'trashRequests' | 'placement' | 'refusal'> {
+    Pick<
+      AdminDeps,
+      'requests' | 'neighbours' | 'nodeRequests' | 'trashRequests' | 'placement' | 'resizes' | 'refusal'
+    > {
   readonly maintenance: Maintenance;
   readonly volumes: VolumeService;
   readonly formation: ClusterViewDeps['formation'];

@@ -13,6 +13,7 @@ import { addNodeRoutes, type NodeRequests } from './routes/nodes.js';
 import { addOperationRoutes, type OperationRouteDeps } from './routes/operations.js';
 import { addPlacementRoutes } from './routes/placement.js';
 import { addReportRoutes, type ReportRouteDeps } from './routes/reports.js';
+import { addResizeRoutes, type ResizeRequests } from './routes/resize.js';
 import { addTrashRoutes, type TrashRequests } from './routes/trash.js';
 import { addVolumeRoutes, type VolumeRouteDeps } from './routes/volumes.js';
 
@@ -27,6 +28,8 @@ export interface AdminDeps extends ReportRouteDeps, VolumeRouteDeps {
   readonly placement?: Scheduling | null;
   /** Missing if the plugin only lists volumes (see `nodeRequests`). */
   readonly trashRequests?: TrashRequests;
+  /** Missing if the plugin only lists volumes (see `nodeRequests`). */
+  readonly resizes?: ResizeRequests;
   readonly log: Log;
 }
 
@@ -79,6 +82,7 @@ export function createRouter(deps: AdminDeps): Express {
     app.use(() => {
       throw refusal;
     });
+  if (deps.resizes) addResizeRoutes(app, deps.resizes);
   if (deps.placement) addPlacementRoutes(app, deps.placement);
   if (deps.trashRequests) addTrashRoutes(app, deps.trashRequests);
   if (deps.nodeRequests) addNodeRoutes(app, deps.nodeRequests);

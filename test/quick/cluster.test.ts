@@ -20,6 +20,7 @@ import {
   statusOf,
   tryOn,
 } from '../support/product.js';
+import { mibIn } from '../support/resize.js';
 import { ASLEEP, targetsOf, untilAsleep } from '../support/sleep.js';
 
 let hosts: LabHost[] = [];
@@ -62,6 +63,18 @@ test('hosts join a cluster with the token that cluster init prints, and then use
   expect([refused.code, refused.stderr]).toEqual([1, expect.stringContaining('with 2 other host(s)')]);
   await runOn(c, 'db', 'echo word > /data/word');
   expect(await runOn(b, 'db', 'cat /data/word')).toBe('word');
+});
+
+test('a volume grows under its container on another host, and does not shrink', async () => {
+  await createVolume(a, 'growing', { size: '128M', fs: 'btrfs' });
+  await startIdle(b, 'grows', 'growing');
+  await inside(b, 'grows', 'echo kept > /data/note');
+  expect(await runOk(c, 'volume resize growing 1G')).toBe('growing');
+  expect(await mibIn(b, 'grows')).toBe(1024);
+  expect(await inside(b, 'grows', 'cat /data/note')).toBe('kept');
+  const refused = await openebs(c, 'volume resize growing 500M');
+  expect([refused.code, refused.stderr]).toEqual([2, expect.stringContaining('cannot shrink')]);
+  await b.ok('rm', '-f', 'grows');
 });
 
 const untilRegistered = (state: string) =>

@@ -1,4 +1,5 @@
 /** Messages about volumes. */
+import type { OperationRecord } from '../../state/records.js';
 import type { VolumeView } from '../../volumes/service/volume-service.js';
 
 /** GET /v1/volumes */
@@ -11,3 +12,13 @@ export interface VolumeMessage extends VolumeView {
   /** Disk space that the volume takes in its pool; `status.usedBytes` is what its files use. Null if another host stores the volume. */
   readonly usedBytes?: number | null;
 }
+
+/** POST /v1/resizes. Answers before the volume has grown. */
+export interface ResizeRequest {
+  readonly volume: string;
+  /** As in `docker volume create -o size`. */
+  readonly size: string;
+}
+
+/** The operation of a resize. GET /v1/resizes/ID shows how far it is. */
+export type ResizeMessage = Readonly<Pick<OperationRecord, 'id' | 'state' | 'step' | 'error' | 'remark'>>;

@@ -55,6 +55,15 @@ export const volumeCommands: readonly Command[] = [
     load: async () => (await import('../trash.js')).restoreVolume,
   },
   {
+    name: 'volume resize',
+    summary: 'Make a volume larger',
+    details:
+      'SIZE is the new size, such as 40G. Works on any host, also while containers use the volume. On a host without the\n' +
+      'capability CAP_SYS_RESOURCE, an ext4 in use grows at its next mount. A volume cannot shrink.',
+    arguments: [{ type: volumeName }, { type: text('SIZE') }],
+    load: async () => (await import('../resize.js')).resizeVolume,
+  },
+  {
     name: 'volume forget',
     summary: 'Remove volumes whose data is lost',
     details:
