@@ -21,11 +21,12 @@ export function neededBytes({ wantedBytes }: VolumeRecord, storedBytes: number |
 /** Extends the data, then records its size. If the pool refuses the size, records that instead. */
 export async function growReplica(
   ctx: Ctx,
-  { records, store }: Pick<VolumeDeps, 'records' | 'store'>,
+  { records, store, trash }: Pick<VolumeDeps, 'records' | 'store' | 'trash'>,
   volume: VolumeRecord,
 ): Promise<void> {
   const replica = replicaOf(volume);
   const sizeBytes = neededBytes(volume, await store.sizeOf(replica));
+  await trash.makeRoom(ctx, replica.pool, replica.isThick ? sizeBytes - replica.sizeBytes : 0);
   try {
     await store.grow(ctx, replica, sizeBytes);
   } catch (reason) {

@@ -5,6 +5,7 @@ import { keys } from '../../../../src/state/keys.js';
 import { records } from '../../../../src/state/records.js';
 import type { Entry, State } from '../../../../src/state/state.js';
 import type { VolumeDeps } from '../../../../src/volumes/deps.js';
+import { withWantedSize } from '../../../../src/volumes/records/growth.js';
 import { createMemoryState } from '../../../fakes/memory-state.js';
 import { DISK_BYTES } from '../../../fakes/store.js';
 import { createVolumeHost, ctx, type VolumeHost, type VolumeProcess } from '../../../fakes/volume-host.js';
@@ -235,6 +236,24 @@ describe('a pool that runs short', () => {
     leaveFree(RESERVE + GIB);
     await create('thick', { size: '2500M', provision: 'thick' });
     expect([inTrash(), listed()]).toEqual([ids.slice(2), ids.slice(2)]);
+  });
+
+  it('purges for a thick volume that grows', async () => {
+    const ids = [await deleted('one'), await deleted('two')];
+    await create('thick', { size: '1G', provision: 'thick' });
+    leaveFree(RESERVE + GIB);
+    const key = keys.volume('thick');
+    const volume = records.volume.decode(key, (await host.memory.get(ctx, key))!.value);
+    const value = records.volume.encode(withWantedSize(volume, 2.5 * GIB));
+    await host.memory.transact(ctx, { if: [], then: [{ put: key, value }] });
+    await vi.waitFor(
+      async () => {
+        await home.call(() => home.upkeep.reconcile(ctx));
+        expect(host.plane.world.backing.get(volume.id)).toBe(2.5 * GIB);
+      },
+      { timeout: 20_000 },
+    );
+    expect(inTrash()).toEqual(ids.slice(1));
   });
 
   it('purges nothing for a volume that would not fit anyway', async () => {
