@@ -244,6 +244,8 @@ export const records = {
     growthFailure: z.string().optional(),
     /** The host that uses the volume cannot grow its file system while it is mounted. */
     growsAtNextMount: z.boolean().optional(),
+    /** The growth before a mount was refused or has failed. No mount tries it again until the next resize. */
+    offlineGrowthFailed: z.boolean().optional(),
     /** Containers use the first one, the active replica. Any others belong to a move. */
     replicas: z.tuple([replica], replica).readonly(),
     /** Which of these the user gave. */

@@ -3,9 +3,14 @@ import { readFile } from 'node:fs/promises';
 import path from 'node:path';
 import type { Config } from '../config/config.js';
 import type { Ctx } from '../context.js';
-import { createCombinedAccess, isDeviceInUse, readActivities } from '../dataplane/access/access.js';
-import { createDirectAccess } from '../dataplane/access/direct-access.js';
-import { createIscsiAccess } from '../dataplane/access/iscsi-access.js';
+import {
+  type Access,
+  createCombinedAccess,
+  isDeviceInUse,
+  readActivities,
+} from '../dataplane/access/access.js';
+import { createDirectAccess, type DirectAccessOptions } from '../dataplane/access/direct-access.js';
+import { createIscsiAccess, type IscsiAccessOptions } from '../dataplane/access/iscsi-access.js';
 import { createFileSystems } from '../dataplane/file-systems/file-systems.js';
 import { createGrower } from '../dataplane/file-systems/grower.js';
 import { followUserRemap } from '../dataplane/file-systems/user-remap.js';
@@ -86,10 +91,7 @@ export async function buildVolumes(ctx: Ctx, parts: VolumesParts) {
     protection: createFileProtection(dataPlane.paths, mounter),
     targets: createTargets(dataPlane),
     sensors: createSensors(paths, mounter),
-    access: createCombinedAccess({
-      direct: createDirectAccess(dataPlane),
-      iscsi: createIscsiAccess(dataPlane),
-    }),
+    access: createAccess({ ...dataPlane, isBusy: fileSystems.isBusy }),
     isDeviceInUse,
     isImportingImage: () => parts.engine.imageState() === 'importing',
     hostPathOf,
@@ -106,6 +108,10 @@ export async function buildVolumes(ctx: Ctx, parts: VolumesParts) {
     autogrow: new Autogrow(deps),
     findStrays: (limited: Ctx) => findStrays(limited, { ...deps, ...parts }),
   };
+}
+
+function createAccess(options: DirectAccessOptions & IscsiAccessOptions): Access {
+  return createCombinedAccess({ direct: createDirectAccess(options), iscsi: createIscsiAccess(options) });
 }
 
 /** Driver calls and upkeep share one converger, and one lock per volume. */

@@ -276,6 +276,7 @@ export function createFakeDataPlane(hosting?: World): FakeDataPlane {
   };
 
   const fileSystems: FileSystems = {
+    isBusy: () => false,
     sizeOfExt4: (_ctx, device) => Promise.resolve(world.fileSystemBytes.get(volumeOf(device)) ?? 0),
     async growUnmountedExt4(_ctx, device) {
       if ([...world.mounts.values(), ...world.heldDevices].includes(device))

@@ -2,6 +2,7 @@
 import { execFileSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { mkdirSync, mkdtempSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
+import { writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
@@ -66,4 +67,36 @@ it('a damaged file system is neither grown nor repaired by force', async () => {
   await expect(tools.growUnmountedExt4(ctx, device, AFTER)).rejects.toThrow(/e2fsck failed/);
   await expect(tools.check(ctx, device)).rejects.toThrow(/damaged beyond automatic repair/);
   expect(await tools.sizeOfExt4(ctx, device)).toBe(BEFORE);
+});
+
+it('an ext4 grows as far as its reserved descriptor blocks reach, and no further', async () => {
+  // One block of descriptors and one reserved block, each for 64 groups of 128 MiB.
+  const largest = 16_384 * MIB;
+  const layout = ['-b', '4096', '-O', '64bit', '-E', 'resize=4194304'];
+  run('mkfs.ext4', '-q', '-F', ...layout, '-d', join(root, 'files'), device, '64M');
+  truncateSync(device, 2 * largest);
+  const refused = tools.growUnmountedExt4(ctx, device, largest + MIB);
+  await expect(refused).rejects.toThrow(/only to 16 GiB.*copy the data/);
+  await expectIntact(BEFORE);
+  await tools.growUnmountedExt4(ctx, device, largest);
+  await expectIntact(largest);
+});
+
+it('a resize2fs that fails after the timeout is reported, and its repair asks first', async () => {
+  const gate = join(root, 'gate');
+  run('mkfifo', gate);
+  writeFileSync(join(root, 'resize2fs'), `#!/bin/sh\ncat ${gate}\nexit 1\n`, { mode: 0o755 });
+  vi.stubEnv('PATH', `${root}:${process.env['PATH'] ?? ''}`);
+  const onFailure = vi.fn(() => Promise.resolve());
+  const late = { ...ctx, signal: AbortSignal.abort() };
+  await expect(tools.growUnmountedExt4(late, device, AFTER, { onFailure })).rejects.toThrow(/background/);
+  expect(tools.isBusy(device)).toBe(true);
+  await writeFile(gate, '');
+  const beforeRepair = () => Promise.reject(new Error('the pool is full'));
+  await expect(tools.check(ctx, device, beforeRepair)).rejects.toThrow('the pool is full');
+  expect(onFailure).toHaveBeenCalledOnce();
+  expect(tools.isBusy(device)).toBe(false);
+  await tools.check(ctx, device);
+  await tools.check(ctx, device, beforeRepair);
+  await expectIntact(BEFORE);
 });

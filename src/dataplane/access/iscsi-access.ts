@@ -34,20 +34,24 @@ export interface IscsiAccessOptions {
   readonly drainSeconds: number;
   /** True if the device is mounted anywhere on the host. */
   readonly isInUse?: IsDeviceInUse;
+  /** True while the plugin checks or extends the file system on the device. */
+  readonly isBusy?: (device: string) => boolean;
 }
 
 export function createIscsiAccess(options: IscsiAccessOptions): Access {
-  const { drainSeconds, isInUse, roles } = options;
+  const { drainSeconds, isBusy, isInUse, roles } = options;
 
   /** Without `force`, never removes a mounted device: its containers would get I/O errors and lose their last writes. */
   async function remove(ctx: Ctx, volumeId: string, { patienceMs, force = false }: DetachOptions = {}) {
     const name = initiatorName(volumeId);
     // An initiator that does not answer cannot prevent a forced removal.
     const { status } = force ? { status: null } : await roles.observe(ctx, name);
-    if (typeof status?.device === 'string')
+    if (typeof status?.device === 'string') {
       await waitUntilUnused(ctx, status.device, patienceMs, isInUse).catch((reason: unknown) =>
         explainUnfinished(ctx, roles, name, reason),
       );
+      if (isBusy?.(status.device) === true) throw busyError(status.device);
+    }
     // Before the removal, because the initiator may delete its note about the device. An unreadable note must not keep the device:
     // another host may use the volume now.
     const note = await roles.readNote(name, 'device').catch(() => null);
@@ -79,6 +83,10 @@ export function createIscsiAccess(options: IscsiAccessOptions): Access {
     },
     isInitiatorRemoved: async (ctx, volumeId) => !(await roles.hasContainer(ctx, initiatorName(volumeId))),
   };
+}
+
+function busyError(device: string): AppError {
+  return new AppError('in_use', `the file system on ${device} is being checked or extended: try again later`);
 }
 
 /** The host with the data records the new size a moment before its target serves it. */

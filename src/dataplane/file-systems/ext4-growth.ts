@@ -4,9 +4,13 @@
  * An interrupted resize2fs leaves damage that `e2fsck -p` refuses to repair, although no file is affected. So the file system is
  * checked first, and carries a mark while resize2fs runs. With the mark, all damage comes from resize2fs, and `e2fsck -y` may repair
  * it without asking. The mark is in the superblock, so it also works on another host and with older records.
+ *
+ * That holds only while resize2fs moves nothing, so a growth that needs more than the reserved descriptor blocks is refused.
  */
 import type { Ctx } from '../../context.js';
+import { AppError } from '../../errors.js';
 import { failPoint } from '../../lib/fail-points.js';
+import { formatSize } from '../../lib/size.js';
 import { type CommandResult, mustSucceed, runCommand } from '../command.js';
 
 /** Takes the place of the directory at which the file system was last mounted. */
@@ -17,15 +21,57 @@ export const FSCK_REPAIRED = 1;
 /** Offsets in the first bytes of the device (fs/ext4/ext4.h, struct ext4_super_block). */
 const SUPERBLOCK = 1024;
 const BLOCKS_LOW = SUPERBLOCK + 0x04;
+const FIRST_DATA_BLOCK = SUPERBLOCK + 0x14;
 const LOG_BLOCK_SIZE = SUPERBLOCK + 0x18;
+const BLOCKS_PER_GROUP = SUPERBLOCK + 0x20;
 const MOUNTS_SINCE_CHECK = SUPERBLOCK + 0x34;
+const INCOMPATIBLE_FEATURES = SUPERBLOCK + 0x60;
 const LAST_MOUNTED = SUPERBLOCK + 0x88;
+const RESERVED_DESCRIPTOR_BLOCKS = SUPERBLOCK + 0xce;
+const DESCRIPTOR_SIZE = SUPERBLOCK + 0xfe;
 const BLOCKS_HIGH = SUPERBLOCK + 0x150;
+
+const FEATURE_META_BG = 0x10;
+const FEATURE_64BIT = 0x80;
+/** Size of a group descriptor without the feature 64bit. */
+const SMALL_DESCRIPTOR_BYTES = 32;
+
+/** resize2fs has failed, and the file system carries the mark. */
+export class FailedGrowthError extends AppError {
+  constructor(cause: unknown) {
+    super('internal', `${AppError.from(cause).message}. The next mount repairs the file system`, { cause });
+  }
+}
 
 /** Returns the size of the ext4 whose device begins with these bytes. */
 export function ext4Bytes(head: Buffer): number {
   const blocks = head.readUInt32LE(BLOCKS_HIGH) * 2 ** 32 + head.readUInt32LE(BLOCKS_LOW);
   return blocks * (1024 << head.readUInt32LE(LOG_BLOCK_SIZE));
+}
+
+/** Returns the size up to which the group descriptors fit into their blocks. Beyond it, resize2fs moves inode tables and files. */
+function largestSafeBytes(head: Buffer): number {
+  const features = head.readUInt32LE(INCOMPATIBLE_FEATURES);
+  // With meta_bg, new groups hold their own descriptors.
+  if ((features & FEATURE_META_BG) !== 0) return Infinity;
+  const blockBytes = 1024 << head.readUInt32LE(LOG_BLOCK_SIZE);
+  const descriptorBytes =
+    (features & FEATURE_64BIT) === 0 ? SMALL_DESCRIPTOR_BYTES : head.readUInt16LE(DESCRIPTOR_SIZE);
+  const groupBytes = head.readUInt32LE(BLOCKS_PER_GROUP) * blockBytes;
+  const bytesPerDescriptorBlock = (blockBytes / descriptorBytes) * groupBytes;
+  const start = head.readUInt32LE(FIRST_DATA_BLOCK) * blockBytes;
+  const usedBlocks = Math.ceil((ext4Bytes(head) - start) / bytesPerDescriptorBlock);
+  return start + (usedBlocks + head.readUInt16LE(RESERVED_DESCRIPTOR_BLOCKS)) * bytesPerDescriptorBlock;
+}
+
+function rejectUnsafeSize(head: Buffer, sizeBytes: number): void {
+  const largest = largestSafeBytes(head);
+  if (sizeBytes <= largest) return;
+  throw new AppError(
+    'invalid_argument',
+    `this ext4 can grow only to ${formatSize(largest)} while it is not mounted, because a power failure during a larger ` +
+      `growth could destroy files. Create a volume of ${formatSize(sizeBytes)}, and copy the data into it`,
+  );
 }
 
 /** True if `growExt4` has not ended on this device. Then only `repairExt4` may follow. */
@@ -41,11 +87,17 @@ export async function repairExt4(ctx: Ctx, device: string): Promise<CommandResul
 }
 
 /**
- * Extends the file system to the size of its device, which must be larger. Returns the result of resize2fs.
+ * Extends the file system to `sizeBytes`, which its device must have. Returns the result of resize2fs.
  * @param head the first bytes of the device
- * @throws `internal` if the file system is damaged
+ * @throws `invalid_argument` if that size is not safe; `internal` if the file system is damaged; `FailedGrowthError`
  */
-export async function growExt4(ctx: Ctx, device: string, head: Buffer): Promise<CommandResult> {
+export async function growExt4(
+  ctx: Ctx,
+  device: string,
+  head: Buffer,
+  sizeBytes: number,
+): Promise<CommandResult> {
+  rejectUnsafeSize(head, sizeBytes);
   // An earlier attempt may have spent all the time of a mount on this check.
   if (head.readUInt16LE(MOUNTS_SINCE_CHECK) > 0) {
     const checked = await run(ctx, 'e2fsck', '-f', '-p', device);
@@ -54,9 +106,15 @@ export async function growExt4(ctx: Ctx, device: string, head: Buffer): Promise<
   await setMark(ctx, device, MARK);
   await failPoint('before resize2fs');
   // Without -f, it compares the times of the last check and the last mount, which the clocks of two hosts may have written.
-  const result = await run(ctx, 'resize2fs', '-f', device);
+  // The size is explicit, because the device may be larger than the size that was checked.
+  const result = await run(ctx, 'resize2fs', '-f', device, `${String(sizeBytes / 1024)}K`);
   await failPoint('after resize2fs');
-  if (result.code === 0) await setMark(ctx, device, '');
+  try {
+    mustSucceed('resize2fs', result);
+  } catch (reason) {
+    throw new FailedGrowthError(reason);
+  }
+  await setMark(ctx, device, '');
   return result;
 }
 

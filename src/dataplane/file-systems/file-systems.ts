@@ -21,7 +21,7 @@ import { type MountEntry, readMounts } from '../mounts/mount-info.js';
 import { DATA_DIRECTORY, makeMountpoint } from '../mounts/mountpoints.js';
 import type { Mounter as AnyMounter } from '../mounts/mounter.js';
 import { limitUnwritten, makeBalloon, type Measured, measureSpace, resizeBalloon } from './balloon.js';
-import { createFileSystemTools, makeBeforeFirstMount } from './tools.js';
+import { type BeforeRepair, createFileSystemTools, makeBeforeFirstMount } from './tools.js';
 import type { OwnerOnHost } from './user-remap.js';
 
 type Mounter = Omit<AnyMounter, 'guard' | 'letKeeperWrite' | 'connectWatcher'>;
@@ -67,7 +67,7 @@ export function createFileSystems(
     ...maker,
     makeBeforeFirstMount,
     async mount(ctx: Ctx, request: MountRequest): Promise<void> {
-      if (request.volume.fs === 'ext4') await check(ctx, request.device);
+      if (request.volume.fs === 'ext4') await check(ctx, request.device, request.beforeRepair);
       await mount(ctx, mounter, request, onHost);
     },
     /** True if the directory for containers has no files. */
@@ -197,6 +197,7 @@ async function removeMountpoint(mountpoint: string): Promise<void> {
 }
 
 interface MountRequest {
+  readonly beforeRepair?: BeforeRepair;
   readonly device: string;
   readonly mountpoint: string;
   readonly volume: VolumeOptions;

@@ -12,6 +12,16 @@ import { ext4Bytes, FSCK_REPAIRED, growExt4, isGrowthInterrupted, repairExt4 } f
 /** Exit code of `blkid -p` if it finds nothing. Other codes except 0 are failures. */
 const BLKID_NOTHING = 2;
 
+/** Runs before the repair of an interrupted growth, and prevents it by throwing. */
+export type BeforeRepair = () => Promise<void>;
+
+/** What the caller adds to the growth of an ext4 that is not mounted. */
+export interface GrowthHooks {
+  readonly beforeRepair?: BeforeRepair;
+  /** Learns that the growth was refused or has failed, also after the caller's timeout. Must not reject. */
+  readonly onFailure?: (reason: unknown) => Promise<void>;
+}
+
 export function createFileSystemTools(mounter: Pick<Mounter, 'readHead'>) {
   const formatting = new LongCommands('is being created (mkfs)');
   /** Call it before blkid, which reports an unreadable device as blank. @throws `unavailable` if the device cannot be read */
@@ -48,20 +58,25 @@ function ext4Tools(readHead: ReadHead) {
   const checks = new LongCommands('is being checked and repaired (e2fsck)');
   const growths = new LongCommands('is being checked and extended (e2fsck, resize2fs)');
   /** Null: the file system needs no check. */
-  async function runCheck(ctx: Ctx, device: string): Promise<CommandResult | null> {
+  async function runCheck(
+    ctx: Ctx,
+    device: string,
+    beforeRepair?: BeforeRepair,
+  ): Promise<CommandResult | null> {
     const preen = command('e2fsck', ['-p', device]);
     // A device that is still mounted, for example by a running container, needs no check: both mounts share the file system.
     // This comes before `readHead`, which reads from the device: its host may be unavailable.
     if (!checks.isRunning(device) && (await isDeviceInUse(device)) && !checks.isRunning(device)) return null;
     if (checks.isRunning(device)) return checks.run(ctx, device, preen);
     const head = await readHead(ctx, device);
-    if (isGrowthInterrupted(head)) return checks.run(ctx, device, (long) => repairExt4(long, device));
-    return isClean(head) ? null : checks.run(ctx, device, preen);
+    if (!isGrowthInterrupted(head)) return isClean(head) ? null : checks.run(ctx, device, preen);
+    await beforeRepair?.();
+    return checks.run(ctx, device, (long) => repairExt4(long, device));
   }
   /** @throws `unavailable` if e2fsck cannot repair the file system automatically, or needs more time than the caller has */
-  async function check(ctx: Ctx, device: string): Promise<void> {
+  async function check(ctx: Ctx, device: string, beforeRepair?: BeforeRepair): Promise<void> {
     await growths.wait(ctx, device);
-    const result = await runCheck(ctx, device);
+    const result = await runCheck(ctx, device, beforeRepair);
     if (result !== null && result.code > FSCK_REPAIRED) throw damagedError(device, result);
   }
   return {
@@ -70,18 +85,30 @@ function ext4Tools(readHead: ReadHead) {
      * milliseconds for a clean file system, but possibly hours for a large damaged one, which is longer than a mount may take.
      */
     check,
+    /** True while an ext4 is checked or extended. Between two programs of that work, the kernel reports the device as unused. */
+    isBusy: (device: string) => checks.isRunning(device) || growths.isRunning(device),
     /** Returns the size of the ext4 on the device in bytes, also while it is mounted. */
     sizeOfExt4: async (ctx: Ctx, device: string) => ext4Bytes(await readHead(ctx, device)),
     /**
-     * Extends an ext4 to its device, which has at least `sizeBytes`. Outlives the caller's timeout.
-     * @throws `in_use` if a container has it mounted; what `check` throws; `internal` if resize2fs fails
+     * Extends an ext4 to `sizeBytes`, which its device must have. Outlives the caller's timeout.
+     * @throws `in_use` if a container has it mounted; what `check` and `growExt4` throw
      */
-    async growUnmountedExt4(ctx: Ctx, device: string, sizeBytes: number): Promise<void> {
-      await check(ctx, device);
+    async growUnmountedExt4(
+      ctx: Ctx,
+      device: string,
+      sizeBytes: number,
+      hooks: GrowthHooks = {},
+    ): Promise<void> {
+      await check(ctx, device, hooks.beforeRepair);
       if (await isDeviceInUse(device)) throw new AppError('in_use', `${device} is still mounted`);
       const head = await readHead(ctx, device);
       if (ext4Bytes(head) >= sizeBytes) return;
-      mustSucceed('resize2fs', await growths.run(ctx, device, (long) => growExt4(long, device, head)));
+      await growths.run(ctx, device, (long) =>
+        growExt4(long, device, head, sizeBytes).catch(async (reason: unknown) => {
+          await hooks.onFailure?.(reason);
+          throw reason;
+        }),
+      );
     },
   };
 }

@@ -31,7 +31,12 @@ export function mustGrowMounted(volume: VolumeRecord): boolean {
 
 /** Asks for at least this size. */
 export function withWantedSize(volume: VolumeRecord, sizeBytes: number): VolumeRecord {
-  return { ...volume, wantedBytes: Math.max(volume.wantedBytes, sizeBytes), growthFailure: undefined };
+  return {
+    ...volume,
+    wantedBytes: Math.max(volume.wantedBytes, sizeBytes),
+    growthFailure: undefined,
+    offlineGrowthFailed: undefined,
+  };
 }
 
 /** Notes that the data of the replica has this size now. */
@@ -53,7 +58,7 @@ export function withRefusedSize(volume: VolumeRecord, sizeBytes: number, reason:
 export function withGrownFileSystem(volume: VolumeRecord, sizeBytes: number): VolumeRecord {
   const fileSystemBytes = sizeBytes < activeReplica(volume).sizeBytes ? sizeBytes : undefined;
   const grown = withActiveReplica(volume, { fileSystemBytes });
-  return { ...grown, growsAtNextMount: undefined, growthFailure: undefined };
+  return { ...grown, growsAtNextMount: undefined, growthFailure: undefined, offlineGrowthFailed: undefined };
 }
 
 /** Says for users how far a growth is, or why it has failed. Null: there is none. */

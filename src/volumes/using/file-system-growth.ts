@@ -1,5 +1,6 @@
 /** Grows the device and the file system of a volume on the host that uses it, after its replica has grown. */
 import { type Ctx, withDeadline } from '../../context.js';
+import { FailedGrowthError } from '../../dataplane/file-systems/ext4-growth.js';
 import { isNearlyFull } from '../../dataplane/store/pool-space.js';
 import { AppError, hasCode } from '../../errors.js';
 import { failPoint } from '../../lib/fail-points.js';
@@ -25,7 +26,7 @@ export async function growMounted(ctx: Ctx, deps: VolumeDeps, situation: Converg
       await records.change(ctx, volume, (now) => ({
         ...now,
         growsAtNextMount: true,
-        growthFailure: undefined,
+        growthFailure: now.offlineGrowthFailed === true ? now.growthFailure : undefined,
       }));
       return;
     }
@@ -62,8 +63,9 @@ async function tryToGrow(
 }
 
 /**
- * Grows an ext4 just before its mount, unless that is possible afterwards, which is faster and safer. Never throws: the mount repairs
- * what a failure has left, and the volume works with its former size.
+ * Grows an ext4 just before its mount, unless that is possible afterwards, which is faster and safer. If it cannot grow, the
+ * volume works with its former size.
+ * @throws `FailedGrowthError`: whatever has made resize2fs fail could also make an immediate repair fail
  */
 export async function growBeforeMount(
   ctx: Ctx,
@@ -72,20 +74,47 @@ export async function growBeforeMount(
 ): Promise<void> {
   const { access, fileSystems, grower } = deps;
   const { volume } = situation.wanted;
+  if (volume.offlineGrowthFailed === true) return;
   if (volume.growsAtNextMount !== true && (await grower.canGrow(volume.fs))) return;
   try {
     await rejectFullPool(deps, volume);
     await access.grow(ctx, deviceSpec(situation.wanted));
     const device = requirePlanned(situation.device, 'device');
-    await fileSystems.growUnmountedExt4(ctx, device, activeReplica(volume).sizeBytes);
+    await fileSystems.growUnmountedExt4(ctx, device, activeReplica(volume).sizeBytes, {
+      beforeRepair: () => requirePoolForRepair(deps, volume),
+      onFailure: (reason) => giveUpOfflineGrowth(deps, volume, reason),
+    });
     await recordGrowth(ctx, deps, volume);
   } catch (err) {
+    if (err instanceof FailedGrowthError) throw err;
     ctx.log.warn(
       { volume: volume.name, err },
       'cannot extend the file system of the volume before its mount',
     );
     await recordFailure(withDeadline(ctx, RECORD_MS), deps, volume, err).catch(() => undefined);
   }
+}
+
+/** Keeps later mounts from repeating a growth that would fail again. It has its own time limit, because that of the mount may be over. */
+async function giveUpOfflineGrowth(
+  { background, records }: VolumeDeps,
+  volume: VolumeRecord,
+  reason: unknown,
+): Promise<void> {
+  const retry = hasCode(reason, 'invalid_argument')
+    ? ''
+    : '. To try again, repeat "docker openebs volume resize"';
+  const growthFailure = `its file system keeps its size: ${AppError.from(reason).message}${retry}`;
+  const giveUp = (now: VolumeRecord) => ({ ...now, growthFailure, offlineGrowthFailed: true });
+  await records.change(withDeadline(background, RECORD_MS), volume, giveUp).catch((err: unknown) => {
+    background.log.warn({ volume: volume.name, err }, 'cannot record that the growth has failed');
+  });
+}
+
+/** Checks the pool before `e2fsck -y`, which may discard what it cannot read or write. @throws if the pool is full or has failed */
+export async function requirePoolForRepair(deps: VolumeDeps, volume: VolumeRecord): Promise<void> {
+  if (isStoredOn(volume, deps.node)) await deps.store.requireSpace(activeReplica(volume).pool);
+  await rejectFullPool(deps, volume);
 }
 
 /** A file system writes its new metadata while it grows. If that fails, it is damaged. @throws `no_space` */
@@ -114,5 +143,7 @@ async function recordFailure(
 ): Promise<void> {
   const growthFailure = `its file system cannot grow yet: ${AppError.from(reason).message}`;
   if (!hasCode(reason, 'no_space', 'internal') || growthFailure === volume.growthFailure) return;
+  // The reason for which a growth was given up stays, because it has the remedy.
+  if (records.volume(volume.name)?.offlineGrowthFailed === true) return;
   await records.change(ctx, volume, (now) => ({ ...now, growthFailure }));
 }

@@ -15,7 +15,7 @@ import { rethrowWithPoolProblem } from '../storing/data-problems.js';
 import { acquireDirectAttachment, acquireAttachment, attachDevice } from './attach.js';
 import { DeadDevices } from './dead-devices.js';
 import { endCachedReads, detachByForce } from './fencing.js';
-import { growBeforeMount, growMounted } from './file-system-growth.js';
+import { growBeforeMount, growMounted, requirePoolForRepair } from './file-system-growth.js';
 import type { UsingStep, ObservedUse } from './plan.js';
 
 /** What the kernel and the initiator report about a volume. */
@@ -180,6 +180,7 @@ export class Using {
       device: requirePlanned(device, 'device'),
       mountpoint: paths.mountpoint(volume.id),
       volume: optionsOf(volume),
+      beforeRepair: () => requirePoolForRepair(this.#deps, volume),
     });
     await mounted.catch((reason: unknown) => this.deadDevices.explain(volume, reason));
     // A container that stops may have closed the device just before the mount, so that another volume could get its name. From now

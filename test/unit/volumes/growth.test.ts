@@ -1,6 +1,7 @@
 /** How a host brings a volume to a larger size that the records ask for: with crashes, a full pool and older records. */
-import { afterEach, describe, expect, it } from 'vitest';
+import { afterEach, describe, expect, it, vi } from 'vitest';
 import type { AccessMode, FileSystem } from '../../../src/config/values.js';
+import { FailedGrowthError } from '../../../src/dataplane/file-systems/ext4-growth.js';
 import type { FailPoint } from '../../../src/lib/fail-points.js';
 import { keys } from '../../../src/state/keys.js';
 import { records, type VolumeRecord } from '../../../src/state/records.js';
@@ -193,4 +194,37 @@ it('a create with the former size still finds the same volume, and one with a la
   await create('1G');
   await create('2G');
   await expect(create('3G')).rejects.toThrow(/size is 2 GiB, requested 3 GiB/);
+});
+
+it('a failed resize2fs fails one mount, and runs again only after a new request', async () => {
+  await start('auto', {});
+  await unmount();
+  await want(2);
+  await reconcile();
+  const grow = vi.spyOn(host.plane.fileSystems, 'growUnmountedExt4');
+  grow.mockImplementationOnce(async (_ctx, _device, _sizeBytes, hooks) => {
+    const failure = new FailedGrowthError('too many inodes');
+    await hooks?.onFailure?.(failure);
+    throw failure;
+  });
+  await expect(mount()).rejects.toThrow(/too many inodes/);
+  await mount();
+  await reconcile();
+  expect(sizes()).toEqual([2, 1]);
+  expect((await status()).resize).toMatch(/keeps its size: too many inodes.*To try again/);
+  await unmount();
+  await want(2);
+  await mount();
+  await expectGrown(2);
+});
+
+it('a mount allows the repair of an interrupted growth only while the pool has space', async () => {
+  await start('auto', {});
+  await unmount();
+  const mounts = vi.spyOn(host.plane.fileSystems, 'mount');
+  await mount();
+  const beforeRepair = mounts.mock.lastCall![1].beforeRepair!;
+  await beforeRepair();
+  host.plane.world.fullPool = true;
+  await expect(beforeRepair()).rejects.toMatchObject({ code: 'no_space' });
 });

@@ -28,6 +28,7 @@ function fakeHost() {
   let running: { generation: string; settings: Map<string, string>; status: RoleStatus } | null = null;
   const host = {
     held: false,
+    busy: false,
     heldFor: 0,
     failing: null as AppError | null,
     answers: true,
@@ -86,6 +87,7 @@ function fakeHost() {
     cluster: 'cluster',
     drainSeconds: 1,
     isInUse,
+    isBusy: () => host.busy,
     roles,
     mounter: { growInitiator: () => Promise.resolve() },
   };
@@ -97,6 +99,16 @@ function fakeHost() {
 }
 
 describe('the initiator', () => {
+  it('stays between two programs that work on its file system', async () => {
+    const host = fakeHost();
+    await host.access.attach(never, spec(1));
+    host.busy = true;
+    await expect(host.access.detach(never, 'v1')).rejects.toMatchObject({ code: 'in_use' });
+    host.busy = false;
+    await host.access.detach(never, 'v1');
+    expect(host.calls).toEqual(['ensure', 'remove']);
+  });
+
   it('returns the same device for a repeated attach', async () => {
     const host = fakeHost();
     expect(await host.access.attach(never, spec(1))).toBe('/dev/loop9001');
