@@ -33,7 +33,7 @@ export const listVolumes: Run<ListOptions> = async (call, context) => {
   };
 };
 
-/** Lists the trash. `isQuiet` shows IDs: if a volume that exists has the same name, "volume rm --now" would delete that one. */
+/** Lists the trash. `isQuiet` shows IDs: "volume rm --now" deletes from the trash only by ID. */
 async function listDeleted(
   { admin }: CommandContext,
   matches: (volume: Filtered) => boolean,

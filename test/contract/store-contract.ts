@@ -1,5 +1,5 @@
 /** What each `Store` must do. A new adapter is complete when it passes this suite: see store.test.ts for two examples. */
-import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import type { Ctx } from '../../src/context.js';
 import { isNearlyFull } from '../../src/dataplane/store/pool-space.js';
 import { type Store, type ReplicaKey, type Replica, LostDataError } from '../../src/dataplane/store/store.js';
@@ -31,6 +31,7 @@ export function describeStore(name: string, ctx: Ctx, start: () => StoreUnderTes
       store = world.store;
     });
     afterEach(() => {
+      vi.restoreAllMocks();
       world.close();
     });
 
@@ -155,6 +156,23 @@ export function describeStore(name: string, ctx: Ctx, start: () => StoreUnderTes
       await expect(store.restore(one)).rejects.toBeInstanceOf(LostDataError);
       expect([await store.sizeOf(one), await store.listTrash()]).toEqual([null, []]);
       await store.verify(other);
+    });
+
+    it('keeps the order of the trash when the clock goes back', async () => {
+      for (const replica of [one, other]) await store.create(ctx, replica, leaveBlank);
+      await store.trash(one, 'first');
+      vi.spyOn(Date, 'now').mockReturnValue(Date.now() - 10 * 86_400_000);
+      await store.trash(other, 'second');
+      expect(await store.listTrash()).toMatchObject([{ label: 'first' }, { label: 'second' }]);
+    });
+
+    it('tells a pool without data from one without its disk', async () => {
+      await store.create(ctx, one, leaveBlank);
+      await store.maintain(ctx, one);
+      await store.delete(one);
+      await store.requireDisk(one.pool);
+      world.hidePool();
+      await expect(store.requireDisk(one.pool)).rejects.toThrow('is not mounted');
     });
 
     it('deletes data also from the trash', async () => {

@@ -1,24 +1,26 @@
 /** The real file store, and the fake with which the volume service is tested, pass the same suite. */
 import { execFileSync } from 'node:child_process';
-import { mkdirSync, mkdtempSync, rmSync, truncateSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { expect, it, onTestFinished } from 'vitest';
 import type { Ctx } from '../../src/context.js';
-import { createHostPaths } from '../../src/dataplane/host-paths.js';
+import { createHostPaths, type HostPaths } from '../../src/dataplane/host-paths.js';
 import { createFileStore } from '../../src/dataplane/store/file/file-store.js';
-import { backingDirectory, backingFile } from '../../src/dataplane/store/file/layout.js';
+import { backingDirectory, backingFile, trashDirectory } from '../../src/dataplane/store/file/layout.js';
 import { createLog } from '../../src/log.js';
 import { createFakeDataPlane } from '../fakes/data-plane.js';
-import { describeStore } from './store-contract.js';
 import { storeMounter } from '../fakes/mounter.js';
+import { describeStore, type StoreUnderTest } from './store-contract.js';
 
 const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
 
-describeStore('of files', ctx, () => {
+function startFileStore(beforeMount?: (paths: HostPaths) => void): StoreUnderTest {
   const root = mkdtempSync(join(tmpdir(), 'store-'));
   const paths = createHostPaths(root, '/mnt');
   const pool = paths.view(paths.pool('default'));
   mkdirSync(pool, { recursive: true });
+  beforeMount?.(paths);
   execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=512M', 'pool', pool]);
   // Lazy, because a lab host that has started meanwhile has a copy of the mount.
   const unmount = () => execFileSync('sh', ['-c', '! mountpoint -q "$0" || umount -l "$0"', pool]);
@@ -37,10 +39,31 @@ describeStore('of files', ctx, () => {
       rmSync(root, { recursive: true });
     },
   };
+}
+
+describeStore('of files', ctx, startFileStore);
+
+it('the store of files neither restores nor purges an old copy below the mountpoint of a missing disk', async () => {
+  const replica = { pool: 'default', volumeId: 'v111111111', sizeBytes: 2 ** 26, isThick: false };
+  const world = startFileStore((paths) => {
+    const copy = paths.view(trashDirectory(paths, replica, Date.now()));
+    mkdirSync(copy);
+    writeFileSync(join(copy, 'disk.img'), 'old');
+  });
+  onTestFinished(() => {
+    world.close();
+  });
+  const { store } = world;
+  await store.requireSpace(replica.pool);
+  world.hidePool();
+  await expect(store.restore(replica)).rejects.toThrow('is not mounted');
+  await expect(store.purge(ctx, replica)).rejects.toThrow('is not mounted');
+  expect(await store.findInTrash(replica)).toMatchObject({ hasData: true });
 });
 
 describeStore('in memory', ctx, () => {
   const { store, world } = createFakeDataPlane();
+  world.hasOwnDisk = true;
   return {
     store,
     lose: ({ volumeId }) => world.backing.delete(volumeId),

@@ -98,6 +98,7 @@ export function createFakeDataPlane(hosting?: World): FakeDataPlane {
     replaced: new Set(),
     takenPorts: new Set(),
     emptyPool: false,
+    hasOwnDisk: false,
     fullPool: false,
     draining: new Set(),
     starting: new Set(),

@@ -13,8 +13,10 @@ export interface StoreWorld {
   readonly trash: Map<string, FakeTrash>;
   /** IDs of volumes whose data file somebody replaced while containers used it. */
   readonly replaced: Set<string>;
-  /** True: the pool's disk is not mounted. */
+  /** True: the pool shows no data, for example because its disk is not mounted. */
   emptyPool: boolean;
+  /** True: the store knows that the pool has a disk of its own, so an empty pool lacks it. */
+  hasOwnDisk: boolean;
   fullPool: boolean;
   /** What other programs occupy on the pool's disk. Of the volumes, only those in the trash take space: their whole size. */
   otherBytes: number;
@@ -93,6 +95,10 @@ export function createFakeStore(world: StoreWorld, effect: Effect): Store {
       world.emptyPool
         ? Promise.reject(new LostDataError(`pool ${pool} is empty, although volumes are recorded in it`))
         : Promise.resolve(),
+    requireDisk: (pool) =>
+      world.emptyPool && world.hasOwnDisk
+        ? Promise.reject(new AppError('unavailable', `the disk of pool ${pool} is not mounted`))
+        : Promise.resolve(),
     requireSpace: (pool) =>
       world.fullPool ? Promise.reject(new AppError('no_space', `pool ${pool} is full`)) : Promise.resolve(),
   };
@@ -118,7 +124,6 @@ function createFakeTrash(world: StoreWorld, effect: Effect): TrashMethods {
       effect(`trashReplica ${volumeId}`, () => {
         const sizeBytes = world.backing.get(volumeId);
         if (sizeBytes === undefined) return;
-        // No real store deletes two volumes in the same millisecond.
         lastMs = Math.max(Date.now(), lastMs + 1);
         world.trash.set(volumeId, { sizeBytes, deletedAtMs: lastMs, label });
         world.backing.delete(volumeId);

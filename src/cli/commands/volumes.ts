@@ -39,8 +39,8 @@ export const volumeCommands: readonly Command[] = [
     alias: 'volume remove',
     summary: 'Remove volumes, or delete them for good',
     details:
-      'Like "docker volume rm", it keeps the data in the trash for TRASH_KEEP. With --now, NAME can also be the name or ID of a\n' +
-      'volume in the trash. If a volume with that name exists, only that one is deleted.',
+      'Like "docker volume rm", it keeps the data in the trash for TRASH_KEEP. With --now, NAME can also be the ID of a\n' +
+      'volume in the trash, from "volume ls --deleted". A name never deletes a volume that is already in the trash.',
     arguments: [{ type: volumeName, isRepeated: true }],
     options: { now: flag('Delete the data at once: nobody can restore it') },
     load: async () => (await import('../trash.js')).removeVolumes,

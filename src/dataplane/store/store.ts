@@ -70,6 +70,11 @@ export interface Store {
    */
   requirePool(pool: string): Promise<void>;
   /**
+   * Checks that a pool has its disk. Unlike `requirePool`, it accepts a pool whose last data was deleted.
+   * @throws `unavailable` if the pool is missing, or had a disk of its own that is not mounted
+   */
+  requireDisk(pool: string): Promise<void>;
+  /**
    * Checks that a pool can take more data.
    * @throws `no_space` if it is full; `unavailable` if it is missing
    */

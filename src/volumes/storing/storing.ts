@@ -165,7 +165,7 @@ export class Storing {
 
   async #trashReplica(ctx: Ctx, volume: VolumeRecord): Promise<void> {
     await this.#markDeleting(ctx, volume);
-    await this.#deps.trash.put(volume);
+    await this.#deps.trash.put(ctx, volume);
   }
 
   async #deleteReplica(ctx: Ctx, volume: VolumeRecord): Promise<void> {
@@ -175,13 +175,14 @@ export class Storing {
 
   /**
    * Another host may have requested the removal while the pool's disk is not mounted here. So missing data counts as deleted only
-   * if the pool holds other data. The state `deleting` is recorded before the deletion, and skips that check in a retry: after a
+   * if the pool holds other data. The state `deleting` is recorded before the deletion, and a retry only checks the disk: after a
    * crash, the pool may be empty because the deletion had succeeded.
    */
   async #markDeleting(ctx: Ctx, volume: VolumeRecord): Promise<void> {
     const { records, store } = this.#deps;
     const { pool, state } = activeReplica(volume);
-    if (state === 'creating' || state === 'deleting') return;
+    if (state === 'creating') return;
+    if (state === 'deleting') return store.requireDisk(pool);
     await store.requirePool(pool);
     await records.change(ctx, volume, (now) => withActiveReplica(now, { state: 'deleting' }));
   }

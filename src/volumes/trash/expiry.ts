@@ -24,16 +24,28 @@ export class Expiry {
     this.#keepMs = keepMs;
   }
 
+  /** Starts to measure the time of a volume, unless that has begun already. */
+  see(volumeId: string, deletedAtMs: number): Sighting {
+    const known = this.#sightings.get(volumeId);
+    if (known?.deletedAtMs === deletedAtMs) return known;
+    const sighting = {
+      deletedAtMs,
+      seenAtMs: performance.now(),
+      leastWaitMs: leastWaitMs(this.#leftMs(deletedAtMs)),
+    };
+    this.#sightings.set(volumeId, sighting);
+    return sighting;
+  }
+
   /** True if the volume's time in the trash is over. The first call for a volume starts to measure. */
   isOver(volumeId: string, deletedAtMs: number): boolean {
-    const leftMs = deletedAtMs + this.#keepMs - Date.now();
-    let sighting = this.#sightings.get(volumeId);
-    if (sighting?.deletedAtMs !== deletedAtMs) {
-      sighting = { deletedAtMs, seenAtMs: performance.now(), leastWaitMs: leastWaitMs(leftMs) };
-      this.#sightings.set(volumeId, sighting);
-    }
+    const sighting = this.see(volumeId, deletedAtMs);
     const waitedMs = performance.now() - sighting.seenAtMs;
-    return waitedMs >= this.#keepMs || (leftMs <= 0 && waitedMs >= sighting.leastWaitMs);
+    return waitedMs >= this.#keepMs || (this.#leftMs(deletedAtMs) <= 0 && waitedMs >= sighting.leastWaitMs);
+  }
+
+  #leftMs(deletedAtMs: number): number {
+    return deletedAtMs + this.#keepMs - Date.now();
   }
 
   /** Forgets the volumes that have left the trash. */

@@ -12,7 +12,13 @@ import type { VolumeRecord } from '../../state/records.js';
 import type { ServiceDeps } from '../deps.js';
 import { isUnavailable } from '../records/liveness.js';
 import type { DeletedVolume } from '../records/trash-records.js';
-import { isRestoring, parseVolumeName, storingNode, withActiveReplica } from '../records/volume.js';
+import {
+  activeReplica,
+  isRestoring,
+  parseVolumeName,
+  storingNode,
+  withActiveReplica,
+} from '../records/volume.js';
 import { newTargetRecord, PLACEMENT_LOCK, placeOn } from '../service/creation.js';
 import { removalPending, removeVolume } from '../service/removal.js';
 import { rejectIfTooManyVolumes } from '../storing/storing.js';
@@ -74,15 +80,15 @@ export class TrashService {
   }
 
   /**
-   * Removes a volume as `docker volume rm` does. `now`: deletes its data for good, and also finds a volume in the trash.
-   * @throws `not_found`; `in_use`; `conflict` if several deleted volumes have the name
+   * Removes a volume as `docker volume rm` does. `now`: deletes its data for good, and also finds a volume in the trash by its ID.
+   * @throws `not_found`; `in_use`; `conflict` if only deleted volumes have the name
    */
   async remove(caller: Ctx, nameOrId: string, { now }: { readonly now: boolean }): Promise<void> {
     const { records, work } = this.#deps;
     const ctx = withDeadline(caller, COMMAND_MS);
     rejectIfDuplicateNode(this.#deps, nameOrId);
     const volume = await records.fetch(ctx, nameOrId);
-    if (volume === null && now) return this.#purge(ctx, this.#onlyDeleted(nameOrId).volume.id);
+    if (volume === null && now) return this.#purge(ctx, this.#deletedById(nameOrId).volume.id);
     if (volume === null) throw new AppError('not_found', `volume ${nameOrId} does not exist`);
     await work.locks.run(ctx, volume.name, async () => {
       if (records.volume(volume.name)?.id !== volume.id) return;
@@ -94,24 +100,26 @@ export class TrashService {
     ctx.log.info({ volume: volume.name, now }, 'volume removed');
   }
 
-  #onlyDeleted(nameOrId: string): DeletedVolume {
-    const [deleted, ...others] = findDeleted(this.#deps, nameOrId);
-    if (deleted === undefined)
-      throw new AppError('not_found', `volume ${nameOrId} does not exist, and is not in the trash`);
-    if (others.length === 0) return deleted;
-    const ids = [deleted, ...others].map(({ volume }) => volume.id).join(', ');
-    const text = `the trash has several volumes ${nameOrId}: name those to delete by their ID (${ids})`;
+  /** Refuses a name: the repetition of a command that has deleted a volume would delete an earlier one with that name. */
+  #deletedById(id: string): DeletedVolume {
+    const deleted = restorableVolumes(this.#deps).find(({ volume }) => volume.id === id);
+    if (deleted !== undefined) return deleted;
+    const ids = findDeleted(this.#deps, id).map(({ volume }) => volume.id);
+    if (ids.length === 0)
+      throw new AppError('not_found', `volume ${id} does not exist, and is not in the trash`);
+    const text = `volume ${id} does not exist. To delete a volume with that name from the trash, give its ID (${ids.join(', ')})`;
     throw new AppError('conflict', text);
   }
 
   /** If the host with the data is unavailable, it deletes the data when it is back. */
   async #purge(ctx: Ctx, volumeId: string): Promise<void> {
-    const { liveness, node, records, trash } = this.#deps;
+    const { liveness, node, records, store, trash } = this.#deps;
     const deleted = await records.trash.fetch(ctx, volumeId);
     if (deleted === null) return;
     const { name } = deleted.volume;
-    await this.#markPurging(ctx, deleted);
     const host = storingNode(deleted.volume) ?? node;
+    if (host === node) await store.requireDisk(activeReplica(deleted.volume).pool);
+    await this.#markPurging(ctx, deleted);
     if (host === node) await trash.tidy(ctx);
     while (records.trash.get(volumeId) !== null && !isUnavailable(liveness, host)) {
       if (ctx.signal.aborted) {

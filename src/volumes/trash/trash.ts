@@ -11,7 +11,7 @@
 import { type Ctx, withDeadline } from '../../context.js';
 import { type PoolDisk, reserveOf, shortfallOf } from '../../dataplane/store/pool-space.js';
 import type { ReplicaKey, Store, TrashedReplica } from '../../dataplane/store/store.js';
-import { hasCode } from '../../errors.js';
+import { AppError, hasCode } from '../../errors.js';
 import { failPoint } from '../../lib/fail-points.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import { unlessAborted } from '../../lib/sleep.js';
@@ -36,6 +36,9 @@ export interface TrashDeps {
 /** Returns how many more free bytes a disk needs, if the trash occupies `trashBytes` of it. Nothing is purged for 0 or less. */
 export type Demand = (disk: PoolDisk, trashBytes: number) => number;
 
+/** Makes sure that nobody restores a volume. Returns false if it must stay. */
+type Mark = (volumeId: string) => Promise<boolean>;
+
 /** How long a pool that needs space waits for etcd. */
 const MARK_MS = 1000;
 const TIDY_MS = 60_000;
@@ -50,20 +53,49 @@ export class Trash {
   readonly #diskTurns = new KeyedMutex();
   /** IDs of the volumes whose data this process has purged, until their records are gone. */
   readonly #purged = new Set<string>();
+  /** IDs of the volumes whose purge has failed. A full pool retries often, and the log says it only once. */
+  readonly #undeletable = new Set<string>();
 
   constructor(deps: TrashDeps) {
     this.#deps = deps;
     this.#expiry = new Expiry(deps.trashKeepMs);
   }
 
-  /** Moves the data of a volume into the trash. A pool that cannot even do that needs the space, so it deletes the data. */
-  async put(volume: VolumeRecord): Promise<void> {
+  /**
+   * Moves the data of a volume into the trash. If its pool is too full even for that, it purges the oldest volumes, and deletes the
+   * data only when the trash is empty.
+   * @throws `no_space` if the trash has volumes that cannot be purged
+   */
+  async put(ctx: Ctx, volume: VolumeRecord): Promise<void> {
+    if (await this.#tryPut(volume)) return;
+    const replica = replicaOf(volume);
+    const { pool } = replica;
+    const mark = this.#urgentMark(ctx);
+    for (const data of await this.#trashOnDiskOf(pool))
+      if ((await this.#purgeForSpace(ctx, data, mark)) && (await this.#tryPut(volume))) return;
+    if ((await this.#trashOnDiskOf(pool)).length > 0) {
+      const text = `volume ${volume.name} cannot move to the trash, because pool ${pool} is full: free some space on its disk`;
+      throw new AppError('no_space', text);
+    }
+    ctx.log.warn(
+      { volume: volume.name, pool },
+      'deleting the volume for good: its pool is too full for a trash',
+    );
+    await this.#deps.store.delete(replica);
+  }
+
+  /** Returns false if the pool is too full. */
+  async #tryPut(volume: VolumeRecord): Promise<boolean> {
     const { store } = this.#deps;
     const replica = replicaOf(volume);
-    await store.trash(replica, codecs.volume.encode(volume)).catch((reason: unknown) => {
+    try {
+      await store.trash(replica, codecs.volume.encode(volume));
+      return true;
+    } catch (reason) {
       if (!hasCode(reason, 'no_space')) throw reason;
-      return store.delete(replica);
-    });
+      // The store may have failed after it had moved the data.
+      return (await store.sizeOf(replica)) === null;
+    }
   }
 
   /** Moves the record of a volume after its data. If there was no data to keep, it deletes the record. */
@@ -71,6 +103,8 @@ export class Trash {
     const { records, store } = this.#deps;
     const data = await store.findInTrash(replicaOf(volume));
     if (data === null) return records.delete(ctx, volume);
+    // From here on, a correction of the clock cannot shorten its time.
+    this.#expiry.see(data.volumeId, data.deletedAtMs);
     const now = records.volume(volume.name);
     // Meanwhile a user may have asked to skip the trash. The next plan then deletes the data.
     if (now?.id !== volume.id || now.goesToTrash !== true) return;
@@ -149,15 +183,22 @@ export class Trash {
     if (await this.#mark(ctx, data.volumeId)) await this.#purge(ctx, data, 'it was due');
   }
 
-  /** Records data that older records, or those of another cluster, do not know. Also applies a new TRASH_KEEP. */
+  /** Records data that older records, or those of another cluster, do not know. Also applies a new TRASH_KEEP, and adopts the data of a former host. */
   async #correct(ctx: Ctx, data: TrashedReplica, known: DeletedVolume | null): Promise<void> {
     const { node, records } = this.#deps;
     const deletion = this.#deletionOf(data);
-    if (known && (!isStoredOn(known.volume, node) || known.deletion.expiresAt === deletion.expiresAt)) return;
+    if (known && !this.#isOutdated(known, deletion)) return;
     const labeled = codecs.volume.decodeOrNull({ key: data.location, value: data.label ?? '' });
     const volume = labeled ?? known?.volume;
     if (volume?.id !== data.volumeId || records.hasRecordOf(volume.id)) return;
     await records.trash.write(ctx, known, withActiveReplica(volume, { node, pool: data.pool }), deletion);
+  }
+
+  /** A host that was installed again has a new ID, and its trash is recorded under the former one. */
+  #isOutdated(known: DeletedVolume, { expiresAt }: Deletion): boolean {
+    const { node, records } = this.#deps;
+    const host = storingNode(known.volume) ?? node;
+    return host === node ? known.deletion.expiresAt !== expiresAt : !records.isOfCluster(host);
   }
 
   /** Removes a record whose data is gone. That of a host which has left the cluster stays until it expires: the host may return. */
@@ -176,7 +217,11 @@ export class Trash {
     const { store } = this.#deps;
     const replica = replicaOf(volume);
     if ((await store.findInTrash(replica)) !== null) return false;
-    if (deletion.isPurging || this.#purged.has(volume.id)) return true;
+    if (this.#purged.has(volume.id)) return true;
+    if (deletion.isPurging) {
+      await store.requireDisk(replica.pool);
+      return true;
+    }
     // The records are older than a restore of this volume. The user needs this one to restore it again.
     if ((await store.sizeOf(replica)) !== null) return false;
     // An empty pool may lack its disk.
@@ -190,9 +235,19 @@ export class Trash {
     const candidates = await this.#trashOnDiskOf(pool);
     let trashBytes = candidates.reduce((sum, { allocatedBytes }) => sum + allocatedBytes, 0);
     let hasFreed = false;
-    // An unavailable etcd delays the caller only once.
+    const mark = this.#urgentMark(ctx);
+    for (const data of candidates) {
+      if (ctx.signal.aborted || demand(await store.diskOf(pool), trashBytes) <= 0) break;
+      trashBytes -= data.allocatedBytes;
+      if (await this.#purgeForSpace(ctx, data, mark)) hasFreed = true;
+    }
+    return hasFreed;
+  }
+
+  /** Marks for a pool that needs space. An unavailable etcd delays the caller only once. */
+  #urgentMark(ctx: Ctx): Mark {
     let hasEtcd = true;
-    const markOrGoOn = async (volumeId: string) => {
+    return async (volumeId) => {
       try {
         if (hasEtcd) return await this.#mark(withDeadline(ctx, MARK_MS), volumeId);
       } catch {
@@ -200,16 +255,34 @@ export class Trash {
       }
       return !this.#isWanted(volumeId);
     };
-    for (const data of candidates) {
-      if (ctx.signal.aborted || demand(await store.diskOf(pool), trashBytes) <= 0) break;
-      trashBytes -= data.allocatedBytes;
-      await this.#volumeTurns.run(data.volumeId, ctx.signal, async () => {
-        if (!(await markOrGoOn(data.volumeId))) return;
+  }
+
+  /** Returns false if the data stays, so that the caller can go on with the next volume. */
+  #purgeForSpace(ctx: Ctx, data: TrashedReplica, mark: Mark): Promise<boolean> {
+    const { volumeId, location } = data;
+    return this.#volumeTurns.run(volumeId, ctx.signal, async () => {
+      const before = this.#deps.records.trash.get(volumeId);
+      if (!(await mark(volumeId))) return false;
+      try {
         await this.#purge(ctx, data, 'its pool needs the space');
-        hasFreed = true;
-      });
-    }
-    return hasFreed;
+        return true;
+      } catch (err) {
+        if (!this.#undeletable.has(volumeId))
+          ctx.log.warn({ location, err }, 'cannot purge a volume from the trash');
+        this.#undeletable.add(volumeId);
+        if (before?.deletion.isPurging === false) await this.#unmark(ctx, data).catch(() => undefined);
+        return false;
+      }
+    });
+  }
+
+  /** Allows the restore of data that has survived a purge. Otherwise a pool that is read-only for a while would lose its whole trash. */
+  async #unmark(ctx: Ctx, replica: ReplicaKey): Promise<void> {
+    const { records, store } = this.#deps;
+    const known = records.trash.get(replica.volumeId);
+    if (known?.deletion.isPurging !== true || (await store.findInTrash(replica))?.hasData !== true) return;
+    const deletion = { ...known.deletion, isPurging: false };
+    await records.trash.write(withDeadline(ctx, MARK_MS), known, known.volume, deletion);
   }
 
   /** The oldest comes first. Several pools can share one disk. */

@@ -70,6 +70,10 @@ export function createFileStore(options: FileStoreOptions): Store {
     list: () => listReplicas(paths),
     diskOf: (pool) => diskOf(paths, pool),
     requirePool: (pool) => requireUsedPool(paths, pool),
+    async requireDisk(pool) {
+      await requirePool(paths, pool);
+      await requireDisk(paths, pool);
+    },
     requireSpace: (pool) => requireSpace(paths, pool),
   };
 }

@@ -13,6 +13,7 @@ import type { HostPaths } from '../../host-paths.js';
 import { LostDataError, type ReplicaKey, type TrashedReplica } from '../store.js';
 import { isDataFile } from './identity.js';
 import { BACKING_FILE, backingDirectory, parseTrashName, trashDirectory } from './layout.js';
+import { requireDisk } from './pool-disks.js';
 import { type Pools, probePool } from './pool-probe.js';
 import { BTRFS_MAGIC, checkPoolHasVolumes, diskOf, onPool, poolError } from './pools.js';
 import { allocatedBytesOf } from './usage.js';
@@ -31,14 +32,25 @@ export async function moveToTrash(paths: Pools, replica: ReplicaKey, label: stri
     await rm(path.join(directory, LABEL_FILE), { recursive: true, force: true });
     // A full pool has no room for the label, and the data matters more.
     await writeFileAtomic(path.join(directory, LABEL_FILE), label).catch(() => undefined);
-    await renameDurably(directory, paths.view(trashDirectory(paths, replica, Date.now())));
+    const deletedAtMs = await nextDeletionTime(paths, replica.pool);
+    await renameDurably(directory, paths.view(trashDirectory(paths, replica, deletedAtMs)));
   });
+}
+
+/** A clock that is behind must not make the newest volume the first one to be purged. */
+async function nextDeletionTime(paths: HostPaths, pool: string): Promise<number> {
+  const names = await onPool(pool, () => readdir(paths.view(paths.pool(pool))));
+  return names.reduce(
+    (time, name) => Math.max(time, (parseTrashName(name)?.deletedAtMs ?? 0) + 1),
+    Date.now(),
+  );
 }
 
 /** `Store.restore`. */
 export async function restoreFromTrash(paths: Pools, replica: ReplicaKey): Promise<void> {
   const directory = paths.view(backingDirectory(paths, replica));
   await checkPoolHasVolumes(paths, replica.pool);
+  await requireDisk(paths, replica.pool);
   if ((await onPool(replica.pool, () => unlessMissing(readdir(directory)))) !== null) return;
   const found = await findInTrash(paths, replica);
   if (found?.hasData !== true)
@@ -76,6 +88,7 @@ export async function deleteFromTrash(paths: Pools, { pool, volumeId }: ReplicaK
 /** `Store.purge`. xfs frees the blocks of a deleted file in the background, and btrfs at its next commit. */
 export async function purge(ctx: Ctx, paths: Pools, replica: ReplicaKey): Promise<void> {
   const { pool } = replica;
+  await requireDisk(paths, pool);
   const before = await diskOf(paths, pool);
   const deletedBytes = await deleteFromTrash(paths, replica);
   const directory = paths.view(paths.pool(pool));

@@ -1,5 +1,6 @@
 /** The trash on two hosts in memory. `home` stores the volumes, and `other` only sends commands. */
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import { AppError } from '../../../../src/errors.js';
 import type { FailPoint } from '../../../../src/lib/fail-points.js';
 import { keys } from '../../../../src/state/keys.js';
 import { records } from '../../../../src/state/records.js';
@@ -31,6 +32,7 @@ async function setUp(): Promise<void> {
   host = createVolumeHost('iscsi', { node: 'home', memory, unavailableMs });
   otherHost = createVolumeHost('iscsi', { node: 'other', memory, unavailableMs });
   host.changed = { trashKeepMs: 3 * DAY };
+  host.plane.world.hasOwnDisk = true;
   [home, other] = [await start(host), await start(otherHost)];
 }
 
@@ -171,6 +173,72 @@ describe('a removed volume', () => {
     await expect(restore('db')).rejects.toMatchObject({ code: 'not_found' });
   });
 
+  it('survives the repetition of a command that has deleted its successor for good', async () => {
+    const id = await deleted('db');
+    await create('db');
+    await removeNow('db');
+    await expect(removeNow('db')).rejects.toThrow(`give its ID (${id})`);
+    expect([inTrash(), listed()]).toEqual([[id], [id]]);
+  });
+
+  it('keeps its time if the clock was behind at its removal', async () => {
+    const wall = vi.spyOn(Date, 'now').mockReturnValue(Date.now() - 10 * DAY);
+    const id = await create('db');
+    await remove('db');
+    wall.mockRestore();
+    await tidy();
+    const now = performance.now.bind(performance);
+    vi.spyOn(performance, 'now').mockImplementation(() => now() + DAY);
+    await tidy();
+    expect(inTrash()).toEqual([id]);
+  });
+
+  it('is not reported as purged while the disk of its pool is missing', async () => {
+    const id = await deleted('db');
+    world().emptyPool = true;
+    await expect(removeNow(id)).rejects.toThrow('is not mounted');
+    expect(listed()).toEqual([id]);
+    isHomeAway = true;
+    await removeNow(id, other);
+    await restartHome();
+    await tidy();
+    expect(await memory.get(ctx, keys.deletedVolume(id))).not.toBeNull();
+    world().emptyPool = false;
+    await tidy();
+    await expectNothingLeft();
+  });
+
+  it('keeps its record if its host crashes during the removal, and starts without the disk', async () => {
+    const id = await create('db');
+    host.atPoint = (point) => point === 'after trashReplica';
+    void remove('db');
+    await home.died;
+    host.atPoint = null;
+    world().emptyPool = true;
+    await restartHome();
+    await expect(remove('db')).rejects.toThrow('is not mounted');
+    world().emptyPool = false;
+    await remove('db');
+    expect(listed()).toEqual([id]);
+  });
+
+  it('is adopted by a host with a new ID, once the former one has left the cluster', async () => {
+    const id = await deleted('db');
+    home.die();
+    for (const [volumeId, data] of world().trash) otherHost.plane.world.trash.set(volumeId, data);
+    other.die();
+    otherHost.changed = { trashKeepMs: 3 * DAY };
+    const hostsAfterStart = async () => {
+      other = await start(otherHost);
+      await other.call(() => other.trash.tidy(ctx));
+      other.die();
+      return other.trashService.list();
+    };
+    expect(await hostsAfterStart()).toMatchObject([{ id, node: 'home' }]);
+    await memory.transact(ctx, { if: [], then: [{ delete: keys.node('home') }] });
+    expect(await hostsAfterStart()).toMatchObject([{ id, node: 'other' }]);
+  });
+
   it('skips the trash if it is anonymous, was never ready, or TRASH_KEEP is 0', async () => {
     await create('a'.repeat(64));
     await remove('a'.repeat(64));
@@ -216,11 +284,11 @@ describe('a removed volume', () => {
   });
 
   it('cannot be restored while its host is unavailable, which purges it on request when it is back', async () => {
-    await deleted('db');
+    const id = await deleted('db');
     home.die();
     isHomeAway = true;
     await expect(restore('db', undefined, other)).rejects.toThrow('host home-host, which is unavailable');
-    await removeNow('db', other);
+    await removeNow(id, other);
     expect(listed(other)).toEqual([]);
     await restartHome();
     await tidy();
@@ -254,6 +322,41 @@ describe('a pool that runs short', () => {
       { timeout: 20_000 },
     );
     expect(inTrash()).toEqual(ids.slice(1));
+  });
+
+  const full = new AppError('no_space', 'pool default is full');
+
+  it('purges the oldest volume if it has no room to move another one to the trash', async () => {
+    const ids = [await deleted('one'), await deleted('two'), await create('three')];
+    vi.spyOn(host.plane.store, 'trash').mockRejectedValueOnce(full);
+    await remove('three');
+    expect(inTrash()).toEqual(ids.slice(1));
+  });
+
+  it('keeps a volume that has reached the trash before the error', async () => {
+    const id = await create('db');
+    const { store } = host.plane;
+    const move = store.trash.bind(store);
+    vi.spyOn(store, 'trash').mockImplementationOnce((...args) =>
+      move(...args).then(() => Promise.reject(full)),
+    );
+    await remove('db');
+    expect(listed()).toEqual([id]);
+  });
+
+  it('deletes a volume that does not even fit into the empty trash', async () => {
+    await create('db');
+    vi.spyOn(host.plane.store, 'trash').mockRejectedValue(full);
+    await remove('db');
+    await expectNothingLeft();
+  });
+
+  it('goes on after a volume that it cannot purge, which can still be restored', async () => {
+    const [stuck] = [await deleted('one'), await deleted('two')];
+    vi.spyOn(host.plane.store, 'purge').mockRejectedValueOnce(new AppError('unavailable', 'immutable'));
+    leaveFree(RESERVE);
+    await home.call(() => home.trash.makeRoom(ctx, 'default', GIB));
+    expect([inTrash(), listed()]).toEqual([[stuck], [stuck]]);
   });
 
   it('purges nothing for a volume that would not fit anyway', async () => {
@@ -315,9 +418,9 @@ describe('older records', () => {
 
   it('that list a purged volume lose it', async () => {
     await create('stays');
-    await deleted('db');
+    const id = await deleted('db');
     const backup = await volumeRecords();
-    await removeNow('db');
+    await removeNow(id);
     await restoreRecords(backup);
     expect(listed()).toEqual([]);
   });
@@ -368,7 +471,7 @@ describe('a process that dies at any point', () => {
   /** Runs the operation once for each of its fail points, each time on new hosts. Returns the points. */
   async function killEverywhere(
     prepare: () => Promise<string>,
-    operation: () => Promise<unknown>,
+    operation: (id: string) => Promise<unknown>,
     check: (id: string) => Promise<void>,
   ): Promise<FailPoint[]> {
     const points: FailPoint[] = [];
@@ -376,7 +479,7 @@ describe('a process that dies at any point', () => {
       const id = await prepare();
       let left = points.length;
       host.atPoint = (point) => left-- === 0 && points.push(point) > 0;
-      const hasDied = await Promise.race([operation().then(() => false), home.died.then(() => true)]);
+      const hasDied = await Promise.race([operation(id).then(() => false), home.died.then(() => true)]);
       host.atPoint = null;
       if (!hasDied) return points;
       await restartHome();
@@ -420,7 +523,7 @@ describe('a process that dies at any point', () => {
     const check = (id: string) => (listed().length > 0 ? expectRestorable(id) : expectNothingLeft());
     const points = await killEverywhere(
       () => deleted('db'),
-      () => removeNow('db'),
+      (id) => removeNow(id),
       check,
     );
     expect(points).toEqual(expect.arrayContaining(['before purge', 'after purge']));
