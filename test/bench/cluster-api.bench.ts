@@ -133,6 +133,8 @@ test('measures "docker ps" for ten hosts, and the memory', async () => {
     if (output.split('\n').length !== HOSTS * CONTAINERS)
       throw new Error('"docker ps" shows too few containers');
   };
+  // The first call opens a connection to each host, and leaves out those for which that takes too long.
+  await waitFor('all hosts are connected', () => ps(socketPath).then(() => true));
   const [merged, alone]: [number[], number[]] = [[], []];
   for (let round = 0; round < sized(15, 1); round += 1) {
     merged.push(await timedMs(() => ps(socketPath)));
