@@ -6,6 +6,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
+import { untilStatus } from '../../support/cli.js';
 import { clusterSocket, onCluster, onClusterOk, startApiHosts } from '../../support/cluster-api.js';
 import { sleep, waitFor } from '../../support/exec.js';
 import { closeAll } from '../../support/forming.js';
@@ -135,6 +136,8 @@ it.each(faults)(
     const before = kept.output().length;
     await waitFor('the log of host three continues', () => kept.output().length > before + 20);
     await fault.end();
+    // The heartbeat of a host can still expire after its network is back. The next test needs all hosts.
+    for (const host of [two, one]) await untilStatus(host, 'all is well', ({ healthy }) => healthy);
     await waitFor('the log of host two continues', () => {
       const [last] = shownOf(all.output().slice(-1000), 'two').slice(-1);
       return last !== undefined;
