@@ -30,7 +30,7 @@ import { createInventory } from './inventory/inventory.js';
 import { retryUntilDone } from './lib/retry.js';
 import type { Log } from './log.js';
 import { Operations } from './operations/operations.js';
-import { beginResize, resizeKind } from './operations/resize.js';
+import { beginResize, type ResizeDeps, resizeKind } from './operations/resize.js';
 import { startRunner } from './operations/runner.js';
 import { readJournal } from './registrator/journal-records.js';
 import { type Clustering, startClustering } from './background/clustering.js';
@@ -55,6 +55,7 @@ import { openLink } from './startup/open-link.js';
 import { connectState, openRecords, withAdvertisedAddress } from './startup/shared-state.js';
 import { keys } from './state/keys.js';
 import { buildVolumes } from './volumes/build.js';
+import type { VolumeWork } from './volumes/converge/volume-work.js';
 import { Liveness } from './volumes/records/liveness.js';
 import { VolumeRecords } from './volumes/records/volume-records.js';
 import { forgetVolume } from './volumes/service/forgetting.js';
@@ -235,15 +236,7 @@ async function startServing(ctx: Ctx, parts: KnownParts, { restart }: AppEnviron
   built.balloons.start(ctx);
   service.waitsForImage(() => parts.engine.imageState() === 'importing');
   service.ready(volumes);
-  const resizing = { ...parts, store: built.store, upkeep: built.upkeep };
-  startRunner(ctx, {
-    node: identity.node,
-    state,
-    records: parts.records,
-    operations: parts.operations,
-    kinds: [resizeKind(resizing)],
-    converge: (caller, name) => built.work.convergeInTurn(caller, name),
-  });
+  const resizes = startOperations(ctx, parts, built);
   const clustering = (started.clustering = startClustering(ctx, { ...parts, scheduling, restart }));
   const maintenance = startMaintenance(ctx, {
     ...parts,
@@ -262,10 +255,6 @@ async function startServing(ctx: Ctx, parts: KnownParts, { restart }: AppEnviron
   const { requests, neighbours, view: formation } = clustering;
   const nodeRequests = createNodeRequests(ctx, { node: identity.node, state });
   const trashRequests = createTrashRequests(ctx, built.trashService, service);
-  const resizes: ResizeRequests = {
-    begin: ({ volume, size }) => beginResize(ctx, resizing, volume, size),
-    get: (id) => parts.operations.get(ctx, id),
-  };
   const known = { ...parts, maintenance, volumes, formation, resizes };
   return {
     maintenance,
@@ -277,6 +266,33 @@ async function startServing(ctx: Ctx, parts: KnownParts, { restart }: AppEnviron
       trashRequests,
       placement: scheduling,
     }),
+  };
+}
+
+/** What operations need of this host's volumes. */
+interface OperatedVolumes extends Pick<ResizeDeps, 'store' | 'upkeep'> {
+  readonly work: Pick<VolumeWork, 'convergeInTurn'>;
+}
+
+/** Starts the runner with all kinds of operations, and returns the requests that begin them. */
+function startOperations(
+  ctx: Ctx,
+  parts: KnownParts,
+  { store, upkeep, work }: OperatedVolumes,
+): ResizeRequests {
+  const { liveness, node, operations, records, state } = parts;
+  const resizing = { liveness, node, operations, records, store, upkeep };
+  startRunner(ctx, {
+    node,
+    state,
+    records,
+    operations,
+    kinds: [resizeKind(resizing)],
+    converge: (caller, name) => work.convergeInTurn(caller, name),
+  });
+  return {
+    begin: ({ volume, size }) => beginResize(ctx, resizing, volume, size),
+    get: (id) => operations.get(ctx, id),
   };
 }
 
