@@ -245,7 +245,7 @@ async function startServing(ctx: Ctx, parts: KnownParts, { restart }: AppEnviron
     syslog: startSyslog(ctx, parts),
     shared: { ...shared, state },
     seenMounts: createMountCheck({ ...parts, fileSystems, restart }),
-    troubles: () => ({ ...volumes.problems(), ...hostProblem(parts, built.hidden.summary()) }),
+    problems: () => ({ ...volumes.problems(), ...hostProblem(parts, built.hidden.summary()) }),
     lostVolumes: () => volumes.lostVolumes(),
   });
   started.isCutOff = maintenance.isCutOff;

@@ -133,7 +133,7 @@ function nodeOf(
   { known, settings, duplicates, heartbeats }: NodeEntries,
 ): NodeMessage {
   const { record, error } = read(records.node, known.get(id));
-  const { hostname, address, engineVersion, pluginVersion, pools, labels, troubles } = record ?? noRecord;
+  const { hostname, address, engineVersion, pluginVersion, pools, labels, problems } = record ?? noRecord;
   const state = stateOf(heartbeats, id, deps);
   const duplicate = read(records.duplicateNode, duplicates.get(id)).record;
   const fullPools = Object.entries(pools).flatMap(([name, space]) => (isNearlyFull(space) ? [name] : []));
@@ -150,8 +150,8 @@ function nodeOf(
     error,
     drained: read(records.nodeSettings, settings.get(id)).record?.drained === true,
     // Volume problems that an earlier process of the node's plugin reported are outdated.
-    ...(troubles?.since === state.since && { troubles: troubles.volumes }),
-    ...(troubles?.since === state.since && troubles.containers && { containers: troubles.containers }),
+    ...(problems?.since === state.since && { problems: problems.volumes }),
+    ...(problems?.since === state.since && problems.containers && { containers: problems.containers }),
     ...(fullPools.length > 0 && { fullPools }),
     ...(duplicate && { duplicate: `${duplicate.hostname} (${duplicate.address})` }),
   };
@@ -167,7 +167,7 @@ function stateOf(
   if (heartbeat !== undefined) {
     const { record } = read(records.alive, heartbeat);
     // This process runs, even if it has not replaced the heartbeat of the last one yet.
-    const isStopped = record?.lingers === true && id !== node;
+    const isStopped = record?.isPluginStopped === true && id !== node;
     return {
       state: 'alive',
       ...(isStopped && { isStopped }),

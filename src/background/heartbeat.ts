@@ -11,7 +11,7 @@ import { createBackoff } from '../lib/retry.js';
 import { sleep, unlessAborted } from '../lib/sleep.js';
 import type { Log } from '../log.js';
 import { keys } from '../state/keys.js';
-import { type ContainerTrouble, records, type NodeRecord } from '../state/records.js';
+import { type ContainerProblem, records, type NodeRecord } from '../state/records.js';
 import { type Entry, type Lease, putEntries, type State, type Watch } from '../state/state.js';
 import { unchanged } from '../state/transaction.js';
 import type { SpaceReports } from '../volumes/space/space-reports.js';
@@ -26,11 +26,11 @@ export interface HeartbeatOptions {
   /** Returns the current description. If it throws, the record stays unchanged and the call is retried. */
   describe: () => Promise<NodeDescription>;
   /** Problems of volumes on this host, by volume name. */
-  troubles: () => Readonly<Record<string, string>>;
+  problems: () => Readonly<Record<string, string>>;
   /** Names of the volumes whose problem is that their data is missing on this host. */
   lostVolumes: () => readonly string[];
   spaces: Pick<SpaceReports, 'forRecord'>;
-  containerTroubles: () => readonly ContainerTrouble[];
+  containerProblems: () => readonly ContainerProblem[];
   log: Log;
   intervalMs: number;
   /** True if containers use volumes on this host. These containers outlive this process, so the heartbeat stays for a while. */
@@ -57,7 +57,7 @@ const START_POLL_MS = 250;
 /** Enough for three writes, even if a busy disk delays one of them. The process has 8.5 s for its whole shutdown. */
 const closeTimeoutMs = 4_000;
 /** Longer than an upgrade of the plugin with running containers, so that no other host takes over their volumes meanwhile. */
-const lingerMs = 300_000;
+const STOPPED_LEASE_MS = 300_000;
 const freeBytesStep = 1024 ** 3;
 const freeShareStep = 0.05;
 
@@ -108,7 +108,7 @@ export class Heartbeat {
     await this.#updateOnce();
   }
 
-  /** Ends the heartbeat: immediately, or after `lingerMs` if containers still use volumes on this host. */
+  /** Ends the heartbeat: immediately, or after `STOPPED_LEASE_MS` if containers still use volumes on this host. */
   async close(): Promise<void> {
     this.#closing.abort();
     this.#cloneWatch.close();
@@ -129,7 +129,7 @@ export class Heartbeat {
       const entry = await this.#options.state.get(ctx, keys.alive(this.#options.node));
       if (entry !== null && entry.leaseId === former?.id) {
         this.#lease = null;
-        await this.#writeAlive(ctx, entry, lingerMs);
+        await this.#writeAlive(ctx, entry, STOPPED_LEASE_MS);
       }
     }
     await former?.revoke(ctx);
@@ -208,14 +208,14 @@ export class Heartbeat {
     // Checked after the read: if the host leaves the cluster after this check and deletes the record, the write below fails.
     if (this.#options.isLeaving()) return;
     const known = records.node.decodeToReplace(entry);
-    const troubles = this.#troubles();
+    const problems = this.#problems();
     const spaces = this.#options.spaces.forRecord(known?.spaces);
     const isSame = isDeepStrictEqual(
-      [{ ...known?.troubles }, { ...known?.spaces }],
-      [{ ...troubles }, spaces],
+      [{ ...known?.problems }, { ...known?.spaces }],
+      [{ ...problems }, spaces],
     );
     if (known !== null && isSame && !hasRelevantChange(known, described)) return;
-    const value = records.node.encode({ ...known, ...described, troubles, spaces, schema: 1 });
+    const value = records.node.encode({ ...known, ...described, problems, spaces, schema: 1 });
     const result = await this.#options.state.transact(ctx, {
       if: [unchanged(key, entry)],
       then: [{ put: key, value }],
@@ -225,10 +225,10 @@ export class Heartbeat {
   }
 
   /** Undefined if there are none, or if they are unknown because of a damaged record. */
-  #troubles(): NodeRecord['troubles'] {
+  #problems(): NodeRecord['problems'] {
     try {
-      const volumes = this.#options.troubles();
-      const containers = this.#options.containerTroubles();
+      const volumes = this.#options.problems();
+      const containers = this.#options.containerProblems();
       if (Object.keys(volumes).length + containers.length === 0) return undefined;
       const lost = this.#options.lostVolumes();
       return {
@@ -309,7 +309,7 @@ export class Heartbeat {
       boot,
       first: this.#clones.first,
       addresses: this.#ownAddresses(),
-      lingers: leaseMs === lingerMs,
+      isPluginStopped: leaseMs === STOPPED_LEASE_MS,
     });
     const result = await state.transact(ctx, {
       if: [unchanged(key, entry)],

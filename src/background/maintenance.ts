@@ -22,7 +22,7 @@ import type { Liveness } from '../volumes/records/liveness.js';
 import type { Trash } from '../volumes/trash/trash.js';
 import type { HiddenVolumes } from '../volumes/upkeep/hidden-volumes.js';
 import type { RepairLog } from '../volumes/upkeep/repair-log.js';
-import type { Stray } from '../volumes/upkeep/strays.js';
+import type { OrphanedItem } from '../volumes/upkeep/orphaned-items.js';
 import type { Upkeep } from '../volumes/upkeep/upkeep.js';
 import type { Autogrow } from '../volumes/space/autogrow.js';
 import type { VolumeUse } from '../volumes/space/volume-use.js';
@@ -37,14 +37,14 @@ export interface MaintenanceDeps extends Omit<ReporterDeps, 'etcdCheck' | 'state
   readonly cache: RecordCache;
   readonly liveness: Liveness;
   readonly upkeep: Upkeep;
-  readonly waiting: Pick<WaitingContainers, 'check' | 'hear' | 'troubles'>;
+  readonly waiting: Pick<WaitingContainers, 'check' | 'hear' | 'problems'>;
   readonly autogrow: Pick<Autogrow, 'check'>;
   readonly use: Pick<VolumeUse, 'measure' | 'all' | 'pools'>;
   readonly trash: Pick<Trash, 'tidy'>;
   readonly hidden: Pick<HiddenVolumes, 'find'>;
   readonly roles: Pick<RoleContainers, 'list' | 'observe' | 'isAsleep' | 'noteForgotten'>;
   readonly repairs: Pick<RepairLog, 'all'>;
-  readonly findStrays: (ctx: Ctx) => Promise<Stray[]>;
+  readonly findOrphanedItems: (ctx: Ctx) => Promise<OrphanedItem[]>;
   readonly seenMounts: MountCheck;
   readonly clustering: { close(): Promise<void> };
   readonly syslog: SyslogTask;
@@ -98,7 +98,7 @@ const ROLES_PER_PASS = 4;
 export function startMaintenance(ctx: Ctx, deps: MaintenanceDeps): StartedMaintenance {
   const { shared, cache } = deps;
   const health = createHealth(ctx);
-  const findings: Findings = { strays: [], older: [] };
+  const findings: Findings = { orphanedItems: [], older: [] };
   // Separate loops, so that none waits for another: volumes are repaired from the cache even while etcd is unavailable. The
   // loops run until the signal aborts. Errors after that do not matter.
   const etcdCheck = new InterruptiblePause();
@@ -131,8 +131,8 @@ export function startMaintenance(ctx: Ctx, deps: MaintenanceDeps): StartedMainte
       recordsComplete: cache.complete,
       cache: cache.fileState,
       repairs: deps.repairs.all(),
-      strays: findings.strays,
-      containers: deps.waiting.troubles(),
+      orphanedItems: findings.orphanedItems,
+      containers: deps.waiting.problems(),
       image: { current: deps.image, state: deps.engine.imageState(), older: findings.older },
       observed: reporter.stats(),
     }),
@@ -278,7 +278,7 @@ async function checkMounts(ctx: Ctx, deps: MaintenanceDeps, attempt: Attempt): P
 }
 
 interface Findings {
-  strays: readonly Stray[];
+  orphanedItems: readonly OrphanedItem[];
   /** Containers that still use the image of another version of the plugin, because their volumes are in use. */
   older: readonly OlderRole[];
 }
@@ -301,7 +301,7 @@ async function maintainVolumes(
     ['keeper', (limited) => upkeep.maintainKeeper(limited), true],
     ['hidden', (limited) => deps.hidden.find(limited), true],
     ['trash', (limited) => deps.trash.tidy(limited), true],
-    ['strays', (limited) => updateStrays(limited, deps, findings), true],
+    ['orphanedItems', (limited) => updateOrphanedItems(limited, deps, findings), true],
     ['leftovers', (limited) => removeLeftoverContainers(limited, deps.engine, deps.paths), true],
     ['older', async (limited) => void (findings.older = await findOlderRoles(limited, roles, image)), true],
     ['scheduler', (limited) => deps.scheduler.check(limited)],
@@ -323,13 +323,13 @@ async function maintainVolumes(
   }
 }
 
-async function updateStrays(ctx: Ctx, deps: MaintenanceDeps, findings: Findings): Promise<void> {
+async function updateOrphanedItems(ctx: Ctx, deps: MaintenanceDeps, findings: Findings): Promise<void> {
   // Until the cache is synchronized, etcd may have records that the cache does not know.
   if (!deps.cache.current) return;
-  const known = new Set(findings.strays.map(({ what }) => what));
-  findings.strays = await deps.findStrays(ctx);
-  for (const stray of findings.strays) {
-    if (!known.has(stray.what))
-      ctx.log.warn({ ...stray }, 'found data or a container that has no volume record');
+  const known = new Set(findings.orphanedItems.map(({ what }) => what));
+  findings.orphanedItems = await deps.findOrphanedItems(ctx);
+  for (const item of findings.orphanedItems) {
+    if (!known.has(item.what))
+      ctx.log.warn({ ...item }, 'found data or a container that has no volume record');
   }
 }

@@ -29,7 +29,7 @@ export interface ReporterDeps
     Omit<PluginRegistratorDeps, 'stream' | 'evaluated'>,
     Pick<
       HeartbeatOptions,
-      'isInUse' | 'troubles' | 'lostVolumes' | 'spaces' | 'duplicate' | 'boot' | 'isAlone'
+      'isInUse' | 'problems' | 'lostVolumes' | 'spaces' | 'duplicate' | 'boot' | 'isAlone'
     > {
   readonly engine: Engine;
   readonly cache: Pick<RecordCache, 'get' | 'onChange'>;
@@ -41,7 +41,7 @@ export interface ReporterDeps
   readonly version: string;
   readonly linkRecord: LinkRecord | null;
   readonly upkeep: Pick<Upkeep, 'hear'>;
-  readonly waiting: Pick<WaitingContainers, 'hear' | 'troubles'>;
+  readonly waiting: Pick<WaitingContainers, 'hear' | 'problems'>;
 }
 
 /** Metrics in the format of Prometheus. */
@@ -120,7 +120,7 @@ export function startReporter(ctx: Ctx, deps: ReporterDeps): Reporter {
 /** Returns a function that writes this host's record if its reports about volumes have changed. */
 function followVolumes(deps: ReporterDeps, node: Heartbeat): () => void {
   const reportVolumes = whenChanged(
-    () => [deps.troubles(), deps.spaces.forRecord(), deps.waiting.troubles()],
+    () => [deps.problems(), deps.spaces.forRecord(), deps.waiting.problems()],
     () => void node.refresh(),
   );
   // This host copies what others report about its volumes, before they can leave the cluster.
@@ -152,7 +152,7 @@ function keepNodeRecord(ctx: Ctx, deps: ReporterDeps): Heartbeat {
     address: config.targetAddress,
     log: ctx.log,
     intervalMs: NODE_INTERVAL_MS,
-    containerTroubles: () => deps.waiting.troubles(),
+    containerProblems: () => deps.waiting.problems(),
     isLeaving: () => deps.shared.cluster?.isLeaving === true,
     describe: async () => {
       const info = await engine.info(ctx);

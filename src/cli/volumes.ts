@@ -70,7 +70,7 @@ const filters: Readonly<Record<string, Matches>> = {
   attached: ({ status }, value, idOf) => [status.attachedTo, status.attachedHost].includes(idOf(value)),
   fs: ({ status }, value) => status.fs === value,
   pool: ({ status }, value) => status.pool === value,
-  troubled: ({ status }, value) => String((status.error ?? '') !== '') === value,
+  unhealthy: ({ status }, value) => String((status.error ?? '') !== '') === value,
 };
 
 /**
@@ -87,7 +87,7 @@ function filterOf(texts: readonly string[], nodes: NodesMessage['nodes']): (volu
   };
   const given = texts.map((text) => {
     const [, key = '', value = ''] = /^([^=]*)=(.*)$/.exec(text) ?? [];
-    const isValid = key !== 'troubled' || ['true', 'false'].includes(value);
+    const isValid = key !== 'unhealthy' || ['true', 'false'].includes(value);
     const matches = Object.hasOwn(filters, key) && isValid ? filters[key] : undefined;
     if (matches) return { key, matches: (volume: Filtered) => matches(volume, value, idOf) };
     const allowed = `${Object.keys(filters).join(', ')} (true or false)`;
@@ -98,7 +98,7 @@ function filterOf(texts: readonly string[], nodes: NodesMessage['nodes']): (volu
     given.every(({ key }) => given.some((other) => other.key === key && other.matches(volume)));
 }
 
-const heads = ['NAME', 'STATE', 'SIZE', 'USED', 'FS', 'DATA ON', 'ATTACHED TO', 'TROUBLE'];
+const heads = ['NAME', 'STATE', 'SIZE', 'USED', 'FS', 'DATA ON', 'ATTACHED TO', 'PROBLEM'];
 const MAX_ERROR_LENGTH = 60;
 
 function row({ name, status }: Volume): readonly string[] {

@@ -28,7 +28,7 @@ export interface HostTeardownDeps {
   readonly roles: Pick<RoleContainers, 'list' | 'remove'>;
   readonly restart: (why: string) => void;
   readonly paceMs?: number;
-  readonly lingerMs?: number;
+  readonly graceMs?: number;
   readonly silenceMs?: number;
 }
 
@@ -37,7 +37,7 @@ const PACE_MS = 1000;
 const IDLE_MS = 60_000;
 const STEP_TIMEOUT_MS = 30_000;
 /** etcd keeps running for this time, so that all hosts and the command can read the result. */
-const LINGER_MS = 5000;
+const GRACE_MS = 5000;
 /** If etcd does not answer for this long after this host has reported, the other hosts have finished and stopped etcd. */
 const SILENCE_MS = 30_000;
 const DRAIN_SECONDS = 5;
@@ -139,10 +139,10 @@ export class HostTeardown {
   }
 
   async #restart(ctx: Ctx): Promise<void> {
-    const { paths, restart, lingerMs = LINGER_MS } = this.#deps;
+    const { paths, restart, graceMs = GRACE_MS } = this.#deps;
     const teardown = this.#current;
     if (teardown === null) return;
-    await sleep(lingerMs, ctx.signal);
+    await sleep(graceMs, ctx.signal);
     if (ctx.signal.aborted) return;
     const { cluster, id, purge } = teardown;
     await decideTransition(paths, { kind: 'teardown', cluster, id, purge });

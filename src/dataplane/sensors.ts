@@ -50,7 +50,7 @@ export function createSensors(paths: HostPaths, mounter: Pick<Mounter, 'connectW
       return watched.every(Boolean);
     },
     /** A text that changes with the state of the volume's target and initiator. Empty if neither runs. Never rejects. */
-    async pulseOf(ctx: Ctx, volumeId: string): Promise<string> {
+    async fingerprintOf(ctx: Ctx, volumeId: string): Promise<string> {
       const asked = [targetName(volumeId), initiatorName(volumeId)].map((name) =>
         askRole(ctx, paths.view(paths.container(name)), 'status').then(
           (status) => (status ? JSON.stringify(status) : ''),

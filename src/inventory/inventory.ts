@@ -64,7 +64,7 @@ async function hasNotRunSince(
   { modRevision }: Entry,
 ): Promise<boolean> {
   const alive = await state.get(ctx, keys.alive(node));
-  if (alive && records.alive.decodeOrNull(alive)?.lingers !== true) return false;
+  if (alive && records.alive.decodeOrNull(alive)?.isPluginStopped !== true) return false;
   const host = await state.get(ctx, keys.node(node));
   return host !== null && host.modRevision < modRevision;
 }

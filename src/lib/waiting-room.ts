@@ -14,12 +14,12 @@ import type { Server, Socket } from 'node:net';
 import { Duplex } from 'node:stream';
 
 /** `stranger`: waits for a turn. `invited`: needs no turn. `trusted`: has no limits at all. */
-export type Standing = 'stranger' | 'invited' | 'trusted';
+export type CallerKind = 'stranger' | 'invited' | 'trusted';
 
 export interface WaitingRoomOptions {
   readonly turnsPerSecond: number;
   /** Must cost little: it runs for each connection. Never rejects. Default: all are strangers. */
-  readonly standingOf?: (greeting: Buffer) => Promise<Standing>;
+  readonly kindOfCaller?: (greeting: Buffer) => Promise<CallerKind>;
 }
 
 export const MAX_GUESTS = 1024;
@@ -127,15 +127,15 @@ export class WaitingRoom {
   }
 
   async #hear(guest: Guest, greeting: Buffer): Promise<void> {
-    const standing = (await this.#options.standingOf?.(greeting)) ?? 'stranger';
+    const kind = (await this.#options.kindOfCaller?.(greeting)) ?? 'stranger';
     if (guest.socket.destroyed) return;
-    if (standing === 'stranger') {
+    if (kind === 'stranger') {
       guest.wait(greeting);
       if (this.#nextTurn === undefined) this.#admitNext();
       return;
     }
     this.#guests.delete(guest);
-    this.#serve(standing === 'trusted' ? guest.release() : guest.limited());
+    this.#serve(kind === 'trusted' ? guest.release() : guest.limited());
   }
 
   #admitNext(): void {

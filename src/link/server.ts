@@ -6,7 +6,7 @@ import type { Ctx } from '../context.js';
 import { answerOnce, WaitingRoom } from '../lib/waiting-room.js';
 import { Answers, type AnswersDeps } from './answers.js';
 import type { Address } from './link.js';
-import { createStandingCheck } from './standing.js';
+import { createPassCheck } from './pass-check.js';
 import type { Trust } from './trust.js';
 
 /** What the server needs. */
@@ -24,8 +24,8 @@ const TIMEOUT_CHECK_MS = 2000;
 export async function listen(ctx: Ctx, { host, port }: Address, deps: ServerDeps): Promise<void> {
   const { routes, trust } = deps;
   const server = createTlsServer(trust, new Answers(ctx, deps));
-  const standingOf = createStandingCheck(ctx, { trust, routes });
-  const room = new WaitingRoom(server, { turnsPerSecond: STRANGERS_PER_SECOND, standingOf });
+  const kindOfCaller = createPassCheck(ctx, { trust, routes });
+  const room = new WaitingRoom(server, { turnsPerSecond: STRANGERS_PER_SECOND, kindOfCaller });
   // A host has no valid pass while the hosts change to a new certificate authority.
   server.on('secureConnection', (socket) => {
     if (trust.identify(socket, '') !== null) room.trustCurrent();

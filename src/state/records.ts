@@ -48,7 +48,7 @@ const spaceReport = z.object({
 export type SpaceReport = z.infer<typeof spaceReport>;
 
 /** A container that needs a user's attention. */
-export interface ContainerTrouble {
+export interface ContainerProblem {
   readonly name: string;
   /** `waiting`, `held back` or `dead device` (volumes/waiting/). Newer versions may add kinds. */
   readonly kind: string;
@@ -56,7 +56,7 @@ export interface ContainerTrouble {
   readonly cause: string;
 }
 
-const containerTrouble = z.object({ name: z.string(), kind: z.string(), cause: z.string() });
+const containerProblem = z.object({ name: z.string(), kind: z.string(), cause: z.string() });
 
 /** How other hosts reach and recognize a host that uses the user's etcd (cluster/trust/key-trust.ts). */
 const link = z.object({
@@ -370,13 +370,13 @@ export const records = {
      * Problems of volumes on this node, by volume name, and of its containers, so that commands on other hosts can show them. Valid while the node's
      * `alive` record has the same `since`.
      */
-    troubles: z
+    problems: z
       .object({
         since: z.string(),
         volumes: z.record(z.string(), z.string()),
         /** Those of `volumes` whose data is missing. */
         lost: z.array(z.string()).readonly().optional(),
-        containers: z.array(containerTrouble).readonly().optional(),
+        containers: z.array(containerProblem).readonly().optional(),
       })
       .optional(),
     /** Volumes that this node stores or has had mounted, by their id (volumes/space/space-reports.ts). */
@@ -392,7 +392,7 @@ export const records = {
     first: z.int().positive().optional(),
     addresses: z.array(z.string()),
     /** The plugin has stopped while containers use volumes, so the heartbeat stays for longer. */
-    lingers: z.boolean().optional(),
+    isPluginStopped: z.boolean().optional(),
   }),
   duplicateNode: codec('duplicate node', { hostname: z.string(), address: z.string() }),
   nodeSettings: codec('node settings', {

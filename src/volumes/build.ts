@@ -40,7 +40,7 @@ import { Trash } from './trash/trash.js';
 import { HiddenVolumes } from './upkeep/hidden-volumes.js';
 import type { RepairLog } from './upkeep/repair-log.js';
 import { SpaceReports } from './space/space-reports.js';
-import { findStrays } from './upkeep/strays.js';
+import { findOrphanedItems } from './upkeep/orphaned-items.js';
 import { Upkeep } from './upkeep/upkeep.js';
 import { VolumeUse } from './space/volume-use.js';
 import { WaitingContainers } from './waiting/waiting-containers.js';
@@ -106,7 +106,7 @@ export async function buildVolumes(ctx: Ctx, parts: VolumesParts) {
     trash,
     store,
     autogrow: new Autogrow(deps),
-    findStrays: (limited: Ctx) => findStrays(limited, { ...deps, ...parts }),
+    findOrphanedItems: (limited: Ctx) => findOrphanedItems(limited, { ...deps, ...parts }),
   };
 }
 

@@ -75,7 +75,7 @@ interface NodeDeps {
 }
 
 /** True if another host has the same node ID: records of this node may mean that host. */
-export function isCopyOfNode({ duplicate }: NodeDeps): boolean {
+export function isDuplicateNode({ duplicate }: NodeDeps): boolean {
   return (duplicate?.host ?? null) !== null;
 }
 

@@ -3,7 +3,7 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { openEngine } from '../../src/docker/engine-call.js';
 import { attempt } from '../../src/lib/attempt.js';
-import { eachOf } from '../../src/lib/each-of.js';
+import { forEachConcurrently } from '../../src/lib/concurrently.js';
 import { sleep, waitFor } from '../support/exec.js';
 import { closeAll, initCluster, joinCluster } from '../support/forming.js';
 import { type LabHost, startLabHost } from '../support/lab.js';
@@ -90,7 +90,7 @@ const runUser = (on: LabHost, ...binds: string[]) =>
 
 /** The least that VSMs ask of Docker: a container runs for each one, and is replaced. Stopped containers would take more memory. */
 async function runAndReplace(plain: LabHost): Promise<void> {
-  await eachOf(VOLUMES, 2, async (name) => {
+  await forEachConcurrently(VOLUMES, 2, async (name) => {
     await plain.ok('run', '-d', '--name', name, '--network', 'host', 'lab');
   });
   for (const name of VOLUMES) {
@@ -108,7 +108,7 @@ test('measures a host with a hundred idle volumes', { timeout: 1_800_000 }, asyn
   const [none, plainNone] = await measureBoth();
   atMost('no volumes: processor, plugin and etcd', none.own.cpu, { bar: 1.5, unit: '%', yardstick: 'fixed' });
   if (plain) await runAndReplace(plain);
-  await eachOf(VOLUMES, 2, (name) => createVolume(host, name, { size: '100M' }));
+  await forEachConcurrently(VOLUMES, 2, (name) => createVolume(host, name, { size: '100M' }));
   await untilAsleep(host, ...VOLUMES);
   const [idle, plainIdle] = await measureBoth();
   await plain?.close();

@@ -248,7 +248,7 @@ export function createFakeDataPlane(hosting?: World): FakeDataPlane {
       if (!isForced && ([...world.mounts.values()].includes(device) || world.heldDevices.has(device))) {
         return Promise.reject(new AppError('in_use', `${device} is still mounted by a container`));
       }
-      const name = isForced ? 'forfeit' : 'detach';
+      const name = isForced ? 'detachByForce' : 'detach';
       return effect(`${name} ${volumeId}`, () => world.devices.delete(volumeId));
     },
     list: () => Promise.resolve([...world.devices.keys()]),

@@ -58,7 +58,7 @@ export function volumeDeps(
     vsmIdleMs: Infinity,
     sensors: {
       watch: () => Promise.resolve(true),
-      pulseOf: () => Promise.resolve(''),
+      fingerprintOf: () => Promise.resolve(''),
       lookAtHost: () => Promise.resolve({ hasPoolChanged: false, hasOtherChange: false, remounted: [] }),
     },
     liveness: { unavailableMs: () => 0, isGoneSince: () => false, isStopped: () => false },

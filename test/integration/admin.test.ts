@@ -76,7 +76,7 @@ const node: NodeMessage = {
   engineVersion: '28.2.2',
   pluginVersion: '1.2.3',
   pools: { secrets: { sizeBytes: 2, freeBytes: 1 } },
-  troubles: { 'vault-token': 'its disk is full' },
+  problems: { 'vault-token': 'its disk is full' },
   labels: { rack: '7', 'join-token': 'hidden' },
   drained: false,
   error: '',

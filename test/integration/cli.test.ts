@@ -27,7 +27,7 @@ const health: HealthMessage = {
   problems: {},
   recordsComplete: true,
   cache: { state: 'ok', reason: '' },
-  strays: [],
+  orphanedItems: [],
 };
 const cluster: ClusterMessage = {
   id: 'c1',
@@ -181,7 +181,7 @@ describe('docker openebs volume', () => {
     expect(await run('volume', 'ls')).toEqual({
       code: 0,
       out:
-        'NAME   STATE   SIZE     USED    FS     DATA ON   ATTACHED TO   TROUBLE\n' +
+        'NAME   STATE   SIZE     USED    FS     DATA ON   ATTACHED TO   PROBLEM\n' +
         'db     ready   10 GiB   3 MiB   ext4   a                       its data is gone\n' +
         'web    ready   10 GiB           xfs    a         b\n',
       err: '',
@@ -201,8 +201,8 @@ describe('docker openebs volume', () => {
     [['fs=ext4', 'fs=xfs'], 'db\nweb\n'],
     [['node=a', 'state=ready', 'pool=default'], 'db\nweb\n'],
     [['node=unknown'], ''],
-    [['troubled=true'], 'db\n'],
-    [['troubled=false'], 'web\n'],
+    [['unhealthy=true'], 'db\n'],
+    [['unhealthy=false'], 'web\n'],
   ])('ls --filter %j lists the matching volumes', async (filters, out) => {
     expect(await run('volume', 'ls', '-q', ...filters.flatMap((text) => ['-f', text]))).toEqual({
       code: 0,
@@ -211,7 +211,7 @@ describe('docker openebs volume', () => {
     });
   });
 
-  it.each(['size=1', 'name', 'toString=x', 'troubled=yes'])('ls rejects the filter %s', async (filter) => {
+  it.each(['size=1', 'name', 'toString=x', 'unhealthy=yes'])('ls rejects the filter %s', async (filter) => {
     const { code, out, err } = await run('volume', 'ls', '--filter', filter);
     expect([code, out]).toEqual([2, '']);
     expect(err).toMatch(/^invalid --filter .*use /);

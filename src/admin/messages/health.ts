@@ -2,10 +2,10 @@
 import type { OlderRole } from '../../dataplane/roles/role-checks.js';
 import type { EventStreamStats } from '../../docker/event-stream.js';
 import type { ImageState } from '../../docker/own-image.js';
-import type { ContainerTrouble } from '../../state/records.js';
+import type { ContainerProblem } from '../../state/records.js';
 import type { CacheStart } from '../../state/record-cache.js';
 import type { Repair } from '../../volumes/upkeep/repair-log.js';
-import type { Stray } from '../../volumes/upkeep/strays.js';
+import type { OrphanedItem } from '../../volumes/upkeep/orphaned-items.js';
 import type { RegistryMessage } from './registry.js';
 
 /** GET /v1/health. Answered from memory. */
@@ -28,8 +28,8 @@ export interface HealthReport {
   readonly cache?: CacheStart;
   readonly repairs?: readonly Repair[];
   /** Containers of this host that wait for a volume, are held back, or have a dead device. */
-  readonly containers?: readonly ContainerTrouble[];
-  readonly strays?: readonly Stray[];
+  readonly containers?: readonly ContainerProblem[];
+  readonly orphanedItems?: readonly OrphanedItem[];
   /** No container of a volume can start until `state` is `ready`. */
   readonly image?: {
     readonly current: string;
@@ -47,4 +47,4 @@ export interface ObservedMessage {
 }
 
 /** A container that has a problem with a volume. */
-export type ContainerTroubleMessage = ContainerTrouble;
+export type ContainerProblemMessage = ContainerProblem;

@@ -1,5 +1,5 @@
 /** Messages about the nodes of the cluster. */
-import type { ContainerTrouble, NodeRecord } from '../../state/records.js';
+import type { ContainerProblem, NodeRecord } from '../../state/records.js';
 
 /** POST /v1/nodes/NODE/settings. Answer: NodeSettingsMessage. DELETE /v1/nodes/NODE[?force=1] removes the node. */
 export type { NodeChange as NodeSettingsRequest } from '../../cluster/requests/nodes.js';
@@ -29,9 +29,9 @@ export interface NodeMessage extends Readonly<Pick<NodeRecord, NodeFact>> {
   /** The node has been unavailable for at least this time. Null if the time is unknown, or if the node is alive. */
   readonly unavailableSeconds: number | null;
   /** Problems of volumes on the node, by volume name. */
-  readonly troubles?: Readonly<Record<string, string>>;
+  readonly problems?: Readonly<Record<string, string>>;
   /** As in `HealthReport`. */
-  readonly containers?: readonly ContainerTrouble[];
+  readonly containers?: readonly ContainerProblem[];
   /** Another host that runs with the same node ID, as "NAME (ADDRESS)". */
   readonly duplicate?: string;
   /** Set by `docker openebs node drain`. */

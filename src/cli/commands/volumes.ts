@@ -15,10 +15,10 @@ export const volumeCommands: readonly Command[] = [
     name: 'volume ls',
     summary: 'List volumes',
     details:
-      'STATE is ready, full, troubled (TROUBLE says why), unavailable (the host with the data is down), lost (that host was\n' +
+      'STATE is ready, full, unhealthy (PROBLEM says why), unavailable (the host with the data is down), lost (that host was\n' +
       'removed), unknown (this host cannot reach etcd), creating, removing or unreadable. USED is the space that its files use.\n' +
       'Filters: name=TEXT (part of the name), state=STATE, node=NODE (stores the data),\n' +
-      'attached=NODE, fs=FS, pool=POOL, troubled=true|false (has an error). Filters with the same key are alternatives;\n' +
+      'attached=NODE, fs=FS, pool=POOL, unhealthy=true|false (has an error). Filters with the same key are alternatives;\n' +
       'filters with different keys must all match.',
     options: {
       filter: repeated(text('KEY=VALUE'), 'Only display volumes that match', 'f'),

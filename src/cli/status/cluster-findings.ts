@@ -69,7 +69,7 @@ function* taskFindings({ health, cluster }: Documents): Generator<Finding> {
   }
 }
 
-function* recordFindings({ recordsComplete, cache, strays = [] }: HealthMessage): Generator<Finding> {
+function* recordFindings({ recordsComplete, cache, orphanedItems = [] }: HealthMessage): Generator<Finding> {
   if (recordsComplete === false)
     yield wrong(
       'records',
@@ -82,7 +82,7 @@ function* recordFindings({ recordsComplete, cache, strays = [] }: HealthMessage)
     yield wrong('cache', cache.reason, 'check the disk of /var/lib/openebs', reload);
   if (cache?.state === 'rebuilt')
     yield note('cache', `${cache.reason}. The plugin has read all records from etcd again`);
-  for (const { what, why = 'belongs to no volume', hint } of strays)
+  for (const { what, why = 'belongs to no volume', hint } of orphanedItems)
     yield wrong('orphaned item', `${what} ${why}`, hint, 'the plugin does not remove it');
 }
 

@@ -53,7 +53,7 @@ function summaryOf({ health, cluster, nodes, volumes: { volumes } }: Documents) 
       asleep: volumes.filter(isAsleep).length,
     },
     records: { complete: health.recordsComplete ?? null, cache: health.cache ?? null },
-    strays: health.strays ?? [],
+    orphanedItems: health.orphanedItems ?? [],
     registrator: registratorOf(health.observed?.registrator ?? null),
   };
 }

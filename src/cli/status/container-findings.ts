@@ -1,15 +1,15 @@
 /** Containers of all hosts that wait for a volume, that the plugin does not start, or that have a dead device. */
-import type { ContainerTroubleMessage } from '../../admin/messages.js';
+import type { ContainerProblemMessage } from '../../admin/messages.js';
 import { namesOfNodes } from '../nodes.js';
 import { type Documents, type Finding, note, wrong } from './finding.js';
 
 /** Reports the containers of all hosts. This host answers from memory, also without etcd; the others through their records. */
 export function* waitingContainerFindings({ health, nodes: { nodes } }: Documents): Generator<Finding> {
   const nameOf = namesOfNodes(nodes);
-  for (const trouble of health.containers ?? []) yield* findingOf(trouble, null);
+  for (const problem of health.containers ?? []) yield* findingOf(problem, null);
   for (const { id, self, state, containers = [] } of nodes) {
     if (self || state !== 'alive') continue;
-    for (const trouble of containers) yield* findingOf(trouble, nameOf(id));
+    for (const problem of containers) yield* findingOf(problem, nameOf(id));
   }
 }
 
@@ -17,7 +17,7 @@ export function* waitingContainerFindings({ health, nodes: { nodes } }: Document
  * Reports one container, and skips kinds that only a newer plugin knows.
  * @param host null for this host
  */
-function* findingOf({ name, kind, cause }: ContainerTroubleMessage, host: string | null): Generator<Finding> {
+function* findingOf({ name, kind, cause }: ContainerProblemMessage, host: string | null): Generator<Finding> {
   const object = `container ${name}`;
   const where = host === null ? '' : `on host ${host}: `;
   const run = host === null ? 'run' : `run on host ${host}`;

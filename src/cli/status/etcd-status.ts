@@ -50,10 +50,11 @@ function endpointsOf({ endpoints, own }: EtcdMessage): string {
   return `${endpoints.join(', ')} (${own ? 'run by the plugin' : 'external'})`;
 }
 
-function recordsLine({ recordsComplete, cache, strays = [] }: HealthMessage): string {
+function recordsLine({ recordsComplete, cache, orphanedItems = [] }: HealthMessage): string {
   if (recordsComplete === undefined) return 'not loaded';
   const known = recordsComplete ? 'complete' : 'INCOMPLETE';
-  const orphaned = strays.length === 0 ? 'no orphaned items' : count(strays.length, 'orphaned item');
+  const orphaned =
+    orphanedItems.length === 0 ? 'no orphaned items' : count(orphanedItems.length, 'orphaned item');
   return `${known}; cache ${cache?.state === 'missing' ? 'new' : (cache?.state ?? 'unknown')}; ${orphaned}`;
 }
 

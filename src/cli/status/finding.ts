@@ -40,7 +40,7 @@ export const taskNames: Readonly<Record<string, string>> = {
   image: 'image for the containers of the plugin',
   cluster: 'cluster record',
   hidden: 'search for hidden volumes',
-  strays: 'search for orphaned items',
+  orphanedItems: 'search for orphaned items',
   leftovers: 'leftover containers',
   older: 'search for containers with an older image',
   node: 'setting NODE_ID',

@@ -42,8 +42,8 @@ function* exposedPasswordFindings({ volumes: { volumes } }: Documents): Generato
 
 /** Among the problems that a host reports, the empty name is the host itself. */
 function* problemsOfOtherHosts(nodes: readonly NodeMessage[], nameOf: NameOf): Generator<Finding> {
-  for (const { id, self, state, troubles = {} } of nodes) {
-    const problem = troubles[''];
+  for (const { id, self, state, problems = {} } of nodes) {
+    const problem = problems[''];
     if (!self && state === 'alive' && problem !== undefined)
       yield wrong(`host ${nameOf(id)}`, problem, 'do this on that host');
   }

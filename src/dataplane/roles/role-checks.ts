@@ -4,7 +4,7 @@ import type { Ctx } from '../../context.js';
 import type { Engine } from '../../docker/engine.js';
 import { AppError } from '../../errors.js';
 import { ASLEEP } from '../../lib/container-labels.js';
-import { eachOf } from '../../lib/each-of.js';
+import { forEachConcurrently } from '../../lib/concurrently.js';
 import { unlessMissing } from '../../lib/files.js';
 import type { HostPaths } from '../host-paths.js';
 import { GROWER_PREFIX, parseRoleName } from './role-client.js';
@@ -108,7 +108,7 @@ export async function findOlderRoles(
   current: string,
 ): Promise<OlderRole[]> {
   const found: OlderRole[] = [];
-  await eachOf(await roles.list(), PARALLEL_QUERIES, async (container) => {
+  await forEachConcurrently(await roles.list(), PARALLEL_QUERIES, async (container) => {
     const { status } = await roles.observe(ctx, container);
     if (status && status.image !== current) found.push({ container, image: status.image });
   });

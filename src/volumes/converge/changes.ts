@@ -7,7 +7,7 @@
 const CALM_MS = 5000;
 
 export class Changes {
-  /** Volume name -> state of its containers at its last check (`pulseOf` in dataplane/sensors.ts). */
+  /** Volume name -> state of its containers at its last check (`fingerprintOf` in dataplane/sensors.ts). */
   readonly #settled = new Map<string, string>();
   /** Volume name -> time of its last change, by the monotonic clock, like all times here. */
   readonly #changedAt = new Map<string, number>();
@@ -29,18 +29,18 @@ export class Changes {
   }
 
   /** Call it before each check. Call the result if the check has found nothing to do. Null: it is too early for that. */
-  beginCheck(name: string): ((pulse: string) => void) | null {
+  beginCheck(name: string): ((fingerprint: string) => void) | null {
     const lastChange = () => Math.max(this.#allChangedAt, this.#changedAt.get(name) ?? -Infinity);
     const before = lastChange();
     this.#settled.delete(name);
     if (performance.now() - before < CALM_MS) return null;
-    return (pulse) => {
-      if (lastChange() === before) this.#settled.set(name, pulse);
+    return (fingerprint) => {
+      if (lastChange() === before) this.#settled.set(name, fingerprint);
     };
   }
 
   /** Undefined: the volume is not settled. */
-  pulseOf(name: string): string | undefined {
+  fingerprintOf(name: string): string | undefined {
     return this.#settled.get(name);
   }
 

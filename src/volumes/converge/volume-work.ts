@@ -5,7 +5,7 @@ import { AppError, isTimeout } from '../../errors.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import type { VolumeRecord } from '../../state/records.js';
 import type { ServiceDeps } from '../deps.js';
-import { isCopyOfNode, rejectIfDuplicateNode } from '../volume-errors.js';
+import { isDuplicateNode, rejectIfDuplicateNode } from '../volume-errors.js';
 import { Changes } from './changes.js';
 import { explainMissingData, type Problem } from '../storing/data-problems.js';
 import type { ConvergeOptions } from './situation.js';
@@ -46,7 +46,7 @@ export class VolumeWork {
     } catch (reason) {
       let failure = AppError.from(reason);
       if (failure.code !== 'canceled' && !this.#isUsedElsewhere(name, failure)) {
-        if (!isCopyOfNode(this.#deps))
+        if (!isDuplicateNode(this.#deps))
           failure = await explainMissingData(this.#deps, this.#deps.records.volume(name), failure);
         this.problems.set(name, { text: failure.message, isLost: failure instanceof LostDataError });
       }

@@ -132,7 +132,7 @@ export class KnownVolumes {
 
   /** The problem that the node has reported about the volume. It may be solved since. */
   problemOn(node: string, volume: string): string | null {
-    return this.#read(records.node, keys.node(node))?.troubles?.volumes[volume] ?? null;
+    return this.#read(records.node, keys.node(node))?.problems?.volumes[volume] ?? null;
   }
 
   portsOn(node: string): ReadonlySet<number> {

@@ -38,7 +38,7 @@ export class Liveness {
    */
   isStopped(node: string): boolean {
     const heartbeat = this.#alive.get(node);
-    return heartbeat !== undefined && records.alive.decodeOrNull(heartbeat)?.lingers === true;
+    return heartbeat !== undefined && records.alive.decodeOrNull(heartbeat)?.isPluginStopped === true;
   }
 
   /** Whether the node has been unavailable ever since that revision, so that it knows nothing newer. */

@@ -67,9 +67,9 @@ export class VolumeRecords extends KnownVolumes {
     if (node === null) return null;
     const alive = await this.#state.get(ctx, keys.alive(node));
     const record = await this.#state.get(ctx, keys.node(node));
-    const troubles = alive && record && currentTroubles(alive, record);
-    const problem = troubles?.volumes[volume.name];
-    const isLost = troubles?.lost?.includes(volume.name) === true;
+    const problems = alive && record && currentProblems(alive, record);
+    const problem = problems?.volumes[volume.name];
+    const isLost = problems?.lost?.includes(volume.name) === true;
     return problem ? { node: this.nodeName(node), problem, isLost } : null;
   }
 
@@ -436,9 +436,9 @@ function evictFrom(
 export type VolumeKey = Pick<VolumeRecord, 'name' | 'id'>;
 
 /** Undefined if the process that has reported them no longer runs. */
-function currentTroubles(alive: Entry, node: Entry): NodeRecord['troubles'] {
+function currentProblems(alive: Entry, node: Entry): NodeRecord['problems'] {
   const heartbeat = records.alive.decodeOrNull(alive);
-  const report = records.node.decodeOrNull(node)?.troubles;
-  const isCurrent = heartbeat?.lingers !== true && heartbeat?.since === report?.since;
+  const report = records.node.decodeOrNull(node)?.problems;
+  const isCurrent = heartbeat?.isPluginStopped !== true && heartbeat?.since === report?.since;
   return isCurrent ? report : undefined;
 }

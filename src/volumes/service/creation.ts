@@ -6,7 +6,7 @@
  * - The records, which name the chosen host, are written first. That host then creates the volume (upkeep.ts), even if the
  *   requesting host fails.
  * - If a host fails or is too slow, one transaction removes the records, unless the volume is ready by then. The host deletes
- *   its files as soon as it can (orphans.ts).
+ *   its files as soon as it can (leftovers.ts).
  */
 import { type Ctx, withDeadline } from '../../context.js';
 import { findFreePort } from '../../dataplane/targets/ports.js';

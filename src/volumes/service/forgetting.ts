@@ -2,7 +2,7 @@
  * Removes the records of volumes whose data is lost, for example because their host was reinstalled.
  *
  * An empty pool can also mean that its disk is not mounted. Only the user knows that, so it takes a command of its own. It deletes
- * no data: if the disk comes back, strays.ts reports the data.
+ * no data: if the disk comes back, orphaned-items.ts reports the data.
  */
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';

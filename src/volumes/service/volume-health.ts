@@ -41,7 +41,7 @@ export function healthOf(
   if (absence) return { state: absence.state, problems };
   if (isDataMissing(deps, volume, hosts)) return { state: 'lost', problems };
   if (full.length > 0) return { state: 'full', problems };
-  return { state: reports.length > 0 ? 'troubled' : 'ready', problems };
+  return { state: reports.length > 0 ? 'unhealthy' : 'ready', problems };
 }
 
 function fullProblemsOf(volume: VolumeRecord, { full, files }: SpaceReport): string[] {
@@ -52,7 +52,7 @@ function fullProblemsOf(volume: VolumeRecord, { full, files }: SpaceReport): str
 function isDataMissing(deps: ServiceDeps, volume: VolumeRecord, { nodes }: KnownHosts): boolean {
   const host = storingNode(volume);
   if (host === deps.node) return isLostHere(deps, volume);
-  return nodes.find(({ id }) => id === host)?.troubles?.lost?.includes(volume.name) === true;
+  return nodes.find(({ id }) => id === host)?.problems?.lost?.includes(volume.name) === true;
 }
 
 /** Whether this host should have the volume's data, and has found that it is missing. */
@@ -92,7 +92,7 @@ function reportsOf(deps: ServiceDeps, volume: VolumeRecord, { nodes, nameOf }: K
   if (others.length === 0) return own === null ? [] : [own];
   const reports = others
     .filter(({ id }) => !isUnavailable(liveness, id) && !liveness.isStopped(id))
-    .map(({ id, troubles }) => ({ id, problem: problemIn(troubles?.volumes ?? {}, volume.name) }));
+    .map(({ id, problems }) => ({ id, problem: problemIn(problems?.volumes ?? {}, volume.name) }));
   return [{ id: node, problem: own }, ...reports]
     .flatMap(({ id, problem }) => (problem === null ? [] : [`on ${nameOf(id)}: ${problem}`]))
     .sort();

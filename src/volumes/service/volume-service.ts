@@ -32,12 +32,20 @@ export interface VolumeView {
 }
 
 /**
- * The same on all hosts. `full`: no more can be written. `troubled`: a host that stores or uses it reports another problem.
+ * The same on all hosts. `full`: no more can be written. `unhealthy`: a host that stores or uses it reports another problem.
  * `unavailable`: the host with its data, or its plugin, does not run. `lost`: that host was removed, or the data is missing there.
  * `unknown`: this host cannot reach etcd, and another host stores the data.
  */
 export type VolumeState =
-  'creating' | 'ready' | 'full' | 'troubled' | 'unavailable' | 'lost' | 'unknown' | 'removing' | 'unreadable';
+  | 'creating'
+  | 'ready'
+  | 'full'
+  | 'unhealthy'
+  | 'unavailable'
+  | 'lost'
+  | 'unknown'
+  | 'removing'
+  | 'unreadable';
 
 /** If the volume's record is unreadable, only state and error are set. Of the options, only those with `isInspected`. */
 export interface VolumeStatus extends Partial<Omit<VolumeOptions, 'access'>> {

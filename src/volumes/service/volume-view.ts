@@ -47,7 +47,7 @@ export function viewVolume(
     createdAt,
     status: {
       id,
-      state: damage !== null && state === 'ready' ? 'troubled' : state,
+      state: damage !== null && state === 'ready' ? 'unhealthy' : state,
       size: formatSize(options.sizeBytes),
       ...inspectedOptions(options),
       ...growthOf(volume),

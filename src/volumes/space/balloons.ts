@@ -13,7 +13,7 @@ import type { HostPaths } from '../../dataplane/host-paths.js';
 import type { Space } from '../../dataplane/file-systems/balloon.js';
 import { type PoolDisk, reserveOf } from '../../dataplane/store/pool-space.js';
 import type { Store } from '../../dataplane/store/store.js';
-import { eachOf } from '../../lib/each-of.js';
+import { forEachConcurrently } from '../../lib/concurrently.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import { msToBeat } from '../../lib/sleep.js';
 import type { TargetRecord, VolumeRecord } from '../../state/records.js';
@@ -269,7 +269,7 @@ export class Balloons {
       if (!isMountedHere) this.#remote.request(ctx, id, size);
     const local = changes.filter(({ isMountedHere }) => isMountedHere);
     const growing = local.filter(({ size, balloon }) => size > balloon);
-    await eachOf(growing.length > 0 ? growing : local, AT_ONCE, async ({ id, size }) => {
+    await forEachConcurrently(growing.length > 0 ? growing : local, AT_ONCE, async ({ id, size }) => {
       const resized = fileSystems.resizeBalloon(withDeadline(ctx, RESIZE_MS), paths.mountpoint(id), size);
       await resized.catch((err: unknown) => {
         ctx.log.debug({ volumeId: id, size, err }, 'cannot resize the file .balloon of the volume');

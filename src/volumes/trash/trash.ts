@@ -19,7 +19,7 @@ import { type Deletion, records as codecs, type VolumeRecord } from '../../state
 import type { DeletedVolume } from '../records/trash-records.js';
 import type { VolumeRecords } from '../records/volume-records.js';
 import { isStoredOn, replicaOf, storingNode, withActiveReplica } from '../records/volume.js';
-import { isCopyOfNode } from '../volume-errors.js';
+import { isDuplicateNode } from '../volume-errors.js';
 import { Expiry } from './expiry.js';
 
 /** What the trash works with. */
@@ -153,7 +153,7 @@ export class Trash {
   /** Purges what is due, and corrects the records. A timer calls it. Never throws: the next call retries. */
   async tidy(ctx: Ctx): Promise<void> {
     const { isBeingTakenDown, records, store } = this.#deps;
-    if (isBeingTakenDown?.() === true || isCopyOfNode(this.#deps)) return;
+    if (isBeingTakenDown?.() === true || isDuplicateNode(this.#deps)) return;
     const stored = await store.listTrash();
     for (const pool of new Set(stored.map((data) => data.pool))) await this.reclaim(ctx, pool, shortfallOf);
     if (!records.current) return;

@@ -6,7 +6,7 @@ import { type Ctx, withDeadline } from '../../context.js';
 import { actionName, routineActions, type StreamItem } from '../../docker/docker-event.js';
 import { AppError } from '../../errors.js';
 import { attempt } from '../../lib/attempt.js';
-import { eachOf } from '../../lib/each-of.js';
+import { forEachConcurrently } from '../../lib/concurrently.js';
 import { sleep, unlessAborted } from '../../lib/sleep.js';
 import type { VolumeRecord } from '../../state/records.js';
 import { wantedOf, targetSpec, hasOutdatedAddress } from '../converge/wanted.js';
@@ -18,9 +18,9 @@ import { STALE_MOUNT_MS } from '../converge/volume-work.js';
 import type { ServiceDeps } from '../deps.js';
 import { mustGrowMounted, mustReplicaGrow } from '../records/growth.js';
 import { isRestoring, isStoredOn, replicaOf, isHeldByOperation } from '../records/volume.js';
-import { isCopyOfNode } from '../volume-errors.js';
+import { isDuplicateNode } from '../volume-errors.js';
 import { DataFiles } from '../storing/data-files.js';
-import { removeOrphans } from './orphans.js';
+import { removeLeftovers } from './leftovers.js';
 import { pressingVolumes } from './pressing.js';
 import { Requests } from './requests.js';
 import { SleepTimers } from '../storing/sleep-timers.js';
@@ -82,7 +82,7 @@ export class Upkeep {
     work.changes.keepOnly(new Set(volumes.map(({ name }) => name)));
     const settled = ordered.filter(({ name }) => work.changes.isSettled(name));
     const inTurn = settled[this.#passes++ % settled.length];
-    await eachOf(ordered, RECONCILED_AT_ONCE, async (volume) => {
+    await forEachConcurrently(ordered, RECONCILED_AT_ONCE, async (volume) => {
       if (
         ctx.signal.aborted ||
         (which === 'changed' && volume !== inTurn && (await this.#isSettled(ctx, volume)))
@@ -91,15 +91,15 @@ export class Upkeep {
       await this.#reconcileNamed(ctx, volume.name, devices, which === 'urgent' ? which : 'all');
     });
     // Last, because it waits for etcd.
-    if (which !== 'urgent') await removeOrphans(ctx, this.#deps, devices);
+    if (which !== 'urgent') await removeLeftovers(ctx, this.#deps, devices);
   }
 
   /** A container can fail without an event, so this asks those of the volume that run. */
   async #isSettled(ctx: Ctx, { id, name }: VolumeRecord): Promise<boolean> {
     const { sensors, work } = this.#deps;
-    const pulse = work.changes.pulseOf(name);
-    if (pulse === undefined || isCopyOfNode(this.#deps)) return false;
-    return pulse === '' || pulse === (await sensors.pulseOf(ctx, id));
+    const fingerprint = work.changes.fingerprintOf(name);
+    if (fingerprint === undefined || isDuplicateNode(this.#deps)) return false;
+    return fingerprint === '' || fingerprint === (await sensors.fingerprintOf(ctx, id));
   }
 
   /** @throws if the keeper does not start */
@@ -133,7 +133,7 @@ export class Upkeep {
     this.#checkSoon = (names) => {
       if (names.length === 0) return;
       const check = (name: string) => this.#reconcileNamed(ctx, name, new Set(), 'all');
-      void sleep(SOON_MS, ctx.signal).then(() => eachOf(names, RECONCILED_AT_ONCE, check));
+      void sleep(SOON_MS, ctx.signal).then(() => forEachConcurrently(names, RECONCILED_AT_ONCE, check));
     };
     work.afterCall = (name) => {
       work.changes.note(name);
@@ -197,7 +197,7 @@ export class Upkeep {
 
   /** A timer calls this often (data-files.ts). */
   async checkDataFiles(ctx: Ctx, isQuiet = false): Promise<void> {
-    await eachOf(await this.#files.check(isQuiet), RECONCILED_AT_ONCE, ({ id, name }) =>
+    await forEachConcurrently(await this.#files.check(isQuiet), RECONCILED_AT_ONCE, ({ id, name }) =>
       this.#reconcileNamed(ctx, name, new Set([id]), 'all'),
     );
   }
@@ -214,26 +214,26 @@ export class Upkeep {
     try {
       const volume = records.volume(name);
       if (isBeingTakenDown?.() === true || !volume) return;
-      const isCopy = isCopyOfNode(this.#deps);
-      if (!isCopy && which === 'urgent' && !this.#isUrgent(volume)) return;
+      const isDuplicate = isDuplicateNode(this.#deps);
+      if (!isDuplicate && which === 'urgent' && !this.#isUrgent(volume)) return;
       if (!devices.has(volume.id) && !this.#concernsThisHost(volume)) {
         // A failed mount of an earlier time. If a container waits for the volume, its report has the error.
         work.problems.delete(name);
         return;
       }
-      await this.#inTurn(withDeadline(ctx, mountTimeoutMs), volume, isCopy);
+      await this.#inTurn(withDeadline(ctx, mountTimeoutMs), volume, isDuplicate);
     } catch (err) {
       ctx.log.debug({ volume: name, err }, 'cannot apply the requested state of the volume yet: retrying');
     }
   }
 
-  async #inTurn(ctx: Ctx, volume: VolumeRecord, isCopy: boolean): Promise<void> {
+  async #inTurn(ctx: Ctx, volume: VolumeRecord, isDuplicate: boolean): Promise<void> {
     const { work } = this.#deps;
     const { name } = volume;
     this.#waiting.add(name);
     const turn = work.locks.run(ctx, name, async () => {
       this.#waiting.delete(name);
-      if (isCopy) await this.#stopServing(ctx, volume);
+      if (isDuplicate) await this.#stopServing(ctx, volume);
       // Otherwise its mount or its release follows in a moment.
       else if (!work.isAboutToBeMounted(volume)) await this.#reconcileOne(ctx, name);
     });
@@ -315,9 +315,9 @@ export class Upkeep {
   async #beginCheck(ctx: Ctx, volume: VolumeRecord): Promise<() => void> {
     const settle = this.#deps.work.changes.beginCheck(volume.name);
     if (settle === null || !(await this.#files.watch(volume))) return () => undefined;
-    const pulse = await this.#deps.sensors.pulseOf(ctx, volume.id);
+    const fingerprint = await this.#deps.sensors.fingerprintOf(ctx, volume.id);
     return () => {
-      settle(pulse);
+      settle(fingerprint);
     };
   }
 

@@ -1,14 +1,14 @@
 /** Finds the containers that have a dead device: they get I/O errors until somebody restarts them. */
 import type { Ctx } from '../../context.js';
-import type { ContainerTrouble } from '../../state/records.js';
+import type { ContainerProblem } from '../../state/records.js';
 import type { ServiceDeps } from '../deps.js';
 
 /** A container that began to run after the death has the volume's new device. @throws `unavailable` */
 export async function findDeadDeviceUsers(
   ctx: Ctx,
   { converger, engine, records }: Pick<ServiceDeps, 'converger' | 'engine' | 'records'>,
-): Promise<ContainerTrouble[]> {
-  const found: ContainerTrouble[] = [];
+): Promise<ContainerProblem[]> {
+  const found: ContainerProblem[] = [];
   for (const volume of records.volumes()) {
     const dead = await converger.using.deadDevices.stillUsed(volume.id);
     if (!dead) continue;

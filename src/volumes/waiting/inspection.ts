@@ -2,7 +2,7 @@
 import { type Ctx, withDeadline } from '../../context.js';
 import type { ContainerState, StoppedContainer } from '../../docker/container-state.js';
 import type { Engine } from '../../docker/engine.js';
-import { eachOf } from '../../lib/each-of.js';
+import { forEachConcurrently } from '../../lib/concurrently.js';
 
 /** The engine does not answer about a container while it starts it, and a mount can take MOUNT_TIMEOUT. */
 const INSPECT_MS = 3000;
@@ -41,7 +41,7 @@ export class Inspection {
     const ids = listed.map(({ id }) => id);
     const containers = new Map<string, ContainerState>();
     const inspect = (keys: readonly string[]) =>
-      eachOf([...new Set(keys)], AT_ONCE, async (key) => {
+      forEachConcurrently([...new Set(keys)], AT_ONCE, async (key) => {
         if (containers.has(key)) return;
         const found = starting.has(key) ? this.#asStarting(key) : await this.#inspect(ctx, key);
         if (found) containers.set(key, found);

@@ -12,10 +12,10 @@ import { type Ctx, withDeadline } from '../../context.js';
 import { type ContainerState, driverErrorOf } from '../../docker/container-state.js';
 import type { DockerEvent, StreamItem } from '../../docker/docker-event.js';
 import type { AppError } from '../../errors.js';
-import type { ContainerTrouble, VolumeRecord } from '../../state/records.js';
+import type { ContainerProblem, VolumeRecord } from '../../state/records.js';
 import type { ServiceDeps } from '../deps.js';
 import { lastUseElsewhere, isStoredOn } from '../records/volume.js';
-import { isCopyOfNode, UsedElsewhereError } from '../volume-errors.js';
+import { isDuplicateNode, UsedElsewhereError } from '../volume-errors.js';
 import { findDeadDeviceUsers } from './dead-device-users.js';
 import { FailedStarts, type SeenVolume } from './failed-starts.js';
 import { type Inspected, Inspection } from './inspection.js';
@@ -49,10 +49,10 @@ export class WaitingContainers {
   readonly #inspection: Inspection;
   #inspected: Inspected = { containers: new Map(), stopped: [] };
   /** By container ID, like the following. */
-  #troubles: ReadonlyMap<string, ContainerTrouble> = new Map();
+  #problems: ReadonlyMap<string, ContainerProblem> = new Map();
   readonly #retries = new Map<string, Retry>();
   readonly #starting = new Set<string>();
-  #deadDeviceUsers: readonly ContainerTrouble[] = [];
+  #deadDeviceUsers: readonly ContainerProblem[] = [];
   #isLooking = false;
   #lookAtMs = 0;
   #watchUntilMs = 0;
@@ -68,9 +68,9 @@ export class WaitingContainers {
   }
 
   /** The containers of this host that wait, are held back, or have a dead device. From memory. */
-  troubles(): ContainerTrouble[] {
-    const all = [...this.#deadDeviceUsers, ...this.#troubles.values()];
-    const isHeldBack = ({ kind }: ContainerTrouble) => Number(kind === 'held back');
+  problems(): ContainerProblem[] {
+    const all = [...this.#deadDeviceUsers, ...this.#problems.values()];
+    const isHeldBack = ({ kind }: ContainerProblem) => Number(kind === 'held back');
     return all.toSorted((one, other) => isHeldBack(one) - isHeldBack(other)).slice(0, MOST_REPORTED);
   }
 
@@ -104,7 +104,7 @@ export class WaitingContainers {
     const { action, actorId } = event;
     if (action === 'stop') this.#failedStarts.noteStop(actorId, timeMsOf(event));
     if (!ACTIONS.includes(action)) return;
-    const isKnown = this.#troubles.has(actorId) || this.#failedStarts.notes.has(actorId);
+    const isKnown = this.#problems.has(actorId) || this.#failedStarts.notes.has(actorId);
     if (isKnown || this.#expectsChange()) this.#lookAtMs = 0;
   }
 
@@ -153,7 +153,7 @@ export class WaitingContainers {
     });
     await this.#updateNotes(ctx);
     const users = await findDeadDeviceUsers(ctx, this.#deps);
-    this.#report(this.#troubles, users);
+    this.#report(this.#problems, users);
     this.#lookAtMs = Math.min(this.#lookAtMs, performance.now() + this.#nextLookMs());
   }
 
@@ -166,7 +166,7 @@ export class WaitingContainers {
 
   /** A container can stay held back for months, and must not keep the host busy. */
   #expectsChange(): boolean {
-    return this.troubles().some(({ kind }) => kind !== 'held back');
+    return this.problems().some(({ kind }) => kind !== 'held back');
   }
 
   async #updateNotes(ctx: Ctx): Promise<void> {
@@ -202,37 +202,37 @@ export class WaitingContainers {
   /** Applies the current records to the last inspection. Returns the containers whose start is due. */
   #judge(): ContainerState[] {
     const failed = this.#inspected.stopped.filter(({ failure }) => failure !== null);
-    if (failed.length + this.#troubles.size === 0) return [];
+    if (failed.length + this.#problems.size === 0) return [];
     const evidence = this.#evidence();
-    const troubles = new Map<string, ContainerTrouble>();
+    const problems = new Map<string, ContainerProblem>();
     const ready: ContainerState[] = [];
     for (const container of failed) {
       const verdict = verdictOf(container, evidence);
-      const trouble = verdict ? troubleOf(container, verdict) : this.#troubleWhileStarting(container);
-      if (trouble) troubles.set(container.id, trouble);
+      const problem = verdict ? problemOf(container, verdict) : this.#problemWhileStarting(container);
+      if (problem) problems.set(container.id, problem);
       if (verdict?.kind === 'ready') ready.push(container);
       else if (verdict) this.#retries.delete(container.id);
     }
-    this.#report(troubles, this.#deadDeviceUsers);
+    this.#report(problems, this.#deadDeviceUsers);
     const isDue = (id: string) => performance.now() >= (this.#retries.get(id)?.dueMs ?? 0);
-    return isCopyOfNode(this.#deps) ? [] : ready.filter(({ id }) => isDue(id) && !this.#starting.has(id));
+    return isDuplicateNode(this.#deps) ? [] : ready.filter(({ id }) => isDue(id) && !this.#starting.has(id));
   }
 
   /** A container waits until its start has succeeded. */
-  #troubleWhileStarting({ id, state }: ContainerState): ContainerTrouble | undefined {
-    return state === 'starting' ? this.#troubles.get(id) : undefined;
+  #problemWhileStarting({ id, state }: ContainerState): ContainerProblem | undefined {
+    return state === 'starting' ? this.#problems.get(id) : undefined;
   }
 
   #report(
-    troubles: ReadonlyMap<string, ContainerTrouble>,
-    deadDeviceUsers: readonly ContainerTrouble[],
+    problems: ReadonlyMap<string, ContainerProblem>,
+    deadDeviceUsers: readonly ContainerProblem[],
   ): void {
-    const before = JSON.stringify(this.troubles());
-    for (const id of this.#retries.keys()) if (!troubles.has(id)) this.#retries.delete(id);
-    this.#troubles = troubles;
+    const before = JSON.stringify(this.problems());
+    for (const id of this.#retries.keys()) if (!problems.has(id)) this.#retries.delete(id);
+    this.#problems = problems;
     this.#deadDeviceUsers = deadDeviceUsers;
     // A quiet host does not compare its report with its record.
-    if (JSON.stringify(this.troubles()) !== before) this.#deps.work.changes.note();
+    if (JSON.stringify(this.problems()) !== before) this.#deps.work.changes.note();
   }
 
   /** Never throws. */
@@ -280,7 +280,7 @@ function volumesOf(container: ContainerState, { volumes }: Evidence): VolumeReco
   return container.volumes.flatMap((name) => volumes.get(name) ?? []);
 }
 
-function troubleOf(container: ContainerState, { kind, cause }: Verdict): ContainerTrouble {
+function problemOf(container: ContainerState, { kind, cause }: Verdict): ContainerProblem {
   const { name, failure } = container;
   if (kind !== 'ready') return { name, kind, cause };
   // Without a known obstacle, only the last error says what is wrong.

@@ -66,8 +66,8 @@ test('"cluster status" reports a volume whose data is missing, and no problem wh
     expect(findings.map(({ object }) => object)).toContain('volume web');
     const status = await openebs('cluster status');
     expect(status.code).toBe(1);
-    expect(status.stdout).toMatch(/^ {2}volume web: troubled, its data on cli \(this host\): .*disk\.img/m);
-    expect(await runOk('volume ls -q --filter troubled=true')).toBe('web\n');
+    expect(status.stdout).toMatch(/^ {2}volume web: unhealthy, its data on cli \(this host\): .*disk\.img/m);
+    expect(await runOk('volume ls -q --filter unhealthy=true')).toBe('web\n');
   } finally {
     renameSync(`${file}.away`, file);
   }

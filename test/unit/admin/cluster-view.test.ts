@@ -23,7 +23,7 @@ function nodeEntry(id: string, hostname: string): Entry {
   return entry(keys.node(id), records.node.encode(record));
 }
 
-function aliveEntry(id: string, lingers = false): Entry {
+function aliveEntry(id: string, isPluginStopped = false): Entry {
   return entry(
     keys.alive(id),
     records.alive.encode({
@@ -32,7 +32,7 @@ function aliveEntry(id: string, lingers = false): Entry {
       since: '2026-01-02T03:04:05Z',
       boot: '',
       addresses: [],
-      lingers,
+      isPluginStopped,
     }),
   );
 }

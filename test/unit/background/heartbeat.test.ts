@@ -43,10 +43,10 @@ function start(
     duplicate,
     boot: now.boot ?? now.hostname,
     isAlone: now.address === '127.0.0.1',
-    troubles: () => ({}),
+    problems: () => ({}),
     lostVolumes: () => [],
     spaces: { forRecord: () => ({}) },
-    containerTroubles: () => [],
+    containerProblems: () => [],
     isLeaving: () => host.leaving,
     describe: () => {
       host.asked += 1;

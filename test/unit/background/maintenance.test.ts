@@ -19,7 +19,7 @@ import { createMemoryState } from '../../fakes/memory-state.js';
 import type { RecordCache } from '../../../src/state/record-cache.js';
 import type { State } from '../../../src/state/state.js';
 import { Changes } from '../../../src/volumes/converge/changes.js';
-import type { Stray } from '../../../src/volumes/upkeep/strays.js';
+import type { OrphanedItem } from '../../../src/volumes/upkeep/orphaned-items.js';
 import type { Upkeep } from '../../../src/volumes/upkeep/upkeep.js';
 import { eventually } from '../../support/eventually.js';
 import { EtcdError } from '../../../src/state/etcd-error.js';
@@ -30,7 +30,7 @@ let stopping: AbortController;
 let maintenance: Maintenance | null = null;
 let calls: string[];
 let failing: Map<string, string>;
-let strays: Stray[];
+let orphanedItems: OrphanedItem[];
 let looks: number;
 let sync: () => void;
 
@@ -38,7 +38,7 @@ beforeEach(() => {
   root = mkdtempSync(join(tmpdir(), 'maintenance-'));
   state = createMemoryState();
   stopping = new AbortController();
-  [calls, strays] = [[], []];
+  [calls, orphanedItems] = [[], []];
   looks = 0;
   failing = new Map();
 });
@@ -119,10 +119,10 @@ function start(duplicate: DuplicateNode = { host: null, isChecked: true }): Main
     repairs: { all: () => [] },
     autogrow: { check: () => Promise.resolve([]) },
     use: { measure: () => Promise.resolve([]), all: () => [], pools: () => ({}) },
-    troubles: () => ({}),
+    problems: () => ({}),
     lostVolumes: () => [],
     spaces: { forRecord: () => ({}) },
-    waiting: { check: () => Promise.resolve(), hear: () => undefined, troubles: () => [] },
+    waiting: { check: () => Promise.resolve(), hear: () => undefined, problems: () => [] },
     roles: {
       list: () => Promise.resolve(['openebs-target-new', 'openebs-target-old', 'openebs-target-away']),
       isAsleep: () => Promise.resolve(false),
@@ -141,7 +141,7 @@ function start(duplicate: DuplicateNode = { host: null, isChecked: true }): Main
     },
     trash: { tidy: () => Promise.resolve() },
     hidden: { find: () => Promise.resolve() },
-    findStrays: () => done('strays').then(() => strays),
+    findOrphanedItems: () => done('orphanedItems').then(() => orphanedItems),
     seenMounts: {
       isDone: () => looks >= 3,
       run: () => {
@@ -242,14 +242,14 @@ it('names a task that has failed in a call to etcd until it succeeds', async () 
 
 it('reports data without a volume record only after the cache is synchronized', async () => {
   const running = start();
-  strays = [{ what: '/var/lib/openebs/pools/default/vstray0000', hint: 'look' }];
+  orphanedItems = [{ what: '/var/lib/openebs/pools/default/vlost00000', hint: 'look' }];
   await until('reconcile');
   calls = [];
   await until('reconcile');
-  expect(running.health()).toMatchObject({ strays: [] });
+  expect(running.health()).toMatchObject({ orphanedItems: [] });
   sync();
   await eventually(() => {
-    expect(running.health()).toMatchObject({ strays });
+    expect(running.health()).toMatchObject({ orphanedItems });
   });
 });
 

@@ -195,7 +195,7 @@ let removed: string[] = [];
 function begin(node: string, names: string[]): Host {
   const paths = createHostPaths(join(root, node), '/mnt');
   const host = { paths, roles: names, restarts: 0 };
-  const quick = { paceMs: 5, lingerMs: 10, silenceMs: 200 };
+  const quick = { paceMs: 5, graceMs: 10, silenceMs: 200 };
   const restart = () => {
     host.restarts++;
   };

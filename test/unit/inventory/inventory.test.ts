@@ -141,8 +141,15 @@ it('a final list proves nothing as soon as a plugin runs on the host again, even
   await start().close();
   const request = await createInventory(state).ask(ctx);
   const isCurrent = async () => (await reported())?.isCurrent(request);
-  const beat = (lingers: boolean) => {
-    const value = records.alive.encode({ schema: 1, node: 'a', since: '', boot: '', addresses: [], lingers });
+  const beat = (isPluginStopped: boolean) => {
+    const value = records.alive.encode({
+      schema: 1,
+      node: 'a',
+      since: '',
+      boot: '',
+      addresses: [],
+      isPluginStopped,
+    });
     return state.transact(ctx, { if: [], then: [{ put: keys.alive('a'), value }] });
   };
   await beat(true);

@@ -18,11 +18,11 @@ beforeEach(async () => {
     served.push(one);
     stream.on('data', (piece) => (one.text += String(piece)));
   });
-  const standingOf = () => {
+  const kindOfCaller = () => {
     greetings += 1;
     return Promise.resolve('stranger' as const);
   };
-  new WaitingRoom(server, { turnsPerSecond: 1, standingOf });
+  new WaitingRoom(server, { turnsPerSecond: 1, kindOfCaller });
   await once(server.listen(0, '127.0.0.1'), 'listening');
 });
 

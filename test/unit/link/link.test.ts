@@ -18,7 +18,7 @@ import { clockRoute } from '../../../src/link/clock.js';
 import { HostLink } from '../../../src/link/host-link.js';
 import type { RequestRoute, Route } from '../../../src/link/link.js';
 import { Routes } from '../../../src/link/routes.js';
-import { createStandingCheck } from '../../../src/link/standing.js';
+import { createPassCheck } from '../../../src/link/pass-check.js';
 import type { Trust } from '../../../src/link/trust.js';
 import { createLog } from '../../../src/log.js';
 import { openLink } from '../../../src/startup/open-link.js';
@@ -335,17 +335,17 @@ describe.each([
   });
 
   it('accepts the pass of a host once, and not that of an impostor', async () => {
-    const standingOf = createStandingCheck(ctx, { trust: await hosts.add('n2', port), routes: new Routes() });
+    const kindOfCaller = createPassCheck(ctx, { trust: await hosts.add('n2', port), routes: new Routes() });
     const greetingOf = (trust: Trust) =>
       Buffer.from((trust.clientTls('n2').ALPNProtocols as string[]).join());
     const greeting = greetingOf(await hosts.add('n1', port));
-    expect([await standingOf(greeting), await standingOf(greeting)]).toEqual(['trusted', 'stranger']);
+    expect([await kindOfCaller(greeting), await kindOfCaller(greeting)]).toEqual(['trusted', 'stranger']);
     const holder = /openebs-pass\.[^.]+/;
     const forged = String(greetingOf(await hosts.impostor('n1'))).replace(
       holder,
       holder.exec(String(greeting))![0],
     );
-    expect(await standingOf(Buffer.from(forged))).toBe('stranger');
+    expect(await kindOfCaller(Buffer.from(forged))).toBe('stranger');
   });
 
   const connectAsStranger = (options: ConnectionOptions = {}) =>

@@ -7,7 +7,7 @@
  */
 import { type Ctx, withDeadline } from '../../../context.js';
 import { hasCode } from '../../../errors.js';
-import { eachOf } from '../../../lib/each-of.js';
+import { forEachConcurrently } from '../../../lib/concurrently.js';
 import { type CloseMode, consulKey, proxiedBy, serviceIdOf } from '../backend.js';
 import type { WantedValue } from '../common.js';
 import { StoreBackend, type StoreBackendOptions } from '../store-backend.js';
@@ -76,7 +76,7 @@ export class ConsulBackend extends StoreBackend {
     const all = due.includes(ALL) ? [...this.wanted.keys(), ...this.#leftovers(services)] : [];
     const changed = new Set([...due, ...all].filter((key) => key !== ALL));
     const sourceOf = (key: string) => services.get(serviceIdOf(key) ?? '')?.meta[marks.source];
-    await eachOf(
+    await forEachConcurrently(
       [...changed].filter((key) => !this.isTooEarly(key, sourceOf(key))),
       SIDE_BY_SIDE,
       (key) => this.#updateService(ctx, key, services),

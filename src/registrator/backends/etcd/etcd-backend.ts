@@ -6,7 +6,7 @@
  */
 import { type Ctx, withDeadline } from '../../../context.js';
 import { AppError, hasCode } from '../../../errors.js';
-import { eachOf } from '../../../lib/each-of.js';
+import { forEachConcurrently } from '../../../lib/concurrently.js';
 import { sleep } from '../../../lib/sleep.js';
 import { few } from '../../../lib/text.js';
 import { type Lease, type State, type Transaction, AccessDeniedError } from '../../../state/state.js';
@@ -179,7 +179,7 @@ export class EtcdBackend extends StoreBackend {
       return false;
     });
     if (isWritten) for (const { key } of group) this.rejected.delete(key);
-    else await eachOf(group, CONCURRENT_WRITES, ({ key }) => this.#writeAlone(ctx, key));
+    else await forEachConcurrently(group, CONCURRENT_WRITES, ({ key }) => this.#writeAlone(ctx, key));
   }
 
   /** Reads and writes one key. If etcd rejects it, records that and returns, so that it does not delay the other keys. */

@@ -21,7 +21,7 @@ const health: HealthMessage = {
   recordsComplete: true,
   cache: { state: 'ok', reason: '' },
   repairs: [],
-  strays: [],
+  orphanedItems: [],
   image: { current: 'image:1', older: [] },
   observed,
 };
@@ -248,7 +248,7 @@ const cases: readonly Case[] = [
   {
     name: 'data without a volume',
     documents: withHealth({
-      strays: [{ what: '/var/lib/openebs/pools/default/v1', hint: 'restore the record' }],
+      orphanedItems: [{ what: '/var/lib/openebs/pools/default/v1', hint: 'restore the record' }],
     }),
     wrong: ['orphaned item: /var/lib/openebs/pools/default/v1 belongs to no volume'],
   },

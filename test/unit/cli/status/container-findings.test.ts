@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import type { ContainerTroubleMessage, NodeMessage } from '../../../../src/admin/messages.js';
+import type { ContainerProblemMessage, NodeMessage } from '../../../../src/admin/messages.js';
 import { findingsOf } from '../../../../src/cli/status/cluster-findings.js';
 
 function node(id: string, more: Partial<NodeMessage>): NodeMessage {
@@ -21,7 +21,7 @@ function node(id: string, more: Partial<NodeMessage>): NodeMessage {
   };
 }
 
-function findings(here: readonly ContainerTroubleMessage[], there: Partial<NodeMessage> = {}): string[] {
+function findings(here: readonly ContainerProblemMessage[], there: Partial<NodeMessage> = {}): string[] {
   const etcd = { own: true, endpoints: [], usable: true, problem: null, answerMs: 3 };
   return findingsOf({
     health: { version: '0.1.0', node: 'a', cluster: 'c', healthy: true, problems: {}, containers: here },

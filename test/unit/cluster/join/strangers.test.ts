@@ -11,7 +11,7 @@ import { afterAll, afterEach, beforeAll, beforeEach, expect, it, onTestFinished,
 import { type Certificates, ensureCertificates } from '../../../../src/cluster/certificates/certificates.js';
 import { askToJoin } from '../../../../src/cluster/join/client.js';
 import { acceptJoins } from '../../../../src/cluster/join/accept.js';
-import { createStandingCheck } from '../../../../src/link/standing.js';
+import { createPassCheck } from '../../../../src/link/pass-check.js';
 import { Tokens } from '../../../../src/cluster/join/tokens.js';
 import { HOST_PASS, withPass } from '../../../../src/link/pass.js';
 import type { Ctx } from '../../../../src/context.js';
@@ -135,16 +135,16 @@ it('gives a host without a pass a tunnel without limits, whose directions end on
 
 it('accepts a pass once, and only with the right key of a token that is valid', async () => {
   const trust = new AuthorityTrust({ node: 'n1', certificates: () => certificates, peers: () => [] });
-  const standingOf = createStandingCheck(ctx, { trust, routes: link });
+  const kindOfCaller = createPassCheck(ctx, { trust, routes: link });
   const greeting = (holder: string, key: string) => Buffer.from(withPass(holder, key).ALPNProtocols.join());
   const ofHost = greeting(HOST_PASS, certificates.caKey.toString());
-  expect([await standingOf(ofHost), await standingOf(ofHost)]).toEqual(['trusted', 'stranger']);
+  expect([await kindOfCaller(ofHost), await kindOfCaller(ofHost)]).toEqual(['trusted', 'stranger']);
   const { record } = await tokens.create(ctx);
-  expect(await standingOf(greeting(HOST_PASS, record.secretSum))).toBe('stranger');
-  expect(await standingOf(greeting(record.id, record.secretSum))).toBe('invited');
+  expect(await kindOfCaller(greeting(HOST_PASS, record.secretSum))).toBe('stranger');
+  expect(await kindOfCaller(greeting(record.id, record.secretSum))).toBe('invited');
   await tokens.revoke(ctx, record.id);
   const read = vi.spyOn(tokens, 'secretSums');
-  const many = Array.from({ length: 100 }, () => standingOf(greeting(record.id, record.secretSum)));
+  const many = Array.from({ length: 100 }, () => kindOfCaller(greeting(record.id, record.secretSum)));
   expect(new Set(await Promise.all(many))).toEqual(new Set(['stranger']));
   expect(read).toHaveBeenCalledOnce();
 });

@@ -45,8 +45,15 @@ afterEach(async () => {
 });
 
 /** `since`: when the plugin of host h3 started. */
-async function beat(since: string, lingers = false): Promise<void> {
-  const value = records.alive.encode({ schema: 1, node: 'h3', since, boot: '', addresses: [], lingers });
+async function beat(since: string, isPluginStopped = false): Promise<void> {
+  const value = records.alive.encode({
+    schema: 1,
+    node: 'h3',
+    since,
+    boot: '',
+    addresses: [],
+    isPluginStopped,
+  });
   await state.transact(ctx, { if: [], then: [{ put: keys.alive('h3'), value }] });
 }
 
@@ -57,7 +64,7 @@ async function report(error: AppError): Promise<void> {
   await beat('noon');
   const value = records.node.encode({
     ...{ schema: 1, id: 'h3', hostname: 'h3', address: '10.0.0.3', engineVersion: '', pluginVersion: '' },
-    ...{ pools: {}, labels: {}, troubles: { since: 'noon', volumes: { db: problem }, lost } },
+    ...{ pools: {}, labels: {}, problems: { since: 'noon', volumes: { db: problem }, lost } },
   });
   await state.transact(ctx, { if: [], then: [{ put: keys.node('h3'), value }] });
   expect((await known.reportedProblem(ctx, known.volume('db')!))?.problem).toBe(problem);

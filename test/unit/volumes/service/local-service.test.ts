@@ -491,7 +491,10 @@ describe('the attachment of a node that is unavailable', () => {
     away.effects.length = 0;
     away.world.heldDevices.add(fakeDevice(0));
     await two.upkeep.reconcile(ctx);
-    expect(away.effects).toEqual([expect.stringContaining('forfeit'), expect.stringContaining('unmount')]);
+    expect(away.effects).toEqual([
+      expect.stringContaining('detachByForce'),
+      expect.stringContaining('unmount'),
+    ]);
     expect(await two.get(ctx, 'db')).toMatchObject({ status: { attachedTo: 'node-a', mountsHere: 0 } });
     await two.unmount(ctx, 'db', 'b');
     expect(admitted()?.chapUser).toMatch(/-2$/);
@@ -529,7 +532,7 @@ describe('the attachment of a node that is unavailable', () => {
       unavailableMs.clear();
       away.world[what].add(fakeDevice(0));
       await two.mount(ctx, 'db', 'again');
-      expect(away.effects.filter((effect) => effect.startsWith('forfeit'))).toHaveLength(1);
+      expect(away.effects.filter((effect) => effect.startsWith('detachByForce'))).toHaveLength(1);
       expect(await two.get(ctx, 'db')).toMatchObject({ status: { attachedTo: 'node-b', mountsHere: 1 } });
     },
   );

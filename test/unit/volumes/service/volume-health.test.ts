@@ -81,9 +81,9 @@ async function start(name: Name, isFollowing = true): Promise<void> {
     isInUse: () => measured.has(name),
     isLeaving: () => false,
     describe: () => Promise.resolve({ id, hostname: name, ...facts, pools: pools() }),
-    troubles: () => process.service.problems(),
+    problems: () => process.service.problems(),
     lostVolumes: () => process.service.lostVolumes(),
-    containerTroubles: () => process.waiting.troubles(),
+    containerProblems: () => process.waiting.problems(),
     spaces: process.spaces,
   });
   await heartbeat.refresh();
@@ -252,7 +252,7 @@ it('all hosts name the import of the image while another host waits for the targ
   isImporting = true;
   await expectEverywhere({ state: 'ready', error: '' });
   const mounting = mount('b');
-  await expectEverywhere({ state: 'troubled', error: `on a: ${IMPORTING}` });
+  await expectEverywhere({ state: 'unhealthy', error: `on a: ${IMPORTING}` });
   isImporting = false;
   const { process } = running.get('a')!;
   await process.call(() => process.upkeep.reconcile(ctx));
@@ -297,14 +297,14 @@ it('all hosts show the problem of one, until it ends or that host fails', async 
   await mount('b');
   for (const end of [() => measured.set('b', use(1)), () => away.add('ID-b')]) {
     measured.set('b', use(1, { stalledMs: 60_000 }));
-    await expectEverywhere({ state: 'troubled', error });
+    await expectEverywhere({ state: 'unhealthy', error });
     end();
     if (away.size > 0) await stop('b');
     await expectEverywhere({ state: 'ready', error: '' });
   }
 });
 
-it('a mount that is refused because another host uses the volume is no trouble', async () => {
+it('a mount that is refused because another host uses the volume is no problem', async () => {
   await mount('b');
   await expect(mount('a')).rejects.toThrow('volume db is in use on host b: ');
   await expectEverywhere({ state: 'ready', error: '' });

@@ -37,7 +37,7 @@ async function findings(): Promise<{ readonly containers: string[]; readonly err
   await plugin.upkeep.reconcile(ctx);
   await plugin.waiting.check(ctx);
   const { error } = (await plugin.service.get(ctx, 'db')).status;
-  return { containers: plugin.waiting.troubles().map(({ name, kind }) => `${name}: ${kind}`), error };
+  return { containers: plugin.waiting.problems().map(({ name, kind }) => `${name}: ${kind}`), error };
 }
 
 beforeEach(async () => {

@@ -25,7 +25,7 @@ const broken = new Map<string, AppError>();
 
 const idOf = (name: string) => other.volume(name)?.id ?? '';
 const starts = () => engine.calls.filter((call) => call.startsWith('start '));
-const reported = () => plugin.waiting.troubles().map(({ name, kind, cause }) => `${name}, ${kind}: ${cause}`);
+const reported = () => plugin.waiting.problems().map(({ name, kind, cause }) => `${name}, ${kind}: ${cause}`);
 
 async function startPlugin({ hasEngineStarted = true } = {}): Promise<void> {
   engine.plugin?.die();

@@ -2,7 +2,7 @@
  * Calls `operation` for each item, up to `atOnce` at the same time. After a failure it skips the remaining items, waits for the
  * calls in progress, and rejects with the first failure.
  */
-export async function eachOf<T>(
+export async function forEachConcurrently<T>(
   items: readonly T[],
   atOnce: number,
   operation: (item: T) => Promise<void>,

@@ -2,13 +2,13 @@
 import { type Ctx, withDeadline } from '../context.js';
 import { RecentMap } from '../lib/recent-map.js';
 import { sleep } from '../lib/sleep.js';
-import type { Standing } from '../lib/waiting-room.js';
+import type { CallerKind } from '../lib/waiting-room.js';
 import { findPass, HOST_PASS, isMadeWith } from './pass.js';
 import type { Routes } from './routes.js';
 import type { Trust } from './trust.js';
 
 /** Where the keys of passes come from: those of hosts, and those of the callers of public routes. */
-export interface StandingDeps {
+export interface PassCheckDeps {
   readonly trust: Pick<Trust, 'passKey'>;
   readonly routes: Pick<Routes, 'passKeys'>;
 }
@@ -19,7 +19,7 @@ const TOGETHER_MS = 50;
 const READ_MS = 1000;
 
 /** Creates the check that the waiting room runs for each connection. The check never rejects. */
-export function createStandingCheck(ctx: Ctx, deps: StandingDeps): (greeting: Buffer) => Promise<Standing> {
+export function createPassCheck(ctx: Ctx, deps: PassCheckDeps): (greeting: Buffer) => Promise<CallerKind> {
   const used = new RecentMap<string, true>(REMEMBERED_PASSES);
   let nextRead: Promise<ReadonlyMap<string, string> | null> | null = null;
   const readTokens = async () => {

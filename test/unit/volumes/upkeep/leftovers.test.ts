@@ -54,7 +54,7 @@ it('a device in use is removed at once if another node has taken over the volume
   expect(await host.storedKeys()).toEqual([expect.stringMatching(/^\/openebs\/evictions\/node-a\/v/)]);
   await process.upkeep.reconcile(ctx);
   expect(left()).toEqual(nothing);
-  expect(host.plane.effects.findLast((effect) => !effect.startsWith('unmount'))).toMatch(/^forfeit v/);
+  expect(host.plane.effects.findLast((effect) => !effect.startsWith('unmount'))).toMatch(/^detachByForce v/);
   await process.upkeep.reconcile(ctx);
   expect(await host.storedKeys()).toEqual([]);
 });

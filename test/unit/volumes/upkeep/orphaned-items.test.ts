@@ -9,14 +9,14 @@ import type { TargetObservation } from '../../../../src/dataplane/targets/target
 import { VOLUME_ID } from '../../../../src/dataplane/volume-id.js';
 import { createLog } from '../../../../src/log.js';
 import type { TargetRecord } from '../../../../src/state/records.js';
-import { findStrays } from '../../../../src/volumes/upkeep/strays.js';
+import { findOrphanedItems } from '../../../../src/volumes/upkeep/orphaned-items.js';
 import { newVolumeId } from '../../../../src/volumes/records/volume.js';
 import { storeMounter } from '../../../fakes/mounter.js';
 
 let root: string;
 
 beforeEach(() => {
-  root = mkdtempSync(join(tmpdir(), 'strays-'));
+  root = mkdtempSync(join(tmpdir(), 'orphaned-items-'));
 });
 
 afterEach(() => {
@@ -31,7 +31,7 @@ interface Use {
 
 const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
 const look = (containers: string[], isAlive = false, { here = [], elsewhere = [] }: Use = {}) =>
-  findStrays(ctx, {
+  findOrphanedItems(ctx, {
     access: { list: () => Promise.resolve([...here]) },
     store: createFileStore({ paths: createHostPaths(root, '/mnt'), mounter: storeMounter }),
     targets: {
@@ -43,7 +43,7 @@ const look = (containers: string[], isAlive = false, { here = [], elsewhere = []
     },
     engine: {
       ownContainers: () =>
-        Promise.resolve(new Map([['openebs-target-vstray0000', { volume: 'lost', runs: true }]])),
+        Promise.resolve(new Map([['openebs-target-vlost00000', { volume: 'lost', runs: true }]])),
       volumeUsers: (_ctx, volume) => Promise.resolve(volume === 'lost' && here.length > 0 ? ['web'] : []),
     },
     paths: createHostPaths(root, join(root, 'mnt')),
@@ -63,35 +63,35 @@ const look = (containers: string[], isAlive = false, { here = [], elsewhere = []
   });
 
 it('reports data and containers without a record, with a remedy', async () => {
-  for (const name of ['default/vknown0000', 'default/vstray0000', 'default/lost+found', 'fast/vstray1111']) {
+  for (const name of ['default/vknown0000', 'default/vlost00000', 'default/lost+found', 'fast/vlost01111']) {
     mkdirSync(join(root, 'var/lib/openebs/pools', name), { recursive: true });
   }
-  const found = await look(['openebs-etcd', 'openebs-target-vknown0000', 'openebs-initiator-vstray0000']);
+  const found = await look(['openebs-etcd', 'openebs-target-vknown0000', 'openebs-initiator-vlost00000']);
   expect(found.map(({ what }) => what)).toEqual([
-    '/var/lib/openebs/pools/default/vstray0000',
-    '/var/lib/openebs/pools/fast/vstray1111',
-    'openebs-initiator-vstray0000',
+    '/var/lib/openebs/pools/default/vlost00000',
+    '/var/lib/openebs/pools/fast/vlost01111',
+    'openebs-initiator-vlost00000',
   ]);
   const hints = new Map(found.map(({ what, hint }) => [what, hint]));
   // Its device may be in use: "docker rm -f" would break running containers.
-  expect(hints.get('openebs-initiator-vstray0000')).toMatch(/containers on this host still use.*docker exec/);
-  expect(hints.get('openebs-initiator-vstray0000')).not.toContain('docker rm');
+  expect(hints.get('openebs-initiator-vlost00000')).toMatch(/containers on this host still use.*docker exec/);
+  expect(hints.get('openebs-initiator-vlost00000')).not.toContain('docker rm');
 });
 
 it('never advises to delete data that containers still use', async () => {
-  mkdirSync(join(root, 'var/lib/openebs/pools/default/vstray0000'), { recursive: true });
+  mkdirSync(join(root, 'var/lib/openebs/pools/default/vlost00000'), { recursive: true });
   const hintFor = async (use: Use) => {
-    const found = await look(['openebs-target-vstray0000'], false, use);
+    const found = await look(['openebs-target-vlost00000'], false, use);
     expect(found).toHaveLength(1);
     return found[0]?.hint;
   };
   expect(await hintFor({})).toMatch(
-    /copy the files you need.*docker rm -f openebs-target-vstray0000.*delete the directory/,
+    /copy the files you need.*docker rm -f openebs-target-vlost00000.*delete the directory/,
   );
-  expect(await hintFor({ here: ['vstray0000'] })).toMatch(
+  expect(await hintFor({ here: ['vlost00000'] })).toMatch(
     /^containers \(web\) still write to volume lost.*docker exec/,
   );
-  const remote = await hintFor({ elsewhere: ['vstray0000'] });
+  const remote = await hintFor({ elsewhere: ['vlost00000'] });
   expect(remote).toMatch(/^containers \(on another host\) still write.*docker exec/);
   expect(remote).not.toMatch(/delete|docker rm/);
 });

@@ -1,7 +1,7 @@
 /**
  * Removes the leftovers of volumes that other hosts removed while this host was unavailable: devices, mounts and mount counts.
  * Also removes the mountpoints of all removed volumes. Data without a record is only reported, never
- * removed (strays.ts).
+ * removed (orphaned-items.ts).
  *
  * If another node took the volume over before the removal, there is an eviction record, and the target is gone. Containers that
  * use the device here hang, and the engine cannot kill them, so the device is removed by force. Without an eviction record the
@@ -12,7 +12,7 @@ import { VOLUME_ID } from '../../dataplane/volume-id.js';
 import { AppError } from '../../errors.js';
 import { removeLeftoverMountpoints } from '../../dataplane/mounts/mountpoints.js';
 import type { Device } from '../../dataplane/access/access.js';
-import { eachOf } from '../../lib/each-of.js';
+import { forEachConcurrently } from '../../lib/concurrently.js';
 import type { ServiceDeps } from '../deps.js';
 import { detachByForce } from '../using/fencing.js';
 
@@ -20,7 +20,7 @@ const AT_ONCE = 4;
 const TIMEOUT_MS = 25_000;
 
 /** `devices`: ids of the volumes that have a device on this host. Never throws: the next pass retries what fails now. */
-export async function removeOrphans(
+export async function removeLeftovers(
   ctx: Ctx,
   deps: ServiceDeps,
   devices: ReadonlySet<string>,
@@ -38,9 +38,9 @@ export async function removeOrphans(
     }
     const isOrphaned = (id: string) => VOLUME_ID.test(id) && !records.hasRecordOf(id);
     const orphaned = [...new Set([...devices, ...counts.volumes()])].filter(isOrphaned);
-    await eachOf(orphaned, AT_ONCE, async (id) => {
+    await forEachConcurrently(orphaned, AT_ONCE, async (id) => {
       await retryLater(ctx, `remove the leftovers of ${id}, which another host removed`, (limited) =>
-        removeLeftovers(limited, deps, id, evicted.get(id)?.epoch),
+        removeLeftoversOf(limited, deps, id, evicted.get(id)?.epoch),
       );
     });
     // Keeps the mountpoints of volumes with a record: a mount may just have created them.
@@ -87,7 +87,7 @@ function deleteAbandoned(
   );
 }
 
-async function removeLeftovers(
+async function removeLeftoversOf(
   ctx: Ctx,
   deps: ServiceDeps,
   volumeId: string,

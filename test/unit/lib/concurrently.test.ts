@@ -1,11 +1,11 @@
 import { expect, it } from 'vitest';
-import { eachOf } from '../../../src/lib/each-of.js';
+import { forEachConcurrently } from '../../../src/lib/concurrently.js';
 import { sleep } from '../../../src/lib/sleep.js';
 
 it('takes each item once, and at most the allowed number at the same time', async () => {
   const seen: number[] = [];
   let [running, most] = [0, 0];
-  await eachOf([1, 2, 3, 4, 5, 6, 7], 3, async (item) => {
+  await forEachConcurrently([1, 2, 3, 4, 5, 6, 7], 3, async (item) => {
     most = Math.max(most, ++running);
     await sleep(1);
     running -= 1;
@@ -18,7 +18,7 @@ it('takes each item once, and at most the allowed number at the same time', asyn
 it('continues with the other items while one item takes long', async () => {
   const { promise: never, resolve: end } = Promise.withResolvers<undefined>();
   const seen: number[] = [];
-  const all = eachOf([0, 1, 2, 3], 2, async (item) => {
+  const all = forEachConcurrently([0, 1, 2, 3], 2, async (item) => {
     if (item === 0) await never;
     seen.push(item);
     if (seen.length === 3) end(undefined);
@@ -29,7 +29,7 @@ it('continues with the other items while one item takes long', async () => {
 
 it('waits for the operations in progress after a failure, and starts no more', async () => {
   const ended: number[] = [];
-  const all = eachOf([0, 1, 2, 3], 2, async (item) => {
+  const all = forEachConcurrently([0, 1, 2, 3], 2, async (item) => {
     if (item === 0) throw new Error('no');
     await sleep(5);
     ended.push(item);
@@ -39,5 +39,5 @@ it('waits for the operations in progress after a failure, and starts no more', a
 });
 
 it('rejects with the first failure', async () => {
-  await expect(eachOf([1], 2, () => Promise.reject(new Error('no')))).rejects.toThrow('no');
+  await expect(forEachConcurrently([1], 2, () => Promise.reject(new Error('no')))).rejects.toThrow('no');
 });

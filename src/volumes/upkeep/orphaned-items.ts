@@ -23,7 +23,7 @@ import { isUnavailable, type Liveness } from '../records/liveness.js';
 import type { TrashRecords } from '../records/trash-records.js';
 import type { VolumeRecords } from '../records/volume-records.js';
 
-export interface Stray {
+export interface OrphanedItem {
   /** A directory of the host, or the name of a data-plane container. */
   readonly what: string;
   readonly hint: string;
@@ -31,7 +31,7 @@ export interface Stray {
   readonly why?: string;
 }
 
-export interface StrayDeps {
+export interface OrphanedItemDeps {
   readonly node: string;
   readonly paths: HostPaths;
   readonly hostPathOf: HostPathOf;
@@ -46,12 +46,12 @@ export interface StrayDeps {
   readonly engine: Pick<Engine, 'ownContainers' | 'volumeUsers'>;
 }
 
-export async function findStrays(ctx: Ctx, deps: StrayDeps): Promise<Stray[]> {
-  const data = await strayData(ctx, deps);
-  return [...data, ...(await strayContainers(deps, data)), ...(await strayFiles(deps))];
+export async function findOrphanedItems(ctx: Ctx, deps: OrphanedItemDeps): Promise<OrphanedItem[]> {
+  const data = await orphanedData(ctx, deps);
+  return [...data, ...(await orphanedContainers(deps, data)), ...(await orphanedFiles(deps))];
 }
 
-async function strayFiles({ hostPathOf, paths }: StrayDeps): Promise<Stray[]> {
+async function orphanedFiles({ hostPathOf, paths }: OrphanedItemDeps): Promise<OrphanedItem[]> {
   return (await findWrittenMountpoints(paths)).map((directory) => ({
     what: hostPathOf(directory),
     why: 'has files that are in no volume: a container has used it as a bind mount while the volume was not mounted',
@@ -59,27 +59,27 @@ async function strayFiles({ hostPathOf, paths }: StrayDeps): Promise<Stray[]> {
   }));
 }
 
-async function strayData(ctx: Ctx, deps: StrayDeps): Promise<Stray[]> {
+async function orphanedData(ctx: Ctx, deps: OrphanedItemDeps): Promise<OrphanedItem[]> {
   const { access, node, store, records, liveness } = deps;
-  const strays: Stray[] = [];
+  const orphanedItems: OrphanedItem[] = [];
   const used = new Set(await access.list());
   for (const { pool, volumeId: id, location: what } of await store.list()) {
     const target = records.readableTarget(id);
     if (target !== null && target.node !== node)
-      strays.push({
+      orphanedItems.push({
         what,
         ...ofFormerNode(target, records.nodeName(target.node), !isUnavailable(liveness, target.node)),
       });
     if (!records.hasRecordOf(id))
-      strays.push({ what, hint: await hintFor(ctx, deps, { pool, id, isUsedHere: used.has(id) }) });
+      orphanedItems.push({ what, hint: await hintFor(ctx, deps, { pool, id, isUsedHere: used.has(id) }) });
   }
-  return strays;
+  return orphanedItems;
 }
 
 /** Never advises to delete what containers still use. `isUsedHere`: by those of this host. */
 async function hintFor(
   ctx: Ctx,
-  deps: StrayDeps,
+  deps: OrphanedItemDeps,
   { pool, id, isUsedHere }: { readonly pool: string; readonly id: string; readonly isUsedHere: boolean },
 ): Promise<string> {
   const target = targetName(id);
@@ -102,7 +102,7 @@ async function hintFor(
 
 async function hintForUsed(
   ctx: Ctx,
-  { engine, records }: StrayDeps,
+  { engine, records }: OrphanedItemDeps,
   target: string,
   where: string,
 ): Promise<string> {
@@ -115,7 +115,11 @@ async function hintForUsed(
 }
 
 /** A host that was reinstalled has a new ID. So has a copy of a host, which must not get that of the original. */
-function ofFormerNode({ volume, node }: TargetRecord, host: string, isAlive: boolean): Omit<Stray, 'what'> {
+function ofFormerNode(
+  { volume, node }: TargetRecord,
+  host: string,
+  isAlive: boolean,
+): Omit<OrphanedItem, 'what'> {
   // The heartbeat of a reinstalled host lasts for up to 5 minutes.
   const remedy = isAlive
     ? 'look again in 5 minutes'
@@ -126,11 +130,11 @@ function ofFormerNode({ volume, node }: TargetRecord, host: string, isAlive: boo
   };
 }
 
-/** An initiator without a record remains only while containers use its device (orphans.ts), so users must not remove it. */
-async function strayContainers(
-  { paths, roles, records }: StrayDeps,
-  data: readonly Stray[],
-): Promise<Stray[]> {
+/** An initiator without a record remains only while containers use its device (leftovers.ts), so users must not remove it. */
+async function orphanedContainers(
+  { paths, roles, records }: OrphanedItemDeps,
+  data: readonly OrphanedItem[],
+): Promise<OrphanedItem[]> {
   return (await roles.list()).flatMap((name) => {
     const parsed = parseRoleName(name);
     if (!parsed || !VOLUME_ID.test(parsed.volumeId) || records.hasRecordOf(parsed.volumeId)) return [];
