@@ -98,15 +98,15 @@ sub start {
     if ($self->has_lost_writes) {
         $self->note_outdated;
         $self->note_served((split / /, $spec->{admit})[1] . ' lost');
-        die "the last writes to the volume may be lost (power failure, crash, disk error, or another data file): the plugin replaces the volume's device. Stop all containers that use the volume, then start them again\n";
+        die "the last writes to the volume may be lost (power failure, crash, disk error, or another backing file): the plugin replaces the volume's device. Stop all containers that use the volume, then start them again\n";
     }
     my $file = $self->last_file // $self->new_file;
-    my @stat = lstat $file or die "the volume's data file $spec->{file} is missing from its pool ($!): restore the file, or mount the disk of the pool\n";
-    -f _ or die "the volume's data file $spec->{file} is not a file: restore the file\n";
-    die "the volume's data file has $stat[7] bytes, but the volume's record says $spec->{size} bytes: restore the file\n" if $stat[7] < $spec->{size};
+    my @stat = lstat $file or die "the volume's backing file $spec->{file} is missing from its pool ($!): restore the file, or mount the disk of the pool\n";
+    -f _ or die "the volume's backing file $spec->{file} is not a file: restore the file\n";
+    die "the volume's backing file has $stat[7] bytes, but the volume's record says $spec->{size} bytes: restore the file\n" if $stat[7] < $spec->{size};
     # If the file is not writable, tgtd would open it read-only without an error, and never retry.
     if (!open $self->{data}, '+<', $file) {
-        my $reason = "the volume's data file $spec->{file} cannot be opened for writing: $!\n";
+        my $reason = "the volume's backing file $spec->{file} cannot be opened for writing: $!\n";
         my $is_read_only = $!{EROFS};
         $self->{data} = undef;
         # A container keeps the mount flags of its start, so it does not notice that the pool is writable again. After this
@@ -222,11 +222,11 @@ sub new_file {
     return $disk if !defined $self->{spec}{admit};
     die "the volume's data lacks the last writes of its containers: see the volume's status on the host that stores it\n"
         if -e "$BACKING_DIR/outdated";
-    die "another program has written into the volume's data file while containers used it: see the volume's status on the host that stores it\n"
+    die "another program has written into the volume's backing file while containers used it: see the volume's status on the host that stores it\n"
         if -e "$BACKING_DIR/overwritten";
     for my $used (glob "$BACKING_DIR/used-*.img") {
         my ($inode) = $used =~ /used-(\d+)\.img\z/ or next;
-        die "the volume's data file was replaced, moved or deleted while containers used it: see the volume's status on the host that stores it\n"
+        die "the volume's backing file was replaced, moved or deleted while containers used it: see the volume's status on the host that stores it\n"
             if inode_of($used) eq $inode && inode_of($disk) ne $inode;
     }
     return $disk;
@@ -505,7 +505,7 @@ sub tick {
         $self->set_state('error', "tgtd has stopped ($self->{exit_text}): restarting it");
         $self->reject('this host is in an earlier state, without the last writes of the initiator') if $self->{exit_text} eq $OUTDATED && $self->{admitted};
     }
-    $self->reject('another program has written to the data file while an initiator uses it') if $self->is_overwritten && $self->{admitted};
+    $self->reject('another program has written to the backing file while an initiator uses it') if $self->is_overwritten && $self->{admitted};
     return if now() < ($self->{retry_at} // 0);
     if (!$self->{tgtd}) {
         $self->apply_spec if !$self->{spec}{direct} || $self->{state} ne 'ready';
@@ -543,7 +543,7 @@ sub status {
 # For `sync`, returns only after the change is on the disk.
 sub write_to_disk {
     my ($self, $how) = @_;
-    # This process may outlive tgtd, and must not keep the lock of the data file.
+    # This process may outlive tgtd, and must not keep the lock of the backing file.
     close $self->{data} if $self->{data};
     utime undef, undef, $BACKING_DIR;
     return if $how ne 'sync';

@@ -218,7 +218,7 @@ static int attach(int connection, const char *name, const char *bytes)
     char volume[LO_NAME_SIZE];
     directory_of(name, volume, sizeof volume);
     if (has_writer(name))
-        return answer(connection, LOCKED, "another program has opened the volume's data file for writing");
+        return answer(connection, LOCKED, "another program has opened the volume's backing file for writing");
     /* Without O_DIRECT, which would force direct I/O even on disks with larger sectors, where it fails. */
     const int file = open(name, O_RDWR | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
     if (file < 0)
@@ -227,11 +227,11 @@ static int attach(int connection, const char *name, const char *bytes)
     if (fstat(file, &found) < 0)
         return fail(connection, "check", name);
     if (!S_ISREG(found.st_mode) || found.st_size < atoll(bytes))
-        return answer(connection, FAILED, "the volume's data file is not a regular file, or is too small: restore the file");
+        return answer(connection, FAILED, "the volume's backing file is not a regular file, or is too small: restore the file");
     if (flock(file, LOCK_EX | LOCK_NB) == 0)
         return make_device(connection, file, UNREACHED_BYTES, volume);
     if (errno == EWOULDBLOCK)
-        return answer(connection, LOCKED, "another program has locked the volume's data file");
+        return answer(connection, LOCKED, "another program has locked the volume's backing file");
     return fail(connection, "lock", name);
 }
 
@@ -567,7 +567,7 @@ static int serve(int connection)
     if (count == 3 && strcmp(fields[0], "attach") == 0)
         return attach(connection, fields[1], fields[2]);
     if (count == 3 && strcmp(fields[0], "grow-file") == 0)
-        return grow_file(fields[1], atoll(fields[2])) < 0 ? fail(connection, "extend", "the data file") : answer(connection, 0, "");
+        return grow_file(fields[1], atoll(fields[2])) < 0 ? fail(connection, "extend", "the backing file") : answer(connection, 0, "");
     if (count == 2 && strcmp(fields[0], "grow-device") == 0)
         return grow_device(fields[1]) < 0 ? fail(connection, "extend", fields[1]) : answer(connection, 0, "");
     if (count == 5 && strcmp(fields[0], "mount") == 0)

@@ -18,7 +18,7 @@
  * If the target has missed logins of the process, its host is in an earlier state, for example that of a snapshot. Then the
  * writes since are lost, and Target.pm never admits the account again.
  *
- * The file's modification time says until when tgtd ran. If the data file is newer, another program has written to it since.
+ * The file's modification time says until when tgtd ran. If the backing file is newer, another program has written to it since.
  */
 #define _GNU_SOURCE
 #include <errno.h>

@@ -17,7 +17,7 @@ export type FileEvent = 'written' | 'changed' | 'lost';
 export interface WatchedVolume {
   readonly volumeId: string;
   readonly pool: string;
-  /** Reports programs that write to the data file. Otherwise those that open it: its target writes to it all the time. */
+  /** Reports programs that write to the backing file. Otherwise those that open it: its target writes to it all the time. */
   readonly isDirect: boolean;
 }
 

@@ -11,7 +11,7 @@ export interface StoreWorld {
   readonly formatted: Map<string, FileSystem>;
   /** By volume ID. */
   readonly trash: Map<string, FakeTrash>;
-  /** IDs of volumes whose data file somebody replaced while containers used it. */
+  /** IDs of volumes whose backing file somebody replaced while containers used it. */
   readonly replaced: Set<string>;
   /** True: the pool shows no data, for example because its disk is not mounted. */
   emptyPool: boolean;
@@ -35,7 +35,7 @@ export type Effect = (name: string, change: () => void) => Promise<void>;
 export const DISK_BYTES = 2 ** 40;
 
 export const replacedError = (): AppError =>
-  new AppError('conflict', 'the data file was replaced while containers used it');
+  new AppError('conflict', 'the backing file was replaced while containers used it');
 
 export function createFakeStore(world: StoreWorld, effect: Effect): Store {
   const store: Store = {

@@ -1,4 +1,4 @@
-/** Data files of volumes in real pools that have no space left. */
+/** Backing files of volumes in real pools that have no space left. */
 import { execFileSync } from 'node:child_process';
 import { mkdirSync, mkdtempSync, rmSync, statSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -104,7 +104,7 @@ it.each(['ext4', 'xfs', 'btrfs'])(
   },
 );
 
-it('a data file on btrfs can be overwritten in place, even if its pool is compressed', async () => {
+it('a backing file on btrfs can be overwritten in place, even if its pool is compressed', async () => {
   mountPool('btrfs');
   run('chattr', '+c', pool);
   await create(backing);

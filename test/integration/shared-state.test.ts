@@ -23,7 +23,7 @@ const roles: RoleContainers = {
   recreate: unexpected,
   remove: unexpected,
   forceRemove: unexpected,
-  readNote: unexpected,
+  readRoleFile: unexpected,
   list: unexpected,
   sleep: unexpected,
   isAsleep: unexpected,

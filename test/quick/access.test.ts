@@ -183,7 +183,7 @@ it('direct access ignores a loop device that another host on the same kernel has
 });
 
 it.each([
-  ['another volume, whose data file has the same inode number on another disk', 'vreused02/used-7.img'],
+  ['another volume, whose backing file has the same inode number on another disk', 'vreused02/used-7.img'],
   ['another program', 'foreign.iso'],
 ])('direct access finds no device after the kernel has given its name to %s', async (_user, other) => {
   const id = 'vreused01';

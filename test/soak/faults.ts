@@ -252,7 +252,7 @@ export const faults: readonly Fault[] = [
     },
   },
   {
-    name: 'data file replaced by a copy, and brought back',
+    name: 'backing file replaced by a copy, and brought back',
     weight: 2,
     async run(host, volume) {
       await displaceDataFile(host, volume, 'copy');
@@ -260,7 +260,7 @@ export const faults: readonly Fault[] = [
     },
   },
   {
-    name: 'data file replaced by a copy, target restarted, and the file brought back',
+    name: 'backing file replaced by a copy, target restarted, and the file brought back',
     weight: 2,
     remote: true,
     async run(host, volume) {
@@ -270,7 +270,7 @@ export const faults: readonly Fault[] = [
     },
   },
   {
-    name: 'data file moved away, and brought back',
+    name: 'backing file moved away, and brought back',
     weight: 2,
     async run(host, volume) {
       await displaceDataFile(host, volume, 'nothing');

@@ -1,4 +1,4 @@
-/** Puts something else in the place of a volume's data file while containers use the volume, and then brings the file back. */
+/** Puts something else in the place of a volume's backing file while containers use the volume, and then brings the file back. */
 import { waitFor } from './exec.js';
 import type { LabHost } from './lab.js';
 import { statusOf } from './product.js';
@@ -23,7 +23,7 @@ export async function displaceDataFile(
   await host.shellOk(`cd ${folder}; ${shell[replacement]}`);
   await meanwhile();
   await waitFor(
-    `the status of ${volume} has an error while its data file is displaced`,
+    `the status of ${volume} has an error while its backing file is displaced`,
     async () => (await statusOf(host, volume)).error !== '',
     { timeoutMs: 60_000 },
   );

@@ -95,8 +95,8 @@ async function canWait(
 ): Promise<boolean> {
   if (status?.state !== 'ready') return false;
   const [configuration, authorities] = [
-    await roles.readNote(ETCD_CONTAINER, CONFIGURATION),
-    await roles.readNote(ETCD_CONTAINER, AUTHORITIES),
+    await roles.readRoleFile(ETCD_CONTAINER, CONFIGURATION),
+    await roles.readRoleFile(ETCD_CONTAINER, AUTHORITIES),
   ];
   if (addressesIn(configuration) !== addressesIn(secrets[CONFIGURATION])) return false;
   return (

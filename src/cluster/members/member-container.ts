@@ -135,7 +135,7 @@ export class MemberContainer {
 
   /** See `workedWith` in member-identity.ts. */
   async #setupOf({ image }: RoleStatus): Promise<string> {
-    const configuration = await this.#deps.roles.readNote(ETCD_CONTAINER, CONFIGURATION);
+    const configuration = await this.#deps.roles.readRoleFile(ETCD_CONTAINER, CONFIGURATION);
     return createHash('sha256')
       .update(JSON.stringify([image, configuration]))
       .digest('hex');

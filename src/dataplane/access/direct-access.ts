@@ -10,7 +10,7 @@ import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { sleep } from '../../lib/sleep.js';
 import type { Mounter, OpenDevice } from '../mounts/mounter.js';
-import { releaseFile, holdFile, isDataFile } from '../store/file/identity.js';
+import { releaseFile, holdFile, isBackingFile } from '../store/file/identity.js';
 import { backingFile } from '../store/file/layout.js';
 import { probePool, type Pools } from '../store/file/pool-probe.js';
 import { GUARD_BYTES } from '../store/file/other-devices.js';
@@ -210,7 +210,7 @@ function explainFailure(
   if (failure.code === 'in_use')
     return new AppError(
       'in_use',
-      `cannot attach volume ${volume}: the container that serves it, or another program, still uses its data file ${hostFile}. Try again in a moment. If the error stays, find the program with "fuser -v ${hostFile}", or the device with "losetup -j ${hostFile}", and stop using the file`,
+      `cannot attach volume ${volume}: the container that serves it, or another program, still uses its backing file ${hostFile}. Try again in a moment. If the error stays, find the program with "fuser -v ${hostFile}", or the device with "losetup -j ${hostFile}", and stop using the file`,
     );
   const prefix = `cannot open ${file}: `;
   if (!failure.message.startsWith(prefix)) return failure;
@@ -218,7 +218,7 @@ function explainFailure(
   const remedy = why.includes('Input/output error')
     ? ": its pool's file system has failed, and has to be repaired"
     : '';
-  const text = `the volume's data file ${hostFile} cannot be opened for writing: ${why}${remedy}`;
+  const text = `the volume's backing file ${hostFile} cannot be opened for writing: ${why}${remedy}`;
   return new AppError('unavailable', text, { cause: reason });
 }
 
@@ -256,5 +256,5 @@ async function readBacking(device: string): Promise<string> {
 /** Undefined if the path is not that of a volume's file. */
 function volumeOf(backing: string): string | undefined {
   const [, volumeId, name = ''] = BACKING.exec(backing) ?? [];
-  return isDataFile(name) ? volumeId : undefined;
+  return isBackingFile(name) ? volumeId : undefined;
 }

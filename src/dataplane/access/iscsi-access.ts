@@ -54,7 +54,7 @@ export function createIscsiAccess(options: IscsiAccessOptions): Access {
     }
     // Before the removal, because the initiator may delete its note about the device. An unreadable note must not keep the device:
     // another host may use the volume now.
-    const note = await roles.readNote(name, 'device').catch(() => null);
+    const note = await roles.readRoleFile(name, 'device').catch(() => null);
     const cleanUp = async () => {
       if (note !== null) await detachDead(ctx, volumeId, note);
     };

@@ -44,7 +44,7 @@ export interface MountObservation {
  */
 const MOUNT_OPTIONS: Record<FileSystem, readonly string[]> = {
   ext4: ['dioread_lock', 'discard'],
-  // nouuid: the host may have a copy of the volume mounted. The lock of the data file already prevents a second mount.
+  // nouuid: the host may have a copy of the volume mounted. The lock of the backing file already prevents a second mount.
   xfs: ['discard', 'nouuid'],
   btrfs: ['discard'],
 };

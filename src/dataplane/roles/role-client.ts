@@ -24,9 +24,9 @@ export interface RoleSpec {
 }
 
 /** Exists while the role is asleep. Contains the image of its container, as soon as that is created. */
-export const SLEEP_NOTE = 'asleep';
+export const SLEEP_MARKER = 'asleep';
 /** Files in the directory that are not secrets. The role creates all of them except the first two. */
-const NOT_SECRETS = new Set(['spec', SLEEP_NOTE, 'callers', 'ctl', 'device', 'peers', 'served', 'writer']);
+const NOT_SECRETS = new Set(['spec', SLEEP_MARKER, 'callers', 'ctl', 'device', 'peers', 'served', 'writer']);
 
 export function generationOf(spec: RoleSpec): string {
   return createHash('sha256').update(JSON.stringify(spec)).digest('hex').slice(0, 16);
@@ -287,8 +287,8 @@ export function createRoleObserver(paths: HostPaths, forgotten: ReadonlySet<stri
       };
     },
     /** Reads a file that the role keeps beside its spec; null if it does not exist. @throws `internal` if it is unreadable */
-    readNote: (name: string, file: string) => readText(path.join(directoryOf(name), file)),
-    isAsleep: (name: string) => exists(path.join(directoryOf(name), SLEEP_NOTE)),
+    readRoleFile: (name: string, file: string) => readText(path.join(directoryOf(name), file)),
+    isAsleep: (name: string) => exists(path.join(directoryOf(name), SLEEP_MARKER)),
     /** Names of all roles that are present. */
     list: async () => (await unlessMissing(readdir(paths.view(paths.containers)))) ?? [],
   };

@@ -30,7 +30,7 @@ import {
   createRoleObserver,
   generationOf,
   type RoleSpec,
-  SLEEP_NOTE,
+  SLEEP_MARKER,
   writeSpec,
 } from './role-client.js';
 
@@ -82,7 +82,7 @@ export function createRoleContainers(engine: Engine, paths: HostPaths, onRepair:
   };
   /**
    * Stops the role, which may drain for up to `graceSeconds`, and deletes its directory.
-   * @param cleanUp runs before the deletion, while `readNote` still works. If it fails, the next removal repeats it
+   * @param cleanUp runs before the deletion, while `readRoleFile` still works. If it fails, the next removal repeats it
    */
   const remove = async (ctx: Ctx, name: string, graceSeconds: number, cleanUp?: Work): Promise<void> => {
     await end(ctx, name, graceSeconds);
@@ -140,7 +140,7 @@ export function createRoleContainers(engine: Engine, paths: HostPaths, onRepair:
 }
 
 async function fallAsleep(directory: string, image: string, replaceContainer: Work): Promise<void> {
-  const note = path.join(directory, SLEEP_NOTE);
+  const note = path.join(directory, SLEEP_MARKER);
   await writeFileAtomic(note, '');
   await replaceContainer();
   await writeFileAtomic(note, image);
@@ -179,7 +179,7 @@ async function ensure(
   { engine, paths, onRepair }: { engine: Engine; paths: HostPaths; onRepair: OnRepair },
 ): Promise<RoleStatus> {
   const { generation, directory, existed, ...applied } = await apply(ctx, wanted, paths);
-  const note = path.join(directory, SLEEP_NOTE);
+  const note = path.join(directory, SLEEP_MARKER);
   let { status } = applied;
   for (let goneMs = GONE_MS; ; goneMs *= 2) {
     const wasAsleep = await exists(note);

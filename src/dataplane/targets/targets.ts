@@ -12,7 +12,7 @@ import {
   generationOf,
   type RoleObservation,
   type RoleSpec,
-  SLEEP_NOTE,
+  SLEEP_MARKER,
   targetName,
 } from '../roles/role-client.js';
 import type { RoleContainer, RoleContainers } from '../roles/role-container.js';
@@ -251,11 +251,11 @@ function targetRoleSpec(spec: TargetSpec, drainSeconds: number): RoleSpec {
 export interface TargetObservation extends RoleObservation {
   /** Size of the backing file; null if it is missing. */
   readonly backingBytes: number | null;
-  /** The target sees another data file than the plugin: since it started, the volume's directory or its disk was replaced. */
+  /** The target sees another backing file than the plugin: since it started, the volume's directory or its disk was replaced. */
   readonly hasOtherFile?: boolean;
   /**
    * CHAP account that must not write any more, because this host may have lost writes made with it (Target.pm), or because somebody
-   * has mounted the data file. Null if none.
+   * has mounted the backing file. Null if none.
    */
   readonly lostAccount: string | null;
   /** CHAP account that the target admitted last; empty if there was none, null if that is unknown. */
@@ -274,8 +274,8 @@ function observedTargets({ mounter, roles, paths, image, drainSeconds, bootId }:
         readBackingSize(paths, replica),
         identifyBacking(paths, replica),
         // Unreadable: the account is unknown, as in an empty note.
-        roles.readNote(targetName(volumeId), 'served').catch(() => ''),
-        roles.readNote(targetName(volumeId), SLEEP_NOTE),
+        roles.readRoleFile(targetName(volumeId), 'served').catch(() => ''),
+        roles.readRoleFile(targetName(volumeId), SLEEP_MARKER),
       ]);
       const hasOtherFile = file !== null && (role.status?.file ?? file) !== file;
       const accounts = readServed(served, bootId);
@@ -359,10 +359,10 @@ function readServed(
 /** Null also if the spec is incomplete. */
 async function readAdmission(roles: RoleContainers, volumeId: string): Promise<Admission | null> {
   const name = targetName(volumeId);
-  const spec = (await roles.readNote(name, 'spec')) ?? '';
+  const spec = (await roles.readRoleFile(name, 'spec')) ?? '';
   const [, initiatorIqn = '', chapUser = '', secretFile, epoch] =
     /^admit (\S+) (\S+) (secret-(\d+))$/m.exec(spec) ?? [];
-  const chapSecret = secretFile === undefined ? null : await roles.readNote(name, secretFile);
+  const chapSecret = secretFile === undefined ? null : await roles.readRoleFile(name, secretFile);
   if (chapSecret === null) return null;
   const onlyFrom = /^from (\S+)$/m.exec(spec)?.[1];
   return { initiatorIqn, chapUser, chapSecret, epoch: Number(epoch), ...(onlyFrom && { onlyFrom }) };

@@ -9,7 +9,7 @@ export interface ConvergeSituation {
   readonly observed: ObservedVolume;
   /** Path of the block device; null: there is none. */
   readonly device: string | null;
-  /** Identifies the data file that the device uses, if known. */
+  /** Identifies the backing file that the device uses, if known. */
   readonly openFile: string | undefined;
   /** The device that the plugin's own mount uses; null: not mounted. */
   readonly mountedOn: string | null;

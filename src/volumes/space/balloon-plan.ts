@@ -13,7 +13,7 @@ import type { ReplicaUsage } from '../../dataplane/store/store.js';
 export interface VolumeSpace extends Pick<Space, 'free' | 'balloon'> {
   /** Disk space that the volume takes without using up its free space: for data that is not on the disk yet. */
   readonly pending: number;
-  /** How much disk space it can take besides that. Less than `free` if its data file is allocated in advance. */
+  /** How much disk space it can take besides that. Less than `free` if its backing file is allocated in advance. */
   readonly growth: number;
 }
 
@@ -35,8 +35,8 @@ export function enoughFreeBytes({ sizeBytes }: PoolSpace): number {
 /**
  * Returns what a volume can take from its disk.
  *
- * Free space counts even if the data file already has blocks for a part of it, because a file system does not prefer them:
- * ext4 took new blocks for most of the data that replaced deleted files. Only a data file without holes and shared blocks cannot grow.
+ * Free space counts even if the backing file already has blocks for a part of it, because a file system does not prefer them:
+ * ext4 took new blocks for most of the data that replaced deleted files. Only a backing file without holes and shared blocks cannot grow.
  */
 export function volumeSpace(
   { free, balloon, used }: Space,

@@ -101,7 +101,7 @@ export async function replaceAttachment(
     throw recordsChangedError(name);
   ctx.log.warn(
     { volume: name, holder: attachment.node },
-    'this host lost power, crashed or had a disk error, or somebody changed or mounted the data file, while another host used the volume: containers on that other host get I/O errors until you restart them',
+    'this host lost power, crashed or had a disk error, or somebody changed or mounted the backing file, while another host used the volume: containers on that other host get I/O errors until you restart them',
   );
 }
 

@@ -42,7 +42,7 @@ export async function findDataProblem(ctx: Ctx, deps: Deps, volume: VolumeRecord
       await deps.protection.markOutdated(replica, openFile).catch((err: unknown) => {
         ctx.log.warn(
           { volume: volume.name, err },
-          'cannot note that the data file of the volume is outdated',
+          'cannot note that the backing file of the volume is outdated',
         );
       });
     return { text: replaced };

@@ -30,7 +30,7 @@ export interface ObservedStorage {
     readonly upToDate: boolean;
     /** Epoch of an attachment that the target rejects, because its last writes may have been lost when this host lost power. */
     readonly lostEpoch?: number | undefined;
-    /** The target does not use the data file: this host uses it directly, or was the last to do so. */
+    /** The target does not use the backing file: this host uses it directly, or was the last to do so. */
     readonly released: boolean;
     /** `no` also while the engine does not answer. */
     readonly canRecreate: CanRecreate;
@@ -44,7 +44,7 @@ export type StoringStep =
   | 'createReplica'
   /** Extends the data, and records its size. */
   | 'growReplica'
-  /** Starts or changes the target to match the records. For direct access, it closes the data file instead. */
+  /** Starts or changes the target to match the records. For direct access, it closes the backing file instead. */
   | 'updateTarget'
   | 'recreateTarget'
   | 'sleepTarget'
@@ -110,7 +110,7 @@ export function planReplicaGrowth({ growsReplica, target }: ObservedStorage): St
   return growsReplica === true && target.upToDate ? ['growReplica'] : [];
 }
 
-/** True if the target may still admit an initiator. Without its data file a target cannot start, so it admits nobody. */
+/** True if the target may still admit an initiator. Without its backing file a target cannot start, so it admits nobody. */
 export function mayAdmit({ hasData, target }: ObservedStorage): boolean {
   return !target.released && (hasData || target.upToDate);
 }

@@ -278,7 +278,7 @@ function needsTarget({ volume, attachment, access, isStoredHere, isUsedHere }: W
   return attachment !== null && !(isUsedHere && access === 'direct');
 }
 
-/** While a volume is being created, a data file of another size does not count: the plugin was killed while writing it. */
+/** While a volume is being created, a backing file of another size does not count: the plugin was killed while writing it. */
 function hasData(volume: VolumeRecord, storedBytes: number | null): boolean {
   return volume.status === 'creating'
     ? storedBytes === activeReplica(volume).sizeBytes

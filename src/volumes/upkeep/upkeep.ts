@@ -19,7 +19,7 @@ import type { ServiceDeps } from '../deps.js';
 import { mustGrowMounted, mustReplicaGrow } from '../records/growth.js';
 import { isRestoring, isStoredOn, replicaOf, isHeldByOperation } from '../records/volume.js';
 import { isDuplicateNode } from '../volume-errors.js';
-import { DataFiles } from '../storing/data-files.js';
+import { BackingFileWatch } from '../storing/backing-file-watch.js';
 import { removeLeftovers } from './leftovers.js';
 import { pressingVolumes } from './pressing.js';
 import { Requests } from './requests.js';
@@ -47,7 +47,7 @@ type Users = 'counted' | 'uncertain' | 'unknown';
 
 export class Upkeep {
   readonly #deps: ServiceDeps;
-  readonly #files: DataFiles;
+  readonly #files: BackingFileWatch;
   readonly #requests: Requests;
   /** Null until `follow`. */
   #sleepTimers: SleepTimers | null = null;
@@ -59,7 +59,7 @@ export class Upkeep {
 
   constructor(deps: ServiceDeps) {
     this.#deps = deps;
-    this.#files = new DataFiles(deps);
+    this.#files = new BackingFileWatch(deps);
     this.#requests = new Requests(deps.records);
   }
 
@@ -252,7 +252,7 @@ export class Upkeep {
     if (wanted?.isStoredHere !== true) return;
     const target = await targets.observe(ctx, replicaOf(volume));
     if (!target.present || targets.isReleased(target) || target.settings.get('local') === 'yes') return;
-    // Such a target closes the data file, and needs no address: the other host may have it.
+    // Such a target closes the backing file, and needs no address: the other host may have it.
     await targets.release(ctx, { ...targetSpec(wanted, null), isDirect: true });
     ctx.log.warn({ volume: name }, 'no longer serving the volume: another host has the same node ID');
   }
@@ -378,7 +378,7 @@ export class Upkeep {
     // If another node has the volume attached, the counts on this host are stale, except for a direct device.
     if (!records.isAttachedElsewhere(volume.id, node)) return this.#recount(ctx, volume);
     if (counts.total(volume.id) > 0) {
-      // A direct device has the lock of the data file, so the other node cannot have written: this host keeps the volume.
+      // A direct device has the lock of the backing file, so the other node cannot have written: this host keeps the volume.
       const { kind, state } = await this.#deps.access.observe(ctx, volume.id);
       if (kind !== 'direct' || state === 'absent') await counts.clear(volume.id);
     }

@@ -236,7 +236,7 @@ const LOCK_MS = 5000;
 const LOCK_POLL_MS = 20;
 
 /**
- * For the host that stores the data. There, the lock on the data file decides who may write (direct-access.ts), so a mount works
+ * For the host that stores the data. There, the lock on the backing file decides who may write (direct-access.ts), so a mount works
  * without etcd: the host records the attachment locally, and in etcd when that is available again.
  *
  * `released`: this host was the last to use the volume, so its last CHAP account can be used again, and the target needs no change.
@@ -307,7 +307,7 @@ async function attachHere(
 
 /**
  * Records the attachment in etcd if it is missing there, after a mount without etcd or a restore of etcd. Also replaces an
- * attachment of another host: that host cannot have written, because the device on this host holds the lock of the data file.
+ * attachment of another host: that host cannot have written, because the device on this host holds the lock of the backing file.
  */
 export async function recordDirectAttachment(ctx: Ctx, deps: VolumeDeps, known: VolumeRecord): Promise<void> {
   const { id, name } = known;

@@ -164,7 +164,7 @@ export class Using {
     const { records, protection, node } = this.#deps;
     if (observed.target.sleep !== undefined && !observed.device.present)
       await protection.removeSecondName(replicaOf(volume)).catch((err: unknown) => {
-        ctx.log.debug({ volume: volume.name, err }, 'cannot remove the second name of the data file');
+        ctx.log.debug({ volume: volume.name, err }, 'cannot remove the second name of the backing file');
       });
     await records.release(observed.target.released ? withDeadline(ctx, RELEASE_MS) : ctx, volume.id, node);
   }
@@ -214,7 +214,7 @@ export class Using {
   async #fence(ctx: Ctx, { wanted, device, options }: ConvergeSituation): Promise<void> {
     const { volume } = wanted;
     const why = wanted.isUsedHere
-      ? 'its last writes may be missing: another host took the volume over meanwhile, the host that stores it lost power, or somebody changed or mounted its data file'
+      ? 'its last writes may be missing: another host took the volume over meanwhile, the host that stores it lost power, or somebody changed or mounted its backing file'
       : 'another host took the volume over';
     ctx.log.warn({ volume: volume.name }, `removing the device from this host because ${why}`);
     if (device !== null) await this.deadDevices.note(volume.id, device, `was removed because ${why}`);

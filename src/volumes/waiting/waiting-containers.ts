@@ -4,7 +4,7 @@
  * INVARIANTS
  * - Who waits follows from the engine and the records. Events and failed mounts only say when to look.
  * - A container starts only after a fresh inspection, and after its volumes' records were read from shared state. Without shared
- *   state it starts only if the lock of the data file or the target would reject an outdated attachment.
+ *   state it starts only if the lock of the backing file or the target would reject an outdated attachment.
  * - No start waits for another one.
  */
 import path from 'node:path';

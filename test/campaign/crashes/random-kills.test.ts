@@ -61,7 +61,7 @@ test(
   300_000 + randomSeconds * 3000,
 );
 
-test('when the data file is replaced while the plugin is down, the status has an error until the file is back', async () => {
+test('when the backing file is replaced while the plugin is down, the status has an error until the file is back', async () => {
   const name = 'life-replaced-0';
   await expectSuccess('create', name);
   await createContainer(name);
@@ -73,7 +73,7 @@ test('when the data file is replaced while the plugin is down, the status has an
   expect(await read(name)).toBe('kept');
   await host.ok('rm', '-f', `c-${name}`);
   await expectSuccess('remove', name);
-  await expectModel('remove', 'after a replaced data file');
+  await expectModel('remove', 'after a replaced backing file');
 });
 
 async function expectSuccess(operation: Operation, name: string): Promise<void> {

@@ -295,7 +295,7 @@ describe('missing or damaged data is reported and never replaced by empty data',
     );
   }
 
-  /** Creates the volumes `hurt` and `well` with data, and returns the path of the data file of `hurt`. */
+  /** Creates the volumes `hurt` and `well` with data, and returns the path of the backing file of `hurt`. */
   async function createTwoVolumes(): Promise<string> {
     for (const name of ['hurt', 'well']) {
       await createVolume(host, name, { size: '100M' });
@@ -312,7 +312,7 @@ describe('missing or damaged data is reported and never replaced by empty data',
     return Buffer.from(kvs?.[0]?.value ?? '', 'base64').toString();
   }
 
-  test('a volume reports that its data file is missing, truncated, a link or a directory', async () => {
+  test('a volume reports that its backing file is missing, truncated, a link or a directory', async () => {
     const file = await createTwoVolumes();
     const { id } = await statusOf(host, 'hurt');
     const damages: readonly (readonly [RegExp, () => void])[] = [

@@ -1,5 +1,5 @@
 /**
- * Somebody replaces, moves or deletes the data file of a volume while containers use it, or restores an earlier state of the host
+ * Somebody replaces, moves or deletes the backing file of a volume while containers use it, or restores an earlier state of the host
  * that stores it. No written data may be lost without an error, and the command in the error must work.
  */
 import { renameSync, rmSync } from 'node:fs';
@@ -48,7 +48,7 @@ const replace = 'cp -a disk.img new && mv new disk.img';
 /** Waits for the error, and returns the command in it that brings the data back. */
 async function remedyFor(volume: string): Promise<string> {
   return waitFor(
-    'the status reports the changed data file',
+    'the status reports the changed backing file',
     async () => /run "(ln -f [^"]+)"/.exec((await statusOf(stores, volume)).error)?.[1],
     { timeoutMs: 30_000 },
   );
@@ -89,14 +89,14 @@ test('containers on the host with the data keep their files if disk.img is repla
   await stores.shellOk(`cd ${directory} && mv away disk.img`);
   await stores.ok('restart', '-t', '0', 'user');
   await isWell('db');
-  // Without its data file, the volume can still be removed, and the disk gets its space back.
+  // Without its backing file, the volume can still be removed, and the disk gets its space back.
   await stores.shellOk(`rm ${directory}/disk.img ${directory}/../away`);
   await stores.ok('rm', '-f', 'user');
   await stores.ok('volume', 'rm', 'db');
   expect((await stores.loops()).filter(({ file }) => file.includes(directory))).toEqual([]);
 });
 
-test('no container starts while somebody has mounted the data file, except read-only', async () => {
+test('no container starts while somebody has mounted the backing file, except read-only', async () => {
   await createVolume(stores, 'db', { size: '100M' });
   await runOn(stores, 'db', 'echo kept > /data/file');
   const file = `${await directoryOf('db')}/disk.img`;
@@ -114,7 +114,7 @@ test('no container starts while somebody has mounted the data file, except read-
   await stores.shellOk('umount /mnt');
 });
 
-test('a data file that is mounted under another path is noticed too', async () => {
+test('a backing file that is mounted under another path is noticed too', async () => {
   await createVolume(stores, 'db', { size: '100M' });
   const directory = await directoryOf('db');
   for (const link of [
@@ -130,7 +130,7 @@ test('a data file that is mounted under another path is noticed too', async () =
   await runOn(uses, 'db', 'true');
 });
 
-test('while another host uses a volume, mount refuses its data file. If somebody gets round that, that host gets I/O errors instead of losing synced writes', async () => {
+test('while another host uses a volume, mount refuses its backing file. If somebody gets round that, that host gets I/O errors instead of losing synced writes', async () => {
   await createVolume(stores, 'db', { size: '100M' });
   await startIdle(uses, 'user', 'db');
   await inside(uses, 'user', 'echo kept > /data/file; sync /data/file /data');
@@ -141,7 +141,7 @@ test('while another host uses a volume, mount refuses its data file. If somebody
   await stores.shellOk(`device=$(losetup --find --show ${file}) && mount $device /mnt && losetup -d $device`);
   await waitFor(
     'the other host has given up its device',
-    async () => (await statusOf(uses, 'db')).error.includes('mounted its data file'),
+    async () => (await statusOf(uses, 'db')).error.includes('mounted its backing file'),
     { timeoutMs: 60_000 },
   );
   await expect(inside(uses, 'user', 'echo lost > /data/late && sync /data/late')).rejects.toThrow();

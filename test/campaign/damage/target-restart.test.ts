@@ -76,7 +76,7 @@ test('all written data is intact after the restarts of the target', async () => 
   await host.ok('volume', 'rm', 'loaded');
 });
 
-test('the next container uses a data file that was restored while nobody used the volume', async () => {
+test('the next container uses a backing file that was restored while nobody used the volume', async () => {
   await createVolume(host, 'restored', { size: '100M' });
   await runOn(host, 'restored', 'echo before > /data/note');
   const isFree = async () => (await statusOf(host, 'restored')).attachedTo === '';

@@ -102,7 +102,7 @@ test('volumes can be mounted after a user has killed the mounter process', async
   expect(await runOn(host, 'db', 'echo kept > /data/note; cat /data/note')).toBe('kept');
 });
 
-test("a read-only mount of a volume's data file on the host does not disturb containers", async () => {
+test("a read-only mount of a volume's backing file on the host does not disturb containers", async () => {
   await createVolume(host, 'db');
   const file = `/var/lib${poolFile(host, await statusOf(host, 'db')).slice(host.lib.length)}`;
   await runOn(host, 'db', 'echo kept > /data/note; sync /data/note');

@@ -175,7 +175,7 @@ test('files can be overwritten for ever in a full pool on btrfs', async () => {
   await host.ok('volume', 'rm', 'cow');
 });
 
-test('each fsync in a container makes the target flush the data file', async () => {
+test('each fsync in a container makes the target flush the backing file', async () => {
   await createVolume(host, 'flushed', { access: 'iscsi' });
   const { id } = await statusOf(host, 'flushed');
   await startIdle(host, 'flusher', 'flushed');

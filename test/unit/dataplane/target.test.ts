@@ -39,7 +39,7 @@ function start(current = false, served: string | null = null) {
   const roles = {
     ensure: (_ctx: Ctx, wanted: RoleContainer) => write(wanted),
     recreate: (_ctx: Ctx, wanted: RoleContainer) => write(wanted),
-    readNote: (_name: string, file: string) => Promise.resolve(file === 'served' ? served : written),
+    readRoleFile: (_name: string, file: string) => Promise.resolve(file === 'served' ? served : written),
     observe: () => Promise.resolve({}),
     // Targets call no other method. A missing one would throw.
   } as unknown as RoleContainers;

@@ -44,7 +44,7 @@ async function targetWith(env: Record<string, string>): Promise<RoleContainer | 
     config: parseConfig(env),
     roles: {
       observe: () => Promise.resolve({ present: false, generation: null, settings: new Map(), status: null }),
-      readNote: () => Promise.resolve(null),
+      readRoleFile: () => Promise.resolve(null),
       ensure: (_ctx: Ctx, wanted: RoleContainer) => Promise.resolve(started.push(wanted)),
     },
     paths,

@@ -123,7 +123,7 @@ class World {
 
   readonly #executors: Record<ConvergeStep, (node: Node, volume: NonNullable<World['volume']>) => void> = {
     createReplica: (_node, { status }) => {
-      expect(status, 'status when a data file is created').toBe('creating');
+      expect(status, 'status when a backing file is created').toBe('creating');
       this.backing = true;
     },
     growReplica: () => expect.unreachable('nobody resizes a volume in this world'),
@@ -235,7 +235,7 @@ class World {
 
   #serve(node: Node, admits: number | null): void {
     expect(node, 'the node that runs the target').toBe('host');
-    if (!this.backing) throw new Refused('no data file');
+    if (!this.backing) throw new Refused('no backing file');
     if (admits !== null && admits === this.rejected) throw new Refused('lost writes');
     this.target = { up: true, older: this.target?.older ?? false, admits };
   }

@@ -16,7 +16,7 @@ const mount = (mountId: string) => plugin.call(() => plugin.service.mount(ctx, '
 const unmount = (mountId: string) => plugin.call(() => plugin.service.unmount(ctx, 'db', mountId));
 const reconcile = () => plugin.call(() => plugin.upkeep.reconcile(ctx));
 const status = async () => (await plugin.call(() => plugin.service.get(ctx, 'db'))).status;
-const replaced = /the data file was replaced while containers used it/;
+const replaced = /the backing file was replaced while containers used it/;
 
 async function start(mode: AccessMode): Promise<void> {
   host = createVolumeHost(mode);
@@ -59,7 +59,7 @@ it.each(['auto', 'iscsi'] as const)(
   },
 );
 
-it('if the data file is missing, the error names the one that containers use', async () => {
+it('if the backing file is missing, the error names the one that containers use', async () => {
   await mount('a');
   host.plane.world.replaced.add(id);
   host.plane.world.backing.delete(id);

@@ -132,7 +132,7 @@ async function maintain(ctx: Ctx, { paths, mounter }: FileStoreOptions, replica:
 function rethrowLostSpace(pool: string, reason: unknown): never {
   if (!hasCode(reason, 'no_space')) throw reason;
   const text =
-    `the volume has provision=thick, but has lost disk space (fstrim, or a copy of its data file), and pool ${pool} has too ` +
+    `the volume has provision=thick, but has lost disk space (fstrim, or a copy of its backing file), and pool ${pool} has too ` +
     'little to give it back: free some space on its disk';
   throw new AppError('no_space', text, { cause: reason });
 }
@@ -256,7 +256,7 @@ export async function deleteBacking(paths: Pools, { pool, volumeId }: ReplicaKey
 
 function movedToPool(paths: HostPaths, { pool, volumeId }: ReplicaKey, other: string): AppError {
   const text =
-    `the volume's data file ${backingFile(paths, { pool, volumeId })} is missing, but pool ${other} has a directory of the volume. A volume cannot ` +
+    `the volume's backing file ${backingFile(paths, { pool, volumeId })} is missing, but pool ${other} has a directory of the volume. A volume cannot ` +
     `change its pool. If somebody has moved it there, move it back: "mv ${backingDirectory(paths, { pool: other, volumeId })} ${paths.pool(pool)}/"`;
   return new AppError('unavailable', text);
 }
@@ -264,7 +264,7 @@ function movedToPool(paths: HostPaths, { pool, volumeId }: ReplicaKey, other: st
 /** Containers that use the file are reported before this (`rejectReplaced`). */
 function missingDirectory(file: string): AppError {
   const text =
-    `the volume's data file ${file} is missing, and so is its directory: somebody has deleted it, or has restored this host or its ` +
+    `the volume's backing file ${file} is missing, and so is its directory: somebody has deleted it, or has restored this host or its ` +
     'pool to a time before the volume was created. Restore the directory if you have a copy. If the data is lost, remove the ' +
     `volume: ${FORGET} NAME`;
   return new LostDataError(text);
@@ -296,7 +296,7 @@ async function checkBacking(paths: HostPaths, { pool, volumeId, sizeBytes }: Rep
     found === null ? 'is missing' : `has ${String(found)} bytes instead of ${String(sizeBytes)}`;
   throw new AppError(
     found === null ? 'unavailable' : 'conflict',
-    `the volume's data file ${file} ${problem}. Running containers may still have the original file open, and its ` +
+    `the volume's backing file ${file} ${problem}. Running containers may still have the original file open, and its ` +
       `data is lost when they stop: copy the data out of them first (${COPY_OUT}), then restore the file`,
   );
 }

@@ -1,7 +1,7 @@
 /**
  * Decides whether a backing file is the one that the containers of its volume use, or have used last.
  *
- * While somebody uses a volume, its data file has a second name beside disk.img: `used-INODE.img`, a hard link. If somebody
+ * While somebody uses a volume, its backing file has a second name beside disk.img: `used-INODE.img`, a hard link. If somebody
  * replaces, moves or deletes disk.img then, the data of the containers stays, and the plugin notices it: the two names are
  * different files. The next user is refused until somebody has decided which file is right.
  *
@@ -21,23 +21,23 @@ import { onPool, identify } from './pools.js';
 
 const USED_FILE = /^used-(\d+)\.img$/;
 /**
- * Lies beside a data file that took the place of another one while containers used that one, for example because the pool's disk
+ * Lies beside a backing file that took the place of another one while containers used that one, for example because the pool's disk
  * was replaced with a copy.
  */
 const OUTDATED = 'outdated';
-/** Lies beside a data file into which another program has written while containers on this host used it. */
+/** Lies beside a backing file into which another program has written while containers on this host used it. */
 const OVERWRITTEN = 'overwritten';
-/** Identity of a data file in use -> its last change at the last check, in ms. An older copy of its disk has an earlier one. */
+/** Identity of a backing file in use -> its last change at the last check, in ms. An older copy of its disk has an earlier one. */
 const lastChanges = new Map<string, number>();
 /** File systems write the time of the last change to the disk later than the data. */
 const LATE_MS = 30_000;
 
 /** Whether a file with this name can have the data of a volume. */
-export function isDataFile(name: string): boolean {
+export function isBackingFile(name: string): boolean {
   return name === BACKING_FILE || USED_FILE.test(name);
 }
 
-/** Identifies the data file of a volume. Null: there is none. */
+/** Identifies the backing file of a volume. Null: there is none. */
 export function identifyBacking(paths: HostPaths, { pool, volumeId }: ReplicaKey): Promise<string | null> {
   return onPool(pool, () => identify(paths.view(backingFile(paths, { pool, volumeId }))));
 }
@@ -53,12 +53,15 @@ export async function readBackingSize(
   const file = backingFile(paths, { pool, volumeId });
   const found = await onPool(pool, () => lstat(paths.view(file))).catch((reason: unknown) => {
     if ((reason as NodeJS.ErrnoException).code === 'ENOENT') return null;
-    throw AppError.from(reason, 'unavailable', `cannot check the volume's data file ${file}`);
+    throw AppError.from(reason, 'unavailable', `cannot check the volume's backing file ${file}`);
   });
   if (found === null) return null;
   if (found.isFile()) return found.size;
   const type = found.isSymbolicLink() ? 'a symbolic link' : found.isDirectory() ? 'a directory' : 'a device';
-  throw new AppError('conflict', `the volume's data file ${file} is ${type}, not a file: restore the file`);
+  throw new AppError(
+    'conflict',
+    `the volume's backing file ${file} is ${type}, not a file: restore the file`,
+  );
 }
 
 const inodeOf = (identity: string | null) => identity?.split(':')[1];
@@ -69,7 +72,7 @@ function usedName(file: string, identity: string): string {
 }
 
 /**
- * Gives the data file its second name, and returns the path to open. That is disk.img if the pool cannot store the name, e.g.
+ * Gives the backing file its second name, and returns the path to open. That is disk.img if the pool cannot store the name, e.g.
  * because it is full or its file system has no hard links.
  */
 export function holdFile(paths: HostPaths, { pool, volumeId }: ReplicaKey): Promise<string> {
@@ -83,7 +86,7 @@ export function holdFile(paths: HostPaths, { pool, volumeId }: ReplicaKey): Prom
   });
 }
 
-/** Lets the plugin change the data file through its second name, because a change through disk.img counts as a foreign write. */
+/** Lets the plugin change the backing file through its second name, because a change through disk.img counts as a foreign write. */
 export async function withSecondName(
   paths: Pools,
   volume: ReplicaKey,
@@ -181,7 +184,7 @@ async function hasReturned(file: string, former: string, now: string): Promise<b
   return (await lstat(file)).mtimeMs >= (lastChanges.get(former) ?? 0) - LATE_MS;
 }
 
-/** Whether the data file has changed at `changedAt` (Unix time in seconds) or later. */
+/** Whether the backing file has changed at `changedAt` (Unix time in seconds) or later. */
 export function hasChangedSince(
   paths: HostPaths,
   { pool, volumeId }: ReplicaKey,
@@ -222,12 +225,12 @@ async function compareNames(
   }
   throw new AppError(
     'conflict',
-    `running containers do not use the volume's data file ${file}, but an earlier one: it was deleted, or its directory or disk was replaced. Before you stop ` +
+    `running containers do not use the volume's backing file ${file}, but an earlier one: it was deleted, or its directory or disk was replaced. Before you stop ` +
       `them, copy their data out of them: ${COPY_OUT}`,
   );
 }
 
-/** `names`: of all files in the directory of the data file. */
+/** `names`: of all files in the directory of the backing file. */
 function rejectNoted(file: string, names: readonly string[]): void {
   if (names.includes(OVERWRITTEN)) throw new AppError('conflict', explainOverwritten(file));
   if (names.includes(OUTDATED)) throw new AppError('conflict', explainOutdated(path.dirname(file)));
@@ -244,7 +247,7 @@ export const COPY_OUT = '"docker exec CONTAINER tar -C DIRECTORY -c . > FILE"';
 
 function explainOverwritten(file: string): string {
   return (
-    `another program has written into the volume's data file ${file} while containers used it, which damages both. Stop the containers, restore the ` +
+    `another program has written into the volume's backing file ${file} while containers used it, which damages both. Stop the containers, restore the ` +
     `file again, and delete ${path.join(path.dirname(file), OVERWRITTEN)}`
   );
 }
@@ -258,7 +261,7 @@ function explainOutdated(directory: string): string {
 }
 
 function explain(file: string, used: string, isMissing: boolean): string {
-  const what = `the volume's data file ${file} was ${isMissing ? 'moved or deleted' : 'replaced'} while containers used it`;
+  const what = `the volume's backing file ${file} was ${isMissing ? 'moved or deleted' : 'replaced'} while containers used it`;
   const way = `Their data is in ${used}. To keep it, run "ln -f ${used} ${file}"`;
   const other = isMissing ? '' : `. To use the other file instead, stop the containers and delete ${used}`;
   return `${what}. ${way}${other}`;

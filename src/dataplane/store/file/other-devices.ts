@@ -1,5 +1,5 @@
 /**
- * Finds loop devices that other programs have made from a volume's data file, for example because somebody has mounted disk.img to
+ * Finds loop devices that other programs have made from a volume's backing file, for example because somebody has mounted disk.img to
  * look into it. Such a device holds no lock, and together with a container it destroys the file system.
  */
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
@@ -73,12 +73,12 @@ export async function rejectOtherDevice(
 
 function usedByDevice(file: string, device: string): AppError {
   const text =
-    `somebody has mounted the volume's data file ${file} as ${device}. Together with a container, that destroys its file system: run "umount ${device}". ` +
+    `somebody has mounted the volume's backing file ${file} as ${device}. Together with a container, that destroys its file system: run "umount ${device}". ` +
     `If ${device} still exists then, run "losetup -d ${device}"`;
   return new AppError('conflict', text);
 }
 
-/** `identity`: of the data file (store/file/identity.ts). `isFresh`: lists the devices again. Returns the path of the device; null: there is none. */
+/** `identity`: of the backing file (store/file/identity.ts). `isFresh`: lists the devices again. Returns the path of the device; null: there is none. */
 export async function findOtherDevice(
   mounter: Pick<Mounter, 'fileOf'>,
   {

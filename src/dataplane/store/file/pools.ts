@@ -24,7 +24,7 @@ export function onPool<T>(pool: string, operation: () => Promise<T>): Promise<T>
 export async function identify(file: string): Promise<string | null> {
   const found = await lstat(file, { bigint: true }).catch((reason: unknown) => {
     if ((reason as NodeJS.ErrnoException).code === 'ENOENT') return null;
-    throw AppError.from(reason, 'unavailable', `cannot check the data file ${file}`);
+    throw AppError.from(reason, 'unavailable', `cannot check the backing file ${file}`);
   });
   // Node.js takes large numbers for negative ones.
   return found && `${String(found.dev)}:${String(BigInt.asUintN(64, found.ino))}`;

@@ -11,7 +11,7 @@ import { sleep } from '../../../lib/sleep.js';
 import { runCommand } from '../../command.js';
 import type { HostPaths } from '../../host-paths.js';
 import { LostDataError, type ReplicaKey, type TrashedReplica } from '../store.js';
-import { isDataFile } from './identity.js';
+import { isBackingFile } from './identity.js';
 import { BACKING_FILE, backingDirectory, parseTrashName, trashDirectory } from './layout.js';
 import { requireDisk } from './pool-disks.js';
 import { type Pools, probePool } from './pool-probe.js';
@@ -122,7 +122,7 @@ type Contents = Pick<TrashedReplica, 'hasData' | 'allocatedBytes' | 'label'>;
 async function readContents(directory: string): Promise<Contents | null> {
   const names = await unlessMissing(readdir(directory));
   if (names === null) return null;
-  const dataFile = names.includes(BACKING_FILE) ? BACKING_FILE : names.find(isDataFile);
+  const dataFile = names.includes(BACKING_FILE) ? BACKING_FILE : names.find(isBackingFile);
   const allocated = dataFile && (await unlessMissing(allocatedBytesOf(path.join(directory, dataFile))));
   return {
     hasData: dataFile !== undefined,

@@ -64,8 +64,8 @@ function run(turn: Turn, ca = certificates.ca, address = '10.0.0.1'): Promise<bo
 
 function options(advertise: string | null): EtcdContainerOptions {
   const status = () => ({ role: 'etcd', state, error: '', generation: 'g', image, ...crash });
-  const roles: Pick<RoleContainers, 'observe' | 'ensure' | 'recreate' | 'readNote'> = {
-    readNote: (_name, file) => Promise.resolve(asked.at(-1)?.spec.secrets[file] ?? null),
+  const roles: Pick<RoleContainers, 'observe' | 'ensure' | 'recreate' | 'readRoleFile'> = {
+    readRoleFile: (_name, file) => Promise.resolve(asked.at(-1)?.spec.secrets[file] ?? null),
     observe: () =>
       Promise.resolve({ present: true, generation: 'g', settings: new Map(), status: status(), forgotten }),
     ensure: (_ctx, wanted) => {

@@ -31,7 +31,7 @@ it('direct access searches for devices again if the first search has failed', as
   rmSync(root, { recursive: true });
 });
 
-it('a data file is not used while it is unknown whether it was replaced', async () => {
+it('a backing file is not used while it is unknown whether it was replaced', async () => {
   const root = mkdtempSync(join(tmpdir(), 'direct-access-'));
   const paths = createHostPaths(root, '/mnt');
   const volume = { pool: 'default', volumeId: 'v1' };

@@ -46,7 +46,7 @@ function fakeHost() {
         settings: running?.settings ?? new Map(),
         status: host.answers ? (running?.status ?? null) : null,
       }),
-    readNote: () => Promise.resolve(null),
+    readRoleFile: () => Promise.resolve(null),
     updateSpec: () => Promise.reject(new Error('not asked for')),
     ensure: (_ctx, wanted) => {
       host.calls.push('ensure');

@@ -406,7 +406,7 @@ describe('the cleanup before a role is removed', () => {
       await expect(end(() => Promise.reject(new Error('cut off')))).rejects.toThrow('cut off');
       expect(await roles.list()).toEqual([NAME]);
       await end(async () => {
-        calls.push((await roles.readNote(NAME, 'device')) ?? 'none');
+        calls.push((await roles.readRoleFile(NAME, 'device')) ?? 'none');
       });
       expect(calls).toEqual(['container', 'container', '/dev/loop9001']);
       expect(await roles.list()).toEqual([]);

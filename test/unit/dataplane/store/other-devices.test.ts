@@ -10,7 +10,7 @@ import { findOtherDevice } from '../../../../src/dataplane/store/file/other-devi
 const BYTES = 512 * (20_000 + (process.pid % 10_000));
 const losetup = (...args: string[]) => execFileSync('losetup', args, { encoding: 'utf8' }).trim();
 
-it('finds a device that somebody has used again for the data file', async () => {
+it('finds a device that somebody has used again for the backing file', async () => {
   const directory = mkdtempSync(join(tmpdir(), 'devices-'));
   const attach = (name: string) => {
     writeFileSync(join(directory, name), '');

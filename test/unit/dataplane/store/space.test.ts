@@ -91,7 +91,7 @@ it.each<[type: Type, sizeBytes: number, mkfs: string[]]>([
   expect((await measure()).pending).toBeLessThan(MIB);
 });
 
-it.each(types)('%s whose data file is allocated in advance takes no more space', async (type) => {
+it.each(types)('%s whose backing file is allocated in advance takes no more space', async (type) => {
   const { disk, measure, write, sync } = await mountNew(type, 512 * MIB, [], 'thick');
   await run('fallocate', '--length', String(512 * MIB), disk);
   await write('file', 20 * MIB);

@@ -1,4 +1,4 @@
-/** Which data file a target serves after somebody has changed the files of the volume. Runs Target.pm on real files. */
+/** Which backing file a target serves after somebody has changed the files of the volume. Runs Target.pm on real files. */
 import { spawnSync } from 'node:child_process';
 import {
   linkSync,
@@ -27,7 +27,7 @@ afterEach(() => {
   for (const directory of [pool, notes]) rmSync(directory, { recursive: true });
 });
 
-/** Writes a file with holes, as a data file has. */
+/** Writes a file with holes, as a backing file has. */
 const write = (name: string, text: string) => {
   writeFileSync(join(pool, name), text);
   truncateSync(join(pool, name), 2 ** 20);

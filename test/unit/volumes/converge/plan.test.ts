@@ -143,7 +143,7 @@ describe('a plan', () => {
       ['updateTarget'],
     ],
     [
-      'no new data file for a ready volume that lost its data file',
+      'no new backing file for a ready volume that lost its backing file',
       {},
       {
         hasData: false,
@@ -284,7 +284,7 @@ describe('a plan', () => {
       ['admitNobody', 'releaseAttachment'],
     ],
     [
-      'only the attachment if the data file is lost, because no target can run',
+      'only the attachment if the backing file is lost, because no target can run',
       { attachment: ours },
       { hasData: false, target: { ...idle.target, upToDate: false } },
       ['releaseAttachment'],

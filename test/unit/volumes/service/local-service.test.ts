@@ -239,7 +239,7 @@ it('twenty volumes that are created at once get different ports', async () => {
   expect(new Set([...plane.world.targets.values()].map((target) => target.port)).size).toBe(20);
 });
 
-it('a create that was killed while writing the data file is finished later', async () => {
+it('a create that was killed while writing the backing file is finished later', async () => {
   const dying = await start();
   plane.dieAt(1, 'before', () => {
     stateDown = true;
@@ -346,7 +346,7 @@ describe('mount', () => {
     expect(plane.world.formatted.get(id)).toBe('xfs');
   });
 
-  it('of a ready volume whose data is missing fails and creates no empty data file', async () => {
+  it('of a ready volume whose data is missing fails and creates no empty backing file', async () => {
     const service = await start();
     await service.create(ctx, 'db', {});
     plane.world.backing.clear();

@@ -204,7 +204,7 @@ describe('a container whose start has failed', () => {
 
   it.each([
     new AppError('in_use', 'the last writes of the volume wait'),
-    new AppError('in_use', 'another program still uses its data file'),
+    new AppError('in_use', 'another program still uses its backing file'),
     new AppError('unavailable', 'the disk of pool fast is not mounted'),
   ])('at a boot with "$message" starts when that is over', async (failure) => {
     engine.create('app', { volumes: ['db'] });
