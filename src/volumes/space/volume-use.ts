@@ -54,6 +54,7 @@ const FULL_BYTES = 4 * 2 ** 20;
 /** An unmount waits for `measureOne`. */
 const MEASURE_ONE_MS = 1000;
 
+/** Keeps the last measurement of each mounted volume, and of each pool of this host. */
 export class VolumeUse {
   readonly #deps: VolumeUseDeps;
   #isMeasuring = false;
@@ -115,14 +116,16 @@ export class VolumeUse {
     return changed.map(({ name }) => name);
   }
 
-  /** Measures a mounted volume now. Null if that fails or takes too long. */
+  /** Measures a mounted volume now, for its last unmount. Returns null if that fails or takes too long. */
   async measureOne(ctx: Ctx, volume: VolumeRecord): Promise<Use | null> {
     const { fileSystems, paths } = this.#deps;
     const [id, sizeBytes] = [volume.id, fileSystemBytesOf(volume)];
     const measuring = fileSystems.measure([{ mountpoint: paths.mountpoint(id), sizeBytes }]);
     const [found] = await unlessAborted(measuring, withDeadline(ctx, MEASURE_ONE_MS).signal).catch(() => []);
     if (!found) return null;
-    const use = this.#useOf(volume, found, false);
+    // A container can fill the pool faster than the pools are measured, and nobody will measure this volume again. So the
+    // balloon alone counts here. Whether the pool is still full is decided when the report is read (space-reports.ts).
+    const use = { ...this.#useOf(volume, found, false), isPoolFull: found.balloon > FULL_BYTES };
     this.#uses.set(id, use);
     return use;
   }
@@ -138,8 +141,8 @@ export class VolumeUse {
   }
 
   /**
-   * Otherwise a volume without free space gets more within a second (balloons.ts). Unknown for the pool of another host: there,
-   * the size of the balloon is the only sign.
+   * Says whether a pool of this host has no space left to give. If it has some, a volume without free space gets more within
+   * a second (balloons.ts). For the pool of another host, the size of the balloon is the only sign.
    */
   #isPoolFull(pool: string): boolean {
     const disk = this.#pools[pool];
@@ -174,7 +177,7 @@ export class VolumeUse {
     return found.activity.startsWith(state) ? performance.now() - found.sinceMs : 0;
   }
 
-  /** Null: the volume is not mounted on this host, or not measured yet. */
+  /** Returns the last measurement of a volume; null if it is not mounted on this host, or not measured yet. */
   of(volumeId: string): Use | null {
     return this.#uses.get(volumeId) ?? null;
   }
@@ -188,7 +191,10 @@ export class VolumeUse {
   }
 }
 
-/** Null: reads and writes complete. The text must not change while the problem lasts, because each change is written into shared state. */
+/**
+ * Describes that reads and writes of a volume get no answer; null if they complete. The text must not change while the problem
+ * lasts, because each change is written into shared state.
+ */
 export function stalledProblemOf({ volume, pool, isStoredHere, stalledMs }: Use): string | null {
   if (stalledMs < STALLED_MS) return null;
   const remedy = isStoredHere
@@ -197,7 +203,7 @@ export function stalledProblemOf({ volume, pool, isStoredHere, stalledMs }: Use)
   return `reads and writes of volume ${volume} get no answer: ${remedy}, the reads and writes continue automatically`;
 }
 
-/** What the volume has run out of; null: nothing. */
+/** Returns what the volume has run out of, or null. */
 export function fullnessOf({ sizeBytes, free, balloon, files, isPoolFull }: Use): SpaceReport['full'] {
   const isFull = free < Math.min(FULL_BYTES, sizeBytes / 100);
   if (isFull && isPoolFull) return 'pool';
@@ -205,7 +211,10 @@ export function fullnessOf({ sizeBytes, free, balloon, files, isPoolFull }: Use)
   return files?.free === 0 ? 'files' : null;
 }
 
-/** `files`: how many the volume has. */
+/**
+ * Says why a volume is full, and what to do about it.
+ * @param files how many files the volume has
+ */
 export function fullText(
   full: NonNullable<SpaceReport['full']>,
   { name, pool, sizeBytes }: Pick<VolumeRecord, 'name'> & Pick<ReplicaRecord, 'pool' | 'sizeBytes'>,

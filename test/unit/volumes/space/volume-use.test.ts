@@ -88,6 +88,15 @@ it('says that the pool is full only while it is', async () => {
   expect(await problem()).toBeNull();
 });
 
+it('knows at the last unmount that a container has filled the pool since the pool was measured', async () => {
+  poolFree = 7000 * MIB;
+  await use.measure(ctx);
+  poolFree = 0;
+  space = { ...space, free: 0, balloon: 800 * MIB };
+  const last = await use.measureOne(ctx, readyVolumeWith({ node: 'here', sizeBytes: 1024 * MIB }));
+  expect(last && fullnessOf(last)).toBe('pool');
+});
+
 it.each([
   [
     { free: MIB },
