@@ -8,8 +8,6 @@
  * itself, and records the size for volumes that other hosts have mounted (remote-balloons.ts).
  */
 import { type Ctx, withDeadline } from '../../context.js';
-import type { FileSystems } from '../../dataplane/file-systems/file-systems.js';
-import type { HostPaths } from '../../dataplane/host-paths.js';
 import type { Space } from '../../dataplane/file-systems/balloon.js';
 import { type PoolDisk, reserveOf } from '../../dataplane/store/pool-space.js';
 import type { Store } from '../../dataplane/store/store.js';
@@ -18,8 +16,6 @@ import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import { msToBeat } from '../../lib/sleep.js';
 import type { TargetRecord, VolumeRecord } from '../../state/records.js';
 import { fileSystemBytesOf } from '../records/growth.js';
-import type { Liveness } from '../records/liveness.js';
-import type { VolumeRecords } from '../records/volume-records.js';
 import { replicaOf, isStoredOn, activeReplica } from '../records/volume.js';
 import type { Trash } from '../trash/trash.js';
 import {
@@ -31,30 +27,18 @@ import {
   volumeSpace,
   type VolumeSpace,
 } from './balloon-plan.js';
-import { RemoteBalloons } from './remote-balloons.js';
+import { RemoteBalloons, type RemoteBalloonsDeps } from './remote-balloons.js';
+import { ReturningSpace } from './returning-space.js';
 
-export interface BalloonsDeps {
-  readonly node: string;
-  readonly records: Pick<
-    VolumeRecords,
-    | 'readableTarget'
-    | 'targetsOn'
-    | 'isAttachedElsewhere'
-    | 'holder'
-    | 'volumes'
-    | 'changeTarget'
-    | 'onChange'
-  >;
-  readonly liveness: Pick<Liveness, 'unavailableMs'>;
-  readonly paths: Pick<HostPaths, 'mountpoint'>;
+/** What the balloons work with. */
+export interface BalloonsDeps extends RemoteBalloonsDeps {
   readonly store: Pick<Store, 'diskOf' | 'usage'>;
   readonly trash: Pick<Trash, 'reclaim'>;
-  readonly fileSystems: Pick<FileSystems, 'measure' | 'resizeBalloon'>;
 }
 
 interface MountedVolume extends VolumeSpace {
   readonly id: string;
-  /** False: another host has mounted it. */
+  /** False if another host has mounted it. */
   readonly isMountedHere: boolean;
   /** The disk has not got back the space of deleted files yet. */
   readonly isReturning: boolean;
@@ -95,13 +79,14 @@ const SETTLE_MS = 35_000;
 /** Measures and resizes up to this many times, because other programs may use space while balloons grow. */
 const ROUNDS = 4;
 
+/** Watches the free space of each disk of this host, and resizes the balloons of the volumes on it. */
 export class Balloons {
   readonly #deps: BalloonsDeps;
   readonly #remote: RemoteBalloons;
   readonly #turns = new KeyedMutex();
   readonly #returning = new ReturningSpace();
   #timer: NodeJS.Timeout | undefined;
-  /** That of `start`. The one of a call ends with the call. */
+  /** The context of `start`. Checks cannot use the context of a call, because that ends with the call. */
   #life: Ctx | null = null;
   /** Time of the next check, by the monotonic clock. */
   #dueAt = Infinity;
@@ -111,7 +96,7 @@ export class Balloons {
   #hasChanged = false;
   /** IDs of the volumes that get a huge balloon now. No container uses them yet, so plans leave them out. */
   readonly #preparing = new Set<string>();
-  /** The pools that store volumes; null: find them again. */
+  /** The pools that store volumes, or null if the next check has to find them again. */
   #usedPools: ReadonlySet<string> | null = null;
 
   constructor(deps: BalloonsDeps) {
@@ -388,38 +373,4 @@ function validMs({ isComplete, freeBytes }: Omit<Plan, 'validUntilMs'>, before: 
   const isSettled =
     before?.isComplete === true && Math.abs(freeBytes - before.freeBytes) < before.toleranceBytes;
   return isSettled ? Infinity : SETTLE_MS;
-}
-
-/**
- * Recognizes the space of deleted files that will soon return to the disk: ext4 and xfs discard it some seconds after the
- * deletion. If a balloon takes such blocks before, the disk does not get them back until the balloon shrinks.
- */
-const RETURN_MS = 15_000;
-const MIN_BYTES = 64 * 2 ** 20;
-
-interface Unused {
-  /** Has not returned in time, for example because the volume is mounted with `nodiscard`. */
-  readonly stays: number;
-  /** When more than that was noticed, by the monotonic clock. */
-  readonly sinceMs: number | null;
-}
-
-class ReturningSpace {
-  readonly #unused = new Map<string, Unused>();
-
-  /** `unused`: disk space that is allocated to the volume, but contains neither data nor metadata. */
-  of(volumeId: string, unused: number): number {
-    const { stays, sinceMs } = this.#unused.get(volumeId) ?? { stays: 0, sinceMs: null };
-    if (unused < stays + MIN_BYTES) {
-      this.#unused.set(volumeId, { stays: Math.max(0, Math.min(stays, unused)), sinceMs: null });
-      return 0;
-    }
-    const now = performance.now();
-    const isLate = sinceMs !== null && now - sinceMs >= RETURN_MS;
-    this.#unused.set(
-      volumeId,
-      isLate ? { stays: unused, sinceMs: null } : { stays, sinceMs: sinceMs ?? now },
-    );
-    return isLate ? 0 : unused - stays;
-  }
 }

@@ -3,11 +3,32 @@
  * the other one applies it. No mount of another volume waits for this, because etcd or the other host may be unavailable.
  */
 import { type Ctx, withDeadline } from '../../context.js';
+import type { FileSystems } from '../../dataplane/file-systems/file-systems.js';
+import type { HostPaths } from '../../dataplane/host-paths.js';
 import { unlessAborted } from '../../lib/sleep.js';
 import type { VolumeRecord } from '../../state/records.js';
 import { fileSystemBytesOf } from '../records/growth.js';
+import type { Liveness } from '../records/liveness.js';
+import type { VolumeRecords } from '../records/volume-records.js';
 import { isStoredOn, replicaOf } from '../records/volume.js';
-import type { BalloonsDeps } from './balloons.js';
+
+/** What the balloons of volumes with two hosts work with. */
+export interface RemoteBalloonsDeps {
+  readonly node: string;
+  readonly records: Pick<
+    VolumeRecords,
+    | 'readableTarget'
+    | 'targetsOn'
+    | 'isAttachedElsewhere'
+    | 'holder'
+    | 'volumes'
+    | 'changeTarget'
+    | 'onChange'
+  >;
+  readonly liveness: Pick<Liveness, 'unavailableMs'>;
+  readonly paths: Pick<HostPaths, 'mountpoint'>;
+  readonly fileSystems: Pick<FileSystems, 'measure' | 'resizeBalloon'>;
+}
 
 const STEP_MS = 5000;
 /** The file takes some more blocks than its size, for the list of its blocks. */
@@ -15,8 +36,9 @@ const LEAST_CHANGE_BYTES = 2 ** 20;
 /** Pause before a size that could not be applied is tried again. */
 const RETRY_MS = 15_000;
 
+/** Records the balloon sizes that this host decides, and applies those that other hosts have recorded. */
 export class RemoteBalloons {
-  readonly #deps: BalloonsDeps;
+  readonly #deps: RemoteBalloonsDeps;
   /** Volume id -> size to record. */
   readonly #requests = new Map<string, number>();
   #isRecording = false;
@@ -25,7 +47,7 @@ export class RemoteBalloons {
   /** Volumes whose balloon is being resized: this can hang while the host with the data is unavailable. */
   readonly #resizing = new Set<string>();
 
-  constructor(deps: BalloonsDeps) {
+  constructor(deps: RemoteBalloonsDeps) {
     this.#deps = deps;
   }
 

@@ -32,6 +32,7 @@ interface OwnReport {
   readonly atMs: number;
 }
 
+/** Writes this host's reports, and finds the newest one of all hosts. */
 export class SpaceReports {
   readonly #deps: SpaceReportsDeps;
   /** What this process has reported, by volume id. */
@@ -56,7 +57,7 @@ export class SpaceReports {
     return pool && isShortOfSpace(pool) ? report : { ...report, full: null };
   }
 
-  /** Call it before the last unmount: a container can fill a volume and end between two regular measurements. Never throws. */
+  /** Measures a volume before its last unmount, because a container can fill it and end between two regular measurements. Never throws. */
   async measureLast(ctx: Ctx, volume: VolumeRecord): Promise<void> {
     const { node, records, use } = this.#deps;
     // If another host has taken the volume over, this one only has outdated numbers.
@@ -64,7 +65,10 @@ export class SpaceReports {
     if (measured) this.#note(volume, measured, records.nodeRecords());
   }
 
-  /** @param recorded what this host's record contains now, also from earlier processes */
+  /**
+   * Returns the reports that this host's record should contain.
+   * @param recorded what the record contains now, also from earlier processes
+   */
   forRecord(recorded: Spaces = {}): Spaces {
     const { node, records, use } = this.#deps;
     const nodes = records.nodeRecords();
