@@ -10,8 +10,8 @@ import type { RoleContainers } from '../dataplane/roles/role-container.js';
 import { parseRoleName } from '../dataplane/roles/role-client.js';
 import { AppError } from '../errors.js';
 import { readJsonFile, writeFileAtomic } from '../lib/files.js';
+import { few, quote } from '../lib/text.js';
 import type { VolumeRecords } from '../volumes/records/volume-records.js';
-import { renameProblem } from '../volumes/volume-errors.js';
 
 const shape = z.object({ node: z.string().min(1), cluster: z.string().min(1) });
 /** The IDs of this host and of its cluster. */
@@ -59,6 +59,33 @@ export async function applyRename(
   const refusal = await renameProblem(records, { former, node, hasDataPlane });
   if (!refusal) await saveNodeIdentity(paths, identity);
   return refusal;
+}
+
+/** A change of NODE_ID. */
+interface Rename {
+  readonly former: string;
+  readonly node: string;
+  /** Whether this host has data or containers of any volume. It is asked only if the records are incomplete. */
+  readonly hasDataPlane: () => Promise<boolean>;
+}
+
+/**
+ * Returns why this host may only list its volumes: records still use its former node ID, so it would neither serve nor attach
+ * its own. Null: the ID can change.
+ */
+export async function renameProblem(
+  records: Pick<VolumeRecords, 'complete' | 'volumesOn'>,
+  { former, node, hasDataPlane }: Rename,
+): Promise<AppError | null> {
+  const names = records.volumesOn(former);
+  if (names.length === 0 && (records.complete || !(await hasDataPlane()))) return null;
+  const which = names.length === 0 ? 'volumes' : `volumes (${few(names)})`;
+  return new AppError(
+    'conflict',
+    `NODE_ID is ${quote(node)}, but the records of this host's ${which} use its former ID ${quote(former)}. Set NODE_ID back: ` +
+      `docker plugin disable -f openebs; docker plugin set openebs NODE_ID=${former}; docker plugin enable openebs. ` +
+      'To change the ID, first remove these volumes while NODE_ID has its former value',
+  );
 }
 
 /** Stores the ID of the host's new cluster. Does nothing if the host has no identity yet: the start creates it later. */

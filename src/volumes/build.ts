@@ -33,6 +33,7 @@ import type { VolumeDeps } from './deps.js';
 import { createScheduling } from './placement.js';
 import type { Liveness } from './records/liveness.js';
 import { LocalVolumeService } from './service/local-service.js';
+import type { ServiceDeps } from './service-deps.js';
 import { Autogrow } from './space/autogrow.js';
 import { Balloons } from './space/balloons.js';
 import { TrashService } from './trash/trash-service.js';
@@ -116,16 +117,17 @@ function createAccess(options: DirectAccessOptions & IscsiAccessOptions): Access
 
 /** Driver calls and upkeep share one converger, and one lock per volume. */
 export function connectVolumes(deps: VolumeDeps) {
-  const converging = { ...deps, converger: new Converger(deps), spaces: new SpaceReports(deps) };
-  const working = { ...converging, work: new VolumeWork(converging) };
-  const all = { ...working, waiting: new WaitingContainers(working) };
-  const { spaces, waiting } = all;
+  const converger = new Converger(deps);
+  const work = new VolumeWork(deps, converger);
+  const spaces = new SpaceReports(deps);
+  const waiting = new WaitingContainers({ ...deps, converger, work });
+  const all: ServiceDeps = { ...deps, converger, work, spaces, waiting };
   return {
     service: new LocalVolumeService(all),
     trashService: new TrashService(all),
     upkeep: new Upkeep(all),
     spaces,
     waiting,
-    work: all.work,
+    work,
   };
 }

@@ -13,18 +13,14 @@ import type { Targets } from '../dataplane/targets/targets.js';
 import type { Engine } from '../docker/engine.js';
 import type { Inventory } from '../inventory/inventory.js';
 import type { Scheduler } from '../scheduler/scheduler.js';
-import type { Converger } from './converge/converge.js';
 import type { MountCounts } from './using/mount-counts.js';
-import type { VolumeWork } from './converge/volume-work.js';
 import type { Liveness } from './records/liveness.js';
 import type { VolumeRecords } from './records/volume-records.js';
 import type { Balloons } from './space/balloons.js';
 import type { HiddenVolumes } from './upkeep/hidden-volumes.js';
 import type { RepairLog } from './upkeep/repair-log.js';
-import type { SpaceReports } from './space/space-reports.js';
 import type { VolumeUse } from './space/volume-use.js';
 import type { Trash } from './trash/trash.js';
-import type { WaitingContainers } from './waiting/waiting-containers.js';
 
 type Settings =
   | 'defaults'
@@ -85,12 +81,4 @@ export interface VolumeDeps extends Pick<Config, Settings> {
   readonly isImportingImage?: () => boolean;
   /** For work that continues after its call was answered. */
   readonly background: Ctx;
-}
-
-/** Driver calls and upkeep also share the converger, and the lock of each volume. */
-export interface ServiceDeps extends VolumeDeps {
-  readonly converger: Converger;
-  readonly work: VolumeWork;
-  readonly spaces: SpaceReports;
-  readonly waiting: WaitingContainers;
 }

@@ -1,9 +1,7 @@
 /** Errors that several files report about an unavailable volume. */
 import type { Ctx } from '../context.js';
 import { AppError, hasCode, isTimeout, type ErrorCode } from '../errors.js';
-import { few, quote } from '../lib/text.js';
 import type { Reservation } from '../state/records.js';
-import type { VolumeRecords } from './records/volume-records.js';
 
 export const CLONE_REMEDY =
   'If this host has just restarted with another address, wait up to 5 minutes. If the other host no longer runs, disable and ' +
@@ -108,27 +106,4 @@ export function mountFailure(
   const seconds = String(timeoutMs / 1000);
   const why = problem ?? failure.message;
   return new AppError('deadline_exceeded', `volume ${name} could not be mounted within ${seconds} s: ${why}`);
-}
-
-/**
- * Why this host may only list its volumes: records still use its former node ID, so it would neither serve nor attach its own.
- * `hasDataPlane`: whether this host has data or containers of any volume, asked only if the records are incomplete.
- */
-export async function renameProblem(
-  records: Pick<VolumeRecords, 'complete' | 'volumesOn'>,
-  {
-    former,
-    node,
-    hasDataPlane,
-  }: { readonly former: string; readonly node: string; readonly hasDataPlane: () => Promise<boolean> },
-): Promise<AppError | null> {
-  const names = records.volumesOn(former);
-  if (names.length === 0 && (records.complete || !(await hasDataPlane()))) return null;
-  const which = names.length === 0 ? 'volumes' : `volumes (${few(names)})`;
-  return new AppError(
-    'conflict',
-    `NODE_ID is ${quote(node)}, but the records of this host's ${which} use its former ID ${quote(former)}. Set NODE_ID back: ` +
-      `docker plugin disable -f openebs; docker plugin set openebs NODE_ID=${former}; docker plugin enable openebs. ` +
-      'To change the ID, first remove these volumes while NODE_ID has its former value',
-  );
 }

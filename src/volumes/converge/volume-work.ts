@@ -1,12 +1,14 @@
 /** Shared by driver calls and upkeep: the lock of each volume, its convergence, its last problem and its mount counts. */
+import { EventEmitter, on } from 'node:events';
 import { type Ctx, withDeadline } from '../../context.js';
 import { LostDataError } from '../../dataplane/store/store.js';
 import { AppError, isTimeout } from '../../errors.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import type { VolumeRecord } from '../../state/records.js';
-import type { ServiceDeps } from '../deps.js';
+import type { VolumeDeps } from '../deps.js';
 import { isDuplicateNode, rejectIfDuplicateNode } from '../volume-errors.js';
 import { Changes } from './changes.js';
+import type { Converger } from './converge.js';
 import { explainMissingData, type Problem } from '../storing/data-problems.js';
 import type { ConvergeOptions } from './situation.js';
 
@@ -21,9 +23,9 @@ export const STALE_MOUNT_MS = 600_000;
 export class VolumeWork {
   readonly locks = new VolumeLocks();
   readonly changes = new Changes();
-  /** Runs at the end of each convergence of a driver call. Must not throw. */
-  afterCall: (name: string) => void = () => undefined;
-  readonly #deps: Omit<ServiceDeps, 'work' | 'waiting'>;
+  readonly #deps: VolumeDeps;
+  readonly #converger: Converger;
+  readonly #calls = new EventEmitter<{ converged: [name: string] }>();
   /** Volume name -> when it was last mounted, by the monotonic clock. */
   readonly #mountedAt = new Map<string, number>();
   /** Volume name -> why its last convergence failed, or another current problem. */
@@ -31,8 +33,9 @@ export class VolumeWork {
   /** Volume name -> number of Docker's mounts that have arrived and have no answer yet. */
   readonly #pendingMounts = new Map<string, number>();
 
-  constructor(deps: Omit<ServiceDeps, 'work' | 'waiting'>) {
+  constructor(deps: VolumeDeps, converger: Converger) {
     this.#deps = deps;
+    this.#converger = converger;
   }
 
   /** The caller holds the volume's lock. @throws what a step throws; the volume's Status shows it */
@@ -40,7 +43,7 @@ export class VolumeWork {
     try {
       // If another host has the same node ID, the records may mean that host.
       rejectIfDuplicateNode(this.#deps, name);
-      await this.#deps.converger.converge(ctx, name, options);
+      await this.#converger.converge(ctx, name, options);
       // Other successes prove little: after a failed mount, for example, the volume is released. The next check of the data decides.
       if (options.newMount !== undefined) this.problems.delete(name);
     } catch (reason) {
@@ -52,7 +55,22 @@ export class VolumeWork {
       }
       throw failure;
     } finally {
-      if (options.inBackground !== true) this.afterCall(name);
+      if (options.inBackground !== true) {
+        this.changes.note(name);
+        this.#calls.emit('converged', name);
+      }
+    }
+  }
+
+  /**
+   * Yields the name of a volume each time that a driver call or an operation has converged it, with or without success. The call
+   * does not wait for the reader. Ends when the signal aborts.
+   */
+  async *convergedByCalls(signal: AbortSignal): AsyncGenerator<string> {
+    try {
+      for await (const [name] of on(this.#calls, 'converged', { signal })) yield String(name);
+    } catch (reason) {
+      if (!signal.aborted) throw reason;
     }
   }
 

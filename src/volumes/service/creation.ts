@@ -14,7 +14,7 @@ import { AppError, hasCode } from '../../errors.js';
 import { sleep } from '../../lib/sleep.js';
 import type { TargetRecord, VolumeRecord } from '../../state/records.js';
 import { describeDifference, type VolumeSpec } from '../../volume-options/options.js';
-import type { ServiceDeps } from '../deps.js';
+import type { ServiceDeps } from '../service-deps.js';
 import { mustReplicaGrow } from '../records/growth.js';
 import { chooseHost, isPlaced, type NewVolume } from '../placement.js';
 import { isUnavailable } from '../records/liveness.js';

@@ -15,7 +15,7 @@ import { AppError } from '../../errors.js';
 import { sleep } from '../../lib/sleep.js';
 import type { VolumeRecord } from '../../state/records.js';
 import type { VolumeWork } from '../converge/volume-work.js';
-import type { ServiceDeps } from '../deps.js';
+import type { ServiceDeps } from '../service-deps.js';
 import { readNewVolume } from '../placement.js';
 import { parseVolumeName, isStoredOn } from '../records/volume.js';
 import { restorableVolumes } from '../trash/deleted-volumes.js';

@@ -15,7 +15,7 @@ import { isUnavailable } from '../records/liveness.js';
 import { storingNode, isStoredOn } from '../records/volume.js';
 import { beingRemovedError, rejectIfDuplicateNode, volumeInUseError } from '../volume-errors.js';
 import { few } from '../../lib/text.js';
-import type { ServiceDeps } from '../deps.js';
+import type { ServiceDeps } from '../service-deps.js';
 
 const POLL_MS = 25;
 const CHECKS = 3;

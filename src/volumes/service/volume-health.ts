@@ -7,7 +7,7 @@ import { attempt } from '../../lib/attempt.js';
 import type { NameOf } from '../../lib/host-names.js';
 import type { NodeRecord, SpaceReport, VolumeRecord } from '../../state/records.js';
 import { STILL_USED } from '../using/dead-devices.js';
-import type { ServiceDeps } from '../deps.js';
+import type { ServiceDeps } from '../service-deps.js';
 import { fileSystemBytesOf } from '../records/growth.js';
 import { isUnavailable } from '../records/liveness.js';
 import { optionsOf, storingNode } from '../records/volume.js';

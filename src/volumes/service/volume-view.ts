@@ -11,7 +11,7 @@ import { optionsOf, isStoredOn } from '../records/volume.js';
 import { healthOf, type KnownHosts, ownProblemOf, reportedProblemOf } from './volume-health.js';
 import type { VolumeStatus, VolumeView } from './volume-service.js';
 import { restorableVolumes, restoreHint } from '../trash/deleted-volumes.js';
-import type { ServiceDeps } from '../deps.js';
+import type { ServiceDeps } from '../service-deps.js';
 
 /** A volume with an unreadable record is listed too, with the reason: Docker forgets volumes that a driver does not list. */
 export function viewUnreadable({ name, createdAt, reason }: UnreadableVolume): VolumeView {

@@ -9,7 +9,7 @@ import { type Ctx, withDeadline } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { sleep } from '../../lib/sleep.js';
 import type { VolumeRecord } from '../../state/records.js';
-import type { ServiceDeps } from '../deps.js';
+import type { ServiceDeps } from '../service-deps.js';
 import { isUnavailable } from '../records/liveness.js';
 import type { DeletedVolume } from '../records/trash-records.js';
 import {

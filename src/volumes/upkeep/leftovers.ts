@@ -13,7 +13,7 @@ import { AppError } from '../../errors.js';
 import { removeLeftoverMountpoints } from '../../dataplane/mounts/mountpoints.js';
 import type { Device } from '../../dataplane/access/access.js';
 import { forEachConcurrently } from '../../lib/concurrently.js';
-import type { ServiceDeps } from '../deps.js';
+import type { ServiceDeps } from '../service-deps.js';
 import { detachByForce } from '../using/fencing.js';
 
 const AT_ONCE = 4;

@@ -15,7 +15,7 @@ import { recordDirectAttachment } from '../using/attach.js';
 import type { MountOrigin } from '../using/mount-counts.js';
 import { findDataProblem } from '../storing/data-problems.js';
 import { STALE_MOUNT_MS } from '../converge/volume-work.js';
-import type { ServiceDeps } from '../deps.js';
+import type { ServiceDeps } from '../service-deps.js';
 import { mustGrowMounted, mustReplicaGrow } from '../records/growth.js';
 import { isRestoring, isStoredOn, replicaOf, isHeldByOperation } from '../records/volume.js';
 import { isDuplicateNode } from '../volume-errors.js';
@@ -135,13 +135,7 @@ export class Upkeep {
       const check = (name: string) => this.#reconcileNamed(ctx, name, new Set(), 'all');
       void sleep(SOON_MS, ctx.signal).then(() => forEachConcurrently(names, RECONCILED_AT_ONCE, check));
     };
-    work.afterCall = (name) => {
-      work.changes.note(name);
-      void this.#files.guard(ctx, name);
-      const volume = attempt(() => records.volume(name));
-      if (volume) this.#followVolume(volume);
-      this.followGrowth(name);
-    };
+    void this.#followCalls(ctx);
     const reconcile = async (names: readonly string[]): Promise<void> => {
       if (names.length === 0) return;
       for (const name of names) {
@@ -161,6 +155,17 @@ export class Upkeep {
         ctx.log.warn({ err }, 'cannot apply a change of the records now: retrying at the next regular check');
       });
     });
+  }
+
+  /** Does what a driver call leaves to the background. A host does not hear of its own changes of the records. */
+  async #followCalls(ctx: Ctx): Promise<void> {
+    const { records, work } = this.#deps;
+    for await (const name of work.convergedByCalls(ctx.signal)) {
+      void this.#files.guard(ctx, name);
+      const volume = attempt(() => records.volume(name));
+      if (volume) this.#followVolume(volume);
+      this.followGrowth(name);
+    }
   }
 
   /** Continues a growth of the volume soon. Call it after asking for one: a host does not hear of its own changes of the records. */

@@ -10,7 +10,7 @@
 import { withDeadline } from '../../context.js';
 import { sleep } from '../../lib/sleep.js';
 import type { VolumeRecord } from '../../state/records.js';
-import type { ServiceDeps } from '../deps.js';
+import type { ServiceDeps } from '../service-deps.js';
 import { storingNode } from '../records/volume.js';
 
 /** Volumes that were prepared together. */

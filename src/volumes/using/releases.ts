@@ -6,7 +6,7 @@
  */
 import { withDeadline } from '../../context.js';
 import type { VolumeRecord } from '../../state/records.js';
-import type { ServiceDeps } from '../deps.js';
+import type { ServiceDeps } from '../service-deps.js';
 import { isUnavailable } from '../records/liveness.js';
 import { storingNode } from '../records/volume.js';
 

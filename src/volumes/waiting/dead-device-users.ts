@@ -1,12 +1,17 @@
 /** Finds the containers that have a dead device: they get I/O errors until somebody restarts them. */
 import type { Ctx } from '../../context.js';
 import type { ContainerProblem } from '../../state/records.js';
-import type { ServiceDeps } from '../deps.js';
+import type { Converger } from '../converge/converge.js';
+import type { VolumeDeps } from '../deps.js';
+
+interface Deps extends Pick<VolumeDeps, 'engine' | 'records'> {
+  readonly converger: Converger;
+}
 
 /** A container that began to run after the death has the volume's new device. @throws `unavailable` */
 export async function findDeadDeviceUsers(
   ctx: Ctx,
-  { converger, engine, records }: Pick<ServiceDeps, 'converger' | 'engine' | 'records'>,
+  { converger, engine, records }: Deps,
 ): Promise<ContainerProblem[]> {
   const found: ContainerProblem[] = [];
   for (const volume of records.volumes()) {

@@ -13,7 +13,9 @@ import { type ContainerState, driverErrorOf } from '../../docker/container-state
 import type { DockerEvent, StreamItem } from '../../docker/docker-event.js';
 import type { AppError } from '../../errors.js';
 import type { ContainerProblem, VolumeRecord } from '../../state/records.js';
-import type { ServiceDeps } from '../deps.js';
+import type { Converger } from '../converge/converge.js';
+import type { VolumeWork } from '../converge/volume-work.js';
+import type { VolumeDeps } from '../deps.js';
 import { lastUseElsewhere, isStoredOn } from '../records/volume.js';
 import { isDuplicateNode, UsedElsewhereError } from '../volume-errors.js';
 import { findDeadDeviceUsers } from './dead-device-users.js';
@@ -21,7 +23,10 @@ import { FailedStarts, type SeenVolume } from './failed-starts.js';
 import { type Inspected, Inspection } from './inspection.js';
 import { type Evidence, ownVolumeNames, type Verdict, verdictOf } from './verdicts.js';
 
-type Deps = Omit<ServiceDeps, 'waiting'>;
+interface Deps extends VolumeDeps {
+  readonly converger: Converger;
+  readonly work: VolumeWork;
+}
 
 /** A start that fails causes no event of its container. So the plugin looks this often while containers wait, and for WATCH_MS after a hint. */
 const LOOK_MS = 15_000;

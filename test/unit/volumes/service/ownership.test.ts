@@ -3,7 +3,7 @@ import type { Ctx } from '../../../../src/context.js';
 import type { HostInventory } from '../../../../src/inventory/inventory.js';
 import { createLog } from '../../../../src/log.js';
 import type { VolumeRecord } from '../../../../src/state/records.js';
-import type { ServiceDeps } from '../../../../src/volumes/deps.js';
+import type { ServiceDeps } from '../../../../src/volumes/service-deps.js';
 import { rejectIfOwned } from '../../../../src/volumes/service/removal.js';
 
 const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };

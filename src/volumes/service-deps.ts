@@ -1,0 +1,14 @@
+/** What the driver's calls and upkeep work with. `connectVolumes` in build.ts fills it in. */
+import type { Converger } from './converge/converge.js';
+import type { VolumeWork } from './converge/volume-work.js';
+import type { VolumeDeps } from './deps.js';
+import type { SpaceReports } from './space/space-reports.js';
+import type { WaitingContainers } from './waiting/waiting-containers.js';
+
+/** Adds the parts that are themselves built from `VolumeDeps`. All callers share them, and with them the lock of each volume. */
+export interface ServiceDeps extends VolumeDeps {
+  readonly converger: Converger;
+  readonly work: VolumeWork;
+  readonly spaces: SpaceReports;
+  readonly waiting: WaitingContainers;
+}
