@@ -1,0 +1,126 @@
+/** Notices what other programs do to the backing files of volumes in use, long before the next regular check. */
+import type { Ctx } from '../../context.js';
+import { hasCode } from '../../errors.js';
+import { attempt } from '../../lib/attempt.js';
+import type { VolumeRecord } from '../../state/records.js';
+import { findReplacedFile } from './data-problems.js';
+import type { ServiceDeps } from '../service-deps.js';
+import { isStoredOn, replicaOf } from '../records/volume.js';
+
+/** While nothing happens on the host, and no initiator uses its targets, only one in this many checks runs. */
+const QUIET_CHECKS = 5;
+
+export class BackingFileWatch {
+  readonly #deps: ServiceDeps;
+  #isChecking = false;
+  #skipped = 0;
+  /** Whether an initiator used a target of this host at the last check. Its writes may be no change on this host. */
+  #isServing = true;
+  /** Volume ID -> identity of its backing file at the last check. */
+  readonly #files = new Map<string, string>();
+  /** By ID: volumes into whose backing file a program has written, until that is noted in the pool, which may be full. */
+  readonly #written = new Map<string, { readonly volume: VolumeRecord; isConfirmed: boolean }>();
+
+  constructor(deps: ServiceDeps) {
+    this.#deps = deps;
+  }
+
+  /** Returns false if the volume is stored here, and changes of its files would go unnoticed. Never rejects. */
+  async watch(volume: VolumeRecord): Promise<boolean> {
+    const { converger, node, sensors, work } = this.#deps;
+    const { id, name, provision } = volume;
+    if (!isStoredOn(volume, node)) return true;
+    const isDirect = converger.using.accessOf(id) === 'direct';
+    return sensors.watch({ ...replicaOf(volume), isDirect }, (event) => {
+      work.changes.note(name);
+      // The plugin itself writes to the file of a thick volume, to allocate again what the volume has discarded.
+      if (event !== 'written' || provision === 'thick' || this.#written.has(id)) return;
+      this.#written.set(id, { volume, isConfirmed: false });
+      void this.#noteWritten(id);
+    });
+  }
+
+  /** Reports replaced files. Returns the volumes that need a check at once; none while an earlier call still waits for a disk. */
+  async check(isQuiet: boolean): Promise<VolumeRecord[]> {
+    this.#skipped = isQuiet && !this.#isServing ? (this.#skipped + 1) % QUIET_CHECKS : 0;
+    if (this.#isChecking || this.#skipped > 0) return [];
+    this.#isChecking = true;
+    return this.#check().finally(() => {
+      this.#isChecking = false;
+    });
+  }
+
+  /** Keeps people from mounting the backing file while another host uses the volume. Never rejects. */
+  async guard(ctx: Ctx, name: string): Promise<void> {
+    const { node, records, protection } = this.#deps;
+    const volume = attempt(() => records.volume(name)) ?? null;
+    const isServed = volume && isStoredOn(volume, node) && records.isAttachedElsewhere(volume.id, node);
+    const file = isServed === true ? replicaOf(volume) : null;
+    await protection.guard(ctx, name, file).catch((err: unknown) => {
+      ctx.log.debug({ volume: name, err }, 'cannot protect the backing file from being mounted');
+    });
+  }
+
+  async #check(): Promise<VolumeRecord[]> {
+    const { converger, node, records, sensors, work } = this.#deps;
+    const isServed = (id: string) =>
+      records.holder(id) !== undefined && converger.using.accessOf(id) !== 'direct';
+    this.#isServing = records.targetsOn(node).some(({ volumeId }) => isServed(volumeId));
+    const { hasPoolChanged, hasOtherChange, remounted } = await sensors.lookAtHost();
+    if (hasPoolChanged) work.changes.noteAll();
+    if (hasOtherChange) work.changes.note();
+    for (const [id, { isConfirmed }] of this.#written) if (isConfirmed) await this.#noteWritten(id);
+    const endangered: VolumeRecord[] = [];
+    for (const volume of records.volumes()) {
+      if (remounted.includes(volume.id)) work.changes.note(volume.name);
+      if (work.changes.isSettled(volume.name) || records.holder(volume.id) === undefined) continue;
+      if (await this.#isEndangered(volume)) endangered.push(volume);
+    }
+    return endangered;
+  }
+
+  /** Another host must not go on with a former directory or disk, which the target still has, or with a file that is mounted here. */
+  async #isEndangered(volume: VolumeRecord): Promise<boolean> {
+    const { node, work } = this.#deps;
+    if (!isStoredOn(volume, node)) return false;
+    const problem = await findReplacedFile(this.#deps, volume);
+    // The regular check knows more: whether containers still use another file.
+    if (problem !== null && !work.problems.has(volume.name))
+      work.problems.set(volume.name, { text: problem });
+    return (await this.#hasOtherFile(volume)) || this.#isMountedTwice(volume);
+  }
+
+  async #hasOtherFile(volume: VolumeRecord): Promise<boolean> {
+    const { id } = volume;
+    const now = await this.#deps.protection.identify(replicaOf(volume)).catch(() => null);
+    const before = this.#files.get(id);
+    if (now !== null) this.#files.set(id, now);
+    return now !== null && before !== undefined && now !== before;
+  }
+
+  /** Whether somebody has mounted the backing file here while another host uses the volume. */
+  async #isMountedTwice(volume: VolumeRecord): Promise<boolean> {
+    const { node, records, protection } = this.#deps;
+    if (records.holder(volume.id) === node) return false;
+    return protection.rejectOtherDevice(replicaOf(volume)).then(
+      () => false,
+      (reason: unknown) => hasCode(reason, 'conflict'),
+    );
+  }
+
+  /** A write does no harm if it went to another file than that of the device, or if there is no device. Never rejects. */
+  async #noteWritten(id: string): Promise<void> {
+    const { access, background, protection } = this.#deps;
+    const written = this.#written.get(id);
+    if (!written) return;
+    const file = replicaOf(written.volume);
+    try {
+      written.isConfirmed ||= await protection.isUsedBy(file, (await access.observe(background, id)).file);
+      if (written.isConfirmed) await protection.markOverwritten(file);
+      this.#written.delete(id);
+    } catch (err) {
+      background.log.debug({ volume: written.volume.name, err }, 'cannot note a write to the backing file');
+      if (!written.isConfirmed) this.#written.delete(id);
+    }
+  }
+}
