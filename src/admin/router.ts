@@ -6,7 +6,7 @@ import express, { type ErrorRequestHandler, type Express, type Request } from 'e
 import { randomUUID } from 'node:crypto';
 import { AppError, type ErrorCode } from '../errors.js';
 import type { Log } from '../log.js';
-import type { Scheduling } from '../volumes/placement.js';
+import type { Scheduling } from '../volumes/scheduling.js';
 import type { ErrorMessage } from './messages.js';
 import { addClusterRoutes, type ClusterRequests } from './routes/cluster.js';
 import { addNodeRoutes, type NodeRequests } from './routes/nodes.js';

@@ -16,7 +16,7 @@ import { retryUntilDone } from '../lib/retry.js';
 import type { NodeIdentity } from '../startup/node-identity.js';
 import type { RecordCache } from '../state/record-cache.js';
 import type { State } from '../state/state.js';
-import type { Scheduling } from '../volumes/placement.js';
+import type { Scheduling } from '../volumes/scheduling.js';
 import type { Liveness } from '../volumes/records/liveness.js';
 import type { VolumeRecords } from '../volumes/records/volume-records.js';
 import { storingNode } from '../volumes/records/volume.js';

@@ -9,7 +9,7 @@ import { AppError } from '../errors.js';
 import { asObject, parseJson } from '../lib/json.js';
 import type { Placement } from '../lib/placement.js';
 import type { Needs } from '../scheduler/scheduler.js';
-import type { Scheduling } from '../volumes/placement.js';
+import type { Scheduling } from '../volumes/scheduling.js';
 import { type Forecast, forecastFor, NO_FORECAST } from './compose-files.js';
 import {
   type ContainerSpec,

@@ -3,15 +3,10 @@ import { readFile } from 'node:fs/promises';
 import path from 'node:path';
 import type { Config } from '../config/config.js';
 import type { Ctx } from '../context.js';
-import {
-  type Access,
-  createCombinedAccess,
-  isDeviceInUse,
-  readActivities,
-} from '../dataplane/access/access.js';
-import { createDirectAccess, type DirectAccessOptions } from '../dataplane/access/direct-access.js';
-import { createIscsiAccess, type IscsiAccessOptions } from '../dataplane/access/iscsi-access.js';
-import { createFileSystems } from '../dataplane/file-systems/file-systems.js';
+import { createCombinedAccess, isDeviceInUse, readActivities } from '../dataplane/access/access.js';
+import { createDirectAccess } from '../dataplane/access/direct-access.js';
+import { createIscsiAccess } from '../dataplane/access/iscsi-access.js';
+import { createFileSystems, type FileSystems } from '../dataplane/file-systems/file-systems.js';
 import { createGrower } from '../dataplane/file-systems/grower.js';
 import { followUserRemap } from '../dataplane/file-systems/user-remap.js';
 import { followHostMounts } from '../dataplane/mounts/host-mounts.js';
@@ -20,17 +15,20 @@ import type { RoleContainers } from '../dataplane/roles/role-container.js';
 import { createSensors } from '../dataplane/sensors.js';
 import { createFileProtection } from '../dataplane/store/file/file-protection.js';
 import { createFileStore } from '../dataplane/store/file/file-store.js';
+import type { Pools } from '../dataplane/store/file/pool-probe.js';
 import { readPools } from '../dataplane/store/file/pools.js';
+import type { Store } from '../dataplane/store/store.js';
 import { createTargets } from '../dataplane/targets/targets.js';
 import type { Engine } from '../docker/engine.js';
 import { identifyEngineRun } from '../docker/engine-run.js';
 import { createScheduler } from '../scheduler/external.js';
+import type { Scheduler } from '../scheduler/scheduler.js';
 import type { RecordCache } from '../state/record-cache.js';
 import { Converger } from './converge/converge.js';
-import { loadMountCounts } from './using/mount-counts.js';
+import { loadMountCounts, type MountCounts } from './using/mount-counts.js';
 import { VolumeWork } from './converge/volume-work.js';
 import type { VolumeDeps } from './deps.js';
-import { createScheduling } from './placement.js';
+import { createScheduling, type Scheduling } from './scheduling.js';
 import type { Liveness } from './records/liveness.js';
 import { LocalVolumeService } from './service/local-service.js';
 import type { ServiceDeps } from './service-deps.js';
@@ -41,16 +39,18 @@ import { Trash } from './trash/trash.js';
 import { HiddenVolumes } from './upkeep/hidden-volumes.js';
 import type { RepairLog } from './upkeep/repair-log.js';
 import { SpaceReports } from './space/space-reports.js';
-import { findOrphanedItems } from './upkeep/orphaned-items.js';
+import { findOrphanedItems, type OrphanedItem } from './upkeep/orphaned-items.js';
 import { Upkeep } from './upkeep/upkeep.js';
 import { VolumeUse } from './space/volume-use.js';
 import { WaitingContainers } from './waiting/waiting-containers.js';
 
 type Given = 'node' | 'paths' | 'records' | 'inventory' | 'isBeingTakenDown' | 'isCutOff' | 'duplicate';
 
-export interface VolumesParts extends Pick<VolumeDeps, Given> {
+/** What the volumes get from the rest of the plugin. */
+export interface VolumesParts extends Required<Pick<VolumeDeps, Given>> {
   readonly config: Config;
   readonly roles: RoleContainers;
+  /** ID of the cluster. */
   readonly cluster: string;
   readonly engine: Engine;
   readonly repairs: RepairLog;
@@ -60,72 +60,190 @@ export interface VolumesParts extends Pick<VolumeDeps, Given> {
   readonly liveness: Liveness;
 }
 
-/** `ctx` lives as long as the process. */
-export async function buildVolumes(ctx: Ctx, parts: VolumesParts) {
-  const { config, cache, paths } = parts;
+/** The parts that converge volumes. They share one converger, and one lock per volume. */
+export interface ConnectedVolumes {
+  readonly service: LocalVolumeService;
+  readonly trashService: TrashService;
+  readonly upkeep: Upkeep;
+  readonly spaces: SpaceReports;
+  readonly waiting: WaitingContainers;
+  readonly work: VolumeWork;
+}
+
+/** What the rest of the plugin gets from the volumes. */
+export interface Volumes extends ConnectedVolumes {
+  readonly store: Store;
+  readonly fileSystems: FileSystems;
+  readonly trash: Trash;
+  readonly balloons: Balloons;
+  readonly use: VolumeUse;
+  readonly autogrow: Autogrow;
+  readonly hidden: HiddenVolumes;
+  readonly scheduler: Scheduler;
+  readonly scheduling: Scheduling;
+  readonly findOrphanedItems: (ctx: Ctx) => Promise<OrphanedItem[]>;
+}
+
+/** The adapters that reach the disks, devices and containers of this host. */
+type DataPlane = Pick<
+  VolumeDeps,
+  'store' | 'protection' | 'targets' | 'access' | 'sensors' | 'fileSystems' | 'grower' | 'hostPathOf'
+>;
+
+/** The parts that work on the data plane, and converge no volume. */
+interface Helpers extends Pick<Volumes, 'trash' | 'balloons' | 'use' | 'hidden' | 'scheduler'> {
+  readonly counts: MountCounts;
+}
+
+/** Builds all parts that manage volumes, from the data plane upwards. `ctx` lives as long as the process. */
+export async function buildVolumes(ctx: Ctx, parts: VolumesParts): Promise<Volumes> {
+  const { engine, liveness, node, paths, records, roles } = parts;
   const bootId = (await readFile('/proc/sys/kernel/random/boot_id', 'utf8')).trim();
-  const mounter = createMounter(ctx, paths);
-  const dataPlane = {
-    ...{ ...parts, bootId, mounter, recordsAreCurrent: () => cache.current },
-    paths: { ...paths, letKeeperWrite: mounter.letKeeperWrite },
-    // Rounded up, because the engine accepts only whole seconds as a container's stop timeout.
-    drainSeconds: Math.ceil(config.drainTimeoutMs / 1000),
+  const plane = buildDataPlane(ctx, parts, bootId);
+  const helpers = await buildHelpers(ctx, parts, plane, bootId);
+  const deps = collectDeps(ctx, parts, plane, helpers);
+  const { service, trashService, upkeep, spaces, waiting, work } = connectVolumes(deps);
+  const { access, fileSystems, hostPathOf, store, targets } = plane;
+  const { balloons, hidden, scheduler, trash, use } = helpers;
+  const searched = { node, paths, hostPathOf, roles, records, liveness, access, store, targets, engine };
+  return {
+    service,
+    trashService,
+    upkeep,
+    spaces,
+    waiting,
+    work,
+    store,
+    fileSystems,
+    trash,
+    balloons,
+    use,
+    autogrow: new Autogrow({ node, records, use }),
+    hidden,
+    scheduler,
+    scheduling: createScheduling(ctx, deps),
+    findOrphanedItems: (caller) => findOrphanedItems(caller, searched),
   };
-  const fileSystems = createFileSystems(mounter, followUserRemap(ctx, parts.engine));
-  const store = createFileStore(dataPlane);
-  const trash = new Trash({ ...parts, store, trashKeepMs: config.trashKeepMs });
-  const balloons = new Balloons({ ...parts, store, trash, fileSystems });
+}
+
+function buildDataPlane(ctx: Ctx, parts: VolumesParts, bootId: string): DataPlane {
+  const { cache, cluster, config, engine, image, paths, roles } = parts;
+  const mounter = createMounter(ctx, paths);
+  const pools: Pools = { ...paths, letKeeperWrite: mounter.letKeeperWrite };
+  // This is rounded up, because the engine accepts only whole seconds as a container's stop timeout.
+  const drainSeconds = Math.ceil(config.drainTimeoutMs / 1000);
+  const fileSystems = createFileSystems(mounter, followUserRemap(ctx, engine));
+  const hostPathOf = followHostMounts(ctx, engine, path.dirname(paths.mountpoint('any')));
+  const recordsAreCurrent = () => cache.current;
+  return {
+    store: createFileStore({ paths: pools, mounter }),
+    protection: createFileProtection(pools, mounter),
+    targets: createTargets({
+      roles,
+      paths: pools,
+      mounter,
+      cluster,
+      image,
+      drainSeconds,
+      bootId,
+      recordsAreCurrent,
+    }),
+    access: createCombinedAccess({
+      direct: createDirectAccess({ paths: pools, mounter }),
+      iscsi: createIscsiAccess({ roles, mounter, cluster, drainSeconds, isBusy: fileSystems.isBusy }),
+    }),
+    sensors: createSensors(paths, mounter),
+    fileSystems,
+    grower: createGrower({ engine, paths, hostPathOf, cluster }),
+    hostPathOf,
+  };
+}
+
+async function buildHelpers(
+  ctx: Ctx,
+  parts: VolumesParts,
+  { store, fileSystems }: DataPlane,
+  bootId: string,
+): Promise<Helpers> {
+  const { config, duplicate, engine, isBeingTakenDown, liveness, node, paths, records } = parts;
+  const { trashKeepMs } = config;
   const counts = await loadMountCounts(paths.view(path.join(paths.run, 'mounts.json')), bootId, ctx.log, () =>
     identifyEngineRun(paths.view, config.dockerSocket),
   );
-  const use = new VolumeUse({
-    ...{ ...parts, counts, fileSystems, readActivities },
-    readPools: () => readPools(paths),
-  });
-  const hidden = new HiddenVolumes(parts);
-  const scheduler = createScheduler({ ...config.scheduler, view: paths.view });
-  const hostPathOf = followHostMounts(ctx, parts.engine, path.dirname(paths.mountpoint('any')));
-  const deps: VolumeDeps = {
-    ...{ ...config, ...parts, fileSystems, balloons, counts, use, hidden, scheduler },
-    store,
+  const trash = new Trash({ node, records, store, trashKeepMs, duplicate, isBeingTakenDown });
+  return {
+    counts,
     trash,
-    protection: createFileProtection(dataPlane.paths, mounter),
-    targets: createTargets(dataPlane),
-    sensors: createSensors(paths, mounter),
-    access: createAccess({ ...dataPlane, isBusy: fileSystems.isBusy }),
-    isDeviceInUse,
-    isImportingImage: () => parts.engine.imageState() === 'importing',
-    hostPathOf,
-    grower: createGrower({ engine: parts.engine, paths, hostPathOf, cluster: parts.cluster }),
+    balloons: new Balloons({ node, records, liveness, paths, store, trash, fileSystems }),
+    use: new VolumeUse({
+      node,
+      records,
+      counts,
+      paths,
+      fileSystems,
+      readActivities,
+      readPools: () => readPools(paths),
+    }),
+    hidden: new HiddenVolumes({ node, engine, records }),
+    scheduler: createScheduler({ ...config.scheduler, view: paths.view }),
+  };
+}
+
+function collectDeps(ctx: Ctx, parts: VolumesParts, plane: DataPlane, helpers: Helpers): VolumeDeps {
+  const { config, engine } = parts;
+  return {
     accessMode: config.access,
+    defaults: config.defaults,
+    drainTimeoutMs: config.drainTimeoutMs,
+    failoverAfterMs: config.failoverAfterMs,
+    maxVolumes: config.maxVolumes,
+    mountTimeoutMs: config.mountTimeoutMs,
     placementDefaults: config.placement,
+    targetAddress: config.targetAddress,
+    targetPorts: config.targetPorts,
+    trashKeepMs: config.trashKeepMs,
+    vsmIdleMs: config.vsmIdleMs,
+    node: parts.node,
+    paths: parts.paths,
+    records: parts.records,
+    liveness: parts.liveness,
+    inventory: parts.inventory,
+    repairs: parts.repairs,
+    duplicate: parts.duplicate,
+    isBeingTakenDown: parts.isBeingTakenDown,
+    isCutOff: parts.isCutOff,
+    engine,
+    isImportingImage: () => engine.imageState() === 'importing',
+    store: plane.store,
+    protection: plane.protection,
+    targets: plane.targets,
+    access: plane.access,
+    sensors: plane.sensors,
+    fileSystems: plane.fileSystems,
+    grower: plane.grower,
+    hostPathOf: plane.hostPathOf,
+    isDeviceInUse,
+    counts: helpers.counts,
+    trash: helpers.trash,
+    balloons: helpers.balloons,
+    use: helpers.use,
+    hidden: helpers.hidden,
+    scheduler: helpers.scheduler,
     background: ctx,
   };
-  return {
-    ...{ ...connectVolumes(deps), balloons, use, hidden, fileSystems },
-    ...{ scheduler, scheduling: createScheduling(ctx, deps) },
-    trash,
-    store,
-    autogrow: new Autogrow(deps),
-    findOrphanedItems: (limited: Ctx) => findOrphanedItems(limited, { ...deps, ...parts }),
-  };
 }
 
-function createAccess(options: DirectAccessOptions & IscsiAccessOptions): Access {
-  return createCombinedAccess({ direct: createDirectAccess(options), iscsi: createIscsiAccess(options) });
-}
-
-/** Driver calls and upkeep share one converger, and one lock per volume. */
-export function connectVolumes(deps: VolumeDeps) {
+/** Builds the parts that converge volumes. Tests call this with a data plane in memory. */
+export function connectVolumes(deps: VolumeDeps): ConnectedVolumes {
   const converger = new Converger(deps);
   const work = new VolumeWork(deps, converger);
   const spaces = new SpaceReports(deps);
   const waiting = new WaitingContainers({ ...deps, converger, work });
-  const all: ServiceDeps = { ...deps, converger, work, spaces, waiting };
+  const serviceDeps: ServiceDeps = { ...deps, converger, work, spaces, waiting };
   return {
-    service: new LocalVolumeService(all),
-    trashService: new TrashService(all),
-    upkeep: new Upkeep(all),
+    service: new LocalVolumeService(serviceDeps),
+    trashService: new TrashService(serviceDeps),
+    upkeep: new Upkeep(serviceDeps),
     spaces,
     waiting,
     work,

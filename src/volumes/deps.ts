@@ -1,4 +1,4 @@
-/** What the files of volumes/ work with. `build.ts` fills it in, and tests replace the parts of it that reach the host. */
+/** What the files of volumes/ work with. `collectDeps` in build.ts fills in each field, and tests replace the parts of it that reach the host. */
 import type { Config } from '../config/config.js';
 import type { Ctx } from '../context.js';
 import type { Access, IsDeviceInUse } from '../dataplane/access/access.js';
@@ -33,7 +33,7 @@ type Settings =
   | 'trashKeepMs'
   | 'vsmIdleMs';
 
-/** The settings of this host are as in config.json. */
+/** The settings, records and adapters of this host. config.json describes the settings. */
 export interface VolumeDeps extends Pick<Config, Settings> {
   /** This host. */
   readonly node: string;

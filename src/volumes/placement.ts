@@ -1,4 +1,4 @@
-/** Chooses the host that stores a new volume, and answers requests about that choice. */
+/** Chooses the host that stores a new volume. */
 import type { Ctx } from '../context.js';
 import type { PoolSpace } from '../dataplane/store/pool-space.js';
 import { AppError } from '../errors.js';
@@ -19,8 +19,10 @@ import type { DeletedVolume } from './records/trash-records.js';
 import { activeReplica, isStoredOn } from './records/volume.js';
 import { drainedNodeError } from './volume-errors.js';
 
+/** What it takes to choose a host. */
 export type PlaceDeps = Pick<VolumeDeps, 'node' | 'records' | 'liveness' | 'scheduler' | 'inventory'>;
 
+/** What a create asks for. */
 export interface NewVolume {
   readonly name: string;
   readonly spec: VolumeSpec;
@@ -28,42 +30,9 @@ export interface NewVolume {
   readonly placement: Placement | null;
 }
 
-export type NewContainer = Omit<Workload, 'kind' | 'from'>;
-
+/** What the scheduler says about a host, with the name that users see. */
 export interface RankedHost extends Verdict {
   readonly hostname: string;
-}
-
-export type Scheduling = ReturnType<typeof createScheduling>;
-
-/** For the routes of the admin socket. */
-export function createScheduling(ctx: Ctx, deps: VolumeDeps) {
-  const { node, records } = deps;
-  return {
-    /** Ranks all hosts for a volume with these options, best first. Creates nothing. @throws `invalid_argument` */
-    async explain({ name, options }: { name: string; options: Readonly<Record<string, string>> }) {
-      const volume = readNewVolume(ctx, deps, name, options);
-      const ranked = await rankHosts(ctx, deps, volume);
-      if (isPlaced(deps, volume)) return ranked;
-      const isDrained = records.isDrained(node);
-      const reasonHere = isDrained ? 'is drained' : 'this host, because no placement options are set';
-      return ranked
-        .map((verdict) => {
-          const isHere = verdict.host === node;
-          const reason = isHere ? reasonHere : 'not considered, because no placement options are set';
-          return { ...verdict, isPossible: isHere && !isDrained, reason };
-        })
-        .sort((one, other) => Number(other.isPossible) - Number(one.isPossible));
-    },
-    /** Ranks all hosts for a container. @param ports node -> the ports that its containers publish */
-    rankForContainer: (caller: Ctx, container: NewContainer, ports: ReadonlyMap<string, readonly number[]>) =>
-      rankFor(caller, deps, { kind: 'container', from: node, ...container }, ports),
-    default: () => records.defaultPlacement(),
-    async setDefault(options: string) {
-      parsePlacementDefaults(options);
-      await records.setDefaultPlacement(ctx, options);
-    },
-  };
 }
 
 /** Reads the options of a create. The default placement of this host overrides that of the cluster. @throws `invalid_argument` */
@@ -79,7 +48,7 @@ export function readNewVolume(
   try {
     ofCluster = parsePlacementDefaults(records.defaultPlacement());
   } catch (reason) {
-    // For example of a newer version. Volumes can still be created.
+    // A newer version may have written it. That must not prevent new volumes.
     ctx.log.warn({ err: AppError.from(reason) }, "ignoring the cluster's default placement: cannot read it");
   }
   return { name, spec, placement: parsePlacement(joined, [placementDefaults, ofCluster]) };
@@ -114,7 +83,7 @@ export async function chooseHost(
   throw new AppError('unavailable', `${what}:\n  ${reasons.join('\n  ')}`);
 }
 
-/** Best host first. @throws what the scheduler throws; `invalid_argument` if the requested host does not exist */
+/** Ranks the hosts for a new volume, the best first. @throws what the scheduler throws; `invalid_argument` if the requested host does not exist */
 export async function rankHosts(
   ctx: Ctx,
   deps: PlaceDeps,
@@ -122,12 +91,20 @@ export async function rankHosts(
 ): Promise<readonly RankedHost[]> {
   const { name, spec } = volume;
   return rankFor(ctx, deps, {
-    ...{ kind: 'volume', name, from: deps.node, ...(volume.placement ?? anywhere) },
+    kind: 'volume',
+    name,
+    from: deps.node,
+    ...(volume.placement ?? anywhere),
     needs: { disk: { pool: spec.pool, bytes: spec.sizeBytes, atOnce: spec.provision === 'thick' } },
   });
 }
 
-async function rankFor(
+/**
+ * Ranks the hosts for a volume or a container, the best first.
+ * @param ports node -> the ports that its containers publish
+ * @throws what the scheduler throws; `invalid_argument` if the requested host does not exist
+ */
+export async function rankFor(
   ctx: Ctx,
   deps: PlaceDeps,
   workload: Workload,
@@ -175,7 +152,11 @@ async function hostsOf(
       const trashIn = (pool: string) =>
         deleted.filter(({ volume }) => isStoredOn(volume, id) && activeReplica(volume).pool === pool);
       return {
-        ...{ id, hostname, labels: records.labelsOf(record), facts, ports: ports.get(id) ?? [] },
+        id,
+        hostname,
+        labels: records.labelsOf(record),
+        facts,
+        ports: ports.get(id) ?? [],
         unavailableMs: id === node ? 0 : liveness.unavailableMs(id),
         isDrained: records.isDrained(id),
         pools: Object.fromEntries(

@@ -1,7 +1,7 @@
 /** The routes that explain and change where volumes are stored. */
 import type { Express } from 'express';
 import { z } from 'zod';
-import type { Scheduling } from '../../volumes/placement.js';
+import type { Scheduling } from '../../volumes/scheduling.js';
 import { get, post } from '../endpoints.js';
 import type { PlacementMessage, ScheduleMessage } from '../messages.js';
 

@@ -1,0 +1,93 @@
+/** Connects the routes of the admin socket, which `docker openebs` calls, with the parts that answer them. */
+import path from 'node:path';
+import { createClusterView } from '../admin/cluster-view.js';
+import type { VolumesMessage } from '../admin/messages.js';
+import type { ResizeRequests } from '../admin/routes/resize.js';
+import type { TrashRequests } from '../admin/routes/trash.js';
+import { type AdminServer, createAdminServer } from '../admin/server.js';
+import type { Clustering } from '../background/clustering.js';
+import type { Maintenance } from '../background/maintenance.js';
+import type { NodeRequests } from '../cluster/requests/nodes.js';
+import type { Ctx } from '../context.js';
+import type { HostPaths } from '../dataplane/host-paths.js';
+import { usedBytes } from '../dataplane/store/file/usage.js';
+import type { AppError } from '../errors.js';
+import { readJournal } from '../registrator/journal-records.js';
+import { keys } from '../state/keys.js';
+import type { Volumes } from '../volumes/build.js';
+import { forgetVolume } from '../volumes/service/forgetting.js';
+import type { VolumeView } from '../volumes/service/volume-service.js';
+import type { ClusterState } from './cluster-state.js';
+import type { Host } from './host.js';
+
+/** The parts that the routes of every plugin need, also of one that only lists its volumes. */
+export interface AdminParts {
+  readonly host: Host;
+  readonly cluster: ClusterState;
+  readonly volumes: Volumes;
+  readonly maintenance: Maintenance;
+}
+
+/** The requests that only a plugin which serves its volumes accepts. */
+export interface Serving {
+  readonly clustering: Clustering;
+  readonly nodeRequests: NodeRequests;
+  readonly trashRequests: TrashRequests;
+  readonly resizes: ResizeRequests;
+}
+
+/** Why the plugin only lists its volumes. */
+export interface Refusing {
+  readonly refusal: AppError;
+}
+
+/** Opens the admin socket in the background. That never delays the start, because volumes work without it. */
+export function openAdminSocket(ctx: Ctx, parts: AdminParts, mode: Serving | Refusing): AdminServer {
+  const { host, cluster, volumes, maintenance } = parts;
+  const { paths, shared, version } = host;
+  const { operations, records } = cluster;
+  const serving = 'refusal' in mode ? null : mode;
+  const view = createClusterView({
+    node: host.identity.node,
+    state: cluster.state,
+    cache: cluster.cache,
+    liveness: cluster.liveness,
+    etcd: shared.location,
+    formation: serving ? serving.clustering.view : null,
+  });
+  const admin = createAdminServer({
+    log: ctx.log,
+    health: () => ({ version, ...maintenance.health() }),
+    cluster: () => view.cluster(ctx),
+    nodes: () => view.nodes(ctx),
+    records: async (prefix) => (await shared.state.range(ctx, prefix === '' ? keys.root : prefix)).entries,
+    volumes: () => listVolumes(volumes.service.list(), paths),
+    forget: (volume) => forgetVolume(ctx, records, volume),
+    events: (query) => readJournal(ctx, shared.state, query),
+    registry: () => maintenance.registry(),
+    metrics: () => maintenance.metrics(),
+    operationRoutes: { ctx, operations, nameOf: (node) => records.nodeName(node) },
+    ...('refusal' in mode
+      ? { refusal: mode.refusal }
+      : {
+          requests: mode.clustering.requests,
+          neighbours: mode.clustering.neighbours,
+          nodeRequests: mode.nodeRequests,
+          trashRequests: mode.trashRequests,
+          resizes: mode.resizes,
+          placement: volumes.scheduling,
+        }),
+  });
+  admin.serve(ctx, paths.view(path.join(paths.run, 'admin.sock')));
+  return admin;
+}
+
+async function listVolumes(volumes: readonly VolumeView[], paths: HostPaths): Promise<VolumesMessage> {
+  const found = volumes.map(async (volume) => {
+    const { id, pool } = volume.status;
+    const used =
+      id === undefined || pool === undefined ? undefined : await usedBytes(paths, { pool, volumeId: id });
+    return { ...volume, usedBytes: used ?? null };
+  });
+  return { volumes: await Promise.all(found) };
+}

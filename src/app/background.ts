@@ -1,0 +1,97 @@
+/** Connects the tasks that run beside Docker's calls: this host's part of the cluster, and its repairs and reports. */
+import { type Clustering, startClustering } from '../background/clustering.js';
+import { findLostAddress } from '../background/lost-address.js';
+import { type StartedMaintenance, startMaintenance } from '../background/maintenance.js';
+import { startSyslog } from '../background/syslog.js';
+import type { Ctx } from '../context.js';
+import { createMountCheck } from '../dataplane/mounts/host-mounts.js';
+import type { Volumes } from '../volumes/build.js';
+import type { ClusterState } from './cluster-state.js';
+import type { Host, PluginProcess } from './host.js';
+
+/** What the start has opened and built before the background tasks. */
+export interface BackgroundParts {
+  readonly plugin: Pick<PluginProcess, 'service' | 'restart'>;
+  readonly host: Host;
+  readonly cluster: ClusterState;
+  readonly volumes: Volumes;
+}
+
+/** The running tasks. */
+export interface Background {
+  readonly clustering: Clustering;
+  readonly maintenance: StartedMaintenance;
+}
+
+/** Starts the background tasks, which run until the signal aborts. */
+export function startBackground(ctx: Ctx, parts: BackgroundParts): Background {
+  const { plugin, host, cluster, volumes } = parts;
+  const clustering = startClustering(ctx, {
+    service: plugin.service,
+    restart: plugin.restart,
+    config: host.config,
+    engine: host.engine,
+    identity: host.identity,
+    paths: host.paths,
+    roles: host.roles,
+    shared: host.shared,
+    state: cluster.state,
+    cache: cluster.cache,
+    records: cluster.records,
+    inventory: cluster.inventory,
+    link: cluster.link,
+    liveness: cluster.liveness,
+    scheduling: volumes.scheduling,
+  });
+  return { clustering, maintenance: maintainHost(ctx, parts, clustering) };
+}
+
+function maintainHost(ctx: Ctx, parts: BackgroundParts, clustering: Clustering): StartedMaintenance {
+  const { plugin, host, cluster, volumes } = parts;
+  const { config, engine, paths } = host;
+  return startMaintenance(ctx, {
+    config,
+    engine,
+    paths,
+    identity: host.identity,
+    image: host.image,
+    version: host.version,
+    roles: host.roles,
+    repairs: host.repairs,
+    shared: { ...host.shared, state: cluster.state },
+    cache: cluster.cache,
+    liveness: cluster.liveness,
+    linkRecord: cluster.linkRecord,
+    boot: cluster.boot,
+    isAlone: cluster.isAlone,
+    duplicate: cluster.duplicate,
+    upkeep: volumes.upkeep,
+    waiting: volumes.waiting,
+    autogrow: volumes.autogrow,
+    use: volumes.use,
+    spaces: volumes.spaces,
+    trash: volumes.trash,
+    hidden: volumes.hidden,
+    scheduler: volumes.scheduler,
+    findOrphanedItems: volumes.findOrphanedItems,
+    problems: () => ({ ...volumes.service.problems(), ...hostProblem(parts) }),
+    lostVolumes: () => volumes.service.lostVolumes(),
+    clustering,
+    syslog: startSyslog(ctx, { config, engine, paths }),
+    seenMounts: createMountCheck({
+      engine,
+      paths,
+      fileSystems: volumes.fileSystems,
+      restart: plugin.restart,
+    }),
+  });
+}
+
+/** Returns the problems that concern no single volume. Among the names of volumes, the empty one stands for this host. */
+function hostProblem({ host, cluster, volumes }: BackgroundParts): Readonly<Record<string, string>> {
+  const { config, identity, shared } = host;
+  const { cache, duplicate } = cluster;
+  const lostAddress = findLostAddress({ config, identity, shared, cache, duplicate });
+  const problems = [lostAddress, volumes.hidden.summary()].filter((one) => one !== null);
+  return problems.length === 0 ? {} : { '': problems.join('. Also, ') };
+}

@@ -1,0 +1,86 @@
+/** The first part of the start: opens what this host has by itself, and connects to shared state. */
+import { applyTransition } from '../cluster/transition.js';
+import type { Config } from '../config/config.js';
+import type { Ctx } from '../context.js';
+import { makeDirectories } from '../dataplane/directories.js';
+import type { HostPaths } from '../dataplane/host-paths.js';
+import type { HostView } from '../dataplane/mounts/host-view.js';
+import { createRoleContainers, type RoleContainers } from '../dataplane/roles/role-container.js';
+import { createEngine, disablePlugin, type Engine } from '../docker/engine.js';
+import { readPackedImage } from '../docker/own-image.js';
+import { AppError } from '../errors.js';
+import { rejectLostState } from '../startup/lost-state.js';
+import {
+  type LoadedIdentity,
+  loadNodeIdentity,
+  readPluginId,
+  readPluginVersion,
+  saveCluster,
+} from '../startup/node-identity.js';
+import { connectState, type SharedState } from '../startup/shared-state.js';
+import type { StartingService } from '../volumes/service/starting-service.js';
+import { createRepairLog, type RepairLog } from '../volumes/upkeep/repair-log.js';
+
+/** What stays the same for all attempts to start. */
+export interface PluginProcess {
+  readonly config: Config;
+  readonly paths: HostPaths;
+  readonly hostView: HostView;
+  /** Contains image.json, image.tar.gz and package.json. */
+  readonly appDirectory: string;
+  /** Answers Docker's calls, also while the plugin starts. */
+  readonly service: StartingService;
+  /** Shuts this process down; the engine then starts a new one. */
+  readonly restart: (why: string) => void;
+}
+
+/** This host: its settings, its directories, its engine and its identity. */
+export interface Host {
+  readonly config: Config;
+  readonly paths: HostPaths;
+  readonly engine: Engine;
+  readonly roles: RoleContainers;
+  readonly repairs: RepairLog;
+  readonly identity: LoadedIdentity;
+  /** Name of the image of the plugin's own containers. */
+  readonly image: string;
+  /** Version of the plugin. */
+  readonly version: string;
+  readonly shared: SharedState;
+}
+
+/** Opens this host, and carries out a pending transition. The caller closes `shared.state`. */
+export async function openHost(ctx: Ctx, plugin: PluginProcess): Promise<Host> {
+  const { appDirectory, config, hostView, paths, service } = plugin;
+  await hostView.start().catch(explain(service, 'its state directory'));
+  await makeDirectories(ctx, paths).catch(explain(service, 'its directories, which it cannot create'));
+  const packed = await readPackedImage(appDirectory);
+  const image = packed.reference;
+  const engine = createEngine(paths.view(config.dockerSocket), packed);
+  service.waitsFor(`the Docker engine at ${config.dockerSocket} to answer`);
+  await rejectLostState(ctx, paths, engine).catch(explain(service, 'its state directory'));
+  const repairs = createRepairLog(ctx.log);
+  const roles = createRoleContainers(engine, paths, ({ name, labels }, what) => {
+    repairs.note(name, labels['openebs.volume'] ?? '', what);
+  });
+  const transition = applyTransition(ctx, {
+    paths,
+    roles,
+    keepCluster: (cluster) => saveCluster(paths, cluster),
+    disable: async (caller) => disablePlugin(caller, paths.view(config.dockerSocket), await readPluginId()),
+  });
+  await transition.catch(explain(service, 'the change to another cluster'));
+  const identity = await loadNodeIdentity(paths, config.nodeId, async () => (await engine.info(ctx)).id);
+  const version = await readPluginVersion(appDirectory);
+  service.waitsFor('its certificates and settings');
+  const shared = await connectState(ctx, config, { paths, roles, image, cluster: identity.cluster });
+  return { config, paths, engine, roles, repairs, identity, image, version, shared };
+}
+
+/** Returns an error handler that adds to the answers of `service` what the start waits for, and throws the error again. */
+export function explain(service: StartingService, what: string): (reason: unknown) => never {
+  return (reason) => {
+    service.waitsFor(`${what}: ${AppError.from(reason).message}`);
+    throw reason;
+  };
+}
