@@ -1,11 +1,10 @@
 /** Requests about one node of the cluster: remove it, or change its settings. */
 import { type Ctx, withDeadline } from '../../context.js';
 import { AppError } from '../../errors.js';
-import type { Codec } from '../../state/codec.js';
 import { keys } from '../../state/keys.js';
 import { readNames } from '../../state/node-names.js';
 import { type NodeSettingsRecord, records } from '../../state/records.js';
-import type { Entry, Operation, State } from '../../state/state.js';
+import type { Operation, State } from '../../state/state.js';
 import { maxOperations, unchanged } from '../../state/transaction.js';
 
 const JOURNAL_MS = 20_000;
@@ -98,17 +97,13 @@ export async function forgetNode(ctx: Ctx, state: State, node: string): Promise<
 
 /** Records of volumes only have the ID of their host. Without this, nobody could tell where the data of a lost volume is. */
 async function keepName(ctx: Ctx, state: State, node: string): Promise<Operation[]> {
-  const [entry, targets, attachments] = await Promise.all([
+  const [entry, stored, used] = await Promise.all([
     state.get(ctx, keys.node(node)),
-    state.range(ctx, keys.targets),
-    state.range(ctx, keys.attachments),
+    readStoredVolumes(ctx, state, node),
+    readAttachedVolumes(ctx, state, node),
   ]);
   const hostname = entry && records.node.decodeOrNull(entry)?.hostname;
-  const volumes = [
-    ...volumesOf(node, records.target, targets.entries),
-    ...volumesOf(node, records.attachment, attachments.entries),
-  ];
-  if (!hostname || volumes.length === 0) return [];
+  if (!hostname || stored.length + used.length === 0) return [];
   return [
     { put: keys.formerNode(node), value: records.formerNode.encode({ schema: 1, id: node, hostname }) },
   ];
@@ -144,16 +139,11 @@ export async function rejectIfNodeInUse(
   state: Pick<State, 'range'>,
   { node, isLost }: { readonly node: string; readonly isLost: boolean },
 ): Promise<void> {
-  const [targets, attachments, volumes] = await Promise.all([
-    state.range(ctx, keys.targets),
-    state.range(ctx, keys.attachments),
-    state.range(ctx, keys.volumes),
+  const [replicas, used] = await Promise.all([
+    readStoredVolumes(ctx, state, node),
+    isLost ? [] : readAttachedVolumes(ctx, state, node),
   ]);
-  const removed = records.volume.decodeAll(volumes.entries).filter(({ status }) => status === 'removing');
-  const stored = volumesOf(node, records.target, targets.entries).filter(
-    (volume) => !isLost || !removed.some(({ name }) => name === volume),
-  );
-  const used = isLost ? [] : volumesOf(node, records.attachment, attachments.entries);
+  const stored = replicas.filter(({ isRemoving }) => !isLost || !isRemoving).map(({ name }) => name);
   const problems: string[] = [];
   if (used.length > 0)
     problems.push(
@@ -169,18 +159,40 @@ export async function rejectIfNodeInUse(
   throw new AppError('in_use', `host ${host} is still needed: ${problems.join('. Also, ')}`);
 }
 
-/** Returns the key of a record that this version cannot read, if it mentions the node. */
-function volumesOf(
+/** A volume that has a replica on a node. */
+interface StoredVolume {
+  readonly name: string;
+  readonly isRemoving: boolean;
+}
+
+/** A volume whose record this version cannot read counts too, if that record or the record of its target mentions the node. */
+async function readStoredVolumes(
+  ctx: Ctx,
+  state: Pick<State, 'range'>,
   node: string,
-  codec: Codec<{ readonly node: string; readonly volume: string }>,
-  entries: readonly Entry[],
-): string[] {
+): Promise<StoredVolume[]> {
+  const [volumes, targets] = await Promise.all([
+    state.range(ctx, keys.volumes),
+    state.range(ctx, keys.targets),
+  ]);
+  const served = records.target.decodeAll(targets.entries).filter((target) => target.node === node);
+  return volumes.entries.flatMap((entry) => {
+    const name = entry.key.slice(keys.volumes.length);
+    const volume = records.volume.decodeOrNull(entry);
+    const isStored = volume
+      ? volume.replicas.some((replica) => replica.node === node)
+      : entry.value.includes(node) || served.some((target) => target.volume === name);
+    return isStored ? [{ name, isRemoving: volume?.status === 'removing' }] : [];
+  });
+}
+
+/** Returns the names of the volumes that the node has attached, and the keys of unreadable attachments that mention it. */
+async function readAttachedVolumes(ctx: Ctx, state: Pick<State, 'range'>, node: string): Promise<string[]> {
+  const { entries } = await state.range(ctx, keys.attachments);
   return entries.flatMap((entry) => {
-    const record = codec.decodeOrNull(entry) ?? {
-      node: entry.value.includes(node) ? node : '',
-      volume: entry.key,
-    };
-    return record.node === node ? [record.volume] : [];
+    const attachment = records.attachment.decodeOrNull(entry);
+    if (attachment === null) return entry.value.includes(node) ? [entry.key] : [];
+    return attachment.node === node ? [attachment.volume] : [];
   });
 }
 

@@ -46,6 +46,18 @@ it('a lost host that stores the data of a volume can be removed only with force'
   expect(await isKnown()).toBe(false);
 });
 
+it('a host is needed for its replica, even if it serves no target', async () => {
+  await createVolume('old');
+  await state.transact(ctx, { if: [], then: [{ delete: keys.target(id) }] });
+  await expect(remove()).rejects.toThrow('it stores the data of 1 volume(s): db');
+});
+
+it('a host is needed for a volume whose record is damaged, if it has its target', async () => {
+  await createVolume('old');
+  await put(keys.volume('db'), '{}');
+  await expect(remove()).rejects.toThrow('it stores the data of 1 volume(s): db');
+});
+
 it('a refusal names the host, and the name of a removed host stays only if it stores volumes', async () => {
   const facts = { address: '', engineVersion: '', pluginVersion: '', pools: {}, labels: {} };
   const register = () =>
