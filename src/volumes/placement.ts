@@ -35,7 +35,10 @@ export interface RankedHost extends Verdict {
   readonly hostname: string;
 }
 
-/** Reads the options of a create. The default placement of this host overrides that of the cluster. @throws `invalid_argument` */
+/**
+ * Reads the options of a create. The default placement of this host overrides that of the cluster.
+ * @throws `invalid_argument`
+ */
 export function readNewVolume(
   ctx: Ctx,
   { defaults, placementDefaults, records }: VolumeDeps,
@@ -83,7 +86,10 @@ export async function chooseHost(
   throw new AppError('unavailable', `${what}:\n  ${reasons.join('\n  ')}`);
 }
 
-/** Ranks the hosts for a new volume, the best first. @throws what the scheduler throws; `invalid_argument` if the requested host does not exist */
+/**
+ * Ranks the hosts for a new volume, the best first.
+ * @throws what the scheduler throws; `invalid_argument` if the requested host does not exist
+ */
 export async function rankHosts(
   ctx: Ctx,
   deps: PlaceDeps,

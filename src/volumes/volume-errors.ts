@@ -3,6 +3,7 @@ import type { Ctx } from '../context.js';
 import { AppError, hasCode, isTimeout, type ErrorCode } from '../errors.js';
 import type { Reservation } from '../state/records.js';
 
+/** What users can do about two hosts with the same node ID. */
 export const CLONE_REMEDY =
   'If this host has just restarted with another address, wait up to 5 minutes. If the other host no longer runs, disable and ' +
   'enable the plugin on this host. If one host is a clone of the other, run on the clone only: docker plugin disable -f openebs; ' +
@@ -16,12 +17,13 @@ export class UsedElsewhereError extends AppError {
   }
 }
 
-/** The caller may try again: another host has changed the records at the same time. */
+/** Says that another host has changed the records at the same time. The caller may try again. */
 export function recordsChangedError(name: string): AppError {
   const text = `volume ${name} is unavailable: another host is changing its records. Try again in a moment`;
   return new AppError('unavailable', text);
 }
 
+/** Says that containers on another host use the volume. `node` is the name of that host. */
 export function volumeInUseError(name: string, node: string): AppError {
   const text = `volume ${name} is in use on host ${node}: stop the containers that use it there first`;
   return new UsedElsewhereError(text);
@@ -44,10 +46,12 @@ export function reservedError(
   return new AppError(code, text);
 }
 
+/** Says that the volume is being removed. */
 export function beingRemovedError(name: string, hint = 'try again in a moment'): AppError {
   return new AppError('conflict', `volume ${name} is being removed: ${hint}`);
 }
 
+/** Says that a drained host creates no volumes. */
 export function drainedNodeError(volume: string, host: string): AppError {
   return new AppError(
     'conflict',
@@ -56,12 +60,13 @@ export function drainedNodeError(volume: string, host: string): AppError {
   );
 }
 
+/** Says that `host` has the same node ID as this host, with the remedy. */
 export function duplicateNodeText(host: string, node: string): string {
   return `host ${host} has the same node ID ${node} as this host. ${CLONE_REMEDY}`;
 }
 
-/** The target has found out, so this is also known without etcd. */
-export function usedByCopyError(name: string, node: string): AppError {
+/** Says that a clone of this host uses the volume. The target finds that out, so it is also known without etcd. */
+export function usedByCloneError(name: string, node: string): AppError {
   const text = `volume ${name} is in use on another host that has the same node ID ${node} as this host. ${CLONE_REMEDY}`;
   return new UsedElsewhereError(text);
 }
@@ -77,22 +82,28 @@ export function isDuplicateNode({ duplicate }: NodeDeps): boolean {
   return (duplicate?.host ?? null) !== null;
 }
 
-/** @throws `conflict` */
+/**
+ * Checks that no other host has the same node ID.
+ * @throws `conflict`
+ */
 export function rejectIfDuplicateNode({ node, duplicate }: NodeDeps, name: string): void {
   const host = duplicate?.host ?? null;
   if (host !== null)
     throw new AppError('conflict', `volume ${name} is unavailable: ${duplicateNodeText(host, node)}`);
 }
 
-/** Reports a timeout together with its cause. `problem`: the volume's current problem; null: none. */
+interface FailedMount {
+  readonly name: string;
+  readonly timeoutMs: number;
+  /** The current problem of the volume, or null if it has none. */
+  readonly problem: string | null;
+}
+
+/** Returns the error for a failed mount. It reports a timeout together with its cause. */
 export function mountFailure(
   reason: unknown,
   caller: Ctx,
-  {
-    name,
-    timeoutMs,
-    problem,
-  }: { readonly name: string; readonly timeoutMs: number; readonly problem: string | null },
+  { name, timeoutMs, problem }: FailedMount,
 ): AppError {
   if (caller.signal.aborted) return new AppError('canceled', `Docker canceled the mount of volume ${name}`);
   const failure = isTimeout(reason)

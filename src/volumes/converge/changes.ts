@@ -6,6 +6,7 @@
 /** A check this soon after a change settles nothing: a program that has opened a file, for example, may not have used it yet. */
 const CALM_MS = 5000;
 
+/** Tracks which volumes are settled, and when each has last changed. */
 export class Changes {
   /** Volume name -> state of its containers at its last check (`fingerprintOf` in dataplane/sensors.ts). */
   readonly #settled = new Map<string, string>();
@@ -14,7 +15,7 @@ export class Changes {
   #allChangedAt = -Infinity;
   #anyChangeAt = performance.now();
 
-  /** Without a name: something has happened on the host that concerns no single volume. */
+  /** Notes a change of the volume. Without a name, something has happened on the host that concerns no single volume. */
   note(name?: string): void {
     this.#anyChangeAt = performance.now();
     if (name === undefined) return;
@@ -28,7 +29,10 @@ export class Changes {
     this.#changedAt.clear();
   }
 
-  /** Call it before each check. Call the result if the check has found nothing to do. Null: it is too early for that. */
+  /**
+   * Begins a check of the volume, and returns the function to call if the check finds nothing to do.
+   * Returns null if the last change is too recent to settle the volume.
+   */
   beginCheck(name: string): ((fingerprint: string) => void) | null {
     const lastChange = () => Math.max(this.#allChangedAt, this.#changedAt.get(name) ?? -Infinity);
     const before = lastChange();
@@ -39,7 +43,7 @@ export class Changes {
     };
   }
 
-  /** Undefined: the volume is not settled. */
+  /** Returns the fingerprint with which the volume has settled, or undefined if it is not settled. */
   fingerprintOf(name: string): string | undefined {
     return this.#settled.get(name);
   }
@@ -48,7 +52,7 @@ export class Changes {
     return this.#settled.has(name);
   }
 
-  /** For how long nothing has changed. */
+  /** Returns for how long nothing has changed. */
   quietMs(): number {
     return performance.now() - this.#anyChangeAt;
   }

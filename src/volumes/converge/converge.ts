@@ -19,6 +19,7 @@ import { wantedOf } from './wanted.js';
 
 const MAX_ROUNDS = 20;
 
+/** Runs the steps of storing and of using in the order that plan.ts gives them. */
 export class Converger {
   readonly storing: Storing;
   readonly using: Using;
@@ -32,7 +33,10 @@ export class Converger {
     this.#execute = { ...this.storing.steps, ...this.using.steps };
   }
 
-  /** @throws what a step throws. Completed steps are not undone: the next convergence continues from there. */
+  /**
+   * Executes steps until the volume is in its requested state.
+   * @throws what a step throws. Completed steps are not undone: the next convergence continues from there.
+   */
   async converge(ctx: Ctx, name: string, options: ConvergeOptions = {}): Promise<void> {
     for (let round = 0; round < MAX_ROUNDS; round++) {
       const situation = await this.#observe(ctx, name, options);
@@ -47,7 +51,10 @@ export class Converger {
     return this.#rejectAsUnstable(name);
   }
 
-  /** Returns true if the records were corrected. @throws if the volume cannot be used now */
+  /**
+   * Returns true if the records were corrected.
+   * @throws if the volume cannot be used now
+   */
   async #repairOrReject(ctx: Ctx, situation: ConvergeSituation): Promise<boolean> {
     const { options, observed, wanted, openFile } = situation;
     if (!observed.target.upToDate && (await restoreAttachment(ctx, this.#deps, wanted))) return true;
@@ -88,7 +95,7 @@ export class Converger {
     }
   }
 
-  /** For example because the pool is full, and btrfs becomes read-only again at every mount. */
+  /** Gives up on a volume that never settles. In a full pool, for example, btrfs becomes read-only again at every mount. */
   async #rejectAsUnstable(name: string): Promise<never> {
     const text = `volume ${name} is unstable: the plugin gave up after ${String(MAX_ROUNDS)} attempts to create, mount, unmount or remove it. Check the log of the plugin, then try again`;
     const failure = new AppError('internal', text);
@@ -97,7 +104,10 @@ export class Converger {
     throw failure;
   }
 
-  /** A device stops only after its last mount is gone, and a killed engine does not send the unmount. */
+  /**
+   * Unmounts the volume if its device is stopping.
+   * A device stops only after its last mount is gone, and a killed engine does not send the unmount.
+   */
   async unmountStoppingDevice(ctx: Ctx, name: string): Promise<void> {
     const situation = await this.#observe(ctx, name, {});
     if (!situation?.observed.device.draining || !situation.observed.mount) return;
@@ -105,7 +115,7 @@ export class Converger {
     await this.#execute.unmountFileSystem(ctx, situation);
   }
 
-  /** Null: there is no such volume. */
+  /** Collects all that the plans and the steps need to know. Returns null if there is no such volume. */
   async #observe(ctx: Ctx, name: string, options: ConvergeOptions): Promise<ConvergeSituation | null> {
     const volume = this.#deps.records.volume(name);
     if (!volume) return null;

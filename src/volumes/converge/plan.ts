@@ -24,8 +24,10 @@ import {
 } from '../using/plan.js';
 import type { WantedVolume } from './wanted.js';
 
+/** What this host observes of a volume, for both plans. */
 export interface ObservedVolume extends ObservedStorage, ObservedUse {}
 
+/** A step of either plan. */
 export type ConvergeStep = StoringStep | UsingStep;
 
 /** These steps work only while the target matches the records. */
@@ -50,7 +52,7 @@ export const OPTIONAL_STEPS: ReadonlySet<ConvergeStep> = new Set([
   'sleepTarget',
 ]);
 
-/** Returns the next steps. None: the volume is in its requested state. */
+/** Returns the next steps. There are none if the volume is in its requested state. */
 export function planSteps(wanted: WantedVolume, observed: ObservedVolume): ConvergeStep[] {
   const steps = planForUse(wanted, observed);
   if (wanted.volume.status !== 'ready' || steps.some((step) => !OPTIONAL_STEPS.has(step))) return steps;

@@ -3,6 +3,7 @@ import type { Ctx } from '../../context.js';
 import type { ObservedVolume } from './plan.js';
 import type { WantedVolume } from './wanted.js';
 
+/** The requested and the observed state from which a step was planned. */
 export interface ConvergeSituation {
   readonly options: ConvergeOptions;
   readonly wanted: WantedVolume;
@@ -15,6 +16,7 @@ export interface ConvergeSituation {
   readonly mountedOn: string | null;
 }
 
+/** What the caller of a convergence knows or wants. */
 export interface ConvergeOptions {
   /** The mount id that the current mount call has just counted. */
   readonly newMount?: string;

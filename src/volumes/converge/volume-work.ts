@@ -7,6 +7,7 @@ import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import type { VolumeRecord } from '../../state/records.js';
 import type { VolumeDeps } from '../deps.js';
 import { isDuplicateNode, rejectIfDuplicateNode } from '../volume-errors.js';
+import { DeadDeviceError } from '../using/dead-devices.js';
 import { Changes } from './changes.js';
 import type { Converger } from './converge.js';
 import { explainMissingData, type Problem } from '../storing/data-problems.js';
@@ -20,6 +21,7 @@ const QUIET_MS = 60_000;
 /** While the engine copies an image's files into the volume, no container runs: a mount is not stale before this time. */
 export const STALE_MOUNT_MS = 600_000;
 
+/** Converges volumes under their locks, and remembers how that has ended. */
 export class VolumeWork {
   readonly locks = new VolumeLocks();
   readonly changes = new Changes();
@@ -38,7 +40,10 @@ export class VolumeWork {
     this.#converger = converger;
   }
 
-  /** The caller holds the volume's lock. @throws what a step throws; the volume's Status shows it */
+  /**
+   * Converges the volume, and records why that has failed. The caller holds the volume's lock.
+   * @throws what a step throws; the volume's Status shows it
+   */
   async converge(ctx: Ctx, name: string, options: ConvergeOptions = {}): Promise<void> {
     try {
       // If another host has the same node ID, the records may mean that host.
@@ -51,7 +56,11 @@ export class VolumeWork {
       if (failure.code !== 'canceled' && !this.#isUsedElsewhere(name, failure)) {
         if (!isDuplicateNode(this.#deps))
           failure = await explainMissingData(this.#deps, this.#deps.records.volume(name), failure);
-        this.problems.set(name, { text: failure.message, isLost: failure instanceof LostDataError });
+        this.problems.set(name, {
+          text: failure.message,
+          isLost: failure instanceof LostDataError,
+          hasDeadDevice: failure instanceof DeadDeviceError,
+        });
       }
       throw failure;
     } finally {
@@ -99,7 +108,7 @@ export class VolumeWork {
   }
 
   /**
-   * Called before a removal.
+   * Resets the mount counts of a volume that no container uses, so that it can be removed.
    * @throws `in_use` while containers use the volume or may be starting with it, `unavailable` if the engine does not answer
    */
   async dropStaleCounts(ctx: Ctx, volume: VolumeRecord): Promise<void> {
@@ -123,7 +132,10 @@ export class VolumeWork {
     await this.clearStaleCounts(ctx, volume);
   }
 
-  /** Counts without a container remain if the plugin or the engine was killed before the engine received the answer to a mount. */
+  /**
+   * Resets the mount counts.
+   * Counts without a container remain if the plugin or the engine was killed before the engine received the answer to a mount.
+   */
   async clearStaleCounts({ log }: Ctx, { id, name }: VolumeRecord): Promise<void> {
     log.warn(
       { volume: name },
@@ -175,7 +187,8 @@ class VolumeLocks {
   readonly #locks = new KeyedMutex();
 
   /**
-   * `blocker`: the start of the error message, which says what the caller waits for.
+   * Waits for the volume's lock, and runs the operation.
+   * @param blocker the start of the error message, which says what the caller waits for
    * @throws `deadline_exceeded` or `canceled` if ctx.signal aborts before the operation starts
    */
   async run<T>(

@@ -7,6 +7,7 @@ import type { VolumeRecord, TargetRecord, AttachmentRecord } from '../../state/r
 import type { VolumeDeps } from '../deps.js';
 import { isStoredOn, replicaOf, optionsOf, isHeldByOperation } from '../records/volume.js';
 
+/** What the records and the holders on this host ask for. */
 export interface WantedVolume {
   readonly volume: VolumeRecord;
   /** This host stores the data. */
@@ -21,7 +22,7 @@ export interface WantedVolume {
   readonly mounted: boolean;
 }
 
-/** Null: there is no such volume. */
+/** Reads the requested state from the cache and the mount counts. Returns null if there is no such volume. */
 export function wantedOf(deps: VolumeDeps, name: string, access: AccessKind): WantedVolume | null {
   const { records, counts, node } = deps;
   const volume = records.volume(name);
@@ -46,6 +47,7 @@ export function hasOutdatedAddress(
   return records.target(volume.id)?.address !== targetAddress;
 }
 
+/** Describes the target that admits this attachment, or nobody. */
 export function targetSpec(
   { volume, target, access, isStoredHere, isUsedHere }: WantedVolume,
   attachment: AttachmentRecord | null,
@@ -60,6 +62,7 @@ export function targetSpec(
   };
 }
 
+/** Describes the device for the current attachment. */
 export function deviceSpec({ volume, target, attachment, access }: WantedVolume): DeviceSpec {
   const { iqn, address, port } = requirePlanned(target, 'target');
   return {
@@ -73,6 +76,10 @@ export function deviceSpec({ volume, target, attachment, access }: WantedVolume)
   };
 }
 
+/**
+ * Returns a value that the plan guarantees.
+ * @throws `internal` if it is missing all the same
+ */
 export function requirePlanned<T>(value: T | null, what: string): T {
   if (value !== null) return value;
   throw new AppError(

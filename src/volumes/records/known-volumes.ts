@@ -17,12 +17,13 @@ import { isStoredOn, activeReplica } from './volume.js';
 
 const nothingSet: NodeSettingsRecord = { schema: 1, labels: {}, drained: false };
 
-/** What users have set for a host. Nothing if the record is unreadable, so that the host still gets volumes. */
+/** Returns what users have set for a host. An unreadable record counts as empty, so that the host still gets volumes. */
 export function settingsOf(cache: Pick<RecordCache, 'get'>, node: string): NodeSettingsRecord {
   const entry = cache.get(keys.nodeSettings(node));
   return (entry && records.nodeSettings.decodeOrNull(entry)) ?? nothingSet;
 }
 
+/** Answers questions about volumes and hosts from memory. */
 export class KnownVolumes {
   protected readonly cache: RecordCache;
 
@@ -44,12 +45,12 @@ export class KnownVolumes {
     return this.#read(records.volume, keys.volume(name));
   }
 
-  /** Null also for a damaged record. */
+  /** Like `volume`, but returns null for a damaged record. */
   readableVolume(name: string): VolumeRecord | null {
     return this.#readIfValid(records.volume, keys.volume(name));
   }
 
-  /** Null also for a damaged record. */
+  /** Like `attachment`, but returns null for a damaged record. */
   readableAttachment(volumeId: string): AttachmentRecord | null {
     return this.#readIfValid(records.attachment, keys.attachment(volumeId));
   }
@@ -59,7 +60,7 @@ export class KnownVolumes {
     return this.cache.get(keys.volume(name))?.createRevision ?? 0;
   }
 
-  /** False also if another volume has the name now. */
+  /** True if this volume is ready, and no other volume has taken its name. */
   isReady({ name, id }: Pick<VolumeRecord, 'name' | 'id'>): boolean {
     const now = this.volume(name);
     return now?.id === id && now.status === 'ready';
@@ -69,7 +70,7 @@ export class KnownVolumes {
     return this.#read(records.target, keys.target(volumeId));
   }
 
-  /** Null also for a damaged record, so that the other volumes are still handled. */
+  /** Like `target`, but returns null for a damaged record, so that the other volumes are still handled. */
   readableTarget(volumeId: string): TargetRecord | null {
     return this.#readIfValid(records.target, keys.target(volumeId));
   }
@@ -121,7 +122,10 @@ export class KnownVolumes {
     });
   }
 
-  /** Called before a volume is created. @throws `conflict` if a newer version of the plugin has written the cluster's record */
+  /**
+   * Checks that this version may create volumes in the cluster.
+   * @throws `conflict` if a newer version of the plugin has written the cluster's record
+   */
   checkCluster(): void {
     this.#read(records.cluster, keys.cluster);
   }
@@ -172,7 +176,7 @@ export class KnownVolumes {
     return this.cache.list(keys.nodes).map(({ key }) => key.slice(keys.nodes.length));
   }
 
-  /** False for a node that left or was removed, until it writes its record again. */
+  /** True if the node has a record. One that left or was removed has none, until it writes it again. */
   isOfCluster(node: string): boolean {
     return this.cache.get(keys.node(node)) !== null;
   }
@@ -182,7 +186,7 @@ export class KnownVolumes {
     return { ...labels, ...settingsOf(this.cache, id).labels };
   }
 
-  /** A drained node gets no new volumes. */
+  /** True if the node gets no new volumes. */
   isDrained(node: string): boolean {
     return settingsOf(this.cache, node).drained;
   }
@@ -208,7 +212,7 @@ export class KnownVolumes {
     });
   }
 
-  /** For messages, and for the commands that they suggest. */
+  /** Returns the name of a host, for messages and for the commands that they suggest. */
   nodeName(node: string): string {
     return this.nodeNames()(node);
   }
@@ -228,6 +232,7 @@ export class KnownVolumes {
   }
 }
 
+/** A volume whose record is damaged, or was written by a newer version. */
 export interface UnreadableVolume {
   readonly name: string;
   /** RFC 3339. */
@@ -244,6 +249,10 @@ function createdAtOf({ value }: Entry): string {
 /** Cache: entries never change, and each call that lists the volumes needs all of them. */
 const decoded = new WeakMap<Entry, unknown>();
 
+/**
+ * Decodes an entry of the cache, and remembers the result.
+ * @throws if the record is damaged, or was written by a newer version
+ */
 export function decode<T>(codec: Codec<T>, entry: Entry | null): T | null {
   if (!entry) return null;
   // The cast is safe, because each key belongs to one codec.
@@ -254,7 +263,7 @@ export function decode<T>(codec: Codec<T>, entry: Entry | null): T | null {
   return record;
 }
 
-/** Skips damaged records, so that they do not hide the others. `decode` reports them. */
+/** Decodes entries of the cache. It skips damaged records, so that they do not hide the others. */
 export function decodeAll<T>(codec: Codec<T>, entries: readonly Entry[]): T[] {
   return entries.flatMap((entry) => {
     try {

@@ -6,6 +6,7 @@ import { keys } from '../../state/keys.js';
 import { records } from '../../state/records.js';
 import type { Entry, State, Watch, WatchEvent } from '../../state/state.js';
 
+/** Follows the heartbeats of all nodes. */
 export class Liveness {
   readonly #watch: Watch;
   /** Node -> its heartbeat. */
@@ -25,7 +26,7 @@ export class Liveness {
     });
   }
 
-  /** 0 while the node is alive; null before etcd has answered for the first time. */
+  /** Returns for how long the node has been unavailable: 0 while it is alive, and null before etcd has answered for the first time. */
   unavailableMs(node: string): number | null {
     if (this.#snapshotAt === null) return null;
     if (this.#alive.has(node)) return 0;

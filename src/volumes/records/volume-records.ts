@@ -29,6 +29,16 @@ const isAbsent = (key: string): Comparison => ({ key, absent: true });
 /** Condition of a transaction: the cluster is not being taken down. */
 const noTeardown = isAbsent(keys.teardown);
 
+/** A problem of a volume, as the host that stores it has reported it. */
+export interface ReportedProblem {
+  /** Name of that host. */
+  readonly node: string;
+  readonly problem: string;
+  /** The data of the volume is missing there. */
+  readonly isLost: boolean;
+}
+
+/** Reads the records of volumes from the cache, and writes them to shared state. */
 export class VolumeRecords extends KnownVolumes {
   readonly trash: TrashRecords;
   readonly #state: State;
@@ -59,10 +69,7 @@ export class VolumeRecords extends KnownVolumes {
    * What the host that stores the volume reports about it; null: no problem, or the host does not run. Then its last report may be
    * outdated: perhaps it had started once without the disk of its pool.
    */
-  async reportedProblem(
-    ctx: Ctx,
-    volume: VolumeRecord,
-  ): Promise<{ readonly node: string; readonly problem: string; readonly isLost: boolean } | null> {
+  async reportedProblem(ctx: Ctx, volume: VolumeRecord): Promise<ReportedProblem | null> {
     const node = storingNode(volume);
     if (node === null) return null;
     const alive = await this.#state.get(ctx, keys.alive(node));
@@ -73,7 +80,7 @@ export class VolumeRecords extends KnownVolumes {
     return problem ? { node: this.nodeName(node), problem, isLost } : null;
   }
 
-  /** `options`: as in the setting PLACEMENT; empty: none. */
+  /** Stores the cluster's default placement options, written as in the setting PLACEMENT. Empty options remove the default. */
   async setDefaultPlacement(ctx: Ctx, options: string): Promise<void> {
     const value = records.placement.encode({ schema: 1, options });
     await this.#transact(ctx, { if: [], then: [{ put: keys.placement, value }] });
@@ -86,7 +93,7 @@ export class VolumeRecords extends KnownVolumes {
   }
 
   /**
-   * Returns false if another host has created a volume of that name.
+   * Writes the records of a new volume. Returns false if another host has created a volume of that name.
    * @throws `conflict` while the cluster is being taken down
    */
   async insert(ctx: Ctx, volume: VolumeRecord, target: TargetRecord): Promise<boolean> {
@@ -121,7 +128,10 @@ export class VolumeRecords extends KnownVolumes {
     });
   }
 
-  /** @throws `not_found` if the volume was removed, also if another one has its name now */
+  /**
+   * Changes the record of a volume, and retries while other hosts change it too.
+   * @throws `not_found` if the volume was removed, also if another one has its name now
+   */
   async change(
     ctx: Ctx,
     { name, id }: VolumeKey,
@@ -188,6 +198,7 @@ export class VolumeRecords extends KnownVolumes {
     if (reservation?.hold === 'exclusive') throw this.#reservedError(name, reservation, 'unavailable');
   }
 
+  /** Changes the record of the volume's target, if it has one. */
   async changeTarget(
     ctx: Ctx,
     volumeId: string,
@@ -203,8 +214,10 @@ export class VolumeRecords extends KnownVolumes {
   }
 
   /**
-   * `unlessReady`: does nothing if it is ready. `unlessUsedSince`: returns false if a node has attached it after this revision.
-   * `skipsTrash`: its host deletes the data, as it always does for a volume that was never ready.
+   * Marks the volume as being removed.
+   * @param options.unlessReady does nothing if the volume is ready
+   * @param options.unlessUsedSince returns false if a node has attached the volume after this revision
+   * @param options.skipsTrash makes its host delete the data, as it always does for a volume that was never ready
    * @throws `in_use` while the volume is attached to any node
    */
   async markRemoving(
@@ -236,7 +249,8 @@ export class VolumeRecords extends KnownVolumes {
   }
 
   /**
-   * `last`: the CHAP account of the node's last attachment. It is reused if no other node has attached the volume since.
+   * Records that the node has the volume attached.
+   * @param last the CHAP account of the node's last attachment, which is reused if no other node has attached the volume since
    * @throws `in_use` if another node has the volume attached, `conflict` while the cluster is being taken down
    */
   async attach(ctx: Ctx, name: string, node: string, last?: Admission): Promise<void> {
@@ -252,7 +266,7 @@ export class VolumeRecords extends KnownVolumes {
         last?.epoch === volume.epoch ? attachmentWith(volume, node, last) : newAttachmentRecord(volume, node);
       return {
         if: [this.#unchanged(keys.volume(name)), isAbsent(attachmentKey), noTeardown],
-        then: holding(volume, attachment),
+        then: putAttachment(volume, attachment),
       };
     });
   }
@@ -273,7 +287,7 @@ export class VolumeRecords extends KnownVolumes {
         isAbsent(keys.alive(from.node)),
         noTeardown,
       ],
-      then: [...holding(volume, attachment), evictFrom(from.node, from)],
+      then: [...putAttachment(volume, attachment), evictFrom(from.node, from)],
     });
   }
 
@@ -289,7 +303,7 @@ export class VolumeRecords extends KnownVolumes {
     const touched = [keys.volume(volume.name), keys.attachment(volume.id)];
     return this.#transact(ctx, {
       if: [...touched.map((key) => this.#unchanged(key)), noTeardown],
-      then: holding(now, attachment),
+      then: putAttachment(now, attachment),
     });
   }
 
@@ -303,6 +317,7 @@ export class VolumeRecords extends KnownVolumes {
     await this.#state.transact(ctx, { if: [], then: [{ delete: keys.eviction(node, volumeId) }] });
   }
 
+  /** Deletes the attachment, if it belongs to the node. */
   async release(ctx: Ctx, volumeId: string, node: string): Promise<void> {
     const key = keys.attachment(volumeId);
     if (!this.attachment(volumeId)) return;
@@ -312,17 +327,21 @@ export class VolumeRecords extends KnownVolumes {
     });
   }
 
-  /** Does nothing if another volume has the name now. `isLost`: tells the host that stored the data to remove the target. */
+  /**
+   * Deletes the records of the volume, unless another volume has its name now.
+   * @param isLost tells the host that stored the data to remove the target
+   */
   async delete(ctx: Ctx, { name, id }: VolumeKey, isLost = false): Promise<void> {
     const key = keys.volume(name);
     await this.#retry(ctx, [key], () => {
       const volume = this.volume(name);
       if (volume?.id !== id) return null;
       const host = isLost ? storingNode(volume) : null;
-      const told = host === null ? [] : [evictFrom(host, { volume: name, volumeId: id, epoch: 0, isLost })];
+      const evictions =
+        host === null ? [] : [evictFrom(host, { volume: name, volumeId: id, epoch: 0, isLost })];
       return {
         if: [this.#unchanged(key)],
-        then: [{ delete: key }, { delete: keys.target(id) }, { delete: keys.attachment(id) }, ...told],
+        then: [{ delete: key }, { delete: keys.target(id) }, { delete: keys.attachment(id) }, ...evictions],
       };
     });
   }
@@ -376,7 +395,10 @@ export class VolumeRecords extends KnownVolumes {
     return result.ok;
   }
 
-  /** @throws `conflict` while the cluster is being taken down */
+  /**
+   * Checks in shared state that the cluster is not being taken down.
+   * @throws `conflict`
+   */
   async rejectDuringTeardown(ctx: Ctx, name: string): Promise<void> {
     if ((await this.#state.get(ctx, keys.teardown)) === null) return;
     const text = `volume ${name} is unavailable: the cluster is being taken down ("docker openebs cluster down")`;
@@ -410,7 +432,7 @@ function needsMark(
   return status === 'creating' || !unlessReady;
 }
 
-function holding(volume: VolumeRecord, attachment: AttachmentRecord): RecordedChange[] {
+function putAttachment(volume: VolumeRecord, attachment: AttachmentRecord): RecordedChange[] {
   return [
     { put: keys.attachment(volume.id), value: records.attachment.encode(attachment) },
     { put: keys.volume(volume.name), value: records.volume.encode(withAttachment(volume, attachment)) },
@@ -435,7 +457,7 @@ function evictFrom(
 /** Identifies a volume: its name can later belong to another volume. */
 export type VolumeKey = Pick<VolumeRecord, 'name' | 'id'>;
 
-/** Undefined if the process that has reported them no longer runs. */
+/** Returns the problems in a node's record, or undefined if the process that has reported them no longer runs. */
 function currentProblems(alive: Entry, node: Entry): NodeRecord['problems'] {
   const heartbeat = records.alive.decodeOrNull(alive);
   const report = records.node.decodeOrNull(node)?.problems;

@@ -12,7 +12,7 @@ import type { VolumeSpec } from '../../volume-options/options.js';
 const VOLUME_NAME = /^[a-zA-Z0-9][a-zA-Z0-9_.-]{1,254}$/;
 
 /**
- * At least two characters, because the Docker CLI reads `-v x:/data` as a Windows drive.
+ * Checks the name of a volume, and returns it. It needs two characters, because the Docker CLI reads `-v x:/data` as a Windows drive.
  * @throws AppError `invalid_argument`
  */
 export function parseVolumeName(name: string): string {
@@ -27,7 +27,7 @@ export function parseVolumeName(name: string): string {
 const IQN_PREFIX = 'iqn.2016-09.com.openebs';
 const ID_CHARACTERS = 'abcdefghijklmnopqrstuvwxyz0123456789';
 
-/** Matches VOLUME_ID. IQNs, files and containers use ids, because names can be long and contain capital letters. */
+/** Creates an ID that matches VOLUME_ID. IQNs, files and containers use IDs, because names can be long and contain capital letters. */
 export function newVolumeId(): string {
   const characters = Array.from(randomBytes(9), (byte) => ID_CHARACTERS[byte % ID_CHARACTERS.length] ?? '');
   return `v${characters.join('')}`;
@@ -76,11 +76,12 @@ export function optionsOf(volume: VolumeRecord): VolumeSpec {
   return { ...volume, pool, sizeBytes };
 }
 
+/** Returns the iSCSI name of the volume's target. */
 export function targetIqn(volumeId: string): string {
   return `${IQN_PREFIX}:${volumeId}`;
 }
 
-/** One name per host, so that a target can distinguish hosts. */
+/** Returns the iSCSI name of a host. Each has its own, so that a target can distinguish hosts. */
 export function initiatorIqn(node: string): string {
   return `${IQN_PREFIX}:node-${createHash('sha256').update(node).digest('hex').slice(0, 12)}`;
 }
@@ -91,7 +92,7 @@ export function attachmentWith(volume: VolumeRecord, node: string, served: Admis
   return { ...newAttachmentRecord({ ...volume, epoch: epoch - 1 }, node), ...account };
 }
 
-/** Each attachment gets a new CHAP account, so that a host with an earlier attachment cannot log in again. */
+/** Creates an attachment with the next epoch. It has a new CHAP account, so that a host with an earlier one cannot log in again. */
 export function newAttachmentRecord(volume: VolumeRecord, node: string): AttachmentRecord {
   const epoch = volume.epoch + 1;
   return {

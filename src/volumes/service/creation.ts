@@ -32,7 +32,7 @@ const POLL_MS = 25;
 export const PLACEMENT_LOCK = '';
 
 /** The records of a volume that is being created. */
-interface Begun {
+interface PendingCreate {
   readonly volume: VolumeRecord;
   /** The host that stores its data. */
   readonly host: string;
@@ -41,23 +41,24 @@ interface Begun {
 }
 
 /**
+ * Creates the volume, and waits until it is ready.
  * The caller holds the volume's lock. If a host cannot create the volume, the next one gets it.
  * @throws `conflict` if the volume exists with other options or is being removed, `unavailable` if no host can store it
  */
-export async function createVolume(ctx: Ctx, deps: ServiceDeps, order: NewVolume): Promise<void> {
+export async function createVolume(ctx: Ctx, deps: ServiceDeps, request: NewVolume): Promise<void> {
   const { records } = deps;
   /** Host -> why it could not create the volume. */
   const failed = new Map<string, string>();
   for (;;) {
-    const begun = await begin(ctx, deps, order, failed);
-    if (!begun) continue;
-    const { volume, host, isNew } = begun;
-    const failure = await waitForHost(ctx, deps, begun);
-    const isGone = failure !== null && (await cancel(deps, begun));
+    const pending = await begin(ctx, deps, request, failed);
+    if (!pending) continue;
+    const { volume, host, isNew } = pending;
+    const failure = await waitForHost(ctx, deps, pending);
+    const isGone = failure !== null && (await cancel(deps, pending));
     // Its host may have finished just before.
     if (records.isReady(volume)) return;
     if (failure === null) continue;
-    if (!isGone || !isPlaced(deps, order) || ctx.signal.aborted) throw failure;
+    if (!isGone || !isPlaced(deps, request) || ctx.signal.aborted) throw failure;
     ctx.log.warn(
       { volume: volume.name, host, err: failure },
       'the chosen host could not create the volume: choosing a host again',
@@ -71,16 +72,16 @@ export async function createVolume(ctx: Ctx, deps: ServiceDeps, order: NewVolume
 async function begin(
   ctx: Ctx,
   deps: ServiceDeps,
-  order: NewVolume,
+  request: NewVolume,
   failed: ReadonlyMap<string, string>,
-): Promise<Begun | null> {
+): Promise<PendingCreate | null> {
   const { records } = deps;
-  const existing = await findExisting(ctx, deps, order.name);
-  const difference = existing && differenceTo(existing, order.spec);
+  const existing = await findExisting(ctx, deps, request.name);
+  const difference = existing && differenceTo(existing, request.spec);
   if (difference)
-    throw new AppError('conflict', `volume ${order.name} already exists with other options: ${difference}`);
-  if (!existing && !(await insertRecords(ctx, deps, order, failed))) return null;
-  const volume = records.volume(order.name) ?? (await records.fetch(ctx, order.name));
+    throw new AppError('conflict', `volume ${request.name} already exists with other options: ${difference}`);
+  if (!existing && !(await insertRecords(ctx, deps, request, failed))) return null;
+  const volume = records.volume(request.name) ?? (await records.fetch(ctx, request.name));
   return volume && { volume, host: storingNode(volume) ?? deps.node, isNew: existing === null };
 }
 
@@ -92,7 +93,10 @@ function differenceTo(existing: VolumeRecord, spec: VolumeSpec): string | undefi
   return describeDifference({ ...optionsOf(existing), sizeBytes }, spec);
 }
 
-/** Returns the volume that has this name; null if the name is free. @throws `conflict` while that volume is being removed */
+/**
+ * Returns the volume that has this name; null if the name is free.
+ * @throws `conflict` while that volume is being removed
+ */
 async function findExisting(ctx: Ctx, deps: ServiceDeps, name: string): Promise<VolumeRecord | null> {
   const { records } = deps;
   const known = records.volume(name);
@@ -105,35 +109,41 @@ async function findExisting(ctx: Ctx, deps: ServiceDeps, name: string): Promise<
   throw removalPending(deps, existing);
 }
 
-/** False: another host was faster. One volume at a time, so that the next choice of a host takes this one into account. */
+/**
+ * Chooses the host and writes the records. Returns false if another host was faster.
+ * It handles one volume at a time, so that the next choice of a host takes this one into account.
+ */
 async function insertRecords(
   ctx: Ctx,
   deps: ServiceDeps,
-  order: NewVolume,
+  request: NewVolume,
   failed: ReadonlyMap<string, string>,
 ): Promise<boolean> {
   const { records, scheduler, work } = deps;
   records.checkCluster();
-  rejectIfDuplicateNode(deps, order.name);
+  rejectIfDuplicateNode(deps, request.name);
   const id = newVolumeId();
   // An external scheduler may be slow, so it runs outside the lock.
-  const chosen = scheduler.decidesAll ? await chooseHost(ctx, deps, order, failed) : null;
+  const chosen = scheduler.decidesAll ? await chooseHost(ctx, deps, request, failed) : null;
   const insert = async () => {
-    const node = chosen ?? (await chooseHost(ctx, deps, order, failed));
-    const volume = { ...newVolumeRecord(order.name, order.spec, node), id };
+    const node = chosen ?? (await chooseHost(ctx, deps, request, failed));
+    const volume = { ...newVolumeRecord(request.name, request.spec, node), id };
     return records.insert(ctx, volume, newTargetRecord(volume, { node, ...(await placeOn(deps, node)) }));
   };
   const blocker = 'the plugin is still choosing a host for another volume';
   return work.locks.run(ctx, PLACEMENT_LOCK, insert, blocker).catch(async (reason: unknown) => {
     // etcd may have written the records, and have failed before its answer.
     const isUnknown = hasCode(reason, 'unavailable', 'deadline_exceeded', 'no_leader');
-    const found = isUnknown ? await records.fetch(ctx, order.name).catch(() => null) : null;
+    const found = isUnknown ? await records.fetch(ctx, request.name).catch(() => null) : null;
     if (found?.id === id) return true;
     throw reason;
   });
 }
 
-/** Proposes a port for another host, which chooses another one if the port is in use or outside its own TARGET_PORTS. */
+/**
+ * Chooses the address and port of a new target. For another host this is only a proposal: that host chooses another port if
+ * this one is in use, or outside its own TARGET_PORTS.
+ */
 export async function placeOn(
   { node: here, records, targetAddress, targetPorts: ports }: ServiceDeps,
   node: string,
@@ -146,7 +156,11 @@ export async function placeOn(
 }
 
 /** Returns null if the volume is ready or gone, otherwise why its host could not create it. */
-async function waitForHost(ctx: Ctx, deps: ServiceDeps, { volume, host }: Begun): Promise<AppError | null> {
+async function waitForHost(
+  ctx: Ctx,
+  deps: ServiceDeps,
+  { volume, host }: PendingCreate,
+): Promise<AppError | null> {
   const isHere = host === deps.node;
   try {
     // Another host creates the volume when it sees the records (upkeep.ts).
@@ -158,7 +172,10 @@ async function waitForHost(ctx: Ctx, deps: ServiceDeps, { volume, host }: Begun)
   }
 }
 
-/** @throws `unavailable` if the chosen node fails, is unavailable, or exceeds the deadline */
+/**
+ * Waits until the volume is ready or gone.
+ * @throws `unavailable` if the chosen node fails, is unavailable, or exceeds the deadline
+ */
 export async function waitUntilCreated(
   ctx: Ctx,
   { records, liveness }: ServiceDeps,
@@ -169,9 +186,9 @@ export async function waitUntilCreated(
     if (volume?.status !== 'creating') return;
     if (volume.failure !== undefined) throw new AppError('unavailable', volume.failure);
     const node = storingNode(volume);
-    const away = node !== null && isUnavailable(liveness, node);
-    if (away || ctx.signal.aborted) {
-      const why = away ? 'is unavailable' : 'is still creating the volume';
+    const isHostUnavailable = node !== null && isUnavailable(liveness, node);
+    if (isHostUnavailable || ctx.signal.aborted) {
+      const why = isHostUnavailable ? 'is unavailable' : 'is still creating the volume';
       const text = `volume ${name} is not created yet: host ${records.nodeName(node ?? '')} ${why}; try again`;
       throw new AppError('unavailable', text);
     }
@@ -180,7 +197,7 @@ export async function waitUntilCreated(
 }
 
 /** Cancels the create, unless another call began it and its host may still finish. Returns true if the volume is gone. */
-async function cancel(deps: ServiceDeps, { volume, host, isNew }: Begun): Promise<boolean> {
+async function cancel(deps: ServiceDeps, { volume, host, isNew }: PendingCreate): Promise<boolean> {
   const { background, liveness, node, records, work } = deps;
   const ctx = withDeadline(background, CANCEL_MS);
   const { name } = volume;
@@ -202,7 +219,7 @@ async function cancel(deps: ServiceDeps, { volume, host, isNew }: Begun): Promis
   return records.volume(name)?.id !== volume.id;
 }
 
-/** The record of a volume whose data `node` has yet to create. */
+/** Returns the record of a volume whose data `node` has yet to create. */
 export function newVolumeRecord(name: string, spec: VolumeSpec, node: string): VolumeRecord {
   const { sizeBytes, pool, ...options } = spec;
   return {
@@ -219,6 +236,7 @@ export function newVolumeRecord(name: string, spec: VolumeSpec, node: string): V
   };
 }
 
+/** Returns the record of the volume's target at this address and port. */
 export function newTargetRecord(
   volume: VolumeRecord,
   { node, address, port }: Pick<TargetRecord, 'node' | 'address' | 'port'>,

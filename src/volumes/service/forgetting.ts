@@ -10,7 +10,7 @@ import type { VolumeRecords } from '../records/volume-records.js';
 import { volumeInUseError } from '../volume-errors.js';
 
 /**
- * Works on any host.
+ * Removes the records of a volume whose data is lost. This works on any host.
  * @throws `not_found`; `in_use` while it is attached to a host; `conflict` unless the host with the data runs and reports that it is lost
  */
 export async function forgetVolume(ctx: Ctx, records: VolumeRecords, name: string): Promise<void> {

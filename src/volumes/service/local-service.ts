@@ -50,6 +50,7 @@ const ROLLBACK_MS = 8000;
  */
 const UNDO_MS = 3000;
 
+/** The volume service of a plugin that has started. */
 export class LocalVolumeService implements VolumeService {
   readonly #deps: ServiceDeps;
   readonly #work: VolumeWork;
@@ -67,11 +68,11 @@ export class LocalVolumeService implements VolumeService {
 
   async create(caller: Ctx, name: string, options: Readonly<Record<string, string>>): Promise<void> {
     parseVolumeName(name);
-    const order = readNewVolume(caller, this.#deps, name, options);
-    // Continues if the caller leaves: another caller may wait for this volume (`get`).
+    const request = readNewVolume(caller, this.#deps, name, options);
+    // The create continues if the caller disconnects, because another caller may wait for this volume (`get`).
     const create = () => {
       const ctx = withDeadline({ ...caller, signal: this.#deps.background.signal }, CREATE_MS);
-      return createVolume(ctx, this.#deps, order);
+      return createVolume(ctx, this.#deps, request);
     };
     await this.#work.locks.run(withDeadline(caller, CREATE_MS), name, create);
     caller.log.info({ volume: name }, 'volume created');

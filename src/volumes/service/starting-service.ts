@@ -1,5 +1,5 @@
-import type { Ctx } from '../../context.js';
-import { withDeadline } from '../../context.js';
+/** Answers Docker's calls while the plugin starts, and pauses them while the host joins or leaves a cluster. */
+import { type Ctx, withDeadline } from '../../context.js';
 import { IMPORTING } from '../../docker/own-image.js';
 import { AppError, hasCode } from '../../errors.js';
 import { sleep, unlessAborted } from '../../lib/sleep.js';
@@ -33,7 +33,10 @@ export class StartingService implements VolumeService {
     this.#waitingFor = what;
   }
 
-  /** `refusal`: why this host may only list its volumes. Each volume shows the reason. */
+  /**
+   * Passes all calls on to the service from now on.
+   * @param refusal why this host may only list its volumes. Each volume shows the reason.
+   */
   ready(service: VolumeService, refusal: AppError | null = null): void {
     this.#refusal = refusal;
     this.#service = service;
@@ -113,7 +116,10 @@ export class StartingService implements VolumeService {
     return this.#refusal ? { ...view, status: { ...view.status, error: this.#refusal.message } } : view;
   }
 
-  /** Runs an operation that makes a volume exist or uses it, so that `pause` waits for it. @throws `unavailable` while paused */
+  /**
+   * Runs an operation that makes a volume exist or uses it, so that `pause` waits for it.
+   * @throws `unavailable` while paused
+   */
   async unlessPaused<T>(name: string, operation: () => Promise<T>): Promise<T> {
     if (this.#paused !== null)
       throw new AppError(

@@ -6,7 +6,6 @@ import { IMPORTING } from '../../docker/own-image.js';
 import { attempt } from '../../lib/attempt.js';
 import type { NameOf } from '../../lib/host-names.js';
 import type { NodeRecord, SpaceReport, VolumeRecord } from '../../state/records.js';
-import { STILL_USED } from '../using/dead-devices.js';
 import type { ServiceDeps } from '../service-deps.js';
 import { fileSystemBytesOf } from '../records/growth.js';
 import { isUnavailable } from '../records/liveness.js';
@@ -20,13 +19,14 @@ export interface KnownHosts {
   readonly nameOf: NameOf;
 }
 
+/** The state of a volume, and why it has that state. */
 export interface Health {
   readonly state: VolumeState;
   /** The most serious first. */
   readonly problems: readonly string[];
 }
 
-/** `space`: null if it is unknown. */
+/** Returns the state of the volume and its problems on all hosts. `space` is null if it is unknown. */
 export function healthOf(
   deps: ServiceDeps,
   volume: VolumeRecord,
@@ -60,7 +60,7 @@ export function isLostHere({ work }: ServiceDeps, { name }: VolumeRecord): boole
   return work.problems.get(name)?.isLost === true;
 }
 
-/** Null if the host that stores the data runs, and its plugin too. */
+/** Returns the health of a volume whose host does not answer. Returns null if that host runs, and its plugin too. */
 function absenceOf(deps: ServiceDeps, volume: VolumeRecord, { nameOf }: KnownHosts): Health | null {
   const { liveness, node, records } = deps;
   const host = storingNode(volume) ?? node;
@@ -117,14 +117,17 @@ function waitsForImage({ isImportingImage, node, records }: ServiceDeps, volumeI
   return attachment ? attachment.node !== node && attachment.admitted !== true : false;
 }
 
-/** Null also if this host neither stores nor uses the volume: a mount that failed here says nothing about the volume. */
+/**
+ * Returns the problem that this host reports to the others. There is none if this host neither stores nor uses the volume,
+ * because a mount that failed here says nothing about the volume.
+ */
 export function reportedProblemOf(deps: ServiceDeps, volume: VolumeRecord): string | null {
-  const { node, records } = deps;
+  const { node, records, work } = deps;
   const problem = ownProblemOf(deps, volume);
   if (problem === null) return null;
   const isHere = [storingNode(volume), records.holder(volume.id)].includes(node);
   // A host can have lost the attachment while its containers still have the device.
-  return isHere || problem.includes(STILL_USED) ? problem : null;
+  return isHere || work.problems.get(volume.name)?.hasDeadDevice === true ? problem : null;
 }
 
 /**

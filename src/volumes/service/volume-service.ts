@@ -1,3 +1,4 @@
+/** The contract between Docker's driver protocol (volume-driver/) and the volumes. */
 import type { Ctx } from '../../context.js';
 import type { VolumeOptions } from '../../volume-options/options.js';
 
@@ -13,12 +14,16 @@ export interface VolumeService {
   /** Returns the mountpoint. If ctx.signal aborts before that, the mount is not counted. */
   mount(ctx: Ctx, name: string, mountId: string): Promise<string>;
   unmount(ctx: Ctx, name: string, mountId: string): Promise<void>;
-  /** Answers from memory if it can. @throws `not_found` only if the volume certainly does not exist */
+  /**
+   * Answers from memory if it can.
+   * @throws `not_found` only if the volume certainly does not exist
+   */
   get(ctx: Ctx, name: string): Promise<VolumeView>;
   /** Answers from memory. */
   list(): readonly VolumeView[];
 }
 
+/** A volume as Docker shows it. */
 export interface VolumeView {
   readonly name: string;
   /** The directory in the plugin; empty: not mounted. */

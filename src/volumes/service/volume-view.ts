@@ -1,3 +1,4 @@
+/** Describes volumes for `docker volume inspect` and `docker volume ls`, from memory. */
 import { DATA_DIRECTORY } from '../../dataplane/mounts/mountpoints.js';
 import { AppError } from '../../errors.js';
 import { hostPort } from '../../lib/addresses.js';
@@ -13,17 +14,17 @@ import type { VolumeStatus, VolumeView } from './volume-service.js';
 import { restorableVolumes, restoreHint } from '../trash/deleted-volumes.js';
 import type { ServiceDeps } from '../service-deps.js';
 
-/** A volume with an unreadable record is listed too, with the reason: Docker forgets volumes that a driver does not list. */
+/** Describes a volume whose record is unreadable. It must be listed too, because Docker forgets volumes that a driver does not list. */
 export function viewUnreadable({ name, createdAt, reason }: UnreadableVolume): VolumeView {
   return { name, mountpoint: '', createdAt, status: { state: 'unreadable', error: reason } };
 }
 
-/** Read them once for a list of volumes. */
+/** Reads the hosts of the cluster. Call it once for a list of volumes. */
 export function knownHosts({ records }: ServiceDeps): KnownHosts {
   return { nodes: records.nodeRecords(), nameOf: records.nodeNames() };
 }
 
-/** The output of `docker volume inspect`. It contains no secrets. */
+/** Returns the output of `docker volume inspect`. It contains no secrets. */
 export function viewVolume(
   deps: ServiceDeps,
   volume: VolumeRecord,
@@ -85,8 +86,15 @@ function placeOf(
   return { node, host: nameOf(node), target: hostPort(address, port), iqn };
 }
 
+interface RelatedRecords {
+  readonly target: TargetRecord | null;
+  readonly attachment: AttachmentRecord | null;
+  /** Why they cannot be read; null if they can. */
+  readonly damage: string | null;
+}
+
 /** Reports a damaged record as the volume's problem, so that the other volumes can still be listed. */
-function readRelated({ records }: ServiceDeps, { id }: VolumeRecord) {
+function readRelated({ records }: ServiceDeps, { id }: VolumeRecord): RelatedRecords {
   try {
     return { target: records.target(id), attachment: records.attachment(id), damage: null };
   } catch (reason) {

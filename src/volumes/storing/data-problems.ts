@@ -11,6 +11,8 @@ export interface Problem {
   readonly text: string;
   /** Its data is missing, so users may forget the volume. */
   readonly isLost?: boolean;
+  /** Containers on this host still use a dead device of the volume. */
+  readonly hasDeadDevice?: boolean;
 }
 
 type Deps = Pick<VolumeDeps, 'node' | 'records' | 'store' | 'protection' | 'targets' | 'access'>;

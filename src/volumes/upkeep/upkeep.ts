@@ -200,7 +200,7 @@ export class Upkeep {
     );
   }
 
-  /** A timer calls this often (data-files.ts). */
+  /** A timer calls this often (backing-file-watch.ts). */
   async checkDataFiles(ctx: Ctx, isQuiet = false): Promise<void> {
     await forEachConcurrently(await this.#files.check(isQuiet), RECONCILED_AT_ONCE, ({ id, name }) =>
       this.#reconcileNamed(ctx, name, new Set([id]), 'all'),
@@ -310,7 +310,7 @@ export class Upkeep {
     const { converger, work } = this.#deps;
     const problem =
       (await findDataProblem(ctx, this.#deps, volume)) ??
-      (await converger.using.deadDevices.problemOf(volume).then((text) => (text === null ? null : { text })));
+      (await converger.using.deadDevices.problemOf(volume));
     if (problem === null) work.problems.delete(volume.name);
     else work.problems.set(volume.name, problem);
     return problem === null;

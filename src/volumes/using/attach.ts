@@ -26,7 +26,7 @@ import {
 } from '../records/volume.js';
 import {
   rejectIfDuplicateNode,
-  usedByCopyError,
+  usedByCloneError,
   UsedElsewhereError,
   volumeInUseError,
   reservedError,
@@ -79,7 +79,7 @@ async function tryToAttach(
   const holder = volume && (await findHolder(ctx, deps, volume));
   if (holder && !isUnavailable(liveness, holder.node))
     return waitForRelease(deps, volume, holder, releasedBy);
-  if (holder) rejectIfTargetAway(deps, volume);
+  if (holder) rejectIfTargetUnavailable(deps, volume);
   const unreachable = volume && findUnreachable(deps, volume);
   if (unreachable) return unreachable;
   if (holder) return takeOver(ctx, deps, name, holder);
@@ -163,14 +163,17 @@ function findUnreachable({ records, liveness, node }: VolumeDeps, volume: Volume
   throw unreachable;
 }
 
-/** Taking the attachment over is useless while the node that stores the data is unavailable. @throws `unavailable` */
-function rejectIfTargetAway(deps: VolumeDeps, { id, name }: VolumeRecord): void {
+/**
+ * Taking the attachment over is useless while the node that stores the data is unavailable.
+ * @throws `unavailable`
+ */
+function rejectIfTargetUnavailable(deps: VolumeDeps, { id, name }: VolumeRecord): void {
   const target = deps.records.target(id);
-  const problem = target && awayProblem(deps, target);
+  const problem = target && unavailableHostProblem(deps, target);
   if (problem) throw new AppError('unavailable', `volume ${name} cannot be reached: ${problem}`);
 }
 
-/** What an initiator reports if the target rejects it because of a copy of this host (Initiator.pm). */
+/** What an initiator reports if the target rejects it because of a clone of this host (Initiator.pm). */
 const SAME_ID = 'another host with the same node ID';
 
 /**
@@ -180,9 +183,9 @@ const SAME_ID = 'another host with the same node ID';
 async function attachOverIscsi(ctx: Ctx, deps: VolumeDeps, wanted: WantedVolume): Promise<void> {
   await attachUnlessMoved(ctx, deps, wanted).catch((reason: unknown) => {
     const failure = AppError.from(reason);
-    if (failure.message.includes(SAME_ID)) throw usedByCopyError(wanted.volume.name, deps.node);
+    if (failure.message.includes(SAME_ID)) throw usedByCloneError(wanted.volume.name, deps.node);
     const { target, volume } = wanted;
-    const problem = target && (awayProblem(deps, target) ?? problemOfHost(deps, target));
+    const problem = target && (unavailableHostProblem(deps, target) ?? problemOfHost(deps, target));
     if (!problem) throw failure;
     const text = `volume ${volume.name} cannot be reached: ${problem} (${failure.message})`;
     throw new AppError(failure.code, text, { cause: reason });
@@ -213,8 +216,11 @@ async function attachUnlessMoved(
   }
 }
 
-/** Null unless the node that stores the data is known to be unavailable. */
-function awayProblem({ node, records, liveness }: VolumeDeps, target: TargetRecord): string | null {
+/** Says that the node that stores the data is unavailable. Returns null unless that is known. */
+function unavailableHostProblem(
+  { node, records, liveness }: VolumeDeps,
+  target: TargetRecord,
+): string | null {
   const unavailableMs = target.node === node ? 0 : (liveness.unavailableMs(target.node) ?? 0);
   if (unavailableMs === 0) return null;
   const where = records.nodeName(target.node);
@@ -236,8 +242,9 @@ const LOCK_MS = 5000;
 const LOCK_POLL_MS = 20;
 
 /**
- * For the host that stores the data. There, the lock on the backing file decides who may write (direct-access.ts), so a mount works
- * without etcd: the host records the attachment locally, and in etcd when that is available again.
+ * Acquires the attachment on the host that stores the data. There, the lock on the backing file decides who may write
+ * (direct-access.ts), so a mount works without etcd: the host records the attachment locally, and in etcd when that is
+ * available again.
  *
  * `released`: this host was the last to use the volume, so its last CHAP account can be used again, and the target needs no change.
  * @throws as `acquireAttachment` does, unless etcd is unavailable and no other host can have the volume
@@ -256,8 +263,8 @@ export async function acquireDirectAttachment(
   const last = admitted?.onlyFrom === undefined ? (admitted ?? undefined) : undefined;
   const limited = isFree ? withDeadline(ctx, CLAIM_MS) : ctx;
   await acquireAttachment(limited, deps, volume.name, last).catch(async (reason: unknown) => {
-    const isEtcdAway = hasCode(reason, 'unavailable', 'deadline_exceeded', 'no_leader', 'canceled');
-    if (!isFree || !isEtcdAway || ctx.signal.aborted) throw reason;
+    const isEtcdUnavailable = hasCode(reason, 'unavailable', 'deadline_exceeded', 'no_leader', 'canceled');
+    if (!isFree || !isEtcdUnavailable || ctx.signal.aborted) throw reason;
     if (!(await attachWithoutEtcd(ctx, deps, volume))) throw reason;
   });
 }
@@ -276,6 +283,7 @@ async function attachWithoutEtcd(ctx: Ctx, deps: VolumeDeps, volume: VolumeRecor
   return true;
 }
 
+/** Attaches the block device of the volume, directly or over iSCSI. */
 export function attachDevice(ctx: Ctx, deps: VolumeDeps, wanted: WantedVolume): Promise<void> {
   return wanted.access === 'direct' ? attachHere(ctx, deps, wanted) : attachOverIscsi(ctx, deps, wanted);
 }

@@ -2,7 +2,7 @@
  * Remembers devices that failed, or that the plugin had to remove, while containers used them. New containers get the volume on
  * a new device. The earlier containers keep the dead device and its I/O errors until they stop.
  *
- * The plugin cannot see the mounts of containers, and loses its own when it is disabled. So it notes the devices in a file, in a
+ * The plugin cannot see the mounts of containers, and loses its own when it is disabled. So it records the devices in a file, in a
  * directory that is empty after a boot.
  */
 import { readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
@@ -12,9 +12,14 @@ import type { DeadFileSystem } from '../../dataplane/file-systems/file-systems.j
 import { AppError } from '../../errors.js';
 import { attempt } from '../../lib/attempt.js';
 import type { VolumeRecord } from '../../state/records.js';
+import type { Problem } from '../storing/data-problems.js';
 
-/** Part of the problem of a dead device. */
-export const STILL_USED = 'running containers that still use it get I/O errors';
+/** A mount has failed while containers still use a dead device of the volume. */
+export class DeadDeviceError extends AppError {
+  constructor(message: string, cause: unknown) {
+    super('in_use', message, { cause });
+  }
+}
 
 interface KnownDevice {
   readonly device: string;
@@ -36,8 +41,9 @@ const shape = z.object({
   dead: z.record(z.string(), z.array(known.extend({ what: z.string(), notedAtMs: z.number() }))),
 });
 
+/** The dead devices of each volume, and the device that its containers get now. */
 export class DeadDevices {
-  /** Must not throw. */
+  /** Is called each time that a device has died. It must not throw. */
   onDeath: () => void = () => undefined;
   readonly #file: string;
   readonly #isInUse: IsDeviceInUse;
@@ -91,17 +97,20 @@ export class DeadDevices {
   async explain(volume: VolumeRecord, reason: unknown): Promise<never> {
     const problem = await this.problemOf(volume);
     if (problem === null) throw reason;
-    throw new AppError('in_use', `${problem} (${AppError.from(reason).message})`, { cause: reason });
+    throw new DeadDeviceError(`${problem.text} (${AppError.from(reason).message})`, reason);
   }
 
-  /** Null unless a container still uses a dead device: then it forgets them. The caller holds the volume's lock. */
-  async problemOf({ id, name }: VolumeRecord): Promise<string | null> {
+  /**
+   * Describes the dead device that a container still uses. If there is none, it forgets the volume's dead devices and returns null.
+   * The caller holds the volume's lock.
+   */
+  async problemOf({ id, name }: VolumeRecord): Promise<Problem | null> {
     const dead = await this.stillUsed(id);
     if (dead) {
-      return (
-        `the device of volume ${name} ${dead.what}; ${STILL_USED}: stop all containers ` +
-        'that use the volume. The next start gets a new device with a checked file system'
-      );
+      const text =
+        `the device of volume ${name} ${dead.what}; running containers that still use it get I/O errors: stop all containers ` +
+        'that use the volume. The next start gets a new device with a checked file system';
+      return { text, hasDeadDevice: true };
     }
     if (this.#dead.delete(id)) this.#save();
     return null;
@@ -123,13 +132,13 @@ export class DeadDevices {
     this.onDeath();
   }
 
-  /** Synchronous, because the directory is in memory. If it fails, only the next process lacks the note. */
+  /** Writes synchronously, because the directory is in memory. If that fails, only the next process misses these devices. */
   #save(): void {
-    const notes = { mounted: Object.fromEntries(this.#mounted), dead: Object.fromEntries(this.#dead) };
+    const devices = { mounted: Object.fromEntries(this.#mounted), dead: Object.fromEntries(this.#dead) };
     attempt(() => {
       if (this.#mounted.size + this.#dead.size === 0) rmSync(this.#file, { force: true });
       else {
-        writeFileSync(`${this.#file}.new`, JSON.stringify(notes), { mode: 0o600 });
+        writeFileSync(`${this.#file}.new`, JSON.stringify(devices), { mode: 0o600 });
         renameSync(`${this.#file}.new`, this.#file);
       }
     });

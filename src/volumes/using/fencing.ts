@@ -3,7 +3,7 @@ import type { Ctx } from '../../context.js';
 import type { DeadFileSystem } from '../../dataplane/file-systems/file-systems.js';
 import type { VolumeDeps } from '../deps.js';
 
-/** For a host that has lost the volume to another one. Containers that have it mounted get I/O errors. */
+/** Detaches the device of a volume that this host has lost to another one. Containers that have it mounted get I/O errors. */
 export async function detachByForce(
   ctx: Ctx,
   deps: Pick<VolumeDeps, 'access' | 'fileSystems' | 'paths'>,
@@ -14,7 +14,10 @@ export async function detachByForce(
   await endCachedReads(ctx, deps, volumeId, dead);
 }
 
-/** For a dead device: the files that this host has in its cache are outdated as soon as anybody writes through another device. */
+/**
+ * Shuts down the file system of a dead device. The files that this host has in its cache are outdated as soon as anybody writes
+ * through another device.
+ */
 export async function endCachedReads(
   ctx: Ctx,
   { fileSystems, paths }: Pick<VolumeDeps, 'fileSystems' | 'paths'>,

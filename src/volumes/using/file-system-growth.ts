@@ -111,13 +111,19 @@ async function giveUpOfflineGrowth(
   });
 }
 
-/** Checks the pool before `e2fsck -y`, which may discard what it cannot read or write. @throws if the pool is full or has failed */
+/**
+ * Checks the pool before `e2fsck -y`, which may discard what it cannot read or write.
+ * @throws if the pool is full or has failed
+ */
 export async function requirePoolForRepair(deps: VolumeDeps, volume: VolumeRecord): Promise<void> {
   if (isStoredOn(volume, deps.node)) await deps.store.requireSpace(activeReplica(volume).pool);
   await rejectFullPool(deps, volume);
 }
 
-/** A file system writes its new metadata while it grows. If that fails, it is damaged. @throws `no_space` */
+/**
+ * A file system writes its new metadata while it grows. If that fails, it is damaged.
+ * @throws `no_space`
+ */
 async function rejectFullPool({ node, records, store }: VolumeDeps, volume: VolumeRecord): Promise<void> {
   const { node: host, pool } = activeReplica(volume);
   const space = isStoredOn(volume, node)

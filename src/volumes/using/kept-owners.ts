@@ -13,6 +13,7 @@ import type { Engine } from '../../docker/engine.js';
 import { unlessAborted } from '../../lib/sleep.js';
 import type { VolumeRecord } from '../../state/records.js';
 
+/** What it takes to find a copy of Docker, and to restore the owner. */
 export interface KeptOwnersDeps {
   readonly fileSystems: Pick<FileSystems, 'isEmpty' | 'restoreOwner'>;
   readonly paths: Pick<HostPaths, 'mountpoint'>;
@@ -28,6 +29,7 @@ interface Mount {
 /** Short, because a stopping engine waits for its unmounts, and does not answer. The volume may not answer either. */
 const RESTORE_MS = 3000;
 
+/** Remembers which mounts found the volume empty, and restores its owner when they end. */
 export class KeptOwners {
   readonly #deps: KeptOwnersDeps;
   /** By mount ID. */

@@ -25,72 +25,128 @@ type Mounts = ReadonlyMap<string, number>;
 /** Stands for the mounts that this process has not seen: those of an earlier process, and of containers without a count. */
 const UNSEEN = '';
 
-export type MountCounts = Awaited<ReturnType<typeof loadMountCounts>>;
+/** Where the counts are saved, and how to tell that the engine has restarted. */
+interface CountsOptions {
+  readonly file: string;
+  readonly bootId: string;
+  readonly log: Log;
+  readonly readEngineRun: () => string;
+}
 
 /**
- * Starts empty if the file is missing, damaged or from an earlier boot.
- * @param readEngineRun see docker/engine-run.ts
+ * Loads the counts of the previous process. They are empty if the file is missing, damaged or from an earlier boot.
+ * @param readEngineRun identifies the current run of the engine (docker/engine-run.ts)
  */
-export async function loadMountCounts(file: string, bootId: string, log: Log, readEngineRun = () => '') {
-  const stored = await read(file, bootId, log);
-  const { volumes } = stored;
-  const { mountsOf, set, total, expected } = countIn(volumes);
-  const origins = new MountOrigins(stored, readEngineRun);
-  const save = createWriter(file, () => textOf(bootId, { engineRun: origins.engineRun, volumes }));
-  return {
-    ...{ total, expected },
-    originOf: (volumeId: string) => origins.of(volumeId),
-    volumes: () => [...volumes.keys()],
-    /**
-     * @throws `unavailable` if the count cannot be saved. Then the mount is not counted: the engine sends no unmount for it.
-     */
-    async add(volumeId: string, mountId: string): Promise<void> {
-      const count = () => mountsOf(volumeId).get(mountId) ?? 0;
-      origins.followEngine();
-      set(volumeId, mountId, count() + 1);
-      try {
-        await failPoint('before count add');
-        await save();
-        await failPoint('after count add');
-      } catch (reason) {
-        set(volumeId, mountId, count() - 1);
-        throw AppError.from(reason, 'unavailable', notWritten(file));
-      }
-    },
-    /** An unknown mount id counts as one of the unseen mounts. Returns false if there is none. */
-    async drop(volumeId: string, mountId: string): Promise<boolean> {
-      const mounts = mountsOf(volumeId);
-      const id = mounts.has(mountId) ? mountId : UNSEEN;
-      const count = mounts.get(id) ?? 0;
-      if (count === 0) return false;
-      set(volumeId, id, count - 1);
-      // The unmount succeeds anyway: after a restart, upkeep.ts compares the counts with the containers.
-      await failPoint('before count drop');
-      await save().catch((err: unknown) => {
-        log.warn({ err }, `${notWritten(file)}: the plugin counts them again when it restarts`);
-      });
-      await failPoint('after count drop');
-      return true;
-    },
-    /** Removes all counts of the volume. If `keep` is given, then counts one mount with that id. */
-    async clear(volumeId: string, keep?: string): Promise<void> {
-      const hadCounts = volumes.delete(volumeId);
-      if (keep !== undefined) set(volumeId, keep, 1);
-      if (hadCounts) await save();
-    },
-    /**
-     * Corrects the number of unseen mounts. `holders`: the number of containers that use the volume. `isQuiet`: no other container
-     * can be starting with it, so there are no more mounts than holders.
-     */
-    adopt(volumeId: string, holders: number, isQuiet = true): void {
-      const unseen = mountsOf(volumeId).get(UNSEEN) ?? 0;
-      const missing = Math.max(0, holders - (total(volumeId) - unseen));
-      if (missing === unseen || (missing < unseen && !isQuiet)) return;
-      set(volumeId, UNSEEN, missing);
-      // If this fails, the next process corrects the number again.
-      save().catch(() => undefined);
-    },
-  };
+export async function loadMountCounts(
+  file: string,
+  bootId: string,
+  log: Log,
+  readEngineRun = () => '',
+): Promise<MountCounts> {
+  return new MountCounts(await read(file, bootId, log), { file, bootId, log, readEngineRun });
+}
+
+/** The mounts of each volume on this host. Each change is saved before its call returns, except that of `adopt`. */
+export class MountCounts {
+  /** IDs of the volumes that Docker is about to mount (preparation.ts). They are never saved. */
+  readonly expected = new Set<string>();
+  readonly #volumes: Stored['volumes'];
+  readonly #origins: MountOrigins;
+  readonly #options: CountsOptions;
+  readonly #save: () => Promise<void>;
+
+  constructor(stored: Stored, options: CountsOptions) {
+    this.#volumes = stored.volumes;
+    this.#origins = new MountOrigins(stored, options.readEngineRun);
+    this.#options = options;
+    this.#save = createWriter(options.file, () =>
+      textOf(options.bootId, { engineRun: this.#origins.engineRun, volumes: this.#volumes }),
+    );
+  }
+
+  /** Returns the number of the volume's mounts. */
+  total(volumeId: string): number {
+    return sum(this.#mountsOf(volumeId).values());
+  }
+
+  /** Returns where the newest of the volume's mounts comes from. */
+  originOf(volumeId: string): MountOrigin {
+    return this.#origins.of(volumeId);
+  }
+
+  /** Returns the IDs of the volumes that have mounts. */
+  volumes(): string[] {
+    return [...this.#volumes.keys()];
+  }
+
+  /**
+   * Counts a mount.
+   * @throws `unavailable` if the count cannot be saved. Then the mount is not counted: the engine sends no unmount for it.
+   */
+  async add(volumeId: string, mountId: string): Promise<void> {
+    this.#origins.followEngine();
+    this.#set(volumeId, mountId, this.#countOf(volumeId, mountId) + 1);
+    try {
+      await failPoint('before count add');
+      await this.#save();
+      await failPoint('after count add');
+    } catch (reason) {
+      this.#set(volumeId, mountId, this.#countOf(volumeId, mountId) - 1);
+      throw AppError.from(reason, 'unavailable', notWritten(this.#options.file));
+    }
+  }
+
+  /** Counts an unmount. An unknown mount id counts as one of the unseen mounts. Returns false if there is none. */
+  async drop(volumeId: string, mountId: string): Promise<boolean> {
+    const { file, log } = this.#options;
+    const id = this.#mountsOf(volumeId).has(mountId) ? mountId : UNSEEN;
+    const count = this.#countOf(volumeId, id);
+    if (count === 0) return false;
+    this.#set(volumeId, id, count - 1);
+    // The unmount succeeds anyway: after a restart, upkeep.ts compares the counts with the containers.
+    await failPoint('before count drop');
+    await this.#save().catch((err: unknown) => {
+      log.warn({ err }, `${notWritten(file)}: the plugin counts them again when it restarts`);
+    });
+    await failPoint('after count drop');
+    return true;
+  }
+
+  /** Removes all counts of the volume. If `keep` is given, then counts one mount with that id. */
+  async clear(volumeId: string, keep?: string): Promise<void> {
+    const hadCounts = this.#volumes.delete(volumeId);
+    if (keep !== undefined) this.#set(volumeId, keep, 1);
+    if (hadCounts) await this.#save();
+  }
+
+  /**
+   * Corrects the number of unseen mounts.
+   * @param holders the number of containers that use the volume
+   * @param isQuiet no other container can be starting with it, so there are no more mounts than holders
+   */
+  adopt(volumeId: string, holders: number, isQuiet = true): void {
+    const unseen = this.#countOf(volumeId, UNSEEN);
+    const missing = Math.max(0, holders - (this.total(volumeId) - unseen));
+    if (missing === unseen || (missing < unseen && !isQuiet)) return;
+    this.#set(volumeId, UNSEEN, missing);
+    // If this fails, the next process corrects the number again.
+    this.#save().catch(() => undefined);
+  }
+
+  #mountsOf(volumeId: string): Mounts {
+    return this.#volumes.get(volumeId) ?? new Map<string, number>();
+  }
+
+  #countOf(volumeId: string, mountId: string): number {
+    return this.#mountsOf(volumeId).get(mountId) ?? 0;
+  }
+
+  #set(volumeId: string, mountId: string, count: number): void {
+    const others = [...this.#mountsOf(volumeId)].filter(([id]) => id !== mountId);
+    const mounts = new Map(count > 0 ? [...others, [mountId, count]] : others);
+    if (mounts.size > 0) this.#volumes.set(volumeId, mounts);
+    else this.#volumes.delete(volumeId);
+  }
 }
 
 /**
@@ -147,22 +203,6 @@ function asUnseen(counts: Iterable<number>): Mounts {
 }
 
 const notWritten = (file: string) => `cannot write ${file}, which counts the containers that use each volume`;
-
-function countIn(volumes: Map<string, Mounts>) {
-  const mountsOf = (volumeId: string): Mounts => volumes.get(volumeId) ?? new Map<string, number>();
-  return {
-    mountsOf,
-    /** IDs of the volumes that Docker is about to mount (using/preparation.ts). They are never saved. */
-    expected: new Set<string>(),
-    total: (volumeId: string) => sum(mountsOf(volumeId).values()),
-    set: (volumeId: string, mountId: string, count: number): void => {
-      const others = [...mountsOf(volumeId)].filter(([id]) => id !== mountId);
-      const mounts = new Map(count > 0 ? [...others, [mountId, count]] : others);
-      if (mounts.size > 0) volumes.set(volumeId, mounts);
-      else volumes.delete(volumeId);
-    },
-  };
-}
 
 /** Returns a function that writes the text of that moment. Writes follow each other. */
 function createWriter(file: string, textOf: () => string): () => Promise<void> {

@@ -15,6 +15,7 @@ import type { VolumeRecord } from '../../state/records.js';
 import type { WantedVolume } from '../converge/wanted.js';
 import { mustFileSystemGrow } from '../records/growth.js';
 
+/** What this host observes of the device and the mount of a volume. */
 export interface ObservedUse {
   readonly device: {
     readonly present: boolean;
@@ -37,6 +38,7 @@ export interface ObservedUse {
   } | null;
 }
 
+/** A step that using.ts carries out. */
 export type UsingStep =
   | 'acquireAttachment'
   | 'attachDevice'
@@ -52,6 +54,7 @@ export type UsingStep =
   | 'detachDevice'
   | 'releaseAttachment';
 
+/** Returns the next steps towards a mounted volume if it has holders on this host, and otherwise towards its release. */
 export function planUsing(wanted: WantedVolume, observed: ObservedUse): UsingStep[] {
   if (observed.device.superseded) return ['fenceDevice'];
   switch (wanted.volume.status) {

@@ -28,6 +28,7 @@ const LIST_MS = 1000;
 const WAIT_MS = 500;
 const MOST_VOLUMES = 16;
 
+/** Mounts the other volumes of a starting container before Docker asks for them. */
 export class Preparation {
   readonly #deps: ServiceDeps;
   /** By volume name. */

@@ -15,6 +15,7 @@ const FLUSH_MS = 45_000;
 const RELEASE_MS = 50_000;
 const POLL_MS = 250;
 
+/** Releases volumes, and lets a new mount interrupt that. */
 export class Releases {
   readonly #deps: ServiceDeps;
   /** By volume name: ends the wait of all unmounts in progress. */
@@ -37,7 +38,10 @@ export class Releases {
     this.#interruptions.delete(name);
   }
 
-  /** The caller holds the volume's lock. Never throws: the timer releases what remains, also if the next mount fails. */
+  /**
+   * Flushes the volume, then unmounts and detaches it.
+   * The caller holds the volume's lock. Never throws: the timer releases what remains, also if the next mount fails.
+   */
   async release(volume: VolumeRecord, nextMount: AbortSignal): Promise<void> {
     await this.#flush(volume, nextMount);
     await this.#deps.work.tryConverge(volume.name, RELEASE_MS, { until: nextMount });
@@ -48,13 +52,13 @@ export class Releases {
     const { id, name } = volume;
     const { background, fileSystems, liveness, node, paths } = this.#deps;
     const host = storingNode(volume) ?? node;
-    const away = new AbortController();
+    const unavailable = new AbortController();
     const checkHost = () => {
-      if (host !== node && isUnavailable(liveness, host)) away.abort();
+      if (host !== node && isUnavailable(liveness, host)) unavailable.abort();
     };
     checkHost();
     const timer = setInterval(checkHost, POLL_MS);
-    const signal = AbortSignal.any([background.signal, nextMount, away.signal]);
+    const signal = AbortSignal.any([background.signal, nextMount, unavailable.signal]);
     try {
       await fileSystems.flush(withDeadline({ ...background, signal }, FLUSH_MS), paths.mountpoint(id));
     } catch (err) {

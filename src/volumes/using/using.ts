@@ -41,6 +41,7 @@ const RECHECK_MS = 40;
 
 const ABSENT: Device = { kind: 'iscsi', state: 'absent', path: null, epoch: null, isFor: () => false };
 
+/** Observes the device and the mount of a volume, and has one function for each step of using. */
 export class Using {
   readonly deadDevices: DeadDevices;
   readonly #deps: VolumeDeps;
@@ -219,7 +220,7 @@ export class Using {
     ctx.log.warn({ volume: volume.name }, `removing the device from this host because ${why}`);
     if (device !== null) await this.deadDevices.note(volume.id, device, `was removed because ${why}`);
     await this.#deps.counts.clear(volume.id, options.newMount);
-    // From the note, because the device is unknown if an earlier attempt has already stopped its initiator.
+    // The device comes from `deadDevices`, because it is unknown here if an earlier attempt has already stopped its initiator.
     await detachByForce(ctx, this.#deps, volume.id, this.deadDevices.fileSystemOf(volume));
   }
 
@@ -242,7 +243,7 @@ export class Using {
   }
 }
 
-/** An existing device keeps its kind of access: containers may have it mounted. */
+/** Chooses between direct access and iSCSI. An existing device keeps its kind, because containers may have it mounted. */
 export function chooseAccess(
   { node, accessMode }: VolumeDeps,
   volume: VolumeRecord,

@@ -8,7 +8,10 @@ interface Deps extends Pick<VolumeDeps, 'engine' | 'records'> {
   readonly converger: Converger;
 }
 
-/** A container that began to run after the death has the volume's new device. @throws `unavailable` */
+/**
+ * Lists the containers with a dead device. One that began to run after the death has the volume's new device.
+ * @throws `unavailable`
+ */
 export async function findDeadDeviceUsers(
   ctx: Ctx,
   { converger, engine, records }: Deps,

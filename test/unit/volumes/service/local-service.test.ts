@@ -1249,7 +1249,6 @@ describe('a pool whose disk is not mounted', () => {
     const removing = JSON.stringify({
       ...(JSON.parse(value) as object),
       status: 'removing',
-      neverReady: false,
     });
     await memory.transact(ctx, { if: [{ key, modRevision }], then: [{ put: key, value: removing }] });
     plane.world.emptyPool = true;

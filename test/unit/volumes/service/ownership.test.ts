@@ -4,7 +4,7 @@ import type { HostInventory } from '../../../../src/inventory/inventory.js';
 import { createLog } from '../../../../src/log.js';
 import type { VolumeRecord } from '../../../../src/state/records.js';
 import type { ServiceDeps } from '../../../../src/volumes/service-deps.js';
-import { rejectIfOwned } from '../../../../src/volumes/service/removal.js';
+import { rejectIfOwned } from '../../../../src/volumes/service/ownership.js';
 
 const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
 /** The request of the test has revision 10. The volume was created at revision 5. */

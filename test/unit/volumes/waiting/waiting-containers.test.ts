@@ -7,7 +7,7 @@ import { keys } from '../../../../src/state/keys.js';
 import { openRecordCache, type RecordCache } from '../../../../src/state/record-cache.js';
 import { VolumeRecords } from '../../../../src/volumes/records/volume-records.js';
 import { withActiveReplica } from '../../../../src/volumes/records/volume.js';
-import { usedByCopyError } from '../../../../src/volumes/volume-errors.js';
+import { usedByCloneError } from '../../../../src/volumes/volume-errors.js';
 import { type FakeContainer, StartingEngine } from '../../../fakes/starting-engine.js';
 import { createVolumeHost, ctx, type VolumeHost, type VolumeProcess } from '../../../fakes/volume-host.js';
 import { eventually } from '../../../support/eventually.js';
@@ -314,7 +314,7 @@ describe('after another host has used its volume, a container', () => {
 
   it('stays down if its start was refused, and the volume is free again', async () => {
     engine.create('app', { volumes: ['db'] });
-    broken.set(idOf('db'), usedByCopyError('db', 'node-a'));
+    broken.set(idOf('db'), usedByCloneError('db', 'node-a'));
     await engine.start('app');
     await isHeldBack();
   });
