@@ -21,7 +21,6 @@ import { createPolicyDirectory } from '../registrator/policies/user-policies.js'
 import { Registrator, type RegistratorStats } from '../registrator/registrator.js';
 import type { NodeIdentity } from '../startup/node-identity.js';
 import type { SharedState } from '../startup/shared-state.js';
-import type { State } from '../state/state.js';
 import { withTargetFacts } from './target-facts.js';
 
 /** What the registrator needs in the plugin. */
@@ -29,25 +28,38 @@ export interface PluginRegistratorDeps {
   readonly config: Config;
   readonly engine: Pick<Engine, 'info'>;
   readonly identity: NodeIdentity;
-  readonly state: State;
-  readonly stream: Pick<EventStream, 'subscribe'>;
   readonly paths: HostPaths;
   readonly roles: Pick<RoleContainers, 'observe' | 'isAsleep'>;
-  readonly shared: Pick<SharedState, 'cluster'>;
+  readonly shared: Pick<SharedState, 'state' | 'cluster'>;
+}
+
+/** Where the registrator gets Docker's events, and whom it tells about each call of a policy. */
+export interface RegistratorEvents {
+  readonly stream: Pick<EventStream, 'subscribe'>;
   readonly evaluated: (evaluation: PolicyCall) => void;
 }
 
+/** The registrator of the plugin, which may still be starting. */
+export interface PluginRegistrator {
+  /** Returns its state. That is null until the engine has answered for the first time, and if the registrator is turned off. */
+  stats(): RegistratorStats | null;
+  close(): Promise<void>;
+}
+
 /** Starts the registrator in the background, unless the setting POLICIES turns it off. */
-export function startPluginRegistrator(ctx: Ctx, deps: PluginRegistratorDeps) {
+export function startPluginRegistrator(
+  ctx: Ctx,
+  deps: PluginRegistratorDeps,
+  events: RegistratorEvents,
+): PluginRegistrator {
   const { defaults } = deps.config.policies;
   let running: Registrator | null = null;
   const starting =
     defaults &&
     retryUntilDone(ctx, 'start the registrator', async () => {
-      running = await start(ctx, deps, defaults);
+      running = await start(ctx, deps, events, defaults);
     }).catch(() => undefined);
   return {
-    /** Null until the engine has answered for the first time, and if the registrator is turned off. */
     stats: (): RegistratorStats | null => running?.stats() ?? null,
     async close(): Promise<void> {
       await starting;
@@ -59,9 +71,11 @@ export function startPluginRegistrator(ctx: Ctx, deps: PluginRegistratorDeps) {
 async function start(
   ctx: Ctx,
   deps: PluginRegistratorDeps,
+  { stream, evaluated }: RegistratorEvents,
   defaults: readonly BuiltInName[],
 ): Promise<Registrator> {
-  const { config, engine, identity, state, stream, paths, roles, evaluated } = deps;
+  const { config, engine, identity, paths, roles } = deps;
+  const { state } = deps.shared;
   const { hostname } = await engine.info(ctx);
   // Prefers the address that this host advertises to its cluster: TARGET_ADDRESS may be in a network for volumes only, or
   // loopback on a single host.

@@ -11,37 +11,56 @@ import { roleInEvent } from '../lib/container-labels.js';
 import type { NodeIdentity } from '../startup/node-identity.js';
 import { Journal } from '../registrator/journal.js';
 import { createMetrics } from '../registrator/metrics.js';
-import { Heartbeat, type HeartbeatOptions } from './heartbeat.js';
-import { type PluginRegistratorDeps, startPluginRegistrator } from './plugin-registrator.js';
+import { Heartbeat, type NodeDescription } from './heartbeat.js';
+import { startPluginRegistrator } from './plugin-registrator.js';
 import { keys } from '../state/keys.js';
 import { settingsOf } from '../volumes/records/known-volumes.js';
-import { type LinkRecord, records } from '../state/records.js';
+import type { LinkRecord } from '../state/records.js';
 import type { RecordCache } from '../state/record-cache.js';
-import type { State } from '../state/state.js';
 import type { Liveness } from '../volumes/records/liveness.js';
 import type { Upkeep } from '../volumes/upkeep/upkeep.js';
 import type { VolumeUse } from '../volumes/space/volume-use.js';
 import type { WaitingContainers } from '../volumes/waiting/waiting-containers.js';
+import type { Config } from '../config/config.js';
+import type { HostPaths } from '../dataplane/host-paths.js';
+import type { RoleContainers } from '../dataplane/roles/role-container.js';
+import type { SharedState } from '../startup/shared-state.js';
+import type { SpaceReports } from '../volumes/space/space-reports.js';
+import type { DuplicateNode } from './duplicate-node.js';
 
 /** What the reports about this host need. */
-export interface ReporterDeps
-  extends
-    Omit<PluginRegistratorDeps, 'stream' | 'evaluated'>,
-    Pick<
-      HeartbeatOptions,
-      'isInUse' | 'problems' | 'lostVolumes' | 'spaces' | 'duplicate' | 'boot' | 'isAlone'
-    > {
-  readonly engine: Engine;
-  readonly cache: Pick<RecordCache, 'get' | 'onChange'>;
-  readonly isHealthy: () => boolean;
-  readonly use: Pick<VolumeUse, 'all' | 'pools'>;
-  readonly liveness: Pick<Liveness, 'onHeartbeat'>;
-  /** Ends the pause before the next check of etcd. Called when somebody has removed etcd's container. */
-  readonly etcdCheck: { request(): void };
+export interface ReporterDeps {
+  readonly config: Config;
+  readonly identity: NodeIdentity;
+  /** The version of the plugin. */
   readonly version: string;
+  /** Changes when the host restarts (duplicate-node.ts). */
+  readonly boot: string;
+  /** True if no other host can use shared state. */
+  readonly isAlone: boolean;
+  readonly duplicate: DuplicateNode;
   readonly linkRecord: LinkRecord | null;
-  readonly upkeep: Pick<Upkeep, 'hear'>;
+  readonly engine: Engine;
+  readonly paths: HostPaths;
+  readonly shared: Pick<SharedState, 'state' | 'cluster'>;
+  readonly cache: Pick<RecordCache, 'get' | 'onChange'>;
+  readonly liveness: Pick<Liveness, 'onHeartbeat'>;
+  readonly roles: Pick<RoleContainers, 'observe' | 'isAsleep'>;
+  readonly use: Pick<VolumeUse, 'all' | 'pools'>;
+  readonly spaces: Pick<SpaceReports, 'forRecord'>;
+  readonly upkeep: Pick<Upkeep, 'hear' | 'hasMounts'>;
   readonly waiting: Pick<WaitingContainers, 'hear' | 'problems'>;
+  /** Returns the problems of volumes on this host, by volume name. */
+  readonly problems: () => Readonly<Record<string, string>>;
+  /** Returns the names of the volumes whose data is missing on this host. */
+  readonly lostVolumes: () => readonly string[];
+}
+
+/** How the reporter reaches the other background tasks. */
+export interface ReporterCallbacks {
+  readonly isHealthy: () => boolean;
+  /** Is called when somebody has removed etcd's container. */
+  readonly onEtcdRemoved: () => void;
 }
 
 /** Metrics in the format of Prometheus. */
@@ -68,43 +87,31 @@ export interface Reporter {
 const NODE_INTERVAL_MS = 30_000;
 
 /** Starts to follow Docker's events, and to report about this host. */
-export function startReporter(ctx: Ctx, deps: ReporterDeps): Reporter {
-  const { config, identity, state, paths } = deps;
+export function startReporter(ctx: Ctx, deps: ReporterDeps, callbacks: ReporterCallbacks): Reporter {
+  const { config, paths } = deps;
   const stream = new EventStream({ socketPath: paths.view(config.dockerSocket), log: ctx.log });
-  const { maxCount, maxAgeMs, includeRoutine } = config.events;
-  const journal = new Journal({
-    state,
-    stream,
-    node: identity.node,
-    log: ctx.log,
-    limits: { maxRecords: maxCount, maxAgeMs, includeRoutine },
-  });
+  const { journal, inventory } = recordContainers(ctx, deps, stream);
   const node = keepNodeRecord(ctx, deps);
-  const inventory = new InventoryReporter({ ...deps, stream, node: identity.node, log: ctx.log });
   const metrics = createMetrics(() => {
     const found = registrator.stats();
-    const source = {
+    return {
       stream: stream.stats(),
       journal: journal.stats(),
-      healthy: deps.isHealthy(),
+      healthy: callbacks.isHealthy(),
       volumes: deps.use.all(),
       pools: deps.use.pools(),
+      ...(found && { registrator: found }),
     };
-    return found ? { ...source, registrator: found } : source;
   });
   stream.subscribe((item) => {
     metrics.event(item, Date.now());
     deps.upkeep.hear(item);
     deps.waiting.hear(item);
-    if (item.kind === 'event' && isEtcdRemoved(item.event)) deps.etcdCheck.request();
+    if (item.kind === 'event' && isEtcdRemoved(item.event)) callbacks.onEtcdRemoved();
   });
-  const registrator = startPluginRegistrator(ctx, { ...deps, stream, evaluated: metrics.evaluated });
+  const registrator = startPluginRegistrator(ctx, deps, { stream, evaluated: metrics.evaluated });
   return {
-    stats: (): ObservedMessage => ({
-      stream: stream.stats(),
-      journal: journal.stats(),
-      registrator: registrator.stats(),
-    }),
+    stats: () => ({ stream: stream.stats(), journal: journal.stats(), registrator: registrator.stats() }),
     reportVolumes: followVolumes(deps, node),
     isCutOff: () => node.isLost,
     hearsEvents: () => stream.stats().connected,
@@ -114,6 +121,19 @@ export function startReporter(ctx: Ctx, deps: ReporterDeps): Reporter {
       stream.close();
       await Promise.all([journal.close(), node.close(), inventory.close(), registrator.close()]);
     },
+  };
+}
+
+/** Starts to write the events and the list of this host's containers into shared state. */
+function recordContainers(
+  { log }: Ctx,
+  { config, duplicate, engine, identity: { node }, shared: { state } }: ReporterDeps,
+  stream: EventStream,
+): { readonly journal: Journal; readonly inventory: InventoryReporter } {
+  const { maxCount: maxRecords, maxAgeMs, includeRoutine } = config.events;
+  return {
+    journal: new Journal({ state, stream, node, log, limits: { maxRecords, maxAgeMs, includeRoutine } }),
+    inventory: new InventoryReporter({ state, stream, node, log, engine, duplicate }),
   };
 }
 
@@ -145,32 +165,25 @@ function isEtcdRemoved({ type, action, attributes }: DockerEvent): boolean {
 }
 
 function keepNodeRecord(ctx: Ctx, deps: ReporterDeps): Heartbeat {
-  const { config, engine, identity, cache, paths } = deps;
+  const { config, identity, cache, shared } = deps;
   const heartbeat = new Heartbeat({
-    ...deps,
+    state: shared.state,
     node: identity.node,
     address: config.targetAddress,
+    boot: deps.boot,
+    duplicate: deps.duplicate,
+    isAlone: deps.isAlone,
     log: ctx.log,
     intervalMs: NODE_INTERVAL_MS,
+    spaces: deps.spaces,
+    problems: deps.problems,
+    lostVolumes: deps.lostVolumes,
     containerProblems: () => deps.waiting.problems(),
-    isLeaving: () => deps.shared.cluster?.isLeaving === true,
-    describe: async () => {
-      const info = await engine.info(ctx);
-      return {
-        id: identity.node,
-        hostname: info.hostname,
-        address: config.targetAddress,
-        engineVersion: info.version,
-        pluginVersion: deps.version,
-        pools: await readPools(paths),
-        // Labels from `docker openebs node label` override the setting NODE_LABELS, which overrides labels of the engine.
-        labels: { ...info.labels, ...config.nodeLabels, ...settingsOf(cache, identity.node).labels },
-        facts: info.facts,
-        link: deps.linkRecord,
-      };
-    },
+    isInUse: () => deps.upkeep.hasMounts(),
+    isLeaving: () => shared.cluster?.isLeaving === true,
+    describe: () => describeNode(ctx, deps),
   });
-  // Finds out at once if another host with this node ID has written it.
+  // The refresh finds out at once whether another host with this node ID has written the heartbeat.
   deps.liveness.onHeartbeat((node) => {
     if (node === identity.node) void heartbeat.refresh();
   });
@@ -182,19 +195,19 @@ function keepNodeRecord(ctx: Ctx, deps: ReporterDeps): Heartbeat {
   return heartbeat;
 }
 
-/**
- * Writes the ID of the cluster if there is none.
- * @throws `conflict` if a newer version wrote it, or for another cluster
- */
-export async function recordCluster(ctx: Ctx, state: State, { cluster }: NodeIdentity): Promise<void> {
-  const [existing] = (await state.range(ctx, keys.cluster)).entries;
-  if (existing) {
-    records.cluster.decode(existing.key, existing.value);
-    return;
-  }
-  const value = records.cluster.encode({ schema: 1, id: cluster, createdAt: new Date().toISOString() });
-  await state.transact(ctx, {
-    if: [{ key: keys.cluster, absent: true }],
-    then: [{ put: keys.cluster, value }],
-  });
+async function describeNode(ctx: Ctx, deps: ReporterDeps): Promise<NodeDescription> {
+  const { cache, config, engine, identity, paths } = deps;
+  const info = await engine.info(ctx);
+  return {
+    id: identity.node,
+    hostname: info.hostname,
+    address: config.targetAddress,
+    engineVersion: info.version,
+    pluginVersion: deps.version,
+    pools: await readPools(paths),
+    // Labels from `docker openebs node label` override the setting NODE_LABELS, which overrides labels of the engine.
+    labels: { ...info.labels, ...config.nodeLabels, ...settingsOf(cache, identity.node).labels },
+    facts: info.facts,
+    link: deps.linkRecord,
+  };
 }

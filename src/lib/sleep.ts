@@ -51,9 +51,14 @@ export class InterruptiblePause {
     this.#pause.abort();
   }
 
-  /** Returns true if a request has ended it. */
-  async sleep(ms: number, signal: AbortSignal): Promise<boolean> {
-    await sleep(ms, AbortSignal.any([signal, this.#pause.signal]));
+  /** Pauses for `ms`. Returns true if a request has ended the pause. */
+  sleep(ms: number, signal: AbortSignal): Promise<boolean> {
+    return this.during((paused) => sleep(ms, paused), signal);
+  }
+
+  /** Pauses until `wait` resolves, which it must do when its signal aborts. Returns true if a request has ended the pause. */
+  async during(wait: (paused: AbortSignal) => Promise<void>, signal: AbortSignal): Promise<boolean> {
+    await wait(AbortSignal.any([signal, this.#pause.signal]));
     const wasRequested = this.#pause.signal.aborted;
     this.#pause = new AbortController();
     return wasRequested;

@@ -55,6 +55,8 @@ const objectDefaults = {
   /** A query that has waited this long for the engine no longer counts as one of them. */
   slowMs: 200,
   reconcileEveryMs: 300_000,
+  /** The regular lists inspect dormant objects only this often. */
+  dormantEveryMs: 3_600_000,
   retryMinMs: 250,
   retryMaxMs: 60_000,
 };
@@ -65,8 +67,6 @@ export type ObjectLimits = typeof objectDefaults;
  * the start, so one driver that hangs must not delay the removal forever.
  */
 const GIVE_UP_AFTER = 3;
-/** Only each of this many regular lists also inspects the dormant objects. */
-const DORMANT_ROUNDS = 12;
 /** Larger inspections are not kept. */
 const MAX_KEPT_CHARS = 256 * 1024;
 
@@ -131,6 +131,7 @@ export class ObservedObjects {
   #reportRounds = 0;
   #subscription: { close(): void } | null = null;
   #timer: NodeJS.Timeout | undefined;
+  #dormantListedAt = performance.now();
   #counts = { inspections: 0, changes: 0, reconciles: 0, failures: 0 };
 
   constructor(options: ObservedObjectsOptions) {
@@ -148,9 +149,8 @@ export class ObservedObjects {
       if (item.kind === 'event')
         for (const affected of affectedBy(item.event)) this.request(affected, canWait(item.event, affected));
     });
-    let round = 0;
     this.#timer = setInterval(() => {
-      this.#requestLists(++round % DORMANT_ROUNDS === 0);
+      this.#requestLists(performance.now() - this.#dormantListedAt >= this.#limits.dormantEveryMs);
     }, this.#limits.reconcileEveryMs).unref();
   }
 
@@ -221,7 +221,10 @@ export class ObservedObjects {
   }
 
   #requestLists(withDormant = true): void {
-    if (withDormant) for (const query of this.#objects()) query.isDormant = false;
+    if (withDormant) {
+      this.#dormantListedAt = performance.now();
+      for (const query of this.#objects()) query.isDormant = false;
+    }
     for (const list of this.#lists) this.request(list);
   }
 

@@ -28,10 +28,10 @@ export interface FormationParts extends ConnectionDeps, LocalMemberDeps, Observa
   readonly graceMs: number;
 }
 
-const PACE_MS = 2000;
-/** After this many rounds in which all was well, the pause is longer. Changes of the records, and a look at the status, end that. */
-const CALM_ROUNDS = 15;
-const CALM_MS = 30_000;
+const FAST_MS = 2000;
+/** After all has been well for this time, the slow interval applies. A change of the records, or a look at the status, ends that. */
+const IDLE_AFTER_MS = 30_000;
+const SLOW_MS = 30_000;
 /** How long a look at the status waits for a new round. */
 const REFRESH_MS = 1000;
 const TURN_TIMEOUT_MS = 60_000;
@@ -58,7 +58,8 @@ export class Formation {
   #problem: string | null = null;
   #rounds = 0;
   #searchedAt = -Infinity;
-  #calmRounds = 0;
+  /** When something has last changed or was wrong, by the monotonic clock. */
+  #busyAt = performance.now();
   #roundEnded = Promise.withResolvers<undefined>();
   readonly #pause: InterruptiblePause;
 
@@ -106,12 +107,16 @@ export class Formation {
       const hasChanged = await this.#runRound(ctx);
       this.#roundEnded.resolve(undefined);
       this.#roundEnded = Promise.withResolvers();
-      this.#calmRounds = !hasChanged && this.#isWell() ? this.#calmRounds + 1 : 0;
-      const isCalm = this.#calmRounds >= CALM_ROUNDS;
-      if (!isCalm) await sleep(hasChanged ? SOON_MS : PACE_MS, ctx.signal);
-      if (await this.#pause.sleep(isCalm ? CALM_MS : 0, ctx.signal)) this.#calmRounds = 0;
+      if (hasChanged || !this.#isWell()) this.#busyAt = performance.now();
+      const isIdle = this.#isIdle();
+      if (!isIdle) await sleep(hasChanged ? SOON_MS : FAST_MS, ctx.signal);
+      if (await this.#pause.sleep(isIdle ? SLOW_MS : 0, ctx.signal)) this.#busyAt = performance.now();
     }
     await this.#manager.lock.release({ ...ctx, signal: AbortSignal.timeout(1000) }).catch(() => undefined);
+  }
+
+  #isIdle(): boolean {
+    return performance.now() - this.#busyAt >= IDLE_AFTER_MS;
   }
 
   #isWell(): boolean {
@@ -122,11 +127,11 @@ export class Formation {
   }
 
   async view(ctx: Ctx): Promise<FormationView> {
-    if (this.#calmRounds >= CALM_ROUNDS) {
+    if (this.#isIdle()) {
       this.#pause.request();
       await Promise.race([this.#roundEnded.promise, sleep(REFRESH_MS)]);
     }
-    this.#calmRounds = 0;
+    this.#busyAt = performance.now();
     const { alarms, members, voters } = this.#seen ?? { alarms: [], members: [], voters: 0 };
     const { node = null, doing = '' } = (await this.#manager.lock.read(ctx).catch(() => null)) ?? {};
     return {

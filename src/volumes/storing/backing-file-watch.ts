@@ -7,14 +7,10 @@ import { findReplacedFile } from './data-problems.js';
 import type { ServiceDeps } from '../service-deps.js';
 import { isStoredOn, replicaOf } from '../records/volume.js';
 
-/** While nothing happens on the host, and no initiator uses its targets, only one in this many checks runs. */
-const QUIET_CHECKS = 5;
-
+/** Watches and guards the backing files of the volumes that this host stores. */
 export class BackingFileWatch {
   readonly #deps: ServiceDeps;
   #isChecking = false;
-  #skipped = 0;
-  /** Whether an initiator used a target of this host at the last check. Its writes may be no change on this host. */
   #isServing = true;
   /** Volume ID -> identity of its backing file at the last check. */
   readonly #files = new Map<string, string>();
@@ -23,6 +19,11 @@ export class BackingFileWatch {
 
   constructor(deps: ServiceDeps) {
     this.#deps = deps;
+  }
+
+  /** Whether an initiator used a target of this host at the last check. */
+  get isServing(): boolean {
+    return this.#isServing;
   }
 
   /** Returns false if the volume is stored here, and changes of its files would go unnoticed. Never rejects. */
@@ -41,9 +42,8 @@ export class BackingFileWatch {
   }
 
   /** Reports replaced files. Returns the volumes that need a check at once; none while an earlier call still waits for a disk. */
-  async check(isQuiet: boolean): Promise<VolumeRecord[]> {
-    this.#skipped = isQuiet && !this.#isServing ? (this.#skipped + 1) % QUIET_CHECKS : 0;
-    if (this.#isChecking || this.#skipped > 0) return [];
+  async check(): Promise<VolumeRecord[]> {
+    if (this.#isChecking) return [];
     this.#isChecking = true;
     return this.#check().finally(() => {
       this.#isChecking = false;

@@ -22,7 +22,6 @@ import { isDuplicateNode } from '../volume-errors.js';
 import { BackingFileWatch } from '../storing/backing-file-watch.js';
 import { removeLeftovers } from './leftovers.js';
 import { pressingVolumes } from './pressing.js';
-import { Requests } from './requests.js';
 import { SleepTimers } from '../storing/sleep-timers.js';
 
 const UNMOUNT_MS = 2000;
@@ -48,7 +47,6 @@ type Users = 'counted' | 'uncertain' | 'unknown';
 export class Upkeep {
   readonly #deps: ServiceDeps;
   readonly #files: BackingFileWatch;
-  readonly #requests: Requests;
   /** Null until `follow`. */
   #sleepTimers: SleepTimers | null = null;
   /** Checks volumes without waiting for the timer. Does nothing until `follow`. */
@@ -60,7 +58,6 @@ export class Upkeep {
   constructor(deps: ServiceDeps) {
     this.#deps = deps;
     this.#files = new BackingFileWatch(deps);
-    this.#requests = new Requests(deps.records);
   }
 
   get changes(): Pick<ServiceDeps['work']['changes'], 'note' | 'noteAll' | 'quietMs'> {
@@ -142,12 +139,10 @@ export class Upkeep {
         work.changes.note(name);
         void this.#files.guard(ctx, name);
       }
-      const changed = names.filter((name) => this.#requests.hasChanged(name));
-      if (changed.length === 0) return;
       const devices = new Set(await access.list(true));
       const which = hasEngineStarted() ? 'all' : 'urgent';
       // One that waits for its turn sees this change too.
-      const due = changed.filter((name) => !this.#waiting.has(name));
+      const due = names.filter((name) => !this.#waiting.has(name));
       await Promise.all(due.map((name) => this.#reconcileNamed(ctx, name, devices, which)));
     };
     records.onChange((names) => {
@@ -200,9 +195,14 @@ export class Upkeep {
     );
   }
 
-  /** A timer calls this often (backing-file-watch.ts). */
-  async checkDataFiles(ctx: Ctx, isQuiet = false): Promise<void> {
-    await forEachConcurrently(await this.#files.check(isQuiet), RECONCILED_AT_ONCE, ({ id, name }) =>
+  /** Returns true if an initiator uses a target of this host. */
+  isServing(): boolean {
+    return this.#files.isServing;
+  }
+
+  /** Looks for replaced backing files, and checks their volumes at once. A timer calls this often. */
+  async checkBackingFiles(ctx: Ctx): Promise<void> {
+    await forEachConcurrently(await this.#files.check(), RECONCILED_AT_ONCE, ({ id, name }) =>
       this.#reconcileNamed(ctx, name, new Set([id]), 'all'),
     );
   }

@@ -23,6 +23,9 @@ import type { OrphanedItem } from '../../../src/volumes/upkeep/orphaned-items.js
 import type { Upkeep } from '../../../src/volumes/upkeep/upkeep.js';
 import { eventually } from '../../support/eventually.js';
 import { EtcdError } from '../../../src/state/etcd-error.js';
+import { PACE } from '../../../src/background/pace.js';
+
+const OFTEN = { fastMs: 5, slowMs: 20 };
 
 let root: string;
 let state: State;
@@ -109,7 +112,8 @@ function start(duplicate: DuplicateNode = { host: null, isChecked: true }): Main
       reconcile: () => done('reconcile'),
       follow: () => calls.push('follow'),
       unmountStoppingDevices: () => done('yield'),
-      checkDataFiles: () => Promise.resolve(),
+      checkBackingFiles: () => Promise.resolve(),
+      isServing: () => false,
       maintainKeeper: () => Promise.resolve(),
       changes: new Changes(),
       hasMounts: () => false,
@@ -150,7 +154,7 @@ function start(duplicate: DuplicateNode = { host: null, isChecked: true }): Main
       },
     },
     version: '1.2.3',
-    pace: { healMs: 5, unmountStoppingMs: 5, settleMs: 200, seenMs: 5 },
+    pace: { ...PACE, checks: OFTEN, repairs: OFTEN, searches: OFTEN, engineStartMs: 200, mountCheckMs: 5 },
   };
   maintenance = startMaintenance(ctx, deps);
   return maintenance;

@@ -5,7 +5,7 @@ import { afterEach, beforeEach, expect, it } from 'vitest';
 import type { Ctx } from '../../../src/context.js';
 import { createHostPaths } from '../../../src/dataplane/host-paths.js';
 import { createLog } from '../../../src/log.js';
-import { recordCluster } from '../../../src/background/reporter.js';
+import { recordCluster } from '../../../src/background/etcd-tasks.js';
 import { keys } from '../../../src/state/keys.js';
 import { createMemoryState } from '../../fakes/memory-state.js';
 import { openRecordCache, type RecordCache } from '../../../src/state/record-cache.js';

@@ -46,7 +46,7 @@ it.each(['auto', 'iscsi'] as const)(
     await mount('a');
     host.plane.effects.length = 0;
     host.plane.world.replaced.add(id);
-    await plugin.call(() => plugin.upkeep.checkDataFiles(ctx));
+    await plugin.call(() => plugin.upkeep.checkBackingFiles(ctx));
     expect((await status()).error).toMatch(replaced);
     await expect(mount('b')).rejects.toThrow(replaced);
     await reconcile();
