@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { PassThrough, Readable } from 'node:stream';
 import { buffer, text } from 'node:stream/consumers';
 import { connect, type ConnectionOptions } from 'node:tls';
-import { afterAll, afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { afterAll, afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { z } from 'zod';
 import { ensureCertificates } from '../../../src/cluster/certificates/certificates.js';
 import { AuthorityTrust } from '../../../src/cluster/trust/authority-trust.js';
@@ -382,6 +382,46 @@ describe.each([
     );
     clearInterval(sending);
   });
+
+  it.each(['/public', '/unknown'])(
+    'does not let a removed host keep an endless POST to %s open',
+    async (path) => {
+      const at = await freePort();
+      const trust = await hosts.add('n3', at);
+      const identified = vi.spyOn(trust, 'identify');
+      const three = new HostLink(ctx, {
+        node: 'n3',
+        trust,
+        address: { host: '127.0.0.1', port: at },
+        strangerMs: 100,
+      });
+      three.servePublic(ctx, {
+        path: '/public',
+        maxBytes: 2 ** 20,
+        answer: () => expect.unreachable(),
+        passKeys: () => Promise.resolve(new Map()),
+      });
+      await three.listen();
+      const socket = connect({ host: '127.0.0.1', port: at, ...(await hosts.add('n1', 1)).clientTls('n3') });
+      const closed = new Promise((resolve) =>
+        socket
+          .on('error', () => undefined)
+          .resume()
+          .once('close', resolve),
+      );
+      // The waiting room ends its limits when it recognizes a host.
+      await vi.waitFor(() => {
+        expect(identified).toHaveReturnedWith(expect.any(String));
+      }, 20_000);
+      socket.write(
+        `POST ${path} HTTP/1.1\r\nHost: three\r\nopenebs-from: n1\r\nContent-Length: 999999\r\n\r\n`,
+      );
+      await hosts.expel('n1');
+      const sending = setInterval(() => socket.write('x'), 20);
+      await closed;
+      clearInterval(sending);
+    },
+  );
 });
 
 describe("with the user's etcd", () => {
