@@ -221,7 +221,7 @@ function* clusterApiConflictsIn({ clusterApi }: Config, runsEtcd: boolean): Gene
 }
 
 function* clusterConflictsIn(config: Config): Generator<[string, string]> {
-  const { cluster, etcd, targetPorts } = config;
+  const { cluster, etcd } = config;
   const external = {
     ETCD_ENDPOINTS: etcd.endpoints[0],
     ETCD_CA_FILE: etcd.caFile,
@@ -235,8 +235,18 @@ function* clusterConflictsIn(config: Config): Generator<[string, string]> {
       yield [name, `CLUSTER=none uses no etcd: clear ${name}, or set CLUSTER=etcd`];
   const runsEtcd = cluster === 'etcd' && etcd.endpoints.length === 0;
   yield* clusterApiConflictsIn(config, runsEtcd);
-  if (cluster === 'etcd' && etcd.port >= targetPorts.first - 2 && etcd.port <= targetPorts.last)
-    yield ['ETCD_PORT', 'this port and the next two must be outside of TARGET_PORTS'];
+  if (cluster === 'etcd') yield* portConflictsIn(config, runsEtcd);
+}
+
+/** With the user's etcd, only the last of the three ports is used: that of the link between hosts. */
+function* portConflictsIn({ etcd, targetPorts }: Config, runsEtcd: boolean): Generator<[string, string]> {
+  const linkPort = etcd.port + 2;
+  const firstUsed = runsEtcd ? etcd.port : linkPort;
+  if (linkPort < targetPorts.first || firstUsed > targetPorts.last) return;
+  const used = runsEtcd
+    ? 'this port and the next two'
+    : `the port of the link between hosts, ETCD_PORT + 2 = ${String(linkPort)},`;
+  yield ['ETCD_PORT', `${used} must be outside of TARGET_PORTS`];
 }
 
 /**

@@ -102,6 +102,15 @@ describe('settings', () => {
     expect(parseConfig({ PATH: '/bin', DEFAULT_SIZE: '', LOG_LEVEL: ' ' })).toEqual(parseConfig({}));
   });
 
+  it('keep only the port of the link out of TARGET_PORTS with an external etcd', () => {
+    const external = { ETCD_ENDPOINTS: 'http://10.0.0.1:2379' };
+    for (const TARGET_PORTS of ['23000-23791', '23793-24000'])
+      expect(() => parseConfig({ ...external, TARGET_PORTS })).not.toThrow();
+    for (const TARGET_PORTS of ['23000-23792', '23792-24000'])
+      expect(problemsOf({ ...external, TARGET_PORTS })).toContain('ETCD_PORT + 2 = 23792');
+    expect(problemsOf({ TARGET_PORTS: '23000-23790' })).toContain('this port and the next two');
+  });
+
   it('reject the settings of an external etcd if CLUSTER=none, and allow the ports of etcd for targets', () => {
     expect(parseConfig({ CLUSTER: 'none', TARGET_PORTS: '23000-24000' }).cluster).toBe('none');
     expect(problemsOf({ TARGET_PORTS: '23000-24000' })).toContain('ETCD_PORT');
