@@ -20,7 +20,7 @@ import { applyRecovery } from './cluster/transition.js';
 import type { Config } from './config/config.js';
 import type { Ctx } from './context.js';
 import { createHostPaths, type HostPaths } from './dataplane/host-paths.js';
-import { pruneMounts } from './dataplane/mounts/host-mounts.js';
+import { pruneMounts } from './dataplane/mounts/foreign-mounts.js';
 import { HostView } from './dataplane/mounts/host-view.js';
 import type { AppError } from './errors.js';
 import { retryUntilDone } from './lib/retry.js';

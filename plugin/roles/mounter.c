@@ -24,7 +24,8 @@
  *                                         the name that the file's directory had at `attach`: the ID of the volume
  *   read DEVICE                           answers with the first bytes of the device, in hexadecimal
  *   shutdown DIRECTORY                    ends the file system that is mounted there: even reads of cached files fail then
- * The answer is one line: "0 RESULT", "1 REASON", or "3 REASON" if another program has locked the file.
+ * The answer is one line: "0 RESULT" or "1 REASON". Instead of 1 it has 3 if another program has locked the file, 4 if the file cannot
+ * be opened for writing, and 5 if the host has no loop devices.
  *
  * losetup would open the file itself, without a lock. This program locks the open file exclusively (flock) and passes it to the
  * loop device. The kernel keeps the lock while the device exists, even if this program and the plugin are killed. tgtd needs
@@ -65,7 +66,8 @@
 #include <unistd.h>
 #include "grow.h"
 
-enum { SECTOR_BYTES = 512, TRIES = 100, FAILED = 1, LOCKED = 3, MOST_FIELDS = 5, REQUEST_BYTES = 16384, HAND_OVER_SECONDS = 10 };
+enum { FAILED = 1, LOCKED = 3, CANNOT_OPEN = 4, NO_LOOP_DRIVER = 5 };
+enum { SECTOR_BYTES = 512, TRIES = 100, MOST_FIELDS = 5, REQUEST_BYTES = 16384, HAND_OVER_SECONDS = 10 };
 /* A keeper that somebody has paused must not stop all volumes. */
 enum { KEEPER_SECONDS = 2 };
 /* The first bytes cover the superblocks of ext4, xfs and btrfs. The plugin needs only some of them. */
@@ -163,7 +165,7 @@ static int make_device(int connection, int file, off_t bytes, const char *volume
 {
     const int control = open("/dev/loop-control", O_RDWR | O_CLOEXEC);
     if (control < 0)
-        return fail(connection, "open", "/dev/loop-control");
+        return answer(connection, NO_LOOP_DRIVER, strerror(errno));
     char path[32] = "a loop device";
     for (int attempt = 0; attempt < TRIES; attempt++) {
         const int number = ioctl(control, LOOP_CTL_GET_FREE);
@@ -222,7 +224,7 @@ static int attach(int connection, const char *name, const char *bytes)
     /* Without O_DIRECT, which would force direct I/O even on disks with larger sectors, where it fails. */
     const int file = open(name, O_RDWR | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
     if (file < 0)
-        return fail(connection, "open", name);
+        return answer(connection, CANNOT_OPEN, strerror(errno));
     struct stat found;
     if (fstat(file, &found) < 0)
         return fail(connection, "check", name);

@@ -4,7 +4,7 @@ import { findLostAddress } from '../background/lost-address.js';
 import { type StartedMaintenance, startMaintenance } from '../background/maintenance.js';
 import { startSyslog } from '../background/syslog.js';
 import type { Ctx } from '../context.js';
-import { createMountCheck } from '../dataplane/mounts/host-mounts.js';
+import { createMountCheck } from '../dataplane/mounts/mount-check.js';
 import type { Volumes } from '../volumes/build.js';
 import type { ClusterState } from './cluster-state.js';
 import type { Host, PluginProcess } from './host.js';

@@ -1,7 +1,7 @@
 /** Starts the background work: repairs of etcd and of volumes, and reports about this host. No Docker call waits for it. */
 import type { RegistryMessage, HealthReport } from '../admin/messages.js';
 import type { Ctx } from '../context.js';
-import type { MountCheck } from '../dataplane/mounts/host-mounts.js';
+import type { MountCheck } from '../dataplane/mounts/mount-check.js';
 import type { RoleContainers } from '../dataplane/roles/role-container.js';
 import type { Engine } from '../docker/engine.js';
 import { sleep } from '../lib/sleep.js';

@@ -63,14 +63,20 @@ async function end(child: ChildProcess, ended: Promise<unknown>): Promise<void> 
   await Promise.race([ended, sleep(END_MS)]);
 }
 
-/** Like `runCommand`, but returns only stdout. @throws `internal` with the last lines of output if the exit code is not 0 */
+/**
+ * Like `runCommand`, but returns only stdout.
+ * @throws `internal` with the last lines of output if the exit code is not 0
+ */
 export async function mustRun(ctx: Ctx, program: string, args: readonly string[]): Promise<string> {
   const result = await runCommand(ctx, program, args);
   mustSucceed(program, result);
   return result.stdout;
 }
 
-/** @throws `internal` with the last lines of the program's output if its exit code is not 0 */
+/**
+ * Turns the failure of a program into an error.
+ * @throws `internal` with the last lines of the program's output if its exit code is not 0
+ */
 export function mustSucceed(program: string, result: CommandResult): void {
   if (result.code === 0) return;
   const lastLines = (result.stderr.trim() || result.stdout.trim()).split('\n').slice(-3).join('; ');

@@ -34,8 +34,8 @@ export async function makeDirectories(ctx: Ctx, paths: HostPaths): Promise<void>
 }
 
 /**
- * The containers of the roles have no capabilities, so they can only use files of root. Somebody may have run "chown -R". Keeps the
- * owners of other files, for example of those that somebody has copied out of a volume.
+ * Gives the plugin's files back to root after somebody has run "chown -R": the containers of the roles have no capabilities, so they can
+ * only use files of root. Keeps the owners of other files, for example of those that somebody has copied out of a volume.
  */
 export async function keepOwnedByRoot(ctx: Ctx, paths: HostPaths): Promise<void> {
   const own = new Set<unknown>(Object.values(paths).filter((one) => one !== paths.pools));
@@ -58,7 +58,10 @@ export async function keepOwnedByRoot(ctx: Ctx, paths: HostPaths): Promise<void>
       ctx.log.warn({ err: result.reason as unknown }, 'cannot change the owner of files');
 }
 
-/** `directory`: a path on the host. @throws `unavailable` with the reason, also for a link that the plugin cannot follow */
+/**
+ * Creates a directory of the host with its parents, for root only.
+ * @throws `unavailable` with the reason, also for a link that the plugin cannot follow
+ */
 export async function makeDirectory(paths: HostPaths, directory: string): Promise<void> {
   const failure = await mkdir(paths.view(directory), { recursive: true, mode: 0o700 }).then(
     () => null,

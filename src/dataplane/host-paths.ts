@@ -1,7 +1,51 @@
+/** Names all files and directories that the plugin has on the host. */
 import { lstat, realpath } from 'node:fs/promises';
 import path from 'node:path';
 
-export type HostPaths = Readonly<ReturnType<typeof createHostPaths>>;
+/**
+ * The plugin's paths on the host. The Docker engine gets them as they are. The plugin opens the same files through `view`.
+ */
+export interface HostPaths {
+  /** Converts a path on the host to the path in the plugin. */
+  readonly view: (hostPath: string) => string;
+  readonly awaitMounts: AwaitMounts;
+  readonly state: string;
+  /** Files that do not survive a reboot. */
+  readonly run: string;
+  /** Sockets for the Docker engine of each host. */
+  readonly hostSockets: string;
+  /** Socket for the Docker API of the whole cluster. */
+  readonly clusterSocket: string;
+  readonly pools: string;
+  readonly pool: (name: string) => string;
+  /** Has an empty file for each pool that is on a disk of its own. */
+  readonly poolDisks: string;
+  /** Directory of one data-plane container: its spec, secrets and control socket. */
+  readonly container: (name: string) => string;
+  readonly containers: string;
+  readonly etcdData: string;
+  /** Whose data is in `etcdData` (MemberIdentity). Stored outside of it, to detect missing or foreign data. */
+  readonly etcdIncarnation: string;
+  /** The cluster that this host belongs to, and the addresses of its other hosts. */
+  readonly membership: string;
+  /** A pending join, leave, recovery or teardown, which the next start of the plugin carries out. */
+  readonly transition: string;
+  /** Identifies the cluster teardown that this host has finished. */
+  readonly finishedTeardown: string;
+  readonly identity: string;
+  readonly backups: string;
+  /** The records, if this host runs without etcd. */
+  readonly localState: string;
+  /** Says whether the records are kept in etcd or in a file. */
+  readonly keptIn: string;
+  readonly certificates: string;
+  /** Directory of files that can be built again. */
+  readonly cache: string;
+  /** This host's copy of the records in etcd. */
+  readonly recordCache: string;
+  /** Where the plugin mounts a volume: a path in the plugin, below the `propagatedMount` of config.json. */
+  readonly mountpoint: (volumeId: string) => string;
+}
 
 /**
  * Resolves when the plugin sees the same disks as the host, at and below this directory of the host (mounts/host-view.ts).
@@ -10,55 +54,41 @@ export type HostPaths = Readonly<ReturnType<typeof createHostPaths>>;
 export type AwaitMounts = (directory: string) => Promise<void>;
 
 /**
- * Paths on the host. The Docker engine gets them as they are. The plugin opens the same files below `hostRoot`: `/host` in the
- * managed plugin, where config.json mounts the host's directories.
+ * Creates the paths.
+ * @param hostRoot where the plugin sees the host's files: `/host` in the managed plugin, where config.json mounts them
+ * @param mountRoot where the plugin mounts volumes
  */
 export function createHostPaths(
   hostRoot: string,
   mountRoot: string,
   awaitMounts: AwaitMounts = () => Promise.resolve(),
-) {
+): HostPaths {
   const state = '/var/lib/openebs';
   const pool = (name: string) => path.join(state, 'pools', name);
   return {
-    /** Converts a path on the host to the path in the plugin. */
     view: (hostPath: string) => path.join(hostRoot, hostPath),
     awaitMounts,
     state,
-    /** Files that do not survive a reboot. */
     run: '/run/openebs',
-    /** Sockets for the Docker engine of each host. */
     hostSockets: '/run/openebs/hosts',
-    /** Socket for the Docker API of the whole cluster. */
     clusterSocket: '/run/openebs/docker.sock',
     pools: path.join(state, 'pools'),
     pool,
-    /** Has an empty file for each pool that is on a disk of its own. */
     poolDisks: path.join(state, 'pool-disks'),
-    /** Directory of one data-plane container: its spec, secrets and control socket. */
     container: (name: string) => path.join(state, 'containers', name),
     containers: path.join(state, 'containers'),
     etcdData: path.join(state, 'etcd'),
-    /** Whose data is in `etcdData` (MemberIdentity). Stored outside of it, to detect missing or foreign data. */
     etcdIncarnation: path.join(state, 'etcd-incarnation.json'),
-    /** The cluster that this host belongs to, and the addresses of its other hosts. */
     membership: path.join(state, 'membership.json'),
-    /** A pending join, leave, recovery or teardown, which the next start of the plugin carries out. */
     transition: path.join(state, 'transition.json'),
-    /** Identifies the cluster teardown that this host has finished. */
     finishedTeardown: path.join(state, 'finished-teardown.json'),
     identity: path.join(state, 'node.json'),
     backups: path.join(state, 'backups'),
-    /** The records, if this host runs without etcd. */
     localState: path.join(state, 'local'),
-    /** Says whether the records are kept in etcd or in a file. */
     keptIn: path.join(state, 'kept-in.json'),
     certificates: path.join(state, 'certificates'),
-    /** Directory of files that can be built again. */
     cache: path.join(state, 'cache'),
-    /** This host's copy of the records in etcd. */
     recordCache: path.join(state, 'cache', 'records.json'),
-    /** Where the plugin mounts a volume: a path in the plugin, below the `propagatedMount` of config.json. */
     mountpoint: (volumeId: string) => path.join(mountRoot, volumeId),
   };
 }

@@ -31,7 +31,7 @@ export interface ContainerState extends StoppedContainer {
 
 /**
  * What the engine reports for a container that could not start because of a volume: the mount failed, the plugin died or was
- * disabled meanwhile, or the engine did not see the plugin's mounts (host-mounts.ts). The last two lines are for an engine that
+ * disabled meanwhile, or the engine did not see the plugin's mounts (mount-check.ts). The last two lines are for an engine that
  * was killed while it started the container. After its own restart, the engine can find remains of the container in containerd,
  * and it tries to start each container only once.
  */

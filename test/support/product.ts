@@ -222,7 +222,7 @@ export const volumeIndependentKeys =
 
 /**
  * Lists the mounts in the plugin's directory as the engine sees them: `ID: ext4` for each mount (several if they are stacked),
- * and `ID` for each mount point. Leaves out the probe (src/dataplane/mounts/host-mounts.ts), which exists only while the plugin
+ * and `ID` for each mount point. Leaves out the probe (src/dataplane/mounts/mount-check.ts), which exists only while the plugin
  * starts.
  */
 async function mountsOf(host: LabHost): Promise<string[]> {

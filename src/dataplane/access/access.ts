@@ -11,7 +11,7 @@ import { sleep } from '../../lib/sleep.js';
 import type { VolumeOptions } from '../../volume-options/options.js';
 import type { Admission } from '../targets/targets.js';
 
-/** direct: a loop device on the volume's file, only on the host that stores it. */
+/** A `direct` device is a loop device on the backing file. Only the host that stores the volume can have one. */
 export type AccessKind = 'direct' | 'iscsi';
 
 /** Which volume to attach, with its options, and the account to log in with. */
@@ -57,12 +57,14 @@ export interface DetachOptions {
   readonly force?: boolean;
 }
 
+/** One way to give this host the device of a volume. */
 export interface Access {
   /**
    * Returns the path of a block device. A new one has at least `sizeBytes` bytes. Idempotent.
    * @throws `in_use` if the device of an earlier attachment is still mounted
    */
   attach(ctx: Ctx, spec: DeviceSpec): Promise<string>;
+  /** Returns the state of the volume's device on this host. */
   observe(ctx: Ctx, volumeId: string): Promise<Device>;
   /**
    * Extends the device to at least `sizeBytes` after its data has grown, also while it is mounted. Idempotent.
@@ -70,13 +72,13 @@ export interface Access {
    */
   grow(ctx: Ctx, spec: DeviceSpec): Promise<void>;
   /**
-   * Idempotent.
+   * Removes the device. Idempotent.
    * @throws `in_use` while the device is mounted in any mount namespace of the host, for example by a container: the container
    * would get I/O errors. With `force`: `unavailable` if the Docker engine does not answer. Even then the device is removed,
    * but its initiator's container remains.
    */
   detach(ctx: Ctx, volumeId: string, options?: DetachOptions): Promise<void>;
-  /** IDs of the volumes that have a device on this host, in any state. `isQuick`: may include devices that have just gone. */
+  /** Returns the IDs of the volumes that have a device on this host, in any state. A quick list may include devices that have just gone. */
   list(isQuick?: boolean): Promise<string[]>;
   /** True if somebody has removed the initiator's container, so a silent device never comes back. @throws `unavailable` */
   isInitiatorRemoved(ctx: Ctx, volumeId: string): Promise<boolean>;
@@ -107,7 +109,8 @@ export function createCombinedAccess(adapters: Readonly<Record<AccessKind, Acces
 const GONE = new Set(['ENOENT', 'ENXIO', 'ENODEV', 'ENOMEDIUM']);
 
 /**
- * Mounted in any mount namespace of the host, or exclusively opened by a program: then the kernel refuses an exclusive open.
+ * Returns true if the device is mounted in any mount namespace of the host, or if a program has opened it exclusively. In both cases
+ * the kernel refuses an exclusive open.
  * @throws `unavailable` if the check fails: the device must not be detached then
  */
 export async function isDeviceInUse(device: string): Promise<boolean> {
@@ -124,8 +127,9 @@ export async function isDeviceInUse(device: string): Promise<boolean> {
 }
 
 /**
- * The kernel reuses the names of devices at once. Since Linux 5.15, this number (diskseq) differs if a name belongs to a new
- * device. Empty on older kernels, and if there is no such device. Some kernels before 6.5 never change it: so an equal number proves nothing.
+ * Returns the sequence number (diskseq) of a device, which tells it from an earlier one with the same name: the kernel reuses names
+ * at once. It is empty before Linux 5.15, and if there is no such device. Some kernels before 6.5 never change it, so an equal number
+ * proves nothing.
  */
 export async function sequenceOf(device: string): Promise<string> {
   const text = await readFile(path.join('/sys/block', path.basename(device), 'diskseq'), 'utf8').catch(
@@ -154,13 +158,17 @@ export async function growDevice(
     throw new AppError('unavailable', `the device of volume ${volume}, ${device}, has not grown yet`);
 }
 
+/** The type of `isDeviceInUse`, which tests replace. */
 export type IsDeviceInUse = (device: string) => Promise<boolean>;
 
 /** On a busy host, the kernel frees a container's mount namespace seconds after Docker reports the container as stopped. */
 const PATIENCE_MS = 10_000;
 const POLL_MS = 20;
 
-/** @throws `in_use` if the device is still mounted after `patienceMs` */
+/**
+ * Waits until nobody has the device mounted, or until its name belongs to another device.
+ * @throws `in_use` if the device is still mounted after `patienceMs`
+ */
 export async function waitUntilUnused(
   ctx: Ctx,
   device: string,
@@ -179,33 +187,4 @@ export async function waitUntilUnused(
     }
     await sleep(POLL_MS, ctx.signal);
   }
-}
-
-/** If the error is about a missing device of the host, adds which kernel module to load. */
-export function explainMissingDevice(reason: unknown): AppError {
-  const failure = AppError.from(reason);
-  const device = /\/dev\/(fuse|loop-control)/.exec(failure.message);
-  if (!device) return failure;
-  const module = device[1] === 'fuse' ? 'fuse' : 'loop';
-  const text = `this host has no ${device[0]}, which volumes need: load the kernel module ${module} (modprobe ${module})`;
-  return new AppError('unavailable', text, { cause: reason });
-}
-
-export interface DeviceActivity {
-  /** Changes with each finished request: read, write, discard or flush. */
-  readonly ended: string;
-  /** Number of requests in progress. */
-  readonly waiting: number;
-}
-
-/** By name in /dev. Documentation/admin-guide/iostats.rst: fields 1, 5, 9, 12 and 16. */
-export async function readActivities(): Promise<ReadonlyMap<string, DeviceActivity>> {
-  const lines = (await readFile('/proc/diskstats', 'utf8')).trim().split('\n');
-  return new Map(
-    lines.map((line) => {
-      const [, , name = '', ...fields] = line.trim().split(/\s+/);
-      const ended = [0, 4, 11, 15].map((field) => fields[field] ?? '').join(' ');
-      return [name, { ended, waiting: Number(fields[8] ?? 0) }];
-    }),
-  );
 }

@@ -9,7 +9,7 @@ import path from 'node:path';
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { sleep } from '../../lib/sleep.js';
-import type { Mounter, OpenDevice } from '../mounts/mounter.js';
+import { CannotOpenError, type Mounter, type OpenDevice } from '../mounts/mounter.js';
 import { releaseFile, holdFile, isBackingFile } from '../store/file/identity.js';
 import { backingFile } from '../store/file/layout.js';
 import { probePool, type Pools } from '../store/file/pool-probe.js';
@@ -19,7 +19,6 @@ import {
   type Access,
   type Device,
   type DeviceSpec,
-  explainMissingDevice,
   growDevice,
   sequenceOf,
   waitUntilUnused,
@@ -41,6 +40,7 @@ const GONE = new Set(['ENOENT', 'ENODEV', 'ENXIO']);
 const GONE_MS = 5000;
 const POLL_MS = 5;
 
+/** Creates the access through a loop device on the backing file. */
 export function createDirectAccess(options: DirectAccessOptions): Access {
   /** By volume ID. Without an open handle, the kernel would remove a device that is not mounted yet. */
   const handles = new Map<string, FileHandle>();
@@ -196,25 +196,20 @@ async function makeDevice(
   await probePool(paths, pool);
   const file = await holdFile(paths, { pool, volumeId });
   return mounter.attach(ctx, file, sizeBytes).catch((reason: unknown) => {
-    throw explainFailure(reason, volume, { file, hostFile });
+    throw explainFailure(reason, volume, hostFile);
   });
 }
 
-/** Shows the path of the file on the host, not in the plugin. */
-function explainFailure(
-  reason: unknown,
-  volume: string,
-  { file, hostFile }: { readonly file: string; readonly hostFile: string },
-): AppError {
-  const failure = explainMissingDevice(reason);
+/** Adds the remedy to an error of the mounter, and the path that the file has on the host. */
+function explainFailure(reason: unknown, volume: string, hostFile: string): AppError {
+  const failure = AppError.from(reason);
   if (failure.code === 'in_use')
     return new AppError(
       'in_use',
       `cannot attach volume ${volume}: the container that serves it, or another program, still uses its backing file ${hostFile}. Try again in a moment. If the error stays, find the program with "fuser -v ${hostFile}", or the device with "losetup -j ${hostFile}", and stop using the file`,
     );
-  const prefix = `cannot open ${file}: `;
-  if (!failure.message.startsWith(prefix)) return failure;
-  const why = failure.message.slice(prefix.length);
+  if (!(failure instanceof CannotOpenError)) return failure;
+  const { why } = failure;
   const remedy = why.includes('Input/output error')
     ? ": its pool's file system has failed, and has to be repaired"
     : '';

@@ -16,12 +16,13 @@ import {
   type DetachOptions,
   type Device,
   type DeviceSpec,
-  explainMissingDevice,
   growDevice,
   type IsDeviceInUse,
   waitUntilUnused,
 } from './access.js';
+import { missingDeviceError, type NeededDevice } from '../missing-device.js';
 
+const DEVICES: readonly NeededDevice[] = ['/dev/fuse', '/dev/loop-control'];
 const BOOT_ID = '/proc/sys/kernel/random/boot_id';
 /** Column of losetup: device number of the file system that holds the backing file. */
 const BACKING = 'BACK-MAJ:MIN';
@@ -38,6 +39,7 @@ export interface IscsiAccessOptions {
   readonly isBusy?: (device: string) => boolean;
 }
 
+/** Creates the access through an initiator container for each volume. */
 export function createIscsiAccess(options: IscsiAccessOptions): Access {
   const { drainSeconds, isBusy, isInUse, roles } = options;
 
@@ -83,6 +85,13 @@ export function createIscsiAccess(options: IscsiAccessOptions): Access {
     },
     isInitiatorRemoved: async (ctx, volumeId) => !(await roles.hasContainer(ctx, initiatorName(volumeId))),
   };
+}
+
+/** The engine cannot start an initiator on a host that lacks one of its devices. Only the text of the engine's error says so. */
+function explainMissingDevice(reason: unknown): AppError {
+  const failure = AppError.from(reason);
+  const missing = DEVICES.find((device) => failure.message.includes(device));
+  return missing === undefined ? failure : missingDeviceError(missing, reason);
 }
 
 function busyError(device: string): AppError {
@@ -226,7 +235,7 @@ function initiatorContainer(options: IscsiAccessOptions, spec: DeviceSpec): Role
       binds: [{ source: '/dev', target: '/dev' }],
       // For mount(2) of the FUSE export, and for the loop ioctls.
       capabilities: ['SYS_ADMIN'],
-      devices: ['/dev/fuse', '/dev/loop-control'],
+      devices: DEVICES,
       deviceRules: ['b 7:* rwm'],
       // Docker's default AppArmor profile forbids mount(2), even with SYS_ADMIN.
       securityOptions: ['apparmor=unconfined', 'label=disable', 'no-new-privileges'],

@@ -94,7 +94,7 @@ export async function limitUnwritten(
 }
 
 /**
- * Blocks count, not the size of the file: xfs and btrfs set the size only after they have allocated all blocks.
+ * Sets the size of the balloon. Its blocks count, not the size of the file: xfs and btrfs set the size only after they have allocated all blocks.
  * @throws `internal` if the file system does not have that much space: the balloon then has all that was free
  */
 export async function resizeBalloon(ctx: Ctx, mountpoint: string, bytes: number): Promise<void> {
@@ -134,6 +134,7 @@ async function grow(ctx: Ctx, handle: FileHandle, from: number, to: number): Pro
   }
 }
 
+/** Measures the free and used space of a mounted file system, and its balloon. */
 export async function measureSpace(mount: MountEntry, deviceBytes: number): Promise<Measured> {
   const file = await lstat(path.join(mount.mountpoint, BALLOON)).catch(() => null);
   const balloon = (file?.blocks ?? 0) * 512;

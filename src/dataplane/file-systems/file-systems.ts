@@ -21,11 +21,17 @@ import { type MountEntry, readMounts } from '../mounts/mount-info.js';
 import { DATA_DIRECTORY, makeMountpoint } from '../mounts/mountpoints.js';
 import type { Mounter as AnyMounter } from '../mounts/mounter.js';
 import { limitUnwritten, makeBalloon, type Measured, measureSpace, resizeBalloon } from './balloon.js';
-import { type BeforeRepair, createFileSystemTools, makeBeforeFirstMount } from './tools.js';
+import {
+  type BeforeRepair,
+  createFileSystemTools,
+  type FileSystemTools,
+  makeBeforeFirstMount,
+} from './tools.js';
 import type { OwnerOnHost } from './user-remap.js';
 
 type Mounter = Omit<AnyMounter, 'guard' | 'letKeeperWrite' | 'connectWatcher'>;
 
+/** The state of a mounted file system. */
 export interface MountObservation {
   /** Path of the block device at the time of the mount. */
   readonly device: string;
@@ -54,12 +60,47 @@ function mountOptions({ fs, mountOptions: given, provision }: VolumeOptions): st
   return [...MOUNT_OPTIONS[fs], ...given, ...(provision === 'thick' ? ['nodiscard'] : [])];
 }
 
-export type FileSystems = ReturnType<typeof createFileSystems>;
+/** The file systems of this host's volumes. */
+export interface FileSystems extends Omit<FileSystemTools, 'check'> {
+  readonly makeBeforeFirstMount: typeof makeBeforeFirstMount;
+  /** Checks and mounts a file system, and creates the directory for containers if it is missing. */
+  readonly mount: (ctx: Ctx, request: MountRequest) => Promise<void>;
+  /** Returns true if the directory for containers has no files. */
+  readonly isEmpty: (mountpoint: string) => Promise<boolean>;
+  /** Applies `restoreOwner` to the directory for containers. */
+  readonly restoreOwner: (
+    mountpoint: string,
+    given: RootOwner,
+    isReplaced: () => Promise<boolean>,
+  ) => Promise<void>;
+  /** Waits until the disk has all earlier writes. Does nothing if nothing is mounted there. */
+  readonly flush: (ctx: Ctx, mountpoint: string) => Promise<void>;
+  /** Unmounts whatever is mounted there. Idempotent. */
+  readonly unmount: (ctx: Ctx, mountpoint: string) => Promise<void>;
+  /**
+   * Ends a file system whose device is gone: even reads of cached files fail then in the containers that still have it mounted. With
+   * `dead`, it also works if only they have mounted it, for example after a restart of the plugin. The caller unmounts it.
+   * @throws `internal` if nothing is mounted there, or if the file system cannot do this
+   */
+  readonly shutDown: (ctx: Ctx, mountpoint: string, dead?: DeadFileSystem) => Promise<void>;
+  /** Returns the state of the mount, or null if nothing is mounted there. */
+  readonly observe: (mountpoint: string) => Promise<MountObservation | null>;
+  readonly measure: typeof measure;
+  /**
+   * Sets the size of the balloon, a file that takes free space from the users of a mounted file system (balloon.ts).
+   * @throws `internal` if the file system does not have enough free space
+   */
+  readonly resizeBalloon: (ctx: Ctx, mountpoint: string, bytes: number) => Promise<void>;
+}
 
+/**
+ * Creates the one object through which the plugin changes file systems.
+ * @param onHost translates the owner that a user has asked for, if the engine remaps users
+ */
 export function createFileSystems(
   mounter: Mounter,
   onHost: OwnerOnHost = (owner: Owner) => Promise.resolve(owner),
-) {
+): FileSystems {
   const { check, ...maker } = createFileSystemTools(mounter);
   /** By mountpoint. An unmount would fail while a resize has the balloon file open. */
   const locks = new KeyedMutex();
@@ -70,7 +111,6 @@ export function createFileSystems(
       if (request.volume.fs === 'ext4') await check(ctx, request.device, request.beforeRepair);
       await mount(ctx, mounter, request, onHost);
     },
-    /** True if the directory for containers has no files. */
     isEmpty: (mountpoint: string) =>
       onVolume(mountpoint, () => isEmptyDirectory(path.join(mountpoint, DATA_DIRECTORY))),
     async restoreOwner(mountpoint: string, given: RootOwner, isReplaced: () => Promise<boolean>) {
@@ -80,14 +120,8 @@ export function createFileSystems(
       );
     },
     flush: (ctx: Ctx, mountpoint: string) => flush(ctx, mounter, mountpoint),
-    /** Idempotent. */
     unmount: (ctx: Ctx, mountpoint: string) =>
       locks.run(mountpoint, ctx.signal, () => unmount(ctx, mounter, mountpoint)),
-    /**
-     * Call it when the device is gone: even reads of cached files fail then in the containers that still have it mounted. With
-     * `dead`, it also works if only they have mounted it, for example after a restart of the plugin. The caller unmounts it.
-     * @throws `internal` if nothing is mounted there, or if the file system cannot do this
-     */
     shutDown: (ctx: Ctx, mountpoint: string, dead?: DeadFileSystem) =>
       locks.run(mountpoint, ctx.signal, async () => {
         if (dead && !(await entryOf(mountpoint))) await mountDead(ctx, mounter, mountpoint, dead);
@@ -101,10 +135,6 @@ export function createFileSystems(
       return { device: entry.source, readOnly, prepared: data !== 'missing' };
     },
     measure,
-    /**
-     * Sets the size of the balloon, a file that takes free space from the users of a mounted file system (balloon.ts).
-     * @throws `internal` if the file system does not have enough free space
-     */
     resizeBalloon: (ctx: Ctx, mountpoint: string, bytes: number): Promise<void> =>
       locks.run(mountpoint, ctx.signal, async () => {
         const entry = await entryOf(mountpoint);
@@ -118,13 +148,14 @@ export function createFileSystems(
   };
 }
 
-/** The host with the data may be unavailable, or the file system frozen. */
+/** Runs an operation that can hang, because the host with the data may be unavailable, or the file system frozen. */
 function onVolume<T>(mountpoint: string, operation: () => Promise<T>): Promise<T> {
   return onDisk(`the file system of volume ${path.basename(mountpoint)}`, operation);
 }
 
 /**
- * `sizeBytes`: size of the device. Results are in the order of `mounts`; null if the file system is not mounted, or read-only.
+ * Measures the space of file systems on devices of `sizeBytes`. The results are in the order of `mounts`. A result is null if the
+ * file system is not mounted, or read-only.
  */
 async function measure(
   mounts: readonly { readonly mountpoint: string; readonly sizeBytes: number }[],
@@ -141,7 +172,6 @@ async function measure(
   );
 }
 
-/** As in mounter.ts. Does nothing if nothing is mounted there. */
 async function flush(ctx: Ctx, mounter: Mounter, mountpoint: string): Promise<void> {
   if (await entryOf(mountpoint)) await mounter.flush(ctx, mountpoint);
 }
@@ -151,6 +181,7 @@ async function unmount(ctx: Ctx, mounter: Mounter, mountpoint: string): Promise<
     const { source } = entry;
     await mounter.unmount(ctx, { device: source, directory: mountpoint }).catch((reason: unknown) => {
       const { code, message } = AppError.from(reason);
+      // The mounter passes on the system's text for EBUSY.
       if (!message.includes('resource busy')) throw reason;
       const remedy = `a program on this host uses files of the volume: find it with "fuser -vm ${source}", and stop it`;
       throw new AppError(code, `${message}: ${remedy}`, { cause: reason });
@@ -162,9 +193,10 @@ async function unmount(ctx: Ctx, mounter: Mounter, mountpoint: string): Promise<
   await removeMountpoint(mountpoint);
 }
 
+/** A file system whose device no longer works. */
 export interface DeadFileSystem {
   readonly device: string;
-  /** Of the device while it worked: see `sequenceOf`. */
+  /** The `sequenceOf` the device while it worked. */
   readonly sequence: string;
   readonly type: FileSystem;
 }
@@ -231,7 +263,7 @@ async function entryOf(mountpoint: string): Promise<MountEntry | null> {
   return (await readMounts()).findLast((entry) => entry.mountpoint === mountpoint) ?? null;
 }
 
-/** Since Linux 6.15, ext4 still shows `rw` after an error, and adds `emergency_ro`. */
+/** Returns true if the file system accepts no writes. Since Linux 6.15, ext4 still shows `rw` after an error, and adds `emergency_ro`. */
 export function isReadOnly({ superOptions }: MountEntry): boolean {
   return superOptions.includes('ro') || superOptions.includes('emergency_ro');
 }
@@ -288,6 +320,7 @@ function withGiven({ uid, gid, mode }: RootOwner, owner: RootOwner): RootOwner {
   };
 }
 
+/** Returns true if the directory has no entries. It reads only the first one. */
 export async function isEmptyDirectory(directory: string): Promise<boolean> {
   const entries = await opendir(directory);
   try {

@@ -1,7 +1,7 @@
 /** Creates, detects, checks and grows file systems that are not mounted, with mkfs, blkid, e2fsck and resize2fs. */
 import { open, stat, statfs, truncate } from 'node:fs/promises';
 import type { Ctx } from '../../context.js';
-import { AppError } from '../../errors.js';
+import { AppError, hasCode } from '../../errors.js';
 import { unlessAborted } from '../../lib/sleep.js';
 import type { VolumeOptions } from '../../volume-options/options.js';
 import { isDeviceInUse } from '../access/access.js';
@@ -22,7 +22,46 @@ export interface GrowthHooks {
   readonly onFailure?: (reason: unknown) => Promise<void>;
 }
 
-export function createFileSystemTools(mounter: Pick<Mounter, 'readHead'>) {
+/** The tools that only ext4 has. */
+interface Ext4Tools {
+  /**
+   * Runs e2fsck, unless the file system was unmounted cleanly. It replays the journal and makes all safe repairs. That takes
+   * milliseconds for a clean file system, but possibly hours for a large damaged one, which is longer than a mount may take.
+   * @throws `unavailable` if e2fsck cannot repair the file system automatically, or needs more time than the caller has
+   */
+  readonly check: (ctx: Ctx, device: string, beforeRepair?: BeforeRepair) => Promise<void>;
+  /** Returns true while an ext4 is checked or extended. Between two programs of that work, the kernel reports the device as unused. */
+  readonly isBusy: (device: string) => boolean;
+  /** Returns the size of the ext4 on the device in bytes, also while it is mounted. */
+  readonly sizeOfExt4: (ctx: Ctx, device: string) => Promise<number>;
+  /**
+   * Extends an ext4 to `sizeBytes`, which its device must have. The work continues after the caller's timeout.
+   * @throws `in_use` if a container has it mounted; what `check` and `growExt4` throw
+   */
+  readonly growUnmountedExt4: (
+    ctx: Ctx,
+    device: string,
+    sizeBytes: number,
+    hooks?: GrowthHooks,
+  ) => Promise<void>;
+}
+
+/** The work on file systems that are not mounted. */
+export interface FileSystemTools extends Ext4Tools {
+  /**
+   * Returns the type of the file system that blkid finds, or null if the device is blank.
+   * @throws `unavailable` if the device is unreadable
+   */
+  readonly probe: (ctx: Ctx, device: string) => Promise<string | null>;
+  /**
+   * Creates the file system, and continues after the caller's timeout. Call it only after `probe` has returned null: mkfs.ext4
+   * overwrites data without asking.
+   */
+  readonly make: (ctx: Ctx, device: string, volume: VolumeOptions) => Promise<void>;
+}
+
+/** Creates the tools. They remember which programs still run on which device. */
+export function createFileSystemTools(mounter: Pick<Mounter, 'readHead'>): FileSystemTools {
   const formatting = new LongCommands('is being created (mkfs)');
   /** Call it before blkid, which reports an unreadable device as blank. @throws `unavailable` if the device cannot be read */
   const readHead = (ctx: Ctx, device: string) =>
@@ -31,7 +70,6 @@ export function createFileSystemTools(mounter: Pick<Mounter, 'readHead'>) {
       throw new AppError('unavailable', text, { cause });
     });
   return {
-    /** The type of the file system that blkid finds, or null if the device is blank. @throws if it is unreadable */
     async probe(ctx: Ctx, device: string): Promise<string | null> {
       await formatting.wait(ctx, device);
       const head = await readHead(ctx, device);
@@ -41,7 +79,6 @@ export function createFileSystemTools(mounter: Pick<Mounter, 'readHead'>) {
         throw new AppError('internal', `blkid failed on ${device}: ${result.stderr.trim()}`);
       return result.stdout.trim() || 'unknown';
     },
-    /** Only after `probe` has returned null: mkfs.ext4 overwrites data without asking. Outlives the caller's timeout. */
     async make(ctx: Ctx, device: string, volume: VolumeOptions): Promise<void> {
       const force = volume.fs === 'xfs' && isUnfinishedXfs(await readHead(ctx, device)) ? ['-f'] : [];
       const program = `mkfs.${volume.fs}`;
@@ -54,10 +91,10 @@ export function createFileSystemTools(mounter: Pick<Mounter, 'readHead'>) {
 
 type ReadHead = (ctx: Ctx, device: string) => Promise<Buffer>;
 
-function ext4Tools(readHead: ReadHead) {
+function ext4Tools(readHead: ReadHead): Ext4Tools {
   const checks = new LongCommands('is being checked and repaired (e2fsck)');
   const growths = new LongCommands('is being checked and extended (e2fsck, resize2fs)');
-  /** Null: the file system needs no check. */
+  /** Returns the result of e2fsck, or null if the file system needs no check. */
   async function runCheck(
     ctx: Ctx,
     device: string,
@@ -73,26 +110,15 @@ function ext4Tools(readHead: ReadHead) {
     await beforeRepair?.();
     return checks.run(ctx, device, (long) => repairExt4(long, device));
   }
-  /** @throws `unavailable` if e2fsck cannot repair the file system automatically, or needs more time than the caller has */
   async function check(ctx: Ctx, device: string, beforeRepair?: BeforeRepair): Promise<void> {
     await growths.wait(ctx, device);
     const result = await runCheck(ctx, device, beforeRepair);
     if (result !== null && result.code > FSCK_REPAIRED) throw damagedError(device, result);
   }
   return {
-    /**
-     * Runs e2fsck, unless the file system was unmounted cleanly. It replays the journal and makes all safe repairs. That takes
-     * milliseconds for a clean file system, but possibly hours for a large damaged one, which is longer than a mount may take.
-     */
     check,
-    /** True while an ext4 is checked or extended. Between two programs of that work, the kernel reports the device as unused. */
     isBusy: (device: string) => checks.isRunning(device) || growths.isRunning(device),
-    /** Returns the size of the ext4 on the device in bytes, also while it is mounted. */
     sizeOfExt4: async (ctx: Ctx, device: string) => ext4Bytes(await readHead(ctx, device)),
-    /**
-     * Extends an ext4 to `sizeBytes`, which its device must have. Outlives the caller's timeout.
-     * @throws `in_use` if a container has it mounted; what `check` and `growExt4` throw
-     */
     async growUnmountedExt4(
       ctx: Ctx,
       device: string,
@@ -122,6 +148,7 @@ function damagedError(device: string, { code, stdout }: CommandResult): AppError
 }
 
 const EARLY_FORMAT_TIMEOUT_MS = 10_000;
+/** The system's text for ENOSPC. The exit codes of mkfs do not tell this cause from others. */
 const NO_SPACE = 'No space left';
 
 /**
@@ -138,12 +165,12 @@ export async function makeBeforeFirstMount(ctx: Ctx, file: string, volume: Volum
     mustSucceed('mkfs', await runCommand(ctx, `mkfs.${volume.fs}`, args, options));
     const journalBytes = await syncAndReadJournalBytes(file);
     if (volume.fs === 'ext4' && (await lacksJournal(file, journalBytes)))
-      throw new AppError('no_space', NO_SPACE);
+      throw new AppError('no_space', `${file} has no journal`);
     return true;
   } catch (err) {
     await truncate(file, 0);
     await truncate(file, size);
-    if (AppError.from(err).message.includes(NO_SPACE)) {
+    if (hasCode(err, 'no_space') || AppError.from(err).message.includes(NO_SPACE)) {
       const text = `pool ${volume.pool} is full: its disk has no space for the journal of a new volume. Free some space, or choose another pool`;
       throw new AppError('no_space', text, { cause: err });
     }
@@ -152,7 +179,7 @@ export async function makeBeforeFirstMount(ctx: Ctx, file: string, volume: Volum
   }
 }
 
-/** For ext4, the size of the journal is the last word of `s_jnl_blocks`. 0: no journal. */
+/** Syncs the file, and returns the size of the journal of its ext4, or 0 if it has none. That is the last word of `s_jnl_blocks`. */
 async function syncAndReadJournalBytes(file: string): Promise<number> {
   const handle = await open(file, 'r+');
   try {
@@ -174,13 +201,15 @@ async function lacksJournal(file: string, bytes: number): Promise<boolean> {
 const GIB = 2 ** 30;
 
 /**
+ * Returns the arguments of mkfs for a volume, without the device.
+ *
  * Every Linux from 5.10 on mounts the file systems, and its tools can repair them: so the newest features of the tools are
  * disabled, unless the user asks for them. Options of the user come last and win.
  *
  * The journal has its blocks from the start. If it took them from the pool when it is first written, a full pool would make the
  * volume read-only. So ext4 has no lazy_journal_init: in a file, mke2fs only reserves the blocks, as mkfs.xfs does.
  *
- * None discards the blocks first: those of a new volume are free anyway, and on a large one that takes longer than Docker waits.
+ * No mkfs discards the blocks first: those of a new volume are free anyway, and on a large one that takes longer than Docker waits.
  */
 export function mkfsArguments(volume: VolumeOptions): string[] {
   const { fs, mkfsOptions } = volume;
@@ -201,9 +230,10 @@ function btrfsArguments({ mkfsOptions, sizeBytes }: VolumeOptions): string[] {
 function ext4Arguments({ mkfsOptions, sizeBytes, provision }: VolumeOptions): string[] {
   // The kernel writes the inode tables later, if they are not initialized. That would free their blocks in a thick volume.
   const lazy = provision === 'thick' ? 0 : 1;
+  const always = ['-q', '-m', '0', '-E', `nodiscard,lazy_itable_init=${String(lazy)}`, '-O', OLD_TOOLS];
   const choosesBlocks = mkfsOptions.includes('-b') || mkfsOptions.includes('-T');
   return [
-    ...['-q', '-m', '0', '-E', `nodiscard,lazy_itable_init=${String(lazy)}`, '-O', OLD_TOOLS],
+    ...always,
     // With blocks of 1 KiB, the default below 512 MiB, a directory is full after some 50,000 files.
     ...(choosesBlocks ? [] : ['-b', '4096']),
     // The default grows up to 1 GiB, too much for a volume that is large only to be on the safe side.
@@ -222,10 +252,11 @@ function withFeatures(options: readonly string[]): string[] {
 /** mkfs.xfs rejects a setting that is given twice. */
 function xfsArguments({ mkfsOptions, sizeBytes }: VolumeOptions): string[] {
   return [
-    ...['-q', '-K'],
-    // Linux before 5.19 refuses it.
+    '-q',
+    '-K',
+    // Linux before 5.19 refuses a file system with nrext64.
     ...(names(mkfsOptions, 'nrext64=') ? [] : ['-i', 'nrext64=0']),
-    // Takes 1 % of the space, only for repairs of a mounted file system.
+    // rmapbt takes 1 % of the space, and only serves repairs of a mounted file system.
     ...(names(mkfsOptions, 'rmapbt=') ? [] : ['-m', 'rmapbt=0']),
     ...(sizeBytes > 256 * GIB ? ['-l', 'size=128m'] : []),
   ];

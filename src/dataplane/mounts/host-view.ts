@@ -47,6 +47,7 @@ const STEP_MS = 5000;
 /** After a step has failed, for example because the kernel is too old. */
 const RETRY_MS = 30_000;
 
+/** Compares the plugin's mounts with those of the host, and repeats what is missing. */
 export class HostView {
   readonly #life: Ctx;
   readonly #deps: HostViewDeps;

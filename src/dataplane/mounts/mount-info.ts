@@ -23,6 +23,7 @@ export async function readMounts(): Promise<MountEntry[]> {
   return parseMountInfo(await readFile('/proc/self/mountinfo', 'utf8'));
 }
 
+/** Reads the mounts from the text of a file /proc/PID/mountinfo. */
 export function parseMountInfo(text: string): MountEntry[] {
   return text
     .split('\n')

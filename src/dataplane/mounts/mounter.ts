@@ -16,8 +16,10 @@ import { AppError } from '../../errors.js';
 import { sleep, unlessAborted } from '../../lib/sleep.js';
 import { runCommand } from '../command.js';
 import type { HostPaths } from '../host-paths.js';
+import { missingDeviceError } from '../missing-device.js';
 import { askRole, initiatorName, KEEPER_NAME, targetName } from '../roles/role-client.js';
 
+/** A loop device that has just been made. */
 export interface OpenDevice {
   readonly device: string;
   /** The kernel removes a device without users. Keep this open at least until the device is mounted. */
@@ -25,7 +27,7 @@ export interface OpenDevice {
 }
 
 interface LoopFile {
-  /** As in store/file/identity.ts. */
+  /** Identifies the file, as in store/file/identity.ts. */
   readonly identity: string;
   /** Undefined for devices of other programs. */
   readonly volumeId?: string;
@@ -40,11 +42,64 @@ interface Mounted {
 /** How long an unmount waits for the last writes. They continue after that, and the plugin detaches the device later. */
 const FLUSH_MS = 20_000;
 
-/** All methods throw `canceled`, `deadline_exceeded`, or `internal` with the kernel's error message. */
-export type Mounter = ReturnType<typeof createMounter>;
+/** The requests about loop devices and their files. */
+interface DeviceRequests {
+  /**
+   * Makes a loop device from the file.
+   * @throws `in_use` if another program has locked the file; a `CannotOpenError`
+   */
+  readonly attach: (ctx: Ctx, file: string, sizeBytes: number) => Promise<OpenDevice>;
+  /** Extends a backing file to at least this size, in a way that its target does not take for a foreign write. */
+  readonly growFile: (ctx: Ctx, file: string, sizeBytes: number) => Promise<void>;
+  /** Gives a loop device the size that its file has now. */
+  readonly growDevice: (ctx: Ctx, device: string) => Promise<void>;
+  /** Makes a read-only loop device from the first block of the file (file/other-devices.ts). */
+  readonly guard: (ctx: Ctx, file: string) => Promise<OpenDevice>;
+  /** Ends a file system whose device is gone: containers that have it mounted cannot even read cached files any more. */
+  readonly shutDown: (ctx: Ctx, directory: string) => Promise<void>;
+  /** Returns the file that a loop device uses. */
+  readonly fileOf: (device: string) => Promise<LoopFile>;
+  /** Returns the first bytes of the device. */
+  readonly readHead: (ctx: Ctx, device: string) => Promise<Buffer>;
+}
 
-/** @param life the program ends when this is aborted, or when this process ends */
-export function createMounter(life: Ctx, paths: Pick<HostPaths, 'view' | 'container'>) {
+/** The requests to the program. All throw `canceled`, `deadline_exceeded`, or `internal` with the kernel's error message. */
+export interface Mounter extends DeviceRequests {
+  /** Lets the keeper write to the directory, however long that takes. Returns `busy` if its last write to this disk still waits. */
+  readonly letKeeperWrite: (directory: string, how: 'write' | 'sync') => Promise<string>;
+  /** Opens a connection for the protocol in plugin/roles/watcher.c. */
+  readonly connectWatcher: () => Promise<net.Socket>;
+  /** Mounts the file system. The options are those of mount(8), separated by commas. */
+  readonly mount: (ctx: Ctx, request: Mounted & { readonly options: string }) => Promise<void>;
+  /** Waits until the disk has taken a write and all earlier ones, while the file system stays mounted. Ends with the signal. */
+  readonly flush: (ctx: Ctx, directory: string) => Promise<void>;
+  /** Unmounts the file system, and resolves when all data is on the device. */
+  readonly unmount: (ctx: Ctx, mounted: Omit<Mounted, 'type'>) => Promise<void>;
+  /**
+   * Lets the initiator of a volume extend its device.
+   * @throws `unavailable` if there is no initiator, or if its target does not serve that size yet
+   */
+  readonly growInitiator: (ctx: Ctx, volumeId: string, bytes: number) => Promise<void>;
+  /** Sets the size of the balloon in a mounted file system (file-systems/balloon.ts). Returns false without an initiator. */
+  readonly resizeBalloon: (ctx: Ctx, mounted: Mounted, bytes: number) => Promise<boolean>;
+}
+
+/** The program cannot open the backing file for writing. */
+export class CannotOpenError extends AppError {
+  /** The reason in the words of the system, such as "Input/output error". */
+  readonly why: string;
+
+  constructor(why: string) {
+    super('internal', `cannot open the backing file: ${why}`);
+    this.why = why;
+  }
+}
+
+/**
+ * Creates the client of the program.
+ * @param life the program ends when this is aborted, or when this process ends
+ */
+export function createMounter(life: Ctx, paths: Pick<HostPaths, 'view' | 'container'>): Mounter {
   const connect = startOnDemand(life);
   const ask = askWith(connect);
   const socketOf = (name: string) => path.join(paths.view(paths.container(name)), 'ctl');
@@ -55,12 +110,9 @@ export function createMounter(life: Ctx, paths: Pick<HostPaths, 'view' | 'contai
   };
   return {
     ...deviceRequests(life, ask),
-    /** Lets the keeper write to the directory, however long that takes. busy: its last write to this disk still waits. */
     letKeeperWrite: async (directory: string, how: 'write' | 'sync') =>
       parseAnswer(await readLine(await connect(['try', directory, how, socketOf(KEEPER_NAME)]))),
-    /** For the protocol in plugin/roles/watcher.c. */
     connectWatcher: async () => (await connect(['watch'])).unref(),
-    /** `options`: as for mount(8), separated by commas. */
     async mount(
       ctx: Ctx,
       { device, directory, type, options }: Mounted & { options: string },
@@ -74,23 +126,16 @@ export function createMounter(life: Ctx, paths: Pick<HostPaths, 'view' | 'contai
         await release?.(ctx);
       }
     },
-    /** Waits until the disk has taken a write and all earlier ones, while the file system stays mounted. Ends with the signal. */
     flush: (ctx: Ctx, directory: string) =>
       flush(ctx, () => connect(['flush', directory, ...holdersOf(directory)])),
-    /** Resolves when all data is on the device. */
     async unmount(ctx: Ctx, { device, directory }: Omit<Mounted, 'type'>): Promise<void> {
       const limited = withDeadline(ctx, FLUSH_MS);
       await ask(limited, ['unmount', directory, ...holdersOf(directory)], done).catch((reason: unknown) => {
         throw limited.signal.aborted ? noAnswer(device, reason) : reason;
       });
     },
-    /**
-     * Lets the initiator of a volume extend its device.
-     * @throws `unavailable` if there is no initiator, or if its target does not serve that size yet
-     */
     growInitiator: (ctx: Ctx, volumeId: string, bytes: number) =>
       growInitiator(ctx, socketOf(initiatorName(volumeId)), bytes),
-    /** Sets the size of the balloon in a mounted file system (file-systems/balloon.ts). Returns false without an initiator. */
     async resizeBalloon(ctx: Ctx, { device, directory, type }: Mounted, bytes: number): Promise<boolean> {
       const [initiator] = holdersOf(directory);
       // The file system is mounted already, so the option only affects this mount.
@@ -135,40 +180,38 @@ async function flush({ signal }: Ctx, request: () => Promise<net.Socket>): Promi
   }
 }
 
-function deviceRequests(life: Ctx, ask: ReturnType<typeof askWith>) {
+function deviceRequests(life: Ctx, ask: Ask): DeviceRequests {
   // Until the connection closes, the program keeps the new device open.
   const openDevice = async (device: string): Promise<OpenDevice> => ({
     device,
     handle: await open(device, 'r'),
   });
   return {
-    /** Makes a loop device from the file. @throws `in_use` if another program has locked the file */
     attach: (ctx: Ctx, file: string, sizeBytes: number) =>
       ask(ctx, ['attach', file, String(sizeBytes)], openDevice),
-    /** Extends a backing file to at least this size, in a way that its target does not take for a foreign write. */
     growFile: (ctx: Ctx, file: string, sizeBytes: number): Promise<void> =>
       ask(ctx, ['grow-file', file, String(sizeBytes)], done),
-    /** Gives a loop device the size that its file has now. */
     growDevice: (ctx: Ctx, device: string): Promise<void> => ask(ctx, ['grow-device', device], done),
-    /** Makes a read-only loop device from the first block of the file (file/other-devices.ts). */
     guard: (ctx: Ctx, file: string) => ask(ctx, ['guard', file], openDevice),
-    /** Ends a file system whose device is gone: containers that have it mounted cannot even read cached files any more. */
     shutDown: (ctx: Ctx, directory: string): Promise<void> => ask(ctx, ['shutdown', directory], done),
-    /** Returns what a loop device uses. */
     fileOf: (device: string) => ask(life, ['file', device], toLoopFile),
-    /** Returns the first bytes of the device. */
     readHead: (ctx: Ctx, device: string) => ask(ctx, ['read', device], (text) => Buffer.from(text, 'hex')),
   };
 }
 
 const PROGRAM = 'openebs-mounter';
-const LOCKED = '3';
+/** The first characters of the program's answers that have a meaning beyond "failed". */
+const [LOCKED, CANNOT_OPEN, NO_LOOP_DRIVER] = ['3', '4', '5'];
 const TIMEOUT_MS = 60_000;
 /** How long to wait for the end of an aborted request, so that it does not interfere with the caller's cleanup. */
 const END_MS = 4000;
 
-/** Returns a function that sends a request to the program, and returns the connection. */
-function startOnDemand(life: Ctx) {
+/** Sends a request to the program, and returns the connection. */
+type Connect = (request: readonly string[]) => Promise<net.Socket>;
+/** Sends a request that has one answer. `use` gets the answer before the connection closes. */
+type Ask = <T>(ctx: Ctx, request: readonly string[], use: (answer: string) => T | Promise<T>) => Promise<T>;
+
+function startOnDemand(life: Ctx): Connect {
   const socketPath = path.join(tmpdir(), `${PROGRAM}-${String(process.pid)}.sock`);
   let running: Promise<void> | null = null;
 
@@ -200,9 +243,8 @@ function startOnDemand(life: Ctx) {
   };
 }
 
-/** Returns a function for requests with one answer. Its parameter `use` gets the answer before the connection closes. */
-function askWith(connect: ReturnType<typeof startOnDemand>) {
-  return async <T>(ctx: Ctx, request: readonly string[], use: (answer: string) => T | Promise<T>) => {
+function askWith(connect: Connect): Ask {
+  return async (ctx, request, use) => {
     const socket = await connect(request);
     try {
       return await use(parseAnswer(await inTime(ctx, request[0] ?? '', readLine(socket))));
@@ -216,7 +258,7 @@ const done = () => undefined;
 
 function toLoopFile(answer: string): LoopFile {
   const [identity = '', name = ''] = answer.split(' ');
-  // losetup notes the path of the file.
+  // The plugin gives a device the ID of its volume as a name. losetup uses the path of the file instead.
   return { identity, ...(/^[a-z0-9]+$/.test(name) && { volumeId: name }) };
 }
 
@@ -254,6 +296,8 @@ function parseAnswer(line: string): string {
   const [code, text] = [line.slice(0, 1), line.slice(2).trim()];
   if (code === '0') return text;
   if (code === LOCKED) throw new AppError('in_use', text);
+  if (code === CANNOT_OPEN) throw new CannotOpenError(text);
+  if (code === NO_LOOP_DRIVER) throw missingDeviceError('/dev/loop-control', text);
   throw new AppError(
     'internal',
     text || `${PROGRAM}, the plugin's program that mounts volumes, ended without an answer: try again`,

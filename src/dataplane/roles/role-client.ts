@@ -28,11 +28,15 @@ export const SLEEP_MARKER = 'asleep';
 /** Files in the directory that are not secrets. The role creates all of them except the first two. */
 const NOT_SECRETS = new Set(['spec', SLEEP_MARKER, 'callers', 'ctl', 'device', 'peers', 'served', 'writer']);
 
+/** Returns a hash of the spec. A role that reports it has applied exactly this spec. */
 export function generationOf(spec: RoleSpec): string {
   return createHash('sha256').update(JSON.stringify(spec)).digest('hex').slice(0, 16);
 }
 
-/** Rejects control characters: the role, which runs as root, would read a value with a line break as two settings. */
+/**
+ * Returns the content of the file `spec`, without its checksum.
+ * @throws `internal` for control characters: the role, which runs as root, would read a value with a line break as two settings
+ */
 export function specText(spec: RoleSpec, generation: string): string {
   const lines = [['generation', generation] as const, ...spec.lines];
   const invalid = lines.find(([key, value]) => !/^[a-z]+$/.test(key) || /\p{Cc}/u.test(value));
@@ -66,7 +70,7 @@ export async function writeSpec(
   return { existed: before !== null, rewritten: before !== null };
 }
 
-/** Null without a spec. Omits `generation` if the checksum is wrong, so that `writeSpec` replaces the spec. */
+/** Returns the settings of a spec, or null if there is none. Omits `generation` if the checksum is wrong, so that `writeSpec` replaces the spec. */
 async function readSpec(directory: string): Promise<Map<string, string> | null> {
   const text = await readText(path.join(directory, 'spec'));
   if (text === null) return null;
@@ -97,7 +101,7 @@ function sumOf(text: string, files: ReadonlyMap<string, string>): string {
 /** Needs no FileHandle object, unlike the function in node:fs/promises: each mount reads dozens of these files. */
 const readSmallFile = promisify(readFile);
 
-/** Null if the file does not exist. @throws `internal` if it is unreadable */
+/** Returns the content of a file, or null if it does not exist. @throws `internal` if it is unreadable */
 async function readText(file: string): Promise<string | null> {
   return readSmallFile(file, 'utf8').catch((reason: unknown) => {
     if ((reason as NodeJS.ErrnoException).code === 'ENOENT') return null;
@@ -117,15 +121,17 @@ export const KEEPER_NAME = 'openebs-keeper';
 /** The start of the names of the containers that grow a file system (file-systems/grower.ts). */
 export const GROWER_PREFIX = 'openebs-grower-';
 
+/** Returns the name of the container that serves a volume. */
 export function targetName(volumeId: string): string {
   return `openebs-target-${volumeId}`;
 }
 
+/** Returns the name of the container that connects this host to a volume. */
 export function initiatorName(volumeId: string): string {
   return `openebs-initiator-${volumeId}`;
 }
 
-/** Null for a container that belongs to no volume, such as etcd's. */
+/** Returns the role and the volume in the name of a container; null for a container that belongs to no volume, such as etcd's. */
 export function parseRoleName(name: string): { role: 'initiator' | 'target'; volumeId: string } | null {
   const [, role, volumeId] = /^openebs-(initiator|target)-(.+)$/.exec(name) ?? [];
   if (volumeId === undefined) return null;
@@ -258,10 +264,11 @@ function parseStatus(line: string, socketPath: string): RoleStatus {
   }
 }
 
+/** The state of one role container. */
 export interface RoleObservation {
   /** The role has a directory: it was started, and not removed since. */
   readonly present: boolean;
-  /** Of its spec; null if that is missing or damaged. */
+  /** The generation of its spec; null if the spec is missing or damaged. */
   readonly generation: string | null;
   /** The settings in its spec; empty if it has none. */
   readonly settings: ReadonlyMap<string, string>;
@@ -271,8 +278,26 @@ export interface RoleObservation {
   readonly forgotten?: boolean;
 }
 
-/** What the role containers of this host do. Never asks the Docker engine, which does not answer while it starts. */
-export function createRoleObserver(paths: HostPaths, forgotten: ReadonlySet<string>) {
+/** Tells what the role containers of this host do. It never asks the Docker engine, which does not answer while it starts. */
+export interface RoleObserver {
+  /** Reads the role's spec, and asks it for its status. */
+  readonly observe: (ctx: Ctx, name: string) => Promise<RoleObservation>;
+  /**
+   * Reads a file that the role keeps beside its spec. Returns null if it does not exist.
+   * @throws `internal` if it is unreadable
+   */
+  readonly readRoleFile: (name: string, file: string) => Promise<string | null>;
+  /** Returns true if the plugin has stopped the role because nobody needs it. */
+  readonly isAsleep: (name: string) => Promise<boolean>;
+  /** Returns the names of all roles that are present. */
+  readonly list: () => Promise<string[]>;
+}
+
+/**
+ * Creates the observer.
+ * @param forgotten the names of the roles that the engine has lost track of (role-checks.ts), which the caller keeps up to date
+ */
+export function createRoleObserver(paths: HostPaths, forgotten: ReadonlySet<string>): RoleObserver {
   const directoryOf = (name: string) => paths.view(paths.container(name));
   return {
     async observe(ctx: Ctx, name: string): Promise<RoleObservation> {
@@ -286,10 +311,8 @@ export function createRoleObserver(paths: HostPaths, forgotten: ReadonlySet<stri
         forgotten: forgotten.has(name),
       };
     },
-    /** Reads a file that the role keeps beside its spec; null if it does not exist. @throws `internal` if it is unreadable */
     readRoleFile: (name: string, file: string) => readText(path.join(directoryOf(name), file)),
     isAsleep: (name: string) => exists(path.join(directoryOf(name), SLEEP_MARKER)),
-    /** Names of all roles that are present. */
     list: async () => (await unlessMissing(readdir(paths.view(paths.containers)))) ?? [],
   };
 }

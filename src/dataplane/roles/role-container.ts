@@ -6,7 +6,7 @@
  *   crash or a reboot without the plugin.
  * - If a role already runs with the requested spec, only its control socket is needed, not the engine. So mounts work while the
  *   engine starts and its API does not answer.
- * - The note that a role is asleep is written before its container stops, and removed after a new one runs. So a role that was
+ * - The marker of a sleeping role is written before its container stops, and removed after a new one runs. So a role that was
  *   stopped on purpose is never reported as repaired, wherever the plugin is killed.
  * - `generation` is a hash of the rest of the spec. A role that reports it has applied exactly this spec.
  * - Roles of an older image read specs of this version. So a key never changes its meaning, and new settings get new keys.
@@ -26,6 +26,7 @@ import {
   askRole,
   endRole,
   NO_ANSWER,
+  type RoleObserver,
   type RoleStatus,
   createRoleObserver,
   generationOf,
@@ -34,6 +35,7 @@ import {
   writeSpec,
 } from './role-client.js';
 
+/** A role container as the plugin wants it. */
 export interface RoleContainer {
   readonly container: Omit<ContainerSpec, 'binds'> & { readonly binds?: ContainerSpec['binds'] };
   readonly spec: RoleSpec;
@@ -49,11 +51,11 @@ const REPAIRS = {
   replaced: 'container was not running: recreated',
   forgotten: 'the Docker engine reported the running container as exited: recreated',
 } as const;
-/** For each role that is starting: on a small host, the questions would otherwise delay the answers. */
+/** The pause between two questions grows by this for each role that is starting: on a small host, many questions delay the starts. */
 const POLL_MS = 10;
 const MAX_POLL_MS = 80;
 let starting = 0;
-/** An idle role only has to sync its file. */
+/** The time that a role gets to stop when it falls asleep. An idle role only has to sync its file. */
 const SLEEP_SECONDS = 10;
 /** How long to wait for a role in the state `error`, which retries automatically. */
 const ERROR_PATIENCE_MS = 1500;
@@ -64,9 +66,50 @@ const ENGINE_RETRY_MS = 100;
  */
 const GONE_MS = 2000;
 
-export type RoleContainers = ReturnType<typeof createRoleContainers>;
+/** The role containers of this host. */
+export interface RoleContainers extends RoleObserver {
+  /**
+   * Starts the role if needed, and waits until it is ready with this spec.
+   * @throws `unavailable` with the role's own error, or `deadline_exceeded`
+   */
+  readonly ensure: (ctx: Ctx, wanted: RoleContainer) => Promise<RoleStatus>;
+  /**
+   * Writes the spec, but does not start the container. A running role applies it at once.
+   * @throws `unavailable` with the error of the running role
+   */
+  readonly updateSpec: (ctx: Ctx, wanted: RoleContainer) => Promise<void>;
+  /**
+   * Like `ensure`, but recreates the container. Call it only if the role is unused, or forgotten (role-checks.ts).
+   * @param between runs while there is no container
+   */
+  readonly recreate: (ctx: Ctx, wanted: RoleContainer, between?: Work) => Promise<RoleStatus>;
+  /** Stops an unused role until the next `ensure`. Keeps its spec. Idempotent. */
+  readonly sleep: (ctx: Ctx, wanted: RoleContainer, image: string) => Promise<void>;
+  /**
+   * Stops the role, which may drain for up to `graceSeconds`, and deletes its directory.
+   * @param cleanUp runs before the deletion, while `readRoleFile` still works. If it fails, the next removal repeats it
+   */
+  readonly remove: (ctx: Ctx, name: string, graceSeconds: number, cleanUp?: Work) => Promise<void>;
+  /**
+   * Like `remove`, but stops the role at once over its control socket, even if it is in use.
+   * @throws `unavailable` if the engine does not answer: then the role has stopped, but its container remains
+   */
+  readonly forceRemove: (ctx: Ctx, name: string, cleanUp?: Work) => Promise<void>;
+  /** Replaces the list of forgotten roles. A role leaves the list when it is recreated or removed. */
+  readonly noteForgotten: (names: readonly string[]) => void;
+  /**
+   * Returns true if the engine has the container, in any state, even if somebody has renamed it.
+   * @throws `unavailable` if the engine does not answer
+   */
+  readonly hasContainer: (ctx: Ctx, name: string) => Promise<boolean>;
+}
 
-export function createRoleContainers(engine: Engine, paths: HostPaths, onRepair: OnRepair = () => undefined) {
+/** Creates the one object through which the plugin changes its role containers. */
+export function createRoleContainers(
+  engine: Engine,
+  paths: HostPaths,
+  onRepair: OnRepair = () => undefined,
+): RoleContainers {
   const directoryOf = (name: string) => paths.view(paths.container(name));
   const forgotten = new Set<string>();
   /**
@@ -80,10 +123,6 @@ export function createRoleContainers(engine: Engine, paths: HostPaths, onRepair:
     forgotten.delete(name);
     await failPoint('after container remove');
   };
-  /**
-   * Stops the role, which may drain for up to `graceSeconds`, and deletes its directory.
-   * @param cleanUp runs before the deletion, while `readRoleFile` still works. If it fails, the next removal repeats it
-   */
   const remove = async (ctx: Ctx, name: string, graceSeconds: number, cleanUp?: Work): Promise<void> => {
     await end(ctx, name, graceSeconds);
     await cleanUp?.();
@@ -92,14 +131,8 @@ export function createRoleContainers(engine: Engine, paths: HostPaths, onRepair:
 
   return {
     ...createRoleObserver(paths, forgotten),
-    /** Starts the role if needed, and waits until it is ready with this spec. @throws the role's error, or `deadline_exceeded` */
     ensure: (ctx: Ctx, wanted: RoleContainer) => ensure(ctx, wanted, { engine, paths, onRepair }),
-    /** Writes the spec, but does not start the container. A running role applies it at once. @throws the role's own error */
     updateSpec: (ctx: Ctx, wanted: RoleContainer) => updateSpec(ctx, wanted, paths),
-    /**
-     * Like `ensure`, but recreates the container. Call it only if the role is unused, or forgotten (role-checks.ts).
-     * @param between runs while there is no container
-     */
     async recreate(ctx: Ctx, wanted: RoleContainer, between?: Work): Promise<RoleStatus> {
       const { name } = wanted.container;
       const wasForgotten = forgotten.has(name);
@@ -110,40 +143,43 @@ export function createRoleContainers(engine: Engine, paths: HostPaths, onRepair:
       };
       return ensure(ctx, wanted, { engine, paths, onRepair: report });
     },
-    /** Stops an unused role until the next `ensure`. Keeps its spec. Idempotent. */
     sleep: (ctx: Ctx, wanted: RoleContainer, image: string) =>
       fallAsleep(directoryOf(wanted.container.name), image, async () => {
         await end(ctx, wanted.container.name, SLEEP_SECONDS);
         await engine.createAsleep(ctx, withSpecDirectory(wanted, paths));
       }),
     remove,
-    /**
-     * Like `remove`, but stops the role at once over its control socket, even if it is in use.
-     * @throws `unavailable` if the engine does not answer: then the role has stopped, but its container remains
-     */
     async forceRemove(ctx: Ctx, name: string, cleanUp?: Work): Promise<void> {
-      await askRole(ctx, directoryOf(name), 'abandon').catch((err: unknown) => {
-        ctx.log.debug({ name, err }, 'the container does not stop on request: the Docker engine stops it');
-      });
-      if (await engine.answers(ctx)) return remove(ctx, name, 0, cleanUp);
-      const text = `cannot remove the container ${name}, which is no longer needed: the Docker engine does not answer`;
-      throw new AppError('unavailable', text);
+      await abandon(ctx, engine, directoryOf(name));
+      await remove(ctx, name, 0, cleanUp);
     },
-    /** Replaces the list of forgotten roles. A role leaves the list when it is recreated or removed. */
     noteForgotten(names: readonly string[]): void {
       forgotten.clear();
       for (const name of names) forgotten.add(name);
     },
-    /** True if the engine has the container, in any state, even if somebody has renamed it. @throws `unavailable` */
     hasContainer: async (ctx: Ctx, name: string) => (await engine.ownContainers(ctx)).has(name),
   };
 }
 
+/**
+ * Stops a role at once over its control socket.
+ * @throws `unavailable` if the engine, which has to remove the container afterwards, does not answer
+ */
+async function abandon(ctx: Ctx, engine: Engine, directory: string): Promise<void> {
+  const name = path.basename(directory);
+  await askRole(ctx, directory, 'abandon').catch((err: unknown) => {
+    ctx.log.debug({ name, err }, 'the container does not stop on request: the Docker engine stops it');
+  });
+  if (await engine.answers(ctx)) return;
+  const text = `cannot remove the container ${name}, which is no longer needed: the Docker engine does not answer`;
+  throw new AppError('unavailable', text);
+}
+
 async function fallAsleep(directory: string, image: string, replaceContainer: Work): Promise<void> {
-  const note = path.join(directory, SLEEP_MARKER);
-  await writeFileAtomic(note, '');
+  const marker = path.join(directory, SLEEP_MARKER);
+  await writeFileAtomic(marker, '');
   await replaceContainer();
-  await writeFileAtomic(note, image);
+  await writeFileAtomic(marker, image);
 }
 
 function withSpecDirectory({ container }: RoleContainer, paths: HostPaths): ContainerSpec {
@@ -179,16 +215,16 @@ async function ensure(
   { engine, paths, onRepair }: { engine: Engine; paths: HostPaths; onRepair: OnRepair },
 ): Promise<RoleStatus> {
   const { generation, directory, existed, ...applied } = await apply(ctx, wanted, paths);
-  const note = path.join(directory, SLEEP_MARKER);
+  const marker = path.join(directory, SLEEP_MARKER);
   let { status } = applied;
   for (let goneMs = GONE_MS; ; goneMs *= 2) {
-    const wasAsleep = await exists(note);
+    const wasAsleep = await exists(marker);
     if (!status) {
       const full = withSpecDirectory(wanted, paths);
       const done = await startContainer(ctx, engine, full, directory);
       if (existed && !wasAsleep && done !== 'running' && done !== 'woken') onRepair(full, REPAIRS[done]);
     }
-    if (wasAsleep) await rm(note, { force: true });
+    if (wasAsleep) await rm(marker, { force: true });
     starting += 1;
     status = await waitReady(ctx, directory, generation, goneMs).finally(() => (starting -= 1));
     if (status) return status;

@@ -4,7 +4,7 @@
  */
 import path from 'node:path';
 import { type Ctx, withDeadline } from '../../context.js';
-import type { DeviceActivity } from '../../dataplane/access/access.js';
+import type { DeviceActivity } from '../../dataplane/access/activity.js';
 import type { FileSystems } from '../../dataplane/file-systems/file-systems.js';
 import type { HostPaths } from '../../dataplane/host-paths.js';
 import type { Measured } from '../../dataplane/file-systems/balloon.js';

@@ -1,5 +1,5 @@
 import fc from 'fast-check';
-import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { AppError } from '../../../src/errors.js';
 import { createVolumeHost, ctx, type VolumeHost } from '../../fakes/volume-host.js';
 import {
@@ -86,10 +86,10 @@ async function runAndCheck(clients: readonly PlannedCall[][], waits: fc.Stream<n
   const lost: string[] = [];
   const { fileSystems } = host.plane;
   const unmount = fileSystems.unmount.bind(fileSystems);
-  fileSystems.unmount = (caller, mountpoint) => {
+  vi.spyOn(fileSystems, 'unmount').mockImplementation((caller, mountpoint) => {
     if ((held.get(mountpoint) ?? 0) > 0) lost.push(mountpoint);
     return unmount(caller, mountpoint);
-  };
+  });
   const hold = (volume: string, change: number) => {
     const mountpoint = mountpoints.get(volume) ?? '';
     held.set(mountpoint, (held.get(mountpoint) ?? 0) + change);
