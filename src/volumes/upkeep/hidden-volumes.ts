@@ -9,12 +9,14 @@ import type { Engine } from '../../docker/engine.js';
 import { few } from '../../lib/text.js';
 import type { VolumeRecords } from '../records/volume-records.js';
 
+/** What the search needs. */
 export interface HiddenVolumesDeps {
   readonly node: string;
   readonly engine: Pick<Engine, 'localVolumes'>;
   readonly records: Pick<VolumeRecords, 'volumes' | 'nodeName'>;
 }
 
+/** Keeps the result of the last search. */
 export class HiddenVolumes {
   readonly #deps: HiddenVolumesDeps;
   #problems: ReadonlyMap<string, string> = new Map<string, string>();
@@ -23,7 +25,7 @@ export class HiddenVolumes {
     this.#deps = deps;
   }
 
-  /** Asks the engine. A timer calls it. */
+  /** Compares the engine's local volumes with the records. A timer calls it. */
   async find(ctx: Ctx): Promise<void> {
     const { engine, node, records } = this.#deps;
     const local = await engine.localVolumes(ctx);
@@ -36,12 +38,12 @@ export class HiddenVolumes {
     );
   }
 
-  /** Null: not hidden. */
+  /** Returns the problem with its remedy, or null if the volume is not hidden. */
   of(name: string): string | null {
     return this.#problems.get(name) ?? null;
   }
 
-  /** For the other hosts, where the commands would be of no use. Null: no volume is hidden. */
+  /** Returns a short report for the other hosts, where the remedy would be of no use; null if no volume is hidden. */
   summary(): string | null {
     if (this.#problems.size === 0) return null;
     return (
@@ -52,8 +54,8 @@ export class HiddenVolumes {
 }
 
 /**
- * Users may repeat the command, or run it later or on another host. So it must only ever find the local volume: once that is gone,
- * "docker volume rm" alone would delete the volume of the cluster.
+ * Describes the problem and its remedy. Users may repeat the command, or run it later or on another host. So it must only ever find
+ * the local volume: once that is gone, "docker volume rm" alone would delete the volume of the cluster.
  */
 function describe(name: string, host: string, directory: string): string {
   return (

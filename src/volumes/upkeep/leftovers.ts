@@ -19,7 +19,10 @@ import { detachByForce } from '../using/fencing.js';
 const AT_ONCE = 4;
 const TIMEOUT_MS = 25_000;
 
-/** `devices`: ids of the volumes that have a device on this host. Never throws: the next pass retries what fails now. */
+/**
+ * Removes all leftovers that it safely can. Never throws: the next regular check retries what fails now.
+ * @param devices IDs of the volumes that have a device on this host
+ */
 export async function removeLeftovers(
   ctx: Ctx,
   deps: ServiceDeps,
@@ -43,12 +46,12 @@ export async function removeLeftovers(
         removeLeftoversOf(limited, deps, id, evicted.get(id)?.epoch),
       );
     });
-    // Keeps the mountpoints of volumes with a record: a mount may just have created them.
+    // The mountpoints of volumes with a record stay, because a mount may just have created them.
     await removeLeftoverMountpoints(paths, isOrphaned);
   });
 }
 
-/** Returns false if the work fails. */
+/** Runs the work with a time limit. If it fails, this logs the error and returns false. */
 async function retryLater(ctx: Ctx, what: string, work: (limited: Ctx) => Promise<void>): Promise<boolean> {
   try {
     await work(withDeadline(ctx, TIMEOUT_MS));
@@ -93,14 +96,17 @@ async function removeLeftoversOf(
   volumeId: string,
   evictedEpoch?: number,
 ): Promise<void> {
-  // Asks etcd, because the cache may be outdated.
+  // This asks etcd itself, because the cache may be outdated.
   if (!(await deps.records.isGone(ctx, volumeId))) return;
   if (!(await removeDevice(ctx, deps, volumeId, evictedEpoch))) return;
   await deps.counts.clear(volumeId);
   ctx.log.info({ volumeId }, 'removed the leftovers of a volume that another host removed');
 }
 
-/** Returns false if the state of the device is unknown. @throws `in_use` while containers use the device */
+/**
+ * Unmounts and detaches the device. Returns false if its state is unknown.
+ * @throws `in_use` while containers use the device
+ */
 async function removeDevice(
   ctx: Ctx,
   deps: ServiceDeps,

@@ -23,14 +23,17 @@ import { isUnavailable, type Liveness } from '../records/liveness.js';
 import type { TrashRecords } from '../records/trash-records.js';
 import type { VolumeRecords } from '../records/volume-records.js';
 
+/** Something that users have to look at and remove themselves. */
 export interface OrphanedItem {
   /** A directory of the host, or the name of a data-plane container. */
   readonly what: string;
+  /** What users can do about it. */
   readonly hint: string;
-  /** Why it is reported; missing: it belongs to no volume. */
+  /** Why it is reported. Without this field, the reason is that it belongs to no volume. */
   readonly why?: string;
 }
 
+/** What the search reads. */
 export interface OrphanedItemDeps {
   readonly node: string;
   readonly paths: HostPaths;
@@ -46,6 +49,7 @@ export interface OrphanedItemDeps {
   readonly engine: Pick<Engine, 'ownContainers' | 'volumeUsers'>;
 }
 
+/** Searches the pools, the role containers and the mountpoints of this host. */
 export async function findOrphanedItems(ctx: Ctx, deps: OrphanedItemDeps): Promise<OrphanedItem[]> {
   const data = await orphanedData(ctx, deps);
   return [...data, ...(await orphanedContainers(deps, data)), ...(await orphanedFiles(deps))];
@@ -76,7 +80,7 @@ async function orphanedData(ctx: Ctx, deps: OrphanedItemDeps): Promise<OrphanedI
   return orphanedItems;
 }
 
-/** Never advises to delete what containers still use. `isUsedHere`: by those of this host. */
+/** Returns the advice for data without a record. It never advises to delete what containers still use, here or on another host. */
 async function hintFor(
   ctx: Ctx,
   deps: OrphanedItemDeps,
@@ -89,7 +93,7 @@ async function hintFor(
   if (isUsedHere) return hintForUsed(ctx, deps, target, 'on this host');
   const status = await deps.targets.observe(ctx, { pool, volumeId: id }).then(
     (observed) => observed.status,
-    // It is paused, for example.
+    // A target that does not answer, for example because it is paused, tells nothing about its users.
     () => null,
   );
   if ((status?.initiators?.length ?? 0) > 0) return hintForUsed(ctx, deps, target, 'on another host');
@@ -114,7 +118,7 @@ async function hintForUsed(
   return `containers (${who}) still write to ${volume}, which has no record any more: copy its files out of them, then stop them: ${COPY_OUT}`;
 }
 
-/** A host that was reinstalled has a new ID. So has a copy of a host, which must not get that of the original. */
+/** Explains data that the records assign to another node. A reinstalled host has a new ID. So has a cloned one, which must not get that of the original. */
 function ofFormerNode(
   { volume, node }: TargetRecord,
   host: string,

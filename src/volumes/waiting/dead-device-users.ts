@@ -9,8 +9,8 @@ interface Deps extends Pick<VolumeDeps, 'engine' | 'records'> {
 }
 
 /**
- * Lists the containers with a dead device. One that began to run after the death has the volume's new device.
- * @throws `unavailable`
+ * Returns the containers that were started before the device of their volume died. Later ones have the volume's new device.
+ * @throws `unavailable` if the engine does not answer
  */
 export async function findDeadDeviceUsers(
   ctx: Ctx,

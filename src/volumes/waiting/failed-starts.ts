@@ -13,12 +13,13 @@ import type { FailedStart } from './verdicts.js';
 
 /** A mount that this process has failed. Docker does not say for which container it was. */
 export interface FailedMount {
-  /** Docker has received it, and keeps it in the container's error. */
+  /** The error that Docker has received. Docker keeps it in the container's error, which is the only link between the two. */
   readonly message: string;
   /** Milliseconds since 1970. */
   readonly atMs: number;
+  /** True if another host had the volume. */
   readonly isRefused: boolean;
-  /** By name: the volumes at that time. Null: it did not exist. */
+  /** The volumes at that time, by name. The value is null for one that did not exist. */
   readonly volumes: ReadonlyMap<string, SeenVolume | null>;
 }
 
@@ -40,11 +41,12 @@ const shape = z.record(
   }),
 );
 
-/** They are needed only until the next inspection of the containers, seconds later. */
+/** How many mounts and events are kept. They are needed only until the next inspection of the containers, seconds later. */
 const MOST_RECENT = 200;
 /** After a failed mount, the engine unmounts the container's other volumes before it reports the last unmount. */
 const CLEANUP_MS = 60_000;
 
+/** Collects failed mounts and Docker's events, and derives from them one note for each container. */
 export class FailedStarts {
   readonly #file: string;
   #mounts: readonly FailedMount[] = [];
@@ -62,29 +64,31 @@ export class FailedStarts {
     this.#file = file;
   }
 
-  /** By container ID. */
+  /** The notes, by container ID. */
   get notes(): ReadonlyMap<string, FailedStart> {
     return this.#notes;
   }
 
+  /** Remembers a mount that has failed. */
   noteMount(mount: FailedMount): void {
     this.#mounts = [...this.#mounts, mount].slice(-MOST_RECENT);
   }
 
   /**
-   * `docker stop` of a container that does not run leaves no trace. But while the engine restarts a container, it counts as running:
+   * Remembers that a user has stopped a container. For one that does not run, `docker stop` leaves no trace.
+   * But while the engine restarts a container, it counts as running:
    * then the stop waits for the mount, and causes an event after the failure.
    */
   noteStop(id: string, atMs: number): void {
     this.#stops.set(id, atMs);
   }
 
-  /** The engine reports an unmount after each failed start. Nothing else tells two failures with the same error apart. */
+  /** Remembers an event `unmount`, which follows each failed start. Nothing else tells two failures with the same error apart. */
   noteUnmount(id: string, atMs: number): void {
     this.#unmounts.set(id, atMs);
   }
 
-  /** Only a start by the user or the engine shows that the container is still wanted with the volumes as they are now. */
+  /** Remembers that the plugin has tried a start. Only a start by the user or the engine shows that the container is still wanted with the volumes as they are now. */
   noteOwnStart(id: string): void {
     this.#ownStarts.set(id, Date.now());
   }
@@ -115,7 +119,7 @@ export class FailedStarts {
     this.#notes.set(id, isStopped ? { ...note, end: 'stopped' } : note);
   }
 
-  /** The mount before the container's last unmount. Undefined: it has not tried to start since the last call. */
+  /** Returns the mount before the container's last unmount, or undefined if the container has not tried to start since the last call. */
   #takeOwnMount(id: string, mounts: readonly FailedMount[]): FailedMount | undefined {
     const unmountedAtMs = this.#unmounts.get(id) ?? -Infinity;
     this.#unmounts.delete(id);
@@ -125,7 +129,7 @@ export class FailedStarts {
   #renewed(container: ContainerState, mount: FailedMount): FailedStart {
     const { id, error, volumes } = container;
     const known = this.#notes.get(id) ?? emptyNote(container);
-    // No later failure may build on what was seen at a refusal.
+    // Another host has the volume, so the uses that are known now must not let a later failure count as waiting.
     if (mount.isRefused) return { ...known, error, end: 'refused', uses: {} };
     const [uses, volumeIds] = [{ ...known.uses }, { ...known.volumeIds }];
     const isOwn = (this.#ownStarts.get(id) ?? 0) > mount.atMs;

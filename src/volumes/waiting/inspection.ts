@@ -10,7 +10,7 @@ const AT_ONCE = 8;
 
 /** The result of one inspection. */
 export interface Inspected {
-  /** As in `Evidence`. Containers that do not answer count as starting. */
+  /** The containers by ID, and by each name with which another one refers to them. Containers that do not answer count as starting. */
   readonly containers: ReadonlyMap<string, ContainerState>;
   /** The containers that do not run, as far as they were inspected. */
   readonly stopped: readonly ContainerState[];
@@ -25,6 +25,7 @@ export interface Interest {
   readonly starting: ReadonlySet<string>;
 }
 
+/** Asks the engine about stopped containers, and remembers which of them need no second look. */
 export class Inspection {
   readonly #engine: Pick<Engine, 'stoppedContainers' | 'inspectContainer'>;
   /** IDs of stopped containers that need no other container. That never changes. */
@@ -35,7 +36,10 @@ export class Inspection {
     this.#engine = engine;
   }
 
-  /** @throws `unavailable` if the engine does not answer */
+  /**
+   * Inspects the stopped containers that are of interest, and those that they need.
+   * @throws `unavailable` if the engine does not answer
+   */
   async run(ctx: Ctx, { hasOwnVolume, noted, starting }: Interest): Promise<Inspected> {
     const listed = await this.#engine.stoppedContainers(ctx);
     const ids = listed.map(({ id }) => id);
@@ -78,7 +82,7 @@ export class Inspection {
       hasRun: false,
       startedAtMs: 0,
       error: '',
-      // So that the caller looks again.
+      // With a failure, the caller looks at the container again.
       failure: 'mount',
     };
   }

@@ -1,9 +1,9 @@
 /**
- * Decides which containers wait, and for what. Pure.
+ * Decides which containers wait, and for what. These functions only read their arguments.
  *
  * A container waits if it has a restart policy, does not run, and its last start failed at the mount of a volume, or because a
  * container that it needs waits. It is held back instead, for good, if another host has attached one of its volumes since: its
- * service may have moved there, and this copy would take the volume from it. The same holds if a volume was removed: a new one of
+ * service may have moved there, and this container would take the volume from it. The same holds if a volume was removed: a new one of
  * that name is empty, or somebody is restoring a backup into it.
  */
 import type { ContainerState, StoppedContainer } from '../../docker/container-state.js';
@@ -14,10 +14,10 @@ import { lastUseElsewhere, storingNode } from '../records/volume.js';
 
 /** What the plugin knows about a failed start beyond the engine's error (failed-starts.ts). */
 export interface FailedStart {
-  /** As in `ContainerState`. Both tell this failure from a later one. */
+  /** This time and the error are those of the `ContainerState`. Together they tell this failure from a later one. */
   readonly startedAtMs: number;
   readonly error: string;
-  /** refused: another host had the volume. stopped: the user stopped the container afterwards. */
+  /** Why the container does not wait: `refused` if another host had the volume, `stopped` if the user has stopped it since. */
   readonly end: 'refused' | 'stopped' | null;
   /** Volume ID -> `lastUseElsewhere` at the time of the failure, where that is known. */
   readonly uses: Readonly<Record<string, number>>;
@@ -38,19 +38,19 @@ export interface Evidence {
   readonly failedStarts: ReadonlyMap<string, FailedStart>;
 }
 
-/** ready: it waits, and nothing is known to be missing any more. */
+/** What the plugin does with a container. It is `ready` if it has waited, and nothing is known to be missing any more. */
 export interface Verdict {
   readonly kind: 'ready' | 'waiting' | 'held back';
   /** What it waits for, or why it is held back. Stays the same while that lasts, because changes are written to shared state. */
   readonly cause: string;
 }
 
-/** Null: the container is none of the plugin's business. */
+/** Decides about one container. Returns null if it runs, or if its state has nothing to do with the plugin's volumes. */
 export function verdictOf(container: ContainerState, evidence: Evidence): Verdict | null {
   return judge(container, evidence, []);
 }
 
-/** The names of the container's volumes that belong to this plugin, did, or may. */
+/** Returns the names of the container's volumes that belong to this plugin or did so. While the records are incomplete, that may be all. */
 export function ownVolumeNames(
   { id, volumes: names }: StoppedContainer,
   { records, volumes, failedStarts }: Evidence,
@@ -59,7 +59,7 @@ export function ownVolumeNames(
   return names.filter((name) => volumes.has(name) || Object.hasOwn(noted, name) || !records.complete);
 }
 
-/** `dependants`: IDs of the containers on the way to this one, because containers can need each other. */
+/** @param dependants IDs of the containers that have led to this one. They end the recursion if containers need each other */
 function judge(container: ContainerState, evidence: Evidence, dependants: readonly string[]): Verdict | null {
   const { id, failure } = container;
   if (!isDown(container, evidence) || dependants.includes(id)) return null;
@@ -121,7 +121,7 @@ function readyVerdict(names: readonly string[], { failure }: ContainerState): Ve
   return { kind: 'ready', cause: failure === 'mount' ? volumes : 'its next start' };
 }
 
-/** Null: nothing is known against this volume. */
+/** Returns what keeps the container from using this volume, or null if nothing is known. */
 function volumeVerdict(name: string, container: ContainerState, evidence: Evidence): Verdict | null {
   const { records } = evidence;
   const volume = evidence.volumes.get(name);
@@ -134,7 +134,7 @@ function volumeVerdict(name: string, container: ContainerState, evidence: Eviden
   return hostVerdict(volume, evidence);
 }
 
-/** Null unless the host with the data is known to be unavailable. */
+/** Returns a verdict only if the host with the data is known to be unavailable. */
 function hostVerdict(volume: VolumeRecord, { node, records, liveness }: Evidence): Verdict | null {
   const host = storingNode(volume) ?? node;
   if (host === node || !isUnavailable(liveness, host)) return null;
@@ -144,7 +144,10 @@ function hostVerdict(volume: VolumeRecord, { node, records, liveness }: Evidence
   };
 }
 
-/** Without a note, the times decide. The volume's creation is by the clock of another host, so that alone is no proof. */
+/**
+ * Returns true if the volume is a new one with the name of the container's former volume. Without a note, the times decide. The time
+ * of the creation can be from the clock of another host, so it alone is no proof.
+ */
 function isReplacement(volume: VolumeRecord, container: ContainerState, evidence: Evidence): boolean {
   const noted = evidence.failedStarts.get(container.id)?.volumeIds ?? {};
   if (Object.hasOwn(noted, volume.name)) return noted[volume.name] !== volume.id;
@@ -152,15 +155,15 @@ function isReplacement(volume: VolumeRecord, container: ContainerState, evidence
   return isNewer && !isOnlyUserSinceStart(volume, container, evidence);
 }
 
-/** The records name only the last user. */
+/** Says who has used the volume. The records name only the last user, which may be this host again. */
 function otherUseOf({ id, lastUse }: VolumeRecord, { node, records }: Evidence): string {
   const user = records.holder(id) ?? lastUse?.node ?? node;
   return user === node ? 'another host has used' : `host ${records.nodeName(user)} has used`;
 }
 
 /**
- * Since the failed start. If the plugin has not seen that, it takes the last start that succeeded: the engine does not say when a
- * start failed.
+ * Returns true if another host has used the volume since the failed start. If the plugin has not seen that start, it takes the last
+ * one that succeeded: the engine does not say when a start failed.
  */
 function wasUsedElsewhere(volume: VolumeRecord, container: ContainerState, evidence: Evidence): boolean {
   const { node, records, failedStarts } = evidence;

@@ -32,8 +32,8 @@ interface Deps extends VolumeDeps {
 const LOOK_MS = 15_000;
 /** The engine repeats a call to a plugin that has just restarted, and gives up only later. */
 const WATCH_MS = 60_000;
-/** For failures that give no hint, such as a mount during a join. */
-const QUIET_LOOK_MS = 600_000;
+/** Otherwise it looks this often, for failures that give no hint, such as a mount during a join. */
+const SLOW_LOOK_MS = 600_000;
 const FETCH_MS = 3000;
 /** Between these limits, the pause after a failed start is a quarter of the time for which the starts have failed. */
 const [MIN_PAUSE_MS, MAX_PAUSE_MS] = [5000, 300_000];
@@ -48,12 +48,13 @@ interface Retry {
   readonly dueMs: number;
 }
 
+/** Looks for waiting containers when something hints at one, and starts those that are ready. */
 export class WaitingContainers {
   readonly #deps: Deps;
   readonly #failedStarts: FailedStarts;
   readonly #inspection: Inspection;
   #inspected: Inspected = { containers: new Map(), stopped: [] };
-  /** By container ID, like the following. */
+  /** This field and the next two have container IDs as keys. */
   #problems: ReadonlyMap<string, ContainerProblem> = new Map();
   readonly #retries = new Map<string, Retry>();
   readonly #starting = new Set<string>();
@@ -72,14 +73,14 @@ export class WaitingContainers {
     };
   }
 
-  /** The containers of this host that wait, are held back, or have a dead device. From memory. */
+  /** Returns the containers of this host that wait, are held back, or have a dead device. It answers from memory. */
   problems(): ContainerProblem[] {
     const all = [...this.#deadDeviceUsers, ...this.#problems.values()];
     const isHeldBack = ({ kind }: ContainerProblem) => Number(kind === 'held back');
     return all.toSorted((one, other) => isHeldBack(one) - isHeldBack(other)).slice(0, MOST_REPORTED);
   }
 
-  /** Call it with the error that Docker gets for a volume that a container needs. */
+  /** Remembers the error that Docker gets for a volume that a container needs. */
   noteFailure(name: string, failure: AppError): void {
     const { node, records } = this.#deps;
     const volumes = new Map<string, SeenVolume | null>();
@@ -94,7 +95,7 @@ export class WaitingContainers {
     this.#watch();
   }
 
-  /** Call it for each of Docker's events. */
+  /** Notes whether a Docker event is a reason to look at the containers again. */
   hear(item: StreamItem): void {
     this.#hasEngineStarted = true;
     if (item.kind === 'gap') {
@@ -121,8 +122,8 @@ export class WaitingContainers {
   }
 
   /**
-   * A timer calls this often, also while an earlier call still waits for its starts. It does nothing while no container waits and
-   * nothing happens.
+   * Starts the containers that are ready. A timer calls this often, also while an earlier call still waits for its starts. It does
+   * nothing while no container waits and nothing happens.
    */
   async check(ctx: Ctx): Promise<void> {
     if (this.#isLooking || this.#deps.isBeingTakenDown?.() === true) return;
@@ -147,7 +148,7 @@ export class WaitingContainers {
   }
 
   async #look(ctx: Ctx): Promise<void> {
-    // First, so that a hint during this look causes another one.
+    // This comes first, so that a hint during this look causes another one.
     this.#lookAtMs = Infinity;
     await this.#failedStarts.load(ctx);
     const known = this.#evidence();
@@ -166,10 +167,10 @@ export class WaitingContainers {
     const failed = this.#inspected.stopped.filter(({ failure }) => failure !== null);
     // The engine still shows a container as restarting for a moment after it has given up.
     if (failed.some(({ id, state }) => state === 'starting' && !this.#starting.has(id))) return 0;
-    return this.#expectsChange() || performance.now() < this.#watchUntilMs ? LOOK_MS : QUIET_LOOK_MS;
+    return this.#expectsChange() || performance.now() < this.#watchUntilMs ? LOOK_MS : SLOW_LOOK_MS;
   }
 
-  /** A container can stay held back for months, and must not keep the host busy. */
+  /** Returns true if a container waits or has a dead device. One that is held back can stay so for months, and must not keep the host busy. */
   #expectsChange(): boolean {
     return this.problems().some(({ kind }) => kind !== 'held back');
   }
@@ -181,7 +182,7 @@ export class WaitingContainers {
     const kept = new Set<string>();
     for (const container of stopped) {
       const waits = this.#noteVerdict(container, evidence);
-      // Also without a restart policy: it may get one. And before the records are complete, a verdict can be missing.
+      // A failed mount keeps its note even without a verdict: the container may get a restart policy, or the records may be incomplete.
       if (waits || container.failure === 'mount' || container.state === 'starting') kept.add(container.id);
     }
     await this.#failedStarts.keepOnly(ctx, kept);
@@ -236,11 +237,11 @@ export class WaitingContainers {
     for (const id of this.#retries.keys()) if (!problems.has(id)) this.#retries.delete(id);
     this.#problems = problems;
     this.#deadDeviceUsers = deadDeviceUsers;
-    // A quiet host does not compare its report with its record.
+    // An idle host does not compare its report with its record, so this has to count as a change.
     if (JSON.stringify(this.problems()) !== before) this.#deps.work.changes.note();
   }
 
-  /** Never throws. */
+  /** Starts a container if it is still ready by the latest records. Never throws. */
   async #start(ctx: Ctx, container: ContainerState): Promise<void> {
     const { id, name } = container;
     const failingSinceMs = this.#retries.get(id)?.failingSinceMs ?? performance.now();
@@ -268,7 +269,10 @@ export class WaitingContainers {
     }
   }
 
-  /** @throws if another host may have used the volume without this host's knowledge */
+  /**
+   * Reads the volume's records from shared state.
+   * @throws if that fails, and another host may have used the volume without this host's knowledge
+   */
   async #refresh(ctx: Ctx, volume: VolumeRecord): Promise<void> {
     const { node, records } = this.#deps;
     await records.fetch(withDeadline(ctx, FETCH_MS), volume.name).catch((reason: unknown) => {

@@ -1,0 +1,56 @@
+/** Finds the volumes that must not wait for the next regular check, because others wait for them. */
+import type { DockerEvent, StreamItem } from '../../docker/docker-event.js';
+import { roleInEvent } from '../../lib/container-labels.js';
+import type { VolumeRecord } from '../../state/records.js';
+import { hasOutdatedAddress } from '../converge/wanted.js';
+import type { VolumeDeps } from '../deps.js';
+import { isRestoring, isStoredOn } from '../records/volume.js';
+
+type Deps = Pick<VolumeDeps, 'records' | 'counts'>;
+
+/** Returns the names of the volumes that need a check right after this Docker event. */
+export function urgentAfter(item: StreamItem, deps: Deps): string[] {
+  const among = (isUrgent: (volume: VolumeRecord) => boolean) =>
+    deps.records
+      .volumes()
+      .filter(isUrgent)
+      .map(({ name }) => name);
+  if (item.kind === 'gap')
+    return item.gap.reason === 'renewed' ? [] : among((one) => mayLackUnmount(one, deps));
+  const { type, action, actorId, attributes } = item.event;
+  if (type === 'volume' && action === 'unmount')
+    return among((one) => one.name === actorId && mayLackUnmount(one, deps));
+  if (!isKilledTarget(item.event)) return [];
+  return among(
+    ({ id, name }) => name === attributes['openebs.volume'] && deps.records.holder(id) !== undefined,
+  );
+}
+
+/** The engine sends no Unmount for a container that has ended while the engine did not run. */
+function mayLackUnmount({ id }: VolumeRecord, { counts }: Deps): boolean {
+  return counts.total(id) > 0 && counts.originOf(id) === 'container';
+}
+
+/**
+ * After `docker kill`, the engine ignores the restart policy, and writes wait until the plugin starts the target. A target that
+ * stops cleanly does not count: the engine may be shutting down, and must find the container when it starts again.
+ */
+function isKilledTarget({ type, action, attributes }: DockerEvent): boolean {
+  const isTarget = type === 'container' && roleInEvent(attributes) === 'target';
+  return isTarget && action === 'die' && attributes['exitCode'] !== '0';
+}
+
+/**
+ * Returns true if the check of the volume must not wait until the engine has started. That is so in these cases:
+ * - Containers used it on the host that stores it when the plugin stopped. The new process has to mount it again before it can give it
+ *   space that has become free (balloons.ts).
+ * - An earlier process died while it created, restored or removed the volume. The engine does not repeat such a create once Get
+ *   returns the unfinished volume.
+ * - Another host may be waiting, because it has the volume attached, or because the target has an outdated address.
+ */
+export function isUrgentAtStart(deps: VolumeDeps, volume: VolumeRecord): boolean {
+  const { records, node, counts } = deps;
+  if (counts.total(volume.id) > 0 && isStoredOn(volume, node)) return true;
+  if (volume.status !== 'ready' || isRestoring(volume)) return true;
+  return records.isAttachedElsewhere(volume.id, node) || hasOutdatedAddress(deps, volume);
+}
