@@ -161,8 +161,18 @@ export class DatabaseUpkeep {
 }
 
 const prefixes = [
-  ...[keys.events, keys.objects, keys.services, keys.vsms, keys.routes, keys.registry],
-  ...[keys.volumes, keys.targets, keys.attachments, keys.trash, keys.policies, keys.inventories],
+  keys.events,
+  keys.objects,
+  keys.services,
+  keys.vsms,
+  keys.routes,
+  keys.registry,
+  keys.volumes,
+  keys.targets,
+  keys.attachments,
+  keys.trash,
+  keys.policies,
+  keys.inventories,
 ];
 const REMEDY =
   'Delete what you do not need: events (set a lower EVENTS_MAX_COUNT), registrations (let policies register fewer keys), ' +

@@ -144,8 +144,17 @@ async function carryOutTeardown(
 /** Lists what the plugin stores on this host, except pools and the pending decision. */
 export function ownFiles(paths: HostPaths): string[] {
   return [
-    ...[paths.containers, paths.etcdData, paths.etcdIncarnation, paths.membership, paths.finishedTeardown],
-    ...[paths.identity, paths.backups, paths.localState, paths.keptIn, paths.certificates, paths.cache],
+    paths.containers,
+    paths.etcdData,
+    paths.etcdIncarnation,
+    paths.membership,
+    paths.finishedTeardown,
+    paths.identity,
+    paths.backups,
+    paths.localState,
+    paths.keptIn,
+    paths.certificates,
+    paths.cache,
   ].map((file) => paths.view(file));
 }
 

@@ -161,8 +161,16 @@ export async function openRecords(
   cache = await openRecordCache({
     state,
     prefixes: [
-      ...[keys.volumes, keys.targets, keys.attachments, keys.trash],
-      ...[keys.cluster, keys.nodes, keys.formerNodes, keys.peers, keys.allNodeSettings, keys.placement],
+      keys.volumes,
+      keys.targets,
+      keys.attachments,
+      keys.trash,
+      keys.cluster,
+      keys.nodes,
+      keys.formerNodes,
+      keys.peers,
+      keys.allNodeSettings,
+      keys.placement,
     ],
     file: paths.view(paths.recordCache),
     log: ctx.log,

@@ -87,8 +87,13 @@ export class Formation {
     });
     const running = { ...ctx, signal: AbortSignal.any([ctx.signal, this.#stopping.signal]) };
     this.#pause = pauseUntilChange(running, state, [
-      ...[keys.peers, keys.duties, keys.allAlive, keys.allNodeSettings],
-      ...[keys.formation, keys.memberRestart, keys.manager],
+      keys.peers,
+      keys.duties,
+      keys.allAlive,
+      keys.allNodeSettings,
+      keys.formation,
+      keys.memberRestart,
+      keys.manager,
     ]);
     this.stopped = running.signal;
     this.#ended = this.#run(running);
