@@ -21,14 +21,14 @@ import { duplicateNodeText } from '../volumes/volume-errors.js';
 export interface DuplicateNode {
   /** Name of the other host, which registered first; null if there is none. */
   host: string | null;
-  /** False until etcd has answered for the first time. */
+  /** Whether `host` is known. That is so once etcd has answered for the first time. */
   isChecked: boolean;
 }
 
 /** What tells this host from a clone of it. */
 export interface ThisHost {
   readonly id: string;
-  /** Undefined if the engine has not reported it yet. */
+  /** The name of this host; undefined if the engine has not reported it yet. */
   readonly hostname?: string;
   /** Changes when the host restarts, but not when only the plugin restarts. */
   readonly boot: string;
@@ -141,7 +141,7 @@ export class CloneDetection {
     this.#options = options;
   }
 
-  /** For `AliveRecord`: undefined until the first heartbeat was written. */
+  /** The revision of this host's first heartbeat, for its `AliveRecord`; undefined until that heartbeat was written. */
   get first(): number | undefined {
     return this.#first === Infinity ? undefined : this.#first;
   }

@@ -54,9 +54,9 @@ const callTimeoutMs = 5_000;
 const DESCRIBE_MS = 10_000;
 /** While the engine starts, the first mount leads to a heartbeat after this time. */
 const START_POLL_MS = 250;
-/** Enough for three writes, even if a busy disk delays one of them. The process has 8.5 s for its whole shutdown. */
+/** The time for three writes at the end, even if a busy disk delays one of them. The process has 8.5 s for its whole shutdown. */
 const closeTimeoutMs = 4_000;
-/** Longer than an upgrade of the plugin with running containers, so that no other host takes over their volumes meanwhile. */
+/** How long the heartbeat outlives a plugin whose volumes are in use. An upgrade is faster, so no other host takes them over meanwhile. */
 const STOPPED_LEASE_MS = 300_000;
 const freeBytesStep = 1024 ** 3;
 const freeShareStep = 0.05;
@@ -69,7 +69,7 @@ export class Heartbeat {
   readonly #clones: CloneDetection;
   readonly #backoff;
   #lease: Lease | null = null;
-  /** See `#reportClone`. */
+  /** The lease of the key with which this host reports itself as a clone. */
   #cloneLease: Lease | null = null;
   readonly #cloneWatch: Watch;
   /** A clone of this host may have reported itself since the last heartbeat was written. */
@@ -224,7 +224,7 @@ export class Heartbeat {
       throw new AppError('conflict', 'another process changed the record of this host at the same time');
   }
 
-  /** Undefined if there are none, or if they are unknown because of a damaged record. */
+  /** Returns the problems for this host's record; undefined if there are none, or if a damaged record hides them. */
   #problems(): NodeRecord['problems'] {
     try {
       const volumes = this.#options.problems();
@@ -242,7 +242,10 @@ export class Heartbeat {
     }
   }
 
-  /** @throws AppError `conflict` if another host uses this node ID: both would overwrite each other's heartbeat for ever */
+  /**
+   * Writes the heartbeat if it is missing or outdated.
+   * @throws `conflict` if another host uses this node ID: both would overwrite each other's heartbeat for ever
+   */
   async #keepAlive(ctx: Ctx): Promise<void> {
     const entry = await this.#options.state.get(ctx, keys.alive(this.#options.node));
     const lease = this.#lease?.lost.aborted === false ? this.#lease : null;

@@ -83,7 +83,7 @@ function targetNameOf(inspected: Inspected): string | null {
   return isOwnContainer(inspected) && labels[ROLE_LABEL] === 'target' ? asText(labels[NAME_LABEL]) : null;
 }
 
-/** Null if the plugin has no directory for the target. */
+/** Returns what policies may know about a target, or null if the plugin has no directory for it. */
 function factsOf(
   { present, settings, status }: RoleObservation,
   name: string,

@@ -39,7 +39,7 @@ export class DatabaseUpkeep {
   /** Largest database after a defragmentation. With more, etcd would be full again within moments. */
   readonly #limit: number;
   #nextAt = -Infinity;
-  /** That the data itself is too large, with the keys that fill etcd. */
+  /** The report that the data itself is too large, which names the keys that fill etcd. */
   #fullReport: string | null = null;
   /** What the upkeep does or waits for; null if there is nothing to do. */
   doing: string | null = null;
@@ -49,7 +49,11 @@ export class DatabaseUpkeep {
     this.#limit = this.#deps.quotaBytes * 0.9;
   }
 
-  /** @returns whether etcd accepts writes again @throws the error of etcd */
+  /**
+   * Frees space in etcd if it needs that.
+   * @returns whether etcd accepts writes again
+   * @throws the error of etcd
+   */
   async repair(ctx: Ctx, observed: ObservedCluster): Promise<boolean> {
     // An etcd with corrupt data stays as it is.
     if (!hasNoSpace(observed) || observed.alarms.includes('CORRUPT')) {

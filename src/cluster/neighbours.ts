@@ -14,7 +14,7 @@ export interface NeighbourReport {
   /** It has a heartbeat. */
   readonly alive: boolean;
   readonly ports: readonly PortReport[];
-  /** Null if the host does not tell its time. */
+  /** How the host's clock compares with this one; null if the host does not tell its time. */
   readonly clock: ClockReport | null;
 }
 
@@ -23,7 +23,7 @@ export interface PortReport {
   readonly port: number;
   /** The port of the link is `joining` if the plugin runs its own etcd, and otherwise `link`. */
   readonly purpose: 'etcd' | 'members of etcd' | 'joining' | 'link';
-  /** Null if the port accepts connections. */
+  /** Why a connection has failed; null if the port accepts connections. */
   readonly problem: string | null;
 }
 

@@ -103,7 +103,7 @@ async function decide(
   }
 }
 
-/** `alive`: node IDs. `away`: names for messages. */
+/** Returns the node IDs of the hosts that are alive, and for messages the names of the others. */
 async function findHosts(ctx: Ctx, state: State): Promise<{ alive: string[]; away: string[] }> {
   const [nodes, living] = await Promise.all([state.range(ctx, keys.nodes), state.range(ctx, keys.allAlive)]);
   const nameOf = await readNames(ctx, state);
@@ -117,7 +117,10 @@ async function findHosts(ctx: Ctx, state: State): Promise<{ alive: string[]; awa
   return found;
 }
 
-/** @throws `in_use` with the volumes that containers use on nodes for which `counts` returns true */
+/**
+ * Checks that no container uses a volume on the nodes for which `counts` returns true.
+ * @throws `in_use` with the volumes that they use
+ */
 async function rejectIfInUse(ctx: Ctx, state: State, counts: (node: string) => boolean): Promise<void> {
   const { entries } = await state.range(ctx, keys.attachments);
   const used = entries

@@ -33,7 +33,7 @@ export interface HostTeardownDeps {
 }
 
 const PACE_MS = 1000;
-/** Without a teardown, a watch tells of the next one. This is for a watch that has become silent. */
+/** A watch announces a teardown. In case that watch has become silent, the record is also read this often. */
 const IDLE_MS = 60_000;
 const STEP_TIMEOUT_MS = 30_000;
 /** etcd keeps running for this time, so that all hosts and the command can read the result. */

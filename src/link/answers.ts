@@ -103,7 +103,7 @@ export class Answers {
   #accept(request: IncomingMessage, from: string): IncomingCall {
     const { node, connections } = this.#deps;
     const { headers, socket, url = '' } = request;
-    // Before any refusal: a caller can keep a refused connection open too.
+    // This comes before any refusal, because a caller can keep a refused connection open too.
     connections.add({ node: from, socket, isTrusted: () => this.callerOf(request) === from });
     if ((headers[FOR_NODE] ?? node) !== node)
       throw new AppError(

@@ -10,7 +10,7 @@ import { sleep } from '../lib/sleep.js';
 export interface Connection {
   readonly node: string;
   readonly socket: Socket;
-  /** Only for a connection that the other host has opened. */
+  /** Returns whether the caller is still trusted. Only a connection that the other host has opened has this. */
   readonly isTrusted?: () => boolean;
 }
 

@@ -13,7 +13,7 @@ import type { Trust } from './trust.js';
 /** Who this host is, and how it recognizes others. */
 export interface HostLinkOptions {
   readonly node: string;
-  /** Null if this host can have no others beside it (CLUSTER=none). */
+  /** How this host recognizes others; null if there can be none (CLUSTER=none). */
   readonly trust: Trust | null;
   /** Where this host listens; null if no other host can reach it. */
   readonly address: Address | null;

@@ -28,7 +28,7 @@ export interface Address {
 export interface LinkHost {
   readonly node: string;
   readonly hostname: string;
-  /** Null if it does not listen. It can still call other hosts. */
+  /** Where the host listens. It is null for a host that only calls others. */
   readonly address: Address | null;
 }
 

@@ -31,7 +31,7 @@ export async function rejectLostState(
   );
 }
 
-/** Only checks files and directories of the plugin. Others, such as lost+found, also exist on a new host. */
+/** Returns true if the plugin has left files or directories here. Others, such as lost+found, also exist on a new host. */
 async function hasState(paths: HostPaths): Promise<boolean> {
   const found = await Promise.all([...ownFiles(paths), paths.view(paths.transition)].map(hasContent));
   return found.includes(true);

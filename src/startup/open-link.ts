@@ -16,7 +16,7 @@ export interface LinkParts {
   readonly node: string;
   readonly config: Pick<Config, 'etcd' | 'targetAddress'>;
   readonly cache: Pick<RecordCache, 'list' | 'onChange'>;
-  /** Null if the plugin does not run its own etcd. */
+  /** The cluster of the plugin's own etcd; null with the user's etcd, or without any. */
   readonly cluster: Pick<OwnCluster, 'certificates' | 'membership'> | null;
 }
 

@@ -22,7 +22,7 @@ export interface SharedState {
   readonly location: StateLocation;
   /** Starts the plugin's own etcd if it does not run, or checks the file. For the user's etcd, reads its certificates again. */
   readonly ensureAvailable: (ctx: Ctx) => Promise<void>;
-  /** Null if the plugin does not run its own etcd. */
+  /** The cluster of the plugin's own etcd; null with the user's etcd, or without any. */
   readonly cluster: OwnCluster | null;
 }
 

@@ -90,7 +90,7 @@ export class Backups {
   }
 }
 
-/** After the clock was set back, a backup can be from the future: then it counts as old. */
+/** Returns the age of a backup. After the clock was set back, a backup can be from the future: then it counts as old. */
 function ageOf({ createdAt }: BackupFile): number {
   const ageMs = Date.now() - Date.parse(createdAt);
   return ageMs < 0 ? Infinity : ageMs;

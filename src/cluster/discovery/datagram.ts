@@ -33,7 +33,7 @@ export interface Datagram {
   /** Random for each search: only a host that received the query can answer it. */
   readonly nonce: Buffer;
   readonly cluster: Buffer;
-  /** Only in a reply. Its host is an IP address. */
+  /** Where the sender of a reply listens, as an IP address and a port. A query does not have this field. */
   readonly peer?: Address;
 }
 

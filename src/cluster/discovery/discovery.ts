@@ -21,13 +21,13 @@ export interface Discovery {
 /** A host as a user or a token names it. */
 export interface ListedHost {
   readonly host: string;
-  /** Null: the default port of the link. */
+  /** The port; null stands for the default port of the link. */
   readonly port: number | null;
 }
 
 /** One way to find hosts. `createBoundedDiscovery` turns it into a `Discovery`. */
 export interface Search {
-  /** For messages: `dns:example.org`. */
+  /** The name in messages, such as `dns:example.org`. */
   readonly name: string;
   /** What the user can do if the search does not answer in time. */
   readonly remedy: string;

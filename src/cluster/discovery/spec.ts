@@ -46,7 +46,10 @@ export function parseDiscovery(text: string): DiscoverySpec {
   }
 }
 
-/** @param argument the text after the colon; null if there is no colon */
+/**
+ * Reads one way of discovery.
+ * @param argument the text after the colon; null if there is no colon
+ */
 function parseKind(word: string, argument: string | null): DiscoverySpec {
   const kind = discoveryKinds.find((one) => one === word);
   const text = argument ?? '';
@@ -78,7 +81,7 @@ function readHosts(argument: string): readonly ListedHost[] {
   });
 }
 
-/** @returns the full name of the SRV records: `_openebs._tcp.example.org` */
+/** Returns the full name of the SRV records, such as `_openebs._tcp.example.org`. */
 function readRecordName(argument: string): string {
   const name = readName(argument);
   const full = name === null || name.startsWith('_') ? name : readName(`_openebs._tcp.${name}`);
@@ -86,7 +89,7 @@ function readRecordName(argument: string): string {
   throw invalid('give dns:NAME, where NAME is a full domain name with SRV records at _openebs._tcp.NAME');
 }
 
-/** @returns the path on the host */
+/** Checks the argument, and returns it as a path on the host. */
 function readPath(argument: string): string {
   const path = argument.replace(/^\/\/(?=\/)/, '');
   return hostPath(path.startsWith('/var/lib/') ? '/var/lib' : '/run')(path);

@@ -24,9 +24,9 @@ export interface EnginesDeps {
 /** A host with a Docker engine. */
 export interface EngineHost {
   readonly node: string;
-  /** Its host name. If several hosts have the same one, their node ID follows. */
+  /** The name of the engine's host. If several hosts have the same one, their node ID follows. */
   readonly name: string;
-  /** Null: this host. */
+  /** The record of the engine's host; null for this host. */
   readonly peer: PeerRecord | null;
 }
 

@@ -34,7 +34,7 @@ export async function serveHostSockets(ctx: Ctx, deps: HostSocketsDeps): Promise
 }
 
 function hostsByFile({ directory, engines }: HostSocketsDeps): Map<string, EngineHost> {
-  // Also this host, so that a script works on every host.
+  // This host gets a socket too, so that a script works on every host.
   return new Map(engines.hosts().map((host) => [path.join(directory, `${host.name}.sock`), host]));
 }
 

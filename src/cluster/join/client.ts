@@ -22,7 +22,7 @@ import {
 /** What a host tells the cluster that it wants to join. */
 export interface Joining extends Omit<JoinRequestBody, 'id' | 'secret' | 'advertise'> {
   readonly token: JoinToken;
-  /** Null: the local address of the connection to the cluster. */
+  /** The address of this host for others. If it is null, the local address of the connection to the cluster is used. */
   readonly advertise: string | null;
 }
 
@@ -131,7 +131,7 @@ function parse(text: string): unknown {
   }
 }
 
-/** For one connection. Certificates of all hosts are valid for this name. The pass does not reveal the secret. */
+/** Returns the TLS options for one connection. The certificates of all hosts are valid for its name, and its pass does not reveal the secret. */
 function tlsFor({ id, secret }: JoinToken) {
   return { servername: 'localhost', minVersion: 'TLSv1.3', ...withPass(id, hash('sha256', secret)) } as const;
 }

@@ -87,7 +87,10 @@ export class Tokens {
     return new Map(valid.map(({ id, secretSum }) => [id, secretSum]));
   }
 
-  /** @throws `invalid_argument`, with the same message for a wrong and a revoked token */
+  /**
+   * Checks that a token is valid.
+   * @throws `invalid_argument`, with the same message for a wrong and a revoked token
+   */
   async check(ctx: Ctx, id: string, secret: string): Promise<void> {
     const entry = await this.#state.get(ctx, keys.joinToken(id));
     const record = entry && records.joinToken.decode(entry.key, entry.value);

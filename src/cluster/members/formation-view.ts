@@ -55,7 +55,7 @@ function failureOf({ host, id }: MemberView): MemberFailure | null {
   return host?.alive === true && host.member === id ? host.failure : null;
 }
 
-/** Longer than the time between two observations. */
+/** A member certainly is down if it has not answered for this long. Two observations are closer together. */
 const SURE_MS = 2500;
 
 /** The first check may come before the member has started, so a single failed check does not mean that it is down. */
@@ -74,7 +74,7 @@ export interface FormationView {
   readonly role: MemberRole;
   /** Wanted number of voters. There are fewer if there are not enough hosts. */
   readonly voters: number;
-  /** Empty while etcd does not answer. */
+  /** The members of etcd. The list is empty while etcd does not answer. */
   readonly members: readonly MemberReport[];
   /** What the plugin does about the members, or what it waits for; null if there is nothing to do. */
   readonly doing: string | null;

@@ -152,7 +152,7 @@ export class Formation {
     };
   }
 
-  /** @returns whether something has changed, so that the next round starts at once */
+  /** Runs one round. Returns true if something has changed, so that the next round starts at once. */
   async #runRound(ctx: Ctx): Promise<boolean> {
     try {
       const hasChanged =

@@ -202,7 +202,7 @@ async function isLost(
   return failure?.isDamaged === true || (formed && !(await hasMemberData(paths)));
 }
 
-/** Also true if the list cannot tell: the member has no ID yet, or the list is from another etcd cluster. */
+/** Returns false only if the member is certainly missing. The list cannot tell if the member has no ID yet, or if it is from another etcd cluster. */
 function isListed({ clusterId, members }: MemberList, mine: MemberIdentity): boolean {
   if (mine.member === undefined || (mine.clusterId !== undefined && mine.clusterId !== clusterId))
     return true;

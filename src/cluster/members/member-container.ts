@@ -133,7 +133,7 @@ export class MemberContainer {
     this.#lastWorking = running;
   }
 
-  /** See `workedWith` in member-identity.ts. */
+  /** Describes what the member runs with, for `workedWith` in member-identity.ts. */
   async #setupOf({ image }: RoleStatus): Promise<string> {
     const configuration = await this.#deps.roles.readRoleFile(ETCD_CONTAINER, CONFIGURATION);
     return createHash('sha256')

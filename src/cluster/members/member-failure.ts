@@ -58,7 +58,7 @@ const DATA_FAULTS = /tocommit\(|crc mismatch|invalid database|checksum error/i;
 
 /** What else tells whether a crash comes from the member's data. */
 export interface Circumstances {
-  /** Of the disk with the member's data. */
+  /** The free space of the disk with the member's data. */
   readonly freeBytes: number;
   /** The member has answered with its current image and settings, so these are not the cause. */
   readonly hasWorked: boolean;

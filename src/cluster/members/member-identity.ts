@@ -17,7 +17,7 @@ const shape = z.object({
   /** The member has served requests once. From then on a missing data directory means a lost member, never a new one. */
   formed: z.boolean(),
   name: z.string().min(1),
-  /** For a member that joined others: all members at that time. */
+  /** If this member has joined others, this lists all members at that time. */
   initialCluster: z.string().optional(),
   /** IDs in etcd; missing until etcd has reported them. */
   member: z.string().optional(),

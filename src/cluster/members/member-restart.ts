@@ -32,7 +32,7 @@ export interface MemberRestartDeps {
   readonly pollMs?: number;
 }
 
-/** Long enough for a slow engine. After this time, another host may restart its member if all others are healthy. */
+/** The time for a restart, even with a slow engine. After it, another host may restart its member if all others are healthy. */
 const RESTART_MS = 180_000;
 const HEALTHY_MS = 60_000;
 const POLL_MS = 200;

@@ -33,17 +33,17 @@ export interface ObservedCluster {
 export interface MemberView extends Progress {
   readonly id: string;
   readonly peerUrl: string;
-  /** Empty until its first start. */
+  /** Where the member serves clients; empty until its first start. */
   readonly clientUrl: string;
   readonly learner: boolean;
-  /** Null while it does not answer. */
+  /** What the member says about itself; null while it does not answer. */
   readonly status: MemberStatus | null;
-  /** Null if no host of the cluster has it. */
+  /** The host that runs the member; null if no host of the cluster has it. */
   readonly host: HostView | null;
   readonly started: boolean;
   /** 0 while it answers and follows a leader. At least 1 otherwise, also at the first check that fails. */
   readonly unreachableMs: number;
-  /** False if this process has never seen it healthy. */
+  /** Whether this process has ever seen the member healthy. */
   readonly wasHealthy: boolean;
   /** Time since it was first seen as a learner. */
   readonly learnerMs: number;

@@ -7,7 +7,7 @@ import type { Comparison, Lease, State } from '../../state/state.js';
 import { unchanged } from '../../state/transaction.js';
 import { describeRestart } from './plan.js';
 
-/** Longer than the etcd client of this host needs to switch to another member while its own restarts. */
+/** The lock must last while this host's member restarts, and its etcd client switches to another member. */
 const TTL_MS = 30_000;
 
 /** The lock that a host needs to restart its etcd member. */

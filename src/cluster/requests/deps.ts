@@ -10,7 +10,7 @@ import type { OwnCluster } from '../own-cluster.js';
 /** What the requests about the cluster need. */
 export interface RequestDeps {
   readonly own: OwnCluster;
-  /** Null on a host that no other host can join. */
+  /** Manages the members of etcd; null on a host that no other host can join. */
   readonly formation: Formation | null;
   readonly paths: HostPaths;
   readonly node: string;

@@ -11,7 +11,7 @@ const JOURNAL_MS = 20_000;
 
 /** A change of the settings of a node. */
 export interface NodeChange {
-  /** Null removes the label. */
+  /** The labels to change. The value null removes a label. */
   readonly labels?: Readonly<Record<string, string | null>> | undefined;
   readonly drained?: boolean | undefined;
 }

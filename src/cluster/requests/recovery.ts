@@ -70,7 +70,10 @@ async function rejectWhileUnsafe(
     );
 }
 
-/** @throws `conflict` if the advertised address is no longer an address of this host: the new etcd could not listen there */
+/**
+ * Checks that this host still has its advertised address.
+ * @throws `conflict` if it has not: the new etcd could not listen there
+ */
 function rejectFormerAddress({ own }: RequestDeps): void {
   const { advertise } = own.membership();
   if (advertise === null) return;

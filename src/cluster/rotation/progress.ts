@@ -16,7 +16,7 @@ import { unchanged } from '../../state/transaction.js';
 
 /** The records about rotations, as they were at one moment. */
 export interface RotationState {
-  /** Null if no rotation is in progress. */
+  /** The rotation that is in progress, or null. */
   readonly rotation: RotationRecord | null;
   /** The condition for a transaction that the rotation has not changed since. */
   readonly same: Comparison;

@@ -33,7 +33,7 @@ export interface RotationDeps {
   readonly take: (ctx: Ctx, rotation: RotationProgress) => Promise<boolean>;
 }
 
-/** Without a rotation, the pause doubles up to the second value: a watch tells of the next one. */
+/** While there is no rotation, the pause doubles up to the second value, because a watch announces the next one. */
 const [IDLE_MS, MAX_IDLE_MS] = [5000, 60_000];
 const BUSY_MS = 500;
 const TURN_TIMEOUT_MS = 180_000;
@@ -77,7 +77,10 @@ export async function takeNextStep(ctx: Ctx, deps: RotationDeps): Promise<boolea
   return step !== null;
 }
 
-/** @param taken null if this host has taken no new step @returns whether the record has changed */
+/**
+ * Records this host's progress, and returns true if the record has changed.
+ * @param taken null if this host has taken no new step
+ */
 async function report(
   ctx: Ctx,
   { node, state }: RotationDeps,
@@ -120,7 +123,10 @@ async function resume(
   return true;
 }
 
-/** @param step null ends the rotation @returns false if another host was first, or while the cluster is being taken down */
+/**
+ * Moves the rotation to a step, or ends it if `step` is null.
+ * @returns false if another host was first, or while the cluster is being taken down
+ */
 async function changeStep(
   ctx: Ctx,
   state: RotationDeps['state'],

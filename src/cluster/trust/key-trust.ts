@@ -32,7 +32,7 @@ export interface KeyTrustDeps {
 interface Credentials {
   readonly certificate: string;
   readonly fingerprint: string;
-  /** Only the two hosts can compute it, each from its own key and the certificate of the other (ECDH). */
+  /** The secret of this host and the other one. Only they can compute it, each from its own key and the other's certificate (ECDH). */
   readonly secret: string;
 }
 
@@ -53,7 +53,7 @@ export class KeyTrust implements Trust {
   readonly #key: KeyObject;
   readonly #fingerprint: string;
   readonly #serverTls: SecureContextOptions;
-  /** By node. They are read when the link needs them, and not each time that a host reports its free space. */
+  /** The hosts by node ID. They are read when the link needs them, and not each time that a host reports its free space. */
   #known: ReadonlyMap<string, KnownHost> = new Map();
   #isStale = true;
 

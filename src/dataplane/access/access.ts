@@ -97,7 +97,7 @@ export function createCombinedAccess(adapters: Readonly<Record<AccessKind, Acces
     async detach(ctx, volumeId, options) {
       const { state } = await direct.observe(ctx, volumeId);
       await direct.detach(ctx, volumeId, options);
-      // Only if there is no direct device: removing an initiator needs the Docker engine, which may be unavailable.
+      // With a direct device, this skips the initiator: its removal needs the Docker engine, which may be unavailable.
       if (state === 'absent') await iscsi.detach(ctx, volumeId, options);
     },
     list: async (isQuick) => [...new Set([...(await direct.list(isQuick)), ...(await iscsi.list())])],

@@ -42,7 +42,7 @@ const POLL_MS = 5;
 
 /** Creates the access through a loop device on the backing file. */
 export function createDirectAccess(options: DirectAccessOptions): Access {
-  /** By volume ID. Without an open handle, the kernel would remove a device that is not mounted yet. */
+  /** The open devices by volume ID. Without an open handle, the kernel would remove a device that is not mounted yet. */
   const handles = new Map<string, FileHandle>();
   const devices = new KnownDevices(options);
   return {
@@ -87,7 +87,7 @@ export function createDirectAccess(options: DirectAccessOptions): Access {
 
 interface KnownDevice {
   readonly device: string;
-  /** See `sequenceOf`. */
+  /** Tells the device from a later one with the same name (`sequenceOf`). */
   readonly sequence: string;
   /** Identifies the file that the device uses (store/file/identity.ts); undefined if unknown. */
   readonly file: string | undefined;
@@ -104,7 +104,7 @@ interface KnownDevice {
 class KnownDevices {
   readonly #mounter: DirectAccessOptions['mounter'];
   readonly #paths: Pools;
-  /** By volume ID, also those that are gone, until `release`. Complete, because only this process creates such devices. */
+  /** The devices by volume ID. One that is gone stays until `release`. None is missing, because only this process creates them. */
   #all: Promise<Map<string, KnownDevice>> | null = null;
 
   constructor({ mounter, paths }: DirectAccessOptions) {
@@ -218,7 +218,7 @@ function explainFailure(reason: unknown, volume: string, hostFile: string): AppE
 }
 
 interface Inspected {
-  /** See `readBacking`. */
+  /** The path of the device's file (`readBacking`). */
   readonly backing: string;
   readonly sequence: string;
 }
@@ -248,7 +248,7 @@ async function readBacking(device: string): Promise<string> {
   return isOther ? '' : (await read('backing_file')).trim();
 }
 
-/** Undefined if the path is not that of a volume's file. */
+/** Returns the volume ID in the path of a backing file, or undefined for any other path. */
 function volumeOf(backing: string): string | undefined {
   const [, volumeId, name = ''] = BACKING.exec(backing) ?? [];
   return isBackingFile(name) ? volumeId : undefined;

@@ -43,7 +43,7 @@ export interface IscsiAccessOptions {
 export function createIscsiAccess(options: IscsiAccessOptions): Access {
   const { drainSeconds, isBusy, isInUse, roles } = options;
 
-  /** Without `force`, never removes a mounted device: its containers would get I/O errors and lose their last writes. */
+  /** Removes the initiator. Only `force` removes a mounted device, whose containers get I/O errors and lose their last writes. */
   async function remove(ctx: Ctx, volumeId: string, { patienceMs, force = false }: DetachOptions = {}) {
     const name = initiatorName(volumeId);
     // An initiator that does not answer cannot prevent a forced removal.
@@ -54,7 +54,7 @@ export function createIscsiAccess(options: IscsiAccessOptions): Access {
       );
       if (isBusy?.(status.device) === true) throw busyError(status.device);
     }
-    // Before the removal, because the initiator may delete its note about the device. An unreadable note must not keep the device:
+    // This is read first, because the initiator may delete its note about the device. An unreadable note must not keep the device:
     // another host may use the volume now.
     const note = await roles.readRoleFile(name, 'device').catch(() => null);
     const cleanUp = async () => {

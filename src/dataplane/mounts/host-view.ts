@@ -44,7 +44,7 @@ interface Directories {
 /** Each change takes one or two steps. A limit, in case a step does not have its effect. */
 const MOST_STEPS = 100;
 const STEP_MS = 5000;
-/** After a step has failed, for example because the kernel is too old. */
+/** The pause after a step has failed, for example because the kernel is too old. */
 const RETRY_MS = 30_000;
 
 /** Compares the plugin's mounts with those of the host, and repeats what is missing. */

@@ -9,7 +9,7 @@ export interface MountEntry {
   /** The directory within the file system that is mounted; `/` for the whole file system. */
   readonly root: string;
   readonly mountpoint: string;
-  /** Of this mount. `superOptions` has those of the file system. */
+  /** Whether this mount is read-only. `superOptions` tells whether the file system is. */
   readonly isReadOnly: boolean;
   /** Optional fields: `shared:N`, `master:N`. */
   readonly propagation: readonly string[];

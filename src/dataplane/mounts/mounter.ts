@@ -312,7 +312,7 @@ const [HELD, FAILED, BUSY] = ['0 ', '1 ', '2 '];
 const POLL_MS = 50;
 const SILENT_MS = 2000;
 
-/** False also for a container that somebody has paused. */
+/** Returns true if the container is in the middle of a mount or unmount. One that somebody has paused does not count. */
 async function isHolding(ctx: Ctx, socketPath: string): Promise<boolean> {
   const status = await askRole(withDeadline(ctx, SILENT_MS), path.dirname(socketPath), 'status').catch(
     () => null,

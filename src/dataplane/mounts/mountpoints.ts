@@ -23,7 +23,7 @@ export async function makeMountpoint(mountpoint: string): Promise<void> {
   await symlink('the-volume-is-not-mounted', data).catch(() => undefined);
 }
 
-/** False for the directory of a volume that is mounted: that one is on another device. */
+/** Returns true if this is a directory on the host's disk. That of a mounted volume is on another device. */
 async function isDirectoryOfHost(data: string): Promise<boolean> {
   try {
     const [found, root] = await Promise.all([lstat(data), lstat(path.join(data, '../..'))]);
