@@ -416,6 +416,8 @@ describe.each([
       socket.write(
         `POST ${path} HTTP/1.1\r\nHost: three\r\nopenebs-from: n1\r\nContent-Length: 999999\r\n\r\n`,
       );
+      // An unknown path is refused at once, while its sender is still a host.
+      if (path === '/unknown') await once(socket, 'data');
       await hosts.expel('n1');
       const sending = setInterval(() => socket.write('x'), 20);
       await closed;
