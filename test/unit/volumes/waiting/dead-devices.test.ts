@@ -2,6 +2,9 @@
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
+import { keys } from '../../../../src/state/keys.js';
+import { records } from '../../../../src/state/records.js';
+import { withActiveReplica } from '../../../../src/volumes/records/volume.js';
 import { fakeDevice } from '../../../fakes/data-plane.js';
 import { StartingEngine } from '../../../fakes/starting-engine.js';
 import { createVolumeHost, ctx, type VolumeHost, type VolumeProcess } from '../../../fakes/volume-host.js';
@@ -88,4 +91,20 @@ it('still names a container after the next device has died too', async () => {
 it('names nobody if the device has survived the restart of the plugin', async () => {
   await restartPlugin();
   expect(await findings()).toEqual({ containers: [], error: '' });
+});
+
+it('a host reports its dead device to the others, also if it neither stores nor uses the volume any more', async () => {
+  replaceDevice(100);
+  expect(await findings()).toEqual(dead);
+  const key = keys.volume('db');
+  const volume = records.volume.decode(key, (await host.memory.get(ctx, key))?.value ?? '');
+  const value = records.volume.encode(withActiveReplica(volume, { node: 'node-b' }));
+  await host.memory.transact(ctx, {
+    if: [],
+    then: [{ put: key, value }, { delete: keys.attachment(volume.id) }],
+  });
+  await vi.waitFor(() => {
+    expect(plugin.service.list()[0]?.status.attachedTo).toBe('');
+  });
+  expect(plugin.service.problems()).toEqual({ db: dead.error });
 });
