@@ -64,10 +64,7 @@ export class VolumeWork {
       }
       throw failure;
     } finally {
-      if (options.inBackground !== true) {
-        this.changes.note(name);
-        this.#calls.emit('converged', name);
-      }
+      if (options.inBackground !== true) this.#calls.emit('converged', name);
     }
   }
 

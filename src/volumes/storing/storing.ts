@@ -99,12 +99,12 @@ export class Storing {
     options: ConvergeOptions,
   ): Promise<ObservedStorage> {
     const { volume } = wanted;
-    const isSmall = neededBytes(volume, facts.storedBytes) > activeReplica(volume).sizeBytes;
+    const mayGrow = options.inBackground === true && this.#deps.records.current;
     return {
       hasData: hasData(volume, facts.storedBytes),
       isInTrash: facts.isInTrash && this.#deps.records.current,
       hasTrash: this.#deps.trashKeepMs > 0,
-      growsReplica: isSmall && options.inBackground === true && this.#deps.records.current,
+      growsReplica: mayGrow && neededBytes(volume, facts.storedBytes) > activeReplica(volume).sizeBytes,
       target: await this.#observedTarget(ctx, { wanted, target: facts.target, options }),
     };
   }

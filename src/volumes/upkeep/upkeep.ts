@@ -152,6 +152,7 @@ export class Upkeep {
   async #followCalls(ctx: Ctx): Promise<void> {
     const { records, work } = this.#deps;
     for await (const name of work.convergedByCalls(ctx.signal)) {
+      work.changes.note(name);
       void this.#files.guard(ctx, name);
       const volume = attempt(() => records.volume(name));
       if (volume) this.#followVolume(volume);
