@@ -4,6 +4,7 @@
  * INVARIANTS
  * - The record names a step before that step runs, so a new process continues with it.
  * - An operation reserves its volumes before its first step, and frees them before its record says that it has ended.
+ * - Its record says how it ends before it frees them. So no step runs again when others may already use the volumes.
  * - The transaction that enters a step also finds a cancellation. So nothing is canceled after its point of no return.
  * - The runner holds the lock of a volume only to mount it. Containers start and stop while an operation runs.
  */
@@ -103,9 +104,10 @@ class Run {
     const { operations } = this.#deps;
     let operation = await operations.get(ctx, this.#begun.id);
     if (isAdvancing(operation)) operation = await this.#advance(ctx, operation);
-    if (operation.state !== 'running') return operation;
-    if (operation.ending !== null) await this.#cleanUp(ctx, operation);
-    return operations.end(ctx, operation, operation.ending ?? 'succeeded');
+    const { state, ending } = operation;
+    if (state !== 'running' || ending === null) return operation;
+    if (ending !== 'succeeded') await this.#cleanUp(ctx, operation);
+    return operations.end(ctx, operation, ending);
   }
 
   /** Runs the remaining steps. Returns the record after the last one, or after a failure or a cancellation. */
@@ -125,7 +127,9 @@ class Run {
       life.signal.throwIfAborted();
       return this.#recordError(life, AppError.from(reason));
     }
-    return this.#deps.operations.get(life, operation.id);
+    return this.#change(life, (now) =>
+      isAdvancing(now) ? { ...now, ending: 'succeeded', canCancel: false } : now,
+    );
   }
 
   /** Rejects with the error if the step may succeed later. */

@@ -343,8 +343,8 @@ export const records = {
     step: z.string(),
     /** False from the first step on that cannot be undone. */
     canCancel: z.boolean(),
-    /** Set while it cleans up: how it will end. */
-    ending: z.enum(['failed', 'canceled']).nullable(),
+    /** How it will end. Set when no more step may run, while it cleans up and frees its volumes. */
+    ending: z.enum(['succeeded', 'failed', 'canceled']).nullable(),
     /** Of the current step, in bytes; null if the step reports none. */
     progress: z.object({ doneBytes: bytes, totalBytes: bytes }).nullable(),
     /** Why it has failed, or why its step is being retried; empty: no error. */

@@ -113,7 +113,8 @@ it.each([
   ['after polish: first', 'first first second last'],
   ['after polish: second', 'first second second last'],
   ['before polish: last', 'first second last'],
-  ['before operation end', 'first second last last'],
+  ['after polish: last', 'first second last last'],
+  ['before operation end', 'first second last'],
 ])('continues in the next process after a kill %s', async (point, expected) => {
   hosts.one.atPoint = (reached) => reached === point;
   const id = await begin();
