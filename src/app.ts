@@ -189,7 +189,6 @@ function startOperations(ctx: Ctx, { host, cluster }: Opened, volumes: Volumes):
   });
   return {
     begin: ({ volume, size }) => beginResize(ctx, resizing, volume, size),
-    get: (id) => operations.get(ctx, id),
   };
 }
 

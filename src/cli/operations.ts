@@ -1,8 +1,9 @@
-/** Lists and cancels operations. */
+/** Lists, follows and cancels operations. */
 import type { OperationMessage, OperationsMessage } from '../admin/messages.js';
-import type { QuietOption, Run } from './command.js';
+import { type CommandContext, exitCodes, Failure, type QuietOption, type Run } from './command.js';
 import { removeEach } from './inspect.js';
 import { size, table } from './output/table.js';
+import { waitFor } from './wait.js';
 
 const PATH = '/v1/operations';
 
@@ -18,6 +19,33 @@ export const listOperations: Run<QuietOption> = async (call, context) => {
 
 /** Runs `operation cancel`. */
 export const cancelOperations: Run = (call, context) => removeEach(call, context, PATH, 'canceled');
+
+/**
+ * Prints the steps of an operation, and returns it when it has succeeded.
+ * @throws Failure if it has ended in another way, or not in time
+ */
+export async function followOperation(
+  context: CommandContext,
+  id: string,
+  timeoutMs: number,
+): Promise<OperationMessage> {
+  const operation = await waitFor(context, {
+    timeoutMs,
+    async poll(limitMs) {
+      const { operations } = await context.admin.get<OperationsMessage>(PATH, {}, limitMs);
+      return operations.find((one) => one.id === id);
+    },
+    missing: (seen) => (seen?.state === 'running' ? activityOf(seen) : null),
+    reason: (seen) => (seen === undefined || seen.error === '' ? null : seen.error),
+  });
+  if (operation === undefined) {
+    const text = `operation ${id} no longer exists, probably because somebody has restored older records of the cluster: repeat the command`;
+    throw new Failure(exitCodes.failed, text);
+  }
+  const { state, error, kind, subject } = operation;
+  if (state === 'succeeded') return operation;
+  throw new Failure(exitCodes.failed, error || `the ${kind} of ${subject} was canceled`);
+}
 
 function detailsOf(operation: OperationMessage): string {
   const { state, error, remark } = operation;

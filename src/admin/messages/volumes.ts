@@ -1,5 +1,4 @@
 /** Messages about volumes. */
-import type { OperationRecord } from '../../state/records.js';
 import type { VolumeView } from '../../volumes/service/volume-service.js';
 
 /** GET /v1/volumes */
@@ -13,12 +12,9 @@ export interface VolumeMessage extends VolumeView {
   readonly usedBytes?: number | null;
 }
 
-/** POST /v1/resizes. Answers before the volume has grown. */
+/** POST /v1/resizes. Answers with `BegunMessage`, before the volume has grown. */
 export interface ResizeRequest {
   readonly volume: string;
   /** As in `docker volume create -o size`. */
   readonly size: string;
 }
-
-/** The operation of a resize. GET /v1/resizes/ID shows how far it is. */
-export type ResizeMessage = Readonly<Pick<OperationRecord, 'id' | 'state' | 'step' | 'error' | 'remark'>>;
