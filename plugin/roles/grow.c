@@ -29,10 +29,10 @@ struct xfs_growth {
 #define XFS_GEOMETRY _IOR('X', 100, struct xfs_geometry)
 #define XFS_GROW _IOW('X', 110, struct xfs_growth)
 
-int grow_file(const char *name, off_t bytes)
+/* Opens a backing file and reads its size. The lock lasts until the process ends. */
+static int open_locked(const char *name, struct stat *found)
 {
-    char copy[PATH_MAX], open_file[32];
-    struct stat found;
+    char copy[PATH_MAX];
     snprintf(copy, sizeof copy, "%s", name);
     /* A request that has waited for the disk must not undo a later one. The lock of the file itself belongs to its writer. */
     const int directory = open(dirname(copy), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
@@ -40,12 +40,31 @@ int grow_file(const char *name, off_t bytes)
         return -1;
     /* Only for reading: a target rejects its initiator if another program closes the file after opening it for writing (Target.pm). */
     const int file = open(name, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
-    if (file < 0 || fstat(file, &found) < 0)
-        return -1;
+    return file < 0 || fstat(file, found) < 0 ? -1 : file;
+}
+
+/* Unlike ftruncate, this works for a file that is open only for reading. */
+static int set_size(int file, off_t bytes)
+{
+    char open_file[32];
     snprintf(open_file, sizeof open_file, "/proc/self/fd/%d", file);
-    if (found.st_size < bytes && truncate(open_file, bytes) < 0)
+    return truncate(open_file, bytes);
+}
+
+int grow_file(const char *name, off_t bytes)
+{
+    struct stat found;
+    const int file = open_locked(name, &found);
+    if (file < 0 || (found.st_size < bytes && set_size(file, bytes) < 0))
         return -1;
     return fsync(file);
+}
+
+int trim_file(const char *name)
+{
+    struct stat found;
+    const int file = open_locked(name, &found);
+    return file < 0 || set_size(file, found.st_size) < 0 ? -1 : fsync(file);
 }
 
 int grow_device(const char *name)

@@ -5,6 +5,9 @@
 /* Extends a backing file to at least this size, also while a target or a loop device uses it. */
 int grow_file(const char *name, off_t bytes);
 
+/* Frees the blocks that are reserved beyond the end of a backing file. Its size and its data stay. */
+int trim_file(const char *name);
+
 /* Gives a loop device the size that its file has now. */
 int grow_device(const char *name);
 

@@ -12,6 +12,7 @@
  * A connection carries one request: the number of fields (one byte), then the fields, each with a zero byte at its end.
  *   attach FILE BYTES                     creates a block device for a volume's file of at least this size, and answers with its path
  *   grow-file FILE BYTES                  see grow.h
+ *   trim-file FILE                        see grow.h
  *   grow-device DEVICE                    see grow.h
  *   mount DEVICE DIRECTORY TYPE OPTIONS
  *   guard FILE                            like attach, but the device is read-only and has only the first block (other-devices.ts)
@@ -570,6 +571,8 @@ static int serve(int connection)
         return attach(connection, fields[1], fields[2]);
     if (count == 3 && strcmp(fields[0], "grow-file") == 0)
         return grow_file(fields[1], atoll(fields[2])) < 0 ? fail(connection, "extend", "the backing file") : answer(connection, 0, "");
+    if (count == 2 && strcmp(fields[0], "trim-file") == 0)
+        return trim_file(fields[1]) < 0 ? fail(connection, "trim", "the backing file") : answer(connection, 0, "");
     if (count == 2 && strcmp(fields[0], "grow-device") == 0)
         return grow_device(fields[1]) < 0 ? fail(connection, "extend", fields[1]) : answer(connection, 0, "");
     if (count == 5 && strcmp(fields[0], "mount") == 0)

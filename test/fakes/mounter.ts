@@ -8,4 +8,7 @@ export const storeMounter: FileStoreOptions['mounter'] = {
   async growFile(ctx, file, sizeBytes) {
     await mustRun(ctx, 'truncate', ['--no-create', '--size', `>${String(sizeBytes)}`, file]);
   },
+  async trimFile(ctx, file) {
+    await mustRun(ctx, 'truncate', ['--no-create', '--size', '+0', file]);
+  },
 };

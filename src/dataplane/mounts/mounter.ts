@@ -51,6 +51,8 @@ interface DeviceRequests {
   readonly attach: (ctx: Ctx, file: string, sizeBytes: number) => Promise<OpenDevice>;
   /** Extends a backing file to at least this size, in a way that its target does not take for a foreign write. */
   readonly growFile: (ctx: Ctx, file: string, sizeBytes: number) => Promise<void>;
+  /** Frees the blocks that are reserved beyond the end of a backing file. */
+  readonly trimFile: (ctx: Ctx, file: string) => Promise<void>;
   /** Gives a loop device the size that its file has now. */
   readonly growDevice: (ctx: Ctx, device: string) => Promise<void>;
   /** Makes a read-only loop device from the first block of the file (file/other-devices.ts). */
@@ -191,6 +193,7 @@ function deviceRequests(life: Ctx, ask: Ask): DeviceRequests {
       ask(ctx, ['attach', file, String(sizeBytes)], openDevice),
     growFile: (ctx: Ctx, file: string, sizeBytes: number): Promise<void> =>
       ask(ctx, ['grow-file', file, String(sizeBytes)], done),
+    trimFile: (ctx: Ctx, file: string): Promise<void> => ask(ctx, ['trim-file', file], done),
     growDevice: (ctx: Ctx, device: string): Promise<void> => ask(ctx, ['grow-device', device], done),
     guard: (ctx: Ctx, file: string) => ask(ctx, ['guard', file], openDevice),
     shutDown: (ctx: Ctx, directory: string): Promise<void> => ask(ctx, ['shutdown', directory], done),

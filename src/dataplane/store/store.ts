@@ -21,7 +21,7 @@ export interface Store {
   /**
    * Extends the data of a replica to at least `sizeBytes`, also while a writer uses it. The new part reads as zeros, and survives a
    * power failure. Never makes the data smaller.
-   * @throws what `verify` throws; `no_space` or `invalid_argument` if the pool cannot store that much: then the size stays
+   * @throws what `verify` throws; `no_space` or `invalid_argument` if the pool cannot store that much: then size and space stay
    */
   grow(ctx: Ctx, replica: Replica, sizeBytes: number): Promise<void>;
   /**

@@ -40,7 +40,7 @@ import { readUsage, usedBytes } from './usage.js';
 
 export interface FileStoreOptions {
   readonly paths: Pools;
-  readonly mounter: Pick<Mounter, 'fileOf' | 'growFile'>;
+  readonly mounter: Pick<Mounter, 'fileOf' | 'growFile' | 'trimFile'>;
 }
 
 export function createFileStore(options: FileStoreOptions): Store {
@@ -90,19 +90,34 @@ async function verify(paths: HostPaths, replica: Replica): Promise<void> {
   await checkBacking(paths, replica);
 }
 
-async function grow(
+async function grow(ctx: Ctx, options: FileStoreOptions, replica: Replica, sizeBytes: number): Promise<void> {
+  const { paths, mounter } = options;
+  await verify(paths, replica);
+  try {
+    await extendBacking(ctx, options, replica, sizeBytes);
+  } catch (reason) {
+    // This attempt, or one before a crash, may have reserved blocks for the size that is refused now.
+    if (replica.isThick && hasCode(reason, 'no_space', 'invalid_argument'))
+      await withSecondName(paths, replica, (file) => mounter.trimFile(ctx, file)).catch((err: unknown) => {
+        ctx.log.warn({ volumeId: replica.volumeId, err }, 'cannot free the space of a refused growth');
+      });
+    throw reason;
+  }
+}
+
+async function extendBacking(
   ctx: Ctx,
   { paths, mounter }: FileStoreOptions,
   replica: Replica,
   sizeBytes: number,
 ): Promise<void> {
   const { pool } = replica;
-  await verify(paths, replica);
   // The file takes no more space, but its file system needs some to grow.
   if (((await readBackingSize(paths, replica)) ?? 0) < sizeBytes) await requireSpace(paths, pool);
   await probePool(paths, pool, 'sync');
   // Before the size changes, because that cannot be undone.
   if (replica.isThick) await allocateBacking(ctx, paths, { ...replica, sizeBytes });
+  await failPoint('before backing file growth');
   const extend = (file: string) => mounter.growFile(ctx, file, sizeBytes);
   await withSecondName(paths, replica, extend).catch((reason: unknown) => {
     // The text of EFBIG.
