@@ -122,6 +122,8 @@ async function extendData(ctx: Ctx, deps: ResizeDeps, resize: Resize): Promise<v
   const { name, growthFailure } = volume;
   const why =
     growthFailure ?? `has not grown yet. The plugin keeps trying: see "docker volume inspect ${name}"`;
+  // The operation reports the refusal. The volume is as it was, so its status must not show it for ever.
+  await deps.records.change(ctx, volume, (now) => ({ ...now, growthFailure: undefined }));
   throw new AppError('conflict', `volume ${name} ${why}`);
 }
 

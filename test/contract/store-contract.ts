@@ -45,6 +45,7 @@ export function describeStore(name: string, ctx: Ctx, start: () => StoreUnderTes
       expect(usage?.allocatedBytes).toBeLessThan(MIB);
       expect(usage?.sharedBytes).toBe(0);
       await store.verify(one);
+      expect(await store.readHead(one)).toEqual(Buffer.alloc(4096));
       await store.maintain(ctx, one);
     });
 

@@ -71,6 +71,7 @@ export function createFakeStore(world: StoreWorld, effect: Effect): Store {
       Promise.resolve(
         world.backing.has(volumeId) ? { allocatedBytes: 0, sharedBytes: 0, idleBytes: 0 } : null,
       ),
+    readHead: () => Promise.resolve(Buffer.alloc(4096)),
     delete: ({ volumeId }) =>
       effect(`deleteReplica ${volumeId}`, () => {
         world.backing.delete(volumeId);

@@ -25,6 +25,7 @@ const FIRST_DATA_BLOCK = SUPERBLOCK + 0x14;
 const LOG_BLOCK_SIZE = SUPERBLOCK + 0x18;
 const BLOCKS_PER_GROUP = SUPERBLOCK + 0x20;
 const MOUNTS_SINCE_CHECK = SUPERBLOCK + 0x34;
+const MAGIC = SUPERBLOCK + 0x38;
 const INCOMPATIBLE_FEATURES = SUPERBLOCK + 0x60;
 const LAST_MOUNTED = SUPERBLOCK + 0x88;
 const RESERVED_DESCRIPTOR_BLOCKS = SUPERBLOCK + 0xce;
@@ -41,6 +42,11 @@ export class FailedGrowthError extends AppError {
   constructor(cause: unknown) {
     super('internal', `${AppError.from(cause).message}. The next mount repairs the file system`, { cause });
   }
+}
+
+/** True if the device that begins with these bytes has an ext4. */
+export function isExt4(head: Buffer): boolean {
+  return head.readUInt16LE(MAGIC) === 0xef53;
 }
 
 /** Returns the size of the ext4 whose device begins with these bytes. */
@@ -64,13 +70,14 @@ function largestSafeBytes(head: Buffer): number {
   return start + (usedBlocks + head.readUInt16LE(RESERVED_DESCRIPTOR_BLOCKS)) * bytesPerDescriptorBlock;
 }
 
-function rejectUnsafeSize(head: Buffer, sizeBytes: number): void {
+/** Checks that resize2fs can extend the ext4 that begins with these bytes without moving anything. @throws `invalid_argument` */
+export function rejectUnsafeSize(head: Buffer, sizeBytes: number): void {
   const largest = largestSafeBytes(head);
   if (sizeBytes <= largest) return;
   throw new AppError(
     'invalid_argument',
-    `this ext4 can grow only to ${formatSize(largest)} while it is not mounted, because a power failure during a larger ` +
-      `growth could destroy files. Create a volume of ${formatSize(sizeBytes)}, and copy the data into it`,
+    `this ext4 can grow only to ${formatSize(largest)} on a host without CAP_SYS_RESOURCE, because a power failure during a ` +
+      `larger growth could destroy files. Create a volume of ${formatSize(sizeBytes)}, and copy the data into it`,
   );
 }
 

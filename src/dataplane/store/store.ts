@@ -41,6 +41,8 @@ export interface Store {
   maintain(ctx: Ctx, replica: Replica): Promise<void>;
   /** Returns what the replica takes from its pool, or null if its data is missing or unreadable. */
   usage(replica: ReplicaKey): Promise<ReplicaUsage | null>;
+  /** Returns the first 4,096 bytes of the data, in which ext4 and xfs describe their layout. Call `verify` first. */
+  readHead(replica: ReplicaKey): Promise<Buffer>;
   /** Deletes the data for good, also from the trash. Missing data counts as deleted, so call `requirePool` first. */
   delete(replica: ReplicaKey): Promise<void>;
   /**

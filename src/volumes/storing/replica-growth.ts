@@ -1,12 +1,16 @@
 /** Grows the replica of a volume on the host that stores it. The target follows the record afterwards. */
 import { sizeLimits } from '../../config/values.js';
 import type { Ctx } from '../../context.js';
+import { rejectExcessiveGrowth } from '../../dataplane/file-systems/growth-limits.js';
 import { AppError, hasCode } from '../../errors.js';
 import { failPoint } from '../../lib/fail-points.js';
 import type { VolumeRecord } from '../../state/records.js';
 import type { VolumeDeps } from '../deps.js';
 import { withGrownReplica, withRefusedSize } from '../records/growth.js';
 import { replicaOf } from '../records/volume.js';
+
+/** What the growth of a replica works with. */
+export type ReplicaGrowthDeps = Pick<VolumeDeps, 'grower' | 'records' | 'store' | 'trash'>;
 
 /**
  * Returns the size that the replica should have. Its data is larger than the records say after a crash in the middle of a growth, and
@@ -18,16 +22,14 @@ export function neededBytes({ wantedBytes }: VolumeRecord, storedBytes: number |
   return Math.max(wantedBytes, stored);
 }
 
-/** Extends the data, then records its size. If the pool refuses the size, records that instead. */
-export async function growReplica(
-  ctx: Ctx,
-  { records, store, trash }: Pick<VolumeDeps, 'records' | 'store' | 'trash'>,
-  volume: VolumeRecord,
-): Promise<void> {
+/** Extends the data, then records its size. If the pool or the file system refuses the size, records that instead. */
+export async function growReplica(ctx: Ctx, deps: ReplicaGrowthDeps, volume: VolumeRecord): Promise<void> {
+  const { records, store } = deps;
   const replica = replicaOf(volume);
-  const sizeBytes = neededBytes(volume, await store.sizeOf(replica));
-  await trash.makeRoom(ctx, replica.pool, replica.isThick ? sizeBytes - replica.sizeBytes : 0);
+  const storedBytes = await store.sizeOf(replica);
+  const sizeBytes = neededBytes(volume, storedBytes);
   try {
+    if (storedBytes !== null && sizeBytes > storedBytes) await prepareGrowth(ctx, deps, volume);
     await store.grow(ctx, replica, sizeBytes);
   } catch (reason) {
     if (!hasCode(reason, 'no_space', 'invalid_argument') || sizeBytes !== volume.wantedBytes) throw reason;
@@ -39,4 +41,20 @@ export async function growReplica(
   await failPoint('before grown replica record');
   await records.change(ctx, volume, (now) => withGrownReplica(now, sizeBytes));
   ctx.log.info({ volume: volume.name, sizeBytes }, 'extended the data of the volume');
+}
+
+/** Checks the wanted size, and only then takes space back from the trash. @throws `invalid_argument` */
+async function prepareGrowth(
+  ctx: Ctx,
+  { grower, store, trash }: ReplicaGrowthDeps,
+  volume: VolumeRecord,
+): Promise<void> {
+  const { fs, wantedBytes } = volume;
+  const replica = replicaOf(volume);
+  await store.verify(replica);
+  // Another host may grow the file system, but which one is not known yet. If it lacks the capability, it checks the size again.
+  rejectExcessiveGrowth(await store.readHead(replica), wantedBytes, await grower.canGrow(fs));
+  // An attempt before a crash may have taken the space already.
+  const takenBytes = Math.max(replica.sizeBytes, (await store.usage(replica))?.allocatedBytes ?? 0);
+  await trash.makeRoom(ctx, replica.pool, replica.isThick ? Math.max(0, wantedBytes - takenBytes) : 0);
 }

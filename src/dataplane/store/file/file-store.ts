@@ -36,7 +36,7 @@ import {
 import { exists } from '../../../lib/files.js';
 import type { HostPaths } from '../../host-paths.js';
 import { deleteFromTrash, findInTrash, listTrash, moveToTrash, purge, restoreFromTrash } from './trash.js';
-import { readUsage, usedBytes } from './usage.js';
+import { readHead, readUsage, usedBytes } from './usage.js';
 
 export interface FileStoreOptions {
   readonly paths: Pools;
@@ -61,6 +61,7 @@ export function createFileStore(options: FileStoreOptions): Store {
     verify: (replica) => verify(paths, replica),
     maintain: (ctx, replica) => maintain(ctx, options, replica),
     usage: (replica) => readUsage(paths, replica),
+    readHead: (replica) => readHead(paths, replica),
     delete: (replica) => deleteBacking(paths, replica),
     trash: (replica, label) => moveToTrash(paths, replica, label),
     restore: (replica) => restoreFromTrash(paths, replica),

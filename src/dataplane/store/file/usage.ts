@@ -30,16 +30,23 @@ export async function allocatedBytesOf(file: string): Promise<number> {
 const HEAD_BYTES = 4096;
 const OPEN = constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK;
 
-async function measure(file: string): Promise<ReplicaUsage> {
+/** `Store.readHead`. */
+export function readHead(paths: HostPaths, replica: ReplicaKey): Promise<Buffer> {
+  return onPool(replica.pool, () => headOf(paths.view(backingFile(paths, replica))));
+}
+
+async function headOf(file: string): Promise<Buffer> {
   const handle = await open(file, OPEN);
   try {
-    const { blocks } = await handle.stat();
-    const { buffer } = await handle.read(Buffer.alloc(HEAD_BYTES), 0, HEAD_BYTES, 0);
-    // stat(2) counts blocks of 512 bytes, regardless of the block size of the file system.
-    return { allocatedBytes: blocks * 512, sharedBytes: 0, idleBytes: idleBytes(buffer) };
+    return (await handle.read(Buffer.alloc(HEAD_BYTES), 0, HEAD_BYTES, 0)).buffer;
   } finally {
     await handle.close();
   }
+}
+
+async function measure(file: string): Promise<ReplicaUsage> {
+  const head = await headOf(file);
+  return { allocatedBytes: await allocatedBytesOf(file), sharedBytes: 0, idleBytes: idleBytes(head) };
 }
 
 /**
