@@ -448,6 +448,15 @@ describe('docker openebs operation', () => {
     );
   });
 
+  it('a command that follows an operation ends if older records lack it', async () => {
+    plugin.routes = {
+      'POST /v1/resizes': answer({ id: 'c3' }),
+      'GET /v1/operations': answer({ operations: [running] }),
+    };
+    const { code, err } = await run('volume', 'resize', 'db', '2G');
+    expect([code, err]).toEqual([1, expect.stringContaining('operation c3 no longer exists')]);
+  });
+
   it('cancel names the operations that it has canceled', async () => {
     plugin.routes = { 'DELETE /v1/operations/b2': answer(running) };
     expect(await run('operation', 'cancel', 'b2')).toMatchObject({ code: 0, out: 'b2\n' });

@@ -1,8 +1,8 @@
 /** Resizes volumes on lab hosts, and measures them as a container sees them. */
 import { openebs } from './cli.js';
-import { failure } from './exec.js';
+import { failure, waitFor } from './exec.js';
 import type { LabHost } from './lab.js';
-import { inside } from './product.js';
+import { inside, runOn, statusOf } from './product.js';
 
 /** Runs `volume resize`, and returns all that it has printed. */
 export async function resize(host: LabHost, volume: string, size: string): Promise<string> {
@@ -17,6 +17,25 @@ export const PRINT_MIB = 'echo $(($(stat -f -c "%b * %S" /data) >> 20))';
 /** Returns the size of the file system at /data of a running container, in MiB. */
 export async function mibIn(host: LabHost, container: string): Promise<number> {
   return Number(await inside(host, container, PRINT_MIB));
+}
+
+/** Writes a file with its checksum into the volume. */
+export async function seed(host: LabHost, volume: string): Promise<void> {
+  await runOn(host, volume, 'head -c 4M /dev/urandom > /data/seed; sha256sum /data/seed > /data/sum');
+}
+
+/** Checks what `seed` has written, and returns the size of the file system in MiB. */
+export async function checkedMib(host: LabHost, volume: string): Promise<number> {
+  return Number(await runOn(host, volume, `sha256sum --quiet -c /data/sum; ${PRINT_MIB}`));
+}
+
+/** Waits until the status of the volume shows this size, and no growth that is left. */
+export async function untilGrown(host: LabHost, volume: string, mib: number): Promise<void> {
+  await waitFor(`volume ${volume} has ${String(mib)} MiB`, async () => {
+    const status = await statusOf(host, volume);
+    if (status.sizeBytes === mib * 2 ** 20 && status.resize === undefined) return true;
+    throw new Error(JSON.stringify(status));
+  });
 }
 
 /** Whether the engine of the host can give containers CAP_SYS_RESOURCE. */

@@ -18,7 +18,7 @@ import {
   statusOf,
   verifyWritten,
 } from '../../support/product.js';
-import { PRINT_MIB, resize } from '../../support/resize.js';
+import { checkedMib, PRINT_MIB, resize, seed } from '../../support/resize.js';
 
 const STEP_MIB = 128;
 
@@ -65,8 +65,15 @@ test('an xfs grows under its writer, over iSCSI', { timeout: 600_000 }, async ()
 
 test('an ext4 grows while nobody uses it', { timeout: 600_000 }, async () => {
   await createVolume(host, 'idle', { size: '128M' });
-  await runOn(host, 'idle', 'head -c 4M /dev/urandom > /data/seed; sha256sum /data/seed > /data/sum');
+  await seed(host, 'idle');
   const mib = await killAtEachPoint('idle', /grown|job|resize2fs/);
-  const printed = await runOn(host, 'idle', `sha256sum --quiet -c /data/sum; ${PRINT_MIB}`);
-  expect(Number(printed)).toBeGreaterThan(mib - STEP_MIB);
+  expect(await checkedMib(host, 'idle')).toBeGreaterThan(mib - STEP_MIB);
+});
+
+test('a btrfs grows whichever step of the operation is killed', { timeout: 600_000 }, async () => {
+  await createVolume(host, 'steps', { fs: 'btrfs', size: '128M' });
+  await seed(host, 'steps');
+  const mib = await killAtEachPoint('steps', /resize:|operation end|backing file growth|mountFileSystem/);
+  expect(await checkedMib(host, 'steps')).toBe(mib);
+  await host.ok('volume', 'rm', 'steps');
 });

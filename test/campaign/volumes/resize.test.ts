@@ -1,4 +1,5 @@
 /** Resize and autogrow on real hosts: each file system, on the host with the data and on another one, in use and not. */
+import { statSync } from 'node:fs';
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest';
 import { openebs, withCli } from '../../support/cli.js';
 import { type Cluster, startCluster } from '../../support/cluster.js';
@@ -15,11 +16,10 @@ import {
   statusOf,
   verifyWritten,
 } from '../../support/product.js';
-import { canGrowMountedExt4, mibIn, PRINT_MIB, resize } from '../../support/resize.js';
+import { canGrowMountedExt4, checkedMib, mibIn, PRINT_MIB, resize, seed } from '../../support/resize.js';
+import { untilAsleep } from '../../support/sleep.js';
 
 const MIB = 2 ** 20;
-const SEED = 'head -c 4M /dev/urandom > /data/seed; sha256sum /data/seed > /data/sum';
-const CHECK = 'sha256sum --quiet -c /data/sum';
 /** Leaves 16 MB free. */
 const FILL = 'head -c $(($(stat -f -c "%a * %S" /data) - 16000000)) /dev/zero > /data/fill';
 
@@ -28,7 +28,9 @@ let storing: LabHost;
 let other: LabHost;
 
 beforeAll(async () => {
-  cluster = await startCluster(['resize-a', 'resize-b'], () => ({}), { bootScript: withCli() });
+  cluster = await startCluster(['resize-a', 'resize-b'], () => ({ VSM_IDLE: '5s' }), {
+    bootScript: withCli(),
+  });
   [storing, other] = cluster.hosts as [LabHost, LabHost];
 });
 
@@ -71,10 +73,10 @@ describe.each(['ext4', 'xfs', 'btrfs'])('%s', (fs) => {
       const [using] = hosts();
       const idle = `${name}-idle`;
       await createVolume(storing, idle, { fs, size: '320M' });
-      await runOn(using, idle, SEED);
+      await seed(using, idle);
       expect(await resize(using, idle, '1G')).not.toContain('next mount');
       expect((await statusOf(storing, idle)).resize).toBeUndefined();
-      expect(Number(await runOn(using, idle, `${CHECK}; ${PRINT_MIB}`))).toBeGreaterThan(900);
+      expect(await checkedMib(using, idle)).toBeGreaterThan(900);
     });
   });
 });
@@ -111,6 +113,45 @@ test('a thick volume takes its new space at once, and keeps its size if the pool
   const refused = await openebs(other, 'volume resize thick 15T');
   expect([refused.code, refused.stderr]).toEqual([1, expect.stringContaining('provision=thick needs')]);
   expect(await statusOf(storing, 'thick')).toMatchObject({ sizeBytes: 200 * MIB, state: 'ready' });
+});
+
+test('a volume grows while its VSM is asleep, and another host then mounts it', async () => {
+  await createVolume(storing, 'asleep', { size: '64M' });
+  await seed(other, 'asleep');
+  await untilAsleep(storing, 'asleep');
+  await resize(other, 'asleep', '300M');
+  await untilAsleep(storing, 'asleep');
+  expect(await checkedMib(other, 'asleep')).toBeGreaterThan(250);
+});
+
+test.each([
+  ['xfs', 320, '320G'],
+  ['ext4', 64, '64G'],
+])('an %s of %d MiB grows to its limit, %s, and a larger size changes nothing', async (fs, mib, limit) => {
+  const name = `limit-${fs}`;
+  await createVolume(storing, name, { fs, size: `${String(mib)}M` });
+  await seed(storing, name);
+  // The kernel grows a mounted ext4 without such a limit.
+  if (fs === 'xfs' || !(await canGrowMountedExt4(storing))) {
+    const refused = await openebs(other, `volume resize ${name} 10T`);
+    const reason = `can grow only to ${limit.replace('G', ' GiB')}`;
+    expect([refused.code, refused.stderr]).toEqual([1, expect.stringContaining(reason)]);
+    const status = await statusOf(storing, name);
+    expect([status.sizeBytes, statSync(poolFile(storing, status)).size]).toEqual([mib * MIB, mib * MIB]);
+    expect(status.resize).toBeUndefined();
+  }
+  await resize(other, name, limit);
+  expect(await checkedMib(other, name)).toBeGreaterThan(900 * mib);
+});
+
+test.each(['ext4', 'xfs', 'btrfs'])('%s accepts the smallest step, and the size that it has', async (fs) => {
+  const name = `step-${fs}`;
+  await createVolume(storing, name, { fs, size: '384M' });
+  await seed(storing, name);
+  for (const size of ['384M', '393220K', '393220K']) await resize(other, name, size);
+  const status = await statusOf(storing, name);
+  expect([status.sizeBytes, status.resize]).toEqual([384 * MIB + 4096, undefined]);
+  expect(await checkedMib(other, name)).toBeGreaterThan(300);
 });
 
 test('a volume that outgrows its pool promises no more space than the pool has', async () => {

@@ -171,6 +171,23 @@ it('a full pool refuses the size, and the volume stays as it was', async () => {
   await expectGrown(2);
 });
 
+it('a size that the file system cannot reach is refused before the data grows', async () => {
+  await start('auto', { fs: 'xfs', provision: 'thick' });
+  // The superblock of an xfs with allocation groups of 128 blocks of 4 KiB.
+  const head = Buffer.alloc(4096);
+  head.write('XFSB');
+  head.writeUInt32BE(4096, 4);
+  head.writeUInt32BE(128, 84);
+  vi.spyOn(host.plane.store, 'readHead').mockResolvedValue(head);
+  await want(3);
+  await reconcile();
+  expect(sizes()).toEqual([1, 1]);
+  expect((await status()).resize).toMatch(/cannot grow to 3 GiB: this xfs can grow only to 2 GiB/);
+  await want(2);
+  await reconcile();
+  await expectGrown(2);
+});
+
 it('a file system waits with its growth while its pool is full, and mounts all the same', async () => {
   await start('auto', {});
   await want(2);

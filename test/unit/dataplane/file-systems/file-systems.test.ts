@@ -37,6 +37,7 @@ const refuse = (...request: string[]) => {
 };
 const fileSystems = createFileSystems({
   growFile: () => refuse('grow'),
+  trimFile: () => refuse('trim'),
   growDevice: () => refuse('grow'),
   growInitiator: () => refuse('grow'),
   attach: (_ctx, file, sizeBytes) => refuse('attach', file, String(sizeBytes)),

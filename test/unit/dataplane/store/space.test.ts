@@ -26,6 +26,7 @@ const fileSystems = createFileSystems({
   ...{ attach: unused, mount: unused, unmount: unused, readHead: unused, fileOf: unused, shutDown: unused },
   flush: unused,
   growFile: unused,
+  trimFile: unused,
   growDevice: unused,
   growInitiator: unused,
   resizeBalloon: () => Promise.resolve(false),

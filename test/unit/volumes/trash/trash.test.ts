@@ -324,6 +324,19 @@ describe('a pool that runs short', () => {
     expect(inTrash()).toEqual(ids.slice(1));
   });
 
+  it('purges nothing for a thick volume that has grown already, as after a restore of older records', async () => {
+    const ids = [await deleted('one'), await deleted('two')];
+    const id = await create('thick', { size: '1G', provision: 'thick' });
+    leaveFree(RESERVE + GIB);
+    host.plane.world.backing.set(id, 2.5 * GIB);
+    const hasLearned = async () => {
+      await home.call(() => home.upkeep.reconcile(ctx));
+      return (await home.call(() => home.service.get(ctx, 'thick'))).status.sizeBytes === 2.5 * GIB;
+    };
+    await vi.waitUntil(hasLearned, { timeout: 20_000 });
+    expect(inTrash()).toEqual(ids);
+  });
+
   const full = new AppError('no_space', 'pool default is full');
 
   it('purges the oldest volume if it has no room to move another one to the trash', async () => {
