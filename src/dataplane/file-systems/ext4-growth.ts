@@ -70,7 +70,10 @@ function largestSafeBytes(head: Buffer): number {
   return start + (usedBlocks + head.readUInt16LE(RESERVED_DESCRIPTOR_BLOCKS)) * bytesPerDescriptorBlock;
 }
 
-/** Checks that resize2fs can extend the ext4 that begins with these bytes without moving anything. @throws `invalid_argument` */
+/**
+ * Checks that resize2fs can extend the ext4 that begins with these bytes without moving anything.
+ * @throws `invalid_argument`
+ */
 export function rejectUnsafeSize(head: Buffer, sizeBytes: number): void {
   const largest = largestSafeBytes(head);
   if (sizeBytes <= largest) return;

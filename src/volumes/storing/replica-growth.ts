@@ -43,7 +43,10 @@ export async function growReplica(ctx: Ctx, deps: ReplicaGrowthDeps, volume: Vol
   ctx.log.info({ volume: volume.name, sizeBytes }, 'extended the data of the volume');
 }
 
-/** Checks the wanted size, and only then takes space back from the trash. @throws `invalid_argument` */
+/**
+ * Checks the wanted size, and only then takes space back from the trash.
+ * @throws `invalid_argument`
+ */
 async function prepareGrowth(
   ctx: Ctx,
   { grower, store, trash }: ReplicaGrowthDeps,

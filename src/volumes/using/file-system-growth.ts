@@ -121,7 +121,7 @@ export async function requirePoolForRepair(deps: VolumeDeps, volume: VolumeRecor
 }
 
 /**
- * A file system writes its new metadata while it grows. If that fails, it is damaged.
+ * Checks that the pool has space: a file system that cannot write its new metadata while it grows is damaged.
  * @throws `no_space`
  */
 async function rejectFullPool({ node, records, store }: VolumeDeps, volume: VolumeRecord): Promise<void> {

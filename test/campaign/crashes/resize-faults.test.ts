@@ -71,15 +71,17 @@ async function makePool(pool: string): Promise<void> {
 }
 
 /** Leaves less than the reserve of the pool. Returns a function that frees the space again. */
-async function fillPool(pool: string): Promise<() => Promise<string>> {
+async function fillPool(pool: string): Promise<() => Promise<void>> {
   const file = `${POOLS}/${pool}/filler`;
   await storing.shellOk(`fallocate -l $(($(stat -f -c "%a * %S" ${POOLS}/${pool}) - 30000000)) ${file}`);
-  const free = () => storing.shellOk(`rm -f ${file}; sync -f ${POOLS}/${pool}`);
-  onTestFinished(async () => void (await free()));
+  const free = async () => {
+    await storing.shellOk(`rm -f ${file}; sync -f ${POOLS}/${pool}`);
+  };
+  onTestFinished(free);
   return free;
 }
 
-/** Returns the size of the volume's data file, and the space that it takes, in MiB. */
+/** Returns the size of the volume's backing file, and the space that it takes, in MiB. */
 async function fileMib(name: string): Promise<number[]> {
   const { id } = await statusOf(other, name);
   const printed = await storing.shellOk(`stat -c '%s %b' ${POOLS}/*/${id}/disk.img`);
