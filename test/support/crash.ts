@@ -16,6 +16,8 @@ export interface Order {
   readonly hit?: number;
 }
 
+type Settings = Readonly<Record<string, string>>;
+
 const orderFile = 'openebs/fail-point';
 const pathOf = (host: LabHost): string => join(host.run, orderFile);
 
@@ -29,14 +31,14 @@ const foundAfterMs = { afterFirstLook: 1200, afterSecondLook: 5000 };
 
 export async function startCrashHost(
   options: LabOptions,
-  settings: Readonly<Record<string, string>> = {},
+  settings: Settings | ((host: LabHost) => Settings) = {},
 ): Promise<LabHost> {
   const host = await startLabHost({ ...options, plugin: true });
   try {
     await host.stopEngine();
     addVariable(join(host.dataRoot, 'plugins'), `OPENEBS_FAIL_POINTS=/host/run/${orderFile}`);
     await host.startEngine();
-    await installPlugin(host, { settings });
+    await installPlugin(host, { settings: typeof settings === 'function' ? settings(host) : settings });
     mkdirSync(join(host.run, 'openebs'), { recursive: true, mode: 0o700 });
     return host;
   } catch (reason) {

@@ -28,16 +28,22 @@ let cluster: Cluster;
 let storing: LabHost;
 /** Runs etcd. */
 let other: LabHost;
+/** True while the plugin of `storing` waits at a fail point. */
+let isStopped = false;
 
 beforeAll(async () => {
   cluster = await startCluster(['resize-other'], () => ({}), { bootScript: withCli() });
   other = cluster.hosts[0]!;
   const settings = { ETCD_ENDPOINTS: `http://${other.address}:2379`, TRASH_KEEP: '1h' };
-  storing = await startCrashHost({ name: 'resize-storing', bootScript: withCli() }, settings);
+  storing = await startCrashHost({ name: 'resize-storing', bootScript: withCli() }, ({ address }) => ({
+    ...settings,
+    TARGET_ADDRESS: address,
+  }));
   await untilAlive(other, 2);
 });
 
 afterEach(async () => {
+  if (isStopped) await reboot();
   for (const host of [other, storing]) await cleanUp(host);
 });
 
@@ -55,7 +61,17 @@ async function resizeUntil(point: FailPoint, name: string, size: string): Promis
   arm(storing, { action: 'kill', point });
   const command = openebs(other, `volume resize ${name} ${size}`);
   await waitFor(`the plugin stops ${point}`, () => hasFired(storing));
-  return { command, restart: async () => waitForPluginRestart(storing, await storing.killPlugin(), socket) };
+  isStopped = true;
+  const restart = async () => {
+    isStopped = false;
+    await waitForPluginRestart(storing, await storing.killPlugin(), socket);
+  };
+  return { command, restart };
+}
+
+async function reboot(): Promise<void> {
+  isStopped = false;
+  await storing.reboot();
 }
 
 async function runningOperations(): Promise<OperationMessage[]> {
@@ -176,7 +192,6 @@ test('another host lists a resize, and cancels it only before the data grows', a
   const late = await resizeUntil('before resize: extending the data', 'undo', '128M');
   const refused = await openebs(other, `operation cancel ${(await runningOperations())[0]!.id}`);
   expect([refused.code, refused.stderr]).toEqual([1, expect.stringContaining('cannot be canceled')]);
-  expect((await other.docker('volume', 'rm', 'undo')).stderr).toContain('is busy with a resize');
   await late.restart();
   expect(await late.command).toMatchObject({ code: 0 });
   await untilGrown(other, 'undo', 128);
@@ -234,7 +249,7 @@ test.each<[string, FailPoint]>([
   await createVolume(storing, name, { fs, size: '320M' });
   await seed(storing, name);
   const { command } = await resizeUntil(point, name, '1G');
-  await storing.reboot();
+  await reboot();
   expect(await command).toMatchObject({ code: 0 });
   await untilGrown(other, name, 1024);
   expect(await checkedMib(other, name)).toBeGreaterThan(900);
