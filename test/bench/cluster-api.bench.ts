@@ -75,9 +75,7 @@ async function startCluster(engines: readonly string[]) {
   await waitFor(
     'the sockets exist',
     () => existsSync(socketPath) && existsSync(join(hostSockets, 'host1.sock')),
-    {
-      giveUp: () => child.exitCode !== null,
-    },
+    { giveUp: () => child.exitCode !== null },
   );
   return { hostSockets, pid: child.pid ?? 0, socketPath };
 }
@@ -134,7 +132,7 @@ test('measures "docker ps" for ten hosts, and the memory', async () => {
       throw new Error('"docker ps" shows too few containers');
   };
   // The first call opens a connection to each host, and leaves out those for which that takes too long.
-  await waitFor('all hosts are connected', () => ps(socketPath).then(() => true));
+  await waitFor('all hosts are connected', () => ps(socketPath).then(() => true), { ignoreErrors: true });
   const [merged, alone]: [number[], number[]] = [[], []];
   for (let round = 0; round < sized(15, 1); round += 1) {
     merged.push(await timedMs(() => ps(socketPath)));

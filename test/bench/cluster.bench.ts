@@ -2,7 +2,7 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { afterAll, beforeAll, test } from 'vitest';
-import { waitFor } from '../support/exec.js';
+import { LONG_WAIT_MS, waitFor } from '../support/exec.js';
 import {
   closeAll,
   GRACE,
@@ -48,7 +48,7 @@ function row(name: string, tookMs: number, barSeconds: number, yardstick = ''): 
 
 /** The hosts of the voters and of the leader, as the running host `seenBy` reports them. */
 async function votersOf(seenBy: LabHost): Promise<{ voters: LabHost[]; leader: LabHost }> {
-  const members = (await waitForVoters(seenBy, 3, 120_000)).members;
+  const members = (await waitForVoters(seenBy, 3)).members;
   const at = (url: string) => hosts.find(({ address }) => url.includes(`//${address}:`));
   const voters = members.map(({ peerUrl }) => at(peerUrl)).filter((host) => host !== undefined);
   const leader = at(members.find((member) => member.leader)?.peerUrl ?? '');
@@ -80,7 +80,6 @@ async function waitForOutcomes(
   what: string,
   writers: readonly LabProcess[],
   isEnough: (outcomes: WriteOutcome[]) => boolean,
-  timeoutMs = 60_000,
 ): Promise<void> {
   const failIfEnded = async (writer: LabProcess): Promise<never> => {
     const code = await writer.ended;
@@ -91,7 +90,7 @@ async function waitForOutcomes(
     throw new Error(`a writer ended with code ${String(code)}: ${errorLines.join('\n').slice(0, 4000)}`);
   };
   const enough = () => writers.every((writer) => isEnough(outcomesOf(writer)));
-  await Promise.race([waitFor(what, enough, { timeoutMs }), ...writers.map(failIfEnded)]);
+  await Promise.race([waitFor(what, enough, { timeoutMs: LONG_WAIT_MS }), ...writers.map(failIfEnded)]);
 }
 
 const acknowledged = (outcomes: readonly WriteOutcome[]) => outcomes.filter(({ error }) => error === '');
@@ -174,7 +173,6 @@ async function measureLoss(
     'both writers have written enough after the loss',
     both,
     (outcomes) => acknowledged(outcomes).filter(isLater).length > 2 * WRITES,
-    120_000,
   );
   await Promise.all(both.map((writer) => writer.stop()));
   const outcomes = outcomesOf(product);
@@ -285,11 +283,10 @@ test('measures how soon the cluster recovers after the loss of the leader', asyn
             ({ peerUrl, role, healthy }) => role === 'voter' && healthy && peerUrl.includes(`//${address}:`),
           ),
         ) && members.length === 3,
-      180_000,
     );
     replacedMs.push(nowMs() - loss.beganMs - graceMs);
     await leader.powerOn();
-    await waitForFormation(leader, 'the host is a spare', ({ role }) => role === 'spare', 120_000);
+    await waitForFormation(leader, 'the host is a spare', ({ role }) => role === 'spare');
   }
   addRows("leader's host without power", cuts);
   row(
@@ -318,7 +315,7 @@ test('measures the start after a power failure of all hosts', async () => {
       await waitFor(
         `${host.name} can mount the volume`,
         async () => (await tryOn(host, 'kept', 'grep -q kept /data/word')).code === 0,
-        { timeoutMs: 240_000 },
+        { timeoutMs: LONG_WAIT_MS },
       );
       return { engineMs, mountMs: nowMs() - began };
     }),

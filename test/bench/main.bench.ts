@@ -41,7 +41,7 @@ beforeAll(async () => {
   host = await startProductHost({ name: 'bench' });
   socket = await driverSocket(host);
   // On a busy machine, etcd needs longer to start than a create waits.
-  await waitFor('the first volume is created', () => createVolume(host, 'first').then(() => true));
+  await createVolume(host, 'first');
   await host.ok('run', '--rm', '--network', 'none', '-v', 'first:/data', 'lab', 'true');
   await host.ok('volume', 'rm', 'first');
 });
@@ -222,10 +222,14 @@ test('measures lookups of a thousand volumes while etcd is stopped', async () =>
     String(MANY),
   ]);
   if ((await inserting.ended) !== 0) throw new Error(inserting.output());
-  await waitFor('the plugin lists all volumes', async () => {
-    const [, text] = await exchange(socket, 'POST', '/VolumeDriver.List', '{}');
-    return (JSON.parse(text) as { Volumes: unknown[] }).Volumes.length >= MANY;
-  });
+  await waitFor(
+    'the plugin lists all volumes',
+    async () => {
+      const [, text] = await exchange(socket, 'POST', '/VolumeDriver.List', '{}');
+      return (JSON.parse(text) as { Volumes: unknown[] }).Volumes.length >= MANY;
+    },
+    { ignoreErrors: true },
+  );
   await host.ok('kill', 'openebs-etcd');
   const calls: [method: string, rounds: number, body: (round: number) => unknown][] = [
     ['Get', sized(500, 20), (round) => ({ Name: `many-${String(round)}` })],

@@ -5,7 +5,7 @@ import { mkdtempSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import type { RegistratorStats } from '../../src/registrator/registrator.js';
-import { execOk, waitFor } from '../support/exec.js';
+import { LONG_WAIT_MS, execOk, waitFor } from '../support/exec.js';
 import { freePort } from '../support/free-ports.js';
 import { nodeOptions } from './node-options.js';
 
@@ -85,9 +85,10 @@ export async function startRegistrator(
   };
   const stats = async () => JSON.parse(await ask('/v1/registry')) as RegistratorStats;
   await waitFor('the registrator is ready', async () => (await ask('/readyz')) !== '', {
-    timeoutMs: 120_000,
+    timeoutMs: LONG_WAIT_MS,
     everyMs: 20,
     giveUp: () => child.exitCode !== null,
+    ignoreErrors: true,
   }).catch((reason: unknown) => {
     child.kill('SIGKILL');
     throw new Error(`${String(reason)}\n${output}`);
@@ -111,7 +112,7 @@ export async function startRegistrator(
           now = await stats();
           return now.objects.pending === 0 && now.backends['etcd']?.pending === 0;
         },
-        { timeoutMs: 120_000, everyMs: 20 },
+        { timeoutMs: LONG_WAIT_MS, everyMs: 20 },
       );
       return now;
     },

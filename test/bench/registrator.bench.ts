@@ -153,7 +153,7 @@ test('measures the time, memory and writes of a registrator for a thousand conta
         const { objects } = await process.stats();
         return objects.inspections >= before.objects.inspections + CONTAINERS && objects.pending === 0;
       },
-      { timeoutMs: 60_000, everyMs: 20 },
+      { everyMs: 20 },
     );
     await process.settled();
   });
@@ -183,7 +183,7 @@ test('measures how fast the file for Traefik follows a thousand containers', asy
     waitFor(
       `the file has ${String(count)} servers`,
       () => readFileSync(file, 'utf8').split('"url"').length === count + 1,
-      { everyMs: 5 },
+      { everyMs: 5, ignoreErrors: true },
     );
   const startMs = performance.now();
   const process = await startRegistrator(compiled, {

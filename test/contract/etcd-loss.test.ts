@@ -23,7 +23,7 @@ it('all writes succeed while the leader of etcd hangs', async () => {
     const transaction = { if: [{ key, absent: true }], then: [{ put: key, value: randomUUID() }] } as const;
     return (await state.transact(context(), transaction)).ok ? key : '';
   };
-  const leader = await waitFor('a member is the leader', () => leaderOf(members));
+  const leader = await waitFor('a member is the leader', () => leaderOf(members), { ignoreErrors: true });
   const writes: Promise<string>[] = [];
   for (let number = 0; number < 200; number += 1) {
     if (number === 50) leader.kill('SIGSTOP');

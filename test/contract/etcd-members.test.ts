@@ -90,6 +90,7 @@ describe('the members of a real etcd', () => {
     await waitFor(
       'the member has no leader',
       async () => (await state.members.status(ctx, first.endpoint)).leader === null,
+      { ignoreErrors: true },
     );
     await expect(state.members.status(ctx, second.endpoint)).rejects.toMatchObject({ code: 'unavailable' });
     await second.start();

@@ -37,9 +37,7 @@ test('20,000 events with a slow store need limited memory, and the journal recor
     await fake.drained();
     mostQueued = Math.max(mostQueued, journal.stats().queued);
   }
-  await waitFor('the listener has got all events', () => stream.stats().events === 20_000, {
-    timeoutMs: 30_000,
-  });
+  await waitFor('the listener has got all events', () => stream.stats().events === 20_000);
   expect(stream.stats()).toMatchObject({ events: 20_000, connects: 1 });
   expect(mostQueued).toBeLessThanOrEqual(2_000);
   expect(process.memoryUsage().heapUsed - heapBefore).toBeLessThan(100 * 1024 * 1024);

@@ -52,7 +52,7 @@ test('another host sees a container that was created during an outage of etcd as
     const second = await inventory.ask(context());
     expect(await answer(second)).toBe(false);
     proxy.restore();
-    const after = await waitFor('the host has answered again', () => answer(second), { timeoutMs: 60_000 });
+    const after = await waitFor('the host has answered again', () => answer(second));
     expect(after.containers.find(({ name }) => name === 'late')?.volumes).toEqual(['db']);
   } finally {
     await reporter.close();

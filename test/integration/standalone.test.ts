@@ -63,7 +63,9 @@ async function ask({ port }: RegistratorProcess, path: string): Promise<[status:
 }
 
 async function waitUntilServing(alone: RegistratorProcess): Promise<void> {
-  await waitFor('the registrator answers', async () => (await ask(alone, '/healthz'))[0] === 200);
+  await waitFor('the registrator answers', async () => (await ask(alone, '/healthz'))[0] === 200, {
+    ignoreErrors: true,
+  });
 }
 
 async function waitForOutput(alone: RegistratorProcess, what: RegExp): Promise<void> {

@@ -158,7 +158,6 @@ it('an initiator rejects a false target that listens in place of a stopped one',
   await waitFor(
     'the initiator has tried 12 logins or has sent a command',
     () => count('login') >= 12 || count('command') > 0,
-    { timeoutMs: 60_000 },
   );
   expect([count('command'), count('redirected')]).toEqual([0, 0]);
   await falseTarget.stop();

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { openebs, tokenIn, withCli } from '../support/cli.js';
-import { waitFor } from '../support/exec.js';
+import { LONG_WAIT_MS, waitFor } from '../support/exec.js';
 import { closeAll, GRACE, waitForVoters } from '../support/forming.js';
 import type { LabHost } from '../support/lab.js';
 import { repository } from '../support/lab-seed.js';
@@ -161,16 +161,19 @@ test('each host has a file for Traefik with the containers of all hosts, and the
       'lab',
     );
   const waitForServers = (...expected: LabHost[]) =>
-    waitFor('all files have the servers', () =>
-      hosts.every((host) => {
-        const document = JSON.parse(
-          readFileSync(join(host.run, 'openebs/traefik/openebs.yml'), 'utf8'),
-        ) as TraefikDocument;
-        return (
-          String(serversByRule(document)['Host(`shop`)'] ?? []) ===
-          String(expected.map(({ address }) => `http://${address}:8080`).toSorted())
-        );
-      }),
+    waitFor(
+      'all files have the servers',
+      () =>
+        hosts.every((host) => {
+          const document = JSON.parse(
+            readFileSync(join(host.run, 'openebs/traefik/openebs.yml'), 'utf8'),
+          ) as TraefikDocument;
+          return (
+            String(serversByRule(document)['Host(`shop`)'] ?? []) ===
+            String(expected.map(({ address }) => `http://${address}:8080`).toSorted())
+          );
+        }),
+      { ignoreErrors: true },
     );
   for (const host of hosts) await host.shellOk(blockOf('traefik', 'traefik.json').replaceAll('sudo ', ''));
   await Promise.all([
@@ -264,10 +267,10 @@ test('another host can mount a volume only after the host that uses it has lost 
     'another host has mounted the volume',
     async () => {
       const { code, stdout, stderr } = await tryOn(c, 'db', 'cat /data/user');
-      if (code !== 0) throw new Error(stderr);
+      if (code !== 0) expect.fail(stderr);
       return stdout.trim() === 'b';
     },
-    { timeoutMs: 90_000, everyMs: 1000 },
+    { timeoutMs: LONG_WAIT_MS, everyMs: 1000 },
   );
   console.log(
     `failover took ${String(Math.round((performance.now() - startMs) / 1000))} s after the power failure`,

@@ -106,9 +106,7 @@ it.each([
 it('keeps a limited number of strangers, and lets a client through from their address', async () => {
   await Promise.all(open(silent, 600).map(connected));
   await Promise.all(open(garbage, 400).map(connected));
-  await waitFor('the oldest have left', () => opened.filter(({ destroyed }) => !destroyed).length <= 512, {
-    timeoutMs: 10_000,
-  });
+  await waitFor('the oldest have left', () => opened.filter(({ destroyed }) => !destroyed).length <= 512);
   expect(await ask('put', { key: 'Yg==' })).toContain('revision');
   expect(opened.filter(({ destroyed }) => !destroyed).length).toBeGreaterThan(100);
 });

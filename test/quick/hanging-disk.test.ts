@@ -100,9 +100,7 @@ it('an unmount that waits for a frozen disk blocks no process of the plugin, and
     expect(await isDeviceInUse(device)).toBe(true);
     // The kernel does this when the plugin stops, and then waits until all of them have ended.
     for (const pid of mounters()) process.kill(Number(pid), 'SIGKILL');
-    await waitFor('all processes of the plugin have ended', () => mounters().length === 0, {
-      timeoutMs: 10_000,
-    });
+    await waitFor('all processes of the plugin have ended', () => mounters().length === 0);
   } finally {
     run('fsfreeze', '-u', pool);
   }

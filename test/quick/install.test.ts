@@ -2,7 +2,7 @@
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { type Result, waitFor } from '../support/exec.js';
+import { LONG_WAIT_MS, type Result, waitFor } from '../support/exec.js';
 import { type LabHost, startLabHost } from '../support/lab.js';
 import { repository } from '../support/lab-seed.js';
 import { laterArchive, laterImage, laterVersion } from '../support/plugin-variant.js';
@@ -106,7 +106,7 @@ test('an upgrade completes despite a termination signal, keeps settings and runn
   await waitFor(
     'the unused target runs the new image',
     async () => (await imageOf(host, target)) === laterImage,
-    { timeoutMs: 120_000, everyMs: 500 },
+    { timeoutMs: LONG_WAIT_MS, everyMs: 500, ignoreErrors: true },
   );
 });
 

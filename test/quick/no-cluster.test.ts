@@ -1,6 +1,6 @@
 /** CLUSTER=none: the host stores its state in a local file and runs no etcd. */
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { waitFor } from '../support/exec.js';
+import { LONG_WAIT_MS, waitFor } from '../support/exec.js';
 import type { LabHost } from '../support/lab.js';
 import { createVolume, inside, startIdle, startProductHost, statusOf } from '../support/product.js';
 
@@ -22,7 +22,7 @@ test('a volume works without etcd, and its container restarts with the data afte
   await waitFor(
     'the container runs again and has its data',
     async () => (await inside(host, 'user', 'cat /data/note')) === 'kept',
-    { timeoutMs: 90_000 },
+    { timeoutMs: LONG_WAIT_MS, ignoreErrors: true },
   );
   expect(await statusOf(host, 'db')).toMatchObject({ state: 'ready', error: '' });
   expect(await host.ok('ps', '-aq', '--filter', 'label=openebs.role=etcd')).toBe('');

@@ -3,7 +3,8 @@
  * describes.
  */
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import type { EventsMessage, HealthMessage } from '../../src/admin/messages.js';
+import type { EventsMessage } from '../../src/admin/messages/events.js';
+import type { HealthMessage } from '../../src/admin/messages/health.js';
 import { waitFor } from '../support/exec.js';
 import type { LabHost } from '../support/lab.js';
 import { repository } from '../support/lab-seed.js';
@@ -95,13 +96,18 @@ test('the stand-alone image registers services in an existing etcd', async () =>
     const { kvs = [] } = JSON.parse(await readPrefix('/openebs/services/')) as { kvs?: { value: string }[] };
     return kvs.map(({ value }) => JSON.parse(Buffer.from(value, 'base64').toString()) as { port: number });
   };
-  await waitFor('the service is registered', async () =>
-    (await services()).some(({ port }) => port === 18080),
+  await waitFor(
+    'the service is registered',
+    async () => (await services()).some(({ port }) => port === 18080),
+    { ignoreErrors: true },
   );
   const isReady = async () => (await host.shell('curl -sf http://127.0.0.1:9464/readyz')).code === 0;
   await waitFor('the registrator is ready', isReady);
-  await waitFor('the file for Traefik has the container', async () =>
-    (await host.shellOk('cat /run/openebs/traefik/openebs.yml')).includes(`http://${host.address}:18080`),
+  await waitFor(
+    'the file for Traefik has the container',
+    async () =>
+      (await host.shellOk('cat /run/openebs/traefik/openebs.yml')).includes(`http://${host.address}:18080`),
+    { ignoreErrors: true },
   );
   await host.ok('rm', '-f', 'web');
   await waitFor('the service is removed', async () => (await services()).length === 0);

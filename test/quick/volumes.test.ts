@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { failures, runSuite } from '../support/conformance.js';
-import { failure, waitFor } from '../support/exec.js';
+import { LONG_WAIT_MS, failure, waitFor } from '../support/exec.js';
 import { type LabHost, liveRestore } from '../support/lab.js';
 import {
   createVolume,
@@ -74,11 +74,11 @@ test('writers get "No space left" when the pool is full, and continue when it ha
   const hasSpaceAgain = async () => {
     if (Number(await freeMib('xfs')) > 25) return true;
     const rest = await Promise.all(kinds.map(freeMib));
-    throw new Error(
+    return expect.fail(
       `free: ${rest.join(', ')} MiB\n${await host.shellOk('df -m /var/lib/openebs/pools/small')}`,
     );
   };
-  await waitFor('the pool has space again', hasSpaceAgain, { timeoutMs: 180_000 });
+  await waitFor('the pool has space again', hasSpaceAgain, { timeoutMs: LONG_WAIT_MS });
   for (const fs of kinds) {
     await host.ok('rm', '-f', `on-${fs}`);
     expect(await runOn(host, fs, 'cat /data/note')).toBe('kept');
@@ -129,7 +129,9 @@ test('a compose project has its data again after down and up', async () => {
   const lines = async (): Promise<number> =>
     Number((await compose('exec', '-T', 'reader', 'sh', '-c', 'wc -l </data/log')).trim());
   await compose('up', '-d');
-  await waitFor('the reader sees two lines of the writer', async () => (await lines()) >= 2);
+  await waitFor('the reader sees two lines of the writer', async () => (await lines()) >= 2, {
+    ignoreErrors: true,
+  });
   const seen = await lines();
   await compose('down', '-t', '1');
   await compose('up', '-d');
@@ -145,10 +147,16 @@ test('a container keeps writing when the plugin is killed, and other containers 
   await writer.waitForPasses(1);
   const killed = await host.killPlugin();
   await writer.waitForPasses(1);
-  await waitFor('the plugin has a new process', async () => (await host.pluginPid()) !== killed);
-  await waitFor('another container can read the volume', async () => {
-    return (await runOn(host, 'db', 'test -s /data/load && echo there')) === 'there';
+  await waitFor('the plugin has a new process', async () => (await host.pluginPid()) !== killed, {
+    ignoreErrors: true,
   });
+  await waitFor(
+    'another container can read the volume',
+    async () => {
+      return (await runOn(host, 'db', 'test -s /data/load && echo there')) === 'there';
+    },
+    { ignoreErrors: true },
+  );
   await writer.finish();
   await host.ok('rm', 'writer');
   await verifyWritten(host, 'db');
@@ -164,12 +172,14 @@ test('a container can write to its volume while the engine stops, and restarts w
   const where = ['--restart', 'always', '--network', 'none', '-v', 'db:/data', '--stop-timeout', '30'];
   await host.ok('run', '-d', '--name', 'database', ...where, 'lab', 'sh', '-c', script);
   const log = () => inside(host, 'database', 'cat /data/log');
-  await waitFor('the container has started', async () => (await log()) === 'start');
-  await host.stopEngine({ timeoutMs: 180_000 });
+  await waitFor('the container has started', async () => (await log()) === 'start', { ignoreErrors: true });
+  await host.stopEngine();
   await host.startEngine();
   // With live-restore the container keeps running, so it gets no SIGTERM.
   const expected = liveRestore ? 'start' : 'start\nlast\nstart';
-  await waitFor('the container runs again and has its last write', async () => (await log()) === expected);
+  await waitFor('the container runs again and has its last write', async () => (await log()) === expected, {
+    ignoreErrors: true,
+  });
   await host.ok('rm', '-f', 'database');
   await host.ok('volume', 'rm', 'db');
   await expectTraces(host, before);

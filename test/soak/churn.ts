@@ -1,5 +1,5 @@
 /** Creates and removes volumes while faults happen. */
-import { failure, waitFor } from '../support/exec.js';
+import { LONG_WAIT_MS, failure, waitFor } from '../support/exec.js';
 import type { LabHost } from '../support/lab.js';
 
 /**
@@ -20,7 +20,7 @@ export async function churnFor(host: LabHost, round: number): Promise<void> {
         await host.ok(...args);
         return true;
       },
-      { timeoutMs: 240_000, everyMs: 1000 },
+      { timeoutMs: LONG_WAIT_MS, everyMs: 1000, ignoreErrors: true },
     );
   const inContainer = (script: string): string[] => [
     ...['run', '--name', name, '--network', 'none', '-v', `${name}:/data`, 'soak', 'sh', '-ec', script],
@@ -42,7 +42,7 @@ export async function churnFor(host: LabHost, round: number): Promise<void> {
       if (read.code === 42) differs = failure('the check of the written file', read);
       return read.code === 0;
     },
-    { timeoutMs: 240_000, everyMs: 1000, giveUp: () => differs !== '' },
+    { timeoutMs: LONG_WAIT_MS, everyMs: 1000, giveUp: () => differs !== '' },
   ).catch((reason: unknown) => {
     throw differs === '' ? reason : new Error(`${name}: ${differs}`);
   });
@@ -53,6 +53,6 @@ export async function churnFor(host: LabHost, round: number): Promise<void> {
       const { code, stderr } = await host.docker('volume', 'rm', name);
       return code === 0 || stderr.includes('no such volume');
     },
-    { timeoutMs: 240_000, everyMs: 1000 },
+    { timeoutMs: LONG_WAIT_MS, everyMs: 1000 },
   );
 }

@@ -4,7 +4,7 @@
  * the first row without a reply. This row may already exist.
  */
 import { type ChildProcessWithoutNullStreams, spawn } from 'node:child_process';
-import { sleep, waitFor } from '../support/exec.js';
+import { LONG_WAIT_MS, sleep, waitFor } from '../support/exec.js';
 import type { LabHost } from '../support/lab.js';
 import { createVolume } from '../support/product.js';
 import { postgresPrograms as bin } from './image.js';
@@ -62,7 +62,9 @@ export async function startDatabase(host: LabHost, name: string): Promise<Worklo
     return stdout.trim();
   };
   const answers = () =>
-    waitFor('the database answers', async () => (await sql('select 1')).code === 0, { timeoutMs: 180_000 });
+    waitFor('the database answers', async () => (await sql('select 1')).code === 0, {
+      timeoutMs: LONG_WAIT_MS,
+    });
   await answers();
   await mustSql(
     'create table if not exists rows (n bigint primary key, payload text not null, sum text not null)',

@@ -38,7 +38,9 @@ async function killMain(host: LabHost, container: string): Promise<void> {
 
 async function killPlugin(host: LabHost): Promise<void> {
   const killed = await host.killPlugin();
-  await waitFor('the plugin has a new process', async () => (await host.pluginPid()) !== killed);
+  await waitFor('the plugin has a new process', async () => (await host.pluginPid()) !== killed, {
+    ignoreErrors: true,
+  });
 }
 
 async function pause(host: LabHost, container: string, ms: number): Promise<void> {
@@ -110,7 +112,7 @@ export const faults: readonly Fault[] = [
     name: 'engine stopped and started',
     weight: 2,
     async run(host) {
-      await host.stopEngine({ timeoutMs: 240_000 });
+      await host.stopEngine();
       await host.startEngine();
     },
   },

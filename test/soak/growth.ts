@@ -53,8 +53,8 @@ export async function startGrowth(
     async check() {
       let lost = 0;
       await waitFor(`${name} has all of its space`, async () => (lost = await lostKb()) < empty + SLACK_KB, {
-        timeoutMs: 60_000,
         everyMs: 1000,
+        ignoreErrors: true,
       }).catch((reason: unknown) => {
         throw new Error(
           `${name} has ${String(Math.round((lost - empty) / 1024))} MiB less space than at first`,

@@ -9,7 +9,7 @@
 import { cpSync, mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, expect, test } from 'vitest';
-import { failure, sleep, waitFor } from '../support/exec.js';
+import { LONG_WAIT_MS, failure, sleep, waitFor } from '../support/exec.js';
 import type { LabHost } from '../support/lab.js';
 import { startProductHost, statusOf } from '../support/product.js';
 import { startBlocks } from './blocks.js';
@@ -64,7 +64,7 @@ async function goesOn(workload: Workload, after: string): Promise<void> {
       }
       return false;
     },
-    { timeoutMs: 240_000, everyMs: 500 },
+    { timeoutMs: LONG_WAIT_MS, everyMs: 500, ignoreErrors: true },
   );
 }
 
@@ -83,7 +83,7 @@ async function untilWithoutErrors(after: string): Promise<void> {
     await waitFor(
       `the status of ${name} has no error after the fault: ${after}`,
       async () => (error = (await statusOf(host, name)).error) === '',
-      { timeoutMs: 60_000, everyMs: 1000 },
+      { everyMs: 1000, ignoreErrors: true },
     ).catch((reason: unknown) => {
       throw new Error(`${String(reason)}: ${error}`);
     });
@@ -136,7 +136,7 @@ async function checkFileSystems(): Promise<void> {
         const now = await statusOf(host, name);
         return now.attachedTo === '' && now;
       },
-      { timeoutMs: 60_000 },
+      { ignoreErrors: true },
     );
     const file = `${pool}/${status.id}/disk.img`;
     const check = {
@@ -235,7 +235,7 @@ test(`no acknowledged data is lost in ${String(minutes)} minutes of faults (seed
         grown = leaks(rest, after);
         return grown.length === 0;
       },
-      { timeoutMs: 60_000, everyMs: 2000 },
+      { everyMs: 2000, ignoreErrors: true },
     ).catch(() => undefined);
     expect(grown).toEqual([]);
   } catch (reason) {

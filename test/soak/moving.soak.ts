@@ -10,7 +10,7 @@ import { readdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, expect, test } from 'vitest';
 import { type Cluster, startCluster } from '../support/cluster.js';
-import { exec, sleep, waitFor } from '../support/exec.js';
+import { LONG_WAIT_MS, exec, sleep, waitFor } from '../support/exec.js';
 import { type LabHost, startLabHost } from '../support/lab.js';
 import { createVolume, statusOf } from '../support/product.js';
 import { createRandom } from '../support/random.js';
@@ -58,7 +58,7 @@ function until(what: string, host: LabHost, ...args: string[]): Promise<unknown>
       if (/acknowledged|block \d+/.test(stderr)) throw new Error(`LOST ${stderr}`);
       return false;
     },
-    { timeoutMs: 120_000, everyMs: 500 },
+    { timeoutMs: LONG_WAIT_MS, everyMs: 500 },
   );
 }
 
@@ -172,7 +172,7 @@ test(`volumes move between hosts for ${String(minutes)} minutes without data los
       await waitFor(
         `${other.name} acknowledges more blocks`,
         async () => (other.acked = await ackedOf(other)) > before,
-        { timeoutMs: 120_000 },
+        { timeoutMs: LONG_WAIT_MS, ignoreErrors: true },
       );
       kinds.add((await statusOf(other.host, other.name)).access);
     }

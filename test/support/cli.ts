@@ -1,7 +1,7 @@
 /** Runs `docker openebs` on a lab host, and installs the built script where the docker command finds its plugins. */
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
-import { type Result, waitFor } from './exec.js';
+import { LONG_WAIT_MS, type Result, waitFor } from './exec.js';
 import type { LabHost } from './lab.js';
 import { repository } from './lab-seed.js';
 
@@ -39,7 +39,7 @@ export interface ClusterStatus {
   readonly findings: readonly { readonly object: string; readonly what: string; readonly level: string }[];
 }
 
-/** Waits until `cluster status` fulfills the condition, and returns it. The plugin checks all its volumes every 15 s. */
+/** Waits until `cluster status` answers and fulfills the condition, and returns it. The plugin checks all its volumes every 15 s. */
 export function untilStatus(
   host: LabHost,
   what: string,
@@ -51,7 +51,7 @@ export function untilStatus(
     if (is(status)) return status;
     throw new Error(JSON.stringify(status.findings));
   };
-  return waitFor(what, ask, { timeoutMs: 90_000, everyMs: 1000 });
+  return waitFor(what, ask, { timeoutMs: LONG_WAIT_MS, everyMs: 1000, ignoreErrors: true });
 }
 
 /** Runs `docker openebs doctor`; maps the name of each check to its state and finding. */

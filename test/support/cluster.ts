@@ -51,8 +51,12 @@ export async function startCluster(
 
 /** Waits until exactly `count` nodes have a heartbeat. */
 export async function untilAlive(host: LabHost, count: number): Promise<void> {
-  await waitFor(`${String(count)} nodes are alive`, async () => {
-    const entries = await recordsOf(host);
-    return entries.filter(({ key }) => key.startsWith('/openebs/alive/')).length === count;
-  });
+  await waitFor(
+    `${String(count)} nodes are alive`,
+    async () => {
+      const entries = await recordsOf(host);
+      return entries.filter(({ key }) => key.startsWith('/openebs/alive/')).length === count;
+    },
+    { ignoreErrors: true },
+  );
 }

@@ -10,10 +10,10 @@ export interface Outcome {
   readonly tookMs: number;
 }
 
-export const conformanceProgram = ['--import', 'tsx', 'test/conformance/main.ts'];
-export const conformanceFolder = resolve(import.meta.dirname, '../..');
+const conformanceProgram = ['--import', 'tsx', 'test/conformance/main.ts'];
+const conformanceFolder = resolve(import.meta.dirname, '../..');
 
-export function conformance(
+function conformance(
   ...args: string[]
 ): Promise<{ readonly code: number; readonly stdout: string; readonly stderr: string }> {
   return new Promise((settle) => {

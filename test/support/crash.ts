@@ -118,11 +118,12 @@ export async function recordFailPoints(
 export async function waitForPluginRestart(host: LabHost, killed: number, socket: string): Promise<void> {
   await waitFor('the plugin has a new process', async () => (await host.pluginPid()) !== killed, {
     everyMs: 50,
+    ignoreErrors: true,
   });
   await waitFor(
     'the plugin answers on its socket',
     async () => (await exchange(socket, 'POST', '/VolumeDriver.Capabilities', '{}'))[0] === 200,
-    { everyMs: 20 },
+    { everyMs: 20, ignoreErrors: true },
   );
   const early = upMs() - (await startedMs(host)) < firstLookMs;
   await sleep(early ? foundAfterMs.afterFirstLook : foundAfterMs.afterSecondLook);

@@ -25,7 +25,7 @@ export async function displaceDataFile(
   await waitFor(
     `the status of ${volume} has an error while its backing file is displaced`,
     async () => (await statusOf(host, volume)).error !== '',
-    { timeoutMs: 60_000 },
+    { ignoreErrors: true },
   );
   await host.shellOk(`cd ${folder}; mv away disk.img`);
 }

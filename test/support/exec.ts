@@ -81,51 +81,56 @@ export function sleep(ms: number): Promise<void> {
   return new Promise((resolve) => setTimeout(resolve, ms));
 }
 
+/** The default limit of a wait. It only ends a test that has failed, so it is long enough for a very busy machine. */
+const WAIT_MS = 240_000;
+/** The limit for what takes a minute even on an idle machine, for example a takeover or a reboot. */
+export const LONG_WAIT_MS = 480_000;
+
+/** Returns the awaited value, or undefined or false for "not yet". */
+type Ask<T> = () => Promise<T | undefined | false> | T | undefined | false;
+
 export interface WaitOptions {
-  /** Default 60 s, for an idle machine: see `BUSY`. */
+  /** Default `WAIT_MS`. */
   readonly timeoutMs?: number;
   readonly everyMs?: number;
   /** Returns true if waiting longer is pointless. */
   readonly giveUp?: () => boolean;
+  /** Every error counts as "not yet". For the time after a fault or a start, in which the asked program may not answer. */
+  readonly ignoreErrors?: boolean;
 }
 
 /**
- * Calls `ask` until it returns a value other than undefined and false. An error counts as "not yet"; after the timeout the last
- * error is part of the message.
+ * Calls `ask` until it returns a value other than undefined and false. A failed expectation counts as "not yet", and the last
+ * one is part of the message after the timeout. Any other error ends the wait.
  *
  * @param what the awaited state, as a clause: "the target runs again"
  */
-export function waitFor<T>(
-  what: string,
-  ask: () => Promise<T | undefined | false> | T | undefined | false,
-  options: WaitOptions = {},
-): Promise<T> {
+export function waitFor<T>(what: string, ask: Ask<T>, options: WaitOptions = {}): Promise<T> {
   return counted('waits', () => wait(what, ask, options));
 }
 
-/** Multiplies all timeouts, because a busy machine is slower. A wait that succeeds does not take longer. */
-const BUSY = 4;
-
-async function wait<T>(
-  what: string,
-  ask: () => Promise<T | undefined | false> | T | undefined | false,
-  options: WaitOptions,
-): Promise<T> {
-  const timeoutMs = options.timeoutMs ?? 60_000;
-  const until = Date.now() + BUSY * timeoutMs;
-  let why = '';
-  do {
+async function wait<T>(what: string, ask: Ask<T>, options: WaitOptions): Promise<T> {
+  const { timeoutMs = WAIT_MS, everyMs = 200, giveUp, ignoreErrors } = options;
+  const until = performance.now() + timeoutMs;
+  for (;;) {
+    let why = '';
     try {
       const answer = await ask();
       if (answer !== undefined && answer !== false) return answer;
-      why = '';
     } catch (reason) {
+      rejectUnlessExpected(what, reason, ignoreErrors);
       why = `: ${String(reason)}`;
     }
-    if (options.giveUp?.() === true) break;
-    await sleep(options.everyMs ?? 200);
-  } while (Date.now() < until);
-  throw new Error(`timed out after ${String(BUSY * timeoutMs)} ms while waiting until ${what}${why}`);
+    if (giveUp?.() === true) throw new Error(`gave up waiting until ${what}${why}`);
+    if (performance.now() >= until)
+      throw new Error(`timed out after ${String(timeoutMs)} ms while waiting until ${what}${why}`);
+    await sleep(everyMs);
+  }
+}
+
+function rejectUnlessExpected(what: string, reason: unknown, ignoreErrors = false): void {
+  if (ignoreErrors || (reason instanceof Error && reason.name === 'AssertionError')) return;
+  throw new Error(`failed while waiting until ${what}: ${String(reason)}`, { cause: reason });
 }
 
 /**

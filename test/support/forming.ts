@@ -6,9 +6,9 @@ import type {
   FormationMessage,
   NewTokenMessage,
 } from '../../src/admin/messages.js';
-import { waitFor } from './exec.js';
+import { LONG_WAIT_MS, waitFor } from './exec.js';
 import type { LabHost } from './lab.js';
-import { askAdmin, exchange, startProductHost } from './product.js';
+import { askAdmin, exchange, startProductHost, untilUsable } from './product.js';
 
 /** Short, so that tests do not wait for minutes until a member is replaced. */
 export const GRACE = { MEMBER_GRACE: '8s' } as const;
@@ -67,7 +67,7 @@ export async function waitForFormation(
   host: LabHost,
   what: string,
   fits: (formation: FormationMessage, cluster: ClusterMessage) => boolean,
-  timeoutMs = 60_000,
+  timeoutMs = LONG_WAIT_MS,
 ): Promise<FormationMessage> {
   let last = '';
   return waitFor(
@@ -80,16 +80,14 @@ export async function waitForFormation(
       if (cluster) last = JSON.stringify({ etcd: cluster.etcd, formation: cluster.formation });
       return cluster?.formation && fits(cluster.formation, cluster) ? cluster.formation : false;
     },
-    { timeoutMs, everyMs: 200 },
+    { timeoutMs },
   ).catch((reason: unknown) => {
     throw new Error(`${String(reason)}\nlast state: ${last}\nend of the plugin's log:\n${endOfLog(host)}`);
   });
 }
 
 export async function initCluster(host: LabHost, voters?: 1 | 3 | 5): Promise<string> {
-  await waitFor(`the etcd of ${host.name} serves`, async () => (await clusterOf(host)).etcd.usable, {
-    timeoutMs: 60_000,
-  });
+  await untilUsable(host);
   await admin<ChangingMessage>(host, 'POST', '/v1/cluster/init', { advertise: host.address, voters });
   await waitForFormation(
     host,
@@ -100,14 +98,8 @@ export async function initCluster(host: LabHost, voters?: 1 | 3 | 5): Promise<st
 }
 
 export async function joinCluster(host: LabHost, token: string): Promise<void> {
-  const { cluster } = await waitFor(
-    `the etcd of ${host.name} serves, so that the host can join`,
-    async () => {
-      const now = await clusterOf(host);
-      return now.etcd.usable && admin<ChangingMessage>(host, 'POST', '/v1/cluster/join', { token });
-    },
-    { timeoutMs: 60_000 },
-  );
+  await untilUsable(host);
+  const { cluster } = await admin<ChangingMessage>(host, 'POST', '/v1/cluster/join', { token });
   await waitForFormation(
     host,
     'the host has joined the cluster',
@@ -116,7 +108,7 @@ export async function joinCluster(host: LabHost, token: string): Promise<void> {
 }
 
 /** Waits until the cluster has exactly `count` members, all of them healthy voters, and no change is in progress. */
-export function waitForVoters(host: LabHost, count: number, timeoutMs = 90_000): Promise<FormationMessage> {
+export function waitForVoters(host: LabHost, count: number): Promise<FormationMessage> {
   return waitForFormation(
     host,
     `all ${String(count)} voters are healthy`,
@@ -124,7 +116,6 @@ export function waitForVoters(host: LabHost, count: number, timeoutMs = 90_000):
       members.length === count &&
       members.every(({ role, healthy }) => role === 'voter' && healthy) &&
       doing === null,
-    timeoutMs,
   );
 }
 

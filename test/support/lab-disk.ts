@@ -63,7 +63,6 @@ export class LabDisk {
     await waitFor(
       `nothing uses ${this.#image} any more`,
       async () => (await execOk('losetup', ['--associated', this.#image])).trim() === '',
-      { timeoutMs: 60_000 },
     );
     await this.#mount();
   }

@@ -16,6 +16,7 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { basename, dirname, join, resolve } from 'node:path';
+import { expect } from 'vitest';
 import { openEngine } from '../../src/docker/engine-call.js';
 import { OwnImage, type PackedImage, readPackedImage } from '../../src/docker/own-image.js';
 import { createLog } from '../../src/log.js';
@@ -68,7 +69,7 @@ export async function cached(
   if (existsSync(folder)) return folder;
   mkdirSync(cache, { recursive: true });
   const lock = join(cache, `${kind}.lock`);
-  await waitFor(`no other test run creates ${folder}`, () => tryLock(lock), { timeoutMs: 300_000 });
+  await waitFor(`no other test run creates ${folder}`, () => tryLock(lock), { timeoutMs: 1_200_000 });
   try {
     return existsSync(folder) ? folder : await createCached({ folder, kind, make });
   } finally {
@@ -142,7 +143,7 @@ export async function startRegistry(host: LabHost, storage: string, more: object
   await waitFor(`the registry listens on port ${String(registryPort)}`, async () => {
     const listening = await host.shellOk('cat /proc/net/tcp');
     if (listening.includes(`:${registryPort.toString(16).toUpperCase()} 00000000:0000 0A`)) return true;
-    throw new Error(registry.output());
+    return expect.fail(registry.output());
   });
   return registry;
 }

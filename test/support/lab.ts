@@ -23,7 +23,7 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { closeSync, mkdirSync, openSync, readFileSync, readdirSync, rmdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { counted } from './costs.js';
-import { type ExecOptions, exec, failure, type Result, waitFor } from './exec.js';
+import { LONG_WAIT_MS, type ExecOptions, exec, failure, type Result, waitFor } from './exec.js';
 import { LabDisk } from './lab-disk.js';
 import {
   cgroupPrefix,
@@ -87,7 +87,7 @@ export interface LabHost {
   pluginPid(name?: string): Promise<number>;
   /** Sends SIGKILL to the plugin's main process; returns the pid that it had. */
   killPlugin(name?: string): Promise<number>;
-  stopEngine(options?: { signal?: 'SIGTERM' | 'SIGKILL'; timeoutMs?: number }): Promise<void>;
+  stopEngine(options?: { signal?: 'SIGTERM' | 'SIGKILL' }): Promise<void>;
   startEngine(): Promise<void>;
   /** A power failure: writes that were not synced are lost. The host stays off until `powerOn`. */
   powerOff(): Promise<void>;
@@ -366,7 +366,7 @@ class Host implements LabHost {
         await waitFor(
           `the engine of ${this.name} answers`,
           async () => (await this.docker('version', '--format', '{{.Server.Version}}')).code === 0,
-          { timeoutMs: 90_000, giveUp: () => engine.exitCode !== null || engine.signalCode !== null },
+          { timeoutMs: LONG_WAIT_MS, giveUp: () => engine.exitCode !== null || engine.signalCode !== null },
         );
         return;
       } catch (reason) {
@@ -404,22 +404,22 @@ class Host implements LabHost {
   }
 
   /** A new dockerd fails to start while the old one or its containerd still runs. */
-  private async waitUntilStopped(pids: readonly string[], timeoutMs = 90_000): Promise<void> {
+  private async waitUntilStopped(pids: readonly string[]): Promise<void> {
     const gone = pids.map((pid) => `! kill -0 ${pid} 2>/dev/null`).join(' && ');
     await waitFor(`the engine of ${this.name} has stopped`, async () => (await this.shell(gone)).code === 0, {
-      timeoutMs,
+      timeoutMs: LONG_WAIT_MS,
     }).catch((reason: unknown) => {
       throw new Error(`${String(reason)}\nend of the engine's log:\n${tail(this.log())}`);
     });
     rmSync(join(this.run, 'docker.pid'), { force: true });
   }
 
-  async stopEngine(options: { signal?: 'SIGTERM' | 'SIGKILL'; timeoutMs?: number } = {}): Promise<void> {
+  async stopEngine(options: { signal?: 'SIGTERM' | 'SIGKILL' } = {}): Promise<void> {
     const engine = readText(join(this.run, 'docker.pid'))?.trim();
     if (engine === undefined) throw new Error(`the engine of ${this.name} is not running`);
     const pids = this.enginePids();
     await this.shellOk(`kill -${(options.signal ?? 'SIGTERM').slice(3)} ${engine}`);
-    await this.waitUntilStopped(pids, options.timeoutMs);
+    await this.waitUntilStopped(pids);
   }
 
   async reboot(prepare?: () => Promise<void>): Promise<void> {
@@ -565,7 +565,7 @@ class Host implements LabHost {
   private async stop(): Promise<void> {
     const loops = this.init === 0 ? [] : await this.loops();
     this.kill();
-    await waitFor(`all processes of ${this.name} are gone`, () => !this.isUp(), { timeoutMs: 60_000 });
+    await waitFor(`all processes of ${this.name} are gone`, () => !this.isUp());
     this.init = 0;
     await detachLoops(loops);
   }

@@ -117,19 +117,15 @@ export function runsOneOf({ address }: LabHost, members: readonly MemberMessage[
 
 /** Waits until one of the hosts reports a healthy leader, and returns the host that runs it. */
 export function leaderAmong(hosts: readonly LabHost[]): Promise<LabHost> {
-  return waitFor(
-    'etcd has a leader',
-    async () => {
-      for (const host of hosts) {
-        const formation = await formationOf(host).catch(() => null);
-        const leader = formation?.members.find((member) => member.leader && member.healthy);
-        const found = leader && hosts.find((one) => runsOneOf(one, [leader]));
-        if (found) return found;
-      }
-      return false;
-    },
-    { timeoutMs: 60_000 },
-  );
+  return waitFor('etcd has a leader', async () => {
+    for (const host of hosts) {
+      const formation = await formationOf(host).catch(() => null);
+      const leader = formation?.members.find((member) => member.leader && member.healthy);
+      const found = leader && hosts.find((one) => runsOneOf(one, [leader]));
+      if (found) return found;
+    }
+    return false;
+  });
 }
 
 export interface LeaderFaultOptions {
@@ -158,7 +154,7 @@ export async function testFaultOnLeader(fault: MemberFault, meeting: LeaderFault
   await endFault();
   const endedAt = performance.now();
   await register.waitForWrites(voters);
-  await waitForVoters(watcher, voters.length, 120_000);
+  await waitForVoters(watcher, voters.length);
   const seconds = (ms: number) => (ms / 1000).toFixed(1);
   console.log(
     `${fault.name} on the leader's host ${leader.name}: each other voter wrote five times within ${seconds(interruptionMs)} s; ` +

@@ -35,9 +35,6 @@ export function startNumberedWrites(on: LabHost, addresses: readonly string[]): 
       await waitFor(
         `etcd has acknowledged ${String(more)} more writes`,
         () => acked().length >= before + more,
-        {
-          timeoutMs: 60_000,
-        },
       ).catch((reason: unknown) => {
         throw new Error(`${String(reason)}\n${lines().slice(-10).join('\n')}`);
       });

@@ -6,8 +6,10 @@ import { closeSync, existsSync, lstatSync, openSync, readdirSync } from 'node:fs
 import { request } from 'node:http';
 import { basename, dirname, join } from 'node:path';
 import { expect } from 'vitest';
+import type { ClusterMessage } from '../../src/admin/messages/cluster.js';
+import type { HealthMessage } from '../../src/admin/messages/health.js';
 import { parseMountInfo } from '../../src/dataplane/mounts/mount-info.js';
-import { exec, failure, type Result, sleep, waitFor } from './exec.js';
+import { LONG_WAIT_MS, exec, failure, type Result, sleep, waitFor } from './exec.js';
 import { type LabHost, type LabOptions, startLabHost } from './lab.js';
 import { pluginIds } from './lab-leftovers.js';
 import { installFromRegistry, registryStorage, startRegistry } from './lab-seed.js';
@@ -16,9 +18,14 @@ export interface InstallOptions {
   /** `copy`: a copy of an earlier installation on another host. `registry`: `docker plugin install`. */
   readonly from?: 'copy' | 'registry';
   readonly settings?: Readonly<Record<string, string>>;
+  /** Returns as soon as the plugin is enabled. For tests of its first start, and of a plugin that cannot start. */
+  readonly skipsWait?: boolean;
 }
 
-/** Installs and enables the plugin. `copy` needs a host that was started with `plugin: true`. */
+/**
+ * Installs and enables the plugin, and waits until it is usable, as install.sh does. `copy` needs a host that was started with
+ * `plugin: true`.
+ */
 export async function installPlugin(host: LabHost, options: InstallOptions = {}): Promise<void> {
   // Most tests check that a removed volume leaves nothing behind. Those about the trash turn it on.
   const settings = Object.entries({ TRASH_KEEP: '0', ...options.settings }).map(
@@ -33,29 +40,33 @@ export async function installPlugin(host: LabHost, options: InstallOptions = {})
     await host.ok('plugin', 'set', 'openebs', ...settings);
   }
   await host.ok('plugin', 'enable', 'openebs');
+  if (options.skipsWait !== true) await untilUsable(host);
 }
 
-/**
- * Disables the plugin and waits until its mounts are gone. The engine reports a plugin as disabled before it removes the
- * plugin's mounts. If the plugin starts again too early, the engine can remove its new mounts too, and containers cannot see
- * them.
- */
+/** Waits until a plugin that is starting has its image and its shared state. */
+export async function untilUsable(host: LabHost): Promise<void> {
+  const isUsable = async () => {
+    const { image, problems } = JSON.parse(await askAdmin(host, '/v1/health')) as HealthMessage;
+    const { etcd } = JSON.parse(await askAdmin(host, '/v1/cluster')) as ClusterMessage;
+    const isReady = etcd.usable && (image?.state ?? 'ready') === 'ready';
+    return isReady || expect.fail(JSON.stringify({ image, etcd, problems }));
+  };
+  await waitFor(`the plugin on ${host.name} is usable`, isUsable, { ignoreErrors: true });
+}
+
+/** Disables the plugin, even if it is in use. */
 export async function disablePlugin(host: LabHost): Promise<void> {
   await host.ok('plugin', 'disable', '-f', 'openebs');
-  await waitFor(
-    'the mounts of the plugin are gone',
-    async () => !(await host.shellOk('cat /proc/self/mountinfo')).includes('/propagated-mount'),
-  );
 }
 
 /** A host with test images and the plugin enabled. */
 export async function startProductHost(
-  options: LabOptions = {},
+  options: LabOptions & Pick<InstallOptions, 'skipsWait'> = {},
   settings: Readonly<Record<string, string>> = {},
 ): Promise<LabHost> {
   const host = await startLabHost({ ...options, plugin: true });
   try {
-    await installPlugin(host, { settings });
+    await installPlugin(host, { settings, skipsWait: options.skipsWait === true });
     return host;
   } catch (reason) {
     const log = host.log().split('\n').slice(-30).join('\n');
@@ -101,32 +112,32 @@ export async function createVolume(
     '-o',
     `${key}=${value}`,
   ]);
-  const create = () => host.docker('volume', 'create', '--driver', 'openebs', ...list, name);
-  let result = await create();
-  // As its message advises: on a busy machine, the first start of a plugin can take longer than Docker waits for a call.
-  for (let tries = 0; tries < 3 && result.stderr.includes('its etcd to start'); tries++)
-    result = await create();
-  if (result.code !== 0) throw new Error(failure(`docker volume create ${list.join(' ')} ${name}`, result));
+  await host.ok('volume', 'create', '--driver', 'openebs', ...list, name);
 }
 
-/**
- * Runs a shell script in a new container with the volume at /data, and returns its output. Retries while another host still has
- * the volume attached: if that host's engine is too busy to report the unmount, the plugin detaches the volume only when its
- * timer runs next.
- */
+/** Runs a shell script in a new container with the volume at /data, and returns its output. */
 export async function runOn(host: LabHost, volume: string, script: string): Promise<string> {
-  const untilMs = performance.now() + DETACHED_MS;
-  for (;;) {
-    const result = await tryOn(host, volume, script);
-    if (result.code === 0) return result.stdout.trim();
-    if (!result.stderr.includes('is in use on host') || performance.now() > untilMs)
-      throw new Error(failure(`sh -ec '${script}' with volume ${volume} on ${host.name}`, result));
-    await sleep(1000);
-  }
+  return outputOf(
+    await tryOn(host, volume, script),
+    `sh -ec '${script}' with volume ${volume} on ${host.name}`,
+  );
 }
 
-/** Twice the interval of the plugin's timer. */
-const DETACHED_MS = 30_000;
+/** Like `runOn`, but retries while another host has the volume. After a fault, that host releases it only with its timer. */
+export async function runOnceReleased(host: LabHost, volume: string, script: string): Promise<string> {
+  const run = async () => {
+    const result = await tryOn(host, volume, script);
+    expect(result.stderr).not.toContain('is in use on host');
+    return result;
+  };
+  const result = await waitFor(`volume ${volume} is released`, run, { everyMs: 1000 });
+  return outputOf(result, `sh -ec '${script}' with volume ${volume} on ${host.name}`);
+}
+
+function outputOf(result: Result, what: string): string {
+  if (result.code !== 0) throw new Error(failure(what, result));
+  return result.stdout.trim();
+}
 
 export function tryOn(host: LabHost, volume: string, script: string): Promise<Result> {
   return host.docker('run', '--rm', '--network', 'none', '-v', `${volume}:/data`, 'lab', 'sh', '-ec', script);
@@ -292,14 +303,14 @@ export async function tracesOf(host: LabHost): Promise<Traces> {
 
 /** Waits until the host has the same traces as before. Fails with the difference after the timeout. */
 export async function expectTraces(host: LabHost, before: Traces): Promise<void> {
-  let now: Traces = before;
+  let now: Traces | undefined;
   await waitFor(
     'nothing is left behind',
     async () => {
       now = await tracesOf(host);
       return JSON.stringify(now) === JSON.stringify(before);
     },
-    { timeoutMs: 30_000, everyMs: 500 },
+    { everyMs: 500, ignoreErrors: true },
   ).catch(() => undefined);
   expect(now).toEqual(before);
 }
@@ -352,7 +363,7 @@ export async function startWriter(host: LabHost, name: string, volume: string): 
           running = (await host.ok('inspect', '--format', '{{.State.Running}}', name)) === 'true';
           return (await passes()) >= first + more;
         },
-        { timeoutMs: 90_000, giveUp: () => !running },
+        { timeoutMs: LONG_WAIT_MS, giveUp: () => !running },
       ).catch(async (reason: unknown) => {
         throw new Error(`${String(reason)}\n${failure(name, await log())}`);
       });

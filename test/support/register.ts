@@ -30,7 +30,7 @@ export interface Register {
   /** Starts a process with two clients on this host. It ends when the host stops. */
   start(host: LabHost): void;
   /** Waits until the clients of each host get acknowledgements for several more writes. */
-  waitForWrites(on: readonly LabHost[], timeoutMs?: number): Promise<void>;
+  waitForWrites(on: readonly LabHost[]): Promise<void>;
   stop(): Promise<void>;
   /** Returns all calls. Call `stop` first. */
   history(): History;
@@ -63,14 +63,13 @@ export function createRegister(prefix: string, endpoints: readonly string[]): Re
       const args = [...PROGRAM, name, prefix, CERTIFICATES, ...endpoints];
       processes.push({ host, process: host.spawn(process.execPath, args) });
     },
-    async waitForWrites(on, timeoutMs = 60_000) {
+    async waitForWrites(on) {
       await Promise.all(
         on.map(async (host) => {
           const before = acknowledged(host);
           await waitFor(
             `writes of ${host.name} are acknowledged`,
             () => acknowledged(host) >= before + PROOFS,
-            { timeoutMs },
           ).catch((reason: unknown) => {
             const output =
               processes

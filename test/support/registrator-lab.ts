@@ -157,7 +157,7 @@ function startChurn(host: LabHost, random: Random): Churn {
   };
 }
 
-export async function waitUntilEmpty(etcd: TestEtcd, timeoutMs = 30_000): Promise<void> {
+export async function waitUntilEmpty(etcd: TestEtcd): Promise<void> {
   let left: string[] = [];
   await waitFor(
     'etcd is empty',
@@ -165,7 +165,7 @@ export async function waitUntilEmpty(etcd: TestEtcd, timeoutMs = 30_000): Promis
       left = [...(await keysIn(etcd)).keys()];
       return left.length === 0;
     },
-    { timeoutMs },
+    { ignoreErrors: true },
   ).catch((reason: unknown) => {
     throw new Error(`${String(reason)}\nremaining keys: ${left.slice(0, 20).join('\n')}`);
   });
@@ -179,7 +179,7 @@ export async function waitForValue(etcd: TestEtcd, key: string, value: string | 
       now = (await keyIn(etcd, key))?.value;
       return now === value;
     },
-    { everyMs: 50 },
+    { everyMs: 50, ignoreErrors: true },
   ).catch((reason: unknown) => {
     throw new Error(`${String(reason)}: the current value is ${String(now)}`);
   });

@@ -156,7 +156,7 @@ function startProcess(
       return ended;
     },
     async ready() {
-      const options = { timeoutMs: 60_000, everyMs: 50, giveUp: () => !isRunning() };
+      const options = { everyMs: 50, giveUp: () => !isRunning() };
       await waitFor('the registrator is ready', () => output.includes(READY), options).catch(
         (reason: unknown) => {
           throw new Error(`${String(reason)}\nits output:\n${output}`);

@@ -1,5 +1,6 @@
 /** VSMs that sleep, as a user sees them. */
-import { waitFor } from './exec.js';
+import { expect } from 'vitest';
+import { LONG_WAIT_MS, waitFor } from './exec.js';
 import type { LabHost } from './lab.js';
 import { statusOf } from './product.js';
 
@@ -16,8 +17,8 @@ export async function untilAsleep(host: LabHost, ...volumes: string[]): Promise<
     const isAsleep = async () => {
       const [containers, { vsm, error }] = [await targetsOf(host, volume), await statusOf(host, volume)];
       if (containers === 'openebs-target-asleep created' && vsm === ASLEEP) return true;
-      throw new Error(`${containers}; ${vsm}; ${error}`);
+      return expect.fail(`${containers}; ${vsm}; ${error}`);
     };
-    await waitFor(`the VSM of ${volume} is asleep`, isAsleep, { timeoutMs: 120_000, everyMs: 300 });
+    await waitFor(`the VSM of ${volume} is asleep`, isAsleep, { timeoutMs: LONG_WAIT_MS, everyMs: 300 });
   }
 }

@@ -208,8 +208,10 @@ it('a project whose host is lost while it starts is completed there', async () =
     // Also while the host counts as lost.
     await compose('up -d');
     await two.mend();
-    await waitFor('the project is complete', () =>
-      onClusterOk(one, `cd ${folder}; compose -p shop up -d`).then(() => true),
+    await waitFor(
+      'the project is complete',
+      () => onClusterOk(one, `cd ${folder}; compose -p shop up -d`).then(() => true),
+      { ignoreErrors: true },
     );
     const counts = await Promise.all(
       hosts.map(async (host) => (await containersOn(host)).split('\n').filter(Boolean).length),

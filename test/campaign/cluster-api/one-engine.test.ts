@@ -24,7 +24,9 @@ const hostsOf = (filter: string) =>
   docker(`docker ps -a --filter ${filter} --format '{{.Label "openebs.host"}}'`);
 const contextsOn = (host: LabHost) => host.shellOk(`${OWN_CONFIG}; docker context ls -q | sort | xargs`);
 const untilContexts = (host: LabHost, names: string) =>
-  waitFor(`the contexts ${names}`, async () => (await contextsOn(host)).trim() === names);
+  waitFor(`the contexts ${names}`, async () => (await contextsOn(host)).trim() === names, {
+    ignoreErrors: true,
+  });
 
 beforeAll(async () => {
   for (const name of ['one', 'two'])
@@ -32,11 +34,15 @@ beforeAll(async () => {
   [one, two] = hosts as [LabHost, LabHost];
   const token = await initCluster(one);
   for (const host of hosts)
-    await waitFor('the contexts', () => host.shellOk(`${OWN_CONFIG}; docker openebs context update`));
+    await waitFor('the contexts', () => host.shellOk(`${OWN_CONFIG}; docker openebs context update`), {
+      ignoreErrors: true,
+    });
   await joinCluster(two, token);
   await two.ok('volume', 'create', '-d', 'openebs', '-o', 'size=200M', '--label', 'backup=daily', 'far');
   for (const host of hosts)
-    await waitFor('both hosts answer', () => onClusterOk(host, 'docker volume inspect far@one far@two'));
+    await waitFor('both hosts answer', () => onClusterOk(host, 'docker volume inspect far@one far@two'), {
+      ignoreErrors: true,
+    });
 });
 
 afterAll(() => closeAll(hosts));

@@ -1,6 +1,6 @@
 /** Hosts whose IP address changes: a single host, and one of three. */
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import type { NewTokenMessage } from '../../../src/admin/messages.js';
+import type { NewTokenMessage } from '../../../src/admin/messages/cluster.js';
 import { waitFor } from '../../support/exec.js';
 import {
   admin,
@@ -47,7 +47,6 @@ async function advertise(host: LabHost, address: string): Promise<void> {
       etcd.usable &&
       role === 'voter' &&
       members.some(({ peerUrl }) => peerUrl.includes(`//${address}:`)),
-    120_000,
   );
 }
 
@@ -60,7 +59,7 @@ test('a single host keeps its volumes after its address changes, and other hosts
   );
   const to = await moveHost(a);
   await waitFor('the plugin cannot reach its etcd', async () => !(await clusterOf(a)).etcd.usable, {
-    timeoutMs: 60_000,
+    ignoreErrors: true,
   });
   await advertise(a, to);
   expect(await runOn(a, 'kept', 'cat /data/word')).toBe('before');

@@ -5,7 +5,14 @@ import { afterAll, beforeAll, expect, test } from 'vitest';
 import { type Cluster, startCluster } from '../../support/cluster.js';
 import { exec, waitFor } from '../../support/exec.js';
 import type { LabHost } from '../../support/lab.js';
-import { createVolume, disablePlugin, recordsOf, runOn, tryOn } from '../../support/product.js';
+import {
+  createVolume,
+  disablePlugin,
+  recordsOf,
+  runOn,
+  runOnceReleased,
+  tryOn,
+} from '../../support/product.js';
 
 let cluster: Cluster;
 let clone: LabHost;
@@ -56,7 +63,7 @@ test('a cloned host rejects volumes and mounts until it gets a node ID of its ow
   await waitFor(
     'the original host can mount its volume',
     async () => (await tryOn(original, 'db', 'cat /data/note')).stdout.trim() === 'kept',
-    { timeoutMs: 60_000, everyMs: 1000 },
+    { everyMs: 1000 },
   );
   await createVolume(clone, 'new');
   expect(await runOn(clone, 'db', 'cat /data/note')).toBe('kept');
@@ -91,5 +98,5 @@ test('a copy that took the place of a host that was cut off gives it back, and s
   expect((await clone.docker('run', '--rm', '-v', 'db:/data', 'lab', 'true')).stderr).toContain(
     'has the same node ID',
   );
-  expect(await runOn(original, 'db', 'cat /data/note')).toBe('kept');
+  expect(await runOnceReleased(original, 'db', 'cat /data/note')).toBe('kept');
 });

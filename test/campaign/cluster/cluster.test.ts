@@ -1,8 +1,9 @@
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
+import type { ClusterMessage } from '../../../src/admin/messages/cluster.js';
+import type { NodesMessage } from '../../../src/admin/messages/nodes.js';
 import { type Cluster, startCluster } from '../../support/cluster.js';
-import { waitFor } from '../../support/exec.js';
+import { LONG_WAIT_MS, waitFor } from '../../support/exec.js';
 import type { LabHost } from '../../support/lab.js';
-import type { ClusterMessage, NodesMessage } from '../../../src/admin/messages.js';
 import {
   askAdmin,
   createVolume,
@@ -54,7 +55,7 @@ test('all hosts report the same cluster and the state of each other', async () =
   const clusters = await waitFor('all hosts have read the record of the cluster', async () => {
     const seen = await Promise.all(hosts.map(clusterSeenBy));
     if (seen.every(({ id, etcd }) => id !== null && etcd.usable)) return seen;
-    throw new Error(JSON.stringify(seen));
+    return expect.fail(JSON.stringify(seen));
   });
   expect(new Set(clusters.map(({ id }) => id)).size).toBe(1);
   expect(clusters.map(({ etcd }) => etcd.own)).toEqual([false, false, false]);
@@ -130,10 +131,8 @@ test('other hosts can use a volume that is served on loopback only after TARGET_
   await disablePlugin(b);
   await b.ok('plugin', 'set', 'openebs', `TARGET_ADDRESS=${b.address}`);
   await b.ok('plugin', 'enable', 'openebs');
-  await waitFor(
-    'the target has the new address',
-    async () => (await statusOf(a, 'db')).target.startsWith(`${b.address}:`),
-    { timeoutMs: 60_000 },
+  await waitFor('the target has the new address', async () =>
+    (await statusOf(a, 'db')).target.startsWith(`${b.address}:`),
   );
   expect(await runOn(a, 'db', 'cat /data/file')).toBe('kept');
 });
@@ -143,9 +142,7 @@ test('a volume can be removed while the plugin of its host is disabled, and its 
   const { id } = await statusOf(b, 'db');
   // Disabled in good order: the other hosts know which containers this host has.
   await disablePlugin(a);
-  await waitFor('host a has no heartbeat', async () => (await keysBelow('alive')).length === 2, {
-    timeoutMs: 60_000,
-  });
+  await waitFor('host a has no heartbeat', async () => (await keysBelow('alive')).length === 2);
   expect(await statesSeenBy(c)).toBe('a away, b alive, c alive self');
   const lost = await tryOn(c, 'db', 'true');
   expect(lost.stderr).toMatch(
@@ -159,7 +156,7 @@ test('a volume can be removed while the plugin of its host is disabled, and its 
   );
   await a.ok('plugin', 'enable', 'openebs');
   await waitFor('host a has removed the volume', async () => (await keysBelow('volumes')).length === 0, {
-    timeoutMs: 90_000,
+    timeoutMs: LONG_WAIT_MS,
   });
   await a.shellOk(`test ! -e /var/lib/openebs/pools/default/${id}`);
   await createVolume(b, 'db', { size: '300M' });

@@ -50,12 +50,8 @@ test('the original keeps its volume if the network of its copy comes up late', a
   expect(stderr).toContain('the same node ID');
   await writer.waitForPasses();
   // Once the copy reaches etcd, it must not release the volumes of the original.
-  await waitFor(
-    'the copy knows that it is one',
-    () => copy.log().includes('is alive and has the same node ID'),
-    {
-      timeoutMs: 60_000,
-    },
+  await waitFor('the copy knows that it is one', () =>
+    copy.log().includes('is alive and has the same node ID'),
   );
   await writer.waitForPasses();
 });
@@ -74,8 +70,12 @@ test('the original keeps its volume while it cannot reach etcd, and gets it back
   await runOn(original, 'db', 'test ! -e /data/copy');
   await verifyWritten(original, 'db');
   const file = poolFile(store, await statusOf(store, 'db'));
-  await waitFor('the file system is intact', async () => {
-    await execOk('e2fsck', ['-fn', file]);
-    return true;
-  });
+  await waitFor(
+    'the file system is intact',
+    async () => {
+      await execOk('e2fsck', ['-fn', file]);
+      return true;
+    },
+    { ignoreErrors: true },
+  );
 });

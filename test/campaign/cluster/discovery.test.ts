@@ -44,7 +44,9 @@ it('discovery by Swarm finds all nodes if it runs on a manager, and only the man
   expect(await bySwarm(one)).toEqual([at(one)]);
   const token = await one.ok('swarm', 'join-token', '-q', 'worker');
   await two.ok('swarm', 'join', '--token', token, '--advertise-addr', two.address, `${one.address}:2377`);
-  await waitFor('the manager sees the worker', async () => (await bySwarm(one)).length === 2);
+  await waitFor('the manager sees the worker', async () => (await bySwarm(one)).length === 2, {
+    ignoreErrors: true,
+  });
   expect(await bySwarm(one)).toEqual([at(one), at(two)]);
   expect(await bySwarm(two)).toEqual([at(one)]);
   await two.ok('swarm', 'leave');
@@ -70,9 +72,7 @@ it('discovery by multicast finds the reachable hosts of the cluster', async () =
     host.spawn(command, [...args, 'announce', ...group, host.address]),
   );
   for (const member of members)
-    await waitFor('the host announces itself', () => member.output().includes('announced'), {
-      timeoutMs: 30_000,
-    });
+    await waitFor('the host announces itself', () => member.output().includes('announced'));
   expect(await byMulticast(two)).toEqual([at(two)]);
   expect(await byMulticast(one)).toEqual([at(one)]);
   // The host has an address again, but no default route.

@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { waitFor } from '../../support/exec.js';
+import { LONG_WAIT_MS, waitFor } from '../../support/exec.js';
 import type { LabHost } from '../../support/lab.js';
 import {
   askEtcd,
@@ -49,16 +49,20 @@ const steps = (some: readonly LabHost[]): string[] =>
 const count = (all: readonly string[], kind: string): number => all.filter((step) => step === kind).length;
 
 test('a single host makes its etcd accept writes again after the space quota was used up', async () => {
-  await waitFor('etcd serves', async () => (await clusterOf(a)).etcd.usable, { timeoutMs: 60_000 });
+  await waitFor('etcd serves', async () => (await clusterOf(a)).etcd.usable);
   let times = 0;
   // The plugin can clear the alarm before the create, so this is repeated.
-  await waitFor('a create fails because of the space quota', async () => {
-    times += 1;
-    await armNoSpace(a);
-    const create = ['volume', 'create', '-d', 'openebs', '-o', 'size=200M', `refused${String(times)}`];
-    return (await a.docker(...create)).stderr.includes('space quota');
-  });
-  await waitFor('the alarm is cleared', isDisarmed(a), { timeoutMs: 60_000 });
+  await waitFor(
+    'a create fails because of the space quota',
+    async () => {
+      times += 1;
+      await armNoSpace(a);
+      const create = ['volume', 'create', '-d', 'openebs', '-o', 'size=200M', `refused${String(times)}`];
+      return (await a.docker(...create)).stderr.includes('space quota');
+    },
+    { ignoreErrors: true },
+  );
+  await waitFor('the alarm is cleared', isDisarmed(a));
   expect(steps([a])).toEqual(Array.from({ length: times }, () => ['compact', 'disarm']).flat());
   await createVolume(a, 'taken', { size: '200M' });
 });
@@ -70,18 +74,14 @@ test('case 20: in a cluster of three, exactly one host makes etcd accept writes 
   await waitForVoters(a, 3);
   const before = steps(hosts);
   await armNoSpace(b);
-  await waitFor('the alarm is cleared', isDisarmed(c), { timeoutMs: 60_000 });
+  await waitFor('the alarm is cleared', isDisarmed(c));
   for (const step of ['compact', 'disarm']) expect(count(steps(hosts), step)).toBe(count(before, step) + 1);
   await createVolume(c, 'of-c', { size: '200M' });
   for (const host of hosts)
-    await waitFor(
-      `${host.name} reports no alarm, no change and no problem`,
-      async () => {
-        const { alarms, doing, problem } = await formationOf(host);
-        return alarms.length === 0 && doing === null && problem === null;
-      },
-      { timeoutMs: 60_000 },
-    );
+    await waitFor(`${host.name} reports no alarm, no change and no problem`, async () => {
+      const { alarms, doing, problem } = await formationOf(host);
+      return alarms.length === 0 && doing === null && problem === null;
+    });
 });
 
 test('etcd accepts writes again even if the manager is powered off while the space quota is used up', async () => {
@@ -96,10 +96,10 @@ test('etcd accepts writes again even if the manager is powered off while the spa
   await gone.shellOk(`kill -STOP ${String(await gone.pluginPid())}`);
   await armNoSpace(first);
   await gone.powerOff();
-  await waitFor('the alarm is cleared', isDisarmed(first), { timeoutMs: 120_000 });
+  await waitFor('the alarm is cleared', isDisarmed(first), { timeoutMs: LONG_WAIT_MS, ignoreErrors: true });
   expect(count(steps(others), 'compact')).toBe(count(before, 'compact') + 1);
   expect(count(steps(others), 'disarm')).toBe(count(before, 'disarm') + 1);
   await createVolume(first, 'after', { size: '200M' });
   await gone.powerOn();
-  await waitForVoters(first, 3, 120_000);
+  await waitForVoters(first, 3);
 });

@@ -54,7 +54,7 @@ async function untilAllShow(some: readonly LabHost[], state: string, row: RegExp
   const lists = [];
   for (const host of some) {
     const hasState = async () => (await statusOf(host, 'shopdata')).state === state;
-    await waitFor(`${host.name} calls the volume ${state}`, hasState, { timeoutMs: 60_000, everyMs: 1000 });
+    await waitFor(`${host.name} calls the volume ${state}`, hasState, { everyMs: 1000, ignoreErrors: true });
     lists.push(await type(host, 'docker openebs volume ls --filter name=shopdata'));
   }
   expect([...new Set(lists)]).toEqual([expect.stringMatching(row)]);
@@ -71,7 +71,7 @@ test('install, init and join show nothing that looks like an error', { timeout: 
     expect(await typeWell(host, 'docker openebs cluster join -', `${tokenIn(invitation)}\n`)).toContain(
       `host ${host.name} has joined`,
     );
-  await waitForVoters(web1, 3, 180_000);
+  await waitForVoters(web1, 3);
   expect(await type(web1, 'docker openebs status')).toMatch(/^All is well\./);
   for (const words of ['node ls', 'version', 'status --verbose']) await type(web1, `docker openebs ${words}`);
 });

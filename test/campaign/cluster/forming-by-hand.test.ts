@@ -1,12 +1,20 @@
 /** Forms, checks and changes a cluster with the commands of docs/cluster.md, as a new user does. */
 import { afterAll, beforeAll, expect, test } from 'vitest';
+import type { NodesMessage } from '../../../src/admin/messages/nodes.js';
 import { openebs, tokenIn, withCli } from '../../support/cli.js';
-import { waitFor } from '../../support/exec.js';
-import type { NodesMessage } from '../../../src/admin/messages.js';
+import { LONG_WAIT_MS, waitFor } from '../../support/exec.js';
 import type { Check } from '../../../src/cli/doctor/check.js';
 import { closeAll, clusterOf, GRACE, waitForFormation, waitForVoters } from '../../support/forming.js';
 import type { LabHost } from '../../support/lab.js';
-import { createVolume, runOn, startIdle, startProductHost, statusOf, tryOn } from '../../support/product.js';
+import {
+  createVolume,
+  runOn,
+  runOnceReleased,
+  startIdle,
+  startProductHost,
+  statusOf,
+  tryOn,
+} from '../../support/product.js';
 
 let hosts: LabHost[] = [];
 let a: LabHost;
@@ -131,12 +139,12 @@ test('"cluster down" stops everything on all hosts and keeps the data', async ()
     await waitFor(
       `nothing of the plugin runs on ${host.name}`,
       async () => (await listRunning(host)) === 'openebs:latest false; ',
-      { timeoutMs: 60_000 },
+      { ignoreErrors: true },
     );
   expect(await runOk(c, 'cluster down')).toContain('there is nothing to take down');
   for (const host of hosts) await host.ok('plugin', 'enable', 'openebs');
   for (const host of hosts) await waitForVoters(host, 3);
-  expect(await runOn(b, 'db', 'cat /data/word')).toBe('word');
+  expect(await runOnceReleased(b, 'db', 'cat /data/word')).toBe('word');
 });
 
 test('backups are listed, a host can leave, and a lost host can be removed', async () => {
@@ -168,7 +176,6 @@ test('backups are listed, a host can leave, and a lost host can be removed', asy
   expect(await refusal()).toContain('is alive');
   await b.powerOff();
   await waitFor('the host has no heartbeat', async () => !(await refusal()).includes('is alive'), {
-    timeoutMs: 60_000,
     everyMs: 1000,
   });
   // Nobody knows which containers the host got after its last connection.
@@ -179,7 +186,7 @@ test('backups are listed, a host can leave, and a lost host can be removed', asy
   await waitFor(
     'the error names the lost host as the reason',
     async () => reason.test((await a.docker('volume', 'rm', 'used')).stderr),
-    { timeoutMs: 90_000, everyMs: 1000 },
+    { timeoutMs: LONG_WAIT_MS, everyMs: 1000 },
   );
   expect(await refusal()).toContain(
     'still needed: it stores the data of 3 volume(s): held, unused, used. The host is unavailable',
@@ -210,11 +217,12 @@ test('"cluster down --purge" removes all data of the last host after a confirmat
   await waitFor(
     'nothing of the plugin runs',
     async () => (await listRunning(a)) === 'openebs:latest false; ',
+    { ignoreErrors: true },
   );
   expect(await a.shellOk('ls -A /var/lib/openebs')).toBe('');
   await a.ok('plugin', 'enable', 'openebs');
   await waitFor('the plugin has started a new etcd', async () => (await clusterOf(a)).etcd.usable, {
-    timeoutMs: 60_000,
+    ignoreErrors: true,
   });
   expect((await clusterOf(a)).id).not.toBe(id);
   expect(await a.ok('volume', 'ls', '-q')).toBe('');

@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import type { BackupsMessage } from '../../../src/admin/messages.js';
+import type { BackupsMessage } from '../../../src/admin/messages/cluster.js';
 import { waitFor } from '../../support/exec.js';
 import type { LabHost } from '../../support/lab.js';
 import {
@@ -14,7 +14,7 @@ import {
   waitForVoters,
 } from '../../support/forming.js';
 import { runsOneOf } from '../../support/member-faults.js';
-import { createVolume, recordsOf, runOn } from '../../support/product.js';
+import { createVolume, recordsOf, runOn, runOnceReleased } from '../../support/product.js';
 
 let hosts: LabHost[];
 let a: LabHost;
@@ -59,12 +59,7 @@ test('case 7, case 8: a spare host replaces a voter that is powered off, and the
   await runOn(b, 'after', 'echo before > /data/word');
   const began = performance.now();
   await c.powerOff();
-  await waitForFormation(
-    d,
-    'the spare has replaced host c as a voter',
-    ({ role }) => role === 'voter',
-    120_000,
-  );
+  await waitForFormation(d, 'the spare has replaced host c as a voter', ({ role }) => role === 'voter');
   const { members } = await waitForVoters(a, 3);
   console.log(
     `replaced ${String(Math.round((performance.now() - began) / 1000))} s after the power failed (MEMBER_GRACE is 20 s)`,
@@ -72,7 +67,7 @@ test('case 7, case 8: a spare host replaces a voter that is powered off, and the
   expect(members.map(({ peerUrl }) => peerUrl).join()).not.toContain(c.address);
   expect(await runOn(b, 'after', 'cat /data/word')).toBe('before');
   await c.powerOn();
-  await waitForFormation(c, 'the host is a spare', ({ role }) => role === 'spare', 120_000);
+  await waitForFormation(c, 'the host is a spare', ({ role }) => role === 'spare');
   // The old data of etcd is moved to this folder, not deleted.
   expect(await c.shellOk('ls /var/lib/openebs/etcd/former')).toMatch(/^\d{4}-/);
   expect(await c.ok('ps', '-aq', '-f', 'label=openebs.role=etcd')).toBe('');
@@ -84,7 +79,7 @@ test('case 17: the cluster recovers automatically after all hosts lose their pow
   await Promise.all(hosts.map((host) => host.powerOff()));
   const began = performance.now();
   await Promise.all(hosts.map((host) => host.powerOn()));
-  await waitForVoters(a, 3, 120_000);
+  await waitForVoters(a, 3);
   console.log(
     `all voters are healthy ${String(Math.round((performance.now() - began) / 1000))} s after the power returned`,
   );
@@ -110,7 +105,7 @@ test.each([
   await waitFor(
     'the lost member is removed',
     async () => !(await formationOf(a)).members.some(({ id }) => id === lost.id),
-    { timeoutMs: 60_000 },
+    { ignoreErrors: true },
   );
   await waitForVoters(a, 3);
   expect(await runOn(host, 'after', 'cat /data/word')).toBe('before');
@@ -125,10 +120,9 @@ test('a host can leave and join again, but not while it stores the data of a vol
     d,
     'the host has a cluster of its own',
     ({ role, advertise }, { etcd }) => role === 'alone' && advertise === null && etcd.usable,
-    120_000,
   );
   expect((await clusterOf(d)).id).not.toBe((await clusterOf(a)).id);
-  await waitForVoters(a, 3, 120_000);
+  await waitForVoters(a, 3);
   expect(await recordsOf(a, '/openebs/peers/')).toHaveLength(3);
   await joinCluster(d, token);
   await waitForFormation(d, 'the host is a spare again', ({ role }) => role === 'spare');
@@ -146,25 +140,19 @@ test('case 16: after the majority is lost, a user recovers the cluster from one 
     a,
     'etcd has no majority, and the plugin reports no members',
     ({ members: seen }, { etcd }) => !etcd.usable && seen.length === 0,
-    60_000,
   );
   await expect(admin(a, 'POST', '/v1/cluster/recover', { confirm: 'yes' })).rejects.toThrow(
     `a recovery replaces the etcd of cluster ${id}`,
   );
   const began = performance.now();
   await admin(a, 'POST', '/v1/cluster/recover', { confirm: id });
-  await waitForFormation(
-    a,
-    'etcd is usable again',
-    ({ change }, { etcd }) => change != null && etcd.usable,
-    120_000,
-  );
+  await waitForFormation(a, 'etcd is usable again', ({ change }, { etcd }) => change != null && etcd.usable);
   console.log(`recovered ${String(Math.round((performance.now() - began) / 1000))} s after it was confirmed`);
   expect((await clusterOf(a)).id).toBe(id);
   expect(await runOn(a, 'kept', 'cat /data/word')).toBe('last');
   // These two hosts still have a majority of the old cluster.
   await Promise.all(others.map((host) => host.powerOn()));
-  await waitForVoters(a, 3, 180_000);
+  await waitForVoters(a, 3);
   const { members: now } = await formationOf(a);
   expect(now.filter((member) => members.some((former) => former.id === member.id))).toEqual([]);
   for (const host of hosts) {
@@ -181,13 +169,13 @@ test('after a spare host restores a backup, the hosts that were powered off join
   const { backups } = await admin<BackupsMessage>(spare, 'POST', '/v1/cluster/backups');
   const id = (await clusterOf(spare)).id!;
   await Promise.all(voters.map((host) => host.powerOff()));
-  await waitForFormation(spare, 'etcd does not answer', (_seen, { etcd }) => !etcd.usable, 60_000);
+  await waitForFormation(spare, 'etcd does not answer', (_seen, { etcd }) => !etcd.usable);
   await admin(spare, 'POST', '/v1/cluster/recover', { backup: backups[0]!.file, confirm: id });
   const isRestored = ({ change }: { change?: string | null }, { etcd }: { etcd: { usable: boolean } }) =>
     change != null && etcd.usable;
-  await waitForFormation(spare, 'etcd is usable again', isRestored, 120_000);
+  await waitForFormation(spare, 'etcd is usable again', isRestored);
   await Promise.all(voters.map((host) => host.powerOn()));
-  await waitForVoters(spare, 3, 240_000);
+  await waitForVoters(spare, 3);
   await createVolume(spare, 'united', { size: '100M' });
   for (const host of hosts)
     await waitFor(`${host.name} is in the same cluster`, async () =>
@@ -209,14 +197,13 @@ test('restoring a backup restores the volumes that were recorded in it', async (
     voter,
     'etcd is usable again',
     ({ change }, { etcd }) => change != null && change !== before && etcd.usable,
-    120_000,
   );
-  await waitForVoters(voter, 3, 180_000);
+  await waitForVoters(voter, 3);
   for (const host of hosts) {
     await waitFor(`${host.name} lists the volumes of the backup`, async () => {
       const names = (await host.ok('volume', 'ls', '-q')).split('\n');
       return names.includes('kept') && names.includes('after') && !names.includes('later');
     });
-    expect(await runOn(host, 'kept', 'cat /data/word')).toBe('last');
+    expect(await runOnceReleased(host, 'kept', 'cat /data/word')).toBe('last');
   }
 });

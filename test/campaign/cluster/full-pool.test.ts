@@ -34,9 +34,7 @@ test('writers on another host get "no space" when the pool is full, and continue
   // The other host learns the free space of the pool through etcd.
   for (const fs of kinds) {
     const free = () => inside(using, `on-${fs}`, 'df -m /data | tail -1 | tr -s " " | cut -d " " -f 4');
-    await waitFor(`df shows the pool in ${fs}`, async () => Number(await free()) < 5000, {
-      timeoutMs: 60_000,
-    });
+    await waitFor(`df shows the pool in ${fs}`, async () => Number(await free()) < 5000);
   }
   const fill = 'dd if=/dev/zero of=/data/big bs=1M conv=fsync';
   const filled = await Promise.all(kinds.map((fs) => using.docker('exec', `on-${fs}`, 'sh', '-c', fill)));

@@ -1,7 +1,7 @@
 /** After an upgrade, a host imports the image of its containers. Here the import lasts until the test ends it. */
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import type { HealthMessage } from '../../../src/admin/messages.js';
-import { waitFor } from '../../support/exec.js';
+import type { HealthMessage } from '../../../src/admin/messages/health.js';
+import { LONG_WAIT_MS, waitFor } from '../../support/exec.js';
 import { admin, closeAll, initCluster, joinCluster, startHosts } from '../../support/forming.js';
 import type { LabHost } from '../../support/lab.js';
 import { createVolume, disablePlugin, runOn, tryOn } from '../../support/product.js';
@@ -28,7 +28,7 @@ test('mounts that fail during the import name it, also on other hosts', async ()
     waitFor(
       `the image is ${state}`,
       async () => (await admin<HealthMessage>(importing, 'GET', '/v1/health')).image?.state === state,
-      { timeoutMs: 120_000 },
+      { timeoutMs: LONG_WAIT_MS, ignoreErrors: true },
     );
   await untilImage('importing');
   // A volume of the same host needs no container.

@@ -24,8 +24,10 @@ const listeners = (host: LabHost) => host.shellOk("ss -Hltn 'sport = :23792'");
 
 /** The record with the certificate of a host follows its start. */
 function untilClockIsRead(host: LabHost): Promise<unknown> {
-  return waitFor('the doctor has read the other clock', async () =>
-    (await checksOf(host)).get('clocks')?.includes('1 other host'),
+  return waitFor(
+    'the doctor has read the other clock',
+    async () => (await checksOf(host)).get('clocks')?.includes('1 other host'),
+    { ignoreErrors: true },
   );
 }
 

@@ -1,6 +1,6 @@
 /** Upgrades the plugins of three hosts at once: their etcd members are recreated one after another. */
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { waitFor } from '../../support/exec.js';
+import { LONG_WAIT_MS, waitFor } from '../../support/exec.js';
 import { closeAll, formationOf, initCluster, joinCluster, waitForVoters } from '../../support/forming.js';
 import type { LabHost, LabProcess } from '../../support/lab.js';
 import { startRegistry } from '../../support/lab-seed.js';
@@ -73,7 +73,7 @@ test('after three plugins are upgraded at once, etcd members are recreated one a
         const { renewal } = await formationOf(host).catch(() => ({ renewal: null }));
         return renewal?.failed === false && renewal.why.includes('no answer from host roll-c');
       },
-      { timeoutMs: 120_000 },
+      { timeoutMs: LONG_WAIT_MS },
     );
   }
   expect([await lifeOf(a), await lifeOf(b)]).toEqual(before);
@@ -85,7 +85,7 @@ test('after three plugins are upgraded at once, etcd members are recreated one a
     'all members use the image of the later version',
     async () =>
       (await Promise.all(hosts.map((host) => imageOf(host, etcd)))).every((image) => image === laterImage),
-    { timeoutMs: 180_000, everyMs: 500 },
+    { timeoutMs: LONG_WAIT_MS, everyMs: 500, ignoreErrors: true },
   );
   for (const host of hosts) {
     await waitForVoters(host, 3);

@@ -2,7 +2,7 @@
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
 import { type Cluster, startCluster, untilAlive } from '../../support/cluster.js';
 import { createEngineProxy, type EngineProxy } from '../../support/engine-proxy.js';
-import { sleep, waitFor } from '../../support/exec.js';
+import { LONG_WAIT_MS, sleep, waitFor } from '../../support/exec.js';
 import { type LabHost, startLabHost } from '../../support/lab.js';
 import { registryName, registryStorage, startRegistry } from '../../support/lab-seed.js';
 import {
@@ -76,7 +76,8 @@ test('a host keeps the volumes of its containers while its engine does not answe
   proxy.hold();
   await uses.reboot(() => proxy.listen());
   await waitFor('the container runs again', async () => (await inside(uses, 'user', 'echo up')) === 'up', {
-    timeoutMs: 90_000,
+    timeoutMs: LONG_WAIT_MS,
+    ignoreErrors: true,
   });
   // Without a heartbeat, others could take the volume over after 20 s.
   const untilMs = performance.now() + 45_000;
@@ -125,10 +126,8 @@ test('while a disk hangs and after it was exchanged for a copy, containers get t
   try {
     expect(await runOn(uses, 'other', 'echo fine')).toBe('fine');
     await stores.shellOk(`umount -l ${pool} && mount -o loop /var/lib/hung-copy ${pool}`);
-    await waitFor(
-      'the status names the exchange',
-      async () => /replaced|lacks the last writes/.test((await statusOf(stores, 'near')).error),
-      { timeoutMs: 60_000 },
+    await waitFor('the status names the exchange', async () =>
+      /replaced|lacks the last writes/.test((await statusOf(stores, 'near')).error),
     );
     expect(await runOn(uses, 'other', 'echo fine')).toBe('fine');
     expect((await tryOn(stores, 'near', 'ls /data')).stderr).toMatch(/replaced|lacks the last writes/);
@@ -140,7 +139,6 @@ test('while a disk hangs and after it was exchanged for a copy, containers get t
     'the volume is refused until somebody decides',
     async () =>
       /lacks the last writes .* delete (\S+outdated)/.exec((await statusOf(stores, 'near')).error)?.[1],
-    { timeoutMs: 60_000 },
   );
   await stores.shellOk(`rm ${note}`);
   expect(await runOn(stores, 'near', 'ls -A /data')).toBe('one');
@@ -166,7 +164,7 @@ test('after a disk was pulled, an older copy of it is used only when somebody de
     'the status names the older disk',
     async () =>
       /lacks the last writes .* delete (\S+outdated)/.exec((await statusOf(stores, 'db')).error)?.[1],
-    { timeoutMs: 90_000 },
+    { timeoutMs: LONG_WAIT_MS },
   );
   await uses.ok('rm', '-f', 'user');
   expect((await tryOn(uses, 'db', 'true')).stderr).toContain(note);

@@ -3,7 +3,7 @@ import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
 import { type Cluster, startCluster, untilAlive } from '../../support/cluster.js';
-import { type Result, sleep, waitFor } from '../../support/exec.js';
+import { LONG_WAIT_MS, type Result, sleep, waitFor } from '../../support/exec.js';
 import type { LabHost } from '../../support/lab.js';
 import { repository } from '../../support/lab-seed.js';
 import { admin } from '../../support/forming.js';
@@ -28,10 +28,7 @@ afterEach(async () => {
     await waitFor(
       `${host.name} has no files or containers of volumes`,
       async () => (await leftOn(host)) === '',
-      {
-        timeoutMs: 90_000,
-        everyMs: 1000,
-      },
+      { timeoutMs: LONG_WAIT_MS, everyMs: 1000, ignoreErrors: true },
     );
   // A host checks every 15 s which volumes it can detach.
   await waitFor(
@@ -40,7 +37,7 @@ afterEach(async () => {
       const records = await recordsOf(three);
       return !records.some(({ key }) => /\/(volumes|targets|attachments|evictions)\//.test(key));
     },
-    { timeoutMs: 60_000, everyMs: 1000 },
+    { everyMs: 1000 },
   );
 });
 
@@ -122,7 +119,7 @@ test('a host with a full pool rejects a volume, and another host stores it', asy
         );
         return hosts[0]?.isPossible;
       },
-      { timeoutMs: 90_000, everyMs: 1000 },
+      { timeoutMs: LONG_WAIT_MS, everyMs: 1000, ignoreErrors: true },
     );
   await three.shellOk(`mkdir ${pool}`);
   await disablePlugin(two);
@@ -187,21 +184,19 @@ test('a user-defined scheduler chooses the host, and the built-in scheduler repl
   await disablePlugin(one);
   await one.ok('plugin', 'set', 'openebs', 'SCHEDULER=unix:/run/scheduler/socket');
   await one.ok('plugin', 'enable', 'openebs');
-  const explained = await waitFor('the plugin uses the scheduler', () =>
-    admin<{ hosts: { reason: string }[] }>(one, 'POST', '/v1/schedule', {}),
+  const explained = await waitFor(
+    'the plugin uses the scheduler',
+    () => admin<{ hosts: { reason: string }[] }>(one, 'POST', '/v1/schedule', {}),
+    { ignoreErrors: true },
   );
   expect(explained.hosts[0]?.reason).toMatch(/GiB free$/);
   await succeeds(create(one, 'db'));
   await scheduler.stop();
   await succeeds(create(one, 'more'));
-  await waitFor(
-    'the plugin reports that the scheduler is unavailable',
-    async () => {
-      const { problems } = await admin<{ problems: Record<string, string> }>(one, 'GET', '/v1/health');
-      return problems['scheduler']?.includes('the built-in scheduler decides instead');
-    },
-    { timeoutMs: 60_000 },
-  );
+  await waitFor('the plugin reports that the scheduler is unavailable', async () => {
+    const { problems } = await admin<{ problems: Record<string, string> }>(one, 'GET', '/v1/health');
+    return problems['scheduler']?.includes('the built-in scheduler decides instead');
+  });
   await one.ok('volume', 'rm', 'db', 'more');
   await disablePlugin(one);
   await one.ok('plugin', 'set', 'openebs', 'SCHEDULER=');

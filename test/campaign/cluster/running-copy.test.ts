@@ -48,6 +48,6 @@ test('the copy can use volumes after the original has stopped and its own plugin
   await waitFor(
     'the copy mounts the volume',
     async () => (await tryOn(copy, 'db', 'cat /data/note')).stdout.trim() === 'kept',
-    { timeoutMs: 40_000, everyMs: 1000 },
+    { everyMs: 1000 },
   );
 });

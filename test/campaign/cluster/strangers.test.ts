@@ -101,9 +101,13 @@ test('strangers cost little, and hosts still join, mount and use the engine', as
   await createVolume(late, 'new', { size: '64M' });
 
   await Promise.all(floods.map((one) => one.stop()));
-  await waitFor('the connections of the strangers are gone', async () => {
-    return (await costOf(victim, '^tgtd ')).files < before.target.files + 10;
-  });
+  await waitFor(
+    'the connections of the strangers are gone',
+    async () => {
+      return (await costOf(victim, '^tgtd ')).files < before.target.files + 10;
+    },
+    { ignoreErrors: true },
+  );
 });
 
 test('the labels of an image decide nothing and hide nothing', async () => {

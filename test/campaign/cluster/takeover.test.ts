@@ -1,7 +1,7 @@
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
-import type { NodesMessage } from '../../../src/admin/messages.js';
+import type { NodesMessage } from '../../../src/admin/messages/nodes.js';
 import { type Cluster, startCluster, untilAlive } from '../../support/cluster.js';
-import { exec, sleep, waitFor } from '../../support/exec.js';
+import { LONG_WAIT_MS, exec, sleep, waitFor } from '../../support/exec.js';
 import { admin } from '../../support/forming.js';
 import type { LabHost } from '../../support/lab.js';
 import {
@@ -10,6 +10,7 @@ import {
   inside,
   poolFile,
   runOn,
+  runOnceReleased,
   startIdle,
   statusOf,
   cleanUp,
@@ -61,7 +62,9 @@ async function startMarker(host: LabHost, volume: string): Promise<void> {
     '-c',
     script,
   );
-  await waitFor('the first blocks are written', async () => Number(await lastLine(host)) > 100);
+  await waitFor('the first blocks are written', async () => Number(await lastLine(host)) > 100, {
+    ignoreErrors: true,
+  });
 }
 
 const lastLine = (host: LabHost): Promise<string> => host.ok('logs', '--tail', '1', 'marker');
@@ -93,7 +96,7 @@ async function takeOver(host: LabHost, volume: string): Promise<void> {
       await startIdle(host, 'next', volume);
       return true;
     },
-    { timeoutMs: 90_000, everyMs: 1000 },
+    { timeoutMs: LONG_WAIT_MS, everyMs: 1000, ignoreErrors: true },
   );
 }
 
@@ -110,7 +113,7 @@ async function untilClean(host: LabHost): Promise<void> {
       if (left !== '') throw new Error(left);
       return true;
     },
-    { timeoutMs: 60_000, everyMs: 500 },
+    { everyMs: 500, ignoreErrors: true },
   );
 }
 
@@ -147,7 +150,7 @@ test('after a takeover from a disconnected host, no write of that host reaches t
   await waitFor(
     'the initiator has reached the target again',
     async () => (await connectionsTo(b, status.target)).some((port) => !former.has(port)),
-    { timeoutMs: 90_000, everyMs: 50 },
+    { timeoutMs: LONG_WAIT_MS, everyMs: 50 },
   );
   await sleep(3000);
   expect(await lastMark(file)).toBe(before);
@@ -179,7 +182,7 @@ test('after a takeover, containers on the former host cannot read the outdated f
     await waitFor(
       'the former host refuses to read',
       async () => (await b.docker('exec', 'user', 'cat', '/data/file')).stderr.includes('Input/output error'),
-      { timeoutMs: 90_000, everyMs: 500 },
+      { timeoutMs: LONG_WAIT_MS, everyMs: 500 },
     );
     await b.ok('rm', '-f', 'user');
     await c.ok('rm', '-f', 'next');
@@ -238,7 +241,7 @@ test('after a power failure of the host with the data, containers on other hosts
   await waitFor(
     'the container gets I/O errors',
     async () => (await b.docker('exec', 'user', 'sh', '-c', 'echo more > /data/more; sync /data')).code !== 0,
-    { timeoutMs: 90_000, everyMs: 500 },
+    { timeoutMs: LONG_WAIT_MS, everyMs: 500 },
   );
   await b.ok('restart', '-t', '0', 'user');
   expect(await inside(b, 'user', 'echo next >> /data/file; sync /data/file; cat /data/file')).toBe(
@@ -266,7 +269,7 @@ test('a takeover stops a container that still writes after its engine and plugin
   await untilClean(b);
   expect(await lastMark(file)).toBe(before);
   await a.ok('rm', '-f', 'next');
-  expect(await runOn(b, 'db', 'test -s /data/marks; echo fine')).toBe('fine');
+  expect(await runOnceReleased(b, 'db', 'test -s /data/marks; echo fine')).toBe('fine');
 });
 
 test('a host keeps the volumes of its running containers when its plugin is disabled during a mount', async () => {
@@ -287,13 +290,13 @@ test('a host keeps the volumes of its running containers when its plugin is disa
   await b.ok('plugin', 'enable', 'openebs');
   await waitFor('the container continues to write', async () => Number(await lastLine(b)) > before + 100);
   await b.ok('rm', '-f', 'marker');
-  expect(await runOn(c, 'db', 'test -s /data/marks; echo fine')).toBe('fine');
+  expect(await runOnceReleased(c, 'db', 'test -s /data/marks; echo fine')).toBe('fine');
   // The volume of the interrupted mount is detached too.
   await waitFor('the other volume is detached', async () => (await statusOf(c, 'slow')).attachedTo === '', {
-    timeoutMs: 90_000,
+    timeoutMs: LONG_WAIT_MS,
     everyMs: 1000,
   });
-  expect(await runOn(c, 'slow', 'echo fine')).toBe('fine');
+  expect(await runOnceReleased(c, 'slow', 'echo fine')).toBe('fine');
 });
 
 test('while etcd is unavailable, only the host that has a volume attached can mount it', async () => {

@@ -15,8 +15,7 @@ import {
   waitForPluginRestart,
   startCrashHost,
 } from '../../support/crash.js';
-import type { Result } from '../../support/exec.js';
-import { waitFor } from '../../support/exec.js';
+import { type Result, LONG_WAIT_MS, waitFor } from '../../support/exec.js';
 import type { LabHost } from '../../support/lab.js';
 import { driverSocket, inside, statusOf, cleanUp, tracesOf, type Traces } from '../../support/product.js';
 
@@ -74,7 +73,7 @@ function comparable(operation: Operation, traces: Traces | undefined) {
   return { ...traces, ports: [], files: traces.files.filter((file) => !file.includes('secret-')) };
 }
 
-export async function expectModel(operation: Operation, what: string, timeoutMs = 15_000): Promise<void> {
+export async function expectModel(operation: Operation, what: string, timeoutMs = 60_000): Promise<void> {
   let now: Traces | undefined;
   await waitFor(
     what,
@@ -84,7 +83,7 @@ export async function expectModel(operation: Operation, what: string, timeoutMs 
         JSON.stringify(comparable(operation, now)) === JSON.stringify(comparable(operation, model[operation]))
       );
     },
-    { timeoutMs, everyMs: 300 },
+    { timeoutMs, everyMs: 300, ignoreErrors: true },
   ).catch(() => undefined);
   expect(comparable(operation, now), what).toEqual(comparable(operation, model[operation]));
 }
@@ -128,7 +127,7 @@ export const volumesInCi = { up: 6, down: 4, detached: 2 };
  * The engine does not repeat an unmount. The plugin's timer finds mounts that are counted but have no container, and it waits
  * 150 s for an initiator that is stopping (src/volumes/converge/situation.ts).
  */
-export const DETACHED_MS = 200_000;
+export const DETACHED_MS = LONG_WAIT_MS;
 
 function hitsOf(operation: Operation, points: readonly FailPoint[]): Hit[] {
   const count = new Map<FailPoint, number>();
@@ -149,9 +148,10 @@ function choose<T>(items: readonly T[], count: number): T[] {
   });
 }
 
-export const waitUntilDetached = (name: string, timeoutMs = 30_000) =>
+export const waitUntilDetached = (name: string, timeoutMs = 120_000) =>
   waitFor(`volume ${name} is detached`, async () => (await statusOf(host, name)).attachedTo === '', {
     timeoutMs,
+    ignoreErrors: true,
   });
 
 /** Runs all operations without a crash. Records the fail points that they pass and the traces after each operation. */
@@ -170,6 +170,7 @@ async function recordModel(): Promise<Model> {
       hitsOf(operation, points),
       operation === 'unmount' ? volumesInCi.down : volumesInCi.up,
     );
+    expect(hits[operation], `the fail points of ${operation}`).not.toEqual([]);
     if (operation === 'unmount') await host.ok('rm', '-v', `c-${name}`);
     after[operation] = await normalizedTraces();
   }

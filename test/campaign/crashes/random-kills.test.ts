@@ -68,7 +68,9 @@ test('when the backing file is replaced while the plugin is down, the status has
   await expectSuccess('mount', name);
   await write(name);
   await displaceDataFile(host, name, 'copy', () => killAfter(0));
-  await waitFor('the error disappears', async () => (await statusOf(host, name)).error === '');
+  await waitFor('the error disappears', async () => (await statusOf(host, name)).error === '', {
+    ignoreErrors: true,
+  });
   await host.ok('restart', '-t', '0', `c-${name}`);
   expect(await read(name)).toBe('kept');
   await host.ok('rm', '-f', `c-${name}`);

@@ -44,10 +44,14 @@ async function killAtEachPoint(name: string, matching: RegExp): Promise<number> 
     expect(await killAtFailPoint(host, command), point).toBe(true);
     await waitForPluginRestart(host, pid, socket);
     expect(await command, point).toMatchObject({ code: 0 });
-    await waitFor(`the volume has grown after a kill ${point}`, async () => {
-      const { sizeBytes, resize: left, error } = await statusOf(host, name);
-      return sizeBytes === mib * 2 ** 20 && left === undefined && error === '';
-    });
+    await waitFor(
+      `the volume has grown after a kill ${point}`,
+      async () => {
+        const { sizeBytes, resize: left, error } = await statusOf(host, name);
+        return sizeBytes === mib * 2 ** 20 && left === undefined && error === '';
+      },
+      { ignoreErrors: true },
+    );
   }
   return mib;
 }

@@ -1,6 +1,6 @@
 import { existsSync } from 'node:fs';
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
-import { execOk, sleep, waitFor } from '../../support/exec.js';
+import { LONG_WAIT_MS, execOk, sleep, waitFor } from '../../support/exec.js';
 import type { LabHost } from '../../support/lab.js';
 import {
   createVolume,
@@ -145,9 +145,7 @@ test('a mount fails within its timeout if mkfs hangs, and the same mkfs finishes
   }
   await waitFor('mkfs has finished', async () => (await processesNamed(host, 'mkfs.ext4')).length === 0);
   // The plugin's timer detaches the device that mkfs used.
-  await waitFor('the volume is detached', async () => (await statusOf(host, 'made')).attachedTo === '', {
-    timeoutMs: 60_000,
-  });
+  await waitFor('the volume is detached', async () => (await statusOf(host, 'made')).attachedTo === '');
   await expectTraces(host, all);
   // The volume has not been mounted since, so this is the file system that the suspended mkfs has created.
   await execOk('dumpe2fs', ['-h', poolFile(host, await statusOf(host, 'made'))]);
@@ -192,7 +190,7 @@ test('docker commands still answer while etcd and all targets are suspended', as
     await waitFor(
       `${volume} works again`,
       async () => (await tryOn(host, volume, 'cat /data/x')).code === 0,
-      { timeoutMs: 90_000, everyMs: 1000 },
+      { timeoutMs: LONG_WAIT_MS, everyMs: 1000 },
     );
 });
 
@@ -222,14 +220,10 @@ const canMountTwice = {
 
 /** Tries to start another container. The target admits the new initiator only after it has found out that the old one is gone. */
 const tryBeside = (script: string) =>
-  waitFor(
-    'the target admits the new initiator',
-    async () => {
-      const result = await tryOn(host, 'cut', script);
-      return !result.stderr.includes('certainly gone') && result;
-    },
-    { timeoutMs: 60_000 },
-  );
+  waitFor('the target admits the new initiator', async () => {
+    const result = await tryOn(host, 'cut', script);
+    return !result.stderr.includes('certainly gone') && result;
+  });
 
 test.each([
   ['ext4', 'initiator is killed'],
@@ -254,28 +248,26 @@ test.each([
       /error|read-only/i.test((await host.docker('logs', 'user')).stderr),
     );
     const reason = /(device|file system) of volume cut .*stop all containers/s;
-    await waitFor(
-      'the status names the remedy',
-      async () => reason.test((await statusOf(host, 'cut')).error),
-      {
-        timeoutMs: 60_000,
-      },
+    await waitFor('the status names the remedy', async () =>
+      reason.test((await statusOf(host, 'cut')).error),
     );
     const beside = await tryBeside('sha256sum -c /data/sums; echo beside > /data/beside');
     if (canMountTwice[fs]) expect(beside).toMatchObject({ code: 0, stdout: '/data/kept: OK\n' });
     else expect(beside.stderr).toMatch(reason);
     await host.ok('rm', '-f', 'user');
-    await waitFor('the volume works again', async () => {
-      expect(await runOn(host, 'cut', 'sha256sum -c /data/sums; echo again > /data/again')).toBe(
-        '/data/kept: OK',
-      );
-      return true;
-    });
+    await waitFor(
+      'the volume works again',
+      async () => {
+        expect(await runOn(host, 'cut', 'sha256sum -c /data/sums; echo again > /data/again')).toBe(
+          '/data/kept: OK',
+        );
+        return true;
+      },
+      { ignoreErrors: true },
+    );
     // The file is on the volume, and not only in the cache of the dead device.
     if (canMountTwice[fs]) expect(await runOn(host, 'cut', 'cat /data/beside')).toBe('beside');
-    await waitFor('the status reports no error', async () => (await statusOf(host, 'cut')).error === '', {
-      timeoutMs: 60_000,
-    });
+    await waitFor('the status reports no error', async () => (await statusOf(host, 'cut')).error === '');
     await waitFor('the volume is detached', async () => (await statusOf(host, 'cut')).attachedTo === '');
     const [program, ...args] = checks[fs];
     await execOk(program, [...args, poolFile(host, await statusOf(host, 'cut'))]);

@@ -13,7 +13,7 @@ import {
 } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest';
-import { sleep, waitFor } from '../../support/exec.js';
+import { LONG_WAIT_MS, sleep, waitFor } from '../../support/exec.js';
 import { type LabHost, startLabHost } from '../../support/lab.js';
 import {
   createVolume,
@@ -40,9 +40,7 @@ function resizePool(sizeMiB: number): Promise<string> {
 
 /** Waits until the volume is detached, and returns the path of its data on the host. */
 async function waitUntilDetached(volume: string): Promise<string> {
-  await waitFor('the volume is detached', async () => (await statusOf(host, volume)).attachedTo === '', {
-    timeoutMs: 60_000,
-  });
+  await waitFor('the volume is detached', async () => (await statusOf(host, volume)).attachedTo === '');
   return `/var/lib/openebs/pools/default/${(await statusOf(host, volume)).id}/disk.img`;
 }
 
@@ -115,14 +113,10 @@ describe('full and read-only pools', () => {
         'dd if=/dev/zero of=/data/again bs=1M conv=fsync',
       );
       expect(early.stderr).toMatch(/No space left on device/);
-      const { error } = await waitFor(
-        'the status reports an error',
-        async () => {
-          const status = await statusOf(host, 'thin');
-          return status.error !== '' && status;
-        },
-        { timeoutMs: 60_000 },
-      );
+      const { error } = await waitFor('the status reports an error', async () => {
+        const status = await statusOf(host, 'thin');
+        return status.error !== '' && status;
+      });
       expect(error).toMatch(/pool default is full.*free some space/s);
       await resizePool(2000);
       await host.shellOk(`rm -f ${hostPool}/filler`);
@@ -131,16 +125,11 @@ describe('full and read-only pools', () => {
       await waitFor(
         'the volume has free space again',
         async () => Number(await inside(host, 'writer', free)) > 1000,
-        {
-          timeoutMs: 60_000,
-        },
       );
       // Data that is written to the blocks of a failed write must be kept, although the kernel has recorded an error for them.
       await inside(host, 'writer', `${rewrite}; sha256sum /data/again > /data/again.sum`);
       await inside(host, 'writer', `${fill}; sha256sum -c /data/sums >&2`);
-      await waitFor('the status reports no error', async () => (await statusOf(host, 'thin')).error === '', {
-        timeoutMs: 60_000,
-      });
+      await waitFor('the status reports no error', async () => (await statusOf(host, 'thin')).error === '');
       await host.ok('rm', '-f', 'writer');
       await runOn(host, 'thin', 'sha256sum -c /data/sums /data/again.sum; cat /data/big > /dev/null');
       const file = await waitUntilDetached('thin');
@@ -171,14 +160,10 @@ describe('full and read-only pools', () => {
       `${fill}; for i in 1 2 3 4 5 6; do mkdir /data/d$i; dd if=/dev/urandom of=/data/d$i/f bs=4k count=64 conv=fsync; done`,
     );
     expect(filled.stderr).toMatch(/No space left|Read-only|Input\/output/);
-    const { error } = await waitFor(
-      'the status reports an error',
-      async () => {
-        const status = await statusOf(host, 'thin');
-        return status.error !== '' && status;
-      },
-      { timeoutMs: 60_000 },
-    );
+    const { error } = await waitFor('the status reports an error', async () => {
+      const status = await statusOf(host, 'thin');
+      return status.error !== '' && status;
+    });
     expect(error).toMatch(/full|read-only/);
     await host.shellOk('rm /var/lib/openebs/pools/default/filler');
     await host.ok('rm', '-f', 'writer');
@@ -190,26 +175,18 @@ describe('full and read-only pools', () => {
     const remount = (how: string) => `mount -o remount,${how} /var/lib/openebs/pools/aging`;
     await createVolume(host, 'old', { pool: 'aging', size: '100M' });
     await runOn(host, 'old', 'echo kept > /data/note');
-    await waitFor('the volume is detached', async () => (await statusOf(host, 'old')).attachedTo === '', {
-      timeoutMs: 60_000,
-    });
+    await waitFor('the volume is detached', async () => (await statusOf(host, 'old')).attachedTo === '');
     // After a boot with a read-only disk no target has the file open. Simulate this by removing the target.
     const target = `openebs-target-${(await statusOf(host, 'old')).id}`;
     await host.shellOk(`docker rm -f ${target}; ${remount('ro')}`);
     const reason = 'disk.img cannot be opened for writing';
-    await waitFor(
-      'the status reports the reason',
-      async () => (await statusOf(host, 'old')).error.includes(reason),
-      {
-        timeoutMs: 60_000,
-      },
+    await waitFor('the status reports the reason', async () =>
+      (await statusOf(host, 'old')).error.includes(reason),
     );
     const refused = await tryOn(host, 'old', 'true');
     expect(refused.stderr).toContain(reason);
     await host.shellOk(remount('rw'));
-    await waitFor('the status reports no error', async () => (await statusOf(host, 'old')).error === '', {
-      timeoutMs: 60_000,
-    });
+    await waitFor('the status reports no error', async () => (await statusOf(host, 'old')).error === '');
     expect(await runOn(host, 'old', 'cat /data/note')).toBe('kept');
     await host.ok('volume', 'rm', 'old');
   });
@@ -249,13 +226,7 @@ describe('full and read-only pools', () => {
         await expectTraces(host, before);
         await host.shellOk(`rm ${hostPool}/filler`);
         expect(await runOn(host, 'late', 'ls -A /data; echo ok > /data/ok; cat /data/ok')).toBe('ok');
-        await waitFor(
-          'the status reports no error',
-          async () => (await statusOf(host, 'late')).error === '',
-          {
-            timeoutMs: 60_000,
-          },
-        );
+        await waitFor('the status reports no error', async () => (await statusOf(host, 'late')).error === '');
         await host.ok('volume', 'rm', 'late');
       }
     },
@@ -289,9 +260,9 @@ describe('missing or damaged data is reported and never replaced by empty data',
       async () => {
         const result = await tryOn(host, volume, 'cat /data/kept; echo ok > /data/ok');
         if (result.code === 0 && result.stdout.trim() === 'kept') return true;
-        throw new Error(result.stderr);
+        return expect.fail(result.stderr);
       },
-      { timeoutMs: 60_000, everyMs: 1000 },
+      { everyMs: 1000 },
     );
   }
 
@@ -342,12 +313,8 @@ describe('missing or damaged data is reported and never replaced by empty data',
       damage();
       // A running target still has the old file open. Only the next target checks the path.
       await host.ok('rm', '-f', `openebs-target-${id}`);
-      await waitFor(
-        'the status reports the reason',
-        async () => reason.test((await statusOf(host, 'hurt')).error),
-        {
-          timeoutMs: 60_000,
-        },
+      await waitFor('the status reports the reason', async () =>
+        reason.test((await statusOf(host, 'hurt')).error),
       );
       const refused = await tryOn(host, 'hurt', 'true');
       expect(refused.code).not.toBe(0);
@@ -435,7 +402,7 @@ describe('missing or damaged data is reported and never replaced by empty data',
         await createVolume(host, 'later', { size: '100M' });
         return true;
       },
-      { timeoutMs: 60_000 },
+      { ignoreErrors: true },
     );
     await waitUntilUsable('well');
   });
@@ -478,8 +445,10 @@ describe('missing or damaged data is reported and never replaced by empty data',
       await put(key, newer);
       for (const restart of key.includes('volumes') ? [false, true] : [false]) {
         if (restart) await restartPlugin();
-        await waitFor('the status reports the newer version', async () =>
-          (await statusOf(host, 'hurt')).error.includes(reason),
+        await waitFor(
+          'the status reports the newer version',
+          async () => (await statusOf(host, 'hurt')).error.includes(reason),
+          { ignoreErrors: true },
         );
         expect(await host.ok('volume', 'ls', '-q')).toBe(known);
         expect((await tryOn(host, 'hurt', 'true')).stderr).toContain(reason);
@@ -514,7 +483,7 @@ describe('missing or damaged data is reported and never replaced by empty data',
       copyFileSync(file, `${file}.good`);
       writeFileSync(file, '{"no');
       await restartPlugin();
-      await waitFor('the log names the damaged file', () => reason.test(host.log()), { timeoutMs: 60_000 });
+      await waitFor('the log names the damaged file', () => reason.test(host.log()));
       await inside(host, 'user', 'echo x > /data/x; sync /data/x');
       renameSync(`${file}.good`, file);
       await waitUntilUsable('hurt');
@@ -536,12 +505,8 @@ describe('missing or damaged data is reported and never replaced by empty data',
     const good = readFileSync(incarnation, 'utf8');
     writeFileSync(incarnation, '{"no');
     await host.ok('rm', '-f', 'openebs-etcd');
-    await waitFor(
-      'the log names the damaged file',
-      () => host.log().includes('etcd-incarnation.json is damaged'),
-      {
-        timeoutMs: 60_000,
-      },
+    await waitFor('the log names the damaged file', () =>
+      host.log().includes('etcd-incarnation.json is damaged'),
     );
     writeFileSync(incarnation, good);
     await waitFor(
@@ -550,7 +515,7 @@ describe('missing or damaged data is reported and never replaced by empty data',
         await createVolume(host, 'later', { size: '100M' });
         return true;
       },
-      { timeoutMs: 60_000, everyMs: 1000 },
+      { everyMs: 1000, ignoreErrors: true },
     );
   });
 });
@@ -584,7 +549,7 @@ test('no volume is lost while the root disk is full, and all volumes work again 
           'the disk of this host is full: free some space at /var/lib/openebs/etcd, where less than 64 MiB are left';
         return code !== 0 && stderr.includes(reason);
       },
-      { timeoutMs: 180_000, everyMs: 100 },
+      { timeoutMs: LONG_WAIT_MS, everyMs: 100, ignoreErrors: true },
     ).catch(async (reason: unknown) => {
       const disk = await host.shell('df -k /var/lib/openebs; ls -la /var/lib/openebs/etcd/member/wal');
       throw new Error(`${String(reason)}; the last create: ${JSON.stringify(last)}\n${disk.stdout}`);
@@ -598,7 +563,7 @@ test('no volume is lost while the root disk is full, and all volumes work again 
         await createVolume(host, 'late', { size: '100M' });
         return (await runOn(host, 'early', 'cat /data/kept')) === 'kept';
       },
-      { timeoutMs: 90_000, everyMs: 1000 },
+      { timeoutMs: LONG_WAIT_MS, everyMs: 1000, ignoreErrors: true },
     );
     const now = (await host.ok('volume', 'ls', '-q')).split('\n');
     for (const name of acknowledged) expect(now).toContain(name);

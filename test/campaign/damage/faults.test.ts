@@ -31,9 +31,9 @@ function waitUntilRecovered(volume: string): Promise<true> {
     async () => {
       const result = await tryOn(host, volume, 'echo ok > /data/ok');
       if (result.code === 0) return true;
-      throw new Error(result.stderr);
+      return expect.fail(result.stderr);
     },
-    { timeoutMs: 60_000, everyMs: 1000 },
+    { everyMs: 1000 },
   );
 }
 
@@ -80,10 +80,14 @@ test('the plugin reports missing FUSE and loop devices, and works when the host 
   await host.shellOk(
     'mknod -m 600 /dev/loop-control c 10 237; for n in $(seq 0 255); do mknod -m 600 /dev/loop$n b 7 $n; done',
   );
-  await waitFor('the volume can be created', async () => {
-    await createVolume(host, 'db', { size: '200M', access: 'iscsi' });
-    return true;
-  });
+  await waitFor(
+    'the volume can be created',
+    async () => {
+      await createVolume(host, 'db', { size: '200M', access: 'iscsi' });
+      return true;
+    },
+    { ignoreErrors: true },
+  );
   await waitUntilRecovered('db');
 });
 
@@ -106,16 +110,12 @@ test('a target skips a port that is in use, and changes its port if another prog
   const target = `openebs-target-${(await statusOf(host, 'one')).id}`;
   await host.ok('kill', target);
   const foreign = await listen(used);
-  await waitFor(
-    'the target has moved to a free port',
-    async () => {
-      const now = (await statusOf(host, 'one')).target;
-      return (
-        now !== `127.0.0.1:${String(used)}` && (await listeningPorts(host)).includes(now.split(':')[1] ?? '')
-      );
-    },
-    { timeoutMs: 60_000 },
-  );
+  await waitFor('the target has moved to a free port', async () => {
+    const now = (await statusOf(host, 'one')).target;
+    return (
+      now !== `127.0.0.1:${String(used)}` && (await listeningPorts(host)).includes(now.split(':')[1] ?? '')
+    );
+  });
   await waitUntilRecovered('one');
   await foreign.stop();
 });
@@ -200,16 +200,20 @@ describe('etcd', () => {
   }
 
   test('is reported as unavailable, both at the start of the plugin and later, and containers continue to write', async () => {
-    host = await startProductHost({ name: 'etcd' }, { ETCD_ENDPOINTS: endpoint });
+    host = await startProductHost({ name: 'etcd', skipsWait: true }, { ETCD_ENDPOINTS: endpoint });
     expect(await host.ok('plugin', 'ls', '--format', '{{.Enabled}}')).toBe('true');
     const refused = await host.docker('volume', 'create', '-d', 'openebs', '-o', 'size=200M', 'db');
     expect(refused.code).not.toBe(0);
     expect(refused.stderr).toMatch(/etcd.*127\.0\.0\.1:12379/s);
     let etcd = await startEtcd();
-    await waitFor('the volume can be created', async () => {
-      await host.ok('volume', 'create', '-d', 'openebs', '--label', 'team=blue', '-o', 'size=200M', 'db');
-      return true;
-    });
+    await waitFor(
+      'the volume can be created',
+      async () => {
+        await host.ok('volume', 'create', '-d', 'openebs', '--label', 'team=blue', '-o', 'size=200M', 'db');
+        return true;
+      },
+      { ignoreErrors: true },
+    );
     expect(await host.ok('ps', '-aq', '--filter', 'label=openebs.role=etcd')).toBe('');
     const writer = await startWriter(host, 'writer', 'db');
     await writer.waitForPasses(1);
@@ -244,7 +248,7 @@ describe('etcd', () => {
       await waitFor(
         'etcd runs again',
         async () => (await host.ok('inspect', '--format', '{{.State.Running}}', 'openebs-etcd')) === 'true',
-        { timeoutMs: 60_000 },
+        { ignoreErrors: true },
       );
       await waitUntilRecovered('db');
     }

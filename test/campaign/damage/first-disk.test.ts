@@ -2,7 +2,7 @@
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
-import { sleep, waitFor } from '../../support/exec.js';
+import { LONG_WAIT_MS, sleep, waitFor } from '../../support/exec.js';
 import { admin } from '../../support/forming.js';
 import { startLabHost } from '../../support/lab.js';
 import { createVolume, installPlugin, runOn } from '../../support/product.js';
@@ -23,10 +23,11 @@ test.each([
     const data = join(host.lib, 'openebs/etcd');
     mkdirSync(data, { recursive: true, mode: 0o700 });
     await host.shellOk(`mount -t tmpfs -o size=${size},mode=700 etcd /var/lib/openebs/etcd`);
-    await installPlugin(host);
+    await installPlugin(host, { skipsWait: true });
     const problem = await waitFor(
       'the plugin reports that etcd does not run',
       async () => (await admin<Health>(host, 'GET', '/v1/health')).problems['etcd'],
+      { ignoreErrors: true },
     );
     console.log(problem);
     await sleep(FAILED_STARTS_MS);
@@ -35,10 +36,7 @@ test.each([
     await waitFor(
       'a volume can be created',
       () => createVolume(host, 'db', { size: '100M' }).then(() => true),
-      {
-        timeoutMs: 90_000,
-        everyMs: 1000,
-      },
+      { timeoutMs: LONG_WAIT_MS, everyMs: 1000, ignoreErrors: true },
     );
     expect(await runOn(host, 'db', 'echo word > /data/word; cat /data/word')).toBe('word');
   } finally {

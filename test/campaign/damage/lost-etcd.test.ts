@@ -57,10 +57,8 @@ test.each(losses)(
     await host.shellOk(
       `cd /var/lib/openebs; cp -a etcd/. /var/lib/saved/etcd; ${loss}; kill -CONT ${plugin}`,
     );
-    await waitFor(
-      'the plugin reports the loss',
-      async () => Object.values((await health()).problems).some((problem) => reason.test(problem)),
-      { timeoutMs: 60_000 },
+    await waitFor('the plugin reports the loss', async () =>
+      Object.values((await health()).problems).some((problem) => reason.test(problem)),
     );
     expect((await host.docker('volume', 'create', '-d', 'openebs', 'new')).code).not.toBe(0);
     expect(await volumes()).toBe(both);
@@ -77,13 +75,11 @@ test.each(losses)(
     await waitFor(
       'the plugin reports no problem',
       async () => Object.keys((await health()).problems).length === 0,
-      {
-        timeoutMs: 60_000,
-      },
+      { ignoreErrors: true },
     );
     // Right after its start, the plugin may not have noticed yet that etcd starts as well.
     await waitFor('etcd accepts writes', () => createVolume(host, 'new').then(() => true), {
-      timeoutMs: 60_000,
+      ignoreErrors: true,
     });
     await host.ok('volume', 'rm', 'new');
     expect(await runOn(host, 'second', 'echo well > /data/well; cat /data/well')).toBe('well');

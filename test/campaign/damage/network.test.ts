@@ -41,7 +41,7 @@ const written = async (): Promise<number> => Number(await user.ok('logs', '--tai
 async function waitForWrites(): Promise<number> {
   const beganMs = performance.now();
   const before = await written();
-  await waitFor('the writer continues', async () => (await written()) > before + 1, { timeoutMs: 30_000 });
+  await waitFor('the writer continues', async () => (await written()) > before + 1);
   return performance.now() - beganMs;
 }
 

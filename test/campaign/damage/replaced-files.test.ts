@@ -6,7 +6,7 @@ import { renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
 import { type Cluster, startCluster, untilAlive } from '../../support/cluster.js';
-import { waitFor } from '../../support/exec.js';
+import { LONG_WAIT_MS, waitFor } from '../../support/exec.js';
 import type { LabHost } from '../../support/lab.js';
 import {
   cleanUp,
@@ -50,16 +50,14 @@ async function remedyFor(volume: string): Promise<string> {
   return waitFor(
     'the status reports the changed backing file',
     async () => /run "(ln -f [^"]+)"/.exec((await statusOf(stores, volume)).error)?.[1],
-    { timeoutMs: 30_000 },
+    { ignoreErrors: true },
   );
 }
 
 const REMEDY = /somebody has mounted .* run "(umount [^"]+)"/;
 
 const isWell = (volume: string) =>
-  waitFor('the status reports no error', async () => (await statusOf(stores, volume)).error === '', {
-    timeoutMs: 60_000,
-  });
+  waitFor('the status reports no error', async () => (await statusOf(stores, volume)).error === '');
 
 test('containers on the host with the data keep their files if disk.img is replaced, moved or deleted', async () => {
   await createVolume(stores, 'db', { size: '100M' });
@@ -139,17 +137,15 @@ test('while another host uses a volume, mount refuses its backing file. If someb
     expect((await stores.shell(`mount ${options} ${file} /mnt`)).stderr).toContain('overlapping loop device');
   await inside(uses, 'user', 'sync /data/file');
   await stores.shellOk(`device=$(losetup --find --show ${file}) && mount $device /mnt && losetup -d $device`);
-  await waitFor(
-    'the other host has given up its device',
-    async () => (await statusOf(uses, 'db')).error.includes('mounted its backing file'),
-    { timeoutMs: 60_000 },
+  await waitFor('the other host has given up its device', async () =>
+    (await statusOf(uses, 'db')).error.includes('mounted its backing file'),
   );
   await expect(inside(uses, 'user', 'echo lost > /data/late && sync /data/late')).rejects.toThrow();
   await waitFor(
     'all hosts know about the I/O errors',
     async () =>
       JSON.stringify(await recordsOf(stores, '/openebs/nodes/')).includes('still use it get I/O errors'),
-    { timeoutMs: 90_000 },
+    { timeoutMs: LONG_WAIT_MS },
   );
   const [, remedy = ''] = REMEDY.exec((await statusOf(stores, 'db')).error) ?? [];
   await stores.shellOk(remedy);
@@ -187,7 +183,6 @@ test('a backup that is copied into disk.img while containers use the volume is r
   const note = await waitFor(
     'the status reports the copy',
     async () => /written into .* delete (\S+overwritten)/.exec((await statusOf(stores, 'db')).error)?.[1],
-    { timeoutMs: 30_000 },
   );
   expect((await tryOn(stores, 'db', 'true')).stderr).toContain(note);
   await stores.ok('rm', '-f', 'user');
@@ -208,9 +203,7 @@ test('a container on another host loses no write if disk.img is replaced and the
   const remedy = await remedyFor('db');
   await writer.finish();
   await uses.ok('rm', 'user');
-  await waitFor('the volume is detached', async () => (await statusOf(stores, 'db')).attachedTo === '', {
-    timeoutMs: 60_000,
-  });
+  await waitFor('the volume is detached', async () => (await statusOf(stores, 'db')).attachedTo === '');
   // Both hosts refuse the volume, and name the remedy.
   for (const host of cluster.hosts) expect((await tryOn(host, 'db', 'true')).stderr).toContain(remedy);
   await stores.shellOk(remedy);
@@ -225,10 +218,8 @@ test('a container on another host keeps its data if somebody deletes the directo
   await startIdle(uses, 'user', 'db');
   await inside(uses, 'user', 'echo new > /data/file; sync /data/file');
   await stores.shellOk(`rm -r ${directory} && mv /var/lib/backup ${directory}`);
-  await waitFor(
-    'the status says what to do',
-    async () => (await statusOf(stores, 'db')).error.includes('copy their data out of them'),
-    { timeoutMs: 60_000 },
+  await waitFor('the status says what to do', async () =>
+    (await statusOf(stores, 'db')).error.includes('copy their data out of them'),
   );
   await inside(uses, 'user', 'echo newer >> /data/file; sync /data/file');
   expect(await inside(uses, 'user', 'cat /data/file')).toBe('new\nnewer');
@@ -282,15 +273,11 @@ test('after somebody restored an earlier state of the host with the data, contai
   // `two` gets an account that the earlier state does not know.
   await uses.ok('restart', '-t', '0', 'two');
   for (const name of ['one', 'two']) await inside(uses, name, 'echo late > /data/late; sync /data/late');
-  await waitFor(
-    'etcd knows that the target has admitted the account',
-    async () => {
-      const { id } = await statusOf(stores, 'later');
-      const records = await recordsOf(stores, `/openebs/attachments/${id}`);
-      return records.some(({ value }) => (value as { admitted?: boolean }).admitted === true);
-    },
-    { timeoutMs: 60_000 },
-  );
+  await waitFor('etcd knows that the target has admitted the account', async () => {
+    const { id } = await statusOf(stores, 'later');
+    const records = await recordsOf(stores, `/openebs/attachments/${id}`);
+    return records.some(({ value }) => (value as { admitted?: boolean }).admitted === true);
+  });
   await stores.powerOff();
   rmSync(join(stores.lib, 'openebs'), { recursive: true });
   renameSync(join(stores.lib, 'earlier'), join(stores.lib, 'openebs'));
@@ -304,7 +291,7 @@ test('after somebody restored an earlier state of the host with the data, contai
       `container ${name} gets I/O errors`,
       async () =>
         (await uses.docker('exec', name, 'sh', '-c', 'echo more > /data/more; sync /data/more')).code !== 0,
-      { timeoutMs: 90_000, everyMs: 500 },
+      { timeoutMs: LONG_WAIT_MS, everyMs: 500 },
     );
     await uses.ok('restart', '-t', '0', name);
     expect(await inside(uses, name, 'ls /data; cat /data/early')).toBe('early\nearly');

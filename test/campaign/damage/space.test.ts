@@ -3,7 +3,7 @@
  */
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
 import { importSoakImage, postgresPrograms as bin } from '../../soak/image.js';
-import { waitFor } from '../../support/exec.js';
+import { LONG_WAIT_MS, waitFor } from '../../support/exec.js';
 import { type LabHost, startLabHost } from '../../support/lab.js';
 import {
   createVolume,
@@ -118,9 +118,6 @@ test('other volumes automatically get the space of deleted files', async () => {
   await waitFor(
     'the xfs volume has its free space again',
     async () => (await freeMib('xfs')) > 0.75 * atFirst,
-    {
-      timeoutMs: 60_000,
-    },
   );
   await expectWritable();
 });
@@ -147,7 +144,7 @@ test('PostgreSQL survives a full disk and keeps all acknowledged transactions', 
   const sql = (text: string) =>
     host.docker('exec', 'pg', `${bin}/psql`, '-h', '/tmp', '-d', 'postgres', '-qAt', '-c', text);
   const answers = async () => (await sql('select 1')).code === 0;
-  await waitFor('PostgreSQL answers', answers, { timeoutMs: 90_000 });
+  await waitFor('PostgreSQL answers', answers, { timeoutMs: LONG_WAIT_MS });
   await sql('create table rows (n int, payload text)');
   let acknowledged = 0;
   for (let refused = false; !refused;) {
@@ -155,10 +152,10 @@ test('PostgreSQL survives a full disk and keeps all acknowledged transactions', 
     refused = (await sql(`insert into rows ${rows}`)).code !== 0;
     if (!refused) acknowledged += 100_000;
   }
-  await waitFor('PostgreSQL answers again', answers, { timeoutMs: 90_000 });
+  await waitFor('PostgreSQL answers again', answers, { timeoutMs: LONG_WAIT_MS });
   expect(Number((await sql('select count(*) from rows')).stdout)).toBeGreaterThanOrEqual(acknowledged);
   await waitFor('PostgreSQL can delete rows', async () => (await sql('truncate rows')).code === 0, {
-    timeoutMs: 90_000,
+    timeoutMs: LONG_WAIT_MS,
   });
   await waitFor(
     'PostgreSQL can write again',

@@ -7,7 +7,7 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
-import { waitFor } from '../../support/exec.js';
+import { LONG_WAIT_MS, waitFor } from '../../support/exec.js';
 import { type LabHost, liveRestore } from '../../support/lab.js';
 import { repository } from '../../support/lab-seed.js';
 import {
@@ -87,7 +87,8 @@ test('if the engine wrongly reports etcd and a target as exited, the plugin rest
   await writer.waitForPasses(1);
   const names = ['openebs-etcd', `openebs-target-${(await statusOf(host, 'db')).id}`];
   await markAsExited(...names);
-  for (const name of names) await waitFor(`${name} runs`, () => isRunning(name), { timeoutMs: 180_000 });
+  for (const name of names)
+    await waitFor(`${name} runs`, () => isRunning(name), { timeoutMs: LONG_WAIT_MS, ignoreErrors: true });
   await writer.waitForPasses(1);
   for (const name of names) await host.ok('restart', '-t', '1', name);
   await writer.waitForPasses(1);
@@ -104,7 +105,7 @@ test('if the engine wrongly reports an initiator as exited, the plugin reports t
   await waitFor(
     'the plugin reports the initiator',
     async () => (await askAdmin(host, '/v1/health')).includes(`as exited: ${name} (volume db)`),
-    { timeoutMs: 90_000 },
+    { timeoutMs: LONG_WAIT_MS, ignoreErrors: true },
   );
   const status = async () =>
     (await host.shell(`node ${repository}/build/docker-openebs openebs cluster status`)).stdout;

@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { waitFor } from '../../support/exec.js';
+import { LONG_WAIT_MS, waitFor } from '../../support/exec.js';
 import type { LabHost } from '../../support/lab.js';
 import {
   createVolume,
@@ -43,16 +43,16 @@ test('a writer waits without errors while its target restarts', async () => {
 test('a target whose process is killed restarts automatically', async () => {
   const pid = await host.ok('inspect', '--format', '{{.State.Pid}}', target);
   await host.shellOk(`kill -KILL ${pid}`);
-  await waitFor('the target runs again', isTargetRunning);
+  await waitFor('the target runs again', isTargetRunning, { ignoreErrors: true });
   await writer.waitForPasses();
 });
 
 test('a target that a user kills or removes is restarted', async () => {
   await host.ok('kill', target);
-  await waitFor('the target runs again', isTargetRunning, { timeoutMs: 60_000 });
+  await waitFor('the target runs again', isTargetRunning, { ignoreErrors: true });
   await writer.waitForPasses();
   await host.ok('rm', '-f', target);
-  await waitFor('the target exists again', isTargetRunning, { timeoutMs: 60_000 });
+  await waitFor('the target exists again', isTargetRunning, { ignoreErrors: true });
   await writer.waitForPasses();
 });
 
@@ -65,7 +65,7 @@ test('a target that dies together with containerd is restarted, even if the engi
     const { code, stdout } = await startedAt();
     return code === 0 && stdout !== before;
   };
-  await waitFor('the target has restarted', isAnother, { timeoutMs: 90_000 });
+  await waitFor('the target has restarted', isAnother, { timeoutMs: LONG_WAIT_MS });
   await writer.waitForPasses();
 });
 
@@ -80,11 +80,11 @@ test('the next container uses a backing file that was restored while nobody used
   await createVolume(host, 'restored', { size: '100M' });
   await runOn(host, 'restored', 'echo before > /data/note');
   const isFree = async () => (await statusOf(host, 'restored')).attachedTo === '';
-  await waitFor('the volume is detached', isFree, { timeoutMs: 60_000 });
+  await waitFor('the volume is detached', isFree);
   const { id } = await statusOf(host, 'restored');
   await host.shellOk(`cd /var/lib/openebs/pools/default/${id} && cp -a disk.img new && mv new disk.img`);
   expect(await runOn(host, 'restored', 'cat /data/note; echo after > /data/note; sync')).toBe('before');
-  await waitFor('the volume is detached again', isFree, { timeoutMs: 60_000 });
+  await waitFor('the volume is detached again', isFree);
   await host.ok('restart', '-t', '1', `openebs-target-${id}`);
   expect(await runOn(host, 'restored', 'cat /data/note')).toBe('after');
   await host.ok('volume', 'rm', 'restored');
@@ -118,6 +118,7 @@ test('a killed initiator leaves no loop device behind, and the volume works agai
     async () =>
       (await host.ok('inspect', '--format', '{{.State.Running}} {{.State.Pid}}', initiator)) !==
       `true ${pid}`,
+    { ignoreErrors: true },
   );
   await host.ok('rm', '-f', 'user');
   await runOn(host, 'cut', 'echo works > /data/again');
@@ -126,5 +127,6 @@ test('a killed initiator leaves no loop device behind, and the volume works agai
   await waitFor(
     'its loop device is free',
     async () => !['', bound].includes((await backing(device)) ?? 'free'),
+    { ignoreErrors: true },
   );
 });

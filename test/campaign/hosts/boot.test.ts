@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from 'vitest';
-import { sleep, waitFor } from '../../support/exec.js';
+import { LONG_WAIT_MS, sleep, waitFor } from '../../support/exec.js';
 import { createEngineProxy, type EngineProxy } from '../../support/engine-proxy.js';
 import { type LabHost, liveRestore, startLabHost } from '../../support/lab.js';
 import {
@@ -21,10 +21,6 @@ let host: LabHost;
 /** Service -> volume. Two services share one volume. */
 const services = { one: 'alpha', two: 'beta', three: 'gamma', four: 'delta', five: 'delta' };
 const names = Object.keys(services);
-/**
- * Usually 5 to 20 s are enough. The timeout is much longer, so that a disk that stalls for a minute does not fail these tests.
- */
-const RESTART_MS = 120_000;
 /**
  * Log messages of an engine that was killed during its start and does not know a container that containerd still has. It can
  * neither start nor remove such a container, whatever volumes it uses (seen with 20.10 in one of ten such starts).
@@ -71,7 +67,7 @@ async function expectRestarted(...more: string[]): Promise<void> {
       if (logs.join('\n') === right.join('\n')) return true;
       throw new Error(logs.join('\n'));
     },
-    { timeoutMs: RESTART_MS, everyMs: 500 },
+    { timeoutMs: LONG_WAIT_MS, everyMs: 500, ignoreErrors: true },
   );
 }
 
@@ -87,7 +83,7 @@ async function resetLogs(): Promise<void> {
           await inside(host, name, `echo start >/data/${name}; sync /data/${name}`);
           return true;
         },
-        { timeoutMs: RESTART_MS, everyMs: 500 },
+        { timeoutMs: LONG_WAIT_MS, everyMs: 500, ignoreErrors: true },
       ),
     ),
   );
@@ -96,8 +92,9 @@ async function resetLogs(): Promise<void> {
 
 async function waitUntilCreatable(): Promise<void> {
   await waitFor('volumes can be created', async () => (await tryCreate('probe')) === 0, {
-    timeoutMs: RESTART_MS,
+    timeoutMs: LONG_WAIT_MS,
     everyMs: 1000,
+    ignoreErrors: true,
   });
   await host.ok('volume', 'rm', 'probe');
 }
@@ -149,7 +146,7 @@ describe('with the etcd of the plugin', () => {
   });
 
   test('services restart with their data and their last writes after the engine restarts', async () => {
-    await host.stopEngine({ timeoutMs: 180_000 });
+    await host.stopEngine();
     await host.startEngine();
     await expectRestarted(...(liveRestore ? [] : ['last', 'start']));
   });
@@ -187,26 +184,30 @@ describe('with the etcd of the plugin', () => {
       if (logs.every((log) => expected.test(log))) return true;
       throw new Error(logs.join('\n'));
     };
-    await waitFor('all services run again', allRestarted, { timeoutMs: RESTART_MS }).catch(
-      async (reason: unknown) => {
-        const lost = host
-          .log()
-          .slice(before)
-          .split('\n')
-          .filter((line) => LOST_TRACK.test(line));
-        const down = (
-          await host.ok('ps', '-aq', '--no-trunc', '--filter', 'status=exited', '--filter', 'label=service')
-        )
-          .split('\n')
-          .filter((id) => id !== '');
-        if (down.length === 0 || down.some((id) => !lost.some((line) => line.includes(id)))) throw reason;
-        console.log(
-          'the engine cannot start some containers that containerd still has: rebooting, as docs/troubleshooting.md says',
-        );
-        await host.reboot(() => proxy.listen());
-        await waitFor('all services run again after a reboot', allRestarted, { timeoutMs: RESTART_MS });
-      },
-    );
+    await waitFor('all services run again', allRestarted, {
+      timeoutMs: LONG_WAIT_MS,
+      ignoreErrors: true,
+    }).catch(async (reason: unknown) => {
+      const lost = host
+        .log()
+        .slice(before)
+        .split('\n')
+        .filter((line) => LOST_TRACK.test(line));
+      const down = (
+        await host.ok('ps', '-aq', '--no-trunc', '--filter', 'status=exited', '--filter', 'label=service')
+      )
+        .split('\n')
+        .filter((id) => id !== '');
+      if (down.length === 0 || down.some((id) => !lost.some((line) => line.includes(id)))) throw reason;
+      console.log(
+        'the engine cannot start some containers that containerd still has: rebooting, as docs/troubleshooting.md says',
+      );
+      await host.reboot(() => proxy.listen());
+      await waitFor('all services run again after a reboot', allRestarted, {
+        timeoutMs: LONG_WAIT_MS,
+        ignoreErrors: true,
+      });
+    });
   });
 
   test('services restart after two power failures even if the etcd container was removed', async () => {
@@ -217,7 +218,7 @@ describe('with the etcd of the plugin', () => {
     await waitFor(
       'all services run again',
       async () => (await Promise.all(names.map(logOf))).every((log) => /^start start( start)?$/.test(log)),
-      { timeoutMs: RESTART_MS },
+      { timeoutMs: LONG_WAIT_MS, ignoreErrors: true },
     );
     await waitUntilCreatable();
   });
@@ -252,12 +253,26 @@ describe('with an external etcd', () => {
   }
 
   beforeAll(async () => {
-    host = await startProductHost({ name: 'far-etcd' }, { ETCD_ENDPOINTS: endpoint });
+    host = await startProductHost({ name: 'far-etcd', skipsWait: true }, { ETCD_ENDPOINTS: endpoint });
     await startEtcd();
-    await waitFor('the volume can be created', async () => {
-      await host.ok('volume', 'create', '-d', 'openebs', '--label', 'team=blue', '-o', 'size=200M', 'alpha');
-      return true;
-    });
+    await waitFor(
+      'the volume can be created',
+      async () => {
+        await host.ok(
+          'volume',
+          'create',
+          '-d',
+          'openebs',
+          '--label',
+          'team=blue',
+          '-o',
+          'size=200M',
+          'alpha',
+        );
+        return true;
+      },
+      { ignoreErrors: true },
+    );
     await startService('one', 'alpha');
   });
 
@@ -266,10 +281,13 @@ describe('with an external etcd', () => {
   });
 
   test('a service restarts with its data after a reboot while etcd is unavailable, and its volume keeps its labels', async () => {
-    await waitFor('the service has started', async () => (await logOf('one')) === 'start');
+    await waitFor('the service has started', async () => (await logOf('one')) === 'start', {
+      ignoreErrors: true,
+    });
     await host.reboot();
     await waitFor('the service has restarted', async () => (await logOf('one')) === 'start start', {
-      timeoutMs: RESTART_MS,
+      timeoutMs: LONG_WAIT_MS,
+      ignoreErrors: true,
     });
     const shown = '{{.Labels.team}} {{.Options.size}} {{.Status.fs}} {{.Status.mountsHere}}';
     expect(await host.ok('volume', 'inspect', '--format', shown, 'alpha')).toBe('blue 200M ext4 1');

@@ -63,7 +63,7 @@ test('the plugin passes the conformance suite, also while etcd is suspended', as
   // connections open and close all the time.
   expect(await host.pluginPid()).toBe(plugin);
   await waitFor('the plugin has closed its file descriptors', async () => (await descriptors()) <= open + 4, {
-    timeoutMs: 60_000,
     everyMs: 1000,
+    ignoreErrors: true,
   });
 }, 420_000);

@@ -6,7 +6,7 @@ import { startProductHost } from '../../support/product.js';
 const SLOW_SECONDS = 32;
 
 test('the first create waits for an etcd that starts slowly', async () => {
-  const host = await startProductHost({ name: 'slow' });
+  const host = await startProductHost({ name: 'slow', skipsWait: true });
   onTestFinished(() => host.close());
   await host.shellOk('until pkill -STOP -x etcd; do sleep 0.005; done');
   const [created] = await Promise.all([

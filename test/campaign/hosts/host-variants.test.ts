@@ -1,7 +1,7 @@
 /** The plugin on hosts and engines with an unusual setup. */
 import { dirname } from 'node:path';
 import { afterEach, expect, test } from 'vitest';
-import { waitFor } from '../../support/exec.js';
+import { LONG_WAIT_MS, waitFor } from '../../support/exec.js';
 import { checksOf, withCli } from '../../support/cli.js';
 import { type LabHost, startLabHost } from '../../support/lab.js';
 import {
@@ -42,7 +42,7 @@ test("volumes work, also after a reboot, on a host without storage tools and wit
   await waitFor(
     'the container has restarted with its volume',
     async () => (await inside(host, 'user', 'cat /data/note')) === 'ext4',
-    { timeoutMs: 60_000 },
+    { ignoreErrors: true },
   );
   for (const fs of ['xfs', 'btrfs']) expect(await runOn(host, fs, 'cat /data/note')).toBe(fs);
   await host.ok('rm', '-f', 'user');
@@ -135,8 +135,6 @@ test('a bind mount below the Mountpoint of a volume that is not mounted fails, a
   await waitFor(
     'the mountpoint is gone',
     async () => (await host.shell(`test -e ${dirname(mountpoint)}`)).code === 1,
-    {
-      timeoutMs: 90_000,
-    },
+    { timeoutMs: LONG_WAIT_MS },
   );
 });

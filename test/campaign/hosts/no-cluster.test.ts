@@ -2,8 +2,8 @@
 import { existsSync, readdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import type { ClusterMessage } from '../../../src/admin/messages.js';
-import { waitFor } from '../../support/exec.js';
+import type { ClusterMessage } from '../../../src/admin/messages/cluster.js';
+import { LONG_WAIT_MS, waitFor } from '../../support/exec.js';
 import type { LabHost } from '../../support/lab.js';
 import { repository } from '../../support/lab-seed.js';
 import {
@@ -64,7 +64,7 @@ async function changeSettings(...settings: string[]): Promise<void> {
 
 const checkVolumes = async () => {
   await waitFor('the plugin reports no problem', async () => (await problems()).length === 0, {
-    timeoutMs: 60_000,
+    ignoreErrors: true,
   });
   await createVolume(host, 'more', { size: '200M' });
   // An engine can drop the mounts of a plugin that has just started. The plugin notices this within seconds and restarts.
@@ -72,10 +72,10 @@ const checkVolumes = async () => {
     'a container has written',
     async () => {
       const { stdout, stderr } = await tryOn(host, 'more', 'echo well > /data/x; cat /data/x');
-      if (stdout.trim() !== 'well') throw new Error(stderr + stdout);
+      if (stdout.trim() !== 'well') expect.fail(stderr + stdout);
       return true;
     },
-    { timeoutMs: 60_000, everyMs: 1000 },
+    { everyMs: 1000 },
   );
   await host.ok('volume', 'rm', 'more');
 };
@@ -95,9 +95,7 @@ test('volumes and the registrator work without etcd', async () => {
     'db:/data',
     'lab',
   );
-  await waitFor('the container is registered', async () => (await registered('lab')).length === 1, {
-    timeoutMs: 30_000,
-  });
+  await waitFor('the container is registered', async () => (await registered('lab')).length === 1);
   const kept = (await recordsOf(host)).map(({ key }) => key.split('/').slice(0, 3).join('/'));
   for (const kind of [
     'cluster',
@@ -145,9 +143,7 @@ test('volumes, records and registrations survive restarts and crashes of the plu
     await waitFor(
       `${what}: the container is registered`,
       async () => (await registered('lab')).length === 1,
-      {
-        timeoutMs: 90_000,
-      },
+      { timeoutMs: LONG_WAIT_MS, ignoreErrors: true },
     );
     expect(await inside(host, 'web', 'cat /data/note'), what).toBe('kept');
     expect(await permanentRecords(), what).toEqual(before);
@@ -163,7 +159,7 @@ test('the registration of a container is removed even if the container ended whi
   await host.ok('rm', '-f', 'web');
   await host.ok('plugin', 'enable', 'openebs');
   await waitFor('the registration is removed', async () => (await registered('lab')).length === 0, {
-    timeoutMs: 60_000,
+    ignoreErrors: true,
   });
   const events = await recordsOf(host, '/openebs/events/');
   expect(JSON.stringify(events)).toContain('"web"');
@@ -174,8 +170,10 @@ test('CLUSTER=etcd is rejected while volumes are recorded in the state file, and
   await changeSettings('CLUSTER=etcd');
   const why =
     /CLUSTER=etcd, but 1 volume\(s\) are recorded in \/var\/lib\/openebs\/local, .*openebs CLUSTER=none/;
-  await waitFor('the plugin reports the problem', async () =>
-    (await problems()).some((problem) => why.test(problem)),
+  await waitFor(
+    'the plugin reports the problem',
+    async () => (await problems()).some((problem) => why.test(problem)),
+    { ignoreErrors: true },
   );
   expect((await host.docker('volume', 'create', '-d', 'openebs', 'new')).stderr).toMatch(why);
   expect(await volumes()).toBe('db');
@@ -195,8 +193,11 @@ test('a damaged state file is reported, known volumes are still listed, and the 
   garbled[100]! ^= 1;
   writeFileSync(state(), garbled);
   await host.ok('plugin', 'enable', 'openebs');
-  await waitFor('the plugin reports the problem', async () =>
-    (await problems()).some((problem) => problem.includes('/var/lib/openebs/local/state: it is damaged')),
+  await waitFor(
+    'the plugin reports the problem',
+    async () =>
+      (await problems()).some((problem) => problem.includes('/var/lib/openebs/local/state: it is damaged')),
+    { ignoreErrors: true },
   );
   expect((await host.docker('volume', 'create', '-d', 'openebs', 'new')).stderr).toContain('is damaged');
   expect(await volumes()).toBe('db');
@@ -215,8 +216,10 @@ test('a missing state file is not replaced by an empty one while there are volum
   await host.shellOk('mv /var/lib/openebs/local /var/lib/saved');
   await host.ok('plugin', 'enable', 'openebs');
   const why = 'the file in /var/lib/openebs/local has no record of the cluster, but this host knows 1 volume';
-  await waitFor('the plugin reports the problem', async () =>
-    (await problems()).some((problem) => problem.includes(why)),
+  await waitFor(
+    'the plugin reports the problem',
+    async () => (await problems()).some((problem) => problem.includes(why)),
+    { ignoreErrors: true },
   );
   expect((await host.docker('volume', 'create', '-d', 'openebs', 'new')).stderr).toContain(why);
   expect(await volumes()).toBe('db');
@@ -235,8 +238,10 @@ test('CLUSTER can be changed in both directions, but not while volumes are recor
   await runOn(host, 'db', 'echo etcd > /data/note; sync /data/note');
   await changeSettings('CLUSTER=none');
   const why = /CLUSTER=none, but 1 volume\(s\) are recorded in etcd, .*openebs CLUSTER=etcd/;
-  await waitFor('the plugin reports the problem', async () =>
-    (await problems()).some((problem) => why.test(problem)),
+  await waitFor(
+    'the plugin reports the problem',
+    async () => (await problems()).some((problem) => why.test(problem)),
+    { ignoreErrors: true },
   );
   expect((await host.docker('volume', 'create', '-d', 'openebs', 'new')).stderr).toMatch(why);
   expect(await volumes()).toBe('db');

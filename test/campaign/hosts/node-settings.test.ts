@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import type { NodeMessage, NodesMessage } from '../../../src/admin/messages.js';
+import type { NodeMessage, NodesMessage } from '../../../src/admin/messages/nodes.js';
 import { waitFor } from '../../support/exec.js';
 import { admin } from '../../support/forming.js';
 import type { LabHost } from '../../support/lab.js';
@@ -28,11 +28,8 @@ test('labels that are set through the API override those of NODE_LABELS until th
       async () =>
         JSON.stringify(Object.entries((await self()).labels).sort()) ===
         JSON.stringify(Object.entries(labels).sort()),
-      { timeoutMs: 10_000 },
     );
-  await waitFor('the node has a record', async () => (await self()).labels['rack'] === '1', {
-    timeoutMs: 60_000,
-  });
+  await waitFor('the node has a record', async () => (await self()).labels['rack'] === '1');
   await set({ labels: { rack: '2', disk: 'ssd' } });
   await shown({ rack: '2', site: 'here', disk: 'ssd' });
   await set({ labels: { rack: null } });

@@ -1,6 +1,6 @@
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
 import { killAndWait } from '../../support/crash.js';
-import { sleep, waitFor } from '../../support/exec.js';
+import { LONG_WAIT_MS, sleep, waitFor } from '../../support/exec.js';
 import type { LabHost } from '../../support/lab.js';
 import {
   createVolume,
@@ -46,7 +46,9 @@ test('a container writes without errors while the plugin is killed 12 times', as
     await killAndWait(host);
     await sleep((round % 4) * 300);
   }
-  await waitFor('the plugin answers', async () => (await statusOf(host, 'loaded')).state !== '');
+  await waitFor('the plugin answers', async () => (await statusOf(host, 'loaded')).state !== '', {
+    ignoreErrors: true,
+  });
   await writer.waitForPasses();
   await startIdle(host, 'second', 'loaded');
   await host.ok('stop', 'second');
@@ -93,9 +95,7 @@ test('the plugin starts containers with "--restart always" that could not start 
   await waitFor(
     'the service runs',
     async () => (await inside(host, 'service', 'cat /data/kept')) === 'kept',
-    {
-      timeoutMs: 90_000,
-    },
+    { timeoutMs: LONG_WAIT_MS, ignoreErrors: true },
   );
   expect(await host.ok('inspect', '--format', '{{.State.Running}}', 'manual')).toBe('false');
   await host.ok('rm', '-f', 'service', 'manual');

@@ -1,6 +1,6 @@
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { waitFor } from '../../support/exec.js';
+import { LONG_WAIT_MS, waitFor } from '../../support/exec.js';
 import { type LabHost, startLabHost } from '../../support/lab.js';
 import { installFromRegistry, startRegistry } from '../../support/lab-seed.js';
 import { laterImage, laterName, laterVersion, registryWithLater } from '../../support/plugin-variant.js';
@@ -70,7 +70,7 @@ async function waitUntilDetached(volume: string): Promise<void> {
         !(await host.ok('ps', '--format', '{{.Names}}')).includes(`initiator-${status.id}`)
       );
     },
-    { timeoutMs: 150_000, everyMs: 500 },
+    { timeoutMs: LONG_WAIT_MS, everyMs: 500 },
   );
 }
 
@@ -139,18 +139,17 @@ test('volumes in use keep working during an upgrade of the plugin, and use the n
   await writer.waitForPasses(1);
   await host.ok('plugin', 'enable', 'openebs');
 
-  await waitFor('the record of this node names the new version', async () =>
-    JSON.stringify(await recordsOf(host)).includes(`"pluginVersion":"${laterVersion}"`),
+  await waitFor(
+    'the record of this node names the new version',
+    async () => JSON.stringify(await recordsOf(host)).includes(`"pluginVersion":"${laterVersion}"`),
+    { ignoreErrors: true },
   );
   // A container that starts after the upgrade uses the device that was attached before.
   await startIdle(host, 'second', 'busy');
   await waitFor(
     'a volume that is not in use runs the new image',
     async () => (await imageOf(host, kept)) === laterImage,
-    {
-      timeoutMs: 120_000,
-      everyMs: 500,
-    },
+    { timeoutMs: LONG_WAIT_MS, everyMs: 500, ignoreErrors: true },
   );
   expect(await runOn(host, 'kept', 'cat /data/note')).toBe('kept');
   await waitFor(
@@ -162,7 +161,7 @@ test('volumes in use keep working during an upgrade of the plugin, and use the n
         image.older.map(({ container }) => container).join() === [...busy].sort().join()
       );
     },
-    { timeoutMs: 60_000, everyMs: 500 },
+    { everyMs: 500 },
   );
   expect(await Promise.all(busy.map((container) => imageOf(host, container)))).toEqual([older, older]);
   expect(await Promise.all(busy.map(lifeOf))).toEqual(before);
@@ -183,10 +182,7 @@ test('volumes in use keep working during an upgrade of the plugin, and use the n
   await waitFor(
     'the older image is removed',
     async () => !(await host.ok('image', 'ls', '--format', '{{.Repository}}:{{.Tag}}')).includes(older),
-    {
-      timeoutMs: 60_000,
-      everyMs: 500,
-    },
+    { everyMs: 500 },
   );
   await waitUntilDetached('gone');
   expect(await health()).toMatchObject({ healthy: true });

@@ -6,7 +6,7 @@
  *     PREVIOUS_PLUGIN=/tmp/previous/build/plugin make test ONLY=previous-version
  */
 import { afterAll, expect, test } from 'vitest';
-import { waitFor } from '../../support/exec.js';
+import { LONG_WAIT_MS, waitFor } from '../../support/exec.js';
 import { admin, clusterOf } from '../../support/forming.js';
 import { pluginFolder } from '../../support/lab-seed.js';
 import { type LabHost, startLabHost } from '../../support/lab.js';
@@ -38,7 +38,7 @@ async function install(on: LabHost, folder: string): Promise<void> {
       ({ healthy }) => healthy,
       () => false,
     );
-  await waitFor('the plugin is healthy', isHealthy, { timeoutMs: 180_000 });
+  await waitFor('the plugin is healthy', isHealthy, { timeoutMs: LONG_WAIT_MS, ignoreErrors: true });
 }
 
 test.skipIf(previous === undefined)(
@@ -58,7 +58,7 @@ test.skipIf(previous === undefined)(
         () => undefined,
       );
     await waitFor('other hosts can join', async () => (await addressOf()) === advertise, {
-      timeoutMs: 120_000,
+      timeoutMs: LONG_WAIT_MS,
     });
     await admin(on, 'POST', '/v1/cluster/tokens', {});
     const writers = [await startWriter(on, 'writer-1', 'direct'), await startWriter(on, 'writer-2', 'iscsi')];

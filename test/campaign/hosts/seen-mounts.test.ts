@@ -4,7 +4,7 @@
  * starts.
  */
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { waitFor } from '../../support/exec.js';
+import { LONG_WAIT_MS, waitFor } from '../../support/exec.js';
 import { type LabHost, liveRestore } from '../../support/lab.js';
 import {
   createVolume,
@@ -64,23 +64,21 @@ test('if the engine was killed and then does not see the mounts of the plugin, t
   if (liveRestore) await host.shellOk(`kill -KILL ${String(pid)}`);
   await loseMounts(1);
   await host.startEngine();
-  await waitFor('the plugin has restarted itself', () => countInLog(RESTARTS) === 1, { timeoutMs: 60_000 });
+  await waitFor('the plugin has restarted itself', () => countInLog(RESTARTS) === 1);
   await waitFor(
     'the container runs again with its data',
     async () => (await inside(host, 'user', 'cat /data/note')) === 'kept',
-    { timeoutMs: 90_000, everyMs: 1000 },
+    { timeoutMs: LONG_WAIT_MS, everyMs: 1000, ignoreErrors: true },
   );
   expect(await host.shellOk('ls /run/lose')).toBe('');
   expect(countInLog(RESTARTS)).toBe(1);
   // The container's first start failed, which removed the mount from before the kill. Its next start created a mount with
   // another ID.
   await waitFor('exactly one mount is counted', async () => (await statusOf(host, 'db')).mountsHere === 1, {
-    timeoutMs: 120_000,
+    timeoutMs: LONG_WAIT_MS,
     everyMs: 1000,
   });
-  await waitFor('other containers start', async () => (await tryOn(host, 'db', 'true')).code === 0, {
-    timeoutMs: 60_000,
-  });
+  await waitFor('other containers start', async () => (await tryOn(host, 'db', 'true')).code === 0);
   await host.ok('rm', '-f', 'user');
 });
 
@@ -97,7 +95,7 @@ test('if the engine still does not see the mounts after the plugin has restarted
     'the plugin reports that the engine does not see its mounts',
     async () =>
       /the Docker engine does not see the mounts of the plugin[^"]*/.exec(await health())?.[0] ?? false,
-    { timeoutMs: 60_000, everyMs: 1000 },
+    { everyMs: 1000, ignoreErrors: true },
   );
   expect(problem).toContain('Run docker plugin disable -f openebs, then docker plugin enable openebs');
   expect(countInLog(RESTARTS)).toBe(before + 1);
@@ -106,8 +104,8 @@ test('if the engine still does not see the mounts after the plugin has restarted
   await disablePlugin(host);
   await host.ok('plugin', 'enable', 'openebs');
   await waitFor('the plugin is healthy', async () => (await health()).includes('"healthy":true'), {
-    timeoutMs: 60_000,
     everyMs: 1000,
+    ignoreErrors: true,
   });
   await runOn(host, 'live', 'true');
 });

@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { exec, failure, waitFor } from '../../support/exec.js';
+import { LONG_WAIT_MS, exec, failure, waitFor } from '../../support/exec.js';
 import { liveRestore, type LabHost } from '../../support/lab.js';
 import {
   createVolume,
@@ -42,7 +42,9 @@ async function startDatabase(name: string, volume: string): Promise<void> {
     while :; do sleep 1 & wait $!; done`;
   const where = ['--restart', 'always', '--network', 'none', '-v', `${volume}:/data`, '--stop-timeout', '60'];
   await host.ok('run', '-d', '--name', name, ...where, 'lab', 'sh', '-c', script);
-  await waitFor(`${name} has started`, async () => (await inside(host, name, 'cat /data/log')) === 'start');
+  await waitFor(`${name} has started`, async () => (await inside(host, name, 'cat /data/log')) === 'start', {
+    ignoreErrors: true,
+  });
 }
 
 /** Checks that the file system on the volume's disk was unmounted cleanly. The volume must not be in use. */
@@ -74,14 +76,14 @@ test.skipIf(liveRestore)(
       await startDatabase(`db-${type}`, type);
       disks.push([type, poolFile(host, await statusOf(host, type))]);
     }
-    await host.stopEngine({ timeoutMs: 180_000 });
+    await host.stopEngine();
     for (const [type, disk] of disks) await expectClean(type, disk);
     await host.startEngine();
     for (const type of types) {
       await waitFor(
         `the database on ${type} has restarted`,
         async () => (await inside(host, `db-${type}`, 'cat /data/log')) === 'start\nlast\nstart',
-        { timeoutMs: 60_000 },
+        { ignoreErrors: true },
       );
       expect(await inside(host, `db-${type}`, 'stat -c %s /data/dirty5')).toBe(String(4 * 1024 ** 2));
     }
@@ -118,7 +120,7 @@ describe('while a container writes', () => {
     expect(stopped, 'docker stop waits for the writer').toBe(false);
     expect((await stopping).code).toBe(0);
     await waitFor('the target runs again', async () => (await state(target)) === 'running', {
-      timeoutMs: 60_000,
+      ignoreErrors: true,
     });
     await writer.waitForPasses();
     expect((await statusOf(host, 'loaded')).repaired).toMatch(/openebs-target-.*was not running/);
@@ -158,9 +160,7 @@ describe('while a container writes', () => {
     await waitFor(
       'the volume works again',
       async () => (await runOn(host, 'loaded', 'ls /data/load')) !== '',
-      {
-        timeoutMs: 120_000,
-      },
+      { timeoutMs: LONG_WAIT_MS, ignoreErrors: true },
     );
     await verifyWritten(host, 'loaded');
   });

@@ -59,7 +59,9 @@ test('case 24: the certificate authority is rotated while clients write, even if
   const { id } = await clusterOf(a);
   const began = performance.now();
   const rotating = openebs(a, `cluster ca --rotate --confirm ${String(id)}`);
-  await waitFor('the rotation is in progress', async () => (await authorityOf(b)).rotation !== null);
+  await waitFor('the rotation is in progress', async () => (await authorityOf(b)).rotation !== null, {
+    ignoreErrors: true,
+  });
   await c.killPlugin();
   await writer.waitForPasses();
   const { code, stdout, stderr } = await rotating;

@@ -4,7 +4,6 @@
  */
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { openebs, tokenIn, withCli } from '../../support/cli.js';
-import { waitFor } from '../../support/exec.js';
 import { closeAll, clusterOf, GRACE, waitForFormation, waitForVoters } from '../../support/forming.js';
 import type { LabHost } from '../../support/lab.js';
 import { createVolume, runOn, startProductHost } from '../../support/product.js';
@@ -20,8 +19,6 @@ beforeAll(async () => {
   for (const name of ['begin-a', 'begin-b', 'begin-late'])
     hosts.push(await startProductHost({ name, bootScript: withCli() }, GRACE));
   [a, b, late] = hosts as [LabHost, LabHost, LabHost];
-  for (const host of hosts)
-    await waitFor(`the etcd of ${host.name} serves`, async () => (await clusterOf(host)).etcd.usable);
 }, 600_000);
 
 afterAll(async () => {
@@ -98,7 +95,7 @@ test('case 3: a cluster with fewer hosts than requested works, reports how many 
   const lacking = await openebs(a, 'cluster status');
   expect(lacking.stdout).toMatch(/[12] voters?, 3 requested|does not answer|is unavailable/);
   await late.powerOn();
-  await waitForVoters(a, 3, 180_000);
+  await waitForVoters(a, 3);
   expect(await runOn(late, 'db', 'cat /data/word')).toBe('word');
   expect((await openebs(late, 'cluster status')).stdout).toContain('All is well.');
 });

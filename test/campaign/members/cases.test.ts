@@ -5,8 +5,8 @@
 import { cpSync, existsSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import type { NewTokenMessage } from '../../../src/admin/messages.js';
-import { sleep, waitFor } from '../../support/exec.js';
+import type { NewTokenMessage } from '../../../src/admin/messages/cluster.js';
+import { LONG_WAIT_MS, sleep, waitFor } from '../../support/exec.js';
 import {
   admin,
   closeAll,
@@ -51,7 +51,7 @@ afterAll(() => closeAll(hosts));
 
 /** Waits until all voters are healthy, and returns which hosts are voters and spares. */
 async function currentRoles(): Promise<{ voters: LabHost[]; spares: LabHost[]; ids: string[] }> {
-  const { members } = await waitForVoters(hosts[0]!, 3, 180_000);
+  const { members } = await waitForVoters(hosts[0]!, 3);
   const has = (host: LabHost) => runsOneOf(host, members);
   return {
     voters: hosts.filter(has),
@@ -135,7 +135,6 @@ test('case 4: a host does not start etcd with data that was copied from another 
       copy,
       'the host has a cluster of its own',
       ({ role }, { etcd }) => role === 'alone' && etcd.usable,
-      180_000,
     );
   await isAlone();
   // case 25: a host that leaves twice.
@@ -165,9 +164,7 @@ test('case 4: a host that has the data of another member gets a new member', asy
   await waitFor(
     'the plugin has moved the data aside',
     () => existsSync(join(victim.lib, 'openebs/etcd/former')),
-    {
-      timeoutMs: 120_000,
-    },
+    { timeoutMs: LONG_WAIT_MS },
   );
   await waitForVoters(other, 3);
 });
@@ -199,10 +196,10 @@ test('case 19: the number of voters changes from three to five and back, one mem
     }
   })();
   await admin(a, 'POST', '/v1/cluster/voters', { voters: 5 });
-  await waitForVoters(a, 5, 240_000);
+  await waitForVoters(a, 5);
   const leader = await leaderAmong(hosts);
   await admin(a, 'POST', '/v1/cluster/voters', { voters: 3 });
-  await waitForVoters(a, 3, 240_000);
+  await waitForVoters(a, 3);
   watching.on = false;
   await watch;
   console.log(`voters+learners: ${counts.join(' ')}`);
@@ -229,6 +226,7 @@ test('case 25: after a restart of the engine, the plugin answers calls at once e
   await waitFor(
     'the plugin answers on its socket',
     async () => 'Capabilities' in (await driverCall(stays, 'Capabilities', {})),
+    { ignoreErrors: true },
   );
   const listened = performance.now();
   const answer = await driverCall(stays, 'Get', { Name: 'of-its-own' });

@@ -5,10 +5,10 @@
 import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import type { FormationMessage } from '../../../src/admin/messages.js';
+import type { FormationMessage } from '../../../src/admin/messages/cluster.js';
 import type { FailPoint } from '../../../src/lib/fail-points.js';
 import { arm, disarm, hasFired, startCrashHost } from '../../support/crash.js';
-import { waitFor } from '../../support/exec.js';
+import { LONG_WAIT_MS, waitFor } from '../../support/exec.js';
 import {
   admin,
   closeAll,
@@ -66,7 +66,7 @@ async function killAt(point: FailPoint, who: readonly LabHost[]): Promise<[LabHo
   for (const host of who) arm(host, { action: 'kill', point });
   const host = await waitFor(`the plugin of one host is ${point}`, () => who.find(hasFired), {
     everyMs: 20,
-    timeoutMs: 120_000,
+    timeoutMs: LONG_WAIT_MS,
   });
   for (const other of who) disarm(other);
   console.log(`${host.name}: killed ${point}`);
@@ -85,7 +85,7 @@ async function waitForRestart(host: LabHost, killed: number): Promise<void> {
       if (enabled === 'false') await host.ok('plugin', 'enable', 'openebs');
       return (await host.pluginPid()) !== killed && (await clusterOf(host)).node !== '';
     },
-    { timeoutMs: 120_000 },
+    { timeoutMs: LONG_WAIT_MS, ignoreErrors: true },
   );
 }
 
@@ -93,7 +93,7 @@ const transitionFile = (host: LabHost) => join(host.lib, 'openebs/transition.jso
 
 /** Checks that each host has the role that the list of members shows, and no remains of an earlier role. */
 async function expectNothingLeft(): Promise<void> {
-  const { members } = await waitForVoters(a, 3, 180_000);
+  const { members } = await waitForVoters(a, 3);
   const cluster = (await clusterOf(a)).id;
   for (const host of hosts) {
     const isMember = runsOneOf(host, members);
@@ -102,7 +102,6 @@ async function expectNothingLeft(): Promise<void> {
       `the host is ${isMember ? 'a voter' : 'a spare'} without a problem`,
       ({ role, problem }: FormationMessage, { id, etcd }) =>
         role === (isMember ? 'voter' : 'spare') && problem === null && id === cluster && etcd.usable,
-      120_000,
     );
     const containers = await host.ok('ps', '-aq', '-f', 'label=openebs.role=etcd');
     expect(containers.split('\n').filter((line) => line !== '')).toHaveLength(isMember ? 1 : 0);
@@ -121,15 +120,15 @@ async function drain(host: LabHost, drained: boolean): Promise<void> {
   await waitFor(
     `the drained state of ${host.name} is changed`,
     () => admin<unknown>(a, 'POST', `/v1/nodes/${node}/settings`, { drained }).then(() => true),
-    { timeoutMs: 60_000 },
+    { ignoreErrors: true },
   );
 }
 
 /** Moves an etcd member to another host by draining its host. */
 async function moveMember(from: LabHost, to: LabHost): Promise<void> {
   await drain(from, true);
-  await waitForFormation(to, 'the host is a voter', ({ role }) => role === 'voter', 240_000);
-  await waitForFormation(from, 'the host is a spare', ({ role }) => role === 'spare', 240_000);
+  await waitForFormation(to, 'the host is a voter', ({ role }) => role === 'voter');
+  await waitForFormation(from, 'the host is a spare', ({ role }) => role === 'spare');
   await drain(from, false);
 }
 
@@ -214,7 +213,6 @@ test('case 10: a member that lost its container and data is replaced even if the
       a,
       'the lost member is removed',
       ({ members: now }) => now.length > 0 && !now.some(({ id }) => id === gone.id),
-      180_000,
     );
   });
   await expectNothingLeft();
@@ -233,7 +231,6 @@ test.each(points)(
       spare,
       'the host has a cluster of its own',
       ({ role, advertise }, { etcd }) => role === 'alone' && advertise === null && etcd.usable,
-      180_000,
     );
     expect(existsSync(transitionFile(spare))).toBe(false);
     expect((await recordsOf(a, '/openebs/peers/')).map(({ key }) => key)).not.toContain(

@@ -24,7 +24,7 @@ beforeAll(async () => {
     hosts.push(await startProductHost({ name, bootScript: withCli() }));
   const token = await initCluster(hosts[0]!);
   for (const host of hosts.slice(1)) await joinCluster(host, token);
-  await waitForVoters(hosts[0]!, 3, 180_000);
+  await waitForVoters(hosts[0]!, 3);
 }, 600_000);
 
 afterAll(() => closeAll(hosts));
@@ -37,8 +37,8 @@ async function expectReplaced(host: LabHost, former: string | undefined): Promis
   expect(former).toBeDefined();
   const isGone = ({ members }: { members: readonly { id: string }[] }) =>
     members.length > 0 && members.every(({ id }) => id !== former);
-  await waitForFormation(host, 'its former member is removed', isGone, 150_000);
-  await waitForVoters(host, 3, 120_000);
+  await waitForFormation(host, 'its former member is removed', isGone);
+  await waitForVoters(host, 3);
 }
 
 /** Runs the script in the data directory of the member, and then kills etcd. Its container starts it again. */

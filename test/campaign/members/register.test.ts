@@ -72,16 +72,16 @@ test('case 13: a leader that loses its power is replaced, and the other voters a
   const gone = await leaderAmong(voters);
   const others = voters.filter((host) => host !== gone);
   await gone.powerOff();
-  const replaced = waitForFormation(spare, 'the spare is a voter', ({ role }) => role === 'voter', 240_000);
+  const replaced = waitForFormation(spare, 'the spare is a voter', ({ role }) => role === 'voter');
   await register.waitForWrites(others);
   await replaced;
   await register.waitForWrites(others);
-  await waitForVoters(spare, 3, 120_000);
+  await waitForVoters(spare, 3);
   await gone.powerOn();
-  await waitForFormation(gone, 'the replaced host is a spare', ({ role }) => role === 'spare', 180_000);
+  await waitForFormation(gone, 'the replaced host is a spare', ({ role }) => role === 'spare');
   register.start(gone);
   await register.waitForWrites(voters);
-  await waitForVoters(spare, 3, 120_000);
+  await waitForVoters(spare, 3);
 }, 900_000);
 
 test('all calls of the clients are linearizable, and each acknowledged write was applied exactly once', async () => {

@@ -4,7 +4,7 @@
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import type { MemberMessage } from '../../../src/admin/messages.js';
-import { waitFor } from '../../support/exec.js';
+import { LONG_WAIT_MS, waitFor } from '../../support/exec.js';
 import {
   admin,
   askEtcd,
@@ -101,7 +101,9 @@ test('case 21: writes of a suspended host are rejected after another host has ta
   const next = voters.find((host) => host !== leader)!;
   const stale = start(leader);
   // On a busy machine the program needs a minute to start.
-  await waitFor('the first client holds the lock', () => stale.written().length > 5, { timeoutMs: 240_000 });
+  await waitFor('the first client holds the lock', () => stale.written().length > 5, {
+    timeoutMs: LONG_WAIT_MS,
+  });
   const successor = start(next);
 
   const suspended = [await etcdPid(leader), await leader.pluginPid(), stale.lines()[0]!.pid].join(' ');
@@ -185,18 +187,17 @@ test('case 11: a new member that never catches up is replaced by one on another 
       seen.add(voterIds(members).join());
       return !members.some((member) => runsOneOf(slow, [member]));
     },
-    2 * STALL_MS,
+    STALL_MS + LONG_WAIT_MS,
   );
   expect([...seen]).toEqual([before.join()]);
   await register.waitForWrites(voters);
-  await waitForFormation(other, 'the other host is a voter', ({ role }) => role === 'voter', 240_000);
-  await waitForFormation(leaving, 'the drained host is a spare', ({ role }) => role === 'spare', 240_000);
+  await waitForFormation(other, 'the other host is a voter', ({ role }) => role === 'voter');
+  await waitForFormation(leaving, 'the drained host is a spare', ({ role }) => role === 'spare');
   await slow.shellOk('iptables -w -F INPUT');
   await waitForFormation(
     slow,
     'the slow host is a spare without a problem',
     ({ role, problem }) => role === 'spare' && problem === null,
-    240_000,
   );
   await drain(false);
   await waitForVoters(hosts[0]!, 3);

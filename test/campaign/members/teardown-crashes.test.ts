@@ -5,11 +5,11 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import type { NodesMessage } from '../../../src/admin/messages.js';
+import type { NodesMessage } from '../../../src/admin/messages/nodes.js';
 import type { FailPoint } from '../../../src/lib/fail-points.js';
 import { arm, disarm, hasFired, startCrashHost } from '../../support/crash.js';
 import { openebs, withCli } from '../../support/cli.js';
-import { type Result, waitFor } from '../../support/exec.js';
+import { LONG_WAIT_MS, type Result, waitFor } from '../../support/exec.js';
 import {
   admin,
   closeAll,
@@ -21,7 +21,7 @@ import {
 } from '../../support/forming.js';
 import type { LabHost } from '../../support/lab.js';
 import { repository } from '../../support/lab-seed.js';
-import { createVolume, recordsOf, runOn, startIdle } from '../../support/product.js';
+import { createVolume, recordsOf, runOn, runOnceReleased, startIdle } from '../../support/product.js';
 
 let hosts: LabHost[] = [];
 let a: LabHost;
@@ -62,7 +62,7 @@ async function waitUntilDown(host: LabHost): Promise<void> {
       if (now.startsWith('false') && now !== 'false; ') await host.ok('plugin', 'enable', 'openebs');
       return now === 'false; ';
     },
-    { timeoutMs: 120_000, everyMs: 500 },
+    { timeoutMs: LONG_WAIT_MS, everyMs: 500, ignoreErrors: true },
   );
 }
 
@@ -79,16 +79,16 @@ async function restartCluster(): Promise<void> {
           if ((await listRunning(host)).startsWith('false')) await host.ok('plugin', 'enable', 'openebs');
           return (await clusterOf(host)).etcd.usable;
         },
-        { timeoutMs: 120_000, everyMs: 1000 },
+        { timeoutMs: LONG_WAIT_MS, everyMs: 1000, ignoreErrors: true },
       ),
     ),
   );
   for (const host of hosts) await waitForVoters(host, 3);
-  for (const host of hosts) expect(await runOn(host, 'kept', 'cat /data/word')).toBe('word');
+  for (const host of hosts) expect(await runOnceReleased(host, 'kept', 'cat /data/word')).toBe('word');
   await waitFor(
     'the records of the teardown are removed',
     async () => (await recordsOf(a, '/openebs/end')).length === 0,
-    { timeoutMs: 60_000 },
+    { ignoreErrors: true },
   );
   for (const host of hosts) expect(existsSync(join(host.lib, 'openebs/transition.json'))).toBe(false);
 }
@@ -107,7 +107,10 @@ test.each<FailPoint>(['before teardown report', 'after teardown engine', 'after 
   async (point) => {
     arm(b, { action: 'kill', point });
     const callers = Promise.all([openebs(a, 'cluster down'), openebs(c, 'cluster down')]);
-    await waitFor(`the plugin on host b is ${point}`, () => hasFired(b), { everyMs: 20, timeoutMs: 120_000 });
+    await waitFor(`the plugin on host b is ${point}`, () => hasFired(b), {
+      everyMs: 20,
+      timeoutMs: LONG_WAIT_MS,
+    });
     disarm(b);
     await b.killPlugin();
     expectOneSuccess(await callers);
@@ -136,10 +139,7 @@ test(
       await waitFor(
         'the cluster can be taken down',
         async () => (await openebs(a, 'cluster down')).code === 0,
-        {
-          timeoutMs: 60_000,
-          everyMs: 1000,
-        },
+        { everyMs: 1000 },
       );
     } else expect(started).toContain('is being taken down');
     for (const host of hosts) await waitUntilDown(host);
@@ -159,7 +159,7 @@ test(
         const { nodes } = await admin<NodesMessage>(a, 'GET', '/v1/nodes');
         return nodes.some(({ hostname, state }) => hostname === 'end-c' && state === 'unavailable');
       },
-      { timeoutMs: 90_000, everyMs: 1000 },
+      { timeoutMs: LONG_WAIT_MS, everyMs: 1000, ignoreErrors: true },
     );
     const refused = await openebs(a, 'cluster down');
     expect(refused.code).not.toBe(0);
@@ -177,9 +177,7 @@ test(
     await waitFor(
       'volumes work with two of three hosts',
       async () => (await runOn(b, 'kept', 'cat /data/word')) === 'word',
-      {
-        timeoutMs: 120_000,
-      },
+      { timeoutMs: LONG_WAIT_MS, ignoreErrors: true },
     );
   },
 );

@@ -58,8 +58,10 @@ async function startConsul(): Promise<LabProcess[]> {
       ...['-hcl', 'leave_on_terminate = false'],
     ),
   );
-  await waitFor('the second agent knows the leader', async () =>
-    /\d/.test(await haproxy.host.shellOk('curl -sf http://127.0.0.1:8500/v1/status/leader')),
+  await waitFor(
+    'the second agent knows the leader',
+    async () => /\d/.test(await haproxy.host.shellOk('curl -sf http://127.0.0.1:8500/v1/status/leader')),
+    { ignoreErrors: true },
   );
   for (const { host } of sites) await host.shellOk(dnsBlock('--consul-address'));
   return agents;
@@ -71,7 +73,7 @@ async function startCoreDns(): Promise<LabProcess[]> {
   const url = `http://${caddy.host.address}:2379`;
   const urls = ['--listen-client-urls', url, '--advertise-client-urls', url];
   start(caddy.host, 'etcd', '--data-dir', '/var/lib/etcd', ...urls);
-  await waitFor('etcd answers', () => haproxy.host.shellOk(`curl -sf ${url}/health`));
+  await waitFor('etcd answers', () => haproxy.host.shellOk(`curl -sf ${url}/health`), { ignoreErrors: true });
   for (const { host } of sites) {
     await host.shellOk(dnsBlock('--etcd-endpoints'));
     await writeFile(host, '/run/Corefile', dnsBlock('rewrite'));
@@ -105,10 +107,14 @@ async function answersOf({ host, page }: Site): Promise<string[]> {
 }
 
 async function waitAt(site: Site, expected: readonly string[]): Promise<void> {
-  await waitFor(`${site.page} answers with ${expected.join(', ')}`, async () => {
-    expect(await answersOf(site)).toEqual(expected);
-    return true;
-  }).catch((reason: unknown) => {
+  await waitFor(
+    `${site.page} answers with ${expected.join(', ')}`,
+    async () => {
+      expect(await answersOf(site)).toEqual(expected);
+      return true;
+    },
+    { ignoreErrors: true },
+  ).catch((reason: unknown) => {
     const outputs = processes.map((one) => one.output().slice(-1500));
     throw new Error([String(reason), ...outputs].join('\n\n'));
   });
@@ -196,7 +202,9 @@ describe.skipIf(whyNoProxies !== null).each([
 
     it('differ without DNS: Caddy fails, and HAProxy keeps its containers', async () => {
       for (const server of dnsServers) await server.stop();
-      await waitFor('Caddy fails', async () => (await answersOf(caddy)).includes('503'));
+      await waitFor('Caddy fails', async () => (await answersOf(caddy)).includes('503'), {
+        ignoreErrors: true,
+      });
       expect(await answersOf(haproxy)).toEqual(['web3']);
     });
   });

@@ -59,15 +59,10 @@ it('the registrator registers running containers, also with a user-defined polic
   });
   await host.ok('run', '-d', '--name', 'web', '-p', '18080:80', '-e', 'SERVICE_NAME=web', 'lab');
   await host.ok(...run, '--resync', '10s');
-  await waitFor('the service is registered', async () => (await services()).includes('web'), {
-    timeoutMs: 30_000,
-  });
+  await waitFor('the service is registered', async () => (await services()).includes('web'));
   await waitFor(
     'the registrator is ready',
     async () => (await host.shell('curl -sf http://127.0.0.1:9464/readyz')).code === 0,
-    {
-      timeoutMs: 30_000,
-    },
   );
   expect(await below('/test/')).toMatchObject({ '/test/web': 'web', '/test/registrator': 'registrator' });
   expect(await host.shellOk('curl -sf http://127.0.0.1:9464/metrics')).toContain(
@@ -108,14 +103,10 @@ it('the registrator registers the objects of a Swarm if the engine is a manager'
     env: { DOCKER_HOST: `unix://${host.socket}` },
   });
   await host.ok('service', 'create', '--detach', '--name', 'web2', '--replicas', '0', 'lab');
-  await waitFor(
-    'objects of all kinds are registered',
-    async () => {
-      const found = await kinds();
-      return ['node', 'secret', 'config', 'service'].every((kind) => found.has(kind));
-    },
-    { timeoutMs: 30_000 },
-  );
+  await waitFor('objects of all kinds are registered', async () => {
+    const found = await kinds();
+    return ['node', 'secret', 'config', 'service'].every((kind) => found.has(kind));
+  });
   const found = JSON.stringify(await below('/openebs/objects/'));
   expect(found).toContain('"s1');
   expect(found).not.toContain('hidden');
@@ -127,9 +118,7 @@ it('the registrator registers the objects of a Swarm if the engine is a manager'
   });
   await host.ok('swarm', 'leave', '--force');
   // The engine sends no event for this, so the registrator notices it at its next resync.
-  await waitFor('no object of the Swarm is registered', async () => !(await kinds()).has('config'), {
-    timeoutMs: 30_000,
-  });
+  await waitFor('no object of the Swarm is registered', async () => !(await kinds()).has('config'));
 });
 
 it('a registrator keeps its registrations when it stops, but removes them with --at-stop withdraw', async () => {
@@ -139,9 +128,6 @@ it('a registrator keeps its registrations when it stops, but removes them with -
   await waitFor(
     'the registrator is ready',
     async () => (await host.shell('curl -sf http://127.0.0.1:9464/readyz')).code === 0,
-    {
-      timeoutMs: 30_000,
-    },
   );
   await host.ok('stop', 'registrator');
   expect(await host.ok('inspect', '--format', '{{.State.ExitCode}}', 'registrator')).toBe('0');
@@ -164,9 +150,7 @@ it('the registrator registers valid DNS names for all container names, and more 
     Object.entries(await records())
       .filter(([key]) => key.startsWith(`/skydns/internal/shop/${name}`))
       .map(([, value]) => (JSON.parse(value) as { port: number }).port);
-  await waitFor('all ports are registered', async () => (await portsOf('many-')).length === 1200, {
-    timeoutMs: 60_000,
-  });
+  await waitFor('all ports are registered', async () => (await portsOf('many-')).length === 1200);
   expect(new Set(await portsOf('many-')).size).toBe(1200);
   expect(await portsOf('front/web/')).toEqual([80]);
   expect(await portsOf('longggg')).toEqual([80]);

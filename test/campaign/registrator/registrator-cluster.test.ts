@@ -116,7 +116,6 @@ it('an engine that starts while etcd is unavailable keeps its plugin enabled, an
     waitFor(
       `the registered services are ${names.join(', ')}`,
       async () => (await services()).toSorted().join() === names.join(),
-      { timeoutMs: 60_000 },
     );
   await waitForServices('goes', 'other');
   const ofOther = async () =>

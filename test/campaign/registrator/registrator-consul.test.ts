@@ -5,7 +5,7 @@
 import { fileURLToPath } from 'node:url';
 import { afterAll, afterEach, beforeAll, expect, it } from 'vitest';
 import { consulProgram, type ListedService, whyNoConsul } from '../../support/consul.js';
-import { waitFor } from '../../support/exec.js';
+import { LONG_WAIT_MS, waitFor } from '../../support/exec.js';
 import { type LabHost, type LabProcess, startLabHost } from '../../support/lab.js';
 
 if (whyNoConsul !== null) console.warn(`SKIPPED: ${whyNoConsul}`);
@@ -72,9 +72,7 @@ test('the registrator registers services with their checks in Consul', async () 
   await startWeb('checked', ['18085:85'], { NAME: 'checked', CHECK_TCP: 'true', REGION: 'eu' });
   await host.ok('run', '-d', ...run, ...consul, '--services', '{"tags":"docker"}');
   const named = async () => Object.values(await listServices()).find(({ Service }) => Service === 'checked');
-  await waitFor('the service is registered', async () => (await named()) !== undefined, {
-    timeoutMs: 30_000,
-  });
+  await waitFor('the service is registered', async () => (await named()) !== undefined);
   expect(await named()).toMatchObject({ Port: 18085, Tags: ['docker'], Meta: { region: 'eu' } });
   expect(await checkOf((await named())?.ID ?? '')).toMatchObject({ Type: 'tcp' });
   await host.ok('pause', 'checked');
@@ -98,9 +96,6 @@ test('the registrator replaces gliderlabs/registrator and accepts its command li
   await waitFor(
     'the old registration of the removed container is gone',
     async () => !('consul:gone:80' in (await listServices())),
-    {
-      timeoutMs: 30_000,
-    },
   );
   expect(await listServices()).toMatchObject({
     'consul:moved:80': { Port: 18086, Address: '192.0.2.7', Tags: ['prod'] },
@@ -120,13 +115,10 @@ test('the registrator waits until the host has an address, then registers both p
   await waitFor(
     'the registrator is ready',
     async () => (await host.shell('curl -sf http://127.0.0.1:9464/readyz')).code === 0,
-    { timeoutMs: 30_000 },
   );
   expect(await listServices()).toEqual({});
   await host.shellOk(`ip addr add ${host.address}/24 dev eth0`);
-  await waitFor('both ports are registered', async () => Object.keys(await listServices()).length === 2, {
-    timeoutMs: 60_000,
-  });
+  await waitFor('both ports are registered', async () => Object.keys(await listServices()).length === 2);
   expect(await listServices()).toMatchObject({
     one: { Port: 18087, Address: host.address },
     'one-443': { Port: 18443, Address: host.address },
@@ -147,9 +139,7 @@ test('after Consul removes a service with a critical check, the registrator regi
   const labels = { CHECK_TTL: '20s', CHECK_INITIAL_STATUS: 'passing', CHECK_DEREGISTER_AFTER: '1m' };
   await startWeb('silent', ['18088:80'], { ID: 'silent', ...labels });
   await host.ok('run', '-d', ...run, ...consul);
-  await waitFor('the check is passing', async () => (await checkOf('silent'))?.Status === 'passing', {
-    timeoutMs: 30_000,
-  });
+  await waitFor('the check is passing', async () => (await checkOf('silent'))?.Status === 'passing');
   const seen: string[] = [];
   const recordStatus = async () => {
     const status = (await checkOf('silent'))?.Status ?? 'gone';
@@ -157,10 +147,8 @@ test('after Consul removes a service with a critical check, the registrator regi
     return status;
   };
   await waitFor('Consul has removed the service', async () => (await recordStatus()) === 'gone', {
-    timeoutMs: 180_000,
+    timeoutMs: LONG_WAIT_MS,
   });
-  await waitFor('the service is registered again', async () => (await recordStatus()) !== 'gone', {
-    timeoutMs: 60_000,
-  });
+  await waitFor('the service is registered again', async () => (await recordStatus()) !== 'gone');
   expect(seen).toEqual(['passing', 'critical', 'gone', 'critical']);
 });

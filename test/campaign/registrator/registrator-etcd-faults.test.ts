@@ -71,13 +71,13 @@ describe('the registrator', () => {
     const staying = await findPermanentKeys(members[0]!, 'stays');
     let carriedOut = 0;
     for (const signal of ['SIGKILL', 'SIGSTOP', 'SIGKILL'] as const) {
-      const leader = await waitFor('etcd has a leader', () => leaderOf(members));
+      const leader = await waitFor('etcd has a leader', () => leaderOf(members), { ignoreErrors: true });
       const others = members.filter((member) => member !== leader);
       const changes = churn(random);
       await sleep(random.below(1_000));
       if (signal === 'SIGKILL') await leader.stop();
       else leader.kill(signal);
-      await waitFor('etcd has a new leader', () => leaderOf(others));
+      await waitFor('etcd has a new leader', () => leaderOf(others), { ignoreErrors: true });
       await sleep(random.below(2_000));
       await changes.stop();
       // Check this before the old leader is back.
@@ -128,10 +128,8 @@ describe('the registrator', () => {
     // A new process cannot get a new lease, so it uses the existing ones.
     await before.kill();
     const [process] = await Promise.all([instance.start(), host.ok('rm', '-f', 'goes-unseen')]);
-    await waitFor(
-      'the keys of the container that was removed without a registrator are deleted',
-      () => isGone(goingUnseen),
-      { timeoutMs: 28_000 },
+    await waitFor('the keys of the container that was removed without a registrator are deleted', () =>
+      isGone(goingUnseen),
     );
     await sleep(33_000);
     await expectNeverDeleted(etcd, staying);
@@ -257,10 +255,7 @@ async function startFakeVolumes(): Promise<FakeVolumes> {
       events += 1;
       if (events % 100 === 0) await engine.drained();
     }
-    await waitFor('the registrator has inspected each volume', () => uninspected.size === 0, {
-      timeoutMs: 60_000,
-      everyMs: 20,
-    });
+    await waitFor('the registrator has inspected each volume', () => uninspected.size === 0, { everyMs: 20 });
   };
   const make = () => {
     const name = `v${String((made += 1))}`;

@@ -353,14 +353,10 @@ describe.concurrent('while nothing changes in the engine', () => {
     await lab.waitUntilRegistered(etcd, process);
     const revision = await revisionOf(etcd);
     const { objects } = await process.stats();
-    await waitFor(
-      'two more resyncs are complete',
-      async () => {
-        const { objects: now } = await process.stats();
-        return now.reconciles >= objects.reconciles + 2 && now.pending === 0;
-      },
-      { timeoutMs: 60_000 },
-    );
+    await waitFor('two more resyncs are complete', async () => {
+      const { objects: now } = await process.stats();
+      return now.reconciles >= objects.reconciles + 2 && now.pending === 0;
+    });
     expect((await process.stats()).objects.inspections).toBeGreaterThan(objects.inspections + 10);
     expect(await revisionOf(etcd)).toBe(revision);
   });
@@ -521,7 +517,7 @@ describe.concurrent('while nothing changes in the engine', () => {
     expect(await revisionOf(etcd)).toBe(revision);
     expect(await second.stop()).toMatchObject({ code: 0 });
     await lab.waitUntilRegistered(etcd, second);
-    await waitUntilEmpty(etcd, 60_000);
+    await waitUntilEmpty(etcd);
   });
 
   it('a registrator with AT_STOP=withdraw deletes all its keys when it stops', async (context) => {

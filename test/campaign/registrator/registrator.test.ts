@@ -2,7 +2,7 @@
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { execOk, waitFor } from '../../support/exec.js';
+import { LONG_WAIT_MS, execOk, waitFor } from '../../support/exec.js';
 import type { LabHost } from '../../support/lab.js';
 import { askAdmin, createVolume, recordsOf, startProductHost, statusOf } from '../../support/product.js';
 
@@ -42,7 +42,7 @@ async function waitForRecords(
       now = await below(prefix);
       return matches(now);
     },
-    { timeoutMs: 120_000, everyMs: 200 },
+    { timeoutMs: LONG_WAIT_MS, everyMs: 200, ignoreErrors: true },
   ).catch((reason: unknown) => {
     throw new Error(`${String(reason)}\nrecords below ${prefix}: ${JSON.stringify(now, null, 2)}`);
   });
@@ -436,6 +436,7 @@ describe('the plugin', () => {
     await waitFor(
       'the registrator is ready',
       async () => (JSON.parse(await askAdmin(host, '/v1/registry')) as { ready: boolean }).ready,
+      { ignoreErrors: true },
     );
     await host.docker('rm', '-f', 'stays');
     await waitForRecords(

@@ -63,7 +63,9 @@ describe.skipIf(whyNoConda !== null)('Traefik on another host', () => {
     cluster = await startCluster(['front', 'back']);
     [front, back] = cluster.hosts as [LabHost, LabHost];
     await setVersion('3.6');
-    await waitFor('the file exists', () => front.shellOk('cat /run/openebs/traefik/openebs.yml'));
+    await waitFor('the file exists', () => front.shellOk('cat /run/openebs/traefik/openebs.yml'), {
+      ignoreErrors: true,
+    });
     const flags = ['--providers.file.directory=/routes', '--providers.providersThrottleDuration=200ms'];
     await front.ok(
       ...['run', '-d', '--name', 'traefik', '-p', '80:80', '-v', '/run/openebs/traefik:/routes:ro'],

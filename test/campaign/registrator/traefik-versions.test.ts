@@ -44,7 +44,7 @@ async function startTraefik(version: string, ...flags: string[]) {
   });
   const rawData = async () => (await (await fetch(`http://${address}/api/rawdata`)).json()) as RawData;
   const until = (what: string, isLoaded: (data: RawData) => boolean) =>
-    waitFor(what, async () => isLoaded(await rawData()), { everyMs: 20, timeoutMs: 15_000 }).catch(
+    waitFor(what, async () => isLoaded(await rawData()), { everyMs: 20, ignoreErrors: true }).catch(
       (reason: unknown) => {
         throw new Error(`${String(reason)}\n${output}`);
       },

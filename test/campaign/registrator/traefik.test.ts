@@ -64,11 +64,15 @@ function shopOn({ name }: LabHost): string {
 /** Waits until the page's request, several times in a row, gets exactly these answers. */
 async function waitForAnswers(...expected: string[]): Promise<void> {
   const curl = `for i in $(seq 12); do ${blockOf('traefik', 'curl ').trim()} -s --max-time 5; echo; done`;
-  await waitFor(`the answers are ${expected.join()}`, async () => {
-    const answers = [...new Set((await hosts[0].shellOk(curl)).split('\n').filter(Boolean))].toSorted();
-    if (answers.join() !== expected.join()) throw new Error(`they are ${answers.join()}`);
-    return true;
-  });
+  await waitFor(
+    `the answers are ${expected.join()}`,
+    async () => {
+      const answers = [...new Set((await hosts[0].shellOk(curl)).split('\n').filter(Boolean))].toSorted();
+      if (answers.join() !== expected.join()) throw new Error(`they are ${answers.join()}`);
+      return true;
+    },
+    { ignoreErrors: true },
+  );
 }
 
 withTraefik(
@@ -113,7 +117,9 @@ withTraefik('Traefik also reads a file of the user, and follows changes beside i
     'up',
     '-d',
   );
-  await waitFor('the file has the middleware of the label', () => fileOn(one).includes('"compress"'));
+  await waitFor('the file has the middleware of the label', () => fileOn(one).includes('"compress"'), {
+    ignoreErrors: true,
+  });
   await waitForAnswers('Forbidden');
   await compose(two, 'shop', denied, 'down');
   await waitForAnswers('alone', 'one');
@@ -136,7 +142,10 @@ function startServer(host: LabHost, port: number): Promise<string> {
 
 const urlOf = ({ address }: LabHost, port: number) => `http://${address}:${String(port)}`;
 const waitInAllFiles = (what: string, holds: (servers: string[]) => boolean) =>
-  waitFor(what, () => hosts.every((host) => holds(serversOn(host, RULE))), { everyMs: 10 });
+  waitFor(what, () => hosts.every((host) => holds(serversOn(host, RULE))), {
+    everyMs: 10,
+    ignoreErrors: true,
+  });
 
 it('the files of all hosts follow containers that start, stop, die and change their health', async () => {
   const seed = Number(process.env['REGISTRATOR_SEED'] ?? Date.now() % 1e9);

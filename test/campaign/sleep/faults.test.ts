@@ -42,7 +42,7 @@ afterAll(async () => {
 
 const untilError = (volume: string, text: string) =>
   waitFor(`the status says "${text}"`, async () => (await statusOf(stores, volume)).error.includes(text), {
-    timeoutMs: 60_000,
+    ignoreErrors: true,
   });
 
 test('after a prune of all containers and images, the next mount makes both anew without a repair', async () => {
@@ -64,7 +64,7 @@ test('a restart of the engine and a reboot wake only what another host has attac
   await untilAsleep(stores, 'idle', 'near');
   const sleepers = () => stores.ok('ps', '-aq', '-f', 'name=-asleep', '-f', 'status=created');
   const before = await sleepers();
-  await stores.stopEngine({ timeoutMs: 180_000 });
+  await stores.stopEngine();
   await stores.startEngine();
   await writer.waitForPasses(1);
   await writer.finish();
@@ -117,9 +117,6 @@ test('a VSM that somebody starts falls asleep again, and the keeper ends with th
   await waitFor(
     'no container is left',
     async () => (await stores.ok('ps', '-aq', '-f', 'label=openebs.role')) === '',
-    {
-      timeoutMs: 60_000,
-    },
   );
 });
 
@@ -158,13 +155,15 @@ test('with sleeping VSMs, a frozen pool does not keep the plugin from stopping a
     await stopping;
     await disablePlugin(stores);
     await stores.ok('plugin', 'enable', 'openebs');
-    await waitFor('the plugin works', async () => (await askAdmin(stores, '/v1/health')).includes('"node"'));
+    await waitFor('the plugin works', async () => (await askAdmin(stores, '/v1/health')).includes('"node"'), {
+      ignoreErrors: true,
+    });
     await createVolume(stores, 'other', SMALL);
   } finally {
     await stores.shellOk(`fsfreeze -u ${POOL}`);
   }
   const read = async () => (await tryOn(stores, 'used', 'cat /data/file')).stdout === 'kept\n';
-  await waitFor('the volume works again', read, { timeoutMs: 60_000 });
+  await waitFor('the volume works again', read);
 });
 
 test('VSMs sleep and wake after a copy of the directories of the containers was written over them', async () => {
@@ -230,7 +229,7 @@ test('VSM_IDLE=never wakes all VSMs', async () => {
   await stores.ok('plugin', 'set', 'openebs', 'VSM_IDLE=never');
   await stores.ok('plugin', 'enable', 'openebs');
   await waitFor('the VSM runs', async () => (await targetsOf(stores, 'db')) === 'openebs-target running', {
-    timeoutMs: 60_000,
+    ignoreErrors: true,
   });
   expect(await statusOf(stores, 'db')).toMatchObject({ repaired: '', error: '' });
 });

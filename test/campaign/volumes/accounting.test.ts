@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest';
 import { killAndWait } from '../../support/crash.js';
-import { waitFor } from '../../support/exec.js';
+import { LONG_WAIT_MS, waitFor } from '../../support/exec.js';
 import { liveRestore, type LabHost } from '../../support/lab.js';
 import {
   createVolume,
@@ -60,7 +60,7 @@ function expectNothingMounted(volume: string): Promise<true> {
         return true;
       throw new Error(seen);
     },
-    { timeoutMs: 120_000, everyMs: 500 },
+    { timeoutMs: LONG_WAIT_MS, everyMs: 500, ignoreErrors: true },
   );
 }
 
@@ -143,7 +143,7 @@ describe('on an engine without live-restore', () => {
       await writer.waitForPasses(1);
     }
     await waitFor('the mount is counted again', async () => (await mountsHere('db')) === 1, {
-      timeoutMs: 60_000,
+      ignoreErrors: true,
     });
     expect((await statusOf(host, 'db')).error).toBe('');
     await writer.waitForPasses(1);
@@ -166,6 +166,7 @@ describe('on an engine without live-restore', () => {
         waitFor(
           'the service runs with its data',
           async () => (await inside(host, 'service', 'cat /data/kept')) === 'kept',
+          { ignoreErrors: true },
         );
       // After a kill, the engine mounts again with the same mount ID but without an unmount before. The plugin corrects this
       // count later. After each orderly start, the mount has another ID. The container `once` does not restart.
@@ -177,7 +178,7 @@ describe('on an engine without live-restore', () => {
             if (now.length === 1 && now[0]?.[1] === 1) return true;
             throw new Error(JSON.stringify(now));
           },
-          { timeoutMs: 120_000, everyMs: 1000 },
+          { timeoutMs: LONG_WAIT_MS, everyMs: 1000, ignoreErrors: true },
         );
 
       await host.stopEngine({ signal: 'SIGKILL' });

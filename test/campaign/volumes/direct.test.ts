@@ -49,12 +49,8 @@ test('a container writes without errors while its target, etcd and the plugin ar
   expect(await accessOf('db')).toBe('direct');
   await host.ok('rm', '-f', target, 'openebs-etcd');
   await writer.waitForPasses(1);
-  await waitFor(
-    'the target runs again',
-    async () => (await host.ok('ps', '--format', '{{.Names}}')).includes(target),
-    {
-      timeoutMs: 60_000,
-    },
+  await waitFor('the target runs again', async () =>
+    (await host.ok('ps', '--format', '{{.Names}}')).includes(target),
   );
   await host.killPlugin();
   await host.ok('pause', target);
@@ -74,7 +70,7 @@ test('a container can start with its volume while etcd is unavailable, and the a
   await host.ok('unpause', 'openebs-etcd');
   const { id } = await statusOf(host, 'db');
   const isRecorded = async () => (await recordsOf(host, `/openebs/attachments/${id}`)).length > 0;
-  await waitFor('the attachment is recorded', isRecorded, { timeoutMs: 60_000 });
+  await waitFor('the attachment is recorded', isRecorded, { ignoreErrors: true });
 });
 
 test('the device of a volume is removed with its last container even if the plugin is disabled', async () => {

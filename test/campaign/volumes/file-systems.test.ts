@@ -1,7 +1,7 @@
 import { join } from 'node:path';
 import { readFileSync } from 'node:fs';
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
-import { execOk, waitFor } from '../../support/exec.js';
+import { LONG_WAIT_MS, execOk, waitFor } from '../../support/exec.js';
 import type { LabHost } from '../../support/lab.js';
 import {
   allocatedBytes,
@@ -142,7 +142,7 @@ test('a thick volume has all of its disk space from the start, and keeps it', as
   await inside(host, 'user', 'echo kept >/data/kept; sync -f /data; fstrim /data');
   expect(await allocatedBytes(file)).toBeLessThan(size);
   const isBack = async () => (await allocatedBytes(file)) >= size;
-  await waitFor('the plugin has allocated the blocks again', isBack, { timeoutMs: 120_000 });
+  await waitFor('the plugin has allocated the blocks again', isBack, { timeoutMs: LONG_WAIT_MS });
   expect(await inside(host, 'user', 'cat /data/kept')).toBe('kept');
   await host.ok('rm', '-f', 'user');
   await host.ok('volume', 'rm', 'thick');
@@ -187,7 +187,7 @@ test('each fsync in a container makes the target flush the backing file', async 
   const strace = host.spawn('strace', ['-f', '-y', '-e', calls, '-o', '/run/trace', ...attach]);
   await waitFor('strace is attached', () => {
     if (strace.output().includes('attached')) return true;
-    throw new Error(strace.output());
+    return expect.fail(strace.output());
   });
   const flushes = (): number =>
     readFileSync(trace, 'utf8').match(/(?:fdatasync|fsync)\(\d+<[^>]*disk\.img>/g)?.length ?? 0;
@@ -199,7 +199,7 @@ test('each fsync in a container makes the target flush the backing file', async 
       `dd if=/dev/zero of=/data/f bs=4k count=${String(round)} conv=fsync 2>/dev/null`,
     );
     // strace writes the trace a moment after the call.
-    await waitFor('the flush is traced', () => flushes() > seen, { timeoutMs: 3_000, everyMs: 50 });
+    await waitFor('the flush is traced', () => flushes() > seen, { everyMs: 50 });
   }
   await strace.stop();
   await host.ok('rm', '-f', 'flusher');

@@ -1,7 +1,7 @@
 import { copyFileSync, existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest';
-import { exec, sleep, waitFor } from '../../support/exec.js';
+import { LONG_WAIT_MS, exec, sleep, waitFor } from '../../support/exec.js';
 import type { LabHost } from '../../support/lab.js';
 import {
   createVolume,
@@ -32,9 +32,9 @@ function waitUntilUsable(volume: string): Promise<true> {
     async () => {
       const result = await tryOn(host, volume, 'cat /data/kept; echo ok > /data/ok');
       if (result.code === 0 && result.stdout.trim() === 'kept') return true;
-      throw new Error(result.stderr + result.stdout);
+      return expect.fail(result.stderr + result.stdout);
     },
-    { timeoutMs: 60_000, everyMs: 1000 },
+    { everyMs: 1000 },
   );
 }
 
@@ -54,9 +54,9 @@ async function runOnRole(...command: string[]): Promise<void> {
     async () => {
       const { code, stderr } = await host.docker(...command);
       if (code === 0) return true;
-      throw new Error(stderr);
+      return expect.fail(stderr);
     },
-    { timeoutMs: 90_000, everyMs: 1000 },
+    { timeoutMs: LONG_WAIT_MS, everyMs: 1000 },
   );
 }
 
@@ -111,10 +111,7 @@ describe('docker commands of users', () => {
     await waitFor(
       'the container is removed',
       async () => (await host.ok('ps', '-aq', '--filter', `name=${name}`)) === '',
-      {
-        timeoutMs: 60_000,
-        everyMs: 1000,
-      },
+      { everyMs: 1000 },
     );
   });
 
@@ -182,7 +179,7 @@ describe('docker commands of users', () => {
     await host.ok('rename', `openebs-target-${id}`, 'mine');
     await waitUntilUsable('db');
     // Docker does not restart etcd here. The plugin does, at its next check.
-    await waitFor('etcd answers', async () => (await recordsOf(host)).length > 0, { timeoutMs: 60_000 });
+    await waitFor('etcd answers', async () => (await recordsOf(host)).length > 0, { ignoreErrors: true });
     await host.ok('volume', 'rm', 'db');
   });
 
@@ -194,7 +191,7 @@ describe('docker commands of users', () => {
     rmSync(join(host.lib, 'openebs/cache'), { recursive: true });
     await startIdle(host, 'second', 'db');
     await waitFor('the admin socket exists again', () => existsSync(join(host.run, 'openebs/admin.sock')));
-    await waitFor('etcd answers', async () => (await recordsOf(host)).length > 0);
+    await waitFor('etcd answers', async () => (await recordsOf(host)).length > 0, { ignoreErrors: true });
     await disablePlugin(host);
     await host.ok('plugin', 'enable', 'openebs');
     await writer.waitForPasses(1);
@@ -227,12 +224,16 @@ const dayMs = 24 * 60 * 60_000;
 /** Changes the clock while the plugin runs. */
 async function stepPluginClock(days: number): Promise<void> {
   await setPluginClock(`${days < 0 ? '' : '+'}${String(days)}d`);
-  await waitFor('the log of the plugin shows the new time', async () => {
-    await driverCall(host, 'List', {}); // writes a log line
-    const times = [...host.log().matchAll(/\\"time\\":\\"([^"\\]+)/g)];
-    const offset = Date.parse(times.at(-1)?.[1] ?? '') - Date.now();
-    return Math.abs(offset - days * dayMs) < dayMs / 24;
-  });
+  await waitFor(
+    'the log of the plugin shows the new time',
+    async () => {
+      await driverCall(host, 'List', {}); // writes a log line
+      const times = [...host.log().matchAll(/\\"time\\":\\"([^"\\]+)/g)];
+      const offset = Date.parse(times.at(-1)?.[1] ?? '') - Date.now();
+      return Math.abs(offset - days * dayMs) < dayMs / 24;
+    },
+    { ignoreErrors: true },
+  );
 }
 
 /** Checks what a wrong clock could break: leases, deadlines and certificates. */

@@ -1,6 +1,6 @@
 /** Disks that somebody mounts or unmounts while the plugin runs: nothing may be written below a mount. */
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest';
-import { waitFor } from '../../support/exec.js';
+import { LONG_WAIT_MS, waitFor } from '../../support/exec.js';
 import { type LabHost, liveRestore } from '../../support/lab.js';
 import { blockOf } from '../../support/pages.js';
 import {
@@ -55,13 +55,16 @@ describe.each([
         const names = await host.ok('ps', '-a', '--format', '{{.Names}}');
         return names.includes(`${(await statusOf(host, name)).id}-asleep`);
       },
-      { timeoutMs: 90_000 },
+      { timeoutMs: LONG_WAIT_MS },
     );
   }
 
   /** Until then, Docker would create a local volume for `-v db:/data`. */
   const untilStarted = () =>
-    waitFor('the plugin has started', () => askAdmin(host, '/v1/health'), { timeoutMs: 120_000 });
+    waitFor('the plugin has started', () => askAdmin(host, '/v1/health'), {
+      timeoutMs: LONG_WAIT_MS,
+      ignoreErrors: true,
+    });
 
   async function restartPlugin(): Promise<void> {
     await disablePlugin(host);
@@ -137,13 +140,7 @@ describe.each([
     await startIdle(host, 'user', 'db');
     await inside(host, 'user', 'echo late >/data/late; sync /data/late');
     await host.shellOk(`mount ${disk} ${pool}`);
-    await waitFor(
-      'the status names it',
-      async () => (await statusOf(host, 'db')).error.includes('replaced'),
-      {
-        timeoutMs: 60_000,
-      },
-    );
+    await waitFor('the status names it', async () => (await statusOf(host, 'db')).error.includes('replaced'));
     await host.ok('rm', '-f', 'user');
     await restartPlugin();
     expect((await tryOn(host, 'db', 'true')).stderr).toContain('lacks the last writes');
@@ -156,7 +153,9 @@ describe.each([
     const disk = await newDisk(directory);
     const pid = await host.pluginPid();
     await host.shellOk(`mount ${disk} ${directory}`);
-    await waitFor('the plugin restarts', async () => (await host.pluginPid()) !== pid, { timeoutMs: 60_000 });
+    await waitFor('the plugin restarts', async () => (await host.pluginPid()) !== pid, {
+      ignoreErrors: true,
+    });
     await expect(createVolume(host, 'new')).rejects.toThrow(`a disk was mounted over ${directory},`);
     await host.shellOk(`umount ${directory}`);
     await untilStarted();

@@ -61,10 +61,14 @@ test.each(damages)('a cache that is %s is rebuilt from etcd and reported', async
     else writeFileSync(cache, text);
   });
   await waitFor('the volume is shown', async () => (await inspect()).stdout.trim() === RIGHT);
-  const report = await waitFor('the health report shows the state of the cache', async () => {
-    const { cache: now } = await health();
-    return now.state === state && now;
-  });
+  const report = await waitFor(
+    'the health report shows the state of the cache',
+    async () => {
+      const { cache: now } = await health();
+      return now.state === state && now;
+    },
+    { ignoreErrors: true },
+  );
   if (state === 'rebuilt') expect(report.reason).toContain('records.json');
   expect(await runOn(host, 'db', 'cat /data/kept')).toBe('kept');
 });
@@ -81,7 +85,7 @@ test('while etcd is unavailable and the cache is missing, "docker volume" comman
   await waitFor('the volume is shown with its labels and options', async () => {
     const { stdout, stderr } = await inspect();
     if (stdout.trim() === RIGHT) return true;
-    throw new Error(stdout + stderr);
+    return expect.fail(stdout + stderr);
   });
   expect(await runOn(host, 'db', 'cat /data/kept')).toBe('kept');
 });

@@ -190,7 +190,7 @@ async function expectNoSecretRegistered(): Promise<void> {
     const text = await waitFor(`the records of ${directory} contain ${expected}`, async () => {
       const now = await rawRecords(`/openebs/${directory}/`);
       if (now.includes(expected)) return now;
-      throw new Error(now);
+      return expect.fail(now);
     });
     expectNoSecret(`/openebs/${directory}/`, text);
   }
@@ -303,12 +303,16 @@ test('the plugin removes access for other users from existing directories when i
   chmodSync(join(host.run, 'openebs'), 0o755);
   await disablePlugin(host);
   await host.ok('plugin', 'enable', 'openebs');
-  await waitFor('the directories have mode 700', async () => {
-    await recordsOf(host);
-    return [state(), state('containers'), join(host.run, 'openebs')].every(
-      (directory) => (statSync(directory).mode & 0o777) === 0o700,
-    );
-  });
+  await waitFor(
+    'the directories have mode 700',
+    async () => {
+      await recordsOf(host);
+      return [state(), state('containers'), join(host.run, 'openebs')].every(
+        (directory) => (statSync(directory).mode & 0o777) === 0o700,
+      );
+    },
+    { ignoreErrors: true },
+  );
 });
 
 test('etcd rejects clients without a certificate of its own authority', async () => {
@@ -663,21 +667,17 @@ test('the plugin survives floods, endless bodies and incomplete requests on its 
     script,
     folder.replace(host.run, '/run'),
   ]);
-  await waitFor('9,500 connections are open', () => /up (9[5-9]\d\d)/.test(flooding.output()), {
-    timeoutMs: 60_000,
-  }).catch((reason: unknown) => {
-    throw new Error(`${String(reason)}: ${flooding.output().slice(-300)}`);
-  });
+  await waitFor('9,500 connections are open', () => /up (9[5-9]\d\d)/.test(flooding.output())).catch(
+    (reason: unknown) => {
+      throw new Error(`${String(reason)}: ${flooding.output().slice(-300)}`);
+    },
+  );
   // Docker also retries if the queue is full.
   let answer: unknown;
-  await waitFor(
-    'a call is answered',
-    async () => {
-      answer = await driverCall(host, 'Get', { Name: 'db' }).catch(() => undefined);
-      return answer !== undefined;
-    },
-    { timeoutMs: 30_000 },
-  );
+  await waitFor('a call is answered', async () => {
+    answer = await driverCall(host, 'Get', { Name: 'db' }).catch(() => undefined);
+    return answer !== undefined;
+  });
   expect(answer).toMatchObject({ Err: '' });
   const during = await memoryMb();
   expect(await runOn(host, 'db', 'echo works')).toBe('works');
@@ -709,7 +709,9 @@ test('the password of an external etcd is stored only in the password file that 
   ]);
   const ask = (path: string, body: unknown) =>
     host.shellOk(`curl -sSf -d @- http://127.0.0.1:2379/v3/${path}`, { input: JSON.stringify(body) });
-  await waitFor('the external etcd serves', async () => (await ask('maintenance/status', {})) !== '');
+  await waitFor('the external etcd serves', async () => (await ask('maintenance/status', {})) !== '', {
+    ignoreErrors: true,
+  });
   await ask('auth/user/add', { name: 'root', password });
   await ask('auth/role/add', { name: 'root' });
   await ask('auth/user/grant', { user: 'root', role: 'root' });

@@ -93,15 +93,11 @@ test('the status and the metrics show that a volume has no space or no inodes le
   await inside(host, 'user', 'dd if=/dev/zero of=/data/all bs=64k 2>/dev/null || true; sync');
   await inside(host, 'user', 'n=0; while touch /files/$n 2>/dev/null; do n=$((n + 1)); done');
   const waitForError = (volume: string, text: string) =>
-    waitFor(
-      `the status of volume ${volume} contains "${text}"`,
-      async () => {
-        const { error } = await statusOf(host, volume);
-        if (error.includes(text)) return true;
-        throw new Error(error);
-      },
-      { timeoutMs: 30_000 },
-    );
+    waitFor(`the status of volume ${volume} contains "${text}"`, async () => {
+      const { error } = await statusOf(host, volume);
+      if (error.includes(text)) return true;
+      return expect.fail(error);
+    });
   await waitForError('data', 'volume data is full (64 MiB)');
   await waitForError('files', 'the maximum of its file system');
   const metrics = await askAdmin(host, '/metrics');
@@ -113,9 +109,6 @@ test('the status and the metrics show that a volume has no space or no inodes le
     await waitFor(
       `the status of volume ${volume} reports no error`,
       async () => (await statusOf(host, volume)).error === '',
-      {
-        timeoutMs: 30_000,
-      },
     );
   expect(await runOn(host, 'data', 'ls /data')).toBe('');
 });

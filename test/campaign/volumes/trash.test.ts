@@ -1,11 +1,11 @@
 /** The trash on a real host: killed at its steps, in pools that run short, with older records, and with Compose. */
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
-import type { TrashMessage } from '../../../src/admin/messages.js';
+import type { TrashMessage } from '../../../src/admin/messages/trash.js';
 import type { FailPoint } from '../../../src/lib/fail-points.js';
 import { openebs, withCli } from '../../support/cli.js';
 import { condaProgram, whyNoConda } from '../../support/conda.js';
 import { arm, killAtFailPoint, startCrashHost, waitForPluginRestart } from '../../support/crash.js';
-import { failure, waitFor } from '../../support/exec.js';
+import { LONG_WAIT_MS, failure, waitFor } from '../../support/exec.js';
 import type { LabHost } from '../../support/lab.js';
 import { repository } from '../../support/lab-seed.js';
 import {
@@ -56,7 +56,8 @@ const deletedNames = async () => (await deleted()).map(({ name }) => name);
 /** The records follow the pools, at the latest at the next regular check. */
 const untilDeleted = (...names: string[]) =>
   waitFor(`the trash lists [${names.join()}]`, async () => (await deletedNames()).join() === names.join(), {
-    timeoutMs: 120_000,
+    timeoutMs: LONG_WAIT_MS,
+    ignoreErrors: true,
   });
 
 async function withNote(name: string, options: Readonly<Record<string, string>> = {}): Promise<void> {

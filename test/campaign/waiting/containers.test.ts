@@ -2,7 +2,7 @@
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
 import { openebs, untilStatus, withCli } from '../../support/cli.js';
 import { type Cluster, startCluster, untilAlive } from '../../support/cluster.js';
-import { waitFor } from '../../support/exec.js';
+import { LONG_WAIT_MS, waitFor } from '../../support/exec.js';
 import type { LabHost } from '../../support/lab.js';
 import {
   cleanUp,
@@ -20,7 +20,7 @@ let stores: LabHost;
 let uses: LabHost;
 const SMALL = { size: '64M' };
 const ALWAYS = ['--restart', 'always'];
-const LONG = { timeoutMs: 120_000, everyMs: 1000 };
+const LONG = { timeoutMs: LONG_WAIT_MS, everyMs: 1000 };
 
 beforeAll(async () => {
   cluster = await startCluster(['stores', 'uses'], () => ({}), { bootScript: withCli() });
@@ -44,7 +44,7 @@ async function untilState(state: string, names: readonly string[]): Promise<void
   const has = async () => {
     const found = await namesOf(uses, state);
     if (names.every((name) => found.includes(name))) return true;
-    throw new Error(`${state}: ${found.join(', ')}`);
+    return expect.fail(`${state}: ${found.join(', ')}`);
   };
   await waitFor(`${names.join(', ')} are ${state}`, has, LONG);
 }
@@ -178,7 +178,7 @@ test('a container waits for the disk of its pool, but is not started on a new vo
   await untilNamed(uses, { kept: /waits for volume kept/, lost: /waits for volume lost/ });
   const forget = async () => {
     const { code, stderr } = await openebs(uses, 'volume forget lost');
-    if (code !== 0) throw new Error(stderr);
+    if (code !== 0) expect.fail(stderr);
     return true;
   };
   await waitFor('the host has reported the loss', forget, LONG);

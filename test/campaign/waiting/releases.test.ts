@@ -9,6 +9,7 @@ import {
   disablePlugin,
   inside,
   runOn,
+  runOnceReleased,
   startIdle,
   statusOf,
 } from '../../support/product.js';
@@ -51,7 +52,7 @@ test('the volumes of containers that end while the engine restarts are released,
   await inside(uses, 'stays', 'echo kept >/data/file');
   await uses.ok('stop', '-t', '0', 'stays');
   await waitFor('shared is free', () => isFree('shared'));
-  expect(await runOn(stores, 'shared', 'cat /data/file')).toBe('kept');
+  expect(await runOnceReleased(stores, 'shared', 'cat /data/file')).toBe('kept');
 });
 
 test('writes continue after "docker kill" of a VSM', async () => {

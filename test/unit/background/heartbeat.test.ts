@@ -398,7 +398,7 @@ test('a host writes its heartbeat again if the lease seems lost, even if etcd ha
   await waitFor(
     'the key has the new lease',
     async () => (await get(keys.alive('n1')))?.leaseId === state.leases[1]?.id,
-    { everyMs: 10, timeoutMs: 5000 },
+    { everyMs: 10 },
   );
   expect(lines.filter(saysDuplicate)).toEqual([]);
 });

@@ -59,7 +59,7 @@ async function connected(fake: FakeEngine): Promise<void> {
   await waitFor('the stream is open', () => fake.streams === 1, { everyMs: 5 });
 }
 
-const soon = { everyMs: 5, timeoutMs: 10_000 };
+const soon = { everyMs: 5 };
 
 test('a listener first gets a gap with the reason connected, then the events in order', async () => {
   const fake = await engine();
