@@ -167,6 +167,7 @@ function buildHostVolumes(
     records: cluster.records,
     liveness: cluster.liveness,
     inventory: cluster.inventory,
+    link: cluster.link,
     duplicate: cluster.duplicate,
     isBeingTakenDown: () => background()?.clustering.isBeingTakenDown() ?? false,
     isCutOff: () => background()?.maintenance.isCutOff() ?? false,

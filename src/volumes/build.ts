@@ -22,11 +22,13 @@ import type { Store } from '../dataplane/store/store.js';
 import { createTargets } from '../dataplane/targets/targets.js';
 import type { Engine } from '../docker/engine.js';
 import { identifyEngineRun } from '../docker/engine-run.js';
+import type { Link } from '../link/link.js';
 import { createScheduler } from '../scheduler/external.js';
 import type { Scheduler } from '../scheduler/scheduler.js';
 import type { RecordCache } from '../state/record-cache.js';
 import { Converger } from './converge/converge.js';
 import { loadMountCounts, type MountCounts } from './using/mount-counts.js';
+import { serveMountCounts } from './using/remote-release.js';
 import { VolumeWork } from './converge/volume-work.js';
 import type { VolumeDeps } from './deps.js';
 import { createScheduling, type Scheduling } from './scheduling.js';
@@ -59,6 +61,7 @@ export interface VolumesParts extends Required<Pick<VolumeDeps, Given>> {
   readonly image: string;
   readonly cache: RecordCache;
   readonly liveness: Liveness;
+  readonly link: Link;
 }
 
 /** The parts that converge volumes. They share one converger, and one lock per volume. */
@@ -102,6 +105,7 @@ export async function buildVolumes(ctx: Ctx, parts: VolumesParts): Promise<Volum
   const bootId = (await readFile('/proc/sys/kernel/random/boot_id', 'utf8')).trim();
   const plane = buildDataPlane(ctx, parts, bootId);
   const helpers = await buildHelpers(ctx, parts, plane, bootId);
+  serveMountCounts(ctx, parts.link, helpers.counts);
   const deps = collectDeps(ctx, parts, plane, helpers);
   const { service, trashService, upkeep, spaces, waiting, work } = connectVolumes(deps);
   const { access, fileSystems, hostPathOf, store, targets } = plane;
@@ -209,6 +213,7 @@ function collectDeps(ctx: Ctx, parts: VolumesParts, plane: DataPlane, helpers: H
     records: parts.records,
     liveness: parts.liveness,
     inventory: parts.inventory,
+    link: parts.link,
     repairs: parts.repairs,
     duplicate: parts.duplicate,
     isBeingTakenDown: parts.isBeingTakenDown,

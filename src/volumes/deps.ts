@@ -12,6 +12,7 @@ import type { Store } from '../dataplane/store/store.js';
 import type { Targets } from '../dataplane/targets/targets.js';
 import type { Engine } from '../docker/engine.js';
 import type { Inventory } from '../inventory/inventory.js';
+import type { LinkCalls } from '../link/link.js';
 import type { Scheduler } from '../scheduler/scheduler.js';
 import type { MountCounts } from './using/mount-counts.js';
 import type { Liveness } from './records/liveness.js';
@@ -40,6 +41,7 @@ export interface VolumeDeps extends Pick<Config, Settings> {
   readonly records: VolumeRecords;
   readonly liveness: Pick<Liveness, 'unavailableMs' | 'isGoneSince' | 'isStopped'>;
   readonly inventory: Inventory;
+  readonly link: Pick<LinkCalls, 'request'>;
   readonly scheduler: Scheduler;
   readonly counts: MountCounts;
   readonly store: Store;

@@ -29,6 +29,12 @@ export function volumeInUseError(name: string, node: string): AppError {
   return new UsedElsewhereError(text);
 }
 
+/** Says that no container uses the volume on `host` any more, but that its release takes longer than a mount may wait. */
+export function stillReleasingError(name: string, host: string): AppError {
+  const text = `volume ${name} is in use on host ${host}, which is still releasing it: try again in a moment`;
+  return new UsedElsewhereError(text);
+}
+
 /**
  * Says that an operation has reserved the volume.
  * @param host name of the host that runs the operation

@@ -3,6 +3,7 @@
  * are no other hosts.
  */
 import type { Ctx } from '../../src/context.js';
+import { AppError } from '../../src/errors.js';
 import { builtInScheduler } from '../../src/scheduler/built-in.js';
 import type { VolumeDeps } from '../../src/volumes/deps.js';
 import { Trash } from '../../src/volumes/trash/trash.js';
@@ -63,6 +64,7 @@ export function volumeDeps(
     },
     liveness: { unavailableMs: () => 0, isGoneSince: () => false, isStopped: () => false },
     inventory: emptyInventory,
+    link: { request: () => Promise.reject(new AppError('unavailable', 'no other host listens')) },
     repairs: { of: () => '' },
     hidden: { of: () => null },
     use: { of: () => null, measureOne: () => Promise.resolve(null), howLong: () => Promise.resolve(null) },

@@ -30,12 +30,14 @@ import {
   UsedElsewhereError,
   volumeInUseError,
   reservedError,
+  stillReleasingError,
 } from '../volume-errors.js';
+import { isBeingReleased } from './remote-release.js';
 
 const POLL_MS = 250;
 /**
- * How long to wait for a live node that may still be releasing the volume. Docker 20.10 reports a container as stopped before
- * it unmounts the volume, and the unmount first writes the page cache.
+ * How long to wait for a live node that still counts a mount of the volume. Docker 20.10 reports a container as stopped before
+ * it unmounts the volume.
  */
 const RELEASING_MS = 3000;
 
@@ -78,7 +80,7 @@ async function tryToAttach(
   const volume = records.volume(name);
   const holder = volume && (await findHolder(ctx, deps, volume));
   if (holder && !isUnavailable(liveness, holder.node))
-    return waitForRelease(deps, volume, holder, releasedBy);
+    return waitForRelease(ctx, deps, volume, { holder, releasedBy });
   if (holder) rejectIfTargetUnavailable(deps, volume);
   const unreachable = volume && findUnreachable(deps, volume);
   if (unreachable) return unreachable;
@@ -89,20 +91,22 @@ async function tryToAttach(
 
 /**
  * Returns why the caller has to wait for the live host that has the volume.
- * @throws `in_use` after `releasedBy`, unless an operation holds the volume there: that ends by itself
+ * @throws `in_use` after `releasedBy`, unless that host is releasing the volume or an operation holds it: both end by themselves
  */
-function waitForRelease(
-  { records }: VolumeDeps,
+async function waitForRelease(
+  ctx: Ctx,
+  { link, records }: VolumeDeps,
   volume: VolumeRecord,
-  holder: AttachmentRecord,
-  releasedBy: number,
-): AppError {
+  { holder, releasedBy }: { readonly holder: AttachmentRecord; readonly releasedBy: number },
+): Promise<AppError> {
   const { name, reservation } = volume;
   const host = records.nodeName(holder.node);
   if (reservation && isHeldByOperation(volume, holder.node))
     return reservedError(name, reservation, host, 'unavailable');
   const inUse = volumeInUseError(name, host);
   if (performance.now() < releasedBy) return inUse;
+  // A release first writes the page cache, which takes long on a busy disk.
+  if (await isBeingReleased(ctx, link, holder)) return stillReleasingError(name, host);
   throw inUse;
 }
 

@@ -12,6 +12,7 @@ import {
   runOnceReleased,
   startIdle,
   statusOf,
+  tryOn,
 } from '../../support/product.js';
 
 let cluster: Cluster;
@@ -68,11 +69,17 @@ test('writes continue after "docker kill" of a VSM', async () => {
   expect(await inside(uses, 'user', 'wc -l </data/file')).toBe('3');
 });
 
-test('containers start while the unmounts before them wait for the disk', async () => {
+/** Gives the pool `slow` a disk of its own, which a test can freeze. */
+async function mountSlowPool(): Promise<void> {
+  if ((await stores.shell(`mountpoint -q ${POOL}`)).code === 0) return;
   await disablePlugin(stores);
   await stores.shellOk(`truncate -s 1G /var/lib/slow.img && mkfs.ext4 -q /var/lib/slow.img
     mkdir ${POOL} && mount -o loop /var/lib/slow.img ${POOL}`);
   await stores.ok('plugin', 'enable', 'openebs');
+}
+
+test('containers start while the unmounts before them wait for the disk', async () => {
+  await mountSlowPool();
   const users = [
     { host: stores, name: 'direct' },
     { host: uses, name: 'remote' },
@@ -98,4 +105,25 @@ test('containers start while the unmounts before them wait for the disk', async 
   }
   expect(await runOn(uses, 'direct', 'cat /data/file')).toBe('kept\nmore');
   expect(await runOn(stores, 'remote', 'cat /data/file')).toBe('kept\nmore');
+});
+
+test('a container on another host waits for a slow release, and starts when that is done', async () => {
+  await mountSlowPool();
+  await createVolume(stores, 'moves', { ...SMALL, pool: 'slow' });
+  await startIdle(stores, 'first', 'moves');
+  await inside(stores, 'first', 'echo kept >/data/file');
+  expect((await tryOn(uses, 'moves', 'true')).stderr).toContain('stop the containers that use it there');
+  await stores.shellOk(`fsfreeze -f ${POOL}`);
+  const stopping = stores.docker('stop', '-t', '0', 'first');
+  try {
+    await waitFor(
+      'the engine has sent the unmount',
+      async () => (await statusOf(stores, 'moves')).mountsHere === 0,
+    );
+    expect((await tryOn(uses, 'moves', 'true')).stderr).toContain('which is still releasing it');
+  } finally {
+    await stores.shellOk(`fsfreeze -u ${POOL}`);
+  }
+  expect(await runOn(uses, 'moves', 'cat /data/file')).toBe('kept');
+  await stopping;
 });

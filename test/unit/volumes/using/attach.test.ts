@@ -1,8 +1,10 @@
-/** Volumes that are attached directly on the host that stores them, while etcd is unavailable and after it is back. */
+/** Attachments on the host that stores the volume: while etcd is unavailable, and while another host has the volume. */
 import { afterEach, beforeEach, expect, it } from 'vitest';
+import { HostLink } from '../../../../src/link/host-link.js';
 import { keys } from '../../../../src/state/keys.js';
 import { type AttachmentRecord, records, type VolumeRecord } from '../../../../src/state/records.js';
 import { newAttachmentRecord } from '../../../../src/volumes/records/volume.js';
+import { serveMountCounts } from '../../../../src/volumes/using/remote-release.js';
 import { createVolumeHost, ctx, type VolumeHost, type VolumeProcess } from '../../../fakes/volume-host.js';
 import { eventually } from '../../../support/eventually.js';
 
@@ -102,4 +104,32 @@ it('a volume is not mounted without etcd while its target may serve another host
     code: expect.stringMatching(/in_use|unavailable/) as string,
   });
   expect(host.plane.world.devices.size).toBe(0);
+});
+
+/** Restarts the plugin while node-b has the attachment. `total` answers when this host asks node-b for its number of mounts. */
+async function startBesideHolder(total: () => number): Promise<void> {
+  const link = new HostLink(ctx, { node: 'node-b', trust: null, address: null });
+  serveMountCounts(ctx, link, { total });
+  await claimElsewhere();
+  process.die();
+  host.changed = { link };
+  process = await host.start();
+}
+
+it('a mount waits for a host that has no mounts left, and gets the volume after its release', async () => {
+  let questions = 0;
+  await startBesideHolder(() => {
+    questions += 1;
+    if (questions === 2) void host.memory.transact(ctx, { if: [], then: [{ delete: keys.attachment(id) }] });
+    return 0;
+  });
+  await mount();
+  expect(await recorded()).toMatchObject({ node: 'node-a' });
+});
+
+it('a mount is rejected as soon as the other host reports a mount', async () => {
+  let questions = 0;
+  await startBesideHolder(() => (questions += 1));
+  await expect(mount()).rejects.toThrow('is in use on host node-b: stop the containers');
+  expect(questions).toBe(1);
 });

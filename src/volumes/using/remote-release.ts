@@ -1,0 +1,32 @@
+/** Lets a mount ask the host that has a volume attached whether containers still use it there. */
+import { z } from 'zod';
+import type { Ctx } from '../../context.js';
+import type { LinkCalls, LinkRoutes, RequestRoute } from '../../link/link.js';
+import type { AttachmentRecord } from '../../state/records.js';
+import type { MountCounts } from './mount-counts.js';
+
+/** Takes the ID of a volume, and answers with the number of its mounts. */
+const mountCountRoute: RequestRoute<string, number> = {
+  name: 'mount-count',
+  action: 'count the mounts on',
+  input: z.string(),
+  output: z.number(),
+  timeoutMs: 5000,
+};
+
+/** Tells other hosts how often this one has mounted a volume. */
+export function serveMountCounts(ctx: Ctx, link: LinkRoutes, counts: Pick<MountCounts, 'total'>): void {
+  link.serveRequest(ctx, mountCountRoute, (_ctx, { input }) => Promise.resolve(counts.total(input)));
+}
+
+/** Returns true if the attachment's host has no mounts of the volume left, so it will release it. False if it does not answer. */
+export function isBeingReleased(
+  ctx: Ctx,
+  link: Pick<LinkCalls, 'request'>,
+  { node, volumeId }: AttachmentRecord,
+): Promise<boolean> {
+  return link.request(ctx, node, mountCountRoute, volumeId).then(
+    (mounts) => mounts === 0,
+    () => false,
+  );
+}
