@@ -1,4 +1,5 @@
 /** Resizes volumes on lab hosts, and measures them as a container sees them. */
+import { expect } from 'vitest';
 import { openebs } from './cli.js';
 import { failure, waitFor } from './exec.js';
 import type { LabHost } from './lab.js';
@@ -34,7 +35,7 @@ export async function untilGrown(host: LabHost, volume: string, mib: number): Pr
   await waitFor(`volume ${volume} has ${String(mib)} MiB`, async () => {
     const status = await statusOf(host, volume);
     if (status.sizeBytes === mib * 2 ** 20 && status.resize === undefined) return true;
-    throw new Error(JSON.stringify(status));
+    return expect.fail(JSON.stringify(status));
   });
 }
 

@@ -216,7 +216,9 @@ test('older records learn the sizes from the data, also those from the middle of
     const hasForgotten = async () => !(await host.ok('volume', 'ls', '-q')).includes('newer');
     await waitFor(`${host.name} has read the older records`, hasForgotten);
   }
-  await waitFor('the old resize has ended again', async () => (await runningOperations()).length === 0);
+  await waitFor('the old resize has ended again', async () => (await runningOperations()).length === 0, {
+    ignoreErrors: true,
+  });
   await untilGrown(other, 'used', 1024);
   await untilGrown(other, 'idle', 300);
   expect(await checkedMib(storing, 'idle')).toBeGreaterThan(250);
