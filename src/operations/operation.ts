@@ -14,7 +14,7 @@ export interface OperationKind<Parameters = unknown> {
   readonly parameters: z.ZodType<Parameters>;
   readonly steps: readonly OperationStep<Parameters>[];
   /** Removes what the steps have left, after a failure or a cancellation. It can be repeated, and is retried like a step. */
-  cleanUp?(ctx: Ctx, operation: RunningOperation<Parameters>): Promise<void>;
+  undo?(ctx: Ctx, operation: RunningOperation<Parameters>): Promise<void>;
 }
 
 export interface OperationStep<Parameters> {

@@ -106,7 +106,7 @@ class Run {
     if (isAdvancing(operation)) operation = await this.#advance(ctx, operation);
     const { state, ending } = operation;
     if (state !== 'running' || ending === null) return operation;
-    if (ending !== 'succeeded') await this.#cleanUp(ctx, operation);
+    if (ending !== 'succeeded') await this.#undo(ctx, operation);
     return operations.end(ctx, operation, ending);
   }
 
@@ -142,12 +142,12 @@ class Run {
     return operation;
   }
 
-  /** A clean-up that cannot succeed must not keep the volumes reserved for ever. */
-  async #cleanUp(ctx: Ctx, operation: OperationRecord): Promise<void> {
+  /** An `undo` that cannot succeed must not keep the volumes reserved for ever. */
+  async #undo(ctx: Ctx, operation: OperationRecord): Promise<void> {
     if (operation.step === '') return;
     try {
       const { kind, running } = this.#prepare(operation);
-      await kind.cleanUp?.(ctx, running);
+      await kind.undo?.(ctx, running);
     } catch (reason) {
       ctx.signal.throwIfAborted();
       const error = AppError.from(reason);

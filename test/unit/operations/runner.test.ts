@@ -35,7 +35,7 @@ const polish: OperationKind<string> = {
     { name: 'second', run: run('second') },
     { name: 'last', run: run('last'), isPointOfNoReturn: true },
   ],
-  cleanUp: run('clean-up'),
+  undo: run('undo'),
 };
 
 beforeEach(async () => {
@@ -137,13 +137,13 @@ it('retries a step whose dependency is unavailable, and shows why', async () => 
 
 it('cleans up after any other error, and frees the volume even if that fails too', async () => {
   work['second'] = () => Promise.reject(new AppError('no_space', 'the pool is full'));
-  work['clean-up'] = () => Promise.reject(new Error('broken'));
+  work['undo'] = () => Promise.reject(new Error('broken'));
   await until(await begin(), {
     state: 'failed',
     error: 'the pool is full',
     remark: 'cannot clean up: broken',
   });
-  expect(ran).toEqual(['first', 'second', 'clean-up']);
+  expect(ran).toEqual(['first', 'second', 'undo']);
   await expectFree();
 });
 
@@ -153,7 +153,7 @@ it('is canceled in the middle of a step, from another host', async () => {
   await second.reached;
   await two.operations.cancel(ctx, id);
   await until(id, { state: 'canceled', error: '' });
-  expect(ran).toEqual(['first', 'second', 'clean-up']);
+  expect(ran).toEqual(['first', 'second', 'undo']);
   await expectFree();
   await expect(two.operations.cancel(ctx, id)).rejects.toThrow(
     'the polish of db has already ended (canceled)',
