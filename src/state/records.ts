@@ -136,7 +136,7 @@ export type Reservation = z.infer<typeof reservation>;
 const deletion = z.object({
   /** RFC 3339, by the clock of the host with the data. */
   deletedAt: z.string(),
-  /** RFC 3339. Only for showing: that host decides (volumes/trash/expiry.ts). */
+  /** RFC 3339, if its plugin keeps running. Only for showing: that host decides (volumes/trash/expiry.ts). */
   expiresAt: z.string(),
   /** What its pool gets back when it is purged. */
   allocatedBytes: bytes,
@@ -361,7 +361,11 @@ export const records = {
     address: z.string(),
     engineVersion: z.string(),
     pluginVersion: z.string(),
-    pools: z.record(z.string(), z.object({ sizeBytes: bytes, freeBytes: bytes })),
+    /** Pools with the same `disk` share their free space. */
+    pools: z.record(
+      z.string(),
+      z.object({ sizeBytes: bytes, freeBytes: bytes, disk: z.string().optional() }),
+    ),
     labels: z.record(z.string(), z.string()),
     link: link.nullish(),
     /** Facts about the node's engine. Placement conditions use the same names (scheduler/scheduler.ts). */

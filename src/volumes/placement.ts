@@ -13,6 +13,7 @@ import { namesOfHosts } from '../lib/host-names.js';
 import { formatSize } from '../lib/size.js';
 import { hasName } from '../scheduler/built-in.js';
 import type { Host, Verdict, Workload } from '../scheduler/scheduler.js';
+import type { NodeRecord } from '../state/records.js';
 import { parseOptions, type VolumeSpec } from '../volume-options/options.js';
 import type { VolumeDeps } from './deps.js';
 import type { DeletedVolume } from './records/trash-records.js';
@@ -155,8 +156,7 @@ async function hostsOf(
       const stored = byNode.get(id) ?? [];
       const promisedIn = (pool: string) =>
         stored.reduce((sum, { replica }) => sum + (replica.pool === pool ? replica.sizeBytes : 0), 0);
-      const trashIn = (pool: string) =>
-        deleted.filter(({ volume }) => isStoredOn(volume, id) && activeReplica(volume).pool === pool);
+      const trash = deleted.filter(({ volume }) => isStoredOn(volume, id));
       return {
         id,
         hostname,
@@ -168,7 +168,7 @@ async function hostsOf(
         pools: Object.fromEntries(
           Object.entries(pools).map(([name, pool]) => [
             name,
-            { ...withEmptyTrash(pool, trashIn(name)), promisedBytes: promisedIn(name) },
+            { ...withEmptyTrash(pool, trashOnDiskOf(name, pools, trash)), promisedBytes: promisedIn(name) },
           ]),
         ),
         volumes: stored.map(({ name }) => name),
@@ -178,7 +178,17 @@ async function hostsOf(
   );
 }
 
-/** A pool takes the space of its trash back for a new volume, so that space counts as free. */
+/** Returns the part of a host's trash that is in this pool, or in another one on the same disk. */
+function trashOnDiskOf(
+  name: string,
+  pools: NodeRecord['pools'],
+  trash: readonly DeletedVolume[],
+): DeletedVolume[] {
+  const diskOf = (pool: string) => pools[pool]?.disk ?? `pool ${pool}`;
+  return trash.filter(({ volume }) => diskOf(activeReplica(volume).pool) === diskOf(name));
+}
+
+/** A pool takes the space of the trash back for a new volume, so that space counts as free. */
 function withEmptyTrash({ sizeBytes, freeBytes }: PoolSpace, trash: readonly DeletedVolume[]): PoolSpace {
   const trashBytes = trash.reduce((sum, { deletion }) => sum + deletion.allocatedBytes, 0);
   return { sizeBytes, freeBytes: Math.min(sizeBytes, freeBytes + trashBytes) };

@@ -7,6 +7,12 @@ export interface PoolSpace {
   readonly freeFiles?: number;
 }
 
+/** A pool as its host reports it to the others. */
+export interface ReportedPool extends PoolSpace {
+  /** Pools of one host that share their free space have the same value. */
+  readonly disk?: string | undefined;
+}
+
 /** The file system that contains a pool. */
 export interface PoolDisk extends PoolSpace {
   /** Pools on the same file system have the same ID. */

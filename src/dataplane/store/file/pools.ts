@@ -8,7 +8,7 @@ import { findLinkProblem, type HostPaths } from '../../host-paths.js';
 import { readMounts } from '../../mounts/mount-info.js';
 import { ext4BlocksForRoot } from '../../sysfs.js';
 import { VOLUME_ID } from '../../volume-id.js';
-import { type PoolSpace, type PoolDisk, reserveOf } from '../pool-space.js';
+import { type PoolSpace, type PoolDisk, type ReportedPool, reserveOf } from '../pool-space.js';
 import { LostDataError, FORGET } from '../store.js';
 import { backingDirectory, parseTrashName } from './layout.js';
 
@@ -31,23 +31,17 @@ export async function identify(file: string): Promise<string | null> {
 }
 
 /** Returns the space of each pool of this host. Skips pools that cannot be read now. */
-export async function readPools(paths: HostPaths): Promise<Record<string, PoolSpace>> {
-  const names = await readdir(paths.view(paths.pools), { withFileTypes: true });
-  const spaces = await Promise.all(
-    names
-      .filter((entry) => entry.isDirectory())
-      .map(async ({ name }): Promise<[string, PoolSpace] | null> => {
-        const space = await paths
-          .awaitMounts(paths.pool(name))
-          .then(() => onPool(name, () => statfs(paths.view(paths.pool(name)))))
-          .catch(() => null);
-        if (!space) return null;
-        const { blocks, bavail, bsize, files, ffree } = space;
-        const counted = files > 0 && { freeFiles: ffree };
-        return [name, { sizeBytes: blocks * bsize, freeBytes: bavail * bsize, ...counted }];
-      }),
-  );
-  return Object.fromEntries(spaces.filter((entry) => entry !== null));
+export async function readPools(paths: HostPaths): Promise<Record<string, ReportedPool>> {
+  const entries = await readdir(paths.view(paths.pools), { withFileTypes: true });
+  const read = async (name: string): Promise<[string, ReportedPool]> => {
+    await paths.awaitMounts(paths.pool(name));
+    const { id, rootFreeBytes: _, ...space } = await diskOf(paths, name);
+    return [name, { ...space, disk: id }];
+  };
+  const pools = entries
+    .filter((entry) => entry.isDirectory())
+    .map(({ name }) => read(name).catch(() => null));
+  return Object.fromEntries((await Promise.all(pools)).filter((pool) => pool !== null));
 }
 
 /** Returns the pool of this host that stores the volume. @throws `unavailable` if a pool that may store it does not answer */
@@ -75,11 +69,12 @@ export const BTRFS_MAGIC = 0x9123683e;
 export async function diskOf(paths: HostPaths, pool: string): Promise<PoolDisk> {
   const directory = paths.view(paths.pool(pool));
   const [{ dev }, space] = await onPool(pool, () => Promise.all([stat(directory), statfs(directory)]));
-  const { type, blocks, bavail, bsize } = space;
+  const { type, blocks, bavail, bsize, files, ffree } = space;
   const found = { id: String(dev), sizeBytes: blocks * bsize, freeBytes: bavail * bsize };
   const isFullExt4 = type === EXT4 && found.freeBytes < reserveOf(found);
   return {
     ...found,
+    ...(files > 0 && { freeFiles: ffree }),
     rootFreeBytes: (isFullExt4 ? await ext4BlocksForRoot(BigInt(dev), space) : bavail) * bsize,
   };
 }
