@@ -43,6 +43,8 @@ export interface HostPaths {
   readonly cache: string;
   /** This host's copy of the records in etcd. */
   readonly recordCache: string;
+  /** How long each deleted volume has been in the trash. */
+  readonly trashAges: string;
   /** Where the plugin mounts a volume: a path in the plugin, below the `propagatedMount` of config.json. */
   readonly mountpoint: (volumeId: string) => string;
 }
@@ -89,6 +91,7 @@ export function createHostPaths(
     certificates: path.join(state, 'certificates'),
     cache: path.join(state, 'cache'),
     recordCache: path.join(state, 'cache', 'records.json'),
+    trashAges: path.join(state, 'cache', 'trash-ages.json'),
     mountpoint: (volumeId: string) => path.join(mountRoot, volumeId),
   };
 }

@@ -175,7 +175,7 @@ async function buildHelpers(
   const counts = await loadMountCounts(paths.view(path.join(paths.run, 'mounts.json')), bootId, ctx.log, () =>
     identifyEngineRun(paths.view, config.dockerSocket),
   );
-  const trash = new Trash({ node, records, store, trashKeepMs, duplicate, isBeingTakenDown });
+  const trash = new Trash({ node, paths, records, store, trashKeepMs, duplicate, isBeingTakenDown });
   return {
     counts,
     trash,

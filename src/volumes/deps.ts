@@ -59,6 +59,7 @@ export interface VolumeDeps extends Pick<Config, Settings> {
     Engine,
     | 'answers'
     | 'volumeUsers'
+    | 'localVolumes'
     | 'volumesBeside'
     | 'mountsOf'
     | 'stoppedContainers'

@@ -153,10 +153,21 @@ export function describeStore(name: string, ctx: Ctx, start: () => StoreUnderTes
     it('purges only what is in the trash, and never restores blank data instead', async () => {
       for (const replica of [one, other]) await store.create(ctx, replica, leaveBlank);
       await store.trash(one, '');
-      for (const replica of [one, one, other]) await store.purge(ctx, replica);
+      for (const replica of [one, one, other]) await store.purge(replica);
       await expect(store.restore(one)).rejects.toBeInstanceOf(LostDataError);
       expect([await store.sizeOf(one), await store.listTrash()]).toEqual([null, []]);
       await store.verify(other);
+    });
+
+    it('gives the space of purged data back to its disk', async () => {
+      await store.create(ctx, { ...one, isThick: true }, leaveBlank);
+      await store.trash(one, '');
+      const before = await store.diskOf(one.pool);
+      const purgedBytes = (await store.findInTrash(one))!.allocatedBytes;
+      await store.purge(one);
+      await store.awaitRelease(ctx, one.pool, { before, purgedBytes });
+      expect(purgedBytes).toBeGreaterThanOrEqual(one.sizeBytes);
+      expect((await store.diskOf(one.pool)).freeBytes).toBeGreaterThanOrEqual(before.freeBytes + purgedBytes);
     });
 
     it('keeps the order of the trash when the clock goes back', async () => {

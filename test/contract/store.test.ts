@@ -57,8 +57,23 @@ it('the store of files neither restores nor purges an old copy below the mountpo
   await store.requireSpace(replica.pool);
   world.hidePool();
   await expect(store.restore(replica)).rejects.toThrow('is not mounted');
-  await expect(store.purge(ctx, replica)).rejects.toThrow('is not mounted');
+  await expect(store.purge(replica)).rejects.toThrow('is not mounted');
   expect(await store.findInTrash(replica)).toMatchObject({ hasData: true });
+});
+
+it('the store of files lists its trash although one directory in it is damaged', async () => {
+  const replica = { pool: 'default', volumeId: 'v111111111', sizeBytes: 2 ** 26, isThick: false };
+  let damaged = '';
+  const world = startFileStore((paths) => {
+    damaged = paths.view(trashDirectory(paths, { ...replica, volumeId: 'v222222222' }, 1));
+  });
+  onTestFinished(() => {
+    world.close();
+  });
+  mkdirSync(join(damaged, 'volume.json'), { recursive: true });
+  await world.store.create(ctx, replica, () => Promise.resolve(false));
+  await world.store.trash(replica, '');
+  expect(await world.store.listTrash()).toMatchObject([{ volumeId: replica.volumeId }]);
 });
 
 describeStore('in memory', ctx, () => {

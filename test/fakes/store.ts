@@ -106,7 +106,7 @@ export function createFakeStore(world: StoreWorld, effect: Effect): Store {
   return store;
 }
 
-type TrashMethods = Pick<Store, 'trash' | 'restore' | 'purge' | 'findInTrash' | 'listTrash'>;
+type TrashMethods = Pick<Store, 'trash' | 'restore' | 'purge' | 'awaitRelease' | 'findInTrash' | 'listTrash'>;
 
 function createFakeTrash(world: StoreWorld, effect: Effect): TrashMethods {
   const visible = (): TrashedReplica[] =>
@@ -137,10 +137,11 @@ function createFakeTrash(world: StoreWorld, effect: Effect): TrashMethods {
         world.backing.set(volumeId, sizeBytes);
         world.trash.delete(volumeId);
       }),
-    purge: (_ctx, { volumeId }) =>
+    purge: ({ volumeId }) =>
       effect(`purge ${volumeId}`, () => {
         if (world.trash.delete(volumeId)) world.formatted.delete(volumeId);
       }),
+    awaitRelease: () => Promise.resolve(),
     findInTrash: ({ volumeId }) =>
       Promise.resolve(visible().find((one) => one.volumeId === volumeId) ?? null),
     listTrash: () => Promise.resolve(visible()),

@@ -13,6 +13,7 @@ import type { FakeDataPlane } from './data-plane.js';
 export function engineWith(users: (volume: string) => string[]): VolumeDeps['engine'] {
   return {
     answers: () => Promise.resolve(true),
+    localVolumes: () => Promise.resolve(new Map()),
     volumeUsers: (_ctx: Ctx, volume: string) => Promise.resolve(users(volume)),
     volumesBeside: () => Promise.resolve(new Set()),
     mountsOf: () => Promise.resolve(1),

@@ -56,8 +56,10 @@ export interface Store {
    * @throws LostDataError if there is no data
    */
   restore(replica: ReplicaKey): Promise<void>;
-  /** Deletes the data for good if it is in the trash, and only then. Resolves when the pool has the space back. */
-  purge(ctx: Ctx, replica: ReplicaKey): Promise<void>;
+  /** Deletes the data for good if it is in the trash, and only then. The pool may get the space back a little later. */
+  purge(replica: ReplicaKey): Promise<void>;
+  /** Waits until a disk counts the space of purged data as free, but only briefly: other programs may take it meanwhile. */
+  awaitRelease(ctx: Ctx, pool: string, release: Release): Promise<void>;
   /** Returns null if the replica is not in the trash. @throws `unavailable` if the pool cannot be read */
   findInTrash(replica: ReplicaKey): Promise<TrashedReplica | null>;
   /** Lists the trash of all pools that answer, the oldest first. */
@@ -125,6 +127,13 @@ export interface TrashedReplica extends StoredReplica {
   readonly hasData: boolean;
   /** As it was passed to `trash`; null if the pool had no room for it. */
   readonly label: string | null;
+}
+
+/** The space that purges give back to a disk. */
+export interface Release {
+  /** The disk before the purges. */
+  readonly before: PoolDisk;
+  readonly purgedBytes: number;
 }
 
 /** The data of a volume is missing. Only the user knows whether it can return, so the code is `unavailable`. */

@@ -33,7 +33,7 @@ import { ReturningSpace } from './returning-space.js';
 /** What the balloons work with. */
 export interface BalloonsDeps extends RemoteBalloonsDeps {
   readonly store: Pick<Store, 'diskOf' | 'usage'>;
-  readonly trash: Pick<Trash, 'reclaim'>;
+  readonly trash: Pick<Trash, 'reclaim' | 'pools'>;
 }
 
 interface MountedVolume extends VolumeSpace {
@@ -184,7 +184,8 @@ export class Balloons {
     if (hasChanged || this.#usedPools === null)
       this.#usedPools = new Set(this.#ownVolumes().map(({ volume }) => activeReplica(volume).pool));
     const disks = new Map<string, PoolDisk & { readonly pool: string }>();
-    for (const pool of this.#usedPools) {
+    // A pool that has nothing but trash must also make room for other programs in time.
+    for (const pool of new Set([...this.#usedPools, ...this.#deps.trash.pools()])) {
       // Skips a missing pool: the Status of its volumes reports it.
       const disk = await store.diskOf(pool).catch(() => null);
       if (disk) disks.set(disk.id, { ...disk, pool });

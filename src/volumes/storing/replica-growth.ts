@@ -29,8 +29,8 @@ export async function growReplica(ctx: Ctx, deps: ReplicaGrowthDeps, volume: Vol
   const storedBytes = await store.sizeOf(replica);
   const sizeBytes = neededBytes(volume, storedBytes);
   try {
-    if (storedBytes !== null && sizeBytes > storedBytes) await prepareGrowth(ctx, deps, volume);
-    await store.grow(ctx, replica, sizeBytes);
+    if (storedBytes !== null && sizeBytes > storedBytes) await extend(ctx, deps, volume);
+    else await store.grow(ctx, replica, sizeBytes);
   } catch (reason) {
     if (!hasCode(reason, 'no_space', 'invalid_argument') || sizeBytes !== volume.wantedBytes) throw reason;
     await records.change(ctx, volume, (now) =>
@@ -44,10 +44,10 @@ export async function growReplica(ctx: Ctx, deps: ReplicaGrowthDeps, volume: Vol
 }
 
 /**
- * Checks the wanted size, and only then takes space back from the trash.
- * @throws `invalid_argument`
+ * Extends the data to the wanted size if its file system can follow, with space from the trash if it needs some.
+ * @throws `invalid_argument`; what `Store.grow` throws
  */
-async function prepareGrowth(
+async function extend(
   ctx: Ctx,
   { grower, store, trash }: ReplicaGrowthDeps,
   volume: VolumeRecord,
@@ -57,7 +57,7 @@ async function prepareGrowth(
   await store.verify(replica);
   // Another host may grow the file system, but which one is not known yet. If it lacks the capability, it checks the size again.
   rejectExcessiveGrowth(await store.readHead(replica), wantedBytes, await grower.canGrow(fs));
-  // An attempt before a crash may have taken the space already.
-  const takenBytes = Math.max(replica.sizeBytes, (await store.usage(replica))?.allocatedBytes ?? 0);
-  await trash.makeRoom(ctx, replica.pool, replica.isThick ? Math.max(0, wantedBytes - takenBytes) : 0);
+  await trash.withRoomFor(ctx, { ...replica, sizeBytes: wantedBytes }, () =>
+    store.grow(ctx, replica, wantedBytes),
+  );
 }

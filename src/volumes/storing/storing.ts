@@ -36,8 +36,6 @@ export interface StorageFacts {
 }
 
 const PORT_ATTEMPTS = 5;
-/** What the pool needs for a new replica besides its data. */
-const DIRECTORY_BYTES = 2 ** 20;
 
 const NO_TARGET: TargetObservation = {
   present: false,
@@ -141,9 +139,8 @@ export class Storing {
     const replica = replicaOf(volume);
     rejectIfTooManyVolumes(this.#deps, volume);
     if (records.isPoolUsed(node, replica.pool)) await store.requirePool(replica.pool);
-    await trash.makeRoom(ctx, replica.pool, replica.isThick ? replica.sizeBytes + DIRECTORY_BYTES : 0);
     const format = (file: string) => fileSystems.makeBeforeFirstMount(ctx, file, optionsOf(volume));
-    const formatted = await store.create(ctx, replica, format);
+    const formatted = await trash.withRoomFor(ctx, replica, () => store.create(ctx, replica, format));
     // An earlier attempt may have recorded a file system that was deleted with its file.
     if (formatted !== volume.formatted) await records.change(ctx, volume, (now) => ({ ...now, formatted }));
   }

@@ -35,11 +35,11 @@ export function restorableVolumes({ node, records }: Deps): DeletedVolume[] {
   });
 }
 
-/** Returns the deleted volumes with this name, the most recently deleted first; otherwise the one with this ID. */
+/** Returns the deleted volume with this ID; otherwise those with this name, the most recently deleted first. Anybody can choose a name. */
 export function findDeleted(deps: Deps, nameOrId: string): DeletedVolume[] {
   const all = restorableVolumes(deps);
-  const named = all.filter(({ volume }) => volume.name === nameOrId);
-  return named.length > 0 ? named : all.filter(({ volume }) => volume.id === nameOrId);
+  const identified = all.filter(({ volume }) => volume.id === nameOrId);
+  return identified.length > 0 ? identified : all.filter(({ volume }) => volume.name === nameOrId);
 }
 
 /** Describes a deleted volume. */

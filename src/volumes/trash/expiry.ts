@@ -1,60 +1,77 @@
-/** Decides when a deleted volume has been in the trash for long enough, without trusting the wall clock alone. */
+/**
+ * Measures how long each deleted volume has been in the trash. Only the time in which the plugin runs counts, by the monotonic clock.
+ * After a boot, the wall clock cannot tell days without power from a wrong date, and a wrong date must not empty the trash.
+ */
+import { rm } from 'node:fs/promises';
+import { z } from 'zod';
+import type { TrashedReplica } from '../../dataplane/store/store.js';
+import { readJsonFile, writeFileAtomic } from '../../lib/files.js';
 
-/** After a boot, the clock has this long to become correct. */
-const GRACE_MS = 3_600_000;
-/** If the clock says that a volume should have been purged longer ago than this, the clock is probably wrong. */
-const PLAUSIBLE_MS = 30 * 86_400_000;
+/** One stay in the trash. A volume that is restored and removed again begins another one. */
+export type Stay = Pick<TrashedReplica, 'volumeId' | 'deletedAtMs'>;
 
-/** When this process has first seen a deleted volume. */
-interface Sighting {
-  readonly deletedAtMs: number;
-  /** By the monotonic clock. */
-  readonly seenAtMs: number;
-  /** How long after that the wall clock may end its time. */
-  readonly leastWaitMs: number;
-}
+/** A restart forgets at most this much time, which the volumes then stay longer. */
+const SAVE_MS = 600_000;
 
-/** Remembers by the monotonic clock how long each deleted volume has been known. */
+/** Milliseconds by stay. */
+const agesShape = z.record(z.string(), z.number().nonnegative());
+type Ages = z.infer<typeof agesShape>;
+
+/** Knows the time that each deleted volume has left. */
 export class Expiry {
   readonly #keepMs: number;
-  /** By volume ID. */
-  readonly #sightings = new Map<string, Sighting>();
+  readonly #file: string;
+  /** When this process has first seen each stay. */
+  readonly #seenAtMs = new Map<string, number>();
+  /** What earlier processes have measured; null until the file is read. */
+  #earlier: Ages | null = null;
+  #savedAtMs = performance.now();
+  #hasFile = false;
 
-  constructor(keepMs: number) {
+  /** @param file keeps the ages across restarts */
+  constructor(keepMs: number, file: string) {
     this.#keepMs = keepMs;
+    this.#file = file;
   }
 
-  /** Starts to measure the time of a volume, unless that has begun already. */
-  see(volumeId: string, deletedAtMs: number): Sighting {
-    const known = this.#sightings.get(volumeId);
-    if (known?.deletedAtMs === deletedAtMs) return known;
-    const sighting = {
-      deletedAtMs,
-      seenAtMs: performance.now(),
-      leastWaitMs: leastWaitMs(this.#leftMs(deletedAtMs)),
-    };
-    this.#sightings.set(volumeId, sighting);
-    return sighting;
+  /** Returns how much longer a volume stays; 0 or less if its time is over. The first call for a stay starts to measure it. */
+  leftMs(stay: Stay): number {
+    return this.#keepMs - this.#ageMs(keyOf(stay));
   }
 
-  /** True if the volume's time in the trash is over. The first call for a volume starts to measure. */
-  isOver(volumeId: string, deletedAtMs: number): boolean {
-    const sighting = this.see(volumeId, deletedAtMs);
-    const waitedMs = performance.now() - sighting.seenAtMs;
-    return waitedMs >= this.#keepMs || (this.#leftMs(deletedAtMs) <= 0 && waitedMs >= sighting.leastWaitMs);
+  /** Measures these stays, forgets all others, and saves the ages now and then. Call it regularly. Never throws. */
+  async track(stays: readonly Stay[]): Promise<void> {
+    this.#earlier ??= await this.#read();
+    const keys = new Set(stays.map(keyOf));
+    for (const key of this.#seenAtMs.keys()) if (!keys.has(key)) this.#seenAtMs.delete(key);
+    const ages = Object.fromEntries(Array.from(keys, (key) => [key, this.#ageMs(key)]));
+    if (performance.now() - this.#savedAtMs < SAVE_MS) return;
+    this.#savedAtMs = performance.now();
+    // Without the file, volumes only stay longer.
+    await this.#save(ages).catch(() => undefined);
   }
 
-  #leftMs(deletedAtMs: number): number {
-    return deletedAtMs + this.#keepMs - Date.now();
+  #ageMs(key: string): number {
+    const now = performance.now();
+    const seenAtMs = this.#seenAtMs.get(key) ?? now;
+    this.#seenAtMs.set(key, seenAtMs);
+    return (this.#earlier?.[key] ?? 0) + now - seenAtMs;
   }
 
-  /** Forgets the volumes that have left the trash. */
-  keepOnly(volumeIds: ReadonlySet<string>): void {
-    for (const id of this.#sightings.keys()) if (!volumeIds.has(id)) this.#sightings.delete(id);
+  async #read(): Promise<Ages> {
+    const ages = await readJsonFile(this.#file, agesShape, `${this.#file} is damaged`).catch(() => ({}));
+    this.#hasFile = ages !== null;
+    return ages ?? {};
+  }
+
+  async #save(ages: Ages): Promise<void> {
+    const isNeeded = Object.keys(ages).length > 0;
+    if (isNeeded) await writeFileAtomic(this.#file, JSON.stringify(ages));
+    else if (this.#hasFile) await rm(this.#file, { force: true });
+    this.#hasFile = isNeeded;
   }
 }
 
-function leastWaitMs(leftMs: number): number {
-  if (leftMs > 0) return leftMs;
-  return -leftMs < PLAUSIBLE_MS ? GRACE_MS : Infinity;
+function keyOf({ volumeId, deletedAtMs }: Stay): string {
+  return `${volumeId}-${String(deletedAtMs)}`;
 }

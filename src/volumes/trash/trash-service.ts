@@ -71,6 +71,7 @@ export class TrashService {
     const [deleted, ...others] = findDeleted(this.#deps, nameOrId);
     if (deleted === undefined) throw notInTrashError(nameOrId);
     const name = newName ?? deleted.volume.name;
+    await this.#rejectIfHidden(ctx, deleted, name);
     await work.locks.run(ctx, name, async () => {
       await this.#waitUntilRestored(ctx, await this.#writeRecords(ctx, deleted, name));
     });
@@ -98,6 +99,15 @@ export class TrashService {
     // Another removal may have been faster, and have moved it to the trash.
     if (now) await this.#purge(ctx, volume.id);
     ctx.log.info({ volume: volume.name, now }, 'volume removed');
+  }
+
+  /** Docker creates a local volume when a container names a removed one. Containers would go on using that one instead of the restored data. */
+  async #rejectIfHidden(ctx: Ctx, { volume }: DeletedVolume, name: string): Promise<void> {
+    if (!(await this.#deps.engine.localVolumes(ctx)).has(name)) return;
+    const text =
+      `this host has a local volume of Docker with the name ${name}, which would hide the restored one: remove the local volume, or restore ` +
+      `the deleted one under another name ("docker openebs volume restore ${volume.id} NEW_NAME")`;
+    throw new AppError('conflict', text);
   }
 
   /** Refuses a name: the repetition of a command that has deleted a volume would delete an earlier one with that name. */

@@ -35,7 +35,15 @@ import {
 } from './pools.js';
 import { exists } from '../../../lib/files.js';
 import type { HostPaths } from '../../host-paths.js';
-import { deleteFromTrash, findInTrash, listTrash, moveToTrash, purge, restoreFromTrash } from './trash.js';
+import {
+  awaitRelease,
+  deleteFromTrash,
+  findInTrash,
+  listTrash,
+  moveToTrash,
+  purge,
+  restoreFromTrash,
+} from './trash.js';
 import { readHead, readUsage, usedBytes } from './usage.js';
 
 export interface FileStoreOptions {
@@ -65,7 +73,8 @@ export function createFileStore(options: FileStoreOptions): Store {
     delete: (replica) => deleteBacking(paths, replica),
     trash: (replica, label) => moveToTrash(paths, replica, label),
     restore: (replica) => restoreFromTrash(paths, replica),
-    purge: (ctx, replica) => purge(ctx, paths, replica),
+    purge: (replica) => purge(paths, replica),
+    awaitRelease: (ctx, pool, release) => awaitRelease(ctx, paths, pool, release),
     findInTrash: (replica) => findInTrash(paths, replica),
     listTrash: () => listTrash(paths),
     list: () => listReplicas(paths),

@@ -10,7 +10,7 @@ import { unlessMissing, writeFileAtomic } from '../../../lib/files.js';
 import { sleep } from '../../../lib/sleep.js';
 import { runCommand } from '../../command.js';
 import type { HostPaths } from '../../host-paths.js';
-import { LostDataError, type ReplicaKey, type TrashedReplica } from '../store.js';
+import { LostDataError, type Release, type ReplicaKey, type TrashedReplica } from '../store.js';
 import { isBackingFile } from './identity.js';
 import { BACKING_FILE, backingDirectory, parseTrashName, trashDirectory } from './layout.js';
 import { requireDisk } from './pool-disks.js';
@@ -19,7 +19,7 @@ import { BTRFS_MAGIC, checkPoolHasVolumes, diskOf, onPool, poolError } from './p
 import { allocatedBytesOf } from './usage.js';
 
 const LABEL_FILE = 'volume.json';
-/** How long a purge waits for the file system to count the space as free. Other programs may take it meanwhile. */
+/** How long to wait for the file system to count purged space as free. */
 const RELEASE = { polls: 20, pauseMs: 50 };
 
 /** `Store.trash`. */
@@ -64,56 +64,72 @@ export async function restoreFromTrash(paths: Pools, replica: ReplicaKey): Promi
 
 /** `Store.findInTrash`. */
 export async function findInTrash(paths: HostPaths, replica: ReplicaKey): Promise<TrashedReplica | null> {
-  return (await readTrash(paths, replica.pool, replica.volumeId)).at(-1) ?? null;
+  const newest = (await listEntries(paths, replica.pool, replica.volumeId)).at(-1);
+  return newest === undefined ? null : readEntry(paths, newest);
 }
 
-/** `Store.listTrash`. */
+/** `Store.listTrash`. A damaged directory does not hide the others, whose space the pool may need. */
 export async function listTrash(paths: HostPaths): Promise<TrashedReplica[]> {
+  const readPool = async (pool: string) => {
+    const found: (TrashedReplica | null)[] = [];
+    for (const entry of await listEntries(paths, pool).catch(() => []))
+      found.push(await readEntry(paths, entry).catch(() => null));
+    return found.filter((data) => data !== null);
+  };
   const pools = await readdir(paths.view(paths.pools)).catch(() => []);
-  const found = await Promise.all(pools.map((pool) => readTrash(paths, pool).catch(() => [])));
-  return found.flat().sort(oldestFirst);
+  return (await Promise.all(pools.map(readPool))).flat().sort(oldestFirst);
 }
 
-/** Deletes what the trash has of the replica. Returns how many bytes that occupied. */
-export async function deleteFromTrash(paths: Pools, { pool, volumeId }: ReplicaKey): Promise<number> {
-  let deletedBytes = 0;
-  for (const { location, allocatedBytes } of await readTrash(paths, pool, volumeId)) {
+/** Deletes what the trash has of the replica. */
+export async function deleteFromTrash(paths: Pools, { pool, volumeId }: ReplicaKey): Promise<void> {
+  for (const { location } of await listEntries(paths, pool, volumeId)) {
     await probePool(paths, pool);
     await inPool(pool, () => rm(paths.view(location), { recursive: true, force: true }));
-    deletedBytes += allocatedBytes;
   }
-  return deletedBytes;
 }
 
-/** `Store.purge`. xfs frees the blocks of a deleted file in the background, and btrfs at its next commit. */
-export async function purge(ctx: Ctx, paths: Pools, replica: ReplicaKey): Promise<void> {
-  const { pool } = replica;
-  await requireDisk(paths, pool);
-  const before = await diskOf(paths, pool);
-  const deletedBytes = await deleteFromTrash(paths, replica);
+/** `Store.purge`. */
+export async function purge(paths: Pools, replica: ReplicaKey): Promise<void> {
+  await requireDisk(paths, replica.pool);
+  await deleteFromTrash(paths, replica);
+}
+
+/** `Store.awaitRelease`. xfs frees the blocks of a deleted file in the background, and btrfs at its next commit. */
+export async function awaitRelease(
+  ctx: Ctx,
+  paths: HostPaths,
+  pool: string,
+  { before, purgedBytes }: Release,
+): Promise<void> {
   const directory = paths.view(paths.pool(pool));
   if ((await onPool(pool, () => statfs(directory))).type === BTRFS_MAGIC)
     await runCommand(ctx, 'sync', ['--file-system', directory]);
   for (let poll = 0; poll < RELEASE.polls; poll++) {
-    if ((await diskOf(paths, pool)).rootFreeBytes >= before.rootFreeBytes + 0.9 * deletedBytes) return;
+    if ((await diskOf(paths, pool)).rootFreeBytes >= before.rootFreeBytes + 0.9 * purgedBytes) return;
     await sleep(RELEASE.pauseMs, ctx.signal);
   }
 }
 
-/** Lists the trash of a pool, or only what it has of one volume. The oldest comes first. */
-async function readTrash(paths: HostPaths, pool: string, onlyId?: string): Promise<TrashedReplica[]> {
-  const read = async () => {
-    const found: TrashedReplica[] = [];
-    for (const name of (await unlessMissing(readdir(paths.view(paths.pool(pool))))) ?? []) {
-      const parsed = parseTrashName(name);
-      if (parsed === null || (onlyId !== undefined && parsed.volumeId !== onlyId)) continue;
-      const location = path.join(paths.pool(pool), name);
-      const contents = await readContents(paths.view(location));
-      if (contents !== null) found.push({ pool, location, ...parsed, ...contents });
-    }
-    return found.sort(oldestFirst);
-  };
-  return inPool(pool, () => onPool(pool, read));
+/** What the name of a directory in the trash says. */
+type Entry = Omit<TrashedReplica, keyof Contents>;
+
+/** Lists the directories in the trash of a pool, or only those of one volume. The oldest comes first. */
+async function listEntries(paths: HostPaths, pool: string, onlyId?: string): Promise<Entry[]> {
+  const list = () => unlessMissing(readdir(paths.view(paths.pool(pool))));
+  const names = (await inPool(pool, () => onPool(pool, list))) ?? [];
+  const entries = names.flatMap((name) => {
+    const parsed = parseTrashName(name);
+    if (parsed === null || (onlyId !== undefined && parsed.volumeId !== onlyId)) return [];
+    return [{ pool, location: path.join(paths.pool(pool), name), ...parsed }];
+  });
+  return entries.sort(oldestFirst);
+}
+
+/** Each directory has its own time limit. With one for all, a large trash on a slow disk would make its pool look stuck. */
+async function readEntry(paths: HostPaths, entry: Entry): Promise<TrashedReplica | null> {
+  const { pool, location } = entry;
+  const contents = await inPool(pool, () => onPool(pool, () => readContents(paths.view(location))));
+  return contents && { ...entry, ...contents };
 }
 
 type Contents = Pick<TrashedReplica, 'hasData' | 'allocatedBytes' | 'label'>;
@@ -131,7 +147,7 @@ async function readContents(directory: string): Promise<Contents | null> {
   };
 }
 
-function oldestFirst(one: TrashedReplica, other: TrashedReplica): number {
+function oldestFirst(one: Entry, other: Entry): number {
   return one.deletedAtMs - other.deletedAtMs;
 }
 

@@ -92,6 +92,7 @@ function start(node: string): Balloons {
     liveness: { unavailableMs: () => unavailableMs },
     paths: { mountpoint: (id) => id },
     trash: {
+      pools: () => new Set(trash.length > 0 ? ['default'] : []),
       reclaim(_ctx, _pool, demand) {
         const before = trash.length;
         while (trash.length > 0 && demand(disk(), trashBytes()) > 0) trash.shift();
@@ -157,6 +158,16 @@ it('the trash gives back as much as is needed, before any volume gets a balloon'
   put('one', 'host');
   await balloons.mounted(ctx, recordOf('one'));
   expect([trash.length, order]).toEqual([2, []]);
+});
+
+it('the trash of a pool without volumes makes room for another program', async () => {
+  trash = [5 * GIB, 5 * GIB];
+  start('host').start({ ...ctx, signal: stopping.signal });
+  await vi.advanceTimersByTimeAsync(1000);
+  expect(trash).toHaveLength(2);
+  otherData = 9 * GIB;
+  await vi.advanceTimersByTimeAsync(1000);
+  expect(trash).toHaveLength(1);
 });
 
 it('a trash that is too small to matter stays until the disk is almost full', async () => {

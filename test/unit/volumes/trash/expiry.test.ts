@@ -1,43 +1,59 @@
+import { mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
-import { Expiry } from '../../../../src/volumes/trash/expiry.js';
+import { Expiry, type Stay } from '../../../../src/volumes/trash/expiry.js';
 
 const HOUR = 3_600_000;
 const DAY = 24 * HOUR;
 
+let directory: string;
+let stay: Stay;
+
 beforeEach(() => {
   vi.useFakeTimers({ toFake: ['performance', 'Date'] });
+  directory = mkdtempSync(join(tmpdir(), 'expiry-'));
+  stay = { volumeId: 'v1', deletedAtMs: Date.now() };
 });
 
 afterEach(() => {
   vi.useRealTimers();
+  rmSync(directory, { recursive: true });
 });
 
-/** Counts the hours until a volume's time is over. `meanwhile` runs after the first check. */
-function hoursKept(ageMs: number, meanwhile: () => void = () => undefined): number {
-  const expiry = new Expiry(3 * DAY);
-  const deletedAtMs = Date.now() - ageMs;
-  let hours = 0;
-  for (; !expiry.isOver('v1', deletedAtMs); hours++) {
-    if (hours === 0) meanwhile();
-    vi.advanceTimersByTime(HOUR);
-  }
-  return hours;
+/** Starts a new process that runs for a while. */
+async function runFor(ms: number): Promise<Expiry> {
+  const expiry = new Expiry(3 * DAY, join(directory, 'ages.json'));
+  await expiry.track([stay]);
+  vi.advanceTimersByTime(ms);
+  await expiry.track([stay]);
+  return expiry;
 }
 
-it.each([
-  ['has just been deleted', 0, 72],
-  ['was deleted before the plugin started', 2 * DAY, 24],
-  ['has expired while the plugin did not run', 4 * DAY, 1],
-  ['seems to be years old, because the clock is wrong', 3000 * DAY, 72],
-  ['seems to be deleted in the future', -3000 * DAY, 72],
-])('a volume that %s', (_what, ageMs, hours) => {
-  expect(hoursKept(ageMs)).toBe(hours);
+it('adds up the times in which the plugin has run', async () => {
+  expect((await runFor(DAY)).leftMs(stay)).toBe(2 * DAY);
+  vi.advanceTimersByTime(10 * DAY);
+  expect((await runFor(DAY)).leftMs(stay)).toBe(DAY);
+  expect((await runFor(DAY)).leftMs(stay)).toBe(0);
 });
 
-it('a clock that jumps ahead shortens nothing', () => {
-  expect(hoursKept(DAY, () => vi.setSystemTime(Date.now() + 10 * DAY))).toBe(48);
+it.each([2, 10, 3000, -3000])('ignores a clock that is %i days ahead after a start', async (days) => {
+  await runFor(DAY);
+  vi.setSystemTime(Date.now() + days * DAY);
+  expect((await runFor(DAY)).leftMs(stay)).toBe(DAY);
 });
 
-it('a clock that is corrected soon after the boot shortens nothing', () => {
-  expect(hoursKept(11 * DAY, () => vi.setSystemTime(Date.now() - 10 * DAY))).toBe(48);
+it('gives a volume that is removed again its whole time', async () => {
+  const expiry = await runFor(2 * DAY);
+  expect(expiry.leftMs({ ...stay, deletedAtMs: Date.now() })).toBe(3 * DAY);
+});
+
+it('begins again if its file is damaged, and removes the file when the trash is empty', async () => {
+  await runFor(DAY);
+  writeFileSync(join(directory, 'ages.json'), '{');
+  const expiry = await runFor(DAY);
+  expect(expiry.leftMs(stay)).toBe(2 * DAY);
+  vi.advanceTimersByTime(HOUR);
+  await expiry.track([]);
+  expect(readdirSync(directory)).toEqual([]);
 });

@@ -7,11 +7,14 @@ import { records } from '../../../../src/state/records.js';
 import type { Entry, State } from '../../../../src/state/state.js';
 import type { VolumeDeps } from '../../../../src/volumes/deps.js';
 import { withWantedSize } from '../../../../src/volumes/records/growth.js';
+import { TrashRecords } from '../../../../src/volumes/records/trash-records.js';
 import { createMemoryState } from '../../../fakes/memory-state.js';
 import { DISK_BYTES } from '../../../fakes/store.js';
+import { engineWith } from '../../../fakes/volume-deps.js';
 import { createVolumeHost, ctx, type VolumeHost, type VolumeProcess } from '../../../fakes/volume-host.js';
 import { eventually } from '../../../support/eventually.js';
 
+const MIB = 2 ** 20;
 const GIB = 2 ** 30;
 const DAY = 86_400_000;
 /** That of the fake disk. */
@@ -57,7 +60,11 @@ async function recordNode(id: string, freeBytes: number): Promise<void> {
     engineVersion: '',
     pluginVersion: '',
     labels: {},
-    pools: { default: { sizeBytes: DISK_BYTES, freeBytes } },
+    pools: {
+      default: { sizeBytes: DISK_BYTES, freeBytes, disk: 'first' },
+      beside: { sizeBytes: DISK_BYTES, freeBytes, disk: 'first' },
+      apart: { sizeBytes: DISK_BYTES, freeBytes, disk: 'second' },
+    },
   });
   await memory.transact(ctx, { if: [], then: [{ put: keys.node(id), value }] });
 }
@@ -171,6 +178,40 @@ describe('a removed volume', () => {
     await removeNow(first, other);
     await expectNothingLeft();
     await expect(restore('db')).rejects.toMatchObject({ code: 'not_found' });
+  });
+
+  it('is found by its ID, even if another one has that as its name', async () => {
+    const id = await deleted('db');
+    await deleted(id);
+    expect(await restore(id, 'old')).toMatchObject({ restored: { id } });
+  });
+
+  it('is not restored behind a local volume of Docker', async () => {
+    const id = await deleted('db');
+    const localVolumes = () => Promise.resolve(new Map([['db', { directory: '/db' }]]));
+    await restartHome({ engine: { ...engineWith(() => []), localVolumes } });
+    await expect(restore('db')).rejects.toThrow('a local volume of Docker');
+    expect(await restore('db', 'old')).toMatchObject({ restored: { id } });
+  });
+
+  it('costs a regular check no second look into its pool', async () => {
+    await deleted('db');
+    const findInTrash = vi.spyOn(host.plane.store, 'findInTrash');
+    await tidy();
+    expect([findInTrash.mock.calls, [...home.trash.pools()]]).toEqual([[], ['default']]);
+  });
+
+  it('keeps its time if the plugin starts with a clock that is days ahead', async () => {
+    const id = await deleted('db');
+    const wallMs = Date.now() + 10 * DAY;
+    vi.spyOn(Date, 'now').mockReturnValue(wallMs);
+    await restartHome();
+    await tidy();
+    const now = performance.now.bind(performance);
+    vi.spyOn(performance, 'now').mockImplementation(() => now() + DAY);
+    await tidy();
+    expect(inTrash()).toEqual([id]);
+    expect((Date.parse(home.trashService.list()[0]!.expiresAt) - wallMs) / DAY).toBeCloseTo(2, 1);
   });
 
   it('survives the repetition of a command that has deleted its successor for good', async () => {
@@ -298,6 +339,73 @@ describe('a removed volume', () => {
 
 describe('a pool that runs short', () => {
   const leaveFree = (bytes: number) => (world().otherBytes = DISK_BYTES - inTrash().length * GIB - bytes);
+  const makeRoom = (sizeBytes: number, work = () => Promise.resolve()) =>
+    home.trash.withRoomFor(ctx, { pool: 'default', volumeId: 'v000000000', sizeBytes, isThick: true }, work);
+  const full = new AppError('no_space', 'pool default is full');
+
+  it('purges more if another writer takes the space that it has freed', async () => {
+    const ids = [await deleted('one'), await deleted('two'), await deleted('three')];
+    leaveFree(RESERVE);
+    const work = vi.fn(() => Promise.resolve());
+    work.mockImplementationOnce(() => {
+      leaveFree(RESERVE);
+      return Promise.reject(full);
+    });
+    await home.call(() => makeRoom(GIB / 2, work));
+    expect([inTrash(), work.mock.calls.length]).toEqual([ids.slice(2), 2]);
+    await expect(home.call(() => makeRoom(GIB / 2, () => Promise.reject(full)))).rejects.toBe(full);
+    expect(inTrash()).toEqual(ids.slice(2));
+  });
+
+  it('gives each of two thick volumes at once its own space', async () => {
+    const ids = [await deleted('one'), await deleted('two'), await deleted('three')];
+    leaveFree(RESERVE + MIB);
+    const allocate = async () => {
+      await host.plane.store.diskOf('default');
+      world().otherBytes += GIB;
+    };
+    await home.call(() => Promise.all([makeRoom(GIB, allocate), makeRoom(GIB, allocate)]));
+    expect(inTrash()).toEqual(ids.slice(2));
+  });
+
+  it('waits for the disk once, however many volumes it purges', async () => {
+    const ids = [await deleted('one'), await deleted('two'), await deleted('three')];
+    leaveFree(0);
+    const awaitRelease = vi.spyOn(host.plane.store, 'awaitRelease');
+    await tidy();
+    expect([inTrash(), awaitRelease.mock.calls.length]).toEqual([ids.slice(2), 1]);
+  });
+
+  it('does not wait for a regular check that waits for etcd', async () => {
+    await deleted('db');
+    await restartHome({ trashKeepMs: 0 });
+    const [isAsked, answer] = [Promise.withResolvers<undefined>(), Promise.withResolvers<never>()];
+    vi.spyOn(TrashRecords.prototype, 'fetch').mockImplementationOnce(() => {
+      isAsked.resolve(undefined);
+      return answer.promise;
+    });
+    const tidying = tidy();
+    await isAsked.promise;
+    host.stateAway = true;
+    leaveFree(RESERVE);
+    await home.call(() => makeRoom(GIB / 2));
+    expect(inTrash()).toEqual([]);
+    answer.reject(new AppError('unavailable', 'etcd is unavailable'));
+    await tidying;
+  });
+
+  it('keeps a volume restorable when it purges a copy of it in another pool', async () => {
+    const id = await deleted('db');
+    const { store } = host.plane;
+    const copies = (await store.listTrash()).map((data) => ({ ...data, pool: 'copy' }));
+    vi.spyOn(store, 'listTrash').mockResolvedValueOnce(copies);
+    const purge = vi.spyOn(store, 'purge').mockResolvedValueOnce();
+    await home.call(() => home.trash.reclaim(ctx, 'copy', () => 1));
+    await tidy();
+    expect(purge.mock.calls).toMatchObject([[{ pool: 'copy' }]]);
+    await restore('db');
+    await expectRestored('db', id);
+  });
 
   it('purges the oldest volumes for a thick one, and only as many as it needs', async () => {
     const ids = [await deleted('one'), await deleted('two'), await deleted('three')];
@@ -309,6 +417,11 @@ describe('a pool that runs short', () => {
   it('purges for a thick volume that grows', async () => {
     const ids = [await deleted('one'), await deleted('two')];
     await create('thick', { size: '1G', provision: 'thick' });
+    vi.spyOn(host.plane.store, 'usage').mockResolvedValue({
+      allocatedBytes: GIB,
+      sharedBytes: 0,
+      idleBytes: 0,
+    });
     leaveFree(RESERVE + GIB);
     const key = keys.volume('thick');
     const volume = records.volume.decode(key, (await host.memory.get(ctx, key))!.value);
@@ -336,8 +449,6 @@ describe('a pool that runs short', () => {
     await vi.waitUntil(hasLearned, { timeout: 20_000 });
     expect(inTrash()).toEqual(ids);
   });
-
-  const full = new AppError('no_space', 'pool default is full');
 
   it('purges the oldest volume if it has no room to move another one to the trash', async () => {
     const ids = [await deleted('one'), await deleted('two'), await create('three')];
@@ -368,14 +479,14 @@ describe('a pool that runs short', () => {
     const [stuck] = [await deleted('one'), await deleted('two')];
     vi.spyOn(host.plane.store, 'purge').mockRejectedValueOnce(new AppError('unavailable', 'immutable'));
     leaveFree(RESERVE);
-    await home.call(() => home.trash.makeRoom(ctx, 'default', GIB));
+    await home.call(() => makeRoom(GIB - MIB));
     expect([inTrash(), listed()]).toEqual([[stuck], [stuck]]);
   });
 
   it('purges nothing for a volume that would not fit anyway', async () => {
     const id = await deleted('db');
     leaveFree(RESERVE + GIB);
-    await home.call(() => home.trash.makeRoom(ctx, 'default', 3 * GIB));
+    await home.call(() => makeRoom(3 * GIB));
     expect(inTrash()).toEqual([id]);
   });
 
@@ -390,11 +501,15 @@ describe('a pool that runs short', () => {
     expect(listed()).toEqual(ids.slice(1));
   });
 
-  it('offers the space of its trash to the scheduler', async () => {
+  it('offers the space of its trash to the scheduler, also for other pools on its disk', async () => {
     await recordNode('home', RESERVE + GIB / 2);
     await deleted('db');
     const options = { size: '1G', provision: 'thick', node: 'home-host' };
     await other.call(() => other.service.create(ctx, 'fits', options));
+    await other.call(() => other.service.create(ctx, 'beside', { ...options, pool: 'beside' }));
+    await expect(
+      other.call(() => other.service.create(ctx, 'apart', { ...options, pool: 'apart' })),
+    ).rejects.toThrow('no host can store');
     await expect(
       other.call(() => other.service.create(ctx, 'large', { ...options, size: '2G' })),
     ).rejects.toThrow('no host can store');

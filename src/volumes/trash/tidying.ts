@@ -1,0 +1,143 @@
+/**
+ * The regular check of the trash: purges what is due, and makes the records say what the pools have. So the trash survives a restore
+ * of older records, and the move of its host to another cluster.
+ */
+import type { Ctx } from '../../context.js';
+import type { ReplicaKey, TrashedReplica } from '../../dataplane/store/store.js';
+import { unlessAborted } from '../../lib/sleep.js';
+import { type Deletion, records as codecs } from '../../state/records.js';
+import type { DeletedVolume } from '../records/trash-records.js';
+import { replicaOf, storingNode, withActiveReplica } from '../records/volume.js';
+import type { Expiry, Stay } from './expiry.js';
+import type { Purges, PurgesDeps } from './purges.js';
+
+/** What the check works with. */
+export interface TidyingDeps extends PurgesDeps {
+  readonly purges: Purges;
+  readonly expiry: Expiry;
+}
+
+/** A record is written again if the end of its volume's time has moved by more than this. Each restart moves it a little. */
+const EXPIRY_TOLERANCE_MS = 15 * 60_000;
+
+/** Describes data in the trash for its record. */
+export function deletionOf(data: TrashedReplica, expiry: Expiry): Deletion {
+  return {
+    deletedAt: new Date(data.deletedAtMs).toISOString(),
+    expiresAt: new Date(Date.now() + expiry.leftMs(data)).toISOString(),
+    allocatedBytes: data.allocatedBytes,
+    isPurging: false,
+  };
+}
+
+/** Compares the trash of this host with the records. */
+export class Tidying {
+  readonly #deps: TidyingDeps;
+
+  constructor(deps: TidyingDeps) {
+    this.#deps = deps;
+  }
+
+  /** Checks all that the pools have, the oldest first, and all records. Never throws: the next call retries. */
+  async run(ctx: Ctx, stored: readonly TrashedReplica[]): Promise<void> {
+    const { expiry, records } = this.#deps;
+    const recorded = records.trash.all();
+    const own = recorded.filter((known) => this.#isOwn(known));
+    await this.#attempt(ctx, () => expiry.track([...stored, ...own.map(stayOf)]));
+    const newest = new Map(stored.map((data) => [placeOf(data), data]));
+    // Each look into a pool reads all its names, and a trash can have thousands. So only what has to change gets a second look.
+    for (const data of newest.values())
+      if (this.#isDue(data) || this.#needsRecord(data))
+        await this.#attempt(ctx, () => this.#tidyData(ctx, data));
+    for (const known of recorded.filter(({ volume }) => !newest.has(placeOf(replicaOf(volume)))))
+      await this.#attempt(ctx, () => this.#tidyRecord(ctx, known));
+  }
+
+  async #attempt(ctx: Ctx, work: () => Promise<void>): Promise<void> {
+    if (ctx.signal.aborted) return;
+    // A call to a disk that hangs ignores the signal.
+    await unlessAborted(work(), ctx.signal).catch((err: unknown) => {
+      ctx.log.debug({ err }, 'cannot tidy the trash yet: retrying');
+    });
+  }
+
+  #isOwn({ volume }: DeletedVolume): boolean {
+    const { node } = this.#deps;
+    return (storingNode(volume) ?? node) === node;
+  }
+
+  #isDue(data: TrashedReplica): boolean {
+    const { expiry, records } = this.#deps;
+    const isRequested = records.trash.get(data.volumeId)?.deletion.isPurging === true;
+    return expiry.leftMs(data) <= 0 || !data.hasData || isRequested;
+  }
+
+  #needsRecord(data: TrashedReplica): boolean {
+    const { expiry, purges, records } = this.#deps;
+    const known = records.trash.get(data.volumeId);
+    if (known === null) return data.label !== null;
+    // A host that was installed again has a new ID, and its trash is recorded under the former one.
+    if (!this.#isOwn(known)) return !records.isOfCluster(storingNode(known.volume) ?? '');
+    if (!purges.describes(known, data)) return false;
+    const { deletedAt, expiresAt } = deletionOf(data, expiry);
+    const movedMs = Math.abs(Date.parse(expiresAt) - Date.parse(known.deletion.expiresAt));
+    return deletedAt !== known.deletion.deletedAt || movedMs > EXPIRY_TOLERANCE_MS;
+  }
+
+  /** Reads the data again: since the list was made, a user may have restored the volume and removed it once more. */
+  async #tidyData(ctx: Ctx, replica: ReplicaKey): Promise<void> {
+    const { purges, store } = this.#deps;
+    const data = await store.findInTrash(replica);
+    if (data === null) return;
+    if (!this.#isDue(data)) return this.#record(ctx, data);
+    const before = await store.diskOf(data.pool);
+    // Otherwise the pool would purge the next volume for space that is about to return.
+    if (await purges.purge(ctx, data))
+      await store.awaitRelease(ctx, data.pool, { before, purgedBytes: data.allocatedBytes });
+  }
+
+  async #record(ctx: Ctx, data: TrashedReplica): Promise<void> {
+    const { expiry, node, records } = this.#deps;
+    const known = records.trash.get(data.volumeId);
+    const volume =
+      codecs.volume.decodeOrNull({ key: data.location, value: data.label ?? '' }) ?? known?.volume;
+    if (volume?.id !== data.volumeId || records.hasRecordOf(volume.id)) return;
+    const here = withActiveReplica(volume, { node, pool: data.pool });
+    await records.trash.write(ctx, known, here, deletionOf(data, expiry));
+  }
+
+  /** Removes a record whose data is gone. That of a host which has left the cluster stays until it expires: the host may return. */
+  async #tidyRecord(ctx: Ctx, known: DeletedVolume): Promise<void> {
+    const { purges, records } = this.#deps;
+    const { volume, deletion } = known;
+    const isObsolete = this.#isOwn(known)
+      ? await this.#isGone(known)
+      : !records.isOfCluster(storingNode(volume) ?? '') && Date.parse(deletion.expiresAt) <= Date.now();
+    if (isObsolete && (await records.trash.drop(ctx, volume.id, known)))
+      purges.stillRecorded.delete(volume.id);
+  }
+
+  async #isGone(known: DeletedVolume): Promise<boolean> {
+    const { expiry, purges, store } = this.#deps;
+    const replica = replicaOf(known.volume);
+    if ((await store.findInTrash(replica)) !== null) return false;
+    if (purges.stillRecorded.has(replica.volumeId)) return true;
+    if (known.deletion.isPurging) {
+      await store.requireDisk(replica.pool);
+      return true;
+    }
+    // The records are older than a restore of this volume. The user needs this one to restore it again.
+    if ((await store.sizeOf(replica)) !== null) return false;
+    // An empty pool may lack its disk.
+    if (expiry.leftMs(stayOf(known)) > 0) await store.requirePool(replica.pool);
+    return true;
+  }
+}
+
+function placeOf({ pool, volumeId }: ReplicaKey): string {
+  return `${pool}/${volumeId}`;
+}
+
+function stayOf({ volume, deletion }: DeletedVolume): Stay {
+  return { volumeId: volume.id, deletedAtMs: Date.parse(deletion.deletedAt) };
+}
