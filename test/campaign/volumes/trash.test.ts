@@ -1,22 +1,23 @@
-/** The trash on a real host: killed at its steps, in pools that run short, with older records, and with Compose. */
+/** The trash on a real host: killed at its steps, with older records, and with Compose. */
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
-import type { TrashMessage } from '../../../src/admin/messages/trash.js';
 import type { FailPoint } from '../../../src/lib/fail-points.js';
+import { keys } from '../../../src/state/keys.js';
 import { openebs, withCli } from '../../support/cli.js';
 import { condaProgram, whyNoConda } from '../../support/conda.js';
 import { arm, killAtFailPoint, startCrashHost, waitForPluginRestart } from '../../support/crash.js';
-import { LONG_WAIT_MS, failure, waitFor } from '../../support/exec.js';
+import { failure, LONG_WAIT_MS, waitFor } from '../../support/exec.js';
 import type { LabHost } from '../../support/lab.js';
 import { repository } from '../../support/lab-seed.js';
 import {
-  askAdmin,
   cleanUp,
   createVolume,
   disablePlugin,
   driverSocket,
+  recordsOf,
   runOn,
   statusOf,
 } from '../../support/product.js';
+import { deletedNames, deletedVolumes, emptyTrash, untilDeleted } from '../../support/trash.js';
 
 const POOLS = '/var/lib/openebs/pools';
 
@@ -33,7 +34,7 @@ beforeAll(async () => {
 afterEach(async () => {
   if ((await host.ok('plugin', 'ls', '-q')) === '') return;
   await cleanUp(host);
-  for (const { id } of await deleted()) await command(`volume rm --now ${id}`);
+  await emptyTrash(host);
   expect(await host.shellOk(`find ${POOLS} -name disk.img -o -name 'deleted-*'`)).toBe('');
 });
 
@@ -46,19 +47,6 @@ async function command(words: string): Promise<string> {
   if (result.code !== 0) throw new Error(failure(`docker openebs ${words}`, result));
   return result.stdout.trim();
 }
-
-async function deleted(): Promise<TrashMessage['volumes']> {
-  return (JSON.parse(await askAdmin(host, '/v1/trash')) as TrashMessage).volumes;
-}
-
-const deletedNames = async () => (await deleted()).map(({ name }) => name);
-
-/** The records follow the pools, at the latest at the next regular check. */
-const untilDeleted = (...names: string[]) =>
-  waitFor(`the trash lists [${names.join()}]`, async () => (await deletedNames()).join() === names.join(), {
-    timeoutMs: LONG_WAIT_MS,
-    ignoreErrors: true,
-  });
 
 async function withNote(name: string, options: Readonly<Record<string, string>> = {}): Promise<void> {
   await createVolume(host, name, { size: '100M', ...options });
@@ -83,22 +71,110 @@ test.each([
   async (inRemoval, inRestore) => {
     await withNote('db');
     await killAt(inRemoval, () => host.docker('volume', 'rm', 'db'));
-    await untilDeleted('db');
+    await untilDeleted(host, 'db');
     await killAt(inRestore, () => openebs(host, 'volume restore db'));
     expect(await runOn(host, 'db', 'cat /data/note')).toBe('kept');
-    expect([await deletedNames(), (await statusOf(host, 'db')).error]).toEqual([[], '']);
+    expect([await deletedNames(host), (await statusOf(host, 'db')).error]).toEqual([[], '']);
   },
 );
+
+test.each(['before purge', 'after purge'] as const)('a purge ends after a kill %s', async (point) => {
+  await withNote('db');
+  await host.ok('volume', 'rm', 'db');
+  const [deleted] = await deletedVolumes(host);
+  await killAt(point, () => openebs(host, `volume rm --now ${deleted!.id}`));
+  expect((await openebs(host, 'volume restore db')).stderr).toContain('the trash has no volume');
+  const isGone = async () =>
+    (await host.shellOk(`ls ${POOLS}/default`)) === '' && (await recordsOf(host, keys.trash)).length === 0;
+  await waitFor('its data and its record are gone', isGone, { timeoutMs: LONG_WAIT_MS, ignoreErrors: true });
+});
+
+test('each of several deleted volumes with one name comes back, also with two commands at once', async () => {
+  for (const note of ['first', 'second']) {
+    await createVolume(host, 'db', { size: '100M' });
+    await runOn(host, 'db', `echo ${note} > /data/note`);
+    await host.ok('volume', 'rm', 'db');
+  }
+  const [second, first] = await deletedVolumes(host);
+  await createVolume(host, 'db', { size: '100M' });
+  expect(await host.ok('volume', 'inspect', '-f', '{{.Status.restorable}}', 'db')).toContain(
+    `restore ${second!.id} NEW_NAME`,
+  );
+  expect((await openebs(host, 'volume restore db')).stderr).toContain('already exists');
+  await command('volume restore db db-second');
+  const results = await Promise.all(
+    ['aa', 'bb'].map((name) => openebs(host, `volume restore ${first!.id} ${name}`)),
+  );
+  const names = results.filter(({ code }) => code === 0).map(({ stdout }) => stdout.trim());
+  expect(names).toHaveLength(1);
+  expect(await runOn(host, names[0]!, 'cat /data/note')).toBe('first');
+  expect(await runOn(host, 'db-second', 'cat /data/note')).toBe('second');
+});
+
+test('a volume is not restored behind a local volume that Docker has created with its name', async () => {
+  await withNote('db');
+  await host.ok('volume', 'rm', 'db');
+  await runOn(host, 'db', 'true');
+  expect((await openebs(host, 'volume restore db')).stderr).toContain('a local volume of Docker');
+  await host.ok('volume', 'rm', 'db');
+  await command('volume restore db');
+  expect(await runOn(host, 'db', 'cat /data/note')).toBe('kept');
+});
+
+test('"prune" leaves a volume alone, and the removal of dangling volumes can be undone', async () => {
+  await withNote('db');
+  await host.ok('volume', 'prune', '-f');
+  await host.ok('system', 'prune', '-f', '--volumes', '--filter', 'label!=openebs.role');
+  expect(await host.ok('volume', 'ls', '-q')).toBe('db');
+  await host.shellOk('docker volume rm $(docker volume ls -qf dangling=true)');
+  await command('volume restore db');
+  expect(await runOn(host, 'db', 'cat /data/note')).toBe('kept');
+});
+
+/** Writes a Compose file with the volume shop_db. Null: the volume is external. */
+async function writeProject(options: Readonly<Record<string, string>> | null): Promise<void> {
+  const db = options
+    ? { driver: 'openebs:latest', driver_opts: options }
+    : { name: 'shop_db', external: true };
+  const services = {
+    app: { image: 'lab', network_mode: 'none', volumes: ['db:/data'], stop_signal: 'SIGKILL' },
+  };
+  await host.shellOk('cat > /var/lib/compose.yml', { input: JSON.stringify({ services, volumes: { db } }) });
+}
+
+function composeWith(program: string): (words: string) => Promise<string> {
+  return (words) => host.shellOk(`${program} -f /var/lib/compose.yml -p shop ${words}`);
+}
+
+test('Compose 1 uses a restored volume once it is marked as external', async () => {
+  const compose = composeWith('docker-compose');
+  await writeProject({ size: '100M' });
+  await compose('run --rm -T app sh -c "echo kept > /data/note"');
+  await compose('down -v');
+  await command('volume restore shop_db');
+  await expect(compose('run --rm -T app true')).rejects.toThrow('remove the existing volume');
+  await writeProject(null);
+  expect(await compose('run --rm -T app cat /data/note')).toBe('kept');
+});
+
+test('the volume that "up -y" of Compose 2 replaces can be restored', async ({ skip }) => {
+  if (whyNoConda !== null) skip(whyNoConda);
+  const compose = composeWith(await condaProgram('docker-compose', '2.40.1'));
+  await writeProject({ size: '100M' });
+  await compose('up -d');
+  await compose('exec -T app sh -c "echo kept > /data/note"');
+  await writeProject({ size: '200M' });
+  await compose('up -d -y');
+  expect(await compose('exec -T app ls /data')).toBe('');
+  await command('volume restore shop_db old_db');
+  expect(await runOn(host, 'old_db', 'cat /data/note')).toBe('kept');
+});
 
 test('Compose 2 uses a volume that was restored after "down -v"', async ({ skip }) => {
   if (whyNoConda !== null) skip(whyNoConda);
   const program = await condaProgram('docker-compose', '2.40.1');
-  const file = {
-    services: { app: { image: 'lab', network_mode: 'none', volumes: ['db:/data'] } },
-    volumes: { db: { driver: 'openebs:latest', driver_opts: { size: '100M' } } },
-  };
-  await host.shellOk('cat > /var/lib/compose.yml', { input: JSON.stringify(file) });
-  const compose = (words: string) => host.shellOk(`${program} -f /var/lib/compose.yml -p shop ${words}`);
+  await writeProject({ size: '100M' });
+  const compose = composeWith(program);
   await compose('run --rm -T app sh -c "echo kept > /data/note"');
   await compose('down -v');
   expect(await command('volume ls --deleted')).toMatch(
@@ -113,32 +189,8 @@ test('an anonymous volume skips the trash', async () => {
   await host.ok('create', '--name', 'user', '--volume-driver', 'openebs', '-v', '/data', 'lab');
   expect(await host.ok('volume', 'ls', '--format', '{{.Driver}}')).toBe('openebs:latest');
   await host.ok('rm', '-v', 'user');
-  expect([await host.ok('volume', 'ls', '-q'), await deletedNames()]).toEqual(['', []]);
+  expect([await host.ok('volume', 'ls', '-q'), await deletedNames(host)]).toEqual(['', []]);
 });
-
-test.each(['ext4', 'xfs', 'btrfs'])(
-  'a pool on %s purges the oldest volume for a thick one, and the next for writes',
-  async (pool) => {
-    const image = `/var/lib/${pool}.img`;
-    await host.shellOk(
-      `truncate -s 1G ${image} && mkfs.${pool} -q ${image} >/dev/null && mkdir ${POOLS}/${pool}`,
-    );
-    await host.shellOk(`mount -o loop ${image} ${POOLS}/${pool}`);
-    const thick = { pool, size: '280M', provision: 'thick' };
-    for (const name of ['oldest', 'newer']) {
-      await createVolume(host, name, thick);
-      await host.ok('volume', 'rm', name);
-    }
-    expect(await deletedNames()).toEqual(['newer', 'oldest']);
-    await expect(createVolume(host, 'huge', { ...thick, size: '2G' })).rejects.toThrow('available');
-    expect(await deletedNames()).toEqual(['newer', 'oldest']);
-    await createVolume(host, 'thick', { ...thick, size: '350M' });
-    await untilDeleted('newer');
-    await createVolume(host, 'thin', { pool });
-    await runOn(host, 'thin', 'dd if=/dev/zero of=/data/big bs=1M count=220 conv=fsync');
-    await untilDeleted();
-  },
-);
 
 test('older records bring back the volumes that they have, and learn of those that they lack', async () => {
   const withoutPlugin = async (script: string) => {
@@ -151,7 +203,7 @@ test('older records bring back the volumes that they have, and learn of those th
   await withNote('later');
   await host.ok('volume', 'rm', 'known', 'later');
   await withoutPlugin('rm -r local && mv /var/lib/older local');
-  await untilDeleted('later');
+  await untilDeleted(host, 'later');
   await command('volume restore later');
   for (const name of ['known', 'later']) expect(await runOn(host, name, 'cat /data/note')).toBe('kept');
 });
