@@ -1,6 +1,6 @@
 package Keeper;
 
-# Waits for disks in place of the plugin, for all volumes of a host whose targets are asleep (keeper.ts). It has no directory of a
+# Waits for disks in place of the plugin, for all volumes that a host stores (keeper.ts). It has no directory of a
 # pool: openebs-mounter passes it an open mount or directory for each request.
 #
 #   hold VOLUME   as in Role.pm, for a copy of the plugin's mount of this volume

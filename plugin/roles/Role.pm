@@ -13,7 +13,7 @@ package Role;
 #   abandon  initiator: stop at once, even if the device is in use, then answer like status
 #   grow     initiator: extend the device to the number of bytes that follows; answers like openebs-mounter (mounter.c)
 #   hold     keep the file system of the volume mounted until the connection ends; answers like openebs-mounter (mounter.c)
-#   write    target: write to the disk of the volume, in a process of its own, and answer "0" afterwards (store/file/identity.ts)
+#   write    keeper: write to a pool, in a process of its own (Keeper.pm)
 #   sync     like write, but wait until the disk has the change
 #   end      stop as on SIGTERM, but within a second, even if the role is in use: for a container that the engine cannot stop
 #
@@ -25,7 +25,7 @@ use warnings;
 my ($AF_UNIX, $AF_INET, $AF_INET6, $SOCK_STREAM, $SOCK_NONBLOCK, $WNOHANG, $EINTR) = (1, 2, 10, 1, 0x800, 1, 4);
 my ($SOL_SOCKET, $SO_SNDTIMEO, $ECONNREFUSED) = (1, 21, 111);
 
-our @EXPORT_OK = qw(boot_id connect_to is_port_closed line_of now nap pack_address);
+our @EXPORT_OK = qw(boot_id coded connect_to is_port_closed line_of now nap pack_address);
 use Exporter qw(import);
 
 my $SPEC_DIR = '/spec';
@@ -48,6 +48,7 @@ my %ALLOWED = (
     address => qr/[0-9a-fA-F.:]+/, portal => qr/[0-9a-fA-F.:\[\]]+/, port => qr/\d+/, size => qr/\d+/,
     drain => qr/\d+(?:\.\d+)?/, file => qr/[a-z][a-z0-9]*\.img/, user => $ACCOUNT, secret => $SECRET_FILE,
     admit => qr/$NAME $ACCOUNT $SECRET_FILE/, from => qr/[0-9a-fA-F.:]+/, direct => qr/yes/, local => qr/yes/, thick => qr/yes/,
+    link => qr/used-\d+\.img/, refused => qr/yes/, mingeneration => qr/\d+/,
     formed => qr/yes|no/, after => qr/\d+-\d+/, gate => qr/[0-9a-fA-F.:]+/, arg => qr/--[a-z-]+=\S+/,
 );
 
@@ -161,9 +162,18 @@ sub read_secret {
 
 sub secret_path { my ($self, $name) = @_; return "$SPEC_DIR/$name" }
 
+# Makes an error for `die` that the plugin must tell from others. role-client.ts lists the codes.
+sub coded { my ($code, $text) = @_; return { code => $code, text => $text } }
+
+sub set_error {
+    my ($self, $reason) = @_;
+    return $self->set_state('error', ref $reason ? @{$reason}{qw(text code)} : trimmed($reason));
+}
+
 sub set_state {
-    my ($self, $state, $error) = @_;
+    my ($self, $state, $error, $code) = @_;
     $error //= '';
+    $self->{code} = $code;
     return if $self->{state} eq $state && $self->{error} eq $error;
     $self->{state} = $state;
     $self->{error} = $error;
@@ -275,7 +285,7 @@ sub answer {
         return;
     }
     if ($command eq 'reload') {
-        eval { $self->apply_spec; 1 } or $self->set_state('error', trimmed($@));
+        eval { $self->apply_spec; 1 } or $self->set_error($@);
     }
     elsif ($command eq 'abandon' && $self->can('abandon')) {
         $self->abandon;
@@ -308,6 +318,7 @@ sub tell_status {
         role => $self->{role},
         state => $self->{state},
         error => $self->{error},
+        code => $self->{code},
         generation => $self->{spec}{generation} // '',
         image => $ENV{OPENEBS_IMAGE},
         holding => $self->is_holding ? 'yes' : 'no',
@@ -341,20 +352,8 @@ sub run_mounter {
 
 sub is_holding { my ($self) = @_; return $self->is_running('hold') }
 
-# Before the plugin writes to a pool, it lets a target do so.
-sub try_disk {
-    my ($self, $client, $how) = @_;
-    if ($self->is_running($how)) {
-        syswrite $client, "2 an earlier write still waits for the disk\n";
-        return;
-    }
-    return if !$self->is_new_child($how);
-    $self->write_to_disk($how);
-    syswrite $client, "0 \n";
-    exit 0;
-}
-
-sub write_to_disk { return }
+# Only the keeper writes to pools for the plugin.
+sub try_disk { return }
 
 # Forks, and returns true in the child.
 sub is_new_child {
@@ -385,7 +384,7 @@ sub try_tick {
     my ($self) = @_;
     $self->{has_signal} = 0;
     $self->running_children;
-    eval { $self->tick; 1 } or $self->set_state('error', trimmed($@));
+    eval { $self->tick; 1 } or $self->set_error($@);
     return;
 }
 
@@ -405,7 +404,7 @@ sub run {
         return if $self->{terminating};
     }
     my $control = $self->open_control;
-    eval { $self->apply_spec; 1 } or $self->set_state('error', trimmed($@));
+    eval { $self->apply_spec; 1 } or $self->set_error($@);
     $self->try_tick;
     while (1) {
         # The plugin reaches this role only through the control socket. So this creates it again if it is lost.

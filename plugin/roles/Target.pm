@@ -1,9 +1,10 @@
 package Target;
 
-# The VSM (virtual storage machine): runs one tgtd, which serves the backing file of a volume (disk.img) as LUN 1 of one target.
+# The VSM (virtual storage machine): runs one tgtd, which serves the backing file of a volume as LUN 1 of one target.
 #
 # INVARIANTS
-# - It never creates the backing file, and rejects one that is too small. An empty disk would hide the loss of the volume.
+# - The plugin decides which file is valid (store/file/identity.ts). The spec names that file, its least size and its least
+#   generation; "link" is the name under which the admitted initiator gets it. This role never creates a file in the pool.
 # - If the pool is full, writers get ENOSPC, and their file system stays writable (space.c).
 # - bstype is rdwr: tgt's aio backing store answers SYNCHRONIZE CACHE with success without flushing.
 # - The portal opens after the target is complete, and before an initiator is admitted. Until then tgtd listens on a random
@@ -18,10 +19,8 @@ package Target;
 # - When this host loses power, writes that were not synced are lost, but their initiator believes that they are on the disk,
 #   and a later sync would succeed. So the target never admits that account again. The plugin replaces the account: the
 #   initiator's device fails, and the next mount repairs the file system.
-# - An initiator always gets the file that it has written to. While it may use the volume, that file has a second name,
-#   used-INODE.img (store/file/identity.ts), which remains if somebody replaces disk.img. If the file is gone, or has changed while this
-#   target was stopped, its writes count as lost.
-#   The same applies if another program writes to the file while tgtd serves it.
+# - It records which file an initiator has used (`served`). After a restart it serves that initiator only if the file is as
+#   recorded. Otherwise it waits, and the plugin decides what that means.
 # - Whoever writes to the backing file holds its exclusive lock. tgtd inherits the lock, so it lasts until tgtd's last write.
 #   "direct yes" in the spec: this host uses the file itself (mounter.c), and tgtd does not run.
 # - On shutdown it keeps serving until no initiator is logged in, so that containers can flush their last writes while the
@@ -29,8 +28,7 @@ package Target;
 use strict;
 use warnings;
 use parent -norequire, 'Role';
-use Role qw(boot_id line_of now nap pack_address);
-use Config;
+use Role qw(boot_id coded line_of now nap pack_address);
 use Fcntl qw(:flock F_SETFD);
 use IO::Handle;
 use Tgt;
@@ -45,14 +43,9 @@ my $DISCONNECT_SECONDS = 0.2;
 my $SYNC_SECONDS = 5;
 my $STARTED_AT = now();
 my $MIN_RUN_SECONDS = 12;    # Docker restarts a container without delay if it has run for 10 s
-# Numbers of the system calls inotify_init1 and inotify_add_watch: perl-base has no module for them.
-my %INOTIFY = (x86_64 => [294, 254], aarch64 => [26, 27]);
-my $IN_CLOSE_WRITE = 8;
-my $INOTIFY_FLAGS = 0x80800;    # IN_CLOEXEC and IN_NONBLOCK
-# The kernel allows each user 128 instances of inotify. Targets leave this many to other programs of the host.
-my $SPARE_INSTANCES = 32;
-# Writes can be newer than the time in the note of writer.c, for example if the disk with the note is busy.
+# Writes can be newer than the time of the file of writer.c, for example if the disk with that file is busy.
 my $LATE_SECONDS = 30;
+my $LOST_WRITES = q{the last writes to the volume may be lost (power failure, crash, disk error, or another backing file): the plugin replaces the volume's device. Stop all containers that use the volume, then start them again};
 my $OUTDATED = 'exit 72';    # of tgtd, if it has missed logins of the initiator (login.h)
 my %CONNECTED = map { $_ => 1 } qw(01 08);    # states in /proc/net/tcp: established, and closed only by the other side
 
@@ -66,6 +59,10 @@ sub apply_spec {
         $self->set_state('ready') if !$self->{terminating};
         return;
     }
+    if ($spec->{refused}) {
+        $self->stop_tgtd if $self->{tgtd};
+        die "the plugin does not accept the volume's backing file: see the volume's status on the host that stores it\n";
+    }
     # If the file was restored while no initiator was admitted, this tgtd would still write to the old, deleted file.
     $self->stop_tgtd if $self->{tgtd} && !$self->{admitted} && !$self->serves_file;
     $self->stop_for_growth if $self->{tgtd} && $self->has_grown;
@@ -73,7 +70,6 @@ sub apply_spec {
         $self->start;
         return;
     }
-    $self->release_file if !defined $spec->{admit};
     $self->open_portal if ($self->{portal} // '') ne portal_of($spec);
     my $is_applied;
     if (!eval { $is_applied = $self->admit; 1 }) {
@@ -94,16 +90,9 @@ sub apply_spec {
 sub start {
     my ($self) = @_;
     my $spec = $self->{spec};
+    my $file = $self->path;
+    my $bytes = $self->check_file;
     $self->{retry_at} = now() + $RETRY_SECONDS;
-    if ($self->has_lost_writes) {
-        $self->note_outdated;
-        $self->note_served((split / /, $spec->{admit})[1] . ' lost');
-        die "the last writes to the volume may be lost (power failure, crash, disk error, or another backing file): the plugin replaces the volume's device. Stop all containers that use the volume, then start them again\n";
-    }
-    my $file = $self->last_file // $self->new_file;
-    my @stat = lstat $file or die "the volume's backing file $spec->{file} is missing from its pool ($!): restore the file, or mount the disk of the pool\n";
-    -f _ or die "the volume's backing file $spec->{file} is not a file: restore the file\n";
-    die "the volume's backing file has $stat[7] bytes, but the volume's record says $spec->{size} bytes: restore the file\n" if $stat[7] < $spec->{size};
     # If the file is not writable, tgtd would open it read-only without an error, and never retry.
     if (!open $self->{data}, '+<', $file) {
         my $reason = "the volume's backing file $spec->{file} cannot be opened for writing: $!\n";
@@ -117,7 +106,6 @@ sub start {
     flock $self->{data}, LOCK_EX | LOCK_NB
         or die "the host that stores the volume uses it directly: stop the volume's containers there\n";
     fcntl $self->{data}, F_SETFD, 0 or die "tgtd cannot inherit the lock: $!\n";
-    $self->release_file if !defined $spec->{admit};
 
     $ENV{TGT_IPC_SOCKET} = $SOCKET;
     {
@@ -140,7 +128,8 @@ sub start {
     $self->{admitted} = undef;
     $self->{portal} = undef;
     $self->{ports} = {};
-    $self->{lun_bytes} = $stat[7];
+    $self->{lun_bytes} = $bytes;
+    $self->{opened} = $self->name;
     my $done = eval {
         my $tgt = $self->{tgt};
         $tgt->call('new', 'target', text => "targetname=$spec->{iqn}");
@@ -148,7 +137,7 @@ sub start {
         $tgt->call('update', 'device', lun => 1,
             text => "vendor_id=OPENEBS,product_id=VSM,scsi_sn=$spec->{volume},thin_provisioning=1");
         $self->open_portal;
-        die "port taken: another program has connections on port $spec->{port}\n" if $self->has_foreign_connections;
+        die coded('port_taken', "port taken: another program has connections on port $spec->{port}") if $self->has_foreign_connections;
         $self->admit;
         1;
     };
@@ -174,7 +163,7 @@ sub stop_for_growth {
     my ($self) = @_;
     $self->say_log('the volume has grown: restarting tgtd');
     $self->save_peer if $self->{admitted} && defined $self->{spec}{from};
-    # The growth has changed the time of the file. tgtd has served the file until now, but notes that only after a login (writer.c).
+    # The growth has changed the time of the file. tgtd has served the file until now, but records that only after a login (writer.c).
     utime undef, undef, $self->secret_path('writer');
     $self->stop_tgtd;
     return;
@@ -184,11 +173,12 @@ sub set_backing_dir { ($BACKING_DIR) = @_; return }    # for tests
 
 sub disk { my ($self) = @_; return "$BACKING_DIR/$self->{spec}{file}" }
 
-sub inode_of { my ($file) = @_; return (lstat $file)[1] // '' }
+# The name of the file that tgtd is to open.
+sub name { my ($self) = @_; return $self->{spec}{link} // $self->{spec}{file} }
 
-sub device_of { my ($file) = @_; return (lstat $file)[0] // '' }
+sub path { my ($self) = @_; return "$BACKING_DIR/" . $self->name }
 
-# Identifies disk.img as the plugin does (store/file/identity.ts). Empty: there is none, or tgtd serves a deleted file. Undefined: unknown, for
+# Returns the device and inode numbers of the backing file. Empty: there is none, or tgtd serves a deleted file. Undefined: unknown, for
 # example without permission.
 sub identity {
     my ($self) = @_;
@@ -197,90 +187,54 @@ sub identity {
     return @stat ? "$stat[0]:$stat[1]" : $!{ENOENT} ? '' : undef;
 }
 
-sub used_name { my ($inode) = @_; return "$BACKING_DIR/used-$inode.img" }
-
-# Returns the file that the admitted initiator has written to. Undefined if it is a new initiator, or if the file is gone.
-sub last_file {
+# Compares the file with the spec, and with what this role has recorded for the admitted initiator. Returns its size in bytes.
+sub check_file {
     my ($self) = @_;
-    my $last = $self->last_use or return;
-    return if !defined $last->{inode};
-    my ($file) = grep { inode_of($_) eq $last->{inode} } $self->disk, used_name($last->{inode});
-    return if !defined $file;
-    # A copy of a whole disk has the same inode numbers.
-    return if defined $last->{device} && $last->{device} ne device_of($file);
-    my $changed = (lstat $file)[9];
-    return $file if $self->{spec}{thick};
-    return if defined $last->{changed} && $changed != $last->{changed};
-    return if defined $last->{until} && $changed > $last->{until} + $LATE_SECONDS;
-    return $file;
+    my $spec = $self->{spec};
+    my $last = $self->last_use;
+    die "$LOST_WRITES\n" if $last && ($last->{boot} // boot_id()) ne boot_id();
+    my @stat = lstat $self->path
+        or die coded('file_missing', "the volume's backing file $spec->{file} is missing from its pool ($!): restore the file, or mount the disk of the pool");
+    -f _ or die "the volume's backing file $spec->{file} is not a file: restore the file\n";
+    die coded('file_changed', $LOST_WRITES) if $last && !$self->is_as_recorded($last, @stat);
+    die "the volume's backing file has $stat[7] bytes, but the volume's record says $spec->{size} bytes: restore the file\n" if $stat[7] < $spec->{size};
+    my ($generation) = line_of("$BACKING_DIR/generation") =~ /\A([1-9]\d*)\z/;
+    die "the volume's data is older than its record: see the volume's status on the host that stores it\n"
+        if ($generation // 1) < ($spec->{mingeneration} // 1);
+    return $stat[7];
 }
 
-# Returns disk.img. Refuses a new initiator if the last one has written to another file, which still exists.
-sub new_file {
-    my ($self) = @_;
-    my $disk = $self->disk;
-    return $disk if !defined $self->{spec}{admit};
-    die "the volume's data lacks the last writes of its containers: see the volume's status on the host that stores it\n"
-        if -e "$BACKING_DIR/outdated";
-    die "another program has written into the volume's backing file while containers used it: see the volume's status on the host that stores it\n"
-        if -e "$BACKING_DIR/overwritten";
-    for my $used (glob "$BACKING_DIR/used-*.img") {
-        my ($inode) = $used =~ /used-(\d+)\.img\z/ or next;
-        die "the volume's backing file was replaced, moved or deleted while containers used it: see the volume's status on the host that stores it\n"
-            if inode_of($used) eq $inode && inode_of($disk) ne $inode;
-    }
-    return $disk;
+sub is_as_recorded {
+    my ($self, $last, @stat) = @_;
+    my ($device, $inode, $changed) = @stat[0, 1, 9];
+    return 0 if $inode ne ($last->{inode} // $inode) || $device ne ($last->{device} // $device);
+    # The plugin itself changes the time of a thick volume's file, when it allocates again what the volume has discarded.
+    return 1 if $self->{spec}{thick};
+    return $changed == $last->{changed} if defined $last->{changed};
+    return $changed <= ($last->{until} // $changed) + $LATE_SECONDS;
 }
 
-# Called before an initiator is admitted: notes which file it uses, and gives that file its second name.
-sub hold_file {
+# Called before an initiator is admitted.
+sub record_use {
     my ($self, $user) = @_;
     my ($device, $inode) = stat $self->{data};
-    $self->new_file if !$self->last_use;
-    # This can fail, for example if the pool is full. Then only the number in the note identifies the file.
-    link $self->disk, used_name($inode) if inode_of($self->disk) eq $inode;
-    $self->watch_file;
-    $self->note_served($self->{spec}{local} ? "- $user $inode" : "$user " . boot_id() . " $inode $device");
+    $self->record_served($self->{spec}{local} ? "- $user $inode" : "$user " . boot_id() . " $inode $device");
     return;
 }
 
-# Called while nobody uses the volume and this target has the lock: removes the second name of disk.img. Keeps other files,
-# because they may be the only copy of their data.
-sub release_file {
-    my ($self) = @_;
-    unlink used_name(inode_of($self->disk));
-    $self->{watch} = undef;
-    return;
+sub is_open_file {
+    my ($data, $path) = @_;
+    my @opened = stat $data;
+    my @now = stat $path;
+    return @now && $opened[0] == $now[0] && $opened[1] == $now[1];
 }
 
-# Notices programs that write to the file while an initiator may use it, for example a restore with cp.
-# Does not watch thick volumes: the plugin itself writes to their files, to allocate again what the volume has discarded.
-sub watch_file {
-    my ($self) = @_;
-    $self->{watch} = undef;
-    return if $self->{spec}{thick};
-    my ($init, $add) = @{ $INOTIFY{ (split /-/, $Config{archname})[0] } // return };
-    my ($watch, @spare) = map { IO::Handle->new_from_fd(syscall($init, $INOTIFY_FLAGS), 'r') // () } 0 .. $SPARE_INSTANCES;
-    return if @spare < $SPARE_INSTANCES;
-    my $path = '/proc/self/fd/' . fileno $self->{data};
-    syscall $add, fileno $watch, $path, $IN_CLOSE_WRITE;
-    $self->{watch} = $watch;
-    return;
-}
-
-sub inputs { my ($self) = @_; return $self->{watch} // () }
-
-sub is_overwritten {
-    my ($self) = @_;
-    return $self->{watch} && sysread $self->{watch}, my $events, 4096;
-}
-
-# Returns true if tgtd has opened the file that the path names now.
+# Returns true if tgtd has opened the file of the spec. An initiator must write through the name in the spec, because the plugin
+# takes writes through another name for those of other programs.
 sub serves_file {
     my ($self) = @_;
-    my @opened = stat $self->{data};
-    my @now = stat $self->disk;
-    return @now && $opened[0] == $now[0] && $opened[1] == $now[1];
+    return 0 if defined $self->{spec}{admit} && $self->{opened} ne $self->name;
+    return is_open_file($self->{data}, $self->path);
 }
 
 # tgtd writes and expects IPv6 addresses in brackets.
@@ -297,7 +251,7 @@ sub open_portal {
     $self->{ports}{"$spec->{address} $spec->{port}"} = 1;
     if (!grep { $_ eq $wanted } @old) {
         eval { $self->{tgt}->call('new', 'portal', text => "portal=$wanted"); 1 }
-            or die "port taken: cannot listen on $wanted\n";
+            or die coded('port_taken', "port taken: cannot listen on $wanted");
     }
     for my $portal (grep { $_ ne $wanted } @old) {
         $self->{tgt}->call('delete', 'portal', text => "portal=$portal");
@@ -331,8 +285,8 @@ sub admit {
         return $self->is_disconnected;
     }
     return 1 if !defined $user;
-    $self->hold_file($user);
-    $self->note_account($user);
+    $self->record_use($user);
+    $self->record_account($user);
     my $secret = $self->read_secret($secret_file);
     $tgt->call('new', 'account', text => "user=$user,password=$secret");
     $tgt->call('bind', 'account', text => "user=$user");
@@ -348,14 +302,14 @@ sub admit {
     return 1;
 }
 
-# Creates the file in which writer.c notes the process that uses the account. A new account has had none.
-sub note_account {
+# Creates the file in which writer.c records the process that uses the account. A new account has had none.
+sub record_account {
     my ($self, $user) = @_;
-    my $note = $self->secret_path('writer');
-    my ($of) = split ' ', line_of($note);
+    my $path = $self->secret_path('writer');
+    my ($of) = split ' ', line_of($path);
     return if ($of // '') eq $user;
     # In place, because a full disk has no space for a new file.
-    open my $file, -e $note ? '+<' : '>', $note or die "cannot save the account of the initiator in /var/lib/openebs/containers: $!\n";
+    open my $file, -e $path ? '+<' : '>', $path or die "cannot save the account of the initiator in /var/lib/openebs/containers: $!\n";
     print {$file} "$user\n" and $file->flush and truncate $file, tell $file and close $file
         or die "cannot save the account of the initiator in /var/lib/openebs/containers: $!\n";
     return;
@@ -367,9 +321,9 @@ sub save_peer {
     my ($self) = @_;
     my %peers = map { defined $_->{address} ? ($_->{address} => 1) : () } $self->{tgt}->connections;
     return if keys %peers != 1;
-    my $note = $self->secret_path('peers');
-    open my $file, '>', "$note.new" or die "cannot save the address of the initiator in /var/lib/openebs/containers: $!\n";
-    print {$file} "$self->{admitted}{user} ", keys %peers, "\n" and close $file and rename "$note.new", $note
+    my $path = $self->secret_path('peers');
+    open my $file, '>', "$path.new" or die "cannot save the address of the initiator in /var/lib/openebs/containers: $!\n";
+    print {$file} "$self->{admitted}{user} ", keys %peers, "\n" and close $file and rename "$path.new", $path
         or die "cannot save the address of the initiator in /var/lib/openebs/containers: $!\n";
     return;
 }
@@ -380,54 +334,32 @@ sub saved_peer {
     return ($of // '') eq $user && defined $peer ? $peer : ();
 }
 
-# Notes who uses which file, as one of:
+# Records who uses which file, as one of:
 #   ACCOUNT BOOT INODE DEVICE its writes may be only in the page cache. If BOOT is not the ID of this boot, they count as lost
 #   - ACCOUNT INODE [MTIME]   all its writes are synced, or cannot outlive it. MTIME: the file must not have changed since
 #   - none                    nobody uses the volume
 # Overwrites the file in place, because a renamed file could be missing after a power failure, and because a full disk has no
 # space for a new file.
-sub note_served {
+sub record_served {
     my ($self, $text) = @_;
-    my $note = $self->secret_path('served');
-    return if line_of($note) eq $text;
-    open my $file, -e $note ? '+<' : '>', $note or die "cannot save the account of the initiator in /var/lib/openebs/containers: $!\n";
+    my $path = $self->secret_path('served');
+    return if line_of($path) eq $text;
+    open my $file, -e $path ? '+<' : '>', $path or die "cannot save the account of the initiator in /var/lib/openebs/containers: $!\n";
     print {$file} "$text\n" and $file->flush and truncate $file, tell $file and $file->sync and close $file
         or die "cannot save the account of the initiator in /var/lib/openebs/containers: $!\n";
     return;
 }
 
-# Returns the note if it is about the initiator that the spec admits.
+# Returns the record in `served` if it is about the initiator that the spec admits.
 sub last_use {
     my ($self) = @_;
     my (undef, $user) = split / /, $self->{spec}{admit} // '';
-    my @note = split ' ', line_of($self->secret_path('served'));
-    my $is_synced = @note && $note[0] eq '-';
-    shift @note if $is_synced;
-    return if !defined $user || ($note[0] // '') ne $user;
-    return { inode => $note[1], changed => $note[2] } if $is_synced;
-    return { boot => $note[1], inode => $note[2], device => $note[3], until => scalar((stat $self->secret_path('writer'))[9]) };
-}
-
-sub has_lost_writes {
-    my ($self) = @_;
-    my $last = $self->last_use or return 0;
-    return 1 if defined $last->{boot} && $last->{boot} ne boot_id();
-    # Without any file, the disk of the pool may only not be mounted yet.
-    return defined $last->{inode} && !defined $self->last_file && -e $self->disk;
-}
-
-# If disk.img is not the file that the initiator has used, or is an older copy, the next user is refused until somebody has decided
-# which one is right (store/file/identity.ts). Not after a power failure, because then the times of files can be too old.
-sub note_outdated {
-    my ($self) = @_;
-    my $last = $self->last_use or return;
-    my ($inode, $changed) = (lstat $self->disk)[1, 9] or return;
-    return if !defined $last->{inode} || ($last->{boot} // boot_id()) ne boot_id();
-    return if defined $last->{changed} && $changed == $last->{changed};
-    return if $inode eq $last->{inode} && $changed + $LATE_SECONDS >= ($last->{until} // $last->{changed} // 0);
-    open my $note, '>', "$BACKING_DIR/outdated"
-        or die "the volume's data lacks the last writes of its containers, and the pool cannot store a note about that: $!\n";
-    return;
+    my @fields = split ' ', line_of($self->secret_path('served'));
+    my $is_synced = @fields && $fields[0] eq '-';
+    shift @fields if $is_synced;
+    return if !defined $user || ($fields[0] // '') ne $user;
+    return { inode => $fields[1], changed => $fields[2] } if $is_synced;
+    return { boot => $fields[1], inode => $fields[2], device => $fields[3], until => scalar((stat $self->secret_path('writer'))[9]) };
 }
 
 # Returns true if all connections are closed, and waits a moment for that.
@@ -483,7 +415,7 @@ sub in_table {
 sub reap_tgtd {
     my ($self) = @_;
     return if !$self->{tgtd} || !$self->reaped($self->{tgtd});
-    $self->{tgtd} = $self->{data} = $self->{watch} = undef;
+    $self->{tgtd} = $self->{data} = undef;
     return;
 }
 
@@ -492,7 +424,7 @@ sub stop_tgtd {
     # SIGKILL, because tgtd ignores SIGTERM while a target exists. All acknowledged writes are already in the page cache.
     kill 'KILL', $self->{tgtd};
     waitpid $self->{tgtd}, 0;
-    $self->{tgtd} = $self->{data} = $self->{admitted} = $self->{portal} = $self->{watch} = undef;
+    $self->{tgtd} = $self->{data} = $self->{admitted} = $self->{portal} = undef;
     return;
 }
 
@@ -505,7 +437,6 @@ sub tick {
         $self->set_state('error', "tgtd has stopped ($self->{exit_text}): restarting it");
         $self->reject('this host is in an earlier state, without the last writes of the initiator') if $self->{exit_text} eq $OUTDATED && $self->{admitted};
     }
-    $self->reject('another program has written to the backing file while an initiator uses it') if $self->is_overwritten && $self->{admitted};
     return if now() < ($self->{retry_at} // 0);
     if (!$self->{tgtd}) {
         $self->apply_spec if !$self->{spec}{direct} || $self->{state} ne 'ready';
@@ -524,7 +455,7 @@ sub reject {
     my $user = $self->{admitted}{user};
     $self->say_log("$reason: rejecting the initiator");
     $self->stop_tgtd if $self->{tgtd};
-    $self->note_served("$user lost");
+    $self->record_served("$user lost");
     return;
 }
 
@@ -534,22 +465,12 @@ sub status {
     return (
         portal => $self->{portal},
         admitted => $self->{tgtd} && $self->{admitted} ? $self->{admitted}{iqn} : undef,
+        account => $self->{tgtd} && $self->{admitted} ? $self->{admitted}{user} : undef,
+        opened => $self->{tgtd} ? $self->{opened} : undef,
         file => $self->identity,
         changed => $self->{data} ? \(stat $self->{data})[9] : undef,
         initiators => [map { $_->{initiator} } @connections],
     );
-}
-
-# For `sync`, returns only after the change is on the disk.
-sub write_to_disk {
-    my ($self, $how) = @_;
-    # This process may outlive tgtd, and must not keep the lock of the backing file.
-    close $self->{data} if $self->{data};
-    utime undef, undef, $BACKING_DIR;
-    return if $how ne 'sync';
-    open my $directory, '<', $BACKING_DIR or return;
-    $directory->sync;
-    return;
 }
 
 sub drained {
@@ -574,9 +495,10 @@ sub shut_down {
     # A failed sync can lose writes without a reboot, so the next target rejects the account.
     my $is_synced = $data->sync && !$self->{sync_failed};
     my ($inode, $changed) = (stat $data)[1, 9];
-    $self->release_file if $is_unused;
+    # The plugin has stopped by now, and a second name would make it refuse a file that somebody restores before the next boot.
+    unlink $self->path if $is_unused && defined $self->{spec}{link} && is_open_file($data, $self->disk);
     return if !$is_unused && !$admitted;
-    $self->note_served($is_unused ? '- none' : $is_synced ? "- $admitted->{user} $inode $changed" : "$admitted->{user} failed");
+    $self->record_served($is_unused ? '- none' : $is_synced ? "- $admitted->{user} $inode $changed" : "$admitted->{user} failed");
     return;
 }
 

@@ -38,7 +38,6 @@ static int open_locked(const char *name, struct stat *found)
     const int directory = open(dirname(copy), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (directory < 0 || flock(directory, LOCK_EX) < 0)
         return -1;
-    /* Only for reading: a target rejects its initiator if another program closes the file after opening it for writing (Target.pm). */
     const int file = open(name, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
     return file < 0 || fstat(file, found) < 0 ? -1 : file;
 }

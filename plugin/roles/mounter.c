@@ -16,8 +16,8 @@
  *   grow-device DEVICE                    see grow.h
  *   mount DEVICE DIRECTORY TYPE OPTIONS
  *   guard FILE                            like attach, but the device is read-only and has only the first block (other-devices.ts)
- *   unmount DIRECTORY SOCKET KEEPER SOCKET  answers when all data is on the device
- *   flush DIRECTORY SOCKET KEEPER SOCKET    lets one of these containers write to the file system and sync it. Answers like `try`
+ *   unmount DIRECTORY SOCKET KEEPER       answers when all data is on the device
+ *   flush DIRECTORY SOCKET KEEPER         lets one of these containers write to the file system and sync it. Answers like `try`
  *   try DIRECTORY write|sync KEEPER       lets the keeper write to the directory, and answers afterwards: with "done", or at once with
  *                                         "busy" if its last write still waits, or with "absent"
  *   watch                                 see watcher.c
@@ -39,7 +39,7 @@
  * it, and the plugin could neither stop nor start again. So another container makes the first mount and the last unmount:
  * `hold` runs there (Role.pm), until its standard input is closed. With arguments it mounts the file system for itself.
  * Otherwise it receives a copy of the plugin's mount: SOCKET is the control socket of a container that can keep it.
- * KEEPER is the socket of the one that does so for all volumes whose targets are asleep (Keeper.pm). `write` and `sync` run there too.
+ * KEEPER is the socket of the one that does so for all volumes that this host stores (Keeper.pm). `write` and `sync` run there too.
  * With BYTES, it sets the size of the balloon in that file system (balloon.ts), which can wait for the disk as well.
  */
 #define _GNU_SOURCE
@@ -368,15 +368,13 @@ static int hand_over(const char *directory, const char *control_socket, const ch
 }
 
 /* The name of the directory is the ID of the volume. */
-static int unmount(int connection, const char *directory, const char *initiator, const char *keeper, const char *target)
+static int unmount(int connection, const char *directory, const char *initiator, const char *keeper)
 {
     char request[NAME_MAX + 16];
     snprintf(request, sizeof request, "hold %s\n", basename(directory));
     int holder = hand_over(directory, initiator, "hold\n", HAND_OVER_SECONDS);
     if (holder < 0)
         holder = hand_over(directory, keeper, request, KEEPER_SECONDS);
-    if (holder < 0)
-        holder = hand_over(directory, target, "hold\n", HAND_OVER_SECONDS);
     const int result = umount2(directory, UMOUNT_NOFOLLOW);
     const int reason = errno;
     if (holder >= 0)
@@ -386,15 +384,13 @@ static int unmount(int connection, const char *directory, const char *initiator,
 }
 
 /* The file system stays mounted. A byte after the copy asks `hold_copy` for the flush. */
-static int flush(int connection, const char *directory, const char *initiator, const char *keeper, const char *target)
+static int flush(int connection, const char *directory, const char *initiator, const char *keeper)
 {
     char request[NAME_MAX + 16], reply;
     snprintf(request, sizeof request, "hold %s\n", basename(directory));
     int holder = ask_container(initiator, "hold\n", KEEPER_SECONDS, &reply);
     if (holder < 0 && reply != '2')
         holder = ask_container(keeper, request, KEEPER_SECONDS, &reply);
-    if (holder < 0 && reply != '2')
-        holder = ask_container(target, "hold\n", KEEPER_SECONDS, &reply);
     if (holder < 0 || !send_mount(holder, directory) || send(holder, "f", 1, MSG_NOSIGNAL) != 1)
         return answer(connection, 0, reply == '2' ? "busy" : "absent");
     wait_for_container(holder);
@@ -577,10 +573,10 @@ static int serve(int connection)
         return grow_device(fields[1]) < 0 ? fail(connection, "extend", fields[1]) : answer(connection, 0, "");
     if (count == 5 && strcmp(fields[0], "mount") == 0)
         return mount_device(connection, fields[1], fields[2], fields[3], fields[4]) || answer(connection, 0, "");
-    if (count == 5 && strcmp(fields[0], "unmount") == 0)
-        return unmount(connection, fields[1], fields[2], fields[3], fields[4]);
-    if (count == 5 && strcmp(fields[0], "flush") == 0)
-        return flush(connection, fields[1], fields[2], fields[3], fields[4]);
+    if (count == 4 && strcmp(fields[0], "unmount") == 0)
+        return unmount(connection, fields[1], fields[2], fields[3]);
+    if (count == 4 && strcmp(fields[0], "flush") == 0)
+        return flush(connection, fields[1], fields[2], fields[3]);
     if (count == 2 && strcmp(fields[0], "guard") == 0)
         return guard(connection, fields[1]);
     if (count == 4 && strcmp(fields[0], "try") == 0)

@@ -6,7 +6,7 @@
  * device that has no direct I/O.
  *
  * Each line from the plugin is a letter and a directory. The letter says what to report besides new, removed and renamed files:
- *   o   files that are opened
+ *   o   files that are opened or written to
  *   m   files that are written to
  * Each line to the plugin is a letter and the number of a directory:
  *   +   the answer to its line. The number is -1 if the kernel cannot watch the directory
@@ -41,11 +41,11 @@ static int add_directory(int connection, int events)
     if (length == 0 || length == sizeof line)
         return 0;
     line[length] = 0;
-    const int mask = NAMES | (line[0] == 'm' ? IN_MODIFY : IN_OPEN);
+    const int mask = NAMES | IN_MODIFY | (line[0] == 'o' ? IN_OPEN : 0);
     return dprintf(connection, "+%d\n", inotify_add_watch(events, line + 1, mask)) > 0;
 }
 
-/* Returns 0 for what the plugin does itself: it lists directories, and its devices write through the second name of disk.img. */
+/* Returns 0 for what the plugin does itself: it lists directories, and its devices and targets write through the second name of disk.img. */
 static char letter_of(const struct inotify_event *event)
 {
     const char *name = event->len > 0 ? event->name : "";

@@ -6,7 +6,7 @@ import type { HostPaths } from '../dataplane/host-paths.js';
 import type { RoleContainers } from '../dataplane/roles/role-container.js';
 import { deleteFromTrash, listTrash } from '../dataplane/store/file/trash.js';
 import { deleteBacking } from '../dataplane/store/file/file-store.js';
-import { requirePool } from '../dataplane/store/file/pools.js';
+import { requireDirectory } from '../dataplane/store/file/pools.js';
 import { AppError } from '../errors.js';
 import { failPoint } from '../lib/fail-points.js';
 import { readJsonFile } from '../lib/files.js';
@@ -164,7 +164,7 @@ async function deleteVolumes(ctx: Ctx, { node, state, paths }: HostTeardownDeps)
     for (const replica of record.replicas.filter((one) => one.node === node)) {
       // Fails if the pool's directory is missing. If the directory exists, but the pool's disk is not mounted there, this finds
       // nothing to delete: the data stays on that disk, without a record.
-      if (record.status === 'ready') await requirePool(paths, replica.pool);
+      if (record.status === 'ready') await requireDirectory(paths, replica.pool);
       await deleteBacking(paths, { pool: replica.pool, volumeId: record.id });
     }
   }

@@ -20,6 +20,8 @@ export interface HostPaths {
   readonly pool: (name: string) => string;
   /** Has an empty file for each pool that is on a disk of its own. */
   readonly poolDisks: string;
+  /** Has a file for each pool, with the ID in its marker. */
+  readonly poolIds: string;
   /** Directory of one data-plane container: its spec, secrets and control socket. */
   readonly container: (name: string) => string;
   readonly containers: string;
@@ -77,6 +79,7 @@ export function createHostPaths(
     pools: path.join(state, 'pools'),
     pool,
     poolDisks: path.join(state, 'pool-disks'),
+    poolIds: path.join(state, 'pool-ids'),
     container: (name: string) => path.join(state, 'containers', name),
     containers: path.join(state, 'containers'),
     etcdData: path.join(state, 'etcd'),

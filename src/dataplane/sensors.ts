@@ -11,13 +11,14 @@ import { backingDirectory } from './store/file/layout.js';
 import { diskOf, onPool } from './store/file/pools.js';
 import { reserveOf } from './store/pool-space.js';
 
-/** written: a program has written to disk.img. changed: anything else. lost: the directory is not watched any more. */
+/** What has happened to the files of a volume. written: a program has written to disk.img. changed: anything else. lost: the directory is not watched any more. */
 export type FileEvent = 'written' | 'changed' | 'lost';
 
+/** A volume that this host stores. */
 export interface WatchedVolume {
   readonly volumeId: string;
   readonly pool: string;
-  /** Reports programs that write to the backing file. Otherwise those that open it: its target writes to it all the time. */
+  /** This host uses the backing file itself. Otherwise programs that only open it are reported too: they may mount it. */
   readonly isDirect: boolean;
 }
 
@@ -31,13 +32,21 @@ export interface HostChanges {
   readonly remounted: readonly string[];
 }
 
-export type Sensors = ReturnType<typeof createSensors>;
+/** Tells what has changed on this host. */
+export interface Sensors {
+  /** Replaces the volume's earlier listener. Returns false if the kernel cannot watch it: then only checks find changes. */
+  watch(volume: WatchedVolume, listener: (event: FileEvent) => void): Promise<boolean>;
+  /** Returns a text that changes with the state of the volume's target and initiator. Empty if neither runs. Never rejects. */
+  fingerprintOf(ctx: Ctx, volumeId: string): Promise<string>;
+  /** Compares the mounts and the pools with those at the last call. */
+  lookAtHost(): Promise<HostChanges>;
+}
 
-export function createSensors(paths: HostPaths, mounter: Pick<Mounter, 'connectWatcher'>) {
+/** Creates the sensors of this host. They start no program before the first `watch`. */
+export function createSensors(paths: HostPaths, mounter: Pick<Mounter, 'connectWatcher'>): Sensors {
   /** By pool, because a watcher waits for the disk of each directory that it gets. */
   const watchers = new Map<string, DirectoryWatcher>();
   return {
-    /** Replaces the volume's earlier listener. Returns false if the kernel cannot watch it: then only checks find changes. */
     async watch(volume: WatchedVolume, listener: (event: FileEvent) => void): Promise<boolean> {
       const { volumeId, pool, isDirect } = volume;
       const watcher = watchers.get(pool) ?? new DirectoryWatcher(mounter);
@@ -49,7 +58,6 @@ export function createSensors(paths: HostPaths, mounter: Pick<Mounter, 'connectW
       const watched = await onPool(pool, add).catch(() => [false]);
       return watched.every(Boolean);
     },
-    /** A text that changes with the state of the volume's target and initiator. Empty if neither runs. Never rejects. */
     async fingerprintOf(ctx: Ctx, volumeId: string): Promise<string> {
       const asked = [targetName(volumeId), initiatorName(volumeId)].map((name) =>
         askRole(ctx, paths.view(paths.container(name)), 'status').then(

@@ -19,7 +19,7 @@ import { createFileStore } from '../dataplane/store/file/file-store.js';
 import type { Pools } from '../dataplane/store/file/pool-probe.js';
 import { readPools } from '../dataplane/store/file/pools.js';
 import type { Store } from '../dataplane/store/store.js';
-import { createTargets } from '../dataplane/targets/targets.js';
+import { createTargets } from '../dataplane/targets/container-targets.js';
 import type { Engine } from '../docker/engine.js';
 import { identifyEngineRun } from '../docker/engine-run.js';
 import type { Link } from '../link/link.js';

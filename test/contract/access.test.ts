@@ -14,7 +14,15 @@ function startWorld(kind: AccessKind): Promise<AccessWorld> {
     const chapUser = `${volumeId}-${String(epoch)}`;
     const account = { initiatorIqn: 'iqn.node', chapUser, chapSecret: 's', epoch };
     const spec = { ...defaultOptions, volume: volumeId, volumeId, iqn: `iqn.${volumeId}` };
-    const target = { ...spec, address: '127.0.0.1', port: 1, admit: account, isLocal: true, isThick: false };
+    const target = {
+      ...spec,
+      address: '127.0.0.1',
+      port: 1,
+      admit: account,
+      isLocal: true,
+      generation: 1,
+      isThick: false,
+    };
     return { device: { ...spec, kind, portal: '127.0.0.1:1', account }, target };
   };
   return Promise.resolve({

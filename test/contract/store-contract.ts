@@ -18,7 +18,13 @@ export interface StoreUnderTest {
 }
 
 const MIB = 2 ** 20;
-const one: Replica = { pool: 'default', volumeId: 'v111111111', sizeBytes: 64 * MIB, isThick: false };
+const one: Replica = {
+  pool: 'default',
+  volumeId: 'v111111111',
+  sizeBytes: 64 * MIB,
+  generation: 1,
+  isThick: false,
+};
 const other: Replica = { ...one, volumeId: 'v222222222' };
 const leaveBlank = () => Promise.resolve(false);
 
@@ -100,6 +106,30 @@ export function describeStore(name: string, ctx: Ctx, start: () => StoreUnderTes
       await store.grow(ctx, one, 2 * one.sizeBytes);
       await store.verify(one);
       await store.maintain(ctx, one);
+    });
+
+    it('raises the generation once for each growth, however far the records are behind', async () => {
+      await store.create(ctx, one, leaveBlank);
+      const generations: number[] = [];
+      for (const mib of [128, 128, 256, 128]) generations.push(await store.grow(ctx, one, mib * MIB));
+      expect(generations).toEqual([2, 2, 3, 3]);
+      await store.trash(one, '');
+      await store.restore(one);
+      for (const generation of [1, 3]) await store.verify({ ...one, generation });
+    });
+
+    it('raises the generation after a growth that was interrupted before that', async () => {
+      await store.create(ctx, one, leaveBlank);
+      world.truncate(one, 128 * MIB);
+      expect(await store.grow(ctx, one, 128 * MIB)).toBe(2);
+    });
+
+    it('rejects data of an earlier generation than the records know', async () => {
+      await store.create(ctx, one, leaveBlank);
+      const recorded = { ...one, generation: 2 };
+      await expect(store.verify(recorded)).rejects.toMatchObject({ code: 'conflict' });
+      await expect(store.maintain(ctx, recorded)).rejects.toMatchObject({ code: 'conflict' });
+      await expect(store.grow(ctx, recorded, 128 * MIB)).rejects.toMatchObject({ code: 'conflict' });
     });
 
     it('grows neither lost data nor data that has lost its end', async () => {

@@ -6,7 +6,7 @@
 import type { FileSystems } from '../../src/dataplane/file-systems/file-systems.js';
 import type { Grower } from '../../src/dataplane/file-systems/grower.js';
 import type { Access, Device, DeviceSpec } from '../../src/dataplane/access/access.js';
-import type { RoleObservation } from '../../src/dataplane/roles/role-client.js';
+import { type RoleObservation, PortTakenError } from '../../src/dataplane/roles/role-client.js';
 import type { FileProtection } from '../../src/dataplane/store/file/file-protection.js';
 import type { Store } from '../../src/dataplane/store/store.js';
 import type { Targets, TargetObservation, TargetSpec } from '../../src/dataplane/targets/targets.js';
@@ -82,6 +82,7 @@ function rejectUnlessAdmitted(target: TargetSpec | undefined, { kind, account }:
 /** @param hosting the world of another host, whose targets and disks this host attaches */
 export function createFakeDataPlane(hosting?: World): FakeDataPlane {
   const world: World = {
+    generations: new Map<string, number>(),
     backing: new Map(),
     targets: new Map(),
     asleep: new Set(),
@@ -169,6 +170,7 @@ export function createFakeDataPlane(hosting?: World): FakeDataPlane {
     release: (_ctx, spec) => effect(`release ${spec.volumeId}`, () => world.targets.set(spec.volumeId, spec)),
     matches: (spec, observed) => same(spec, (observed as { fakeSpec?: TargetSpec }).fakeSpec),
     readAdmission: (volumeId) => Promise.resolve(world.targets.get(volumeId)?.admit ?? null),
+    startKeeper: () => Promise.resolve(),
     maintainKeeper: () => Promise.resolve(),
     sleep: (_ctx, { volumeId }) => {
       const { admit = null, isDirect } = world.targets.get(volumeId) ?? {};
@@ -180,7 +182,7 @@ export function createFakeDataPlane(hosting?: World): FakeDataPlane {
     recreate: () => Promise.reject(new AppError('internal', 'the fake never recreates a target')),
     ensure: (_ctx, spec) => {
       if (world.takenPorts.has(spec.port)) {
-        return Promise.reject(new AppError('conflict', `port taken: cannot listen on ${String(spec.port)}`));
+        return Promise.reject(new PortTakenError(`port taken: cannot listen on ${String(spec.port)}`));
       }
       if (!spec.isDirect && world.devices.get(spec.volumeId)?.kind === 'direct')
         return Promise.reject(

@@ -7,6 +7,8 @@ import { AppError } from '../../src/errors.js';
 export interface StoreWorld {
   /** volume id -> bytes */
   readonly backing: Map<string, number>;
+  /** volume id -> generation, if that is not 1 */
+  readonly generations: Map<string, number>;
   /** volume id -> file system on its disk */
   readonly formatted: Map<string, FileSystem>;
   /** By volume ID. */
@@ -38,6 +40,7 @@ export const replacedError = (): AppError =>
   new AppError('conflict', 'the backing file was replaced while containers used it');
 
 export function createFakeStore(world: StoreWorld, effect: Effect): Store {
+  const generationOf = (volumeId: string) => world.generations.get(volumeId) ?? 1;
   const store: Store = {
     async create(_ctx, { pool, volumeId, sizeBytes }) {
       await store.requireSpace(pool);
@@ -47,19 +50,29 @@ export function createFakeStore(world: StoreWorld, effect: Effect): Store {
     async grow(_ctx, replica, sizeBytes) {
       const { pool, volumeId, isThick } = replica;
       await store.verify(replica);
-      if ((world.backing.get(volumeId) ?? 0) >= sizeBytes) return;
+      if ((world.backing.get(volumeId) ?? 0) >= sizeBytes) {
+        if (sizeBytes > replica.sizeBytes && generationOf(volumeId) === replica.generation)
+          world.generations.set(volumeId, replica.generation + 1);
+        return generationOf(volumeId);
+      }
       await store.requireSpace(pool);
       if (isThick && sizeBytes > DISK_BYTES) throw new AppError('no_space', `pool ${pool} is too small`);
-      await effect(`growReplica ${volumeId}`, () => world.backing.set(volumeId, sizeBytes));
+      await effect(`growReplica ${volumeId}`, () => {
+        world.backing.set(volumeId, sizeBytes);
+        world.generations.set(volumeId, generationOf(volumeId) + 1);
+      });
+      return generationOf(volumeId);
     },
     sizeOf: ({ volumeId }) => Promise.resolve(world.backing.get(volumeId) ?? null),
-    async verify({ pool, volumeId, sizeBytes }) {
+    async verify({ pool, volumeId, sizeBytes, generation }) {
       await store.requirePool(pool);
       if (world.replaced.has(volumeId)) throw replacedError();
       const found = world.backing.get(volumeId);
       if (found === undefined && world.trash.has(volumeId))
         throw new AppError('unavailable', "the volume's data is in the trash");
       if (found === undefined) throw new LostDataError("the volume's data disk.img is missing from its pool");
+      if (generationOf(volumeId) < generation)
+        throw new AppError('conflict', "the volume's data is of an earlier generation");
       if (found < sizeBytes)
         throw new AppError('conflict', `the volume's data disk.img has ${String(found)} bytes`);
     },

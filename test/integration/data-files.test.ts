@@ -17,7 +17,7 @@ import { storeMounter } from '../fakes/mounter.js';
 
 const MIB = 2 ** 20;
 const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
-const backing = { pool: 'p', volumeId: 'v123456789', sizeBytes: 64 * MIB, isThick: false };
+const backing = { pool: 'p', volumeId: 'v123456789', sizeBytes: 64 * MIB, generation: 1, isThick: false };
 let directory: string;
 let paths: HostPaths;
 let store: Store;

@@ -13,7 +13,7 @@ import { createFileStore } from '../../src/dataplane/store/file/file-store.js';
 import { createRoleContainers } from '../../src/dataplane/roles/role-container.js';
 import { rejectReplaced } from '../../src/dataplane/store/file/identity.js';
 import { backingDirectory } from '../../src/dataplane/store/file/layout.js';
-import { createTargets } from '../../src/dataplane/targets/targets.js';
+import { createTargets } from '../../src/dataplane/targets/container-targets.js';
 import { createEngine } from '../../src/docker/engine.js';
 import { readPackedImage } from '../../src/docker/own-image.js';
 import { createLog } from '../../src/log.js';
@@ -82,6 +82,7 @@ async function startWorlds(): Promise<Record<AccessKind, AccessWorld>> {
       admit: account,
       isDirect: kind === 'direct',
       isLocal: true,
+      generation: 1,
       isThick: false,
     };
     return { device: { ...spec, portal: `127.0.0.1:${String(port)}`, account }, target };
@@ -243,7 +244,7 @@ it('direct access never loses a device or its data, whatever happens to the file
   expect(await after('cp disk.img new && mv new disk.img')).toEqual(both(unsaved));
   await release();
   await access.detach(ctx, id);
-  expect(await host.shellOk(`ls ${directory}`)).toBe('disk.img\noutdated');
+  expect(await host.shellOk(`ls ${directory}`)).toBe('disk.img\ngeneration\noutdated');
   await expect(rejectReplaced(paths, file)).rejects.toThrow(/lacks the last writes.*delete .*outdated/);
   await host.shellOk(`rm ${directory}/outdated`);
   // Nobody uses the volume, so another file is a restored one.

@@ -29,7 +29,7 @@ const root = mkdtempSync(join(tmpdir(), 'hanging-'));
 const paths = createHostPaths(root, join(root, 'mnt'));
 const pool = paths.view(paths.pool('hanging'));
 const mountpoint = join(root, 'mnt/vhanging1');
-const target = paths.view(paths.container('openebs-target-vhanging1'));
+const keeper = paths.view(paths.container('openebs-keeper'));
 const run = (program: string, ...args: string[]) => execFileSync(program, args, { encoding: 'utf8' }).trim();
 const within = (ms: number): Ctx => ({
   ...{ log: createLog('silent'), signal: AbortSignal.timeout(ms), requestId: 'test' },
@@ -38,14 +38,16 @@ let device: string;
 
 /** The folder `programs` is like the one in the image: the scripts of the roles, and openebs-mounter. */
 const programs = join(root, 'programs');
-const role = `package Idle; use Role; our @ISA = ('Role'); sub apply_spec { } sub status { (file => '') } sub tick { }
-  sub drained { 1 } sub shut_down { } sub write_to_disk { utime undef, undef, '${pool}' } package main; Role::set_spec_dir('${target}'); Idle->new->run`;
+const role = `use Keeper; Role::set_spec_dir('${keeper}'); Keeper->new->run`;
 
 beforeAll(async () => {
-  for (const directory of [pool, programs, target]) mkdirSync(directory, { recursive: true });
-  symlinkSync(join(repository, 'plugin/roles/Role.pm'), join(programs, 'Role.pm'));
+  for (const directory of [pool, programs, keeper]) mkdirSync(directory, { recursive: true });
+  for (const name of ['Role.pm', 'Keeper.pm'])
+    symlinkSync(join(repository, 'plugin/roles', name), join(programs, name));
+  writeFileSync(join(keeper, 'spec'), 'drain 1\n');
   await provideProgram('openebs-mounter', programs);
   vi.stubEnv('PATH', `${programs}:${process.env['PATH'] ?? ''}`);
+  vi.stubEnv('OPENEBS_IMAGE', 'test');
   run('truncate', '-s', '300M', join(root, 'pool.img'));
   run('mkfs.ext4', '-q', join(root, 'pool.img'));
   run('mount', '-o', 'loop', join(root, 'pool.img'), pool);
@@ -55,7 +57,7 @@ beforeAll(async () => {
   device = run('losetup', '--find', '--show', join(pool, 'disk.img'));
   const container = spawn('perl', [`-I${programs}`, '-e', role], { stdio: 'ignore' });
   stopContainer = () => container.kill();
-  await waitFor('the container answers', () => readdirSync(target).includes('ctl'));
+  await waitFor('the container answers', () => readdirSync(keeper).includes('ctl'));
 });
 
 let stopContainer = (): boolean => false;
@@ -129,9 +131,18 @@ it('a flush waits for a frozen disk even if nothing has changed, and the file sy
   expect(await isDeviceInUse(device)).toBe(false);
 });
 
-it('the plugin does not write to a pool while a target waits for its disk', async () => {
-  const newVolume = { pool: 'hanging', volumeId: 'vhanging2', sizeBytes: 2 ** 20, isThick: false };
-  const store = createFileStore({ paths, mounter: storeMounter });
+it('the plugin does not write to a pool while the keeper waits for its disk', async () => {
+  const newVolume = {
+    pool: 'hanging',
+    volumeId: 'vhanging2',
+    sizeBytes: 2 ** 20,
+    generation: 1,
+    isThick: false,
+  };
+  const store = createFileStore({
+    paths: { ...paths, letKeeperWrite: mounter.letKeeperWrite },
+    mounter: storeMounter,
+  });
   const create = () => store.create(within(20_000), newVolume, () => Promise.resolve(false));
   run('fsfreeze', '-f', pool);
   try {

@@ -269,7 +269,7 @@ function linesOf(text: string): string[] {
 async function filesOf(host: LabHost): Promise<string[]> {
   // Backups belong to the cluster, not to a volume, and are created by a timer. Nor do the notes about pools.
   const find =
-    'cd /var/lib/openebs && find . -path "*etcd*" -prune -o -path ./backups -prune -o -path ./pool-disks -prune -o -print';
+    'cd /var/lib/openebs && find . -path "*etcd*" -prune -o -path ./backups -prune -o -path "./pool-*" -prune -o -name .openebs-pool -prune -o -print';
   let files: string[] = [];
   for (let tries = 0; tries < 10; tries += 1) {
     files = linesOf(await host.shellOk(find));

@@ -169,8 +169,8 @@ describe('the roles', () => {
     ['the same boot', 'v1-3', (boot: string) => `v1-3 ${boot}`, ''],
     ['an earlier boot', 'v1-3', () => 'v1-3 another-boot', 'lost'],
     ['an earlier boot and account', 'v1-4', () => 'v1-3 another-boot', ''],
-    ['no boot, because the note is incomplete', 'v1-3', () => 'v1-3', ''],
-  ])('decide from a note of %s whether writes of the initiator are lost', (_what, user, note, expected) => {
+    ['no boot, because it is incomplete', 'v1-3', () => 'v1-3', ''],
+  ])('refuse the last initiator only after a reboot, with a record of %s', (_what, user, note, expected) => {
     const directory = mkdtempSync(join(tmpdir(), 'served-'));
     writeFileSync(
       join(directory, 'served'),
@@ -179,10 +179,11 @@ describe('the roles', () => {
     const program = `
       Role::set_spec_dir('${directory}');
       my $role = Target->new;
-      $role->{spec} = { admit => 'iqn.a ${user} secret-3' };
-      print 'lost' if $role->has_lost_writes;
-      $role->note_served('${user} ' . Role::boot_id());
-      print 'still lost' if $role->has_lost_writes;`;
+      Target::set_backing_dir('${directory}');
+      $role->{spec} = { admit => 'iqn.a ${user} secret-3', file => 'served', size => 1 };
+      print $@ =~ /may be (lost)/ ? $1 : $@ if !eval { $role->check_file };
+      $role->record_served('${user} ' . Role::boot_id());
+      $role->check_file;`;
     const { stdout, stderr } = spawnSync('perl', ['-Iplugin/roles', '-MRole', '-MTarget', '-e', program], {
       encoding: 'utf8',
     });
@@ -465,11 +466,11 @@ describe('tgtd', () => {
       $target->{portal} = '127.0.0.1:13260';
       $target->{ports} = { 13_260 => 1 };
       { no warnings; *Target::read_spec = sub { return {%spec} }; *Target::read_secret = sub { return 'secret' };
-        *Target::serves_file = sub { return 1 }; *Target::hold_file = *Target::release_file = sub { };
+        *Target::serves_file = sub { return 1 }; *Target::record_use = sub { };
         *Role::say_log = sub { }; *Target::start = sub { die "started\n" }; }
       for my $attempt (1, 2) {
-          eval { $attempt == 1 ? $target->apply_spec : $target->tick; 1 } or $target->set_state('error', "$@" =~ s/\n//r);
-          print "$target->{state} ", $target->{error}, ' ', $target->{tgtd} ? 'up' : 'down', ' ', $target->{portal}, "\n";
+          eval { $attempt == 1 ? $target->apply_spec : $target->tick; 1 } or $target->set_error($@);
+          print "$target->{state} ", $target->{code} // $target->{error}, ' ', $target->{tgtd} ? 'up' : 'down', ' ', $target->{portal}, "\n";
           $target->{tgt}{well} = 1;
       }
       kill 'KILL', $target->{tgtd} if $target->{tgtd};
@@ -479,7 +480,7 @@ describe('tgtd', () => {
     const { stdout, stderr } = await reload('new portal', 'port => 13_261');
     expect(stderr).toBe('');
     expect(stdout.split('\n')).toEqual([
-      'error port taken: cannot listen on 127.0.0.1:13261 up 127.0.0.1:13260',
+      'error port_taken up 127.0.0.1:13260',
       'ready  up 127.0.0.1:13261',
       '',
     ]);
@@ -506,7 +507,7 @@ describe('tgtd', () => {
       my $target = Target->new;
       $target->{tgt} = bless {}, 'Fake';
       { no warnings; *Target::read_secret = sub { return 'secret' }; *Target::connected = sub { return $held };
-        *Target::hold_file = sub { } }
+        *Target::record_use = sub { } }
       $target->{spec} = {${from}};
       $target->admit;
       @Fake::asked = ();

@@ -5,7 +5,7 @@
  * The plugin never waits for a disk or for another host. While these do not answer, the kernel blocks each process that mounts
  * or unmounts the device. Not even SIGKILL ends such a process, and the plugin could neither stop nor start again. So another
  * container of the volume makes the last unmount, and an initiator also the first mount (`hold` in Role.pm, mounter.c). It also
- * resizes the balloon, for the same reason. While the target is asleep, the keeper does its part (keeper.ts).
+ * resizes the balloon, for the same reason. On the host that stores the volume, the keeper makes the last unmount (keeper.ts).
  */
 import { type FileHandle, open } from 'node:fs/promises';
 import net from 'node:net';
@@ -17,7 +17,7 @@ import { sleep, unlessAborted } from '../../lib/sleep.js';
 import { runCommand } from '../command.js';
 import type { HostPaths } from '../host-paths.js';
 import { missingDeviceError } from '../missing-device.js';
-import { askRole, initiatorName, KEEPER_NAME, targetName } from '../roles/role-client.js';
+import { askRole, initiatorName, KEEPER_NAME } from '../roles/role-client.js';
 
 /** A loop device that has just been made. */
 export interface OpenDevice {
@@ -49,7 +49,7 @@ interface DeviceRequests {
    * @throws `in_use` if another program has locked the file; a `CannotOpenError`
    */
   readonly attach: (ctx: Ctx, file: string, sizeBytes: number) => Promise<OpenDevice>;
-  /** Extends a backing file to at least this size, in a way that its target does not take for a foreign write. */
+  /** Extends a backing file to at least this size. */
   readonly growFile: (ctx: Ctx, file: string, sizeBytes: number) => Promise<void>;
   /** Frees the blocks that are reserved beyond the end of a backing file. */
   readonly trimFile: (ctx: Ctx, file: string) => Promise<void>;
@@ -106,9 +106,9 @@ export function createMounter(life: Ctx, paths: Pick<HostPaths, 'view' | 'contai
   const ask = askWith(connect);
   const socketOf = (name: string) => path.join(paths.view(paths.container(name)), 'ctl');
   /** The control sockets of the containers that can finish an unmount, in the order of preference. */
-  const holdersOf = (directory: string): [initiator: string, keeper: string, target: string] => {
+  const holdersOf = (directory: string): [initiator: string, keeper: string] => {
     const volumeId = path.basename(directory);
-    return [socketOf(initiatorName(volumeId)), socketOf(KEEPER_NAME), socketOf(targetName(volumeId))];
+    return [socketOf(initiatorName(volumeId)), socketOf(KEEPER_NAME)];
   };
   return {
     ...deviceRequests(life, ask),
@@ -119,9 +119,9 @@ export function createMounter(life: Ctx, paths: Pick<HostPaths, 'view' | 'contai
       ctx: Ctx,
       { device, directory, type, options }: Mounted & { options: string },
     ): Promise<void> {
-      const [initiator, keeper, target] = holdersOf(directory);
+      const [initiator, keeper] = holdersOf(directory);
       const release = await hold(ctx, initiator, device, `hold ${device} ${type} ${options}`);
-      if (release === null) await awaitEarlierUnmount(ctx, { device, directory }, keeper, target);
+      if (release === null) await awaitEarlierUnmount(ctx, { device, directory }, keeper);
       try {
         await ask(ctx, ['mount', device, directory, type, options], done);
       } finally {
@@ -148,19 +148,15 @@ export function createMounter(life: Ctx, paths: Pick<HostPaths, 'view' | 'contai
   };
 }
 
-/** The keeper and the target cannot mount, but they know whether an earlier unmount still waits for the disk: a mount would wait as well. */
+/** The keeper cannot mount, but it knows whether an earlier unmount still waits for the disk: a mount would wait as well. */
 async function awaitEarlierUnmount(
   ctx: Ctx,
   { device, directory }: Omit<Mounted, 'type'>,
   keeper: string,
-  target: string,
 ): Promise<void> {
-  if (await isHolding(ctx, keeper)) {
-    const releaseKeeper = await hold(ctx, keeper, device, `hold ${path.basename(directory)}`);
-    await releaseKeeper?.(ctx);
-  }
-  const releaseTarget = await hold(ctx, target, device, 'hold');
-  await releaseTarget?.(ctx);
+  if (!(await isHolding(ctx, keeper))) return;
+  const release = await hold(ctx, keeper, device, `hold ${path.basename(directory)}`);
+  await release?.(ctx);
 }
 
 async function growInitiator(ctx: Ctx, socketPath: string, bytes: number): Promise<void> {

@@ -143,6 +143,11 @@ const roleStatus = z.looseObject({
   role: z.string(),
   state: z.enum(['starting', 'ready', 'draining', 'error']),
   error: z.string(),
+  /**
+   * Tells the errors apart on which the plugin acts: `port_taken`, `file_missing`, or `file_changed` if a target's file is not as it
+   * was when its initiator last used it.
+   */
+  code: z.string().nullish(),
   /** Hash of the spec that the role has applied. */
   generation: z.string(),
   /** The image that its container runs. */
@@ -151,6 +156,10 @@ const roleStatus = z.looseObject({
   initiators: z.array(z.string()).optional(),
   /** Target: name of the initiator that may log in. */
   admitted: z.string().nullish(),
+  /** Target: CHAP account of that initiator. */
+  account: z.string().nullish(),
+  /** Target: the name under which tgtd has opened its file. */
+  opened: z.string().nullish(),
   /**
    * Target: identifies disk.img in the directory that it had at its start, as in store/file/identity.ts. Empty: there is none, or the
    * target serves a deleted file. Null: unknown.
@@ -168,6 +177,13 @@ const roleStatus = z.looseObject({
   fatal: z.string().nullish(),
 });
 export type RoleStatus = z.infer<typeof roleStatus>;
+
+/** A role cannot listen on its port. Another port may work. */
+export class PortTakenError extends AppError {
+  constructor(message: string) {
+    super('conflict', message);
+  }
+}
 
 export const NO_ANSWER =
   'is not ready: its container does not answer. Check its log (docker logs). If it is paused, resume it ' +

@@ -16,7 +16,7 @@ import path from 'node:path';
 import type { Ctx } from '../../context.js';
 import type { Engine } from '../../docker/engine.js';
 import type { ContainerSpec, Ensured } from '../../docker/own-containers.js';
-import { AppError } from '../../errors.js';
+import { AppError, type ErrorCode } from '../../errors.js';
 import { SPEC_DIRECTORY } from '../../lib/container-labels.js';
 import { failPoint } from '../../lib/fail-points.js';
 import { exists, writeFileAtomic } from '../../lib/files.js';
@@ -26,6 +26,7 @@ import {
   askRole,
   endRole,
   NO_ANSWER,
+  PortTakenError,
   type RoleObserver,
   type RoleStatus,
   createRoleObserver,
@@ -206,7 +207,7 @@ async function apply(ctx: Ctx, { container, spec }: RoleContainer, paths: HostPa
 async function updateSpec(ctx: Ctx, wanted: RoleContainer, paths: HostPaths): Promise<void> {
   const { status, generation } = await apply(ctx, wanted, paths);
   if (status !== null && !isReadyAt(status, generation))
-    throw new AppError('unavailable', `${wanted.container.name} ${whyNotReady(status)}`);
+    throw notReadyError('unavailable', wanted.container.name, status);
 }
 
 async function ensure(
@@ -287,7 +288,7 @@ async function waitReady(
     if (command === 'status') await sleep(Math.min(POLL_MS * starting, MAX_POLL_MS), ctx.signal);
   }
   const code = ctx.signal.aborted ? 'deadline_exceeded' : 'unavailable';
-  throw new AppError(code, `${path.basename(directory)} ${whyNotReady(last)}`);
+  throw notReadyError(code, path.basename(directory), last);
 }
 
 function nextCommand(status: RoleStatus | null): 'wait' | 'status' {
@@ -306,7 +307,8 @@ function isReadyAt(status: RoleStatus, generation: string): boolean {
   return status.state === 'ready' && status.generation === generation;
 }
 
-function whyNotReady(last: RoleStatus | null): string {
-  if (last === null) return NO_ANSWER;
-  return `is not ready: ${last.error || `it is ${last.state}`}`;
+function notReadyError(code: ErrorCode, name: string, last: RoleStatus | null): AppError {
+  if (last === null) return new AppError(code, `${name} ${NO_ANSWER}`);
+  const text = `${name} is not ready: ${last.error || `it is ${last.state}`}`;
+  return last.code === 'port_taken' ? new PortTakenError(text) : new AppError(code, text);
 }

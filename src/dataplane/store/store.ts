@@ -5,6 +5,8 @@
  * INVARIANTS
  * - Only `create` makes data. If the data of a replica is missing, all other methods report that: an empty disk would hide the loss.
  * - Each method can be repeated, also after a crash in the middle of it.
+ * - Each deliberate change of the data raises its generation, first in the store and then in the records. So a store may be ahead
+ *   of the records, after a crash or a restore of older records, and that is no error. Data that is behind them is an old copy.
  * - No method waits for ever. If the disk of a pool does not answer, the method rejects with `unavailable`.
  */
 import type { Ctx } from '../../context.js';
@@ -21,9 +23,10 @@ export interface Store {
   /**
    * Extends the data of a replica to at least `sizeBytes`, also while a writer uses it. The new part reads as zeros, and survives a
    * power failure. Never makes the data smaller.
+   * @returns the generation that the data has now
    * @throws what `verify` throws; `no_space` or `invalid_argument` if the pool cannot store that much: then size and space stay
    */
-  grow(ctx: Ctx, replica: Replica, sizeBytes: number): Promise<void>;
+  grow(ctx: Ctx, replica: Replica, sizeBytes: number): Promise<number>;
   /**
    * Returns the size of the replica's data in bytes, or null if there is no data.
    * @throws `conflict` if something else has taken the place of the data
@@ -31,7 +34,8 @@ export interface Store {
   sizeOf(replica: ReplicaKey): Promise<number | null>;
   /**
    * Checks that the data is that of the replica. Call it before the replica gets a new writer.
-   * @throws LostDataError if the data is missing; `conflict` if somebody has replaced it or made it smaller
+   * @throws LostDataError if the data is missing; `conflict` if somebody has replaced it or made it smaller, or if it is
+   * of an earlier generation
    */
   verify(replica: Replica): Promise<void>;
   /**
@@ -75,7 +79,7 @@ export interface Store {
   requirePool(pool: string): Promise<void>;
   /**
    * Checks that a pool has its disk. Unlike `requirePool`, it accepts a pool whose last data was deleted.
-   * @throws `unavailable` if the pool is missing, or had a disk of its own that is not mounted
+   * @throws `unavailable` if the pool is missing, has the disk of another pool, or had a disk of its own that is not mounted
    */
   requireDisk(pool: string): Promise<void>;
   /**
@@ -95,6 +99,8 @@ export interface ReplicaKey {
 export interface Replica extends ReplicaKey {
   /** The data has at least this size. It has more after a growth that the records do not know yet, or not any more. */
   readonly sizeBytes: number;
+  /** The data has at least this generation. A new replica has 1. */
+  readonly generation: number;
   /** A thick replica takes all of its space from the pool at once. */
   readonly isThick: boolean;
 }

@@ -1,13 +1,13 @@
 /**
- * The keeper is one container that waits for disks in place of the plugin (plugin/roles/Keeper.pm). A target does that for its own
- * volume, so a host needs the keeper only while one of its targets is asleep. mounts/mounter.ts says why the plugin must not wait.
+ * The keeper is one container that waits for disks in place of the plugin (plugin/roles/Keeper.pm). It starts with the first volume
+ * that a host stores, and always runs from then on. mounts/mounter.ts says why the plugin must not wait.
  */
 import type { Ctx } from '../../context.js';
-import { AppError } from '../../errors.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
-import { KEEPER_NAME } from '../roles/role-client.js';
+import { KEEPER_NAME, parseRoleName } from '../roles/role-client.js';
 import type { RoleContainer, RoleContainers } from '../roles/role-container.js';
 
+/** What is needed to run the keeper. */
 export interface KeeperOptions {
   readonly roles: RoleContainers;
   readonly cluster: string;
@@ -17,9 +17,10 @@ export interface KeeperOptions {
 
 /** How long the keeper waits for its last unmounts when it stops. */
 const DRAIN_SECONDS = 20;
-/** After the keeper has not started, targets stay awake for this long. Each attempt takes seconds, and mounts wait for it. */
+/** After the keeper has not started, creates do without it for this long, because each attempt takes seconds. */
 const RETRY_MS = 60_000;
 
+/** Starts and repairs the keeper of this host. */
 export class Keeper {
   readonly #options: KeeperOptions;
   readonly #turns = new KeyedMutex();
@@ -30,39 +31,38 @@ export class Keeper {
     this.#options = options;
   }
 
-  /** Starts the keeper, and then lets `fallAsleep` stop a target. One target at a time. */
-  takeOver(ctx: Ctx, fallAsleep: () => Promise<void>): Promise<void> {
+  /** Starts the keeper unless it runs. Volumes also work without it, so this rejects only if the caller's time is over. */
+  start(ctx: Ctx): Promise<void> {
     return this.#turns.run(KEEPER_NAME, ctx.signal, async () => {
-      if (performance.now() - this.#failedAt < RETRY_MS)
-        throw new AppError('unavailable', `${KEEPER_NAME} was not ready a moment ago`);
-      await this.#ensure(ctx);
-      await fallAsleep();
+      if (performance.now() - this.#failedAt < RETRY_MS) return;
+      await this.#ensure(ctx).catch((err: unknown) => {
+        if (ctx.signal.aborted) throw err;
+        ctx.log.warn({ err }, 'the keeper does not start, so a disk that hangs can block the plugin');
+      });
     });
   }
 
-  /** Repairs the keeper while a target is asleep, and removes it afterwards. */
+  /** Repairs the keeper, unless this host has never stored a volume. */
   maintain(ctx: Ctx): Promise<void> {
-    const { roles } = this.#options;
     return this.#turns.run(KEEPER_NAME, ctx.signal, async () => {
-      const names = await roles.list();
-      for (const name of names) if (await roles.isAsleep(name)) return this.#ensure(ctx);
-      if (names.includes(KEEPER_NAME) && (await roles.observe(ctx, KEEPER_NAME)).status?.holding !== 'yes')
-        await roles.remove(ctx, KEEPER_NAME, 0);
+      const names = await this.#options.roles.list();
+      if (names.some((name) => name === KEEPER_NAME || parseRoleName(name)?.role === 'target'))
+        await this.#ensure(ctx);
     });
   }
 
   async #ensure(ctx: Ctx): Promise<void> {
     try {
-      await this.#start(ctx);
+      await this.#run(ctx);
       this.#failedAt = -Infinity;
     } catch (reason) {
-      // A target that has waited long for its turn says nothing about the keeper.
+      // A caller that has waited long for its turn says nothing about the keeper.
       if (!ctx.signal.aborted) this.#failedAt = performance.now();
       throw reason;
     }
   }
 
-  async #start(ctx: Ctx): Promise<void> {
+  async #run(ctx: Ctx): Promise<void> {
     const { roles, image } = this.#options;
     const { status, forgotten } = await roles.observe(ctx, KEEPER_NAME);
     const isOutdated = status?.holding === 'no' && (status.image !== image || forgotten === true);

@@ -39,11 +39,11 @@ export function withWantedSize(volume: VolumeRecord, sizeBytes: number): VolumeR
   };
 }
 
-/** Notes that the data of the replica has this size now. */
-export function withGrownReplica(volume: VolumeRecord, sizeBytes: number): VolumeRecord {
+/** Notes that the data of the replica has this size and generation now. */
+export function withGrownReplica(volume: VolumeRecord, sizeBytes: number, generation: number): VolumeRecord {
   const before = activeReplica(volume);
   if (sizeBytes <= before.sizeBytes) return volume;
-  const grown = { sizeBytes, fileSystemBytes: fileSystemBytesOf(volume), generation: before.generation + 1 };
+  const grown = { sizeBytes, fileSystemBytes: fileSystemBytesOf(volume), generation };
   return withActiveReplica(withWantedSize(volume, sizeBytes), grown);
 }
 

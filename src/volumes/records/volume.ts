@@ -66,8 +66,8 @@ export function isRestoring(volume: VolumeRecord): boolean {
 
 /** Describes the active replica for its store. */
 export function replicaOf(volume: VolumeRecord): Replica {
-  const { pool, sizeBytes } = activeReplica(volume);
-  return { volumeId: volume.id, pool, sizeBytes, isThick: volume.provision === 'thick' };
+  const { pool, sizeBytes, generation } = activeReplica(volume);
+  return { volumeId: volume.id, pool, sizeBytes, generation, isThick: volume.provision === 'thick' };
 }
 
 /** The options of the volume, with the pool and the size that its data has now. */

@@ -1,5 +1,6 @@
 /** Notices what other programs do to the backing files of volumes in use, long before the next regular check. */
 import type { Ctx } from '../../context.js';
+import type { ReplicaKey } from '../../dataplane/store/store.js';
 import { hasCode } from '../../errors.js';
 import { attempt } from '../../lib/attempt.js';
 import type { VolumeRecord } from '../../state/records.js';
@@ -14,7 +15,7 @@ export class BackingFileWatch {
   #isServing = true;
   /** Volume ID -> identity of its backing file at the last check. */
   readonly #files = new Map<string, string>();
-  /** By ID: volumes into whose backing file a program has written, until that is noted in the pool, which may be full. */
+  /** By ID: volumes into whose backing file a program has written, until the pool has a marker for that. It may be full. */
   readonly #written = new Map<string, { readonly volume: VolumeRecord; isConfirmed: boolean }>();
 
   constructor(deps: ServiceDeps) {
@@ -37,7 +38,7 @@ export class BackingFileWatch {
       // The plugin itself writes to the file of a thick volume, to allocate again what the volume has discarded.
       if (event !== 'written' || provision === 'thick' || this.#written.has(id)) return;
       this.#written.set(id, { volume, isConfirmed: false });
-      void this.#noteWritten(id);
+      void this.#markWritten(id);
     });
   }
 
@@ -69,7 +70,7 @@ export class BackingFileWatch {
     const { hasPoolChanged, hasOtherChange, remounted } = await sensors.lookAtHost();
     if (hasPoolChanged) work.changes.noteAll();
     if (hasOtherChange) work.changes.note();
-    for (const [id, { isConfirmed }] of this.#written) if (isConfirmed) await this.#noteWritten(id);
+    for (const [id, { isConfirmed }] of this.#written) if (isConfirmed) await this.#markWritten(id);
     const endangered: VolumeRecord[] = [];
     for (const volume of records.volumes()) {
       if (remounted.includes(volume.id)) work.changes.note(volume.name);
@@ -108,18 +109,25 @@ export class BackingFileWatch {
     );
   }
 
+  /** Identifies the file to which a device of this host, or the target, writes through its second name. */
+  async #findOpenFile(replica: ReplicaKey): Promise<string | undefined> {
+    const { access, background, targets } = this.#deps;
+    const { file } = await access.observe(background, replica.volumeId);
+    return file ?? (await targets.observe(background, replica)).linkedFile;
+  }
+
   /** A write does no harm if it went to another file than that of the device, or if there is no device. Never rejects. */
-  async #noteWritten(id: string): Promise<void> {
-    const { access, background, protection } = this.#deps;
+  async #markWritten(id: string): Promise<void> {
+    const { background, protection } = this.#deps;
     const written = this.#written.get(id);
     if (!written) return;
     const file = replicaOf(written.volume);
     try {
-      written.isConfirmed ||= await protection.isUsedBy(file, (await access.observe(background, id)).file);
+      written.isConfirmed ||= await protection.isUsedBy(file, await this.#findOpenFile(file));
       if (written.isConfirmed) await protection.markOverwritten(file);
       this.#written.delete(id);
     } catch (err) {
-      background.log.debug({ volume: written.volume.name, err }, 'cannot note a write to the backing file');
+      background.log.debug({ volume: written.volume.name, err }, 'cannot record a write to the backing file');
       if (!written.isConfirmed) this.#written.delete(id);
     }
   }

@@ -39,13 +39,10 @@ export async function findDataProblem(ctx: Ctx, deps: Deps, volume: VolumeRecord
   const openFile = await findOpenFile(ctx, deps, volume);
   const replaced = await findReplacedFile(deps, volume, openFile);
   if (replaced !== null) {
-    // A full or read-only pool cannot store the note. The user needs the warning all the more.
+    // A full or read-only pool cannot store the marker. The user needs the warning all the more.
     if (openFile !== undefined)
       await deps.protection.markOutdated(replica, openFile).catch((err: unknown) => {
-        ctx.log.warn(
-          { volume: volume.name, err },
-          'cannot note that the backing file of the volume is outdated',
-        );
+        ctx.log.warn({ volume: volume.name, err }, 'cannot mark the backing file of the volume as outdated');
       });
     return { text: replaced };
   }

@@ -62,7 +62,10 @@ export type StoringStep =
   | 'deleteReplica'
   | 'deleteRecords';
 
-/** @param isUnused no device on any host needs the target now */
+/**
+ * Returns the next steps for the replica and its target.
+ * @param isUnused no device on any host needs the target now
+ */
 export function planStoring(
   volume: VolumeRecord,
   observed: ObservedStorage,

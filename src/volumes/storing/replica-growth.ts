@@ -28,9 +28,10 @@ export async function growReplica(ctx: Ctx, deps: ReplicaGrowthDeps, volume: Vol
   const replica = replicaOf(volume);
   const storedBytes = await store.sizeOf(replica);
   const sizeBytes = neededBytes(volume, storedBytes);
+  let generation: number;
   try {
-    if (storedBytes !== null && sizeBytes > storedBytes) await extend(ctx, deps, volume);
-    else await store.grow(ctx, replica, sizeBytes);
+    const isSmaller = storedBytes !== null && sizeBytes > storedBytes;
+    generation = await (isSmaller ? extend(ctx, deps, volume) : store.grow(ctx, replica, sizeBytes));
   } catch (reason) {
     if (!hasCode(reason, 'no_space', 'invalid_argument') || sizeBytes !== volume.wantedBytes) throw reason;
     await records.change(ctx, volume, (now) =>
@@ -39,7 +40,7 @@ export async function growReplica(ctx: Ctx, deps: ReplicaGrowthDeps, volume: Vol
     return;
   }
   await failPoint('before grown replica record');
-  await records.change(ctx, volume, (now) => withGrownReplica(now, sizeBytes));
+  await records.change(ctx, volume, (now) => withGrownReplica(now, sizeBytes, generation));
   ctx.log.info({ volume: volume.name, sizeBytes }, 'extended the data of the volume');
 }
 
@@ -51,13 +52,13 @@ async function extend(
   ctx: Ctx,
   { grower, store, trash }: ReplicaGrowthDeps,
   volume: VolumeRecord,
-): Promise<void> {
+): Promise<number> {
   const { fs, wantedBytes } = volume;
   const replica = replicaOf(volume);
   await store.verify(replica);
   // Another host may grow the file system, but which one is not known yet. If it lacks the capability, it checks the size again.
   rejectExcessiveGrowth(await store.readHead(replica), wantedBytes, await grower.canGrow(fs));
-  await trash.withRoomFor(ctx, { ...replica, sizeBytes: wantedBytes }, () =>
+  return trash.withRoomFor(ctx, { ...replica, sizeBytes: wantedBytes }, () =>
     store.grow(ctx, replica, wantedBytes),
   );
 }

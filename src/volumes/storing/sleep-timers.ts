@@ -4,6 +4,7 @@ import { KeyedMutex } from '../../lib/keyed-mutex.js';
 /** Timers cannot wait for weeks. The regular check finds such a target. */
 const MAX_TIMER_MS = 2 ** 31 - 1;
 
+/** One timer for each target that is idle and still awake. */
 export class SleepTimers {
   readonly #signal: AbortSignal;
   readonly #check: (name: string) => Promise<void>;

@@ -1,8 +1,9 @@
 /** The part of a convergence on the host that stores a volume: observes its replica and its target, and carries out plan.ts. */
 import type { Ctx } from '../../context.js';
+import { PortTakenError } from '../../dataplane/roles/role-client.js';
 import { findFreePort } from '../../dataplane/targets/ports.js';
 import type { TargetObservation } from '../../dataplane/targets/targets.js';
-import { hasCode, AppError } from '../../errors.js';
+import { AppError } from '../../errors.js';
 import type { VolumeRecord } from '../../state/records.js';
 import type { Executor, ConvergeOptions, ConvergeSituation } from '../converge/situation.js';
 import {
@@ -48,6 +49,7 @@ const NO_TARGET: TargetObservation = {
   lastAccount: '',
 };
 
+/** Observes the replicas and targets of this host, and carries out the steps for them. */
 export class Storing {
   readonly idle: IdleTimes;
   readonly #deps: VolumeDeps;
@@ -135,9 +137,10 @@ export class Storing {
   }
 
   async #createReplica(ctx: Ctx, volume: VolumeRecord): Promise<void> {
-    const { fileSystems, node, records, store, trash } = this.#deps;
+    const { engine, fileSystems, node, records, store, targets, trash } = this.#deps;
     const replica = replicaOf(volume);
     rejectIfTooManyVolumes(this.#deps, volume);
+    if (await engine.answers(ctx)) await targets.startKeeper(ctx);
     if (records.isPoolUsed(node, replica.pool)) await store.requirePool(replica.pool);
     const format = (file: string) => fileSystems.makeBeforeFirstMount(ctx, file, optionsOf(volume));
     const formatted = await trash.withRoomFor(ctx, replica, () => store.create(ctx, replica, format));
@@ -215,7 +218,7 @@ export class Storing {
       } catch (reason) {
         // The target does not know the file's path on the host.
         await rejectReplacedFile(this.#deps, volume);
-        if (attempt === PORT_ATTEMPTS || !hasCode(reason, 'conflict')) throw reason;
+        if (attempt === PORT_ATTEMPTS || !(reason instanceof PortTakenError)) throw reason;
         // The port must not change while an initiator uses it: the initiator reconnects to the same port.
         if (observed.mount !== null || (await this.#mayBeLoggedIn(ctx, wanted))) throw reason;
         await this.#changePort(ctx, wanted, reason);
@@ -251,7 +254,10 @@ export class Storing {
   }
 }
 
-/** Limits the resources that users can take from the host: each volume may need a container. @throws `no_space` */
+/**
+ * Limits the resources that users can take from the host: each volume may need a container.
+ * @throws `no_space`
+ */
 export function rejectIfTooManyVolumes(
   { records, node, maxVolumes }: VolumeDeps,
   volume: VolumeRecord,

@@ -139,7 +139,7 @@ test('a host with a full pool rejects a volume, and another host stores it', asy
   await two.shellOk(`umount ${pool}; rmdir ${pool}`);
   await two.ok('plugin', 'enable', 'openebs');
   await untilAlive(three, 3);
-  await three.shellOk(`rmdir ${pool}`);
+  await three.shellOk(`rm -r ${pool}`);
 });
 
 test('parallel creates of one name for different hosts create one volume, and repeated creates succeed', async () => {

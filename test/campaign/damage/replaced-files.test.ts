@@ -192,6 +192,31 @@ test('a backup that is copied into disk.img while containers use the volume is r
   expect(await runOn(stores, 'db', 'cat /data/file')).toBe('backup');
 });
 
+test('a container on another host gets I/O errors after somebody has copied a backup into disk.img', async () => {
+  await createVolume(stores, 'db', { size: '100M' });
+  await runOn(stores, 'db', 'echo backup > /data/file');
+  const directory = await directoryOf('db');
+  await stores.shellOk(`cp ${directory}/disk.img /var/lib/backup.img`);
+  await startIdle(uses, 'user', 'db');
+  await inside(uses, 'user', 'echo later > /data/file; sync /data/file');
+  expect(await stores.shellOk(`ls ${directory}`)).toMatch(/^disk.img\ngeneration\nused-\d+.img$/);
+  const restore = `cp /var/lib/backup.img ${directory}/disk.img`;
+  await stores.shellOk(restore);
+  await waitFor(
+    'the other host has given up its device',
+    async () => (await statusOf(uses, 'db')).error.includes('mounted its backing file'),
+    { timeoutMs: 60_000 },
+  );
+  await expect(inside(uses, 'user', 'echo lost > /data/late && sync /data/late')).rejects.toThrow();
+  await uses.ok('rm', '-f', 'user');
+  await waitFor('the volume is detached', async () => (await statusOf(stores, 'db')).attachedTo === '', {
+    timeoutMs: 60_000,
+  });
+  await stores.shellOk(`${restore} && rm ${directory}/overwritten`);
+  await isWell('db');
+  expect(await runOn(uses, 'db', 'cat /data/file')).toBe('backup');
+});
+
 test('a container on another host loses no write if disk.img is replaced and the target restarts', async () => {
   await createVolume(stores, 'db');
   const directory = await directoryOf('db');

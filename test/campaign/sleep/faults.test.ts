@@ -108,15 +108,17 @@ test('a VSM wakes at another port if a program has taken its own meanwhile', asy
   }
 });
 
-test('a VSM that somebody starts falls asleep again, and the keeper ends with the last sleeping one', async () => {
+test('a VSM that somebody starts falls asleep again, and only the keeper stays after its volume', async () => {
   await createVolume(stores, 'db', SMALL);
   await untilAsleep(stores, 'db');
   await stores.ok('start', `openebs-target-${(await statusOf(stores, 'db')).id}-asleep`);
   await untilAsleep(stores, 'db');
   await stores.ok('volume', 'rm', 'db');
   await waitFor(
-    'no container is left',
-    async () => (await stores.ok('ps', '-aq', '-f', 'label=openebs.role')) === '',
+    'only the keeper is left',
+    async () =>
+      (await stores.ok('ps', '-a', '--format', '{{.Names}}', '-f', 'label=openebs.role')) ===
+      'openebs-keeper',
   );
 });
 
@@ -191,14 +193,13 @@ test('volumes work while the keeper is paused', async () => {
   }
 });
 
-test('a paused keeper keeps targets awake, and other hosts can mount their volumes', async () => {
+test('while the keeper is paused, volumes can be created, and other hosts can mount them', async () => {
   await createVolume(stores, 'db', SMALL);
   await untilAsleep(stores, 'db');
   await stores.ok('pause', 'openebs-keeper');
   const names = ['one', 'two', 'three', 'four', 'five', 'six', 'seven', 'eight'];
   try {
     await Promise.all(names.map((name) => createVolume(stores, name, SMALL)));
-    await waitFor('the targets give up at once', () => stores.log().includes('was not ready a moment ago'));
     for (const name of names) await runOn(uses, name, 'echo kept > /data/file');
   } finally {
     await stores.ok('unpause', 'openebs-keeper');

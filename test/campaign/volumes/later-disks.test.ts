@@ -119,6 +119,20 @@ describe.each([
     await host.shellOk(`cd ${POOLS}; umount -l default; chattr -i default; rm ../pool-disks/default`);
   });
 
+  test('a pool moves with mv, which leaves its marker behind', async () => {
+    const [pool, disk] = [`${POOLS}/bare`, await newDisk()];
+    await host.shellOk(`mkdir ${pool}`);
+    await createAsleep('db', 'bare');
+    await host.shellOk(`mount ${disk} /mnt; mv ${pool}/* /mnt/; umount /mnt`);
+    await expect(createVolume(host, 'new', { pool: 'bare' })).rejects.toThrow('pool bare is empty');
+    await host.shellOk(`mount ${disk} ${pool}`);
+    expect(await runOn(host, 'db', 'cat /data/early')).toBe('early');
+    expect(await host.shellOk(`cat ${pool}/.openebs-pool`)).toBe(
+      await host.shellOk(`cat ${STATE}/pool-ids/bare`),
+    );
+    expect(await filesBelow(pool)).toMatch(/^\.openebs-pool .*$/);
+  });
+
   test('the plugin releases a disk that was unmounted, and uses it again when it is back', async () => {
     const [pool, disk] = [`${POOLS}/away`, await newDisk()];
     await host.shellOk(`mkdir ${pool}; mount ${disk} ${pool}`);

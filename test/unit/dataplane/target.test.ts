@@ -1,12 +1,14 @@
-import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
-import { expect, it } from 'vitest';
+import { dirname, join } from 'node:path';
+import { expect, it, onTestFinished } from 'vitest';
 import type { Ctx } from '../../../src/context.js';
 import { createHostPaths } from '../../../src/dataplane/host-paths.js';
 import type { RoleContainer, RoleContainers } from '../../../src/dataplane/roles/role-container.js';
 import { createRoleObserver } from '../../../src/dataplane/roles/role-client.js';
-import { createTargets, type TargetSpec } from '../../../src/dataplane/targets/targets.js';
+import { backingFile } from '../../../src/dataplane/store/file/layout.js';
+import { createTargets } from '../../../src/dataplane/targets/container-targets.js';
+import type { TargetSpec } from '../../../src/dataplane/targets/targets.js';
 import { createLog } from '../../../src/log.js';
 
 const notUsed = () => Promise.reject(new Error('not used'));
@@ -26,6 +28,7 @@ const specOf = (epoch: number | null): TargetSpec => ({
       : { initiatorIqn: 'iqn.node', chapUser: `vdb-${String(epoch)}`, chapSecret: 's3cr3t', epoch },
   isDirect: false,
   isLocal: false,
+  generation: 1,
   isThick: false,
 });
 
@@ -40,10 +43,18 @@ function start(current = false, served: string | null = null) {
     ensure: (_ctx: Ctx, wanted: RoleContainer) => write(wanted),
     recreate: (_ctx: Ctx, wanted: RoleContainer) => write(wanted),
     readRoleFile: (_name: string, file: string) => Promise.resolve(file === 'served' ? served : written),
-    observe: () => Promise.resolve({}),
+    observe: () => Promise.resolve({ status: null }),
     // Targets call no other method. A missing one would throw.
   } as unknown as RoleContainers;
-  const paths = createHostPaths('/nowhere', '/mnt');
+  const root = mkdtempSync(join(tmpdir(), 'target-'));
+  onTestFinished(() => {
+    rmSync(root, { recursive: true });
+  });
+  const paths = createHostPaths(root, '/mnt');
+  const file = paths.view(backingFile(paths, specOf(null)));
+  mkdirSync(dirname(file), { recursive: true });
+  writeFileSync(file, '');
+  truncateSync(file, specOf(null).sizeBytes);
   const targets = createTargets({
     roles,
     paths,

@@ -59,7 +59,7 @@ async function targetWith(env: Record<string, string>): Promise<RoleContainer | 
   } as unknown as VolumesParts;
   const { service } = await buildVolumes(ctx, parts);
   await service.create(ctx, 'db', {});
-  return started[0];
+  return started.find(({ container }) => container.command.includes('target'));
 }
 
 it.each([

@@ -17,7 +17,10 @@ import { backingFile } from './layout.js';
 import { createGuards, rejectOtherDevice } from './other-devices.js';
 import type { Pools } from './pool-probe.js';
 
-/** `openFile` identifies the file that the containers of the volume use (`Device.file`); an empty one stands for a deleted file. */
+/**
+ * Notices and prevents what other programs do to backing files. `openFile` identifies the file that the containers of the volume use
+ * (`Device.file`); an empty one stands for a deleted file.
+ */
 export interface FileProtection {
   /** Identifies the backing file until the next boot. Null: there is none. */
   identify(replica: ReplicaKey): Promise<string | null>;
@@ -44,6 +47,7 @@ export interface FileProtection {
   removeSecondName(replica: ReplicaKey): Promise<void>;
 }
 
+/** Creates the protection for the backing files in the pools of this host. */
 export function createFileProtection(
   paths: Pools,
   mounter: Pick<Mounter, 'fileOf' | 'guard'>,

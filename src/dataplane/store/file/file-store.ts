@@ -9,31 +9,22 @@ import { mustRun, mustSucceed, runCommand } from '../../command.js';
 import type { Mounter } from '../../mounts/mounter.js';
 import { VOLUME_ID } from '../../volume-id.js';
 import { reserveOf } from '../pool-space.js';
-import {
-  type Store,
-  type Replica,
-  type StoredReplica,
-  type ReplicaKey,
-  FORGET,
-  LostDataError,
-} from '../store.js';
-import { readBackingSize, rejectReplaced, withSecondName, COPY_OUT } from './identity.js';
+import type { Store, Replica, StoredReplica, ReplicaKey } from '../store.js';
+import { createGeneration, raiseGeneration, readGeneration } from './generation.js';
+import { readBackingSize, withSecondName } from './identity.js';
 import { backingFile, backingDirectory } from './layout.js';
 import { rejectOtherDevice } from './other-devices.js';
-import { requireDisk } from './pool-disks.js';
+import { markPool, requireDisk, requirePool } from './pool-identity.js';
 import { probePool, type Pools } from './pool-probe.js';
 import {
   BTRFS_MAGIC,
   checkPool,
   onPool,
   poolError,
-  requirePool,
-  checkPoolHasVolumes,
+  requireDirectory,
   diskOf,
   rejectFailedPool,
-  findPool,
 } from './pools.js';
-import { exists } from '../../../lib/files.js';
 import type { HostPaths } from '../../host-paths.js';
 import {
   awaitRelease,
@@ -45,12 +36,15 @@ import {
   restoreFromTrash,
 } from './trash.js';
 import { readHead, readUsage, usedBytes } from './usage.js';
+import { checkBacking, requirePoolOf, verify } from './verification.js';
 
+/** What the file store needs from the host. */
 export interface FileStoreOptions {
   readonly paths: Pools;
   readonly mounter: Pick<Mounter, 'fileOf' | 'growFile' | 'trimFile'>;
 }
 
+/** Creates the store for the pools in the state directory of this host. */
 export function createFileStore(options: FileStoreOptions): Store {
   const { paths } = options;
   return {
@@ -79,32 +73,22 @@ export function createFileStore(options: FileStoreOptions): Store {
     listTrash: () => listTrash(paths),
     list: () => listReplicas(paths),
     diskOf: (pool) => diskOf(paths, pool),
-    requirePool: (pool) => requireUsedPool(paths, pool),
-    async requireDisk(pool) {
-      await requirePool(paths, pool);
-      await requireDisk(paths, pool);
-    },
+    requirePool: (pool) => requirePool(paths, pool),
+    requireDisk: (pool) => requireDisk(paths, pool),
     requireSpace: (pool) => requireSpace(paths, pool),
   };
 }
 
-/** The mountpoint of a pool's disk can still have the trash from the time before the pool got that disk. */
-async function requireUsedPool(paths: HostPaths, pool: string): Promise<void> {
-  if ((await checkPoolHasVolumes(paths, pool)) === 'trash') await requireDisk(paths, pool);
-}
-
-async function verify(paths: HostPaths, replica: Replica): Promise<void> {
-  await requireUsedPool(paths, replica.pool);
-  // Before the size, because this error names the file that still has the data.
-  await rejectReplaced(paths, replica);
-  await checkBacking(paths, replica);
-}
-
-async function grow(ctx: Ctx, options: FileStoreOptions, replica: Replica, sizeBytes: number): Promise<void> {
+async function grow(
+  ctx: Ctx,
+  options: FileStoreOptions,
+  replica: Replica,
+  sizeBytes: number,
+): Promise<number> {
   const { paths, mounter } = options;
   await verify(paths, replica);
   try {
-    await extendBacking(ctx, options, replica, sizeBytes);
+    return await extendBacking(ctx, options, replica, sizeBytes);
   } catch (reason) {
     // This attempt, or one before a crash, may have reserved blocks for the size that is refused now.
     if (replica.isThick && hasCode(reason, 'no_space', 'invalid_argument'))
@@ -120,10 +104,11 @@ async function extendBacking(
   { paths, mounter }: FileStoreOptions,
   replica: Replica,
   sizeBytes: number,
-): Promise<void> {
+): Promise<number> {
   const { pool } = replica;
+  const isSmaller = ((await readBackingSize(paths, replica)) ?? 0) < sizeBytes;
   // The file takes no more space, but its file system needs some to grow.
-  if (((await readBackingSize(paths, replica)) ?? 0) < sizeBytes) await requireSpace(paths, pool);
+  if (isSmaller) await requireSpace(paths, pool);
   await probePool(paths, pool, 'sync');
   // Before the size changes, because that cannot be undone.
   if (replica.isThick) await allocateBacking(ctx, paths, { ...replica, sizeBytes });
@@ -135,6 +120,9 @@ async function extendBacking(
     const text = `the file system of pool ${pool} cannot store a file of ${formatSize(sizeBytes)}: choose a smaller size`;
     throw new AppError('invalid_argument', text, { cause: reason });
   });
+  const generation = await onPool(pool, () => readGeneration(paths, replica));
+  const wasInterrupted = sizeBytes > replica.sizeBytes && generation === replica.generation;
+  return isSmaller || wasInterrupted ? raiseGeneration(paths, replica) : generation;
 }
 
 async function requireSpace(paths: HostPaths, pool: string): Promise<void> {
@@ -145,7 +133,7 @@ async function requireSpace(paths: HostPaths, pool: string): Promise<void> {
 async function maintain(ctx: Ctx, { paths, mounter }: FileStoreOptions, replica: Replica): Promise<void> {
   const { pool } = replica;
   await rejectOtherDevice({ paths, mounter }, replica);
-  await requireUsedPool(paths, pool);
+  await requirePoolOf(paths, replica);
   await checkBacking(paths, replica);
   await rejectFailedPool(paths, pool);
   if (replica.isThick)
@@ -201,6 +189,7 @@ async function overwriteInPlace(ctx: Ctx, directory: string): Promise<void> {
 async function createBacking(ctx: Ctx, paths: Pools, { pool, volumeId, sizeBytes }: Replica): Promise<void> {
   await requireSpace(paths, pool);
   await probePool(paths, pool, 'sync');
+  await markPool(paths, pool);
   // Not `recursive`: that would create a missing pool, and Node.js would report a read-only pool as missing.
   await mkdir(paths.view(backingDirectory(paths, { pool, volumeId })), { mode: 0o700 }).catch(
     (reason: unknown) => {
@@ -211,6 +200,7 @@ async function createBacking(ctx: Ctx, paths: Pools, { pool, volumeId, sizeBytes
     paths.view(backingDirectory(paths, { pool, volumeId })),
     backingDirectory(paths, { pool, volumeId }),
   );
+  await createGeneration(paths, { pool, volumeId });
   await overwriteInPlace(ctx, paths.view(backingDirectory(paths, { pool, volumeId })));
   const file = paths.view(backingFile(paths, { pool, volumeId }));
   const handle = await open(file, MAKE_OR_GROW, 0o600).catch((reason: unknown) => {
@@ -247,7 +237,7 @@ async function allocateBacking(
   const missing = async () => sizeBytes - ((await usedBytes(paths, { pool, volumeId })) ?? 0);
   const wanted = await missing();
   if (wanted <= 0) return;
-  const space = await requirePool(paths, pool);
+  const space = await requireDirectory(paths, pool);
   await probePool(paths, pool);
   const available = Math.max(0, space.freeBytes - reserveOf(space));
   if (available < wanted)
@@ -277,51 +267,4 @@ export async function deleteBacking(paths: Pools, { pool, volumeId }: ReplicaKey
     },
   );
   await deleteFromTrash(paths, { pool, volumeId });
-}
-
-function movedToPool(paths: HostPaths, { pool, volumeId }: ReplicaKey, other: string): AppError {
-  const text =
-    `the volume's backing file ${backingFile(paths, { pool, volumeId })} is missing, but pool ${other} has a directory of the volume. A volume cannot ` +
-    `change its pool. If somebody has moved it there, move it back: "mv ${backingDirectory(paths, { pool: other, volumeId })} ${paths.pool(pool)}/"`;
-  return new AppError('unavailable', text);
-}
-
-/** Containers that use the file are reported before this (`rejectReplaced`). */
-function missingDirectory(file: string): AppError {
-  const text =
-    `the volume's backing file ${file} is missing, and so is its directory: somebody has deleted it, or has restored this host or its ` +
-    'pool to a time before the volume was created. Restore the directory if you have a copy. If the data is lost, remove the ' +
-    `volume: ${FORGET} NAME`;
-  return new LostDataError(text);
-}
-
-/** The records are older than the removal of the volume. */
-function inTrash({ location }: StoredReplica): AppError {
-  const text =
-    `the volume's data is in the trash (${location}). The plugin moves it back as soon as it has read the records from etcd: ` +
-    '"docker openebs cluster status" shows whether etcd is available';
-  return new AppError('unavailable', text);
-}
-
-async function rejectMissingDirectory(paths: HostPaths, replica: ReplicaKey): Promise<void> {
-  if (await onPool(replica.pool, () => exists(paths.view(backingDirectory(paths, replica))))) return;
-  const deleted = await findInTrash(paths, replica);
-  throw deleted?.hasData === true ? inTrash(deleted) : missingDirectory(backingFile(paths, replica));
-}
-
-/** @throws `unavailable` if the backing file is missing, `conflict` if it is smaller than the record says */
-async function checkBacking(paths: HostPaths, { pool, volumeId, sizeBytes }: Replica): Promise<void> {
-  const found = await readBackingSize(paths, { pool, volumeId });
-  if (found !== null && found >= sizeBytes) return requireDisk(paths, pool);
-  const file = backingFile(paths, { pool, volumeId });
-  const other = found === null ? await findPool(paths, volumeId).catch(() => undefined) : undefined;
-  if (other !== undefined && other !== pool) throw movedToPool(paths, { pool, volumeId }, other);
-  if (found === null) await rejectMissingDirectory(paths, { pool, volumeId });
-  const problem =
-    found === null ? 'is missing' : `has ${String(found)} bytes instead of ${String(sizeBytes)}`;
-  throw new AppError(
-    found === null ? 'unavailable' : 'conflict',
-    `the volume's backing file ${file} ${problem}. Running containers may still have the original file open, and its ` +
-      `data is lost when they stop: copy the data out of them first (${COPY_OUT}), then restore the file`,
-  );
 }

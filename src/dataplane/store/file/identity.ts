@@ -6,8 +6,12 @@
  * different files. The next user is refused until somebody has decided which file is right.
  *
  * The inode number in the name identifies the file. A copy, for example from a backup of the whole directory, has another number
- * and is ignored. Target.pm does the same for volumes that other hosts use.
+ * and is ignored. Loop devices and targets write through the second name, so a write through disk.img is that of another program.
+ *
+ * What the names cannot show is kept in a marker file beside disk.img. A marker contains the generation of the data, and no longer
+ * counts once a deliberate change has raised that (generation.ts).
  */
+import { constants } from 'node:fs';
 import { link, lstat, readdir, rm, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 import { AppError } from '../../../errors.js';
@@ -15,6 +19,7 @@ import { unlessMissing, exists } from '../../../lib/files.js';
 import type { HostPaths } from '../../host-paths.js';
 import { deviceNumbers } from '../../sysfs.js';
 import type { ReplicaKey } from '../store.js';
+import { ONLY_FILES, readGeneration, readNumber } from './generation.js';
 import { BACKING_FILE, backingFile, backingDirectory } from './layout.js';
 import { type Pools, probePool } from './pool-probe.js';
 import { onPool, identify } from './pools.js';
@@ -25,12 +30,21 @@ const USED_FILE = /^used-(\d+)\.img$/;
  * was replaced with a copy.
  */
 const OUTDATED = 'outdated';
-/** Lies beside a backing file into which another program has written while containers on this host used it. */
+/** Lies beside a backing file into which another program has written while containers used it. */
 const OVERWRITTEN = 'overwritten';
 /** Identity of a backing file in use -> its last change at the last check, in ms. An older copy of its disk has an earlier one. */
 const lastChanges = new Map<string, number>();
 /** File systems write the time of the last change to the disk later than the data. */
 const LATE_MS = 30_000;
+
+/** What a target has recorded about the file that its initiator used. Times are Unix times in seconds. */
+export interface LastUse {
+  readonly inode: string;
+  /** The last change of the file, if the target has stopped in an orderly way. */
+  readonly changedAt?: number | undefined;
+  /** Otherwise: when the target last served the file. */
+  readonly servedAt?: number | undefined;
+}
 
 /** Whether a file with this name can have the data of a volume. */
 export function isBackingFile(name: string): boolean {
@@ -68,7 +82,11 @@ const inodeOf = (identity: string | null) => identity?.split(':')[1];
 
 /** Returns the second name of a file with this identity. */
 function usedName(file: string, identity: string): string {
-  return path.join(path.dirname(file), `used-${inodeOf(identity) ?? ''}.img`);
+  return path.join(path.dirname(file), secondName(inodeOf(identity)));
+}
+
+function secondName(inode = ''): string {
+  return `used-${inode}.img`;
 }
 
 /**
@@ -116,7 +134,8 @@ export function releaseFile(
     if (lastFile === undefined || lastFile === identity) {
       await rm(usedName(file, identity), { force: true });
       await rm(path.join(path.dirname(file), OUTDATED), { force: true });
-    } else await markIfOutdated(file, lastFile, identity);
+    } else if (await isOutdated(file, lastFile, identity))
+      await writeMarker(paths, { pool, volumeId }, OUTDATED);
     if (lastFile !== undefined) lastChanges.delete(lastFile);
   });
 }
@@ -134,7 +153,8 @@ export async function markOutdated(
   const file = paths.view(backingFile(paths, { pool, volumeId }));
   return onPool(pool, async () => {
     const identity = await identify(file);
-    if (identity !== null && identity !== openFile) await markIfOutdated(file, openFile, identity);
+    if (identity === null || identity === openFile) return;
+    if (await isOutdated(file, openFile, identity)) await writeMarker(paths, { pool, volumeId }, OUTDATED);
   });
 }
 
@@ -151,14 +171,75 @@ export function isUsedBy(
   });
 }
 
-/** The next user is refused until somebody has restored the file. Does nothing if the volume's directory is gone. */
+/** Refuses the next user until somebody has restored the file. Does nothing if the volume's directory is gone. */
 export async function markOverwritten(paths: Pools, { pool, volumeId }: ReplicaKey): Promise<void> {
   await probePool(paths, pool);
-  const note = path.join(paths.view(backingDirectory(paths, { pool, volumeId })), OVERWRITTEN);
-  await onPool(pool, () => unlessMissing(writeFile(note, '')));
+  await onPool(pool, () => unlessMissing(writeMarker(paths, { pool, volumeId }, OVERWRITTEN)));
 }
 
-/** Removes a second name that is left from a crash. A running target does that itself. Nobody may use the volume. */
+/** True if another program has written into the backing file while containers used it. */
+export function isOverwritten(paths: HostPaths, replica: ReplicaKey): Promise<boolean> {
+  return onPool(replica.pool, () => hasMarker(paths, replica, OVERWRITTEN));
+}
+
+const REPLACE_CONTENT = constants.O_WRONLY | constants.O_CREAT | constants.O_TRUNC | ONLY_FILES;
+
+async function writeMarker(paths: HostPaths, replica: ReplicaKey, name: string): Promise<void> {
+  const marker = path.join(paths.view(backingDirectory(paths, replica)), name);
+  await writeFile(marker, `${String(await readGeneration(paths, replica))}\n`, { flag: REPLACE_CONTENT });
+}
+
+/** A marker without a generation always counts: a full pool may have had no room for its content. */
+async function hasMarker(paths: HostPaths, replica: ReplicaKey, name: string): Promise<boolean> {
+  const marker = path.join(paths.view(backingDirectory(paths, replica)), name);
+  if (!(await exists(marker))) return false;
+  const marked = await readNumber(marker).catch(() => null);
+  return marked === null || marked >= (await readGeneration(paths, replica));
+}
+
+/** Gives the backing file its second name for a new initiator, and returns the name that its target is to open. */
+export async function holdForTarget(paths: Pools, replica: ReplicaKey): Promise<string> {
+  const identity = await identifyBacking(paths, replica);
+  if (identity !== null && (await isUsedBy(paths, replica, identity))) return secondName(inodeOf(identity));
+  await probePool(paths, replica.pool);
+  return path.basename(await holdFile(paths, replica));
+}
+
+/** Returns the name of the file that an initiator has written to. It must never get another one, even if its own is missing. */
+export async function findUsedName(paths: Pools, replica: ReplicaKey, { inode }: LastUse): Promise<string> {
+  const isBacking = inodeOf(await identifyBacking(paths, replica)) === inode;
+  return isBacking ? holdForTarget(paths, replica) : secondName(inode);
+}
+
+/**
+ * Decides whether an initiator must give up, after its target has found the file missing or changed at its start. Without any
+ * backing file it waits, because the disk of the pool may only not be mounted yet.
+ */
+export async function hasLostFile(
+  paths: HostPaths,
+  replica: ReplicaKey,
+  { inode, isChanged }: LastUse & { readonly isChanged: boolean },
+): Promise<boolean> {
+  const identity = await identifyBacking(paths, replica);
+  if (identity === null) return false;
+  if (isChanged) return true;
+  const used = path.join(paths.view(backingDirectory(paths, replica)), secondName(inode));
+  return inodeOf(identity) !== inode && inodeOf(await onPool(replica.pool, () => identify(used))) !== inode;
+}
+
+/** Refuses the next user if disk.img lacks the last writes of an initiator that has lost its file. A complete copy has them. */
+export async function markIfOlder(paths: Pools, replica: ReplicaKey, last: LastUse): Promise<void> {
+  const file = paths.view(backingFile(paths, replica));
+  const found = await onPool(replica.pool, () => lstat(file, { bigint: true }));
+  const changedAt = Number(found.mtimeMs / 1000n);
+  if (changedAt === last.changedAt) return;
+  const isSameFile = String(BigInt.asUintN(64, found.ino)) === last.inode;
+  if (isSameFile && changedAt + LATE_MS / 1000 >= (last.servedAt ?? last.changedAt ?? 0)) return;
+  await probePool(paths, replica.pool);
+  await onPool(replica.pool, () => writeMarker(paths, replica, OUTDATED));
+}
+
+/** Removes the second name of the backing file. Keeps those of other files, which may be the only copy of their data. Nobody may use the volume. */
 export async function removeSecondName(paths: Pools, volume: ReplicaKey): Promise<void> {
   const file = paths.view(backingFile(paths, volume));
   const identity = await identifyBacking(paths, volume);
@@ -167,12 +248,12 @@ export async function removeSecondName(paths: Pools, volume: ReplicaKey): Promis
   await onPool(volume.pool, () => rm(usedName(file, identity), { force: true }));
 }
 
-async function markIfOutdated(file: string, lastFile: string, identity: string): Promise<void> {
-  if ((await identify(usedName(file, lastFile))) === lastFile) return;
+/** Whether disk.img (`identity`) lacks the writes to `lastFile`, and no second name shows that. */
+async function isOutdated(file: string, lastFile: string, identity: string): Promise<boolean> {
+  if ((await identify(usedName(file, lastFile))) === lastFile) return false;
   // Somebody has just given the file in use its name back.
-  if (lastFile === '' && (await identify(usedName(file, identity))) === identity) return;
-  if (!(await hasReturned(file, lastFile, identity)))
-    await writeFile(path.join(path.dirname(file), OUTDATED), '');
+  if (lastFile === '' && (await identify(usedName(file, identity))) === identity) return false;
+  return !(await hasReturned(file, lastFile, identity));
 }
 
 /** Whether it is the same file, on a disk that was disconnected and has got another device number. */
@@ -195,7 +276,7 @@ export function hasChangedSince(
 }
 
 /**
- * `openFile`: identifies the file that this host's device uses, if known.
+ * Checks that the backing file is the right one. `openFile` identifies the file that this host's device uses, if known.
  * @throws `conflict` if disk.img is missing, or is not the file that containers use or used last
  */
 export function rejectReplaced(paths: HostPaths, volume: ReplicaKey, openFile?: string): Promise<void> {
@@ -211,7 +292,7 @@ async function compareNames(
   const directory = path.dirname(file);
   const identity = await identify(paths.view(file));
   const names = (await unlessMissing(readdir(paths.view(directory)))) ?? [];
-  await noteChange(paths.view(file), identity);
+  await rememberChange(paths.view(file), identity);
   for (const name of names) {
     const used = path.join(directory, name);
     const number = USED_FILE.exec(name)?.[1];
@@ -219,10 +300,7 @@ async function compareNames(
     if (inodeOf(await identify(paths.view(used))) === number)
       throw new AppError('conflict', explain(file, used, identity === null));
   }
-  if (openFile === undefined || openFile === identity) {
-    rejectNoted(file, names);
-    return;
-  }
+  if (openFile === undefined || openFile === identity) return rejectMarked(paths, { pool, volumeId });
   throw new AppError(
     'conflict',
     `running containers do not use the volume's backing file ${file}, but an earlier one: it was deleted, or its directory or disk was replaced. Before you stop ` +
@@ -230,19 +308,20 @@ async function compareNames(
   );
 }
 
-/** `names`: of all files in the directory of the backing file. */
-function rejectNoted(file: string, names: readonly string[]): void {
-  if (names.includes(OVERWRITTEN)) throw new AppError('conflict', explainOverwritten(file));
-  if (names.includes(OUTDATED)) throw new AppError('conflict', explainOutdated(path.dirname(file)));
+async function rejectMarked(paths: HostPaths, replica: ReplicaKey): Promise<void> {
+  const file = backingFile(paths, replica);
+  if (await hasMarker(paths, replica, OVERWRITTEN)) throw new AppError('conflict', explainOverwritten(file));
+  if (await hasMarker(paths, replica, OUTDATED))
+    throw new AppError('conflict', explainOutdated(path.dirname(file)));
 }
 
 /** For `hasReturned`. */
-async function noteChange(file: string, identity: string | null): Promise<void> {
+async function rememberChange(file: string, identity: string | null): Promise<void> {
   if (identity !== null && (await exists(usedName(file, identity))))
     lastChanges.set(identity, (await lstat(file)).mtimeMs);
 }
 
-/** `docker cp` would not work: it mounts the volume again. */
+/** The command that copies data out of a running container. `docker cp` would not work: it mounts the volume again. */
 export const COPY_OUT = '"docker exec CONTAINER tar -C DIRECTORY -c . > FILE"';
 
 function explainOverwritten(file: string): string {

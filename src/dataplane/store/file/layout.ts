@@ -3,6 +3,7 @@ import path from 'node:path';
 import type { HostPaths } from '../../host-paths.js';
 import type { ReplicaKey, TrashedReplica } from '../store.js';
 
+/** The name of the backing file in the directory of its replica. */
 export const BACKING_FILE = 'disk.img';
 
 /** The directory of a replica. Its target, which faces the network, can write to everything in it. */
@@ -13,6 +14,16 @@ export function backingDirectory(paths: Pick<HostPaths, 'pool'>, { pool, volumeI
 /** The file with the blocks of a replica. */
 export function backingFile(paths: Pick<HostPaths, 'pool'>, replica: ReplicaKey): string {
   return path.join(backingDirectory(paths, replica), BACKING_FILE);
+}
+
+/** The file with the generation of a replica. Target.pm reads it too. */
+export function generationFile(paths: Pick<HostPaths, 'pool'>, replica: ReplicaKey): string {
+  return path.join(backingDirectory(paths, replica), 'generation');
+}
+
+/** The file with the ID of a pool. */
+export function poolMarker(paths: Pick<HostPaths, 'pool'>, pool: string): string {
+  return path.join(paths.pool(pool), '.openebs-pool');
 }
 
 /** plugin/release/uninstall.sh knows these names too. */

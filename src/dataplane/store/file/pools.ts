@@ -7,12 +7,10 @@ import { formatSize } from '../../../lib/size.js';
 import { findLinkProblem, type HostPaths } from '../../host-paths.js';
 import { readMounts } from '../../mounts/mount-info.js';
 import { ext4BlocksForRoot } from '../../sysfs.js';
-import { VOLUME_ID } from '../../volume-id.js';
 import { type PoolSpace, type PoolDisk, type ReportedPool, reserveOf } from '../pool-space.js';
-import { LostDataError, FORGET } from '../store.js';
-import { backingDirectory, parseTrashName } from './layout.js';
+import { backingDirectory } from './layout.js';
 
-/** Use it for each call to a pool: other pools still work if the disk of one does not answer. */
+/** Runs a call to a pool, with a time limit. Use it for each such call: other pools still work if the disk of one does not answer. */
 export function onPool<T>(pool: string, operation: () => Promise<T>): Promise<T> {
   return onDisk(`pool ${pool}`, operation);
 }
@@ -44,7 +42,10 @@ export async function readPools(paths: HostPaths): Promise<Record<string, Report
   return Object.fromEntries((await Promise.all(pools)).filter((pool) => pool !== null));
 }
 
-/** Returns the pool of this host that stores the volume. @throws `unavailable` if a pool that may store it does not answer */
+/**
+ * Returns the pool of this host that stores the volume.
+ * @throws `unavailable` if a pool that may store it does not answer
+ */
 export async function findPool(paths: HostPaths, volumeId: string): Promise<string | undefined> {
   const pools = (await unlessMissing(readdir(paths.view(paths.pools)))) ?? [];
   const absent = new Error(`no pool of this host has data of volume ${volumeId}`);
@@ -65,7 +66,10 @@ const EXT4 = 0xef53;
 /** The type that statfs(2) reports for btrfs. */
 export const BTRFS_MAGIC = 0x9123683e;
 
-/** @throws the error of Node.js if the pool cannot be read */
+/**
+ * Measures the disk of a pool.
+ * @throws the error of Node.js if the pool cannot be read
+ */
 export async function diskOf(paths: HostPaths, pool: string): Promise<PoolDisk> {
   const directory = paths.view(paths.pool(pool));
   const [{ dev }, space] = await onPool(pool, () => Promise.all([stat(directory), statfs(directory)]));
@@ -80,11 +84,11 @@ export async function diskOf(paths: HostPaths, pool: string): Promise<PoolDisk> 
 }
 
 /**
- * Never creates a missing pool: maybe its disk is just not mounted.
+ * Checks that a pool has space. Never creates a missing pool: maybe its disk is just not mounted.
  * @throws `unavailable` if the pool is missing, `no_space` if it is full
  */
 export async function checkPool(paths: HostPaths, pool: string): Promise<void> {
-  const space = await requirePool(paths, pool);
+  const space = await requireDirectory(paths, pool);
   const reserve = reserveOf(space);
   if (space.freeBytes >= reserve) return;
   throw new AppError(
@@ -94,8 +98,11 @@ export async function checkPool(paths: HostPaths, pool: string): Promise<void> {
   );
 }
 
-/** @throws `unavailable` if the pool is missing or unusable */
-export async function requirePool(paths: HostPaths, pool: string): Promise<PoolSpace> {
+/**
+ * Checks that the directory of a pool exists, and returns its space.
+ * @throws `unavailable` if it is missing or unusable
+ */
+export async function requireDirectory(paths: HostPaths, pool: string): Promise<PoolSpace> {
   const directory = paths.pool(pool);
   await paths.awaitMounts(directory);
   const linkProblem = await onPool(pool, () => findLinkProblem(paths, directory));
@@ -114,7 +121,10 @@ export async function requirePool(paths: HostPaths, pool: string): Promise<PoolS
 /** How the kernel marks a file system that it has stopped after an error, or whose disk was removed. */
 const FAILED = new Set(['ro', 'emergency_ro', 'shutdown']);
 
-/** Such a pool still shows its files and its free space, from the cache. @throws `unavailable` if its file system has failed */
+/**
+ * Checks the file system of a pool. One that has failed still shows its files and its free space, from the cache.
+ * @throws `unavailable`
+ */
 export async function rejectFailedPool(paths: HostPaths, pool: string, read = readMounts): Promise<void> {
   const directory = await onPool(pool, () => realpath(paths.view(paths.pool(pool))));
   // A mount hides earlier ones at and below its mountpoint.
@@ -127,25 +137,7 @@ export async function rejectFailedPool(paths: HostPaths, pool: string, read = re
   );
 }
 
-/**
- * For a pool that has volumes according to the records. Returns `trash` if it contains only deleted ones.
- * @throws `unavailable` if it contains none
- */
-export async function checkPoolHasVolumes(paths: HostPaths, pool: string): Promise<'volumes' | 'trash'> {
-  await requirePool(paths, pool);
-  const directory = paths.pool(pool);
-  const names = await onPool(pool, () => readdir(paths.view(directory))).catch((reason: unknown) => {
-    throw poolError(reason, pool);
-  });
-  if (names.some((name) => VOLUME_ID.test(name))) return 'volumes';
-  if (names.some((name) => parseTrashName(name) !== null)) return 'trash';
-  throw new LostDataError(
-    `pool ${pool} is empty, although volumes are recorded in it: mount its disk at ${directory}. If another disk is ` +
-      'mounted there, it may hide the data: unmount it, and copy the data to it first. If the data is lost, remove each of these volumes: ' +
-      `${FORGET} NAME`,
-  );
-}
-
+/** Explains an error of Node.js that a call to a pool has thrown. */
 export function poolError(reason: unknown, pool: string): AppError {
   const { code = '' } = reason as NodeJS.ErrnoException;
   if (code === 'ENOSPC' || code === 'EDQUOT') {

@@ -13,9 +13,9 @@ import type { HostPaths } from '../../host-paths.js';
 import { LostDataError, type Release, type ReplicaKey, type TrashedReplica } from '../store.js';
 import { isBackingFile } from './identity.js';
 import { BACKING_FILE, backingDirectory, parseTrashName, trashDirectory } from './layout.js';
-import { requireDisk } from './pool-disks.js';
+import { requireDisk, requirePool } from './pool-identity.js';
 import { type Pools, probePool } from './pool-probe.js';
-import { BTRFS_MAGIC, checkPoolHasVolumes, diskOf, onPool, poolError } from './pools.js';
+import { BTRFS_MAGIC, diskOf, onPool, poolError } from './pools.js';
 import { allocatedBytesOf } from './usage.js';
 
 const LABEL_FILE = 'volume.json';
@@ -49,8 +49,7 @@ async function nextDeletionTime(paths: HostPaths, pool: string): Promise<number>
 /** `Store.restore`. */
 export async function restoreFromTrash(paths: Pools, replica: ReplicaKey): Promise<void> {
   const directory = paths.view(backingDirectory(paths, replica));
-  await checkPoolHasVolumes(paths, replica.pool);
-  await requireDisk(paths, replica.pool);
+  await requirePool(paths, replica.pool);
   if ((await onPool(replica.pool, () => unlessMissing(readdir(directory)))) !== null) return;
   const found = await findInTrash(paths, replica);
   if (found?.hasData !== true)

@@ -15,7 +15,7 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import type { Ctx } from '../../../../src/context.js';
 import { createHostPaths } from '../../../../src/dataplane/host-paths.js';
 import { createRoleContainers, type RoleContainer } from '../../../../src/dataplane/roles/role-container.js';
-import { generationOf } from '../../../../src/dataplane/roles/role-client.js';
+import { generationOf, PortTakenError } from '../../../../src/dataplane/roles/role-client.js';
 import type { Engine } from '../../../../src/docker/engine.js';
 import { AppError } from '../../../../src/errors.js';
 import { createLog } from '../../../../src/log.js';
@@ -47,6 +47,7 @@ const directory = () => join(root, 'var/lib/openebs/containers', NAME);
 class FakeRole {
   state = 'ready';
   error = '';
+  code: string | null = null;
   generation = '';
   /** False: it ignores `reload`. */
   applies = true;
@@ -63,9 +64,9 @@ class FakeRole {
       // It stops after a moment, and answers until then.
       if (command === 'end') this.#ending ??= setTimeout(() => void this.stop(), 20);
       if (command === 'reload' && this.applies) this.#apply();
-      const { state, error, generation } = this;
+      const { state, error, code, generation } = this;
       socket.end(
-        `${JSON.stringify({ role: 'target', image: 'i', state, error, generation, device: null })}\n`,
+        `${JSON.stringify({ role: 'target', image: 'i', state, error, code, generation, device: null })}\n`,
       );
     });
   });
@@ -299,6 +300,12 @@ describe('a role', () => {
       code: 'unavailable',
       message: `${NAME} is not ready: port taken: cannot listen on 127.0.0.1:13260`,
     });
+  });
+
+  it('reports a taken port by its code, whatever the text', async () => {
+    const { engine, role } = runningEngine();
+    Object.assign(role, { state: 'error', error: 'any text', code: 'port_taken' });
+    await expect(over(engine).ensure(ctx, wanted(1))).rejects.toBeInstanceOf(PortTakenError);
   });
 
   it('counts as repaired only if it had been started before', async () => {

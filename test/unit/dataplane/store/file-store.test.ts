@@ -18,7 +18,8 @@ function verifierWith(...directories: readonly ReplicaKey[]): (volumeId: string)
   for (const replica of directories)
     mkdirSync(paths.view(backingDirectory(paths, replica)), { recursive: true });
   const store = createFileStore({ paths, mounter: storeMounter });
-  return (volumeId) => store.verify({ pool: 'default', volumeId, sizeBytes: 1, isThick: false });
+  return (volumeId) =>
+    store.verify({ pool: 'default', volumeId, sizeBytes: 1, generation: 1, isThick: false });
 }
 
 const older = { pool: 'default', volumeId: 'volder0000' };

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import type { Ctx } from '../../../../src/context.js';
 import { createHostPaths } from '../../../../src/dataplane/host-paths.js';
-import { checkPoolHasVolumes } from '../../../../src/dataplane/store/file/pools.js';
+import { requirePool } from '../../../../src/dataplane/store/file/pool-identity.js';
 import { LostDataError } from '../../../../src/dataplane/store/store.js';
 import { AppError } from '../../../../src/errors.js';
 import { createLog } from '../../../../src/log.js';
@@ -75,7 +75,7 @@ const emptyPool = async () => {
   const paths = createHostPaths(directory, '/mnt');
   const { mkdir } = await import('node:fs/promises');
   await mkdir(paths.view(paths.pool('default')), { recursive: true });
-  return checkPoolHasVolumes(paths, 'default').then(
+  return requirePool(paths, 'default').then(
     () => new AppError('internal', 'the pool is not empty'),
     (reason: unknown) => AppError.from(reason),
   );

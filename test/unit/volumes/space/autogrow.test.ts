@@ -33,7 +33,7 @@ it.each<[string, VolumeRecord, Partial<Use>, number | null]>([
   ['stays without the option', readyVolume, {}, null],
   ['stays if only its pool is full', volume, { free: 0, balloon: 500 * MIB }, null],
   ['waits for its replica', withWantedSize(volume, 1100 * MIB), {}, null],
-  ['waits for its file system', withGrownReplica(volume, 1100 * MIB), {}, null],
+  ['waits for its file system', withGrownReplica(volume, 1100 * MIB, 2), {}, null],
   ['ignores a measurement from before its last growth', volume, { sizeBytes: GIB / 2 }, null],
 ])('a volume %s', (_what, record, use, expected) => {
   expect(nextSize(record, { ...full, ...use })).toBe(expected);

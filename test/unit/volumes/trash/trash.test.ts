@@ -340,7 +340,11 @@ describe('a removed volume', () => {
 describe('a pool that runs short', () => {
   const leaveFree = (bytes: number) => (world().otherBytes = DISK_BYTES - inTrash().length * GIB - bytes);
   const makeRoom = (sizeBytes: number, work = () => Promise.resolve()) =>
-    home.trash.withRoomFor(ctx, { pool: 'default', volumeId: 'v000000000', sizeBytes, isThick: true }, work);
+    home.trash.withRoomFor(
+      ctx,
+      { pool: 'default', volumeId: 'v000000000', sizeBytes, generation: 1, isThick: true },
+      work,
+    );
   const full = new AppError('no_space', 'pool default is full');
 
   it('purges more if another writer takes the space that it has freed', async () => {

@@ -1,0 +1,75 @@
+/**
+ * The generation of a replica, in a file beside its data. To change the data on purpose: change it, call `raiseGeneration`, and record
+ * the result, in this order. After a crash between two of these steps the records are behind, which does no harm.
+ */
+import { constants } from 'node:fs';
+import { open, writeFile } from 'node:fs/promises';
+import { AppError } from '../../../errors.js';
+import { unlessMissing, writeFileAtomic } from '../../../lib/files.js';
+import type { HostPaths } from '../../host-paths.js';
+import type { Replica, ReplicaKey } from '../store.js';
+import { backingFile, generationFile } from './layout.js';
+import { type Pools, probePool } from './pool-probe.js';
+import { onPool, poolError } from './pools.js';
+
+/** The target can write to the directory of a replica, so any file in it may be a link or a pipe. */
+export const ONLY_FILES = constants.O_NOFOLLOW | constants.O_NONBLOCK;
+const NUMBER = /^[1-9]\d{0,14}$/;
+const NUMBER_BYTES = 32;
+
+/** Reads a file that contains one positive number. Null if it is missing, or contains anything else. */
+export async function readNumber(file: string): Promise<number | null> {
+  await using handle = await unlessMissing(open(file, constants.O_RDONLY | ONLY_FILES));
+  if (handle === null) return null;
+  const { buffer, bytesRead } = await handle.read(Buffer.alloc(NUMBER_BYTES));
+  const text = buffer.toString('utf8', 0, bytesRead).replace(/\n$/, '');
+  return NUMBER.test(text) ? Number(text) : null;
+}
+
+/** Returns the generation of the data. Without a valid file it is 1, so a backup of the backing file alone is a complete replica. */
+export async function readGeneration(paths: HostPaths, replica: ReplicaKey): Promise<number> {
+  const file = generationFile(paths, replica);
+  const found = await readNumber(paths.view(file)).catch((reason: unknown) => {
+    throw AppError.from(reason, 'unavailable', `cannot read ${file}`);
+  });
+  return found ?? 1;
+}
+
+/** Gives a new replica its generation file. It needs no sync, because a lost file means the same. */
+export async function createGeneration(paths: HostPaths, replica: ReplicaKey): Promise<void> {
+  await writeFile(paths.view(generationFile(paths, replica)), '1\n', { flag: 'wx', mode: 0o600 }).catch(
+    (reason: unknown) => {
+      if ((reason as NodeJS.ErrnoException).code !== 'EEXIST') throw poolError(reason, replica.pool);
+    },
+  );
+}
+
+/** Gives the data a generation above its own and above that of the records, and returns it. It survives a power failure. */
+export async function raiseGeneration(paths: Pools, replica: Replica): Promise<number> {
+  const { pool } = replica;
+  const generation =
+    Math.max(await onPool(pool, () => readGeneration(paths, replica)), replica.generation) + 1;
+  await probePool(paths, pool, 'sync');
+  await writeFileAtomic(paths.view(generationFile(paths, replica)), `${String(generation)}\n`).catch(
+    (reason: unknown) => {
+      throw poolError(reason, pool);
+    },
+  );
+  return generation;
+}
+
+/**
+ * Checks that the data is no copy from before a change that the records know.
+ * @throws `conflict` with the way to use it anyway
+ */
+export async function rejectEarlierGeneration(paths: HostPaths, replica: Replica): Promise<void> {
+  const found = await onPool(replica.pool, () => readGeneration(paths, replica));
+  if (found >= replica.generation) return;
+  const [file, recorded] = [backingFile(paths, replica), String(replica.generation)];
+  const remedy = `truncate -s '>${String(replica.sizeBytes)}' ${file} && echo ${recorded} >${generationFile(paths, replica)}`;
+  throw new AppError(
+    'conflict',
+    `the volume's backing file ${file} is of generation ${String(found)}, but the records know generation ${recorded}: it is a copy ` +
+      `from before the volume was last changed, for example resized. Bring the current data back. To use this copy instead, run "${remedy}"`,
+  );
+}

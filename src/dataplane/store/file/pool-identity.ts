@@ -1,0 +1,140 @@
+/**
+ * Decides whether the directory of a pool is that pool, and not the mountpoint of its missing disk or the disk of another pool.
+ *
+ * A pool has a marker with its ID. The host remembers that ID, and whether the pool has a disk of its own. The marker alone is not
+ * enough: after `cp -a` the mountpoint has the same one, and after `mv POOL/* NEW/` only the mountpoint has it.
+ *
+ * None of the files that have an ID needs a sync: if one is lost or damaged, a pool with data gets a new ID.
+ */
+import { randomUUID } from 'node:crypto';
+import { mkdir, readdir, readFile, stat, writeFile } from 'node:fs/promises';
+import path from 'node:path';
+import { AppError } from '../../../errors.js';
+import { exists, unlessMissing, writeFileAtomic } from '../../../lib/files.js';
+import type { HostPaths } from '../../host-paths.js';
+import { VOLUME_ID } from '../../volume-id.js';
+import { FORGET, LostDataError } from '../store.js';
+import { parseTrashName, poolMarker } from './layout.js';
+import { type Pools, probePool } from './pool-probe.js';
+import { onPool, poolError, requireDirectory } from './pools.js';
+
+/** What the directory of a pool shows now, and what the host remembers. */
+interface PoolFacts {
+  readonly hasOwnDisk: boolean;
+  readonly markedId: string | null;
+  readonly knownId: string | null;
+}
+
+const POOL_ID = /^[0-9a-f-]{36}$/;
+
+/** `Store.requirePool`. */
+export async function requirePool(paths: Pools, pool: string): Promise<void> {
+  const facts = await inspect(paths, pool);
+  const isMarkedDisk = facts.hasOwnDisk && isKnown(facts);
+  if (!isMarkedDisk && !(await hasData(paths, pool))) throw emptyPool(paths, pool);
+  await rejectOtherDisk(paths, pool, facts);
+  await adopt(paths, pool, facts);
+}
+
+/** `Store.requireDisk`. */
+export async function requireDisk(paths: HostPaths, pool: string): Promise<void> {
+  await rejectOtherDisk(paths, pool, await inspect(paths, pool));
+}
+
+/** Like `requireDisk`, for a pool that has data or is about to get some: also gives it a marker. */
+export async function markPool(paths: Pools, pool: string): Promise<void> {
+  const facts = await inspect(paths, pool);
+  await rejectOtherDisk(paths, pool, facts);
+  await adopt(paths, pool, facts);
+}
+
+function isKnown({ markedId, knownId }: PoolFacts): boolean {
+  return markedId !== null && markedId === knownId;
+}
+
+async function inspect(paths: HostPaths, pool: string): Promise<PoolFacts> {
+  await requireDirectory(paths, pool);
+  const read = () =>
+    Promise.all([stat(paths.view(paths.pool(pool))), readId(paths.view(poolMarker(paths, pool)))]);
+  const [ofPool, markedId] = await onPool(pool, read).catch((reason: unknown) => {
+    throw poolError(reason, pool);
+  });
+  const [ofState, knownId] = await Promise.all([stat(paths.view(paths.state)), readKnownId(paths, pool)]);
+  return { hasOwnDisk: ofPool.dev !== ofState.dev, markedId, knownId };
+}
+
+async function readId(file: string): Promise<string | null> {
+  const text = (await unlessMissing(readFile(file, 'utf8')))?.trim() ?? '';
+  return POOL_ID.test(text) ? text : null;
+}
+
+function readKnownId(paths: HostPaths, pool: string): Promise<string | null> {
+  return readId(paths.view(path.join(paths.poolIds, pool))).catch(() => null);
+}
+
+async function hasData(paths: HostPaths, pool: string): Promise<boolean> {
+  const names = await onPool(pool, () => readdir(paths.view(paths.pool(pool)))).catch((reason: unknown) => {
+    throw poolError(reason, pool);
+  });
+  return names.some((name) => VOLUME_ID.test(name) || parseTrashName(name) !== null);
+}
+
+async function rejectOtherDisk(paths: HostPaths, pool: string, facts: PoolFacts): Promise<void> {
+  await rejectMountpoint(paths, pool, facts);
+  // A pool that the host does not know yet may be another one under a new name.
+  if (facts.markedId === null || facts.knownId === null || isKnown(facts)) return;
+  for (const other of await readdir(paths.view(paths.poolIds))) {
+    if ((await readKnownId(paths, other)) !== facts.markedId || other === pool) continue;
+    throw new AppError(
+      'unavailable',
+      `pool ${pool} has the disk or directory of pool ${other}: mount the right one at ${paths.pool(pool)}. If this one is right, ` +
+        `delete ${poolMarker(paths, pool)}`,
+    );
+  }
+}
+
+/** What containers write below the mountpoint of a missing disk vanishes when the disk is mounted again. */
+async function rejectMountpoint(paths: HostPaths, pool: string, { hasOwnDisk }: PoolFacts): Promise<void> {
+  const file = path.join(paths.poolDisks, pool);
+  const hadOwnDisk = await exists(paths.view(file));
+  if (hasOwnDisk && !hadOwnDisk) await rememberOwnDisk(paths.view(file));
+  if (hasOwnDisk || !hadOwnDisk) return;
+  throw new AppError(
+    'unavailable',
+    `the disk of pool ${pool} is not mounted: mount it at ${paths.pool(pool)}. If the pool no longer has a disk of its own, and this ` +
+      `directory has the current data, delete ${file}`,
+  );
+}
+
+/** A full system disk must not stop the volumes of another one. The next check tries again. */
+async function rememberOwnDisk(file: string): Promise<void> {
+  await mkdir(path.dirname(file), { recursive: true, mode: 0o700 })
+    .then(() => writeFileAtomic(file, ''))
+    .catch(() => undefined);
+}
+
+/**
+ * Makes this directory the pool. Data that has come without its marker gets a new ID, so that the marker that it has left behind
+ * no longer counts. A full or read-only disk must not stop its volumes, so a failure is left to the next check.
+ */
+async function adopt(paths: Pools, pool: string, facts: PoolFacts): Promise<void> {
+  if (isKnown(facts)) return;
+  const id = facts.knownId === null && facts.markedId !== null ? facts.markedId : randomUUID();
+  const write = async () => {
+    if (id !== facts.markedId) {
+      await probePool(paths, pool);
+      await onPool(pool, () => writeFile(paths.view(poolMarker(paths, pool)), `${id}\n`, { mode: 0o600 }));
+    }
+    await mkdir(paths.view(paths.poolIds), { recursive: true, mode: 0o700 });
+    await writeFile(paths.view(path.join(paths.poolIds, pool)), `${id}\n`, { mode: 0o600 });
+  };
+  await write().catch(() => undefined);
+}
+
+function emptyPool(paths: HostPaths, pool: string): AppError {
+  return new LostDataError(
+    `pool ${pool} is empty, although volumes are recorded in it: mount its disk at ${paths.pool(pool)}. If another disk is ` +
+      'mounted there, it may hide the data: unmount it, and copy the data to it first. If the data is lost, remove each of these volumes: ' +
+      `${FORGET} NAME`,
+  );
+}

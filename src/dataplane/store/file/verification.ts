@@ -1,0 +1,80 @@
+/** Checks the data of a replica before it gets a new writer, and explains where missing data may be. */
+import { AppError } from '../../../errors.js';
+import { exists } from '../../../lib/files.js';
+import type { HostPaths } from '../../host-paths.js';
+import { FORGET, LostDataError, type Replica, type ReplicaKey, type StoredReplica } from '../store.js';
+import { rejectEarlierGeneration } from './generation.js';
+import { COPY_OUT, readBackingSize, rejectReplaced } from './identity.js';
+import { backingDirectory, backingFile } from './layout.js';
+import { markPool, requirePool } from './pool-identity.js';
+import type { Pools } from './pool-probe.js';
+import { findPool, onPool } from './pools.js';
+import { findInTrash } from './trash.js';
+
+/** Like `Store.requirePool`, but need not list a pool that has the directory of this replica. */
+export async function requirePoolOf(paths: Pools, replica: ReplicaKey): Promise<void> {
+  const directory = backingDirectory(paths, replica);
+  await paths.awaitMounts(directory);
+  const hasData = await onPool(replica.pool, () => exists(paths.view(directory)));
+  await (hasData ? markPool(paths, replica.pool) : requirePool(paths, replica.pool));
+}
+
+/** `Store.verify`. */
+export async function verify(paths: Pools, replica: Replica): Promise<void> {
+  await requirePoolOf(paths, replica);
+  // Before the size, because this error names the file that still has the data.
+  await rejectReplaced(paths, replica);
+  await checkBacking(paths, replica);
+}
+
+function movedToPool(paths: HostPaths, { pool, volumeId }: ReplicaKey, other: string): AppError {
+  const text =
+    `the volume's backing file ${backingFile(paths, { pool, volumeId })} is missing, but pool ${other} has a directory of the volume. A volume cannot ` +
+    `change its pool. If somebody has moved it there, move it back: "mv ${backingDirectory(paths, { pool: other, volumeId })} ${paths.pool(pool)}/"`;
+  return new AppError('unavailable', text);
+}
+
+/** Containers that use the file are reported before this (`rejectReplaced`). */
+function missingDirectory(file: string): AppError {
+  const text =
+    `the volume's backing file ${file} is missing, and so is its directory: somebody has deleted it, or has restored this host or its ` +
+    'pool to a time before the volume was created. Restore the directory if you have a copy. If the data is lost, remove the ' +
+    `volume: ${FORGET} NAME`;
+  return new LostDataError(text);
+}
+
+/** The records are older than the removal of the volume. */
+function inTrash({ location }: StoredReplica): AppError {
+  const text =
+    `the volume's data is in the trash (${location}). The plugin moves it back as soon as it has read the records from etcd: ` +
+    '"docker openebs cluster status" shows whether etcd is available';
+  return new AppError('unavailable', text);
+}
+
+async function rejectMissingDirectory(paths: HostPaths, replica: ReplicaKey): Promise<void> {
+  if (await onPool(replica.pool, () => exists(paths.view(backingDirectory(paths, replica))))) return;
+  const deleted = await findInTrash(paths, replica);
+  throw deleted?.hasData === true ? inTrash(deleted) : missingDirectory(backingFile(paths, replica));
+}
+
+/**
+ * Compares the backing file with the records.
+ * @throws `unavailable` if it is missing, `conflict` if it is older or smaller than they say
+ */
+export async function checkBacking(paths: HostPaths, replica: Replica): Promise<void> {
+  const { pool, volumeId, sizeBytes } = replica;
+  const found = await readBackingSize(paths, { pool, volumeId });
+  if (found !== null) await rejectEarlierGeneration(paths, replica);
+  if (found !== null && found >= sizeBytes) return;
+  const file = backingFile(paths, { pool, volumeId });
+  const other = found === null ? await findPool(paths, volumeId).catch(() => undefined) : undefined;
+  if (other !== undefined && other !== pool) throw movedToPool(paths, { pool, volumeId }, other);
+  if (found === null) await rejectMissingDirectory(paths, { pool, volumeId });
+  const problem =
+    found === null ? 'is missing' : `has ${String(found)} bytes instead of ${String(sizeBytes)}`;
+  throw new AppError(
+    found === null ? 'unavailable' : 'conflict',
+    `the volume's backing file ${file} ${problem}. Running containers may still have the original file open, and its ` +
+      `data is lost when they stop: copy the data out of them first (${COPY_OUT}), then restore the file`,
+  );
+}

@@ -1,0 +1,57 @@
+/** The file `served`, in which a target records who has used which file. Its formats are in Target.pm. */
+import { stat, writeFile } from 'node:fs/promises';
+import path from 'node:path';
+import type { HostPaths } from '../host-paths.js';
+import { targetName } from '../roles/role-client.js';
+import type { LastUse } from '../store/file/identity.js';
+import type { TargetOptions } from './target-container.js';
+
+/** What a target has recorded about its last initiator. */
+export interface ServedRecord {
+  /** Its CHAP account; empty if there was none, null if that is unknown. */
+  readonly account: string | null;
+  /** Some of its writes may never have reached the disk. */
+  readonly isLost: boolean;
+  /** Missing if it has used no file, or its writes are lost. */
+  readonly use?: LastUse;
+}
+
+const UNKNOWN: ServedRecord = { account: null, isLost: false };
+
+function fileOf(paths: HostPaths, volumeId: string, name: string): string {
+  return path.join(paths.view(paths.container(targetName(volumeId))), name);
+}
+
+/** Reads the record of a target. Never rejects. */
+export async function readServed({ roles, bootId }: TargetOptions, volumeId: string): Promise<ServedRecord> {
+  const text = await roles.readRoleFile(targetName(volumeId), 'served').catch(() => '');
+  if (text === null) return { account: '', isLost: false };
+  // The target may be writing it now.
+  if (!text.includes('\n')) return UNKNOWN;
+  const [first = '', ...rest] = text.slice(0, text.indexOf('\n')).split(' ');
+  if (first === '-' || first === '') return parseSynced(rest);
+  const [boot = bootId, inode] = rest;
+  if (boot !== bootId) return { account: first, isLost: true };
+  return { account: first, isLost: false, ...(inode !== undefined && { use: { inode } }) };
+}
+
+function parseSynced([account, inode, changed]: readonly string[]): ServedRecord {
+  if (account === undefined) return UNKNOWN;
+  if (inode === undefined) return { account, isLost: false };
+  return {
+    account,
+    isLost: false,
+    use: { inode, changedAt: changed === undefined ? undefined : Number(changed) },
+  };
+}
+
+/** Returns when tgtd last served its initiator, as Unix time in seconds. It touches this file regularly (plugin/roles/writer.c). */
+export async function readServedAt(paths: HostPaths, volumeId: string): Promise<number | undefined> {
+  const found = await stat(fileOf(paths, volumeId, 'writer')).catch(() => null);
+  return found === null ? undefined : Math.floor(found.mtimeMs / 1000);
+}
+
+/** Makes the target reject this account for good. Writes in place, because a full disk has no space for a new file. */
+export async function recordLost(paths: HostPaths, volumeId: string, account: string): Promise<void> {
+  await writeFile(fileOf(paths, volumeId, 'served'), `${account} lost\n`, { flag: 'r+' });
+}

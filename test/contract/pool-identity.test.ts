@@ -1,0 +1,104 @@
+/** What the file store makes of pools that somebody has moved, unmounted or mixed up. The disks are file systems in memory. */
+import { execFileSync } from 'node:child_process';
+import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterEach, beforeEach, expect, it } from 'vitest';
+import type { Ctx } from '../../src/context.js';
+import { createHostPaths } from '../../src/dataplane/host-paths.js';
+import { createFileStore } from '../../src/dataplane/store/file/file-store.js';
+import { LostDataError, type Replica, type Store } from '../../src/dataplane/store/store.js';
+import { createLog } from '../../src/log.js';
+import { storeMounter } from '../fakes/mounter.js';
+
+const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
+const db: Replica = {
+  pool: 'one',
+  volumeId: 'v111111111',
+  sizeBytes: 2 ** 20,
+  generation: 1,
+  isThick: false,
+};
+const next: Replica = { ...db, volumeId: 'v222222222' };
+
+let root: string;
+let pools: string;
+let store: Store;
+
+const sh = (script: string) => execFileSync('sh', ['-ec', script], { cwd: pools, encoding: 'utf8' }).trim();
+const create = (replica: Replica) => store.create(ctx, replica, () => Promise.resolve(false));
+
+beforeEach(() => {
+  root = mkdtempSync(join(tmpdir(), 'pools-'));
+  const paths = createHostPaths(root, '/mnt');
+  pools = paths.view(paths.pools);
+  mkdirSync(pools, { recursive: true });
+  sh('mkdir one two ../disk; mount -t tmpfs -o size=512M disk ../disk');
+  store = createFileStore({ paths, mounter: storeMounter });
+});
+
+afterEach(() => {
+  sh('for directory in one ../disk; do ! mountpoint -q $directory || umount -l $directory; done');
+  rmSync(root, { recursive: true });
+});
+
+it.each([
+  { move: 'cp -a one/. ../disk/', keepsId: true },
+  { move: 'cp -a one/* ../disk/', keepsId: false },
+  { move: 'mv one/* ../disk/', keepsId: false },
+])(
+  'after "$move" the pool works on its new disk, and takes no data without it',
+  async ({ move, keepsId }) => {
+    await create(db);
+    const id = sh('cat one/.openebs-pool');
+    sh(`${move}; mount --bind ../disk one`);
+    await store.verify(db);
+    expect(sh('cat one/.openebs-pool') === id).toBe(keepsId);
+    const below = sh('umount -l one; find one');
+    await expect(store.verify(db)).rejects.toThrow(/mount it/);
+    await expect(store.requirePool('one')).rejects.toThrow(/mount it/);
+    await expect(create(next)).rejects.toThrow('is not mounted');
+    expect(sh('find one')).toBe(below);
+    sh('mount --bind ../disk one');
+    await store.verify(db);
+    await create(next);
+  },
+);
+
+it('a marker that mv has left on the system disk is no pool, even if the new disk was never mounted', async () => {
+  await create(db);
+  sh('mv one/* ../disk/');
+  await expect(store.requirePool('one')).rejects.toBeInstanceOf(LostDataError);
+});
+
+it('the marker proves the disk of a pool that has lost all its data, unless the pool has moved on', async () => {
+  sh('mount --bind ../disk one');
+  await create(db);
+  sh('mv one/* two/');
+  await store.requirePool('one');
+  sh('umount -l one; mount -t tmpfs disk one; mv two/* one/');
+  await store.verify(db);
+  sh('umount -l one; mount --bind ../disk one');
+  await expect(store.requirePool('one')).rejects.toBeInstanceOf(LostDataError);
+});
+
+it('two pools that are mixed up are refused, until the marker is deleted', async () => {
+  await create(db);
+  await create({ ...next, pool: 'two' });
+  sh('mv one three; mv two one; mv three two');
+  const refusal = 'pool one has the disk or directory of pool two';
+  await expect(store.requirePool('one')).rejects.toThrow(refusal);
+  await expect(create(db)).rejects.toThrow(refusal);
+  sh('rm one/.openebs-pool');
+  await store.verify(next);
+});
+
+it.each(['rm -r ../pool-ids', 'echo damaged >one/.openebs-pool', 'echo damaged >../pool-ids/one'])(
+  'a pool works after "%s"',
+  async (damage) => {
+    await create(db);
+    sh(damage);
+    await store.verify(db);
+    expect(sh('cat ../pool-ids/one')).toBe(sh('cat one/.openebs-pool'));
+  },
+);
