@@ -1,7 +1,8 @@
 /**
  * Thin volumes that are together larger than their disk: containers get "no space" errors and can continue when there is space.
  */
-import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
+import { existsSync, readdirSync } from 'node:fs';
+import { afterAll, afterEach, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { importSoakImage, postgresPrograms as bin } from '../../soak/image.js';
 import { LONG_WAIT_MS, waitFor } from '../../support/exec.js';
 import { type LabHost, startLabHost } from '../../support/lab.js';
@@ -87,8 +88,36 @@ test.each([
   await expectWritable();
 });
 
-test('while another program fills the disk, writers get "no space" and leave the reserved space to that program', async () => {
+/** Starts three programs that sync files on the disk below the pool, until the test ends. */
+async function keepDiskBusy(): Promise<void> {
+  await host.shellOk('touch /run/busy');
+  const busy = host.shell(
+    `for file in 1 2 3; do
+       while [ -e /run/busy ]; do dd if=/dev/zero of=/var/lib/busy$file bs=1M count=300 conv=fsync; done &
+     done 2>/dev/null; wait; rm /var/lib/busy?`,
+    { timeoutMs: 900_000 },
+  );
+  onTestFinished(async () => {
+    await host.shellOk('rm /run/busy');
+    await busy;
+  });
+}
+
+/** Lists how many bytes the kernel may keep in memory for each of the volumes that has a limit. */
+async function unwrittenLimits(): Promise<number[]> {
+  const limits = await host.shellOk(`
+    for device in $(findmnt -rno SOURCE,TARGET | grep /propagated-mount/ | grep -o '^/dev/loop[0-9]*' | sort -u); do
+      settings=/sys/block/\${device#/dev/}/bdi
+      for btrfs in /sys/fs/btrfs/*/devices/\${device#/dev/}; do [ ! -e $btrfs ] || settings=\${btrfs%/devices/*}/bdi; done
+      [ $(cat $settings/strict_limit) = 0 ] || cat $settings/max_bytes
+    done`);
+  return limits.split('\n').filter(Boolean).map(Number);
+}
+
+test('while another program fills a busy disk, writers get "no space" and leave the reserved space to that program', async () => {
   await startAll();
+  // The slower the disk, the more data the volumes could keep in memory, where balloons cannot take its space.
+  await keepDiskBusy();
   // The program needs three seconds for the reserve of this small disk, and leaves most of it free. One that uses up the reserve within
   // two seconds is faster than the plugin (docs/volumes.md).
   const other = host.shell(
@@ -100,6 +129,9 @@ test('while another program fills the disk, writers get "no space" and leave the
   );
   for (const { stderr } of await fillAll()) expect(stderr).toMatch(/No space left on device/);
   expect((await other).code).toBe(0);
+  // A fast disk can hide that the limit is missing. Linux before 6.2 has none.
+  if (readdirSync('/sys/class/bdi').some((device) => existsSync(`/sys/class/bdi/${device}/max_bytes`)))
+    expect((await unwrittenLimits()).filter((bytes) => bytes < 128 * 2 ** 20)).toHaveLength(kinds.length);
   await host.shellOk(`rm ${pool}/filler`);
   await expectWritable();
 });
