@@ -13,7 +13,7 @@ import {
 } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest';
-import { LONG_WAIT_MS, sleep, waitFor } from '../../support/exec.js';
+import { LONG_WAIT_MS, waitFor } from '../../support/exec.js';
 import { type LabHost, startLabHost } from '../../support/lab.js';
 import {
   createVolume,
@@ -103,8 +103,12 @@ describe('full and read-only pools', () => {
       await host.shellOk(
         `cd ${hostPool}; free=$(df -k --output=avail . | tail -1); [ $free -lt 32768 ] || fallocate -l $((free - 32768))K filler`,
       );
-      // The plugin needs a moment to notice a program that takes the whole disk at once.
-      await sleep(3000);
+      // A program that takes the whole disk at once is faster than the plugin (docs/volumes.md).
+      const free = 'df -m /data | tail -1 | tr -s " " | cut -d " " -f 4';
+      await waitFor(
+        'the volume promises less space than its pool has',
+        async () => Number(await inside(host, 'writer', free)) < 32,
+      );
       const early = await host.docker(
         'exec',
         'writer',
@@ -121,7 +125,6 @@ describe('full and read-only pools', () => {
       await resizePool(2000);
       await host.shellOk(`rm -f ${hostPool}/filler`);
       await inside(host, 'writer', 'rm /data/big');
-      const free = 'df -m /data | tail -1 | tr -s " " | cut -d " " -f 4';
       await waitFor(
         'the volume has free space again',
         async () => Number(await inside(host, 'writer', free)) > 1000,
