@@ -179,7 +179,7 @@ export function createFakeDataPlane(hosting?: World): FakeDataPlane {
       return effect(`sleep ${volumeId}`, () => world.asleep.add(volumeId));
     },
     canRecreate: () => 'no',
-    recreate: () => Promise.reject(new AppError('internal', 'the fake never recreates a target')),
+    recreate: (ctx, spec) => targets.ensure(ctx, spec),
     ensure: (_ctx, spec) => {
       if (world.takenPorts.has(spec.port)) {
         return Promise.reject(new PortTakenError(`port taken: cannot listen on ${String(spec.port)}`));
@@ -198,7 +198,11 @@ export function createFakeDataPlane(hosting?: World): FakeDataPlane {
         world.asleep.delete(spec.volumeId);
       });
     },
-    remove: (_ctx, volumeId) => effect(`removeTarget ${volumeId}`, () => world.targets.delete(volumeId)),
+    remove: (_ctx, volumeId) =>
+      effect(`removeTarget ${volumeId}`, () => {
+        world.targets.delete(volumeId);
+        world.asleep.delete(volumeId);
+      }),
   };
 
   const stateOf = (volumeId: string): Device['state'] => {

@@ -19,6 +19,7 @@ import { readPackedImage } from '../../src/docker/own-image.js';
 import { createLog } from '../../src/log.js';
 import { initiatorIqn, targetIqn } from '../../src/volumes/records/volume.js';
 import { type AccessWorld, describeAccess } from '../contract/access-contract.js';
+import { describeTargets, type TargetsWorld } from '../contract/targets-contract.js';
 import { waitFor } from '../support/exec.js';
 import { type LabHost, startLabHost } from '../support/lab.js';
 import { repository } from '../support/lab-seed.js';
@@ -33,6 +34,7 @@ const programs = mkdtempSync(join(tmpdir(), 'programs-'));
 await provideProgram('openebs-mounter', programs);
 vi.stubEnv('PATH', `${programs}:${process.env['PATH'] ?? ''}`);
 let worlds: Readonly<Record<AccessKind, AccessWorld>>;
+let targetsWorld: TargetsWorld;
 /** Makes the target accept the volume's first attachment only from this address. */
 let allowOnlyFrom: (volumeId: string, onlyFrom: string) => Promise<void>;
 
@@ -87,6 +89,11 @@ async function startWorlds(): Promise<Record<AccessKind, AccessWorld>> {
     };
     return { device: { ...spec, portal: `127.0.0.1:${String(port)}`, account }, target };
   }
+  targetsWorld = {
+    targets,
+    specOf: (volumeId, epoch) => specOf(volumeId, epoch, 'iscsi').target,
+    createData: (spec) => createFileStore(options).create(ctx, spec, () => Promise.resolve(false)),
+  };
   allowOnlyFrom = (volumeId, onlyFrom) => {
     const { target } = specOf(volumeId, 1, 'iscsi');
     return targets.ensure(ctx, { ...target, admit: { ...target.admit, onlyFrom } });
@@ -268,3 +275,5 @@ it('a volume keeps its data when its access mode changes', async () => {
     await access.detach(ctx, id);
   }
 });
+
+describeTargets(ctx, () => targetsWorld);
