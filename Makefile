@@ -5,7 +5,7 @@ export PATH := $(CURDIR)/node_modules/.bin:$(PATH)
 VITEST = node_modules/.bin/node node_modules/vitest/vitest.mjs run --config test/vitest.config.ts --project
 
 .DEFAULT_GOAL := help
-.PHONY: help up down test hosts campaign check unit integration contract quick bench image plugin registrator cli release push clean
+.PHONY: help up down test hosts campaign check unit integration contract quick coverage bench image plugin registrator cli release push clean
 
 help: ## list the targets
 	@echo 'usage: make TARGET'
@@ -50,6 +50,11 @@ quick: ## run the quick end-to-end tests: the installed plugin on real Docker en
 	@plugin/build/cli.sh
 	@plugin/release/archive.sh --folder
 	@$(VITEST) quick
+
+coverage: ## print which share of src/ the unit, contract and integration tests run; details: build/coverage/index.html
+	@plugin/dev/setup.sh test
+	@$(VITEST) unit --project contract --project integration --coverage $(ONLY)
+	@node test/coverage.ts build/coverage/coverage-summary.json
 
 bench: ## measure the performance, compare it with the limits, and write build/bench.json
 	@plugin/dev/setup.sh test

@@ -13,6 +13,13 @@ export default defineConfig({
   test: {
     // Vitest's default of 1 s is too short on a busy machine.
     expect: { poll: { timeout: 10_000 } },
+    // Only `make coverage` turns it on, because it makes the tests slower.
+    coverage: {
+      provider: 'v8',
+      include: ['src/**/*.ts'],
+      reporter: ['json-summary', 'html'],
+      reportsDirectory: 'build/coverage',
+    },
     projects: [
       {
         test: {

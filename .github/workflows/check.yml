@@ -1,4 +1,5 @@
-# Runs for each pull request and each change of main: first the quick checks, then `make up`, `make test` and `make down`.
+# Runs for each pull request and each change of main: first the quick checks, then `make up`, `make test` and `make down`, and
+# `make coverage` beside them.
 name: check
 on:
   pull_request:
@@ -26,3 +27,12 @@ jobs:
       - uses: actions/setup-node@v5
         with: { node-version: 24 }
       - run: sudo --preserve-env=PATH .ci/run
+  coverage:
+    needs: quick
+    runs-on: ubuntu-24.04
+    timeout-minutes: 40
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/setup-node@v5
+        with: { node-version: 24 }
+      - run: sudo --preserve-env=PATH make coverage
