@@ -106,11 +106,11 @@ test.each([
 });
 
 test('a thick volume takes its new space at once, and keeps its size if the pool lacks it', async () => {
-  await createVolume(storing, 'thick', { size: '32M', provision: 'thick' });
+  await createVolume(storing, 'thick', { size: '128M', provision: 'thick' });
   const file = poolFile(storing, await statusOf(storing, 'thick'));
   await resize(other, 'thick', '200M');
   await waitFor('it has all of its space', async () => (await allocatedBytes(file)) >= 200 * MIB);
-  const refused = await openebs(other, 'volume resize thick 15T');
+  const refused = await openebs(other, 'volume resize thick 100G');
   expect([refused.code, refused.stderr]).toEqual([1, expect.stringContaining('provision=thick needs')]);
   expect(await statusOf(storing, 'thick')).toMatchObject({ sizeBytes: 200 * MIB, state: 'ready' });
 });
