@@ -272,7 +272,8 @@ sub handle_qemu_exit {
     my $wait = $RETRY_SECONDS * 2**($failures > 6 ? 6 : $failures - 1);
     $self->{retry_at} = now() + ($wait > $MAX_RETRY_SECONDS ? $MAX_RETRY_SECONDS : $wait);
     $self->{tick_seconds} = undef;
-    $self->set_state($had_device ? 'error' : 'starting', $self->why_qemu_ended($had_device));
+    my $code = $had_device && $self->{exit_text} eq $REPLACED ? 'same_node_id' : undef;
+    $self->set_state($had_device ? 'error' : 'starting', $self->why_qemu_ended($had_device), $code);
     return;
 }
 
@@ -296,7 +297,7 @@ sub is_refused {
     $self->{refused_since} //= now();
     return 0 if now() - $self->{refused_since} < $REFUSED_SECONDS;
     $self->{refused} = 1;
-    $self->set_state('error', "$SAME_ID is using the volume");
+    $self->set_state('error', "$SAME_ID is using the volume", 'same_node_id');
     return 1;
 }
 

@@ -144,7 +144,7 @@ const roleStatus = z.looseObject({
   state: z.enum(['starting', 'ready', 'draining', 'error']),
   error: z.string(),
   /**
-   * Tells the errors apart on which the plugin acts: `port_taken`, `file_missing`, or `file_changed` if a target's file is not as it
+   * Tells the errors apart on which the plugin acts: `port_taken`, `same_node_id`, `file_missing`, or `file_changed` if a target's file is not as it
    * was when its initiator last used it.
    */
   code: z.string().nullish(),
@@ -177,6 +177,9 @@ const roleStatus = z.looseObject({
   fatal: z.string().nullish(),
 });
 export type RoleStatus = z.infer<typeof roleStatus>;
+
+/** The target rejects an initiator, because another host with the same node ID uses the volume. */
+export class SameNodeIdError extends AppError {}
 
 /** A role cannot listen on its port. Another port may work. */
 export class PortTakenError extends AppError {

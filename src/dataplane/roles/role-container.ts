@@ -27,6 +27,7 @@ import {
   endRole,
   NO_ANSWER,
   PortTakenError,
+  SameNodeIdError,
   type RoleObserver,
   type RoleStatus,
   createRoleObserver,
@@ -310,5 +311,6 @@ function isReadyAt(status: RoleStatus, generation: string): boolean {
 function notReadyError(code: ErrorCode, name: string, last: RoleStatus | null): AppError {
   if (last === null) return new AppError(code, `${name} ${NO_ANSWER}`);
   const text = `${name} is not ready: ${last.error || `it is ${last.state}`}`;
+  if (last.code === 'same_node_id') return new SameNodeIdError(code, text);
   return last.code === 'port_taken' ? new PortTakenError(text) : new AppError(code, text);
 }

@@ -9,6 +9,7 @@
  *   attachment before it admits the new one (Target.pm).
  */
 import { type Ctx, withDeadline } from '../../context.js';
+import { SameNodeIdError } from '../../dataplane/roles/role-client.js';
 import type { Admission } from '../../dataplane/targets/targets.js';
 import { AppError, hasCode } from '../../errors.js';
 import { isLoopback } from '../../lib/addresses.js';
@@ -177,9 +178,6 @@ function rejectIfTargetUnavailable(deps: VolumeDeps, { id, name }: VolumeRecord)
   if (problem) throw new AppError('unavailable', `volume ${name} cannot be reached: ${problem}`);
 }
 
-/** What an initiator reports if the target rejects it because of a clone of this host (Initiator.pm). */
-const SAME_ID = 'another host with the same node ID';
-
 /**
  * Attaches the device over iSCSI. If the node that stores the data is unavailable, or has reported a problem with the volume, the
  * error says so: the initiator's own message does not.
@@ -187,7 +185,7 @@ const SAME_ID = 'another host with the same node ID';
 async function attachOverIscsi(ctx: Ctx, deps: VolumeDeps, wanted: WantedVolume): Promise<void> {
   await attachUnlessMoved(ctx, deps, wanted).catch((reason: unknown) => {
     const failure = AppError.from(reason);
-    if (failure.message.includes(SAME_ID)) throw usedByCloneError(wanted.volume.name, deps.node);
+    if (failure instanceof SameNodeIdError) throw usedByCloneError(wanted.volume.name, deps.node);
     const { target, volume } = wanted;
     const problem = target && (unavailableHostProblem(deps, target) ?? problemOfHost(deps, target));
     if (!problem) throw failure;

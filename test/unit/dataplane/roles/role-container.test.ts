@@ -15,7 +15,11 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import type { Ctx } from '../../../../src/context.js';
 import { createHostPaths } from '../../../../src/dataplane/host-paths.js';
 import { createRoleContainers, type RoleContainer } from '../../../../src/dataplane/roles/role-container.js';
-import { generationOf, PortTakenError } from '../../../../src/dataplane/roles/role-client.js';
+import {
+  generationOf,
+  PortTakenError,
+  SameNodeIdError,
+} from '../../../../src/dataplane/roles/role-client.js';
 import type { Engine } from '../../../../src/docker/engine.js';
 import { AppError } from '../../../../src/errors.js';
 import { createLog } from '../../../../src/log.js';
@@ -306,6 +310,12 @@ describe('a role', () => {
     const { engine, role } = runningEngine();
     Object.assign(role, { state: 'error', error: 'any text', code: 'port_taken' });
     await expect(over(engine).ensure(ctx, wanted(1))).rejects.toBeInstanceOf(PortTakenError);
+  });
+
+  it('reports a clone of this host by its code, whatever the text', async () => {
+    const { engine, role } = runningEngine();
+    Object.assign(role, { state: 'error', error: 'any text', code: 'same_node_id' });
+    await expect(over(engine).ensure(ctx, wanted(1))).rejects.toBeInstanceOf(SameNodeIdError);
   });
 
   it('counts as repaired only if it had been started before', async () => {
