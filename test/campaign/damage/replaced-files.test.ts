@@ -202,16 +202,12 @@ test('a container on another host gets I/O errors after somebody has copied a ba
   expect(await stores.shellOk(`ls ${directory}`)).toMatch(/^disk.img\ngeneration\nused-\d+.img$/);
   const restore = `cp /var/lib/backup.img ${directory}/disk.img`;
   await stores.shellOk(restore);
-  await waitFor(
-    'the other host has given up its device',
-    async () => (await statusOf(uses, 'db')).error.includes('mounted its backing file'),
-    { timeoutMs: 60_000 },
+  await waitFor('the other host has given up its device', async () =>
+    (await statusOf(uses, 'db')).error.includes('mounted its backing file'),
   );
   await expect(inside(uses, 'user', 'echo lost > /data/late && sync /data/late')).rejects.toThrow();
   await uses.ok('rm', '-f', 'user');
-  await waitFor('the volume is detached', async () => (await statusOf(stores, 'db')).attachedTo === '', {
-    timeoutMs: 60_000,
-  });
+  await waitFor('the volume is detached', async () => (await statusOf(stores, 'db')).attachedTo === '');
   await stores.shellOk(`${restore} && rm ${directory}/overwritten`);
   await isWell('db');
   expect(await runOn(uses, 'db', 'cat /data/file')).toBe('backup');
