@@ -53,11 +53,11 @@ export async function acquireAttachment(
   last?: Admission,
 ): Promise<void> {
   const releasedBy = performance.now() + RELEASING_MS;
+  const volume = deps.records.volume(name);
+  const holder = volume && deps.records.usedBy(volume);
+  /** What this call waits for. If its time is over, that explains more than the aborted request. */
+  let obstacle = holder && holder !== deps.node ? heldError(deps, name, holder) : null;
   for (;;) {
-    const volume = deps.records.volume(name);
-    const holder = volume && deps.records.usedBy(volume);
-    /** What this call waits for. If its time is over, that explains more than the aborted request. */
-    let obstacle = holder && holder !== deps.node ? heldError(deps, name, holder) : null;
     try {
       obstacle = await tryToAttach(ctx, deps, name, { last, releasedBy });
     } catch (reason) {
