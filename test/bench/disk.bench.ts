@@ -1,7 +1,7 @@
 /** Compares volumes on the host that stores their data with volumes of Docker's local driver on the same disk. */
 import { afterAll, beforeAll, test } from 'vitest';
 import type { LabHost } from '../support/lab.js';
-import { createVolume, startIdle, startProductHost } from '../support/product.js';
+import { createVolume, NO_TRASH, startIdle, startProductHost } from '../support/product.js';
 import { fio, writeFile } from './fio.js';
 import { atLeast, atMost, median, report, sized, timedMs } from './table.js';
 
@@ -11,7 +11,7 @@ const DRIVERS = ['local', 'openebs'] as const;
 let host: LabHost;
 
 beforeAll(async () => {
-  host = await startProductHost({ name: 'disk' });
+  host = await startProductHost({ name: 'disk' }, NO_TRASH);
 });
 
 afterAll(async () => {

@@ -7,7 +7,7 @@ import { forEachConcurrently } from '../../src/lib/concurrently.js';
 import { sleep, waitFor } from '../support/exec.js';
 import { closeAll, initCluster, joinCluster } from '../support/forming.js';
 import { type LabHost, startLabHost } from '../support/lab.js';
-import { createVolume, driverCall, startProductHost, statusOf } from '../support/product.js';
+import { createVolume, driverCall, NO_TRASH, startProductHost, statusOf } from '../support/product.js';
 import { untilAsleep } from '../support/sleep.js';
 import { atMost, median, report, sized, timedMs, unlessShort } from './table.js';
 
@@ -22,7 +22,7 @@ const hosts: LabHost[] = [];
 let host: LabHost;
 
 beforeAll(async () => {
-  hosts.push((host = await startProductHost({ name: 'idle' }, SETTINGS)));
+  hosts.push((host = await startProductHost({ name: 'idle' }, { ...NO_TRASH, ...SETTINGS })));
   await createVolume(host, 'first');
   await host.ok('volume', 'rm', 'first');
 });
@@ -194,7 +194,7 @@ async function medianOf(measure: () => Promise<number>): Promise<number> {
 }
 
 test('measures mounts on another host', { timeout: 1_800_000 }, async () => {
-  const other = await startProductHost({ name: 'idle-other' }, SETTINGS);
+  const other = await startProductHost({ name: 'idle-other' }, { ...NO_TRASH, ...SETTINGS });
   hosts.push(other);
   await joinCluster(other, await initCluster(host));
   const { own } = await measureIdle();

@@ -8,7 +8,14 @@ import { afterAll, beforeAll, expect, test } from 'vitest';
 import { writeSpec } from '../../src/dataplane/roles/role-client.js';
 import { execOk, waitFor } from '../support/exec.js';
 import type { LabHost } from '../support/lab.js';
-import { createVolume, driverSocket, exchange, startIdle, startProductHost } from '../support/product.js';
+import {
+  createVolume,
+  driverSocket,
+  exchange,
+  NO_TRASH,
+  startIdle,
+  startProductHost,
+} from '../support/product.js';
 import { FILE_MIB, fio, writeBuffered, writeFile } from './fio.js';
 import { atLeast, atMost, median, percentile, report, sized, timedMs } from './table.js';
 
@@ -38,7 +45,7 @@ async function pluginRssMb(): Promise<number> {
 }
 
 beforeAll(async () => {
-  host = await startProductHost({ name: 'bench' });
+  host = await startProductHost({ name: 'bench' }, NO_TRASH);
   socket = await driverSocket(host);
   // On a busy machine, etcd needs longer to start than a create waits.
   await createVolume(host, 'first');

@@ -3,7 +3,7 @@ import { afterAll, beforeAll, test } from 'vitest';
 import { importSoakImage, postgresPrograms as bin } from '../soak/image.js';
 import { waitFor } from '../support/exec.js';
 import type { LabHost } from '../support/lab.js';
-import { createVolume, inside, startProductHost } from '../support/product.js';
+import { createVolume, inside, NO_TRASH, startProductHost } from '../support/product.js';
 import { atLeast, report, sized } from './table.js';
 
 const DRIVERS = ['local', 'openebs'] as const;
@@ -18,7 +18,7 @@ const server = `
   exec ${bin}/postgres -D /data/db -c listen_addresses= -c unix_socket_directories=/tmp -c shared_buffers=256MB`;
 
 beforeAll(async () => {
-  host = await startProductHost({ name: 'postgres' });
+  host = await startProductHost({ name: 'postgres' }, NO_TRASH);
   await importSoakImage(host);
 });
 

@@ -31,7 +31,7 @@ let c: LabHost;
 beforeAll(async () => {
   hosts = [];
   // Which volumes can be removed must not depend on what the registrator does.
-  const settings = { ...GRACE, FAILOVER_AFTER: '5s', POLICIES: 'services', TRASH_KEEP: '3d' };
+  const settings = { ...GRACE, FAILOVER_AFTER: '5s', POLICIES: 'services' };
   const sleepy = { CLUSTER_API: 'off', VSM_IDLE: '1s', POLICIES: 'services,vsm' };
   for (const name of ['one', 'two', 'three'])
     hosts.push(

@@ -11,6 +11,7 @@ import {
   driverSocket,
   expectTraces,
   inside,
+  NO_TRASH,
   runOn,
   startIdle,
   startProductHost,
@@ -26,7 +27,7 @@ let host: LabHost;
 let before: Traces;
 
 beforeAll(async () => {
-  host = await startProductHost({ name: 'volumes' });
+  host = await startProductHost({ name: 'volumes' }, NO_TRASH);
   // The first volume creates what all volumes share (image, etcd). Later volumes must leave nothing more behind.
   await createVolume(host, 'first');
   await host.ok('volume', 'rm', 'first');

@@ -11,7 +11,7 @@ import { join } from 'node:path';
 import { afterAll, expect, test } from 'vitest';
 import { LONG_WAIT_MS, failure, sleep, waitFor } from '../support/exec.js';
 import type { LabHost } from '../support/lab.js';
-import { startProductHost, statusOf } from '../support/product.js';
+import { NO_TRASH, startProductHost, statusOf } from '../support/product.js';
 import { startBlocks } from './blocks.js';
 import { startDatabase } from './database.js';
 import { churnFor } from './churn.js';
@@ -161,7 +161,7 @@ async function startHost(): Promise<void> {
   const bootScript = `
     [ -e ${disk} ] || { truncate -s 40G ${disk}; mkfs.ext4 -q ${disk}; }
     mkdir -p ${pool}; mount -o loop ${disk} ${pool}`;
-  host = await startProductHost({ name: 'soak', bootScript }, { VSM_IDLE: '5s' });
+  host = await startProductHost({ name: 'soak', bootScript }, { ...NO_TRASH, VSM_IDLE: '5s' });
   await importSoakImage(host);
   const idle = 'trap "exit 0" TERM; sleep 1000000 & wait';
   // `docker system prune` deletes unused images: two idle containers keep the images of the workloads in use.

@@ -14,6 +14,9 @@ import { type LabHost, type LabOptions, startLabHost } from './lab.js';
 import { pluginIds } from './lab-leftovers.js';
 import { installFromRegistry, registryStorage, startRegistry } from './lab-seed.js';
 
+/** The setting for tests which check that a removed volume leaves nothing behind, or that its pool has the space back. */
+export const NO_TRASH = { TRASH_KEEP: '0' } as const;
+
 export interface InstallOptions {
   /** `copy`: a copy of an earlier installation on another host. `registry`: `docker plugin install`. */
   readonly from?: 'copy' | 'registry';
@@ -27,16 +30,13 @@ export interface InstallOptions {
  * `plugin: true`.
  */
 export async function installPlugin(host: LabHost, options: InstallOptions = {}): Promise<void> {
-  // Most tests check that a removed volume leaves nothing behind. Those about the trash turn it on.
-  const settings = Object.entries({ TRASH_KEEP: '0', ...options.settings }).map(
-    ([name, value]) => `${name}=${value}`,
-  );
+  const settings = Object.entries(options.settings ?? {}).map(([name, value]) => `${name}=${value}`);
   if (options.from === 'registry') {
     const storage = await registryStorage((name) => startLabHost({ name, images: false }));
     const registry = await startRegistry(host, storage);
     await installFromRegistry(host, ...settings);
     await registry.stop();
-  } else {
+  } else if (settings.length > 0) {
     await host.ok('plugin', 'set', 'openebs', ...settings);
   }
   await host.ok('plugin', 'enable', 'openebs');

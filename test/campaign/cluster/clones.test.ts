@@ -8,6 +8,7 @@ import type { LabHost } from '../../support/lab.js';
 import {
   createVolume,
   disablePlugin,
+  NO_TRASH,
   recordsOf,
   runOn,
   runOnceReleased,
@@ -21,7 +22,7 @@ let third: LabHost;
 const pools = 'openebs/pools';
 
 beforeAll(async () => {
-  cluster = await startCluster(['clone', 'original', 'third']);
+  cluster = await startCluster(['clone', 'original', 'third'], () => NO_TRASH);
   [clone, original, third] = cluster.hosts as [LabHost, LabHost, LabHost];
   await createVolume(original, 'db');
   await runOn(original, 'db', 'echo kept > /data/note; sync /data/note');

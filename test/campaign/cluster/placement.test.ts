@@ -7,7 +7,15 @@ import { LONG_WAIT_MS, type Result, sleep, waitFor } from '../../support/exec.js
 import type { LabHost } from '../../support/lab.js';
 import { repository } from '../../support/lab-seed.js';
 import { admin } from '../../support/forming.js';
-import { createVolume, disablePlugin, recordsOf, runOn, statusOf, cleanUp } from '../../support/product.js';
+import {
+  createVolume,
+  disablePlugin,
+  NO_TRASH,
+  recordsOf,
+  runOn,
+  statusOf,
+  cleanUp,
+} from '../../support/product.js';
 
 let cluster: Cluster;
 let one: LabHost;
@@ -16,6 +24,7 @@ let three: LabHost;
 
 beforeAll(async () => {
   cluster = await startCluster(['one', 'two', 'three'], (host) => ({
+    ...NO_TRASH,
     NODE_ID: host.name,
     NODE_LABELS: `name=${host.name}`,
   }));

@@ -3,7 +3,7 @@ import { afterAll, beforeAll, expect, test } from 'vitest';
 import { openebs, untilStatus, withCli } from '../../support/cli.js';
 import { closeAll, initCluster, joinCluster } from '../../support/forming.js';
 import type { LabHost } from '../../support/lab.js';
-import { createVolume, disablePlugin, startProductHost, statusOf } from '../../support/product.js';
+import { createVolume, disablePlugin, NO_TRASH, startProductHost, statusOf } from '../../support/product.js';
 
 const hosts: LabHost[] = [];
 /** Runs etcd. */
@@ -11,7 +11,8 @@ let first: LabHost;
 let second: LabHost;
 
 beforeAll(async () => {
-  for (const name of ['first', 'second']) hosts.push(await startProductHost({ name, bootScript: withCli() }));
+  for (const name of ['first', 'second'])
+    hosts.push(await startProductHost({ name, bootScript: withCli() }, NO_TRASH));
   [first, second] = hosts as [LabHost, LabHost];
   await joinCluster(second, await initCluster(first));
 }, 600_000);

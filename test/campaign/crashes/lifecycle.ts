@@ -17,7 +17,15 @@ import {
 } from '../../support/crash.js';
 import { type Result, LONG_WAIT_MS, waitFor } from '../../support/exec.js';
 import type { LabHost } from '../../support/lab.js';
-import { driverSocket, inside, statusOf, cleanUp, tracesOf, type Traces } from '../../support/product.js';
+import {
+  driverSocket,
+  inside,
+  NO_TRASH,
+  statusOf,
+  cleanUp,
+  tracesOf,
+  type Traces,
+} from '../../support/product.js';
 
 export const operations = ['create', 'mount', 'unmount', 'remove'] as const;
 export type Operation = (typeof operations)[number];
@@ -182,7 +190,7 @@ export function useCrashHost(): void {
   beforeAll(async () => {
     host = await startCrashHost(
       { name: 'crash', bootScript: nearlyFullPool },
-      { ACCESS: process.env['CRASH_ACCESS'] ?? 'auto' },
+      { ...NO_TRASH, ACCESS: process.env['CRASH_ACCESS'] ?? 'auto' },
     );
     socket = await driverSocket(host);
     // The first volume creates directories that remain after its removal.

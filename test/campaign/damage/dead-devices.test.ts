@@ -7,6 +7,7 @@ import {
   disablePlugin,
   expectTraces,
   inside,
+  NO_TRASH,
   poolFile,
   processesNamed,
   runOn,
@@ -27,7 +28,7 @@ let before: Traces;
 beforeAll(async () => {
   host = await startProductHost(
     { name: 'dead' },
-    { DRAIN_TIMEOUT: '10s', MOUNT_TIMEOUT: '8s', ACCESS: 'iscsi', VSM_IDLE: 'never' },
+    { ...NO_TRASH, DRAIN_TIMEOUT: '10s', MOUNT_TIMEOUT: '8s', ACCESS: 'iscsi', VSM_IDLE: 'never' },
   );
   await createVolume(host, 'first');
   await host.ok('volume', 'rm', 'first');

@@ -21,6 +21,7 @@ import {
   expectTraces,
   inside,
   installPlugin,
+  NO_TRASH,
   poolFile,
   runOn,
   startIdle,
@@ -65,7 +66,7 @@ describe('full and read-only pools', () => {
       mount -t tmpfs -o size=400M pool default
       mount -t tmpfs -o ro pool archive
       mount -t tmpfs -o size=200M pool aging`);
-    await installPlugin(host);
+    await installPlugin(host, { settings: NO_TRASH });
   });
 
   afterEach(async () => {
@@ -240,7 +241,7 @@ describe('missing or damaged data is reported and never replaced by empty data',
   let state: string;
 
   beforeAll(async () => {
-    host = await startProductHost({ name: 'damage' }, { VSM_IDLE: 'never' });
+    host = await startProductHost({ name: 'damage' }, { ...NO_TRASH, VSM_IDLE: 'never' });
     state = join(host.lib, 'openebs');
   });
 
@@ -528,7 +529,7 @@ test('no volume is lost while the root disk is full, and all volumes work again 
   try {
     mkdirSync(join(host.lib, 'openebs'), { recursive: true });
     await host.shellOk('mount -t tmpfs -o size=700M root /var/lib/openebs');
-    await installPlugin(host);
+    await installPlugin(host, { settings: NO_TRASH });
     await createVolume(host, 'early', { size: '100M' });
     await runOn(host, 'early', 'echo kept > /data/kept; sync /data/kept');
     await host.shell('dd if=/dev/zero of=/var/lib/openebs/filler bs=64k 2>/dev/null');

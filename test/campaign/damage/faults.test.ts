@@ -10,6 +10,7 @@ import {
   inside,
   installPlugin,
   listeningPorts,
+  NO_TRASH,
   runOn,
   startProductHost,
   startWriter,
@@ -92,7 +93,7 @@ test('the plugin reports missing FUSE and loop devices, and works when the host 
 });
 
 test('a target skips a port that is in use, and changes its port if another program took it while the target was down', async () => {
-  host = await startProductHost({ name: 'ports' });
+  host = await startProductHost({ name: 'ports' }, NO_TRASH);
   await createVolume(host, 'one', { size: '200M' });
   const used = Number((await statusOf(host, 'one')).target.split(':')[1]);
   const script = (port: number): string => `net.createServer().listen(${String(port)}, '127.0.0.1')`;
@@ -124,7 +125,7 @@ test('a full pool rejects new volumes until there is space again', async () => {
   host = await startLabHost({ name: 'pool', plugin: true });
   mkdirSync(join(host.lib, 'openebs/pools'), { recursive: true });
   await host.shellOk('mount -t tmpfs -o size=300M pool /var/lib/openebs/pools');
-  await installPlugin(host);
+  await installPlugin(host, { settings: NO_TRASH });
   await createVolume(host, 'early', { size: '1G' });
   await untilAlive(host, 1);
   const before = await tracesOf(host);
@@ -159,7 +160,7 @@ test('a full pool rejects new volumes until there is space again', async () => {
 });
 
 test('a missing pool directory is reported and not recreated', async () => {
-  host = await startProductHost({ name: 'nopool' });
+  host = await startProductHost({ name: 'nopool' }, NO_TRASH);
   await createVolume(host, 'early', { size: '200M' });
   const pools = join(host.lib, 'openebs/pools');
   const pool = join(pools, 'default');
@@ -200,7 +201,10 @@ describe('etcd', () => {
   }
 
   test('is reported as unavailable, both at the start of the plugin and later, and containers continue to write', async () => {
-    host = await startProductHost({ name: 'etcd', skipsWait: true }, { ETCD_ENDPOINTS: endpoint });
+    host = await startProductHost(
+      { name: 'etcd', skipsWait: true },
+      { ...NO_TRASH, ETCD_ENDPOINTS: endpoint },
+    );
     expect(await host.ok('plugin', 'ls', '--format', '{{.Enabled}}')).toBe('true');
     const refused = await host.docker('volume', 'create', '-d', 'openebs', '-o', 'size=200M', 'db');
     expect(refused.code).not.toBe(0);
@@ -241,7 +245,7 @@ describe('etcd', () => {
   });
 
   test('of the plugin restarts with its records after it was killed or removed', async () => {
-    host = await startProductHost({ name: 'own-etcd' });
+    host = await startProductHost({ name: 'own-etcd' }, NO_TRASH);
     await createVolume(host, 'db', { size: '200M' });
     for (const end of [['kill'], ['rm', '-f']]) {
       await host.ok(...end, 'openebs-etcd');

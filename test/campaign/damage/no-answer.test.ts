@@ -5,9 +5,17 @@
  */
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { waitFor } from '../../support/exec.js';
-import { closeAll, initCluster, joinCluster, startHosts } from '../../support/forming.js';
+import { closeAll, GRACE, initCluster, joinCluster, startHosts } from '../../support/forming.js';
 import type { LabHost } from '../../support/lab.js';
-import { createVolume, disablePlugin, inside, runOn, startIdle, statusOf } from '../../support/product.js';
+import {
+  createVolume,
+  disablePlugin,
+  inside,
+  NO_TRASH,
+  runOn,
+  startIdle,
+  statusOf,
+} from '../../support/product.js';
 
 let hosts: LabHost[] = [];
 let here: LabHost;
@@ -15,7 +23,7 @@ let other: LabHost;
 const POOL = '/var/lib/openebs/pools/slow';
 
 beforeAll(async () => {
-  hosts = await startHosts(['here', 'other']);
+  hosts = await startHosts(['here', 'other'], { ...GRACE, ...NO_TRASH });
   [here, other] = hosts as [LabHost, LabHost];
   // etcd runs only on the host that stays up.
   await joinCluster(other, await initCluster(here));

@@ -13,6 +13,7 @@ import {
   createVolume,
   disablePlugin,
   inside,
+  NO_TRASH,
   recordsOf,
   runOn,
   startIdle,
@@ -28,7 +29,7 @@ let stores: LabHost;
 let uses: LabHost;
 
 beforeAll(async () => {
-  cluster = await startCluster(['stores', 'uses']);
+  cluster = await startCluster(['stores', 'uses'], () => NO_TRASH);
   [stores, uses] = cluster.hosts as [LabHost, LabHost];
 });
 

@@ -11,6 +11,7 @@ import {
   disablePlugin,
   inside,
   installPlugin,
+  NO_TRASH,
   runOn,
   startIdle,
   cleanUp,
@@ -30,7 +31,7 @@ beforeAll(async () => {
       [ -e /var/lib/disk ] || { fallocate -l ${String(POOL_MIB)}M /var/lib/disk; mkfs.ext4 -q -m 0 /var/lib/disk; }
       mount -o loop,discard /var/lib/disk ${pool}`,
   });
-  await installPlugin(host);
+  await installPlugin(host, { settings: NO_TRASH });
   await importSoakImage(host);
 });
 

@@ -15,6 +15,7 @@ import {
   createVolume,
   expectTraces,
   inside,
+  NO_TRASH,
   processesNamed,
   runOn,
   startIdle,
@@ -64,7 +65,10 @@ async function markAsExited(...names: string[]): Promise<void> {
 
 beforeAll(async () => {
   const engineArgs = liveRestore ? [] : ['--live-restore'];
-  host = await startProductHost({ name: 'ended', engineArgs }, { ACCESS: 'iscsi', VSM_IDLE: 'never' });
+  host = await startProductHost(
+    { name: 'ended', engineArgs },
+    { ...NO_TRASH, ACCESS: 'iscsi', VSM_IDLE: 'never' },
+  );
   await createVolume(host, 'first');
   await host.ok('volume', 'rm', 'first');
   before = await tracesOf(host);

@@ -10,6 +10,7 @@ import {
   inside,
   installPlugin,
   listeningPorts,
+  NO_TRASH,
   runOn,
   startProductHost,
   tracesOf,
@@ -112,7 +113,9 @@ describe('with the etcd of the plugin', () => {
     proxy = createEngineProxy(host);
     await proxy.listen();
     // The engine tries to start each service only once, and all of them in parallel, so mounts get a long timeout.
-    await installPlugin(host, { settings: { DOCKER_SOCKET: proxy.path, MOUNT_TIMEOUT: '100s' } });
+    await installPlugin(host, {
+      settings: { ...NO_TRASH, DOCKER_SOCKET: proxy.path, MOUNT_TIMEOUT: '100s' },
+    });
     await createVolume(host, 'first', { size: '64M' });
     await host.ok('volume', 'rm', 'first');
     before = await tracesOf(host);
@@ -253,7 +256,10 @@ describe('with an external etcd', () => {
   }
 
   beforeAll(async () => {
-    host = await startProductHost({ name: 'far-etcd', skipsWait: true }, { ETCD_ENDPOINTS: endpoint });
+    host = await startProductHost(
+      { name: 'far-etcd', skipsWait: true },
+      { ...NO_TRASH, ETCD_ENDPOINTS: endpoint },
+    );
     await startEtcd();
     await waitFor(
       'the volume can be created',

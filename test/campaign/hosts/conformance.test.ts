@@ -14,6 +14,7 @@ import {
   createVolume,
   driverSocket,
   expectTraces,
+  NO_TRASH,
   processesNamed,
   startProductHost,
   tracesOf,
@@ -22,7 +23,7 @@ import {
 let host: LabHost;
 
 beforeAll(async () => {
-  host = await startProductHost({ name: 'conformance' });
+  host = await startProductHost({ name: 'conformance' }, NO_TRASH);
   await createVolume(host, 'first', { size: '200M' });
   await host.ok('volume', 'rm', 'first');
 });

@@ -8,6 +8,7 @@ import {
   expectTraces,
   inside,
   LOAD_BYTES,
+  NO_TRASH,
   runOn,
   startIdle,
   startProductHost,
@@ -24,7 +25,7 @@ let host: LabHost;
 let before: Traces;
 
 beforeAll(async () => {
-  host = await startProductHost({ name: 'kill' });
+  host = await startProductHost({ name: 'kill' }, NO_TRASH);
   await createVolume(host, 'first');
   await host.ok('volume', 'rm', 'first');
   before = await tracesOf(host);

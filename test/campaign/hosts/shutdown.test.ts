@@ -5,6 +5,7 @@ import {
   createVolume,
   expectTraces,
   inside,
+  NO_TRASH,
   poolFile,
   runOn,
   startProductHost,
@@ -22,7 +23,7 @@ let before: Traces;
 const types = ['ext4', 'xfs', 'btrfs'] as const;
 
 beforeAll(async () => {
-  host = await startProductHost({ name: 'shutdown' });
+  host = await startProductHost({ name: 'shutdown' }, NO_TRASH);
   await createVolume(host, 'first');
   await runOn(host, 'first', 'true');
   await host.ok('volume', 'rm', 'first');

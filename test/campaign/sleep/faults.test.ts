@@ -10,6 +10,7 @@ import {
   disablePlugin,
   driverCall,
   inside,
+  NO_TRASH,
   runOn,
   startIdle,
   startWriter,
@@ -28,7 +29,9 @@ beforeAll(async () => {
   const bootScript = `[ -e /var/lib/own ] || { truncate -s 1G /var/lib/own && mkfs.ext4 -q /var/lib/own; }
     mkdir -p ${POOL} && mount -o loop /var/lib/own ${POOL}`;
   // The last host runs etcd, so that the others can be cut off.
-  cluster = await startCluster(['stores', 'uses', 'etcd'], () => ({ VSM_IDLE: '1s' }), { bootScript });
+  cluster = await startCluster(['stores', 'uses', 'etcd'], () => ({ ...NO_TRASH, VSM_IDLE: '1s' }), {
+    bootScript,
+  });
   [stores, uses] = cluster.hosts as [LabHost, LabHost];
 });
 

@@ -12,6 +12,7 @@ import {
   expectTraces,
   inside,
   LOAD_BYTES,
+  NO_TRASH,
   runOn,
   startIdle,
   startProductHost,
@@ -28,7 +29,7 @@ let host: LabHost;
 let before: Traces;
 
 async function startHost(name: string, engineArgs: string[] = []): Promise<void> {
-  host = await startProductHost({ name, engineArgs });
+  host = await startProductHost({ name, engineArgs }, NO_TRASH);
   await createVolume(host, 'first');
   await runOn(host, 'first', 'true');
   await host.ok('volume', 'rm', 'first');

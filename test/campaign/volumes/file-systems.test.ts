@@ -7,6 +7,7 @@ import {
   allocatedBytes,
   createVolume,
   inside,
+  NO_TRASH,
   poolFile,
   runOn,
   startIdle,
@@ -23,11 +24,14 @@ let host: LabHost;
 
 beforeAll(async () => {
   const pool = '/var/lib/openebs/pools/cow';
-  host = await startProductHost({
-    name: 'fs',
-    bootScript: `truncate -s 1G /var/lib/cow; blkid /var/lib/cow || mkfs.btrfs -q /var/lib/cow
+  host = await startProductHost(
+    {
+      name: 'fs',
+      bootScript: `truncate -s 1G /var/lib/cow; blkid /var/lib/cow || mkfs.btrfs -q /var/lib/cow
       mkdir -p ${pool}; mount -o loop /var/lib/cow ${pool}`,
-  });
+    },
+    NO_TRASH,
+  );
 });
 
 afterEach(async () => {

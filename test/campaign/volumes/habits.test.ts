@@ -9,6 +9,7 @@ import {
   driverCall,
   expectTraces,
   inside,
+  NO_TRASH,
   recordsOf,
   runOn,
   startIdle,
@@ -62,7 +63,10 @@ async function runOnRole(...command: string[]): Promise<void> {
 
 describe('docker commands of users', () => {
   beforeAll(async () => {
-    host = await startProductHost({ name: 'habits' }, { DRAIN_TIMEOUT: '5s', VSM_IDLE: 'never' });
+    host = await startProductHost(
+      { name: 'habits' },
+      { ...NO_TRASH, DRAIN_TIMEOUT: '5s', VSM_IDLE: 'never' },
+    );
     await createVolume(host, 'first');
     await host.ok('volume', 'rm', 'first');
     before = await tracesOf(host);
@@ -274,7 +278,7 @@ describe('a wrong clock', () => {
   let writer: Writer;
 
   beforeAll(async () => {
-    host = await startProductHost({ name: 'clock' }, { LOG_LEVEL: 'debug' });
+    host = await startProductHost({ name: 'clock' }, { ...NO_TRASH, LOG_LEVEL: 'debug' });
     await preloadClock();
     await createWithData('db');
     writer = await startWriter(host, 'writer', 'db');

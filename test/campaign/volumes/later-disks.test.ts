@@ -9,6 +9,7 @@ import {
   createVolume,
   disablePlugin,
   inside,
+  NO_TRASH,
   runOn,
   startIdle,
   startProductHost,
@@ -27,7 +28,7 @@ describe.each([
   let disks = 0;
 
   beforeAll(async () => {
-    host = await startProductHost({ name: 'later', hasPrivateMounts }, { VSM_IDLE: '1s' });
+    host = await startProductHost({ name: 'later', hasPrivateMounts }, { ...NO_TRASH, VSM_IDLE: '1s' });
   });
   afterEach(() => cleanUp(host));
   afterAll(() => host.close());

@@ -8,6 +8,7 @@ import {
   expectTraces,
   inside,
   LOAD_BYTES,
+  NO_TRASH,
   runOn,
   startIdle,
   startProductHost,
@@ -23,7 +24,7 @@ let host: LabHost;
 let before: Traces;
 
 beforeAll(async () => {
-  host = await startProductHost({ name: 'life' });
+  host = await startProductHost({ name: 'life' }, NO_TRASH);
   // The first volume creates what all volumes share (image, etcd), so `before` contains it. Later volumes must leave nothing
   // else behind.
   await createVolume(host, 'first');

@@ -5,6 +5,7 @@ import {
   driverCall,
   expectTraces,
   inside,
+  NO_TRASH,
   startIdle,
   startProductHost,
   tracesOf,
@@ -16,7 +17,7 @@ let host: LabHost;
 let before: Traces;
 
 beforeAll(async () => {
-  host = await startProductHost({ name: 'refusals' });
+  host = await startProductHost({ name: 'refusals' }, NO_TRASH);
   await createVolume(host, 'first');
   await host.ok('volume', 'rm', 'first');
   before = await tracesOf(host);

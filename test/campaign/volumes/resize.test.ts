@@ -10,6 +10,7 @@ import {
   cleanUp,
   createVolume,
   inside,
+  NO_TRASH,
   poolFile,
   runOn,
   startWriter,
@@ -28,7 +29,7 @@ let storing: LabHost;
 let other: LabHost;
 
 beforeAll(async () => {
-  cluster = await startCluster(['resize-a', 'resize-b'], () => ({ VSM_IDLE: '5s' }), {
+  cluster = await startCluster(['resize-a', 'resize-b'], () => ({ ...NO_TRASH, VSM_IDLE: '5s' }), {
     bootScript: withCli(),
   });
   [storing, other] = cluster.hosts as [LabHost, LabHost];

@@ -17,7 +17,7 @@ let token: string;
 
 beforeAll(async () => {
   for (const name of ['first', 'home'])
-    hosts.push(await startProductHost({ name, bootScript: withCli() }, { ...GRACE, TRASH_KEEP: '3d' }));
+    hosts.push(await startProductHost({ name, bootScript: withCli() }, GRACE));
   [first, home] = hosts as [LabHost, LabHost];
   token = await initCluster(first, 1);
 }, 300_000);

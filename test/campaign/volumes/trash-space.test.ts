@@ -10,7 +10,7 @@ let host: LabHost;
 let pools = 0;
 
 beforeAll(async () => {
-  host = await startProductHost({ name: 'trash-space' }, { TRASH_KEEP: '3d' });
+  host = await startProductHost({ name: 'trash-space' });
 });
 
 afterEach(async () => {

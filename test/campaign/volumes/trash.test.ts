@@ -25,10 +25,7 @@ let host: LabHost;
 
 beforeAll(async () => {
   // Without etcd the records are one directory, which a test can put back.
-  host = await startCrashHost(
-    { name: 'trash', bootScript: withCli() },
-    { TRASH_KEEP: '3d', CLUSTER: 'none' },
-  );
+  host = await startCrashHost({ name: 'trash', bootScript: withCli() }, { CLUSTER: 'none' });
 });
 
 afterEach(async () => {
