@@ -222,12 +222,6 @@ export default tseslint.config(
     plugins: { layers: { rules: { imports, 'no-cycles': noCycles } }, readers: { rules: { docstrings } } },
     rules: { 'layers/imports': 'error', 'layers/no-cycles': 'error', 'readers/docstrings': 'error' },
   },
-  // These parts do not follow the rules for readers yet. Remove each from its list when it does, and add none.
-  {
-    files: ['src/app.ts', 'src/{background,cluster,dataplane,link,startup,volumes}/**/*.ts'],
-    rules: { 'readers/docstrings': 'off', 'no-restricted-syntax': ['error', ...restrictedSyntax] },
-  },
-  { files: ['src/volumes/**/*.ts'], rules: { 'layers/no-cycles': 'off' } },
   {
     files: ['src/main.ts', 'src/standalone/main.ts', 'src/cli/main.ts'],
     rules: { 'no-restricted-properties': 'off' },
