@@ -81,7 +81,7 @@ export const parts: readonly Part[] = [
   { name: 'live-restore', steps: [engine('26.1', '--live-restore')] },
   { name: 'cluster', steps: [folder('cluster')] },
   { name: 'damage', steps: [folder('damage')] },
-  { name: 'hosts', steps: [{ ...folder('hosts'), previous: '2d3976ba' }] },
+  { name: 'hosts', steps: [{ ...folder('hosts'), previous: 'feb00f28' }] },
   { name: 'members', steps: [folder('members')] },
   { name: 'sleep', steps: [folder('sleep')] },
   { name: 'volumes', steps: [folder('volumes')] },
