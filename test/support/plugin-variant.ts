@@ -73,7 +73,11 @@ async function makeLater(app: string, scratch: string): Promise<void> {
     "['drain',",
     "['later', 'initiator'], ['drain',",
   );
-  replaceIn(join(app, 'dist/dataplane/targets/targets.js'), "['drain',", "['later', 'target'], ['drain',");
+  replaceIn(
+    join(app, 'dist/dataplane/targets/target-container.js'),
+    "['drain',",
+    "['later', 'target'], ['drain',",
+  );
   replaceIn(join(app, 'image.json'), /"reference":\s*"[^"]*"/, `"reference":"${laterImage}"`);
   const tree = join(scratch, 'image');
   mkdirSync(tree);
