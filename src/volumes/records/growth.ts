@@ -70,6 +70,6 @@ export function describeGrowth(volume: VolumeRecord): string | null {
   if (growsAtNextMount !== true) return `${now}, and grows as soon as a host has it mounted`;
   return (
     `${now}, and grows at its next mount: stop all containers that use the volume, then start them again. Its host cannot ` +
-    'grow this ext4 while it is mounted, which needs the capability CAP_SYS_RESOURCE'
+    'grow this ext4 while it is mounted, usually because it lacks the capability CAP_SYS_RESOURCE'
   );
 }
