@@ -5,6 +5,7 @@
 import { mkdtempSync, realpathSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
 import { exec, execOk } from './exec.js';
 import type { LabHost } from './lab.js';
 
@@ -84,6 +85,8 @@ export async function createImages(host: LabHost): Promise<void> {
       'mkdir -p /data/sub && echo from the image >/data/greeting && echo below >/data/sub/file && ' +
       'chown -R 1234:1234 /data/sub';
     await host.ok('run', '--name', 'content', '--network', 'none', 'lab:latest', 'sh', '-c', script);
+    // The engine lists images of the same second in a random order, and tests compare such lists.
+    await delay(1000 - (Date.now() % 1000));
     await host.ok('commit', '--change', 'VOLUME /data', '--change', idle, 'content', 'lab-content:latest');
     await host.ok('rm', 'content');
   } finally {
