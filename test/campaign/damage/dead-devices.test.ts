@@ -101,15 +101,16 @@ test('a mount fails within its timeout if the target does not answer, and works 
 });
 
 /**
- * Perl: waits until a program runs, and then sends a signal to the given process, or to the program itself if none is given.
+ * Perl: waits until a program runs, and then sends a signal to the children of the given process, or to the program itself if none is given.
  */
 const sendSignalAtStart = `
-  my ($program, $signal, $pid) = @ARGV; $| = 1; print "watching\\n";
+  my ($program, $signal, $parent) = @ARGV; $| = 1; print "watching\\n";
   while (1) {
     for my $file (glob '/proc/[0-9]*/comm') {
       open my $comm, '<', $file or next;
       next if (<$comm> // '') ne "$program\\n";
-      kill $signal => $pid || $file =~ /(\\d+)/; print "done\\n"; exit;
+      my @children = $parent ? split ' ', qx(cat /proc/$parent/task/$parent/children) : ();
+      kill $signal => $parent ? @children : $file =~ /(\\d+)/; print "done\\n"; exit;
     }
   }`;
 
@@ -125,9 +126,11 @@ test('a mount fails within its timeout if mkfs hangs, and the same mkfs finishes
   const killing = await signalAtStart('mkfs.ext4', 'KILL');
   await createVolume(host, 'made', { size: '500G' });
   expect(killing.output()).toContain('done');
-  const tgtd = await daemonsOf(await targetOf('made'));
+  // The target starts a new tgtd for its first initiator.
+  const target = await targetOf('made');
+  const role = await host.ok('inspect', '--format', '{{.State.Pid}}', target);
   const all = await tracesOf(host);
-  const watching = await signalAtStart('mkfs.ext4', 'STOP', tgtd);
+  const watching = await signalAtStart('mkfs.ext4', 'STOP', role);
   const isMade =
     'the file system on /dev/loop\\d+ is being created \\(mkfs\\), which takes longer than the time limit of a mount: the work continues in the background';
   // The second mount can find out first that the target does not answer.
@@ -141,7 +144,7 @@ test('a mount fails within its timeout if mkfs hangs, and the same mkfs finishes
       expect(await processesNamed(host, 'mkfs.ext4')).toHaveLength(1);
     }
   } finally {
-    await host.shellOk(`kill -CONT ${tgtd}`);
+    await host.shellOk(`kill -CONT ${await daemonsOf(target)}`);
     await watching.stop();
   }
   await waitFor('mkfs has finished', async () => (await processesNamed(host, 'mkfs.ext4')).length === 0);
