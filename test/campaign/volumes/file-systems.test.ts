@@ -194,7 +194,7 @@ test('each fsync in a container makes the target flush the backing file', async 
     return expect.fail(strace.output());
   });
   const flushes = (): number =>
-    readFileSync(trace, 'utf8').match(/(?:fdatasync|fsync)\(\d+<[^>]*disk\.img>/g)?.length ?? 0;
+    readFileSync(trace, 'utf8').match(/(?:fdatasync|fsync)\(\d+<[^>]*used-\d+\.img>/g)?.length ?? 0;
   for (let round = 1; round <= 5; round += 1) {
     const seen = flushes();
     await inside(
