@@ -65,7 +65,7 @@ export const read = (name: string) => inside(host, `c-${name}`, 'cat /data/file'
 async function normalizedTraces(): Promise<Traces> {
   const traces = await tracesOf(host);
   const text = JSON.stringify({ ...traces, loops: traces.loops.map(() => 'loop') });
-  const id = /"\/openebs\/targets\/([^/"]+)\//.exec(text)?.[1];
+  const id = /"\/openebs\/targets\/([^/"]+)"/.exec(text)?.[1];
   const same = id === undefined ? text : text.replaceAll(id, 'ID');
   return JSON.parse(
     same.replaceAll(/(c-)?life-[a-z]+-\d+/g, '$1NAME').replaceAll(/secret-\d+/g, 'secret-EPOCH'),
