@@ -4,11 +4,11 @@
  * run again, so after a crash the next start begins with the first one.
  */
 import { readdir, rm, rmdir } from 'node:fs/promises';
-import path from 'node:path';
 import { z } from 'zod';
 import type { Ctx } from '../context.js';
 import type { HostPaths } from '../dataplane/host-paths.js';
 import type { RoleContainers } from '../dataplane/roles/role-container.js';
+import { poolMarker } from '../dataplane/store/file/layout.js';
 import type { Engine } from '../docker/engine.js';
 import { readJsonFile, writeFileAtomic } from '../lib/files.js';
 import { failPoint } from '../lib/fail-points.js';
@@ -160,9 +160,11 @@ export function ownFiles(paths: HostPaths): string[] {
 
 /** Keeps pools that still contain files: these files belong to no volume of the cluster. */
 async function removeState(paths: HostPaths): Promise<void> {
-  for (const one of ownFiles(paths)) await rm(one, { recursive: true, force: true });
-  const pools = paths.view(paths.pools);
-  const names = await readdir(pools).catch(() => []);
-  for (const directory of [...names.map((name) => path.join(pools, name)), pools])
-    await rmdir(directory).catch(() => undefined);
+  const ofPools = [paths.poolIds, paths.poolDisks].map(paths.view);
+  for (const one of [...ownFiles(paths), ...ofPools]) await rm(one, { recursive: true, force: true });
+  for (const pool of await readdir(paths.view(paths.pools)).catch(() => [])) {
+    await rm(paths.view(poolMarker(paths, pool))).catch(() => undefined);
+    await rmdir(paths.view(paths.pool(pool))).catch(() => undefined);
+  }
+  await rmdir(paths.view(paths.pools)).catch(() => undefined);
 }
