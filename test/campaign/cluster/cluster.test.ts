@@ -143,7 +143,7 @@ test('a volume can be removed while the plugin of its host is disabled, and its 
   // Disabled in good order: the other hosts know which containers this host has.
   await disablePlugin(a);
   await waitFor('host a has no heartbeat', async () => (await keysBelow('alive')).length === 2);
-  expect(await statesSeenBy(c)).toBe('a away, b alive, c alive self');
+  expect(await statesSeenBy(c)).toBe('a unavailable, b alive, c alive self');
   const lost = await tryOn(c, 'db', 'true');
   expect(lost.stderr).toMatch(
     /its data is on host a, which has been unavailable for \d+ s: bring that host back/,

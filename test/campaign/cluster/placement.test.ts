@@ -55,7 +55,7 @@ afterAll(() => cluster.close());
 /** Lists files and containers of volumes. */
 function leftOn(host: LabHost): Promise<string> {
   return host.shellOk(
-    `ls /var/lib/openebs/pools/default; docker ps -a --format '{{.Names}}' | grep '^openebs-' || true`,
+    `ls /var/lib/openebs/pools/default; docker ps -a --format '{{.Names}}' | grep '^openebs-' | grep -vx openebs-keeper || true`,
   );
 }
 

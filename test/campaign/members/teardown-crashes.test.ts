@@ -154,7 +154,7 @@ test(
   async () => {
     await c.powerOff();
     await waitFor(
-      'host c is reported as away',
+      'host c is reported as unavailable',
       async () => {
         const { nodes } = await admin<NodesMessage>(a, 'GET', '/v1/nodes');
         return nodes.some(({ hostname, state }) => hostname === 'end-c' && state === 'unavailable');
