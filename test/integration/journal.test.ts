@@ -16,6 +16,18 @@ async function emit(engine: FakeEngine, from: number, count: number): Promise<vo
   }
 }
 
+/** Waits until the journal has saved this many records, and has trimmed them. A failure shows its counters. */
+async function untilSaved(journal: Journal, count: number): Promise<void> {
+  const hasSaved = () => {
+    const stats = journal.stats();
+    // If the answer to a write is lost, the next attempt finds the records, and counts them as duplicates.
+    const found = [stats.written + stats.duplicates, stats.records];
+    expect(found, JSON.stringify(stats)).toEqual([count, 300]);
+    return true;
+  };
+  await waitFor(`${String(count)} records are saved`, hasSaved, { timeoutMs: 60_000 });
+}
+
 test('the journal keeps the newest events in etcd, and loses none in an outage of etcd', async () => {
   await using etcd = await startEtcd();
   const engine = await startFakeEngine();
@@ -27,16 +39,13 @@ test('the journal keeps the newest events in etcd, and loses none in an outage o
   try {
     await waitFor('the stream is open', () => engine.streams === 1);
     await emit(engine, 0, 500);
-    await waitFor('all events are written', () => journal.stats().written === 501); // with the gap at the start
+    await untilSaved(journal, 501); // with the gap at the start
     await etcd.stop();
     await emit(engine, 500, 250);
     await waitFor('a write has failed', () => journal.stats().failures > 0);
     await etcd.start();
-    await waitFor(
-      'the other events are written',
-      // An empty queue does not prove this: the last events may still be on their way.
-      () => journal.stats().written === 751 && journal.stats().records === 300,
-    );
+    // An empty queue does not prove this: the last events may still be on their way.
+    await untilSaved(journal, 751);
     const ctx = { log, signal: AbortSignal.timeout(10_000), requestId: 'test' };
     const { entries } = await state.range(ctx, keys.eventsOf('n1'));
     const found = entries.map(({ key, value }) => records.event.decode(key, value));
