@@ -134,9 +134,9 @@ export function createFakeDataPlane(hosting?: World): FakeDataPlane {
 
   const observation = (present: boolean): RoleObservation => ({
     present,
-    generation: present ? 'g' : null,
+    specHash: present ? 'g' : null,
     settings: new Map(),
-    status: present ? { role: 'fake', state: 'ready', error: '', generation: 'g', image: 'i' } : null,
+    status: present ? { role: 'fake', state: 'ready', error: '', specHash: 'g', image: 'i' } : null,
   });
 
   const store = createFakeStore(world, effect);
@@ -162,7 +162,7 @@ export function createFakeDataPlane(hosting?: World): FakeDataPlane {
         backingBytes: world.backing.get(volumeId) ?? null,
         lostAccount: null,
         lastAccount: world.targets.get(volumeId)?.admit?.chapUser ?? null,
-        // The real observation has a generation instead.
+        // The real observation has a hash of it instead.
         fakeSpec: world.targets.get(volumeId),
       } as TargetObservation);
     },

@@ -102,7 +102,7 @@ describe('an etcd of the user', () => {
 });
 
 describe('CLUSTER=none', () => {
-  const absent = { present: false, generation: null, settings: new Map<string, string>(), status: null };
+  const absent = { present: false, specHash: null, settings: new Map<string, string>(), status: null };
 
   it('needs no etcd, and keeps its state after a restart', async () => {
     const observe = () => Promise.resolve(absent);

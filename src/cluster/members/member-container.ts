@@ -45,7 +45,7 @@ export class MemberContainer {
   /** The member needs a restart and waits for its turn. */
   isDue = false;
   #failure: MemberFailure | null = null;
-  /** Image and generation of the container when it was last found working. Saves reading files at each check. */
+  /** Image and spec hash of the container when it was last found working. Saves reading files at each check. */
   #lastWorking = '';
 
   constructor(deps: MemberContainerDeps) {
@@ -120,7 +120,7 @@ export class MemberContainer {
 
   async #noteWorking(ctx: Ctx, status: RoleStatus): Promise<void> {
     const { members, paths, port } = this.#deps;
-    const running = `${status.image} ${status.generation}`;
+    const running = `${status.image} ${status.specHash}`;
     if (running === this.#lastWorking || (status.crashes ?? 0) > 0) return;
     await this.#exclusive(ctx, async () => {
       const workedWith = await this.#setupOf(status);

@@ -69,7 +69,7 @@ export function createIscsiAccess(options: IscsiAccessOptions): Access {
     async attach(ctx, spec) {
       const before = await roles.observe(ctx, initiatorName(spec.volumeId));
       // An iSCSI session cannot change its account or portal, so this first removes an initiator with other values.
-      const isApplied = before.status === null || before.status.generation === before.generation;
+      const isApplied = before.status === null || before.status.specHash === before.specHash;
       if (before.present && !(isApplied && isSameSession(spec, before))) await remove(ctx, spec.volumeId);
       const status = await roles.ensure(ctx, initiatorContainer(options, spec)).catch((reason: unknown) => {
         throw explainMissingDevice(reason);
@@ -135,9 +135,9 @@ async function explainUnfinished(
 }
 
 function deviceOf(observed: RoleObservation): Device {
-  const { present, status, generation } = observed;
+  const { present, status, specHash } = observed;
   const state = status?.state === 'error' ? 'failed' : (status?.state ?? (present ? 'silent' : 'absent'));
-  const isApplied = status?.generation === generation;
+  const isApplied = status?.specHash === specHash;
   return {
     kind: 'iscsi',
     state,

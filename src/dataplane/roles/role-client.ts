@@ -28,8 +28,11 @@ export const SLEEP_MARKER = 'asleep';
 /** Files in the directory that are not secrets. The role creates all of them except the first two. */
 const NOT_SECRETS = new Set(['spec', SLEEP_MARKER, 'callers', 'ctl', 'device', 'peers', 'served', 'writer']);
 
+/** The roles know the hash of their spec under this name. It has nothing to do with the generation of a replica. */
+const HASH_KEY = 'generation';
+
 /** Returns a hash of the spec. A role that reports it has applied exactly this spec. */
-export function generationOf(spec: RoleSpec): string {
+export function specHashOf(spec: RoleSpec): string {
   return createHash('sha256').update(JSON.stringify(spec)).digest('hex').slice(0, 16);
 }
 
@@ -37,8 +40,8 @@ export function generationOf(spec: RoleSpec): string {
  * Returns the content of the file `spec`, without its checksum.
  * @throws `internal` for control characters: the role, which runs as root, would read a value with a line break as two settings
  */
-export function specText(spec: RoleSpec, generation: string): string {
-  const lines = [['generation', generation] as const, ...spec.lines];
+export function specText(spec: RoleSpec, specHash: string): string {
+  const lines = [[HASH_KEY, specHash] as const, ...spec.lines];
   const invalid = lines.find(([key, value]) => !/^[a-z]+$/.test(key) || /\p{Cc}/u.test(value));
   if (invalid)
     throw new AppError(
@@ -55,11 +58,11 @@ export function specText(spec: RoleSpec, generation: string): string {
 export async function writeSpec(
   directory: string,
   spec: RoleSpec,
-  generation: string,
+  specHash: string,
 ): Promise<{ existed: boolean; rewritten: boolean }> {
   const before = await readSpec(directory);
-  if (before?.get('generation') === generation) return { existed: true, rewritten: false };
-  const text = specText(spec, generation);
+  if (before?.get(HASH_KEY) === specHash) return { existed: true, rewritten: false };
+  const text = specText(spec, specHash);
   await mkdir(directory, { recursive: true, mode: 0o700 });
   for (const [file, content] of Object.entries(spec.secrets)) {
     await writeFileAtomic(path.join(directory, file), content);
@@ -70,7 +73,7 @@ export async function writeSpec(
   return { existed: before !== null, rewritten: before !== null };
 }
 
-/** Returns the settings of a spec, or null if there is none. Omits `generation` if the checksum is wrong, so that `writeSpec` replaces the spec. */
+/** Returns the settings of a spec, or null if there is none. Omits its hash if the checksum is wrong, so that `writeSpec` replaces the spec. */
 async function readSpec(directory: string): Promise<Map<string, string> | null> {
   const text = await readText(path.join(directory, 'spec'));
   if (text === null) return null;
@@ -79,7 +82,7 @@ async function readSpec(directory: string): Promise<Map<string, string> | null> 
     lines.map((line) => [line.slice(0, line.indexOf(' ')), line.slice(line.indexOf(' ') + 1)]),
   );
   const body = text.slice(0, text.lastIndexOf('sum '));
-  if (settings.get('sum') !== sumOf(body, await readSecrets(directory))) settings.delete('generation');
+  if (settings.get('sum') !== sumOf(body, await readSecrets(directory))) settings.delete(HASH_KEY);
   settings.delete('sum');
   return settings;
 }
@@ -139,7 +142,7 @@ export function parseRoleName(name: string): { role: 'initiator' | 'target'; vol
 }
 
 /** The status that a role container reports (plugin/roles/Role.pm). */
-const roleStatus = z.looseObject({
+const reportedStatus = z.looseObject({
   role: z.string(),
   state: z.enum(['starting', 'ready', 'draining', 'error']),
   error: z.string(),
@@ -149,7 +152,7 @@ const roleStatus = z.looseObject({
    */
   code: z.string().nullish(),
   /** Hash of the spec that the role has applied. */
-  generation: z.string(),
+  [HASH_KEY]: z.string(),
   /** The image that its container runs. */
   image: z.string(),
   /** Target: names of the logged-in initiators. */
@@ -176,6 +179,10 @@ const roleStatus = z.looseObject({
   /** etcd: the line of its log with the reason for the last crash; null if it gave none. */
   fatal: z.string().nullish(),
 });
+const roleStatus = reportedStatus.transform(({ [HASH_KEY]: specHash, ...status }) => ({
+  ...status,
+  specHash,
+}));
 export type RoleStatus = z.infer<typeof roleStatus>;
 
 /** The target rejects an initiator, because another host with the same node ID uses the volume. */
@@ -287,8 +294,8 @@ function parseStatus(line: string, socketPath: string): RoleStatus {
 export interface RoleObservation {
   /** The role has a directory: it was started, and not removed since. */
   readonly present: boolean;
-  /** The generation of its spec; null if the spec is missing or damaged. */
-  readonly generation: string | null;
+  /** The hash of its spec; null if the spec is missing or damaged. */
+  readonly specHash: string | null;
   /** The settings in its spec; empty if it has none. */
   readonly settings: ReadonlyMap<string, string>;
   /** Null if the role is not running. */
@@ -324,7 +331,7 @@ export function createRoleObserver(paths: HostPaths, forgotten: ReadonlySet<stri
       const settings = await readSpec(directory);
       return {
         present: settings !== null || (await exists(directory)),
-        generation: settings?.get('generation') ?? null,
+        specHash: settings?.get(HASH_KEY) ?? null,
         settings: settings ?? new Map<string, string>(),
         status: settings && (await askRole(ctx, directory, 'status')),
         forgotten: forgotten.has(name),

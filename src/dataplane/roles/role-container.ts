@@ -8,7 +8,7 @@
  *   engine starts and its API does not answer.
  * - The marker of a sleeping role is written before its container stops, and removed after a new one runs. So a role that was
  *   stopped on purpose is never reported as repaired, wherever the plugin is killed.
- * - `generation` is a hash of the rest of the spec. A role that reports it has applied exactly this spec.
+ * - `specHash` is a hash of the rest of the spec. A role that reports it has applied exactly this spec.
  * - Roles of an older image read specs of this version. So a key never changes its meaning, and new settings get new keys.
  */
 import { rm } from 'node:fs/promises';
@@ -31,7 +31,7 @@ import {
   type RoleObserver,
   type RoleStatus,
   createRoleObserver,
-  generationOf,
+  specHashOf,
   type RoleSpec,
   SLEEP_MARKER,
   writeSpec,
@@ -194,20 +194,20 @@ function withSpecDirectory({ container }: RoleContainer, paths: HostPaths): Cont
 
 async function apply(ctx: Ctx, { container, spec }: RoleContainer, paths: HostPaths) {
   const directory = paths.view(paths.container(container.name));
-  const generation = generationOf(spec);
-  const { existed, rewritten } = await writeSpec(directory, spec, generation);
+  const specHash = specHashOf(spec);
+  const { existed, rewritten } = await writeSpec(directory, spec, specHash);
   let status = await askRole(ctx, directory, 'status');
-  if (status && (rewritten || status.generation !== generation)) {
+  if (status && (rewritten || status.specHash !== specHash)) {
     await failPoint('before container reload');
     status = await askRole(ctx, directory, 'reload');
     await failPoint('after container reload');
   }
-  return { status, generation, directory, existed };
+  return { status, specHash, directory, existed };
 }
 
 async function updateSpec(ctx: Ctx, wanted: RoleContainer, paths: HostPaths): Promise<void> {
-  const { status, generation } = await apply(ctx, wanted, paths);
-  if (status !== null && !isReadyAt(status, generation))
+  const { status, specHash } = await apply(ctx, wanted, paths);
+  if (status !== null && !isReadyAt(status, specHash))
     throw notReadyError('unavailable', wanted.container.name, status);
 }
 
@@ -216,7 +216,7 @@ async function ensure(
   wanted: RoleContainer,
   { engine, paths, onRepair }: { engine: Engine; paths: HostPaths; onRepair: OnRepair },
 ): Promise<RoleStatus> {
-  const { generation, directory, existed, ...applied } = await apply(ctx, wanted, paths);
+  const { specHash, directory, existed, ...applied } = await apply(ctx, wanted, paths);
   const marker = path.join(directory, SLEEP_MARKER);
   let { status } = applied;
   for (let goneMs = GONE_MS; ; goneMs *= 2) {
@@ -228,7 +228,7 @@ async function ensure(
     }
     if (wasAsleep) await rm(marker, { force: true });
     starting += 1;
-    status = await waitReady(ctx, directory, generation, goneMs).finally(() => (starting -= 1));
+    status = await waitReady(ctx, directory, specHash, goneMs).finally(() => (starting -= 1));
     if (status) return status;
   }
 }
@@ -269,7 +269,7 @@ async function startContainer(
 async function waitReady(
   ctx: Ctx,
   directory: string,
-  generation: string,
+  specHash: string,
   goneMs: number,
 ): Promise<RoleStatus | null> {
   let last: RoleStatus | null = null;
@@ -281,7 +281,7 @@ async function waitReady(
     const status: RoleStatus | null = await askRole(ctx, directory, command).catch(ignoreAfterAbort(ctx));
     command = nextCommand(status);
     if (status) {
-      if (isReadyAt(status, generation)) return status;
+      if (isReadyAt(status, specHash)) return status;
       last = status;
       answeredAt = performance.now();
       if (status.state === 'error') errorAt = Math.min(errorAt, answeredAt);
@@ -304,8 +304,8 @@ function ignoreAfterAbort({ signal }: Ctx): (reason: unknown) => null {
   };
 }
 
-function isReadyAt(status: RoleStatus, generation: string): boolean {
-  return status.state === 'ready' && status.generation === generation;
+function isReadyAt(status: RoleStatus, specHash: string): boolean {
+  return status.state === 'ready' && status.specHash === specHash;
 }
 
 function notReadyError(code: ErrorCode, name: string, last: RoleStatus | null): AppError {

@@ -1,7 +1,7 @@
 /** Observes a target, and compares it with what it should do. Changes nothing. */
 import type { Ctx } from '../../context.js';
 import {
-  generationOf,
+  specHashOf,
   type RoleObservation,
   type RoleStatus,
   SLEEP_MARKER,
@@ -92,16 +92,16 @@ async function hasSecondWriter(
 export function matchesSpec(
   { drainSeconds }: TargetOptions,
   spec: TargetSpec,
-  { status, generation, settings, mayRest }: TargetObservation & { readonly mayRest: boolean },
+  { status, specHash, settings, mayRest }: TargetObservation & { readonly mayRest: boolean },
 ): boolean {
   const name = servesInitiator(spec) ? settings.get('link') : undefined;
-  const wanted = generationOf(targetRoleSpec(spec, { name }, drainSeconds));
+  const wanted = specHashOf(targetRoleSpec(spec, { name }, drainSeconds));
   const isReady = status?.state === 'ready';
   // A target that fails, for example because its port is taken, can fall asleep too.
   const mayBeDown = spec.isDirect ? status === null : mayRest && !isReady;
-  if (mayBeDown) return generation === wanted;
+  if (mayBeDown) return specHash === wanted;
   // Compares both the spec that the target serves now and the one that it would serve after a restart.
-  return isReady && status.generation === wanted && generation === wanted;
+  return isReady && status.specHash === wanted && specHash === wanted;
 }
 
 /**

@@ -40,7 +40,7 @@ const PORT_ATTEMPTS = 5;
 
 const NO_TARGET: TargetObservation = {
   present: false,
-  generation: null,
+  specHash: null,
   settings: new Map(),
   status: null,
   asleep: 'no',

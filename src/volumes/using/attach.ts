@@ -276,9 +276,9 @@ async function attachWithoutEtcd(ctx: Ctx, deps: VolumeDeps, volume: VolumeRecor
   const { node, records, targets } = deps;
   rejectIfDuplicateNode(deps, volume.name);
   records.rejectIfExclusive(volume);
-  const { generation } = await targets.observe(ctx, replicaOf(volume));
+  const { specHash } = await targets.observe(ctx, replicaOf(volume));
   const last = await targets.readAdmission(volume.id);
-  if (!generation || (last !== null && last.initiatorIqn !== initiatorIqn(node))) return false;
+  if (!specHash || (last !== null && last.initiatorIqn !== initiatorIqn(node))) return false;
   const epoch = Math.max(volume.epoch, last?.epoch ?? 0);
   await records.assume(newAttachmentRecord({ ...volume, epoch }, node));
   ctx.log.warn({ volume: volume.name }, 'etcd is unavailable: volume attached without it');

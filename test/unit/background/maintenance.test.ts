@@ -133,11 +133,11 @@ function start(duplicate: DuplicateNode = { host: null, isChecked: true }): Main
       noteForgotten: (names) => calls.push(`forgotten ${names.join()}`),
       observe: (_ctx, name) => {
         const image = name.endsWith('new') ? 'image' : 'image:older';
-        const status = { role: 'target', state: 'ready' as const, error: '', generation: 'g', image };
+        const status = { role: 'target', state: 'ready' as const, error: '', specHash: 'g', image };
         const answers = !name.endsWith('away');
         return Promise.resolve({
           present: true,
-          generation: 'g',
+          specHash: 'g',
           settings: new Map(),
           status: answers ? status : null,
         });

@@ -83,10 +83,10 @@ function target(name: string, make = ownContainer): Inspected {
 
 function role(state: string | null, initiators: readonly string[] = []): RoleObservation {
   const settings = { volume: 'v1', iqn: 'iqn.v1', address: '192.0.2.7', port: '13260', size: '1024' };
-  const status = { role: 'target', state: state ?? '', error: '', generation: 'g', image: 'i', initiators };
+  const status = { role: 'target', state: state ?? '', error: '', specHash: 'g', image: 'i', initiators };
   return {
     present: true,
-    generation: 'g',
+    specHash: 'g',
     settings: new Map(Object.entries(settings)),
     status: state === null ? null : status,
     // The cast: the status only has the fields that are registered.

@@ -36,9 +36,9 @@ async function diesAt(at: number, operation: () => Promise<unknown>): Promise<bo
 function createStart(root: string) {
   const paths = createHostPaths(root, '/mnt');
   const specs: RoleContainer[] = [];
-  const status = { role: 'etcd', state: 'ready' as const, error: '', generation: 'g', image: 'i' };
+  const status = { role: 'etcd', state: 'ready' as const, error: '', specHash: 'g', image: 'i' };
   const roles = {
-    observe: () => Promise.resolve({ present: true, generation: 'g', settings: new Map(), status }),
+    observe: () => Promise.resolve({ present: true, specHash: 'g', settings: new Map(), status }),
     ensure: (_ctx: Ctx, wanted: RoleContainer) => {
       specs.push(wanted);
       return Promise.resolve(status);

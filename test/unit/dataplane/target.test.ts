@@ -37,7 +37,7 @@ function start(current = false, served: string | null = null) {
   let written: string | null = null;
   const write = ({ spec }: RoleContainer) => {
     written = spec.lines.map(([key, value]) => `${key} ${value}\n`).join('');
-    return Promise.resolve({ role: 'target', state: 'ready', error: '', generation: '' });
+    return Promise.resolve({ role: 'target', state: 'ready', error: '', specHash: '' });
   };
   const roles = {
     ensure: (_ctx: Ctx, wanted: RoleContainer) => write(wanted),
@@ -113,10 +113,10 @@ it.each([
 ])(
   'a target can be recreated: $renewable (image: $image, unknown to the engine: $forgotten)',
   ({ renewable, forgotten, backingBytes, ...rest }) => {
-    const status = { role: 'target', state: 'ready' as const, error: '', generation: 'g', ...rest };
+    const status = { role: 'target', state: 'ready' as const, error: '', specHash: 'g', ...rest };
     const observed = {
       present: true,
-      generation: 'g',
+      specHash: 'g',
       settings: new Map<string, string>(),
       status,
       lostAccount: null,
@@ -128,8 +128,8 @@ it.each([
 );
 
 it('a target with another file than the pool is recreated at once', () => {
-  const status = { role: 'target', state: 'error' as const, error: '', generation: 'g', image: 'image' };
-  const observed = { present: true, generation: 'g', settings: new Map<string, string>(), status };
+  const status = { role: 'target', state: 'error' as const, error: '', specHash: 'g', image: 'image' };
+  const observed = { present: true, specHash: 'g', settings: new Map<string, string>(), status };
   const file = {
     backingBytes: 1,
     hasOtherFile: true,

@@ -43,7 +43,7 @@ async function targetWith(env: Record<string, string>): Promise<RoleContainer | 
   const parts = {
     config: parseConfig(env),
     roles: {
-      observe: () => Promise.resolve({ present: false, generation: null, settings: new Map(), status: null }),
+      observe: () => Promise.resolve({ present: false, specHash: null, settings: new Map(), status: null }),
       readRoleFile: () => Promise.resolve(null),
       ensure: (_ctx: Ctx, wanted: RoleContainer) => Promise.resolve(started.push(wanted)),
     },

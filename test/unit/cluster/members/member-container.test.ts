@@ -63,11 +63,11 @@ function run(turn: Turn, ca = certificates.ca, address = '10.0.0.1'): Promise<bo
 }
 
 function options(advertise: string | null): EtcdContainerOptions {
-  const status = () => ({ role: 'etcd', state, error: '', generation: 'g', image, ...crash });
+  const status = () => ({ role: 'etcd', state, error: '', specHash: 'g', image, ...crash });
   const roles: Pick<RoleContainers, 'observe' | 'ensure' | 'recreate' | 'readRoleFile'> = {
     readRoleFile: (_name, file) => Promise.resolve(asked.at(-1)?.spec.secrets[file] ?? null),
     observe: () =>
-      Promise.resolve({ present: true, generation: 'g', settings: new Map(), status: status(), forgotten }),
+      Promise.resolve({ present: true, specHash: 'g', settings: new Map(), status: status(), forgotten }),
     ensure: (_ctx, wanted) => {
       asked.push(wanted);
       return failing ? Promise.reject(failing) : Promise.resolve(status());

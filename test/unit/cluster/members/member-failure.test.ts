@@ -13,7 +13,7 @@ const crashed = (fatal: string | null, more: Partial<RoleStatus> = {}): RoleStat
   role: 'etcd',
   state: 'error',
   error,
-  generation: 'g',
+  specHash: 'g',
   image: 'i',
   crashes: 3,
   fatal,

@@ -4,7 +4,7 @@ import type { DeviceSpec } from '../../../../src/dataplane/access/access.js';
 import { createIscsiAccess } from '../../../../src/dataplane/access/iscsi-access.js';
 import type { RoleStatus } from '../../../../src/dataplane/roles/role-client.js';
 import type { RoleContainers } from '../../../../src/dataplane/roles/role-container.js';
-import { generationOf } from '../../../../src/dataplane/roles/role-client.js';
+import { specHashOf } from '../../../../src/dataplane/roles/role-client.js';
 import { AppError } from '../../../../src/errors.js';
 import { createLog } from '../../../../src/log.js';
 import { defaultOptions } from '../../../fakes/volume.js';
@@ -25,14 +25,14 @@ const spec = (epoch: number, port = 13_260): DeviceSpec => ({
 
 /** A host with at most one initiator container, whose device may be mounted. */
 function fakeHost() {
-  let running: { generation: string; settings: Map<string, string>; status: RoleStatus } | null = null;
+  let running: { specHash: string; settings: Map<string, string>; status: RoleStatus } | null = null;
   const host = {
     held: false,
     busy: false,
     heldFor: 0,
     failing: null as AppError | null,
     answers: true,
-    /** Generation of the initiator's spec on disk, if the initiator has not applied that spec. */
+    /** Hash of the initiator's spec on disk, if the initiator has not applied that spec. */
     written: null as string | null,
     calls: [] as string[],
   };
@@ -42,7 +42,7 @@ function fakeHost() {
     observe: () =>
       Promise.resolve({
         present: running !== null,
-        generation: host.written ?? running?.generation ?? null,
+        specHash: host.written ?? running?.specHash ?? null,
         settings: running?.settings ?? new Map(),
         status: host.answers ? (running?.status ?? null) : null,
       }),
@@ -50,16 +50,16 @@ function fakeHost() {
     updateSpec: () => Promise.reject(new Error('not asked for')),
     ensure: (_ctx, wanted) => {
       host.calls.push('ensure');
-      const generation = generationOf(wanted.spec);
+      const specHash = specHashOf(wanted.spec);
       const status = {
         role: 'initiator',
         image: 'i',
         state: 'ready',
         error: '',
-        generation,
+        specHash,
         device: '/dev/loop9001',
       } as const;
-      running = { generation, settings: new Map(wanted.spec.lines), status };
+      running = { specHash, settings: new Map(wanted.spec.lines), status };
       return Promise.resolve(status);
     },
     recreate: () =>

@@ -38,13 +38,13 @@ const watch = (sureMs: number) =>
             role: 'any',
             state: 'ready' as const,
             error: '',
-            generation: 'g',
+            specHash: 'g',
             image: 'i',
             device,
           };
           return Promise.resolve({
             present: true,
-            generation: 'g',
+            specHash: 'g',
             settings: new Map(),
             status: device === undefined ? null : status,
           });

@@ -15,11 +15,7 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import type { Ctx } from '../../../../src/context.js';
 import { createHostPaths } from '../../../../src/dataplane/host-paths.js';
 import { createRoleContainers, type RoleContainer } from '../../../../src/dataplane/roles/role-container.js';
-import {
-  generationOf,
-  PortTakenError,
-  SameNodeIdError,
-} from '../../../../src/dataplane/roles/role-client.js';
+import { specHashOf, PortTakenError, SameNodeIdError } from '../../../../src/dataplane/roles/role-client.js';
 import type { Engine } from '../../../../src/docker/engine.js';
 import { AppError } from '../../../../src/errors.js';
 import { createLog } from '../../../../src/log.js';
@@ -168,7 +164,7 @@ describe('a role', () => {
   it('starts after its spec and secrets are in files that only root can read', async () => {
     const { engine, started } = runningEngine();
     const status = await over(engine).ensure(ctx, wanted(1));
-    expect(status).toMatchObject({ state: 'ready', generation: generationOf(wanted(1).spec) });
+    expect(status).toMatchObject({ state: 'ready', specHash: specHashOf(wanted(1).spec) });
     expect(started).toMatchObject([
       { name: NAME, binds: [{ source: `/var/lib/openebs/containers/${NAME}`, target: '/spec' }] },
     ]);
@@ -191,7 +187,7 @@ describe('a role', () => {
     const { engine, role } = runningEngine();
     await over(engine).ensure(ctx, wanted(1));
     const status = await over({}).ensure(ctx, wanted(2));
-    expect(status.generation).toBe(generationOf(wanted(2).spec));
+    expect(status.specHash).toBe(specHashOf(wanted(2).spec));
     expect(role.commands).toContain('reload');
     expect(readdirSync(directory()).sort()).toEqual(['ctl', 'secret-2', 'spec']);
   });
@@ -207,12 +203,12 @@ describe('a role', () => {
     const whole = readFileSync(join(directory(), file), 'utf8');
     writeFileSync(join(directory(), file), damage(whole));
     expect(readFileSync(join(directory(), file), 'utf8')).not.toBe(whole);
-    expect((await over({}).observe(ctx, NAME)).generation).toBeNull();
+    expect((await over({}).observe(ctx, NAME)).specHash).toBeNull();
     role.commands.length = 0;
     await over({}).ensure(ctx, wanted(1));
     expect(role.commands).toContain('reload');
     expect(readFileSync(join(directory(), file), 'utf8')).toBe(whole);
-    expect((await over({}).observe(ctx, NAME)).generation).toBe(generationOf(wanted(1).spec));
+    expect((await over({}).observe(ctx, NAME)).specHash).toBe(specHashOf(wanted(1).spec));
   });
 
   it('is not ready until it has applied the spec', async () => {
@@ -344,21 +340,21 @@ describe('a role', () => {
     const { engine, role } = runningEngine();
     expect(await over({}).observe(ctx, NAME)).toEqual({
       present: false,
-      generation: null,
+      specHash: null,
       settings: new Map(),
       status: null,
       forgotten: false,
     });
     await over(engine).ensure(ctx, wanted(1));
-    const generation = generationOf(wanted(1).spec);
+    const specHash = specHashOf(wanted(1).spec);
     expect(await over({}).observe(ctx, NAME)).toMatchObject({
       present: true,
-      generation,
-      settings: new Map([['generation', generation], ...wanted(1).spec.lines]),
-      status: { generation },
+      specHash,
+      settings: new Map([['generation', specHash], ...wanted(1).spec.lines]),
+      status: { specHash },
     });
     await role.stop();
-    expect(await over({}).observe(ctx, NAME)).toMatchObject({ present: true, generation, status: null });
+    expect(await over({}).observe(ctx, NAME)).toMatchObject({ present: true, specHash, status: null });
   });
 
   it('is recreated from another image, which does not count as a repair', async () => {
