@@ -240,6 +240,8 @@ export const records = {
     ...fixedOptions,
     /** The size that the user has asked for. */
     wantedBytes,
+    /** The data has grown at least once, so the volume was created with a smaller size. */
+    hasGrown: z.boolean().optional(),
     /** Why the last growth was given up, or why the file system cannot grow now. */
     growthFailure: z.string().optional(),
     /** The host that uses the volume cannot grow its file system while it is mounted. */

@@ -44,7 +44,7 @@ export function withGrownReplica(volume: VolumeRecord, sizeBytes: number, genera
   const before = activeReplica(volume);
   if (sizeBytes <= before.sizeBytes) return volume;
   const grown = { sizeBytes, fileSystemBytes: fileSystemBytesOf(volume), generation };
-  return withActiveReplica(withWantedSize(volume, sizeBytes), grown);
+  return { ...withActiveReplica(withWantedSize(volume, sizeBytes), grown), hasGrown: true };
 }
 
 /** Takes back a size that the pool has refused, unless somebody has asked for another one meanwhile. */

@@ -88,7 +88,7 @@ async function begin(
 /** A volume that has grown still matches the smaller size with which it was created, for example in a Compose file. */
 function differenceTo(existing: VolumeRecord, spec: VolumeSpec): string | undefined {
   const { wantedBytes } = existing;
-  const hasGrown = activeReplica(existing).generation > 1 || mustReplicaGrow(existing);
+  const hasGrown = existing.hasGrown === true || mustReplicaGrow(existing);
   const sizeBytes = hasGrown ? Math.min(wantedBytes, spec.sizeBytes) : wantedBytes;
   return describeDifference({ ...optionsOf(existing), sizeBytes }, spec);
 }

@@ -6,6 +6,7 @@ import { keys } from '../../../src/state/keys.js';
 import { type OperationRecord, records } from '../../../src/state/records.js';
 import type { State } from '../../../src/state/state.js';
 import type { VolumeDeps } from '../../../src/volumes/deps.js';
+import { withActiveReplica } from '../../../src/volumes/records/volume.js';
 import { createMemoryState } from '../../fakes/memory-state.js';
 import { createVolumeHost, ctx, type VolumeHost, type VolumeProcess } from '../../fakes/volume-host.js';
 
@@ -15,6 +16,7 @@ let memory: State;
 let hosts: Record<'one' | 'two', VolumeHost>;
 let one: VolumeProcess;
 let two: VolumeProcess;
+let depsOfOne: VolumeDeps;
 let depsOfTwo: VolumeDeps;
 let unavailableMs: number;
 
@@ -31,16 +33,13 @@ beforeEach(async () => {
   const hostOf = (node: string) =>
     createVolumeHost('auto', { node, memory, unavailableMs: () => unavailableMs });
   hosts = { one: hostOf('one'), two: hostOf('two') };
-  hosts.one.kinds = (deps) => [
-    resizeKind({
-      ...deps,
-      upkeep: {
-        followGrowth: (name) => {
-          one.upkeep.followGrowth(name);
-        },
-      },
-    }),
-  ];
+  hosts.one.kinds = (deps) => {
+    depsOfOne = deps;
+    const followGrowth = (name: string) => {
+      one.upkeep.followGrowth(name);
+    };
+    return [resizeKind({ ...deps, upkeep: { followGrowth } })];
+  };
   hosts.two.kinds = (deps) => {
     depsOfTwo = deps;
     return [];
@@ -107,6 +106,20 @@ it('says that an ext4 in use grows at its next mount, and grows it when it is re
   await one.call(() => one.service.unmount(ctx, 'db', 'a'));
   expect(await resize('2G')).toMatchObject({ state: 'succeeded', remark: '' });
   expect(sizes()).toEqual([2, 2]);
+});
+
+it('a repeated create accepts a smaller size after a growth, but not after another change of the data', async () => {
+  const createSmaller = () => one.call(() => one.service.create(ctx, 'db', { size: '500M' }));
+  await createUnused();
+  const volume = (await depsOfTwo.records.fetch(ctx, 'db'))!;
+  hosts.one.plane.world.generations.set(volume.id, 2);
+  await depsOfTwo.records.change(ctx, volume, (now) => withActiveReplica(now, { generation: 2 }));
+  await expect
+    .poll(() => depsOfOne.records.volume('db')?.replicas[0].generation, { timeout: 20_000 })
+    .toBe(2);
+  await expect(createSmaller()).rejects.toThrow('already exists with other options');
+  await resize('2G');
+  await createSmaller();
 });
 
 it('refuses a wrong request, and changes nothing', async () => {
