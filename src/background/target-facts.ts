@@ -1,7 +1,7 @@
 /** Tells the policies of the registrator the state of each target. */
 import { type Ctx, withDeadline } from '../context.js';
 import type { RoleContainers } from '../dataplane/roles/role-container.js';
-import type { RoleObservation } from '../dataplane/roles/role-client.js';
+import type { RoleObservation } from '../dataplane/roles/role-directory.js';
 import type { EngineObjects, Inspected } from '../docker/objects.js';
 import { hostPort } from '../lib/addresses.js';
 import { isOwnContainer, labelsOf, NAME_LABEL, ROLE_LABEL } from '../lib/container-labels.js';

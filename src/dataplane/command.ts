@@ -1,15 +1,19 @@
+/** Runs other programs, and turns their failures into errors. */
 import { type ChildProcess, execFile } from 'node:child_process';
+import { open } from 'node:fs/promises';
 import { promisify } from 'node:util';
 import type { Ctx } from '../context.js';
 import { AppError } from '../errors.js';
-import { sleep } from '../lib/sleep.js';
+import { sleep, unlessAborted } from '../lib/sleep.js';
 
+/** The exit code and the output of a program. */
 export interface CommandResult {
   readonly code: number;
   readonly stdout: string;
   readonly stderr: string;
 }
 
+/** How `runCommand` runs a program. */
 export interface CommandOptions {
   /** Infinity: no limit. */
   readonly timeoutMs?: number;
@@ -81,4 +85,89 @@ export function mustSucceed(program: string, result: CommandResult): void {
   if (result.code === 0) return;
   const lastLines = (result.stderr.trim() || result.stdout.trim()).split('\n').slice(-3).join('; ');
   throw new AppError('internal', `${program} failed (exit ${String(result.code)}): ${lastLines}`);
+}
+
+/** How the C library words these error numbers. The plugin's image has no other language. */
+const ERRNO_TEXTS = {
+  EBUSY: 'resource busy',
+  EFBIG: 'File too large',
+  EIO: 'Input/output error',
+  ENOSPC: 'No space left',
+} as const;
+
+/** True if a program has failed with this error number. Exit codes do not tell it, so this looks for the system's text. */
+export function reportsErrno(reason: unknown, errno: keyof typeof ERRNO_TEXTS): boolean {
+  return AppError.from(reason).message.includes(ERRNO_TEXTS[errno]);
+}
+
+const LONGEST_MS = 24 * 60 * 60_000;
+
+/** One or several programs that work on a device. */
+export type LongWork = (ctx: Ctx) => Promise<CommandResult>;
+
+/** Returns the work of one program without a time limit. */
+export function longCommand(program: string, args: readonly string[]): LongWork {
+  return (ctx) => runCommand(ctx, program, args, { timeoutMs: Infinity });
+}
+
+/** Keeps the device open between two programs, so that no other volume can get its name. */
+async function whileOpen(ctx: Ctx, device: string, work: LongWork): Promise<CommandResult> {
+  const handle = await open(device, 'r');
+  try {
+    return await work({ ...ctx, signal: AbortSignal.timeout(LONGEST_MS) });
+  } finally {
+    await handle.close();
+  }
+}
+
+/**
+ * Runs programs that must not be interrupted, even if they take longer than a mount may take. After the caller's timeout, the
+ * program continues, and later callers wait for it. The program opens the device exclusively, which prevents a detach.
+ */
+export class LongCommands {
+  readonly #activity: string;
+  /** Device -> the program that runs on it. */
+  readonly #running = new Map<string, Promise<CommandResult>>();
+
+  /** @param activity completes the sentence "the file system on DEVICE ..." */
+  constructor(activity: string) {
+    this.#activity = activity;
+  }
+
+  isRunning(device: string): boolean {
+    return this.#running.has(device);
+  }
+
+  /**
+   * Runs the program, or waits for the one that already runs on the device.
+   * @throws `unavailable` if it needs more time than the caller has
+   */
+  run(ctx: Ctx, device: string, work: LongWork): Promise<CommandResult> {
+    let result = this.#running.get(device);
+    if (!result) {
+      result = whileOpen(ctx, device, work).finally(() => {
+        this.#running.delete(device);
+      });
+      this.#running.set(device, result);
+    }
+    return this.#untilAborted(ctx, device, result);
+  }
+
+  /** Waits until no program runs on the device. @throws `unavailable` like `run` */
+  async wait(ctx: Ctx, device: string): Promise<void> {
+    // Ignores a failure: `run` reports it to its own caller.
+    const ended = this.#running.get(device)?.catch(() => undefined);
+    if (ended) await this.#untilAborted(ctx, device, ended);
+  }
+
+  async #untilAborted<T>({ signal }: Ctx, device: string, result: Promise<T>): Promise<T> {
+    return unlessAborted(result, signal).catch((reason: unknown) => {
+      if (!signal.aborted) throw reason;
+      throw new AppError(
+        'unavailable',
+        `the file system on ${device} ${this.#activity}, which takes longer than the time limit of a mount: the work ` +
+          'continues in the background; start the container again later',
+      );
+    });
+  }
 }

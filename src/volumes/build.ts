@@ -7,9 +7,9 @@ import { createCombinedAccess, isDeviceInUse } from '../dataplane/access/access.
 import { readActivities } from '../dataplane/access/activity.js';
 import { createDirectAccess } from '../dataplane/access/direct-access.js';
 import { createIscsiAccess } from '../dataplane/access/iscsi-access.js';
+import { followUserRemap } from '../dataplane/file-systems/data-directory.js';
 import { createFileSystems, type FileSystems } from '../dataplane/file-systems/file-systems.js';
 import { createGrower } from '../dataplane/file-systems/grower.js';
-import { followUserRemap } from '../dataplane/file-systems/user-remap.js';
 import { followHostMounts } from '../dataplane/mounts/host-mounts.js';
 import { createMounter } from '../dataplane/mounts/mounter.js';
 import type { RoleContainers } from '../dataplane/roles/role-container.js';

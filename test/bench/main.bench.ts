@@ -5,7 +5,7 @@
 import { readFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { writeSpec } from '../../src/dataplane/roles/role-client.js';
+import { writeSpec } from '../../src/dataplane/roles/role-directory.js';
 import { execOk, waitFor } from '../support/exec.js';
 import type { LabHost } from '../support/lab.js';
 import {

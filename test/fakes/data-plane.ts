@@ -6,7 +6,8 @@
 import type { FileSystems } from '../../src/dataplane/file-systems/file-systems.js';
 import type { Grower } from '../../src/dataplane/file-systems/grower.js';
 import type { Access, Device, DeviceSpec } from '../../src/dataplane/access/access.js';
-import { type RoleObservation, PortTakenError } from '../../src/dataplane/roles/role-client.js';
+import { PortTakenError } from '../../src/dataplane/roles/role-client.js';
+import type { RoleObservation } from '../../src/dataplane/roles/role-directory.js';
 import type { FileProtection } from '../../src/dataplane/store/file/file-protection.js';
 import type { Store } from '../../src/dataplane/store/store.js';
 import type { Targets, TargetObservation, TargetSpec } from '../../src/dataplane/targets/targets.js';

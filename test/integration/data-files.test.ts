@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import type { FileSystem } from '../../src/config/values.js';
 import type { Ctx } from '../../src/context.js';
-import { makeBeforeFirstMount } from '../../src/dataplane/file-systems/tools.js';
+import { makeBeforeFirstMount } from '../../src/dataplane/file-systems/mkfs.js';
 import { createHostPaths, type HostPaths } from '../../src/dataplane/host-paths.js';
 import { createFileStore } from '../../src/dataplane/store/file/file-store.js';
 import { backingFile } from '../../src/dataplane/store/file/layout.js';

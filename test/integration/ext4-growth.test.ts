@@ -6,14 +6,14 @@ import { writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
-import { createFileSystemTools } from '../../src/dataplane/file-systems/tools.js';
+import { createExt4Tools } from '../../src/dataplane/file-systems/ext4.js';
 import { ctx } from '../fakes/volume-host.js';
 
 const MIB = 2 ** 20;
 const [BEFORE, AFTER] = [64 * MIB, 1024 * MIB];
 const content = randomBytes(MIB / 4);
 const run = (program: string, ...args: string[]) => execFileSync(program, args, { stdio: 'pipe' });
-const tools = createFileSystemTools({
+const tools = createExt4Tools({
   readHead: (_ctx, file) => Promise.resolve(run('head', '-c', '4096', file)),
 });
 

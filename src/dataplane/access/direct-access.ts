@@ -9,6 +9,7 @@ import path from 'node:path';
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { sleep } from '../../lib/sleep.js';
+import { reportsErrno } from '../command.js';
 import { CannotOpenError, type Mounter, type OpenDevice } from '../mounts/mounter.js';
 import { releaseFile, holdFile, isBackingFile } from '../store/file/identity.js';
 import { backingFile } from '../store/file/layout.js';
@@ -210,7 +211,7 @@ function explainFailure(reason: unknown, volume: string, hostFile: string): AppE
     );
   if (!(failure instanceof CannotOpenError)) return failure;
   const { why } = failure;
-  const remedy = why.includes('Input/output error')
+  const remedy = reportsErrno(failure, 'EIO')
     ? ": its pool's file system has failed, and has to be repaired"
     : '';
   const text = `the volume's backing file ${hostFile} cannot be opened for writing: ${why}${remedy}`;

@@ -9,8 +9,13 @@ import { AppError } from '../../errors.js';
 import { sleep } from '../../lib/sleep.js';
 import { runCommand } from '../command.js';
 import type { Mounter } from '../mounts/mounter.js';
-import { initiatorName, parseRoleName, type RoleObservation } from '../roles/role-client.js';
-import type { RoleContainer, RoleContainers } from '../roles/role-container.js';
+import {
+  type RoleContainer,
+  type RoleContainers,
+  initiatorName,
+  parseRoleName,
+} from '../roles/role-container.js';
+import type { RoleObservation } from '../roles/role-directory.js';
 import {
   type Access,
   type DetachOptions,

@@ -8,7 +8,7 @@ import { type FileHandle, lstat, open, readdir, readFile, rename, statfs } from 
 import path from 'node:path';
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
-import { mustRun } from '../command.js';
+import { mustRun, reportsErrno } from '../command.js';
 import type { MountEntry } from '../mounts/mount-info.js';
 import { ext4BlocksForRoot, writeSetting } from '../sysfs.js';
 
@@ -129,7 +129,7 @@ async function grow(ctx: Ctx, handle: FileHandle, from: number, to: number): Pro
       end = Math.max(end, Math.min(to, blocks * 512));
       await handle.truncate(end);
       step = Math.floor(length / 2);
-      if (step < MIN_STEP_BYTES || !AppError.from(reason).message.includes('No space left')) throw reason;
+      if (step < MIN_STEP_BYTES || !reportsErrno(reason, 'ENOSPC')) throw reason;
     }
   }
 }

@@ -1,11 +1,5 @@
-/**
- * Detects, creates, checks, mounts and unmounts the file systems on attached devices.
- *
- * Containers get the directory `data` of the file system, not its root. The root of an ext4 contains lost+found, so it is never
- * empty: databases that require an empty directory fail there, and Docker does not copy the image's files into the volume.
- */
-import { constants } from 'node:fs';
-import { lstat, mkdir, open, opendir, readFile, rename, rmdir } from 'node:fs/promises';
+/** Mounts, observes and unmounts the file systems on attached devices. */
+import { lstat, mkdir, open, readFile, rmdir } from 'node:fs/promises';
 import path from 'node:path';
 import type { FileSystem } from '../../config/values.js';
 import type { Ctx } from '../../context.js';
@@ -15,19 +9,23 @@ import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import { onDisk } from '../../lib/on-disk.js';
 import { unlessAborted } from '../../lib/sleep.js';
 import type { Owner } from '../../lib/user-remap.js';
-import type { DirectoryOption, VolumeOptions, VolumeSpec } from '../../volume-options/options.js';
+import type { VolumeOptions } from '../../volume-options/options.js';
 import { isDeviceInUse, sequenceOf } from '../access/access.js';
+import { reportsErrno } from '../command.js';
 import { type MountEntry, readMounts } from '../mounts/mount-info.js';
 import { DATA_DIRECTORY, makeMountpoint } from '../mounts/mountpoints.js';
 import type { Mounter as AnyMounter } from '../mounts/mounter.js';
 import { limitUnwritten, makeBalloon, type Measured, measureSpace, resizeBalloon } from './balloon.js';
 import {
-  type BeforeRepair,
-  createFileSystemTools,
-  type FileSystemTools,
-  makeBeforeFirstMount,
-} from './tools.js';
-import type { OwnerOnHost } from './user-remap.js';
+  type RootOwner,
+  type OwnerOnHost,
+  isEmptyDirectory,
+  restoreOwner,
+  hasData,
+  makeData,
+} from './data-directory.js';
+import { type Ext4Tools, createExt4Tools, type BeforeRepair } from './ext4.js';
+import { type Formatter, makeBeforeFirstMount, createFormatter } from './mkfs.js';
 
 type Mounter = Omit<AnyMounter, 'guard' | 'letKeeperWrite' | 'connectWatcher'>;
 
@@ -61,7 +59,7 @@ function mountOptions({ fs, mountOptions: given, provision }: VolumeOptions): st
 }
 
 /** The file systems of this host's volumes. */
-export interface FileSystems extends Omit<FileSystemTools, 'check'> {
+export interface FileSystems extends Formatter, Omit<Ext4Tools, 'check'> {
   readonly makeBeforeFirstMount: typeof makeBeforeFirstMount;
   /** Checks and mounts a file system, and creates the directory for containers if it is missing. */
   readonly mount: (ctx: Ctx, request: MountRequest) => Promise<void>;
@@ -101,11 +99,12 @@ export function createFileSystems(
   mounter: Mounter,
   onHost: OwnerOnHost = (owner: Owner) => Promise.resolve(owner),
 ): FileSystems {
-  const { check, ...maker } = createFileSystemTools(mounter);
+  const { check, ...ext4 } = createExt4Tools(mounter);
   /** By mountpoint. An unmount would fail while a resize has the balloon file open. */
   const locks = new KeyedMutex();
   return {
-    ...maker,
+    ...createFormatter(mounter),
+    ...ext4,
     makeBeforeFirstMount,
     async mount(ctx: Ctx, request: MountRequest): Promise<void> {
       if (request.volume.fs === 'ext4') await check(ctx, request.device, request.beforeRepair);
@@ -180,9 +179,8 @@ async function unmount(ctx: Ctx, mounter: Mounter, mountpoint: string): Promise<
   for (let entry = await entryOf(mountpoint); entry; entry = await entryOf(mountpoint)) {
     const { source } = entry;
     await mounter.unmount(ctx, { device: source, directory: mountpoint }).catch((reason: unknown) => {
+      if (!reportsErrno(reason, 'EBUSY')) throw reason;
       const { code, message } = AppError.from(reason);
-      // The mounter passes on the system's text for EBUSY.
-      if (!message.includes('resource busy')) throw reason;
       const remedy = `a program on this host uses files of the volume: find it with "fuser -vm ${source}", and stop it`;
       throw new AppError(code, `${message}: ${remedy}`, { cause: reason });
     });
@@ -280,87 +278,5 @@ async function observeData(mountpoint: string): Promise<'present' | 'missing' | 
       if (code === 'EIO') return 'shut down';
       return code === 'ENOENT' ? 'missing' : 'present';
     },
-  );
-}
-
-/** Owner and permissions of `data`. volumes/using/kept-owners.ts decides when they are set again. */
-type RootOwner = Pick<VolumeSpec, DirectoryOption | 'given'>;
-
-const DIRECTORY = constants.O_RDONLY | constants.O_DIRECTORY | constants.O_NOFOLLOW;
-
-/** Sets the owner before the directory gets its final name, so that a crash never leaves `data` with the wrong owner. */
-async function makeData(data: string, owner: RootOwner): Promise<void> {
-  const unfinished = `${data}.new`;
-  await mkdir(unfinished, { mode: 0o700 }).catch((reason: unknown) => {
-    // An interrupted attempt may have created the directory.
-    if ((reason as NodeJS.ErrnoException).code !== 'EEXIST') throw reason;
-  });
-  await setOwner(unfinished, owner);
-  await rename(unfinished, data);
-}
-
-/** Sets the values again that the user gave as options, if they have changed and `isReplaced` says that Docker did it. */
-export async function restoreOwner(
-  data: string,
-  owner: RootOwner,
-  isReplaced: () => Promise<boolean>,
-): Promise<void> {
-  const now = await lstat(data);
-  const wanted = withGiven(now, owner);
-  const isSame = now.uid === wanted.uid && now.gid === wanted.gid && (now.mode & 0o7777) === wanted.mode;
-  if (!isSame && (await isReplaced())) await setOwner(data, wanted);
-}
-
-function withGiven({ uid, gid, mode }: RootOwner, owner: RootOwner): RootOwner {
-  const isGiven = (name: DirectoryOption) => owner.given?.includes(name) === true;
-  return {
-    uid: isGiven('uid') ? owner.uid : uid,
-    gid: isGiven('gid') ? owner.gid : gid,
-    mode: isGiven('mode') ? owner.mode : mode & 0o7777,
-  };
-}
-
-/** Returns true if the directory has no entries. It reads only the first one. */
-export async function isEmptyDirectory(directory: string): Promise<boolean> {
-  const entries = await opendir(directory);
-  try {
-    return (await entries.read()) === null;
-  } finally {
-    await entries.close();
-  }
-}
-
-async function setOwner(directory: string, { uid, gid, mode }: RootOwner): Promise<void> {
-  const handle = await open(directory, DIRECTORY).catch((reason: unknown) => {
-    const { code = '' } = reason as NodeJS.ErrnoException;
-    throw ['ENOTDIR', 'ELOOP'].includes(code)
-      ? notADirectory(directory, reason)
-      : AppError.from(reason, 'unavailable', `cannot open ${directory}`);
-  });
-  try {
-    await handle.chown(uid, gid);
-    await handle.chmod(mode);
-  } finally {
-    await handle.close();
-  }
-}
-
-/** Does not follow links: the disk image may come from an untrusted source, and a link could expose a directory of the host. */
-async function hasData(data: string): Promise<boolean> {
-  const found = await lstat(data).catch((reason: unknown) => {
-    if ((reason as NodeJS.ErrnoException).code === 'ENOENT') return null;
-    throw AppError.from(reason, 'unavailable', `cannot read ${data}`);
-  });
-  if (found === null) return false;
-  if (found.isDirectory()) return true;
-  throw notADirectory(data);
-}
-
-function notADirectory(file: string, cause?: unknown): AppError {
-  return new AppError(
-    'conflict',
-    `"${path.basename(file)}" in the root directory of the volume's file system is not a directory: another program has replaced it. ` +
-      'The plugin does not mount this volume. Stop all containers that use the volume, then inspect its file system',
-    { cause },
   );
 }

@@ -1,7 +1,7 @@
 /** Decides whether a file system can follow its data to a new size. Ask before the data grows, because that cannot be undone. */
 import { AppError } from '../../errors.js';
 import { formatSize } from '../../lib/size.js';
-import { isExt4, rejectUnsafeSize } from './ext4-growth.js';
+import { isExt4, rejectUnsafeSize } from './ext4.js';
 
 /** Offsets in the superblock of xfs (struct xfs_dsb). */
 const XFS_BLOCK_BYTES = 4;

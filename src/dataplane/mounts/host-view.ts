@@ -16,16 +16,18 @@ import { unlessMissing } from '../../lib/files.js';
 import { mustSucceed, runCommand } from '../command.js';
 import { makeDirectory } from '../directories.js';
 import type { HostPaths } from '../host-paths.js';
-import { type MountEntry, parseMountInfo, readMounts } from './mount-info.js';
 import {
-  compareTrees,
-  contains,
+  type MountEntry,
+  parseMountInfo,
+  readMounts,
   type MountDifference,
   mountpointsIn,
+  contains,
   type MountTree,
-  placeIn,
+  compareTrees,
   placesOf,
-} from './mount-tree.js';
+  placeIn,
+} from './mount-info.js';
 
 export interface HostViewDeps {
   readonly paths: HostPaths;

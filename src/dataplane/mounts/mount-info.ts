@@ -1,4 +1,6 @@
+/** The mounts of a namespace: reads them, finds the disk that a path is on, and compares that with another namespace. */
 import { readFile } from 'node:fs/promises';
+import path from 'node:path';
 
 /** One line of /proc/self/mountinfo (proc(5)). */
 export interface MountEntry {
@@ -52,4 +54,75 @@ function parseLine(line: string): MountEntry {
 /** The kernel writes space, tab, newline and backslash as octal numbers. */
 function unescape(field: string): string {
   return field.replace(/\\([0-7]{3})/g, (_, octal: string) => String.fromCharCode(parseInt(octal, 8)));
+}
+
+/** A directory, and the mounts of the namespace in which it has this path. */
+export interface MountTree {
+  readonly directory: string;
+  readonly mounts: readonly MountEntry[];
+}
+
+/** A path at which two trees show different disks. */
+export interface MountDifference {
+  /** Relative to the directories of the trees; empty for these themselves. */
+  readonly at: string;
+  /** The copy has a mount there that the original does not have any more. Otherwise it lacks one. */
+  readonly isSurplus: boolean;
+}
+
+/** Whether `inner` is the directory `outer`, or is below it. */
+export function contains(outer: string, inner: string): boolean {
+  return outer === '/' || `${inner}/`.startsWith(`${outer}/`);
+}
+
+/** Returns the mounts through which the kernel reaches the path. The last one is visible, and hides the others. */
+function mountsOnTheWay(mounts: readonly MountEntry[], target: string): MountEntry[] {
+  const above = mounts.filter(({ mountpoint }) => contains(mountpoint, target));
+  const ids = new Set(above.map(({ id }) => id));
+  const way: MountEntry[] = [];
+  let next = above.filter(({ id, parent }) => parent === id || !ids.has(parent));
+  for (;;) {
+    // A mount hides its siblings below it.
+    const [first] = next.toSorted((one, other) => one.mountpoint.length - other.mountpoint.length);
+    if (first === undefined) return way;
+    way.push(first);
+    next = above.filter(({ id, parent }) => parent === first.id && id !== first.id);
+  }
+}
+
+/** Names the directory that the path has in this mount, in the same way in all namespaces: `8:1 /var/lib/openebs`. */
+export function placeIn({ device, root, mountpoint }: MountEntry, target: string): string {
+  return `${device} ${path.join(root, path.relative(mountpoint, target))}`;
+}
+
+/** Returns all directories that have this path, as in `placeIn`. The last one is visible, the others are below a mount. */
+export function placesOf(mounts: readonly MountEntry[], target: string): string[] {
+  return mountsOnTheWay(mounts, target).map((mount) => placeIn(mount, target));
+}
+
+/** A remount changes `isReadOnly` only in its own namespace, so it is a difference too. */
+function describe(mount: MountEntry, target: string): string {
+  return `${placeIn(mount, target)} ${mount.isReadOnly ? 'ro' : 'rw'}`;
+}
+
+/** Returns the paths at which `copy` shows something else than `original`, the shortest first. */
+export function compareTrees(original: MountTree, copy: MountTree): MountDifference[] {
+  const places = new Set(['', ...mountpointsIn(original), ...mountpointsIn(copy)]);
+  return [...places]
+    .toSorted((one, other) => one.length - other.length)
+    .flatMap((at) => {
+      const [there, here] = [path.join(original.directory, at), path.join(copy.directory, at)];
+      const wanted = mountsOnTheWay(original.mounts, there).map((mount) => describe(mount, there));
+      const visible = mountsOnTheWay(copy.mounts, here).at(-1);
+      const found = visible && describe(visible, here);
+      if (found === wanted.at(-1)) return [];
+      return [{ at, isSurplus: visible?.mountpoint === here && !wanted.includes(found ?? '') }];
+    });
+}
+
+/** Returns the mountpoints at and below the directory of the tree, relative to it. */
+export function mountpointsIn({ directory, mounts }: MountTree): string[] {
+  return mounts
+    .filter(({ mountpoint }) => contains(directory, mountpoint))
+    .map(({ mountpoint }) => path.relative(directory, mountpoint));
 }

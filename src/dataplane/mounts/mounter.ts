@@ -17,7 +17,8 @@ import { sleep, unlessAborted } from '../../lib/sleep.js';
 import { runCommand } from '../command.js';
 import type { HostPaths } from '../host-paths.js';
 import { missingDeviceError } from '../missing-device.js';
-import { askRole, initiatorName, KEEPER_NAME } from '../roles/role-client.js';
+import { readLine, hold, silentDeviceError, growInitiator, isHolding } from '../roles/role-client.js';
+import { initiatorName, KEEPER_NAME } from '../roles/role-container.js';
 
 /** A loop device that has just been made. */
 export interface OpenDevice {
@@ -133,7 +134,7 @@ export function createMounter(life: Ctx, paths: Pick<HostPaths, 'view' | 'contai
     async unmount(ctx: Ctx, { device, directory }: Omit<Mounted, 'type'>): Promise<void> {
       const limited = withDeadline(ctx, FLUSH_MS);
       await ask(limited, ['unmount', directory, ...holdersOf(directory)], done).catch((reason: unknown) => {
-        throw limited.signal.aborted ? noAnswer(device, reason) : reason;
+        throw limited.signal.aborted ? silentDeviceError(device, reason) : reason;
       });
     },
     growInitiator: (ctx: Ctx, volumeId: string, bytes: number) =>
@@ -148,6 +149,21 @@ export function createMounter(life: Ctx, paths: Pick<HostPaths, 'view' | 'contai
   };
 }
 
+/**
+ * Returns the first bytes of a device.
+ * @throws `unavailable` if it cannot be read
+ */
+export function readDeviceHead(
+  ctx: Ctx,
+  mounter: Pick<Mounter, 'readHead'>,
+  device: string,
+): Promise<Buffer> {
+  return mounter.readHead(ctx, device).catch((cause: unknown) => {
+    const text = `${device} cannot be read: ${AppError.from(cause).message}`;
+    throw new AppError('unavailable', text, { cause });
+  });
+}
+
 /** The keeper cannot mount, but it knows whether an earlier unmount still waits for the disk: a mount would wait as well. */
 async function awaitEarlierUnmount(
   ctx: Ctx,
@@ -157,14 +173,6 @@ async function awaitEarlierUnmount(
   if (!(await isHolding(ctx, keeper))) return;
   const release = await hold(ctx, keeper, device, `hold ${path.basename(directory)}`);
   await release?.(ctx);
-}
-
-async function growInitiator(ctx: Ctx, socketPath: string, bytes: number): Promise<void> {
-  const name = path.basename(path.dirname(socketPath));
-  const { answer } = await askHolder(ctx, socketPath, name, `grow ${String(bytes)}`);
-  if (answer.startsWith(HELD)) return;
-  const why = answer.slice(FAILED.length).trim() || 'it does not run';
-  throw new AppError('unavailable', `${name} cannot extend its device: ${why}`);
 }
 
 /** Repeats the request while the other container still waits for an earlier one. */
@@ -202,6 +210,7 @@ const PROGRAM = 'openebs-mounter';
 /** The first characters of the program's answers that have a meaning beyond "failed". */
 const [LOCKED, CANNOT_OPEN, NO_LOOP_DRIVER] = ['3', '4', '5'];
 const TIMEOUT_MS = 60_000;
+const POLL_MS = 50;
 /** How long to wait for the end of an aborted request, so that it does not interfere with the caller's cleanup. */
 const END_MS = 4000;
 
@@ -261,23 +270,6 @@ function toLoopFile(answer: string): LoopFile {
   return { identity, ...(/^[a-z0-9]+$/.test(name) && { volumeId: name }) };
 }
 
-/** Returns the text up to the end of the line, or of the connection; empty if the connection fails. */
-export function readLine(socket: net.Socket): Promise<string> {
-  const { promise, resolve } = Promise.withResolvers<string>();
-  let text = '';
-  socket.setEncoding('utf8');
-  socket.on('data', (part: string) => {
-    text += part;
-    if (text.endsWith('\n')) resolve(text);
-  });
-  // `close` follows.
-  socket.on('error', () => undefined);
-  socket.on('close', () => {
-    resolve(text);
-  });
-  return promise;
-}
-
 async function inTime(ctx: Ctx, request: string, answered: Promise<string>): Promise<string> {
   try {
     return await unlessAborted(answered, withDeadline(ctx, TIMEOUT_MS).signal);
@@ -301,62 +293,4 @@ function parseAnswer(line: string): string {
     'internal',
     text || `${PROGRAM}, the plugin's program that mounts volumes, ended without an answer: try again`,
   );
-}
-
-/** Lets the other container end its work. @throws `unavailable` if the device does not answer; that container continues */
-type Release = (ctx: Ctx) => Promise<void>;
-
-/** First characters of the answers. */
-const [HELD, FAILED, BUSY] = ['0 ', '1 ', '2 '];
-const POLL_MS = 50;
-const SILENT_MS = 2000;
-
-/** Returns true if the container is in the middle of a mount or unmount. One that somebody has paused does not count. */
-async function isHolding(ctx: Ctx, socketPath: string): Promise<boolean> {
-  const status = await askRole(withDeadline(ctx, SILENT_MS), path.dirname(socketPath), 'status').catch(
-    () => null,
-  );
-  return status?.holding === 'yes';
-}
-
-/** Returns null if there is no such container. Repeats the request while it still works for an earlier one. */
-async function hold(ctx: Ctx, socketPath: string, device: string, request: string): Promise<Release | null> {
-  for (let busy: AppError | null = null; ;) {
-    const { answer, release } = await askHolder(ctx, socketPath, device, request).catch((reason: unknown) => {
-      throw busy ?? reason;
-    });
-    if (answer.startsWith(HELD)) return release;
-    if (answer.startsWith(FAILED)) throw new AppError('internal', answer.slice(FAILED.length).trim());
-    if (!answer.startsWith(BUSY)) return null;
-    busy = new AppError('unavailable', answer.slice(BUSY.length).trim());
-    await sleep(POLL_MS, ctx.signal);
-  }
-}
-
-async function askHolder({ signal }: Ctx, socketPath: string, device: string, request: string) {
-  const socket = net.connect(socketPath);
-  const closed = new Promise<void>((resolve) =>
-    socket.once('close', () => {
-      resolve();
-    }),
-  );
-  const ended = async <T>(result: Promise<T>, until: AbortSignal): Promise<T> =>
-    unlessAborted(result, until).catch((cause: unknown) => {
-      socket.destroy();
-      throw noAnswer(device, cause);
-    });
-  // Without such a container, the answer is empty.
-  const answered = readLine(socket);
-  socket.write(`${request}\n`);
-  const answer = await ended(answered, signal);
-  const release: Release = (ctx) => {
-    socket.end();
-    return ended(closed, ctx.signal);
-  };
-  return { answer, release };
-}
-
-function noAnswer(device: string, cause: unknown): AppError {
-  const text = `${device} does not answer: check the host that stores the data of the volume, its disk, and the network to it`;
-  return new AppError('unavailable', text, { cause });
 }

@@ -7,8 +7,7 @@ import { ASLEEP } from '../../lib/container-labels.js';
 import { forEachConcurrently } from '../../lib/concurrently.js';
 import { unlessMissing } from '../../lib/files.js';
 import type { HostPaths } from '../host-paths.js';
-import { GROWER_PREFIX, parseRoleName } from './role-client.js';
-import type { RoleContainers } from './role-container.js';
+import { type RoleContainers, GROWER_PREFIX, parseRoleName } from './role-container.js';
 
 export interface ForgottenWatchDeps {
   readonly engine: Pick<Engine, 'answers' | 'ownContainers'>;

@@ -1,145 +1,13 @@
-/** The directory that a role container gets as /spec, with the socket on which it answers, also while the engine does not. */
-import { createHash } from 'node:crypto';
-import { readFile } from 'node:fs';
-import { mkdir, readdir, rm } from 'node:fs/promises';
+/** Talks to a role over its control socket (plugin/roles/Role.pm). That also works while the Docker engine does not answer. */
 import net from 'node:net';
 import path from 'node:path';
-import { promisify } from 'node:util';
 import { z } from 'zod';
-import type { Ctx } from '../../context.js';
+import { type Ctx, withDeadline } from '../../context.js';
 import { AppError, hasCode } from '../../errors.js';
-import { exists, unlessMissing, writeFileAtomic } from '../../lib/files.js';
-import { sleep } from '../../lib/sleep.js';
-import { quote } from '../../lib/text.js';
-import type { HostPaths } from '../host-paths.js';
-
-/**
- * The file `spec` has one setting per line; secrets are in separate files. Its last line is a checksum of the settings and the
- * secrets, to detect truncated or manually changed files.
- */
-export interface RoleSpec {
-  readonly lines: readonly (readonly [key: string, value: string])[];
-  /** File name -> content; never shown. */
-  readonly secrets: Readonly<Record<string, string>>;
-}
-
-/** Exists while the role is asleep. Contains the image of its container, as soon as that is created. */
-export const SLEEP_MARKER = 'asleep';
-/** Files in the directory that are not secrets. The role creates all of them except the first two. */
-const NOT_SECRETS = new Set(['spec', SLEEP_MARKER, 'callers', 'ctl', 'device', 'peers', 'served', 'writer']);
+import { sleep, unlessAborted } from '../../lib/sleep.js';
 
 /** The roles know the hash of their spec under this name. It has nothing to do with the generation of a replica. */
-const HASH_KEY = 'generation';
-
-/** Returns a hash of the spec. A role that reports it has applied exactly this spec. */
-export function specHashOf(spec: RoleSpec): string {
-  return createHash('sha256').update(JSON.stringify(spec)).digest('hex').slice(0, 16);
-}
-
-/**
- * Returns the content of the file `spec`, without its checksum.
- * @throws `internal` for control characters: the role, which runs as root, would read a value with a line break as two settings
- */
-export function specText(spec: RoleSpec, specHash: string): string {
-  const lines = [[HASH_KEY, specHash] as const, ...spec.lines];
-  const invalid = lines.find(([key, value]) => !/^[a-z]+$/.test(key) || /\p{Cc}/u.test(value));
-  if (invalid)
-    throw new AppError(
-      'internal',
-      `invalid setting ${quote(invalid[0])} for one of the plugin's own containers: keys are lowercase letters, values have no control characters`,
-    );
-  return lines.map(([key, value]) => `${key} ${value}\n`).join('');
-}
-
-/**
- * Writes the spec and its secrets if they have changed.
- * @returns `existed`: there was a spec before. `rewritten`: a running role must reload its spec
- */
-export async function writeSpec(
-  directory: string,
-  spec: RoleSpec,
-  specHash: string,
-): Promise<{ existed: boolean; rewritten: boolean }> {
-  const before = await readSpec(directory);
-  if (before?.get(HASH_KEY) === specHash) return { existed: true, rewritten: false };
-  const text = specText(spec, specHash);
-  await mkdir(directory, { recursive: true, mode: 0o700 });
-  for (const [file, content] of Object.entries(spec.secrets)) {
-    await writeFileAtomic(path.join(directory, file), content);
-  }
-  const files = new Map(Object.entries(spec.secrets));
-  await writeFileAtomic(path.join(directory, 'spec'), `${text}sum ${sumOf(text, files)}\n`);
-  await removeOthers(directory, new Set([...NOT_SECRETS, ...files.keys()]));
-  return { existed: before !== null, rewritten: before !== null };
-}
-
-/** Returns the settings of a spec, or null if there is none. Omits its hash if the checksum is wrong, so that `writeSpec` replaces the spec. */
-async function readSpec(directory: string): Promise<Map<string, string> | null> {
-  const text = await readText(path.join(directory, 'spec'));
-  if (text === null) return null;
-  const lines = text.split('\n').filter((line) => line.includes(' '));
-  const settings = new Map(
-    lines.map((line) => [line.slice(0, line.indexOf(' ')), line.slice(line.indexOf(' ') + 1)]),
-  );
-  const body = text.slice(0, text.lastIndexOf('sum '));
-  if (settings.get('sum') !== sumOf(body, await readSecrets(directory))) settings.delete(HASH_KEY);
-  settings.delete('sum');
-  return settings;
-}
-
-async function readSecrets(directory: string): Promise<Map<string, string>> {
-  const files = new Map<string, string>();
-  for (const entry of await readdir(directory, { withFileTypes: true })) {
-    if (!NOT_SECRETS.has(entry.name) && entry.isFile())
-      files.set(entry.name, (await readText(path.join(directory, entry.name))) ?? '');
-  }
-  return files;
-}
-
-function sumOf(text: string, files: ReadonlyMap<string, string>): string {
-  const all = [text, ...[...files].sort(([one], [other]) => (one < other ? -1 : 1))];
-  return createHash('sha256').update(JSON.stringify(all)).digest('hex').slice(0, 16);
-}
-
-/** Needs no FileHandle object, unlike the function in node:fs/promises: each mount reads dozens of these files. */
-const readSmallFile = promisify(readFile);
-
-/** Returns the content of a file, or null if it does not exist. @throws `internal` if it is unreadable */
-async function readText(file: string): Promise<string | null> {
-  return readSmallFile(file, 'utf8').catch((reason: unknown) => {
-    if ((reason as NodeJS.ErrnoException).code === 'ENOENT') return null;
-    throw AppError.from(reason, 'internal', `cannot read ${file}`);
-  });
-}
-
-/** Removes files that the new spec does not use, such as the secrets of earlier attachments. */
-async function removeOthers(directory: string, keep: ReadonlySet<string>): Promise<void> {
-  for (const file of await readdir(directory)) {
-    if (!keep.has(file)) await rm(path.join(directory, file), { recursive: true, force: true });
-  }
-}
-
-export const KEEPER_NAME = 'openebs-keeper';
-
-/** The start of the names of the containers that grow a file system (file-systems/grower.ts). */
-export const GROWER_PREFIX = 'openebs-grower-';
-
-/** Returns the name of the container that serves a volume. */
-export function targetName(volumeId: string): string {
-  return `openebs-target-${volumeId}`;
-}
-
-/** Returns the name of the container that connects this host to a volume. */
-export function initiatorName(volumeId: string): string {
-  return `openebs-initiator-${volumeId}`;
-}
-
-/** Returns the role and the volume in the name of a container; null for a container that belongs to no volume, such as etcd's. */
-export function parseRoleName(name: string): { role: 'initiator' | 'target'; volumeId: string } | null {
-  const [, role, volumeId] = /^openebs-(initiator|target)-(.+)$/.exec(name) ?? [];
-  if (volumeId === undefined) return null;
-  return { role: role === 'target' ? 'target' : 'initiator', volumeId };
-}
+export const HASH_KEY = 'generation';
 
 /** The status that a role container reports (plugin/roles/Role.pm). */
 const reportedStatus = z.looseObject({
@@ -195,6 +63,7 @@ export class PortTakenError extends AppError {
   }
 }
 
+/** Follows the name of a role that does not answer, in an error message. */
 export const NO_ANSWER =
   'is not ready: its container does not answer. Check its log (docker logs). If it is paused, resume it ' +
   '(docker unpause); otherwise restart it (docker restart)';
@@ -290,55 +159,101 @@ function parseStatus(line: string, socketPath: string): RoleStatus {
   }
 }
 
-/** The state of one role container. */
-export interface RoleObservation {
-  /** The role has a directory: it was started, and not removed since. */
-  readonly present: boolean;
-  /** The hash of its spec; null if the spec is missing or damaged. */
-  readonly specHash: string | null;
-  /** The settings in its spec; empty if it has none. */
-  readonly settings: ReadonlyMap<string, string>;
-  /** Null if the role is not running. */
-  readonly status: RoleStatus | null;
-  /** True if the role is running, but the engine reports its container as exited or missing (role-checks.ts). */
-  readonly forgotten?: boolean;
-}
+/**
+ * Lets the role end the work that `hold` has requested.
+ * @throws `unavailable` if the device does not answer; the role continues
+ */
+export type Release = (ctx: Ctx) => Promise<void>;
 
-/** Tells what the role containers of this host do. It never asks the Docker engine, which does not answer while it starts. */
-export interface RoleObserver {
-  /** Reads the role's spec, and asks it for its status. */
-  readonly observe: (ctx: Ctx, name: string) => Promise<RoleObservation>;
-  /**
-   * Reads a file that the role keeps beside its spec. Returns null if it does not exist.
-   * @throws `internal` if it is unreadable
-   */
-  readonly readRoleFile: (name: string, file: string) => Promise<string | null>;
-  /** Returns true if the plugin has stopped the role because nobody needs it. */
-  readonly isAsleep: (name: string) => Promise<boolean>;
-  /** Returns the names of all roles that are present. */
-  readonly list: () => Promise<string[]>;
+/** The codes at the start of the answers to `hold` and `grow`. */
+const [HELD, FAILED, BUSY] = ['0 ', '1 ', '2 '];
+const BUSY_POLL_MS = 50;
+const SILENT_MS = 2000;
+
+/** Returns true if the role is in the middle of a mount or unmount. One that somebody has paused does not count. */
+export async function isHolding(ctx: Ctx, socketPath: string): Promise<boolean> {
+  const status = await askRole(withDeadline(ctx, SILENT_MS), path.dirname(socketPath), 'status').catch(
+    () => null,
+  );
+  return status?.holding === 'yes';
 }
 
 /**
- * Creates the observer.
- * @param forgotten the names of the roles that the engine has lost track of (role-checks.ts), which the caller keeps up to date
+ * Asks a role to keep a file system mounted until the release, so that the role waits for the device instead of the plugin
+ * (mounts/mounter.ts). Repeats the request while the role still works for an earlier one. Returns null if the role is not running.
  */
-export function createRoleObserver(paths: HostPaths, forgotten: ReadonlySet<string>): RoleObserver {
-  const directoryOf = (name: string) => paths.view(paths.container(name));
-  return {
-    async observe(ctx: Ctx, name: string): Promise<RoleObservation> {
-      const directory = directoryOf(name);
-      const settings = await readSpec(directory);
-      return {
-        present: settings !== null || (await exists(directory)),
-        specHash: settings?.get(HASH_KEY) ?? null,
-        settings: settings ?? new Map<string, string>(),
-        status: settings && (await askRole(ctx, directory, 'status')),
-        forgotten: forgotten.has(name),
-      };
-    },
-    readRoleFile: (name: string, file: string) => readText(path.join(directoryOf(name), file)),
-    isAsleep: (name: string) => exists(path.join(directoryOf(name), SLEEP_MARKER)),
-    list: async () => (await unlessMissing(readdir(paths.view(paths.containers)))) ?? [],
+export async function hold(
+  ctx: Ctx,
+  socketPath: string,
+  device: string,
+  request: string,
+): Promise<Release | null> {
+  for (let busy: AppError | null = null; ;) {
+    const { answer, release } = await askHolder(ctx, socketPath, device, request).catch((reason: unknown) => {
+      throw busy ?? reason;
+    });
+    if (answer.startsWith(HELD)) return release;
+    if (answer.startsWith(FAILED)) throw new AppError('internal', answer.slice(FAILED.length).trim());
+    if (!answer.startsWith(BUSY)) return null;
+    busy = new AppError('unavailable', answer.slice(BUSY.length).trim());
+    await sleep(BUSY_POLL_MS, ctx.signal);
+  }
+}
+
+async function askHolder({ signal }: Ctx, socketPath: string, device: string, request: string) {
+  const socket = net.connect(socketPath);
+  const closed = new Promise<void>((resolve) =>
+    socket.once('close', () => {
+      resolve();
+    }),
+  );
+  const ended = async <T>(result: Promise<T>, until: AbortSignal): Promise<T> =>
+    unlessAborted(result, until).catch((cause: unknown) => {
+      socket.destroy();
+      throw silentDeviceError(device, cause);
+    });
+  // Without such a container, the answer is empty.
+  const answered = readLine(socket);
+  socket.write(`${request}\n`);
+  const answer = await ended(answered, signal);
+  const release: Release = (ctx) => {
+    socket.end();
+    return ended(closed, ctx.signal);
   };
+  return { answer, release };
+}
+
+/** Returns the error for a mount or unmount that waits for its device in vain. */
+export function silentDeviceError(device: string, cause: unknown): AppError {
+  const text = `${device} does not answer: check the host that stores the data of the volume, its disk, and the network to it`;
+  return new AppError('unavailable', text, { cause });
+}
+
+/**
+ * Asks an initiator to extend its device.
+ * @throws `unavailable` with the reason why it cannot
+ */
+export async function growInitiator(ctx: Ctx, socketPath: string, bytes: number): Promise<void> {
+  const name = path.basename(path.dirname(socketPath));
+  const { answer } = await askHolder(ctx, socketPath, name, `grow ${String(bytes)}`);
+  if (answer.startsWith(HELD)) return;
+  const why = answer.slice(FAILED.length).trim() || 'it does not run';
+  throw new AppError('unavailable', `${name} cannot extend its device: ${why}`);
+}
+
+/** Returns the text up to the end of the line, or of the connection; empty if the connection fails. */
+export function readLine(socket: net.Socket): Promise<string> {
+  const { promise, resolve } = Promise.withResolvers<string>();
+  let text = '';
+  socket.setEncoding('utf8');
+  socket.on('data', (part: string) => {
+    text += part;
+    if (text.endsWith('\n')) resolve(text);
+  });
+  // `close` follows.
+  socket.on('error', () => undefined);
+  socket.on('close', () => {
+    resolve(text);
+  });
+  return promise;
 }

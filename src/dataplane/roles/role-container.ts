@@ -28,14 +28,39 @@ import {
   NO_ANSWER,
   PortTakenError,
   SameNodeIdError,
-  type RoleObserver,
   type RoleStatus,
-  createRoleObserver,
-  specHashOf,
-  type RoleSpec,
-  SLEEP_MARKER,
-  writeSpec,
 } from './role-client.js';
+import {
+  type RoleSpec,
+  type RoleObserver,
+  createRoleObserver,
+  SLEEP_MARKER,
+  specHashOf,
+  writeSpec,
+} from './role-directory.js';
+
+/** The name of the one container that waits for the disks of this host (targets/keeper.ts). */
+export const KEEPER_NAME = 'openebs-keeper';
+
+/** The start of the names of the containers that grow a file system (file-systems/grower.ts). */
+export const GROWER_PREFIX = 'openebs-grower-';
+
+/** Returns the name of the container that serves a volume. */
+export function targetName(volumeId: string): string {
+  return `openebs-target-${volumeId}`;
+}
+
+/** Returns the name of the container that connects this host to a volume. */
+export function initiatorName(volumeId: string): string {
+  return `openebs-initiator-${volumeId}`;
+}
+
+/** Returns the role and the volume in the name of a container; null for a container that belongs to no volume, such as etcd's. */
+export function parseRoleName(name: string): { role: 'initiator' | 'target'; volumeId: string } | null {
+  const [, role, volumeId] = /^openebs-(initiator|target)-(.+)$/.exec(name) ?? [];
+  if (volumeId === undefined) return null;
+  return { role: role === 'target' ? 'target' : 'initiator', volumeId };
+}
 
 /** A role container as the plugin wants it. */
 export interface RoleContainer {

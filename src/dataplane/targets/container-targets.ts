@@ -1,8 +1,7 @@
 /** Starts, changes and removes the targets of this host. Each is a container with tgtd (plugin/roles/Target.pm). */
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
-import { targetName } from '../roles/role-client.js';
-import type { RoleContainers } from '../roles/role-container.js';
+import { type RoleContainers, targetName } from '../roles/role-container.js';
 import {
   findUsedName,
   hasChangedSince,

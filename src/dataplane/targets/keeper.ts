@@ -4,8 +4,12 @@
  */
 import type { Ctx } from '../../context.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
-import { KEEPER_NAME, parseRoleName } from '../roles/role-client.js';
-import type { RoleContainer, RoleContainers } from '../roles/role-container.js';
+import {
+  type RoleContainer,
+  type RoleContainers,
+  KEEPER_NAME,
+  parseRoleName,
+} from '../roles/role-container.js';
 
 /** What is needed to run the keeper. */
 export interface KeeperOptions {

@@ -1,12 +1,8 @@
 /** Observes a target, and compares it with what it should do. Changes nothing. */
 import type { Ctx } from '../../context.js';
-import {
-  specHashOf,
-  type RoleObservation,
-  type RoleStatus,
-  SLEEP_MARKER,
-  targetName,
-} from '../roles/role-client.js';
+import type { RoleStatus } from '../roles/role-client.js';
+import { targetName } from '../roles/role-container.js';
+import { SLEEP_MARKER, specHashOf, type RoleObservation } from '../roles/role-directory.js';
 import { hasLostFile, identifyBacking, isOverwritten, readBackingSize } from '../store/file/identity.js';
 import { BACKING_FILE, backingDirectory } from '../store/file/layout.js';
 import { findOtherDevice } from '../store/file/other-devices.js';

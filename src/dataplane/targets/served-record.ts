@@ -2,7 +2,7 @@
 import { stat, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 import type { HostPaths } from '../host-paths.js';
-import { targetName } from '../roles/role-client.js';
+import { targetName } from '../roles/role-container.js';
 import type { LastUse } from '../store/file/identity.js';
 import type { TargetOptions } from './target-container.js';
 

@@ -1,8 +1,8 @@
 /** The container of a target, and the settings in its spec. */
 import type { AppError } from '../../errors.js';
 import type { Mounter } from '../mounts/mounter.js';
-import { type RoleSpec, targetName } from '../roles/role-client.js';
-import type { RoleContainer, RoleContainers } from '../roles/role-container.js';
+import { type RoleContainer, type RoleContainers, targetName } from '../roles/role-container.js';
+import type { RoleSpec } from '../roles/role-directory.js';
 import { BACKING_FILE, backingDirectory } from '../store/file/layout.js';
 import type { Pools } from '../store/file/pool-probe.js';
 import type { Admission, TargetSpec } from './targets.js';

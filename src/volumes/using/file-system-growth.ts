@@ -1,6 +1,6 @@
 /** Grows the device and the file system of a volume on the host that uses it, after its replica has grown. */
 import { type Ctx, withDeadline } from '../../context.js';
-import { FailedGrowthError } from '../../dataplane/file-systems/ext4-growth.js';
+import { FailedGrowthError } from '../../dataplane/file-systems/ext4.js';
 import { isNearlyFull } from '../../dataplane/store/pool-space.js';
 import { AppError, hasCode } from '../../errors.js';
 import { failPoint } from '../../lib/fail-points.js';

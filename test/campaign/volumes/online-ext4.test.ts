@@ -6,7 +6,7 @@ import { mkdtempSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
-import { mkfsArguments } from '../../../src/dataplane/file-systems/tools.js';
+import { mkfsArguments } from '../../../src/dataplane/file-systems/mkfs.js';
 import { defaultOptions } from '../../fakes/volume.js';
 import { exec, execOk } from '../../support/exec.js';
 import { repository } from '../../support/lab-seed.js';

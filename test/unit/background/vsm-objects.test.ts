@@ -1,6 +1,6 @@
 import { afterAll, afterEach, beforeAll, beforeEach, expect, it, vi } from 'vitest';
 import type { Ctx } from '../../../src/context.js';
-import type { RoleObservation } from '../../../src/dataplane/roles/role-client.js';
+import type { RoleObservation } from '../../../src/dataplane/roles/role-directory.js';
 import type { EngineObjects, Inspected } from '../../../src/docker/objects.js';
 import { createLog } from '../../../src/log.js';
 import { VSM } from '../../../src/registrator/policies/built-in/vsm.js';

@@ -5,7 +5,7 @@ import { expect, it, onTestFinished } from 'vitest';
 import type { Ctx } from '../../../src/context.js';
 import { createHostPaths } from '../../../src/dataplane/host-paths.js';
 import type { RoleContainer, RoleContainers } from '../../../src/dataplane/roles/role-container.js';
-import { createRoleObserver } from '../../../src/dataplane/roles/role-client.js';
+import { createRoleObserver } from '../../../src/dataplane/roles/role-directory.js';
 import { backingFile } from '../../../src/dataplane/store/file/layout.js';
 import { createTargets } from '../../../src/dataplane/targets/container-targets.js';
 import type { TargetSpec } from '../../../src/dataplane/targets/targets.js';

@@ -1,7 +1,7 @@
 /** How a host brings a volume to a larger size that the records ask for: with crashes, a full pool and older records. */
 import { afterEach, describe, expect, it, vi } from 'vitest';
 import type { AccessMode, FileSystem } from '../../../src/config/values.js';
-import { FailedGrowthError } from '../../../src/dataplane/file-systems/ext4-growth.js';
+import { FailedGrowthError } from '../../../src/dataplane/file-systems/ext4.js';
 import type { FailPoint } from '../../../src/lib/fail-points.js';
 import { keys } from '../../../src/state/keys.js';
 import { records, type VolumeRecord } from '../../../src/state/records.js';

@@ -3,7 +3,7 @@ import path from 'node:path';
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { createHostPaths } from '../../../src/dataplane/host-paths.js';
-import { specText } from '../../../src/dataplane/roles/role-client.js';
+import { specText } from '../../../src/dataplane/roles/role-directory.js';
 import { backingFile, backingDirectory } from '../../../src/dataplane/store/file/layout.js';
 import { AppError } from '../../../src/errors.js';
 import { quote } from '../../../src/lib/text.js';

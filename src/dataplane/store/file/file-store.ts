@@ -5,7 +5,7 @@ import type { Ctx } from '../../../context.js';
 import { AppError, hasCode } from '../../../errors.js';
 import { failPoint } from '../../../lib/fail-points.js';
 import { formatSize } from '../../../lib/size.js';
-import { mustRun, mustSucceed, runCommand } from '../../command.js';
+import { mustRun, mustSucceed, runCommand, reportsErrno } from '../../command.js';
 import type { Mounter } from '../../mounts/mounter.js';
 import { VOLUME_ID } from '../../volume-id.js';
 import { reserveOf } from '../pool-space.js';
@@ -115,8 +115,7 @@ async function extendBacking(
   await failPoint('before backing file growth');
   const extend = (file: string) => mounter.growFile(ctx, file, sizeBytes);
   await withSecondName(paths, replica, extend).catch((reason: unknown) => {
-    // The text of EFBIG.
-    if (!AppError.from(reason).message.includes('File too large')) throw reason;
+    if (!reportsErrno(reason, 'EFBIG')) throw reason;
     const text = `the file system of pool ${pool} cannot store a file of ${formatSize(sizeBytes)}: choose a smaller size`;
     throw new AppError('invalid_argument', text, { cause: reason });
   });

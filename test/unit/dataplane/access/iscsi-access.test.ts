@@ -4,7 +4,7 @@ import type { DeviceSpec } from '../../../../src/dataplane/access/access.js';
 import { createIscsiAccess } from '../../../../src/dataplane/access/iscsi-access.js';
 import type { RoleStatus } from '../../../../src/dataplane/roles/role-client.js';
 import type { RoleContainers } from '../../../../src/dataplane/roles/role-container.js';
-import { specHashOf } from '../../../../src/dataplane/roles/role-client.js';
+import { specHashOf } from '../../../../src/dataplane/roles/role-directory.js';
 import { AppError } from '../../../../src/errors.js';
 import { createLog } from '../../../../src/log.js';
 import { defaultOptions } from '../../../fakes/volume.js';

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import type { Ctx } from '../../../../src/context.js';
-import { createFileSystemTools } from '../../../../src/dataplane/file-systems/tools.js';
+import { createExt4Tools } from '../../../../src/dataplane/file-systems/ext4.js';
 import { createLog } from '../../../../src/log.js';
 import { eventually } from '../../../support/eventually.js';
 
@@ -40,7 +40,7 @@ const dirty = { readHead: () => Promise.resolve(Buffer.alloc(4096)) };
 const device = (): string => join(directory, 'e2fsck');
 
 it('a file system check continues after its mount has timed out, and the next mount waits for that check', async () => {
-  const { check } = createFileSystemTools(dirty);
+  const { check } = createExt4Tools(dirty);
   await expect(check(within(300), device())).rejects.toThrow(/being checked.*continues in the background/s);
   await expect(check(within(300), device())).rejects.toThrow(/being checked/);
   const third = check(within(20_000), device());
@@ -52,7 +52,7 @@ it('a file system check continues after its mount has timed out, and the next mo
 });
 
 it('all callers that wait for a file system check get an error if e2fsck cannot repair the damage', async () => {
-  const { check } = createFileSystemTools(dirty);
+  const { check } = createExt4Tools(dirty);
   const both = [check(within(20_000), device()), check(within(20_000), device())];
   const outcome = Promise.allSettled(both);
   await eventually(() => {

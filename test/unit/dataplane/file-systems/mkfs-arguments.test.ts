@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import type { FileSystem } from '../../../../src/config/values.js';
-import { mkfsArguments } from '../../../../src/dataplane/file-systems/tools.js';
+import { mkfsArguments } from '../../../../src/dataplane/file-systems/mkfs.js';
 import { parseMkfsOptions } from '../../../../src/volume-options/mkfs-options.js';
 import type { VolumeOptions } from '../../../../src/volume-options/options.js';
 import { defaultOptions } from '../../../fakes/volume.js';

@@ -1,6 +1,10 @@
 import { expect, it } from 'vitest';
-import { parseMountInfo } from '../../../../src/dataplane/mounts/mount-info.js';
-import { compareTrees, type MountTree, placesOf } from '../../../../src/dataplane/mounts/mount-tree.js';
+import {
+  parseMountInfo,
+  type MountTree,
+  compareTrees,
+  placesOf,
+} from '../../../../src/dataplane/mounts/mount-info.js';
 
 /** Each line: ID, parent, device, root, mountpoint, options. */
 const mountsOf = (...lines: string[]) =>

@@ -2,7 +2,7 @@ import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSy
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { writeSpec } from '../../../../src/dataplane/roles/role-client.js';
+import { writeSpec } from '../../../../src/dataplane/roles/role-directory.js';
 
 const IMAGE = join(import.meta.dirname, '../../../../plugin/roles');
 

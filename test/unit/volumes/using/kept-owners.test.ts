@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import type { Ctx } from '../../../../src/context.js';
-import { isEmptyDirectory, restoreOwner } from '../../../../src/dataplane/file-systems/file-systems.js';
+import { isEmptyDirectory, restoreOwner } from '../../../../src/dataplane/file-systems/data-directory.js';
 import { AppError } from '../../../../src/errors.js';
 import { createLog } from '../../../../src/log.js';
 import type { VolumeRecord } from '../../../../src/state/records.js';
