@@ -143,23 +143,11 @@ const noCycles = {
   },
 };
 
-const FUNCTIONS_AND_CLASSES = [
-  'FunctionDeclaration',
-  'ClassDeclaration',
-  'ArrowFunctionExpression',
-  'FunctionExpression',
-];
-
-function exportsFunctionOrClass({ declaration }) {
-  const declared = declaration?.declarations?.[0].init ?? declaration;
-  return FUNCTIONS_AND_CLASSES.includes(declared?.type);
-}
-
-/** Each exported function and class has a docstring that begins with a description, and has each `@throws` on a line of its own. */
+/** Each export has a docstring that begins with a description, and has each `@throws` on a line of its own. */
 const docstrings = {
   create: (context) => ({
     ExportNamedDeclaration(node) {
-      if (!exportsFunctionOrClass(node)) return;
+      if (!node.declaration) return;
       const comment = context.sourceCode.getCommentsBefore(node).at(-1);
       const text =
         comment?.type === 'Block' && comment.loc.end.line === node.loc.start.line - 1 ? comment.value : '';

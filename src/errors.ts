@@ -14,6 +14,8 @@ export const errorCodes = [
   'canceled', // the caller disconnected
   'internal', // a bug, or a damaged file
 ] as const;
+
+/** One of `errorCodes`. */
 export type ErrorCode = (typeof errorCodes)[number];
 
 /** An error with a code for programs, and a message for users. */

@@ -40,6 +40,7 @@ const send =
     response.writeHead(answer.status, json).end(answer.text);
   };
 
+/** The function that answers each kind of request. */
 export const answerers: Readonly<Record<Exclude<RequestKind, 'object' | 'own'>, Answerer>> = {
   commit: send(commit),
   connect: send(connectNetwork),

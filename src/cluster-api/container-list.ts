@@ -10,6 +10,7 @@ import { answerWith, type Listed, listedIn, missingIn, namesOf, refusalIn } from
 import { type Lookup, type Place, placeholderId } from './lookup.js';
 import { type ApiRequest, isDockerCommand } from './request.js';
 
+/** What is needed to list the containers of all hosts. */
 export interface ContainerListDeps {
   readonly client: EngineClient;
   readonly lookup: Pick<Lookup, 'find' | 'remember'>;

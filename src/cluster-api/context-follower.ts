@@ -8,6 +8,7 @@ import { KeyedMutex } from '../lib/keyed-mutex.js';
 import { retryUntilDone } from '../lib/retry.js';
 import type { HostFiles } from './host-files.js';
 
+/** What is needed to keep the Docker contexts up to date. */
 export interface ContextFollowerDeps {
   /** All paths are those of this host. */
   readonly files: Pick<HostFiles, 'hasDirectory' | 'read' | 'write'>;

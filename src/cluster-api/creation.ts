@@ -14,6 +14,7 @@ import { chooseHost, type NewContainer, type PlacementDeps } from './placement.j
 import { type ApiRequest, isCompose, isDockerCommand } from './request.js';
 import { creatorOf } from './volumes.js';
 
+/** What is needed to create objects on the hosts of the cluster. */
 export interface CreationDeps extends PlacementDeps {
   readonly formers: FormerContainers;
   readonly images: Images;
@@ -121,7 +122,7 @@ function withImage(spec: ContainerSpec, { kept, name }: Brought): ContainerSpec 
   return { ...spec, Image: name, Labels: { ...labels, [label]: kept.id } };
 }
 
-/** The new name must be free on all hosts, unless the container gets its own back. */
+/** Renames a container. The new name must be free on all hosts, unless the container gets its own back. */
 export async function renameContainer(
   ctx: Ctx,
   deps: CreationDeps,

@@ -9,12 +9,14 @@ import { callHttp, type HttpAnswer, openHttp } from '../lib/http-call.js';
 import { parseJson } from '../lib/json.js';
 import { unlessAborted } from '../lib/sleep.js';
 
+/** What the client needs to reach the engines of the cluster. */
 export interface EngineClientDeps {
   readonly engines: Pick<Engines, 'hosts' | 'open'>;
   /** How long a host has been unavailable, in milliseconds; 0: it is available; null: unknown. */
   readonly unavailableMs: (node: string) => number | null;
 }
 
+/** A request to the Docker engine of one host. */
 export interface EngineRequest {
   readonly method?: string;
   /** With the query, without the version. */
@@ -24,6 +26,7 @@ export interface EngineRequest {
   readonly body?: string;
 }
 
+/** The answer of an engine, with its host. */
 export interface EngineAnswer extends HttpAnswer {
   readonly host: EngineHost;
 }

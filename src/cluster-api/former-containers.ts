@@ -19,6 +19,7 @@ import type { EngineClient } from './engine-client.js';
 import { type Listed, listedIn } from './listed.js';
 import type { Place } from './lookup.js';
 
+/** What is needed to remember the hosts of former containers. */
 export interface FormerDeps {
   readonly client: EngineClient;
   readonly state: Pick<State, 'get' | 'transact'>;

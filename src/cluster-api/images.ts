@@ -29,6 +29,7 @@ const OFFERED_MS = 5000;
 /** The events with which a host gets an image. */
 const ARRIVALS = ['load', 'pull', 'tag'];
 
+/** An image to copy from one host to another. */
 export interface Copy {
   /** A name with a tag, or an ID. */
   readonly image: string;

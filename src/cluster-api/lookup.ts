@@ -9,11 +9,13 @@ import { asObject, asText, parseJson } from '../lib/json.js';
 import { RecentMap } from '../lib/recent-map.js';
 import type { EngineClient } from './engine-client.js';
 
+/** What is needed to search the hosts for an object. */
 export interface LookupDeps {
   readonly client: EngineClient;
   readonly inventory: Pick<Inventory, 'read'>;
 }
 
+/** The object whose host is to be found. */
 export interface Search {
   /** `containers`, `exec`, `networks` or `volumes`. */
   readonly collection: string;

@@ -18,6 +18,7 @@ import type { Projects } from './projects.js';
 
 const LOOK_MS = 10_000;
 
+/** What is needed to find out which hosts have what a container uses. */
 export interface NeedsDeps {
   readonly client: EngineClient;
   readonly files: Pick<HostFiles, 'kindOf' | 'read'>;

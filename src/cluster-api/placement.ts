@@ -25,6 +25,7 @@ import { ambiguousError } from './lookup.js';
 import { findNeeds, type Need, type NeedsDeps, pathNeeds, rejectMissingPaths } from './needs.js';
 import type { Choice } from './choice.js';
 
+/** What is needed to choose the host of a container. */
 export interface PlacementDeps extends NeedsDeps {
   readonly formers: Pick<FormerContainers, 'find'>;
   readonly scheduling: Pick<Scheduling, 'rankForContainer'>;

@@ -40,7 +40,7 @@ export async function prune(
     });
   };
   const [own, ...others] = client.hosts();
-  // First alone: it rejects a wrong filter.
+  // This host comes first and alone, so that it rejects a wrong filter before another host deletes anything.
   const first = await ask(own);
   if (first.status !== 200) return first;
   const failures: string[] = [];

@@ -40,6 +40,7 @@ const kinds: readonly (readonly [kind: RequestKind, pattern: RegExp])[] = [
   ['object', /^\w+ \/(containers|exec|networks|volumes)\/./],
 ];
 
+/** The parts of a request to Docker's API that decide who answers it. */
 export interface ApiRequest {
   readonly kind: RequestKind;
   readonly method: string;

@@ -27,6 +27,7 @@ import {
   readHead,
 } from './request.js';
 
+/** What the Docker API of the cluster needs from the rest of the plugin. */
 export interface ClusterApiDeps
   extends
     EngineClientDeps,

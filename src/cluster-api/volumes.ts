@@ -14,6 +14,7 @@ import type { Lookup } from './lookup.js';
 import type { Projects } from './projects.js';
 import { type ApiRequest, isDockerCommand, projectIn } from './request.js';
 
+/** What is needed to list and inspect the volumes of all hosts. */
 export interface VolumesDeps {
   readonly client: EngineClient;
   readonly inventory: Pick<Inventory, 'read'>;

@@ -124,7 +124,10 @@ async function switchCluster(
 /** Gives etcd time to write its data to disk. */
 const GRACE_SECONDS = 10;
 
-/** Never resolves, because the engine ends this process. @throws if a step fails; the caller retries it */
+/**
+ * Never resolves, because the engine ends this process.
+ * @throws if a step fails; the caller retries it
+ */
 async function carryOutTeardown(
   ctx: Ctx,
   { id, purge, cluster }: Extract<Transition, { kind: 'teardown' }>,

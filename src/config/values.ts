@@ -15,11 +15,17 @@ export const sizeLimits = {
   minBytes: { ext4: 16 * 1024 ** 2, xfs: 300 * 1024 ** 2, btrfs: 128 * 1024 ** 2 },
   maxBytes: 64 * 1024 ** 4,
 } as const;
+
+/** The file systems that a volume can have. */
 export const fileSystems = ['ext4', 'xfs', 'btrfs'] as const;
+
+/** One of `fileSystems`. */
 export type FileSystem = (typeof fileSystems)[number];
 
 /** auto: direct access on the host that stores the data, iSCSI on other hosts. iscsi: iSCSI on all hosts. */
 export const accessModes = ['auto', 'iscsi'] as const;
+
+/** One of `accessModes`. */
 export type AccessMode = (typeof accessModes)[number];
 
 /** A pool is a directory: no slash, no leading dot. */
@@ -144,6 +150,8 @@ export function labels(value: string): Readonly<Record<string, string>> {
 
 /** The policies in registrator/policies/built-in/. */
 export const builtInNames = ['objects', 'services', 'vsm', 'skydns', 'loadbalancer', 'traefik'] as const;
+
+/** The name of a built-in policy. */
 export type BuiltInName = (typeof builtInNames)[number];
 
 /** Reads which built-in policies run. Returns null for `none`, which also turns off the policies of the user. */

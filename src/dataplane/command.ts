@@ -153,7 +153,10 @@ export class LongCommands {
     return this.#untilAborted(ctx, device, result);
   }
 
-  /** Waits until no program runs on the device. @throws `unavailable` like `run` */
+  /**
+   * Waits until no program runs on the device.
+   * @throws `unavailable` like `run`
+   */
   async wait(ctx: Ctx, device: string): Promise<void> {
     // Ignores a failure: `run` reports it to its own caller.
     const ended = this.#running.get(device)?.catch(() => undefined);

@@ -5,6 +5,7 @@ import { splitPair } from '../lib/text.js';
 import { type Owner, type RemapFacts, remappedRootOf } from '../lib/user-remap.js';
 import { call, request } from './engine-call.js';
 
+/** What the plugin uses of `docker info`. */
 export interface EngineInfo {
   readonly id: string;
   readonly hostname: string;

@@ -1,6 +1,7 @@
 /** What the engine's list of containers means. */
 import type Docker from 'dockerode';
 
+/** A container as the engine lists it, with the volumes that may belong to this plugin. */
 export interface ListedContainer {
   readonly id: string;
   readonly name: string;
@@ -50,7 +51,10 @@ export interface OwnContainer {
   readonly runs: boolean;
 }
 
-/** @param mounted the directories of the host that the container mounts */
+/**
+ * Decides whether a stopped container may be removed.
+ * @param mounted the directories of the host that the container mounts
+ */
 export type IsOrphaned = (name: string, mounted: readonly string[]) => Promise<boolean>;
 
 /** The name of a listed container, without Docker's leading slash. */

@@ -1,6 +1,7 @@
 /** The messages of the engine's event stream. Unknown types and actions stay as they are. */
 import { asObject, asText, parseJson } from '../lib/json.js';
 
+/** One event of the engine. */
 export interface DockerEvent {
   /** `container`, `image`, `volume`, ...: any type that the engine sends. */
   readonly type: string;
@@ -72,6 +73,7 @@ export const routineActions = [
  */
 export type GapReason = 'connected' | 'reconnected' | 'stalled' | 'overflow' | 'renewed';
 
+/** A period in which events may have been missed. */
 export interface Gap {
   readonly reason: GapReason;
   readonly detail: string;
@@ -82,6 +84,7 @@ export interface Gap {
   readonly count?: number;
 }
 
+/** What a listener of the event stream receives. */
 export type StreamItem =
   { readonly kind: 'event'; readonly event: DockerEvent } | { readonly kind: 'gap'; readonly gap: Gap };
 

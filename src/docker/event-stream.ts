@@ -50,8 +50,11 @@ const defaults = {
   /** Pause before a stall is reported. Several stalls in this time cause one gap. */
   stallSettleMs: 5_000,
 };
+
+/** The time limits and sizes of the event stream. */
 export type EventStreamLimits = typeof defaults;
 
+/** Which engine the stream follows, and with which limits. */
 export interface EventStreamOptions {
   socketPath: string;
   log: Log;

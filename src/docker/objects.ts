@@ -9,6 +9,7 @@ import { type DockerEvent, parseDockerEvent } from './docker-event.js';
 import { call, inspectImages, openEngine, orAbsent, request } from './engine-call.js';
 import { mayBeManager, saysNoManager } from './swarm.js';
 
+/** The kinds of objects that an engine has. */
 export const objectKinds = [
   'container',
   'image',
@@ -21,10 +22,13 @@ export const objectKinds = [
   'secret',
   'config',
 ] as const;
+
+/** One of `objectKinds`. */
 export type ObjectKind = (typeof objectKinds)[number];
 
 const swarmKinds: readonly ObjectKind[] = ['service', 'node', 'secret', 'config'];
 
+/** Identifies one object of an engine. */
 export interface ObjectName {
   readonly kind: ObjectKind;
   readonly id: string;
@@ -44,6 +48,7 @@ const MAX_EVENT_CHARS = 4 * 2 ** 20;
 /** Limit for a chain of containers that each use the network of the next one. */
 const MAX_NETWORK_CHAIN = 5;
 
+/** Lists and inspects the objects of one engine. */
 export interface EngineObjects {
   /**
    * IDs; for volumes, names. Empty for swarm's kinds if the engine is not a manager.

@@ -13,6 +13,7 @@ import type { OwnImage } from './own-image.js';
 /** running: the container was running. woken: it was asleep. created: there was none. replaced: a stopped one was replaced. */
 export type Ensured = 'running' | 'woken' | 'created' | 'replaced';
 
+/** How one of the plugin's own containers is created. */
 export interface ContainerSpec {
   readonly name: string;
   readonly command: readonly string[];

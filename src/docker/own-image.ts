@@ -23,6 +23,7 @@ const shape = z.object({
   entrypoint: z.array(z.string()).min(1),
 });
 
+/** The image as the plugin contains it, before its import into the engine. */
 export interface PackedImage extends z.infer<typeof shape> {
   /** Path of the root file system (tar, gzipped). */
   readonly archive: string;
@@ -40,6 +41,7 @@ const IMPORT_TIMEOUT_MS = 180_000;
 export const IMPORTING =
   'Docker is still importing the image for the containers of the plugin, as after an installation, an upgrade or a prune: try again in a minute';
 
+/** Whether the engine has the image. */
 export type ImageState = 'unknown' | 'importing' | 'ready';
 
 /** Makes sure that the engine has the plugin's image, with the expected content. */

@@ -4,6 +4,7 @@ import type { Ctx } from '../context.js';
 import { AppError } from '../errors.js';
 import { call, openEngine, request } from './engine-call.js';
 
+/** One node of a Swarm, with its addresses. */
 export interface SwarmNode {
   /** The IP address from which the node connected to a manager. For a leader, this can be 0.0.0.0 or 127.0.0.1. */
   readonly address: string;
@@ -17,6 +18,7 @@ export interface SwarmNode {
  */
 const NO_MANAGER = /not (a swarm manager|part of a swarm)/i;
 
+/** Asks an engine about its Swarm. */
 export interface EngineSwarm {
   /**
    * All nodes. On a worker, which cannot list them, only the managers.

@@ -19,6 +19,7 @@ export interface HostInventory {
   readonly isCurrent: (request: number) => boolean;
 }
 
+/** Reads what the hosts have reported, and asks them for new reports. */
 export interface Inventory {
   /** Null if the host has never reported, or if this version cannot read its record. */
   read(ctx: Ctx, node: string): Promise<HostInventory | null>;

@@ -18,6 +18,7 @@ import { isNewerThan } from './inventory.js';
 
 type Listed = Pick<InventoryRecord, 'containers' | 'localVolumes'>;
 
+/** What is needed to report the containers of this host. */
 export interface InventoryReporterOptions {
   /** This host. */
   readonly node: string;

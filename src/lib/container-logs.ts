@@ -20,6 +20,7 @@ import { isAborted, sleep } from './sleep.js';
  */
 export type AskEngine = (path: string, signal: AbortSignal) => Promise<Readable>;
 
+/** A line of a log, with its container. */
 export interface LogLine extends TimedLine {
   /** ID of the container. */
   readonly id: string;
@@ -27,6 +28,7 @@ export interface LogLine extends TimedLine {
   readonly container: string;
 }
 
+/** Which lines of the logs to read. */
 export interface LogQuery {
   /** Seconds since 1970, with up to nine decimals; empty: from the beginning. */
   readonly since: string;

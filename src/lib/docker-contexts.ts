@@ -12,6 +12,7 @@ export const FOLLOWED_FOLDERS = '/var/lib/openebs/context-folders';
 
 const CLUSTER = 'openebs';
 
+/** A Docker context for one of the plugin's sockets. */
 export interface DockerContext {
   readonly name: string;
   readonly socket: string;

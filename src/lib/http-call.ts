@@ -4,6 +4,7 @@ import type { Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import { AppError } from '../errors.js';
 
+/** The status and the whole body of an answer. */
 export interface HttpAnswer {
   readonly status: number;
   readonly text: string;

@@ -1,6 +1,7 @@
 /** Reads JSON whose form is uncertain. A value of the wrong type counts as missing. */
 import { attempt } from './attempt.js';
 
+/** An object whose fields are not checked yet. */
 export type JsonObject = Readonly<Record<string, unknown>>;
 
 /** Parses JSON without throwing. Returns undefined if the text is not JSON. */

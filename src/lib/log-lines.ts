@@ -3,6 +3,7 @@ import type { Readable } from 'node:stream';
 import { StringDecoder } from 'node:string_decoder';
 import { AppError } from '../errors.js';
 
+/** A line that a container has written, with its time. */
 export interface TimedLine {
   /** RFC 3339, with nanoseconds. */
   readonly time: string;

@@ -3,6 +3,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { AppError } from '../errors.js';
 import { nearest, quote } from './text.js';
 
+/** The names of the options that choose a host. */
 export const placementOptions = ['node', 'constraint', 'affinity', 'strategy'] as const;
 type PlacementOption = (typeof placementOptions)[number];
 /** Options that take several conditions. */
@@ -13,8 +14,11 @@ const LISTS: readonly PlacementOption[] = ['constraint', 'affinity'];
  * least first.
  */
 export const strategies = ['local', 'spread', 'binpack', 'random'] as const;
+
+/** How the scheduler chooses among the hosts that are possible. */
 export type Strategy = (typeof strategies)[number];
 
+/** The wishes of a user for the host of a volume or container. */
 export interface Placement {
   /** ID or host name; null: any host. */
   readonly node: string | null;
@@ -65,6 +69,7 @@ export function parsePlacement(options: Texts, defaults: readonly Texts[]): Plac
   return isDeepStrictEqual(placement, anywhere) ? null : placement;
 }
 
+/** The placement without options: every host is possible, and this one is preferred. */
 export const anywhere: Placement = {
   node: null,
   constraints: [],

@@ -16,12 +16,14 @@ import { Duplex } from 'node:stream';
 /** `stranger`: waits for a turn. `invited`: needs no turn. `trusted`: has no limits at all. */
 export type CallerKind = 'stranger' | 'invited' | 'trusted';
 
+/** How fast a waiting room admits connections, and who gets them. */
 export interface WaitingRoomOptions {
   readonly turnsPerSecond: number;
   /** Must cost little: it runs for each connection. Never rejects. Default: all are strangers. */
   readonly kindOfCaller?: (greeting: Buffer) => Promise<CallerKind>;
 }
 
+/** With this number of guests, each new connection ends the oldest one. */
 export const MAX_GUESTS = 1024;
 /** After a quiet time, this number of strangers does not have to wait. */
 export const TURNS_AT_ONCE = 64;

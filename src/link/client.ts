@@ -184,7 +184,10 @@ function headerOf(input: unknown): string {
   return Buffer.from(encodeValue(input)).toString('base64');
 }
 
-/** Waits until the answer begins. @throws the AppError that the other host has sent */
+/**
+ * Waits until the answer begins.
+ * @throws the AppError that the other host has sent
+ */
 async function answerTo(sent: ClientRequest): Promise<IncomingMessage> {
   // The listener for errors must stay: without it, a connection error during the answer ends the process.
   const answer = await new Promise<IncomingMessage>((resolve, reject) => {

@@ -7,6 +7,7 @@ import type { Ctx } from '../context.js';
 import type { Reservation } from '../state/records.js';
 import type { VolumeKey } from '../volumes/records/volume-records.js';
 
+/** Defines one kind of operation: its parameters and its steps. */
 export interface OperationKind<Parameters = unknown> {
   /** A noun that users read, such as `resize`. */
   readonly name: string;
@@ -17,6 +18,7 @@ export interface OperationKind<Parameters = unknown> {
   undo?(ctx: Ctx, operation: RunningOperation<Parameters>): Promise<void>;
 }
 
+/** One step of an operation. The runner repeats it after a crash. */
 export interface OperationStep<Parameters> {
   /** Tells users what happens, such as `growing the file system`. It also identifies the step after a restart. */
   readonly name: string;

@@ -11,6 +11,7 @@ import { unchanged, maxOperations } from '../state/transaction.js';
 import type { VolumeRecords, VolumeKey } from '../volumes/records/volume-records.js';
 import type { OperationKind, OperationRequest } from './operation.js';
 
+/** Where the records of operations and volumes are. */
 export interface OperationsDeps {
   readonly state: State;
   readonly records: VolumeRecords;

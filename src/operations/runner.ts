@@ -21,6 +21,7 @@ import type { VolumeRecords } from '../volumes/records/volume-records.js';
 import type { OperationKind, RunningOperation, OperationStep } from './operation.js';
 import type { Operations } from './operations.js';
 
+/** What is needed to run the operations of this host. */
 export interface RunnerDeps {
   /** This host. */
   readonly node: string;

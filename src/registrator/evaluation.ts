@@ -22,6 +22,7 @@ import {
 import type { Problem } from './problems.js';
 import type { Fallback, Registry } from './registry.js';
 
+/** What is needed to call the policies, and where their results go. */
 export interface EvaluationOptions {
   readonly registry: Registry;
   readonly node: NodeOfSubject;
@@ -29,6 +30,7 @@ export interface EvaluationOptions {
   readonly evaluated?: ((evaluation: PolicyCall) => void) | undefined;
 }
 
+/** One finished call of a policy, for the metrics. */
 export interface PolicyCall {
   readonly policy: string;
   readonly kind: ObjectKind;

@@ -30,6 +30,7 @@ import {
   timeOf,
 } from './journal-records.js';
 
+/** Where the journal gets its events, and where it saves them. */
 export interface JournalOptions {
   state: State;
   stream: Pick<EventStream, 'subscribe'>;
@@ -373,6 +374,8 @@ const journalDefaults = {
   /** How long close() may take to write the queued events. */
   closeTimeoutMs: 2_000,
 };
+
+/** The sizes and time limits of the journal. */
 export type JournalLimits = typeof journalDefaults;
 
 /**

@@ -15,6 +15,7 @@ import type { PolicyCall } from './evaluation.js';
 import type { JournalStats } from './journal.js';
 import type { RegistratorStats } from './registrator.js';
 
+/** Counts what happens, and formats all metrics. */
 export interface Metrics {
   /** Counts an item of the event stream that has arrived at `now`, in milliseconds since 1970. */
   readonly event: (item: StreamItem, now: number) => void;
@@ -108,6 +109,7 @@ function createEvaluationMetrics(registry: Registry) {
   };
 }
 
+/** The statistics that each scrape reads. */
 export interface MetricsSource {
   /** Missing while the registrator is off or starting. Then its metrics are absent. */
   readonly registrator?: RegistratorStats;

@@ -33,6 +33,7 @@ import { type Affected, affectedBy, canWait } from './affected-objects.js';
 import { afterEvents, isRunning, StoppingContainers, takesOutOfService } from './container-life.js';
 import { stablePart } from './stable-part.js';
 
+/** What is needed to observe the objects of an engine. */
 export interface ObservedObjectsOptions {
   readonly stream: Pick<EventStream, 'subscribe'>;
   readonly objects: EngineObjects;
@@ -60,6 +61,8 @@ const objectDefaults = {
   retryMinMs: 250,
   retryMaxMs: 60_000,
 };
+
+/** The limits and intervals of the observation. */
 export type ObjectLimits = typeof objectDefaults;
 
 /**
@@ -99,6 +102,7 @@ interface Query extends Affected {
   timer?: NodeJS.Timeout;
 }
 
+/** The counters of the observation, for the status and the metrics. */
 export interface ObjectStats {
   /** The number of objects of each kind. */
   readonly known: Partial<Record<ObjectKind, number>>;

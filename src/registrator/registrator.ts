@@ -29,6 +29,7 @@ import type { Problem } from './problems.js';
 import { parseSource, Registry } from './registry.js';
 import { TraefikFiles } from './traefik/files.js';
 
+/** What the registrator observes, and where it registers. */
 export interface RegistratorOptions {
   /** Shared state with configurations of policies for all hosts. Null: only files configure policies. */
   readonly state: Pick<State, 'watch'> | null;
@@ -45,8 +46,10 @@ export interface RegistratorOptions {
   readonly limits?: Partial<ObjectLimits>;
 }
 
+/** Where policies and configurations come from, besides shared state. */
 export type PolicySources = Pick<PolicyLibraryOptions, 'defaults' | 'presets' | 'directory'>;
 
+/** The state of all stages, for the status and the metrics. */
 export interface RegistratorStats {
   /** True once all objects that existed at the start are registered. */
   readonly ready: boolean;

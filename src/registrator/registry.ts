@@ -16,6 +16,7 @@ import type { RunFile } from './run-files.js';
 import { keysOf, type Policy } from './policies/policy.js';
 import type { KeyProblem } from './problems.js';
 
+/** The entry that a container gets if another one has the key that it wants. */
 export interface Fallback {
   readonly entry: () => readonly [key: string, value: unknown];
   /** When the container was created. So the same one gets the key after a restart of the registrator. */

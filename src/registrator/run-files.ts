@@ -16,6 +16,7 @@ import { attempt } from '../lib/attempt.js';
 import { parseJson } from '../lib/json.js';
 import type { Log } from '../log.js';
 
+/** The directory for the files of one registrator. */
 export interface RunDirectory {
   /** As this process sees it. */
   readonly path: string;

@@ -6,6 +6,7 @@ import { formatSize } from '../lib/size.js';
 import { few } from '../lib/text.js';
 import type { Host, Scheduler, Verdict, Workload } from './scheduler.js';
 
+/** The scheduler that decides unless users configure their own. */
 export const builtInScheduler: Scheduler = {
   decidesAll: false,
   check: () => Promise.resolve(),

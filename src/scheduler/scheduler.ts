@@ -2,6 +2,7 @@
 import type { Ctx } from '../context.js';
 import type { Placement } from '../lib/placement.js';
 
+/** Ranks the hosts for a volume or a container. */
 export interface Scheduler {
   /** True if it also decides about volumes without placement options. */
   readonly decidesAll: boolean;
@@ -14,6 +15,7 @@ export interface Scheduler {
   rank(ctx: Ctx, workload: Workload, hosts: readonly Host[]): Promise<readonly Verdict[]>;
 }
 
+/** What a scheduler says about one host. */
 export interface Verdict {
   /** ID of the host. */
   readonly host: string;
@@ -22,6 +24,7 @@ export interface Verdict {
   readonly reason: string;
 }
 
+/** The volume or container that needs a host. */
 export interface Workload extends Placement {
   readonly kind: 'volume' | 'container';
   readonly name: string;
@@ -30,6 +33,7 @@ export interface Workload extends Placement {
   readonly needs: Needs;
 }
 
+/** The resources that a workload takes from its host. */
 export interface Needs {
   /** Disk space for a volume. `atOnce`: the volume takes all of it when it is created. */
   readonly disk?: { readonly pool: string; readonly bytes: number; readonly atOnce?: boolean };
@@ -40,6 +44,7 @@ export interface Needs {
   readonly architecture?: string;
 }
 
+/** What a scheduler knows about a host. */
 export interface Host {
   readonly id: string;
   readonly hostname: string;
@@ -58,6 +63,7 @@ export interface Host {
   readonly containers: readonly { readonly id: string; readonly name: string; readonly image: string }[];
 }
 
+/** The size of a pool, and how much of it is free or promised. */
 export interface PoolRoom {
   readonly sizeBytes: number;
   readonly freeBytes: number;

@@ -9,6 +9,7 @@ import { keyOf } from '../state/transaction.js';
 import { connectStores, startRegistrator, type Stores } from './run.js';
 import type { StandaloneSettings } from './settings.js';
 
+/** What the registrator would change. */
 export interface DryRun {
   readonly differences: readonly Difference[];
   /** Number of keys that already have the right value. */
@@ -17,6 +18,7 @@ export interface DryRun {
   readonly problems: readonly { readonly name: string; readonly object: string; readonly problem: string }[];
 }
 
+/** One key whose value differs from what the registrator wants. */
 export interface Difference {
   readonly key: string;
   /** The current value. Null: the key does not exist. */

@@ -18,6 +18,7 @@ import {
 import { loadUserPolicy } from '../registrator/policies/user-policies.js';
 import { Sandbox } from '../registrator/policies/sandbox.js';
 
+/** The arguments of `policy test`. */
 export interface PolicyTest {
   /** The file of a policy, or the name of a built-in policy. */
   readonly policy: string;

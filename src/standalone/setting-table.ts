@@ -64,4 +64,6 @@ export const settings = {
     'Address that serves /metrics, /healthz, /readyz and /v1/registry; none: do not serve them',
   ],
 } as const satisfies Record<string, readonly [fallback: string, description: string]>;
+
+/** The name of a setting, as an environment variable. */
 export type SettingName = keyof typeof settings;

@@ -97,6 +97,8 @@ const schema = z
       POLICIES: values.POLICIES === undefined ? defaults : values.POLICIES,
     };
   });
+
+/** The checked values of all settings. */
 export type StandaloneSettings = z.infer<typeof schema>;
 
 /** Undefined: the default depends on CONSUL_ADDRESS. */
@@ -124,6 +126,7 @@ function consulAddress(value: string): string {
 
 const DRY_RUN = '--dry-run';
 
+/** What the arguments and the environment ask for. */
 export interface CommandLine {
   readonly settings: StandaloneSettings;
   /** `run`, or `policy test FILE`. */

@@ -11,6 +11,7 @@ interface StoredRecord {
   readonly value: string;
 }
 
+/** Encodes and decodes the records of one kind. */
 export interface Codec<T> {
   encode(record: T): string;
   /** @throws AppError `internal` for a damaged value, `conflict` for one written by a newer version. */

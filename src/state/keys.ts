@@ -1,6 +1,7 @@
 /** All keys in shared state. Other files must take them from here. */
 const root = '/openebs';
 
+/** The keys, and the prefixes of each kind of key. */
 export const keys = {
   root: `${root}/`,
   cluster: `${root}/cluster`,

@@ -5,6 +5,7 @@ import { AppError } from '../errors.js';
 import { EtcdClient, type EtcdOptions, type Send } from './etcd/client.js';
 import { endOf } from './etcd/codec.js';
 
+/** The members of an etcd cluster, as one of them lists them. */
 export interface MemberList {
   /** ID of the cluster in etcd, decimal. */
   readonly clusterId: string;
@@ -12,6 +13,7 @@ export interface MemberList {
   readonly members: readonly Member[];
 }
 
+/** One member in the list of etcd. */
 export interface Member {
   /** Decimal, 1 to 2^64 - 1. */
   readonly id: string;
@@ -23,6 +25,7 @@ export interface Member {
   readonly learner: boolean;
 }
 
+/** What a member says about itself. */
 export interface MemberStatus {
   readonly id: string;
   readonly clusterId: string;
@@ -37,6 +40,7 @@ export interface MemberStatus {
   readonly dbBytesInUse: number;
 }
 
+/** An alarm that a member has raised. etcd rejects writes until it is cleared. */
 export interface Alarm {
   readonly member: string;
   readonly kind: 'NOSPACE' | 'CORRUPT';
@@ -47,6 +51,7 @@ const STATUS_TIMEOUT_MS = 2_000;
 const SLOW_TIMEOUT_MS = 600_000;
 const MAX_CLIENTS = 32;
 
+/** The calls that are needed to change which members etcd has. */
 export type Members = Pick<
   EtcdMembers,
   'list' | 'addLearner' | 'promote' | 'remove' | 'setPeerUrl' | 'status'

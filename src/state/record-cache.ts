@@ -23,11 +23,13 @@ import { writeFileAtomic } from '../lib/files.js';
 import type { Log } from '../log.js';
 import type { Entry, State, Watch, WatchEvent } from './state.js';
 
+/** A write of this host, which the cache applies before its watch reports it. */
 export type RecordedChange = { readonly put: string; readonly value: string } | { readonly delete: string };
 
 const SAVE_DELAY_MS = 200;
 const SAVE_AGAIN_MS = 5000;
 
+/** Which keys the cache follows, and in which file it keeps them. */
 export interface RecordCacheOptions {
   readonly state: State;
   readonly prefixes: readonly string[];
@@ -258,6 +260,8 @@ const entryShape = z.object({
   modRevision: z.int(),
 });
 const fileShape = z.object({ checksum: z.string(), complete: z.boolean(), entries: z.array(entryShape) });
+
+/** The content of the cache's file. */
 export type StoredCache = Omit<z.infer<typeof fileShape>, 'checksum'>;
 
 function checksum({ complete, entries }: StoredCache): string {

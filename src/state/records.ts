@@ -11,6 +11,8 @@ import { type Codec, codec } from './codec.js';
 
 /** Allowed numbers of voting etcd members. */
 export const voterCounts = [1, 3, 5] as const;
+
+/** One of `voterCounts`. */
 export type VoterCount = (typeof voterCounts)[number];
 
 const etcdUrl = z.string().regex(/^https:\/\/(\[[0-9a-fA-F:.]+\]|[0-9.]+):\d{1,5}$/);
@@ -20,6 +22,8 @@ const number64 = z.string().regex(/^[0-9]{1,20}$/);
  * trust: hosts also trust the new authority. issue: they use certificates of the new one. forget: they trust only the new one.
  */
 export const rotationSteps = ['trust', 'issue', 'forget'] as const;
+
+/** One of `rotationSteps`. */
 export type RotationStep = (typeof rotationSteps)[number];
 const rotationStep = z.enum(rotationSteps);
 
@@ -45,6 +49,8 @@ const spaceReport = z.object({
   /** What has run out: the volume's own space, that of its pool, or its number of files. Null: nothing. */
   full: z.enum(['space', 'pool', 'files']).nullable(),
 });
+
+/** How full a volume is, as a part of the record of the host that has it mounted. */
 export type SpaceReport = z.infer<typeof spaceReport>;
 
 /** A container that needs a user's attention. */
@@ -73,6 +79,7 @@ const link = z.object({
 /** The part of a node's record that is about its link. */
 export type LinkRecord = z.infer<typeof link>;
 
+/** The ways in which several claims give one value (registrator/backends/common.ts). */
 export const mergeRules = ['min', 'first', 'union'] as const;
 
 const formerContainer = z.object({
@@ -116,6 +123,8 @@ const replica = z.looseObject({
   /** Each deliberate change of the data's size or place adds one. */
   generation: z.int().positive(),
 });
+
+/** One replica in the record of a volume. */
 export type ReplicaRecord = z.infer<typeof replica>;
 
 /** An operation has the volume for itself: no other one can begin, and nobody can remove the volume. */
@@ -130,6 +139,8 @@ const reservation = z.looseObject({
    */
   hold: z.enum(['none', 'mounted', 'exclusive']),
 });
+
+/** The part of a volume's record that names the operation which has reserved it. */
 export type Reservation = z.infer<typeof reservation>;
 
 /** What the record of a volume gets when it moves to the trash. */
@@ -143,10 +154,13 @@ const deletion = z.object({
   /** Its host deletes the data now, so it cannot be restored any more. */
   isPurging: z.boolean(),
 });
+
+/** The part of a volume's record that is about its time in the trash. */
 export type Deletion = z.infer<typeof deletion>;
 
 const { sizeBytes: wantedBytes, pool: _pool, ...fixedOptions } = recordedOptions;
 
+/** The codec of each kind of record. keys.ts says where each is stored. */
 export const records = {
   cluster: codec('cluster', {
     id: z.string(),
@@ -461,22 +475,60 @@ export const records = {
 /** The type of the records of one kind. */
 type Decoded<Kind extends keyof typeof records> =
   (typeof records)[Kind] extends Codec<infer Value> ? Value : never;
+
+/** What a host reports about its member of etcd. */
 export type PeerRecord = Decoded<'peer'>;
+
+/** Which member of etcd a host must run. */
 export type DutyRecord = Decoded<'duty'>;
+
+/** The lock of the host that may change the members of etcd. */
 export type ManagerRecord = Decoded<'manager'>;
+
+/** A token with which hosts can join. */
 export type JoinTokenRecord = Decoded<'joinToken'>;
+
+/** The teardown of the cluster that is in progress. */
 export type TeardownRecord = Decoded<'teardown'>;
+
+/** The rotation of the certificate authority that is in progress. */
 export type RotationRecord = Decoded<'rotation'>;
+
+/** The last step of a rotation that a host has completed. */
 export type RotationProgressRecord = Decoded<'rotationProgress'>;
+
+/** A joining host that has received the certificate authority. */
 export type ArrivalRecord = Decoded<'arrival'>;
+
+/** A volume, with its options and its replicas. */
 export type VolumeRecord = Decoded<'volume'>;
+
+/** Where the target of a volume listens. */
 export type TargetRecord = Decoded<'target'>;
+
+/** Which host uses a volume. */
 export type AttachmentRecord = Decoded<'attachment'>;
+
+/** Tells a host which volume it has lost while it was unavailable. */
 export type EvictionRecord = Decoded<'eviction'>;
+
+/** An operation, with its current step or its result. */
 export type OperationRecord = Decoded<'operation'>;
+
+/** What a host reports about itself. */
 export type NodeRecord = Decoded<'node'>;
+
+/** The heartbeat of a host. */
 export type AliveRecord = Decoded<'alive'>;
+
+/** The labels and the drain state that users have set for a host. */
 export type NodeSettingsRecord = Decoded<'nodeSettings'>;
+
+/** Which containers and local volumes a host has. */
 export type InventoryRecord = Decoded<'inventory'>;
+
+/** One Docker event in the journal. */
 export type EventRecord = Decoded<'event'>;
+
+/** The value that one registrator wants for a key. */
 export type ClaimRecord = Decoded<'claim'>;

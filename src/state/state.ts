@@ -47,6 +47,7 @@ export interface State {
   close(): Promise<void>;
 }
 
+/** One key, or all keys with a prefix. */
 export type Selection = { readonly key: string } | { readonly prefix: string };
 
 /** The entries of each selection, in one request if the adapter can do that. */
@@ -81,6 +82,7 @@ export function pauseUntilChange(
   return pause;
 }
 
+/** A key with its value and its revisions. */
 export interface Entry {
   readonly key: string;
   readonly value: string;
@@ -90,6 +92,7 @@ export interface Entry {
   readonly leaseId?: string;
 }
 
+/** Entries as they were at one revision. */
 export interface Snapshot {
   readonly entries: readonly Entry[];
   readonly revision: number;
@@ -106,6 +109,7 @@ export type Comparison =
 /** A lease, or just the ID of one that another process keeps alive. */
 export type LeaseReference = Pick<Lease, 'id'> & Partial<Pick<Lease, 'lost'>>;
 
+/** One write of a transaction. */
 export type Operation =
   | {
       readonly put: string;
@@ -122,10 +126,12 @@ export interface Transaction {
   readonly then: readonly Operation[];
 }
 
+/** The revision of a transaction, or the fact that a comparison did not hold. */
 export type TransactResult =
   | { readonly ok: true; readonly revision: number }
   | { readonly ok: false; readonly reason: 'compare_failed' };
 
+/** All entries below the watched prefix, or the changes of one revision. */
 export type WatchEvent =
   | { readonly type: 'snapshot'; readonly snapshot: Snapshot }
   | {
@@ -133,6 +139,8 @@ export type WatchEvent =
       readonly revision: number;
       readonly changes: readonly Change[];
     };
+
+/** One key that was written or deleted. */
 export type Change =
   { readonly type: 'put'; readonly entry: Entry } | { readonly type: 'delete'; readonly key: string };
 
@@ -152,12 +160,15 @@ export function changesOf(event: WatchEvent): { readonly name: string; readonly 
   );
 }
 
+/** Receives the events of a watch. It must not throw. */
 export type WatchListener = (event: WatchEvent) => void;
 
+/** A running watch. */
 export interface Watch {
   close(): void;
 }
 
+/** A lease that this process keeps alive. Its keys disappear when it ends. */
 export interface Lease {
   /** Decimal, 1 to 2^63 - 1. */
   readonly id: string;

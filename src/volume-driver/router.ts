@@ -26,6 +26,7 @@ import { z } from 'zod';
 import { quote } from '../lib/text.js';
 import { parseVolumeName } from '../volumes/records/volume.js';
 
+/** What is needed to answer the calls of Docker. */
 export interface RouterDeps {
   readonly service: VolumeService;
   readonly log: Log;

@@ -2,6 +2,7 @@ import type { RequestListener } from 'node:http';
 import { createUnixServer } from '../lib/unix-server.js';
 import type { RouterDeps } from './router.js';
 
+/** The server on the socket at which Docker calls the plugin. */
 export interface VolumeDriver {
   /**
    * Replaces a stale socket file and listens, then loads the router. Calls wait until the router is loaded.

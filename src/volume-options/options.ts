@@ -53,6 +53,7 @@ function showSize(bytes: number): string {
 
 const provisions = ['thin', 'thick'] as const;
 
+/** The declaration of each option, by its field in the volume's record. */
 export const volumeOptions = {
   sizeBytes: option({
     name: 'size',
@@ -160,6 +161,7 @@ export const volumeOptions = {
   }),
 };
 
+/** The checked values of all options of a volume. */
 export type VolumeOptions = {
   readonly [Field in keyof typeof volumeOptions]: z.output<(typeof volumeOptions)[Field]['record']>;
 };
@@ -172,8 +174,11 @@ export type OptionDefaults = Pick<VolumeOptions, 'sizeBytes' | 'fs' | 'pool'>;
  * plugin then sets those again that the user gave (volumes/using/kept-owners.ts).
  */
 export const directoryOptions = ['uid', 'gid', 'mode'] as const;
+
+/** One of `directoryOptions`. */
 export type DirectoryOption = (typeof directoryOptions)[number];
 
+/** The options with which a volume is created. */
 export interface VolumeSpec extends VolumeOptions {
   /** Which of `directoryOptions` the user gave. */
   readonly given?: readonly DirectoryOption[] | undefined;

@@ -8,7 +8,10 @@ import { redact } from '../redact.js';
 /** What the routes for volumes need. */
 export interface VolumeRouteDeps {
   volumes(): Promise<VolumesMessage>;
-  /** Removes the records of a volume whose data is lost. @throws AppError `conflict` if it may not be lost */
+  /**
+   * Removes the records of a volume whose data is lost.
+   * @throws AppError `conflict` if it may not be lost
+   */
   forget(volume: string): Promise<void>;
   /** Set if the plugin must not change anything: all requests for changes then fail with this error. */
   readonly refusal?: AppError | undefined;

@@ -188,7 +188,7 @@ function joinNetworks(
       socket.addMembership(group, address);
       logged.delete(address);
     } catch (err) {
-      // Already joined.
+      // EADDRINUSE means that the socket has already joined the group there.
       if ((err as NodeJS.ErrnoException).code === 'EADDRINUSE' || logged.has(address)) continue;
       logged.add(address);
       log.warn(

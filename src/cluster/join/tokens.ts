@@ -103,7 +103,10 @@ export class Tokens {
       );
   }
 
-  /** Counts a joining host, once for each `attempt`. @throws `conflict` if the token has reached its number of hosts */
+  /**
+   * Counts a joining host, once for each `attempt`.
+   * @throws `conflict` if the token has reached its number of hosts
+   */
   async use(ctx: Ctx, id: string, attempt: string): Promise<void> {
     const sum = hash('sha256', attempt);
     for (let left = MAX_TRIES; left > 0; left--) {

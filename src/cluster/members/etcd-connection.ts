@@ -61,7 +61,10 @@ export class EtcdConnection {
     this.#deps.etcd.moveTo([...new Set(known)].toSorted());
   }
 
-  /** Sends requests only to members with at least this incarnation. @throws `unavailable` if none of them answers */
+  /**
+   * Sends requests only to members with at least this incarnation.
+   * @throws `unavailable` if none of them answers
+   */
   async requireIncarnation(ctx: Ctx, incarnation: number): Promise<void> {
     const { connectTo, etcd, knownUrls, membership } = this.#deps;
     const urls = [...new Set([...membership.current.endpoints, ...knownUrls()])];

@@ -53,7 +53,7 @@ async function rejectWhileUnsafe(
       `this host has no data of an etcd member in ${paths.etcdData}: run this command on a host that has such data, or restore a backup with "docker openebs cluster restore FILE"`,
     );
   if (backup !== undefined && (hasData || own.membership().advertise === null)) return;
-  // Null without a majority.
+  // Without a majority, etcd cannot list its members.
   const list = await own.members.list(withDeadline(ctx, ETCD_MS)).catch(() => null);
   if (list === null) return;
   if (backup !== undefined) {

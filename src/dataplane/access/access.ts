@@ -47,6 +47,7 @@ export interface Device {
   isFor(spec: DeviceSpec): boolean;
 }
 
+/** How `detach` treats a device that is still in use. */
 export interface DetachOptions {
   /** How long to wait while a stopping container still has the device mounted, in milliseconds; 10 s by default. */
   readonly patienceMs?: number;

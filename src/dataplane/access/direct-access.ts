@@ -25,6 +25,7 @@ import {
   waitUntilUnused,
 } from './access.js';
 
+/** What direct access needs from the host. */
 export interface DirectAccessOptions {
   readonly mounter: Pick<Mounter, 'attach' | 'fileOf' | 'growDevice'>;
   readonly paths: Pools;

@@ -32,6 +32,7 @@ const BOOT_ID = '/proc/sys/kernel/random/boot_id';
 /** Column of losetup: device number of the file system that holds the backing file. */
 const BACKING = 'BACK-MAJ:MIN';
 
+/** What is needed to run the initiators of this host. */
 export interface IscsiAccessOptions {
   readonly roles: RoleContainers;
   readonly mounter: Pick<Mounter, 'growInitiator'>;
@@ -59,11 +60,11 @@ export function createIscsiAccess(options: IscsiAccessOptions): Access {
       );
       if (isBusy?.(status.device) === true) throw busyError(status.device);
     }
-    // This is read first, because the initiator may delete its note about the device. An unreadable note must not keep the device:
+    // This is read first, because the initiator may delete the marker file that names its device. An unreadable marker must not keep the device:
     // another host may use the volume now.
-    const note = await roles.readRoleFile(name, 'device').catch(() => null);
+    const marker = await roles.readRoleFile(name, 'device').catch(() => null);
     const cleanUp = async () => {
-      if (note !== null) await detachDead(ctx, volumeId, note);
+      if (marker !== null) await detachDead(ctx, volumeId, marker);
     };
     if (force) await roles.forceRemove(ctx, name, cleanUp);
     else await roles.remove(ctx, name, drainSeconds, cleanUp);
@@ -177,10 +178,10 @@ function sessionOf({ iqn, portal, account }: DeviceSpec): [key: string, value: s
 
 /**
  * Detaches the loop device that a killed initiator left behind, bound to an export that does not exist any more. Does nothing
- * if the device in the note has been reused since.
+ * if the device in the marker has been reused since.
  */
-async function detachDead(ctx: Ctx, volumeId: string, note: string): Promise<void> {
-  const [device = '', ...identity] = note.trim().split(' ');
+async function detachDead(ctx: Ctx, volumeId: string, marker: string): Promise<void> {
+  const [device = '', ...identity] = marker.trim().split(' ');
   if (!/^\/dev\/loop\d+$/.test(device)) return;
   const isOurs =
     identity[0] === 'wanted'
@@ -192,7 +193,7 @@ async function detachDead(ctx: Ctx, volumeId: string, note: string): Promise<voi
 }
 
 /**
- * For a note "wanted BOOT-ID", which an initiator leaves behind if it is killed while it attaches the device. True if the host
+ * For a marker "wanted BOOT-ID", which an initiator leaves behind if it is killed while it attaches the device. True if the host
  * has not rebooted since, and the device is bound to this volume's export.
  */
 async function isOnExport(device: string, volumeId: string, boot: string | undefined): Promise<boolean> {
@@ -201,7 +202,7 @@ async function isOnExport(device: string, volumeId: string, boot: string | undef
 }
 
 /**
- * True if the loop device is still the one in the note. The kernel reuses device names and numbers at once, but since Linux
+ * True if the loop device is still the one in the marker. The kernel reuses device names and numbers at once, but since Linux
  * 5.15 it gives each use of a device its own number (`sequenceOf`). This also compares the device number of the backing
  * file's file system, and accepts an empty number, because the kernel cannot read the number from a dead export.
  */

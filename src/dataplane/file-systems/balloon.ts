@@ -21,6 +21,7 @@ export interface Space {
   readonly used: number;
 }
 
+/** The space and the files of a mounted file system. */
 export interface Measured extends Space {
   /** Null if the file system has no limit on the number of files. */
   readonly files: Files | null;
@@ -35,7 +36,7 @@ export interface Files {
 }
 
 const BALLOON = '.balloon';
-/** Does not follow links, because the disk image may come from an untrusted source. */
+/** Does not follow links, because the backing file may come from an untrusted source. */
 const OPEN = constants.O_RDWR | constants.O_CREAT | constants.O_NOFOLLOW | constants.O_NONBLOCK;
 const MIN_STEP_BYTES = 2 ** 20;
 const BTRFS = '/sys/fs/btrfs';
@@ -46,7 +47,7 @@ const BTRFS = '/sys/fs/btrfs';
 const MOST_METADATA_BYTES = 256 * 2 ** 20;
 
 /**
- * Call it at each mount, because a full file system may have no inode left for the file later. Returns true if the balloon takes
+ * Creates the empty balloon. Call it at each mount, because a full file system may have no inode left for the file later. Returns true if the balloon takes
  * space.
  */
 export async function makeBalloon(mountpoint: string): Promise<boolean> {
@@ -74,6 +75,8 @@ const UNWRITTEN = { max_bytes: 64 * 2 ** 20, min_bytes: 16 * 2 ** 20, strict_lim
 const UNLIMITED = { strict_limit: 0, min_ratio: 0, max_ratio: 100 };
 
 /**
+ * Limits how much unwritten data of a volume may be in memory, or lifts that limit.
+ *
  * Call it after each mount, and when a volume gets its balloon or loses it. A balloon cannot take the space of data that is still in
  * memory, and it waits for that data. So without a limit, another program could fill the disk first. Linux before 6.2 has no such limit.
  */
@@ -157,7 +160,10 @@ async function measureBtrfs({ source }: MountEntry, deviceBytes: number, balloon
   return { ...sumGroups(groups, deviceBytes, balloon), files: null, device: source };
 }
 
-/** Returns the directory in which the kernel describes the btrfs on this device. @throws `unavailable` */
+/**
+ * Returns the directory in which the kernel describes the btrfs on this device.
+ * @throws `unavailable`
+ */
 async function btrfsOn(source: string): Promise<string> {
   const device = path.basename(source);
   for (const id of await readdir(BTRFS))

@@ -29,6 +29,7 @@ import {
   placeIn,
 } from './mount-info.js';
 
+/** What is needed to follow the mounts of the host. */
 export interface HostViewDeps {
   readonly paths: HostPaths;
   /** Ends this process; the engine then starts a new one. */

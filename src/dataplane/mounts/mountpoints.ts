@@ -13,7 +13,7 @@ import { readMounts } from './mount-info.js';
 /** The directory of a volume's file system that containers get. */
 export const DATA_DIRECTORY = 'data';
 
-/** Idempotent. The link stays until the volume is removed. */
+/** Creates a mountpoint with its link, unless they exist. The link stays until the volume is removed. */
 export async function makeMountpoint(mountpoint: string): Promise<void> {
   await mkdir(mountpoint, { recursive: true, mode: 0o700 });
   const data = path.join(mountpoint, DATA_DIRECTORY);

@@ -9,6 +9,7 @@ import { unlessMissing } from '../../lib/files.js';
 import type { HostPaths } from '../host-paths.js';
 import { type RoleContainers, GROWER_PREFIX, parseRoleName } from './role-container.js';
 
+/** What is needed to find the roles that the engine has lost track of. */
 export interface ForgottenWatchDeps {
   readonly engine: Pick<Engine, 'answers' | 'ownContainers'>;
   readonly roles: Pick<RoleContainers, 'list' | 'observe' | 'noteForgotten'>;
@@ -91,6 +92,7 @@ export async function removeLeftoverContainers(
     ctx.log.info({ containers }, 'removed leftover containers of volumes that this host no longer has');
 }
 
+/** A role that still runs the image of another version of the plugin. */
 export interface OlderRole {
   /** Name of the container. */
   readonly container: string;

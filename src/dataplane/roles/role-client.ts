@@ -51,6 +51,8 @@ const roleStatus = reportedStatus.transform(({ [HASH_KEY]: specHash, ...status }
   ...status,
   specHash,
 }));
+
+/** What a role answers over its control socket. */
 export type RoleStatus = z.infer<typeof roleStatus>;
 
 /** The target rejects an initiator, because another host with the same node ID uses the volume. */
@@ -250,7 +252,7 @@ export function readLine(socket: net.Socket): Promise<string> {
     text += part;
     if (text.endsWith('\n')) resolve(text);
   });
-  // `close` follows.
+  // The event `close` follows each error.
   socket.on('error', () => undefined);
   socket.on('close', () => {
     resolve(text);

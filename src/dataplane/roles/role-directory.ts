@@ -99,7 +99,10 @@ function sumOf(text: string, files: ReadonlyMap<string, string>): string {
 /** Needs no FileHandle object, unlike the function in node:fs/promises: each mount reads dozens of these files. */
 const readSmallFile = promisify(readFile);
 
-/** Returns the content of a file, or null if it does not exist. @throws `internal` if it is unreadable */
+/**
+ * Returns the content of a file, or null if it does not exist.
+ * @throws `internal` if it is unreadable
+ */
 async function readText(file: string): Promise<string | null> {
   return readSmallFile(file, 'utf8').catch((reason: unknown) => {
     if ((reason as NodeJS.ErrnoException).code === 'ENOENT') return null;

@@ -13,6 +13,7 @@ import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
 import type { PoolDisk } from './pool-space.js';
 
+/** Keeps the data of volumes in the pools of one kind. */
 export interface Store {
   /**
    * Creates blank data for a new replica, or completes an interrupted attempt.
@@ -118,6 +119,7 @@ export interface ReplicaUsage {
   readonly idleBytes: number;
 }
 
+/** A replica whose data a store has found in a pool. */
 export interface StoredReplica extends ReplicaKey {
   /** Where a user finds the data, for example a directory of the host. */
   readonly location: string;

@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import net from 'node:net';
 import { AppError } from '../../errors.js';
 
+/** TCP ports from `first` to `last`, both included. */
 export interface PortRange {
   readonly first: number;
   readonly last: number;

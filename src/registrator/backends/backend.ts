@@ -8,6 +8,7 @@ import type { Log } from '../../log.js';
 import type { KeyProblem } from '../problems.js';
 import type { WantedValue } from './common.js';
 
+/** Makes the keys in one registry equal to the wanted values. */
 export interface RegistryBackend {
   /** Sets the wanted value of a key. Null removes the key. A later call replaces this one. */
   want(key: string, wanted: WantedValue | null): void;
@@ -28,8 +29,10 @@ export interface RegistryBackend {
   close(how: CloseMode): Promise<void>;
 }
 
+/** Whether a backend that closes removes its registrations, or keeps them for the next process. */
 export type CloseMode = 'withdraw' | 'hand-over';
 
+/** The counters of a backend, for the status and the metrics. */
 export interface BackendStats {
   readonly wanted: number;
   /** Keys waiting for a check or a write. */

@@ -2,8 +2,10 @@
 import type { Log } from '../../log.js';
 import type { mergeRules } from '../../state/records.js';
 
+/** How the values of several claims become the value of their key. */
 export type MergeRule = (typeof mergeRules)[number];
 
+/** The value that this host wants for a key. */
 export interface WantedValue {
   readonly value: string;
   readonly merge: MergeRule;

@@ -8,6 +8,7 @@ import type { KeyProblem } from '../problems.js';
 import type { BackendStats, CloseMode, RegistryBackend } from './backend.js';
 import { ProblemKeys, type WantedValue } from './common.js';
 
+/** What every backend needs. */
 export interface StoreBackendOptions {
   readonly log: Log;
   readonly retryMinMs?: number;

@@ -27,6 +27,7 @@ import type { Evaluation } from '../evaluation.js';
 import { createInstance, type PolicyDefinition } from './policy.js';
 import type { Sandbox } from './sandbox.js';
 
+/** Where the library finds policies and their configurations. */
 export interface PolicyLibraryOptions {
   /** Null: only files and defaults count. */
   readonly state: Pick<State, 'watch'> | null;
@@ -42,6 +43,7 @@ export interface PolicyLibraryOptions {
   readonly pollMs?: number;
 }
 
+/** Whether an instance runs, and what is wrong with it. */
 export interface PolicyStatus {
   /** Policy and instance, for example `skydns/kontena-local`. For a file that is not a policy: its path. */
   readonly name: string;

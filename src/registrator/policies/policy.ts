@@ -134,6 +134,7 @@ export interface Subject {
   readonly inspect: Inspected;
 }
 
+/** What a policy learns about this host. */
 export interface NodeOfSubject {
   readonly id: string;
   readonly hostname: string;
@@ -141,6 +142,7 @@ export interface NodeOfSubject {
   readonly address: string;
 }
 
+/** What a policy learns about a container, in a simpler form than Docker's inspection. */
 export interface ContainerOfSubject {
   readonly hostname: string;
   /** The name or the ID by which the container was started. */
@@ -162,6 +164,7 @@ export interface ContainerOfSubject {
   readonly ports: readonly PortOfSubject[];
 }
 
+/** One port of a container. */
 export interface PortOfSubject {
   readonly port: number;
   readonly protocol: string;

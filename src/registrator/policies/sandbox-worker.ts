@@ -27,6 +27,7 @@ export interface SandboxRequest {
   readonly limits: { readonly loadMs: number; readonly runMs: number };
 }
 
+/** The source code of a user's policy. */
 export interface PolicyModule {
   /** For error messages. */
   readonly file: string;
@@ -36,6 +37,7 @@ export interface PolicyModule {
 /** `ok` is JSON. `isFull`: all policies together use too much memory, which only a new thread frees. */
 export type SandboxAnswer = ({ readonly ok: string } | SandboxFailure) & { readonly isFull?: boolean };
 
+/** The answer of the thread to a request that has failed. */
 export interface SandboxFailure {
   readonly error: string;
   /** `deadline_exceeded`: the policy took too long. `unavailable`: a retry may succeed. */

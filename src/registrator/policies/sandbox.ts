@@ -8,6 +8,7 @@ import { Worker } from 'node:worker_threads';
 import { AppError } from '../../errors.js';
 import type { PolicyModule, SandboxAnswer, SandboxRequest } from './sandbox-worker.js';
 
+/** What the module of a policy exports. */
 export interface SandboxExports {
   /** Names of the exported functions. */
   readonly kinds: readonly string[];

@@ -17,6 +17,7 @@ import type { MergeRule } from '../backends/common.js';
 import { invalidArgument, isMergeRule, type PolicyDefinition, type Subject } from './policy.js';
 import type { Sandbox, SandboxExports } from './sandbox.js';
 
+/** The content of the directory of policies. */
 export interface PolicyFiles {
   /** By name of the policy. */
   readonly modules: ReadonlyMap<string, FoundText>;
@@ -26,12 +27,14 @@ export interface PolicyFiles {
   readonly problems: ReadonlyMap<string, string>;
 }
 
+/** The text of a policy or a configuration, with its origin. */
 export interface FoundText {
   readonly text: string;
   /** The file, or the key in shared state, that contains the text. For messages. */
   readonly from: string;
 }
 
+/** Reads the directory of policies. */
 export interface PolicyDirectory {
   /**
    * Reads all files of the directory. Returns null if nothing has changed since the last call.
@@ -42,6 +45,8 @@ export interface PolicyDirectory {
 
 /** For the names of policies and instances, which are part of keys and messages. */
 export const policyName = /^[A-Za-z0-9][A-Za-z0-9_.-]{0,62}$/;
+
+/** The problem of a file or key whose name is not allowed. */
 export const noPolicyName =
   'names of policies and instances may have up to 63 letters, digits, "_", "." and "-", and begin with a letter or digit';
 const MAX_BYTES = 256 * 1024;

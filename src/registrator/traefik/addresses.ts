@@ -21,13 +21,17 @@ export const whereabouts = z.object({
   /** The address of its published ports. */
   hostAddress: z.string().default(''),
 });
+
+/** The names and networks of a container, which decide what an address in its labels means. */
 export type Whereabouts = z.infer<typeof whereabouts>;
 
+/** The container whose label has an address, and the way to find its ports. */
 export interface AddressOwner {
   readonly container: Whereabouts;
   readonly find: FindEndpoint;
 }
 
+/** An address of a label, as Traefik on another host needs it. */
 export interface Translation {
   /** For Traefik's file. */
   readonly text: string;
@@ -141,6 +145,7 @@ function remedyFor({ name, port, isPortWritten }: Address, { hostAddress }: Wher
   return `publish the port of that container, as in ports: ["${String(published)}:${port}"], and write ${quote(hostPort(hostAddress, published))} in place of ${quote(written)}`;
 }
 
+/** The settings of a middleware with translated addresses, and these translations. */
 export interface TranslatedMiddleware {
   readonly settings: JsonObject;
   readonly translations: readonly Translation[];

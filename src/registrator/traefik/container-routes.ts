@@ -34,10 +34,14 @@ export const publishedContainer = whereabouts.extend({
   /** By kind and port: `tcp/80`, or `tcp/` for a service that names no port. */
   endpoints: z.record(z.string(), endpoint),
 });
+
+/** A container with labels for Traefik, as its host has published it. */
 export type PublishedContainer = z.infer<typeof publishedContainer>;
 
+/** The protocols for which Traefik has routers. */
 export type Protocol = 'http' | 'tcp' | 'udp';
 
+/** One router, service, middleware or certificate store of a container. */
 export interface Definition {
   readonly protocol: Protocol | 'tls';
   readonly kind: 'routers' | 'services' | 'middlewares' | 'stores';
@@ -59,12 +63,14 @@ export interface Definition {
   readonly isIncidental?: boolean;
 }
 
+/** The port to which the health check of a service connects. */
 export interface CheckedPort {
   /** Where the port is published. Null: not at the address of the server. */
   readonly port: number | null;
   readonly isOfServer: boolean;
 }
 
+/** All that the labels of one container define, and what is wrong with them. */
 export interface ContainerRoutes {
   readonly definitions: Definition[];
   readonly problems: string[];

@@ -12,6 +12,7 @@ import { type ReferenceKind, standInFor, standInNames } from './stand-ins.js';
 import type { Version } from './versions.js';
 import { conflictsOf, describe, type MergeProblem, missingServers } from './merge-problems.js';
 
+/** The routes of all containers, and the problems that the merge has found. */
 export interface MergedRoutes {
   /** For Traefik's file. */
   readonly text: string;

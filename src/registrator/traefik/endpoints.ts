@@ -7,13 +7,21 @@ const unreachable = z.object({
   /** True if the container does not even expose the port. The Docker provider demands a port, so people invent one. */
   mayBeDummy: z.boolean().optional(),
 });
+
+/** Why other hosts cannot reach a port. */
 export type Unreachable = z.infer<typeof unreachable>;
 
+/** The format of an `Endpoint` in etcd. */
 export const endpoint = z.union([z.object({ address: z.string(), port: z.int() }), unreachable]);
+
+/** Where other hosts reach a port, or why they cannot. */
 export type Endpoint = z.infer<typeof endpoint>;
 
 /** `tcp` and `udp`: the port of a service or of its health check. `address`: the TCP port in an address that names the container. */
 export type PortKind = 'tcp' | 'udp' | 'address';
 
-/** @param port as the label has it; empty: there is no label */
+/**
+ * Returns where other hosts reach a port of the container.
+ * @param port as the label has it; empty: there is no label
+ */
 export type FindEndpoint = (kind: PortKind, port: string) => Endpoint;

@@ -22,6 +22,7 @@ import { mergeRoutes } from './document.js';
 import type { RoutedContainer } from './names.js';
 import type { Version } from './versions.js';
 
+/** Where the routes come from, and where their files go. */
 export interface TraefikFilesOptions {
   readonly state: Pick<State, 'watch'>;
   readonly directory: RunDirectory;

@@ -3,6 +3,7 @@ import { quote } from '../../lib/text.js';
 import type { Definition } from './container-routes.js';
 import { keyOf, type Member, type Names, referencesOf } from './names.js';
 
+/** A problem that one container has because of the routes of all. */
 export interface MergeProblem {
   /** The container that has the problem. */
   readonly object: string;

@@ -11,6 +11,7 @@ import { type Definition, withoutProvider } from './container-routes.js';
 import { mayProtect } from './middleware-types.js';
 import type { ReferenceKind } from './stand-ins.js';
 
+/** A container with its definitions. */
 export interface RoutedContainer {
   /** `container web on host1`, for problems. */
   readonly object: string;
@@ -299,6 +300,7 @@ export function withReferences({ settings }: Definition, replace: Replace): Json
   };
 }
 
+/** A service or middleware that a definition names. */
 export interface Reference {
   readonly kind: ReferenceKind;
   readonly name: string;

@@ -6,8 +6,10 @@
  */
 import type { Version } from './versions.js';
 
+/** The options of one object, by name. */
 export type Fields = Readonly<Record<string, OptionType>>;
 
+/** The type of an option, and the releases of Traefik that know it. */
 export type OptionType = {
   /** The first release of Traefik that knows the option; before it, patches of older lines that also know it. */
   readonly since?: readonly Version[];

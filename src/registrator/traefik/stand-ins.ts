@@ -6,6 +6,7 @@ import type { JsonObject } from '../../lib/json.js';
 import type { Definition } from './container-routes.js';
 import { missingRelease, type Version } from './versions.js';
 
+/** The kinds of definitions that other definitions can name. */
 export type ReferenceKind = 'services' | 'middlewares';
 
 /** No label can define these, because a name in a label has no dot. */

@@ -24,6 +24,7 @@ import { EtcdError } from '../etcd-error.js';
 import { classify, expiredToken, type Failure, nameOf } from './errors.js';
 import { MemberSelector, type HostPolicy, plainPolicy } from './member-selector.js';
 
+/** Where etcd is, and how to authenticate with it. */
 export interface EtcdOptions {
   /** http://host:port or https://host:port, one per member. */
   readonly endpoints: readonly string[];
@@ -44,6 +45,7 @@ export interface EtcdOptions {
   };
 }
 
+/** The options of one gRPC call, such as its deadline. */
 export type CallOptions = NonNullable<Parameters<KVClient['range']>[1]>;
 /** One request to etcd. */
 export type Send<T> = (etcd: Etcd3, options: CallOptions) => Promise<T>;

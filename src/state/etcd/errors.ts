@@ -18,6 +18,7 @@ interface CalledEtcd {
  */
 export type CallOutcome = 'refused' | 'doubt' | 'no_space' | 'token' | 'final';
 
+/** A failed call to etcd: what it means for a retry, and the error for the caller. */
 export interface Failure {
   readonly outcome: CallOutcome;
   readonly error: AppError;

@@ -11,6 +11,7 @@ import { checkTransaction, holds, keyOf, mayBeSentTwice } from '../transaction.j
 import { createBackoff } from '../../lib/retry.js';
 import type { Budget } from '../budget.js';
 
+/** The connection and the time limits of shared state in etcd. */
 export interface EtcdStateOptions extends EtcdOptions {
   readonly log: Log;
   /** Time limit for one call, including retries and read-backs. The caller's signal can only shorten it. */

@@ -13,6 +13,7 @@ import type { Entry, State } from '../state.js';
 import { type Place, SqliteState } from './sqlite-state.js';
 import { Tables } from './tables.js';
 
+/** Where the database of a single host is. */
 export interface LocalStateOptions {
   /** A directory for this state alone, mode 0700, as this process sees it. */
   readonly directory: string;

@@ -26,6 +26,7 @@ import type {
 import { checkTransaction } from '../transaction.js';
 import type { Step, Tables } from './tables.js';
 
+/** Where the database is kept: in a file, or in memory. */
 export interface Place {
   /** While this throws, each call fails with that error. */
   open(): Tables;

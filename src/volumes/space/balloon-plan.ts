@@ -10,6 +10,7 @@ import type { Space } from '../../dataplane/file-systems/balloon.js';
 import { type PoolSpace, reserveOf, shortfallOf } from '../../dataplane/store/pool-space.js';
 import type { ReplicaUsage } from '../../dataplane/store/store.js';
 
+/** How much space a mounted volume offers, and how much of the disk it can still take. */
 export interface VolumeSpace extends Pick<Space, 'free' | 'balloon'> {
   /** Disk space that the volume takes without using up its free space: for data that is not on the disk yet. */
   readonly pending: number;
@@ -25,7 +26,7 @@ const LOW = 0.7;
 const STEP_BYTES = 4 * MIB;
 
 /**
- * If the disk has more free space than this, no volume needs a balloon, however much space they promise in total. Nothing fills
+ * Returns the free space above which no volume needs a balloon, however much space the volumes promise in total. Nothing fills
  * that much space within the seconds that a killed plugin needs to restart.
  */
 export function enoughFreeBytes({ sizeBytes }: PoolSpace): number {

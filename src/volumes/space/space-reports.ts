@@ -12,6 +12,7 @@ import type { VolumeRecords } from '../records/volume-records.js';
 import { storingNode, activeReplica } from '../records/volume.js';
 import { fullnessOf, type Use, type VolumeUse } from './volume-use.js';
 
+/** What is needed to write and read the reports about space. */
 export interface SpaceReportsDeps {
   readonly node: string;
   readonly records: Pick<VolumeRecords, 'complete' | 'volumes' | 'nodeRecords' | 'holder' | 'readableTarget'>;

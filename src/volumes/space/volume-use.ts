@@ -17,6 +17,7 @@ import { fileSystemBytesOf } from '../records/growth.js';
 import type { VolumeRecords } from '../records/volume-records.js';
 import { activeReplica, isStoredOn } from '../records/volume.js';
 
+/** What is needed to measure the mounted volumes. */
 export interface VolumeUseDeps {
   readonly node: string;
   readonly records: Pick<VolumeRecords, 'volumes'>;
@@ -27,6 +28,7 @@ export interface VolumeUseDeps {
   readonly readActivities: () => Promise<ReadonlyMap<string, DeviceActivity>>;
 }
 
+/** The last measurement of a mounted volume. */
 export interface Use extends Omit<Measured, 'device'> {
   readonly volume: string;
   readonly pool: string;

@@ -83,6 +83,8 @@ function isAhead(served: Admission, records: VolumeRecords, volume: VolumeRecord
 }
 
 /**
+ * Gives the host that uses a volume a new attachment, because its last writes may be lost.
+ *
  * Another host used the volume while this host lost power, or before somebody restored an earlier state of this host. Its last
  * writes may be missing on the disk, so its file system must not go on. With a new attachment, its device fails at once, and the
  * next mount repairs the file system.

@@ -18,7 +18,7 @@ export interface Problem {
 type Deps = Pick<VolumeDeps, 'node' | 'records' | 'store' | 'protection' | 'targets' | 'access'>;
 
 /**
- * Removing the record while the pool's disk is not mounted would leave data without a record.
+ * Checks that a volume can be removed. Removing the record while the pool's disk is not mounted would leave data without a record.
  * @throws `unavailable` if the pool holds no data
  */
 export async function checkRemovable(ctx: Ctx, deps: Deps, volume: VolumeRecord): Promise<void> {
@@ -71,7 +71,7 @@ async function findOpenFile(
   return file ?? (typeof status?.admitted === 'string' && status.file === '' ? '' : undefined);
 }
 
-/** Cheap, so it may run often. Null: no problem, or the file cannot be checked now. */
+/** Returns the message of `rejectReplacedFile`, or null if there is no problem or the file cannot be checked now. It is cheap. */
 export async function findReplacedFile(
   deps: Deps,
   volume: VolumeRecord,
@@ -84,7 +84,8 @@ export async function findReplacedFile(
 }
 
 /**
- * `openFile`: identifies the file that containers use, if known.
+ * Checks that the backing file is still the one that containers have used.
+ * @param openFile identifies the file that containers use, if known
  * @throws `conflict` if somebody replaced the volume's file on this host while containers used it
  */
 export async function rejectReplacedFile(deps: Deps, volume: VolumeRecord, openFile?: string): Promise<void> {

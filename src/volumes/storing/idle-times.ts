@@ -9,19 +9,19 @@ export class IdleTimes {
     this.#limitMs = limitMs;
   }
 
-  /** Call it with each observation. A new plugin process counts from its first one. */
+  /** Records the state of a target. Call it with each observation. A new plugin process counts from its first one. */
   note(volumeId: string, state: 'needed' | 'idle' | 'asleep'): void {
     if (state === 'needed') this.#since.delete(volumeId);
     else
       this.#since.set(volumeId, state === 'asleep' ? null : (this.#since.get(volumeId) ?? performance.now()));
   }
 
-  /** As at the last observation. Undefined: the target was needed, or not observed. */
+  /** Returns whether the target was asleep at the last observation, or undefined if it was needed or not observed. */
   isAsleep(volumeId: string): boolean | undefined {
     return this.#since.has(volumeId) ? this.#since.get(volumeId) === null : undefined;
   }
 
-  /** 0: the target should be asleep. Infinity: it is needed, or asleep already. */
+  /** Returns the time until the target may fall asleep: 0 if it may now, and Infinity if it is needed or asleep already. */
   sleepsInMs(volumeId: string): number {
     const since = this.#since.get(volumeId) ?? Infinity;
     return Math.max(0, since + this.#limitMs - performance.now());

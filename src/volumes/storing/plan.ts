@@ -15,6 +15,7 @@ import type { CanRecreate } from '../../dataplane/targets/targets.js';
 import type { VolumeRecord } from '../../state/records.js';
 import { isRestoring } from '../records/volume.js';
 
+/** What the host that stores a volume observes of its replica and its target. */
 export interface ObservedStorage {
   /** The store has the data of the replica. */
   readonly hasData: boolean;
@@ -39,6 +40,7 @@ export interface ObservedStorage {
   };
 }
 
+/** A step for the replica or the target of a volume. */
 export type StoringStep =
   /** Creates the data of the replica, with its file system if that is fast. */
   | 'createReplica'

@@ -34,7 +34,7 @@ export type Demand = (disk: PoolDisk, trashBytes: number) => number;
 const TIDY_MS = 60_000;
 /** What the pool needs for a replica besides its data. */
 const REPLICA_OVERHEAD = { bytes: 2 ** 20, files: 8 };
-/** A purge frees at least a directory and a data file. */
+/** A purge frees at least a directory and a backing file. */
 const FREED_FILES = 2;
 /** A fast writer always needs more. After this many rounds the caller goes on, because the balloons must not wait for it. */
 const ROUNDS = 2;

@@ -11,12 +11,14 @@ import { callHttp, type HttpAnswer } from '../../../lib/http-call.js';
 import { parseJson } from '../../../lib/json.js';
 import { type AgentService, agentService, type Registration } from './registration.js';
 
+/** What the client needs to authenticate with the agent, and to trust it. */
 export interface Credentials {
   readonly token?: string | undefined;
   /** In PEM format. */
   readonly tls?: Partial<Readonly<Record<'ca' | 'certificate' | 'key', Buffer | undefined>>> | undefined;
 }
 
+/** Where the Consul agent is, and how to call it. */
 export interface AgentOptions extends Credentials {
   /** `http://host:8500`, `https://host:8501` or `unix:///path`. */
   readonly address: string;
@@ -24,6 +26,7 @@ export interface AgentOptions extends Credentials {
   readonly reread?: () => Promise<Credentials>;
 }
 
+/** The most calls to the agent that run at the same time. */
 export const SIDE_BY_SIDE = 8;
 const CALL_MS = 5_000;
 const MAX_ANSWER_BYTES = 256 * 2 ** 20;

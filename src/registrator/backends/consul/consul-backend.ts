@@ -21,6 +21,7 @@ import {
   planService,
 } from './registration.js';
 
+/** What the backend for Consul needs. */
 export interface ConsulBackendOptions extends StoreBackendOptions {
   readonly agent: Pick<ConsulAgent, 'services' | 'register' | 'deregister' | 'close' | 'tokenDigest'>;
   /** Identifies this registrator. Unique among all programs that use the agent, and the same after a restart. */

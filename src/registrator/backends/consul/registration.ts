@@ -48,6 +48,7 @@ export function agentService(
   };
 }
 
+/** A service that is ready to be sent to the agent. */
 export interface Registration {
   readonly id: string;
   /** Body of the request that registers the service. */
@@ -56,6 +57,7 @@ export interface Registration {
   readonly service: AgentService;
 }
 
+/** What to do about one service. */
 export type ConsulStep =
   | { readonly kind: 'none' }
   | { readonly kind: 'register'; readonly registration: Registration }
@@ -80,6 +82,7 @@ const FIELDS = ['ID', ...Object.keys(shape.shape)];
 /** Consul's limit for a value in the Meta of a service, in bytes. */
 export const MAX_META_VALUE = 512;
 
+/** What the agent lists for a service, and the facts that tell whether it is ours. */
 export interface Found {
   readonly there: AgentService | undefined;
   readonly owner: string;

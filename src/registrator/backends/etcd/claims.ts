@@ -19,12 +19,14 @@ import type { Comparison, Entry, Operation, Transaction } from '../../../state/s
 import { unchanged } from '../../../state/transaction.js';
 import { type Candidate, decisive, mergedValue, type WantedValue } from '../common.js';
 
+/** A claim as etcd has it. */
 export interface StoredClaim extends Candidate, WantedValue {
   readonly stateKey: string;
   readonly leaseId: string;
   readonly modRevision: number;
 }
 
+/** All that etcd has about one key: its claims, its value and its marker. */
 export interface KeyState {
   readonly claims: readonly StoredClaim[];
   readonly entry: Entry | null;
@@ -33,6 +35,7 @@ export interface KeyState {
   readonly revision: number;
 }
 
+/** What one owner has to do for one key. */
 export interface KeyUpdate {
   /** Null: this owner has nothing to write. */
   readonly transaction: Transaction | null;

@@ -18,6 +18,7 @@ import { isAbandoned, type KeyState, type KeyUpdate, planKeyUpdate } from './cla
 import { readKeyState, RegistryView } from './view.js';
 import { type KeyWrite, groupWrites } from './write-groups.js';
 
+/** What the backend for etcd needs. */
 export interface EtcdBackendOptions extends StoreBackendOptions {
   readonly state: State;
   /** Identifies this registrator. Unique in the cluster, and the same after a restart. */

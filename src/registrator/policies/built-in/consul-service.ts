@@ -23,6 +23,7 @@ export interface CheckedContainer {
   readonly scripts: boolean;
 }
 
+/** A health check in the form of Consul's API. */
 export type Check = Readonly<Record<string, unknown>>;
 
 const CHECK_ATTRIBUTES = new Set([

@@ -32,6 +32,7 @@ type Config = z.infer<typeof config>;
 
 const DEFAULTS = { balance: 'roundrobin', internalPort: '80', externalPort: '5000' };
 
+/** The built-in policy `loadbalancer`. */
 export const loadbalancer: PolicyDefinition<Config> = {
   name: 'loadbalancer',
   config,

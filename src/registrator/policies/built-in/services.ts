@@ -97,8 +97,11 @@ const config = z.strictObject({
     .describe('register the same services, under the same names and IDs, as gliderlabs/registrator'),
   ...servingOptions,
 });
+
+/** The configuration of an instance of the policy `services`. */
 export type ServicesConfig = z.infer<typeof config>;
 
+/** The built-in policy `services`. */
 export const services: PolicyDefinition<ServicesConfig> = {
   name: 'services',
   config,

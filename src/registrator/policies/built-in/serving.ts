@@ -6,6 +6,7 @@ import { asObject } from '../../../lib/json.js';
 import { few, quote } from '../../../lib/text.js';
 import type { ContainerOfSubject, Subject } from '../policy.js';
 
+/** The options that say when a container is registered. */
 export const servingOptions = {
   healthyOnly: z
     .boolean()
@@ -43,6 +44,7 @@ export function isOneOff(labels: Subject['labels']): boolean {
   return labels['com.docker.compose.oneoff']?.toLowerCase() === 'true';
 }
 
+/** The problem of a container whose registration needs the address of its host. */
 export const NO_HOST_ADDRESS =
   'this host has no address that other hosts can reach: connect it, or set the address';
 

@@ -12,6 +12,7 @@ const config = z.strictObject({
   ...ttlOption,
 });
 
+/** The built-in policy `skydns`. */
 export const skydns: PolicyDefinition<z.infer<typeof config>> = {
   name: 'skydns',
   config,

@@ -62,6 +62,8 @@ const config = z.strictObject({
     ),
   ...servingOptions,
 });
+
+/** The configuration of an instance of the policy `traefik`. */
 export type TraefikConfig = z.infer<typeof config>;
 
 /** Stands in the place of a container's ID in one key that each host has, with or without containers. */
@@ -69,6 +71,7 @@ export const PRESENCE = 'host';
 /** Leaves room for the other fields in the 64 KiB of a value. */
 const MAX_CHARS = 48_000;
 
+/** The built-in policy `traefik`. */
 export const traefik: PolicyDefinition<TraefikConfig> = {
   name: 'traefik',
   config,

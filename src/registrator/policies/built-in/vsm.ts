@@ -15,6 +15,8 @@ const known = z.looseObject({
   error: z.string(),
   initiators: z.array(z.string()),
 });
+
+/** What the plugin knows about a target. */
 export type VsmFacts = z.infer<typeof known>;
 /** Name of the field that the plugin adds to the inspection of a target, with its `VsmFacts`. */
 export const VSM = 'Vsm';
@@ -28,6 +30,7 @@ function entryOf({ labels, name, node, container, inspect }: Subject): Record<st
   return { [`${keys.vsms}${encodeURIComponent(volume)}`]: entry };
 }
 
+/** The built-in policy `vsm`. */
 export const vsm: PolicyDefinition<z.infer<typeof config>> = {
   name: 'vsm',
   config,
