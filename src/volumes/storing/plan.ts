@@ -80,7 +80,7 @@ export function planStoring(
       return hasData ? ['updateTarget', 'markReady'] : ['createReplica', 'updateTarget', 'markReady'];
     case 'ready':
       if (target.lostEpoch !== undefined) return ['replaceAttachment'];
-      return isRestoring(volume) ? ['updateTarget', 'markReady'] : planTarget(target, isUnused);
+      return isRestoring(volume) ? ['updateTarget', 'markReady'] : planTarget(observed, isUnused);
     case 'removing':
       return planRemoval(volume, observed);
   }
@@ -97,14 +97,13 @@ function planRemoval({ goesToTrash }: VolumeRecord, { target, hasTrash }: Observ
   return isKept ? ['trashReplica', 'trashRecords'] : ['deleteReplica', 'deleteRecords'];
 }
 
-function planTarget(
-  { upToDate, canRecreate, sleep }: ObservedStorage['target'],
-  isUnused: boolean,
-): StoringStep[] {
+function planTarget({ hasData, target }: ObservedStorage, isUnused: boolean): StoringStep[] {
+  const { upToDate, canRecreate, sleep } = target;
   if (canRecreate === 'at once' || (canRecreate === 'when unused' && isUnused && !sleep))
     return ['recreateTarget'];
   if (!upToDate) return ['updateTarget'];
-  return sleep === 'due' ? ['sleepTarget'] : [];
+  // A sleeping target is a new container, which the engine cannot create without the directory of the data.
+  return sleep === 'due' && hasData ? ['sleepTarget'] : [];
 }
 
 /**

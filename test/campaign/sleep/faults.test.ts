@@ -60,6 +60,24 @@ test('after a prune of all containers and images, the next mount makes both anew
   expect(await statusOf(stores, 'db')).toMatchObject({ repaired: '', error: '' });
 });
 
+test('a VSM whose data is gone makes no attempt to sleep, and sleeps when the data is back', async () => {
+  await createVolume(stores, 'db', { ...SMALL, pool: 'own' });
+  await createVolume(stores, 'other', SMALL);
+  await runOn(uses, 'db', 'echo kept > /data/file');
+  await untilAsleep(stores, 'db');
+  const { id } = await statusOf(stores, 'db');
+  // After an upgrade, the plugin puts each sleeping VSM to sleep again, with its new image.
+  await stores.shellOk(`mv ${POOL}/${id} ${POOL}/away
+    echo older >/var/lib/openebs/containers/openebs-target-${id}/asleep`);
+  await untilError('db', 'is missing');
+  await runOn(uses, 'other', 'true');
+  await untilAsleep(stores, 'other');
+  expect(stores.log()).not.toContain('cannot put the VSM to sleep');
+  await stores.shellOk(`mv ${POOL}/away ${POOL}/${id}`);
+  expect(await runOn(uses, 'db', 'cat /data/file')).toBe('kept');
+  await untilAsleep(stores, 'db');
+});
+
 test('a restart of the engine and a reboot wake only what another host has attached', async () => {
   for (const name of ['idle', 'near', 'far']) await createVolume(stores, name, SMALL);
   await startIdle(stores, 'user', 'near', '--restart', 'always', '--stop-timeout', '0');

@@ -50,6 +50,12 @@ describe('a plan', () => {
       ['sleepTarget'],
     ],
     [
+      'no sleep for the target of a volume whose data is lost',
+      {},
+      { hasData: false, target: { ...released, sleep: 'due' } },
+      [],
+    ],
+    [
       'all steps of a direct mount',
       direct,
       {},
