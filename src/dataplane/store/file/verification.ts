@@ -75,6 +75,13 @@ export async function checkBacking(paths: HostPaths, replica: Replica): Promise<
   throw new AppError(
     found === null ? 'unavailable' : 'conflict',
     `the volume's backing file ${file} ${problem}. Running containers may still have the original file open, and its ` +
-      `data is lost when they stop: copy the data out of them first (${COPY_OUT}), then restore the file`,
+      `data is lost when they stop: copy the data out of them first (${COPY_OUT}), then restore the file` +
+      (found === null ? '' : smallerCopyRemedy(replica, file)),
   );
+}
+
+/** A backup of the backing file alone leaves the generation as it is, so only its size shows that it is from before a resize. */
+function smallerCopyRemedy({ generation, sizeBytes }: Replica, file: string): string {
+  if (generation === 1) return '';
+  return `. If you have restored a complete copy from before a resize, and want to use it, run "truncate -s '>${String(sizeBytes)}' ${file}"`;
 }

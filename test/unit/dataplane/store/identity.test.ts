@@ -278,6 +278,18 @@ it.each(['echo 1 >generation', 'rm -f generation', 'echo damaged >generation'])(
   },
 );
 
+it('a backing file alone from before a growth is refused, and the command in the error makes it usable', async () => {
+  const grown = { generation: 2, sizeBytes: 2 ** 21 };
+  sh('echo 2 >generation');
+  const [, remedy = ''] = /bytes instead of 2097152.* run "(.*)"$/.exec(await serve('u-1', grown)) ?? [];
+  sh(remedy.replaceAll('/var/lib/openebs', paths.view(paths.state)));
+  expect(await serve('u-1', grown)).toBe('before');
+});
+
+it('the error offers no way to use a truncated file of a volume that has never grown', async () => {
+  expect(await serve('u-1', { sizeBytes: 2 ** 21 })).toMatch(/bytes instead of .* then restore the file$/);
+});
+
 it('a link that the target has put in place of a marker is not written through', async () => {
   sh('echo secret >../other; ln -s ../other overwritten');
   await expect(markOverwritten(paths, replica)).rejects.toThrow();
