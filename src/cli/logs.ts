@@ -3,7 +3,7 @@ import { text } from 'node:stream/consumers';
 import { composeProjectOf, type InspectImage, labelsOf, PROJECT_LABEL } from '../lib/container-labels.js';
 import { type LogLine, type LogQuery, readJson, readLogs } from '../lib/container-logs.js';
 import { parseDuration } from '../lib/duration.js';
-import { CLUSTER_WARNING } from '../lib/engine-api.js';
+import { MISSING_HOSTS } from '../lib/engine-api.js';
 import { asObject, asText, type JsonObject, parseJson } from '../lib/json.js';
 import { quote, splitPair } from '../lib/text.js';
 import { type Call, type ExitCode, exitCodes, Failure, type Run } from './command.js';
@@ -26,9 +26,8 @@ export const showLogs: Run<LogsOptions> = async (call, context) => {
   const ask = (path: string, signal: AbortSignal) => askCluster(call, { path, signal });
   const { signal } = new AbortController();
   const info = asObject(parseJson(await text(await ask('/info', signal))));
-  const warnings = Array.isArray(info['Warnings']) ? info['Warnings'].map(String) : [];
-  for (const warning of warnings.filter((one) => one.startsWith(CLUSTER_WARNING)))
-    context.printError(`${warning}\n`);
+  const missing = Array.isArray(info[MISSING_HOSTS]) ? info[MISSING_HOSTS].map(String) : [];
+  for (const reason of missing) context.printError(`WARNING: openebs: ${reason}\n`);
   const format = call.options.format === 'json' ? (line: LogLine) => JSON.stringify(line) : plainLine(call);
   let exitCode: ExitCode = exitCodes.ok;
   const fail = (problem: string) => {

@@ -1,6 +1,6 @@
 /** Lists of the objects of all hosts, in the form of one engine's answer. */
 import type { Ctx } from '../context.js';
-import { CLUSTER_WARNING } from '../lib/engine-api.js';
+import { MISSING_HOSTS } from '../lib/engine-api.js';
 import type { HttpAnswer } from '../lib/http-call.js';
 import { asObject, asText, parseJson } from '../lib/json.js';
 import { type ContainerListDeps, listContainers } from './container-list.js';
@@ -52,9 +52,10 @@ function addUp(answers: Answers): unknown {
     .map(({ text }) => asObject(parseJson(text)));
   const own = asObject(all[0]);
   const sums = SUMS.map((name) => [name, all.reduce((sum, info) => sum + Number(info[name] ?? 0), 0)]);
+  const missing = missingIn(answers).map(({ reason }) => reason);
   const Warnings = [
     ...(Array.isArray(own['Warnings']) ? (own['Warnings'] as unknown[]) : []),
-    ...missingIn(answers).map(({ reason }) => `${CLUSTER_WARNING}${reason}`),
+    ...missing.map((reason) => `WARNING: openebs: ${reason}`),
   ];
-  return { ...own, ...Object.fromEntries(sums), Warnings };
+  return { ...own, ...Object.fromEntries(sums), Warnings, [MISSING_HOSTS]: missing };
 }

@@ -3,8 +3,8 @@
 /** The newest version whose answers this code was tested with. Docker 25 and later speak it; Docker 20.10 speaks 1.41. */
 const KNOWN = '1.44';
 
-/** Before the warnings in `docker info` that come from the Docker API of the cluster, and not from an engine. */
-export const CLUSTER_WARNING = 'WARNING: openebs: ';
+/** The field that the Docker API of the cluster adds to the answer to GET /info: why hosts are missing from its sums. */
+export const MISSING_HOSTS = 'OpenebsMissingHosts';
 
 /** Part of the answer to GET /version. */
 export interface ApiVersions {

@@ -7,6 +7,8 @@ export interface Problem {
   readonly problem: string;
   /** True if nothing is wrong: the container is paused, for example, or asks to be ignored. */
   readonly expected: boolean;
+  /** True if the status of its policy already has this problem. */
+  readonly inPolicyStatus?: true;
 }
 
 /** A key that a source wants, but does not get. */

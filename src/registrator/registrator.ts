@@ -265,14 +265,31 @@ export class Registrator {
             `${problem}; retrying`,
           ),
         ),
-      ...this.#library
-        .status()
-        .flatMap(({ name, from, problem }) => (problem === null ? [] : [wrong(name, from, problem)])),
-      ...this.#evaluation.allProblems(),
+      ...this.#policyProblems(),
       ...ofKeys,
       ...ofStores,
       ...(this.#traefik?.problems() ?? []),
     ];
+  }
+
+  /** Returns why policies are not loaded, then their failures and remarks. Marks those that `#policies` also shows. */
+  #policyProblems(): Problem[] {
+    const notLoaded = this.#library
+      .status()
+      .flatMap(({ name, from, problem }): Problem[] =>
+        problem === null
+          ? []
+          : [{ policy: name, object: from, problem, expected: false, inPolicyStatus: true }],
+      );
+    const shown = this.#evaluation.problems.filter((last) =>
+      notLoaded.every(({ policy }) => policy !== last.policy),
+    );
+    const isShown = (one: Problem) =>
+      shown.some(({ policy, problem }) => policy === one.policy && problem === one.problem);
+    const evaluated = this.#evaluation
+      .allProblems()
+      .map((one): Problem => (isShown(one) ? { ...one, inPolicyStatus: true } : one));
+    return [...notLoaded, ...evaluated];
   }
 
   #policies(): PolicyStatus[] {

@@ -10,7 +10,7 @@ import { z } from 'zod';
 import { accessModes, type FileSystem, fileSystems, poolPattern, sizeLimits } from '../config/values.js';
 import { AppError } from '../errors.js';
 import { strategies } from '../lib/placement.js';
-import { formatSize, parseSize, sizeSyntax } from '../lib/size.js';
+import { formatSize, parseSize, sizeSyntax, roundSize } from '../lib/size.js';
 import { nearest, quote } from '../lib/text.js';
 import { describeMkfsOptions, parseMkfsOptions } from './mkfs-options.js';
 import { describeMountOptions, parseMountOptions } from './mount-options.js';
@@ -47,8 +47,8 @@ const maxOwner = 2 ** 32 - 2;
 const owner = z.int().min(0).max(maxOwner);
 
 function showSize(bytes: number): string {
-  const text = formatSize(bytes);
-  return text.startsWith('about') ? `${String(bytes)} bytes` : text;
+  const { text, isExact } = roundSize(bytes);
+  return isExact ? text : `${String(bytes)} bytes`;
 }
 
 const provisions = ['thin', 'thick'] as const;

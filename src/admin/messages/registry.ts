@@ -6,8 +6,8 @@ export interface RegistryMessage {
   readonly ready: boolean;
   readonly backends: Readonly<Record<string, BackendMessage>>;
   readonly policies: readonly PolicyMessage[];
-  /** Why something is not registered. Missing if the plugin is older than the command. */
-  readonly problems?: readonly ProblemMessage[];
+  /** Why something is not registered. */
+  readonly problems: readonly ProblemMessage[];
 }
 
 /** Why a policy does not register an object. */
@@ -18,6 +18,8 @@ export interface ProblemMessage {
   readonly problem: string;
   /** True if nothing is wrong: the container is paused, for example. */
   readonly expected: boolean;
+  /** True if the status of its policy already has this problem. */
+  readonly inPolicyStatus?: true;
 }
 
 /** The keys that the registrator writes to one backend. */

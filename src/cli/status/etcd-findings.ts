@@ -1,5 +1,6 @@
 /** Finds problems of the etcd members: which are down, what that means for the cluster, and what the plugin does about it. */
-import type { FormationMessage, MemberMessage, NodeMessage } from '../../admin/messages.js';
+import type { FormationMessage } from '../../admin/messages/cluster.js';
+import type { NodeMessage } from '../../admin/messages/nodes.js';
 import { few } from '../../lib/text.js';
 import { namesOfNodes } from '../nodes.js';
 import { count, span } from '../output/table.js';
@@ -119,7 +120,7 @@ function* ownMemberFindings(
   { problem, renewal }: FormationMessage,
   { health, cluster: { etcd } }: Documents,
 ): Generator<Finding> {
-  // Skips a problem that another finding already reports.
+  // Several tasks can fail with the same error, which the user needs to read only once. Its words do not matter here.
   if (problem !== null && problem !== etcd.problem && !Object.values(health.problems).includes(problem))
     yield wrong(
       'etcd member',

@@ -1,5 +1,6 @@
 /** Finds the problems with Docker's events and with the registrator on this host. */
-import type { HealthMessage, RegistryMessage } from '../../admin/messages.js';
+import type { HealthMessage } from '../../admin/messages/health.js';
+import type { RegistryMessage } from '../../admin/messages/registry.js';
 import { count } from '../output/table.js';
 import { type Finding, note, wrong } from './finding.js';
 
@@ -23,7 +24,7 @@ export function* observationFindings({ observed }: HealthMessage): Generator<Fin
 const MOST_PROBLEMS = 5;
 
 /** Reports what is not registered. These are mostly notes, because a mistake of one container is no fault of the host. */
-function* unregisteredFindings({ problems: all = [], policies }: RegistryMessage): Generator<Finding> {
+function* unregisteredFindings({ problems: all }: RegistryMessage): Generator<Finding> {
   // etcd has findings of its own.
   const ofConsul = all.find(({ object, expected }) => object === 'consul' && !expected);
   if (ofConsul)
@@ -34,8 +35,7 @@ function* unregisteredFindings({ problems: all = [], policies }: RegistryMessage
       'its services can be outdated',
     );
   const problems = all.filter((problem) => problem !== ofConsul);
-  const isShown = (text: string) => policies.some(({ problem }) => problem?.startsWith(text));
-  const found = problems.filter(({ expected, problem }) => !expected && !isShown(problem));
+  const found = problems.filter(({ expected, inPolicyStatus }) => !expected && inPolicyStatus !== true);
   for (const { object, problem } of found.slice(0, MOST_PROBLEMS))
     yield note('registrator', `${object}: ${problem}`);
   if (found.length > MOST_PROBLEMS)

@@ -96,7 +96,8 @@ export function createIscsiAccess(options: IscsiAccessOptions): Access {
 /** The engine cannot start an initiator on a host that lacks one of its devices. Only the text of the engine's error says so. */
 function explainMissingDevice(reason: unknown): AppError {
   const failure = AppError.from(reason);
-  const missing = DEVICES.find((device) => failure.message.includes(device));
+  const isFromEngine = statusOf(failure.cause) !== undefined;
+  const missing = DEVICES.find((device) => isFromEngine && String(failure.cause).includes(device));
   return missing === undefined ? failure : missingDeviceError(missing, reason);
 }
 

@@ -42,6 +42,14 @@ export interface Use extends Omit<Measured, 'device'> {
   readonly isBusy: boolean;
 }
 
+/** What a device was doing at the last check. */
+interface SeenActivity {
+  readonly state: 'idle' | 'stalled';
+  /** Changes with the state, and whenever a read or write ends. */
+  readonly activity: string;
+  readonly sinceMs: number;
+}
+
 /** What was measured, and the activity of its device before. */
 interface Measurement extends Measured {
   readonly activity: string | undefined;
@@ -65,7 +73,7 @@ export class VolumeUse {
   #measured: ReadonlyMap<string, Measurement> = new Map();
   #uses = new Map<string, Use>();
   /** Name of a device -> its activity, and since when it is unchanged, by the monotonic clock. */
-  #activities: ReadonlyMap<string, { readonly activity: string; readonly sinceMs: number }> = new Map();
+  #activities: ReadonlyMap<string, SeenActivity> = new Map();
 
   constructor(deps: VolumeUseDeps) {
     this.#deps = deps;
@@ -157,9 +165,10 @@ export class VolumeUse {
     const nowMs = performance.now();
     this.#activities = new Map(
       [...found].map(([name, { ended, waiting }]) => {
-        const activity = `${waiting > 0 ? 'stalled' : 'idle'} ${ended}`;
+        const state = waiting > 0 ? 'stalled' : 'idle';
+        const activity = `${state} ${ended}`;
         const before = this.#activities.get(name);
-        return [name, before?.activity === activity ? before : { activity, sinceMs: nowMs }];
+        return [name, before?.activity === activity ? before : { state, activity, sinceMs: nowMs }];
       }),
     );
   }
@@ -176,7 +185,7 @@ export class VolumeUse {
   #howLong(state: 'idle' | 'stalled', device: string): number | null {
     const found = this.#activities.get(path.basename(device));
     if (!found) return null;
-    return found.activity.startsWith(state) ? performance.now() - found.sinceMs : 0;
+    return found.state === state ? performance.now() - found.sinceMs : 0;
   }
 
   /** Returns the last measurement of a volume; null if it is not mounted on this host, or not measured yet. */

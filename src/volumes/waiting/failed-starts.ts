@@ -108,6 +108,7 @@ export class FailedStarts {
   update(container: ContainerState): void {
     const { id, startedAtMs, error } = container;
     if (this.#notes.get(id)?.startedAtMs !== startedAtMs) this.#notes.delete(id);
+    // Docker passes no code or ID on, so this looks for the very message that this process has sent, whatever its words are.
     const mounts = this.#mounts.filter(({ message }) => error.includes(message));
     const own = this.#takeOwnMount(id, mounts);
     const mount = own ?? mounts.at(-1);

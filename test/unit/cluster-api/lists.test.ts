@@ -105,5 +105,6 @@ it('the sums in "docker info" are those of all hosts, and a host that does not a
   });
   expect(await list('/info', [info, null])).toMatchObject({
     Warnings: ['WARNING: openebs: host two is unavailable'],
+    OpenebsMissingHosts: ['host two is unavailable'],
   });
 });

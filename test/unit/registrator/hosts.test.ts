@@ -135,6 +135,24 @@ const at = (port: number, labels: Record<string, string> = {}) => ({
   created: port,
 });
 
+it('marks the problems that the status of their policy already shows', async () => {
+  const host = createHost(1, {
+    'broken.js': 'export function (',
+    'throws.js': "export function container({ name }) { throw new Error(name === 'a' ? 'rare' : 'usual'); }",
+  });
+  host.set('a', at(1));
+  const registrator = await host.start();
+  for (const name of ['b', 'c']) host.set(name, at(2));
+  const marks = () =>
+    registrator.stats().problems.map(({ object, inPolicyStatus }) => [object, inPolicyStatus]);
+  await expect.poll(marks, { timeout: 20_000 }).toEqual([
+    [expect.stringContaining('broken.js'), true],
+    ['container a', undefined],
+    [expect.stringMatching(/^container [bc]$/), true],
+    [expect.stringMatching(/^container [bc]$/), true],
+  ]);
+});
+
 describe('replicas', () => {
   const shop = { SERVICE_NAME: 'shop', SERVICE_ID: 'id' };
 

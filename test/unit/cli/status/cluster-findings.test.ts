@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import type { HealthMessage, NodeMessage, ObservedMessage } from '../../../../src/admin/messages.js';
+import type { ObservedMessage, HealthMessage } from '../../../../src/admin/messages/health.js';
+import type { NodeMessage } from '../../../../src/admin/messages/nodes.js';
 import { textOf } from '../../../../src/cli/status/cluster-status.js';
 import { findingsOf } from '../../../../src/cli/status/cluster-findings.js';
 import type { Documents } from '../../../../src/cli/status/finding.js';
@@ -274,6 +275,9 @@ const cases: readonly Case[] = [
       registrator: {
         ...registrator,
         policies: [{ name: 'dns', from: '/x/dns.js', running: false, problem: 'it throws' }],
+        problems: [
+          { policy: 'dns', object: '/x/dns.js', problem: 'it throws', expected: false, inPolicyStatus: true },
+        ],
       },
     }),
     wrong: ['policy dns: it throws (/x/dns.js)'],
