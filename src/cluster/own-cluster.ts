@@ -143,7 +143,7 @@ export class OwnCluster {
       members: [],
       manager: null,
       problem: null,
-      renewal: null,
+      memberRestart: null,
       doing: this.#upkeep.doing,
       alarms: this.#alarms,
     };

@@ -117,7 +117,7 @@ const alarms: ReadonlyMap<string, Finding> = new Map([
 const AUTHORITY_DAYS = { note: 365, problem: 30 };
 
 function* ownMemberFindings(
-  { problem, renewal }: FormationMessage,
+  { problem, memberRestart }: FormationMessage,
   { health, cluster: { etcd } }: Documents,
 ): Generator<Finding> {
   // Several tasks can fail with the same error, which the user needs to read only once. Its words do not matter here.
@@ -128,17 +128,17 @@ function* ownMemberFindings(
       'fix the cause that is named above',
       'the plugin retries automatically',
     );
-  if (renewal?.failed === true)
+  if (memberRestart?.failed === true)
     yield wrong(
       'etcd member',
-      renewal.why,
+      memberRestart.why,
       'find the reason: docker logs openebs-etcd. Do not go back to the previous plugin version: its etcd may reject the data',
       'the other hosts do not restart their members until this one works',
     );
-  if (renewal?.failed === false)
+  if (memberRestart?.failed === false)
     yield note(
       'etcd member',
-      `needs a restart for a new plugin version or certificate authority, but has to wait: ${renewal.why}`,
+      `needs a restart for a new plugin version or certificate authority, but has to wait: ${memberRestart.why}`,
       'nothing: the plugin checks again every few seconds. If the reason cannot be fixed, run "docker rm -f openebs-etcd": ' +
         'the plugin then recreates the member at once',
     );

@@ -84,7 +84,7 @@ export interface FormationView {
   /** Active alarms of etcd: `NOSPACE` (its database is full), `CORRUPT` (its data is corrupt). */
   readonly alarms: readonly string[];
   /** State of a restart for a new plugin version or certificate authority; null if the member needs none. */
-  readonly renewal: RestartView | null;
+  readonly memberRestart: RestartView | null;
 }
 
 /** The part of a host in etcd. `FormationView.role` explains the values. */

@@ -148,7 +148,7 @@ export class Formation {
       manager: node,
       problem: this.#problem,
       alarms,
-      renewal: this.#memberRestart.view,
+      memberRestart: this.#memberRestart.view,
     };
   }
 

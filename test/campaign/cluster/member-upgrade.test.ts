@@ -70,8 +70,8 @@ test('after three plugins are upgraded at once, etcd members are recreated one a
     await waitFor(
       `${host.name} reports why it does not recreate its member`,
       async () => {
-        const { renewal } = await formationOf(host).catch(() => ({ renewal: null }));
-        return renewal?.failed === false && renewal.why.includes('no answer from host roll-c');
+        const { memberRestart } = await formationOf(host).catch(() => ({ memberRestart: null }));
+        return memberRestart?.failed === false && memberRestart.why.includes('no answer from host roll-c');
       },
       { timeoutMs: LONG_WAIT_MS },
     );
@@ -89,7 +89,7 @@ test('after three plugins are upgraded at once, etcd members are recreated one a
   );
   for (const host of hosts) {
     await waitForVoters(host, 3);
-    expect((await formationOf(host)).renewal).toBeNull();
+    expect((await formationOf(host)).memberRestart).toBeNull();
   }
   const { count, slowestMs } = await writes.finish();
   const down = await Promise.all(hosts.map((host, index) => downtimeOf(host, events[index]!)));

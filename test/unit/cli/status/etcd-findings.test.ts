@@ -1,10 +1,7 @@
 import { describe, expect, it } from 'vitest';
-import type {
-  FormationMessage,
-  HealthMessage,
-  MemberMessage,
-  NodeMessage,
-} from '../../../../src/admin/messages.js';
+import type { FormationMessage } from '../../../../src/admin/messages/cluster.js';
+import type { HealthMessage } from '../../../../src/admin/messages/health.js';
+import type { NodeMessage } from '../../../../src/admin/messages/nodes.js';
 import { textOf } from '../../../../src/cli/status/cluster-status.js';
 import { findingsOf } from '../../../../src/cli/status/cluster-findings.js';
 import type { Documents } from '../../../../src/cli/status/finding.js';
@@ -71,7 +68,7 @@ const formation: FormationMessage = {
   manager: 'ID-a',
   problem: null,
   alarms: [],
-  renewal: null,
+  memberRestart: null,
   change: null,
   authorityDays: 3650,
   backup: {
@@ -183,12 +180,12 @@ const cases: readonly Case[] = [
   },
   {
     name: 'the member on this host waits to be recreated',
-    formation: { renewal: { why: 'b has to catch up first', failed: false } },
+    formation: { memberRestart: { why: 'b has to catch up first', failed: false } },
     notes: [['etcd member: needs a restart for a new', 'b has to catch up first', 'nothing']],
   },
   {
     name: 'the member on this host does not start with the new image',
-    formation: { renewal: { why: 'it has not come up: exit 1', failed: true } },
+    formation: { memberRestart: { why: 'it has not come up: exit 1', failed: true } },
     wrong: [['etcd member: it has not come up: exit 1', 'the other hosts do not restart', 'Do not go back']],
   },
   {
