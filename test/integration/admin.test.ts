@@ -4,10 +4,11 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { text } from 'node:stream/consumers';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import type { ClusterMessage } from '../../src/admin/messages/cluster.js';
+import type { NodeMessage } from '../../src/admin/messages/nodes.js';
 import type { AdminDeps } from '../../src/admin/router.js';
 import { type AdminServer, createAdminServer } from '../../src/admin/server.js';
 import type { EventsQuery } from '../../src/admin/events-query.js';
-import type { ClusterMessage, NodeMessage } from '../../src/admin/messages.js';
 import { AppError } from '../../src/errors.js';
 import { createLog } from '../../src/log.js';
 import { eventually } from '../support/eventually.js';
@@ -114,7 +115,7 @@ function serve(more: Partial<AdminDeps> = {}): void {
   server.serve({ log, signal: stopping.signal, requestId: 'test' }, socketPath);
 }
 
-const registry = { ready: true, backends: {}, policies: [] };
+const registry = { ready: true, backends: {}, policies: [], problems: [] };
 
 async function close(): Promise<void> {
   stopping.abort();

@@ -5,6 +5,7 @@
 import { readFile } from 'node:fs/promises';
 import path from 'node:path';
 import { type Ctx, withDeadline } from '../../context.js';
+import { statusOf } from '../../docker/engine-call.js';
 import { AppError } from '../../errors.js';
 import { sleep } from '../../lib/sleep.js';
 import { runCommand } from '../command.js';

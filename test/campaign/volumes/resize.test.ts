@@ -15,6 +15,7 @@ import {
   runOn,
   startWriter,
   statusOf,
+  tryOn,
   verifyWritten,
 } from '../../support/product.js';
 import { canGrowMountedExt4, checkedMib, mibIn, PRINT_MIB, resize, seed } from '../../support/resize.js';
@@ -153,6 +154,23 @@ test.each(['ext4', 'xfs', 'btrfs'])('%s accepts the smallest step, and the size 
   const status = await statusOf(storing, name);
   expect([status.sizeBytes, status.resize]).toEqual([384 * MIB + 4096, undefined]);
   expect(await checkedMib(other, name)).toBeGreaterThan(300);
+});
+
+test('a backing file from before a resize works after the command in the error, and grows with the next resize', async () => {
+  await createVolume(storing, 'restored', { size: '100M' });
+  await seed(storing, 'restored');
+  const file = `/var/lib/openebs/pools/default/${(await statusOf(storing, 'restored')).id}/disk.img`;
+  await untilAsleep(storing, 'restored');
+  await storing.shellOk(`cp ${file} /var/lib/before-resize.img`);
+  await resize(storing, 'restored', '200M');
+  await untilAsleep(storing, 'restored');
+  await storing.shellOk(`mv /var/lib/before-resize.img ${file}`);
+  const { stderr } = await tryOn(storing, 'restored', 'true');
+  expect(stderr).toContain('from before a resize');
+  await storing.shellOk(/run "(truncate [^"]*)"/.exec(stderr)?.[1] ?? expect.fail(stderr));
+  expect(await checkedMib(storing, 'restored')).toBeLessThan(100);
+  await resize(storing, 'restored', '300M');
+  expect(await checkedMib(other, 'restored')).toBeGreaterThan(250);
 });
 
 test('a volume that outgrows its pool promises no more space than the pool has', async () => {

@@ -7,7 +7,7 @@ import type { Documents } from '../../../../src/cli/status/finding.js';
 
 const policy = { name: 'services', from: 'default', running: true, problem: null };
 const backend = { wanted: 7, pending: 0, conflicts: [], foreign: [] };
-const registrator = { ready: true, backends: { etcd: backend }, policies: [policy] };
+const registrator = { ready: true, backends: { etcd: backend }, policies: [policy], problems: [] };
 const observed: ObservedMessage = {
   stream: { connected: true, connects: 1, events: 5, duplicates: 0, malformed: 0 },
   journal: { lost: 0, failures: 0, queued: 0 },

@@ -32,6 +32,7 @@ function fakeHost() {
     heldFor: 0,
     failing: null as AppError | null,
     answers: true,
+    startFailure: null as AppError | null,
     /** Hash of the initiator's spec on disk, if the initiator has not applied that spec. */
     written: null as string | null,
     calls: [] as string[],
@@ -50,6 +51,7 @@ function fakeHost() {
     updateSpec: () => Promise.reject(new Error('not asked for')),
     ensure: (_ctx, wanted) => {
       host.calls.push('ensure');
+      if (host.startFailure) return Promise.reject(host.startFailure);
       const specHash = specHashOf(wanted.spec);
       const status = {
         role: 'initiator',
@@ -99,6 +101,17 @@ function fakeHost() {
 }
 
 describe('the initiator', () => {
+  it("names the kernel module of a device that the engine misses, and leaves a role's own error as it is", async () => {
+    const host = fakeHost();
+    const cause = Object.assign(new Error('adding custom device "/dev/fuse": no such file'), {
+      statusCode: 500,
+    });
+    host.startFailure = new AppError('internal', 'cannot start the container', { cause });
+    await expect(host.access.attach(never, spec(1))).rejects.toThrow('modprobe fuse');
+    host.startFailure = new AppError('unavailable', 'it is not ready: /dev/fuse is busy');
+    await expect(host.access.attach(never, spec(1))).rejects.toBe(host.startFailure);
+  });
+
   it('stays between two programs that work on its file system', async () => {
     const host = fakeHost();
     await host.access.attach(never, spec(1));
