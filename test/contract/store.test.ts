@@ -41,16 +41,17 @@ function startFileStore(beforeMount?: (paths: HostPaths) => void): StoreUnderTes
   };
 }
 
+const replica = {
+  pool: 'default',
+  volumeId: 'v111111111',
+  sizeBytes: 2 ** 26,
+  generation: 1,
+  isThick: false,
+};
+
 describeStore('of files', ctx, startFileStore);
 
 it('the store of files neither restores nor purges an old copy below the mountpoint of a missing disk', async () => {
-  const replica = {
-    pool: 'default',
-    volumeId: 'v111111111',
-    sizeBytes: 2 ** 26,
-    generation: 1,
-    isThick: false,
-  };
   const world = startFileStore((paths) => {
     const copy = paths.view(trashDirectory(paths, replica, Date.now()));
     mkdirSync(copy);
@@ -68,13 +69,6 @@ it('the store of files neither restores nor purges an old copy below the mountpo
 });
 
 it('the store of files lists its trash although one directory in it is damaged', async () => {
-  const replica = {
-    pool: 'default',
-    volumeId: 'v111111111',
-    sizeBytes: 2 ** 26,
-    generation: 1,
-    isThick: false,
-  };
   let damaged = '';
   const world = startFileStore((paths) => {
     damaged = paths.view(trashDirectory(paths, { ...replica, volumeId: 'v222222222' }, 1));

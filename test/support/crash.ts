@@ -146,3 +146,17 @@ export async function killAndWait(host: LabHost): Promise<void> {
   const socket = await driverSocket(host);
   await waitForPluginRestart(host, await host.killPlugin(), socket);
 }
+
+/** Runs the operation, kills the plugin when it reaches the fail point, and waits for the next plugin process. */
+export async function killAt(
+  host: LabHost,
+  point: FailPoint,
+  operation: () => Promise<unknown>,
+): Promise<void> {
+  const [pid, socket] = [await host.pluginPid(), await driverSocket(host)];
+  arm(host, { action: 'kill', point, hit: 1 });
+  const running = operation();
+  if (!(await killAtFailPoint(host, running))) throw new Error(`the plugin has not reached "${point}"`);
+  await waitForPluginRestart(host, pid, socket);
+  await running;
+}

@@ -1,10 +1,9 @@
 /** Kills the plugin at each point that a VSM passes while it falls asleep, and while it wakes. */
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import type { FailPoint } from '../../../src/lib/fail-points.js';
-import { arm, killAtFailPoint, startCrashHost, waitForPluginRestart } from '../../support/crash.js';
+import { killAt, startCrashHost } from '../../support/crash.js';
 import { waitFor } from '../../support/exec.js';
 import type { LabHost } from '../../support/lab.js';
-import { createVolume, driverSocket, runOn, statusOf, tryOn } from '../../support/product.js';
+import { createVolume, runOn, statusOf, tryOn } from '../../support/product.js';
 import { untilAsleep } from '../../support/sleep.js';
 
 let host: LabHost;
@@ -21,15 +20,6 @@ afterAll(async () => {
   await host.close();
 });
 
-async function killAt(point: FailPoint, operation: () => Promise<unknown>): Promise<void> {
-  const [pid, socket] = [await host.pluginPid(), await driverSocket(host)];
-  arm(host, { action: 'kill', point, hit: 1 });
-  const running = operation();
-  expect(await killAtFailPoint(host, running)).toBe(true);
-  await waitForPluginRestart(host, pid, socket);
-  await running;
-}
-
 async function expectIntact(): Promise<void> {
   await untilAsleep(host, 'db');
   expect(await runOn(host, 'db', 'cat /data/file')).toBe('kept');
@@ -41,7 +31,7 @@ test.each(['before container remove', 'after container remove', 'after sleepTarg
   async (point) => {
     await runOn(host, 'db', 'true');
     await waitFor('the volume is free', async () => (await statusOf(host, 'db')).attachedTo === '');
-    await killAt(point, () => Promise.resolve());
+    await killAt(host, point, () => Promise.resolve());
     await expectIntact();
   },
 );
@@ -50,7 +40,7 @@ test.each(['before container run', 'after container rename', 'after container ru
   'waking: %s',
   async (point) => {
     await untilAsleep(host, 'db');
-    await killAt(point, () => tryOn(host, 'db', 'true'));
+    await killAt(host, point, () => tryOn(host, 'db', 'true'));
     await expectIntact();
   },
 );

@@ -1,22 +1,13 @@
 /** The trash on a real host: killed at its steps, with older records, and with Compose. */
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
-import type { FailPoint } from '../../../src/lib/fail-points.js';
 import { keys } from '../../../src/state/keys.js';
 import { openebs, withCli } from '../../support/cli.js';
 import { condaProgram, whyNoConda } from '../../support/conda.js';
-import { arm, killAtFailPoint, startCrashHost, waitForPluginRestart } from '../../support/crash.js';
+import { killAt, startCrashHost } from '../../support/crash.js';
 import { failure, LONG_WAIT_MS, waitFor } from '../../support/exec.js';
 import type { LabHost } from '../../support/lab.js';
 import { repository } from '../../support/lab-seed.js';
-import {
-  cleanUp,
-  createVolume,
-  disablePlugin,
-  driverSocket,
-  recordsOf,
-  runOn,
-  statusOf,
-} from '../../support/product.js';
+import { cleanUp, createVolume, disablePlugin, recordsOf, runOn, statusOf } from '../../support/product.js';
 import { deletedNames, deletedVolumes, emptyTrash, untilDeleted } from '../../support/trash.js';
 
 const POOLS = '/var/lib/openebs/pools';
@@ -50,15 +41,6 @@ async function withNote(name: string, options: Readonly<Record<string, string>> 
   await runOn(host, name, 'echo kept > /data/note');
 }
 
-async function killAt(point: FailPoint, operation: () => Promise<unknown>): Promise<void> {
-  const [pid, socket] = [await host.pluginPid(), await driverSocket(host)];
-  arm(host, { action: 'kill', point, hit: 1 });
-  const running = operation();
-  expect(await killAtFailPoint(host, running)).toBe(true);
-  await waitForPluginRestart(host, pid, socket);
-  await running;
-}
-
 test.each([
   ['before trash rename', 'before trash rename'],
   ['after trash rename', 'after trash rename'],
@@ -67,9 +49,9 @@ test.each([
   'the data survives a kill %s in the removal, and %s in the restore',
   async (inRemoval, inRestore) => {
     await withNote('db');
-    await killAt(inRemoval, () => host.docker('volume', 'rm', 'db'));
+    await killAt(host, inRemoval, () => host.docker('volume', 'rm', 'db'));
     await untilDeleted(host, 'db');
-    await killAt(inRestore, () => openebs(host, 'volume restore db'));
+    await killAt(host, inRestore, () => openebs(host, 'volume restore db'));
     expect(await runOn(host, 'db', 'cat /data/note')).toBe('kept');
     expect([await deletedNames(host), (await statusOf(host, 'db')).error]).toEqual([[], '']);
   },
@@ -79,7 +61,7 @@ test.each(['before purge', 'after purge'] as const)('a purge ends after a kill %
   await withNote('db');
   await host.ok('volume', 'rm', 'db');
   const [deleted] = await deletedVolumes(host);
-  await killAt(point, () => openebs(host, `volume rm --now ${deleted!.id}`));
+  await killAt(host, point, () => openebs(host, `volume rm --now ${deleted!.id}`));
   expect((await openebs(host, 'volume restore db')).stderr).toContain('the trash has no volume');
   const isGone = async () =>
     (await host.shellOk(`ls ${POOLS}/default`)) === '' && (await recordsOf(host, keys.trash)).length === 0;

@@ -4,6 +4,7 @@ import type { NodeMessage } from '../../../../src/admin/messages/nodes.js';
 import { textOf } from '../../../../src/cli/status/cluster-status.js';
 import { findingsOf } from '../../../../src/cli/status/cluster-findings.js';
 import type { Documents } from '../../../../src/cli/status/finding.js';
+import { aliveNode } from '../../../support/messages.js';
 
 const policy = { name: 'services', from: 'default', running: true, problem: null };
 const backend = { wanted: 7, pending: 0, conflicts: [], foreign: [] };
@@ -35,21 +36,7 @@ const etcd = {
 };
 
 function node(id: string, hostname: string, more: Partial<NodeMessage> = {}): NodeMessage {
-  const facts = {
-    address: '10.0.0.1',
-    engineVersion: '28.2.2',
-    pluginVersion: '0.1.0',
-    pools: {},
-    labels: {},
-    drained: false,
-  };
-  const alive = {
-    state: 'alive' as const,
-    since: '2026-01-02T03:04:05Z',
-    unavailableSeconds: null,
-    error: '',
-  };
-  return { id, self: id === 'ID-A', hostname, ...facts, ...alive, ...more };
+  return aliveNode(id, hostname, { self: id === 'ID-A', ...more });
 }
 
 function volume(name: string, status: Documents['volumes']['volumes'][number]['status'] = {}) {

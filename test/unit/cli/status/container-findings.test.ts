@@ -1,24 +1,11 @@
 import { expect, it } from 'vitest';
-import type { ContainerProblemMessage, NodeMessage } from '../../../../src/admin/messages.js';
+import type { ContainerProblemMessage } from '../../../../src/admin/messages/health.js';
+import type { NodeMessage } from '../../../../src/admin/messages/nodes.js';
 import { findingsOf } from '../../../../src/cli/status/cluster-findings.js';
+import { aliveNode } from '../../../support/messages.js';
 
 function node(id: string, more: Partial<NodeMessage>): NodeMessage {
-  return {
-    id,
-    hostname: `host-${id}`,
-    self: false,
-    address: '10.0.0.1',
-    engineVersion: '28.2.2',
-    pluginVersion: '0.1.0',
-    pools: {},
-    labels: {},
-    drained: false,
-    state: 'alive',
-    since: '2026-01-02T03:04:05Z',
-    unavailableSeconds: null,
-    error: '',
-    ...more,
-  };
+  return aliveNode(id, `host-${id}`, more);
 }
 
 function findings(here: readonly ContainerProblemMessage[], there: Partial<NodeMessage> = {}): string[] {

@@ -5,6 +5,7 @@ import type { NodeMessage } from '../../../../src/admin/messages/nodes.js';
 import { textOf } from '../../../../src/cli/status/cluster-status.js';
 import { findingsOf } from '../../../../src/cli/status/cluster-findings.js';
 import type { Documents } from '../../../../src/cli/status/finding.js';
+import { aliveNode } from '../../../support/messages.js';
 
 const health: HealthMessage = {
   version: '0.1.0',
@@ -15,22 +16,7 @@ const health: HealthMessage = {
 };
 
 function node(name: string, more: Partial<NodeMessage> = {}): NodeMessage {
-  return {
-    id: `ID-${name}`,
-    self: name === 'a',
-    hostname: name,
-    state: 'alive',
-    since: '2026-01-02T03:04:05Z',
-    unavailableSeconds: null,
-    address: '10.0.0.1',
-    engineVersion: '28.2.2',
-    pluginVersion: '0.1.0',
-    pools: {},
-    labels: {},
-    drained: false,
-    error: '',
-    ...more,
-  };
+  return aliveNode(`ID-${name}`, name, { self: name === 'a', ...more });
 }
 
 function member(name: string, more: Partial<MemberMessage> = {}): MemberMessage {
