@@ -174,10 +174,16 @@ const denseSyntax = [
     message: 'declare a named interface, and let the function return it',
   },
   {
-    selector: 'SpreadElement > :matches(ObjectExpression, ArrayExpression)',
-    message: 'write the fields or items in place, without spreading a literal',
+    selector: 'SpreadElement > ObjectExpression',
+    message: 'write the fields in place, without spreading a literal',
   },
 ];
+
+/** Tests may do this, to keep the words of a command on few lines. */
+const spreadList = {
+  selector: 'SpreadElement > ArrayExpression',
+  message: 'write the items in place, without spreading a literal',
+};
 
 export default tseslint.config(
   { ignores: ['dist/', 'build/', 'node_modules/'] },
@@ -198,7 +204,7 @@ export default tseslint.config(
       'max-lines-per-function': ['error', { max: 50, skipBlankLines: true, skipComments: true }],
       complexity: ['error', 10],
       'max-params': ['error', 4],
-      'no-restricted-syntax': ['error', ...restrictedSyntax, ...denseSyntax],
+      'no-restricted-syntax': ['error', ...restrictedSyntax, ...denseSyntax, spreadList],
       'no-restricted-properties': [
         'error',
         { object: 'process', property: 'env', message: 'settings come from config/' },
@@ -220,7 +226,7 @@ export default tseslint.config(
       'max-lines': 'off',
       'max-lines-per-function': 'off',
       'no-restricted-properties': 'off',
-      'no-restricted-syntax': 'off',
+      'no-restricted-syntax': ['error', ...denseSyntax],
       '@typescript-eslint/no-non-null-assertion': 'off',
     },
   },

@@ -48,8 +48,11 @@ const engines = new Engines({
 });
 void serveHostSockets(ctx, { directory: settings.hostSockets, engines });
 await serveClusterApi(ctx, {
-  ...{ engines, socketPath: settings.socketPath, inventory: { read: () => Promise.resolve(null) } },
-  ...{ unavailableMs: () => 0, storedOn: () => null },
+  engines,
+  socketPath: settings.socketPath,
+  inventory: { read: () => Promise.resolve(null) },
+  unavailableMs: () => 0,
+  storedOn: () => null,
   nodes: () => engines.hosts().map(({ node }) => node),
   state: createMemoryState(),
   scheduling: { rankForContainer: () => Promise.resolve([]) },

@@ -64,7 +64,11 @@ async function startCluster(engines: readonly string[]) {
   const [socketPath, hostSockets] = [join(directory, 'docker.sock'), join(directory, 'hosts')];
   const ports = await Promise.all(engines.map((engine, index) => share(`n${String(index)}`, engine)));
   const settings: AskingHost = {
-    ...{ certificates: certificatesFolder, engineSocket: engines[0] ?? '', hostSockets, ports, socketPath },
+    certificates: certificatesFolder,
+    engineSocket: engines[0] ?? '',
+    hostSockets,
+    ports,
+    socketPath,
   };
   const program = ['--import', import.meta.resolve('tsx'), resolve('test/bench/cluster-api-process.ts')];
   const child = spawn(process.execPath, [...nodeOptions, ...program, JSON.stringify(settings)], {
@@ -107,9 +111,19 @@ function listed(inspection: JsonObject) {
   const { Image, Labels } = asObject(inspection['Config']);
   const { Networks } = asObject(inspection['NetworkSettings']);
   return {
-    ...{ Id, Names: [Name], Image, ImageID, Command: 'docker-entrypoint.sh serve', Created: 1_790_000_000 },
-    ...{ Labels, Mounts, State: 'running', Status: 'Up 2 days', HostConfig: { NetworkMode: 'bridge' } },
-    ...{ NetworkSettings: { Networks }, Ports: [{ PrivatePort: 8080, PublicPort: 20_000, Type: 'tcp' }] },
+    Id,
+    Names: [Name],
+    Image,
+    ImageID,
+    Command: 'docker-entrypoint.sh serve',
+    Created: 1_790_000_000,
+    Labels,
+    Mounts,
+    State: 'running',
+    Status: 'Up 2 days',
+    HostConfig: { NetworkMode: 'bridge' },
+    NetworkSettings: { Networks },
+    Ports: [{ PrivatePort: 8080, PublicPort: 20_000, Type: 'tcp' }],
   };
 }
 

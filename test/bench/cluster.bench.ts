@@ -154,7 +154,7 @@ async function measureLoss(
   round: string,
   from: LabHost,
   lose: (leader: LabHost) => Promise<Loss>,
-): Promise<{ leader: LabHost; loss: Loss; firstMs: number; plainMs: number; slowestMs: number }> {
+): Promise<Measured> {
   const { voters, leader } = await votersOf(from);
   const others = voters.filter((host) => host !== leader);
   const [host = leader] = hosts.filter((one) => one !== leader && !others.includes(one));
@@ -187,7 +187,13 @@ async function measureLoss(
   };
 }
 
-type Measured = Awaited<ReturnType<typeof measureLoss>>;
+interface Measured {
+  readonly leader: LabHost;
+  readonly loss: Loss;
+  readonly firstMs: number;
+  readonly plainMs: number;
+  readonly slowestMs: number;
+}
 
 function addRows(name: string, rounds: readonly Measured[]): void {
   const worst = (of: (round: Measured) => number) => Math.max(...rounds.map(of));
@@ -351,7 +357,9 @@ test('counts the writes that were lost, uncertain or refused during the faults',
   });
   for (const [reason, times] of unresolved) console.log(`  ${String(times)} x ${reason}`);
   atMost('writes refused', refused, {
-    ...{ of: written, bar: 0, unit: '' },
+    of: written,
+    bar: 0,
+    unit: '',
     yardstick: 'fixed; a call has 5 s',
   });
 });

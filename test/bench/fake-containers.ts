@@ -1,5 +1,5 @@
 /** A fake engine with realistic containers. The inspection of each has about 5 kB. */
-import { containerEvent, startFakeEngine, type FakeEngine } from '../fakes/engine-server.js';
+import { type FakeEvent, containerEvent, startFakeEngine, type FakeEngine } from '../fakes/engine-server.js';
 
 export interface FakeContainers {
   readonly engine: FakeEngine;
@@ -10,7 +10,7 @@ export interface FakeContainers {
   removeOldest(): string;
   /** Changes the inspection of a container without an event. */
   change(id: string): void;
-  event(action: string, id: string): ReturnType<typeof containerEvent>;
+  event(action: string, id: string): FakeEvent;
 }
 
 interface Container {

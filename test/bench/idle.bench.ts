@@ -219,7 +219,8 @@ test('measures mounts on another host', { timeout: 1_800_000 }, async () => {
     const ms = await medianOf(() => startMs(other, areAsleep));
     const docker = await unlessShort(() => medianOf(() => plainStartMs(other, areAsleep)));
     atMost(`eight volumes of another host, VSMs ${areAsleep ? 'asleep' : 'awake'}`, ms, {
-      ...{ bar: 2 * local, unit: 'ms' },
+      bar: 2 * local,
+      unit: 'ms',
       yardstick: `2 x on their own host (${local.toFixed(0)} ms); Docker alone, for as many containers: ${(docker ?? NaN).toFixed(0)} ms`,
     });
   }

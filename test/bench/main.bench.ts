@@ -119,13 +119,14 @@ const yardstickInitiator = 'iqn.2008-11.org.linux-kvm';
 async function startYardstick(image: string): Promise<void> {
   const directory = join(host.lib, 'yardstick');
   const lines = Object.entries({
-    ...{ volume: 'yardstick', iqn: yardstickIqn, address: '127.0.0.1', port: '33260' },
-    ...{
-      size: String(FILE_MIB * MIB),
-      file: 'disk.img',
-      admit: `${yardstickInitiator} bench secret`,
-      drain: '1',
-    },
+    volume: 'yardstick',
+    iqn: yardstickIqn,
+    address: '127.0.0.1',
+    port: '33260',
+    size: String(FILE_MIB * MIB),
+    file: 'disk.img',
+    admit: `${yardstickInitiator} bench secret`,
+    drain: '1',
   });
   await writeSpec(directory, { lines, secrets: { secret: 'bench-secret' } }, 'bec4');
   await host.shellOk(

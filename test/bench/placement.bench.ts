@@ -29,8 +29,14 @@ test('measures the choice of a host for a volume', async () => {
   for (let number = 0; number < HOSTS; number += 1) {
     const id = `node-${String(number)}`;
     const value = records.node.encode({
-      ...{ schema: 1, id, hostname: id, address: '127.0.0.1', engineVersion: '', pluginVersion: '' },
-      ...{ labels: { disk: 'ssd' }, pools: { default: { sizeBytes: 2 ** 40, freeBytes: 2 ** 39 } } },
+      schema: 1,
+      id,
+      hostname: id,
+      address: '127.0.0.1',
+      engineVersion: '',
+      pluginVersion: '',
+      labels: { disk: 'ssd' },
+      pools: { default: { sizeBytes: 2 ** 40, freeBytes: 2 ** 39 } },
     });
     await state.transact(ctx, { if: [], then: [{ put: keys.node(id), value }] });
   }
@@ -45,12 +51,16 @@ test('measures the choice of a host for a volume', async () => {
     await state.transact(ctx, { if: [], then });
   }
   const cache = await openRecordCache({
-    ...{ state, log: ctx.log, file: join(directory, 'records.json') },
+    state,
+    log: ctx.log,
+    file: join(directory, 'records.json'),
     prefixes: [keys.volumes, keys.targets, keys.nodes, keys.allNodeSettings],
   });
   await cache.synced;
   const deps = {
-    ...{ node: 'node-0', scheduler: builtInScheduler, inventory: emptyInventory },
+    node: 'node-0',
+    scheduler: builtInScheduler,
+    inventory: emptyInventory,
     liveness: { unavailableMs: () => 0, isGoneSince: () => false, isStopped: () => false },
     records: new VolumeRecords(state, cache),
   };
@@ -59,7 +69,9 @@ test('measures the choice of a host for a volume', async () => {
   for (let round = 0; round < sized(100, 3); round += 1)
     times.push(await timedMs(() => rankHosts(ctx, deps, request)));
   atMost('choice of a host, 1,000 volumes on 30 hosts', median(times), {
-    ...{ bar: 20, unit: 'ms', yardstick: 'fixed' },
+    bar: 20,
+    unit: 'ms',
+    yardstick: 'fixed',
   });
   await cache.close();
   await state.close();

@@ -285,8 +285,10 @@ test('measures how long a user policy runs in the sandbox', async () => {
   });
 });
 
+type Api = (method: string, path: string, body?: unknown) => Promise<void>;
+
 /** A client for an engine's API, with a separate connection for each parallel caller. */
-function apiOf(socketPath: string, callers: number) {
+function apiOf(socketPath: string, callers: number): Api {
   const agent = new Agent({ keepAlive: true, maxSockets: callers });
   cleanups.push(() => {
     agent.destroy();
@@ -384,7 +386,6 @@ test('measures the time from an event to the change in etcd', async () => {
 const CALLERS = 8;
 const ROUNDS = sized(7, 1);
 const RATE_SECONDS = sized(4, 1);
-type Api = ReturnType<typeof apiOf>;
 
 /** How many objects all callers create and remove per second. */
 async function rateOf(seconds: number, once: (name: string) => Promise<void>): Promise<number> {

@@ -56,7 +56,9 @@ const newEngine = engine('28.5', '--feature=containerd-snapshotter=true', likeDo
 
 /** Many runs of the random tests. The output names the seed that repeats a run. */
 const longRuns = {
-  ...{ HISTORY_RUNS: '3000', CLAIM_RUNS: '6000', STATE_KILLS: '50' },
+  HISTORY_RUNS: '3000',
+  CLAIM_RUNS: '6000',
+  STATE_KILLS: '50',
 };
 
 /** Other input in each run. The names of the tests contain the seed. */

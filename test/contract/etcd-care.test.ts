@@ -61,7 +61,7 @@ function createUpkeep() {
 }
 
 /** Repeats the upkeep until it has nothing to do. */
-async function finishUpkeep({ look }: ReturnType<typeof createUpkeep>): Promise<void> {
+async function finishUpkeep({ look }: { readonly look: () => Promise<boolean> }): Promise<void> {
   await waitFor('the upkeep has nothing to do', async () => !(await look()));
 }
 

@@ -14,16 +14,26 @@ export const newCtx = (signal = new AbortController().signal): Ctx => ({
 
 export function host(id: string, freeGiB: number, more: Partial<Host> = {}): Host {
   return {
-    ...{ id, hostname: id, unavailableMs: 0, isDrained: false, labels: {}, facts: {} },
+    id,
+    hostname: id,
+    unavailableMs: 0,
+    isDrained: false,
+    labels: {},
+    facts: {},
     pools: { default: { sizeBytes: 100 * GiB, freeBytes: freeGiB * GiB, promisedBytes: 0 } },
-    ...{ ports: [], volumes: [], containers: [] },
+    ports: [],
+    volumes: [],
+    containers: [],
     ...more,
   };
 }
 
 export const workload: Workload = {
-  ...{ kind: 'volume', name: 'db', from: 'one' },
-  ...{ ...anywhere, strategy: 'spread' },
+  kind: 'volume',
+  name: 'db',
+  from: 'one',
+  ...anywhere,
+  strategy: 'spread',
   needs: { disk: { pool: 'default', bytes: GiB } },
 };
 

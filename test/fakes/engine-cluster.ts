@@ -9,15 +9,17 @@ import { connect } from 'node:net';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { text } from 'node:stream/consumers';
-import { EngineClient } from '../../src/cluster-api/engine-client.js';
+import { EngineClient, type EngineClientDeps } from '../../src/cluster-api/engine-client.js';
 import { filtersIn } from '../../src/cluster-api/filters.js';
-import { Lookup } from '../../src/cluster-api/lookup.js';
+import { Lookup, type LookupDeps } from '../../src/cluster-api/lookup.js';
 import { Projects } from '../../src/cluster-api/projects.js';
 import type { EngineHost, Hosts } from '../../src/cluster/engines/engines.js';
+import type { Ctx } from '../../src/context.js';
 import type { ListedContainer } from '../../src/docker/containers.js';
 import { asObject, asText, type JsonObject, parseJson } from '../../src/lib/json.js';
 import { writeTar } from '../../src/lib/tar.js';
 import { createLog } from '../../src/log.js';
+import type { State } from '../../src/state/state.js';
 import { createMemoryState } from './memory-state.js';
 
 interface FakeObject {
@@ -45,14 +47,35 @@ export interface FakeHost extends EngineHost {
   apiVersion: string;
 }
 
-export async function startEngineCluster(...names: string[]) {
+/** The fake hosts, and the parts of the cluster's Docker API that reach them. */
+export interface EngineCluster {
+  readonly ctx: Ctx;
+  readonly hosts: FakeHost[];
+  readonly engines: EngineClientDeps['engines'];
+  readonly unavailableMs: (node: string) => number;
+  readonly inventory: LookupDeps['inventory'];
+  readonly client: EngineClient;
+  readonly lookup: Lookup;
+  readonly nodes: () => string[];
+  readonly state: State;
+  readonly projects: Projects;
+  readonly socketPath: string;
+  readonly close: () => void;
+}
+
+export async function startEngineCluster(...names: string[]): Promise<EngineCluster> {
   const directory = mkdtempSync(join(tmpdir(), 'cluster-'));
   const stopping = new AbortController();
   const ctx = { log: createLog('silent'), signal: stopping.signal, requestId: 'test' };
   const hosts = names.map((name, index): FakeHost => ({
-    ...{ node: `node-${name}`, name, peer: index === 0 ? null : ({} as never) },
+    node: `node-${name}`,
+    name,
+    peer: index === 0 ? null : ({} as never),
     objects: { containers: [], images: [], networks: [], volumes: [] },
-    ...{ calls: [], state: 'available', lastSeen: [], lastVolumes: [] },
+    calls: [],
+    state: 'available',
+    lastSeen: [],
+    lastVolumes: [],
     files: {},
     event: null,
     apiVersion: '1.43',
@@ -60,8 +83,7 @@ export async function startEngineCluster(...names: string[]) {
   const servers = await Promise.all(hosts.map((host) => serve(host, join(directory, host.name))));
   const fakeOf = (node: string) => hosts.find((host) => host.node === node)!;
   const engines = {
-    // The cast: TypeScript does not know that the list has a first host.
-    hosts: () => hosts as unknown as Hosts,
+    hosts: (): Hosts => [hosts[0]!, ...hosts.slice(1)],
     async open(_ctx: unknown, { name }: EngineHost) {
       const socket = connect(join(directory, name));
       await once(socket, 'connect');
@@ -80,7 +102,13 @@ export async function startEngineCluster(...names: string[]) {
   };
   const lookup = new Lookup({ client, inventory });
   return {
-    ...{ ctx, hosts, engines, unavailableMs, inventory, client, lookup },
+    ctx,
+    hosts,
+    engines,
+    unavailableMs,
+    inventory,
+    client,
+    lookup,
     nodes: () => hosts.map(({ node }) => node),
     state: createMemoryState(),
     projects: new Projects(client, lookup),

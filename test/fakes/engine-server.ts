@@ -5,7 +5,7 @@
  * It answers /_ping, /info, /version and /events, and has the plugin's image. It refuses API versions outside of the range in
  * `version`. emit() sends events. Like dockerd, it keeps the newest 256 events for `since`. raw() sends any bytes, to test incomplete chunks.
  */
-import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
+import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { once } from 'node:events';
 import type { Socket } from 'node:net';
@@ -125,7 +125,7 @@ class ScriptedEngine implements FakeEngine {
   readonly #streams = new Set<ServerResponse>();
   readonly #sockets = new Set<Socket>();
   #ring: { nano: bigint; line: string }[] = [];
-  #server: ReturnType<typeof createServer> | null = null;
+  #server: Server | null = null;
 
   constructor(directory: string) {
     this.#directory = directory;

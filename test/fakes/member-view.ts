@@ -43,8 +43,14 @@ export function viewMember(node: string, more: Partial<MemberView> = {}): Member
 
 export function viewStatus(id: string, dbBytes = 1, dbBytesInUse = 1): MemberStatus {
   return {
-    ...{ id, clusterId: '1', version: '3.5.16', leader: '1', appliedIndex: 7, learner: false },
-    ...{ dbBytes, dbBytesInUse },
+    id,
+    clusterId: '1',
+    version: '3.5.16',
+    leader: '1',
+    appliedIndex: 7,
+    learner: false,
+    dbBytes,
+    dbBytesInUse,
   };
 }
 

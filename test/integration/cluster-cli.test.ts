@@ -546,10 +546,14 @@ describe('docker openebs cluster down', () => {
 describe('docker openebs cluster ca', () => {
   const CA = '/v1/cluster/ca';
   const authority = (fingerprint: string, rotation: object | null = null) => ({
-    ...{ fingerprint, goodUntil: '2046-01-01T00:00:00.000Z', rotation },
+    fingerprint,
+    goodUntil: '2046-01-01T00:00:00.000Z',
+    rotation,
   });
   const rotation = (step: string, ...hosts: readonly (readonly [string, boolean, string | null])[]) => ({
-    ...{ fingerprint: 'new', step, startedAt: '2026-01-02T03:04:05Z' },
+    fingerprint: 'new',
+    step,
+    startedAt: '2026-01-02T03:04:05Z',
     hosts: hosts.map(([hostname, done, problem]) => ({ node: `ID-${hostname}`, hostname, done, problem })),
   });
 

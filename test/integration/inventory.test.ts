@@ -16,7 +16,11 @@ const context = () => ({ log, signal: AbortSignal.timeout(10_000), requestId: 't
 
 /** As the engine lists a container that was created but never started. */
 const listed = (name: string, volume: string) => ({
-  ...{ Id: name.padEnd(64, '0'), Names: [`/${name}`], Image: 'nginx', Labels: {}, State: 'created' },
+  Id: name.padEnd(64, '0'),
+  Names: [`/${name}`],
+  Image: 'nginx',
+  Labels: {},
+  State: 'created',
   Mounts: [{ Type: 'volume', Name: volume, Driver: 'openebs:latest', Source: '', Destination: '/data' }],
 });
 
@@ -34,7 +38,11 @@ test('another host sees a container that was created during an outage of etcd as
   const stream = new EventStream({ socketPath: engine.socketPath, log });
   await here.transact(context(), { if: [], then: [{ put: keys.node('b'), value: '{}' }] });
   const reporter = new InventoryReporter({
-    ...{ node: 'b', state: there, stream, log, duplicate: { host: null } },
+    node: 'b',
+    state: there,
+    stream,
+    log,
+    duplicate: { host: null },
     engine: createEngine(engine.socketPath, packedImage),
   });
   const inventory = createInventory(here);

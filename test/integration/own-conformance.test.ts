@@ -6,7 +6,7 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import type { Ctx } from '../../src/context.js';
 import { createHostPaths } from '../../src/dataplane/host-paths.js';
 import { createLog } from '../../src/log.js';
-import { createEtcdState } from '../../src/state/etcd/etcd-state.js';
+import { type EtcdState, createEtcdState } from '../../src/state/etcd/etcd-state.js';
 import { keys } from '../../src/state/keys.js';
 import { records } from '../../src/state/records.js';
 import { openRecordCache } from '../../src/state/record-cache.js';
@@ -41,7 +41,7 @@ describe('the driver of the plugin', () => {
   const ctx: Ctx = { log, signal: new AbortController().signal, requestId: 'test' };
   const MANY = 1000;
 
-  async function seed(state: ReturnType<typeof createEtcdState>): Promise<void> {
+  async function seed(state: EtcdState): Promise<void> {
     for (let at = 0; at < MANY; at += 50) {
       const then = Array.from({ length: 50 }, (_, index) => {
         const name = `seeded-${String(at + index)}`;

@@ -159,7 +159,8 @@ describe('a stand-alone registrator that uses an etcd with TLS', () => {
     await alone.ready();
     const made = await ensureCertificates(join(directory, 'own'), { addresses: [] });
     const state = createEtcdState({
-      ...{ endpoints: [etcd.endpoint], log: ctx.log },
+      endpoints: [etcd.endpoint],
+      log: ctx.log,
       tls: { ca: made.ca, ...made.client },
     });
     expect((await state.get(ctx, KEY))?.value).toContain('"kind":"daemon"');
@@ -315,7 +316,8 @@ describe.skipIf(whyNoConsul !== null)('a stand-alone registrator that uses a Con
     const startWith = async (name: string, text: string) => {
       writeFileSync(join(directory, name), text);
       const started = await start({
-        ...{ ETCD_ENDPOINTS: 'none', CONSUL_ADDRESS: consul.address },
+        ETCD_ENDPOINTS: 'none',
+        CONSUL_ADDRESS: consul.address,
         CONSUL_TOKEN_FILE: join(directory, name),
       });
       registrator.policies.write(

@@ -77,7 +77,10 @@ function start(isTls = false, ca?: Buffer) {
   stopping = new AbortController();
   const sender = new SyslogSender({
     to: { url: `tcp://127.0.0.1:${String(port)}`, isTls, host: '127.0.0.1', port },
-    ...{ ca, hostname: 'one', engineSocket, file: join(directory, 'sent.json') },
+    ca,
+    hostname: 'one',
+    engineSocket,
+    file: join(directory, 'sent.json'),
   });
   const done = sender.run({ log: createLog('silent'), signal: stopping.signal, requestId: 'test' });
   return { sender, stop: () => (stopping.abort(), done) };

@@ -57,8 +57,13 @@ async function startWorlds(): Promise<Record<AccessKind, AccessWorld>> {
     mkdirSync(paths.view(path), { recursive: true });
   const options = {
     mounter: createMounter(ctx, paths),
-    ...{ roles: createRoleContainers(engine, paths), paths, image: packed.reference },
-    ...{ cluster: 'c1', drainSeconds: 1, bootId: 'this-boot', recordsAreCurrent: () => true },
+    roles: createRoleContainers(engine, paths),
+    paths,
+    image: packed.reference,
+    cluster: 'c1',
+    drainSeconds: 1,
+    bootId: 'this-boot',
+    recordsAreCurrent: () => true,
   };
   const targets = createTargets(options);
   const ports = new Map<string, number>();
@@ -66,8 +71,10 @@ async function startWorlds(): Promise<Record<AccessKind, AccessWorld>> {
     const port = ports.get(volumeId) ?? 14_000 + ports.size;
     ports.set(volumeId, port);
     const account = {
-      ...{ initiatorIqn: initiatorIqn('node'), chapUser: `${volumeId}-${String(epoch)}` },
-      ...{ chapSecret: 'a-secret-of-a-test', epoch },
+      initiatorIqn: initiatorIqn('node'),
+      chapUser: `${volumeId}-${String(epoch)}`,
+      chapSecret: 'a-secret-of-a-test',
+      epoch,
     };
     const spec = {
       ...defaultOptions,

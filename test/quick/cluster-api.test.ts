@@ -45,8 +45,7 @@ beforeAll(async () => {
     peer: index === 0 ? null : ({} as never),
   }));
   const engines = {
-    // The cast: TypeScript does not know that the list has a first host.
-    hosts: () => engineHosts as unknown as Hosts,
+    hosts: (): Hosts => [engineHosts[0]!, ...engineHosts.slice(1)],
     async open(_ctx: unknown, { name }: EngineHost) {
       const socket = connect({ path: hosts[names.indexOf(name)]!.socket, allowHalfOpen: true });
       await once(socket, 'connect');
@@ -58,7 +57,9 @@ beforeAll(async () => {
   void serveClusterApi(
     { log: createLog('silent'), signal: stopping.signal, requestId: 'test' },
     {
-      ...{ engines, socketPath, inventory: { read: () => Promise.resolve(null) } },
+      engines,
+      socketPath,
+      inventory: { read: () => Promise.resolve(null) },
       nodes: () => engineHosts.map(({ node }) => node),
       state: createMemoryState(),
       unavailableMs: () => 0,
@@ -170,7 +171,9 @@ it.each(script)('docker %s', async (line) => {
   const args = (command.match(/"[^"]*"|\S+/g) ?? []).map((arg) => arg.replaceAll('"', ''));
   const [wanted, found] = await Promise.all([run(alone.socket, args, input), run(socketPath, args, input)]);
   expect({ ...found, out: plain(found.out), err: plain(found.err) }).toEqual({
-    ...{ code: wanted.code, out: plain(wanted.out), err: plain(wanted.err) },
+    code: wanted.code,
+    out: plain(wanted.out),
+    err: plain(wanted.err),
   });
 });
 

@@ -32,7 +32,9 @@ const mountpoint = join(root, 'mnt/vhanging1');
 const keeper = paths.view(paths.container('openebs-keeper'));
 const run = (program: string, ...args: string[]) => execFileSync(program, args, { encoding: 'utf8' }).trim();
 const within = (ms: number): Ctx => ({
-  ...{ log: createLog('silent'), signal: AbortSignal.timeout(ms), requestId: 'test' },
+  log: createLog('silent'),
+  signal: AbortSignal.timeout(ms),
+  requestId: 'test',
 });
 let device: string;
 

@@ -27,7 +27,9 @@ const role = `package Idle; use Role; our @ISA = ('Role'); sub apply_spec { } su
 const run = (program: string, ...args: string[]) => execFileSync(program, args, { encoding: 'utf8' }).trim();
 const life = new AbortController();
 const within = (ms: number): Ctx => ({
-  ...{ log: createLog('silent'), signal: AbortSignal.timeout(ms), requestId: 'test' },
+  log: createLog('silent'),
+  signal: AbortSignal.timeout(ms),
+  requestId: 'test',
 });
 const mounter = createMounter({ ...within(60_000), signal: life.signal }, paths);
 const fileSystems = createFileSystems(mounter);

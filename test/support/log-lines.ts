@@ -1,8 +1,14 @@
 import { Writable } from 'node:stream';
 import { createLog, type Log } from '../../src/log.js';
 
+/** A log, and the lines that it has written. */
+export interface LogLines {
+  readonly log: Log;
+  readonly lines: { level: string; msg: string }[];
+}
+
 /** Creates a log whose lines a test can read. */
-export function createLogLines(): { log: Log; lines: { level: string; msg: string }[] } {
+export function createLogLines(): LogLines {
   const lines: { level: string; msg: string }[] = [];
   const destination = new Writable({
     write(chunk: Buffer, _encoding, done) {

@@ -32,7 +32,8 @@ beforeAll(async () => {
   const engineArgs = ['--feature=containerd-snapshotter=true'];
   hosts = [old, await startLabHost({ name: 'new', images: false, bootScript: scripts[1]!, engineArgs })];
   const engineHosts = hosts.map(({ name }, index): EngineHost => ({
-    ...{ node: name, name },
+    node: name,
+    name,
     peer: index === 0 ? null : ({} as never),
   }));
   const engines = {
@@ -46,7 +47,9 @@ beforeAll(async () => {
   void serveClusterApi(
     { log: createLog('silent'), signal: stopping.signal, requestId: 'test' },
     {
-      ...{ engines: engines as never, socketPath, inventory: { read: () => Promise.resolve(null) } },
+      engines: engines as never,
+      socketPath,
+      inventory: { read: () => Promise.resolve(null) },
       nodes: () => engineHosts.map(({ node }) => node),
       state: createMemoryState(),
       unavailableMs: () => 0,

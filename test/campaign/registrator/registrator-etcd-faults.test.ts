@@ -7,7 +7,7 @@ import { globSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeAll, describe, expect, it } from 'vitest';
-import { startFakeEngine, uniqueNano } from '../../fakes/engine-server.js';
+import { type FakeEngine, startFakeEngine, uniqueNano } from '../../fakes/engine-server.js';
 import { createRandom } from '../../support/random.js';
 import { leaderOf } from '../../support/etcd.js';
 import { sleep, waitFor } from '../../support/exec.js';
@@ -226,7 +226,7 @@ describe('the registrator', () => {
 });
 
 interface FakeVolumes {
-  readonly engine: Awaited<ReturnType<typeof startFakeEngine>>;
+  readonly engine: FakeEngine;
   readonly events: number;
   /** Creates `count` volumes and removes the previous ones. Returns when the registrator has inspected each of them. */
   replace(count: number): Promise<void>;

@@ -6,8 +6,12 @@ import { records } from '../../../src/state/records.js';
 
 const interfacesWith = (...addresses: string[]) => ({
   eth0: addresses.map((address) => ({
-    ...{ address, netmask: '255.255.255.0', family: 'IPv4' as const },
-    ...{ mac: '02:00:00:00:00:01', internal: false, cidr: null },
+    address,
+    netmask: '255.255.255.0',
+    family: 'IPv4' as const,
+    mac: '02:00:00:00:00:01',
+    internal: false,
+    cidr: null,
   })),
 });
 

@@ -124,8 +124,13 @@ it('the inspection data of a target container includes the facts of the target',
   expect(await inspect('t')).toEqual({
     ...target('t'),
     [VSM]: {
-      ...{ volumeId: 'v1', iqn: 'iqn.v1', portal: '192.0.2.7:13260', sizeBytes: 1024 },
-      ...{ state: 'ready', error: '', initiators: ['iqn.a', 'iqn.b'] },
+      volumeId: 'v1',
+      iqn: 'iqn.v1',
+      portal: '192.0.2.7:13260',
+      sizeBytes: 1024,
+      state: 'ready',
+      error: '',
+      initiators: ['iqn.a', 'iqn.b'],
     },
   });
   roles.set('openebs-t', role(null));

@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import type { HealthMessage, NeighbourMessage } from '../../../src/admin/messages.js';
+import type { NeighbourMessage } from '../../../src/admin/messages/cluster.js';
+import type { HealthMessage } from '../../../src/admin/messages/health.js';
 import { Failure } from '../../../src/cli/command.js';
 import type { Check } from '../../../src/cli/doctor/check.js';
 import { judgeLatency, judgeSpace } from '../../../src/cli/doctor/disk.js';
@@ -265,8 +266,12 @@ describe('the checks of the other hosts', () => {
   ] as const;
   const clock = { aheadMs: 12, withinMs: 3 };
   const good = {
-    ...{ node: 'ID-b', hostname: 'b', address: '10.0.0.2', alive: true },
-    ...{ ports: answering, clock },
+    node: 'ID-b',
+    hostname: 'b',
+    address: '10.0.0.2',
+    alive: true,
+    ports: answering,
+    clock,
   } satisfies NeighbourMessage;
   const silent = 'no answer within 3 s';
   const closed = (...ports: number[]) => ({
@@ -280,7 +285,10 @@ describe('the checks of the other hosts', () => {
   it('succeed if all hosts answer and their clocks agree', () => {
     expect(judgeNeighbours([good, { ...good, hostname: 'c' }])).toEqual([
       {
-        ...{ name: 'other hosts', state: 'ok', means: '', todo: '' },
+        name: 'other hosts',
+        state: 'ok',
+        means: '',
+        todo: '',
         found: '2 hosts answer on the ports for etcd and for joining',
       },
       { name: 'clocks', state: 'ok', found: '2 other hosts within 0.0 s of this one', means: '', todo: '' },
@@ -290,7 +298,8 @@ describe('the checks of the other hosts', () => {
   it('name the port that does not answer, and its host', () => {
     const [check] = judgeNeighbours([good, { ...good, hostname: 'c', ...closed(23_791) }]);
     expect(check).toMatchObject({
-      ...{ name: 'other hosts', state: 'fail' },
+      name: 'other hosts',
+      state: 'fail',
       found: `c, 10.0.0.2: port 23791 (members of etcd): ${silent}`,
       todo: expect.stringContaining('allow TCP 23791 from this host to 10.0.0.2') as unknown,
     });

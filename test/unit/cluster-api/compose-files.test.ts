@@ -3,9 +3,9 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { forecastFor } from '../../../src/cluster-api/compose-files.js';
 import { HostFiles } from '../../../src/cluster-api/host-files.js';
 import { type Ask, startClusterSocket } from '../../fakes/cluster-socket.js';
-import { type FakeHost, startEngineCluster } from '../../fakes/engine-cluster.js';
+import { type EngineCluster, type FakeHost, startEngineCluster } from '../../fakes/engine-cluster.js';
 
-let cluster: Awaited<ReturnType<typeof startEngineCluster>>;
+let cluster: EngineCluster;
 let ask: Ask;
 let one: FakeHost;
 let two: FakeHost;

@@ -1,10 +1,10 @@
 /** Options and filters that an engine would evaluate against its own list only. */
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { type Ask, startClusterSocket } from '../../fakes/cluster-socket.js';
-import { type FakeHost, startEngineCluster } from '../../fakes/engine-cluster.js';
+import { type EngineCluster, type FakeHost, startEngineCluster } from '../../fakes/engine-cluster.js';
 import { ownContainer } from '../../fakes/own-container.js';
 
-let cluster: Awaited<ReturnType<typeof startEngineCluster>>;
+let cluster: EngineCluster;
 let ask: Ask;
 let one: FakeHost;
 let two: FakeHost;

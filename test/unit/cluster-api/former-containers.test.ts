@@ -1,9 +1,9 @@
 /** A container that is removed or renamed, and then created again. With real hosts: test/campaign/cluster-api/one-engine.test.ts */
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { type Ask, startClusterSocket } from '../../fakes/cluster-socket.js';
-import { type FakeHost, startEngineCluster } from '../../fakes/engine-cluster.js';
+import { type EngineCluster, type FakeHost, startEngineCluster } from '../../fakes/engine-cluster.js';
 
-let cluster: Awaited<ReturnType<typeof startEngineCluster>>;
+let cluster: EngineCluster;
 let ask: Ask;
 let one: FakeHost;
 let two: FakeHost;

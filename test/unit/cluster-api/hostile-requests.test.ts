@@ -4,9 +4,9 @@ import { connect } from 'node:net';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import { serveClusterApi } from '../../../src/cluster-api/server.js';
 import { createLog } from '../../../src/log.js';
-import { type FakeHost, startEngineCluster } from '../../fakes/engine-cluster.js';
+import { type EngineCluster, type FakeHost, startEngineCluster } from '../../fakes/engine-cluster.js';
 
-let cluster: Awaited<ReturnType<typeof startEngineCluster>>;
+let cluster: EngineCluster;
 let one: FakeHost;
 let two: FakeHost;
 let logged: string;

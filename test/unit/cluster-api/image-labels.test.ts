@@ -5,9 +5,9 @@ import { afterEach, beforeEach, expect, it } from 'vitest';
 import { sendEvents } from '../../../src/cluster-api/events.js';
 import { findMembers } from '../../../src/cluster-api/project-members.js';
 import { parseRequest } from '../../../src/cluster-api/request.js';
-import { startEngineCluster } from '../../fakes/engine-cluster.js';
+import { type EngineCluster, startEngineCluster } from '../../fakes/engine-cluster.js';
 
-let cluster: Awaited<ReturnType<typeof startEngineCluster>>;
+let cluster: EngineCluster;
 
 beforeEach(async () => {
   cluster = await startEngineCluster('one', 'two');

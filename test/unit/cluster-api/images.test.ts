@@ -3,16 +3,20 @@ import { text } from 'node:stream/consumers';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { Images } from '../../../src/cluster-api/images.js';
 import { parseRequest } from '../../../src/cluster-api/request.js';
-import { type FakeHost, startEngineCluster } from '../../fakes/engine-cluster.js';
+import { type EngineCluster, type FakeHost, startEngineCluster } from '../../fakes/engine-cluster.js';
 
-let cluster: Awaited<ReturnType<typeof startEngineCluster>>;
+let cluster: EngineCluster;
 let images: Images;
 let one: FakeHost;
 let two: FakeHost;
 
 const image = (Id: string, layer: string) => ({
-  ...{ Id, Name: 'lab:latest', RepoTags: ['lab:latest'], Architecture: 'amd64' },
-  ...{ Created: '2026-01-02T03:04:05Z', RootFS: { Layers: [layer] } },
+  Id,
+  Name: 'lab:latest',
+  RepoTags: ['lab:latest'],
+  Architecture: 'amd64',
+  Created: '2026-01-02T03:04:05Z',
+  RootFS: { Layers: [layer] },
 });
 
 beforeEach(async () => {

@@ -3,10 +3,10 @@ import type { ContainerSpec } from '../../../src/cluster-api/container-spec.js';
 import { FormerContainers } from '../../../src/cluster-api/former-containers.js';
 import { HostFiles } from '../../../src/cluster-api/host-files.js';
 import { chooseHost, explainHost } from '../../../src/cluster-api/placement.js';
-import { type FakeHost, startEngineCluster } from '../../fakes/engine-cluster.js';
+import { type EngineCluster, type FakeHost, startEngineCluster } from '../../fakes/engine-cluster.js';
 
 const shop = { 'com.docker.compose.project': 'shop' };
-let cluster: Awaited<ReturnType<typeof startEngineCluster>>;
+let cluster: EngineCluster;
 let one: FakeHost;
 let two: FakeHost;
 let three: FakeHost;
@@ -32,7 +32,11 @@ const deps = () => ({
     rankForContainer: () =>
       Promise.resolve(
         cluster.hosts.toReversed().map(({ node, name }) => ({
-          ...{ host: node, hostname: name, isPossible: name !== 'three', score: 0, reason: `it is ${name}` },
+          host: node,
+          hostname: name,
+          isPossible: name !== 'three',
+          score: 0,
+          reason: `it is ${name}`,
         })),
       ),
   },

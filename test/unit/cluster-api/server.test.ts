@@ -2,10 +2,10 @@
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import { reserveName } from '../../../src/cluster-api/container-names.js';
 import { type Ask, startClusterSocket } from '../../fakes/cluster-socket.js';
-import { type FakeHost, startEngineCluster } from '../../fakes/engine-cluster.js';
+import { type EngineCluster, type FakeHost, startEngineCluster } from '../../fakes/engine-cluster.js';
 import { createMemoryState } from '../../fakes/memory-state.js';
 
-let cluster: Awaited<ReturnType<typeof startEngineCluster>>;
+let cluster: EngineCluster;
 let ask: Ask;
 let one: FakeHost;
 let two: FakeHost;

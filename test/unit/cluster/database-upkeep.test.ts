@@ -20,16 +20,15 @@ function world({ quotaMib = 100 } = {}) {
     databases.set(id, { bytes: 100 * MIB, inUse: 100 * MIB, garbage: 90 * MIB });
   const calls: string[] = [];
   const state = {
-    ...{
-      now: 0,
-      mine: true,
-      away: {} as Readonly<Record<string, number>>,
-      leader: 'a',
-      noSpace: true,
-      corrupt: false,
-      fails: false,
-    },
-    ...{ inFlight: 0, atOnce: 0 },
+    now: 0,
+    mine: true,
+    away: {} as Readonly<Record<string, number>>,
+    leader: 'a',
+    noSpace: true,
+    corrupt: false,
+    fails: false,
+    inFlight: 0,
+    atOnce: 0,
   };
   const of = (url: string) => databases.get(new URL(url).hostname)!;
   const upkeep = new DatabaseUpkeep({

@@ -56,16 +56,15 @@ async function host(more: Partial<PeerRecord> = {}, tls = certificates, open = [
     { node: 'n2', port: port + 2, certificates: () => tls },
   );
   return {
-    ...{
-      schema: 1,
-      node: 'n2',
-      hostname: 'two',
-      member: '7',
-      lost: false,
-      leaving: false,
-      sharesEngine: false,
-    },
-    ...{ clientUrl: `https://127.0.0.1:${String(port)}`, peerUrl: `https://127.0.0.1:${String(port + 1)}` },
+    schema: 1,
+    node: 'n2',
+    hostname: 'two',
+    member: '7',
+    lost: false,
+    leaving: false,
+    sharesEngine: false,
+    clientUrl: `https://127.0.0.1:${String(port)}`,
+    peerUrl: `https://127.0.0.1:${String(port + 1)}`,
     ...more,
   };
 }

@@ -166,7 +166,11 @@ it('an unreadable note says nothing, and an unreadable spec is an error: neither
   const directory = paths.view(paths.container('openebs-target-v1'));
   const targets = createTargets({
     roles: createRoleObserver(paths, new Set()) as RoleContainers,
-    ...{ paths, image: 'image', cluster: 'c', drainSeconds: 1, bootId: 'boot' },
+    paths,
+    image: 'image',
+    cluster: 'c',
+    drainSeconds: 1,
+    bootId: 'boot',
     mounter: { fileOf: notUsed },
     recordsAreCurrent: () => true,
   });

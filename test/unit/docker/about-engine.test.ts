@@ -15,8 +15,14 @@ beforeAll(async () => {
     });
   };
   answer('/info', {
-    ...{ ID: 'engine-1', Name: 'web', Labels: ['disk=ssd', 'rack=a=1', 'spare'], DockerRootDir: '/d' },
-    ...{ OSType: 'linux', OperatingSystem: 'Debian', KernelVersion: '6.1', Driver: 'overlay2' },
+    ID: 'engine-1',
+    Name: 'web',
+    Labels: ['disk=ssd', 'rack=a=1', 'spare'],
+    DockerRootDir: '/d',
+    OSType: 'linux',
+    OperatingSystem: 'Debian',
+    KernelVersion: '6.1',
+    Driver: 'overlay2',
   });
   engine.version = { Version: '28.5.2', ApiVersion: '1.51', MinAPIVersion: '1.24', Arch: 'arm64' };
 });

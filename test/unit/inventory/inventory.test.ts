@@ -38,7 +38,11 @@ afterEach(async () => {
 
 function start(duplicate: { host: string | null } = { host: null }): InventoryReporter {
   const reporter = new InventoryReporter({
-    ...{ node: 'a', state, duplicate, log, pauseMs: 1 },
+    node: 'a',
+    state,
+    duplicate,
+    log,
+    pauseMs: 1,
     engine: {
       containers: () => {
         calls += 1;

@@ -12,7 +12,10 @@ const frame = (stream: number, text: string) => {
 };
 const at = (second: number) => `2026-01-02T03:04:0${String(second)}.000000001Z`;
 const query: LogQuery = {
-  ...{ since: '', tail: '', follow: false, isWanted: () => true },
+  since: '',
+  tail: '',
+  follow: false,
+  isWanted: () => true,
   nameOf: ({ Id }) => asText(Id),
 };
 

@@ -22,7 +22,8 @@ describe('the placement of a volume', () => {
       constraints: [{ key: 'disk' }],
     });
     expect(parsePlacement({ strategy: 'random', constraint: 'rack==1' }, defaults)).toMatchObject({
-      ...{ strategy: 'random', constraints: [{ key: 'rack' }] },
+      strategy: 'random',
+      constraints: [{ key: 'rack' }],
     });
     expect(parsePlacement({ node: 'web' }, defaults)).toMatchObject({
       node: 'web',

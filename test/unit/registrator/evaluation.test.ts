@@ -7,12 +7,12 @@ import { createInstance, type Policy, type Subject } from '../../../src/registra
 import { objects } from '../../../src/registrator/policies/built-in/objects.js';
 import { skydns } from '../../../src/registrator/policies/built-in/skydns.js';
 import { Registry } from '../../../src/registrator/registry.js';
-import { createLogLines } from '../../support/log-lines.js';
+import { type LogLines, createLogLines } from '../../support/log-lines.js';
 
 const node = { id: 'n1', hostname: 'host-1', address: '192.168.1.102' };
 let wanted: Map<string, WantedValue>;
 let evaluation: Evaluation;
-let lines: ReturnType<typeof createLogLines>['lines'];
+let lines: LogLines['lines'];
 
 beforeEach(() => {
   wanted = new Map();

@@ -84,7 +84,10 @@ class Host {
     const { merge, keys: give } = rules[name]!;
     let left = refusals;
     const policy: Policy = {
-      ...{ name: `${name}/${name}`, merge, overwrite: false, kinds: new Set(kindsOf(version)) },
+      name: `${name}/${name}`,
+      merge,
+      overwrite: false,
+      kinds: new Set(kindsOf(version)),
       run: async ({ id, name: called, inspect }) => {
         await turn();
         if ((left -= 1) >= 0) throw new AppError('unavailable', 'the sandbox is unavailable');
@@ -122,7 +125,9 @@ class Host {
     const evaluation = new Evaluation({ registry: new Registry(backend, log), node, log });
     for (const { policy } of this.policies.values()) evaluation.add(policy);
     const observed = new ObservedObjects({
-      ...{ stream: this.engine.stream, objects: this.engine, log },
+      stream: this.engine.stream,
+      objects: this.engine,
+      log,
       onChange: (kind, id, object) => evaluation.onChange(kind, id, object),
       limits: { debounceMs: 0, retryMinMs: 1, retryMaxMs: 2 },
     });
@@ -236,9 +241,21 @@ class World {
 }
 
 const shares = {
-  ...{ create: 12, start: 8, stop: 6, rename: 8, remove: 10, deliver: 25, wait: 20, trouble: 5 },
-  ...{ policy: 12, 'policy that is unavailable': 5, 'no policy': 4 },
-  ...{ 'hand-over': 3, withdraw: 3, crash: 3, check: 2 },
+  create: 12,
+  start: 8,
+  stop: 6,
+  rename: 8,
+  remove: 10,
+  deliver: 25,
+  wait: 20,
+  trouble: 5,
+  policy: 12,
+  'policy that is unavailable': 5,
+  'no policy': 4,
+  'hand-over': 3,
+  withdraw: 3,
+  crash: 3,
+  check: 2,
 };
 type Action = keyof typeof shares;
 const actions = Object.entries(shares).flatMap(([action, share]) =>

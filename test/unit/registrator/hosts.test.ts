@@ -58,7 +58,8 @@ function createHost(number: number, policies: Record<string, string> = {}, hasCo
     close: () => undefined,
   };
   return {
-    ...{ file, directory },
+    file,
+    directory,
     portsAtConsul: () => Object.fromEntries([...services].map(([service, { port }]) => [service, port])),
     set(name: string, container: (MadeUp & { created?: number }) | AppError | null) {
       if (container === null) containers.delete(name);
@@ -83,7 +84,9 @@ function createHost(number: number, policies: Record<string, string> = {}, hasCo
     servers: () => serversByRule(JSON.parse(readFileSync(file, 'utf8')) as TraefikDocument),
     async start(...defaults: BuiltInName[]) {
       const registrator = new Registrator({
-        ...{ state, log, limits: { debounceMs: 1 } },
+        state,
+        log,
+        limits: { debounceMs: 1 },
         stream: {
           subscribe(listener) {
             hear = listener;

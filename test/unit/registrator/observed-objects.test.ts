@@ -4,7 +4,7 @@ import type { EngineObjects, ObjectKind } from '../../../src/docker/objects.js';
 import { AppError } from '../../../src/errors.js';
 import { ObservedObjects } from '../../../src/registrator/observed-objects.js';
 import { eventually } from '../../support/eventually.js';
-import { createLogLines } from '../../support/log-lines.js';
+import { type LogLines, createLogLines } from '../../support/log-lines.js';
 import { ownAttributes } from '../../fakes/own-container.js';
 
 /** A fake engine: its objects, and which of its calls fail or hang. */
@@ -16,7 +16,7 @@ let reports: string[];
 let onChange: (kind: ObjectKind, id: string, object: unknown) => Promise<void>;
 let listener: EventListener;
 let observed: ObservedObjects;
-let logLines: ReturnType<typeof createLogLines>['lines'];
+let logLines: LogLines['lines'];
 
 const objects: EngineObjects = {
   list(_ctx, kind) {

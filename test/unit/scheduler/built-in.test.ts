@@ -7,9 +7,16 @@ const GiB = 2 ** 30;
 
 function host(id: string, more: Partial<Host> = {}): Host {
   return {
-    ...{ id, hostname: `${id}-host`, unavailableMs: 0, isDrained: false, labels: {}, facts: {} },
+    id,
+    hostname: `${id}-host`,
+    unavailableMs: 0,
+    isDrained: false,
+    labels: {},
+    facts: {},
     pools: { default: { sizeBytes: 100 * GiB, freeBytes: 80 * GiB, promisedBytes: 0 } },
-    ...{ ports: [], volumes: [], containers: [] },
+    ports: [],
+    volumes: [],
+    containers: [],
     ...more,
   };
 }
@@ -18,7 +25,9 @@ function volume(options: Record<string, string>, needs: Needs = {}): Workload {
   const placement = parsePlacement({ strategy: 'spread', ...options }, []);
   if (!placement) throw new Error('no placement');
   return {
-    ...{ kind: 'volume', name: 'db', from: 'one' },
+    kind: 'volume',
+    name: 'db',
+    from: 'one',
     ...placement,
     needs: { disk: { pool: 'default', bytes: 10 * GiB }, ...needs },
   };

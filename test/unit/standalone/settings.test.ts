@@ -104,7 +104,11 @@ describe('settings of the stand-alone registrator', () => {
 
 describe("the host's address", () => {
   const address = (text: string, internal = false) => ({
-    ...{ address: text, internal, mac: '', netmask: '', cidr: null },
+    address: text,
+    internal,
+    mac: '',
+    netmask: '',
+    cidr: null,
     family: text.includes(':') ? ('IPv6' as const) : ('IPv4' as const),
     ...(text.includes(':') ? { scopeid: 0 } : {}),
   });

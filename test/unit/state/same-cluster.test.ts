@@ -10,15 +10,15 @@ import { openRecordCache, type RecordCache } from '../../../src/state/record-cac
 import { SameClusterState } from '../../../src/state/same-cluster.js';
 import { readTogether, type State } from '../../../src/state/state.js';
 import { eventually } from '../../support/eventually.js';
-import { createLogLines } from '../../support/log-lines.js';
+import { type LogLines, createLogLines } from '../../support/log-lines.js';
 import { createRandom } from '../../support/random.js';
 
 const prefixes = [keys.volumes, keys.targets, keys.attachments, keys.cluster, keys.nodes];
 const volume = keys.volume('db');
 
 let folder: string;
-let lines: ReturnType<typeof createLogLines>['lines'];
-let log: ReturnType<typeof createLogLines>['log'];
+let lines: LogLines['lines'];
+let log: LogLines['log'];
 /** The etcd that uses the address now. */
 let inner: State;
 let cache: RecordCache | null;

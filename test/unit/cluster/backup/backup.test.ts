@@ -68,8 +68,14 @@ describe('a backup', () => {
     const key = keys.attachment('vabcdefghi');
     const chapSecret = 'the-password-of-a-host';
     const attachment = {
-      ...{ schema: 1 as const, volume: 'db', volumeId: 'vabcdefghi', node: 'n1', epoch: 4 },
-      ...{ initiatorIqn: 'iqn.2016-09.com.openebs:node-1', chapUser: 'vabcdefghi-4', chapSecret },
+      schema: 1 as const,
+      volume: 'db',
+      volumeId: 'vabcdefghi',
+      node: 'n1',
+      epoch: 4,
+      initiatorIqn: 'iqn.2016-09.com.openebs:node-1',
+      chapUser: 'vabcdefghi-4',
+      chapSecret,
       attachedAt: '2026-01-01T00:00:00Z',
     };
     await put(key, records.attachment.encode(attachment));

@@ -70,8 +70,10 @@ beforeAll(async () => {
   const cache = {
     list: () =>
       peers.map((record) => ({
-        ...{ key: keys.peer(record.node), value: records.peer.encode(record) },
-        ...{ createRevision: 1, modRevision: 1 },
+        key: keys.peer(record.node),
+        value: records.peer.encode(record),
+        createRevision: 1,
+        modRevision: 1,
       })),
   };
   const link = await startAuthorityLink(ctx, {

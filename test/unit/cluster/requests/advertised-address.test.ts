@@ -5,7 +5,10 @@ import type { Interfaces } from '../../../../src/lib/addresses.js';
 const interfaceWith = (...addresses: string[]): Interfaces[string] =>
   addresses.map((address) => ({
     address,
-    ...{ netmask: '', mac: '', cidr: null, internal: address === '127.0.0.1' || address === '::1' },
+    netmask: '',
+    mac: '',
+    cidr: null,
+    internal: address === '127.0.0.1' || address === '::1',
     ...(address.includes(':') ? { family: 'IPv6', scopeid: 0 } : { family: 'IPv4' }),
   }));
 const lo = interfaceWith('127.0.0.1', '::1');

@@ -26,8 +26,13 @@ async function put(key: string, value: string): Promise<void> {
 async function createVolume(storedOn: string, status: VolumeRecord['status'] = 'ready'): Promise<void> {
   const volume = records.volume.encode({ ...readyVolumeWith({ node: storedOn }), id, status });
   const target = records.target.encode({
-    ...{ schema: 1, volume: 'db', volumeId: id, node: storedOn },
-    ...{ iqn: 'iqn.x', address: '10.0.0.1', port: 1 },
+    schema: 1,
+    volume: 'db',
+    volumeId: id,
+    node: storedOn,
+    iqn: 'iqn.x',
+    address: '10.0.0.1',
+    port: 1,
   });
   await put(keys.volume('db'), volume);
   await put(keys.target(id), target);
@@ -89,8 +94,15 @@ it('a lost host can be removed while its only volume is being removed', async ()
 it('a lost host can be removed even if it still has a volume of another host attached', async () => {
   await createVolume('a');
   const attachment = records.attachment.encode({
-    ...{ schema: 1, volume: 'db', volumeId: id, node: 'old', epoch: 1, attachedAt: '' },
-    ...{ initiatorIqn: 'iqn.x', chapUser: 'user', chapSecret: 'secret' },
+    schema: 1,
+    volume: 'db',
+    volumeId: id,
+    node: 'old',
+    epoch: 1,
+    attachedAt: '',
+    initiatorIqn: 'iqn.x',
+    chapUser: 'user',
+    chapSecret: 'secret',
   });
   await put(keys.attachment(id), attachment);
   await expect(rejectIfNodeInUse(ctx, state, { node: 'old', isLost: false })).rejects.toThrow(

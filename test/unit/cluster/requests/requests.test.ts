@@ -86,7 +86,12 @@ function actions(advertise: string | null, others: Partial<RequestDeps> = {}) {
     stop: () => Promise.resolve(),
   };
   const deps = {
-    ...{ own, paths, state, node: 'a', clusterId: () => 'c1', volumes: () => [] },
+    own,
+    paths,
+    state,
+    node: 'a',
+    clusterId: () => 'c1',
+    volumes: () => [],
     formation: advertise === null ? null : formation,
     hostname: () => Promise.resolve('host-a'),
     pause: service.pause.bind(service),

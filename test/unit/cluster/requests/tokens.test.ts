@@ -18,7 +18,10 @@ it('a join token can be created even if the record of another host is damaged', 
   await state.transact(ctx, { if: [], then: [{ put: keys.peer('b'), value: '{' }] });
   const certificates = await ensureCertificates(directory, { addresses: [] });
   const own = {
-    ...{ state, tokens: new Tokens(state), port: 23_790, certificates: () => certificates },
+    state,
+    tokens: new Tokens(state),
+    port: 23_790,
+    certificates: () => certificates,
     membership: () => ({ schema: 1, advertise: '10.0.0.1', endpoints: [], incarnation: 0 }),
     // The cast: createToken uses nothing else; any other call would throw.
   } as unknown as OwnCluster;

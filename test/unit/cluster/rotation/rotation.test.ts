@@ -70,16 +70,15 @@ async function addHost(node: string): Promise<Host> {
   await put(
     keys.peer(node),
     records.peer.encode({
-      ...{
-        schema: 1,
-        node,
-        hostname: `host-${node}`,
-        member: null,
-        lost: false,
-        leaving: false,
-        sharesEngine: false,
-      },
-      ...{ peerUrl: 'https://10.0.0.1:2', clientUrl: 'https://10.0.0.1:1' },
+      schema: 1,
+      node,
+      hostname: `host-${node}`,
+      member: null,
+      lost: false,
+      leaving: false,
+      sharesEngine: false,
+      peerUrl: 'https://10.0.0.1:2',
+      clientUrl: 'https://10.0.0.1:1',
     }),
   );
   return host;
@@ -170,8 +169,14 @@ describe('the rotation of the authority', () => {
   it('restricts the account of each attachment to the address of its host, because removed hosts may know the account', async () => {
     const key = keys.attachment('vabcdefghi');
     const attachment = {
-      ...{ schema: 1 as const, volume: 'db', volumeId: 'vabcdefghi', node: 'b', epoch: 1 },
-      ...{ initiatorIqn: 'iqn.2016-09.com.openebs:node-1', chapUser: 'vabcdefghi-1', chapSecret: 'secret' },
+      schema: 1 as const,
+      volume: 'db',
+      volumeId: 'vabcdefghi',
+      node: 'b',
+      epoch: 1,
+      initiatorIqn: 'iqn.2016-09.com.openebs:node-1',
+      chapUser: 'vabcdefghi-1',
+      chapSecret: 'secret',
       attachedAt: '2026-01-01T00:00:00Z',
     };
     const node = {
@@ -196,8 +201,14 @@ describe('the rotation of the authority', () => {
   it('deletes attachments of hosts that have left the cluster, and skips damaged records', async () => {
     const [gone, damaged] = [keys.attachment('vgone00000'), keys.attachment('vdamaged00')];
     const attachment = {
-      ...{ schema: 1 as const, volume: 'db', volumeId: 'vgone00000', node: 'removed', epoch: 1 },
-      ...{ initiatorIqn: 'iqn.2016-09.com.openebs:node-1', chapUser: 'vgone00000-1', chapSecret: 'secret' },
+      schema: 1 as const,
+      volume: 'db',
+      volumeId: 'vgone00000',
+      node: 'removed',
+      epoch: 1,
+      initiatorIqn: 'iqn.2016-09.com.openebs:node-1',
+      chapUser: 'vgone00000-1',
+      chapSecret: 'secret',
       attachedAt: '2026-01-01T00:00:00Z',
     };
     await put(gone, records.attachment.encode(attachment));

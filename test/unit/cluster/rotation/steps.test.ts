@@ -4,7 +4,10 @@ import type { RotationStep } from '../../../../src/state/records.js';
 
 const rotation = (step: RotationStep) => ({ id: 'x', step });
 const host = (step: RotationStep | null, more: Partial<Participant> = {}): Participant => ({
-  ...{ node: 'n', hostname: 'host', alive: true, arriving: false },
+  node: 'n',
+  hostname: 'host',
+  alive: true,
+  arriving: false,
   taken: step && { rotation: 'x', step },
   ...more,
 });

@@ -23,7 +23,12 @@ const run = async (program: string, ...args: string[]) => (await execute(program
 
 const unused = () => Promise.reject(new Error('unused'));
 const fileSystems = createFileSystems({
-  ...{ attach: unused, mount: unused, unmount: unused, readHead: unused, fileOf: unused, shutDown: unused },
+  attach: unused,
+  mount: unused,
+  unmount: unused,
+  readHead: unused,
+  fileOf: unused,
+  shutDown: unused,
   flush: unused,
   growFile: unused,
   trimFile: unused,

@@ -14,7 +14,7 @@ import { keys } from '../../../../src/state/keys.js';
 import { createMemoryState } from '../../../fakes/memory-state.js';
 import type { State } from '../../../../src/state/state.js';
 import { eventually } from '../../../support/eventually.js';
-import { createLogLines } from '../../../support/log-lines.js';
+import { type LogLines, createLogLines } from '../../../support/log-lines.js';
 
 const ctx = { log: createLogLines().log, signal: new AbortController().signal, requestId: 'test' };
 const subject = subjectOf(
@@ -34,7 +34,7 @@ let directory: string;
 let library: PolicyLibrary;
 let running: Map<string, Policy>;
 let changes: number;
-let logged: ReturnType<typeof createLogLines>;
+let logged: LogLines;
 
 beforeAll(() => {
   sandbox = new Sandbox();

@@ -42,8 +42,12 @@ describe('the labels of one container', () => {
       http: {
         routers: {
           A: {
-            ...{ rule: 'Host(`a`)', entryPoints: ['web', 'websecure'], priority: 5, service: 's' },
-            ...{ middlewares: ['gz', 'x@file'], tls: { domains: [{ sans: ['*.a', 'b'] }] } },
+            rule: 'Host(`a`)',
+            entryPoints: ['web', 'websecure'],
+            priority: 5,
+            service: 's',
+            middlewares: ['gz', 'x@file'],
+            tls: { domains: [{ sans: ['*.a', 'b'] }] },
           },
         },
         middlewares: { gz: { compress: {} } },

@@ -37,8 +37,13 @@ afterEach(async () => {
 
 async function recordNode(node: Name, freeBytes: number, hostname = `${node}-host`): Promise<void> {
   const value = records.node.encode({
-    ...{ schema: 1, id: node, hostname, address: '127.0.0.1' },
-    ...{ engineVersion: '', pluginVersion: '', labels: { name: node } },
+    schema: 1,
+    id: node,
+    hostname,
+    address: '127.0.0.1',
+    engineVersion: '',
+    pluginVersion: '',
+    labels: { name: node },
     pools: { default: { sizeBytes: 100 * GiB, freeBytes } },
   });
   await memory.transact(ctx, { if: [], then: [{ put: keys.node(node), value }] });

@@ -63,8 +63,15 @@ async function report(error: AppError): Promise<void> {
   const lost = error instanceof LostDataError ? ['db'] : [];
   await beat('noon');
   const value = records.node.encode({
-    ...{ schema: 1, id: 'h3', hostname: 'h3', address: '10.0.0.3', engineVersion: '', pluginVersion: '' },
-    ...{ pools: {}, labels: {}, problems: { since: 'noon', volumes: { db: problem }, lost } },
+    schema: 1,
+    id: 'h3',
+    hostname: 'h3',
+    address: '10.0.0.3',
+    engineVersion: '',
+    pluginVersion: '',
+    pools: {},
+    labels: {},
+    problems: { since: 'noon', volumes: { db: problem }, lost },
   });
   await state.transact(ctx, { if: [], then: [{ put: keys.node('h3'), value }] });
   expect((await known.reportedProblem(ctx, known.volume('db')!))?.problem).toBe(problem);

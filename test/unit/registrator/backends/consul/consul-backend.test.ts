@@ -6,7 +6,7 @@ import type { RegistryBackend } from '../../../../../src/registrator/backends/ba
 import { ConsulAgent } from '../../../../../src/registrator/backends/consul/agent.js';
 import { ConsulBackend } from '../../../../../src/registrator/backends/consul/consul-backend.js';
 import { matchGliderlabsServices } from '../../../../../src/registrator/backends/consul/registration.js';
-import { createLogLines } from '../../../../support/log-lines.js';
+import { type LogLines, createLogLines } from '../../../../support/log-lines.js';
 
 // A fake agent with failures that a real one cannot produce on request. test/contract/ uses a real agent.
 let agent: Server;
@@ -18,7 +18,7 @@ let listing: string | undefined;
 let services: Map<string, object>;
 let bodies: string[];
 let backend: RegistryBackend;
-let lines: ReturnType<typeof createLogLines>;
+let lines: LogLines;
 
 beforeEach(async () => {
   calls = [];

@@ -69,7 +69,7 @@ function setUp() {
   return { view, watches, changed, snapshot, carriedOut, entriesOf };
 }
 
-const valueOf = (view: ReturnType<typeof setUp>['view']) => view.stateOf(KEY)?.entry?.value;
+const valueOf = (view: RegistryView) => view.stateOf(KEY)?.entry?.value;
 
 describe('the known state of the registry', () => {
   it('includes an own write as soon as the watches have delivered it', async () => {
