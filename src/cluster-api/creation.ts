@@ -142,7 +142,7 @@ export async function renameContainer(
   });
 }
 
-/** As each engine does for its own containers. `host` checks its own. */
+/** Rejects a name that a container on another host has, as each engine does for its own. `host` checks its own containers. */
 async function rejectTaken(
   ctx: Ctx,
   { client, lookup }: CreationDeps,

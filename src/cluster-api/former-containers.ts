@@ -157,7 +157,7 @@ export class FormerContainers {
   }
 
   /**
-   * Null if the containers are new ones, even if they have the name of a former one.
+   * Finds the container that these ones replace. Null if they are new ones, even if they have the name of a former one.
    * @throws `unavailable` for a copy with directories whose host only etcd could tell
    */
   async find(ctx: Ctx, successors: Successors): Promise<Predecessor | null> {

@@ -284,7 +284,7 @@ export class Images {
   }
 }
 
-/** Null if the host has the image already, or if no host has it. */
+/** Chooses the host from which to copy. Null if `to` has the image already, or if no host has it. */
 function sourceAmong(having: readonly Source[], to: EngineHost): Source | null {
   const there = having.find(({ host }) => host.node === to.node);
   const here = having.find(({ host }) => host.peer === null);
@@ -322,7 +322,7 @@ const keyOf = ({ image, to }: Copy) => `${image} ${to.node}`;
 
 const createdAt = ({ image }: Source) => Date.parse(asText(image['Created'])) || 0;
 
-/** Not the ID, which depends on how the engine stores images. */
+/** True if two inspections describe the same image. It does not compare the ID, which depends on how the engine stores images. */
 function isSame(one: JsonObject, other: JsonObject): boolean {
   const layersOf = (image: JsonObject) => asObject(image['RootFS'])['Layers'];
   return (

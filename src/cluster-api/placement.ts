@@ -202,7 +202,7 @@ interface Demands {
 }
 
 /**
- * Null if the container need not stay on the host of the one that it replaces.
+ * Returns why the container must stay on the host of the one that it replaces, or null if it need not.
  * @throws `unavailable` if it must, but cannot
  */
 function formerNeed(
@@ -225,7 +225,7 @@ function formerNeed(
 }
 
 /**
- * Null if no container has such labels.
+ * Chooses a host by the placement labels of all containers. Null if no container has such labels.
  * @throws `unavailable` if no host meets those of all
  */
 async function chooseByAllLabels(ctx: Ctx, deps: PlacementDeps, options: Options): Promise<Choice | null> {

@@ -64,7 +64,7 @@ export async function prune(
   throw new AppError('unavailable', `${failures.join('; ')}. The other hosts are pruned`);
 }
 
-/** Null if a filter excludes the host, or if its engine would delete more than the client asks for. */
+/** Returns the query for one host. Null if a filter excludes the host, or if its engine would delete more than the client asks for. */
 async function queryFor(
   ctx: Ctx,
   client: EngineClient,

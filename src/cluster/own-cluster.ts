@@ -162,7 +162,10 @@ export class OwnCluster {
     return !this.#member.isDue;
   }
 
-  /** Only one renewal runs at a time. Otherwise one that has read the files before a rotation step would undo that step. */
+  /**
+   * Renews the certificates of this host. Only one renewal runs at a time. Otherwise one that has read the files before a
+   * rotation step would undo that step.
+   */
   #renewCertificates({ signal }: Ctx, first?: () => Promise<void>): Promise<void> {
     return this.#mutex.run('certificates', signal, async () => {
       await first?.();
@@ -173,7 +176,7 @@ export class OwnCluster {
     });
   }
 
-  /** Idempotent. Call it before anything else uses etcd. */
+  /** Carries out a recovery. It is idempotent. Call it before anything else uses etcd. */
   async recover(ctx: Ctx, recovery: Recovery): Promise<void> {
     const { advertise, incarnation: before } = this.#membership.current;
     const incarnation = await recover(ctx, recovery, {

@@ -125,7 +125,7 @@ async function switchCluster(
 const GRACE_SECONDS = 10;
 
 /**
- * Never resolves, because the engine ends this process.
+ * Carries out this host's part of a teardown. Never resolves, because the engine ends this process.
  * @throws if a step fails; the caller retries it
  */
 async function carryOutTeardown(

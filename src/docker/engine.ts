@@ -169,7 +169,7 @@ export class DockerEngine extends OwnContainers {
     });
   }
 
-  /** `key`: its ID or name. Null: there is no such container. The engine does not answer while it starts the container. */
+  /** Inspects the container with this ID or name. Null if there is none. The engine does not answer while it starts the container. */
   inspectContainer(ctx: Ctx, key: string): Promise<ContainerState | null> {
     return call(ctx, `inspect container ${key}`, (abortSignal) =>
       orAbsent(

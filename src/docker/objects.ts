@@ -56,7 +56,8 @@ export interface EngineObjects {
    */
   list(ctx: Ctx, kind: ObjectKind): Promise<string[]>;
   /**
-   * Null if the object is gone. A container that was started by the ID of its image also has the field `ImageTags`, and one
+   * Returns the inspection, or null if the object is gone.
+   * A container that was started by the ID of its image also has the field `ImageTags`, and one
    * that uses the network of another container has that one's name and network settings as `NetworkOwner`. Labels of Compose are left
    * out if all of them come from the image.
    * @throws AppError `unavailable`; `internal` if the engine fails to inspect it.

@@ -21,7 +21,7 @@ export interface HostInventory {
 
 /** Reads what the hosts have reported, and asks them for new reports. */
 export interface Inventory {
-  /** Null if the host has never reported, or if this version cannot read its record. */
+  /** Returns the last report of a host. Null if it has never reported, or if this version cannot read its record. */
   read(ctx: Ctx, node: string): Promise<HostInventory | null>;
   /**
    * Asks all hosts to report.

@@ -293,7 +293,7 @@ async function watchStarts(
   }
 }
 
-/** False if that is unknown, for example because the host is unavailable. */
+/** True if the container has ended. False if that is unknown, for example because the host is unavailable. */
 async function hasEnded(ask: AskEngine, id: string, signal: AbortSignal): Promise<boolean> {
   try {
     const { State } = asObject(await readJson(ask, `/containers/${id}/json`, signal));

@@ -289,7 +289,7 @@ function selectEvents(entries: readonly Entry[], query: JournalQuery, range: Tim
   return { found, damaged };
 }
 
-/** Null for a damaged record, so that the others are still shown. */
+/** Decodes an event. Returns null for a damaged record, so that the others are still shown. */
 function decodeEvent(key: string, value: string): JournalEvent | null {
   try {
     const record = records.event.decode(key, value);

@@ -294,7 +294,7 @@ export class ObservedObjects {
     }
   }
 
-  /** Never throws. Logs only the first of several failures in a row, and the recovery. */
+  /** Runs a query, and never throws. Logs only the first of several failures in a row, and the recovery. */
   async #run(query: Query): Promise<void> {
     const { log } = this.#options;
     const { signal } = this.#closing;

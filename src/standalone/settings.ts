@@ -101,7 +101,7 @@ const schema = z
 /** The checked values of all settings. */
 export type StandaloneSettings = z.infer<typeof schema>;
 
-/** Undefined: the default depends on CONSUL_ADDRESS. */
+/** Reads the endpoints of etcd. Undefined means the default, which depends on CONSUL_ADDRESS. */
 function endpoints(value: string): readonly string[] | undefined {
   if (value === '') return undefined;
   return value === 'none' ? [] : value.split(',').map((url) => endpoint(url.trim()));

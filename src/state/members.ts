@@ -156,7 +156,7 @@ export class EtcdMembers {
     });
   }
 
-  /** Only for NOSPACE. A person must decide about a corrupt member. */
+  /** Clears the alarm NOSPACE, and no other. A person must decide about a corrupt member. */
   async disarmNoSpace(ctx: Ctx): Promise<void> {
     for (const { member, kind } of await this.alarms(ctx)) {
       if (kind !== 'NOSPACE') continue;

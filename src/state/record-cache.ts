@@ -289,7 +289,7 @@ export interface LoadedCache extends CacheStart {
   readonly stored: StoredCache | null;
 }
 
-/** Never throws: renames a damaged file, and starts without it. */
+/** Reads the file of the cache. It never throws: it renames a damaged file, and starts without it. */
 async function loadCache(file: string, log: Log): Promise<LoadedCache> {
   try {
     return { stored: await readStored(file), state: 'ok', reason: '' };

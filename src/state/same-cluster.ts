@@ -182,7 +182,7 @@ export class SameClusterState implements State {
     }
   }
 
-  /** Null if this host knows no record of its cluster, or none that it can read. */
+  /** Returns what this host knows of its cluster. Null if it has no record of it, or none that it can read. */
   #known(): { readonly record: Entry; readonly id: string } | null {
     const record = this.#found ?? this.#options.cache()?.get(keys.cluster) ?? null;
     const id = record && idOf(record);

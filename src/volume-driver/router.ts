@@ -204,7 +204,7 @@ function createEndpoints(service: VolumeService): Readonly<Record<string, Endpoi
   };
 }
 
-/** Also succeeds if the volume does not exist: Docker repeats a call when it has not received the answer. */
+/** Runs a call, which also succeeds if the volume does not exist: Docker repeats a call when it has not received the answer. */
 async function ignoreAbsence(call: () => Promise<void>): Promise<Answer> {
   try {
     await call();

@@ -12,7 +12,7 @@ import type { FileSystem } from '../config/values.js';
  */
 type Rules = ReadonlyMap<string, readonly (ValueRule | null)[]>; // null: without a value
 
-/** `plain`: options without a value. `valued`: options with one. An option can be in both. */
+/** Combines the `plain` options, which have no value, and the `valued` ones. An option can be in both. */
 function rules(plain: readonly string[], valued: Readonly<Record<string, ValueRule>>): Rules {
   const map = new Map<string, readonly (ValueRule | null)[]>(plain.map((name) => [name, [null]]));
   for (const [name, rule] of Object.entries(valued)) map.set(name, [...(map.get(name) ?? []), rule]);

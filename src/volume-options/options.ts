@@ -298,7 +298,7 @@ function readText<T>(option: VolumeOption<T>, text: string, fs: FileSystem): unk
   }
 }
 
-/** `text`: undefined for the default size, which can also be too small for the file system. */
+/** Rejects a size that is too small for the file system. `text` is undefined for the default size, which can be too small as well. */
 function rejectIfTooSmall({ sizeBytes, fs }: VolumeOptions, text = formatSize(sizeBytes)): void {
   const least = sizeLimits.minBytes[fs];
   if (sizeBytes >= least) return;

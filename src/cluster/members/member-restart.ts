@@ -109,7 +109,7 @@ export class MemberRestart {
     }
   }
 
-  /** No other host may restart its member until this one is healthy. */
+  /** Waits until this member is healthy. No other host may restart its member before that. */
   async #waitUntilHealthy(ctx: Ctx): Promise<void> {
     for (;;) {
       const observed = await this.#observe(ctx).catch(() => null);

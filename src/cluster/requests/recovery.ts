@@ -40,7 +40,10 @@ export async function decideRecovery(
   return { cluster, advertise: own.membership().advertise, change };
 }
 
-/** Only a host with a member may replace an etcd that has a majority: the old members would continue beside the new one. */
+/**
+ * Rejects a recovery that could split the cluster. Only a host with a member may replace an etcd that has a majority: the old
+ * members would continue beside the new one.
+ */
 async function rejectWhileUnsafe(
   ctx: Ctx,
   { own, paths }: RequestDeps,

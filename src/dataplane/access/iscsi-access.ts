@@ -126,7 +126,7 @@ async function grow(ctx: Ctx, { mounter, roles }: IscsiAccessOptions, spec: Devi
   });
 }
 
-/** No container uses the device any more, but its file system is still being unmounted. */
+/** Throws an error with the remedy if no container uses the device any more, but its file system is still being unmounted. */
 async function explainUnfinished(
   ctx: Ctx,
   roles: RoleContainers,

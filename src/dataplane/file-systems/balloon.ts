@@ -47,7 +47,8 @@ const BTRFS = '/sys/fs/btrfs';
 const MOST_METADATA_BYTES = 256 * 2 ** 20;
 
 /**
- * Creates the empty balloon. Call it at each mount, because a full file system may have no inode left for the file later. Returns true if the balloon takes
+ * Creates the empty balloon.
+ * Call it at each mount, because a full file system may have no inode left for the file later. Returns true if the balloon takes
  * space.
  */
 export async function makeBalloon(mountpoint: string): Promise<boolean> {

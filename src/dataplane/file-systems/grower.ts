@@ -19,7 +19,7 @@ import { GROWER_PREFIX } from '../roles/role-container.js';
 
 /** Grows the file systems that this host has mounted. */
 export interface Grower {
-  /** False for ext4 on a host without CAP_SYS_RESOURCE. */
+  /** True if this host can grow the file system while it is mounted. False for ext4 on a host without CAP_SYS_RESOURCE. */
   canGrow(fs: FileSystem): Promise<boolean>;
   /**
    * Extends the file system to the size of its device, while containers use it. Idempotent.

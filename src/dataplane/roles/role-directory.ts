@@ -68,7 +68,10 @@ export async function writeSpec(
   return { existed: before !== null, rewritten: before !== null };
 }
 
-/** Returns the settings of a spec, or null if there is none. Omits its hash if the checksum is wrong, so that `writeSpec` replaces the spec. */
+/**
+ * Returns the settings of a spec, or null if there is none. Omits its hash if the checksum is wrong, so that `writeSpec`
+ * replaces the spec.
+ */
 async function readSpec(directory: string): Promise<Map<string, string> | null> {
   const text = await readText(path.join(directory, 'spec'));
   if (text === null) return null;

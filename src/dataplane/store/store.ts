@@ -65,13 +65,19 @@ export interface Store {
   purge(replica: ReplicaKey): Promise<void>;
   /** Waits until a disk counts the space of purged data as free, but only briefly: other programs may take it meanwhile. */
   awaitRelease(ctx: Ctx, pool: string, release: Release): Promise<void>;
-  /** Returns null if the replica is not in the trash. @throws `unavailable` if the pool cannot be read */
+  /**
+   * Returns null if the replica is not in the trash.
+   * @throws `unavailable` if the pool cannot be read
+   */
   findInTrash(replica: ReplicaKey): Promise<TrashedReplica | null>;
   /** Lists the trash of all pools that answer, the oldest first. */
   listTrash(): Promise<TrashedReplica[]>;
   /** Lists the data in all pools that answer, with or without a record. Leaves out the trash. */
   list(): Promise<StoredReplica[]>;
-  /** Measures the disk of a pool. @throws if the pool cannot be read */
+  /**
+   * Measures the disk of a pool.
+   * @throws if the pool cannot be read
+   */
   diskOf(pool: string): Promise<PoolDisk>;
   /**
    * Checks that a pool in which replicas were created is still there, and is not the empty mountpoint of its disk.

@@ -52,7 +52,7 @@ export interface BackendStats {
 
 /** All configured backends. The beginning of a key selects its backend (backend.ts). */
 export interface Backends extends Omit<RegistryBackend, 'stats'> {
-  /** By name: `etcd`, `consul`. */
+  /** Returns the counters of each backend, by name: `etcd`, `consul`. */
   stats(): Readonly<Record<string, BackendStats>>;
 }
 

@@ -117,7 +117,10 @@ export abstract class StoreBackend implements RegistryBackend {
     await this.#running;
   }
 
-  /** Also retries removals that the store has rejected, because this process stops now and cannot retry them later. */
+  /**
+   * Removes all registrations. It also retries removals that the store has rejected, because this process stops now and cannot
+   * retry them later.
+   */
   async #removeAll(signal: AbortSignal): Promise<void> {
     for (;;) {
       await unlessAborted(this.settled(), signal).catch(() => undefined);

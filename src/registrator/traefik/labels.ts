@@ -108,7 +108,7 @@ class Reader {
     return withoutUndefined(entries);
   }
 
-  /** Undefined: the option is off, or has nothing that counts. */
+  /** Reads the value of an option. Undefined if the option is off, or has nothing that counts. */
   #read(part: Part, type: OptionType): unknown {
     const missing = missingRelease(this.#version, type.since);
     if (missing !== null) this.#leaveOut(part, type, missing);
@@ -201,7 +201,7 @@ export function readBoolean(value: string): boolean | undefined {
   return /^(0|f|F|false|False|FALSE)$/.test(value) ? false : undefined;
 }
 
-/** Without leading zeros, which mean octal to Traefik. A number that JavaScript would round stays a text. */
+/** Reads an integer without leading zeros, which mean octal to Traefik. A number that JavaScript would round stays a text. */
 function readInteger(value: string): number | string | undefined {
   if (!/^[+-]?(0|[1-9]\d{0,18})$/.test(value) || BigInt.asIntN(64, BigInt(value)) !== BigInt(value))
     return undefined;

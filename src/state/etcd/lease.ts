@@ -49,7 +49,7 @@ interface Granted {
   readonly trustedUntil: number;
 }
 
-/** Undefined: the lease with this ID is about to expire. */
+/** Grants the lease, or takes over the one with this ID. Undefined if that one is about to expire. */
 async function grantOrTakeOver(
   etcd: Etcd3,
   callOptions: CallOptions,

@@ -79,7 +79,7 @@ export class Tables {
   }
 
   /**
-   * Null: a comparison does not hold.
+   * Carries out a transaction. Returns null if a comparison does not hold.
    * @throws AppError `conflict`, before it writes, for a put under a lease that is gone
    */
   transact({ if: comparisons, then: operations }: Transaction): Step | null {

@@ -120,7 +120,7 @@ export class RemoteBalloons {
     if (!this.#isRecording) void this.#record(ctx);
   }
 
-  /** Never throws. What fails is requested again later. */
+  /** Records the requested sizes. It never throws: what fails is requested again later. */
   async #record(ctx: Ctx): Promise<void> {
     this.#isRecording = true;
     // Includes requests that arrive meanwhile.

@@ -36,6 +36,8 @@ let known: { readonly atMs: number; readonly files: ReadonlyMap<string, LoopFile
 export const GUARD_BYTES = 4096;
 
 /**
+ * Keeps users from mounting a backing file that a target serves.
+ *
  * mount(8) refuses a file of which another loop device has a part. The device of direct access has that effect. While a target serves
  * the file, a guard has it: a read-only device with the first block. It ends with this process.
  *
@@ -78,7 +80,10 @@ function usedByDevice(file: string, device: string): AppError {
   return new AppError('conflict', text);
 }
 
-/** `identity`: of the backing file (store/file/identity.ts). `isFresh`: lists the devices again. Returns the path of the device; null: there is none. */
+/**
+ * Finds a loop device of another program on the backing file. `identity`: of the backing file (store/file/identity.ts).
+ * `isFresh`: lists the devices again. Returns the path of the device; null: there is none.
+ */
 export async function findOtherDevice(
   mounter: Pick<Mounter, 'fileOf'>,
   {

@@ -86,7 +86,10 @@ export const traefik: PolicyDefinition<TraefikConfig> = {
   },
 };
 
-/** Only managers see the labels of a Swarm service, and its containers do not have them. */
+/**
+ * Reports the labels of a Swarm service as without effect. Only managers see the labels of a Swarm service, and its containers
+ * do not have them.
+ */
 function reportSwarmLabels(subject: Subject, given: TraefikConfig, remarks: Remarks): null {
   const { prefix, enable, labels } = ownLabels(subject, given);
   const hasRoutes =
