@@ -3,7 +3,7 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { hostname, tmpdir } from 'node:os';
 import path from 'node:path';
 import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
-import type { FormationMessage, ClusterMessage } from '../../src/admin/messages/cluster.js';
+import type { ClusterMessage, FormationMessage } from '../../src/admin/messages.js';
 import type { Input } from '../../src/cli/command.js';
 import { runProgram } from '../../src/cli/run.js';
 import { type AdminSocket, refusal, type Route, startAdminSocket } from '../fakes/admin-socket.js';

@@ -1,6 +1,5 @@
 /** Finds problems of the etcd members: which are down, what that means for the cluster, and what the plugin does about it. */
-import type { FormationMessage } from '../../admin/messages/cluster.js';
-import type { NodeMessage } from '../../admin/messages/nodes.js';
+import type { FormationMessage, MemberMessage, NodeMessage } from '../../admin/messages.js';
 import { few } from '../../lib/text.js';
 import { namesOfNodes } from '../nodes.js';
 import { count, span } from '../output/table.js';

@@ -1,6 +1,5 @@
 /** Finds the problems with Docker's events and with the registrator on this host. */
-import type { HealthMessage } from '../../admin/messages/health.js';
-import type { RegistryMessage } from '../../admin/messages/registry.js';
+import type { HealthMessage, RegistryMessage } from '../../admin/messages.js';
 import { count } from '../output/table.js';
 import { type Finding, note, wrong } from './finding.js';
 

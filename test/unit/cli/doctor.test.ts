@@ -1,6 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import type { NeighbourMessage } from '../../../src/admin/messages/cluster.js';
-import type { HealthMessage } from '../../../src/admin/messages/health.js';
+import type { HealthMessage, NeighbourMessage } from '../../../src/admin/messages.js';
 import { Failure } from '../../../src/cli/command.js';
 import type { Check } from '../../../src/cli/doctor/check.js';
 import { judgeLatency, judgeSpace } from '../../../src/cli/doctor/disk.js';

@@ -1,6 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import type { ObservedMessage, HealthMessage } from '../../../../src/admin/messages/health.js';
-import type { NodeMessage } from '../../../../src/admin/messages/nodes.js';
+import type { HealthMessage, NodeMessage, ObservedMessage } from '../../../../src/admin/messages.js';
 import { textOf } from '../../../../src/cli/status/cluster-status.js';
 import { findingsOf } from '../../../../src/cli/status/cluster-findings.js';
 import type { Documents } from '../../../../src/cli/status/finding.js';

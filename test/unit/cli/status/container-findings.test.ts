@@ -1,6 +1,5 @@
 import { expect, it } from 'vitest';
-import type { ContainerProblemMessage } from '../../../../src/admin/messages/health.js';
-import type { NodeMessage } from '../../../../src/admin/messages/nodes.js';
+import type { ContainerProblemMessage, NodeMessage } from '../../../../src/admin/messages.js';
 import { findingsOf } from '../../../../src/cli/status/cluster-findings.js';
 import { aliveNode } from '../../../support/messages.js';
 

@@ -1,7 +1,10 @@
 import { describe, expect, it } from 'vitest';
-import type { FormationMessage } from '../../../../src/admin/messages/cluster.js';
-import type { HealthMessage } from '../../../../src/admin/messages/health.js';
-import type { NodeMessage } from '../../../../src/admin/messages/nodes.js';
+import type {
+  FormationMessage,
+  HealthMessage,
+  MemberMessage,
+  NodeMessage,
+} from '../../../../src/admin/messages.js';
 import { textOf } from '../../../../src/cli/status/cluster-status.js';
 import { findingsOf } from '../../../../src/cli/status/cluster-findings.js';
 import type { Documents } from '../../../../src/cli/status/finding.js';
