@@ -70,18 +70,19 @@ export async function checkBacking(paths: HostPaths, replica: Replica): Promise<
   const other = found === null ? await findPool(paths, volumeId).catch(() => undefined) : undefined;
   if (other !== undefined && other !== pool) throw movedToPool(paths, { pool, volumeId }, other);
   if (found === null) await rejectMissingDirectory(paths, { pool, volumeId });
-  const problem =
-    found === null ? 'is missing' : `has ${String(found)} bytes instead of ${String(sizeBytes)}`;
-  throw new AppError(
-    found === null ? 'unavailable' : 'conflict',
-    `the volume's backing file ${file} ${problem}. Running containers may still have the original file open, and its ` +
-      `data is lost when they stop: copy the data out of them first (${COPY_OUT}), then restore the file` +
-      (found === null ? '' : smallerCopyRemedy(replica, file)),
-  );
+  throw found === null
+    ? new AppError('unavailable', `the volume's backing file ${file} is missing. ${RESTORE}`)
+    : tooSmall(replica, file, found);
 }
 
+const RESTORE =
+  'Running containers may still have the original file open, and its data is lost when they stop: copy the data out of them ' +
+  `first (${COPY_OUT}), then restore the file`;
+
 /** A backup of the backing file alone leaves the generation as it is, so only its size shows that it is from before a resize. */
-function smallerCopyRemedy({ generation, sizeBytes }: Replica, file: string): string {
-  if (generation === 1) return '';
-  return `. If you have restored a complete copy from before a resize, and want to use it, run "truncate -s '>${String(sizeBytes)}' ${file}"`;
+function tooSmall({ generation, sizeBytes }: Replica, file: string, foundBytes: number): AppError {
+  const size = String(sizeBytes);
+  const text = `the volume's backing file ${file} has ${String(foundBytes)} bytes instead of ${size}. ${RESTORE}`;
+  const accept = `If you have restored a complete copy from before a resize, and want to use it, run "truncate -s '>${size}' ${file}"`;
+  return new AppError('conflict', generation === 1 ? text : `${text}. ${accept}`);
 }
