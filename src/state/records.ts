@@ -291,9 +291,7 @@ export const records = {
       .optional(),
     /** RFC 3339. */
     createdAt: z.string(),
-    /**
-     * Why the volume's host cannot create it, so that the requesting host can choose another one. Only set during the creation.
-     */
+    /** Why the volume's host cannot create or restore it, for the host that waits for that. Unset once the replica is ready. */
     failure: z.string().optional(),
   }),
   target: codec('target', {

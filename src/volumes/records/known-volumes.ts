@@ -136,7 +136,9 @@ export class KnownVolumes {
 
   /** The problem that the node has reported about the volume. It may be solved since. */
   problemOn(node: string, volume: string): string | null {
-    return this.#read(records.node, keys.node(node))?.problems?.volumes[volume] ?? null;
+    const problems = this.#read(records.node, keys.node(node))?.problems?.volumes ?? {};
+    // A volume can have a name such as "constructor".
+    return Object.hasOwn(problems, volume) ? (problems[volume] ?? null) : null;
   }
 
   portsOn(node: string): ReadonlySet<number> {

@@ -196,8 +196,7 @@ export class TrashService {
       if (volume === null || !records.isReady(restored))
         throw new AppError('conflict', `volume ${name} was removed again during its restore`);
       if (!isRestoring(volume)) return;
-      const problem = records.problemOn(host, name);
-      if (problem !== null) throw unfinished(problem);
+      if (volume.failure !== undefined) throw unfinished(volume.failure);
       if (ctx.signal.aborted || isUnavailable(liveness, host))
         throw unfinished(`host ${records.nodeName(host)} is slow or unavailable`);
       await sleep(POLL_MS, ctx.signal);
@@ -208,5 +207,12 @@ export class TrashService {
 /** The volume keeps its ID and its epoch, so no host can use an attachment from before the removal. */
 function restoredRecord(deleted: VolumeRecord, name: string): VolumeRecord {
   const volume = withActiveReplica(deleted, { state: 'restoring' });
-  return { ...volume, name, status: 'ready', goesToTrash: undefined, deletion: undefined };
+  return {
+    ...volume,
+    name,
+    status: 'ready',
+    goesToTrash: undefined,
+    deletion: undefined,
+    failure: undefined,
+  };
 }

@@ -4,7 +4,7 @@ import { AppError } from '../../errors.js';
 import type { VolumeRecord } from '../../state/records.js';
 import { targetSpec, wantedOf } from '../converge/wanted.js';
 import { mustGrowMounted, mustReplicaGrow } from '../records/growth.js';
-import { isHeldByOperation, isStoredOn, replicaOf } from '../records/volume.js';
+import { isHeldByOperation, isRestoring, isStoredOn, replicaOf } from '../records/volume.js';
 import type { ServiceDeps } from '../service-deps.js';
 import { recordAdmission } from '../storing/admissions.js';
 import { findDataProblem } from '../storing/data-problems.js';
@@ -68,7 +68,7 @@ export async function recordTarget(ctx: Ctx, deps: ServiceDeps, volume: VolumeRe
   }
 }
 
-/** Writes the failure to the volume's record, so that the requesting host chooses another host. */
+/** Writes the failure of a create or a restore to the volume's record, for the host that waits for it. */
 export async function recordFailure(
   ctx: Ctx,
   deps: ServiceDeps,
@@ -80,10 +80,12 @@ export async function recordFailure(
   const { records } = deps;
   const known = records.volume(volume.name);
   // The same failure is not written again, because each write triggers another attempt.
-  if (known?.status !== 'creating' || known.failure === message) return;
-  await records.change(ctx, volume, (now) =>
-    now.status === 'creating' ? { ...now, failure: message } : now,
-  );
+  if (known === null || !isAwaited(volume) || !isAwaited(known) || known.failure === message) return;
+  await records.change(ctx, volume, (now) => (isAwaited(now) ? { ...now, failure: message } : now));
+}
+
+function isAwaited(volume: VolumeRecord): boolean {
+  return volume.status === 'creating' || (volume.status === 'ready' && isRestoring(volume));
 }
 
 /** Stops serving the volume on a host that has the node ID of another one: the data here is an outdated copy. */

@@ -8,7 +8,7 @@ import { attempt } from '../../lib/attempt.js';
 import { forEachConcurrently } from '../../lib/concurrently.js';
 import { sleep, unlessAborted } from '../../lib/sleep.js';
 import type { VolumeRecord } from '../../state/records.js';
-import { isHeldByOperation, isStoredOn } from '../records/volume.js';
+import { isHeldByOperation, isRestoring, isStoredOn } from '../records/volume.js';
 import type { ServiceDeps } from '../service-deps.js';
 import { BackingFileWatch } from '../storing/backing-file-watch.js';
 import { SleepTimers } from '../storing/sleep-timers.js';
@@ -219,14 +219,14 @@ export class Upkeep {
     const { isBeingTakenDown, mountTimeoutMs, records, work } = this.#deps;
     try {
       const volume = records.volume(name);
-      if (isBeingTakenDown?.() === true || !volume) return;
-      const isDuplicate = isDuplicateNode(this.#deps);
-      if (!isDuplicate && which === 'urgent' && !isUrgentAtStart(this.#deps, volume)) return;
-      if (!devices.has(volume.id) && !concernsThisHost(this.#deps, volume)) {
-        // The problem can only be that of an earlier mount. If a container waits for the volume, its report has the error.
+      if (isBeingTakenDown?.() === true) return;
+      if (!volume || !concernsThisHost(this.#deps, volume, devices)) {
+        // The problem is that of a removed volume, or of an earlier mount. If a container waits for the volume, its report has the error.
         work.problems.delete(name);
         return;
       }
+      const isDuplicate = isDuplicateNode(this.#deps);
+      if (!isDuplicate && which === 'urgent' && !isUrgentAtStart(this.#deps, volume)) return;
       await this.#inTurn(withDeadline(ctx, mountTimeoutMs), volume, isDuplicate);
     } catch (err) {
       ctx.log.debug({ volume: name, err }, 'cannot apply the requested state of the volume yet: retrying');
@@ -261,15 +261,27 @@ export class Upkeep {
     try {
       await work.converge(ctx, name, { inBackground: true });
     } catch (reason) {
-      if (volume.status === 'creating') await recordFailure(ctx, this.#deps, volume, reason);
+      await recordFailure(ctx, this.#deps, volume, reason);
       throw reason;
     } finally {
       this.#followVolume(volume);
     }
+    if ((await this.#endCheck(ctx, volume)) && users === 'counted') settle();
+  }
+
+  /**
+   * Reports the state of a volume after its convergence. Returns true if it needs no further check. It reads the record again,
+   * because the convergence has followed each change of it, even a removal.
+   */
+  async #endCheck(ctx: Ctx, { id, name }: VolumeRecord): Promise<boolean> {
+    const volume = this.#deps.records.volume(name);
+    if (volume?.id !== id || isRestoring(volume)) {
+      this.#deps.work.problems.delete(name);
+      return false;
+    }
     const isRecorded = await recordTarget(ctx, this.#deps, volume);
     const isWell = await reportProblem(ctx, this.#deps, volume);
-    if (isGrowing(this.#deps, volume)) return;
-    if (isWell && isRecorded && users === 'counted' && isAtRest(this.#deps, volume)) settle();
+    return isWell && isRecorded && !isGrowing(this.#deps, volume) && isAtRest(this.#deps, volume);
   }
 
   /** Returns the function that settles the volume. It does nothing if a later change could go unnoticed. */
@@ -283,8 +295,9 @@ export class Upkeep {
   }
 }
 
-function concernsThisHost(deps: ServiceDeps, volume: VolumeRecord): boolean {
+function concernsThisHost(deps: ServiceDeps, volume: VolumeRecord, devices: ReadonlySet<string>): boolean {
   const { records, counts, node, converger } = deps;
-  if (counts.total(volume.id) > 0 || converger.using.deadDevices.has(volume.id)) return true;
+  if (devices.has(volume.id) || counts.total(volume.id) > 0 || converger.using.deadDevices.has(volume.id))
+    return true;
   return isStoredOn(volume, node) || records.usedBy(volume) === node || isHeldByOperation(volume, node);
 }

@@ -2,8 +2,9 @@
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { AppError } from '../../../../src/errors.js';
 import type { FailPoint } from '../../../../src/lib/fail-points.js';
+import { sleep } from '../../../../src/lib/sleep.js';
 import { keys } from '../../../../src/state/keys.js';
-import { records } from '../../../../src/state/records.js';
+import { type NodeRecord, records } from '../../../../src/state/records.js';
 import type { Entry, State } from '../../../../src/state/state.js';
 import type { VolumeDeps } from '../../../../src/volumes/deps.js';
 import { withWantedSize } from '../../../../src/volumes/records/growth.js';
@@ -51,7 +52,7 @@ afterEach(async () => {
   await tearDown();
 });
 
-async function recordNode(id: string, freeBytes: number): Promise<void> {
+async function recordNode(id: string, freeBytes: number, problems?: NodeRecord['problems']): Promise<void> {
   const value = records.node.encode({
     schema: 1,
     id,
@@ -60,6 +61,7 @@ async function recordNode(id: string, freeBytes: number): Promise<void> {
     engineVersion: '',
     pluginVersion: '',
     labels: {},
+    problems,
     pools: {
       default: { sizeBytes: DISK_BYTES, freeBytes, disk: 'first' },
       beside: { sizeBytes: DISK_BYTES, freeBytes, disk: 'first' },
@@ -322,6 +324,41 @@ describe('a removed volume', () => {
     await expect(restore('db')).rejects.toThrow('keeps trying');
     world().emptyPool = false;
     await expectRestored('db', id);
+  });
+
+  it('tells another host why its restore fails, and is restored when the cause is gone', async () => {
+    const id = await deleted('db');
+    world().emptyPool = true;
+    await expect(restore('db', undefined, other)).rejects.toThrow(/keeps trying: the volume's data/);
+    world().emptyPool = false;
+    await expectRestored('db', id);
+  });
+
+  it('is restored although its host still reports a problem from before the removal', async () => {
+    const id = await deleted('db');
+    await recordNode('home', DISK_BYTES, { since: '', volumes: { db: 'the pool is full' } });
+    // A host that restores at once would leave the other one no time to read its report.
+    host.pause = () => sleep(5);
+    await restore('db', undefined, other);
+    await expectRestored('db', id);
+  });
+
+  it('has no problem after its restore if it was removed in the middle of a check', async () => {
+    await create('db');
+    const removals: Promise<void>[] = [];
+    vi.spyOn(host.plane.store, 'sizeOf').mockImplementationOnce(async () => {
+      removals.push(remove('db', other));
+      await eventually(() => {
+        expect(home.service.list().map(({ status }) => status.state)).not.toContain('ready');
+      });
+      return GIB;
+    });
+    const maintain = vi.spyOn(host.plane.store, 'maintain');
+    await home.call(() => home.upkeep.reconcile(ctx));
+    await Promise.all(removals);
+    expect([removals.length, maintain.mock.calls]).toEqual([1, []]);
+    await restore('db');
+    expect(home.service.problems()).toEqual({});
   });
 
   it('cannot be restored while its host is unavailable, which purges it on request when it is back', async () => {
