@@ -1,6 +1,7 @@
 /**
- * The operation behind `docker openebs volume resize`. It runs on the host that stores the volume. Convergence does the work
- * (volumes/records/growth.ts): the operation asks for the size, mounts a volume that nobody uses, and reports the result.
+ * The operation behind `docker openebs volume resize`. It runs on the host that stores the volume, or for a shared pool on the host that
+ * asks. Convergence does the work (volumes/records/growth.ts): the operation asks for the size, mounts a volume that nobody uses,
+ * and reports the result.
  */
 import { z } from 'zod';
 import { sizeLimits } from '../config/values.js';
@@ -13,7 +14,7 @@ import type { OperationRecord, VolumeRecord } from '../state/records.js';
 import type { VolumeDeps } from '../volumes/deps.js';
 import { describeGrowth, mustFileSystemGrow, withWantedSize } from '../volumes/records/growth.js';
 import { isUnavailable } from '../volumes/records/liveness.js';
-import { activeReplica, replicaOf, storingNode } from '../volumes/records/volume.js';
+import { activeReplica, replicaOf, storingNode, withController } from '../volumes/records/volume.js';
 import type { Upkeep } from '../volumes/upkeep/upkeep.js';
 import type { OperationKind, RunningOperation } from './operation.js';
 import type { Operations } from './operations.js';
@@ -114,7 +115,9 @@ async function check(deps: ResizeDeps, resize: Resize): Promise<void> {
 
 async function extendData(ctx: Ctx, deps: ResizeDeps, resize: Resize): Promise<void> {
   const { sizeBytes } = resize.parameters;
-  await deps.records.change(ctx, volumeOf(deps, resize), (now) => withWantedSize(now, sizeBytes));
+  await deps.records.change(ctx, volumeOf(deps, resize), (now) =>
+    withController(withWantedSize(now, sizeBytes), deps.node),
+  );
   deps.upkeep.followGrowth(volumeOf(deps, resize).name);
   const isGrown = (volume: VolumeRecord) => activeReplica(volume).sizeBytes >= sizeBytes;
   const volume = await waitFor(ctx, deps, resize, (now) => isGrown(now) || now.wantedBytes < sizeBytes);

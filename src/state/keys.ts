@@ -69,6 +69,8 @@ export const keys = {
   trash: `${root}/trash/`,
   target: (volumeId: string) => `${root}/targets/${volumeId}`,
   targets: `${root}/targets/`,
+  /** Marks the ID of a volume in a shared pool as in use, as the key of its target does for other volumes. */
+  sharedVolume: (volumeId: string) => `${root}/shared-volumes/${volumeId}`,
   attachment: (volumeId: string) => `${root}/attachments/${volumeId}`,
   attachments: `${root}/attachments/`,
   /** Long work on volumes. The record stays for a while after its end, so that users can see the result. */

@@ -110,6 +110,8 @@ export type FormerContainer = z.infer<typeof formerContainer>;
 const replica = z.looseObject({
   /** The host with the pool; null for a pool that all hosts share. */
   node: z.string().nullable(),
+  /** Only in a shared pool: the host that runs the storing plan. It is the last one that has asked for a change of the data. */
+  controller: z.string().optional(),
   pool,
   /** The size that the data has now. */
   sizeBytes: recordedOptions.sizeBytes,
@@ -309,6 +311,7 @@ export const records = {
     /** Its container does not run, because no other host needs it (VSM_IDLE). Only for showing: its host does not read it. */
     isAsleep: z.boolean().optional(),
   }),
+  sharedVolume: codec('shared volume', { volume: z.string() }),
   attachment: codec('attachment', {
     volume: z.string(),
     volumeId: id,

@@ -14,6 +14,7 @@ import { followHostMounts } from '../dataplane/mounts/host-mounts.js';
 import { createMounter } from '../dataplane/mounts/mounter.js';
 import type { RoleContainers } from '../dataplane/roles/role-container.js';
 import { createSensors } from '../dataplane/sensors.js';
+import { addSharedPools, type PoolAdapters, type SharedPools } from '../dataplane/shared-pools.js';
 import { createFileProtection } from '../dataplane/store/file/file-protection.js';
 import { createFileStore } from '../dataplane/store/file/file-store.js';
 import type { Pools } from '../dataplane/store/file/pool-probe.js';
@@ -91,7 +92,15 @@ export interface Volumes extends ConnectedVolumes {
 /** The adapters that reach the disks, devices and containers of this host. */
 type DataPlane = Pick<
   VolumeDeps,
-  'store' | 'protection' | 'targets' | 'access' | 'sensors' | 'fileSystems' | 'grower' | 'hostPathOf'
+  | 'store'
+  | 'isSharedPool'
+  | 'protection'
+  | 'targets'
+  | 'access'
+  | 'sensors'
+  | 'fileSystems'
+  | 'grower'
+  | 'hostPathOf'
 >;
 
 /** The parts that work on the data plane, and converge no volume. */
@@ -140,8 +149,21 @@ function buildDataPlane(ctx: Ctx, parts: VolumesParts, bootId: string): DataPlan
   const fileSystems = createFileSystems(mounter, followUserRemap(ctx, engine));
   const hostPathOf = followHostMounts(ctx, engine, path.dirname(paths.mountpoint('any')));
   const recordsAreCurrent = () => cache.current;
-  return {
+  const local: PoolAdapters = {
     store: createFileStore({ paths: pools, mounter }),
+    access: createCombinedAccess({
+      direct: createDirectAccess({ paths: pools, mounter }),
+      iscsi: createIscsiAccess({ roles, mounter, cluster, drainSeconds, isBusy: fileSystems.isBusy }),
+    }),
+    isSharedPool: () => false,
+  };
+  // Each kind of shared pool is one entry of this list.
+  const shared: SharedPools[] = [];
+  const { store, access, isSharedPool } = shared.reduce(addSharedPools, local);
+  return {
+    store,
+    access,
+    isSharedPool,
     protection: createFileProtection(pools, mounter),
     targets: createTargets({
       roles,
@@ -152,10 +174,6 @@ function buildDataPlane(ctx: Ctx, parts: VolumesParts, bootId: string): DataPlan
       drainSeconds,
       bootId,
       recordsAreCurrent,
-    }),
-    access: createCombinedAccess({
-      direct: createDirectAccess({ paths: pools, mounter }),
-      iscsi: createIscsiAccess({ roles, mounter, cluster, drainSeconds, isBusy: fileSystems.isBusy }),
     }),
     sensors: createSensors(paths, mounter),
     fileSystems,
@@ -221,6 +239,7 @@ function collectDeps(ctx: Ctx, parts: VolumesParts, plane: DataPlane, helpers: H
     engine,
     isImportingImage: () => engine.imageState() === 'importing',
     store: plane.store,
+    isSharedPool: plane.isSharedPool,
     protection: plane.protection,
     targets: plane.targets,
     access: plane.access,

@@ -45,6 +45,8 @@ export interface VolumeDeps extends Pick<Config, Settings> {
   readonly scheduler: Scheduler;
   readonly counts: MountCounts;
   readonly store: Store;
+  /** True for a pool that all hosts reach, and that belongs to none of them. */
+  readonly isSharedPool: (pool: string) => boolean;
   readonly trash: Trash;
   readonly protection: FileProtection;
   readonly targets: Targets;

@@ -29,6 +29,8 @@ export interface NewVolume {
   readonly spec: VolumeSpec;
   /** Null: on this host, unless an external scheduler decides. */
   readonly placement: Placement | null;
+  /** Its pool belongs to no host, so there is none to choose. */
+  readonly isShared?: boolean;
 }
 
 /** What the scheduler says about a host, with the name that users see. */
@@ -42,7 +44,7 @@ export interface RankedHost extends Verdict {
  */
 export function readNewVolume(
   ctx: Ctx,
-  { defaults, placementDefaults, records }: VolumeDeps,
+  { defaults, isSharedPool, placementDefaults, records }: VolumeDeps,
   name: string,
   options: Readonly<Record<string, string>>,
 ): NewVolume {
@@ -55,16 +57,17 @@ export function readNewVolume(
     // A newer version may have written it. That must not prevent new volumes.
     ctx.log.warn({ err: AppError.from(reason) }, "ignoring the cluster's default placement: cannot read it");
   }
-  return { name, spec, placement: parsePlacement(joined, [placementDefaults, ofCluster]) };
+  const placement = parsePlacement(joined, [placementDefaults, ofCluster]);
+  return { name, spec, placement, isShared: isSharedPool(spec.pool) };
 }
 
 /** True if the scheduler chooses the host. The built-in one only does so for volumes with placement options. */
-export function isPlaced({ scheduler }: PlaceDeps, { placement }: NewVolume): boolean {
-  return placement !== null || scheduler.decidesAll;
+export function isPlaced({ scheduler }: PlaceDeps, { placement, isShared }: NewVolume): boolean {
+  return isShared !== true && (placement !== null || scheduler.decidesAll);
 }
 
 /**
- * Returns the host that stores a new volume. `failed`: host -> why it could not create the volume.
+ * Returns the host that creates a new volume. `failed`: host -> why it could not create the volume.
  * @throws `unavailable` if no host can store it, with one line for each host; `conflict` if this host is drained
  */
 export async function chooseHost(
@@ -75,6 +78,7 @@ export async function chooseHost(
 ): Promise<string> {
   const { node, records } = deps;
   const { name, spec } = volume;
+  if (volume.isShared === true) return node;
   if (!isPlaced(deps, volume)) {
     if (records.isDrained(node)) throw drainedNodeError(name, records.nodeName(node));
     return node;

@@ -23,7 +23,7 @@ function startWorld(kind: AccessKind): Promise<AccessWorld> {
       generation: 1,
       isThick: false,
     };
-    return { device: { ...spec, kind, portal: '127.0.0.1:1', account }, target };
+    return { device: { ...spec, kind, target: { iqn: spec.iqn, portal: '127.0.0.1:1' }, account }, target };
   };
   return Promise.resolve({
     start: () => access,

@@ -4,7 +4,7 @@ import type { Ctx } from '../../src/context.js';
 import { isNearlyFull } from '../../src/dataplane/store/pool-space.js';
 import { type Store, type ReplicaKey, type Replica, LostDataError } from '../../src/dataplane/store/store.js';
 
-/** A store with one empty pool, `default`, and the faults that can happen to it. */
+/** A store with one empty pool, and the faults that can happen to it. */
 export interface StoreUnderTest {
   readonly store: Store;
   /** Deletes the data of a replica behind the back of the store. */
@@ -18,17 +18,17 @@ export interface StoreUnderTest {
 }
 
 const MIB = 2 ** 20;
-const one: Replica = {
-  pool: 'default',
-  volumeId: 'v111111111',
-  sizeBytes: 64 * MIB,
-  generation: 1,
-  isThick: false,
-};
-const other: Replica = { ...one, volumeId: 'v222222222' };
 const leaveBlank = () => Promise.resolve(false);
 
-export function describeStore(name: string, ctx: Ctx, start: () => StoreUnderTest): void {
+export function describeStore(name: string, ctx: Ctx, start: () => StoreUnderTest, pool = 'default'): void {
+  const one: Replica = {
+    pool,
+    volumeId: 'v111111111',
+    sizeBytes: 64 * MIB,
+    generation: 1,
+    isThick: false,
+  };
+  const other: Replica = { ...one, volumeId: 'v222222222' };
   describe(`the store ${name}`, () => {
     let world: StoreUnderTest;
     let store: Store;

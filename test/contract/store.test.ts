@@ -8,9 +8,12 @@ import type { Ctx } from '../../src/context.js';
 import { createHostPaths, type HostPaths } from '../../src/dataplane/host-paths.js';
 import { createFileStore } from '../../src/dataplane/store/file/file-store.js';
 import { backingDirectory, backingFile, trashDirectory } from '../../src/dataplane/store/file/layout.js';
+import type { Store } from '../../src/dataplane/store/store.js';
 import { createLog } from '../../src/log.js';
 import { createFakeDataPlane } from '../fakes/data-plane.js';
 import { storeMounter } from '../fakes/mounter.js';
+import { FakeSharedPool, SHARED_POOL } from '../fakes/shared-pool.js';
+import type { StoreWorld } from '../fakes/store.js';
 import { describeStore, type StoreUnderTest } from './store-contract.js';
 
 const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
@@ -82,8 +85,7 @@ it('the store of files lists its trash although one directory in it is damaged',
   expect(await world.store.listTrash()).toMatchObject([{ volumeId: replica.volumeId }]);
 });
 
-describeStore('in memory', ctx, () => {
-  const { store, world } = createFakeDataPlane();
+function startFakeStore(store: Store, world: StoreWorld): StoreUnderTest {
   world.hasOwnDisk = true;
   return {
     store,
@@ -93,4 +95,16 @@ describeStore('in memory', ctx, () => {
     fillPool: () => (world.fullPool = true),
     close: () => undefined,
   };
+}
+
+describeStore('in memory', ctx, () => {
+  const { store, world } = createFakeDataPlane();
+  return startFakeStore(store, world);
 });
+
+function startSharedStore(): StoreUnderTest {
+  const pool = new FakeSharedPool();
+  return startFakeStore(pool.connect(createFakeDataPlane()).store, pool.world);
+}
+
+describeStore('of a shared pool, beside that of the host', ctx, startSharedStore, SHARED_POOL);

@@ -70,7 +70,7 @@ const same = (one: unknown, other: unknown) => JSON.stringify(one) === JSON.stri
 /** Compares only the fields that belong to an iSCSI session. */
 const isSameSession = (one: DeviceSpec, other: DeviceSpec) =>
   [one, other]
-    .map(({ iqn, portal, account }) => [iqn, portal, account.initiatorIqn, account.chapUser])
+    .map(({ target, account }) => [target?.iqn, target?.portal, account.initiatorIqn, account.chapUser])
     .every((session, _index, [first]) => same(session, first));
 
 function rejectUnlessAdmitted(target: TargetSpec | undefined, { kind, account }: DeviceSpec): void {

@@ -1,4 +1,4 @@
-/** A store in memory, with the pool `default`. It passes the same contract as the real one (contract/store-contract.ts). */
+/** A store in memory, with one pool. It passes the same contract as the real one (contract/store-contract.ts). */
 import type { FileSystem } from '../../src/config/values.js';
 import { type Store, type TrashedReplica, LostDataError } from '../../src/dataplane/store/store.js';
 import { AppError } from '../../src/errors.js';
@@ -39,7 +39,7 @@ export const DISK_BYTES = 2 ** 40;
 export const replacedError = (): AppError =>
   new AppError('conflict', 'the backing file was replaced while containers used it');
 
-export function createFakeStore(world: StoreWorld, effect: Effect): Store {
+export function createFakeStore(world: StoreWorld, effect: Effect, poolName = 'default'): Store {
   const generationOf = (volumeId: string) => world.generations.get(volumeId) ?? 1;
   const store: Store = {
     async create(_ctx, { pool, volumeId, sizeBytes }) {
@@ -91,11 +91,11 @@ export function createFakeStore(world: StoreWorld, effect: Effect): Store {
         world.trash.delete(volumeId);
         world.formatted.delete(volumeId);
       }),
-    ...createFakeTrash(world, effect),
+    ...createFakeTrash(world, effect, poolName),
     list: () =>
       Promise.resolve(
         Array.from(world.backing.keys(), (volumeId) => ({
-          pool: 'default',
+          pool: poolName,
           volumeId,
           location: `/${volumeId}`,
         })),
@@ -121,10 +121,10 @@ export function createFakeStore(world: StoreWorld, effect: Effect): Store {
 
 type TrashMethods = Pick<Store, 'trash' | 'restore' | 'purge' | 'awaitRelease' | 'findInTrash' | 'listTrash'>;
 
-function createFakeTrash(world: StoreWorld, effect: Effect): TrashMethods {
+function createFakeTrash(world: StoreWorld, effect: Effect, poolName: string): TrashMethods {
   const visible = (): TrashedReplica[] =>
     Array.from(world.emptyPool ? [] : world.trash, ([volumeId, { sizeBytes, deletedAtMs, label }]) => ({
-      pool: 'default',
+      pool: poolName,
       volumeId,
       location: `/deleted-${volumeId}`,
       deletedAtMs,

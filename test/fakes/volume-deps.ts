@@ -38,6 +38,7 @@ export function volumeDeps(
   const deps: Omit<VolumeDeps, 'trash'> = {
     node: 'node-a',
     store: plane.store,
+    isSharedPool: () => false,
     protection: plane.protection,
     targets: plane.targets,
     access: plane.access,

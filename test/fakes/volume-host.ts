@@ -26,6 +26,7 @@ import { openRecordCache } from '../../src/state/record-cache.js';
 import type { State, Watch, WatchEvent } from '../../src/state/state.js';
 import { connectVolumes } from '../../src/volumes/build.js';
 import { loadMountCounts } from '../../src/volumes/using/mount-counts.js';
+import type { VolumeWork } from '../../src/volumes/converge/volume-work.js';
 import type { VolumeDeps } from '../../src/volumes/deps.js';
 import type { LocalVolumeService } from '../../src/volumes/service/local-service.js';
 import type { SpaceReports } from '../../src/volumes/space/space-reports.js';
@@ -47,6 +48,7 @@ export interface VolumeProcess {
   readonly upkeep: Upkeep;
   readonly spaces: SpaceReports;
   readonly waiting: WaitingContainers;
+  readonly work: VolumeWork;
   readonly operations: Operations;
   /** Runs a call in this process. The promise never settles if the process dies meanwhile. */
   call<T>(operation: () => Promise<T>): Promise<T>;

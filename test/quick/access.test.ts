@@ -33,7 +33,7 @@ let host: LabHost;
 const programs = mkdtempSync(join(tmpdir(), 'programs-'));
 await provideProgram('openebs-mounter', programs);
 vi.stubEnv('PATH', `${programs}:${process.env['PATH'] ?? ''}`);
-let worlds: Readonly<Record<AccessKind, AccessWorld>>;
+let worlds: Readonly<Record<'direct' | 'iscsi', AccessWorld>>;
 let targetsWorld: TargetsWorld;
 /** Makes the target accept the volume's first attachment only from this address. */
 let allowOnlyFrom: (volumeId: string, onlyFrom: string) => Promise<void>;
@@ -49,7 +49,7 @@ afterAll(async () => {
 });
 
 /** Connects the plugin's own parts as app.ts does. */
-async function startWorlds(): Promise<Record<AccessKind, AccessWorld>> {
+async function startWorlds(): Promise<Record<'direct' | 'iscsi', AccessWorld>> {
   const packed = await readPackedImage(join(repository, 'build/plugin/rootfs/app'));
   const engine = createEngine(host.socket, packed);
   const paths = createHostPaths(host.root, '/mnt');
@@ -94,7 +94,10 @@ async function startWorlds(): Promise<Record<AccessKind, AccessWorld>> {
       generation: 1,
       isThick: false,
     };
-    return { device: { ...spec, portal: `127.0.0.1:${String(port)}`, account }, target };
+    return {
+      device: { ...spec, target: { iqn: spec.iqn, portal: `127.0.0.1:${String(port)}` }, account },
+      target,
+    };
   }
   targetsWorld = {
     targets,
@@ -165,7 +168,7 @@ it('an initiator rejects a false target that listens in place of a stopped one',
   const before = await host.shellOk(sum);
   await host.ok('stop', '-t', '0', `openebs-target-${id}`);
   const program = join(repository, 'test/support/false-target.ts');
-  const port = wanted.portal.split(':')[1] ?? '';
+  const port = wanted.target?.portal.split(':')[1] ?? '';
   const node = join(repository, 'node_modules/.bin/node');
   const falseTarget = host.spawn(node, [program, port, wanted.account.chapUser]);
   const reading = host.shell(sum, { timeoutMs: 60_000 });

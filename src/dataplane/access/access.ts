@@ -11,17 +11,26 @@ import { sleep } from '../../lib/sleep.js';
 import type { VolumeOptions } from '../../volume-options/options.js';
 import type { Admission } from '../targets/targets.js';
 
-/** A `direct` device is a loop device on the backing file. Only the host that stores the volume can have one. */
-export type AccessKind = 'direct' | 'iscsi';
+/**
+ * A `direct` device is a loop device on the backing file. Only the host that stores the volume can have one. A `shared` device reaches
+ * a shared pool, without a target (shared-pools.ts).
+ */
+export type AccessKind = 'direct' | 'iscsi' | 'shared';
+
+/** Where an initiator finds a target. */
+export interface TargetAddress {
+  readonly iqn: string;
+  /** ADDRESS:PORT, with an IPv6 address in brackets. */
+  readonly portal: string;
+}
 
 /** Which volume to attach, with its options, and the account to log in with. */
 export interface DeviceSpec extends VolumeOptions {
   readonly kind: AccessKind;
   readonly volume: string;
   readonly volumeId: string;
-  readonly iqn: string;
-  /** ADDRESS:PORT, with an IPv6 address in brackets. */
-  readonly portal: string;
+  /** Null in a shared pool. */
+  readonly target: TargetAddress | null;
   readonly account: Admission;
 }
 
@@ -65,6 +74,11 @@ export interface Access {
    * @throws `in_use` if the device of an earlier attachment is still mounted
    */
   attach(ctx: Ctx, spec: DeviceSpec): Promise<string>;
+  /**
+   * Cuts every device of an earlier epoch than `spec.account.epoch` off from the data, for good, also one whose host does not answer.
+   * Never touches a device of that epoch or a later one. Idempotent. Only a shared pool has this: elsewhere the target does it.
+   */
+  readonly fence?: (ctx: Ctx, spec: DeviceSpec) => Promise<void>;
   /** Returns the state of the volume's device on this host. */
   observe(ctx: Ctx, volumeId: string): Promise<Device>;
   /**
@@ -86,11 +100,12 @@ export interface Access {
 }
 
 /** Combines direct and iSCSI access: attaches by the requested kind, and finds a device of either kind. */
-export function createCombinedAccess(adapters: Readonly<Record<AccessKind, Access>>): Access {
+export function createCombinedAccess(adapters: Readonly<Record<'direct' | 'iscsi', Access>>): Access {
   const { direct, iscsi } = adapters;
+  const accessFor = ({ kind }: DeviceSpec) => (kind === 'direct' ? direct : iscsi);
   return {
-    attach: (ctx, spec) => adapters[spec.kind].attach(ctx, spec),
-    grow: (ctx, spec) => adapters[spec.kind].grow(ctx, spec),
+    attach: (ctx, spec) => accessFor(spec).attach(ctx, spec),
+    grow: (ctx, spec) => accessFor(spec).grow(ctx, spec),
     async observe(ctx, volumeId) {
       const device = await direct.observe(ctx, volumeId);
       return device.state === 'absent' ? iscsi.observe(ctx, volumeId) : device;

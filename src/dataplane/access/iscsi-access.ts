@@ -169,10 +169,11 @@ function isSameSession(spec: DeviceSpec, { settings }: RoleObservation): boolean
   return sessionOf(spec).every(([key, value]) => settings.get(key) === value);
 }
 
-function sessionOf({ iqn, portal, account }: DeviceSpec): [key: string, value: string][] {
+function sessionOf({ volume, target, account }: DeviceSpec): [key: string, value: string][] {
+  if (target === null) throw new AppError('internal', `volume ${volume} has no target for iSCSI`);
   return [
-    ['iqn', iqn],
-    ['portal', portal],
+    ['iqn', target.iqn],
+    ['portal', target.portal],
     ['initiator', account.initiatorIqn],
     ['user', account.chapUser],
   ];

@@ -57,7 +57,7 @@ export function planSteps(wanted: WantedVolume, observed: ObservedVolume): Conve
   const steps = planForUse(wanted, observed);
   if (wanted.volume.status !== 'ready' || steps.some((step) => !OPTIONAL_STEPS.has(step))) return steps;
   const [growth] = [
-    ...(wanted.isStoredHere ? planReplicaGrowth(observed) : []),
+    ...(wanted.isControlledHere ? planReplicaGrowth(observed) : []),
     ...planFileSystemGrowth(wanted, observed),
   ];
   return growth === undefined ? steps : [growth];
@@ -66,12 +66,12 @@ export function planSteps(wanted: WantedVolume, observed: ObservedVolume): Conve
 function planForUse(wanted: WantedVolume, observed: ObservedVolume): ConvergeStep[] {
   const using = planUsing(wanted, observed);
   const [next] = using;
-  if (!wanted.isStoredHere || next === 'fenceDevice') return using;
+  if (!wanted.isControlledHere || next === 'fenceDevice') return using;
   const isUnused = wanted.mounted ? !observed.device.present : wanted.attachment === null;
   const storing = planStoring(wanted.volume, observed, isUnused);
   if (storing.some((step) => BEFORE_ANY_USE.has(step))) return storing;
   if (next === undefined) return waitsToDetach(wanted, observed) ? [] : storing;
-  if (!NEEDS_TARGET.has(next)) return withLocalSteps(next, wanted, observed);
+  if (!NEEDS_TARGET.has(next)) return wanted.isStoredHere ? withLocalSteps(next, wanted, observed) : using;
   // Sleep comes last: it may fail, and the volume must work all the same.
   return storing.some((step) => step !== 'sleepTarget') ? storing : using;
 }

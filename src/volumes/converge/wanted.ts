@@ -1,17 +1,19 @@
 /** The requested state of a volume on this host, and what follows from it for the target and the device. */
-import type { AccessKind, DeviceSpec } from '../../dataplane/access/access.js';
+import type { AccessKind, DeviceSpec, TargetAddress } from '../../dataplane/access/access.js';
 import type { TargetSpec } from '../../dataplane/targets/targets.js';
 import { AppError } from '../../errors.js';
 import { hostPort } from '../../lib/addresses.js';
 import type { VolumeRecord, TargetRecord, AttachmentRecord } from '../../state/records.js';
 import type { VolumeDeps } from '../deps.js';
-import { isStoredOn, replicaOf, optionsOf, isHeldByOperation } from '../records/volume.js';
+import { isControlledBy, isStoredOn, replicaOf, optionsOf, isHeldByOperation } from '../records/volume.js';
 
 /** What the records and the holders on this host ask for. */
 export interface WantedVolume {
   readonly volume: VolumeRecord;
   /** This host stores the data. */
   readonly isStoredHere: boolean;
+  /** This host runs the storing plan. Only in a shared pool does that differ from `isStoredHere`. */
+  readonly isControlledHere: boolean;
   /** The attachment belongs to this host. */
   readonly isUsedHere: boolean;
   readonly target: TargetRecord | null;
@@ -30,6 +32,7 @@ export function wantedOf(deps: VolumeDeps, name: string, access: AccessKind): Wa
   return {
     volume,
     isStoredHere: isStoredOn(volume, node),
+    isControlledHere: isControlledBy(volume, node),
     isUsedHere: records.usedBy(volume) === node,
     target: records.target(volume.id),
     attachment: records.attachment(volume.id),
@@ -64,16 +67,18 @@ export function targetSpec(
 
 /** Describes the device for the current attachment. */
 export function deviceSpec({ volume, target, attachment, access }: WantedVolume): DeviceSpec {
-  const { iqn, address, port } = requirePlanned(target, 'target');
   return {
     ...optionsOf(volume),
     kind: access,
     volume: volume.name,
     volumeId: volume.id,
-    iqn,
-    portal: hostPort(address, port),
+    target: access === 'shared' ? null : addressOf(requirePlanned(target, 'target')),
     account: requirePlanned(attachment, 'attachment'),
   };
+}
+
+function addressOf({ iqn, address, port }: TargetRecord): TargetAddress {
+  return { iqn, portal: hostPort(address, port) };
 }
 
 /**

@@ -8,6 +8,7 @@ import type { RecordCache, RecordedChange } from '../../state/record-cache.js';
 import { type Deletion, records, type TargetRecord, type VolumeRecord } from '../../state/records.js';
 import type { Comparison } from '../../state/state.js';
 import { unchanged } from '../../state/transaction.js';
+import { deleteIdKey, idKeys, putIdKey } from './id-keys.js';
 import { decodeAll } from './known-volumes.js';
 
 /** The record of a volume in the trash. */
@@ -75,7 +76,7 @@ export class TrashRecords {
       if: [unchanged(key, this.#cache.get(key))],
       then: [
         { delete: key },
-        { delete: keys.target(volume.id) },
+        deleteIdKey(volume),
         { delete: keys.attachment(volume.id) },
         put(volume, deletion),
       ],
@@ -83,14 +84,19 @@ export class TrashRecords {
   }
 
   /** Replaces a record in the trash with those of the restored volume. Fails also if its name is taken, and during a teardown. */
-  moveOut(ctx: Ctx, deleted: DeletedVolume, volume: VolumeRecord, target: TargetRecord): Promise<boolean> {
+  moveOut(
+    ctx: Ctx,
+    deleted: DeletedVolume,
+    volume: VolumeRecord,
+    target: TargetRecord | null,
+  ): Promise<boolean> {
     const key = keys.volume(volume.name);
     return this.#transact(ctx, {
       if: [deleted.isUnchanged, { key, absent: true }, { key: keys.teardown, absent: true }],
       then: [
         { delete: keys.deletedVolume(volume.id) },
         { put: key, value: records.volume.encode(volume) },
-        { put: keys.target(volume.id), value: records.target.encode(target) },
+        putIdKey(volume, target),
       ],
     });
   }
@@ -114,11 +120,11 @@ export class TrashRecords {
   }
 }
 
-/** Each volume outside of the trash has a target record, whose key does not depend on the volume's name. */
+/** Compares keys with the ID, because a restored volume can have any name. */
 function stillDeleted(volumeId: string, known: DeletedVolume | null): Comparison[] {
   return [
     known?.isUnchanged ?? { key: keys.deletedVolume(volumeId), absent: true },
-    { key: keys.target(volumeId), absent: true },
+    ...idKeys(volumeId).map((key): Comparison => ({ key, absent: true })),
   ];
 }
 

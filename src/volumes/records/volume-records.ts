@@ -9,6 +9,7 @@ import { keys } from '../../state/keys.js';
 import type { RecordedChange, RecordCache } from '../../state/record-cache.js';
 import type { Comparison, State, Entry } from '../../state/state.js';
 import { unchanged } from '../../state/transaction.js';
+import { deleteIdKey, idKeys, putIdKey } from './id-keys.js';
 import { KnownVolumes, decode, decodeAll } from './known-volumes.js';
 import { type Decision, TrashRecords } from './trash-records.js';
 import type { Admission } from '../../dataplane/targets/targets.js';
@@ -21,8 +22,16 @@ import {
   type VolumeRecord,
   type Reservation,
 } from '../../state/records.js';
+import { needsMark, type Removal, withMark } from './removal-mark.js';
 import { beingRemovedError, reservedError, volumeInUseError } from '../volume-errors.js';
-import { activeReplica, attachmentWith, newAttachmentRecord, storingNode, withAttachment } from './volume.js';
+import {
+  activeReplica,
+  attachmentWith,
+  controllerOf,
+  newAttachmentRecord,
+  storingNode,
+  withAttachment,
+} from './volume.js';
 
 const ATTEMPTS = 8;
 const isAbsent = (key: string): Comparison => ({ key, absent: true });
@@ -70,7 +79,7 @@ export class VolumeRecords extends KnownVolumes {
    * outdated: perhaps it had started once without the disk of its pool.
    */
   async reportedProblem(ctx: Ctx, volume: VolumeRecord): Promise<ReportedProblem | null> {
-    const node = storingNode(volume);
+    const node = controllerOf(volume);
     if (node === null) return null;
     const alive = await this.#state.get(ctx, keys.alive(node));
     const record = await this.#state.get(ctx, keys.node(node));
@@ -86,22 +95,23 @@ export class VolumeRecords extends KnownVolumes {
     await this.#transact(ctx, { if: [], then: [{ put: keys.placement, value }] });
   }
 
-  /** Whether shared state has neither a target nor an attachment of the volume. Does not use the cache. */
+  /** Whether shared state has neither a volume with this ID nor an attachment of it. Does not use the cache. */
   async isGone(ctx: Ctx, volumeId: string): Promise<boolean> {
-    if ((await this.#state.get(ctx, keys.target(volumeId))) !== null) return false;
-    return (await this.#state.get(ctx, keys.attachment(volumeId))) === null;
+    for (const key of [...idKeys(volumeId), keys.attachment(volumeId)])
+      if ((await this.#state.get(ctx, key)) !== null) return false;
+    return true;
   }
 
   /**
    * Writes the records of a new volume. Returns false if another host has created a volume of that name.
    * @throws `conflict` while the cluster is being taken down
    */
-  async insert(ctx: Ctx, volume: VolumeRecord, target: TargetRecord): Promise<boolean> {
+  async insert(ctx: Ctx, volume: VolumeRecord, target: TargetRecord | null): Promise<boolean> {
     const done = await this.#transact(ctx, {
       if: [isAbsent(keys.volume(volume.name)), noTeardown],
       then: [
         { put: keys.volume(volume.name), value: records.volume.encode(volume) },
-        { put: keys.target(volume.id), value: records.target.encode(target) },
+        putIdKey(volume, target),
       ],
     });
     if (!done) await this.rejectDuringTeardown(ctx, volume.name);
@@ -116,13 +126,13 @@ export class VolumeRecords extends KnownVolumes {
     await this.fetch(ctx, name);
     const volume = this.volume(name);
     if (volume?.id !== id || volume.status !== 'creating') return false;
-    const { node, pool } = activeReplica(volume);
-    const eviction = { volume: name, volumeId: id, epoch: 0, unmadeIn: pool };
+    const node = controllerOf(volume);
+    const eviction = { volume: name, volumeId: id, epoch: 0, unmadeIn: activeReplica(volume).pool };
     return this.#transact(ctx, {
       if: [this.#unchanged(keys.volume(name)), isAbsent(keys.attachment(id))],
       then: [
         { delete: keys.volume(name) },
-        { delete: keys.target(id) },
+        deleteIdKey(volume),
         ...(node === null ? [] : [evictFrom(node, eviction)]),
       ],
     });
@@ -214,22 +224,16 @@ export class VolumeRecords extends KnownVolumes {
   }
 
   /**
-   * Marks the volume as being removed.
-   * @param options.unlessReady does nothing if the volume is ready
-   * @param options.unlessUsedSince returns false if a node has attached the volume after this revision
-   * @param options.skipsTrash makes its host delete the data, as it always does for a volume that was never ready
+   * Marks the volume as being removed. Returns false if a node has used it since `unlessUsedSince`.
    * @throws `in_use` while the volume is attached to any node
    */
-  async markRemoving(
-    ctx: Ctx,
-    { name, id }: VolumeKey,
-    { unlessReady = false, unlessUsedSince = Infinity, skipsTrash = false } = {},
-  ): Promise<boolean> {
+  async markRemoving(ctx: Ctx, { name, id }: VolumeKey, removal: Removal = {}): Promise<boolean> {
+    const { unlessUsedSince = Infinity } = removal;
     const attachmentKey = keys.attachment(id);
     let isUsed = false;
     await this.#retry(ctx, [keys.volume(name), attachmentKey], () => {
       const volume = this.volume(name);
-      if (volume?.id !== id || !needsMark(volume, { unlessReady, skipsTrash })) return null;
+      if (volume?.id !== id || !needsMark(volume, removal)) return null;
       if (volume.reservation) throw this.#reservedError(name, volume.reservation, 'in_use');
       // Throws if a newer version has written the target: this one could not finish the removal.
       this.target(id);
@@ -238,11 +242,9 @@ export class VolumeRecords extends KnownVolumes {
       if (isUsed) return null;
       const attachment = this.attachment(volume.id);
       if (attachment) throw volumeInUseError(name, this.nodeName(attachment.node));
-      const goesToTrash = volume.status === 'ready' && !skipsTrash;
-      const removing: VolumeRecord = { ...volume, status: 'removing', goesToTrash };
       return {
         if: [this.#unchanged(keys.volume(name)), isAbsent(attachmentKey)],
-        then: [{ put: keys.volume(name), value: records.volume.encode(removing) }],
+        then: [{ put: keys.volume(name), value: records.volume.encode(withMark(volume, removal)) }],
       };
     });
     return !isUsed;
@@ -341,7 +343,7 @@ export class VolumeRecords extends KnownVolumes {
         host === null ? [] : [evictFrom(host, { volume: name, volumeId: id, epoch: 0, isLost })];
       return {
         if: [this.#unchanged(key)],
-        then: [{ delete: key }, { delete: keys.target(id) }, { delete: keys.attachment(id) }, ...evictions],
+        then: [{ delete: key }, deleteIdKey(volume), { delete: keys.attachment(id) }, ...evictions],
       };
     });
   }
@@ -421,15 +423,6 @@ export class VolumeRecords extends KnownVolumes {
   #reservedError(name: string, reservation: Reservation, code: ErrorCode): AppError {
     return reservedError(name, reservation, this.nodeName(reservation.node), code);
   }
-}
-
-/** A removal that has begun can only change from keeping the data to deleting it. */
-function needsMark(
-  { status, goesToTrash }: VolumeRecord,
-  { unlessReady, skipsTrash }: { readonly unlessReady: boolean; readonly skipsTrash: boolean },
-): boolean {
-  if (status === 'removing') return skipsTrash && goesToTrash === true;
-  return status === 'creating' || !unlessReady;
 }
 
 function putAttachment(volume: VolumeRecord, attachment: AttachmentRecord): RecordedChange[] {

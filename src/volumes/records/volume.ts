@@ -54,6 +54,35 @@ export function isStoredOn(volume: VolumeRecord, node: string): boolean {
   return storingNode(volume) === node;
 }
 
+/** True if the active replica is in a shared pool: no host stores it, and it has no target. */
+export function isShared(volume: VolumeRecord): boolean {
+  return storingNode(volume) === null;
+}
+
+/** True if the store of this node can read the active replica. */
+export function isReachableFrom(volume: VolumeRecord, node: string): boolean {
+  return isShared(volume) || isStoredOn(volume, node);
+}
+
+/** The node that runs the storing plan: the one with the data, or in a shared pool the last one that has asked for a change. */
+export function controllerOf(volume: VolumeRecord): string | null {
+  const { node, controller = null } = activeReplica(volume);
+  return node ?? controller;
+}
+
+/** True if this node runs the storing plan. */
+export function isControlledBy(volume: VolumeRecord, node: string): boolean {
+  return controllerOf(volume) === node;
+}
+
+/**
+ * Lets this node run the storing plan if the pool is shared. Write it together with the request that needs the plan: then no request
+ * waits for a host that is unavailable.
+ */
+export function withController(volume: VolumeRecord, node: string): VolumeRecord {
+  return isShared(volume) ? withActiveReplica(volume, { controller: node }) : volume;
+}
+
 /** True if an operation on this node keeps the volume mounted. Such an operation is a holder, as a container is. */
 export function isHeldByOperation({ reservation }: VolumeRecord, node: string): boolean {
   return reservation?.hold === 'mounted' && reservation.node === node;

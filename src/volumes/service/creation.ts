@@ -18,7 +18,15 @@ import type { ServiceDeps } from '../service-deps.js';
 import { mustReplicaGrow } from '../records/growth.js';
 import { chooseHost, isPlaced, type NewVolume } from '../placement.js';
 import { isUnavailable } from '../records/liveness.js';
-import { newVolumeId, targetIqn, optionsOf, storingNode, activeReplica } from '../records/volume.js';
+import {
+  newVolumeId,
+  targetIqn,
+  optionsOf,
+  storingNode,
+  activeReplica,
+  controllerOf,
+  withActiveReplica,
+} from '../records/volume.js';
 import { rejectIfDuplicateNode } from '../volume-errors.js';
 import { removalPending, removeIfHostLeftCluster, waitUntilRemoved } from './removal.js';
 
@@ -34,7 +42,7 @@ export const PLACEMENT_LOCK = '';
 /** The records of a volume that is being created. */
 interface PendingCreate {
   readonly volume: VolumeRecord;
-  /** The host that stores its data. */
+  /** The host that creates its data. */
   readonly host: string;
   /** False: another call has written the records. */
   readonly isNew: boolean;
@@ -82,7 +90,7 @@ async function begin(
     throw new AppError('conflict', `volume ${request.name} already exists with other options: ${difference}`);
   if (!existing && !(await insertRecords(ctx, deps, request, failed))) return null;
   const volume = records.volume(request.name) ?? (await records.fetch(ctx, request.name));
-  return volume && { volume, host: storingNode(volume) ?? deps.node, isNew: existing === null };
+  return volume && { volume, host: controllerOf(volume) ?? deps.node, isNew: existing === null };
 }
 
 /** A volume that has grown still matches the smaller size with which it was created, for example in a Compose file. */
@@ -127,8 +135,10 @@ async function insertRecords(
   const chosen = scheduler.decidesAll ? await chooseHost(ctx, deps, request, failed) : null;
   const insert = async () => {
     const node = chosen ?? (await chooseHost(ctx, deps, request, failed));
-    const volume = { ...newVolumeRecord(request.name, request.spec, node), id };
-    return records.insert(ctx, volume, newTargetRecord(volume, { node, ...(await placeOn(deps, node)) }));
+    const onHost = { ...newVolumeRecord(request.name, request.spec, node), id };
+    const volume =
+      request.isShared === true ? withActiveReplica(onHost, { node: null, controller: node }) : onHost;
+    return records.insert(ctx, volume, await planTargetRecord(deps, volume));
   };
   const blocker = 'the plugin is still choosing a host for another volume';
   return work.locks.run(ctx, PLACEMENT_LOCK, insert, blocker).catch(async (reason: unknown) => {
@@ -140,11 +150,20 @@ async function insertRecords(
   });
 }
 
+/** Returns the record of the target that a new or restored volume gets; null in a shared pool. The caller holds PLACEMENT_LOCK. */
+export async function planTargetRecord(
+  deps: ServiceDeps,
+  volume: VolumeRecord,
+): Promise<TargetRecord | null> {
+  const node = storingNode(volume);
+  return node === null ? null : newTargetRecord(volume, { node, ...(await placeOn(deps, node)) });
+}
+
 /**
  * Chooses the address and port of a new target. For another host this is only a proposal: that host chooses another port if
  * this one is in use, or outside its own TARGET_PORTS.
  */
-export async function placeOn(
+async function placeOn(
   { node: here, records, targetAddress, targetPorts: ports }: ServiceDeps,
   node: string,
 ): Promise<Pick<TargetRecord, 'address' | 'port'>> {
@@ -185,7 +204,7 @@ export async function waitUntilCreated(
     const volume = records.volume(name);
     if (volume?.status !== 'creating') return;
     if (volume.failure !== undefined) throw new AppError('unavailable', volume.failure);
-    const node = storingNode(volume);
+    const node = controllerOf(volume);
     const isHostUnavailable = node !== null && isUnavailable(liveness, node);
     if (isHostUnavailable || ctx.signal.aborted) {
       const why = isHostUnavailable ? 'is unavailable' : 'is still creating the volume';

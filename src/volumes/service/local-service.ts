@@ -17,7 +17,7 @@ import type { VolumeRecord } from '../../state/records.js';
 import type { VolumeWork } from '../converge/volume-work.js';
 import type { ServiceDeps } from '../service-deps.js';
 import { readNewVolume } from '../placement.js';
-import { parseVolumeName, isStoredOn } from '../records/volume.js';
+import { parseVolumeName, isControlledBy } from '../records/volume.js';
 import { restorableVolumes } from '../trash/deleted-volumes.js';
 import { mountFailure, beingRemovedError } from '../volume-errors.js';
 import { createVolume, waitUntilCreated } from './creation.js';
@@ -138,7 +138,7 @@ export class LocalVolumeService implements VolumeService {
       if (!volume) throw new AppError('not_found', `volume ${name} does not exist`);
       if (volume.status === 'removing') throw removalPending(this.#deps, volume);
       // An earlier process on this host began to create it. Only this call can finish that, because it holds the volume's lock.
-      if (volume.status === 'creating' && isStoredOn(volume, node)) await this.#work.converge(ctx, name);
+      if (volume.status === 'creating' && isControlledBy(volume, node)) await this.#work.converge(ctx, name);
       await waitUntilCreated(ctx, this.#deps, name);
       if (records.volume(name)?.id === volume.id) return volume;
     }

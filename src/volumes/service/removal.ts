@@ -12,7 +12,7 @@ import type { VolumeRecord } from '../../state/records.js';
 import { acquireAttachment } from '../using/attach.js';
 import { checkRemovable } from '../storing/data-problems.js';
 import { isUnavailable } from '../records/liveness.js';
-import { storingNode, isStoredOn } from '../records/volume.js';
+import { storingNode, isReachableFrom } from '../records/volume.js';
 import { beingRemovedError, rejectIfDuplicateNode } from '../volume-errors.js';
 import type { ServiceDeps } from '../service-deps.js';
 import { rejectIfOwned } from './ownership.js';
@@ -61,7 +61,8 @@ async function markRemoving(
   for (let check = 0; check < CHECKS; check += 1) {
     const unlessUsedSince = await rejectIfOwned(ctx, deps, volume);
     if (await releaseFromUnavailableNode(ctx, deps, volume)) continue;
-    if (await deps.records.markRemoving(ctx, volume, { unlessUsedSince, skipsTrash })) return;
+    if (await deps.records.markRemoving(ctx, volume, { unlessUsedSince, skipsTrash, node: deps.node }))
+      return;
   }
   throw new AppError('in_use', `volume ${volume.name} is in use: containers keep starting with it`);
 }
@@ -124,7 +125,7 @@ export async function waitUntilRemoved(
 
 /** True if another node is removing the volume. This host then treats the volume as gone, because nothing of it is here. */
 export function isRemovedElsewhere({ records, node }: ServiceDeps, volume: VolumeRecord): boolean {
-  return volume.status === 'removing' && !isStoredOn(volume, node) && records.holder(volume.id) !== node;
+  return volume.status === 'removing' && !isReachableFrom(volume, node) && records.holder(volume.id) !== node;
 }
 
 /** Says that the volume is being removed, and what to do if its host is unavailable. */

@@ -9,7 +9,7 @@ import type { NodeRecord, SpaceReport, VolumeRecord } from '../../state/records.
 import type { ServiceDeps } from '../service-deps.js';
 import { fileSystemBytesOf } from '../records/growth.js';
 import { isUnavailable } from '../records/liveness.js';
-import { optionsOf, storingNode } from '../records/volume.js';
+import { controllerOf, optionsOf, storingNode } from '../records/volume.js';
 import { fullText, stalledProblemOf } from '../space/volume-use.js';
 import type { VolumeState } from './volume-service.js';
 
@@ -50,7 +50,7 @@ function fullProblemsOf(volume: VolumeRecord, { full, files }: SpaceReport): str
 }
 
 function isDataMissing(deps: ServiceDeps, volume: VolumeRecord, { nodes }: KnownHosts): boolean {
-  const host = storingNode(volume);
+  const host = controllerOf(volume);
   if (host === deps.node) return isLostHere(deps, volume);
   return nodes.find(({ id }) => id === host)?.problems?.lost?.includes(volume.name) === true;
 }
@@ -125,7 +125,7 @@ export function reportedProblemOf(deps: ServiceDeps, volume: VolumeRecord): stri
   const { node, records, work } = deps;
   const problem = ownProblemOf(deps, volume);
   if (problem === null) return null;
-  const isHere = [storingNode(volume), records.holder(volume.id)].includes(node);
+  const isHere = [controllerOf(volume), records.holder(volume.id)].includes(node);
   // A host can have lost the attachment while its containers still have the device.
   return isHere || work.problems.get(volume.name)?.hasDeadDevice === true ? problem : null;
 }

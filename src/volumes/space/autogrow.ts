@@ -4,6 +4,7 @@ import type { Space } from '../../dataplane/file-systems/balloon.js';
 import type { VolumeRecord } from '../../state/records.js';
 import { fileSystemBytesOf, withWantedSize } from '../records/growth.js';
 import type { VolumeRecords } from '../records/volume-records.js';
+import { withController } from '../records/volume.js';
 import type { Use, VolumeUse } from './volume-use.js';
 
 /** What autogrow works with. */
@@ -61,10 +62,12 @@ export class Autogrow {
   }
 
   async #ask(ctx: Ctx, volume: VolumeRecord, sizeBytes: number): Promise<void> {
-    const { records } = this.#deps;
+    const { node, records } = this.#deps;
     this.#askedAt.set(volume.id, performance.now());
     try {
-      await records.change(withDeadline(ctx, RECORD_MS), volume, (now) => withWantedSize(now, sizeBytes));
+      await records.change(withDeadline(ctx, RECORD_MS), volume, (now) =>
+        withController(withWantedSize(now, sizeBytes), node),
+      );
       ctx.log.info({ volume: volume.name, sizeBytes }, 'the volume is nearly full: extending it (autogrow)');
     } catch (err) {
       ctx.log.debug({ volume: volume.name, err }, 'cannot record a larger size for the volume yet: retrying');

@@ -4,7 +4,15 @@ import { LostDataError } from '../../dataplane/store/store.js';
 import { AppError, hasCode } from '../../errors.js';
 import type { VolumeRecord } from '../../state/records.js';
 import type { VolumeDeps } from '../deps.js';
-import { replicaOf, isRestoring, isStoredOn, activeReplica } from '../records/volume.js';
+import {
+  replicaOf,
+  isControlledBy,
+  isReachableFrom,
+  isRestoring,
+  isShared,
+  isStoredOn,
+  activeReplica,
+} from '../records/volume.js';
 
 /** What is wrong with a volume on this host. */
 export interface Problem {
@@ -23,7 +31,7 @@ type Deps = Pick<VolumeDeps, 'node' | 'records' | 'store' | 'protection' | 'targ
  */
 export async function checkRemovable(ctx: Ctx, deps: Deps, volume: VolumeRecord): Promise<void> {
   if (volume.status !== 'ready') return;
-  if (isStoredOn(volume, deps.node)) return deps.store.requirePool(activeReplica(volume).pool);
+  if (isReachableFrom(volume, deps.node)) return deps.store.requirePool(activeReplica(volume).pool);
   const reported = await deps.records.reportedProblem(ctx, volume);
   if (reported?.isLost === true)
     throw new AppError('unavailable', `host ${reported.node} reports: ${reported.problem}`);
@@ -34,7 +42,7 @@ export async function checkRemovable(ctx: Ctx, deps: Deps, volume: VolumeRecord)
  * file was deleted works until its target stops. Null: no problem.
  */
 export async function findDataProblem(ctx: Ctx, deps: Deps, volume: VolumeRecord): Promise<Problem | null> {
-  if (!isStoredOn(volume, deps.node)) return null;
+  if (!isControlledBy(volume, deps.node)) return null;
   const replica = replicaOf(volume);
   const openFile = await findOpenFile(ctx, deps, volume);
   const replaced = await findReplacedFile(deps, volume, openFile);
@@ -66,6 +74,7 @@ async function findOpenFile(
   { access, targets }: Deps,
   volume: VolumeRecord,
 ): Promise<string | undefined> {
+  if (isShared(volume)) return undefined;
   const { file } = await access.observe(ctx, volume.id);
   const { status } = await targets.observe(ctx, replicaOf(volume));
   return file ?? (typeof status?.admitted === 'string' && status.file === '' ? '' : undefined);
@@ -99,7 +108,8 @@ export async function explainMissingData(
   volume: VolumeRecord | null,
   failure: AppError,
 ): Promise<AppError> {
-  if (volume?.status !== 'ready' || isRestoring(volume) || !isStoredOn(volume, deps.node)) return failure;
+  if (volume?.status !== 'ready' || isRestoring(volume) || !isReachableFrom(volume, deps.node))
+    return failure;
   try {
     await deps.store.verify(replicaOf(volume));
     return failure;
@@ -115,7 +125,7 @@ export async function rethrowWithPoolProblem(
   reason: unknown,
 ): Promise<never> {
   const { name } = volume;
-  if (!hasCode(reason, 'internal') || !isStoredOn(volume, deps.node)) throw reason;
+  if (!hasCode(reason, 'internal') || !isReachableFrom(volume, deps.node)) throw reason;
   await deps.store.requireSpace(activeReplica(volume).pool).catch((problem: unknown) => {
     const { code, message } = AppError.from(problem);
     const text = `cannot create or mount the file system of volume ${name}: ${message} (${AppError.from(reason).message})`;

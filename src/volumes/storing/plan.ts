@@ -1,5 +1,6 @@
 /**
  * Decides the next steps of the host that stores a volume: for its replica, and for the target that serves it. A pure function.
+ * A replica in a shared pool has no target, and its controller runs the plan (`controllerOf` in records/volume.ts).
  *
  * INVARIANTS
  * - Data is created only for volumes that were never ready. If the data of a ready volume is missing, it is lost, and an empty disk
@@ -13,7 +14,7 @@
  */
 import type { CanRecreate } from '../../dataplane/targets/targets.js';
 import type { VolumeRecord } from '../../state/records.js';
-import { isRestoring } from '../records/volume.js';
+import { isRestoring, isShared } from '../records/volume.js';
 
 /** What the host that stores a volume observes of its replica and its target. */
 export interface ObservedStorage {
@@ -74,13 +75,14 @@ export function planStoring(
   isUnused: boolean,
 ): StoringStep[] {
   const { hasData, target } = observed;
+  const finish: StoringStep[] = isShared(volume) ? ['markReady'] : ['updateTarget', 'markReady'];
   if (mustLeaveTrash(volume, observed)) return ['restoreReplica'];
   switch (volume.status) {
     case 'creating':
-      return hasData ? ['updateTarget', 'markReady'] : ['createReplica', 'updateTarget', 'markReady'];
+      return hasData ? finish : ['createReplica', ...finish];
     case 'ready':
       if (target.lostEpoch !== undefined) return ['replaceAttachment'];
-      return isRestoring(volume) ? ['updateTarget', 'markReady'] : planTarget(observed, isUnused);
+      return isRestoring(volume) ? finish : planTarget(observed, isUnused);
     case 'removing':
       return planRemoval(volume, observed);
   }

@@ -16,8 +16,9 @@ import {
 import type { VolumeDeps } from '../deps.js';
 import {
   activeReplica,
+  isControlledBy,
   isRestoring,
-  isStoredOn,
+  isShared,
   replicaOf,
   optionsOf,
   withActiveReplica,
@@ -78,10 +79,11 @@ export class Storing {
     this.idle = new IdleTimes(deps.vsmIdleMs);
   }
 
-  /** Asks the store and the target. On a host that does not store the volume, there is nothing to ask. */
+  /** Asks the store and the target. On a host that does not run the storing plan, there is nothing to ask. */
   async look(ctx: Ctx, volume: VolumeRecord): Promise<StorageFacts> {
     const { node, records, store, targets } = this.#deps;
-    if (!isStoredOn(volume, node)) return { storedBytes: null, isInTrash: false, target: NO_TARGET };
+    if (!isControlledBy(volume, node)) return { storedBytes: null, isInTrash: false, target: NO_TARGET };
+    if (isShared(volume)) return this.#lookAtSharedPool(ctx, volume);
     // The record of the target can arrive later than that of the volume, because they have separate watches.
     if ((volume.status === 'creating' || isRestoring(volume)) && records.target(volume.id) === null)
       await records.fetch(ctx, volume.name);
@@ -89,6 +91,16 @@ export class Storing {
     const [storedBytes, target] = await Promise.all([store.sizeOf(replica), targets.observe(ctx, replica)]);
     const deleted = storedBytes === null ? await store.findInTrash(replica) : null;
     return { storedBytes, isInTrash: deleted?.hasData === true, target };
+  }
+
+  /** Reads the records again before data is created, moved or deleted: another host may have become the controller. */
+  async #lookAtSharedPool(ctx: Ctx, volume: VolumeRecord): Promise<StorageFacts> {
+    const { records, store } = this.#deps;
+    const replica = replicaOf(volume);
+    const storedBytes = await store.sizeOf(replica);
+    const isInTrash = storedBytes === null && (await store.findInTrash(replica))?.hasData === true;
+    if (volume.status !== 'ready' || isRestoring(volume) || isInTrash) await records.fetch(ctx, volume.name);
+    return { storedBytes, isInTrash, target: NO_TARGET };
   }
 
   /** Compares the facts with the requested state. Also notes whether the target is idle. */
@@ -140,7 +152,7 @@ export class Storing {
     const { engine, fileSystems, node, records, store, targets, trash } = this.#deps;
     const replica = replicaOf(volume);
     rejectIfTooManyVolumes(this.#deps, volume);
-    if (await engine.answers(ctx)) await targets.startKeeper(ctx);
+    if (!isShared(volume) && (await engine.answers(ctx))) await targets.startKeeper(ctx);
     if (records.isPoolUsed(node, replica.pool)) await store.requirePool(replica.pool);
     const format = (file: string) => fileSystems.makeBeforeFirstMount(ctx, file, optionsOf(volume));
     const formatted = await trash.withRoomFor(ctx, replica, () => store.create(ctx, replica, format));
@@ -154,7 +166,7 @@ export class Storing {
         ? now
         : { ...withActiveReplica(now, { state: 'ready' }), status: 'ready', failure: undefined },
     );
-    this.idle.note(volume.id, 'idle');
+    if (!isShared(volume)) this.idle.note(volume.id, 'idle');
   }
 
   async #restoreReplica(ctx: Ctx, volume: VolumeRecord): Promise<void> {
@@ -263,7 +275,7 @@ export function rejectIfTooManyVolumes(
   volume: VolumeRecord,
 ): void {
   const others = records.targetsOn(node).filter(({ volumeId }) => volumeId !== volume.id).length;
-  if (others < maxVolumes) return;
+  if (others < maxVolumes || isShared(volume)) return;
   throw new AppError(
     'no_space',
     `volume ${volume.name} cannot be ${isRestoring(volume) ? 'restored' : 'created'}: host ${records.nodeName(node)} stores ` +
@@ -306,6 +318,8 @@ function isTargetUpToDate(
   mayRest: boolean,
 ): boolean {
   const { targets } = deps;
+  // It needs no target.
+  if (isShared(wanted.volume)) return true;
   if (wanted.target === null || hasOutdatedAddress(deps, wanted.volume)) return false;
   const matches = targets.matches(targetSpec(wanted, wanted.attachment), target, mayRest);
   // The next container may use the data directly again, so a call does not wait for the target to start.

@@ -12,7 +12,7 @@ import { failPoint } from '../../lib/fail-points.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import type { DeletedVolume } from '../records/trash-records.js';
 import type { VolumeRecords } from '../records/volume-records.js';
-import { activeReplica, isStoredOn } from '../records/volume.js';
+import { activeReplica, isReachableFrom } from '../records/volume.js';
 
 /** What purges work with. */
 export interface PurgesDeps {
@@ -85,7 +85,7 @@ export class Purges {
 
   /** True if a record describes this data, and not a copy of it on another host or in another pool. */
   describes({ volume }: DeletedVolume, { pool }: ReplicaKey): boolean {
-    return isStoredOn(volume, this.#deps.node) && activeReplica(volume).pool === pool;
+    return isReachableFrom(volume, this.#deps.node) && activeReplica(volume).pool === pool;
   }
 
   /** Makes sure that nobody restores the data. Returns false if somebody was faster. @throws if etcd is unavailable */

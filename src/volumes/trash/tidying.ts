@@ -7,7 +7,7 @@ import type { ReplicaKey, TrashedReplica } from '../../dataplane/store/store.js'
 import { unlessAborted } from '../../lib/sleep.js';
 import { type Deletion, records as codecs } from '../../state/records.js';
 import type { DeletedVolume } from '../records/trash-records.js';
-import { replicaOf, storingNode, withActiveReplica } from '../records/volume.js';
+import { controllerOf, isShared, replicaOf, withActiveReplica, withController } from '../records/volume.js';
 import type { Expiry, Stay } from './expiry.js';
 import type { Purges, PurgesDeps } from './purges.js';
 
@@ -63,12 +63,15 @@ export class Tidying {
 
   #isOwn({ volume }: DeletedVolume): boolean {
     const { node } = this.#deps;
-    return (storingNode(volume) ?? node) === node;
+    return (controllerOf(volume) ?? node) === node;
   }
 
   #isDue(data: TrashedReplica): boolean {
     const { expiry, records } = this.#deps;
-    const isRequested = records.trash.get(data.volumeId)?.deletion.isPurging === true;
+    const known = records.trash.get(data.volumeId);
+    const isRequested = known?.deletion.isPurging === true;
+    // All hosts see the trash of a shared pool, but each has its own TRASH_KEEP. That of the controller counts.
+    if (known !== null && isShared(known.volume) && !this.#isOwn(known)) return isRequested;
     return expiry.leftMs(data) <= 0 || !data.hasData || isRequested;
   }
 
@@ -77,7 +80,7 @@ export class Tidying {
     const known = records.trash.get(data.volumeId);
     if (known === null) return data.label !== null;
     // A host that was installed again has a new ID, and its trash is recorded under the former one.
-    if (!this.#isOwn(known)) return !records.isOfCluster(storingNode(known.volume) ?? '');
+    if (!this.#isOwn(known)) return !records.isOfCluster(controllerOf(known.volume) ?? '');
     if (!purges.describes(known, data)) return false;
     const { deletedAt, expiresAt } = deletionOf(data, expiry);
     const movedMs = Math.abs(Date.parse(expiresAt) - Date.parse(known.deletion.expiresAt));
@@ -102,7 +105,9 @@ export class Tidying {
     const volume =
       codecs.volume.decodeOrNull({ key: data.location, value: data.label ?? '' }) ?? known?.volume;
     if (volume?.id !== data.volumeId || records.hasRecordOf(volume.id)) return;
-    const here = withActiveReplica(volume, { node, pool: data.pool });
+    const here = isShared(volume)
+      ? withController(volume, node)
+      : withActiveReplica(volume, { node, pool: data.pool });
     await records.trash.write(ctx, known, here, deletionOf(data, expiry));
   }
 
@@ -112,7 +117,7 @@ export class Tidying {
     const { volume, deletion } = known;
     const isObsolete = this.#isOwn(known)
       ? await this.#isGone(known)
-      : !records.isOfCluster(storingNode(volume) ?? '') && Date.parse(deletion.expiresAt) <= Date.now();
+      : !records.isOfCluster(controllerOf(volume) ?? '') && Date.parse(deletion.expiresAt) <= Date.now();
     if (isObsolete && (await records.trash.drop(ctx, volume.id, known)))
       purges.stillRecorded.delete(volume.id);
   }

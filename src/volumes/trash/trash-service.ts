@@ -18,8 +18,9 @@ import {
   parseVolumeName,
   storingNode,
   withActiveReplica,
+  withController,
 } from '../records/volume.js';
-import { newTargetRecord, PLACEMENT_LOCK, placeOn } from '../service/creation.js';
+import { PLACEMENT_LOCK, planTargetRecord } from '../service/creation.js';
 import { removalPending, removeVolume } from '../service/removal.js';
 import { rejectIfTooManyVolumes } from '../storing/storing.js';
 import { recordsChangedError, rejectIfDuplicateNode } from '../volume-errors.js';
@@ -151,7 +152,7 @@ export class TrashService {
 
   async #writeRecords(ctx: Ctx, deleted: DeletedVolume, name: string): Promise<VolumeRecord> {
     const { liveness, node, records, work } = this.#deps;
-    const volume = restoredRecord(deleted.volume, name);
+    const volume = withController(restoredRecord(deleted.volume, name), node);
     const host = storingNode(volume) ?? node;
     if (host === node) rejectIfTooManyVolumes(this.#deps, volume);
     else if (isUnavailable(liveness, host)) {
@@ -160,7 +161,7 @@ export class TrashService {
     }
     records.checkCluster();
     const isWritten = await work.locks.run(ctx, PLACEMENT_LOCK, async () => {
-      const target = newTargetRecord(volume, { node: host, ...(await placeOn(this.#deps, host)) });
+      const target = await planTargetRecord(this.#deps, volume);
       return records.trash.moveOut(ctx, deleted, volume, target);
     });
     if (!isWritten) await this.#explainRefusal(ctx, volume);

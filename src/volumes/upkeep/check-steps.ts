@@ -4,7 +4,7 @@ import { AppError } from '../../errors.js';
 import type { VolumeRecord } from '../../state/records.js';
 import { targetSpec, wantedOf } from '../converge/wanted.js';
 import { mustGrowMounted, mustReplicaGrow } from '../records/growth.js';
-import { isHeldByOperation, isRestoring, isStoredOn, replicaOf } from '../records/volume.js';
+import { isControlledBy, isHeldByOperation, isRestoring, replicaOf } from '../records/volume.js';
 import type { ServiceDeps } from '../service-deps.js';
 import { recordAdmission } from '../storing/admissions.js';
 import { findDataProblem } from '../storing/data-problems.js';
@@ -25,7 +25,7 @@ export async function reportProblem(ctx: Ctx, deps: ServiceDeps, volume: VolumeR
 /** Returns true if this host has a step of a growth left. */
 export function isGrowing(deps: ServiceDeps, volume: VolumeRecord): boolean {
   const { counts, node } = deps;
-  if (isStoredOn(volume, node) && mustReplicaGrow(volume)) return true;
+  if (isControlledBy(volume, node) && mustReplicaGrow(volume)) return true;
   return (counts.total(volume.id) > 0 || isHeldByOperation(volume, node)) && mustGrowMounted(volume);
 }
 

@@ -179,10 +179,10 @@ function rejectIfTargetUnavailable(deps: VolumeDeps, { id, name }: VolumeRecord)
 }
 
 /**
- * Attaches the device over iSCSI. If the node that stores the data is unavailable, or has reported a problem with the volume, the
+ * Attaches the device over iSCSI, or from a shared pool. If the node that stores the data is unavailable, or has reported a problem with the volume, the
  * error says so: the initiator's own message does not.
  */
-async function attachOverIscsi(ctx: Ctx, deps: VolumeDeps, wanted: WantedVolume): Promise<void> {
+async function attachOverNetwork(ctx: Ctx, deps: VolumeDeps, wanted: WantedVolume): Promise<void> {
   await attachUnlessMoved(ctx, deps, wanted).catch((reason: unknown) => {
     const failure = AppError.from(reason);
     if (failure instanceof SameNodeIdError) throw usedByCloneError(wanted.volume.name, deps.node);
@@ -285,9 +285,9 @@ async function attachWithoutEtcd(ctx: Ctx, deps: VolumeDeps, volume: VolumeRecor
   return true;
 }
 
-/** Attaches the block device of the volume, directly or over iSCSI. */
+/** Attaches the block device of the volume, directly or over the network. */
 export function attachDevice(ctx: Ctx, deps: VolumeDeps, wanted: WantedVolume): Promise<void> {
-  return wanted.access === 'direct' ? attachHere(ctx, deps, wanted) : attachOverIscsi(ctx, deps, wanted);
+  return wanted.access === 'direct' ? attachHere(ctx, deps, wanted) : attachOverNetwork(ctx, deps, wanted);
 }
 
 /** Retries while the target holds the lock: it may have started with its previous spec. */

@@ -9,7 +9,7 @@ import type { ConvergeSituation } from '../converge/situation.js';
 import { deviceSpec, requirePlanned } from '../converge/wanted.js';
 import type { VolumeDeps } from '../deps.js';
 import { withGrownFileSystem } from '../records/growth.js';
-import { activeReplica, isStoredOn } from '../records/volume.js';
+import { activeReplica, isReachableFrom } from '../records/volume.js';
 
 /** A mount needs no etcd, so it waits only this long for the record of a growth. */
 const RECORD_MS = 3000;
@@ -116,7 +116,7 @@ async function giveUpOfflineGrowth(
  * @throws if the pool is full or has failed
  */
 export async function requirePoolForRepair(deps: VolumeDeps, volume: VolumeRecord): Promise<void> {
-  if (isStoredOn(volume, deps.node)) await deps.store.requireSpace(activeReplica(volume).pool);
+  if (isReachableFrom(volume, deps.node)) await deps.store.requireSpace(activeReplica(volume).pool);
   await rejectFullPool(deps, volume);
 }
 
@@ -126,7 +126,7 @@ export async function requirePoolForRepair(deps: VolumeDeps, volume: VolumeRecor
  */
 async function rejectFullPool({ node, records, store }: VolumeDeps, volume: VolumeRecord): Promise<void> {
   const { node: host, pool } = activeReplica(volume);
-  const space = isStoredOn(volume, node)
+  const space = isReachableFrom(volume, node)
     ? await store.diskOf(pool)
     : records.nodeRecords().find(({ id }) => id === host)?.pools[pool];
   if (space && isNearlyFull(space))

@@ -4,6 +4,7 @@
  *
  * INVARIANTS
  * - Order to mount: attachment, device, file system, mount. To unmount: the reverse.
+ * - In a shared pool no target rejects the previous user, so a fence precedes each new device. Nothing has to remember a takeover.
  * - If another node took an attachment over, this host removes its device at once, even while containers have it mounted: that
  *   node writes now, so the data seen here is stale. The file system is unmounted afterwards, when it can no longer write. The
  *   same happens after the host that stores the data lost power, because the attachment is then replaced.
@@ -41,6 +42,8 @@ export interface ObservedUse {
 /** A step that using.ts carries out. */
 export type UsingStep =
   | 'acquireAttachment'
+  /** Cuts the devices of earlier attachments off from a shared pool. */
+  | 'fencePreviousUser'
   | 'attachDevice'
   /** Detaches the device even while containers use it: the attachment is no longer valid. */
   | 'fenceDevice'
@@ -67,10 +70,13 @@ export function planUsing(wanted: WantedVolume, observed: ObservedUse): UsingSte
   }
 }
 
-function planToMount({ volume, isUsedHere }: WantedVolume, { device, mount }: ObservedUse): UsingStep[] {
+function planToMount(
+  { volume, isUsedHere, access }: WantedVolume,
+  { device, mount }: ObservedUse,
+): UsingStep[] {
   if (mount && mustBeReplaced(mount, device)) return ['unmountFileSystem'];
   if (!isUsedHere) return ['acquireAttachment'];
-  if (!device.usable) return ['attachDevice'];
+  if (!device.usable) return access === 'shared' ? ['fencePreviousUser', 'attachDevice'] : ['attachDevice'];
   return mount ? [] : planMount(volume);
 }
 

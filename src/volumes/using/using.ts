@@ -10,11 +10,11 @@ import type { Executor, ConvergeOptions, ConvergeSituation } from '../converge/s
 import { type WantedVolume, requirePlanned, deviceSpec } from '../converge/wanted.js';
 import type { VolumeDeps } from '../deps.js';
 import { mustGrowMounted } from '../records/growth.js';
-import { activeReplica, replicaOf, optionsOf, isStoredOn } from '../records/volume.js';
+import { activeReplica, replicaOf, optionsOf, isShared, isStoredOn } from '../records/volume.js';
 import { rethrowWithPoolProblem } from '../storing/data-problems.js';
 import { acquireDirectAttachment, acquireAttachment, attachDevice } from './attach.js';
 import { DeadDevices } from './dead-devices.js';
-import { endCachedReads, detachByForce } from './fencing.js';
+import { endCachedReads, detachByForce, fencePreviousUser } from './fencing.js';
 import { growBeforeMount, growMounted, requirePoolForRepair } from './file-system-growth.js';
 import type { UsingStep, ObservedUse } from './plan.js';
 
@@ -55,6 +55,7 @@ export class Using {
       wanted.access === 'direct'
         ? acquireDirectAttachment(ctx, this.#deps, wanted, observed.target.released)
         : acquireAttachment(ctx, this.#deps, wanted.volume.name),
+    fencePreviousUser: (ctx, { wanted }) => fencePreviousUser(ctx, this.#deps, wanted),
     attachDevice: (ctx, { wanted }) => attachDevice(ctx, this.#deps, wanted),
     fenceDevice: (ctx, situation) => this.#fence(ctx, situation),
     formatIfBlank: (ctx, situation) => this.#formatIfBlank(ctx, situation),
@@ -175,7 +176,7 @@ export class Using {
     const { access, counts, fileSystems, paths, balloons } = this.#deps;
     const hasUsers = counts.total(volume.id) > (options.newMount === undefined ? 0 : 1);
     // A direct device lives as long as containers use it.
-    if (wanted.access === 'iscsi')
+    if (wanted.access !== 'direct')
       await this.deadDevices.noteMount(volume.id, requirePlanned(device, 'device'), hasUsers);
     const mounted = fileSystems.mount(ctx, {
       device: requirePlanned(device, 'device'),
@@ -200,7 +201,7 @@ export class Using {
     const { fileSystems, paths, balloons } = this.#deps;
     const hasFailed = wanted.mounted && observed.mount?.current === false;
     if (hasFailed && mountedOn !== null) await this.deadDevices.note(wanted.volume.id, mountedOn);
-    const hasNewDevice = wanted.access === 'iscsi' && device !== null && device !== mountedOn;
+    const hasNewDevice = wanted.access !== 'direct' && device !== null && device !== mountedOn;
     if (hasNewDevice) await endCachedReads(ctx, this.#deps, wanted.volume.id);
     await fileSystems.unmount(ctx, paths.mountpoint(wanted.volume.id));
     balloons.unmounted();
@@ -243,13 +244,14 @@ export class Using {
   }
 }
 
-/** Chooses between direct access and iSCSI. An existing device keeps its kind, because containers may have it mounted. */
+/** Chooses how this host reaches the data. An existing device keeps its kind, because containers may have it mounted. */
 export function chooseAccess(
   { node, accessMode }: VolumeDeps,
   volume: VolumeRecord,
   device: Device,
 ): AccessKind {
   if (device.state !== 'absent') return device.kind;
+  if (isShared(volume)) return 'shared';
   const isHere = isStoredOn(volume, node);
   return isHere && accessMode === 'auto' && volume.access !== 'iscsi' ? 'direct' : 'iscsi';
 }
@@ -259,10 +261,11 @@ function isRunning({ state }: Device): boolean {
 }
 
 function observedDevice(wanted: WantedVolume, device: Device): ObservedUse['device'] {
-  const { volume, target, attachment } = wanted;
+  const { volume, target, attachment, access } = wanted;
+  const hasRecords = attachment !== null && (target !== null || access === 'shared');
   return {
     present: device.state !== 'absent',
-    usable: target !== null && attachment !== null && device.isFor(deviceSpec(wanted)),
+    usable: hasRecords && device.isFor(deviceSpec(wanted)),
     draining: device.state === 'draining',
     superseded: device.epoch !== null && device.epoch < volume.epoch,
   };

@@ -47,6 +47,7 @@ class World {
     const { attachment } = this;
     return {
       isStoredHere: node === 'host',
+      isControlledHere: node === 'host',
       isUsedHere: attachment?.node === node,
       volume: { ...readyVolume, ...this.volume },
       target: { node: 'host' } as TargetRecord,
@@ -155,6 +156,7 @@ class World {
       volume.epoch += 1;
       this.attachment = { ...this.attachment, epoch: volume.epoch };
     },
+    fencePreviousUser: () => expect.unreachable('this world has no shared pool'),
     attachDevice: (node) => {
       const local = this.at[node];
       const epoch = this.#epochOf(node);

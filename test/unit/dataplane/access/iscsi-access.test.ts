@@ -18,8 +18,7 @@ const spec = (epoch: number, port = 13_260): DeviceSpec => ({
   kind: 'iscsi',
   volume: 'db',
   volumeId: 'v1',
-  iqn: 'iqn.2016-09.com.openebs:v1',
-  portal: `127.0.0.1:${String(port)}`,
+  target: { iqn: 'iqn.2016-09.com.openebs:v1', portal: `127.0.0.1:${String(port)}` },
   account: { initiatorIqn: 'iqn.node', chapUser: `v1-${String(epoch)}`, chapSecret: 'secret', epoch },
 });
 

@@ -10,7 +10,7 @@ const ours = { node: 'here' } as AttachmentRecord;
 const theirs = { node: 'there' } as AttachmentRecord;
 
 /** The test fills in where the volume is, from the records. */
-type Wanted = Omit<WantedVolume, 'isStoredHere' | 'isUsedHere'>;
+type Wanted = Omit<WantedVolume, 'isStoredHere' | 'isControlledHere' | 'isUsedHere'>;
 
 const settled: Wanted = {
   volume,
@@ -334,6 +334,7 @@ describe('a plan', () => {
     const records = { ...settled, ...wanted };
     const isStoredHere = records.target?.node === 'here';
     const isUsedHere = records.attachment?.node === 'here';
-    expect(planSteps({ ...records, isStoredHere, isUsedHere }, { ...idle, ...observed })).toEqual(steps);
+    const wantedHere = { ...records, isStoredHere, isControlledHere: isStoredHere, isUsedHere };
+    expect(planSteps(wantedHere, { ...idle, ...observed })).toEqual(steps);
   });
 });

@@ -1,0 +1,77 @@
+/** Adds a kind of pool that all hosts reach, such as Ceph, to the pools of this host. Each call goes to the adapter of its pool. */
+import type { Ctx } from '../context.js';
+import type { Access, DeviceSpec } from './access/access.js';
+import type { Store } from './store/store.js';
+
+/** The adapters of one kind of shared pool. Its replicas have no host and no target. */
+export interface SharedPools {
+  /** True if the pool with this name is of this kind. Answers from memory, and the same on all hosts. */
+  readonly has: (pool: string) => boolean;
+  readonly store: Store;
+  /** Its devices have the kind `shared`. `observe` and `list` must not wait for the pool, because all volumes pass them. */
+  readonly access: Required<Access>;
+}
+
+/** The adapters for all pools. */
+export interface PoolAdapters {
+  readonly store: Store;
+  readonly access: Access;
+  readonly isSharedPool: (pool: string) => boolean;
+}
+
+/** Returns adapters that serve the shared pools, and leave all other pools to `others`. */
+export function addSharedPools(others: PoolAdapters, shared: SharedPools): PoolAdapters {
+  return {
+    store: combineStores(others.store, shared),
+    access: combineAccess(others.access, shared),
+    isSharedPool: (pool) => shared.has(pool) || others.isSharedPool(pool),
+  };
+}
+
+function combineStores(others: Store, { has, store }: SharedPools): Store {
+  const of = (pool: string) => (has(pool) ? store : others);
+  return {
+    create: (ctx, replica, format) => of(replica.pool).create(ctx, replica, format),
+    grow: (ctx, replica, sizeBytes) => of(replica.pool).grow(ctx, replica, sizeBytes),
+    sizeOf: (replica) => of(replica.pool).sizeOf(replica),
+    verify: (replica) => of(replica.pool).verify(replica),
+    maintain: (ctx, replica) => of(replica.pool).maintain(ctx, replica),
+    usage: (replica) => of(replica.pool).usage(replica),
+    readHead: (replica) => of(replica.pool).readHead(replica),
+    delete: (replica) => of(replica.pool).delete(replica),
+    trash: (replica, label) => of(replica.pool).trash(replica, label),
+    restore: (replica) => of(replica.pool).restore(replica),
+    purge: (replica) => of(replica.pool).purge(replica),
+    awaitRelease: (ctx, pool, release) => of(pool).awaitRelease(ctx, pool, release),
+    findInTrash: (replica) => of(replica.pool).findInTrash(replica),
+    async listTrash() {
+      const lists = await Promise.all([others.listTrash(), store.listTrash()]);
+      return lists.flat().sort((one, other) => one.deletedAtMs - other.deletedAtMs);
+    },
+    list: async () => (await Promise.all([others.list(), store.list()])).flat(),
+    diskOf: (pool) => of(pool).diskOf(pool),
+    requirePool: (pool) => of(pool).requirePool(pool),
+    requireDisk: (pool) => of(pool).requireDisk(pool),
+    requireSpace: (pool) => of(pool).requireSpace(pool),
+  };
+}
+
+function combineAccess(others: Access, { has, access }: SharedPools): Access {
+  const of = ({ pool }: DeviceSpec) => (has(pool) ? access : others);
+  // An existing device stays with the adapter that has made it, even if the volume has moved to another pool since.
+  const ofDevice = async (ctx: Ctx, volumeId: string) =>
+    (await access.observe(ctx, volumeId)).state === 'absent' ? others : access;
+  return {
+    attach: (ctx, spec) => of(spec).attach(ctx, spec),
+    fence: async (ctx, spec) => of(spec).fence?.(ctx, spec),
+    grow: (ctx, spec) => of(spec).grow(ctx, spec),
+    async observe(ctx, volumeId) {
+      const device = await access.observe(ctx, volumeId);
+      return device.state === 'absent' ? others.observe(ctx, volumeId) : device;
+    },
+    detach: async (ctx, volumeId, options) => (await ofDevice(ctx, volumeId)).detach(ctx, volumeId, options),
+    list: async (isQuick) => [...new Set([...(await others.list(isQuick)), ...(await access.list(isQuick))])],
+    isInitiatorRemoved: async (ctx, volumeId) =>
+      (await ofDevice(ctx, volumeId)).isInitiatorRemoved(ctx, volumeId),
+  };
+}

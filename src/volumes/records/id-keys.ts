@@ -1,0 +1,24 @@
+/**
+ * Each volume outside of the trash has one key that contains its ID, so that a transaction can check that an ID is not in use: the key
+ * of its target, or a marker if its pool is shared.
+ */
+import { keys } from '../../state/keys.js';
+import type { RecordedChange } from '../../state/record-cache.js';
+import { records, type TargetRecord, type VolumeRecord } from '../../state/records.js';
+import { isShared } from './volume.js';
+
+/** Returns the keys that are all absent if no volume has this ID. */
+export function idKeys(volumeId: string): string[] {
+  return [keys.target(volumeId), keys.sharedVolume(volumeId)];
+}
+
+/** Writes the record of the volume's target, or the marker if it has none. */
+export function putIdKey({ id, name }: VolumeRecord, target: TargetRecord | null): RecordedChange {
+  if (target !== null) return { put: keys.target(id), value: records.target.encode(target) };
+  return { put: keys.sharedVolume(id), value: records.sharedVolume.encode({ schema: 1, volume: name }) };
+}
+
+/** Deletes what `putIdKey` has written. */
+export function deleteIdKey(volume: VolumeRecord): RecordedChange {
+  return { delete: isShared(volume) ? keys.sharedVolume(volume.id) : keys.target(volume.id) };
+}

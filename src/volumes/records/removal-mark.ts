@@ -1,0 +1,30 @@
+/** Decides what the record of a volume says about its removal. Pure functions. */
+import type { VolumeRecord } from '../../state/records.js';
+import { isControlledBy, isShared, withController } from './volume.js';
+
+/** How a volume is to be removed. */
+export interface Removal {
+  /** Do nothing if the volume is ready. */
+  readonly unlessReady?: boolean;
+  /** Do nothing if a node has attached the volume after this revision. */
+  readonly unlessUsedSince?: number;
+  /** Delete the data, as it always happens to a volume that was never ready. */
+  readonly skipsTrash?: boolean;
+  /** The node that asks. In a shared pool it does the work. */
+  readonly node?: string;
+}
+
+/** True if the record has to change. A removal that has begun can only change from keeping the data to deleting it, or its controller. */
+export function needsMark(volume: VolumeRecord, { unlessReady, skipsTrash, node }: Removal): boolean {
+  const { status, goesToTrash } = volume;
+  if (status !== 'removing') return status === 'creating' || unlessReady !== true;
+  if (skipsTrash === true && goesToTrash === true) return true;
+  return node !== undefined && isShared(volume) && !isControlledBy(volume, node);
+}
+
+/** Returns the record with the status `removing`. */
+export function withMark(volume: VolumeRecord, { skipsTrash, node }: Removal): VolumeRecord {
+  const goesToTrash = skipsTrash !== true && (volume.status === 'ready' || volume.goesToTrash === true);
+  const removing: VolumeRecord = { ...volume, status: 'removing', goesToTrash };
+  return node === undefined ? removing : withController(removing, node);
+}

@@ -1,0 +1,188 @@
+/** A volume in a pool without a host, through the real services of three hosts. */
+import { beforeEach, expect, it } from 'vitest';
+import { beginResize } from '../../../src/operations/resize.js';
+import { keys } from '../../../src/state/keys.js';
+import { Autogrow } from '../../../src/volumes/space/autogrow.js';
+import type { Use } from '../../../src/volumes/space/volume-use.js';
+import { FakeSharedPool, SHARED_POOL } from '../../fakes/shared-pool.js';
+import { type Node, VolumeCluster } from '../../fakes/volume-cluster.js';
+import { ctx } from '../../fakes/volume-host.js';
+
+const GIB = 2 ** 30;
+const PATIENTLY = { timeout: 20_000, interval: 10 };
+
+const fullVolume: Use = {
+  volume: 'db',
+  pool: SHARED_POOL,
+  sizeBytes: GIB,
+  free: 0,
+  balloon: 0,
+  used: GIB,
+  files: null,
+  stalledMs: 0,
+  isPoolFull: false,
+  isStoredHere: false,
+  isBusy: false,
+};
+
+let pool: FakeSharedPool;
+let cluster: VolumeCluster;
+
+beforeEach(async () => {
+  pool = new FakeSharedPool();
+  cluster = await VolumeCluster.start((host, node) => {
+    host.changed = { ...pool.connect(host.plane, node), trashKeepMs: node === 'three' ? 0 : 86_400_000 };
+  });
+  const options = { pool: SHARED_POOL, fs: 'xfs', autogrow: '10G' };
+  await cluster.on('one', ({ service }) => service.create(ctx, 'db', options));
+});
+
+function mount(node: Node): Promise<string> {
+  cluster.hosts[node].users = () => ['app'];
+  return cluster.on(node, ({ service }) => service.mount(ctx, 'db', 'app'));
+}
+
+function unmount(node: Node): Promise<void> {
+  cluster.hosts[node].users = () => [];
+  return cluster.on(node, ({ service }) => service.unmount(ctx, 'db', 'app'));
+}
+
+const remove = (node: Node) => cluster.on(node, ({ service }) => service.remove(ctx, 'db'));
+const check = (node: Node) => cluster.on(node, ({ upkeep }) => upkeep.reconcile(ctx));
+const writers = () => pool.writers.map(({ host }) => host);
+/** The sizes of the data and of its file system, in GiB. */
+const sizes = () =>
+  [...pool.world.backing.values(), ...pool.world.fileSystemBytes.values()].map((bytes) => bytes / GIB);
+
+async function restore(node: Node): Promise<void> {
+  await expect.poll(() => cluster.plugin(node).trashService.list(), PATIENTLY).toHaveLength(1);
+  await cluster.on(node, ({ trashService }) => trashService.restore(ctx, 'db'));
+}
+
+it('is created, used in turn, taken over, grown and removed, also without the host that has created it', async () => {
+  expect((await cluster.read())?.replicas).toMatchObject([{ node: null, state: 'ready' }]);
+  cluster.lose('one');
+  await mount('three');
+  await unmount('three');
+  await mount('two');
+  cluster.lose('two');
+  await mount('three');
+  expect(writers()).toEqual(['three']);
+
+  await cluster.startPlugin('two');
+  await check('two');
+  expect(cluster.hosts.two.plane.world.devices.size).toBe(0);
+  const { id } = await cluster.on('two', (plugin) =>
+    beginResize(ctx, { ...plugin.deps, ...plugin }, 'db', '2G'),
+  );
+  await expect
+    .poll(() => cluster.plugin('two').operations.get(ctx, id), PATIENTLY)
+    .toMatchObject({ state: 'succeeded' });
+  expect(sizes()).toEqual([2, 2]);
+
+  await unmount('three');
+  await remove('three');
+  await check('two');
+  expect(pool.effects).toEqual([
+    'one: createReplica',
+    ...['three: fence', 'three: attach', 'three: detach'],
+    ...['two: fence', 'two: attach'],
+    ...['three: fence', 'three: attach', 'two: detach'],
+    ...['two: growReplica', 'three: growDevice'],
+    ...['three: detach', 'three: deleteReplica'],
+  ]);
+  expect(await cluster.keys()).toEqual([keys.operation(id)]);
+  const onHosts = Object.values(cluster.hosts).flatMap(({ plane }) => plane.effects);
+  expect(onHosts.filter((effect) => !/^(mkfs|mount|unmount|growMounted) /.test(effect))).toEqual([]);
+});
+
+it('gets no second writer if the fence of a takeover fails, and the next mount finds the volume free', async () => {
+  await mount('two');
+  cluster.lose('two');
+  pool.canFence = false;
+  await expect(mount('three')).rejects.toThrow('the pool cannot fence');
+  expect(writers()).toEqual(['two']);
+  expect(await cluster.keys()).not.toContain(keys.attachment((await cluster.read())!.id));
+  pool.canFence = true;
+  await mount('one');
+  expect(writers()).toEqual(['one']);
+});
+
+it('is not attached by a former user that starts with an outdated cache', async () => {
+  await mount('two');
+  cluster.lose('two');
+  await mount('three');
+  const { devices, mounts } = cluster.hosts.two.plane.world;
+  for (const lostAtBoot of [devices, mounts]) lostAtBoot.clear();
+  cluster.hosts.two.stateAway = true;
+  await cluster.startPlugin('two');
+  await expect(mount('two')).rejects.toThrow('etcd is unavailable');
+  expect(writers()).toEqual(['three']);
+});
+
+it('is grown by its user for autogrow', async () => {
+  cluster.lose('one');
+  await mount('two');
+  await cluster.on('two', ({ deps }) => {
+    const use = { of: () => fullVolume };
+    return new Autogrow({ node: 'two', records: deps.records, use }).check(ctx);
+  });
+  await check('two');
+  expect(sizes()).toEqual([1.5, 1.5]);
+});
+
+it('stays in the trash for the TRASH_KEEP of the host that has removed it, and any host restores or purges it', async () => {
+  const { id } = (await cluster.read())!;
+  await remove('two');
+  cluster.lose('two');
+  await expect.poll(() => cluster.plugin('three').trashService.list(), PATIENTLY).toHaveLength(1);
+  await cluster.on('three', ({ trash }) => trash.tidy(ctx));
+  await restore('one');
+  await mount('three');
+  await unmount('three');
+  await remove('one');
+  await expect.poll(() => cluster.plugin('three').trashService.list(), PATIENTLY).toHaveLength(1);
+  await cluster.on('three', ({ trashService }) => trashService.remove(ctx, id, { now: true }));
+  expect([pool.world.backing.size, pool.world.trash.size, await cluster.keys()]).toEqual([0, 0, []]);
+});
+
+it('shows its ID as in use without a target, so that no purge overtakes its restore', async () => {
+  const { id } = (await cluster.read())!;
+  const { records } = cluster.plugin('three').deps;
+  const isUnused = async () => [await records.isGone(ctx, id), await records.trash.drop(ctx, id, null)];
+  expect(await isUnused()).toEqual([false, false]);
+  await remove('one');
+  await restore('two');
+  expect(await isUnused()).toEqual([false, false]);
+  await remove('three');
+  expect(await isUnused()).toEqual([true, true]);
+});
+
+it('is removed by another host if the first one dies, which then leaves the restored volume alone', async () => {
+  // From this point on, the move to the trash needs no write to the records that could fail.
+  const known = cluster.plugin('one').deps.records;
+  cluster.hosts.one.atPoint = (point) =>
+    point === 'after record cache' && known.volume('db')?.replicas[0].state === 'deleting';
+  void remove('one');
+  await cluster.plugin('one').died;
+  cluster.hosts.one.atPoint = null;
+  await remove('two');
+  await restore('two');
+  cluster.hosts.one.stateAway = true;
+  await cluster.startPlugin('one');
+  expect(cluster.plugin('one').deps.records.volume('db')?.status).toBe('removing');
+  await cluster.on('one', ({ work }) => work.tryConverge('db', 20_000));
+  expect(pool.effects).toEqual(['one: createReplica', 'two: trashReplica', 'two: restoreReplica']);
+});
+
+it('is not taken out of the trash by a former controller that has not heard of the removal yet', async () => {
+  // Its cache gets no more changes, but calls from outside of its process still work.
+  cluster.lose('one');
+  cluster.hosts.two.atPoint = (point) => point === 'after trashReplica';
+  void remove('two');
+  await cluster.plugin('two').died;
+  const { deps, work } = cluster.plugin('one');
+  expect(deps.records.volume('db')?.status).toBe('ready');
+  await work.converge(ctx, 'db');
+  expect(pool.effects).toEqual(['one: createReplica', 'two: trashReplica']);
+});
