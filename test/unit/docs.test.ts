@@ -20,6 +20,7 @@ import { skydns } from '../../src/registrator/policies/built-in/skydns.js';
 import { traefik } from '../../src/registrator/policies/built-in/traefik.js';
 import { settings as registratorSettings } from '../../src/standalone/setting-table.js';
 import { optionTable } from '../../src/volume-options/options.js';
+import { stub } from '../support/stub.js';
 
 const pages = ['README.md', 'CHANGELOG.md', ...globSync('docs/*.md').toSorted()];
 /** Pages for developers. */
@@ -80,11 +81,10 @@ function policyTable<Config>({ config }: PolicyDefinition<Config>): string {
 
 async function metricsTable(): Promise<string> {
   // Names and help texts do not depend on the values.
-  const none = {
+  const none = stub<MetricsSource>({
     healthy: true,
     stream: { connected: true, connects: 1, events: 0, duplicates: 0, malformed: 0 },
-    // The cast: the names of the metrics need no other fields.
-  } as unknown as MetricsSource;
+  });
   const text = await createMetrics(() => none).text();
   const rows = Array.from(
     text.matchAll(/^# HELP (\S+) (.*)\n# TYPE \S+ (\S+)$/gm),

@@ -3,6 +3,7 @@ import { findLostAddress } from '../../../src/background/lost-address.js';
 import type { OwnCluster } from '../../../src/cluster/own-cluster.js';
 import { keys } from '../../../src/state/keys.js';
 import { records } from '../../../src/state/records.js';
+import { stub } from '../../support/stub.js';
 
 const interfacesWith = (...addresses: string[]) => ({
   eth0: addresses.map((address) => ({
@@ -41,8 +42,11 @@ function find(
 ): string | null {
   const parts = {
     config: { targetAddress: target },
-    // The cast: the search calls nothing else. Any other call would throw.
-    shared: { cluster: { membership: () => ({ advertise }) } as unknown as OwnCluster },
+    shared: {
+      cluster: stub<OwnCluster>({
+        membership: () => ({ schema: 1, advertise, endpoints: [], incarnation: 0 }),
+      }),
+    },
     cache,
     identity: { node: 'node-a' },
     duplicate: { host: copyOf },

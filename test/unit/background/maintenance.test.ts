@@ -24,6 +24,7 @@ import type { Upkeep } from '../../../src/volumes/upkeep/upkeep.js';
 import { eventually } from '../../support/eventually.js';
 import { EtcdError } from '../../../src/state/etcd-error.js';
 import { PACE } from '../../../src/background/pace.js';
+import { stub } from '../../support/stub.js';
 
 const OFTEN = { fastMs: 5, slowMs: 20 };
 
@@ -80,7 +81,7 @@ function start(duplicate: DuplicateNode = { host: null, isChecked: true }): Main
   const deps: MaintenanceDeps = {
     linkRecord: null,
     config: parseConfig({}),
-    engine: {
+    engine: stub<Engine>({
       info: refuse,
       answers: () => Promise.resolve(true),
       ownContainers: () => done('ownContainers').then(() => new Map()),
@@ -88,8 +89,7 @@ function start(duplicate: DuplicateNode = { host: null, isChecked: true }): Main
       ensureImage: () => done('image'),
       imageState: () => 'ready',
       removeOlderImages: () => done('old images'),
-      // The cast: any other call would throw.
-    } as unknown as Engine,
+    }),
     image: 'image',
     identity: { node: 'node-a', cluster: 'cluster-a' },
     shared: {
@@ -104,11 +104,11 @@ function start(duplicate: DuplicateNode = { host: null, isChecked: true }): Main
     isAlone: true,
     clustering: { close: () => Promise.resolve() },
     syslog: { problems: () => ({}), closed: Promise.resolve() },
-    // The cast: any other call would throw.
+    // The cast: the fake has only the members that maintenance reads, and simpler types for them.
     cache: cache as unknown as RecordCache,
     // The cast: maintenance only closes it.
     liveness: { close: () => undefined, onHeartbeat: () => undefined } as never,
-    upkeep: {
+    upkeep: stub<Upkeep>({
       reconcile: () => done('reconcile'),
       follow: () => calls.push('follow'),
       unmountStoppingDevices: () => done('yield'),
@@ -117,8 +117,7 @@ function start(duplicate: DuplicateNode = { host: null, isChecked: true }): Main
       maintainKeeper: () => Promise.resolve(),
       changes: new Changes(),
       hasMounts: () => false,
-      // The cast: any other call would throw.
-    } as unknown as Upkeep,
+    }),
     paths: createHostPaths(root, '/mnt'),
     repairs: { all: () => [] },
     autogrow: { check: () => Promise.resolve([]) },

@@ -1,5 +1,6 @@
 import { afterAll, afterEach, beforeAll, beforeEach, expect, it, vi } from 'vitest';
 import type { Ctx } from '../../../src/context.js';
+import type { RoleStatus } from '../../../src/dataplane/roles/role-client.js';
 import type { RoleObservation } from '../../../src/dataplane/roles/role-directory.js';
 import type { EngineObjects, Inspected } from '../../../src/docker/objects.js';
 import { createLog } from '../../../src/log.js';
@@ -81,16 +82,15 @@ function target(name: string, make = ownContainer): Inspected {
   return { ...container(`openebs-${name}`, Labels), Mounts };
 }
 
-function role(state: string | null, initiators: readonly string[] = []): RoleObservation {
+function role(state: RoleStatus['state'] | null, initiators: readonly string[] = []): RoleObservation {
   const settings = { volume: 'v1', iqn: 'iqn.v1', address: '192.0.2.7', port: '13260', size: '1024' };
-  const status = { role: 'target', state: state ?? '', error: '', specHash: 'g', image: 'i', initiators };
+  const status = { role: 'target', error: '', specHash: 'g', image: 'i' };
   return {
     present: true,
     specHash: 'g',
     settings: new Map(Object.entries(settings)),
-    status: state === null ? null : status,
-    // The cast: the status only has the fields that are registered.
-  } as unknown as RoleObservation;
+    status: state === null ? null : { ...status, state, initiators: [...initiators] },
+  };
 }
 
 const inspect = (id: string) => vsms.objects.inspect(ctx, 'container', id);

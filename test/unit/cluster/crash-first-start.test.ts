@@ -11,6 +11,7 @@ import type { RoleContainer, RoleContainers } from '../../../src/dataplane/roles
 import { removeUnfinished } from '../../../src/lib/files.js';
 import { hookFailPoints } from '../../../src/lib/fail-points.js';
 import { createLog } from '../../../src/log.js';
+import { stub } from '../../support/stub.js';
 
 const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
 
@@ -37,14 +38,13 @@ function createStart(root: string) {
   const paths = createHostPaths(root, '/mnt');
   const specs: RoleContainer[] = [];
   const status = { role: 'etcd', state: 'ready' as const, error: '', specHash: 'g', image: 'i' };
-  const roles = {
+  const roles = stub<RoleContainers>({
     observe: () => Promise.resolve({ present: true, specHash: 'g', settings: new Map(), status }),
     ensure: (_ctx: Ctx, wanted: RoleContainer) => {
       specs.push(wanted);
       return Promise.resolve(status);
     },
-    // The cast: the first start calls nothing else. Any other call would throw.
-  } as unknown as RoleContainers;
+  });
   const targetPorts = { first: 13_260, last: 13_300 };
   const options = { roles, paths, image: 'i', cluster: 'c', port: 23_790, targetPorts, advertise: null };
   const directories = [paths.state, paths.certificates].map((directory) => paths.view(directory));

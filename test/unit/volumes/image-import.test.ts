@@ -4,6 +4,7 @@ import { AppError } from '../../../src/errors.js';
 import { createLog } from '../../../src/log.js';
 import { StartingService } from '../../../src/volumes/service/starting-service.js';
 import type { VolumeService } from '../../../src/volumes/service/volume-service.js';
+import { stub } from '../../support/stub.js';
 
 const ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
 
@@ -11,8 +12,7 @@ it('a mount that runs out of time names the import', async () => {
   let isImporting = true;
   const service = new StartingService();
   const mount = () => Promise.reject(new AppError('deadline_exceeded', 'the target does not answer'));
-  // The cast: only this method is called; any other call would throw.
-  service.ready({ mount } as unknown as VolumeService);
+  service.ready(stub<VolumeService>({ mount }));
   service.waitsForImage(() => isImporting);
   await expect(service.mount(ctx, 'db', 'a')).rejects.toThrow(
     /^volume db is unavailable: Docker is still importing/,

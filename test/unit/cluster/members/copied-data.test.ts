@@ -4,7 +4,8 @@ import type { Ctx } from '../../../../src/context.js';
 import { createHostPaths } from '../../../../src/dataplane/host-paths.js';
 import { AppError } from '../../../../src/errors.js';
 import { createLog } from '../../../../src/log.js';
-import type { Members } from '../../../../src/state/members.js';
+import type { Members, Member, MemberStatus } from '../../../../src/state/members.js';
+import { stub } from '../../../support/stub.js';
 
 const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
 const urlOf = (host: number) => `https://10.0.0.${String(host)}:23790`;
@@ -20,17 +21,18 @@ interface World {
 /** Checks the host at 10.0.0.3, which has data of member 1. */
 function check({ answers, listed }: World): Promise<void> {
   const away = () => Promise.reject(new AppError('unavailable', 'away'));
-  const members = {
+  const members = stub<Members>({
     list: () =>
       listed === null
         ? away()
-        : Promise.resolve({ clusterId: '77', members: [{ id: '1', clientUrls: [listed] }] }),
+        : Promise.resolve({ clusterId: '77', members: [stub<Member>({ id: '1', clientUrls: [listed] })] }),
     status: (_ctx: Ctx, url: string) => {
       const id = answers[url];
-      return id === undefined ? away() : Promise.resolve({ id, leader: id === '5' ? null : '2' });
+      return id === undefined
+        ? away()
+        : Promise.resolve(stub<MemberStatus>({ id, leader: id === '5' ? null : '2' }));
     },
-    // The cast: the check calls nothing else.
-  } as unknown as Members;
+  });
   const paths = createHostPaths('/', '/mnt');
   return rejectCopiedData(ctx, { members, paths }, { member: '1', own: three, known: [one, two] });
 }

@@ -30,10 +30,11 @@ import { createHostPaths, type HostPaths } from '../../../../src/dataplane/host-
 import { hookFailPoints } from '../../../../src/lib/fail-points.js';
 import { createLog } from '../../../../src/log.js';
 import { keys } from '../../../../src/state/keys.js';
-import type { Member, MemberList, Members } from '../../../../src/state/members.js';
+import type { Member, MemberList, Members, MemberStatus } from '../../../../src/state/members.js';
 import { createMemoryState } from '../../../fakes/memory-state.js';
 import { records } from '../../../../src/state/records.js';
 import type { State } from '../../../../src/state/state.js';
+import { stub } from '../../../support/stub.js';
 
 const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
 const mine = 'https://10.0.0.2:23791';
@@ -85,14 +86,14 @@ function host(): LocalMember {
     port: 23_790,
     paths,
     state,
-    members: {
+    members: stub<Members>({
       setPeerUrl: (_ctx: Ctx, id: string, url: string) => {
         moved.push(`${id} ${url}`);
         return Promise.resolve();
       },
-      status: (_ctx: Ctx, url: string) => Promise.resolve({ id: url === 'x' ? '1' : '2', clusterId: '77' }),
-      // The cast: a local member calls nothing else. Any other call would throw.
-    } as unknown as Members,
+      status: (_ctx: Ctx, url: string) =>
+        Promise.resolve(stub<MemberStatus>({ id: url === 'x' ? '1' : '2', clusterId: '77' })),
+    }),
     sharesEngine: false,
     hostname: () => Promise.resolve('two'),
     member: {

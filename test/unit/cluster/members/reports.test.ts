@@ -7,6 +7,7 @@ import { createLog } from '../../../../src/log.js';
 import type { Member } from '../../../../src/state/members.js';
 import { viewStatus } from '../../../fakes/member-view.js';
 import { createMemoryState } from '../../../fakes/memory-state.js';
+import { stub } from '../../../support/stub.js';
 
 const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
 const PACE_MS = 2000;
@@ -23,14 +24,13 @@ const added = { ...learner, name: '', clientUrls: [] } as const;
 async function report(checks: readonly { as?: Partial<Member>; healthy: boolean }[]): Promise<unknown[]> {
   let now = 1000;
   let isHealthy = false;
-  const members = {
+  const members = stub<ObservationDeps['members']>({
     alarms: () => Promise.resolve([]),
     status: (_ctx: Ctx, url: string) => {
       if (url === 'c2' && !isHealthy) return Promise.reject(new Error('connection refused'));
       return Promise.resolve(viewStatus(url.slice(1)));
     },
-    // The cast: the observation calls nothing else. Any other call would throw.
-  } as unknown as ObservationDeps['members'];
+  });
   const state = createMemoryState();
   const observation = new Observation({ state, members, unavailableMs: () => 0, now: () => now });
   const answers: unknown[] = [];

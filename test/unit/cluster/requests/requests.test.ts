@@ -18,6 +18,7 @@ import { records } from '../../../../src/state/records.js';
 import type { State } from '../../../../src/state/state.js';
 import { StartingService } from '../../../../src/volumes/service/starting-service.js';
 import type { VolumeService } from '../../../../src/volumes/service/volume-service.js';
+import { stub } from '../../../support/stub.js';
 
 const ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
 const id = '1'.repeat(8);
@@ -44,8 +45,7 @@ afterEach(async () => {
 });
 
 function volumesOf(record: (name: string) => Promise<void>): VolumeService {
-  // The cast: only this method is called; any other call would throw.
-  return { create: (_ctx: Ctx, name: string) => record(name) } as unknown as VolumeService;
+  return stub<VolumeService>({ create: (_ctx: Ctx, name: string) => record(name) });
 }
 
 async function put(key: string, value: string): Promise<void> {

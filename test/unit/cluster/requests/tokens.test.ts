@@ -10,6 +10,7 @@ import type { OwnCluster } from '../../../../src/cluster/own-cluster.js';
 import { createLog } from '../../../../src/log.js';
 import { keys } from '../../../../src/state/keys.js';
 import { createMemoryState } from '../../../fakes/memory-state.js';
+import { stub } from '../../../support/stub.js';
 
 it('a join token can be created even if the record of another host is damaged', async () => {
   const directory = mkdtempSync(join(tmpdir(), 'tokens-'));
@@ -17,14 +18,13 @@ it('a join token can be created even if the record of another host is damaged', 
   const state = createMemoryState();
   await state.transact(ctx, { if: [], then: [{ put: keys.peer('b'), value: '{' }] });
   const certificates = await ensureCertificates(directory, { addresses: [] });
-  const own = {
+  const own = stub<OwnCluster>({
     state,
     tokens: new Tokens(state),
     port: 23_790,
     certificates: () => certificates,
     membership: () => ({ schema: 1, advertise: '10.0.0.1', endpoints: [], incarnation: 0 }),
-    // The cast: createToken uses nothing else; any other call would throw.
-  } as unknown as OwnCluster;
+  });
   const { token } = await createToken(ctx, own, {});
   expect(parseToken(token).addresses).toEqual(['10.0.0.1:23792']);
   rmSync(directory, { recursive: true });

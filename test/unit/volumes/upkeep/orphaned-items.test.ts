@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import type { Ctx } from '../../../../src/context.js';
 import { createHostPaths } from '../../../../src/dataplane/host-paths.js';
+import type { RoleStatus } from '../../../../src/dataplane/roles/role-client.js';
 import { createFileStore } from '../../../../src/dataplane/store/file/file-store.js';
 import type { TargetObservation } from '../../../../src/dataplane/targets/targets.js';
 import { VOLUME_ID } from '../../../../src/dataplane/volume-id.js';
@@ -12,6 +13,7 @@ import type { TargetRecord } from '../../../../src/state/records.js';
 import { findOrphanedItems } from '../../../../src/volumes/upkeep/orphaned-items.js';
 import { newVolumeId } from '../../../../src/volumes/records/volume.js';
 import { storeMounter } from '../../../fakes/mounter.js';
+import { stub } from '../../../support/stub.js';
 
 let root: string;
 
@@ -35,11 +37,12 @@ const look = (containers: string[], isAlive = false, { here = [], elsewhere = []
     access: { list: () => Promise.resolve([...here]) },
     store: createFileStore({ paths: createHostPaths(root, '/mnt'), mounter: storeMounter }),
     targets: {
-      // The cast: only the initiators are read.
       observe: (_ctx, { volumeId: id }) =>
-        Promise.resolve({
-          status: { initiators: elsewhere.includes(id) ? ['iqn.other'] : [] },
-        } as unknown as TargetObservation),
+        Promise.resolve(
+          stub<TargetObservation>({
+            status: stub<RoleStatus>({ initiators: elsewhere.includes(id) ? ['iqn.other'] : [] }),
+          }),
+        ),
     },
     engine: {
       ownContainers: () =>
@@ -55,7 +58,6 @@ const look = (containers: string[], isAlive = false, { here = [], elsewhere = []
       trash: { get: () => null },
       nodeName: (id) => id,
       volume: () => null,
-      // The cast: only these fields are read.
       readableTarget: (id) =>
         id === 'vknown1111' ? ({ volume: 'db', node: 'FORMER' } as TargetRecord) : null,
     },
