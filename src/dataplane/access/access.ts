@@ -95,7 +95,10 @@ export interface Access {
   detach(ctx: Ctx, volumeId: string, options?: DetachOptions): Promise<void>;
   /** Returns the IDs of the volumes that have a device on this host, in any state. A quick list may include devices that have just gone. */
   list(isQuick?: boolean): Promise<string[]>;
-  /** True if somebody has removed the initiator's container, so a silent device never comes back. @throws `unavailable` */
+  /**
+   * True if somebody has removed the initiator's container, so a silent device never comes back.
+   * @throws `unavailable`
+   */
   isInitiatorRemoved(ctx: Ctx, volumeId: string): Promise<boolean>;
 }
 

@@ -43,12 +43,18 @@ export class Purges {
     this.#deps = deps;
   }
 
-  /** Moves data out of the trash, after a purge of it that is in progress. @throws LostDataError if it was purged */
+  /**
+   * Moves data out of the trash, after a purge of it that is in progress.
+   * @throws LostDataError if it was purged
+   */
   takeOut(ctx: Ctx, replica: ReplicaKey): Promise<void> {
     return this.#turns.run(replica.volumeId, ctx.signal, () => this.#deps.store.restore(replica));
   }
 
-  /** Purges a volume unless somebody restores it first. Returns false then. @throws if etcd or the pool is unavailable */
+  /**
+   * Purges a volume unless somebody restores it first. Returns false then.
+   * @throws if etcd or the pool is unavailable
+   */
   async purge(ctx: Ctx, replica: ReplicaKey): Promise<boolean> {
     return (await this.#mark(ctx, replica)) && this.#delete(ctx, replica, 'it was due');
   }
@@ -88,7 +94,10 @@ export class Purges {
     return isReachableFrom(volume, this.#deps.node) && activeReplica(volume).pool === pool;
   }
 
-  /** Makes sure that nobody restores the data. Returns false if somebody was faster. @throws if etcd is unavailable */
+  /**
+   * Makes sure that nobody restores the data. Returns false if somebody was faster.
+   * @throws if etcd is unavailable
+   */
   async #mark(ctx: Ctx, replica: ReplicaKey): Promise<boolean> {
     const { trash } = this.#deps.records;
     for (let attempt = 0; attempt < MARK_ATTEMPTS; attempt++) {

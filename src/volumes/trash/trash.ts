@@ -119,7 +119,10 @@ export class Trash {
       await records.fetch(ctx, now.name);
   }
 
-  /** Moves data out of the trash. @throws LostDataError if it was purged */
+  /**
+   * Moves data out of the trash.
+   * @throws LostDataError if it was purged
+   */
   takeOut(ctx: Ctx, replica: ReplicaKey): Promise<void> {
     return this.#purges.takeOut(ctx, replica);
   }
