@@ -264,7 +264,7 @@ export const records = {
     growsAtNextMount: z.boolean().optional(),
     /** The growth before a mount was refused or has failed. No mount tries it again until the next resize. */
     offlineGrowthFailed: z.boolean().optional(),
-    /** Containers use the first one, the active replica. Any others belong to a move. */
+    /** Containers use the first one, the active replica. Any others belong to an operation, which creates and deletes their data. */
     replicas: z.tuple([replica], replica).readonly(),
     /** Which of these the user gave. */
     given: z.array(z.enum(directoryOptions)).readonly().optional(),

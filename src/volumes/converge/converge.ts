@@ -72,7 +72,8 @@ export class Converger {
     } catch (err) {
       const step = steps.find((one) => OPTIONAL_STEPS.has(one));
       if (step === undefined) throw err;
-      const what = step === 'sleepTarget' ? 'put the VSM to sleep' : 'extend the volume';
+      const what =
+        step === 'sleepTarget' || step === 'removeFormerTarget' ? 'stop the VSM' : 'extend the volume';
       ctx.log.info({ volume: situation.wanted.volume.name, err }, `cannot ${what} yet: retrying`);
       return false;
     }

@@ -49,6 +49,7 @@ const BEFORE_ANY_USE: ReadonlySet<StoringStep> = new Set([
 export const OPTIONAL_STEPS: ReadonlySet<ConvergeStep> = new Set([
   'growReplica',
   'growMounted',
+  'removeFormerTarget',
   'sleepTarget',
 ]);
 
@@ -56,6 +57,7 @@ export const OPTIONAL_STEPS: ReadonlySet<ConvergeStep> = new Set([
 export function planSteps(wanted: WantedVolume, observed: ObservedVolume): ConvergeStep[] {
   const steps = planForUse(wanted, observed);
   if (wanted.volume.status !== 'ready' || steps.some((step) => !OPTIONAL_STEPS.has(step))) return steps;
+  if (observed.hasFormerTarget === true) return ['removeFormerTarget'];
   const [growth] = [
     ...(wanted.isControlledHere ? planReplicaGrowth(observed) : []),
     ...planFileSystemGrowth(wanted, observed),

@@ -6,6 +6,7 @@ import {
   type AttachmentRecord,
   type NodeRecord,
   type NodeSettingsRecord,
+  type ReplicaRecord,
   type TargetRecord,
   type VolumeRecord,
 } from '../../state/records.js';
@@ -13,7 +14,7 @@ import type { RecordCache } from '../../state/record-cache.js';
 import { AppError } from '../../errors.js';
 import { type NameOf, namesOfHosts } from '../../lib/host-names.js';
 import type { Entry } from '../../state/state.js';
-import { isStoredOn, activeReplica } from './volume.js';
+import { replicaOn } from './volume.js';
 
 const nothingSet: NodeSettingsRecord = { schema: 1, labels: {}, drained: false };
 
@@ -102,11 +103,12 @@ export class KnownVolumes {
     return decodeAll(records.volume, this.cache.list(keys.volumes));
   }
 
-  /** Names of the volumes that the node stores or has attached. */
+  /** Names of the volumes of which the node has a replica or the attachment. */
   volumesOn(node: string): string[] {
     const attachments = decodeAll(records.attachment, this.cache.list(keys.attachments));
     const here = [...this.targets(), ...attachments].filter((record) => record.node === node);
-    return [...new Set(here.map(({ volume }) => volume))].sort();
+    const stored = this.volumes().filter((volume) => replicaOn(volume, node) !== undefined);
+    return [...new Set([...here.map(({ volume }) => volume), ...stored.map(({ name }) => name)])].sort();
   }
 
   /** Volumes whose record is damaged or was written by a newer version. They exist, so they must still be listed. */
@@ -193,12 +195,11 @@ export class KnownVolumes {
     return settingsOf(this.cache, node).drained;
   }
 
-  /** Whether the node's pool stores a ready volume. Ignores damaged records, so that they do not prevent new volumes. */
+  /** Whether the node's pool has data of a ready volume. Ignores damaged records, so that they do not prevent new volumes. */
   isPoolUsed(node: string, pool: string): boolean {
-    return this.volumes().some(
-      (volume) =>
-        volume.status === 'ready' && isStoredOn(volume, node) && activeReplica(volume).pool === pool,
-    );
+    const hasData = (replica: ReplicaRecord) =>
+      replica.node === node && replica.pool === pool && replica.state !== 'creating';
+    return this.volumes().some(({ status, replicas }) => status === 'ready' && replicas.some(hasData));
   }
 
   /** Calls the listener with the names of volumes whose volume, target or attachment record changed. */

@@ -54,6 +54,11 @@ export function isStoredOn(volume: VolumeRecord, node: string): boolean {
   return storingNode(volume) === node;
 }
 
+/** Returns the replica on this node, active or not; the active one if it has both. */
+export function replicaOn({ replicas }: VolumeRecord, node: string): ReplicaRecord | undefined {
+  return replicas.find((replica) => replica.node === node);
+}
+
 /** True if the active replica is in a shared pool: no host stores it, and it has no target. */
 export function isShared(volume: VolumeRecord): boolean {
   return storingNode(volume) === null;

@@ -6,6 +6,7 @@
  * - Data is created only for volumes that were never ready. If the data of a ready volume is missing, it is lost, and an empty disk
  *   would hide that.
  * - The data of a volume that exists leaves the trash, whether a user has restored the volume, or somebody has restored older records.
+ * - The plan changes only the active replica. Any other one belongs to an operation, so its host only removes its target.
  * - An upgrade of the plugin changes nothing that is in use. A target with an older image is replaced when no initiator is
  *   logged in. A running target that the engine reports as exited is replaced at once, even in use, because nothing could stop it
  *   later.
@@ -26,6 +27,8 @@ export interface ObservedStorage {
   readonly hasTrash?: boolean;
   /** The replica is smaller than it should be, and may grow now. */
   readonly growsReplica?: boolean;
+  /** This host still has the target of a replica that is no longer active, and can remove it now. */
+  readonly hasFormerTarget?: boolean;
   readonly target: {
     readonly present: boolean;
     /** The target needs no change: it is ready and admits the initiator in the records, or direct access does not need it. */
@@ -57,6 +60,8 @@ export type StoringStep =
   /** The target rejects all initiators, and keeps running. */
   | 'admitNobody'
   | 'removeTarget'
+  /** Removes the target of a replica that is no longer active. Its data stays. */
+  | 'removeFormerTarget'
   | 'trashReplica'
   /** Moves the record to the trash, which frees the name. */
   | 'trashRecords'

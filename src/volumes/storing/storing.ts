@@ -20,6 +20,7 @@ import {
   isRestoring,
   isShared,
   replicaOf,
+  replicaOn,
   optionsOf,
   withActiveReplica,
 } from '../records/volume.js';
@@ -67,6 +68,8 @@ export class Storing {
     admitNobody: (ctx, situation) => this.#ensureTarget(ctx, situation, null),
     removeTarget: (ctx, { wanted: { volume } }) =>
       this.#deps.targets.remove(ctx, volume.id, activeReplica(volume).pool),
+    removeFormerTarget: (ctx, { wanted: { volume } }) =>
+      this.#deps.targets.remove(ctx, volume.id, replicaOn(volume, this.#deps.node)?.pool),
     trashReplica: (ctx, { wanted }) => this.#trashReplica(ctx, wanted.volume),
     trashRecords: (ctx, { wanted }) => this.#deps.trash.record(ctx, wanted.volume),
     restoreReplica: (ctx, { wanted }) => this.#restoreReplica(ctx, wanted.volume),
@@ -117,8 +120,18 @@ export class Storing {
       isInTrash: facts.isInTrash && this.#deps.records.current,
       hasTrash: this.#deps.trashKeepMs > 0,
       growsReplica: mayGrow && neededBytes(volume, facts.storedBytes) > activeReplica(volume).sizeBytes,
+      hasFormerTarget: await this.#hasFormerTarget(ctx, wanted),
       target: await this.#observedTarget(ctx, { wanted, target: facts.target, options }),
     };
+  }
+
+  /** Needs current records: according to cached ones, the replica may be inactive although it has become the active one. */
+  async #hasFormerTarget(ctx: Ctx, { volume, isStoredHere }: WantedVolume): Promise<boolean> {
+    const { engine, node, records, targets } = this.#deps;
+    const replica = replicaOn(volume, node);
+    if (isStoredHere || replica === undefined || !records.current) return false;
+    const { present } = await targets.observe(ctx, { pool: replica.pool, volumeId: volume.id });
+    return present && engine.answers(ctx);
   }
 
   async #observedTarget(ctx: Ctx, seen: SeenTarget): Promise<ObservedStorage['target']> {

@@ -17,7 +17,7 @@ import type { Targets } from '../../dataplane/targets/targets.js';
 import { VOLUME_ID } from '../../dataplane/volume-id.js';
 import type { Engine } from '../../docker/engine.js';
 import { few } from '../../lib/text.js';
-import type { TargetRecord } from '../../state/records.js';
+import type { TargetRecord, VolumeRecord } from '../../state/records.js';
 import { isUnavailable, type Liveness } from '../records/liveness.js';
 import type { TrashRecords } from '../records/trash-records.js';
 import type { VolumeRecords } from '../records/volume-records.js';
@@ -38,7 +38,10 @@ export interface OrphanedItemDeps {
   readonly paths: HostPaths;
   readonly hostPathOf: HostPathOf;
   readonly roles: Pick<RoleContainers, 'list'>;
-  readonly records: Pick<VolumeRecords, 'hasRecordOf' | 'nodeName' | 'readableTarget' | 'volume'> & {
+  readonly records: Pick<
+    VolumeRecords,
+    'hasRecordOf' | 'nodeName' | 'readableTarget' | 'readableVolume' | 'volume'
+  > & {
     readonly trash: Pick<TrashRecords, 'get'>;
   };
   readonly liveness: Pick<Liveness, 'unavailableMs'>;
@@ -68,7 +71,11 @@ async function orphanedData(ctx: Ctx, deps: OrphanedItemDeps): Promise<OrphanedI
   const used = new Set(await access.list());
   for (const { pool, volumeId: id, location: what } of await store.list()) {
     const target = records.readableTarget(id);
-    if (target !== null && target.node !== node)
+    if (
+      target !== null &&
+      target.node !== node &&
+      !isOtherReplica(records.readableVolume(target.volume), { node, pool, id })
+    )
       orphanedItems.push({
         what,
         ...ofFormerNode(target, records.nodeName(target.node), !isUnavailable(liveness, target.node)),
@@ -79,6 +86,15 @@ async function orphanedData(ctx: Ctx, deps: OrphanedItemDeps): Promise<OrphanedI
   return orphanedItems;
 }
 
+/** True if the volume has a replica besides the active one, and this data is that replica. */
+function isOtherReplica(
+  volume: VolumeRecord | null,
+  { node, pool, id }: { readonly node: string; readonly pool: string; readonly id: string },
+): boolean {
+  const others = volume?.id === id ? volume.replicas.slice(1) : [];
+  return others.some((replica) => replica.pool === pool && (replica.node ?? node) === node);
+}
+
 /** Returns the advice for data without a record. It never advises to delete what containers still use, here or on another host. */
 async function hintFor(
   ctx: Ctx,
@@ -87,6 +103,8 @@ async function hintFor(
 ): Promise<string> {
   const target = targetName(id);
   const deleted = deps.records.trash.get(id)?.volume;
+  if (deleted && isOtherReplica(deleted, { node: deps.node, pool, id }))
+    return `second replica of the deleted volume ${deleted.name}, which an operation has left. If you no longer need that volume, delete the directory`;
   if (deleted)
     return `data of volume ${deleted.name}, which the records call deleted, because they are older than its restore. Restore it again: docker openebs volume restore ${id}`;
   if (isUsedHere) return hintForUsed(ctx, deps, target, 'on this host');

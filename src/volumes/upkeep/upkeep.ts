@@ -8,7 +8,7 @@ import { attempt } from '../../lib/attempt.js';
 import { forEachConcurrently } from '../../lib/concurrently.js';
 import { sleep, unlessAborted } from '../../lib/sleep.js';
 import type { VolumeRecord } from '../../state/records.js';
-import { isControlledBy, isHeldByOperation, isRestoring, isStoredOn } from '../records/volume.js';
+import { isControlledBy, isHeldByOperation, isRestoring, isStoredOn, replicaOn } from '../records/volume.js';
 import type { ServiceDeps } from '../service-deps.js';
 import { BackingFileWatch } from '../storing/backing-file-watch.js';
 import { SleepTimers } from '../storing/sleep-timers.js';
@@ -299,5 +299,6 @@ function concernsThisHost(deps: ServiceDeps, volume: VolumeRecord, devices: Read
   const { records, counts, node, converger } = deps;
   if (devices.has(volume.id) || counts.total(volume.id) > 0 || converger.using.deadDevices.has(volume.id))
     return true;
+  if (replicaOn(volume, node) !== undefined) return true;
   return isControlledBy(volume, node) || records.usedBy(volume) === node || isHeldByOperation(volume, node);
 }

@@ -157,6 +157,7 @@ class World {
       this.attachment = { ...this.attachment, epoch: volume.epoch };
     },
     fencePreviousUser: () => expect.unreachable('this world has no shared pool'),
+    removeFormerTarget: () => expect.unreachable('no volume moves in this world'),
     attachDevice: (node) => {
       const local = this.at[node];
       const epoch = this.#epochOf(node);

@@ -58,6 +58,7 @@ const look = (containers: string[], isAlive = false, { here = [], elsewhere = []
       trash: { get: () => null },
       nodeName: (id) => id,
       volume: () => null,
+      readableVolume: () => null,
       readableTarget: (id) =>
         id === 'vknown1111' ? ({ volume: 'db', node: 'FORMER' } as TargetRecord) : null,
     },
