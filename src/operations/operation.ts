@@ -1,6 +1,6 @@
 /**
- * The contract of long work on volumes. An operation is a record in shared state and a list of steps; runner.ts runs the steps on one
- * host, continues after a crash, and cancels. To add a kind of operation, see src/README.md.
+ * The contract of long work on volumes. An operation is a record in shared state and a list of steps; runner.ts runs one step at a
+ * time, continues after a crash, and cancels. To add a kind of operation, see src/README.md.
  */
 import type { z } from 'zod';
 import type { Ctx } from '../context.js';
@@ -24,6 +24,8 @@ export interface OperationStep<Parameters> {
   readonly name: string;
   /** From this step on, the operation cannot be canceled. */
   readonly isPointOfNoReturn?: boolean;
+  /** Returns the node that continues the operation from this step on, also its `undo`. Without it, the host stays the same. */
+  runsOn?(operation: RunningOperation<Parameters>): string;
   /**
    * Does the work. After a crash it runs again, so it must find out what is left to do. It must end soon after `ctx.signal` has
    * aborted. The runner retries it after `unavailable`, `no_leader` and `deadline_exceeded`; any other error fails the operation.
@@ -45,6 +47,10 @@ export interface RunningOperation<Parameters> {
   hold(ctx: Ctx, hold: Reservation['hold']): Promise<void>;
   /** Reports the progress of the current step. Cheap: the runner records it once a second at most. */
   reportProgress(doneBytes: number, totalBytes: number): void;
+  /** Returns what a step has saved last, in any process and on any host; undefined if none has. Check it, as it is stored as JSON. */
+  checkpoint(): unknown;
+  /** Replaces the checkpoint. It must be small, and must not contain secrets. */
+  saveCheckpoint(ctx: Ctx, checkpoint: unknown): Promise<void>;
   /** Records what the user should know about the result. */
   remark(ctx: Ctx, text: string): Promise<void>;
 }
@@ -55,7 +61,7 @@ export interface OperationRequest<Parameters> {
   readonly subject: string;
   /** Names of the volumes to reserve. */
   readonly volumes: readonly string[];
-  /** The node that runs it. */
+  /** The node that begins it. */
   readonly node: string;
   readonly parameters: Parameters;
 }

@@ -3,6 +3,7 @@
  *
  * INVARIANTS
  * - The record names a step before that step runs, so a new process continues with it.
+ * - Only the host that the record names runs a step. The transaction that enters a step can name another host.
  * - An operation reserves its volumes before its first step, and frees them before its record says that it has ended.
  * - Its record says how it ends before it frees them. So no step runs again when others may already use the volumes.
  * - The transaction that enters a step also finds a cancellation. So nothing is canceled after its point of no return.
@@ -42,6 +43,7 @@ export function startRunner(ctx: Ctx, deps: RunnerDeps): void {
   const watch = deps.state.watch(keys.operations, (event) => {
     for (const operation of records.operation.decodeAll(putEntries(event))) {
       const { id, node, state, ending } = operation;
+      runs.get(id)?.noteChange();
       if (node !== deps.node) continue;
       if (state !== 'running' || ending === 'canceled') runs.get(id)?.interrupt();
       if (state !== 'running' || runs.has(id)) continue;
@@ -62,6 +64,7 @@ class Run {
   readonly #interruption = new AbortController();
   /** What the current step has reported, and the record does not have yet. */
   #progress: OperationRecord['progress'] = null;
+  #nextChange = Promise.withResolvers<undefined>();
 
   constructor(deps: RunnerDeps, operation: OperationRecord) {
     this.#deps = deps;
@@ -73,13 +76,18 @@ class Run {
     this.#interruption.abort();
   }
 
+  /** Call it when the record has changed. */
+  noteChange(): void {
+    this.#nextChange.resolve(undefined);
+  }
+
   /** Never rejects. */
   async untilEnded(ctx: Ctx): Promise<void> {
     const { id, kind, subject } = this.#begun;
     const backoff = createBackoff(RETRY);
     while (!ctx.signal.aborted) {
       try {
-        const { state, error } = await this.#continue(ctx);
+        const { state, error } = await this.#follow(ctx);
         ctx.log.info({ operation: id, kind, subject, state, error }, 'operation ended');
         return;
       } catch (err) {
@@ -100,26 +108,36 @@ class Run {
     );
   }
 
-  /** Returns the record of the ended operation. Rejects if it has to be called again. */
+  /** Returns the record of the ended operation. Waits while another host has it, because it may come back. */
+  async #follow(ctx: Ctx): Promise<OperationRecord> {
+    for (;;) {
+      this.#nextChange = Promise.withResolvers<undefined>();
+      const operation = await this.#continue(ctx);
+      if (operation.state !== 'running') return operation;
+      await this.#nextChange.promise;
+    }
+  }
+
+  /** Returns the record when the operation has ended, or is on another host. Rejects if it has to be called again. */
   async #continue(ctx: Ctx): Promise<OperationRecord> {
-    const { operations } = this.#deps;
+    const { node, operations } = this.#deps;
     let operation = await operations.get(ctx, this.#begun.id);
-    if (isAdvancing(operation)) operation = await this.#advance(ctx, operation);
+    if (isAdvancing(operation) && operation.node === node) operation = await this.#advance(ctx, operation);
     const { state, ending } = operation;
-    if (state !== 'running' || ending === null) return operation;
+    if (state !== 'running' || ending === null || operation.node !== node) return operation;
     if (ending !== 'succeeded') await this.#undo(ctx, operation);
     return operations.end(ctx, operation, ending);
   }
 
-  /** Runs the remaining steps. Returns the record after the last one, or after a failure or a cancellation. */
+  /** Runs the remaining steps. Returns the record after the last one of this host, or after a failure or a cancellation. */
   async #advance(life: Ctx, operation: OperationRecord): Promise<OperationRecord> {
     const ctx = { ...life, signal: AbortSignal.any([life.signal, this.#interruption.signal]) };
     try {
       const { kind, running } = this.#prepare(operation);
       if (operation.step === '') await this.#reserve(ctx, 'none');
       for (const step of remainingSteps(kind, operation)) {
-        const entered = await this.#change(life, (now) => enter(now, step));
-        if (!isAdvancing(entered)) return entered;
+        const entered = await this.#change(life, (now) => enter(now, step, running));
+        if (!isAdvancing(entered) || entered.node !== this.#deps.node) return entered;
         await failPoint(`before ${kind.name}: ${step.name}`);
         await this.#withProgress(life, () => step.run(ctx, running));
         await failPoint(`after ${kind.name}: ${step.name}`);
@@ -157,10 +175,11 @@ class Run {
     }
   }
 
-  #prepare({ id, kind: name, parameters, volumes }: OperationRecord): Prepared {
+  #prepare({ id, kind: name, parameters, volumes, checkpoint }: OperationRecord): Prepared {
     const kind = this.#deps.kinds.find((one) => one.name === name);
     if (!kind)
       throw new AppError('conflict', `the plugin on its host cannot run a ${name}: upgrade it there`);
+    let saved = checkpoint;
     const running: RunningOperation<unknown> = {
       id,
       volumes,
@@ -168,6 +187,11 @@ class Run {
       hold: (ctx, hold) => this.#hold(ctx, hold),
       reportProgress: (doneBytes, totalBytes) => {
         this.#progress = { doneBytes, totalBytes };
+      },
+      checkpoint: () => saved,
+      saveCheckpoint: async (ctx, next) => {
+        await this.#change(ctx, (now) => ({ ...now, checkpoint: next }));
+        saved = next;
       },
       remark: async (ctx, remark) => {
         await this.#change(ctx, (now) => ({ ...now, remark }));
@@ -244,9 +268,11 @@ function remainingSteps(
 /** Keeps the error of a step that is retried, so that users see it between two attempts too. */
 function enter(
   now: OperationRecord,
-  { name, isPointOfNoReturn = false }: OperationStep<unknown>,
+  step: OperationStep<unknown>,
+  running: RunningOperation<unknown>,
 ): OperationRecord {
   if (!isAdvancing(now)) return now;
-  const error = now.step === name ? now.error : '';
-  return { ...now, step: name, canCancel: now.canCancel && !isPointOfNoReturn, progress: null, error };
+  const { name, isPointOfNoReturn = false } = step;
+  const entered = { ...now, step: name, canCancel: now.canCancel && !isPointOfNoReturn, progress: null };
+  return now.step === name ? entered : { ...entered, error: '', node: step.runsOn?.(running) ?? now.node };
 }

@@ -351,10 +351,12 @@ export const records = {
     /** What users call its object: the name of a volume or of a project. */
     subject: z.string(),
     volumes: z.array(z.object({ name: z.string(), id })).readonly(),
-    /** The host that runs it. */
+    /** The host that runs it now. */
     node: z.string(),
     /** The kind says what they are. */
     parameters: z.unknown(),
+    /** What its steps have saved last. It stays after the end, as the result. */
+    checkpoint: z.unknown().optional(),
     state: z.enum(['running', 'succeeded', 'failed', 'canceled']),
     /** Name of the step that runs, or has run last; empty before the first one. */
     step: z.string(),

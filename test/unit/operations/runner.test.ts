@@ -38,11 +38,26 @@ const polish: OperationKind<string> = {
   undo: run('undo'),
 };
 
+/** Like `polish`, but its second step runs on host two. `ran` also gets the host of each step. */
+function relayOn(node: string): OperationKind<string> {
+  const here = (name: string) => run(`${name} on ${node}`);
+  return {
+    name: 'relay',
+    parameters: z.string(),
+    steps: [
+      { name: 'first', run: here('first') },
+      { name: 'second', run: here('second'), runsOn: () => 'two' },
+      { name: 'last', run: here('last'), runsOn: () => 'one' },
+    ],
+    undo: here('undo'),
+  };
+}
+
 beforeEach(async () => {
   [ran, work, memory] = [[], {}, createMemoryState()];
   const hostOf = (node: string) => {
     const host = createVolumeHost('auto', { node, memory, unavailableMs: () => 0 });
-    host.kinds = () => [polish];
+    host.kinds = () => [polish, relayOn(node)];
     return host;
   };
   hosts = { one: hostOf('one'), two: hostOf('two') };
@@ -123,6 +138,51 @@ it.each([
   await hosts.one.start();
   await until(id, { state: 'succeeded' });
   expect(ran.join(' ')).toBe(expected);
+  await expectFree();
+});
+
+it('continues on another host and comes back, with its checkpoint, which stays as its result', async () => {
+  for (const step of ['first on one', 'second on two', 'last on one'])
+    work[step] = (caller, operation) =>
+      operation.saveCheckpoint(caller, z.number().default(0).parse(operation.checkpoint()) + 1);
+  await until(await begin(relayOn('one')), { state: 'succeeded', checkpoint: 3 });
+  expect(ran).toEqual(['first on one', 'second on two', 'last on one']);
+  await expectFree();
+});
+
+it('gives the checkpoint to the next step, and to the same step after a kill', async () => {
+  const seen: unknown[] = [];
+  work['first'] = work['second'] = (caller, operation) => {
+    seen.push(operation.checkpoint());
+    return operation.saveCheckpoint(caller, { copied: seen.length });
+  };
+  hosts.one.atPoint = (reached) => reached === 'after polish: second';
+  const id = await begin();
+  await one.died;
+  hosts.one.atPoint = null;
+  await hosts.one.start();
+  await until(id, { state: 'succeeded' });
+  expect(seen).toEqual([undefined, { copied: 1 }, { copied: 2 }]);
+});
+
+it('comes back to a host that has restarted meanwhile', async () => {
+  const second = pauseIn('second on two');
+  const id = await begin(relayOn('one'));
+  await second.reached;
+  one.die();
+  await hosts.one.start();
+  second.goOn();
+  await until(id, { state: 'succeeded' });
+  expect(ran).toEqual(['first on one', 'second on two', 'last on one']);
+});
+
+it('is undone only by the host that has it when it is canceled', async () => {
+  const second = pauseIn('second on two');
+  const id = await begin(relayOn('one'));
+  await second.reached;
+  await one.operations.cancel(ctx, id);
+  await until(id, { state: 'canceled' });
+  expect(ran).toEqual(['first on one', 'second on two', 'undo on two']);
   await expectFree();
 });
 
