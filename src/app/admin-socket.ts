@@ -9,8 +9,7 @@ import type { Clustering } from '../background/clustering.js';
 import type { Maintenance } from '../background/maintenance.js';
 import type { NodeRequests } from '../cluster/requests/nodes.js';
 import type { Ctx } from '../context.js';
-import type { HostPaths } from '../dataplane/host-paths.js';
-import { usedBytes } from '../dataplane/store/file/usage.js';
+import type { Store } from '../dataplane/store/store.js';
 import type { AppError } from '../errors.js';
 import { readJournal } from '../registrator/journal-records.js';
 import { keys } from '../state/keys.js';
@@ -61,7 +60,7 @@ export function openAdminSocket(ctx: Ctx, parts: AdminParts, mode: Serving | Ref
     cluster: () => view.cluster(ctx),
     nodes: () => view.nodes(ctx),
     records: async (prefix) => (await shared.state.range(ctx, prefix === '' ? keys.root : prefix)).entries,
-    volumes: () => listVolumes(volumes.service.list(), paths),
+    volumes: () => listVolumes(volumes.service.list(), volumes.store),
     forget: (volume) => forgetVolume(ctx, records, volume),
     events: (query) => readJournal(ctx, shared.state, query),
     registry: () => maintenance.registry(),
@@ -82,12 +81,12 @@ export function openAdminSocket(ctx: Ctx, parts: AdminParts, mode: Serving | Ref
   return admin;
 }
 
-async function listVolumes(volumes: readonly VolumeView[], paths: HostPaths): Promise<VolumesMessage> {
+async function listVolumes(volumes: readonly VolumeView[], store: Store): Promise<VolumesMessage> {
   const found = volumes.map(async (volume) => {
     const { id, pool } = volume.status;
     const used =
-      id === undefined || pool === undefined ? undefined : await usedBytes(paths, { pool, volumeId: id });
-    return { ...volume, usedBytes: used ?? null };
+      id === undefined || pool === undefined ? null : await store.allocatedBytes({ pool, volumeId: id });
+    return { ...volume, usedBytes: used };
   });
   return { volumes: await Promise.all(found) };
 }

@@ -42,6 +42,7 @@ export function startBackground(ctx: Ctx, parts: BackgroundParts): Background {
     link: cluster.link,
     liveness: cluster.liveness,
     scheduling: volumes.scheduling,
+    store: volumes.store,
   });
   return { clustering, maintenance: maintainHost(ctx, parts, clustering) };
 }

@@ -22,6 +22,7 @@ import type { Engine } from '../docker/engine.js';
 import { createEngineSwarm } from '../docker/swarm.js';
 import { hostPort } from '../lib/addresses.js';
 import type { HostLink } from '../link/host-link.js';
+import type { Store } from '../dataplane/store/store.js';
 import type { NodeIdentity } from '../startup/node-identity.js';
 import type { SharedState } from '../startup/shared-state.js';
 import { keys } from '../state/keys.js';
@@ -45,6 +46,7 @@ export interface ClusteringParts extends Pick<SharedEngines, 'inventory' | 'reco
   readonly link: HostLink;
   readonly liveness: Liveness;
   readonly roles: RoleContainers;
+  readonly store: Pick<Store, 'delete'>;
   readonly service: Pick<StartingService, 'pause'>;
   readonly restart: (why: string) => void;
 }
@@ -106,7 +108,14 @@ function startOwnEtcdTasks(ctx: Ctx, parts: ClusteringParts, own: OwnCluster): O
     knownUrls: () => knownPeers(cache).map(({ clientUrl }) => clientUrl),
   });
   if (formation !== null) serveRoutes({ ...ctx, signal: formation.stopped }, parts, own);
-  const teardown = new HostTeardown({ node: identity.node, state, paths, roles, restart });
+  const teardown = new HostTeardown({
+    node: identity.node,
+    state,
+    paths,
+    store: parts.store,
+    roles,
+    restart,
+  });
   const loops = [
     teardown.run(ctx),
     own.backups.run(ctx),

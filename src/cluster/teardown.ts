@@ -7,6 +7,7 @@ import type { RoleContainers } from '../dataplane/roles/role-container.js';
 import { deleteFromTrash, listTrash } from '../dataplane/store/file/trash.js';
 import { deleteBacking } from '../dataplane/store/file/file-store.js';
 import { requireDirectory } from '../dataplane/store/file/pools.js';
+import type { Store } from '../dataplane/store/store.js';
 import { AppError } from '../errors.js';
 import { failPoint } from '../lib/fail-points.js';
 import { readJsonFile } from '../lib/files.js';
@@ -25,6 +26,8 @@ export interface HostTeardownDeps {
   readonly node: string;
   readonly state: State;
   readonly paths: HostPaths;
+  /** For shared pools. The directories of this host need no store. */
+  readonly store: Pick<Store, 'delete'>;
   readonly roles: Pick<RoleContainers, 'list' | 'remove'>;
   readonly restart: (why: string) => void;
   readonly paceMs?: number;
@@ -119,7 +122,10 @@ export class HostTeardown {
       ctx.log.warn({ cluster: found.cluster, purge: found.purge }, 'taking the cluster down');
     this.#current = found;
     await this.#stopServing(ctx);
-    if (found.purge) await deleteVolumes(ctx, this.#deps);
+    if (found.purge) {
+      await deleteVolumes(ctx, this.#deps);
+      await deleteSharedVolumes(ctx, this.#deps);
+    }
     if (!this.#hasReported) {
       await failPoint('before teardown report');
       const value = records.finishedTeardown.encode({ schema: 1, node, teardown: found.id });
@@ -169,6 +175,16 @@ async function deleteVolumes(ctx: Ctx, { node, state, paths }: HostTeardownDeps)
     }
   }
   for (const deleted of await listTrash(paths)) await deleteFromTrash(paths, deleted);
+}
+
+/** Deletes the recorded data in shared pools, also from their trash. Each host does it, because any other one may be unavailable. */
+async function deleteSharedVolumes(ctx: Ctx, { state, store }: HostTeardownDeps): Promise<void> {
+  for (const prefix of [keys.volumes, keys.trash]) {
+    const { entries } = await state.range(ctx, prefix);
+    for (const { id, replicas } of records.volume.decodeAll(entries))
+      for (const { pool } of replicas.filter(({ node }) => node === null))
+        await store.delete({ pool, volumeId: id });
+  }
 }
 
 /** Deletes the decision from shared state. Only a host that has carried it out may do that. */

@@ -37,6 +37,7 @@ function combineStores(others: Store, { has, store }: SharedPools): Store {
     verify: (replica) => of(replica.pool).verify(replica),
     maintain: (ctx, replica) => of(replica.pool).maintain(ctx, replica),
     usage: (replica) => of(replica.pool).usage(replica),
+    allocatedBytes: (replica) => of(replica.pool).allocatedBytes(replica),
     readHead: (replica) => of(replica.pool).readHead(replica),
     delete: (replica) => of(replica.pool).delete(replica),
     trash: (replica, label) => of(replica.pool).trash(replica, label),

@@ -50,6 +50,10 @@ export function describeStore(name: string, ctx: Ctx, start: () => StoreUnderTes
       const usage = await store.usage(one);
       expect(usage?.allocatedBytes).toBeLessThan(MIB);
       expect(usage?.sharedBytes).toBe(0);
+      expect([await store.allocatedBytes(one), await store.allocatedBytes(other)]).toEqual([
+        usage?.allocatedBytes,
+        null,
+      ]);
       await store.verify(one);
       expect(await store.readHead(one)).toEqual(Buffer.alloc(4096));
       await store.maintain(ctx, one);

@@ -84,6 +84,7 @@ export function createFakeStore(world: StoreWorld, effect: Effect, poolName = 'd
       Promise.resolve(
         world.backing.has(volumeId) ? { allocatedBytes: 0, sharedBytes: 0, idleBytes: 0 } : null,
       ),
+    allocatedBytes: async (replica) => (await store.usage(replica))?.allocatedBytes ?? null,
     readHead: () => Promise.resolve(Buffer.alloc(4096)),
     delete: ({ volumeId }) =>
       effect(`deleteReplica ${volumeId}`, () => {

@@ -46,6 +46,8 @@ export interface Store {
   maintain(ctx: Ctx, replica: Replica): Promise<void>;
   /** Returns what the replica takes from its pool, or null if its data is missing or unreadable. */
   usage(replica: ReplicaKey): Promise<ReplicaUsage | null>;
+  /** Returns only `allocatedBytes` of `usage`. It does not open the data, so a list of all volumes can call it. */
+  allocatedBytes(replica: ReplicaKey): Promise<number | null>;
   /** Returns the first 4,096 bytes of the data, in which ext4 and xfs describe their layout. Call `verify` first. */
   readHead(replica: ReplicaKey): Promise<Buffer>;
   /** Deletes the data for good, also from the trash. Missing data counts as deleted, so call `requirePool` first. */

@@ -13,6 +13,7 @@ import { createLog } from '../../../src/log.js';
 import { keys } from '../../../src/state/keys.js';
 import { records } from '../../../src/state/records.js';
 import type { State } from '../../../src/state/state.js';
+import { createFakeDataPlane, type FakeDataPlane } from '../../fakes/data-plane.js';
 import { createMemoryState } from '../../fakes/memory-state.js';
 import { readyVolumeWith } from '../../fakes/volume.js';
 
@@ -24,10 +25,13 @@ const [idA, idB] = ['1', '2'].map((digit) => digit.repeat(8)) as [string, string
 
 let root: string;
 let state: State;
+/** Its store stands for a shared pool. */
+let sharedPlane: FakeDataPlane;
 
 beforeEach(async () => {
   root = mkdtempSync(join(tmpdir(), 'teardown-'));
   state = createMemoryState();
+  sharedPlane = createFakeDataPlane();
   await put(keys.cluster, records.cluster.encode({ schema: 1, id: 'c1', createdAt: 'now' }));
   for (const node of ['a', 'b']) await addNode(node);
 });
@@ -199,7 +203,16 @@ function begin(node: string, names: string[]): Host {
   const restart = () => {
     host.restarts++;
   };
-  const teardown = new HostTeardown({ node, state, paths, roles: rolesOf(node, names), restart, ...quick });
+  const { store } = sharedPlane;
+  const teardown = new HostTeardown({
+    node,
+    state,
+    paths,
+    store,
+    roles: rolesOf(node, names),
+    restart,
+    ...quick,
+  });
   return Object.assign(host, { teardown, done: teardown.run(ctx) });
 }
 
@@ -251,6 +264,19 @@ describe("a host's part of the teardown", () => {
     expect([removed, one.teardown.hasBegun]).toEqual([[], false]);
     await put(keys.teardown, records.teardown.encode({ ...asked, decided: true }));
     await one.done;
+  });
+
+  it('deletes the recorded data in a shared pool, also that of deleted volumes', async () => {
+    const { backing, trash } = sharedPlane.world;
+    for (const id of [idA, 'unknown']) backing.set(id, 1);
+    trash.set(idB, { sizeBytes: 1, deletedAtMs: 1, label: '' });
+    const volume = readyVolumeWith({ node: null, controller: 'b' });
+    await put(keys.volume('db'), records.volume.encode({ ...volume, id: idA }));
+    await put(keys.deletedVolume(idB), records.volume.encode({ ...volume, id: idB }));
+    const hosts = ['a', 'b'].map((node) => begin(node, dataPlane()));
+    await decideTeardown(ctx, state, purge);
+    await Promise.all(hosts.map(({ done }) => done));
+    expect([[...backing.keys()], trash.size]).toEqual([['unknown'], 0]);
   });
 
   it('deletes only the data of volumes that it stores', async () => {

@@ -63,6 +63,7 @@ export function createFileStore(options: FileStoreOptions): Store {
     verify: (replica) => verify(paths, replica),
     maintain: (ctx, replica) => maintain(ctx, options, replica),
     usage: (replica) => readUsage(paths, replica),
+    allocatedBytes: async (replica) => (await usedBytes(paths, replica)) ?? null,
     readHead: (replica) => readHead(paths, replica),
     delete: (replica) => deleteBacking(paths, replica),
     trash: (replica, label) => moveToTrash(paths, replica, label),
