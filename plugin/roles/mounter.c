@@ -311,22 +311,33 @@ static int receive_file(int connection)
     return file;
 }
 
+/* Follows no link, because the role can replace its socket with a link to any other one. */
+static int connect_to_role(int connection, const char *control_socket)
+{
+    struct sockaddr_un address = {.sun_family = AF_UNIX};
+    const int name = open(control_socket, O_PATH | O_NOFOLLOW | O_CLOEXEC);
+    if (name < 0)
+        return -1;
+    snprintf(address.sun_path, sizeof address.sun_path, "/proc/self/fd/%d", name);
+    const int result = connect(connection, (struct sockaddr *)&address, sizeof address);
+    close(name);
+    return result;
+}
+
 /*
  * Sends a request to another container. Returns the connection if that container now waits for an open file, otherwise -1.
  * `reply` is '2' if it has not ended its work for an earlier request yet.
  */
 static int ask_container(const char *control_socket, const char *request, int seconds, char *reply)
 {
-    struct sockaddr_un address = {.sun_family = AF_UNIX};
     const struct timeval patience = {.tv_sec = seconds};
     const int connection = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
     *reply = 0;
-    if (connection < 0 || strlen(control_socket) >= sizeof address.sun_path)
+    if (connection < 0)
         return -1;
-    strcpy(address.sun_path, control_socket);
     setsockopt(connection, SOL_SOCKET, SO_RCVTIMEO, &patience, sizeof patience);
     setsockopt(connection, SOL_SOCKET, SO_SNDTIMEO, &patience, sizeof patience);
-    if (connect(connection, (struct sockaddr *)&address, sizeof address) == 0 && send(connection, request, strlen(request), MSG_NOSIGNAL) > 0 &&
+    if (connect_to_role(connection, control_socket) == 0 && send(connection, request, strlen(request), MSG_NOSIGNAL) > 0 &&
         read(connection, reply, 1) == 1 && *reply == '0')
         return connection;
     close(connection);

@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto';
-import { open, readdir, readFile, rename, rm, stat } from 'node:fs/promises';
+import { open, readdir, readFile, rename, rm, stat, unlink } from 'node:fs/promises';
 import path from 'node:path';
 import type { z } from 'zod';
 import { AppError } from '../errors.js';
@@ -40,8 +40,15 @@ async function writeAndSync(file: string, content: string | Buffer | Iterable<Bu
 export async function removeUnfinished(directory: string): Promise<void> {
   const names = await readdir(directory).catch(() => []);
   for (const name of names.filter((found) => /\.[0-9a-f]{8}\.tmp$/.test(found))) {
-    await rm(path.join(directory, name), { force: true });
+    await removeUnlessDirectory(path.join(directory, name));
   }
+}
+
+/** Removes a file if it exists, but leaves a directory: a container could replace that with a link while it is being emptied. */
+export async function removeUnlessDirectory(file: string): Promise<void> {
+  await unlessMissing(unlink(file)).catch((reason: unknown) => {
+    if ((reason as NodeJS.ErrnoException).code !== 'EISDIR') throw reason;
+  });
 }
 
 /**

@@ -1,6 +1,7 @@
 /** Reads the files of etcd's write-ahead log. */
-import { open, readdir } from 'node:fs/promises';
+import { readdir } from 'node:fs/promises';
 import path from 'node:path';
+import { readUntrusted } from '../../lib/untrusted-files.js';
 
 /** Paths of etcd's log files, the oldest first. */
 export async function logFilesIn(dataDirectory: string): Promise<string[]> {
@@ -25,9 +26,8 @@ const HEAD_BYTES = 4096;
 export async function readDataOwner(dataDirectory: string): Promise<DataOwner | null> {
   const [oldest] = await logFilesIn(dataDirectory);
   if (oldest === undefined) return null;
-  await using file = await open(oldest, 'r');
-  const { buffer, bytesRead } = await file.read(Buffer.alloc(HEAD_BYTES), 0, HEAD_BYTES, 0);
-  return ownerIn(buffer.subarray(0, bytesRead));
+  const head = await readUntrusted(oldest, HEAD_BYTES);
+  return head && ownerIn(head);
 }
 
 function ownerIn(head: Buffer): DataOwner | null {

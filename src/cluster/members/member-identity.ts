@@ -6,7 +6,13 @@ import { z } from 'zod';
 import { type Ctx, withDeadline } from '../../context.js';
 import type { HostPaths } from '../../dataplane/host-paths.js';
 import { AppError } from '../../errors.js';
-import { exists, readJsonFile, unlessMissing, writeFileAtomic } from '../../lib/files.js';
+import {
+  exists,
+  readJsonFile,
+  removeUnlessDirectory,
+  unlessMissing,
+  writeFileAtomic,
+} from '../../lib/files.js';
 import type { Members } from '../../state/members.js';
 import { isLoopbackUrl } from './membership.js';
 import { logFilesIn, readDataOwner } from './etcd-log.js';
@@ -88,6 +94,8 @@ export async function archiveMemberData(
 ): Promise<void> {
   const root = paths.view(paths.etcdData);
   const former = path.join(root, 'former');
+  // etcd can write to its directory. Through a link of that name, this function would delete other files of the host.
+  await removeUnlessDirectory(former);
   await mkdir(former, { recursive: true, mode: 0o700 });
   const [member, aside] = [path.join(root, 'member'), path.join(former, name)];
   // An earlier run of the same operation has already moved the old data. The data here now is from that interrupted run, so

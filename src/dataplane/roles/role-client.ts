@@ -1,10 +1,11 @@
 /** Talks to a role over its control socket (plugin/roles/Role.pm). That also works while the Docker engine does not answer. */
-import net from 'node:net';
+import type net from 'node:net';
 import path from 'node:path';
 import { z } from 'zod';
 import { type Ctx, withDeadline } from '../../context.js';
 import { AppError, hasCode } from '../../errors.js';
 import { sleep, unlessAborted } from '../../lib/sleep.js';
+import { connectUntrusted } from '../../lib/untrusted-files.js';
 
 /** The roles know the hash of their spec under this name. It has nothing to do with the generation of a replica. */
 export const HASH_KEY = 'generation';
@@ -35,11 +36,17 @@ const reportedStatus = z.looseObject({
    * Target: identifies disk.img in the directory that it had at its start, as in store/file/identity.ts. Empty: there is none, or the
    * target serves a deleted file. Null: unknown.
    */
-  file: z.string().nullish(),
+  file: z
+    .string()
+    .regex(/^(\d+:\d+)?$/)
+    .nullish(),
   /** Target: last change of the file that it serves, Unix time in seconds. */
   changed: z.number().nullish(),
-  /** Initiator: path of the block device, while it is usable. */
-  device: z.string().nullish(),
+  /** Initiator: path of the block device, while it is usable. The plugin formats and mounts it, so it must not be a disk of the host. */
+  device: z
+    .string()
+    .regex(/^\/dev\/loop\d+$/)
+    .nullish(),
   /** Initiator: `yes` while it mounts or unmounts the file system. */
   holding: z.string().optional(),
   /** etcd: how often in a row it has stopped soon after its start. */
@@ -83,7 +90,7 @@ export async function askRole(
   command: 'status' | 'wait' | 'reload' | 'abandon' | 'end',
 ): Promise<RoleStatus | null> {
   const socketPath = path.join(directory, 'ctl');
-  const socket = net.connect(socketPath).setEncoding('utf8');
+  const socket = connectUntrusted(socketPath).setEncoding('utf8');
   socket.setTimeout(TIMEOUT_MS, () => {
     socket.destroy(new AppError('deadline_exceeded', `${path.basename(directory)} ${NO_ANSWER}`));
   });
@@ -203,7 +210,7 @@ export async function hold(
 }
 
 async function askHolder({ signal }: Ctx, socketPath: string, device: string, request: string) {
-  const socket = net.connect(socketPath);
+  const socket = connectUntrusted(socketPath);
   const closed = new Promise<void>((resolve) =>
     socket.once('close', () => {
       resolve();
@@ -214,6 +221,9 @@ async function askHolder({ signal }: Ctx, socketPath: string, device: string, re
       socket.destroy();
       throw silentDeviceError(device, cause);
     });
+  socket.on('data', () => {
+    if (socket.bytesRead > MAX_ANSWER_BYTES) socket.destroy();
+  });
   // Without such a container, the answer is empty.
   const answered = readLine(socket);
   socket.write(`${request}\n`);

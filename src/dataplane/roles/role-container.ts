@@ -19,8 +19,9 @@ import type { ContainerSpec, Ensured } from '../../docker/own-containers.js';
 import { AppError, type ErrorCode } from '../../errors.js';
 import { SPEC_DIRECTORY } from '../../lib/container-labels.js';
 import { failPoint } from '../../lib/fail-points.js';
-import { exists, writeFileAtomic } from '../../lib/files.js';
+import { writeFileAtomic } from '../../lib/files.js';
 import { sleep } from '../../lib/sleep.js';
+import { hasEntry } from '../../lib/untrusted-files.js';
 import type { HostPaths } from '../host-paths.js';
 import {
   askRole,
@@ -245,7 +246,7 @@ async function ensure(
   const marker = path.join(directory, SLEEP_MARKER);
   let { status } = applied;
   for (let goneMs = GONE_MS; ; goneMs *= 2) {
-    const wasAsleep = await exists(marker);
+    const wasAsleep = await hasEntry(marker);
     if (!status) {
       const full = withSpecDirectory(wanted, paths);
       const done = await startContainer(ctx, engine, full, directory);

@@ -1,13 +1,16 @@
-/** The directory that a role container gets as /spec. The plugin writes the spec there, and observes the role through it. */
+/**
+ * The directory that a role container gets as /spec. The plugin writes the spec there, and observes the role through it. The role can
+ * write to it too, so no file in it is trusted (lib/untrusted-files.ts).
+ */
 import { createHash } from 'node:crypto';
-import { readFile } from 'node:fs';
-import { mkdir, readdir, rm } from 'node:fs/promises';
+import { mkdir, readdir } from 'node:fs/promises';
 import path from 'node:path';
-import { promisify } from 'node:util';
 import type { Ctx } from '../../context.js';
+import { hasEntry, readUntrusted } from '../../lib/untrusted-files.js';
 import { AppError } from '../../errors.js';
-import { exists, unlessMissing, writeFileAtomic } from '../../lib/files.js';
+import { exists, removeUnlessDirectory, unlessMissing, writeFileAtomic } from '../../lib/files.js';
 import { quote } from '../../lib/text.js';
+import { hasEntry, readUntrusted } from '../../lib/untrusted-files.js';
 import type { HostPaths } from '../host-paths.js';
 import { type RoleStatus, askRole, HASH_KEY } from './role-client.js';
 
@@ -25,6 +28,9 @@ export interface RoleSpec {
 export const SLEEP_MARKER = 'asleep';
 /** Files in the directory that are not secrets. The role creates all of them except the first two. */
 const NOT_SECRETS = new Set(['spec', SLEEP_MARKER, 'callers', 'ctl', 'device', 'peers', 'served', 'writer']);
+/** Far more than any role has. What exceeds these limits is not read, so the spec counts as damaged. */
+const MAX_FILE_BYTES = 65_536;
+const MAX_SECRETS = 32;
 
 /** Returns a hash of the spec. A role that reports it has applied exactly this spec. */
 export function specHashOf(spec: RoleSpec): string {
@@ -87,10 +93,10 @@ async function readSpec(directory: string): Promise<Map<string, string> | null> 
 
 async function readSecrets(directory: string): Promise<Map<string, string>> {
   const files = new Map<string, string>();
-  for (const entry of await readdir(directory, { withFileTypes: true })) {
-    if (!NOT_SECRETS.has(entry.name) && entry.isFile())
-      files.set(entry.name, (await readText(path.join(directory, entry.name))) ?? '');
-  }
+  const entries = await readdir(directory, { withFileTypes: true });
+  const secrets = entries.filter((entry) => !NOT_SECRETS.has(entry.name) && entry.isFile());
+  for (const { name } of secrets.slice(0, MAX_SECRETS))
+    files.set(name, (await readText(path.join(directory, name))) ?? '');
   return files;
 }
 
@@ -99,24 +105,21 @@ function sumOf(text: string, files: ReadonlyMap<string, string>): string {
   return createHash('sha256').update(JSON.stringify(all)).digest('hex').slice(0, 16);
 }
 
-/** Needs no FileHandle object, unlike the function in node:fs/promises: each mount reads dozens of these files. */
-const readSmallFile = promisify(readFile);
-
 /**
  * Returns the content of a file, or null if it does not exist.
  * @throws `internal` if it is unreadable
  */
 async function readText(file: string): Promise<string | null> {
-  return readSmallFile(file, 'utf8').catch((reason: unknown) => {
-    if ((reason as NodeJS.ErrnoException).code === 'ENOENT') return null;
-    throw AppError.from(reason, 'internal', `cannot read ${file}`);
+  const content = await readUntrusted(file, MAX_FILE_BYTES).catch((cause: unknown) => {
+    throw new AppError('internal', `cannot read ${path.basename(file)} of ${path.basename(path.dirname(file))}: ${AppError.from(cause).message}`, { cause });
   });
+  return content?.toString() ?? null;
 }
 
 /** Removes files that the new spec does not use, such as the secrets of earlier attachments. */
 async function removeOthers(directory: string, keep: ReadonlySet<string>): Promise<void> {
   for (const file of await readdir(directory)) {
-    if (!keep.has(file)) await rm(path.join(directory, file), { recursive: true, force: true });
+    if (!keep.has(file)) await removeUnlessDirectory(path.join(directory, file));
   }
 }
 
@@ -168,7 +171,7 @@ export function createRoleObserver(paths: HostPaths, forgotten: ReadonlySet<stri
       };
     },
     readRoleFile: (name: string, file: string) => readText(path.join(directoryOf(name), file)),
-    isAsleep: (name: string) => exists(path.join(directoryOf(name), SLEEP_MARKER)),
+    isAsleep: (name: string) => hasEntry(path.join(directoryOf(name), SLEEP_MARKER)),
     list: async () => (await unlessMissing(readdir(paths.view(paths.containers)))) ?? [],
   };
 }

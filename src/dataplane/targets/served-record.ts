@@ -1,6 +1,8 @@
 /** The file `served`, in which a target records who has used which file. Its formats are in Target.pm. */
-import { stat, writeFile } from 'node:fs/promises';
+import { constants } from 'node:fs';
+import { lstat } from 'node:fs/promises';
 import path from 'node:path';
+import { openUntrusted } from '../../lib/untrusted-files.js';
 import type { HostPaths } from '../host-paths.js';
 import { targetName } from '../roles/role-container.js';
 import type { LastUse } from '../store/file/identity.js';
@@ -17,6 +19,8 @@ export interface ServedRecord {
 }
 
 const UNKNOWN: ServedRecord = { account: null, isLost: false };
+/** The words of a record: an account, a boot ID, numbers, and "-". */
+const RECORD = /^[\w -]{0,400}(?=\n)/;
 
 function fileOf(paths: HostPaths, volumeId: string, name: string): string {
   return path.join(paths.view(paths.container(targetName(volumeId))), name);
@@ -26,9 +30,10 @@ function fileOf(paths: HostPaths, volumeId: string, name: string): string {
 export async function readServed({ roles, bootId }: TargetOptions, volumeId: string): Promise<ServedRecord> {
   const text = await roles.readRoleFile(targetName(volumeId), 'served').catch(() => '');
   if (text === null) return { account: '', isLost: false };
+  const [line] = RECORD.exec(text) ?? [];
   // The target may be writing it now.
-  if (!text.includes('\n')) return UNKNOWN;
-  const [first = '', ...rest] = text.slice(0, text.indexOf('\n')).split(' ');
+  if (line === undefined) return UNKNOWN;
+  const [first = '', ...rest] = line.split(' ');
   if (first === '-' || first === '') return parseSynced(rest);
   const [boot = bootId, inode] = rest;
   if (boot !== bootId) return { account: first, isLost: true };
@@ -47,11 +52,12 @@ function parseSynced([account, inode, changed]: readonly string[]): ServedRecord
 
 /** Returns when tgtd last served its initiator, as Unix time in seconds. It touches this file regularly (plugin/roles/writer.c). */
 export async function readServedAt(paths: HostPaths, volumeId: string): Promise<number | undefined> {
-  const found = await stat(fileOf(paths, volumeId, 'writer')).catch(() => null);
+  const found = await lstat(fileOf(paths, volumeId, 'writer')).catch(() => null);
   return found === null ? undefined : Math.floor(found.mtimeMs / 1000);
 }
 
 /** Makes the target reject this account for good. Writes in place, because a full disk has no space for a new file. */
 export async function recordLost(paths: HostPaths, volumeId: string, account: string): Promise<void> {
-  await writeFile(fileOf(paths, volumeId, 'served'), `${account} lost\n`, { flag: 'r+' });
+  await using handle = await openUntrusted(fileOf(paths, volumeId, 'served'), constants.O_WRONLY);
+  await handle.writeFile(`${account} lost\n`);
 }

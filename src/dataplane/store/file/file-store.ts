@@ -1,10 +1,11 @@
 /** The store whose pools are directories of this host. The data of each replica is one sparse file, its backing file. */
 import { constants } from 'node:fs';
-import { lstat, mkdir, open, rm, statfs, readdir } from 'node:fs/promises';
+import { lstat, mkdir, rm, statfs, readdir } from 'node:fs/promises';
 import type { Ctx } from '../../../context.js';
 import { AppError, hasCode } from '../../../errors.js';
 import { failPoint } from '../../../lib/fail-points.js';
 import { formatSize } from '../../../lib/size.js';
+import { openUntrusted, pathOfOpenFile } from '../../../lib/untrusted-files.js';
 import { mustRun, mustSucceed, runCommand, reportsErrno } from '../../command.js';
 import type { Mounter } from '../../mounts/mounter.js';
 import { VOLUME_ID } from '../../volume-id.js';
@@ -160,8 +161,7 @@ async function listReplicas(paths: HostPaths): Promise<StoredReplica[]> {
   return replicas;
 }
 
-/** Never follows a link, because the file must be in the volume's pool. */
-const MAKE_OR_GROW = constants.O_WRONLY | constants.O_CREAT | constants.O_APPEND | constants.O_NOFOLLOW;
+const MAKE_OR_GROW = constants.O_WRONLY | constants.O_CREAT | constants.O_APPEND;
 
 async function rejectLink(directory: string, hostDirectory: string): Promise<void> {
   if ((await lstat(directory)).isDirectory()) return;
@@ -203,7 +203,7 @@ async function createBacking(ctx: Ctx, paths: Pools, { pool, volumeId, sizeBytes
   await createGeneration(paths, { pool, volumeId });
   await overwriteInPlace(ctx, paths.view(backingDirectory(paths, { pool, volumeId })));
   const file = paths.view(backingFile(paths, { pool, volumeId }));
-  const handle = await open(file, MAKE_OR_GROW, 0o600).catch((reason: unknown) => {
+  const handle = await openUntrusted(file, MAKE_OR_GROW).catch((reason: unknown) => {
     throw poolError(reason, pool);
   });
   try {
@@ -247,8 +247,10 @@ async function allocateBacking(
         'now: free some space on its disk, or choose a smaller size',
     );
   const file = paths.view(backingFile(paths, { pool, volumeId }));
-  // Without --keep-size, it would create a missing file.
-  const result = await runCommand(ctx, 'fallocate', ['--keep-size', '--length', String(sizeBytes), file]);
+  // fallocate would follow a link that the target puts in place of the file.
+  await using handle = await onPool(pool, () => openUntrusted(file, constants.O_RDONLY));
+  const range = ['--keep-size', '--length', String(sizeBytes)];
+  const result = await runCommand(ctx, 'fallocate', [...range, pathOfOpenFile(handle)]);
   // Some file systems report success, and reserve nothing.
   if (result.code === 0 && (await missing()) <= 0) return;
   if (result.code !== 0 && !result.stderr.includes('supported')) mustSucceed('fallocate', result);

@@ -2,27 +2,22 @@
  * The generation of a replica, in a file beside its data. To change the data on purpose: change it, call `raiseGeneration`, and record
  * the result, in this order. After a crash between two of these steps the records are behind, which does no harm.
  */
-import { constants } from 'node:fs';
-import { open, writeFile } from 'node:fs/promises';
+import { writeFile } from 'node:fs/promises';
 import { AppError } from '../../../errors.js';
-import { unlessMissing, writeFileAtomic } from '../../../lib/files.js';
+import { writeFileAtomic } from '../../../lib/files.js';
+import { readUntrusted } from '../../../lib/untrusted-files.js';
 import type { HostPaths } from '../../host-paths.js';
 import type { Replica, ReplicaKey } from '../store.js';
 import { backingFile, generationFile } from './layout.js';
 import { type Pools, probePool } from './pool-probe.js';
 import { onPool, poolError } from './pools.js';
 
-/** The target can write to the directory of a replica, so any file in it may be a link or a pipe. */
-export const ONLY_FILES = constants.O_NOFOLLOW | constants.O_NONBLOCK;
 const NUMBER = /^[1-9]\d{0,14}$/;
 const NUMBER_BYTES = 32;
 
 /** Reads a file that contains one positive number. Null if it is missing, or contains anything else. */
 export async function readNumber(file: string): Promise<number | null> {
-  await using handle = await unlessMissing(open(file, constants.O_RDONLY | ONLY_FILES));
-  if (handle === null) return null;
-  const { buffer, bytesRead } = await handle.read(Buffer.alloc(NUMBER_BYTES));
-  const text = buffer.toString('utf8', 0, bytesRead).replace(/\n$/, '');
+  const text = (await readUntrusted(file, NUMBER_BYTES))?.toString().replace(/\n$/, '') ?? '';
   return NUMBER.test(text) ? Number(text) : null;
 }
 

@@ -12,14 +12,15 @@
  * counts once a deliberate change has raised that (generation.ts).
  */
 import { constants } from 'node:fs';
-import { link, lstat, readdir, rm, writeFile } from 'node:fs/promises';
+import { link, lstat, readdir, rm } from 'node:fs/promises';
 import path from 'node:path';
 import { AppError } from '../../../errors.js';
 import { unlessMissing, exists } from '../../../lib/files.js';
+import { hasEntry, openUntrusted } from '../../../lib/untrusted-files.js';
 import type { HostPaths } from '../../host-paths.js';
 import { deviceNumbers } from '../../sysfs.js';
 import type { ReplicaKey } from '../store.js';
-import { ONLY_FILES, readGeneration, readNumber } from './generation.js';
+import { readGeneration, readNumber } from './generation.js';
 import { BACKING_FILE, backingFile, backingDirectory } from './layout.js';
 import { type Pools, probePool } from './pool-probe.js';
 import { onPool, identify } from './pools.js';
@@ -182,17 +183,20 @@ export function isOverwritten(paths: HostPaths, replica: ReplicaKey): Promise<bo
   return onPool(replica.pool, () => hasMarker(paths, replica, OVERWRITTEN));
 }
 
-const REPLACE_CONTENT = constants.O_WRONLY | constants.O_CREAT | constants.O_TRUNC | ONLY_FILES;
+const REPLACE_CONTENT = constants.O_WRONLY | constants.O_CREAT | constants.O_TRUNC;
 
 async function writeMarker(paths: HostPaths, replica: ReplicaKey, name: string): Promise<void> {
   const marker = path.join(paths.view(backingDirectory(paths, replica)), name);
-  await writeFile(marker, `${String(await readGeneration(paths, replica))}\n`, { flag: REPLACE_CONTENT });
+  const generation = await readGeneration(paths, replica);
+  await using handle = await openUntrusted(marker, REPLACE_CONTENT);
+  // A full pool may have room only for the name, which is enough.
+  await handle.writeFile(`${String(generation)}\n`).catch(() => undefined);
 }
 
 /** A marker without a generation always counts: a full pool may have had no room for its content. */
 async function hasMarker(paths: HostPaths, replica: ReplicaKey, name: string): Promise<boolean> {
   const marker = path.join(paths.view(backingDirectory(paths, replica)), name);
-  if (!(await exists(marker))) return false;
+  if (!(await hasEntry(marker))) return false;
   const marked = await readNumber(marker).catch(() => null);
   return marked === null || marked >= (await readGeneration(paths, replica));
 }
@@ -317,7 +321,7 @@ async function rejectMarked(paths: HostPaths, replica: ReplicaKey): Promise<void
 
 /** For `hasReturned`. */
 async function rememberChange(file: string, identity: string | null): Promise<void> {
-  if (identity !== null && (await exists(usedName(file, identity))))
+  if (identity !== null && (await hasEntry(usedName(file, identity))))
     lastChanges.set(identity, (await lstat(file)).mtimeMs);
 }
 

@@ -2,12 +2,13 @@
  * The trash of the file store. The directory of a deleted replica is renamed to `POOL/deleted-ID-TIME`. That is one atomic step, needs
  * no space, and takes the directory out of reach of the volume's target.
  */
-import { open, readFile, readdir, rename, rm, statfs } from 'node:fs/promises';
+import { open, readdir, rename, rm, statfs } from 'node:fs/promises';
 import path from 'node:path';
 import type { Ctx } from '../../../context.js';
 import { failPoint } from '../../../lib/fail-points.js';
 import { unlessMissing, writeFileAtomic } from '../../../lib/files.js';
 import { sleep } from '../../../lib/sleep.js';
+import { readUntrusted } from '../../../lib/untrusted-files.js';
 import { runCommand } from '../../command.js';
 import type { HostPaths } from '../../host-paths.js';
 import { LostDataError, type Release, type ReplicaKey, type TrashedReplica } from '../store.js';
@@ -19,6 +20,7 @@ import { BTRFS_MAGIC, diskOf, onPool, poolError } from './pools.js';
 import { allocatedBytesOf } from './usage.js';
 
 const LABEL_FILE = 'volume.json';
+const MAX_LABEL_BYTES = 65_536;
 /** How long to wait for the file system to count purged space as free. */
 const RELEASE = { polls: 20, pauseMs: 50 };
 
@@ -142,7 +144,7 @@ async function readContents(directory: string): Promise<Contents | null> {
   return {
     hasData: dataFile !== undefined,
     allocatedBytes: typeof allocated === 'number' ? allocated : 0,
-    label: await unlessMissing(readFile(path.join(directory, LABEL_FILE), 'utf8')),
+    label: (await readUntrusted(path.join(directory, LABEL_FILE), MAX_LABEL_BYTES))?.toString() ?? null,
   };
 }
 

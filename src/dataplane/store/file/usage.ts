@@ -1,6 +1,7 @@
 /** Reads how much of its pool a backing file occupies. */
 import { constants } from 'node:fs';
-import { lstat, open } from 'node:fs/promises';
+import { lstat } from 'node:fs/promises';
+import { openUntrusted } from '../../../lib/untrusted-files.js';
 import type { HostPaths } from '../../host-paths.js';
 import type { ReplicaKey, ReplicaUsage } from '../store.js';
 import { backingFile } from './layout.js';
@@ -28,7 +29,6 @@ export async function allocatedBytesOf(file: string): Promise<number> {
 
 /** Covers the superblocks of ext4 and xfs. */
 const HEAD_BYTES = 4096;
-const OPEN = constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK;
 
 /** `Store.readHead`. */
 export function readHead(paths: HostPaths, replica: ReplicaKey): Promise<Buffer> {
@@ -36,12 +36,8 @@ export function readHead(paths: HostPaths, replica: ReplicaKey): Promise<Buffer>
 }
 
 async function headOf(file: string): Promise<Buffer> {
-  const handle = await open(file, OPEN);
-  try {
-    return (await handle.read(Buffer.alloc(HEAD_BYTES), 0, HEAD_BYTES, 0)).buffer;
-  } finally {
-    await handle.close();
-  }
+  await using handle = await openUntrusted(file, constants.O_RDONLY);
+  return (await handle.read(Buffer.alloc(HEAD_BYTES), 0, HEAD_BYTES, 0)).buffer;
 }
 
 async function measure(file: string): Promise<ReplicaUsage> {
@@ -54,6 +50,12 @@ async function measure(file: string): Promise<ReplicaUsage> {
  * on mkfs, so it is also correct while the file system is mounted. 0 for btrfs, whose kernel reports what it has written.
  */
 export function idleBytes(head: Buffer): number {
+  const bytes = claimedIdleBytes(head);
+  // Whoever can write to the volume chooses the numbers in its superblock.
+  return Number.isFinite(bytes) ? Math.max(0, bytes) : 0;
+}
+
+function claimedIdleBytes(head: Buffer): number {
   if (head.toString('latin1', 0, 4) === 'XFSB') return xfsIdleBytes(head);
   const superblock = head.subarray(1024);
   return superblock.readUInt16LE(0x38) === 0xef53 ? ext4IdleBytes(superblock) : 0;
@@ -73,12 +75,13 @@ function ext4IdleBytes(superblock: Buffer): number {
   const copies = [3, 5, 7].reduce((sum, base) => sum + Math.floor(Math.log(groups) / Math.log(base)), 2);
   const descriptors = copies * groups * (superblock.readUInt16LE(0xfe) || 32);
   const written = usedInodes + descriptors + superblock.readUInt16LE(0xce) * clusterBytes;
-  return Math.max(0, at(0x248) * clusterBytes - journal - written);
+  return at(0x248) * clusterBytes - journal - written;
 }
 
 const XFS_RESERVED_BLOCKS = 8192;
 const XFS_BLOCKS_PER_GROUP = 8;
 const XFS_HEADER_BYTES = 56;
+const XFS_MIN_BLOCK_BYTES = 512;
 
 /**
  * xfs takes from the free space what its B-trees need at most, and a reserve for transactions (struct xfs_dsb; the functions
@@ -86,6 +89,8 @@ const XFS_HEADER_BYTES = 56;
  */
 function xfsIdleBytes(head: Buffer): number {
   const blockBytes = head.readUInt32BE(4);
+  // With smaller blocks, a tree would never reach its root.
+  if (blockBytes < XFS_MIN_BLOCK_BYTES) return 0;
   const blocks = Number(head.readBigUInt64BE(8));
   const [groupBlocks, groups, logBlocks] = [84, 88, 96].map((offset) => head.readUInt32BE(offset)) as [
     number,

@@ -1,0 +1,75 @@
+/**
+ * Uses files in a directory to which one of the plugin's containers can write. Such a container faces the network. Once it is
+ * compromised, each name in its directory can be a link to any file of the host, a pipe that blocks for ever, or a huge file, and can
+ * change between two calls. So only the open file proves what it is.
+ */
+import { closeSync, constants, openSync } from 'node:fs';
+import { type FileHandle, lstat, open } from 'node:fs/promises';
+import net from 'node:net';
+import { AppError } from '../errors.js';
+import { unlessMissing } from './files.js';
+
+/** Opens only the name, which works for a socket too. Node.js lacks this constant, which is equal on x86-64 and ARM64. */
+const O_PATH = 0o10000000;
+/** What open(2) reports for a link, for a directory, and for a socket or a pipe without a reader. */
+const NOT_A_FILE = new Set(['ELOOP', 'EISDIR', 'ENXIO']);
+
+/**
+ * Opens a regular file. Never follows a link, and never waits for a pipe. A new file is for root only.
+ * @throws `conflict` for anything but a regular file; otherwise the error of Node.js
+ */
+export async function openUntrusted(file: string, flags: number): Promise<FileHandle> {
+  const handle = await open(file, flags | constants.O_NOFOLLOW | constants.O_NONBLOCK, 0o600).catch(
+    (reason: unknown) => {
+      throw NOT_A_FILE.has((reason as NodeJS.ErrnoException).code ?? '') ? notAFile(file) : reason;
+    },
+  );
+  try {
+    if (!(await handle.stat()).isFile()) throw notAFile(file);
+    return handle;
+  } catch (reason) {
+    await handle.close();
+    throw reason;
+  }
+}
+
+function notAFile(file: string): AppError {
+  return new AppError('conflict', `${file} is not a regular file, and the plugin has not put it there: delete it`);
+}
+
+/**
+ * Returns the first `maxBytes` of a regular file, or null if it does not exist.
+ * @throws what `openUntrusted` throws
+ */
+export async function readUntrusted(file: string, maxBytes: number): Promise<Buffer | null> {
+  await using handle = await unlessMissing(openUntrusted(file, constants.O_RDONLY));
+  if (handle === null) return null;
+  const { buffer, bytesRead } = await handle.read(Buffer.allocUnsafe(maxBytes), 0, maxBytes, 0);
+  return buffer.subarray(0, bytesRead);
+}
+
+/** True if the directory has this name, whatever it stands for. Unlike `exists`, it follows no link to a disk that may hang. */
+export function hasEntry(file: string): Promise<boolean> {
+  return lstat(file).then(
+    () => true,
+    () => false,
+  );
+}
+
+/** Returns a path under which a child process finds exactly this open file, whatever has happened to its name. */
+export function pathOfOpenFile({ fd }: FileHandle): string {
+  return `/proc/${String(process.pid)}/fd/${String(fd)}`;
+}
+
+/** Like `net.connect`, but a link to another socket refuses the connection. */
+export function connectUntrusted(socketPath: string): net.Socket {
+  try {
+    // Synchronous, as is the search for the path in `net.connect`.
+    const name = openSync(socketPath, O_PATH | constants.O_NOFOLLOW);
+    return net.connect(`/proc/self/fd/${String(name)}`).once('close', () => {
+      closeSync(name);
+    });
+  } catch (reason) {
+    return new net.Socket().destroy(reason as Error);
+  }
+}
