@@ -137,6 +137,8 @@ async function recreate(
   const before = await observeTarget(ctx, options, spec);
   const backing = await identifyBacking(paths, spec);
   if (before.hasOtherFile === true && staleFiles.get(volumeId) === backing) throw otherDisk(spec);
+  // This comes first and must succeed, because only the running target knows the last write to the other file.
+  if (before.hasOtherFile === true) await markIfOlderDisk(paths, spec, before);
   // Its initiator may have written to the other file.
   const rejectLast = async () => {
     if (before.hasOtherFile === true && before.lastAccount)
@@ -152,7 +154,6 @@ async function recreate(
     staleFiles.set(volumeId, backing);
     throw otherDisk(spec);
   }
-  if (before.hasOtherFile === true) await markIfOlderDisk(paths, spec, before);
   if (file.refusal !== undefined) throw file.refusal;
   await recreated;
 }
