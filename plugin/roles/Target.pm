@@ -29,6 +29,7 @@ use strict;
 use warnings;
 use parent -norequire, 'Role';
 use Role qw(boot_id coded line_of now nap pack_address);
+use Config;
 use Fcntl qw(:flock F_SETFD);
 use IO::Handle;
 use Tgt;
@@ -47,6 +48,8 @@ my $MIN_RUN_SECONDS = 12;    # Docker restarts a container without delay if it h
 my $LATE_SECONDS = 30;
 my $LOST_WRITES = q{the last writes to the volume may be lost (power failure, crash, disk error, or another backing file): the plugin replaces the volume's device. Stop all containers that use the volume, then start them again};
 my $OUTDATED = 'exit 72';    # of tgtd, if it has missed logins of the initiator (login.h)
+my $STATX = $Config{archname} =~ /\Ax86_64/ ? 332 : 291;    # the number of statx(2) on x86-64, and on ARM64
+my ($AT_FDCWD, $STATX_BTIME, $STATX_BYTES) = (-100, 0x800, 256);
 my %CONNECTED = map { $_ => 1 } qw(01 08);    # states in /proc/net/tcp: established, and closed only by the other side
 
 sub apply_spec {
@@ -208,17 +211,31 @@ sub is_as_recorded {
     my ($self, $last, @stat) = @_;
     my ($device, $inode, $changed) = @stat[0, 1, 9];
     return 0 if $inode ne ($last->{inode} // $inode) || $device ne ($last->{device} // $device);
-    # The plugin itself changes the time of a thick volume's file, when it allocates again what the volume has discarded.
-    return 1 if $self->{spec}{thick};
+    # A restored backup can get the inode number of the deleted file.
+    return 0 if defined $last->{birth} && $last->{birth} ne birth_of($self->path);
+    # The plugin itself advances the time of a thick volume's file, when it allocates again what the volume has discarded.
+    return $changed >= ($last->{changed} // $changed) if $self->{spec}{thick};
     return $changed == $last->{changed} if defined $last->{changed};
     return $changed <= ($last->{until} // $changed) + $LATE_SECONDS;
 }
+
+# Returns when a file was created, in nanoseconds since 1970; "-" if its file system does not tell that. Perl's stat does not know it.
+sub birth_of {
+    my ($path) = @_;
+    my $result = "\0" x $STATX_BYTES;
+    return '-' if syscall($STATX, $AT_FDCWD, $path, 0, $STATX_BTIME, $result) != 0;
+    my ($known, $seconds, $nanoseconds) = unpack 'L x76 q L', $result;
+    return $known & $STATX_BTIME ? $seconds * 1_000_000_000 + $nanoseconds : '-';
+}
+
+sub birth_of_open { my ($file) = @_; return birth_of('/proc/self/fd/' . fileno $file) }
 
 # Called before an initiator is admitted.
 sub record_use {
     my ($self, $user) = @_;
     my ($device, $inode) = stat $self->{data};
-    $self->record_served($self->{spec}{local} ? "- $user $inode" : "$user " . boot_id() . " $inode $device");
+    my $birth = birth_of_open($self->{data});
+    $self->record_served($self->{spec}{local} ? "- $user $inode - $birth" : "$user " . boot_id() . " $inode $device $birth");
     return;
 }
 
@@ -335,9 +352,10 @@ sub saved_peer {
 }
 
 # Records who uses which file, as one of:
-#   ACCOUNT BOOT INODE DEVICE its writes may be only in the page cache. If BOOT is not the ID of this boot, they count as lost
-#   - ACCOUNT INODE [MTIME]   all its writes are synced, or cannot outlive it. MTIME: the file must not have changed since
-#   - none                    nobody uses the volume
+#   ACCOUNT BOOT INODE DEVICE BIRTH  its writes may be only in the page cache. If BOOT is not the ID of this boot, they count as lost
+#   - ACCOUNT INODE MTIME BIRTH      all its writes are synced, or cannot outlive it. MTIME: the file must not have changed since
+#   - none                           nobody uses the volume
+# A time that is unknown is "-".
 # Overwrites the file in place, because a renamed file could be missing after a power failure, and because a full disk has no
 # space for a new file.
 sub record_served {
@@ -358,8 +376,10 @@ sub last_use {
     my $is_synced = @fields && $fields[0] eq '-';
     shift @fields if $is_synced;
     return if !defined $user || ($fields[0] // '') ne $user;
-    return { inode => $fields[1], changed => $fields[2] } if $is_synced;
-    return { boot => $fields[1], inode => $fields[2], device => $fields[3], until => scalar((stat $self->secret_path('writer'))[9]) };
+    @fields = map { $_ eq '-' ? undef : $_ } @fields;
+    return { inode => $fields[1], changed => $fields[2], birth => $fields[3] } if $is_synced;
+    my $until = (stat $self->secret_path('writer'))[9];
+    return { boot => $fields[1], inode => $fields[2], device => $fields[3], birth => $fields[4], until => $until };
 }
 
 # Returns true if all connections are closed, and waits a moment for that.
@@ -495,10 +515,11 @@ sub shut_down {
     # A failed sync can lose writes without a reboot, so the next target rejects the account.
     my $is_synced = $data->sync && !$self->{sync_failed};
     my ($inode, $changed) = (stat $data)[1, 9];
+    my $birth = birth_of_open($data);
     # The plugin has stopped by now, and a second name would make it refuse a file that somebody restores before the next boot.
     unlink $self->path if $is_unused && defined $self->{spec}{link} && is_open_file($data, $self->disk);
     return if !$is_unused && !$admitted;
-    $self->record_served($is_unused ? '- none' : $is_synced ? "- $admitted->{user} $inode $changed" : "$admitted->{user} failed");
+    $self->record_served($is_unused ? '- none' : $is_synced ? "- $admitted->{user} $inode $changed $birth" : "$admitted->{user} failed");
     return;
 }
 

@@ -4,9 +4,10 @@ import { AppError } from '../../errors.js';
 import { type RoleContainers, targetName } from '../roles/role-container.js';
 import {
   findUsedName,
-  hasChangedSince,
+  hasLastWrite,
   holdForTarget,
   identifyBacking,
+  inodeOf,
   markIfOlder,
   markOutdated,
   removeSecondName,
@@ -162,7 +163,8 @@ async function recreate(
 async function markIfOlderDisk(paths: Pools, spec: TargetSpec, before: TargetObservation): Promise<void> {
   const { admitted, changed, file } = before.status ?? {};
   if (typeof admitted !== 'string' && spec.admit?.chapUser !== before.lastAccount) return;
-  if (!(await hasChangedSince(paths, spec, changed ?? Infinity))) await markOutdated(paths, spec, file ?? '');
+  const last = { inode: inodeOf(file), changedAt: changed ?? undefined };
+  if (!(await hasLastWrite(paths, spec, last))) await markOutdated(paths, spec, file ?? '');
 }
 
 function otherDisk({ pool, volume }: TargetSpec): AppError {

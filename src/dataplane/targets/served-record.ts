@@ -15,7 +15,7 @@ export interface ServedRecord {
   /** Some of its writes may never have reached the disk. */
   readonly isLost: boolean;
   /** Missing if it has used no file, or its writes are lost. */
-  readonly use?: LastUse;
+  readonly use?: LastUse | undefined;
 }
 
 const UNKNOWN: ServedRecord = { account: null, isLost: false };
@@ -35,18 +35,22 @@ export async function readServed({ roles, bootId }: TargetOptions, volumeId: str
   if (line === undefined) return UNKNOWN;
   const [first = '', ...rest] = line.split(' ');
   if (first === '-' || first === '') return parseSynced(rest);
-  const [boot = bootId, inode] = rest;
+  const [boot = bootId, inode, , birth] = rest;
   if (boot !== bootId) return { account: first, isLost: true };
-  return { account: first, isLost: false, ...(inode !== undefined && { use: { inode } }) };
+  return { account: first, isLost: false, use: useOf(inode, undefined, birth) };
 }
 
-function parseSynced([account, inode, changed]: readonly string[]): ServedRecord {
-  if (account === undefined) return UNKNOWN;
-  if (inode === undefined) return { account, isLost: false };
+function parseSynced([account, inode, changed, birth]: readonly string[]): ServedRecord {
+  return account === undefined ? UNKNOWN : { account, isLost: false, use: useOf(inode, changed, birth) };
+}
+
+/** The target writes "-" for a time that it does not know. */
+function useOf(inode?: string, changed = '-', birth = '-'): LastUse | undefined {
+  if (inode === undefined) return undefined;
   return {
-    account,
-    isLost: false,
-    use: { inode, changedAt: changed === undefined ? undefined : Number(changed) },
+    inode,
+    changedAt: changed === '-' ? undefined : Number(changed),
+    bornAtNs: birth === '-' ? undefined : birth,
   };
 }
 

@@ -11,7 +11,7 @@
  * What the names cannot show is kept in a marker file beside disk.img. A marker contains the generation of the data, and no longer
  * counts once a deliberate change has raised that (generation.ts).
  */
-import { constants } from 'node:fs';
+import { type BigIntStats, constants } from 'node:fs';
 import { link, lstat, readdir, rm } from 'node:fs/promises';
 import path from 'node:path';
 import { AppError } from '../../../errors.js';
@@ -41,6 +41,8 @@ const LATE_MS = 30_000;
 /** What a target has recorded about the file that its initiator used. Times are Unix times in seconds. */
 export interface LastUse {
   readonly inode: string;
+  /** When the file was created, in ns, if its file system tells that. A new file can get the inode number of a deleted one. */
+  readonly bornAtNs?: string | undefined;
   /** The last change of the file, if the target has stopped in an orderly way. */
   readonly changedAt?: number | undefined;
   /** Otherwise: when the target last served the file. */
@@ -79,14 +81,17 @@ export async function readBackingSize(
   );
 }
 
-const inodeOf = (identity: string | null) => identity?.split(':')[1];
+/** Returns the inode number in the identity of a file; empty if there is no file. */
+export function inodeOf(identity: string | null | undefined): string {
+  return identity?.split(':')[1] ?? '';
+}
 
 /** Returns the second name of a file with this identity. */
 function usedName(file: string, identity: string): string {
   return path.join(path.dirname(file), secondName(inodeOf(identity)));
 }
 
-function secondName(inode = ''): string {
+function secondName(inode: string): string {
   return `used-${inode}.img`;
 }
 
@@ -233,14 +238,44 @@ export async function hasLostFile(
 
 /** Refuses the next user if disk.img lacks the last writes of an initiator that has lost its file. A complete copy has them. */
 export async function markIfOlder(paths: Pools, replica: ReplicaKey, last: LastUse): Promise<void> {
-  const file = paths.view(backingFile(paths, replica));
-  const found = await onPool(replica.pool, () => lstat(file, { bigint: true }));
-  const changedAt = Number(found.mtimeMs / 1000n);
-  if (changedAt === last.changedAt) return;
-  const isSameFile = String(BigInt.asUintN(64, found.ino)) === last.inode;
-  if (isSameFile && changedAt + LATE_MS / 1000 >= (last.servedAt ?? last.changedAt ?? 0)) return;
+  const found = await statBacking(paths, replica);
+  if (isAsLeft(found, last) || hasChangedLater(found, last)) return;
   await probePool(paths, replica.pool);
   await onPool(replica.pool, () => writeMarker(paths, replica, OUTDATED));
+}
+
+/** Whether the backing file is the file of this use, or a complete copy of it. False if the time of the last change is unknown. */
+export async function hasLastWrite(paths: HostPaths, replica: ReplicaKey, last: LastUse): Promise<boolean> {
+  return isAsLeft(await statBacking(paths, replica), last);
+}
+
+function statBacking(paths: HostPaths, replica: ReplicaKey): Promise<BigIntStats> {
+  return onPool(replica.pool, () => lstat(paths.view(backingFile(paths, replica)), { bigint: true }));
+}
+
+/**
+ * The time of a copy proves something only if the copy has kept that of its original, and then it is earlier than its birth.
+ * Otherwise it is the time of copying, which even an old backup can share with the last write to a busy volume.
+ */
+function isAsLeft(found: BigIntStats, last: LastUse): boolean {
+  const hasKeptTime = found.birthtimeNs === 0n || found.birthtimeNs > found.mtimeNs;
+  return changedAtOf(found) === last.changedAt && (hasKeptTime || isSameFile(found, last));
+}
+
+/** Whether somebody has changed the same file after its use, for example with fsck. An older copy of its disk has an earlier time. */
+function hasChangedLater(found: BigIntStats, last: LastUse): boolean {
+  const earliest = Math.max(last.changedAt ?? 0, (last.servedAt ?? 0) - LATE_MS / 1000);
+  return isSameFile(found, last) && changedAtOf(found) >= earliest;
+}
+
+function isSameFile({ ino, birthtimeNs }: BigIntStats, { inode, bornAtNs }: LastUse): boolean {
+  return (
+    String(BigInt.asUintN(64, ino)) === inode && (bornAtNs === undefined || bornAtNs === String(birthtimeNs))
+  );
+}
+
+function changedAtOf({ mtimeMs }: BigIntStats): number {
+  return Number(mtimeMs / 1000n);
 }
 
 /** Removes the second name of the backing file. Keeps those of other files, which may be the only copy of their data. Nobody may use the volume. */
@@ -267,16 +302,6 @@ async function hasReturned(file: string, former: string, now: string): Promise<b
   if (major === 0n || inodeOf(former) !== inodeOf(now)) return false;
   if (await exists(`/sys/dev/block/${String(major)}:${String(minor)}`)) return false;
   return (await lstat(file)).mtimeMs >= (lastChanges.get(former) ?? 0) - LATE_MS;
-}
-
-/** Whether the backing file has changed at `changedAt` (Unix time in seconds) or later. */
-export function hasChangedSince(
-  paths: HostPaths,
-  { pool, volumeId }: ReplicaKey,
-  changedAt: number,
-): Promise<boolean> {
-  const file = paths.view(backingFile(paths, { pool, volumeId }));
-  return onPool(pool, async () => Math.floor((await lstat(file)).mtimeMs / 1000) >= changedAt);
 }
 
 /**
