@@ -184,6 +184,16 @@ export function describeStore(name: string, ctx: Ctx, start: () => StoreUnderTes
       expect(await store.listTrash()).toEqual([]);
     });
 
+    it('does not choose between the data in the trash and other data in its place', async () => {
+      await store.create(ctx, one, leaveBlank);
+      await store.trash(one, '');
+      await store.create(ctx, one, leaveBlank);
+      await expect(store.restore(one)).rejects.toMatchObject({ code: 'conflict' });
+      world.lose(one);
+      await store.restore(one);
+      await store.verify(one);
+    });
+
     it('purges only what is in the trash, and never restores blank data instead', async () => {
       for (const replica of [one, other]) await store.create(ctx, replica, leaveBlank);
       await store.trash(one, '');

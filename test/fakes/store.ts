@@ -145,6 +145,8 @@ function createFakeTrash(world: StoreWorld, effect: Effect, poolName: string): T
       }),
     restore: ({ volumeId }) =>
       effect(`restoreReplica ${volumeId}`, () => {
+        if (world.backing.has(volumeId) && world.trash.has(volumeId))
+          throw new AppError('conflict', "the volume's data is in the trash, but other data exists too");
         const sizeBytes = world.backing.get(volumeId) ?? world.trash.get(volumeId)?.sizeBytes;
         if (sizeBytes === undefined || world.emptyPool)
           throw new LostDataError("the volume's data is no longer in the trash");

@@ -60,7 +60,7 @@ export interface Store {
   trash(replica: ReplicaKey, label: string): Promise<void>;
   /**
    * Moves the data out of the trash. Does nothing if it is already in its place.
-   * @throws LostDataError if there is no data
+   * @throws LostDataError if there is no data, `conflict` if there is data in both places
    */
   restore(replica: ReplicaKey): Promise<void>;
   /** Deletes the data for good if it is in the trash, and only then. The pool may get the space back a little later. */

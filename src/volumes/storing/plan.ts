@@ -94,7 +94,9 @@ export function planStoring(
 }
 
 function mustLeaveTrash(volume: VolumeRecord, { hasData, isInTrash }: ObservedStorage): boolean {
-  return volume.status !== 'removing' && !hasData && (isRestoring(volume) || isInTrash === true);
+  if (volume.status === 'removing') return false;
+  // Data that is already in the place of a deleted volume may be an old copy, so the store has to decide.
+  return isRestoring(volume) ? !hasData || isInTrash === true : !hasData && isInTrash === true;
 }
 
 /** The records go last, so that a crash leaves no data without a record. */

@@ -92,7 +92,7 @@ export class Storing {
       await records.fetch(ctx, volume.name);
     const replica = replicaOf(volume);
     const [storedBytes, target] = await Promise.all([store.sizeOf(replica), targets.observe(ctx, replica)]);
-    const deleted = storedBytes === null ? await store.findInTrash(replica) : null;
+    const deleted = storedBytes === null || isRestoring(volume) ? await store.findInTrash(replica) : null;
     return { storedBytes, isInTrash: deleted?.hasData === true, target };
   }
 

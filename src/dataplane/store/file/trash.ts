@@ -5,6 +5,7 @@
 import { open, readdir, rename, rm, statfs } from 'node:fs/promises';
 import path from 'node:path';
 import type { Ctx } from '../../../context.js';
+import { AppError } from '../../../errors.js';
 import { failPoint } from '../../../lib/fail-points.js';
 import { unlessMissing, writeFileAtomic } from '../../../lib/files.js';
 import { sleep } from '../../../lib/sleep.js';
@@ -52,8 +53,11 @@ async function nextDeletionTime(paths: HostPaths, pool: string): Promise<number>
 export async function restoreFromTrash(paths: Pools, replica: ReplicaKey): Promise<void> {
   const directory = paths.view(backingDirectory(paths, replica));
   await requirePool(paths, replica.pool);
-  if ((await onPool(replica.pool, () => unlessMissing(readdir(directory)))) !== null) return;
   const found = await findInTrash(paths, replica);
+  if ((await onPool(replica.pool, () => unlessMissing(readdir(directory)))) !== null) {
+    if (found?.hasData === true) throw twoDirectories(found.location, backingDirectory(paths, replica));
+    return;
+  }
   if (found?.hasData !== true)
     throw new LostDataError(`the volume's data is no longer in the trash of pool ${replica.pool}`);
   await inPool(replica.pool, async () => {
@@ -61,6 +65,13 @@ export async function restoreFromTrash(paths: Pools, replica: ReplicaKey): Promi
     await renameDurably(paths.view(found.location), directory);
     await rm(path.join(directory, LABEL_FILE), { force: true });
   });
+}
+
+function twoDirectories(deleted: string, other: string): AppError {
+  const text =
+    `the volume's data is in the trash (${deleted}), but ${other} exists too, for example from a backup: move the directory that ` +
+    'you do not want out of the pool';
+  return new AppError('conflict', text);
 }
 
 /** `Store.findInTrash`. */
