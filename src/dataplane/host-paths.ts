@@ -18,7 +18,7 @@ export interface HostPaths {
   readonly clusterSocket: string;
   readonly pools: string;
   readonly pool: (name: string) => string;
-  /** Has an empty file for each pool that is on a disk of its own. */
+  /** Has a file for each pool that is not on the disk of the state directory. */
   readonly poolDisks: string;
   /** Has a file for each pool, with the ID in its marker. */
   readonly poolIds: string;

@@ -38,7 +38,7 @@ beforeEach(() => {
 });
 
 afterEach(() => {
-  sh('for directory in one ../disk; do ! mountpoint -q $directory || umount -l $directory; done');
+  sh('for directory in one ../disk ../pools; do ! mountpoint -q $directory || umount -l $directory; done');
   rmSync(root, { recursive: true });
 });
 
@@ -64,6 +64,20 @@ it.each([
     await create(next);
   },
 );
+
+it('a missing disk is noticed if the directory of all pools is a disk too', async () => {
+  sh('mount -t tmpfs -o size=512M pools ../pools');
+  sh('mkdir one');
+  await create(db);
+  sh('cp -a one/. ../disk/; mount --bind ../disk one');
+  await store.verify(db);
+  sh('umount -l one');
+  await expect(store.verify(db)).rejects.toThrow('is not mounted: mount it at /var/lib/openebs/pools/one.');
+  sh('rm ../pool-disks/one');
+  await store.verify(db);
+  sh('umount -l ../pools');
+  await expect(create(next)).rejects.toThrow('is not mounted: mount it at /var/lib/openebs/pools.');
+});
 
 it('a marker that mv has left on the system disk is no pool, even if the new disk was never mounted', async () => {
   await create(db);

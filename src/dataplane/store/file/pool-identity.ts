@@ -18,9 +18,16 @@ import { parseTrashName, poolMarker } from './layout.js';
 import { type Pools, probePool } from './pool-probe.js';
 import { onPool, poolError, requireDirectory } from './pools.js';
 
+/**
+ * Which disk a pool is on: that of the state directory, one that is mounted at `pools`, or one that is mounted at the pool. Each hides
+ * those before it.
+ */
+const DISKS = ['state', 'pools', 'own'] as const;
+type Disk = (typeof DISKS)[number];
+
 /** What the directory of a pool shows now, and what the host remembers. */
 interface PoolFacts {
-  readonly hasOwnDisk: boolean;
+  readonly disk: Disk;
   readonly markedId: string | null;
   readonly knownId: string | null;
 }
@@ -30,7 +37,7 @@ const POOL_ID = /^[0-9a-f-]{36}$/;
 /** `Store.requirePool`. */
 export async function requirePool(paths: Pools, pool: string): Promise<void> {
   const facts = await inspect(paths, pool);
-  const isMarkedDisk = facts.hasOwnDisk && isKnown(facts);
+  const isMarkedDisk = facts.disk !== 'state' && isKnown(facts);
   if (!isMarkedDisk && !(await hasData(paths, pool))) throw emptyPool(paths, pool);
   await rejectOtherDisk(paths, pool, facts);
   await adopt(paths, pool, facts);
@@ -54,13 +61,20 @@ function isKnown({ markedId, knownId }: PoolFacts): boolean {
 
 async function inspect(paths: HostPaths, pool: string): Promise<PoolFacts> {
   await requireDirectory(paths, pool);
-  const read = () =>
-    Promise.all([stat(paths.view(paths.pool(pool))), readId(paths.view(poolMarker(paths, pool)))]);
-  const [ofPool, markedId] = await onPool(pool, read).catch((reason: unknown) => {
+  const read = () => Promise.all([findDisk(paths, pool), readId(paths.view(poolMarker(paths, pool)))]);
+  const [disk, markedId] = await onPool(pool, read).catch((reason: unknown) => {
     throw poolError(reason, pool);
   });
-  const [ofState, knownId] = await Promise.all([stat(paths.view(paths.state)), readKnownId(paths, pool)]);
-  return { hasOwnDisk: ofPool.dev !== ofState.dev, markedId, knownId };
+  return { disk, markedId, knownId: await readKnownId(paths, pool) };
+}
+
+async function findDisk(paths: HostPaths, pool: string): Promise<Disk> {
+  const deviceOf = async (directory: string) => (await stat(paths.view(directory))).dev;
+  const [ofPool, ofPools, ofState] = await Promise.all(
+    [paths.pool(pool), paths.pools, paths.state].map(deviceOf),
+  );
+  if (ofPool === ofState) return 'state';
+  return ofPool === ofPools ? 'pools' : 'own';
 }
 
 async function readId(file: string): Promise<string | null> {
@@ -94,22 +108,29 @@ async function rejectOtherDisk(paths: HostPaths, pool: string, facts: PoolFacts)
 }
 
 /** What containers write below the mountpoint of a missing disk vanishes when the disk is mounted again. */
-async function rejectMountpoint(paths: HostPaths, pool: string, { hasOwnDisk }: PoolFacts): Promise<void> {
+async function rejectMountpoint(paths: HostPaths, pool: string, { disk }: PoolFacts): Promise<void> {
   const file = path.join(paths.poolDisks, pool);
-  const hadOwnDisk = await exists(paths.view(file));
-  if (hasOwnDisk && !hadOwnDisk) await rememberOwnDisk(paths.view(file));
-  if (hasOwnDisk || !hadOwnDisk) return;
+  const former = await readFormerDisk(paths.view(file));
+  if (DISKS.indexOf(disk) > DISKS.indexOf(former)) await rememberDisk(paths.view(file), disk);
+  if (DISKS.indexOf(disk) >= DISKS.indexOf(former)) return;
+  const mountpoint = former === 'own' ? paths.pool(pool) : paths.pools;
   throw new AppError(
     'unavailable',
-    `the disk of pool ${pool} is not mounted: mount it at ${paths.pool(pool)}. If the pool no longer has a disk of its own, and this ` +
+    `the disk of pool ${pool} is not mounted: mount it at ${mountpoint}. If the pool no longer has a disk of its own, and this ` +
       `directory has the current data, delete ${file}`,
   );
 }
 
+/** A damaged file still shows that the pool was not on the disk of the state directory. */
+async function readFormerDisk(file: string): Promise<Disk> {
+  if (!(await exists(file))) return 'state';
+  return (await readFile(file, 'utf8').catch(() => '')) === 'own' ? 'own' : 'pools';
+}
+
 /** A full system disk must not stop the volumes of another one. The next check tries again. */
-async function rememberOwnDisk(file: string): Promise<void> {
+async function rememberDisk(file: string, disk: Disk): Promise<void> {
   await mkdir(path.dirname(file), { recursive: true, mode: 0o700 })
-    .then(() => writeFileAtomic(file, ''))
+    .then(() => writeFileAtomic(file, disk))
     .catch(() => undefined);
 }
 
