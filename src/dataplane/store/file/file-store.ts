@@ -11,7 +11,7 @@ import type { Mounter } from '../../mounts/mounter.js';
 import { VOLUME_ID } from '../../volume-id.js';
 import { reserveOf } from '../pool-space.js';
 import type { Store, Replica, StoredReplica, ReplicaKey } from '../store.js';
-import { createGeneration, raiseGeneration, readGeneration } from './generation.js';
+import { createGeneration, raiseGeneration, readPlausibleGeneration } from './generation.js';
 import { readBackingSize, withSecondName } from './identity.js';
 import { backingFile, backingDirectory } from './layout.js';
 import { rejectOtherDevice } from './other-devices.js';
@@ -121,7 +121,7 @@ async function extendBacking(
     const text = `the file system of pool ${pool} cannot store a file of ${formatSize(sizeBytes)}: choose a smaller size`;
     throw new AppError('invalid_argument', text, { cause: reason });
   });
-  const generation = await onPool(pool, () => readGeneration(paths, replica));
+  const generation = await readPlausibleGeneration(paths, replica);
   const wasInterrupted = sizeBytes > replica.sizeBytes && generation === replica.generation;
   return isSmaller || wasInterrupted ? raiseGeneration(paths, replica) : generation;
 }

@@ -14,6 +14,8 @@ import { onPool, poolError } from './pools.js';
 
 const NUMBER = /^[1-9]\d{0,14}$/;
 const NUMBER_BYTES = 32;
+/** No crash and no restore of older records puts the data further ahead of its record. */
+const MAX_LEAD = 1_000_000;
 
 /** Reads a file that contains one positive number. Null if it is missing, or contains anything else. */
 export async function readNumber(file: string): Promise<number | null> {
@@ -30,6 +32,15 @@ export async function readGeneration(paths: HostPaths, replica: ReplicaKey): Pro
   return found ?? 1;
 }
 
+/**
+ * Returns the generation that the records may take over. Ignores an absurd one, which a target can write: its successor could have too
+ * many digits for the file, and the data would be behind its record for ever.
+ */
+export async function readPlausibleGeneration(paths: HostPaths, replica: Replica): Promise<number> {
+  const found = await onPool(replica.pool, () => readGeneration(paths, replica));
+  return found > replica.generation + MAX_LEAD ? replica.generation : found;
+}
+
 /** Gives a new replica its generation file. It needs no sync, because a lost file means the same. */
 export async function createGeneration(paths: HostPaths, replica: ReplicaKey): Promise<void> {
   await writeFile(paths.view(generationFile(paths, replica)), '1\n', { flag: 'wx', mode: 0o600 }).catch(
@@ -42,8 +53,7 @@ export async function createGeneration(paths: HostPaths, replica: ReplicaKey): P
 /** Gives the data a generation above its own and above that of the records, and returns it. It survives a power failure. */
 export async function raiseGeneration(paths: Pools, replica: Replica): Promise<number> {
   const { pool } = replica;
-  const generation =
-    Math.max(await onPool(pool, () => readGeneration(paths, replica)), replica.generation) + 1;
+  const generation = Math.max(await readPlausibleGeneration(paths, replica), replica.generation) + 1;
   await probePool(paths, pool, 'sync');
   await writeFileAtomic(paths.view(generationFile(paths, replica)), `${String(generation)}\n`).catch(
     (reason: unknown) => {
