@@ -6,6 +6,7 @@
 import { closeSync, constants, openSync } from 'node:fs';
 import { type FileHandle, lstat, open } from 'node:fs/promises';
 import net from 'node:net';
+import path from 'node:path';
 import { AppError } from '../errors.js';
 import { unlessMissing } from './files.js';
 
@@ -19,22 +20,29 @@ const NOT_A_FILE = new Set(['ELOOP', 'EISDIR', 'ENXIO']);
  * @throws `conflict` for anything but a regular file; otherwise the error of Node.js
  */
 export async function openUntrusted(file: string, flags: number): Promise<FileHandle> {
+  return (await openWithSize(file, flags)).handle;
+}
+
+async function openWithSize(file: string, flags: number): Promise<{ handle: FileHandle; size: number }> {
   const handle = await open(file, flags | constants.O_NOFOLLOW | constants.O_NONBLOCK, 0o600).catch(
     (reason: unknown) => {
       throw NOT_A_FILE.has((reason as NodeJS.ErrnoException).code ?? '') ? notAFile(file) : reason;
     },
   );
   try {
-    if (!(await handle.stat()).isFile()) throw notAFile(file);
-    return handle;
+    const found = await handle.stat();
+    if (!found.isFile()) throw notAFile(file);
+    return { handle, size: found.size };
   } catch (reason) {
     await handle.close();
     throw reason;
   }
 }
 
+/** Names only the end of the path, because the plugin sees the files of the host under another one than users do. */
 function notAFile(file: string): AppError {
-  return new AppError('conflict', `${file} is not a regular file, and the plugin has not put it there: delete it`);
+  const name = path.join(path.basename(path.dirname(file)), path.basename(file));
+  return new AppError('conflict', `${name} below /var/lib/openebs is not a regular file: delete it`);
 }
 
 /**
@@ -42,9 +50,10 @@ function notAFile(file: string): AppError {
  * @throws what `openUntrusted` throws
  */
 export async function readUntrusted(file: string, maxBytes: number): Promise<Buffer | null> {
-  await using handle = await unlessMissing(openUntrusted(file, constants.O_RDONLY));
-  if (handle === null) return null;
-  const { buffer, bytesRead } = await handle.read(Buffer.allocUnsafe(maxBytes), 0, maxBytes, 0);
+  const opened = await unlessMissing(openWithSize(file, constants.O_RDONLY));
+  if (opened === null) return null;
+  await using handle = opened.handle;
+  const { buffer, bytesRead } = await handle.read(Buffer.alloc(Math.min(opened.size, maxBytes)));
   return buffer.subarray(0, bytesRead);
 }
 

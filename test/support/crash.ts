@@ -35,9 +35,7 @@ export async function startCrashHost(
 ): Promise<LabHost> {
   const host = await startLabHost({ ...options, plugin: true });
   try {
-    await host.stopEngine();
-    addVariable(join(host.dataRoot, 'plugins'), `OPENEBS_FAIL_POINTS=/host/run/${orderFile}`);
-    await host.startEngine();
+    await enableFailPoints(host);
     await installPlugin(host, { settings: typeof settings === 'function' ? settings(host) : settings });
     mkdirSync(join(host.run, 'openebs'), { recursive: true, mode: 0o700 });
     return host;
@@ -45,6 +43,13 @@ export async function startCrashHost(
     await host.close();
     throw reason;
   }
+}
+
+/** Restarts the engine of a host, so that its plugin has fail points from then on. */
+export async function enableFailPoints(host: LabHost): Promise<void> {
+  await host.stopEngine();
+  addVariable(join(host.dataRoot, 'plugins'), `OPENEBS_FAIL_POINTS=/host/run/${orderFile}`);
+  await host.startEngine();
 }
 
 interface StoredPlugin {

@@ -6,7 +6,6 @@ import { createHash } from 'node:crypto';
 import { mkdir, readdir } from 'node:fs/promises';
 import path from 'node:path';
 import type { Ctx } from '../../context.js';
-import { hasEntry, readUntrusted } from '../../lib/untrusted-files.js';
 import { AppError } from '../../errors.js';
 import { exists, removeUnlessDirectory, unlessMissing, writeFileAtomic } from '../../lib/files.js';
 import { quote } from '../../lib/text.js';
@@ -111,7 +110,8 @@ function sumOf(text: string, files: ReadonlyMap<string, string>): string {
  */
 async function readText(file: string): Promise<string | null> {
   const content = await readUntrusted(file, MAX_FILE_BYTES).catch((cause: unknown) => {
-    throw new AppError('internal', `cannot read ${path.basename(file)} of ${path.basename(path.dirname(file))}: ${AppError.from(cause).message}`, { cause });
+    const text = `cannot read a file of one of the plugin's own containers: ${AppError.from(cause).message}`;
+    throw new AppError('internal', text, { cause });
   });
   return content?.toString() ?? null;
 }

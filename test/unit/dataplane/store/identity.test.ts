@@ -83,6 +83,7 @@ beforeEach(() => {
   const roles = {
     ensure: applySpec,
     updateSpec: applySpec,
+    recreate: applySpec,
     observe: () => Promise.resolve({ status }),
     readRoleFile: (_name: string, file: string) =>
       Promise.resolve(existsSync(join(role, file)) ? readFileSync(join(role, file), 'utf8') : null),
@@ -186,6 +187,75 @@ it('an initiator is rejected if the file has changed while its target was stoppe
   sh('touch -d "-1 minute" disk.img');
   expect(await serve('u-1')).toBe(LOST);
   expect(await serve('u-2')).toContain('lacks the last writes');
+});
+
+it.each([false, true])(
+  'a file that is a second older than at the stop of its target needs a decision (thick: %s)',
+  async (isThick) => {
+    await serve('u-1', { isThick });
+    restart('$role->shut_down');
+    sh('touch -r disk.img -d "-1 second" disk.img');
+    expect(await serve('u-1', { isThick })).toBe(LOST);
+    expect(await serve('u-2', { isThick })).toContain('lacks the last writes');
+  },
+);
+
+it('an initiator keeps a thick file that the plugin has allocated again while its target was stopped', async () => {
+  await serve('u-1', { isThick: true });
+  restart('$role->shut_down');
+  sh('touch -d "1 minute" disk.img');
+  expect(await serve('u-1', { isThick: true })).toBe('before');
+});
+
+it.each([false, true])(
+  'a backup that gets the inode number of the deleted file is another file (local: %s)',
+  async (isLocal) => {
+    await serve('u-1', { isLocal });
+    const former = sh('stat -c %i disk.img');
+    sh('cp -p disk.img new; rm disk.img used-*; mv new disk.img');
+    // Not every file system reuses the number, so the record gets the new one instead.
+    sh(`sed -i "s/ ${former} / $(stat -c %i disk.img) /" ${role}/served`);
+    expect(await serve('u-1', { isLocal })).toBe(LOST);
+    expect(await serve('u-2', { isLocal })).toContain('lacks the last writes');
+  },
+);
+
+/** Puts a copy in the place of the directory, which the running target keeps. Its last write was at the time that `changed` prints. */
+function replaceDirectory(copy: string, changed = 'stat -c %Y ../away/disk.img'): void {
+  sh(`${copy} . ../copy; mkdir ../away; mv * ../away; mv ../copy/* .`);
+  status = { ...status!, changed: Number(sh(changed)) };
+}
+
+it.each([
+  { copy: 'cp -a', changed: undefined, result: 'before' },
+  { copy: 'cp -a', changed: 'expr $(stat -c %Y disk.img) - 1', result: 'lacks the last writes' },
+  { copy: 'cp -a', changed: 'expr $(stat -c %Y disk.img) + 1', result: 'lacks the last writes' },
+  { copy: 'cp -r', changed: 'stat -c %Y disk.img', result: 'lacks the last writes' },
+])(
+  'after "$copy" of the directory of a running target that wrote last at "$changed": $result',
+  async ({ copy, changed, result }) => {
+    await serve('u-1');
+    replaceDirectory(copy, changed);
+    await expect(targets.recreate(ctx, specOf('u-1'))).rejects.toThrow('may be lost');
+    expect(await serve('u-2')).toContain(result);
+  },
+);
+
+it('a target keeps the former directory for as long as the older one cannot be marked', async () => {
+  await serve('u-1');
+  replaceDirectory('cp -r');
+  const before = status;
+  sh('mkdir outdated');
+  await expect(targets.recreate(ctx, specOf('u-1'))).rejects.toThrow('outdated');
+  expect(status).toBe(before);
+  sh('rmdir outdated');
+  await expect(targets.recreate(ctx, specOf('u-2'))).rejects.toThrow('lacks the last writes');
+});
+
+it('an absurd generation does not get into the records', async () => {
+  sh('echo 999999999999999 >generation');
+  const generation = await raiseGeneration(paths, replica);
+  expect([generation, await serve('u-1', { generation })]).toEqual([2, 'before']);
 });
 
 it('a complete copy that was made while the target was stopped needs no decision', async () => {
