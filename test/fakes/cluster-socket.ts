@@ -47,6 +47,7 @@ export async function startClusterSocket(cluster: Cluster): Promise<Ask> {
     const [answer] = (await once(request(options).end(JSON.stringify(body)), 'response')) as [
       IncomingMessage,
     ];
+    // The cast: each test says which shape it expects.
     return { status: answer.statusCode, body: JSON.parse((await text(answer)) || 'null') as never };
   };
 }

@@ -70,6 +70,7 @@ export async function startEngineCluster(...names: string[]): Promise<EngineClus
   const hosts = names.map((name, index): FakeHost => ({
     node: `node-${name}`,
     name,
+    // The cast: the code only asks whether a host has a peer.
     peer: index === 0 ? null : ({} as never),
     objects: { containers: [], images: [], networks: [], volumes: [] },
     calls: [],

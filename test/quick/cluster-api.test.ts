@@ -42,6 +42,7 @@ beforeAll(async () => {
   const engineHosts = names.map((name, index): EngineHost => ({
     node: `n${String(index)}`,
     name,
+    // The cast: the code only asks whether a host has a peer.
     peer: index === 0 ? null : ({} as never),
   }));
   const engines = {

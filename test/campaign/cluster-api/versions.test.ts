@@ -34,6 +34,7 @@ beforeAll(async () => {
   const engineHosts = hosts.map(({ name }, index): EngineHost => ({
     node: name,
     name,
+    // The cast: the code only asks whether a host has a peer.
     peer: index === 0 ? null : ({} as never),
   }));
   const engines = {
@@ -47,6 +48,7 @@ beforeAll(async () => {
   void serveClusterApi(
     { log: createLog('silent'), signal: stopping.signal, requestId: 'test' },
     {
+      // The cast: the server only lists the hosts and connects to them.
       engines: engines as never,
       socketPath,
       inventory: { read: () => Promise.resolve(null) },

@@ -3,6 +3,8 @@ import { createServer, type IncomingMessage } from 'node:http';
 import { type AddressInfo, connect, type Socket } from 'node:net';
 import { expect, it } from 'vitest';
 import { EngineClient } from '../../../src/cluster-api/engine-client.js';
+import type { Ctx } from '../../../src/context.js';
+import { stub } from '../../support/stub.js';
 
 it('requests share a connection, also after the engine has ended it without notice', async () => {
   const connections: Socket[] = [];
@@ -19,7 +21,7 @@ it('requests share a connection, also after the engine has ended it without noti
     return socket;
   };
   const client = new EngineClient({ engines: { hosts: () => [host], open }, unavailableMs: () => 0 });
-  const ctx = { signal: new AbortController().signal } as never;
+  const ctx = stub<Ctx>({ signal: new AbortController().signal });
   const ask = () => client.ask(ctx, host, { path: '/info', version: '' });
   for (let round = 0; round < 3; round += 1) expect(await ask()).toMatchObject({ text: '"answer"' });
   expect(connections).toHaveLength(1);

@@ -114,6 +114,7 @@ it('"docker run" sees the copy as a pull with progress', async () => {
   expect(images.isOffered(pull)).toBe(true);
   const response = Object.assign(new PassThrough(), { writeHead: () => undefined });
   const printed = text(response);
+  // The cast: a pull only writes the head and the body of its response.
   await images.answerPull(pull, response as never);
   expect(await printed).toMatch(/Copying from host one to host two.*Copy complete/s);
   expect(two.calls).toHaveLength(1);

@@ -2,11 +2,14 @@ import { describe, expect, it } from 'vitest';
 import type { Answers } from '../../../src/cluster-api/engine-client.js';
 import { answerList } from '../../../src/cluster-api/lists.js';
 import { parseRequest } from '../../../src/cluster-api/request.js';
+import type { Ctx } from '../../../src/context.js';
 import { imitation, ownContainer } from '../../fakes/own-container.js';
+import { stub } from '../../support/stub.js';
 
 const here = { node: 'n1', name: 'one', peer: null };
+// The cast: the code only asks whether a host has a peer.
 const there = { node: 'n2', name: 'two', peer: {} as never };
-const ctx = {} as never;
+const ctx = stub<Ctx>({});
 
 /** Asks for a list while the engines answer this; null: the host does not answer. */
 async function list(url: string, answers: readonly (object | null)[], userAgent = 'Docker-Client/28') {
@@ -20,6 +23,7 @@ async function list(url: string, answers: readonly (object | null)[], userAgent 
   const client = { askAll: () => Promise.resolve({ found, missing } satisfies Answers), hosts: () => hosts };
   const lookup = { remember: () => undefined };
   const request = parseRequest(`GET ${url} HTTP/1.1\r\nUser-Agent: ${userAgent}`);
+  // The casts: a list needs only these two parts, and each test says which shape it expects.
   const { text } = await answerList(ctx, { client, lookup } as never, request);
   return JSON.parse(text) as never;
 }

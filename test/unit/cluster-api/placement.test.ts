@@ -46,6 +46,7 @@ const create = (spec: ContainerSpec) =>
   chooseHost(cluster.ctx, deps(), { name: '', spec, isByCompose: true });
 
 async function explain(spec: object) {
+  // The cast: each test gives only the fields that decide the host.
   const { host, why } = await explainHost(cluster.ctx, deps(), 'new', spec as never);
   return `${host.name}: ${why}`;
 }
