@@ -13,7 +13,7 @@ use warnings;
 use parent -norequire, 'Role';
 use Role qw(boot_id connect_to is_port_closed line_of now nap);
 
-my $DEVICE_FILE = '/spec/device';    # notes the loop device that was attached last
+my $DEVICE_FILE = '/spec/device';    # records the loop device that was attached last
 # Built from trim.c, reconnect.c and login.c.
 my $LIBRARIES = join ':', map { "/usr/local/lib/openebs/libopenebs-$_.so" } qw(trim reconnect login);
 my $MONITOR = '/run/qmp';    # the socket on which QEMU takes commands
@@ -45,27 +45,27 @@ sub apply_spec {
 
 # If this role was killed with SIGKILL, its loop device stays bound for ever to an export that does not exist any more. This
 # detaches the device that is noted in $DEVICE_FILE, but only if no other program has reused it since:
-# - The backing device must be that of the note, or unreadable (ENOTCONN).
-# - Since Linux 5.15, the kernel numbers each use of a loop device (diskseq). The number and the boot must be those of the note.
+# - The backing device must be that of the record, or unreadable (ENOTCONN).
+# - Since Linux 5.15, the kernel numbers each use of a loop device (diskseq). The number and the boot must be those of the record.
 #   That alone is not enough: some kernels before 6.5 never change the number.
-# - "wanted" in the note: the role was killed before it could note more. The device must be attached to this role's export.
+# - "wanted" in the record: the role was killed before it could record more. The device must be attached to this role's export.
 sub detach_dead_device {
-    my ($self, $note) = @_;
-    $note //= $DEVICE_FILE;
-    open my $file, '<', $note or return;
-    my ($device, $noted, $sequence, $boot) = split ' ', <$file> // '';
+    my ($self, $device_file) = @_;
+    $device_file //= $DEVICE_FILE;
+    open my $file, '<', $device_file or return;
+    my ($device, $recorded, $sequence, $boot) = split ' ', <$file> // '';
     close $file;
-    return if ($device // '') !~ m{\A/dev/loop\d+\z} || !defined $noted;
+    return if ($device // '') !~ m{\A/dev/loop\d+\z} || !defined $recorded;
     my $sys = '/sys/block/' . substr $device, 5;
     my $backing = backing_device($device);
     my $is_same_use = !defined $boot || ($sequence eq line_of("$sys/diskseq") && $boot eq boot_id());
-    my $is_ours = $noted eq 'wanted' ? $sequence eq boot_id() && $self->sits_on_export($sys)
-        : $is_same_use && ($backing eq '' || $backing eq $noted);
+    my $is_ours = $recorded eq 'wanted' ? $sequence eq boot_id() && $self->sits_on_export($sys)
+        : $is_same_use && ($backing eq '' || $backing eq $recorded);
     if ($is_ours && is_bound($sys)) {
         system 'losetup', '--detach', $device;
         $self->say_log("detached $device, which a killed initiator had left behind");
     }
-    unlink $note;
+    unlink $device_file;
     return;
 }
 
@@ -135,8 +135,8 @@ sub attach_loop {
 
 sub note_device {
     my @line = @_;
-    open my $note, '>', "$DEVICE_FILE.new" or die "cannot save the name of the loop device in /var/lib/openebs/containers: $!\n";
-    print {$note} "@line\n" and close $note or die "cannot save the name of the loop device in /var/lib/openebs/containers: $!\n";
+    open my $device_file, '>', "$DEVICE_FILE.new" or die "cannot save the name of the loop device in /var/lib/openebs/containers: $!\n";
+    print {$device_file} "@line\n" and close $device_file or die "cannot save the name of the loop device in /var/lib/openebs/containers: $!\n";
     rename "$DEVICE_FILE.new", $DEVICE_FILE or die "cannot save the name of the loop device in /var/lib/openebs/containers: $!\n";
     return;
 }

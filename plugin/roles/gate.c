@@ -71,7 +71,7 @@ static void trust(int caller)
         return;
     is_expected[length] = 1;
     if (pwrite(expected_file, &is_expected[length], 1, (off_t)length) < 0)
-        perror("cannot note which callers of etcd to expect after a restart");
+        perror("cannot record which callers of etcd to expect after a restart");
 }
 
 static void set_option(int fd, int level, int option, int value) { setsockopt(fd, level, option, &value, sizeof value); }

@@ -67,7 +67,7 @@ static ssize_t (*real_write)(int, const void *, size_t);
 static int (*real_close)(int);
 /* portal.c */
 extern void openebs_logged_in(int fd) __attribute__((weak));
-static const char *note;
+static const char *record_file;
 /* When the last closed connection received its last data, or when tgtd started. */
 static int64_t heard_at;
 /* When this library found a connection that has ended, but that tgtd has not closed; 0: there is none. */
@@ -84,14 +84,14 @@ __attribute__((constructor)) static void start(void)
 {
     real_write = (ssize_t(*)(int, const void *, size_t))symbol(RTLD_NEXT, "write");
     real_close = (int (*)(int))symbol(RTLD_NEXT, "close");
-    note = getenv("OPENEBS_WRITER");
+    record_file = getenv("OPENEBS_WRITER");
     heard_at = now_ms();
 }
 
 static int read_note(struct writer *last)
 {
     char line[2 * MAX_ACCOUNT] = "";
-    const int file = note ? open(note, O_RDONLY | O_CLOEXEC) : -1;
+    const int file = record_file ? open(record_file, O_RDONLY | O_CLOEXEC) : -1;
     const ssize_t length = file < 0 ? -1 : read(file, line, sizeof line - 1);
     if (file >= 0)
         real_close(file);
@@ -105,18 +105,18 @@ static int write_note(const struct writer *last)
     char line[2 * MAX_ACCOUNT];
     const int length = last->process[0] ? snprintf(line, sizeof line, "%s %s %d\n", last->account, last->process, last->logins)
                                         : snprintf(line, sizeof line, "%s\n", last->account);
-    const int file = open(note, O_WRONLY | O_CLOEXEC);
+    const int file = open(record_file, O_WRONLY | O_CLOEXEC);
     const int done = file >= 0 && real_write(file, line, (size_t)length) == length && ftruncate(file, length) == 0;
     if (file >= 0)
         real_close(file);
     return done;
 }
 
-/* A thread of its own, so that no write waits for the disk with the note. */
+/* A thread of its own, so that no write waits for the disk with the record. */
 static void *note_time(void *unused)
 {
     for (;;) {
-        utimensat(AT_FDCWD, note, NULL, 0);
+        utimensat(AT_FDCWD, record_file, NULL, 0);
         sleep(NOTE_SECONDS);
     }
     return unused;
@@ -126,7 +126,7 @@ static void start_noting(void)
 {
     static pthread_t thread;
     if (!thread && pthread_create(&thread, NULL, note_time, NULL) != 0)
-        perror("cannot note how long the target runs");
+        perror("cannot record how long the target runs");
 }
 
 static void set_tcp(int fd, int option, int value) { setsockopt(fd, IPPROTO_TCP, option, &value, sizeof value); }
@@ -165,13 +165,13 @@ static int is_alone(int fd)
 }
 
 /*
- * Returns the status for a process that was admitted last, by its own count of logins and that of the note. The response to the
- * last login may have been lost, so the note can be one login ahead. If it is further ahead, the process comes from a snapshot
+ * Returns the status for a process that was admitted last, by its own count of logins and that of the record. The response to the
+ * last login may have been lost, so the record can be one login ahead. If it is further ahead, the process comes from a snapshot
  * of its host's memory.
  */
-static int check_logins(int process, int note)
+static int check_logins(int process, int recorded)
 {
-    const int missed = (process - note + MOST_LOGINS) % MOST_LOGINS;
+    const int missed = (process - recorded + MOST_LOGINS) % MOST_LOGINS;
     if (missed == 0 || missed == MOST_LOGINS - 1)
         return 0;
     if (missed > MOST_LOGINS / 2)

@@ -16,7 +16,7 @@ enum { FIRST = 900, SECOND = 901, MOST_DATA = 4 * HEADER_BYTES, DATA_IN = 0x25, 
 
 static const char challenge[] = "CHAP_C=0x";
 static const char nobody[] = "account\n";
-static int note;
+static int record;
 
 static ssize_t fake_write(int fd, const void *data, size_t length)
 {
@@ -104,10 +104,10 @@ static int complete_login(int fd, uint8_t *header)
     return send_chosen_data(fd, header);
 }
 
-static int is_noted(const char *text)
+static int is_recorded(const char *text)
 {
     char line[NOTE_BYTES] = "";
-    return pread(note, line, sizeof line - 1, 0) > 0 && strcmp(line, text) == 0;
+    return pread(record, line, sizeof line - 1, 0) > 0 && strcmp(line, text) == 0;
 }
 
 /* A stranger completes a session for discovery, which needs no password, or he gets a challenge that he cannot answer. */
@@ -122,7 +122,7 @@ static void play_stranger(void)
         send_chosen_data(FIRST, header);
     if (is_discovery)
         complete_login(FIRST, header);
-    require(is_noted(nobody), "a peer without the password does not become the writer");
+    require(is_recorded(nobody), "a peer without the password does not become the writer");
     reached("a stranger is ignored");
 }
 
@@ -144,25 +144,25 @@ static void play_initiator(void)
     make_response(header);
     header[ISID] = RANDOM_ISID;
     require(send_challenge(FIRST, header) && complete_login(FIRST, header), "the first process is admitted");
-    require(!is_noted(nobody) && pread(note, admitted, sizeof admitted - 1, 0) > 0, "an admitted process is noted");
+    require(!is_recorded(nobody) && pread(record, admitted, sizeof admitted - 1, 0) > 0, "an admitted process is recorded");
     header[0] = DATA_IN;
     for (size_t left = below(6); left > 0; left--)
         require(send_chosen_data(FIRST, header), "the content of the volume is passed on");
     if (one_in(2))
         play_rival();
-    require(is_noted(admitted), "a process stays the writer until it logs out");
+    require(is_recorded(admitted), "a process stays the writer until it logs out");
     header[0] = LOGOUT_RESPONSE;
     send_pdu(FIRST, header, NULL, 0);
-    require(is_noted(nobody), "a logout frees the volume");
+    require(is_recorded(nobody), "a logout frees the volume");
     reached("a process logs in and out");
 }
 
 /* Runs before the constructor of writer.c, which reads the variable. */
-__attribute__((constructor(101))) static void create_note(void) { note = file_in_memory("OPENEBS_WRITER"); }
+__attribute__((constructor(101))) static void create_record(void) { record = file_in_memory("OPENEBS_WRITER"); }
 
 void set_up(void)
 {
-    require(write(note, nobody, strlen(nobody)) > 0, "the fuzzer can write the note");
+    require(write(record, nobody, strlen(nobody)) > 0, "the fuzzer can write the record");
 }
 
 void run_case(void)

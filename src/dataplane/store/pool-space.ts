@@ -1,5 +1,6 @@
 /** The space of a pool, and the rules that say when a pool is full. */
 
+/** The size of the disk of a pool, and what is free on it. */
 export interface PoolSpace {
   readonly sizeBytes: number;
   readonly freeBytes: number;

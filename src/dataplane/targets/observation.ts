@@ -18,7 +18,7 @@ export interface DetailedObservation extends TargetObservation {
   readonly isFileLost: boolean;
 }
 
-/** `Targets.observe`. */
+/** Reads the state of a target (`Targets.observe`). */
 export async function observeTarget(
   ctx: Ctx,
   options: TargetOptions,
@@ -84,7 +84,7 @@ async function hasSecondWriter(
   return device !== null || isOverwritten(paths, replica);
 }
 
-/** `Targets.matches`. */
+/** Compares a target with its spec (`Targets.matches`). */
 export function matchesSpec(
   { drainSeconds }: TargetOptions,
   spec: TargetSpec,
@@ -134,7 +134,7 @@ function isUnused(observed: TargetObservation): boolean {
   return isReleased(observed) || observed.status?.initiators?.length === 0;
 }
 
-/** `Targets.isReleased`. */
+/** Returns true if a target does not use the backing file (`Targets.isReleased`). */
 export function isReleased({ settings }: TargetObservation): boolean {
   return settings.get('direct') === 'yes';
 }

@@ -260,7 +260,7 @@ async function allocateBacking(
   );
 }
 
-/** `Store.delete`, for callers that have no store. */
+/** Deletes the data of a replica for good (`Store.delete`), for callers that have no store. */
 export async function deleteBacking(paths: Pools, { pool, volumeId }: ReplicaKey): Promise<void> {
   await probePool(paths, pool);
   await rm(paths.view(backingDirectory(paths, { pool, volumeId })), { recursive: true, force: true }).catch(

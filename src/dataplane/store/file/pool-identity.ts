@@ -34,7 +34,7 @@ interface PoolFacts {
 
 const POOL_ID = /^[0-9a-f-]{36}$/;
 
-/** `Store.requirePool`. */
+/** Checks that a pool is still there, and is not an empty mountpoint (`Store.requirePool`). */
 export async function requirePool(paths: Pools, pool: string): Promise<void> {
   const facts = await inspect(paths, pool);
   const isMarkedDisk = facts.disk !== 'state' && isKnown(facts);
@@ -43,7 +43,7 @@ export async function requirePool(paths: Pools, pool: string): Promise<void> {
   await adopt(paths, pool, facts);
 }
 
-/** `Store.requireDisk`. */
+/** Checks that a pool has its disk (`Store.requireDisk`). */
 export async function requireDisk(paths: HostPaths, pool: string): Promise<void> {
   await rejectOtherDisk(paths, pool, await inspect(paths, pool));
 }

@@ -25,7 +25,7 @@ const MAX_LABEL_BYTES = 65_536;
 /** How long to wait for the file system to count purged space as free. */
 const RELEASE = { polls: 20, pauseMs: 50 };
 
-/** `Store.trash`. */
+/** Moves the data of a replica to the trash of its pool (`Store.trash`). */
 export async function moveToTrash(paths: Pools, replica: ReplicaKey, label: string): Promise<void> {
   const directory = paths.view(backingDirectory(paths, replica));
   await inPool(replica.pool, async () => {
@@ -49,7 +49,7 @@ async function nextDeletionTime(paths: HostPaths, pool: string): Promise<number>
   );
 }
 
-/** `Store.restore`. */
+/** Moves the data of a replica out of the trash (`Store.restore`). */
 export async function restoreFromTrash(paths: Pools, replica: ReplicaKey): Promise<void> {
   const directory = paths.view(backingDirectory(paths, replica));
   await requirePool(paths, replica.pool);
@@ -74,13 +74,13 @@ function twoDirectories(deleted: string, other: string): AppError {
   return new AppError('conflict', text);
 }
 
-/** `Store.findInTrash`. */
+/** Looks for a replica in the trash (`Store.findInTrash`). */
 export async function findInTrash(paths: HostPaths, replica: ReplicaKey): Promise<TrashedReplica | null> {
   const newest = (await listEntries(paths, replica.pool, replica.volumeId)).at(-1);
   return newest === undefined ? null : readEntry(paths, newest);
 }
 
-/** `Store.listTrash`. A damaged directory does not hide the others, whose space the pool may need. */
+/** Lists the trash of all pools (`Store.listTrash`). A damaged directory does not hide the others, whose space the pool may need. */
 export async function listTrash(paths: HostPaths): Promise<TrashedReplica[]> {
   const readPool = async (pool: string) => {
     const found: (TrashedReplica | null)[] = [];
@@ -100,13 +100,13 @@ export async function deleteFromTrash(paths: Pools, { pool, volumeId }: ReplicaK
   }
 }
 
-/** `Store.purge`. */
+/** Deletes a replica from the trash (`Store.purge`). */
 export async function purge(paths: Pools, replica: ReplicaKey): Promise<void> {
   await requireDisk(paths, replica.pool);
   await deleteFromTrash(paths, replica);
 }
 
-/** `Store.awaitRelease`. xfs frees the blocks of a deleted file in the background, and btrfs at its next commit. */
+/** Waits until the disk counts purged data as free space (`Store.awaitRelease`). xfs frees the blocks of a deleted file in the background, and btrfs at its next commit. */
 export async function awaitRelease(
   ctx: Ctx,
   paths: HostPaths,

@@ -7,7 +7,7 @@ import type { ReplicaKey, ReplicaUsage } from '../store.js';
 import { backingFile } from './layout.js';
 import { onPool } from './pools.js';
 
-/** `Store.usage`. */
+/** Measures what a replica takes from its pool (`Store.usage`). */
 export function readUsage(paths: HostPaths, replica: ReplicaKey): Promise<ReplicaUsage | null> {
   return onPool(replica.pool, () => measure(paths.view(backingFile(paths, replica)))).catch(() => null);
 }
@@ -30,7 +30,7 @@ export async function allocatedBytesOf(file: string): Promise<number> {
 /** Covers the superblocks of ext4 and xfs. */
 const HEAD_BYTES = 4096;
 
-/** `Store.readHead`. */
+/** Reads the first bytes of a replica (`Store.readHead`). */
 export function readHead(paths: HostPaths, replica: ReplicaKey): Promise<Buffer> {
   return onPool(replica.pool, () => headOf(paths.view(backingFile(paths, replica))));
 }

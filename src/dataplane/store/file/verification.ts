@@ -19,7 +19,7 @@ export async function requirePoolOf(paths: Pools, replica: ReplicaKey): Promise<
   await (hasData ? markPool(paths, replica.pool) : requirePool(paths, replica.pool));
 }
 
-/** `Store.verify`. */
+/** Checks that the backing file is that of the replica (`Store.verify`). */
 export async function verify(paths: Pools, replica: Replica): Promise<void> {
   await requirePoolOf(paths, replica);
   // Before the size, because this error names the file that still has the data.
