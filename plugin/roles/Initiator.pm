@@ -12,6 +12,7 @@ use strict;
 use warnings;
 use parent -norequire, 'Role';
 use Role qw(boot_id connect_to is_port_closed line_of now nap);
+use Fcntl qw(SEEK_END);
 
 my $DEVICE_FILE = '/spec/device';    # records the loop device that was attached last
 # Built from trim.c, reconnect.c and login.c.
@@ -19,7 +20,7 @@ my $LIBRARIES = join ':', map { "/usr/local/lib/openebs/libopenebs-$_.so" } qw(t
 my $MONITOR = '/run/qmp';    # the socket on which QEMU takes commands
 my $LOOP_SET_CAPACITY = 0x4C07;
 # The kernel remembers the size of the exported file for a second.
-my $SIZE_SECONDS = 3;
+my $SIZE_SECONDS = 10;
 my $LOOP_TRIES = 50;
 my $RETRY_SECONDS = 0.1;
 my $MAX_RETRY_SECONDS = 2;
@@ -189,8 +190,21 @@ sub grow_export {
     $answer = <$monitor> // die "qemu-storage-daemon has stopped\n" while $answer !~ /"id": "grow"/;
     close $monitor;
     die "the target does not serve $bytes bytes yet\n" if $answer =~ /"error"/;
+    $self->await_export_size($bytes);
+    return;
+}
+
+# Waits until the kernel has taken over the new size of the exported file: before that, a read of the new part fails. The kernel
+# ignores a size that arrives during a write. stat(2) reports that size all the same, and only lseek(2) shows the one that counts.
+sub await_export_size {
+    my ($self, $bytes) = @_;
     my $deadline = now() + $SIZE_SECONDS;
-    nap(0.05) while (-s $self->export_file // 0) < $bytes && now() < $deadline;
+    open my $export, '<', $self->export_file or die "cannot open the export of qemu-storage-daemon: $!\n";
+    while ((sysseek($export, 0, SEEK_END) // 0) < $bytes) {
+        die "the kernel does not know the size of $bytes bytes yet\n" if now() > $deadline;
+        nap(0.01);
+    }
+    close $export;
     return;
 }
 
