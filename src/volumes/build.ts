@@ -38,6 +38,7 @@ import { LocalVolumeService } from './service/local-service.js';
 import type { ServiceDeps } from './service-deps.js';
 import { Autogrow } from './space/autogrow.js';
 import { Balloons } from './space/balloons.js';
+import { servePoolSpace } from './space/pool-query.js';
 import { TrashService } from './trash/trash-service.js';
 import { Trash } from './trash/trash.js';
 import { HiddenVolumes } from './upkeep/hidden-volumes.js';
@@ -115,6 +116,7 @@ export async function buildVolumes(ctx: Ctx, parts: VolumesParts): Promise<Volum
   const plane = buildDataPlane(ctx, parts, bootId);
   const helpers = await buildHelpers(ctx, parts, plane, bootId);
   serveMountCounts(ctx, parts.link, helpers.counts);
+  servePoolSpace(ctx, parts.link, { node, records, store: plane.store });
   const deps = collectDeps(ctx, parts, plane, helpers);
   const { service, trashService, upkeep, spaces, waiting, work } = connectVolumes(deps);
   const { access, fileSystems, hostPathOf, store, targets } = plane;

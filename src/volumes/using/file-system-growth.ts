@@ -10,6 +10,7 @@ import { deviceSpec, requirePlanned } from '../converge/wanted.js';
 import type { VolumeDeps } from '../deps.js';
 import { withGrownFileSystem } from '../records/growth.js';
 import { activeReplica, isReachableFrom } from '../records/volume.js';
+import { queryPoolSpace } from '../space/pool-query.js';
 
 /** A mount needs no etcd, so it waits only this long for the record of a growth. */
 const RECORD_MS = 3000;
@@ -19,7 +20,7 @@ export async function growMounted(ctx: Ctx, deps: VolumeDeps, situation: Converg
   const { access, balloons, records } = deps;
   const { volume } = situation.wanted;
   try {
-    await rejectFullPool(deps, volume);
+    await rejectFullPool(ctx, deps, volume);
     await access.grow(ctx, deviceSpec(situation.wanted));
     await failPoint('before file system growth');
     if (!(await tryToGrow(ctx, deps, volume, requirePlanned(situation.device, 'device')))) {
@@ -77,11 +78,11 @@ export async function growBeforeMount(
   if (volume.offlineGrowthFailed === true) return;
   if (volume.growsAtNextMount !== true && (await grower.canGrow(volume.fs))) return;
   try {
-    await rejectFullPool(deps, volume);
+    await rejectFullPool(ctx, deps, volume);
     await access.grow(ctx, deviceSpec(situation.wanted));
     const device = requirePlanned(situation.device, 'device');
     await fileSystems.growUnmountedExt4(ctx, device, activeReplica(volume).sizeBytes, {
-      beforeRepair: () => requirePoolForRepair(deps, volume),
+      beforeRepair: () => requirePoolForRepair(ctx, deps, volume),
       onFailure: (reason) => giveUpOfflineGrowth(deps, volume, reason),
     });
     await recordGrowth(ctx, deps, volume);
@@ -115,20 +116,18 @@ async function giveUpOfflineGrowth(
  * Checks the pool before `e2fsck -y`, which may discard what it cannot read or write.
  * @throws if the pool is full or has failed
  */
-export async function requirePoolForRepair(deps: VolumeDeps, volume: VolumeRecord): Promise<void> {
+export async function requirePoolForRepair(ctx: Ctx, deps: VolumeDeps, volume: VolumeRecord): Promise<void> {
   if (isReachableFrom(volume, deps.node)) await deps.store.requireSpace(activeReplica(volume).pool);
-  await rejectFullPool(deps, volume);
+  await rejectFullPool(ctx, deps, volume);
 }
 
 /**
  * Checks that the pool has space: a file system that cannot write its new metadata while it grows is damaged.
  * @throws `no_space`
  */
-async function rejectFullPool({ node, records, store }: VolumeDeps, volume: VolumeRecord): Promise<void> {
-  const { node: host, pool } = activeReplica(volume);
-  const space = isReachableFrom(volume, node)
-    ? await store.diskOf(pool)
-    : records.nodeRecords().find(({ id }) => id === host)?.pools[pool];
+async function rejectFullPool(ctx: Ctx, deps: VolumeDeps, volume: VolumeRecord): Promise<void> {
+  const { pool } = activeReplica(volume);
+  const space = await queryPoolSpace(ctx, deps, volume);
   if (space && isNearlyFull(space))
     throw new AppError('no_space', `pool ${pool} is full: free some space on its disk`);
 }

@@ -182,7 +182,7 @@ export class Using {
       device: requirePlanned(device, 'device'),
       mountpoint: paths.mountpoint(volume.id),
       volume: optionsOf(volume),
-      beforeRepair: () => requirePoolForRepair(this.#deps, volume),
+      beforeRepair: () => requirePoolForRepair(ctx, this.#deps, volume),
     });
     await mounted.catch((reason: unknown) => this.deadDevices.explain(volume, reason));
     // A container that stops may have closed the device just before the mount, so that another volume could get its name. From now

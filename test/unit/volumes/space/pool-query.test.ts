@@ -1,0 +1,28 @@
+/** What a host learns about the pool of a volume that another host stores. */
+import { expect, it } from 'vitest';
+import { AppError } from '../../../../src/errors.js';
+import type { LinkCalls } from '../../../../src/link/link.js';
+import type { NodeRecord } from '../../../../src/state/records.js';
+import type { VolumeRecords } from '../../../../src/volumes/records/volume-records.js';
+import { queryPoolSpace } from '../../../../src/volumes/space/pool-query.js';
+import { ctx } from '../../../fakes/volume-host.js';
+import { readyVolume } from '../../../fakes/volume.js';
+import { stub } from '../../../support/stub.js';
+
+const RECORDED = { sizeBytes: 1000, freeBytes: 0 };
+
+function query(request: LinkCalls['request']) {
+  const storing = stub<NodeRecord>({ id: 'node-a', pools: { default: RECORDED } });
+  const records = stub<VolumeRecords>({ nodeRecords: () => [storing] });
+  const store = { diskOf: () => Promise.reject(new Error('this host has no such pool')) };
+  return queryPoolSpace(ctx, { node: 'node-b', records, store, link: { request } }, readyVolume);
+}
+
+it('prefers the answer of the host to its record', async () => {
+  const now = { sizeBytes: 1000, freeBytes: 900, freeFiles: 5 };
+  expect(await query((_ctx, _node, { output }) => Promise.resolve(output.parse(now)))).toEqual(now);
+});
+
+it('uses the record of a host that does not answer', async () => {
+  expect(await query(() => Promise.reject(new AppError('unavailable', 'no answer')))).toEqual(RECORDED);
+});
