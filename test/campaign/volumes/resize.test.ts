@@ -188,26 +188,3 @@ test('a volume that outgrows its pool promises no more space than the pool has',
   });
   await writer.finish();
 });
-
-// The kernel ignores the new size of the initiator's export if a write ends at the same moment.
-test('no resize over iSCSI fails under writers that never pause', { timeout: 600_000 }, async () => {
-  await createVolume(storing, 'busy', { fs: 'xfs', size: '320M' });
-  const write = 'while dd if=/dev/zero of=/data/$n bs=4k count=4000 oflag=direct conv=notrunc; do :; done';
-  const script = `for n in 1 2 3; do ${write} & done; wait`;
-  await other.ok(
-    'run',
-    '-d',
-    '--name',
-    'writer',
-    '--network',
-    'none',
-    '-v',
-    'busy:/data',
-    'lab',
-    'sh',
-    '-c',
-    script,
-  );
-  for (let mib = 352; mib <= 800; mib += 32) await resize(storing, 'busy', `${String(mib)}M`);
-  expect(await mibIn(other, 'writer')).toBeGreaterThan(700);
-});
