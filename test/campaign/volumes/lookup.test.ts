@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { waitFor } from '../../support/exec.js';
 import type { LabHost } from '../../support/lab.js';
+import { stopped } from '../../support/member-faults.js';
 import { createVolume, disablePlugin, exchange, runOn, startProductHost } from '../../support/product.js';
 
 let host: LabHost;
@@ -38,9 +39,10 @@ async function restartWith(change: () => void): Promise<void> {
 
 test('labels and options are shown during a hundred outages of etcd and after a restart of the plugin', async () => {
   for (let round = 0; round < 100; round += 1) {
-    await host.ok('pause', 'openebs-etcd');
+    // Not `docker pause`: with cgroups 1 it gives up if etcd is just waiting for a busy disk.
+    const resume = await stopped.begin(host);
     expect((await inspect()).stdout.trim()).toBe(RIGHT);
-    await host.ok('unpause', 'openebs-etcd');
+    await resume();
   }
   await restartWith(() => undefined);
   expect((await inspect()).stdout.trim()).toBe(RIGHT);
