@@ -13,7 +13,7 @@ import { type PoolDisk, reserveOf } from '../../dataplane/store/pool-space.js';
 import type { Store } from '../../dataplane/store/store.js';
 import { forEachConcurrently } from '../../lib/concurrently.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
-import { msToBeat } from '../../lib/sleep.js';
+import { msToBeat, unlessAborted } from '../../lib/sleep.js';
 import type { TargetRecord, VolumeRecord } from '../../state/records.js';
 import { fileSystemBytesOf } from '../records/growth.js';
 import { replicaOf, isStoredOn, activeReplica } from '../records/volume.js';
@@ -27,6 +27,7 @@ import {
   volumeSpace,
   type VolumeSpace,
 } from './balloon-plan.js';
+import { BalloonResizes, RESIZE_MS } from './balloon-resizes.js';
 import { RemoteBalloons, type RemoteBalloonsDeps } from './remote-balloons.js';
 import { ReturningSpace } from './returning-space.js';
 
@@ -69,7 +70,6 @@ const MIN_TOLERANCE_BYTES = 2 ** 20;
 const AT_ONCE = 4;
 /** What the file system of a volume may write when its balloon grows: a bitmap of 4 KiB for each 128 MiB, and some more. */
 const GROWTH_BYTES = 4 * 2 ** 20;
-const RESIZE_MS = 5000;
 /** ext4 needs one to five seconds for each TiB of a balloon. A mount waits this long for a first balloon of more than that size. */
 const HUGE = { bytes: 64 * 2 ** 30, waitMs: 15_000 };
 /** Pause before a volume whose balloon could not be resized is measured again. */
@@ -83,6 +83,7 @@ const ROUNDS = 4;
 export class Balloons {
   readonly #deps: BalloonsDeps;
   readonly #remote: RemoteBalloons;
+  readonly #resizes: BalloonResizes;
   readonly #turns = new KeyedMutex();
   readonly #returning = new ReturningSpace();
   #timer: NodeJS.Timeout | undefined;
@@ -102,6 +103,7 @@ export class Balloons {
   constructor(deps: BalloonsDeps) {
     this.#deps = deps;
     this.#remote = new RemoteBalloons(deps);
+    this.#resizes = new BalloonResizes(deps);
   }
 
   /**
@@ -128,8 +130,17 @@ export class Balloons {
     const [space] = await this.#measure([volume]);
     if (space && disk.freeBytes < enoughFreeBytes(disk)) await this.#prepareHuge(ctx, volume, disk, space);
     if (disk.freeBytes < enoughFreeBytes(disk) || (space?.balloon ?? 0) > 0)
-      await this.#keep(withDeadline(ctx, RESIZE_MS), activeReplica(volume).pool);
+      await this.#keepBeforeUse(withDeadline(ctx, RESIZE_MS), disk.id, activeReplica(volume).pool);
     this.#schedule(this.#pauseAfter(disk));
+  }
+
+  /** Also waits for slow resizes, because a container writes as soon as its mount is answered. */
+  async #keepBeforeUse(ctx: Ctx, diskId: string, pool: string): Promise<void> {
+    for (let round = 1; round <= ROUNDS && !ctx.signal.aborted; round++) {
+      if (!(await this.#keep(ctx, pool))) return;
+      // Each resize logs its own failure, and the next check repeats it.
+      await unlessAborted(this.#resizes.awaitAll(diskId), ctx.signal).catch(() => undefined);
+    }
   }
 
   /** Takes the space that the disk could not even give to this volume alone. The balloons of other volumes do not wait for that. */
@@ -212,12 +223,12 @@ export class Balloons {
     return Math.min(MAX_PAUSE_MS, Math.max(MIN_PAUSE_MS, spare / BYTES_PER_MS));
   }
 
-  /** Resizes the balloons on the disk of the pool. */
-  async #keep(ctx: Ctx, pool: string): Promise<void> {
+  /** Resizes the balloons on the disk of the pool. Returns true if it has left a resize running. */
+  async #keep(ctx: Ctx, pool: string): Promise<boolean> {
     const { id } = await this.#deps.store.diskOf(pool);
-    await this.#turns.run(id, ctx.signal, async () => {
+    return this.#turns.run(id, ctx.signal, async () => {
       /** Volumes whose balloon cannot be resized now, or should not. */
-      const stuck = new Set<string>();
+      const stuck = this.#resizes.volumeIds(id);
       for (let round = 1; ; round++) {
         const { disk, volumes } = await this.#measureAfterReclaim(ctx, pool);
         const changes = await this.#resize(ctx, disk, volumes, stuck);
@@ -228,7 +239,7 @@ export class Balloons {
           ...plan,
           validUntilMs: performance.now() + validMs(plan, this.#plans.get(id)),
         });
-        return;
+        return this.#resizes.volumeIds(id).size > 0;
       }
     });
   }
@@ -249,18 +260,13 @@ export class Balloons {
     volumes: readonly MountedVolume[],
     stuck: Set<string>,
   ): Promise<'none' | 'some' | 'more'> {
-    const { paths, fileSystems } = this.#deps;
     const changes = changesOf(disk, volumes, stuck);
     for (const { id, size, isMountedHere } of changes)
       if (!isMountedHere) this.#remote.request(ctx, id, size);
     const local = changes.filter(({ isMountedHere }) => isMountedHere);
     const growing = local.filter(({ size, balloon }) => size > balloon);
     await forEachConcurrently(growing.length > 0 ? growing : local, AT_ONCE, async ({ id, size }) => {
-      const resized = fileSystems.resizeBalloon(withDeadline(ctx, RESIZE_MS), paths.mountpoint(id), size);
-      await resized.catch((err: unknown) => {
-        ctx.log.debug({ volumeId: id, size, err }, 'cannot resize the file .balloon of the volume');
-        stuck.add(id);
-      });
+      if (!(await this.#resizes.resize(ctx, disk.id, id, size))) stuck.add(id);
     });
     return growing.length > 0 ? 'more' : changes.length > 0 ? 'some' : 'none';
   }
@@ -314,7 +320,7 @@ export class Balloons {
     const claim = volumeSpace(space, file, sizeBytes);
     const returning = claim.growth > 0 ? this.#returning.of(id, allocated + idle - space.used) : 0;
     // The volume can write to these blocks again without taking more space from the disk.
-    const free = Math.max(0, space.free - returning);
+    const free = Math.max(0, this.#resizes.freeBytesOf(id, space) - returning);
     return { ...claim, free, id, isMountedHere: true, isReturning: returning > 0 };
   }
 

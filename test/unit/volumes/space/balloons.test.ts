@@ -14,6 +14,8 @@ interface Volume {
   sizeBytes: number;
   /** How long its balloon needs for a change of more than 100 GiB. */
   slowMs?: number;
+  /** How long each change of its balloon waits for a busy disk. */
+  busyMs?: number;
   used: number;
   balloon: number;
   /** The node that has the volume mounted. */
@@ -139,6 +141,7 @@ function start(node: string): Balloons {
           await new Promise((resolve) => setTimeout(resolve, volume.slowMs));
           signal.throwIfAborted();
         }
+        if (volume.busyMs !== undefined) await new Promise((resolve) => setTimeout(resolve, volume.busyMs));
         order.push(`${bytes > volume.balloon ? 'take' : 'give'} ${id}`);
         const taken = Math.max(0, bytes - volume.balloon - (freeIn(volume) - volume.deleted));
         volume.deleted -= taken;
@@ -396,4 +399,30 @@ it('while the mount of a huge volume waits for its balloon, other volumes get sp
   await vi.advanceTimersByTimeAsync(4000);
   await mounted;
   expect(freeIn(huge) + freeIn(neighbour)).toBeLessThan(6 * GIB);
+});
+
+it('while one balloon waits for a busy disk, the others follow a program that fills it', async () => {
+  otherData = 4 * GIB;
+  const [slow, other] = [put('slow', 'host'), put('other', 'host')];
+  start('host').start({ ...ctx, signal: stopping.signal });
+  slow.used = 5 * GIB;
+  slow.busyMs = 4000;
+  otherData = 8 * GIB;
+  await vi.advanceTimersByTimeAsync(500);
+  otherData = 14 * GIB;
+  await vi.advanceTimersByTimeAsync(1500);
+  expect(slow.balloon).toBe(0);
+  expect(freeIn(other)).toBe(0);
+  await vi.advanceTimersByTimeAsync(10_000);
+  expect(promised()).toBe(0);
+});
+
+it('a mount waits for a balloon that is slow', async () => {
+  otherData = 15 * GIB;
+  const slow = Object.assign(put('slow', 'host'), { busyMs: 2000 });
+  const freeAtAnswer = start('host')
+    .mounted(ctx, recordOf('slow'))
+    .then(() => freeIn(slow));
+  await vi.advanceTimersByTimeAsync(3000);
+  expect(await freeAtAnswer).toBeLessThan(4 * GIB);
 });
