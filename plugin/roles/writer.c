@@ -88,7 +88,7 @@ __attribute__((constructor)) static void start(void)
     heard_at = now_ms();
 }
 
-static int read_note(struct writer *last)
+static int read_last_writer(struct writer *last)
 {
     char line[2 * MAX_ACCOUNT] = "";
     const int file = record_file ? open(record_file, O_RDONLY | O_CLOEXEC) : -1;
@@ -100,7 +100,7 @@ static int read_note(struct writer *last)
 }
 
 /* Overwrites the file in place, because a full disk has no space for a new one. */
-static int write_note(const struct writer *last)
+static int record_last_writer(const struct writer *last)
 {
     char line[2 * MAX_ACCOUNT];
     const int length = last->process[0] ? snprintf(line, sizeof line, "%s %s %d\n", last->account, last->process, last->logins)
@@ -185,7 +185,7 @@ static int decide(int fd, const uint8_t *isid)
     struct writer last;
     char process[2 * PROCESS_BYTES + 1];
     const int logins = isid[0] & MOST_LOGINS;
-    if (!read_note(&last))
+    if (!read_last_writer(&last))
         return TRY_AGAIN;
     for (int at = 0; at < PROCESS_BYTES; at++)
         sprintf(process + 2 * at, "%02x", isid[1 + at]);
@@ -200,7 +200,7 @@ static int decide(int fd, const uint8_t *isid)
         return IN_USE;
     strcpy(last.process, process);
     last.logins = after_login(logins);
-    if (write_note(&last))
+    if (record_last_writer(&last))
         return 0;
     perror("refusing the initiator: cannot save its login in /var/lib/openebs/containers");
     return TRY_AGAIN;
@@ -209,11 +209,11 @@ static int decide(int fd, const uint8_t *isid)
 static void forget_writer(void)
 {
     struct writer last;
-    if (!read_note(&last))
+    if (!read_last_writer(&last))
         return;
     last.process[0] = 0;
     last.logins = 0;
-    write_note(&last);
+    record_last_writer(&last);
 }
 
 /* Sends a response without data that refuses the login, and ends the connection. */
