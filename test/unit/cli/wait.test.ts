@@ -9,7 +9,6 @@ function contextWith(get: (path: string) => object = () => ({})): CommandContext
   return {
     printError: () => undefined,
     admin: { get: (path: string) => Promise.resolve(get(path)) },
-    // The cast: waiting uses only these members.
   } as unknown as CommandContext;
 }
 

@@ -50,7 +50,6 @@ it('an event names the real host, whatever the labels say', async () => {
     writeHead: () => ({ flushHeaders: () => undefined }),
     write: (text: string) => (sent += text),
     end: () => undefined,
-    // The cast: the stream of events calls only these methods.
   } as unknown as ServerResponse;
   const request = parseRequest('GET /events?until=1 HTTP/1.1');
   await sendEvents(cluster.ctx, { client, lookup: cluster.lookup }, request, response);

@@ -254,7 +254,6 @@ it('blames the data for an unknown crash only if the member has answered with it
     new MemberContainer({
       ...options(null),
       members: { status },
-      // The cast: finding a failure only asks for the status of the member.
     } as unknown as MemberContainerDeps).findFailure(ctx);
   const isDamagedAfterCrash = async () => {
     [state, crash] = ['error', { crashes: 3, fatal: 'panic: unknown' }];
