@@ -91,9 +91,10 @@ export async function askRole(
 ): Promise<RoleStatus | null> {
   const socketPath = path.join(directory, 'ctl');
   const socket = connectUntrusted(socketPath).setEncoding('utf8');
-  socket.setTimeout(TIMEOUT_MS, () => {
+  // Not the timeout of the socket: a compromised role could extend that with each byte.
+  const timer = setTimeout(() => {
     socket.destroy(new AppError('deadline_exceeded', `${path.basename(directory)} ${NO_ANSWER}`));
-  });
+  }, TIMEOUT_MS);
   const abort = () => {
     socket.destroy(new AppError('canceled', 'the request took too long or was canceled'));
   };
@@ -107,6 +108,7 @@ export async function askRole(
     if (['ENOENT', 'ECONNREFUSED', 'ECONNRESET', 'EPIPE'].includes(code)) return null;
     throw AppError.from(cause, 'internal', `cannot connect to ${socketPath}`);
   } finally {
+    clearTimeout(timer);
     ctx.signal.removeEventListener('abort', abort);
     socket.destroy();
   }

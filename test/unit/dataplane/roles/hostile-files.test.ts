@@ -5,7 +5,7 @@ import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
 import net from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterEach, beforeEach, expect, it, onTestFinished } from 'vitest';
+import { afterEach, beforeEach, expect, it, onTestFinished, vi } from 'vitest';
 import { readDataOwner } from '../../../../src/cluster/members/etcd-log.js';
 import { archiveMemberData } from '../../../../src/cluster/members/member-identity.js';
 import type { Ctx } from '../../../../src/context.js';
@@ -109,6 +109,26 @@ it.each([{ device: '/dev/sda' }, { file: '1:/../../other' }])(
 it('an answer without an end is cut off', async () => {
   await listen('ctl', 'x'.repeat(2 ** 20));
   expect(await hold(ctx, join(role, 'ctl'), 'device', 'hold')).toBeNull();
+});
+
+it('an answer that arrives byte by byte gets no more time', async () => {
+  const server = net.createServer((socket) => {
+    socket.on('error', () => undefined);
+    const bytes = setInterval(() => socket.write(' '), 10);
+    socket.on('close', () => {
+      clearInterval(bytes);
+    });
+  });
+  await once(server.listen(join(role, 'ctl')), 'listening');
+  vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] });
+  onTestFinished(() => {
+    vi.useRealTimers();
+    server.close();
+  });
+  const answer = askRole(ctx, role, 'status');
+  await once(server, 'connection');
+  vi.advanceTimersByTime(5000);
+  await expect(answer).rejects.toMatchObject({ code: 'deadline_exceeded' });
 });
 
 it.each([0, 56, 72, 4096])(
