@@ -3,6 +3,7 @@ import { z } from 'zod';
 import type { Ctx } from '../../context.js';
 import type { PoolSpace } from '../../dataplane/store/pool-space.js';
 import type { Store } from '../../dataplane/store/store.js';
+import { AppError } from '../../errors.js';
 import type { LinkRoutes, RequestRoute } from '../../link/link.js';
 import type { VolumeRecord } from '../../state/records.js';
 import type { VolumeDeps } from '../deps.js';
@@ -34,17 +35,19 @@ export function servePoolSpace(ctx: Ctx, link: LinkRoutes, { node, records, stor
 }
 
 /**
- * Returns the space of the volume's pool. If another host stores it and does not answer, returns what that host has last recorded;
- * undefined if there is no such record.
- * @throws if the pool is on this host, and cannot be read
+ * Returns the space of the volume's pool. If another host stores it and does not answer, returns what that host has last recorded.
+ * @throws if the host with the pool cannot read it
  */
 export async function queryPoolSpace(
   ctx: Ctx,
   { link, node, records, store }: PoolSource & Pick<VolumeDeps, 'link'>,
   volume: VolumeRecord,
-): Promise<PoolSpace | undefined> {
+): Promise<PoolSpace> {
   const { node: host, pool } = activeReplica(volume);
   if (host === null || host === node) return store.diskOf(pool);
   const answer = await link.request(ctx, host, poolSpaceRoute, volume.name).catch(() => null);
-  return answer ?? records.nodeRecords().find(({ id }) => id === host)?.pools[pool];
+  const space = answer ?? records.nodeRecords().find(({ id }) => id === host)?.pools[pool];
+  if (space) return space;
+  const text = `host ${records.nodeName(host)} does not report its pool ${pool}: run "docker openebs status" there`;
+  throw new AppError('unavailable', text);
 }

@@ -123,12 +123,12 @@ export async function requirePoolForRepair(ctx: Ctx, deps: VolumeDeps, volume: V
 
 /**
  * Checks that the pool has space: a file system that cannot write its new metadata while it grows is damaged.
- * @throws `no_space`
+ * @throws `no_space`; `unavailable` if the space is unknown
  */
 async function rejectFullPool(ctx: Ctx, deps: VolumeDeps, volume: VolumeRecord): Promise<void> {
   const { pool } = activeReplica(volume);
   const space = await queryPoolSpace(ctx, deps, volume);
-  if (space && isNearlyFull(space))
+  if (isNearlyFull(space))
     throw new AppError('no_space', `pool ${pool} is full: free some space on its disk`);
 }
 

@@ -11,9 +11,9 @@ import { stub } from '../../../support/stub.js';
 
 const RECORDED = { sizeBytes: 1000, freeBytes: 0 };
 
-function query(request: LinkCalls['request']) {
-  const storing = stub<NodeRecord>({ id: 'node-a', pools: { default: RECORDED } });
-  const records = stub<VolumeRecords>({ nodeRecords: () => [storing] });
+function query(request: LinkCalls['request'], pools: NodeRecord['pools'] = { default: RECORDED }) {
+  const storing = stub<NodeRecord>({ id: 'node-a', pools });
+  const records = stub<VolumeRecords>({ nodeRecords: () => [storing], nodeName: () => 'web1' });
   const store = { diskOf: () => Promise.reject(new Error('this host has no such pool')) };
   return queryPoolSpace(ctx, { node: 'node-b', records, store, link: { request } }, readyVolume);
 }
@@ -25,4 +25,9 @@ it('prefers the answer of the host to its record', async () => {
 
 it('uses the record of a host that does not answer', async () => {
   expect(await query(() => Promise.reject(new AppError('unavailable', 'no answer')))).toEqual(RECORDED);
+});
+
+it('fails for a pool that its host cannot read', async () => {
+  const failing = () => Promise.reject(new AppError('unavailable', 'the disk does not answer'));
+  await expect(query(failing, {})).rejects.toThrow('host web1 does not report its pool default');
 });
