@@ -3,7 +3,6 @@
  * background: while balloons.ts waited for it, no other balloon would follow the free space of the disk.
  */
 import { type Ctx, withDeadline } from '../../context.js';
-import type { VolumeSpace } from './balloon-plan.js';
 import type { RemoteBalloonsDeps } from './remote-balloons.js';
 
 /** A resize is given up after this time. The balloon keeps what it has got. */
@@ -11,60 +10,52 @@ export const RESIZE_MS = 5000;
 /** How long a caller waits for a resize. */
 const PATIENCE_MS = 250;
 
-interface Resize {
-  readonly diskId: string;
-  readonly sizeBytes: number;
-  /** Never rejects. False if the resize has failed. */
-  readonly ended: Promise<boolean>;
-}
-
-/** Knows the resizes that are running. */
+/** The resizes on one disk. */
 export class BalloonResizes {
   readonly #deps: Pick<RemoteBalloonsDeps, 'paths' | 'fileSystems'>;
-  /** By volume ID. */
-  readonly #running = new Map<string, Resize>();
+  /** By volume ID. They never reject. */
+  readonly #running = new Map<string, Promise<void>>();
+  #failed: string[] = [];
 
   constructor(deps: Pick<RemoteBalloonsDeps, 'paths' | 'fileSystems'>) {
     this.#deps = deps;
   }
 
-  /** Resizes the balloon of a volume. Returns false if that has failed, or is still running. */
-  async resize(ctx: Ctx, diskId: string, volumeId: string, sizeBytes: number): Promise<boolean> {
-    const ended = this.#run(ctx, volumeId, sizeBytes).finally(() => this.#running.delete(volumeId));
-    this.#running.set(volumeId, { diskId, sizeBytes, ended });
-    const late = Promise.withResolvers<boolean>();
-    const timer = setTimeout(late.resolve, PATIENCE_MS, false);
-    try {
-      return await Promise.race([ended, late.promise]);
-    } finally {
-      clearTimeout(timer);
-    }
+  /** True while any balloon is being resized. */
+  get isBusy(): boolean {
+    return this.#running.size > 0;
   }
 
-  /** Returns the IDs of the volumes on a disk whose balloons are being resized. */
-  volumeIds(diskId: string): Set<string> {
-    return new Set([...this.#running].filter(([, resize]) => resize.diskId === diskId).map(([id]) => id));
+  /** Resizes the balloon of a volume, and waits briefly for that. Does nothing while an earlier resize of it is running. */
+  async resize(ctx: Ctx, volumeId: string, bytes: number): Promise<void> {
+    if (this.#running.has(volumeId)) return;
+    const ended = this.#run(ctx, volumeId, bytes).finally(() => this.#running.delete(volumeId));
+    this.#running.set(volumeId, ended);
+    const late = Promise.withResolvers<undefined>();
+    const timer = setTimeout(late.resolve, PATIENCE_MS, undefined);
+    await Promise.race([ended, late.promise]);
+    clearTimeout(timer);
   }
 
-  /** Returns the free space of a volume, with what its balloon is about to give back. */
-  freeBytesOf(volumeId: string, { free, balloon }: Pick<VolumeSpace, 'free' | 'balloon'>): number {
-    return free + Math.max(0, balloon - (this.#running.get(volumeId)?.sizeBytes ?? balloon));
+  /** Returns the IDs of the volumes whose resizes have failed since the last call. */
+  takeFailures(): string[] {
+    const failed = this.#failed;
+    this.#failed = [];
+    return failed;
   }
 
-  /** Waits for the resizes on a disk, which takes at most `RESIZE_MS`. */
-  async awaitAll(diskId: string): Promise<void> {
-    const onDisk = [...this.#running.values()].filter((resize) => resize.diskId === diskId);
-    await Promise.all(onDisk.map(({ ended }) => ended));
+  /** Waits for the running resizes, which takes at most `RESIZE_MS`. */
+  async awaitAll(): Promise<void> {
+    await Promise.all(this.#running.values());
   }
 
-  async #run(ctx: Ctx, volumeId: string, size: number): Promise<boolean> {
+  async #run(ctx: Ctx, volumeId: string, size: number): Promise<void> {
     const { fileSystems, paths } = this.#deps;
     try {
       await fileSystems.resizeBalloon(withDeadline(ctx, RESIZE_MS), paths.mountpoint(volumeId), size);
-      return true;
     } catch (err) {
       ctx.log.debug({ volumeId, size, err }, 'cannot resize the file .balloon of the volume');
-      return false;
+      this.#failed.push(volumeId);
     }
   }
 }

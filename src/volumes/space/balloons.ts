@@ -83,7 +83,8 @@ const ROUNDS = 4;
 export class Balloons {
   readonly #deps: BalloonsDeps;
   readonly #remote: RemoteBalloons;
-  readonly #resizes: BalloonResizes;
+  /** By disk. */
+  readonly #resizes = new Map<string, BalloonResizes>();
   readonly #turns = new KeyedMutex();
   readonly #returning = new ReturningSpace();
   #timer: NodeJS.Timeout | undefined;
@@ -103,7 +104,6 @@ export class Balloons {
   constructor(deps: BalloonsDeps) {
     this.#deps = deps;
     this.#remote = new RemoteBalloons(deps);
-    this.#resizes = new BalloonResizes(deps);
   }
 
   /**
@@ -136,10 +136,12 @@ export class Balloons {
 
   /** Also waits for slow resizes, because a container writes as soon as its mount is answered. */
   async #keepBeforeUse(ctx: Ctx, diskId: string, pool: string): Promise<void> {
+    const resizes = this.#resizesOn(diskId);
     for (let round = 1; round <= ROUNDS && !ctx.signal.aborted; round++) {
-      if (!(await this.#keep(ctx, pool))) return;
+      await this.#keep(ctx, pool);
+      if (!resizes.isBusy) return;
       // Each resize logs its own failure, and the next check repeats it.
-      await unlessAborted(this.#resizes.awaitAll(diskId), ctx.signal).catch(() => undefined);
+      await unlessAborted(resizes.awaitAll(), ctx.signal).catch(() => undefined);
     }
   }
 
@@ -223,23 +225,24 @@ export class Balloons {
     return Math.min(MAX_PAUSE_MS, Math.max(MIN_PAUSE_MS, spare / BYTES_PER_MS));
   }
 
-  /** Resizes the balloons on the disk of the pool. Returns true if it has left a resize running. */
-  async #keep(ctx: Ctx, pool: string): Promise<boolean> {
+  /** Resizes the balloons on the disk of the pool. Slow resizes are still running afterwards. */
+  async #keep(ctx: Ctx, pool: string): Promise<void> {
     const { id } = await this.#deps.store.diskOf(pool);
-    return this.#turns.run(id, ctx.signal, async () => {
+    const resizes = this.#resizesOn(id);
+    await this.#turns.run(id, ctx.signal, async () => {
       /** Volumes whose balloon cannot be resized now, or should not. */
-      const stuck = this.#resizes.volumeIds(id);
+      const stuck = new Set<string>(resizes.takeFailures());
       for (let round = 1; ; round++) {
         const { disk, volumes } = await this.#measureAfterReclaim(ctx, pool);
         const changes = await this.#resize(ctx, disk, volumes, stuck);
         if (changes === 'more' && round < ROUNDS) continue;
-        const isComplete = changes === 'none' && stuck.size === 0;
+        const isComplete = changes === 'none' && stuck.size === 0 && !resizes.isBusy;
         const plan = planOf(disk, volumes, isComplete);
         this.#plans.set(id, {
           ...plan,
           validUntilMs: performance.now() + validMs(plan, this.#plans.get(id)),
         });
-        return this.#resizes.volumeIds(id).size > 0;
+        return;
       }
     });
   }
@@ -265,10 +268,17 @@ export class Balloons {
       if (!isMountedHere) this.#remote.request(ctx, id, size);
     const local = changes.filter(({ isMountedHere }) => isMountedHere);
     const growing = local.filter(({ size, balloon }) => size > balloon);
-    await forEachConcurrently(growing.length > 0 ? growing : local, AT_ONCE, async ({ id, size }) => {
-      if (!(await this.#resizes.resize(ctx, disk.id, id, size))) stuck.add(id);
-    });
-    return growing.length > 0 ? 'more' : changes.length > 0 ? 'some' : 'none';
+    const resizes = this.#resizesOn(disk.id);
+    const now = growing.length > 0 || resizes.isBusy ? growing : local;
+    await forEachConcurrently(now, AT_ONCE, ({ id, size }) => resizes.resize(ctx, id, size));
+    for (const id of resizes.takeFailures()) stuck.add(id);
+    return growing.length > 0 && !resizes.isBusy ? 'more' : changes.length > 0 ? 'some' : 'none';
+  }
+
+  #resizesOn(diskId: string): BalloonResizes {
+    const resizes = this.#resizes.get(diskId) ?? new BalloonResizes(this.#deps);
+    this.#resizes.set(diskId, resizes);
+    return resizes;
   }
 
   #ownVolumes(): { volume: VolumeRecord; target: TargetRecord }[] {
@@ -320,7 +330,7 @@ export class Balloons {
     const claim = volumeSpace(space, file, sizeBytes);
     const returning = claim.growth > 0 ? this.#returning.of(id, allocated + idle - space.used) : 0;
     // The volume can write to these blocks again without taking more space from the disk.
-    const free = Math.max(0, this.#resizes.freeBytesOf(id, space) - returning);
+    const free = Math.max(0, space.free - returning);
     return { ...claim, free, id, isMountedHere: true, isReturning: returning > 0 };
   }
 

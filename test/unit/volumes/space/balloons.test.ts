@@ -426,3 +426,15 @@ it('a mount waits for a balloon that is slow', async () => {
   await vi.advanceTimersByTimeAsync(3000);
   expect(await freeAtAnswer).toBeLessThan(4 * GIB);
 });
+
+it('a balloon that is slow takes no space from the other volumes', async () => {
+  otherData = 12 * GIB;
+  const busy = put('busy', 'host');
+  const balloons = start('host');
+  balloons.start({ ...ctx, signal: stopping.signal });
+  await vi.advanceTimersByTimeAsync(1000);
+  Object.assign(put('slow', 'host'), { sizeBytes: 6.9 * GIB, busyMs: 3000 });
+  void balloons.mounted(ctx, recordOf('slow'));
+  await vi.advanceTimersByTimeAsync(2000);
+  expect(freeIn(busy)).toBeGreaterThan(3 * GIB);
+});
