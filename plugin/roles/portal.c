@@ -115,10 +115,10 @@ static int is_portal(int fd) { return option_of(fd, SO_ACCEPTCONN) && option_of(
 
 int epoll_ctl(int epoll, int operation, int fd, struct epoll_event *event)
 {
-    if (!is_known(fd))
+    if (!is_known(fd) || room_owns(epoll))
         return real_epoll_ctl(epoll, operation, fd, event);
     struct descriptor *portal = &descriptors[fd];
-    if (operation == EPOLL_CTL_ADD && is_portal(fd) && epoll != room_open()) {
+    if (operation == EPOLL_CTL_ADD && is_portal(fd)) {
         /* A copy, because tgtd has two portals while it changes its address. */
         const int copy = fcntl(room_open(), F_DUPFD_CLOEXEC, 1);
         if (copy < 0 || room_listen(fd) < 0)

@@ -15,6 +15,8 @@ enum { MAX_GUESTS = 512, STAY_MS = 15000, TURNS_AT_ONCE = 64, TURNS_PER_SECOND =
 enum { TICK_NS = 100000000, LOGIN_NS = 2000000000, SLOTS = 8192 };
 /* Each piece of a greeting wakes the server. */
 enum { GREETING_PIECES = 16 };
+/* Even a connection that sends nothing costs an accept and a close. A tick must not bring more than ACCEPTS_AT_ONCE. */
+enum { ACCEPTS_AT_ONCE = 512, ACCEPTS_PER_SECOND = 4000 };
 /* The server does its own work between two steps. */
 enum { EVENTS_PER_STEP = 32, ACCEPTS_PER_STEP = 8 };
 
@@ -40,8 +42,11 @@ static int guests_of_address[SLOTS];
 static int64_t turn_of_address[SLOTS], turn_of_kind[SLOTS];
 /* By is_expected. */
 static double turns[2] = {TURNS_AT_ONCE, TURNS_AT_ONCE};
+static double accepts = ACCEPTS_AT_ONCE;
 static int64_t refilled_at;
 static int events = -1, timer = -1, is_ticking;
+/* The listeners have an epoll of their own, so that one call pauses all. The room does not learn when one is closed. */
+static int listeners = -1, is_paused;
 /* Strangers must not be able to choose their slots. */
 static uint32_t seed;
 
@@ -166,12 +171,13 @@ static void hear(struct guest *guest)
 
 static void receive_guests(int listener)
 {
-    for (int left = ACCEPTS_PER_STEP; left > 0; left--) {
+    for (int left = ACCEPTS_PER_STEP; left > 0 && accepts >= 1; left--) {
         struct sockaddr_storage from;
         socklen_t length = sizeof from;
         const int fd = accept4(listener, (struct sockaddr *)&from, &length, SOCK_NONBLOCK | SOCK_CLOEXEC);
         if (fd < 0)
             return;
+        accepts -= 1;
         if (guest_count == MAX_GUESTS)
             make_room();
         struct guest *guest = &guests[guest_count++];
@@ -182,6 +188,23 @@ static void receive_guests(int listener)
         epoll_ctl(events, EPOLL_CTL_ADD, fd, &event);
         hear(guest);
     }
+}
+
+static void serve_listeners(void)
+{
+    struct epoll_event ready;
+    /* The kernel returns the listeners in turn. */
+    if (epoll_wait(listeners, &ready, 1, 0) == 1)
+        receive_guests(ready.data.fd);
+}
+
+/* Meanwhile new connections wait in the kernel's backlog, and do not wake this process. */
+static void pause_listeners(int is_wanted)
+{
+    struct epoll_event event = {.events = is_wanted ? 0 : EPOLLIN, .data.fd = listeners};
+    if (is_paused != is_wanted)
+        epoll_ctl(events, EPOLL_CTL_MOD, listeners, &event);
+    is_paused = is_wanted;
 }
 
 static void add_turns(int is_expected, double more)
@@ -196,6 +219,9 @@ static void refill(void)
     refilled_at = time;
     add_turns(0, seconds * TURNS_PER_SECOND);
     add_turns(1, seconds * EXPECTED_TURNS_PER_SECOND);
+    accepts += seconds * ACCEPTS_PER_SECOND;
+    if (accepts > ACCEPTS_AT_ONCE)
+        accepts = ACCEPTS_AT_ONCE;
 }
 
 static void end_overdue(void)
@@ -221,9 +247,6 @@ static struct guest *whose_turn(void)
     return best;
 }
 
-/* In the events of a listener, this is added to the descriptor. */
-enum { LISTENER = 1 << 30 };
-
 static void handle_events(void)
 {
     struct epoll_event ready[EVENTS_PER_STEP];
@@ -239,10 +262,18 @@ static void handle_events(void)
     for (int at = 0; at < count; at++) {
         if (ready[at].data.fd == timer)
             end_overdue();
-        else if (ready[at].data.fd & LISTENER)
-            receive_guests(ready[at].data.fd - LISTENER);
+        else if (ready[at].data.fd == listeners)
+            serve_listeners();
     }
 }
+
+static int add_input(int epoll, int fd)
+{
+    struct epoll_event event = {.events = EPOLLIN, .data.fd = fd};
+    return epoll_ctl(epoll, EPOLL_CTL_ADD, fd, &event);
+}
+
+int room_owns(int epoll) { return epoll == events || epoll == listeners; }
 
 int room_open(void)
 {
@@ -250,8 +281,8 @@ int room_open(void)
         return events;
     events = epoll_create1(EPOLL_CLOEXEC);
     timer = timerfd_create(CLOCK_MONOTONIC, TFD_NONBLOCK | TFD_CLOEXEC);
-    struct epoll_event event = {.events = EPOLLIN, .data.fd = timer};
-    if (epoll_ctl(events, EPOLL_CTL_ADD, timer, &event) < 0 || getrandom(&seed, sizeof seed, 0) < 0) {
+    listeners = epoll_create1(EPOLL_CLOEXEC);
+    if (add_input(events, timer) < 0 || add_input(events, listeners) < 0 || getrandom(&seed, sizeof seed, 0) < 0) {
         perror("cannot wait for connections");
         _exit(1);
     }
@@ -260,19 +291,20 @@ int room_open(void)
 
 int room_listen(int listener)
 {
-    struct epoll_event event = {.events = EPOLLIN, .data.fd = listener + LISTENER};
     fcntl(listener, F_SETFL, fcntl(listener, F_GETFL) | O_NONBLOCK);
-    return epoll_ctl(events, EPOLL_CTL_ADD, listener, &event);
+    return add_input(listeners, listener);
 }
 
 int room_next(void)
 {
-    handle_events();
     refill();
+    handle_events();
+    pause_listeners(accepts < 1);
     struct guest *guest = whose_turn();
     if (!guest) {
-        if (is_ticking != (guest_count > 0))
-            tick_in(guest_count > 0 ? TICK_NS : 0);
+        const int needs_ticks = guest_count > 0 || is_paused;
+        if (is_ticking != needs_ticks)
+            tick_in(needs_ticks ? TICK_NS : 0);
         return -1;
     }
     turns[guest->greeting.is_expected] -= 1;

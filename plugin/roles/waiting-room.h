@@ -3,7 +3,8 @@
  *
  * A new connection is a guest until it has proved who it is. A guest waits here until it has sent its greeting, the first
  * message, and until it is its turn. So the number of turns bounds what strangers cost the server, and the size of the room
- * bounds memory. The turn of a guest that proves who it is does not count.
+ * bounds memory. The turn of a guest that proves who it is does not count. The room also accepts only a limited number of
+ * connections per second. The others wait in the kernel's backlog.
  *
  * Addresses take turns: the one whose last turn is longest ago is next. An address does not tell a host from its containers, so the
  * kinds of one address take turns in the same way. Guests are of one kind if their greetings have the same length.
@@ -30,6 +31,8 @@ struct greeting read_greeting(const uint8_t *received, size_t length);
 
 /* Returns a descriptor that is readable when room_next has work. */
 int room_open(void);
+/* True if the room itself waits with this epoll. */
+int room_owns(int epoll);
 /* The room accepts the connections of this socket until it is closed. Returns -1 after an error. */
 int room_listen(int listener);
 /* Returns the non-blocking connection whose turn it is, or -1. The caller closes it. The room shuts it down when its time is over. */

@@ -6,7 +6,7 @@
  *
  * An address does not tell a host from its containers. So a caller with credentials shows that in its greeting, and does not wait.
  * Among the others, addresses take turns, and so do the kinds of one address.
- * plugin/roles/waiting-room.h does the same for etcd and the targets.
+ * bounded-listener.ts bounds the number of new connections. plugin/roles/waiting-room.h does the same for etcd and the targets.
  */
 import { AsyncLocalStorage } from 'node:async_hooks';
 import type { RequestListener } from 'node:http';

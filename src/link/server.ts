@@ -1,8 +1,9 @@
 /** The TCP port of the link. A connection passes the waiting room (lib/waiting-room.ts), then TLS, and then gets its answer (answers.ts). */
-import { addAbortListener, once } from 'node:events';
+import { addAbortListener } from 'node:events';
 import type { IncomingMessage, RequestListener } from 'node:http';
 import { createServer, type Server } from 'node:https';
 import type { Ctx } from '../context.js';
+import { listenBounded } from '../lib/bounded-listener.js';
 import { answerOnce, WaitingRoom } from '../lib/waiting-room.js';
 import { Answers, type AnswersDeps } from './answers.js';
 import type { Address } from './link.js';
@@ -36,9 +37,8 @@ export async function listen(ctx: Ctx, { host, port }: Address, deps: ServerDeps
   server.on('secureConnection', (socket) => {
     if (trust.identify(socket, '') !== null) room.trustCurrent();
   });
-  server.listen(port, host).unref();
-  await once(server, 'listening');
-  server.on('error', () => undefined);
+  await listenBounded(server, { host, port });
+  server.unref().on('error', () => undefined);
   addAbortListener(ctx.signal, () => {
     server.close();
     room.close();

@@ -1,5 +1,4 @@
 /** Starts the stand-alone registrator with its metrics and health checks. */
-import { once } from 'node:events';
 import { readFile } from 'node:fs/promises';
 import { createServer, type Server } from 'node:http';
 import { isDeepStrictEqual } from 'node:util';
@@ -11,6 +10,7 @@ import { EventStream } from '../docker/event-stream.js';
 import { createEngineObjects } from '../docker/objects.js';
 import { AppError } from '../errors.js';
 import { retryUntilDone } from '../lib/retry.js';
+import { listenBounded } from '../lib/bounded-listener.js';
 import { answerOnce, WaitingRoom } from '../lib/waiting-room.js';
 import type { Log } from '../log.js';
 import { createBackends } from '../registrator/backends/backend.js';
@@ -208,11 +208,11 @@ export async function serveHttp(
   current: Current,
   log: Log,
 ): Promise<Server> {
-  const server = createServer(answerOnce(router(current))).listen(port, host);
+  const server = createServer(answerOnce(router(current)));
   new WaitingRoom(server, { turnsPerSecond: REQUESTS_PER_SECOND });
   // Later errors concern single connections, for example if there are no more file descriptors.
   server.on('error', () => undefined);
-  await once(server, 'listening');
+  await listenBounded(server, { host, port });
   log.info({ host, port }, 'serving metrics and health checks');
   return server;
 }

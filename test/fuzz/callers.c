@@ -16,11 +16,13 @@
 
 /* A flood has more callers than the room has places. A stranger may wait for 15 s, and then has 15 s for his login. */
 enum { FEW = 8, FLOOD = 1000, STAY_MS = 15100, MOST_ROUNDS = 10000 };
+/* The room accepts no more than this without a pause. */
+enum { ACCEPTS_AT_ONCE = 512 };
 /* portal.c serves only the descriptors below 1024, so the callers use higher ones. */
 enum { FIRST_CALLER_FD = 2048, DESCRIPTORS = 4096 };
 
 static struct caller callers[FLOOD];
-static size_t caller_count, accepted_count;
+static size_t caller_count, accepted_count, flood_count;
 /* The other ends of the callers' connections, until the room accepts them. */
 static int backlog[FLOOD];
 static struct caller *accepted[DESCRIPTORS];
@@ -177,11 +179,27 @@ static void check_and_hang_up(struct caller *caller, int is_flood)
     close(caller->fd);
 }
 
+/* A whole flood arrives in no time. */
+static void rush(void)
+{
+    while (caller_count < FLOOD)
+        add_caller();
+    settle();
+    require(accepted_count == ACCEPTS_AT_ONCE, "the room accepts a limited number of connections at once");
+    pass_time(10);
+    require(accepted_count > ACCEPTS_AT_ONCE && accepted_count < FLOOD, "the room accepts connections at a limited rate");
+    pass_time(1000);
+    require(accepted_count == FLOOD, "the room accepts the connections that have waited");
+    reached("a rush");
+}
+
 void run_case(void)
 {
     const int is_flood = one_in(150);
     const size_t wanted = is_flood ? FLOOD : 1 + below(FEW);
     caller_count = accepted_count = 0;
+    if (is_flood && flood_count++ % 2 == 0)
+        rush();
     while (caller_count < wanted) {
         add_caller();
         for (size_t left = below(is_flood ? 2 : 6); left > 0; left--)

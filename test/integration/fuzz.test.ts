@@ -29,7 +29,13 @@ interface Fuzzer {
   readonly bug: PlantedBug;
 }
 
-const roomOutcomes = ['a flood', 'a member stays', 'a stranger had a turn', 'a stranger had no turn'];
+const roomOutcomes = [
+  'a flood',
+  'a member stays',
+  'a rush',
+  'a stranger had a turn',
+  'a stranger had no turn',
+];
 
 const fuzzers: readonly Fuzzer[] = [
   {
