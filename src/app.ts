@@ -151,7 +151,7 @@ async function startRenamed(ctx: Ctx, opened: Opened, refusal: AppError): Promis
 /** The background tasks need the volumes, so they start later. Until then, `background` returns null. */
 function buildHostVolumes(
   ctx: Ctx,
-  { host, cluster }: Opened,
+  { plugin, host, cluster }: Opened,
   background: () => Background | null,
 ): Promise<Volumes> {
   return buildVolumes(ctx, {
@@ -168,6 +168,7 @@ function buildHostVolumes(
     liveness: cluster.liveness,
     inventory: cluster.inventory,
     link: cluster.link,
+    hostMounts: plugin.hostView,
     duplicate: cluster.duplicate,
     isBeingTakenDown: () => background()?.clustering.isBeingTakenDown() ?? false,
     isCutOff: () => background()?.maintenance.isCutOff() ?? false,

@@ -3,7 +3,7 @@
  *                                                              openebs-mounter hold [DEVICE TYPE OPTIONS [BYTES]]
  *                                                              openebs-mounter write|sync
  *                                                              openebs-mounter grow DIRECTORY ST_DEV BYTES (see grow.h)
- *                                                              openebs-mounter copy ... (see host-mount.c)
+ *                                                              openebs-mounter copy|cover ... (see host-mount.c)
  *
  * Node needs about 15 ms to start a program, because the kernel first copies the page tables of the large process. This program
  * is small. It serves each connection in its own process, so a disk that does not answer does not delay other requests. It ends
@@ -14,6 +14,7 @@
  *   grow-file FILE BYTES                  see grow.h
  *   trim-file FILE                        see grow.h
  *   grow-device DEVICE                    see grow.h
+ *   cut DEVICE IDENTITY                   lets all reads and writes of a loop device fail, if it still uses that file (see `file`)
  *   mount DEVICE DIRECTORY TYPE OPTIONS
  *   guard FILE                            like attach, but the device is read-only and has only the first block (other-devices.ts)
  *   unmount DIRECTORY SOCKET KEEPER       answers when all data is on the device
@@ -21,6 +22,7 @@
  *   try DIRECTORY write|sync KEEPER       lets the keeper write to the directory, and answers afterwards: with "done", or at once with
  *                                         "busy" if its last write still waits, or with "absent"
  *   watch                                 see watcher.c
+ *   mounts TABLE                          see watcher.c
  *   file DEVICE                           answers with the device and inode numbers of the file that a loop device uses, and with
  *                                         the name that the file's directory had at `attach`: the ID of the volume
  *   read DEVICE                           answers with the first bytes of the device, in hexadecimal
@@ -78,6 +80,8 @@ enum { LEAST_STEP_BYTES = 1024 * 1024, GUARD_BYTES = 4096 };
 static const off_t UNREACHED_BYTES = (off_t)1 << 62;
 
 int watch(int connection);
+int watch_mounts(int connection, const char *table);
+int print_cover(const char *namespace, const char *file, const char *identity);
 int copy_host_mount(const char *namespace, const char *source, const char *destination, char **former);
 
 /* Mount options that are flags for the kernel. All others are passed to the file system. */
@@ -437,6 +441,24 @@ static int answer_file(int connection, const char *device)
     return answer(connection, 0, text);
 }
 
+/*
+ * The kernel cannot take the file from a loop device that is mounted. So the device shrinks to one sector, which is smaller than any
+ * block of a file system. The limit 0 would mean no limit.
+ */
+static int cut_off(int connection, const char *device, const char *identity)
+{
+    struct loop_info64 info;
+    char found[64];
+    const int file = open(device, O_RDONLY | O_CLOEXEC);
+    if (file < 0 || ioctl(file, LOOP_GET_STATUS64, &info) < 0)
+        return fail(connection, "check", device);
+    snprintf(found, sizeof found, "%llu:%llu", (unsigned long long)info.lo_device, (unsigned long long)info.lo_inode);
+    if (strcmp(found, identity) != 0)
+        return answer(connection, FAILED, "the device has another file now");
+    info.lo_sizelimit = SECTOR_BYTES;
+    return ioctl(file, LOOP_SET_STATUS64, &info) < 0 ? fail(connection, "cut off", device) : answer(connection, 0, "");
+}
+
 static int answer_head(int connection, const char *device)
 {
     static unsigned char head[HEAD_BYTES];
@@ -594,6 +616,10 @@ static int serve(int connection)
         return try_directory(connection, fields[1], fields[2], fields[3]);
     if (count == 1 && strcmp(fields[0], "watch") == 0)
         return watch(connection);
+    if (count == 2 && strcmp(fields[0], "mounts") == 0)
+        return watch_mounts(connection, fields[1]);
+    if (count == 3 && strcmp(fields[0], "cut") == 0)
+        return cut_off(connection, fields[1], fields[2]);
     if (count == 2 && strcmp(fields[0], "file") == 0)
         return answer_file(connection, fields[1]);
     if (count == 2 && strcmp(fields[0], "read") == 0)
@@ -639,8 +665,10 @@ int main(int count, char **arguments)
         return grow(arguments[2], arguments[3], arguments[4]);
     if (count >= 5 && strcmp(arguments[1], "copy") == 0)
         return copy_host_mount(arguments[2], arguments[3], arguments[4], arguments + 5);
+    if (count == 5 && strcmp(arguments[1], "cover") == 0)
+        return print_cover(arguments[2], arguments[3], arguments[4]);
     if (count != 2) {
-        fprintf(stderr, "usage: openebs-mounter SOCKET | hold [DEVICE TYPE OPTIONS [BYTES]] | write | sync | grow ... | copy ...\n");
+        fprintf(stderr, "usage: openebs-mounter SOCKET | hold [DEVICE TYPE OPTIONS [BYTES]] | write | sync | grow ... | copy ... | cover ...\n");
         return 2;
     }
     const int listener = start_listening(arguments[1]);

@@ -13,9 +13,12 @@
  *   w   a program has written to disk.img
  *   x   the directory does not exist any more
  *   c   something else has changed. The number is -1 if events were lost
+ *
+ * The request `mounts` gets an empty line at once, and one after each change of a mount table. Node cannot wait for that either.
  */
 #define _GNU_SOURCE
 #include <errno.h>
+#include <fcntl.h>
 #include <limits.h>
 #include <poll.h>
 #include <stdio.h>
@@ -26,6 +29,8 @@
 enum { NAMES = IN_CREATE | IN_DELETE | IN_MOVE | IN_ATTRIB | IN_DELETE_SELF | IN_MOVE_SELF | IN_ONLYDIR };
 /* Meanwhile the kernel merges equal events. */
 enum { PAUSE_MICROSECONDS = 10000 };
+/* Each start of a container changes the mounts several times, and the plugin reads all of them after each line. */
+enum { MOUNTS_PAUSE_MICROSECONDS = 200000 };
 
 /* Returns 0 at the end of the connection. */
 static int add_directory(int connection, int events)
@@ -92,4 +97,18 @@ int watch(int connection)
         if (inputs[1].revents)
             report(connection, events);
     }
+}
+
+/* `table` is a file /proc/PID/mountinfo. */
+int watch_mounts(int connection, const char *table)
+{
+    struct pollfd inputs[] = {{.fd = connection, .events = POLLIN}, {.fd = open(table, O_RDONLY | O_CLOEXEC), .events = POLLPRI}};
+    if (inputs[1].fd < 0)
+        return 1;
+    while (!inputs[0].revents && write(connection, "\n", 1) == 1) {
+        usleep(MOUNTS_PAUSE_MICROSECONDS);
+        if (poll(inputs, 2, -1) < 0 && errno != EINTR)
+            return 1;
+    }
+    return 0;
 }

@@ -20,6 +20,7 @@ import {
 import { connectState, type SharedState } from '../startup/shared-state.js';
 import type { StartingService } from '../volumes/service/starting-service.js';
 import { createRepairLog, type RepairLog } from '../volumes/upkeep/repair-log.js';
+import { stopWritesBelowState } from './hidden-state.js';
 
 /** What stays the same for all attempts to start. */
 export interface PluginProcess {
@@ -52,11 +53,14 @@ export interface Host {
 /** Opens this host, and carries out a pending transition. The caller closes `shared.state`. */
 export async function openHost(ctx: Ctx, plugin: PluginProcess): Promise<Host> {
   const { appDirectory, config, hostView, paths, service } = plugin;
-  await hostView.start().catch(explain(service, 'its state directory'));
-  await makeDirectories(ctx, paths).catch(explain(service, 'its directories, which it cannot create'));
   const packed = await readPackedImage(appDirectory);
   const image = packed.reference;
   const engine = createEngine(paths.view(config.dockerSocket), packed);
+  await hostView.start().catch(async (reason: unknown) => {
+    await stopWritesBelowState(ctx, { paths, hostMounts: hostView, engine });
+    explain(service, 'its state directory')(reason);
+  });
+  await makeDirectories(ctx, paths).catch(explain(service, 'its directories, which it cannot create'));
   service.waitsFor(`the Docker engine at ${config.dockerSocket} to answer`);
   await rejectLostState(ctx, paths, engine).catch(explain(service, 'its state directory'));
   const repairs = createRepairLog(ctx.log);

@@ -3,7 +3,7 @@ import { readFile } from 'node:fs/promises';
 import path from 'node:path';
 import type { Config } from '../config/config.js';
 import type { Ctx } from '../context.js';
-import { createCombinedAccess, isDeviceInUse } from '../dataplane/access/access.js';
+import { type Access, createCombinedAccess, isDeviceInUse } from '../dataplane/access/access.js';
 import { readActivities } from '../dataplane/access/activity.js';
 import { createDirectAccess } from '../dataplane/access/direct-access.js';
 import { createIscsiAccess } from '../dataplane/access/iscsi-access.js';
@@ -11,22 +11,26 @@ import { followUserRemap } from '../dataplane/file-systems/data-directory.js';
 import { createFileSystems, type FileSystems } from '../dataplane/file-systems/file-systems.js';
 import { createGrower } from '../dataplane/file-systems/grower.js';
 import { followHostMounts } from '../dataplane/mounts/host-mounts.js';
-import { createMounter } from '../dataplane/mounts/mounter.js';
+import type { HostMounts } from '../dataplane/mounts/host-view.js';
+import { createMounter, type Mounter } from '../dataplane/mounts/mounter.js';
 import type { RoleContainers } from '../dataplane/roles/role-container.js';
 import { createSensors } from '../dataplane/sensors.js';
 import { addSharedPools, type PoolAdapters, type SharedPools } from '../dataplane/shared-pools.js';
 import { createFileProtection } from '../dataplane/store/file/file-protection.js';
 import { createFileStore } from '../dataplane/store/file/file-store.js';
+import { HiddenFiles } from '../dataplane/store/file/hidden-files.js';
 import type { Pools } from '../dataplane/store/file/pool-probe.js';
 import { readPools } from '../dataplane/store/file/pools.js';
 import type { Store } from '../dataplane/store/store.js';
 import { createTargets } from '../dataplane/targets/container-targets.js';
+import { findServedFile } from '../dataplane/targets/observation.js';
 import type { Engine } from '../docker/engine.js';
 import { identifyEngineRun } from '../docker/engine-run.js';
 import type { Link } from '../link/link.js';
 import { createScheduler } from '../scheduler/external.js';
 import type { Scheduler } from '../scheduler/scheduler.js';
 import type { RecordCache } from '../state/record-cache.js';
+import type { VolumeRecord } from '../state/records.js';
 import { Converger } from './converge/converge.js';
 import { loadMountCounts, type MountCounts } from './using/mount-counts.js';
 import { serveMountCounts } from './using/remote-release.js';
@@ -34,6 +38,7 @@ import { VolumeWork } from './converge/volume-work.js';
 import type { VolumeDeps } from './deps.js';
 import { createScheduling, type Scheduling } from './scheduling.js';
 import type { Liveness } from './records/liveness.js';
+import { isStoredOn, replicaOf } from './records/volume.js';
 import { LocalVolumeService } from './service/local-service.js';
 import type { ServiceDeps } from './service-deps.js';
 import { Autogrow } from './space/autogrow.js';
@@ -64,6 +69,7 @@ export interface VolumesParts extends Required<Pick<VolumeDeps, Given>> {
   readonly cache: RecordCache;
   readonly liveness: Liveness;
   readonly link: Link;
+  readonly hostMounts: HostMounts;
 }
 
 /** The parts that converge volumes. They share one converger, and one lock per volume. */
@@ -96,6 +102,7 @@ type DataPlane = Pick<
   | 'store'
   | 'isSharedPool'
   | 'protection'
+  | 'hiddenFiles'
   | 'targets'
   | 'access'
   | 'sensors'
@@ -145,7 +152,7 @@ export async function buildVolumes(ctx: Ctx, parts: VolumesParts): Promise<Volum
 function buildDataPlane(ctx: Ctx, parts: VolumesParts, bootId: string): DataPlane {
   const { cache, cluster, config, engine, image, paths, roles } = parts;
   const mounter = createMounter(ctx, paths);
-  const pools: Pools = { ...paths, letKeeperWrite: mounter.letKeeperWrite };
+  const { pools, direct, hiddenFiles } = buildPools(ctx, parts, mounter);
   // This is rounded up, because the engine accepts only whole seconds as a container's stop timeout.
   const drainSeconds = Math.ceil(config.drainTimeoutMs / 1000);
   const fileSystems = createFileSystems(mounter, followUserRemap(ctx, engine));
@@ -154,7 +161,7 @@ function buildDataPlane(ctx: Ctx, parts: VolumesParts, bootId: string): DataPlan
   const local: PoolAdapters = {
     store: createFileStore({ paths: pools, mounter }),
     access: createCombinedAccess({
-      direct: createDirectAccess({ paths: pools, mounter }),
+      direct,
       iscsi: createIscsiAccess({ roles, mounter, cluster, drainSeconds, isBusy: fileSystems.isBusy }),
     }),
     isSharedPool: () => false,
@@ -167,6 +174,7 @@ function buildDataPlane(ctx: Ctx, parts: VolumesParts, bootId: string): DataPlan
     access,
     isSharedPool,
     protection: createFileProtection(pools, mounter),
+    hiddenFiles,
     targets: createTargets({
       roles,
       paths: pools,
@@ -182,6 +190,34 @@ function buildDataPlane(ctx: Ctx, parts: VolumesParts, bootId: string): DataPlan
     grower: createGrower({ engine, paths, hostPathOf, cluster }),
     hostPathOf,
   };
+}
+
+/** These parts need each other: a pool is refused if a mount hides the file of one of its devices. */
+interface LocalPools {
+  readonly pools: Pools;
+  readonly direct: Access;
+  readonly hiddenFiles: HiddenFiles;
+}
+
+function buildPools(ctx: Ctx, parts: VolumesParts, mounter: Mounter): LocalPools {
+  const { hostMounts, node, paths, records, roles } = parts;
+  const isUsed = (volume: VolumeRecord) =>
+    isStoredOn(volume, node) && records.holder(volume.id) !== undefined;
+  const hiddenFiles: HiddenFiles = new HiddenFiles(ctx, {
+    paths,
+    hostMounts,
+    watchMounts: mounter.watchMounts,
+    usedReplicas: () => records.volumes().filter(isUsed).map(replicaOf),
+    findOpenFile: async (id) => (await direct.observe(ctx, id)).file ?? findServedFile(ctx, roles, id),
+  });
+  const pools: Pools = {
+    ...paths,
+    letKeeperWrite: mounter.letKeeperWrite,
+    rejectCovered: (pool) => hiddenFiles.rejectCovered(pool),
+  };
+  const findHiddenPool = (id: string, file: string) => hiddenFiles.findPool(id, file);
+  const direct = createDirectAccess({ paths: pools, mounter, findHiddenPool });
+  return { pools, direct, hiddenFiles };
 }
 
 async function buildHelpers(
@@ -243,6 +279,7 @@ function collectDeps(ctx: Ctx, parts: VolumesParts, plane: DataPlane, helpers: H
     store: plane.store,
     isSharedPool: plane.isSharedPool,
     protection: plane.protection,
+    hiddenFiles: plane.hiddenFiles,
     targets: plane.targets,
     access: plane.access,
     sensors: plane.sensors,

@@ -8,6 +8,7 @@ import type { HostPaths } from '../dataplane/host-paths.js';
 import type { HostPathOf } from '../dataplane/mounts/host-mounts.js';
 import type { Sensors } from '../dataplane/sensors.js';
 import type { FileProtection } from '../dataplane/store/file/file-protection.js';
+import type { HiddenFiles } from '../dataplane/store/file/hidden-files.js';
 import type { Store } from '../dataplane/store/store.js';
 import type { Targets } from '../dataplane/targets/targets.js';
 import type { Engine } from '../docker/engine.js';
@@ -49,6 +50,7 @@ export interface VolumeDeps extends Pick<Config, Settings> {
   readonly isSharedPool: (pool: string) => boolean;
   readonly trash: Trash;
   readonly protection: FileProtection;
+  readonly hiddenFiles: Pick<HiddenFiles, 'find' | 'watch'>;
   readonly targets: Targets;
   readonly access: Access;
   readonly isDeviceInUse: IsDeviceInUse;

@@ -35,7 +35,12 @@ const folder = (name: string, env: Step['env'] = {}): Step => ({
  */
 const engineTests = [
   ...['quick/volumes', 'quick/install', 'hosts/boot', 'hosts/seen-mounts', 'hosts/plugin-life'],
-  ...['damage/taken-for-ended', 'volumes/later-disks', 'registrator/registrator.test'],
+  ...[
+    'damage/taken-for-ended',
+    'volumes/later-disks',
+    'volumes/hidden-files',
+    'registrator/registrator.test',
+  ],
 ];
 
 const engine = (version: string, args: string, env: Step['env'] = {}): Step => ({

@@ -78,12 +78,13 @@ export function describeAccess(kind: AccessKind, ctx: Ctx, factory: () => Promis
     });
 
     if (kind === 'direct') {
-      it('refuses the data to another host while the volume is mounted', async () => {
+      it('refuses the data to another host while the volume is mounted, also after its device was cut off', async () => {
         const device = await access.attach(ctx, await world.serve(id, 1));
         const release = await world.hold(device);
         await expect(world.serveAnother(id, 2)).rejects.toThrow(/uses it/);
-        const forced = access.detach(ctx, id, { force: true, patienceMs: 0 });
-        await expect(forced).rejects.toMatchObject({ code: 'in_use' });
+        await access.detach(ctx, id, { force: true });
+        expect(await lookUp()).toMatchObject({ state: 'failed', path: null });
+        await expect(world.serveAnother(id, 2)).rejects.toThrow(/uses it/);
         await release();
         await access.detach(ctx, id);
         await world.serveAnother(id, 2);

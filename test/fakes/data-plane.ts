@@ -57,6 +57,8 @@ export interface World extends StoreWorld {
   readonly unprepared: Set<string>;
   /** Volume ids whose device is stopping and waits for its last user. */
   readonly draining: Set<string>;
+  /** Direct devices that no longer reach their files. */
+  readonly cutOffDevices: Set<string>;
   /** Volume ids whose device cannot reach its target. */
   readonly starting: Set<string>;
   /** Volume ids whose device does not answer because its container is paused. */
@@ -103,6 +105,7 @@ export function createFakeDataPlane(hosting?: World): FakeDataPlane {
     hasOwnDisk: false,
     fullPool: false,
     draining: new Set(),
+    cutOffDevices: new Set(),
     starting: new Set(),
     silent: new Set(),
     removedByHand: new Set(),
@@ -179,6 +182,8 @@ export function createFakeDataPlane(hosting?: World): FakeDataPlane {
         throw new Error('a target that admits an initiator fell asleep');
       return effect(`sleep ${volumeId}`, () => world.asleep.add(volumeId));
     },
+    cutOff: (_ctx, spec) =>
+      effect(`cutOff ${spec.volumeId}`, () => world.targets.set(spec.volumeId, { ...spec, admit: null })),
     canRecreate: () => 'no',
     recreate: (ctx, spec) => targets.ensure(ctx, spec),
     ensure: (_ctx, spec) => {
@@ -209,6 +214,7 @@ export function createFakeDataPlane(hosting?: World): FakeDataPlane {
   const stateOf = (volumeId: string): Device['state'] => {
     if (!world.devices.has(volumeId)) return 'absent';
     if (world.silent.has(volumeId) || world.removedByHand.has(volumeId)) return 'silent';
+    if (world.cutOffDevices.has(world.devices.get(volumeId)?.device ?? '')) return 'failed';
     if (world.starting.has(volumeId)) return 'starting';
     return world.draining.has(volumeId) ? 'draining' : 'ready';
   };
@@ -220,7 +226,7 @@ export function createFakeDataPlane(hosting?: World): FakeDataPlane {
       return Promise.resolve({
         kind: attached?.kind ?? 'iscsi',
         state,
-        path: state === 'silent' ? null : (attached?.device ?? null),
+        path: state === 'silent' || state === 'failed' ? null : (attached?.device ?? null),
         epoch: attached?.kind === 'iscsi' ? attached.account.epoch : null,
         isFor: (spec) =>
           state === 'ready' &&
@@ -232,7 +238,7 @@ export function createFakeDataPlane(hosting?: World): FakeDataPlane {
       const there = world.devices.get(spec.volumeId);
       const isSame = there !== undefined && (there.kind === 'direct' || isSameSession(spec, there));
       if (isSame && stateOf(spec.volumeId) === 'ready') return there.device;
-      if (there && !isSame) await access.detach(ctx, spec.volumeId);
+      if (there && (!isSame || stateOf(spec.volumeId) === 'failed')) await access.detach(ctx, spec.volumeId);
       if (spec.kind === 'iscsi' && world.asleep.has(spec.volumeId))
         throw new AppError('unavailable', 'the target is asleep');
       rejectUnlessAdmitted(world.targets.get(spec.volumeId), spec);
@@ -251,11 +257,12 @@ export function createFakeDataPlane(hosting?: World): FakeDataPlane {
     },
     detach: (_ctx, volumeId, { force = false } = {}) => {
       const { device = '', kind } = world.devices.get(volumeId) ?? {};
-      const isForced = force && kind !== 'direct';
-      if (!isForced && ([...world.mounts.values()].includes(device) || world.heldDevices.has(device))) {
+      if (force && kind === 'direct')
+        return effect(`cutOff ${volumeId}`, () => world.cutOffDevices.add(device));
+      if (!force && [...world.mounts.values(), ...world.heldDevices].includes(device)) {
         return Promise.reject(new AppError('in_use', `${device} is still mounted by a container`));
       }
-      const name = isForced ? 'detachByForce' : 'detach';
+      const name = force ? 'detachByForce' : 'detach';
       return effect(`${name} ${volumeId}`, () => world.devices.delete(volumeId));
     },
     list: () => Promise.resolve([...world.devices.keys()]),

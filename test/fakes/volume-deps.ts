@@ -40,6 +40,7 @@ export function volumeDeps(
     store: plane.store,
     isSharedPool: () => false,
     protection: plane.protection,
+    hiddenFiles: { find: () => Promise.resolve(null), watch: () => undefined },
     targets: plane.targets,
     access: plane.access,
     isDeviceInUse: () => Promise.resolve(false),

@@ -61,8 +61,8 @@ export interface DetachOptions {
   /** How long to wait while a stopping container still has the device mounted, in milliseconds; 10 s by default. */
   readonly patienceMs?: number;
   /**
-   * Removes the device at once, even if it is mounted: its users get I/O errors. Ignored for a direct device, because no other
-   * host can take over the volume while the device is mounted.
+   * Removes the device at once, even if it is mounted: its users get I/O errors. The kernel cannot remove a direct device
+   * that is mounted. That one stays as `failed`, with the lock of its file, until the next `detach` or `attach` finds it unused.
    */
   readonly force?: boolean;
 }

@@ -27,8 +27,10 @@ import {
 
 /** What direct access needs from the host. */
 export interface DirectAccessOptions {
-  readonly mounter: Pick<Mounter, 'attach' | 'fileOf' | 'growDevice'>;
+  readonly mounter: Pick<Mounter, 'attach' | 'cutOff' | 'fileOf' | 'growDevice'>;
   readonly paths: Pools;
+  /** Returns the pool in which a mount hides this file of the volume, if there is one. */
+  readonly findHiddenPool?: (volumeId: string, file: string) => Promise<string | undefined>;
 }
 
 const BLOCK_DEVICES = '/sys/block';
@@ -39,6 +41,8 @@ const BLOCK_DEVICES = '/sys/block';
 const BACKING = /\/([a-z0-9-]+)\/([a-z0-9-]+\.img)( \(deleted\))?$/;
 /** Error codes for the attributes of a device that has no file, or does not exist. */
 const GONE = new Set(['ENOENT', 'ENODEV', 'ENXIO']);
+/** The size limit of a device that was cut off from its file (mounter.c). */
+const CUT_OFF_BYTES = 512;
 const GONE_MS = 5000;
 const POLL_MS = 5;
 
@@ -47,16 +51,20 @@ export function createDirectAccess(options: DirectAccessOptions): Access {
   /** The open devices by volume ID. Without an open handle, the kernel would remove a device that is not mounted yet. */
   const handles = new Map<string, FileHandle>();
   const devices = new KnownDevices(options);
+  async function remove(ctx: Ctx, volumeId: string, patienceMs?: number): Promise<void> {
+    const { device } = (await devices.find(volumeId)) ?? {};
+    if (device !== undefined) await waitUntilUnused(ctx, device, patienceMs);
+    await handles.get(volumeId)?.close();
+    handles.delete(volumeId);
+    await waitUntilGone(ctx, devices, volumeId);
+    await devices.release(volumeId);
+  }
   return {
-    async observe(_ctx, volumeId): Promise<Device> {
-      const found = await devices.find(volumeId);
-      const state = found === null ? 'absent' : 'ready';
-      const { device = null, file } = found ?? {};
-      return { kind: 'direct', state, path: device, file, epoch: null, isFor: () => device !== null };
-    },
+    observe: async (_ctx, volumeId) => describe(await devices.find(volumeId)),
     async attach(ctx, spec) {
       const there = await devices.find(spec.volumeId);
-      if (there !== null) return there.device;
+      if (there?.isCutOff === true) await remove(ctx, spec.volumeId);
+      else if (there !== null) return there.device;
       const { device, handle } = await makeDevice(ctx, options, spec);
       handles.set(spec.volumeId, handle);
       await devices.add(spec, device);
@@ -66,25 +74,39 @@ export function createDirectAccess(options: DirectAccessOptions): Access {
       const found = await devices.find(spec.volumeId);
       await growDevice(found?.device ?? null, spec, (device) => options.mounter.growDevice(ctx, device));
     },
-    async detach(ctx, volumeId, { patienceMs } = {}) {
-      const { device } = (await devices.find(volumeId)) ?? {};
-      if (device !== undefined) await waitUntilUnused(ctx, device, patienceMs);
-      await handles.get(volumeId)?.close();
-      handles.delete(volumeId);
-      const deadline = performance.now() + GONE_MS;
-      while ((await devices.find(volumeId)) !== null) {
-        if (ctx.signal.aborted || performance.now() > deadline)
-          throw new AppError(
-            'in_use',
-            `cannot detach the volume, because another program still has its device open: find that program with "fuser -v ${device ?? 'DEVICE'}", and stop it`,
-          );
-        await sleep(POLL_MS, ctx.signal);
-      }
-      await devices.release(volumeId);
+    async detach(ctx, volumeId, { patienceMs, force = false } = {}) {
+      const found = force ? await devices.find(volumeId) : null;
+      if (found === null) return remove(ctx, volumeId, patienceMs);
+      return options.mounter.cutOff(ctx, found.device, found.file ?? '');
     },
     list: (isQuick) => devices.list(isQuick),
     isInitiatorRemoved: () => Promise.resolve(false),
   };
+}
+
+function describe(found: KnownDevice | null): Device {
+  const state = found === null ? 'absent' : found.isCutOff === true ? 'failed' : 'ready';
+  const usable = found !== null && state === 'ready' ? found.device : null;
+  return {
+    kind: 'direct',
+    state,
+    path: usable,
+    file: found?.file,
+    epoch: null,
+    isFor: () => usable !== null,
+  };
+}
+
+async function waitUntilGone(ctx: Ctx, devices: KnownDevices, volumeId: string): Promise<void> {
+  const deadline = performance.now() + GONE_MS;
+  for (let found = await devices.find(volumeId); found !== null; found = await devices.find(volumeId)) {
+    if (ctx.signal.aborted || performance.now() > deadline)
+      throw new AppError(
+        'in_use',
+        `cannot detach the volume, because another program still has its device open: find that program with "fuser -v ${found.device}", and stop it`,
+      );
+    await sleep(POLL_MS, ctx.signal);
+  }
 }
 
 interface KnownDevice {
@@ -100,16 +122,20 @@ interface KnownDevice {
   pool: string | undefined;
   /** The result of the last `find`. */
   wasFound?: boolean;
+  /** The last `find` has seen that the device no longer reaches its file. */
+  isCutOff?: boolean;
 }
 
 /** Finds the direct devices of this host's volumes. */
 class KnownDevices {
   readonly #mounter: DirectAccessOptions['mounter'];
   readonly #paths: Pools;
+  readonly #findHiddenPool: DirectAccessOptions['findHiddenPool'];
   /** The devices by volume ID. One that is gone stays until `release`. None is missing, because only this process creates them. */
   #all: Promise<Map<string, KnownDevice>> | null = null;
 
-  constructor({ mounter, paths }: DirectAccessOptions) {
+  constructor({ mounter, paths, findHiddenPool }: DirectAccessOptions) {
+    this.#findHiddenPool = findHiddenPool;
     this.#mounter = mounter;
     this.#paths = paths;
   }
@@ -117,10 +143,17 @@ class KnownDevices {
   async find(volumeId: string): Promise<KnownDevice | null> {
     const known = (await this.#devices()).get(volumeId);
     if (known === undefined) return null;
-    const exists = await this.#isStill(known, volumeId);
-    if (exists) known.pool ??= await findPool(this.#paths, volumeId);
+    const now = await inspect(known.device);
+    const exists = await this.#isStill(known, now, volumeId);
+    if (exists) known.pool ??= await this.#findPool(volumeId, known.file);
+    known.isCutOff = now.isCutOff;
     known.wasFound = exists && known.pool !== undefined;
     return known.wasFound ? known : null;
+  }
+
+  async #findPool(volumeId: string, file: string | undefined): Promise<string | undefined> {
+    const pool = await findPool(this.#paths, volumeId);
+    return pool ?? (file === undefined ? undefined : this.#findHiddenPool?.(volumeId, file));
   }
 
   async list(isQuick = false): Promise<string[]> {
@@ -169,8 +202,7 @@ class KnownDevices {
   }
 
   /** The device has to name the volume. The sequence number alone counts only if the device tells nothing, as on a dead disk. */
-  async #isStill({ device, sequence }: KnownDevice, volumeId: string): Promise<boolean> {
-    const now = await inspect(device);
+  async #isStill({ device, sequence }: KnownDevice, now: Inspected, volumeId: string): Promise<boolean> {
     if (now.backing === '' || now.sequence !== sequence) return false;
     if (sequence !== '' && volumeOf(now.backing) === volumeId) return true;
     const found = await this.#identify(device, now.backing);
@@ -219,9 +251,16 @@ function explainFailure(reason: unknown, volume: string, hostFile: string): AppE
   return new AppError('unavailable', text, { cause: reason });
 }
 
-interface Inspected {
-  /** The path of the device's file (`readBacking`). */
+interface LoopState {
+  /**
+   * The path of the device's file. Empty for a free device, and for devices of other programs, even if somebody has attached a volume's
+   * file to read it: only devices of the plugin have a size limit (mounter.c).
+   */
   readonly backing: string;
+  readonly isCutOff: boolean;
+}
+
+interface Inspected extends LoopState {
   readonly sequence: string;
 }
 
@@ -229,25 +268,22 @@ interface Inspected {
 async function inspect(device: string): Promise<Inspected> {
   for (;;) {
     const sequence = await sequenceOf(device);
-    const backing = await readBacking(device);
-    if (sequence === (await sequenceOf(device))) return { backing, sequence };
+    const { backing, isCutOff } = await readLoopState(device);
+    if (sequence === (await sequenceOf(device))) return { backing, isCutOff, sequence };
   }
 }
 
-/**
- * Returns the path of the loop device's file. Empty for a free device, and for devices of other programs, even if somebody has
- * attached a volume's file to read it: only devices of the plugin have a size limit (mounter.c).
- * @throws if the device cannot be checked: it must not count as free then
- */
-async function readBacking(device: string): Promise<string> {
+/** @throws if the device cannot be checked: it must not count as free then */
+async function readLoopState(device: string): Promise<LoopState> {
   const directory = path.join(BLOCK_DEVICES, path.basename(device), 'loop');
   const read = (name: string) =>
     readFile(path.join(directory, name), 'utf8').catch((reason: unknown) => {
       if (GONE.has((reason as NodeJS.ErrnoException).code ?? '')) return '0';
       throw AppError.from(reason, 'unavailable', `cannot check ${device}`);
     });
-  const isOther = ['0', String(GUARD_BYTES)].includes((await read('sizelimit')).trim());
-  return isOther ? '' : (await read('backing_file')).trim();
+  const limit = Number(await read('sizelimit'));
+  const isOther = limit === 0 || limit === GUARD_BYTES;
+  return { backing: isOther ? '' : (await read('backing_file')).trim(), isCutOff: limit === CUT_OFF_BYTES };
 }
 
 /** Returns the volume ID in the path of a backing file, or undefined for any other path. */

@@ -27,7 +27,7 @@ import {
 import { type Ext4Tools, createExt4Tools, type BeforeRepair } from './ext4.js';
 import { type Formatter, makeBeforeFirstMount, createFormatter } from './mkfs.js';
 
-type Mounter = Omit<AnyMounter, 'guard' | 'letKeeperWrite' | 'connectWatcher'>;
+type Mounter = Omit<AnyMounter, 'guard' | 'cutOff' | 'letKeeperWrite' | 'connectWatcher' | 'watchMounts'>;
 
 /** The state of a mounted file system. */
 export interface MountObservation {

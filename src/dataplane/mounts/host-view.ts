@@ -12,7 +12,7 @@ import { readdir, readFile, readlink, realpath } from 'node:fs/promises';
 import path from 'node:path';
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
-import { unlessMissing } from '../../lib/files.js';
+import { exists, unlessMissing } from '../../lib/files.js';
 import { mustSucceed, runCommand } from '../command.js';
 import { makeDirectory } from '../directories.js';
 import type { HostPaths } from '../host-paths.js';
@@ -36,6 +36,23 @@ export interface HostViewDeps {
   readonly restart: (reason: string) => void;
 }
 
+/** What the plugin can find out about the mounts of the host. Outside of a managed plugin, there seem to be none. */
+export interface HostMounts {
+  /**
+   * Returns a text that changes with the mounts at, above and below the state directory. The plugin has followed them by then.
+   * @throws if the mounts cannot be read
+   */
+  fingerprint(): Promise<string>;
+  /** Returns the file with the host's mounts, for `Mounter.watchMounts`. */
+  findTable(): Promise<string | null>;
+  /**
+   * Looks below the mounts on the way to a file of the host. Returns the mountpoint of the one that hides the file with this identity.
+   * Null: the path leads to that file, or would not do so without these mounts either. One directory of the path may be `*`.
+   * @throws if that is unknown
+   */
+  findCover(file: string, identity: string): Promise<string | null>;
+}
+
 /** Where the state directory is, without symbolic links. */
 interface Directories {
   /** The directory in the host's /proc of the process that runs the plugin. It has the mounts from which containers get theirs. */
@@ -51,7 +68,7 @@ const STEP_MS = 5000;
 const RETRY_MS = 30_000;
 
 /** Compares the plugin's mounts with those of the host, and repeats what is missing. */
-export class HostView {
+export class HostView implements HostMounts {
   readonly #life: Ctx;
   readonly #deps: HostViewDeps;
   #directories: Directories | null = null;
@@ -113,6 +130,24 @@ export class HostView {
       `a disk was mounted or unmounted at ${stale}, and the running plugin cannot follow that on this host (${this.#stale.reason}). ` +
         'Run: docker plugin disable -f openebs && docker plugin enable openebs',
     );
+  }
+
+  async fingerprint(): Promise<string> {
+    await this.#compareSoon();
+    return this.#compared;
+  }
+
+  async findTable(): Promise<string | null> {
+    return this.#directories && path.join(await findHostProcess(this.#directories), 'mountinfo');
+  }
+
+  async findCover(file: string, identity: string): Promise<string | null> {
+    if (this.#directories === null) return null;
+    const namespace = path.join(await findHostProcess(this.#directories), 'ns/mnt');
+    const args = ['cover', namespace, file, identity];
+    const result = await runCommand(this.#life, 'openebs-mounter', args, { timeoutMs: STEP_MS });
+    mustSucceed('openebs-mounter', result);
+    return result.stdout.trim() || null;
   }
 
   /** A comparison that runs already may have missed the last mount, so callers share the next one. */
@@ -213,6 +248,11 @@ async function resolveLinks(root: string, directory: string): Promise<string> {
 }
 
 /** If the parent has been killed, the plugin runs on, and init is its parent. */
+async function findHostProcess({ parent }: Directories): Promise<string> {
+  return (await exists(parent)) ? parent : path.join(path.dirname(parent), '1');
+}
+
+/** Falls back to init, as `findHostProcess` does, but needs only one call. */
 async function readHostMounts({ parent }: Directories): Promise<MountEntry[]> {
   const read = (process: string) => readFile(path.join(process, 'mountinfo'), 'utf8');
   return parseMountInfo(await read(parent).catch(() => read(path.join(path.dirname(parent), '1'))));
@@ -256,7 +296,7 @@ async function rejectHiddenState(paths: HostPaths, { directory, mounts }: MountT
   if (hidden === undefined) return;
   throw new AppError(
     'unavailable',
-    `a disk was mounted over ${hidden.directory}, but containers of the plugin still write to the directory below it. If the disk has the ` +
+    `a disk was mounted over ${hidden.directory}, but containers of the plugin still use the directory below it. If the disk has the ` +
       'current data, and was only mounted late, restart Docker. If it has a copy that you have just made, that copy is outdated: unmount the ' +
       'disk, stop Docker, copy again, mount the disk, and start Docker',
   );
@@ -264,14 +304,26 @@ async function rejectHiddenState(paths: HostPaths, { directory, mounts }: MountT
 
 /** Returns the directories of the host that the plugin's running containers have, as in `placeIn`. */
 async function findPlacesOfRoles(paths: HostPaths): Promise<string[]> {
-  const places: string[] = [];
+  const mounts = (await findRoleProcesses(paths)).flatMap((role) => role.mounts);
+  return mounts
+    .filter(({ mountpoint }) => ROLE_MOUNTS.has(mountpoint))
+    .map((mount) => placeIn(mount, mount.mountpoint));
+}
+
+/** A process of one of the plugin's containers. */
+export interface RoleProcess {
+  /** The path in the plugin of its root directory. */
+  readonly root: string;
+  readonly mounts: readonly MountEntry[];
+}
+
+/** Finds the plugin's running containers in the host's /proc. That also works while a mount hides their directories. */
+export async function findRoleProcesses(paths: HostPaths): Promise<RoleProcess[]> {
+  const found: RoleProcess[] = [];
   for (const name of await readdir(paths.view('/proc'))) {
     const read = (file: string) => readFile(paths.view(`/proc/${name}/${file}`), 'utf8').catch(() => '');
     if (!/^\d+$/.test(name) || (await read('comm')) !== ROLE_PROCESS) continue;
-    const own = parseMountInfo(await read('mountinfo')).filter(({ mountpoint }) =>
-      ROLE_MOUNTS.has(mountpoint),
-    );
-    places.push(...own.map((mount) => placeIn(mount, mount.mountpoint)));
+    found.push({ root: paths.view(`/proc/${name}/root`), mounts: parseMountInfo(await read('mountinfo')) });
   }
-  return places;
+  return found;
 }

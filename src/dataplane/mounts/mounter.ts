@@ -56,6 +56,8 @@ interface DeviceRequests {
   readonly trimFile: (ctx: Ctx, file: string) => Promise<void>;
   /** Gives a loop device the size that its file has now. */
   readonly growDevice: (ctx: Ctx, device: string) => Promise<void>;
+  /** Lets all reads and writes of a loop device fail, if it still uses the file with this identity. */
+  readonly cutOff: (ctx: Ctx, device: string, identity: string) => Promise<void>;
   /** Makes a read-only loop device from the first block of the file (file/other-devices.ts). */
   readonly guard: (ctx: Ctx, file: string) => Promise<OpenDevice>;
   /** Ends a file system whose device is gone: containers that have it mounted cannot even read cached files any more. */
@@ -72,6 +74,8 @@ export interface Mounter extends DeviceRequests {
   readonly letKeeperWrite: (directory: string, how: 'write' | 'sync') => Promise<string>;
   /** Opens a connection for the protocol in plugin/roles/watcher.c. */
   readonly connectWatcher: () => Promise<net.Socket>;
+  /** Opens a connection that gets a line at once, and one after each change of the mounts in this file /proc/PID/mountinfo. */
+  readonly watchMounts: (table: string) => Promise<net.Socket>;
   /** Mounts the file system. The options are those of mount(8), separated by commas. */
   readonly mount: (ctx: Ctx, request: Mounted & { readonly options: string }) => Promise<void>;
   /** Waits until the disk has taken a write and all earlier ones, while the file system stays mounted. Ends with the signal. */
@@ -116,6 +120,7 @@ export function createMounter(life: Ctx, paths: Pick<HostPaths, 'view' | 'contai
     letKeeperWrite: async (directory: string, how: 'write' | 'sync') =>
       parseAnswer(await readLine(await connect(['try', directory, how, socketOf(KEEPER_NAME)]))),
     connectWatcher: async () => (await connect(['watch'])).unref(),
+    watchMounts: async (table: string) => (await connect(['mounts', table])).unref(),
     async mount(
       ctx: Ctx,
       { device, directory, type, options }: Mounted & { options: string },
@@ -199,6 +204,7 @@ function deviceRequests(life: Ctx, ask: Ask): DeviceRequests {
       ask(ctx, ['grow-file', file, String(sizeBytes)], done),
     trimFile: (ctx: Ctx, file: string): Promise<void> => ask(ctx, ['trim-file', file], done),
     growDevice: (ctx: Ctx, device: string): Promise<void> => ask(ctx, ['grow-device', device], done),
+    cutOff: (ctx: Ctx, device: string, identity: string) => ask(ctx, ['cut', device, identity], done),
     guard: (ctx: Ctx, file: string) => ask(ctx, ['guard', file], openDevice),
     shutDown: (ctx: Ctx, directory: string): Promise<void> => ask(ctx, ['shutdown', directory], done),
     fileOf: (device: string) => ask(life, ['file', device], toLoopFile),

@@ -50,6 +50,7 @@ export function createTargets(options: TargetOptions): Targets {
       await roles.updateSpec(ctx, targetContainer(options, spec, await prepare(options, spec, observed)));
       if (observed.status !== null) await releaseIfUnused(ctx, paths, spec);
     },
+    cutOff: (ctx, spec) => cutOff(ctx, options, spec),
     recreate: (ctx, spec) => recreate(ctx, options, spec, staleFiles),
     async sleep(ctx, spec) {
       // A target syncs its file when it stops.
@@ -77,6 +78,18 @@ async function ensure(ctx: Ctx, options: TargetOptions, spec: TargetSpec): Promi
   }
   await roles.ensure(ctx, container);
   await releaseIfUnused(ctx, paths, spec);
+}
+
+async function cutOff(ctx: Ctx, options: TargetOptions, spec: TargetSpec): Promise<void> {
+  const { roles, paths } = options;
+  // The records may have another attachment than the one that the target serves.
+  const admit = await readAdmission(roles, spec.volumeId);
+  if (admit !== null) await recordLost(paths, spec.volumeId, admit.chapUser);
+  const refusal = new AppError('conflict', `the target of volume ${spec.volume} must not serve its file`);
+  // The target then fails, as it should.
+  await roles
+    .updateSpec(ctx, targetContainer(options, { ...spec, admit }, { refusal }))
+    .catch(() => undefined);
 }
 
 /** Comes before each change of the spec, which makes the target forget why it has stopped. Chooses the file to serve. */

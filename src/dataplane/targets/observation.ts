@@ -51,6 +51,16 @@ export async function observeTarget(
   };
 }
 
+/** Identifies the backing file, as the target sees it, while it admits an initiator. Asks only the target. */
+export async function findServedFile(
+  ctx: Ctx,
+  roles: TargetOptions['roles'],
+  volumeId: string,
+): Promise<string | undefined> {
+  const { status } = await roles.observe(ctx, targetName(volumeId));
+  return isServing(status) ? (status?.file ?? undefined) : undefined;
+}
+
 function isServing(status: RoleStatus | null): boolean {
   return typeof status?.admitted === 'string';
 }

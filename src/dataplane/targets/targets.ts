@@ -51,6 +51,8 @@ export interface Targets {
   ensure(ctx: Ctx, spec: TargetSpec): Promise<void>;
   /** For a spec with `isDirect`: makes the target close the backing file. Works without the engine, even if no target runs. */
   release(ctx: Ctx, spec: TargetSpec): Promise<void>;
+  /** Ends the writes of the admitted initiator, and rejects its account for good. Works without the engine and without etcd. */
+  cutOff(ctx: Ctx, spec: TargetSpec): Promise<void>;
   /** Like `ensure`, but in a new container of this plugin's image. */
   recreate(ctx: Ctx, spec: TargetSpec): Promise<void>;
   /** Stops a target that admits no initiator, until the next `ensure`. Idempotent. */

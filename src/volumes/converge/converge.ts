@@ -58,6 +58,7 @@ export class Converger {
   async #repairOrReject(ctx: Ctx, situation: ConvergeSituation): Promise<boolean> {
     const { options, observed, wanted, openFile } = situation;
     if (!observed.target.upToDate && (await restoreAttachment(ctx, this.#deps, wanted))) return true;
+    await this.using.rejectIfCutOff(situation);
     this.using.rejectIfReadOnly(situation);
     if (options.newMount !== undefined && observed.device.present)
       await rejectReplacedFile(this.#deps, wanted.volume, openFile);

@@ -21,6 +21,7 @@ import {
   reportProblem,
   stopServing,
 } from './check-steps.js';
+import { stopHiddenWrites } from './hidden-writes.js';
 import { removeLeftovers } from './leftovers.js';
 import { correctCounts } from './recount.js';
 import { isUrgentAtStart, urgentAfter } from './urgency.js';
@@ -205,10 +206,19 @@ export class Upkeep {
     );
   }
 
-  /** Watches the volume's files, and sets the time at which its target falls asleep. */
+  /** Does not wait for a slot, because the volume's containers write below a mount until its check has begun. */
+  async #checkHidden(volumeId: string): Promise<void> {
+    const { background, records } = this.#deps;
+    const volume = records.volumes().find(({ id }) => id === volumeId);
+    if (volume) await this.#reconcileNamed(background, volume.name, new Set(), 'all');
+  }
+
+  /** Watches the volume's files and the mounts over them, and sets the time at which its target falls asleep. */
   #followVolume(volume: VolumeRecord): void {
     this.#sleepTimers?.set(volume.name, this.#deps.converger.storing.idle.sleepsInMs(volume.id));
     void this.#files.watch(volume);
+    const { hiddenFiles, node } = this.#deps;
+    if (isStoredOn(volume, node)) hiddenFiles.watch((volumeId) => void this.#checkHidden(volumeId));
   }
 
   /**
@@ -255,6 +265,7 @@ export class Upkeep {
     const volume = records.volume(name);
     if (!volume) return;
     void this.#files.guard(ctx, name);
+    await stopHiddenWrites(ctx, this.#deps, volume);
     const settle = await this.#beginCheck(ctx, volume);
     const users = await correctCounts(ctx, this.#deps, volume);
     if (users === 'unknown') return;

@@ -6,9 +6,11 @@
  * directory that is empty after a boot.
  */
 import { readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import path from 'node:path';
 import { z } from 'zod';
 import { type IsDeviceInUse, sequenceOf } from '../../dataplane/access/access.js';
 import type { DeadFileSystem } from '../../dataplane/file-systems/file-systems.js';
+import type { HostPaths } from '../../dataplane/host-paths.js';
 import { AppError } from '../../errors.js';
 import { attempt } from '../../lib/attempt.js';
 import type { VolumeRecord } from '../../state/records.js';
@@ -40,6 +42,16 @@ const shape = z.object({
   mounted: z.record(z.string(), known),
   dead: z.record(z.string(), z.array(known.extend({ what: z.string(), notedAtMs: z.number() }))),
 });
+
+/** Returns the path in the plugin of the file with this host's devices. */
+export function devicesFile(paths: HostPaths): string {
+  return paths.view(path.join(paths.run, 'devices.json'));
+}
+
+/** Says what has happened to a device whose file a mount hides, for `DeadDevices.note`. */
+export function hiddenBy(mountpoint: string): string {
+  return `was stopped because a mount at ${mountpoint} hid its backing file`;
+}
 
 /** The dead devices of each volume, and the device that its containers get now. */
 export class DeadDevices {

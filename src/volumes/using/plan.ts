@@ -26,6 +26,8 @@ export interface ObservedUse {
     readonly draining: boolean;
     /** Belongs to an earlier attachment than the current one, so the target rejects it. */
     readonly superseded: boolean;
+    /** A direct device that no longer reaches its file. It stays until its last container has stopped. */
+    readonly isCutOff?: boolean;
   };
   /** The device may be detached: false while the engine seems to be starting or stopping. */
   readonly detachable: boolean;
@@ -97,7 +99,7 @@ export function planFileSystemGrowth(
 
 /** True for a mount on a dead, older or stopping device, and for one that the kernel made read-only. */
 function mustBeReplaced(mount: NonNullable<ObservedUse['mount']>, device: ObservedUse['device']): boolean {
-  return !mount.current || mount.readOnly || device.draining;
+  return !mount.current || mount.readOnly || device.draining || device.isCutOff === true;
 }
 
 function planToRelease(

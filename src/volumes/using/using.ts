@@ -1,5 +1,4 @@
 /** The part of a convergence on a host that uses a volume: observes its device and its mount, and carries out plan.ts. */
-import path from 'node:path';
 import { type Ctx, withDeadline } from '../../context.js';
 import type { Device, AccessKind } from '../../dataplane/access/access.js';
 import type { MountObservation } from '../../dataplane/file-systems/file-systems.js';
@@ -13,7 +12,7 @@ import { mustGrowMounted } from '../records/growth.js';
 import { activeReplica, replicaOf, optionsOf, isShared, isStoredOn } from '../records/volume.js';
 import { rethrowWithPoolProblem } from '../storing/data-problems.js';
 import { acquireDirectAttachment, acquireAttachment, attachDevice } from './attach.js';
-import { DeadDevices } from './dead-devices.js';
+import { DeadDeviceError, DeadDevices, devicesFile } from './dead-devices.js';
 import { endCachedReads, detachByForce, fencePreviousUser } from './fencing.js';
 import { growBeforeMount, growMounted, requirePoolForRepair } from './file-system-growth.js';
 import type { UsingStep, ObservedUse } from './plan.js';
@@ -70,7 +69,7 @@ export class Using {
   constructor(deps: VolumeDeps) {
     const { paths, isDeviceInUse } = deps;
     this.#deps = deps;
-    this.deadDevices = new DeadDevices(paths.view(path.join(paths.run, 'devices.json')), isDeviceInUse);
+    this.deadDevices = new DeadDevices(devicesFile(paths), isDeviceInUse);
   }
 
   /** Asks for the device and the mount. A new volume has neither, because only ready volumes can be attached. */
@@ -126,6 +125,14 @@ export class Using {
       `the file system of volume ${volume.name} became read-only or shut down after an I/O error. Check whether pool ${activeReplica(volume).pool} is full, ` +
         'then stop all containers that use the volume: the next start checks the file system and mounts it again',
     );
+  }
+
+  /** A direct device that was cut off keeps the lock of its file, so there is no new device while containers use it. */
+  async rejectIfCutOff({ wanted: { volume }, observed, options }: ConvergeSituation): Promise<void> {
+    if (observed.device.isCutOff !== true) return;
+    if (this.#deps.counts.total(volume.id) <= (options.newMount === undefined ? 0 : 1)) return;
+    const problem = await this.deadDevices.problemOf(volume);
+    if (problem !== null) throw new DeadDeviceError(problem.text, undefined);
   }
 
   /** False while the engine seems to be starting or stopping. `detachNow`: the caller knows that the engine is not stopping. */
@@ -268,6 +275,7 @@ function observedDevice(wanted: WantedVolume, device: Device): ObservedUse['devi
     usable: hasRecords && device.isFor(deviceSpec(wanted)),
     draining: device.state === 'draining',
     superseded: device.epoch !== null && device.epoch < volume.epoch,
+    isCutOff: device.kind === 'direct' && device.state === 'failed',
   };
 }
 

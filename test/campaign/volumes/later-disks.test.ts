@@ -147,7 +147,7 @@ describe.each([
     expect(await filesBelow(pool)).toBe('');
   });
 
-  test('a disk that is mounted over a volume in use is reported, and its older copy is refused', async () => {
+  test('a disk that is mounted over a volume in use ends its writes, and its older copy is refused', async () => {
     const pool = `${POOLS}/busy`;
     await host.shellOk(`mkdir ${pool}`);
     await createAsleep('db', 'busy');
@@ -155,12 +155,18 @@ describe.each([
     await startIdle(host, 'user', 'db');
     await inside(host, 'user', 'echo late >/data/late; sync /data/late');
     await host.shellOk(`mount ${disk} ${pool}`);
-    await waitFor('the status names it', async () => (await statusOf(host, 'db')).error.includes('replaced'));
+    const write = () => host.docker('exec', 'user', 'sh', '-c', 'echo more >/data/more && sync /data/more');
+    await waitFor('the container gets I/O errors', async () => (await write()).code !== 0);
     await host.ok('rm', '-f', 'user');
     await restartPlugin();
+    expect((await tryOn(host, 'db', 'true')).stderr).toContain(`a disk was mounted at ${pool}`);
+    await host.shellOk(`umount ${pool}`);
+    expect(await runOn(host, 'db', 'cat /data/late')).toBe('late');
+
+    await createAsleep('other', 'busy');
+    await host.shellOk(`mount ${disk} ${pool}`);
     expect((await tryOn(host, 'db', 'true')).stderr).toContain('lacks the last writes');
     await host.shellOk(`umount -l ${pool}; rm -f ${STATE}/pool-disks/busy`);
-    expect(await runOn(host, 'db', 'cat /data/late')).toBe('late');
   });
 
   test.each([`${STATE}/etcd`, STATE])('a disk that is mounted over %s is refused', async (directory) => {

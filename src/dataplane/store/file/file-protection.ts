@@ -55,12 +55,17 @@ export function createFileProtection(
   const setGuard = createGuards(mounter);
   return {
     identify: (replica) => identifyBacking(paths, replica),
-    rejectReplaced: (replica, openFile) => rejectReplaced(paths, replica, openFile),
+    async rejectReplaced(replica, openFile) {
+      await paths.rejectCovered?.(replica.pool);
+      await rejectReplaced(paths, replica, openFile);
+    },
     rejectOtherDevice: (replica, isFresh) => rejectOtherDevice({ paths, mounter }, replica, isFresh),
     guard: (ctx, volume, replica) =>
       setGuard(ctx, volume, async () => {
-        const identity = replica && (await identifyBacking(paths, replica));
-        if (replica === null || identity === null) return null;
+        // A guard would keep the disk busy that the user has to unmount.
+        if (replica === null || (await isCovered(paths, replica.pool))) return null;
+        const identity = await identifyBacking(paths, replica);
+        if (identity === null) return null;
         return { file: paths.view(backingFile(paths, replica)), identity };
       }),
     isUsedBy: (replica, openFile) => isUsedBy(paths, replica, openFile),
@@ -68,4 +73,13 @@ export function createFileProtection(
     markOverwritten: (replica) => markOverwritten(paths, replica),
     removeSecondName: (replica) => removeSecondName(paths, replica),
   };
+}
+
+async function isCovered({ rejectCovered }: Pools, pool: string): Promise<boolean> {
+  try {
+    await rejectCovered?.(pool);
+    return false;
+  } catch {
+    return true;
+  }
 }

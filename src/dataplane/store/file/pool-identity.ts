@@ -44,7 +44,7 @@ export async function requirePool(paths: Pools, pool: string): Promise<void> {
 }
 
 /** Checks that a pool has its disk (`Store.requireDisk`). */
-export async function requireDisk(paths: HostPaths, pool: string): Promise<void> {
+export async function requireDisk(paths: Pools, pool: string): Promise<void> {
   await rejectOtherDisk(paths, pool, await inspect(paths, pool));
 }
 
@@ -59,7 +59,9 @@ function isKnown({ markedId, knownId }: PoolFacts): boolean {
   return markedId !== null && markedId === knownId;
 }
 
-async function inspect(paths: HostPaths, pool: string): Promise<PoolFacts> {
+async function inspect(paths: Pools, pool: string): Promise<PoolFacts> {
+  // The host must not remember such a disk, or it would refuse the pool after the unmount.
+  await paths.rejectCovered?.(pool);
   await requireDirectory(paths, pool);
   const read = () => Promise.all([findDisk(paths, pool), readId(paths.view(poolMarker(paths, pool)))]);
   const [disk, markedId] = await onPool(pool, read).catch((reason: unknown) => {

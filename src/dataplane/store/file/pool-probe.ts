@@ -12,7 +12,10 @@ import type { Mounter } from '../../mounts/mounter.js';
 import { identify } from './pools.js';
 
 /** The pools of this host. Without the way to the keeper, nobody writes first. */
-export type Pools = HostPaths & Partial<Pick<Mounter, 'letKeeperWrite'>>;
+export interface Pools extends HostPaths, Partial<Pick<Mounter, 'letKeeperWrite'>> {
+  /** @throws `conflict` while a mount hides a file of the pool that containers were using (hidden-files.ts) */
+  readonly rejectCovered?: (pool: string) => Promise<void>;
+}
 
 /** How long a success counts: a disk that fails within this time can still block the plugin. A sync is expensive. */
 const VALID_MS = { write: 250, sync: 2000 };

@@ -19,6 +19,7 @@ it('direct access searches for devices again if the first search has failed', as
   const access = createDirectAccess({
     mounter: {
       attach: vi.fn(),
+      cutOff: vi.fn(),
       growDevice: vi.fn(),
       fileOf: () => Promise.resolve({ identity: '', volumeId: '' }),
     },
