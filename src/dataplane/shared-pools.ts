@@ -1,6 +1,7 @@
 /** Adds a kind of pool that all hosts reach, such as Ceph, to the pools of this host. Each call goes to the adapter of its pool. */
 import type { Ctx } from '../context.js';
 import type { Access, DeviceSpec } from './access/access.js';
+import type { Snapshots } from './store/snapshots.js';
 import type { Store } from './store/store.js';
 
 /** The adapters of one kind of shared pool. Its replicas have no host and no target. */
@@ -31,6 +32,7 @@ export function addSharedPools(others: PoolAdapters, shared: SharedPools): PoolA
 function combineStores(others: Store, { has, store }: SharedPools): Store {
   const of = (pool: string) => (has(pool) ? store : others);
   return {
+    snapshots: combineSnapshots((pool) => of(pool).snapshots),
     create: (ctx, replica, format) => of(replica.pool).create(ctx, replica, format),
     grow: (ctx, replica, sizeBytes) => of(replica.pool).grow(ctx, replica, sizeBytes),
     sizeOf: (replica) => of(replica.pool).sizeOf(replica),
@@ -54,6 +56,20 @@ function combineStores(others: Store, { has, store }: SharedPools): Store {
     requirePool: (pool) => of(pool).requirePool(pool),
     requireDisk: (pool) => of(pool).requireDisk(pool),
     requireSpace: (pool) => of(pool).requireSpace(pool),
+  };
+}
+
+function combineSnapshots(of: (pool: string) => Snapshots): Snapshots {
+  return {
+    sharesBlocks: (pool) => of(pool).sharesBlocks(pool),
+    estimate: (ctx, replica) => of(replica.pool).estimate(ctx, replica),
+    capture: (ctx, replica, name, progress) => of(replica.pool).capture(ctx, replica, name, progress),
+    commit: (ctx, replica, label) => of(replica.pool).commit(ctx, replica, label),
+    discard: (replica, name) => of(replica.pool).discard(replica, name),
+    list: (replica) => of(replica.pool).list(replica),
+    delete: (ctx, replica, name) => of(replica.pool).delete(ctx, replica, name),
+    rollBack: (ctx, replica, rollback) => of(replica.pool).rollBack(ctx, replica, rollback),
+    clone: (ctx, replica, source) => of(replica.pool).clone(ctx, replica, source),
   };
 }
 

@@ -40,8 +40,6 @@ export interface World extends StoreWorld {
   readonly asleep: Set<string>;
   /** volume id -> how it was attached, and its block device */
   readonly devices: Map<string, DeviceSpec & { device: string }>;
-  /** volume id -> size of the file system on its disk */
-  readonly fileSystemBytes: Map<string, number>;
   /** True: this host can grow a mounted ext4. */
   hasSysResource: boolean;
   /** mountpoint -> device */
@@ -98,6 +96,13 @@ export function createFakeDataPlane(hosting?: World): FakeDataPlane {
     readOnlyDevices: new Set(),
     shutDownDevices: new Set(),
     trash: new Map(),
+    contents: new Map(),
+    snapshots: new Map(),
+    captures: new Map(),
+    sharesBlocks: true,
+    hasWriter: (volumeId) =>
+      world.devices.has(volumeId) ||
+      (world.targets.get(volumeId)?.isDirect === false && !world.asleep.has(volumeId)),
     otherBytes: 0,
     replaced: new Set(),
     takenPorts: new Set(),

@@ -6,7 +6,8 @@ import type { Access } from '../../src/dataplane/access/access.js';
 import { addSharedPools, type PoolAdapters } from '../../src/dataplane/shared-pools.js';
 import { AppError } from '../../src/errors.js';
 import { createFakeDataPlane, type FakeDataPlane, fakeDevice, type World } from './data-plane.js';
-import { createFakeStore, type Effect } from './store.js';
+import type { Effect } from './snapshots.js';
+import { createFakeStore } from './store.js';
 
 export const SHARED_POOL = 'shared';
 

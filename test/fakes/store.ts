@@ -1,16 +1,10 @@
 /** A store in memory, with one pool. It passes the same contract as the real one (contract/store-contract.ts). */
-import type { FileSystem } from '../../src/config/values.js';
 import { type Store, type TrashedReplica, LostDataError } from '../../src/dataplane/store/store.js';
 import { AppError } from '../../src/errors.js';
+import { createFakeSnapshots, type Effect, type SnapshotWorld } from './snapshots.js';
 
 /** What the store keeps. Tests change it to cause faults. */
-export interface StoreWorld {
-  /** volume id -> bytes */
-  readonly backing: Map<string, number>;
-  /** volume id -> generation, if that is not 1 */
-  readonly generations: Map<string, number>;
-  /** volume id -> file system on its disk */
-  readonly formatted: Map<string, FileSystem>;
+export interface StoreWorld extends SnapshotWorld {
   /** By volume ID. */
   readonly trash: Map<string, FakeTrash>;
   /** IDs of volumes whose backing file somebody replaced while containers used it. */
@@ -31,9 +25,6 @@ export interface FakeTrash {
   readonly label: string;
 }
 
-/** Makes a change, unless the test has planned a failure for it. */
-export type Effect = (name: string, change: () => void) => Promise<void>;
-
 export const DISK_BYTES = 2 ** 40;
 
 export const replacedError = (): AppError =>
@@ -42,6 +33,7 @@ export const replacedError = (): AppError =>
 export function createFakeStore(world: StoreWorld, effect: Effect, poolName = 'default'): Store {
   const generationOf = (volumeId: string) => world.generations.get(volumeId) ?? 1;
   const store: Store = {
+    snapshots: createFakeSnapshots(world, effect, () => store),
     async create(_ctx, { pool, volumeId, sizeBytes }) {
       await store.requireSpace(pool);
       await effect(`createReplica ${volumeId}`, () => world.backing.set(volumeId, sizeBytes));
@@ -91,6 +83,7 @@ export function createFakeStore(world: StoreWorld, effect: Effect, poolName = 'd
         world.backing.delete(volumeId);
         world.trash.delete(volumeId);
         world.formatted.delete(volumeId);
+        world.snapshots.delete(volumeId);
       }),
     ...createFakeTrash(world, effect, poolName),
     list: () =>
@@ -155,7 +148,9 @@ function createFakeTrash(world: StoreWorld, effect: Effect, poolName: string): T
       }),
     purge: ({ volumeId }) =>
       effect(`purge ${volumeId}`, () => {
-        if (world.trash.delete(volumeId)) world.formatted.delete(volumeId);
+        if (!world.trash.delete(volumeId)) return;
+        world.formatted.delete(volumeId);
+        world.snapshots.delete(volumeId);
       }),
     awaitRelease: () => Promise.resolve(),
     findInTrash: ({ volumeId }) =>

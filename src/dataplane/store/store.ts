@@ -12,9 +12,15 @@
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
 import type { PoolDisk } from './pool-space.js';
+import type { Replica, ReplicaKey } from './replica.js';
+import type { Snapshots } from './snapshots.js';
+
+export type { Replica, ReplicaKey };
 
 /** Keeps the data of volumes in the pools of one kind. */
 export interface Store {
+  /** The snapshots of the replicas. */
+  readonly snapshots: Snapshots;
   /**
    * Creates blank data for a new replica, or completes an interrupted attempt.
    * @returns what `format` has returned, or false if this kind of store cannot call it
@@ -96,22 +102,6 @@ export interface Store {
    * @throws `no_space` if it is full; `unavailable` if it is missing
    */
   requireSpace(pool: string): Promise<void>;
-}
-
-/** Says where the data of a volume is in a store. */
-export interface ReplicaKey {
-  readonly pool: string;
-  readonly volumeId: string;
-}
-
-/** The data of a volume in one pool, as the records describe it. */
-export interface Replica extends ReplicaKey {
-  /** The data has at least this size. It has more after a growth that the records do not know yet, or not any more. */
-  readonly sizeBytes: number;
-  /** The data has at least this generation. A new replica has 1. */
-  readonly generation: number;
-  /** A thick replica takes all of its space from the pool at once. */
-  readonly isThick: boolean;
 }
 
 /** Makes a file system in the blank file at this path of the plugin. Returns false if it has left the file blank. */

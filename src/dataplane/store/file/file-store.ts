@@ -11,6 +11,7 @@ import type { Mounter } from '../../mounts/mounter.js';
 import { VOLUME_ID } from '../../volume-id.js';
 import { reserveOf } from '../pool-space.js';
 import type { Store, Replica, StoredReplica, ReplicaKey } from '../store.js';
+import { createFileSnapshots } from './file-snapshots.js';
 import { createGeneration, raiseGeneration, readPlausibleGeneration } from './generation.js';
 import { readBackingSize, withSecondName } from './identity.js';
 import { backingFile, backingDirectory } from './layout.js';
@@ -49,6 +50,7 @@ export interface FileStoreOptions {
 export function createFileStore(options: FileStoreOptions): Store {
   const { paths } = options;
   return {
+    snapshots: createFileSnapshots(),
     async create(ctx, replica, format) {
       await createBacking(ctx, paths, replica);
       const isFormatted = await format(paths.view(backingFile(paths, replica)));

@@ -1,0 +1,17 @@
+/** What the contracts of a store (store.ts, snapshots.ts) say about the data of a volume. */
+
+/** Says where the data of a volume is in a store. */
+export interface ReplicaKey {
+  readonly pool: string;
+  readonly volumeId: string;
+}
+
+/** The data of a volume in one pool, as the records describe it. */
+export interface Replica extends ReplicaKey {
+  /** The data has at least this size. It has more after a growth that the records do not know yet, or not any more. */
+  readonly sizeBytes: number;
+  /** The data has at least this generation. A new replica has 1. */
+  readonly generation: number;
+  /** A thick replica takes all of its space from the pool at once. */
+  readonly isThick: boolean;
+}

@@ -1,0 +1,146 @@
+/**
+ * The contract for the snapshots of a kind of pool. The store is the only place that knows them: there is no record for each in shared
+ * state. Each adapter passes test/contract/snapshots-contract.ts.
+ *
+ * INVARIANTS
+ * - A snapshot is listed only when it is complete and on the disk. It never changes afterwards.
+ * - Snapshots follow their replica: they stay while it is in the trash, and `Store.delete` and `Store.purge` delete them.
+ * - A method that fails, or whose context is canceled, gives back the space that it has taken.
+ * - A copy stops with `no_space` before it takes the reserve of the pool.
+ * - A copy may take any time while it makes progress. It ends with its context, or with `unavailable` if the disk stops answering.
+ */
+import type { Ctx } from '../../context.js';
+import { AppError } from '../../errors.js';
+import type { Replica, ReplicaKey } from './replica.js';
+
+/** Keeps points in time of the replicas in the pools of one kind. */
+export interface Snapshots {
+  /**
+   * True if a snapshot in this pool shares its blocks with the replica, so that it is instant and takes no space at first.
+   * @throws `unavailable` if the pool cannot be read
+   */
+  sharesBlocks(pool: string): Promise<boolean>;
+  /**
+   * Predicts what a snapshot of the replica costs now. Writes that are still in the cache of a mounted volume do not count.
+   * @throws what `Store.verify` throws
+   */
+  estimate(ctx: Ctx, replica: Replica): Promise<SnapshotCost>;
+  /**
+   * Takes the data as it is now. Nobody may write to the replica meanwhile, and this is the only step that needs that. The capture
+   * stays invisible until `commit`, and replaces an earlier one of the same name. A restart of the plugin discards it.
+   * @throws what `Store.verify` throws; `no_space`
+   */
+  capture(ctx: Ctx, replica: Replica, name: string, progress: Progress): Promise<void>;
+  /**
+   * Waits until the capture with the name of the label is on the disk, and makes it the newest snapshot. If the operation of the
+   * label has done that before, it returns that snapshot.
+   * @throws `conflict` if the snapshot of another operation has the name; `not_found` if there is no capture: capture again
+   */
+  commit(ctx: Ctx, replica: Replica, label: SnapshotLabel): Promise<Snapshot>;
+  /** Deletes the capture with this name, if there is one. Never deletes a snapshot. */
+  discard(replica: ReplicaKey, name: string): Promise<void>;
+  /**
+   * Lists the snapshots of a replica, the oldest first, also while it is in the trash.
+   * @throws `unavailable` if the pool cannot be read or lacks its disk
+   */
+  list(replica: ReplicaKey): Promise<Snapshot[]>;
+  /** Deletes a snapshot. A missing one counts as deleted. The pool may get the space back later. */
+  delete(ctx: Ctx, replica: ReplicaKey, name: string): Promise<void>;
+  /**
+   * Replaces the data with that of a snapshot, and keeps the replaced data as the newest snapshot. Both happen in one atomic step. The
+   * data keeps its present size. If the operation of `kept` has done that before, it changes no data.
+   * @returns the generation that the data has now
+   * @throws `in_use` while a device or a target has the data open (see `Targets.release`); `not_found` if the snapshot is missing;
+   * `conflict` if the snapshot of another operation has the name of `kept`; `no_space`
+   */
+  rollBack(ctx: Ctx, replica: Replica, rollback: Rollback): Promise<number>;
+  /**
+   * Creates the data of a new replica from a snapshot in the same pool, in one atomic step. The data is independent of its origin.
+   * Does nothing if the replica has data already, even if the origin is gone.
+   * @throws `not_found` if the snapshot is missing; `invalid_argument` if it is larger than the replica, or in another pool; `no_space`
+   */
+  clone(ctx: Ctx, replica: Replica, source: CloneSource): Promise<void>;
+}
+
+/** Why a snapshot was taken. */
+export const SNAPSHOT_KINDS = ['manual', 'schedule', 'rollback', 'project'] as const;
+
+/** One of `SNAPSHOT_KINDS`. */
+export type SnapshotKind = (typeof SNAPSHOT_KINDS)[number];
+
+/** What the caller says about a snapshot. */
+export interface SnapshotLabel {
+  readonly name: string;
+  readonly kind: SnapshotKind;
+  /** RFC 3339. Only for users and schedules: `sequence` gives the order. */
+  readonly createdAt: string;
+  /** The Compose project whose snapshot this is a part of. */
+  readonly project?: string | undefined;
+  /** The periods of a schedule for which it counts, for example `hourly`. */
+  readonly periods?: readonly string[] | undefined;
+  /** The ID of the operation that takes it. A repeated step recognizes its own snapshot by this. */
+  readonly operation: string;
+  /** The size of the file system in the data, as the record of the volume had it. */
+  readonly fileSystemBytes?: number | undefined;
+}
+
+/** A point in time of a replica. */
+export interface Snapshot extends SnapshotLabel {
+  /** Higher than that of each snapshot that the replica had when this one was taken, whatever the clock says. */
+  readonly sequence: number;
+  /** The size that the replica had. */
+  readonly sizeBytes: number;
+  /** Bytes that its data occupies on the disk, including those that it shares. */
+  readonly allocatedBytes: number;
+  /** True if it shares no blocks, so that it takes all of `allocatedBytes` from the pool. */
+  readonly isCopy: boolean;
+}
+
+/** What a snapshot would cost. */
+export interface SnapshotCost {
+  /** True if it would share its blocks with the replica. */
+  readonly isInstant: boolean;
+  /** Bytes that it would copy, and take from the pool. 0 if it is instant. */
+  readonly copyBytes: number;
+  /** How long the capture would probably take. */
+  readonly holdMs: number;
+}
+
+/** Gets reports while data is copied. The last one has `doneBytes === totalBytes`. */
+export type Progress = (doneBytes: number, totalBytes: number) => void;
+
+/** What `rollBack` is to do. */
+export interface Rollback {
+  /** The snapshot whose data the replica gets. */
+  readonly name: string;
+  /** The label for the data that is replaced. */
+  readonly kept: SnapshotLabel;
+  readonly progress: Progress;
+}
+
+/** Where the data of a clone comes from. */
+export interface CloneSource {
+  readonly origin: ReplicaKey;
+  /** The snapshot of `origin`. */
+  readonly name: string;
+  readonly progress: Progress;
+  /** Changes the new data before the replica gets it, for example the UUID of its file system. `file` is a path of the plugin. */
+  readonly prepare?: ((file: string) => Promise<void>) | undefined;
+}
+
+/** Returns the error for a snapshot that does not exist. */
+export function missingSnapshot(name: string): AppError {
+  const text = `the volume has no snapshot ${name}: "docker openebs snapshot ls" lists its snapshots`;
+  return new AppError('not_found', text);
+}
+
+/** Returns the error for a name that another snapshot of the volume has. */
+export function takenName(name: string): AppError {
+  const text = `the volume already has a snapshot ${name}: choose another name, or remove that snapshot`;
+  return new AppError('conflict', text);
+}
+
+/** Returns the error for a commit without a capture. */
+export function missingCapture(name: string): AppError {
+  return new AppError('not_found', `snapshot ${name} was interrupted before it was complete: take it again`);
+}
