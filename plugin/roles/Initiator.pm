@@ -116,12 +116,13 @@ sub start_qemu {
 sub attach_loop {
     my ($self) = @_;
     my $export = $self->export_file;
+    my $sector_bytes = int($self->{spec}{sector} // 512);
     my ($device, $output, $tries) = ('', '', 0);
     while (1) {
         chomp($device = `losetup --find 2>&1`);
         $device =~ m{\A/dev/loop\d+\z} or die "cannot find a loop device: $device\n";
         note_device($device, 'wanted', boot_id());
-        chomp($output = `losetup --direct-io=on $device $export 2>&1`);
+        chomp($output = `losetup --direct-io=on --sector-size $sector_bytes $device $export 2>&1`);
         last if $? == 0;
         # Another program may have taken the device meanwhile.
         die "cannot attach a loop device: $output\n" if ++$tries == $LOOP_TRIES;

@@ -10,10 +10,13 @@
  * when its standard input is closed.
  *
  * A connection carries one request: the number of fields (one byte), then the fields, each with a zero byte at its end.
- *   attach FILE BYTES                     creates a block device for a volume's file of at least this size, and answers with its path
+ *   attach FILE BYTES SECTOR              creates a block device for a volume's file of at least this size, with sectors of SECTOR
+ *                                         bytes, and answers with its path
  *   grow-file FILE BYTES                  see grow.h
  *   trim-file FILE                        see grow.h
  *   grow-device DEVICE                    see grow.h
+ *   count-blocks FILE                     answers with its written, unwritten and shared bytes (sharing.h)
+ *   unshare-single-blocks FILE            see sharing.h
  *   cut DEVICE IDENTITY                   lets all reads and writes of a loop device fail, if it still uses that file (see `file`)
  *   mount DEVICE DIRECTORY TYPE OPTIONS
  *   guard FILE                            like attach, but the device is read-only and has only the first block (other-devices.ts)
@@ -47,6 +50,7 @@
 #define _GNU_SOURCE
 #include <errno.h>
 #include <fcntl.h>
+#include <inttypes.h>
 #include <limits.h>
 #include <linux/fs.h>
 #include <linux/loop.h>
@@ -68,6 +72,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 #include "grow.h"
+#include "sharing.h"
 
 enum { FAILED = 1, LOCKED = 3, CANNOT_OPEN = 4, NO_LOOP_DRIVER = 5 };
 enum { SECTOR_BYTES = 512, TRIES = 100, MOST_FIELDS = 5, REQUEST_BYTES = 16384, HAND_OVER_SECONDS = 10 };
@@ -137,11 +142,11 @@ static int is_direct_io_safe(int file)
 }
 
 /* Since Linux 5.8, one call does everything. Before that, a program killed between two calls leaves the device behind. */
-static int configure(int device, int file, off_t bytes, const char *volume)
+static int configure(int device, int file, off_t bytes, int sector_bytes, const char *volume)
 {
-    struct loop_config config = {.fd = file, .block_size = SECTOR_BYTES};
+    struct loop_config config = {.fd = file, .block_size = sector_bytes};
     const int is_direct = is_direct_io_safe(file);
-    /* The kernel ignores the flag for direct I/O if the disk has larger sectors. */
+    /* The kernel ignores the flag for direct I/O if the disk has larger sectors, or if the file shares blocks that are larger. */
     config.info.lo_flags = LO_FLAGS_AUTOCLEAR | (is_direct ? LO_FLAGS_DIRECT_IO : 0);
     /* The size limit distinguishes this device from those of other programs on the same file (direct-access.ts). */
     config.info.lo_sizelimit = bytes;
@@ -154,7 +159,7 @@ static int configure(int device, int file, off_t bytes, const char *volume)
     if (ioctl(device, LOOP_SET_FD, file) < 0)
         return -1;
     config.info.lo_flags = LO_FLAGS_AUTOCLEAR;
-    if (ioctl(device, LOOP_SET_STATUS64, &config.info) < 0) {
+    if (ioctl(device, LOOP_SET_STATUS64, &config.info) < 0 || ioctl(device, LOOP_SET_BLOCK_SIZE, (long)sector_bytes) < 0) {
         const int reason = errno;
         ioctl(device, LOOP_CLR_FD, 0);
         errno = reason;
@@ -166,7 +171,7 @@ static int configure(int device, int file, off_t bytes, const char *volume)
 }
 
 /* Answers with the path of the device, and keeps the device open until the connection ends. */
-static int make_device(int connection, int file, off_t bytes, const char *volume)
+static int make_device(int connection, int file, off_t bytes, int sector_bytes, const char *volume)
 {
     const int control = open("/dev/loop-control", O_RDWR | O_CLOEXEC);
     if (control < 0)
@@ -178,7 +183,7 @@ static int make_device(int connection, int file, off_t bytes, const char *volume
             return fail(connection, "find", path);
         snprintf(path, sizeof path, "/dev/loop%d", number);
         const int device = open(path, O_RDWR | O_CLOEXEC);
-        if (device >= 0 && configure(device, file, bytes, volume) == 0) {
+        if (device >= 0 && configure(device, file, bytes, sector_bytes, volume) == 0) {
             answer(connection, 0, path);
             wait_until_closed(connection);
             return 0;
@@ -220,7 +225,7 @@ static int has_writer(const char *name)
     return is_written;
 }
 
-static int attach(int connection, const char *name, const char *bytes)
+static int attach(int connection, const char *name, const char *bytes, const char *sector_bytes)
 {
     char volume[LO_NAME_SIZE];
     directory_of(name, volume, sizeof volume);
@@ -236,7 +241,7 @@ static int attach(int connection, const char *name, const char *bytes)
     if (!S_ISREG(found.st_mode) || found.st_size < atoll(bytes))
         return answer(connection, FAILED, "the volume's backing file is not a regular file, or is too small: restore the file");
     if (flock(file, LOCK_EX | LOCK_NB) == 0)
-        return make_device(connection, file, UNREACHED_BYTES, volume);
+        return make_device(connection, file, UNREACHED_BYTES, atoi(sector_bytes), volume);
     if (errno == EWOULDBLOCK)
         return answer(connection, LOCKED, "another program has locked the volume's backing file");
     return fail(connection, "lock", name);
@@ -247,7 +252,7 @@ static int guard(int connection, const char *name)
     const int file = open(name, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
     if (file < 0)
         return fail(connection, "open", name);
-    return make_device(connection, file, GUARD_BYTES, "");
+    return make_device(connection, file, GUARD_BYTES, SECTOR_BYTES, "");
 }
 
 static int mount_device(int connection, const char *device, const char *directory, const char *type, char *options)
@@ -441,6 +446,16 @@ static int answer_file(int connection, const char *device)
     return answer(connection, 0, text);
 }
 
+static int answer_blocks(int connection, const char *name)
+{
+    struct block_counts counts;
+    char text[96];
+    if (count_blocks(name, &counts) < 0)
+        return fail(connection, "count the blocks of", "the backing file");
+    snprintf(text, sizeof text, "%" PRIu64 " %" PRIu64 " %" PRIu64, counts.written, counts.unwritten, counts.shared);
+    return answer(connection, 0, text);
+}
+
 /*
  * The kernel cannot take the file from a loop device that is mounted. So the device shrinks to one sector, which is smaller than any
  * block of a file system. The limit 0 would mean no limit.
@@ -596,8 +611,12 @@ static int serve(int connection)
     char buffer[REQUEST_BYTES];
     char *fields[MOST_FIELDS];
     const int count = receive(connection, buffer, fields);
-    if (count == 3 && strcmp(fields[0], "attach") == 0)
-        return attach(connection, fields[1], fields[2]);
+    if (count == 4 && strcmp(fields[0], "attach") == 0)
+        return attach(connection, fields[1], fields[2], fields[3]);
+    if (count == 2 && strcmp(fields[0], "count-blocks") == 0)
+        return answer_blocks(connection, fields[1]);
+    if (count == 2 && strcmp(fields[0], "unshare-single-blocks") == 0)
+        return unshare_single_blocks(fields[1]) < 0 ? fail(connection, "set the attributes of", fields[1]) : answer(connection, 0, "");
     if (count == 3 && strcmp(fields[0], "grow-file") == 0)
         return grow_file(fields[1], atoll(fields[2])) < 0 ? fail(connection, "extend", "the backing file") : answer(connection, 0, "");
     if (count == 2 && strcmp(fields[0], "trim-file") == 0)

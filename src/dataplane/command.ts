@@ -92,7 +92,9 @@ const ERRNO_TEXTS = {
   EBUSY: 'resource busy',
   EFBIG: 'File too large',
   EIO: 'Input/output error',
+  ENOENT: 'No such file',
   ENOSPC: 'No space left',
+  EOPNOTSUPP: 'Operation not supported',
 } as const;
 
 /** True if a program has failed with this error number. Exit codes do not tell it, so this looks for the system's text. */

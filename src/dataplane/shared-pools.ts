@@ -33,6 +33,11 @@ function combineStores(others: Store, { has, store }: SharedPools): Store {
   const of = (pool: string) => (has(pool) ? store : others);
   return {
     snapshots: combineSnapshots((pool) => of(pool).snapshots),
+    claims: {
+      recount: (pool) => of(pool).claims.recount(pool),
+      count: (replica) => of(replica.pool).claims.count(replica),
+      add: (replica, bytes) => of(replica.pool).claims.add(replica, bytes),
+    },
     create: (ctx, replica, format) => of(replica.pool).create(ctx, replica, format),
     grow: (ctx, replica, sizeBytes) => of(replica.pool).grow(ctx, replica, sizeBytes),
     sizeOf: (replica) => of(replica.pool).sizeOf(replica),

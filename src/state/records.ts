@@ -6,6 +6,7 @@
 import { isIP } from 'node:net';
 import { z } from 'zod';
 import { poolPattern } from '../config/values.js';
+import { sectorSizes } from '../volume-options/mkfs-options.js';
 import { directoryOptions, recordedOptions } from '../volume-options/options.js';
 import { type Codec, codec } from './codec.js';
 
@@ -266,6 +267,8 @@ export const records = {
     offlineGrowthFailed: z.boolean().optional(),
     /** Containers use the first one, the active replica. Any others belong to an operation, which creates and deletes their data. */
     replicas: z.tuple([replica], replica).readonly(),
+    /** The sector size of its device. */
+    sectorBytes: z.literal(sectorSizes).default(512),
     /** Which of these the user gave. */
     given: z.array(z.enum(directoryOptions)).readonly().optional(),
     /** creating: the target does not run yet. removing: cannot be canceled. */

@@ -132,3 +132,20 @@ export function parseMkfsOptions(fs: FileSystem, text: string): string[] {
   }
   return tokens;
 }
+
+/** The sector sizes of the devices of volumes. */
+export const sectorSizes = [512, 4096] as const;
+
+/** One of `sectorSizes`. */
+export type SectorBytes = (typeof sectorSizes)[number];
+
+/**
+ * Returns the sector size for a new volume: 4096, unless the options of mkfs may choose smaller blocks or sectors. With 512, Linux
+ * drops direct I/O for a backing file that shares blocks with a snapshot.
+ */
+export function sectorBytesFor(fs: FileSystem, options: readonly string[]): SectorBytes {
+  const valueOf = (flag: string) => options.find((_option, index) => options[index - 1] === flag);
+  // With -T, the size of the volume decides about the size of its blocks.
+  const chosen = [valueOf('-b') ?? (fs === 'ext4' ? valueOf('-T') : undefined), valueOf('-s')];
+  return chosen.every((value) => value === undefined || value.endsWith('4096')) ? 4096 : 512;
+}

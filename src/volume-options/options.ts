@@ -12,7 +12,7 @@ import { AppError } from '../errors.js';
 import { strategies } from '../lib/placement.js';
 import { formatSize, parseSize, sizeSyntax, roundSize } from '../lib/size.js';
 import { nearest, quote } from '../lib/text.js';
-import { describeMkfsOptions, parseMkfsOptions } from './mkfs-options.js';
+import { describeMkfsOptions, parseMkfsOptions, type SectorBytes, sectorBytesFor } from './mkfs-options.js';
 import { describeMountOptions, parseMountOptions } from './mount-options.js';
 
 /** How `-o help`, messages and docs/volumes.md describe an option. */
@@ -180,6 +180,8 @@ export type DirectoryOption = (typeof directoryOptions)[number];
 
 /** The options with which a volume is created. */
 export interface VolumeSpec extends VolumeOptions {
+  /** The sector size of its device. Its file system is made for that size, so it never changes. */
+  readonly sectorBytes: SectorBytes;
   /** Which of `directoryOptions` the user gave. */
   readonly given?: readonly DirectoryOption[] | undefined;
 }
@@ -334,7 +336,8 @@ export function parseOptions(
   rejectIfTooSmall(spec, given.get(volumeOptions.sizeBytes.name));
   rejectIfAboveAutogrow(spec, given.get(volumeOptions.autogrowBytes.name));
   const ofDirectory = directoryOptions.filter((field) => given.has(volumeOptions[field].name));
-  return { ...spec, ...(ofDirectory.length > 0 && { given: ofDirectory }) };
+  const sectorBytes = sectorBytesFor(spec.fs, spec.mkfsOptions);
+  return { ...spec, sectorBytes, ...(ofDirectory.length > 0 && { given: ofDirectory }) };
 }
 
 /**

@@ -44,6 +44,7 @@ import type { ServiceDeps } from './service-deps.js';
 import { Autogrow } from './space/autogrow.js';
 import { Balloons } from './space/balloons.js';
 import { servePoolSpace } from './space/pool-query.js';
+import { SnapshotSpace } from './space/snapshot-space.js';
 import { TrashService } from './trash/trash-service.js';
 import { Trash } from './trash/trash.js';
 import { HiddenVolumes } from './upkeep/hidden-volumes.js';
@@ -88,6 +89,7 @@ export interface Volumes extends ConnectedVolumes {
   readonly fileSystems: FileSystems;
   readonly trash: Trash;
   readonly balloons: Balloons;
+  readonly snapshotSpace: SnapshotSpace;
   readonly use: VolumeUse;
   readonly autogrow: Autogrow;
   readonly hidden: HiddenVolumes;
@@ -112,7 +114,10 @@ type DataPlane = Pick<
 >;
 
 /** The parts that work on the data plane, and converge no volume. */
-interface Helpers extends Pick<Volumes, 'trash' | 'balloons' | 'use' | 'hidden' | 'scheduler'> {
+interface Helpers extends Pick<
+  Volumes,
+  'trash' | 'balloons' | 'snapshotSpace' | 'use' | 'hidden' | 'scheduler'
+> {
   readonly counts: MountCounts;
 }
 
@@ -127,7 +132,7 @@ export async function buildVolumes(ctx: Ctx, parts: VolumesParts): Promise<Volum
   const deps = collectDeps(ctx, parts, plane, helpers);
   const { service, trashService, upkeep, spaces, waiting, work } = connectVolumes(deps);
   const { access, fileSystems, hostPathOf, store, targets } = plane;
-  const { balloons, hidden, scheduler, trash, use } = helpers;
+  const { balloons, hidden, scheduler, snapshotSpace, trash, use } = helpers;
   const searched = { node, paths, hostPathOf, roles, records, liveness, access, store, targets, engine };
   return {
     service,
@@ -140,6 +145,7 @@ export async function buildVolumes(ctx: Ctx, parts: VolumesParts): Promise<Volum
     fileSystems,
     trash,
     balloons,
+    snapshotSpace,
     use,
     autogrow: new Autogrow({ node, records, use }),
     hidden,
@@ -232,10 +238,12 @@ async function buildHelpers(
     identifyEngineRun(paths.view, config.dockerSocket),
   );
   const trash = new Trash({ node, paths, records, store, trashKeepMs, duplicate, isBeingTakenDown });
+  const balloons = new Balloons({ node, records, liveness, paths, store, trash, fileSystems });
   return {
     counts,
     trash,
-    balloons: new Balloons({ node, records, liveness, paths, store, trash, fileSystems }),
+    balloons,
+    snapshotSpace: new SnapshotSpace({ store, trash, balloons }),
     use: new VolumeUse({
       node,
       records,
@@ -290,6 +298,7 @@ function collectDeps(ctx: Ctx, parts: VolumesParts, plane: DataPlane, helpers: H
     counts: helpers.counts,
     trash: helpers.trash,
     balloons: helpers.balloons,
+    snapshotSpace: helpers.snapshotSpace,
     use: helpers.use,
     hidden: helpers.hidden,
     scheduler: helpers.scheduler,

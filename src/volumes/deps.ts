@@ -19,6 +19,7 @@ import type { MountCounts } from './using/mount-counts.js';
 import type { Liveness } from './records/liveness.js';
 import type { VolumeRecords } from './records/volume-records.js';
 import type { Balloons } from './space/balloons.js';
+import type { SnapshotSpace } from './space/snapshot-space.js';
 import type { HiddenVolumes } from './upkeep/hidden-volumes.js';
 import type { RepairLog } from './upkeep/repair-log.js';
 import type { VolumeUse } from './space/volume-use.js';
@@ -71,6 +72,7 @@ export interface VolumeDeps extends Pick<Config, Settings> {
     | 'startContainer'
   >;
   readonly balloons: Pick<Balloons, 'mounted' | 'unmounted'>;
+  readonly snapshotSpace: Pick<SnapshotSpace, 'reserve' | 'released'>;
   readonly use: Pick<VolumeUse, 'of' | 'howLong' | 'measureOne'>;
   readonly hidden: Pick<HiddenVolumes, 'of'>;
   readonly repairs: Pick<RepairLog, 'of'>;

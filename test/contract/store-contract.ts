@@ -49,7 +49,7 @@ export function describeStore(name: string, ctx: Ctx, start: () => StoreUnderTes
       expect(await store.list()).toMatchObject([{ pool: one.pool, volumeId: one.volumeId }]);
       const usage = await store.usage(one);
       expect(usage?.allocatedBytes).toBeLessThan(MIB);
-      expect(usage?.sharedBytes).toBe(0);
+      expect((await store.claims.count(one)).sharedBytes).toBe(0);
       expect([await store.allocatedBytes(one), await store.allocatedBytes(other)]).toEqual([
         usage?.allocatedBytes,
         null,

@@ -5,6 +5,8 @@ import type { FileStoreOptions } from '../../src/dataplane/store/file/file-store
 /** Knows no loop devices. */
 export const storeMounter: FileStoreOptions['mounter'] = {
   fileOf: () => Promise.resolve({ identity: '' }),
+  countBlocks: () => Promise.resolve({ written: 0, unwritten: 0, shared: 0 }),
+  unshareSingleBlocks: () => Promise.resolve(),
   async growFile(ctx, file, sizeBytes) {
     await mustRun(ctx, 'truncate', ['--no-create', '--size', `>${String(sizeBytes)}`, file]);
   },

@@ -1,4 +1,5 @@
 /** A store in memory, with one pool. It passes the same contract as the real one (contract/store-contract.ts). */
+import type { Claims } from '../../src/dataplane/store/claims.js';
 import { type Store, type TrashedReplica, LostDataError } from '../../src/dataplane/store/store.js';
 import { AppError } from '../../src/errors.js';
 import { createFakeSnapshots, type Effect, type SnapshotWorld } from './snapshots.js';
@@ -27,12 +28,20 @@ export interface FakeTrash {
 
 export const DISK_BYTES = 2 ** 40;
 
+/** Data in memory takes no space, so it claims none. */
+export const noClaims: Claims = {
+  recount: () => Promise.resolve(),
+  count: () => Promise.resolve({ writtenBytes: 0, shareableBytes: 0, sharedBytes: 0 }),
+  add: () => Promise.resolve({ setCopied: () => undefined, release: () => undefined }),
+};
+
 export const replacedError = (): AppError =>
   new AppError('conflict', 'the backing file was replaced while containers used it');
 
 export function createFakeStore(world: StoreWorld, effect: Effect, poolName = 'default'): Store {
   const generationOf = (volumeId: string) => world.generations.get(volumeId) ?? 1;
   const store: Store = {
+    claims: noClaims,
     snapshots: createFakeSnapshots(world, effect, () => store),
     async create(_ctx, { pool, volumeId, sizeBytes }) {
       await store.requireSpace(pool);
@@ -73,9 +82,7 @@ export function createFakeStore(world: StoreWorld, effect: Effect, poolName = 'd
       await store.requireSpace(replica.pool);
     },
     usage: ({ volumeId }) =>
-      Promise.resolve(
-        world.backing.has(volumeId) ? { allocatedBytes: 0, sharedBytes: 0, idleBytes: 0 } : null,
-      ),
+      Promise.resolve(world.backing.has(volumeId) ? { allocatedBytes: 0, idleBytes: 0 } : null),
     allocatedBytes: async (replica) => (await store.usage(replica))?.allocatedBytes ?? null,
     readHead: () => Promise.resolve(Buffer.alloc(4096)),
     delete: ({ volumeId }) =>

@@ -6,6 +6,7 @@ import type { Ctx } from '../../src/context.js';
 import { AppError } from '../../src/errors.js';
 import { builtInScheduler } from '../../src/scheduler/built-in.js';
 import type { VolumeDeps } from '../../src/volumes/deps.js';
+import { SnapshotSpace } from '../../src/volumes/space/snapshot-space.js';
 import { Trash } from '../../src/volumes/trash/trash.js';
 import type { FakeDataPlane } from './data-plane.js';
 
@@ -35,7 +36,7 @@ export function volumeDeps(
   plane: Pick<FakeDataPlane, 'store' | 'protection' | 'targets' | 'access' | 'fileSystems' | 'grower'>,
   given: Pick<VolumeDeps, Given> & Partial<VolumeDeps>,
 ): VolumeDeps {
-  const deps: Omit<VolumeDeps, 'trash'> = {
+  const deps: Omit<VolumeDeps, 'trash' | 'snapshotSpace'> = {
     node: 'node-a',
     store: plane.store,
     isSharedPool: () => false,
@@ -74,5 +75,7 @@ export function volumeDeps(
     hostPathOf: (mountpoint) => mountpoint,
     ...given,
   };
-  return { ...deps, trash: new Trash(deps) };
+  const trash = new Trash(deps);
+  const balloons = { adjust: () => Promise.resolve(), claimsFell: () => undefined };
+  return { snapshotSpace: new SnapshotSpace({ store: deps.store, trash, balloons }), ...deps, trash };
 }

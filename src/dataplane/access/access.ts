@@ -8,7 +8,7 @@ import { open, readFile } from 'node:fs/promises';
 import path from 'node:path';
 import { AppError } from '../../errors.js';
 import { sleep } from '../../lib/sleep.js';
-import type { VolumeOptions } from '../../volume-options/options.js';
+import type { VolumeSpec } from '../../volume-options/options.js';
 import type { Admission } from '../targets/targets.js';
 
 /**
@@ -25,7 +25,7 @@ export interface TargetAddress {
 }
 
 /** Which volume to attach, with its options, and the account to log in with. */
-export interface DeviceSpec extends VolumeOptions {
+export interface DeviceSpec extends VolumeSpec {
   readonly kind: AccessKind;
   readonly volume: string;
   readonly volumeId: string;

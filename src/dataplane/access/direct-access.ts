@@ -224,12 +224,12 @@ class KnownDevices {
 async function makeDevice(
   ctx: Ctx,
   { mounter, paths }: DirectAccessOptions,
-  { pool, volume, volumeId, sizeBytes }: DeviceSpec,
+  { pool, volume, volumeId, sizeBytes, sectorBytes }: DeviceSpec,
 ): Promise<OpenDevice> {
   const hostFile = backingFile(paths, { pool, volumeId });
   await probePool(paths, pool);
   const file = await holdFile(paths, { pool, volumeId });
-  return mounter.attach(ctx, file, sizeBytes).catch((reason: unknown) => {
+  return mounter.attach(ctx, file, sizeBytes, sectorBytes).catch((reason: unknown) => {
     throw explainFailure(reason, volume, hostFile);
   });
 }

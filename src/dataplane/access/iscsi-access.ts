@@ -255,6 +255,7 @@ function initiatorContainer(options: IscsiAccessOptions, spec: DeviceSpec): Role
         ['volume', spec.volumeId],
         ...sessionOf(spec),
         ['size', String(spec.sizeBytes)],
+        ['sector', String(spec.sectorBytes)],
         ['secret', 'secret'],
         ['drain', String(options.drainSeconds)],
       ],

@@ -9,7 +9,7 @@ import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import { onDisk } from '../../lib/on-disk.js';
 import { unlessAborted } from '../../lib/sleep.js';
 import type { Owner } from '../../lib/user-remap.js';
-import type { VolumeOptions } from '../../volume-options/options.js';
+import type { VolumeSpec } from '../../volume-options/options.js';
 import { isDeviceInUse, sequenceOf } from '../access/access.js';
 import { reportsErrno } from '../command.js';
 import { type MountEntry, readMounts } from '../mounts/mount-info.js';
@@ -54,7 +54,7 @@ const MOUNT_OPTIONS: Record<FileSystem, readonly string[]> = {
 };
 
 /** Discarded blocks of a thick volume would return to the pool. */
-function mountOptions({ fs, mountOptions: given, provision }: VolumeOptions): string[] {
+function mountOptions({ fs, mountOptions: given, provision }: VolumeSpec): string[] {
   return [...MOUNT_OPTIONS[fs], ...given, ...(provision === 'thick' ? ['nodiscard'] : [])];
 }
 
@@ -230,7 +230,7 @@ interface MountRequest {
   readonly beforeRepair?: BeforeRepair;
   readonly device: string;
   readonly mountpoint: string;
-  readonly volume: VolumeOptions;
+  readonly volume: VolumeSpec;
 }
 
 async function mount(

@@ -2,7 +2,7 @@
 import { open, stat, statfs, truncate } from 'node:fs/promises';
 import type { Ctx } from '../../context.js';
 import { AppError, hasCode } from '../../errors.js';
-import type { VolumeOptions } from '../../volume-options/options.js';
+import type { VolumeSpec } from '../../volume-options/options.js';
 import { mustSucceed, runCommand, LongCommands, longCommand, reportsErrno } from '../command.js';
 import { type Mounter, readDeviceHead } from '../mounts/mounter.js';
 
@@ -20,7 +20,7 @@ export interface Formatter {
    * Creates the file system, and continues after the caller's timeout. Call it only after `probe` has returned null: mkfs.ext4
    * overwrites data without asking.
    */
-  readonly make: (ctx: Ctx, device: string, volume: VolumeOptions) => Promise<void>;
+  readonly make: (ctx: Ctx, device: string, volume: VolumeSpec) => Promise<void>;
 }
 
 /** Creates the formatter. It remembers on which devices mkfs still runs. */
@@ -37,7 +37,7 @@ export function createFormatter(mounter: Pick<Mounter, 'readHead'>): Formatter {
         throw new AppError('internal', `blkid failed on ${device}: ${result.stderr.trim()}`);
       return result.stdout.trim() || 'unknown';
     },
-    async make(ctx: Ctx, device: string, volume: VolumeOptions): Promise<void> {
+    async make(ctx: Ctx, device: string, volume: VolumeSpec): Promise<void> {
       const force =
         volume.fs === 'xfs' && isUnfinishedXfs(await readDeviceHead(ctx, mounter, device)) ? ['-f'] : [];
       const program = `mkfs.${volume.fs}`;
@@ -54,7 +54,7 @@ const EARLY_FORMAT_TIMEOUT_MS = 10_000;
  * if that fails or takes too long: then `make` runs at the first mount, and reports the error.
  * @throws `no_space` if the pool has too little space for the file system
  */
-export async function makeBeforeFirstMount(ctx: Ctx, file: string, volume: VolumeOptions): Promise<boolean> {
+export async function makeBeforeFirstMount(ctx: Ctx, file: string, volume: VolumeSpec): Promise<boolean> {
   const { blocks, size } = await stat(file);
   if (blocks > 0) return false;
   try {
@@ -109,7 +109,7 @@ const GIB = 2 ** 30;
  *
  * No mkfs discards the blocks first: those of a new volume are free anyway, and on a large one that takes longer than Docker waits.
  */
-export function mkfsArguments(volume: VolumeOptions): string[] {
+export function mkfsArguments(volume: VolumeSpec): string[] {
   const { fs, mkfsOptions } = volume;
   if (fs === 'ext4') return [...ext4Arguments(volume), ...withFeatures(mkfsOptions)];
   if (fs === 'xfs') return [...xfsArguments(volume), ...mkfsOptions];
@@ -119,13 +119,13 @@ export function mkfsArguments(volume: VolumeOptions): string[] {
 /** With separate areas for data and metadata, btrfs keeps 81 MiB for itself: two thirds of the smallest volume. */
 const MIXED_BELOW_BYTES = GIB / 2;
 
-function btrfsArguments({ mkfsOptions, sizeBytes }: VolumeOptions): string[] {
+function btrfsArguments({ mkfsOptions, sizeBytes }: VolumeSpec): string[] {
   // One area for both allows only one node size and one profile.
   const choosesLayout = ['-n', '-m', '-d'].some((flag) => mkfsOptions.includes(flag));
   return ['-q', '-K', ...(sizeBytes < MIXED_BELOW_BYTES && !choosesLayout ? ['-M'] : [])];
 }
 
-function ext4Arguments({ mkfsOptions, sizeBytes, provision }: VolumeOptions): string[] {
+function ext4Arguments({ mkfsOptions, sizeBytes, provision }: VolumeSpec): string[] {
   // The kernel writes the inode tables later, if they are not initialized. That would free their blocks in a thick volume.
   const lazy = provision === 'thick' ? 0 : 1;
   const always = ['-q', '-m', '0', '-E', `nodiscard,lazy_itable_init=${String(lazy)}`, '-O', OLD_TOOLS];
@@ -148,10 +148,12 @@ function withFeatures(options: readonly string[]): string[] {
 }
 
 /** mkfs.xfs rejects a setting that is given twice. */
-function xfsArguments({ mkfsOptions, sizeBytes }: VolumeOptions): string[] {
+function xfsArguments({ mkfsOptions, sectorBytes, sizeBytes }: VolumeSpec): string[] {
   return [
     '-q',
     '-K',
+    // In a file, mkfs.xfs would choose the sector size of the pool's disk.
+    ...(mkfsOptions.includes('-s') ? [] : ['-s', `size=${String(sectorBytes)}`]),
     // Linux before 5.19 refuses a file system with nrext64.
     ...(names(mkfsOptions, 'nrext64=') ? [] : ['-i', 'nrext64=0']),
     // rmapbt takes 1 % of the space, and only serves repairs of a mounted file system.

@@ -34,6 +34,13 @@ interface LoopFile {
   readonly volumeId?: string;
 }
 
+/** The blocks of a file, in bytes (plugin/roles/sharing.h). */
+interface FileBlocks {
+  readonly written: number;
+  readonly unwritten: number;
+  readonly shared: number;
+}
+
 interface Mounted {
   readonly device: string;
   readonly directory: string;
@@ -49,7 +56,11 @@ interface DeviceRequests {
    * Makes a loop device from the file.
    * @throws `in_use` if another program has locked the file; a `CannotOpenError`
    */
-  readonly attach: (ctx: Ctx, file: string, sizeBytes: number) => Promise<OpenDevice>;
+  readonly attach: (ctx: Ctx, file: string, sizeBytes: number, sectorBytes: number) => Promise<OpenDevice>;
+  /** Counts the blocks of a file. Fails with EOPNOTSUPP if its file system does not tell. */
+  readonly countBlocks: (file: string) => Promise<FileBlocks>;
+  /** Makes xfs take one new block for each shared block that is overwritten in this file, or in new files of this directory. */
+  readonly unshareSingleBlocks: (file: string) => Promise<void>;
   /** Extends a backing file to at least this size. */
   readonly growFile: (ctx: Ctx, file: string, sizeBytes: number) => Promise<void>;
   /** Frees the blocks that are reserved beyond the end of a backing file. */
@@ -198,8 +209,10 @@ function deviceRequests(life: Ctx, ask: Ask): DeviceRequests {
     handle: await open(device, 'r'),
   });
   return {
-    attach: (ctx: Ctx, file: string, sizeBytes: number) =>
-      ask(ctx, ['attach', file, String(sizeBytes)], openDevice),
+    attach: (ctx: Ctx, file: string, sizeBytes: number, sectorBytes: number) =>
+      ask(ctx, ['attach', file, String(sizeBytes), String(sectorBytes)], openDevice),
+    countBlocks: (file: string) => ask(life, ['count-blocks', file], toFileBlocks),
+    unshareSingleBlocks: (file: string): Promise<void> => ask(life, ['unshare-single-blocks', file], done),
     growFile: (ctx: Ctx, file: string, sizeBytes: number): Promise<void> =>
       ask(ctx, ['grow-file', file, String(sizeBytes)], done),
     trimFile: (ctx: Ctx, file: string): Promise<void> => ask(ctx, ['trim-file', file], done),
@@ -269,6 +282,11 @@ function askWith(connect: Connect): Ask {
 }
 
 const done = () => undefined;
+
+function toFileBlocks(answer: string): FileBlocks {
+  const [written = 0, unwritten = 0, shared = 0] = answer.split(' ').map(Number);
+  return { written, unwritten, shared };
+}
 
 function toLoopFile(answer: string): LoopFile {
   const [identity = '', name = ''] = answer.split(' ');

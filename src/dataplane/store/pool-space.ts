@@ -3,7 +3,10 @@
 /** The size of the disk of a pool, and what is free on it. */
 export interface PoolSpace {
   readonly sizeBytes: number;
+  /** Without `claimedBytes`. */
   readonly freeBytes: number;
+  /** Free space of the disk that volumes need to overwrite shared blocks (claims.ts); undefined if there is none. */
+  readonly claimedBytes?: number | undefined;
   /** How many more files the pool's file system can store; undefined if there is no limit. */
   readonly freeFiles?: number;
 }

@@ -11,6 +11,7 @@
  */
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
+import type { Claims } from './claims.js';
 import type { PoolDisk } from './pool-space.js';
 import type { Replica, ReplicaKey } from './replica.js';
 import type { Snapshots } from './snapshots.js';
@@ -19,6 +20,8 @@ export type { Replica, ReplicaKey };
 
 /** Keeps the data of volumes in the pools of one kind. */
 export interface Store {
+  /** The space that shared blocks need when they are overwritten. */
+  readonly claims: Claims;
   /** The snapshots of the replicas. */
   readonly snapshots: Snapshots;
   /**
@@ -111,8 +114,6 @@ export type Format = (file: string) => Promise<boolean>;
 export interface ReplicaUsage {
   /** Bytes that the data occupies on the disk. */
   readonly allocatedBytes: number;
-  /** The part of `allocatedBytes` that snapshots share. To overwrite it takes new space. */
-  readonly sharedBytes: number;
   /** Bytes that the file system of the volume keeps for itself and never writes. They take no space in the pool. */
   readonly idleBytes: number;
 }

@@ -37,16 +37,17 @@ export function enoughFreeBytes({ sizeBytes }: PoolSpace): number {
  * Returns what a volume can take from its disk.
  *
  * Free space counts even if the backing file already has blocks for a part of it, because a file system does not prefer them:
- * ext4 took new blocks for most of the data that replaced deleted files. Only a backing file without holes and shared blocks cannot grow.
+ * ext4 took new blocks for most of the data that replaced deleted files. Only a backing file without holes cannot grow.
+ * Blocks that it shares do not count here: they are not a part of the disk's free space (dataplane/store/claims.ts).
  */
 export function volumeSpace(
   { free, balloon, used }: Space,
-  { allocatedBytes, sharedBytes, idleBytes }: ReplicaUsage,
+  { allocatedBytes, idleBytes }: ReplicaUsage,
   sizeBytes: number,
 ): VolumeSpace {
   const holes = Math.max(0, sizeBytes - allocatedBytes);
   const pending = Math.min(holes, Math.max(0, used - idleBytes - allocatedBytes));
-  return { free, balloon, pending, growth: holes - pending + sharedBytes };
+  return { free, balloon, pending, growth: holes - pending };
 }
 
 /**

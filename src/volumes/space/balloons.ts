@@ -33,7 +33,7 @@ import { ReturningSpace } from './returning-space.js';
 
 /** What the balloons work with. */
 export interface BalloonsDeps extends RemoteBalloonsDeps {
-  readonly store: Pick<Store, 'diskOf' | 'usage'>;
+  readonly store: Pick<Store, 'claims' | 'diskOf' | 'usage'>;
   readonly trash: Pick<Trash, 'reclaim' | 'pools'>;
 }
 
@@ -170,6 +170,23 @@ export class Balloons {
     this.#hasChanged = true;
   }
 
+  /** Resizes the balloons on the disk of a pool now, unless it has plenty of space. Never rejects: the next check retries. */
+  async adjust(ctx: Ctx, pool: string): Promise<void> {
+    try {
+      const disk = await this.#deps.store.diskOf(pool);
+      if (disk.freeBytes < enoughFreeBytes(disk))
+        await this.#keepBeforeUse(withDeadline(ctx, RESIZE_MS), disk.id, pool);
+    } catch (err) {
+      ctx.log.debug({ pool, err }, 'the balloons of the pool change later');
+    }
+  }
+
+  /** Plans again soon, because the volumes of a pool may share fewer blocks. xfs deletes a file in the background. */
+  claimsFell(pool: string): void {
+    const forget = async () => this.#plans.delete((await this.#deps.store.diskOf(pool)).id);
+    setTimeout(() => void forget().catch(() => false), CHANGED_MS).unref();
+  }
+
   /** Runs the next check after `pauseMs`, or earlier if one is already scheduled. */
   #schedule(pauseMs: number): void {
     const ctx = this.#life;
@@ -213,9 +230,11 @@ export class Balloons {
   #isPlanned(disk: PoolDisk, hasChanged: boolean): boolean {
     const plan = this.#plans.get(disk.id);
     if (!plan) return false;
-    if (!plan.hasBalloons && disk.freeBytes >= enoughFreeBytes(disk)) return true;
-    if (hasChanged || performance.now() >= plan.validUntilMs) return false;
-    return Math.abs(disk.freeBytes - plan.freeBytes) < plan.toleranceBytes;
+    const isSame = Math.abs(disk.freeBytes - plan.freeBytes) < plan.toleranceBytes;
+    // Only a new plan notices that claims have fallen, because volumes have overwritten shared blocks.
+    if (!plan.hasBalloons && disk.freeBytes >= enoughFreeBytes(disk))
+      return isSame || disk.claimedBytes === undefined;
+    return isSame && !hasChanged && performance.now() < plan.validUntilMs;
   }
 
   /** Returns how long the next check can wait, in milliseconds: until then, the disk cannot fill up. */
@@ -232,6 +251,7 @@ export class Balloons {
     await this.#turns.run(id, ctx.signal, async () => {
       /** Volumes whose balloon cannot be resized now, or should not. */
       const stuck = new Set<string>(resizes.takeFailures());
+      for (const one of await this.#poolsOn(id, pool)) await this.#deps.store.claims.recount(one);
       for (let round = 1; ; round++) {
         const { disk, volumes } = await this.#measureAfterReclaim(ctx, pool);
         const changes = await this.#resize(ctx, disk, volumes, stuck);
@@ -290,16 +310,22 @@ export class Balloons {
     });
   }
 
+  /** Returns the pool, and the others on its disk that store volumes. */
+  async #poolsOn(diskId: string, pool: string): Promise<Set<string>> {
+    const sharing = new Set([pool]);
+    for (const other of new Set(this.#ownVolumes().map(({ volume }) => activeReplica(volume).pool))) {
+      const found = other === pool ? null : await this.#deps.store.diskOf(other).catch(() => null);
+      if (found?.id === diskId) sharing.add(other);
+    }
+    return sharing;
+  }
+
   /** The disk of the pool, and all volumes on it that are mounted here or on other hosts. */
   async #measureDisk(pool: string): Promise<{ disk: PoolDisk; volumes: MountedVolume[] }> {
     const { store } = this.#deps;
     const own = this.#ownVolumes();
     const disk = await store.diskOf(pool);
-    const sharing = new Set([pool]);
-    for (const other of new Set(own.map(({ volume }) => activeReplica(volume).pool))) {
-      const found = other === pool ? disk : await store.diskOf(other).catch(() => null);
-      if (found?.id === disk.id) sharing.add(other);
-    }
+    const sharing = await this.#poolsOn(disk.id, pool);
     const here = own.filter(
       ({ volume }) => sharing.has(activeReplica(volume).pool) && !this.#preparing.has(volume.id),
     );

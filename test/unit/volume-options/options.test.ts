@@ -40,10 +40,17 @@ describe('parseOptions', () => {
       pool: 'default',
       access: 'auto',
       provision: 'thin',
+      sectorBytes: 4096,
     });
   });
 
   it.each<[Record<string, string>, Partial<VolumeSpec>]>([
+    [{ mkfs: '-b 2048' }, { sectorBytes: 512 }],
+    [{ mkfs: '-T small' }, { sectorBytes: 512 }],
+    [{ mkfs: '-T small -b 4096' }, { sectorBytes: 4096 }],
+    [{ fs: 'xfs', mkfs: '-s size=512' }, { sectorBytes: 512 }],
+    [{ fs: 'xfs', mkfs: '-b size=1024' }, { sectorBytes: 512 }],
+    [{ fs: 'xfs', mkfs: '-L db -s size=4096' }, { sectorBytes: 4096 }],
     [{ size: '1.5G' }, { sizeBytes: 1.5 * gib }],
     [{ size: '16777217' }, { sizeBytes: 16_777_216 + 4096 }],
     [{ size: '64T' }, { sizeBytes: 64 * 1024 * gib }],

@@ -12,6 +12,7 @@ import { VOLUME_ID } from '../../volume-id.js';
 import { reserveOf } from '../pool-space.js';
 import type { Store, Replica, StoredReplica, ReplicaKey } from '../store.js';
 import { createFileSnapshots } from './file-snapshots.js';
+import { FileClaims, type FileClaimsOptions } from './claims.js';
 import { createGeneration, raiseGeneration, readPlausibleGeneration } from './generation.js';
 import { readBackingSize, withSecondName } from './identity.js';
 import { backingFile, backingDirectory } from './layout.js';
@@ -43,13 +44,15 @@ import { checkBacking, requirePoolOf, verify } from './verification.js';
 /** What the file store needs from the host. */
 export interface FileStoreOptions {
   readonly paths: Pools;
-  readonly mounter: Pick<Mounter, 'fileOf' | 'growFile' | 'trimFile'>;
+  readonly mounter: Pick<Mounter, 'fileOf' | 'growFile' | 'trimFile'> & FileClaimsOptions['mounter'];
 }
 
 /** Creates the store for the pools in the state directory of this host. */
 export function createFileStore(options: FileStoreOptions): Store {
   const { paths } = options;
+  const claims = new FileClaims(options);
   return {
+    claims,
     snapshots: createFileSnapshots(),
     async create(ctx, replica, format) {
       await createBacking(ctx, paths, replica);
@@ -68,9 +71,12 @@ export function createFileStore(options: FileStoreOptions): Store {
     usage: (replica) => readUsage(paths, replica),
     allocatedBytes: async (replica) => (await usedBytes(paths, replica)) ?? null,
     readHead: (replica) => readHead(paths, replica),
-    delete: (replica) => deleteBacking(paths, replica),
-    trash: (replica, label) => moveToTrash(paths, replica, label),
-    restore: (replica) => restoreFromTrash(paths, replica),
+    delete: (replica) => deleteBacking(paths, replica).then(() => claims.forget(replica)),
+    trash: (replica, label) => moveToTrash(paths, replica, label).then(() => claims.forget(replica)),
+    async restore(replica) {
+      await restoreFromTrash(paths, replica);
+      await claims.recount(replica.pool);
+    },
     purge: (replica) => purge(paths, replica),
     awaitRelease: (ctx, pool, release) => awaitRelease(ctx, paths, pool, release),
     findInTrash: (replica) => findInTrash(paths, replica),

@@ -9,6 +9,7 @@ import { readMounts } from '../../mounts/mount-info.js';
 import { ext4BlocksForRoot } from '../../sysfs.js';
 import { type PoolSpace, type PoolDisk, type ReportedPool, reserveOf } from '../pool-space.js';
 import { backingDirectory } from './layout.js';
+import { claimedBytesOn } from './ledger.js';
 
 /** Runs a call to a pool, with a time limit. Use it for each such call: other pools still work if the disk of one does not answer. */
 export function onPool<T>(pool: string, operation: () => Promise<T>): Promise<T> {
@@ -63,6 +64,8 @@ export async function findPool(paths: HostPaths, volumeId: string): Promise<stri
 }
 
 const EXT4 = 0xef53;
+/** The type that statfs(2) reports for xfs. */
+export const XFS_MAGIC = 0x58465342;
 /** The type that statfs(2) reports for btrfs. */
 export const BTRFS_MAGIC = 0x9123683e;
 
@@ -74,10 +77,13 @@ export async function diskOf(paths: HostPaths, pool: string): Promise<PoolDisk> 
   const directory = paths.view(paths.pool(pool));
   const [{ dev }, space] = await onPool(pool, () => Promise.all([stat(directory), statfs(directory)]));
   const { type, blocks, bavail, bsize, files, ffree } = space;
-  const found = { id: String(dev), sizeBytes: blocks * bsize, freeBytes: bavail * bsize };
+  const claimedBytes = claimedBytesOn(String(dev));
+  const freeBytes = Math.max(0, bavail * bsize - claimedBytes);
+  const found = { id: String(dev), sizeBytes: blocks * bsize, freeBytes };
   const isFullExt4 = type === EXT4 && found.freeBytes < reserveOf(found);
   return {
     ...found,
+    ...(claimedBytes > 0 && { claimedBytes }),
     ...(files > 0 && { freeFiles: ffree }),
     rootFreeBytes: (isFullExt4 ? await ext4BlocksForRoot(BigInt(dev), space) : bavail) * bsize,
   };
@@ -91,6 +97,13 @@ export async function checkPool(paths: HostPaths, pool: string): Promise<void> {
   const space = await requireDirectory(paths, pool);
   const reserve = reserveOf(space);
   if (space.freeBytes >= reserve) return;
+  if (space.claimedBytes !== undefined) {
+    throw new AppError(
+      'no_space',
+      `pool ${pool} is full: its volumes need the free space of ${paths.pool(pool)} to overwrite data that they share with ` +
+        'snapshots or clones; remove snapshots, free some space, or choose another pool',
+    );
+  }
   throw new AppError(
     'no_space',
     `pool ${pool} is full: ${paths.pool(pool)} has less than ${formatSize(reserve)} free; free some space, or choose ` +
@@ -107,7 +120,7 @@ export async function requireDirectory(paths: HostPaths, pool: string): Promise<
   await paths.awaitMounts(directory);
   const linkProblem = await onPool(pool, () => findLinkProblem(paths, directory));
   if (linkProblem !== null) throw new AppError('unavailable', `pool ${pool} cannot be used: ${linkProblem}`);
-  const space = await onPool(pool, () => statfs(paths.view(directory))).catch((reason: unknown) => {
+  return diskOf(paths, pool).catch((reason: unknown) => {
     if ((reason as NodeJS.ErrnoException).code === 'ENOENT') {
       // Not `not_found`: the volume driver would report that the volume does not exist.
       const text = `pool ${pool} does not exist: ${directory} is missing on this host; create it, or mount its disk there`;
@@ -115,7 +128,6 @@ export async function requireDirectory(paths: HostPaths, pool: string): Promise<
     }
     throw poolError(reason, pool);
   });
-  return { sizeBytes: space.blocks * space.bsize, freeBytes: space.bavail * space.bsize };
 }
 
 /** How the kernel marks a file system that it has stopped after an error, or whose disk was removed. */

@@ -42,7 +42,7 @@ async function headOf(file: string): Promise<Buffer> {
 
 async function measure(file: string): Promise<ReplicaUsage> {
   const head = await headOf(file);
-  return { allocatedBytes: await allocatedBytesOf(file), sharedBytes: 0, idleBytes: idleBytes(head) };
+  return { allocatedBytes: await allocatedBytesOf(file), idleBytes: idleBytes(head) };
 }
 
 /**

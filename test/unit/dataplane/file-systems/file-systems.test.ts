@@ -21,7 +21,7 @@ import { parseMountInfo } from '../../../../src/dataplane/mounts/mount-info.js';
 import { isDeviceInUse } from '../../../../src/dataplane/access/access.js';
 import type { FileSystem } from '../../../../src/config/values.js';
 import { createLog } from '../../../../src/log.js';
-import type { VolumeOptions } from '../../../../src/volume-options/options.js';
+import type { VolumeSpec } from '../../../../src/volume-options/options.js';
 import { defaultOptions } from '../../../fakes/volume.js';
 
 const ctx = (signal = new AbortController().signal): Ctx => ({
@@ -38,6 +38,8 @@ const refuse = (...request: string[]) => {
 const fileSystems = createFileSystems({
   growFile: () => refuse('grow'),
   trimFile: () => refuse('trim'),
+  countBlocks: () => refuse('count'),
+  unshareSingleBlocks: () => refuse('unshare'),
   growDevice: () => refuse('grow'),
   growInitiator: () => refuse('grow'),
   attach: (_ctx, file, sizeBytes) => refuse('attach', file, String(sizeBytes)),
@@ -56,7 +58,7 @@ const fileSystems = createFileSystems({
 });
 let directory: string;
 let disk: string;
-const format = (fs: FileSystem, mkfsOptions: readonly string[] = []): VolumeOptions => ({
+const format = (fs: FileSystem, mkfsOptions: readonly string[] = []): VolumeSpec => ({
   ...defaultOptions,
   fs,
   mkfsOptions,

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import type { FileSystem } from '../../../../src/config/values.js';
 import { mkfsArguments } from '../../../../src/dataplane/file-systems/mkfs.js';
-import { parseMkfsOptions } from '../../../../src/volume-options/mkfs-options.js';
+import { parseMkfsOptions, sectorBytesFor } from '../../../../src/volume-options/mkfs-options.js';
 import type { VolumeOptions } from '../../../../src/volume-options/options.js';
 import { defaultOptions } from '../../../fakes/volume.js';
 
@@ -30,7 +30,12 @@ function make(fs: FileSystem, sizeBytes: number, options = '', more: Partial<Vol
   writeFileSync(disk, '');
   truncateSync(disk, sizeBytes);
   const mkfsOptions = parseMkfsOptions(fs, options);
-  run(`mkfs.${fs}`, ...mkfsArguments({ ...defaultOptions, fs, sizeBytes, mkfsOptions, ...more }), disk);
+  const sectorBytes = sectorBytesFor(fs, mkfsOptions);
+  run(
+    `mkfs.${fs}`,
+    ...mkfsArguments({ ...defaultOptions, fs, sizeBytes, mkfsOptions, sectorBytes, ...more }),
+    disk,
+  );
   const tools = { ext4: 'dumpe2fs -h', xfs: 'xfs_info', btrfs: 'btrfs inspect-internal dump-super' };
   const [program = '', ...args] = tools[fs].split(' ');
   const facts = run(program, ...args, disk);
@@ -54,6 +59,12 @@ it('small ext4 volumes have blocks of 4 KiB, unless the user chooses others', ()
   expect(make('ext4', 100 * MIB).facts).toMatch(/Block size: +4096/);
   expect(make('ext4', 100 * MIB, '-b 1024').facts).toMatch(/Block size: +1024/);
   expect(make('ext4', 100 * MIB, '-T small').facts).toMatch(/Block size: +1024/);
+});
+
+it('xfs has sectors of 4 KiB, unless the user chooses smaller sectors or blocks', () => {
+  expect(make('xfs', 300 * MIB).facts).toContain('sectsz=4096');
+  for (const options of ['-s size=512', '-b size=1024'])
+    expect(make('xfs', 300 * MIB, options).facts).toContain('sectsz=512');
 });
 
 it('ext4 has no feature that older tools refuse, unless the user asks for it', () => {

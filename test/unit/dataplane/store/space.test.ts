@@ -32,6 +32,8 @@ const fileSystems = createFileSystems({
   flush: unused,
   growFile: unused,
   trimFile: unused,
+  countBlocks: unused,
+  unshareSingleBlocks: unused,
   growDevice: unused,
   growInitiator: unused,
   resizeBalloon: () => Promise.resolve(false),

@@ -74,7 +74,7 @@ describe('the balloon files that limit the free space of the volumes on a disk',
   const measured = { free: 7 * GIB, balloon: 0, used: 3 * GIB };
 
   it('leave room for data that a file system has accepted but not written to the disk yet', () => {
-    const volume = volumeSpace(measured, { allocatedBytes: GIB, sharedBytes: 0, idleBytes: 0 }, 10 * GIB);
+    const volume = volumeSpace(measured, { allocatedBytes: GIB, idleBytes: 0 }, 10 * GIB);
     const [balloon = 0] = planBalloons(on, [volume]);
     expect(7 * GIB - balloon).toBeLessThanOrEqual(4 * GIB);
   });
@@ -82,7 +82,7 @@ describe('the balloon files that limit the free space of the volumes on a disk',
   it('do not count what the file system keeps for itself and never writes', () => {
     const volume = volumeSpace(
       { ...measured, free: 5 * GIB },
-      { allocatedBytes: GIB, sharedBytes: 0, idleBytes: 2 * GIB },
+      { allocatedBytes: GIB, idleBytes: 2 * GIB },
       10 * GIB,
     );
     expect(volume).toMatchObject({ pending: 0, growth: 9 * GIB });
@@ -98,20 +98,15 @@ describe('the balloon files that limit the free space of the volumes on a disk',
     expect(4 * GIB - share).toBeGreaterThan(2 * GIB);
   });
 
-  it('count blocks that a volume shares with a snapshot as growth, even if it has no holes', () => {
-    const usage = { allocatedBytes: 10 * GIB, sharedBytes: 3 * GIB, idleBytes: 0 };
-    expect(volumeSpace(measured, usage, 10 * GIB).growth).toBe(3 * GIB);
-  });
-
   it('take nothing from a volume whose disk space is allocated in advance, and nothing for it from others', () => {
     const thick = volumeSpace(
       { ...measured, balloon: GIB },
-      { allocatedBytes: 10 * GIB, sharedBytes: 0, idleBytes: 0 },
+      { allocatedBytes: 10 * GIB, idleBytes: 0 },
       10 * GIB,
     );
     const thin = volumeSpace(
       { ...measured, free: 5 * GIB },
-      { allocatedBytes: 3 * GIB, sharedBytes: 0, idleBytes: 0 },
+      { allocatedBytes: 3 * GIB, idleBytes: 0 },
       10 * GIB,
     );
     expect(planBalloons(on, [thick, thin])).toEqual([0, 0]);

@@ -6,6 +6,7 @@ import { Balloons } from '../../../../src/volumes/space/balloons.js';
 import type { TargetRecord, VolumeRecord } from '../../../../src/state/records.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { readyVolumeWith } from '../../../fakes/volume.js';
+import { noClaims } from '../../../fakes/store.js';
 
 const GIB = 2 ** 30;
 
@@ -102,12 +103,11 @@ function start(node: string): Balloons {
       },
     },
     store: {
+      claims: noClaims,
       diskOf: () => Promise.resolve(disk()),
       usage: ({ volumeId: id }) => {
         const volume = volumes.get(id);
-        return Promise.resolve(
-          volume ? { allocatedBytes: allocatedBy(volume), sharedBytes: 0, idleBytes: 0 } : null,
-        );
+        return Promise.resolve(volume ? { allocatedBytes: allocatedBy(volume), idleBytes: 0 } : null);
       },
     },
     records: {

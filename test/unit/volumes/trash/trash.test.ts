@@ -460,7 +460,6 @@ describe('a pool that runs short', () => {
     await create('thick', { size: '1G', provision: 'thick' });
     vi.spyOn(host.plane.store, 'usage').mockResolvedValue({
       allocatedBytes: GIB,
-      sharedBytes: 0,
       idleBytes: 0,
     });
     leaveFree(RESERVE + GIB);

@@ -1,0 +1,125 @@
+/** Counts the blocks that backing files share (store/claims.ts). */
+import { readdir, stat, statfs } from 'node:fs/promises';
+import { AppError } from '../../../errors.js';
+import { forEachConcurrently } from '../../../lib/concurrently.js';
+import { KeyedMutex } from '../../../lib/keyed-mutex.js';
+import { reportsErrno } from '../../command.js';
+import type { Mounter } from '../../mounts/mounter.js';
+import { VOLUME_ID } from '../../volume-id.js';
+import type { BlockCounts, Claim, ClaimedBytes, Claims } from '../claims.js';
+import type { ReplicaKey } from '../replica.js';
+import { backingFile } from './layout.js';
+import { ledgerOf, type PoolLedger } from './ledger.js';
+import { type Pools, probePool } from './pool-probe.js';
+import { BTRFS_MAGIC, onPool, XFS_MAGIC } from './pools.js';
+import { allocatedBytesOf } from './usage.js';
+
+/** What the claims need from the host. */
+export interface FileClaimsOptions {
+  readonly paths: Pools;
+  readonly mounter: Pick<Mounter, 'countBlocks' | 'unshareSingleBlocks'>;
+}
+
+/** A pool as it is mounted now. */
+interface OpenPool {
+  /** As statfs(2) reports it. */
+  readonly type: number;
+  readonly ledger: PoolLedger;
+}
+
+const AT_ONCE = 4;
+/** Each call to a pool has its own time limit. */
+const NEVER = new AbortController().signal;
+
+/** The claims on the pools of this host. */
+export class FileClaims implements Claims {
+  readonly #options: FileClaimsOptions;
+  /** By pool and volume: an earlier count must not replace a later one. */
+  readonly #turns = new KeyedMutex();
+
+  constructor(options: FileClaimsOptions) {
+    this.#options = options;
+  }
+
+  async recount(pool: string): Promise<void> {
+    // The checks of the volumes report a pool that cannot be read.
+    await this.#recount(pool).catch(() => undefined);
+  }
+
+  async #recount(pool: string): Promise<void> {
+    const { paths } = this.#options;
+    const open = await this.#open(pool);
+    if (open.type !== XFS_MAGIC && open.type !== BTRFS_MAGIC) return;
+    const known = open.ledger.volumeIds();
+    const names = new Set(await onPool(pool, () => readdir(paths.view(paths.pool(pool)))));
+    for (const volumeId of known.filter((id) => !names.has(id))) open.ledger.forget(volumeId);
+    const due = [...names].filter((name) => VOLUME_ID.test(name) && open.ledger.mayShare(name));
+    await forEachConcurrently(due, AT_ONCE, async (volumeId) => {
+      // A replica that cannot be read keeps its last count.
+      await this.#count(open, { pool, volumeId }).catch(() => undefined);
+    });
+  }
+
+  async count(replica: ReplicaKey): Promise<BlockCounts> {
+    try {
+      return await this.#count(await this.#open(replica.pool), replica);
+    } catch (reason) {
+      throw AppError.from(reason, 'unavailable', `cannot measure the volume's data in pool ${replica.pool}`);
+    }
+  }
+
+  #count({ type, ledger }: OpenPool, replica: ReplicaKey): Promise<BlockCounts> {
+    const { pool, volumeId } = replica;
+    return this.#turns.run(`${pool}/${volumeId}`, NEVER, async () => {
+      const record = ledger.beginCount(volumeId);
+      const counts = await this.#readCounts(replica, type);
+      record(counts.sharedBytes);
+      return counts;
+    });
+  }
+
+  async #readCounts(replica: ReplicaKey, type: number): Promise<BlockCounts> {
+    const { mounter, paths } = this.#options;
+    const file = paths.view(backingFile(paths, replica));
+    try {
+      const { written, unwritten, shared } = await mounter.countBlocks(file);
+      // xfs does not share blocks that were never written.
+      const shareableBytes = type === BTRFS_MAGIC ? written + unwritten : written;
+      return { writtenBytes: written, shareableBytes, sharedBytes: shared };
+    } catch (reason) {
+      if (!reportsErrno(reason, 'EOPNOTSUPP')) throw reason;
+      const bytes = await onPool(replica.pool, () => allocatedBytesOf(file));
+      return { writtenBytes: bytes, shareableBytes: bytes, sharedBytes: 0 };
+    }
+  }
+
+  async add(replica: ReplicaKey, bytes: ClaimedBytes): Promise<Claim> {
+    const { type, ledger } = await this.#open(replica.pool);
+    if (type === XFS_MAGIC && bytes.sharedBytes > 0) await this.#unshareSingleBlocks(replica);
+    return ledger.add(replica.volumeId, bytes);
+  }
+
+  /** Otherwise scattered writes would take up to 32 times what they have claimed. */
+  async #unshareSingleBlocks(replica: ReplicaKey): Promise<void> {
+    const { mounter, paths } = this.#options;
+    await probePool(paths, replica.pool);
+    await mounter.unshareSingleBlocks(paths.view(paths.pool(replica.pool)));
+    await mounter.unshareSingleBlocks(paths.view(backingFile(paths, replica))).catch((reason: unknown) => {
+      // A clone has no file yet, and inherits the setting from the pool.
+      if (!reportsErrno(reason, 'ENOENT')) throw reason;
+    });
+  }
+
+  /** Drops the claim of a replica that has left its place in the pool. */
+  async forget({ pool, volumeId }: ReplicaKey): Promise<void> {
+    const open = await this.#open(pool).catch(() => null);
+    open?.ledger.forget(volumeId);
+  }
+
+  async #open(pool: string): Promise<OpenPool> {
+    const { paths } = this.#options;
+    const directory = paths.view(paths.pool(pool));
+    const [{ dev }, { type }] = await onPool(pool, () => Promise.all([stat(directory), statfs(directory)]));
+    return { type, ledger: ledgerOf(directory, String(dev)) };
+  }
+}

@@ -1,0 +1,201 @@
+/**
+ * Decides whether a pool can bear a snapshot, a rollback or a clone, and takes the space for it from the free space of its volumes.
+ *
+ * A copy takes its space at once. Shared blocks take the same space later, when the volume overwrites them
+ * (dataplane/store/claims.ts). So both are refused unless the pool has that space now.
+ */
+import type { Ctx } from '../../context.js';
+import type { BlockCounts, Claim, ClaimedBytes } from '../../dataplane/store/claims.js';
+import { type PoolDisk, reserveOf, shortfallOf } from '../../dataplane/store/pool-space.js';
+import type { Replica } from '../../dataplane/store/replica.js';
+import type { Progress, Snapshot } from '../../dataplane/store/snapshots.js';
+import type { Store } from '../../dataplane/store/store.js';
+import { AppError } from '../../errors.js';
+import { KeyedMutex } from '../../lib/keyed-mutex.js';
+import { formatSize } from '../../lib/size.js';
+import type { VolumeRecord } from '../../state/records.js';
+import { replicaOf } from '../records/volume.js';
+import type { Trash } from '../trash/trash.js';
+import { enoughFreeBytes } from './balloon-plan.js';
+import type { Balloons } from './balloons.js';
+
+/** What the space for snapshots works with. */
+export interface SnapshotSpaceDeps {
+  readonly store: Pick<Store, 'claims' | 'diskOf' | 'snapshots'>;
+  readonly trash: Pick<Trash, 'reclaim'>;
+  readonly balloons: Pick<Balloons, 'adjust' | 'claimsFell'>;
+}
+
+/** What is about to share or copy blocks. */
+export interface SpaceNeed {
+  readonly action: 'snapshot' | 'rollback' | 'clone';
+  /** For a clone, the new volume. */
+  readonly volume: VolumeRecord;
+  /** The snapshot from which a rollback or a clone takes its data. */
+  readonly source?: Pick<Snapshot, 'allocatedBytes'>;
+  /** Nobody has asked for it just now, so it may take at most half of the pool's free space, and nothing from the trash. */
+  readonly isRoutine?: boolean;
+}
+
+/** Space that no volume can take until `release`. */
+export interface Room extends Disposable {
+  /** Reports the progress of a copy, so that its space does not count twice. */
+  readonly progress: Progress;
+  /**
+   * Checks that the pool can bear what the volume shares now: it may have written more before its freeze. Call it after the thaw.
+   * @throws `no_space`: then discard the capture
+   */
+  confirm(ctx: Ctx): Promise<void>;
+  /** Call it at the end, also after a failure. Idempotent. */
+  release(): void;
+}
+
+/** What to claim, and how much of that is not claimed yet. */
+interface Demand extends ClaimedBytes {
+  readonly newBytes: number;
+}
+
+/** Reserves space in the pools of this host. */
+export class SnapshotSpace {
+  readonly #deps: SnapshotSpaceDeps;
+  /** By disk ID: two callers must not both get the same space. */
+  readonly #turns = new KeyedMutex();
+
+  constructor(deps: SnapshotSpaceDeps) {
+    this.#deps = deps;
+  }
+
+  /**
+   * Reserves the space. Call it on the host with the data, and before the freeze, because it may resize the volume's balloon.
+   * @throws `no_space` if the pool has too little; `unavailable` if it cannot be read
+   */
+  async reserve(ctx: Ctx, need: SpaceNeed): Promise<Room> {
+    const { balloons, store } = this.#deps;
+    const replica = replicaOf(need.volume);
+    const { pool } = replica;
+    const { id } = await store.diskOf(pool);
+    const claim = await this.#turns.run(id, ctx.signal, () => this.#claim(ctx, need));
+    const release = () => {
+      claim.release();
+      // A clone that has failed has no data to count.
+      store.claims.count(replica).catch(() => {
+        balloons.claimsFell(pool);
+      });
+    };
+    await balloons.adjust(ctx, pool);
+    return {
+      progress: (doneBytes) => {
+        claim.setCopied(doneBytes);
+      },
+      confirm: (caller) => this.#confirm(caller, need),
+      release,
+      [Symbol.dispose]: release,
+    };
+  }
+
+  /** Call it after a snapshot was deleted. The volumes of its pool then get the space that it has claimed. */
+  released(pool: string): void {
+    this.#deps.balloons.claimsFell(pool);
+  }
+
+  async #claim(ctx: Ctx, need: SpaceNeed): Promise<Claim> {
+    const { store, trash } = this.#deps;
+    const replica = replicaOf(need.volume);
+    const { pool } = replica;
+    const { newBytes, ...bytes } = await this.#demandOf(need, replica);
+    const missingOn = (disk: PoolDisk) => neededBytes(need, disk, newBytes) - disk.freeBytes;
+    const before = await store.diskOf(pool);
+    // Counting takes time, and the last counts can only be too high.
+    if (missingOn(before) > -enoughFreeBytes(before)) await store.claims.recount(pool);
+    if (need.isRoutine !== true)
+      await trash.reclaim(ctx, pool, (disk, trashBytes) =>
+        missingOn(disk) > trashBytes ? 0 : missingOn(disk),
+      );
+    const disk = await store.diskOf(pool);
+    if (missingOn(disk) > 0) throw refusal(need, bytes, missingOn(disk));
+    return store.claims.add(replica, bytes);
+  }
+
+  async #demandOf({ action, source }: SpaceNeed, replica: Replica): Promise<Demand> {
+    const { claims, snapshots } = this.#deps.store;
+    const sharesBlocks = await snapshots.sharesBlocks(replica.pool);
+    const live = action === 'clone' ? null : await claims.count(replica);
+    const bytes =
+      live !== null && action === 'snapshot'
+        ? forSnapshot(replica, live, sharesBlocks)
+        : forNewData(replica, source?.allocatedBytes ?? replica.sizeBytes, sharesBlocks);
+    const newlyShared = Math.max(0, bytes.sharedBytes - (live?.sharedBytes ?? 0));
+    return { ...bytes, newBytes: newlyShared + bytes.copyBytes };
+  }
+
+  async #confirm(ctx: Ctx, need: SpaceNeed): Promise<void> {
+    const { balloons, store } = this.#deps;
+    const replica = replicaOf(need.volume);
+    const { sharedBytes } = await store.claims.count(replica);
+    if (sharedBytes === 0) return;
+    await balloons.adjust(ctx, replica.pool);
+    const disk = await store.diskOf(replica.pool);
+    if (disk.freeBytes < leastFreeBytes(disk))
+      throw refusal(need, { sharedBytes, copyBytes: 0 }, shortfallOf(disk));
+  }
+}
+
+/** A thick replica shares its blocks only until the snapshot has become a copy. */
+function forSnapshot({ isThick }: Replica, live: BlockCounts, sharesBlocks: boolean): ClaimedBytes {
+  return {
+    sharedBytes: sharesBlocks ? live.shareableBytes : 0,
+    copyBytes: sharesBlocks && !isThick ? 0 : live.writtenBytes,
+  };
+}
+
+/** For a rollback or a clone, whose data comes from a snapshot of `sourceBytes`. */
+function forNewData(
+  { isThick, sizeBytes }: Replica,
+  sourceBytes: number,
+  sharesBlocks: boolean,
+): ClaimedBytes {
+  if (isThick) return { sharedBytes: 0, copyBytes: sizeBytes };
+  return sharesBlocks
+    ? { sharedBytes: sourceBytes, copyBytes: 0 }
+    : { sharedBytes: 0, copyBytes: sourceBytes };
+}
+
+/** What the pool needs for its own metadata when it shares blocks and unshares them again. */
+function leastFreeBytes(disk: PoolDisk): number {
+  return reserveOf(disk) / 2;
+}
+
+/** Returns how much free space the disk must have before `newBytes` are claimed. */
+function neededBytes({ isRoutine }: SpaceNeed, disk: PoolDisk, newBytes: number): number {
+  const clearOfReserve = disk.freeBytes + shortfallOf(disk);
+  if (isRoutine === true) return clearOfReserve + 2 * newBytes;
+  // So a volume that has filled its pool can still be rolled back.
+  return newBytes === 0 ? leastFreeBytes(disk) : clearOfReserve + newBytes;
+}
+
+const ACTIONS = {
+  snapshot: 'take a snapshot of volume',
+  rollback: 'roll back volume',
+  clone: 'create the clone',
+};
+
+function refusal(
+  { action, volume, isRoutine }: SpaceNeed,
+  bytes: ClaimedBytes,
+  missingBytes: number,
+): AppError {
+  const { pool } = replicaOf(volume);
+  const purpose =
+    bytes.copyBytes > 0
+      ? `a copy of ${formatSize(bytes.copyBytes)}`
+      : `the volume to overwrite ${formatSize(bytes.sharedBytes)} of shared data`;
+  // The text has no numbers for a schedule, because each change of it is written into shared state.
+  const cause =
+    isRoutine === true
+      ? `pool ${pool} has too little free space, and a schedule takes at most half of it`
+      : `pool ${pool} needs ${formatSize(missingBytes)} more free space, to have room for ${purpose}`;
+  return new AppError(
+    'no_space',
+    `cannot ${ACTIONS[action]} ${volume.name}: ${cause}. Remove snapshots or volumes, or make the pool larger`,
+  );
+}
