@@ -73,6 +73,9 @@ function combineSnapshots(of: (pool: string) => Snapshots): Snapshots {
     discard: (replica, name) => of(replica.pool).discard(replica, name),
     list: (replica) => of(replica.pool).list(replica),
     delete: (ctx, replica, name) => of(replica.pool).delete(ctx, replica, name),
+    prepareRollBack: (ctx, replica, name, progress) =>
+      of(replica.pool).prepareRollBack(ctx, replica, name, progress),
+    discardRollBack: (replica) => of(replica.pool).discardRollBack(replica),
     rollBack: (ctx, replica, rollback) => of(replica.pool).rollBack(ctx, replica, rollback),
     clone: (ctx, replica, source) => of(replica.pool).clone(ctx, replica, source),
   };

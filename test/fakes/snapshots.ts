@@ -26,7 +26,7 @@ export interface SnapshotWorld {
   readonly contents: Map<string, string>;
   /** volume id -> its snapshots, the oldest first */
   readonly snapshots: Map<string, FakeSnapshot[]>;
-  /** "VOLUME-ID@NAME" -> data that is not committed yet. Clear it to simulate a restart of the plugin. */
+  /** "VOLUME-ID@NAME" -> a capture; "VOLUME-ID" -> the data of a prepared rollback. Clear it to simulate a restart of the plugin. */
   readonly captures: Map<string, FakeData>;
   /** False: a snapshot copies the whole size of its volume, at `COPY_BYTES_PER_MS`. */
   sharesBlocks: boolean;
@@ -111,6 +111,14 @@ export function createFakeSnapshots(world: SnapshotWorld, effect: Effect, store:
       const others = () => all(volumeId).filter(({ snapshot }) => snapshot.name !== name);
       await effect(`deleteSnapshot ${volumeId}`, () => world.snapshots.set(volumeId, others()));
     },
+    async prepareRollBack(_ctx, { pool, volumeId }, name, progress) {
+      const wanted = find(volumeId, name)?.data;
+      if (wanted === undefined) throw missingSnapshot(name);
+      await copy(pool, wanted, progress);
+      await effect(`prepareRollBack ${volumeId}`, () => world.captures.set(volumeId, wanted));
+    },
+    discardRollBack: ({ volumeId }) =>
+      effect(`discardRollBack ${volumeId}`, () => world.captures.delete(volumeId)),
     async rollBack(_ctx, replica, { name, kept, progress }) {
       const { pool, volumeId } = replica;
       await store().verify(replica);
@@ -118,8 +126,9 @@ export function createFakeSnapshots(world: SnapshotWorld, effect: Effect, store:
       const wanted = find(volumeId, name)?.data;
       if (wanted === undefined) throw missingSnapshot(name);
       if (world.hasWriter(volumeId)) throw new AppError('in_use', "the volume's data is in use");
-      await copy(pool, wanted, progress);
+      if (world.captures.get(volumeId) !== wanted) await copy(pool, wanted, progress);
       await effect(`rollBack ${volumeId}`, () => {
+        world.captures.delete(volumeId);
         const live = readData(world, volumeId);
         add(volumeId, kept, live);
         writeData(world, volumeId, { ...wanted, sizeBytes: Math.max(live.sizeBytes, wanted.sizeBytes) });

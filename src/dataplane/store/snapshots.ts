@@ -6,6 +6,7 @@
  * - A snapshot is listed only when it is complete and on the disk. It never changes afterwards.
  * - Snapshots follow their replica: they stay while it is in the trash, and `Store.delete` and `Store.purge` delete them.
  * - A method that fails, or whose context is canceled, gives back the space that it has taken.
+ * - A thick replica shares no blocks with its snapshots, clones or origin, except between `capture` and the end of `commit`.
  * - A copy stops with `no_space` before it takes the reserve of the pool.
  * - A copy may take any time while it makes progress. It ends with its context, or with `unavailable` if the disk stops answering.
  */
@@ -47,6 +48,14 @@ export interface Snapshots {
   /** Deletes a snapshot. A missing one counts as deleted. The pool may get the space back later. */
   delete(ctx: Ctx, replica: ReplicaKey, name: string): Promise<void>;
   /**
+   * Builds the new data for `rollBack` beforehand, while the replica may still have a writer, so that the rollback itself is quick and
+   * needs no more space. Changes nothing that is visible. A restart of the plugin discards the result, and so does the next call.
+   * @throws `not_found` if the snapshot is missing; `no_space`
+   */
+  prepareRollBack(ctx: Ctx, replica: Replica, name: string, progress: Progress): Promise<void>;
+  /** Deletes what `prepareRollBack` has built, if it is still there. */
+  discardRollBack(replica: ReplicaKey): Promise<void>;
+  /**
    * Replaces the data with that of a snapshot, and keeps the replaced data as the newest snapshot. Both happen in one atomic step. The
    * data keeps its present size. If the operation of `kept` has done that before, it changes no data.
    * @returns the generation that the data has now
@@ -63,7 +72,7 @@ export interface Snapshots {
 }
 
 /** Why a snapshot was taken. */
-export const SNAPSHOT_KINDS = ['manual', 'schedule', 'rollback', 'project'] as const;
+export const SNAPSHOT_KINDS = ['manual', 'schedule', 'rollback', 'project', 'clone'] as const;
 
 /** One of `SNAPSHOT_KINDS`. */
 export type SnapshotKind = (typeof SNAPSHOT_KINDS)[number];

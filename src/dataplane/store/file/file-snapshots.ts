@@ -13,6 +13,8 @@ export function createFileSnapshots(): Snapshots {
     discard: () => Promise.resolve(),
     list: () => Promise.resolve([]),
     delete: () => Promise.resolve(),
+    prepareRollBack: refuse,
+    discardRollBack: () => Promise.resolve(),
     rollBack: refuse,
     clone: refuse,
   };
