@@ -11,6 +11,7 @@ const layers = [
   ['background'],
   ['startup'],
   ['volume-driver', 'admin', 'registrator', 'cluster-api'],
+  ['snapshots'],
   ['operations'],
   ['volumes'],
   ['cluster', 'scheduler', 'inventory'],

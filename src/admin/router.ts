@@ -14,6 +14,7 @@ import { addOperationRoutes, type OperationRouteDeps } from './routes/operations
 import { addPlacementRoutes } from './routes/placement.js';
 import { addReportRoutes, type ReportRouteDeps } from './routes/reports.js';
 import { addResizeRoutes, type ResizeRequests } from './routes/resize.js';
+import { addSnapshotRoutes, type SnapshotRouteDeps } from './routes/snapshots.js';
 import { addTrashRoutes, type TrashRequests } from './routes/trash.js';
 import { addVolumeRoutes, type VolumeRouteDeps } from './routes/volumes.js';
 
@@ -30,6 +31,8 @@ export interface AdminDeps extends ReportRouteDeps, VolumeRouteDeps {
   readonly trashRequests?: TrashRequests;
   /** Missing if the plugin only lists volumes (see `nodeRequests`). */
   readonly resizes?: ResizeRequests;
+  /** Missing if the plugin only lists volumes (see `nodeRequests`). */
+  readonly snapshotRoutes?: SnapshotRouteDeps;
   readonly log: Log;
 }
 
@@ -83,6 +86,7 @@ export function createRouter(deps: AdminDeps): Express {
       throw refusal;
     });
   if (deps.resizes) addResizeRoutes(app, deps.resizes);
+  if (deps.snapshotRoutes) addSnapshotRoutes(app, deps.snapshotRoutes);
   if (deps.placement) addPlacementRoutes(app, deps.placement);
   if (deps.trashRequests) addTrashRoutes(app, deps.trashRequests);
   if (deps.nodeRequests) addNodeRoutes(app, deps.nodeRequests);

@@ -29,13 +29,16 @@ export async function followOperation(
   id: string,
   timeoutMs: number,
 ): Promise<OperationMessage> {
+  const printProgress = progressPrinter(context);
   const operation = await waitFor(context, {
     timeoutMs,
     async poll(limitMs) {
       const { operations } = await context.admin.get<OperationsMessage>(PATH, {}, limitMs);
-      return operations.find((one) => one.id === id);
+      const seen = operations.find((one) => one.id === id);
+      if (seen) printProgress(seen);
+      return seen;
     },
-    missing: (seen) => (seen?.state === 'running' ? activityOf(seen) : null),
+    missing: (seen) => (seen?.state === 'running' ? stepOf(seen) : null),
     reason: (seen) => (seen === undefined || seen.error === '' ? null : seen.error),
   });
   if (operation === undefined) {
@@ -54,8 +57,26 @@ function detailsOf(operation: OperationMessage): string {
     .join('; ');
 }
 
-function activityOf({ step, ending, progress }: OperationMessage): string {
+/** Returns a function that prints how many bytes a step has done, whenever that has advanced by a tenth. */
+function progressPrinter(context: CommandContext): (operation: OperationMessage) => void {
+  let printed = '';
+  return (operation) => {
+    const { state, step, progress } = operation;
+    if (state !== 'running' || progress === null) return;
+    const tenth = `${step} ${String(Math.floor((10 * progress.doneBytes) / progress.totalBytes))}`;
+    if (tenth !== printed) context.printError(`${activityOf(operation)}\n`);
+    printed = tenth;
+  };
+}
+
+function stepOf({ step, ending, error }: OperationMessage): string {
   if (ending !== null) return 'cleaning up';
-  if (step === '') return 'waiting for its host';
-  return progress ? `${step}: ${size(progress.doneBytes)} of ${size(progress.totalBytes)}` : step;
+  if (step !== '') return step;
+  return error === '' ? 'waiting for its host' : 'waiting for its turn';
+}
+
+function activityOf(operation: OperationMessage): string {
+  const { ending, progress } = operation;
+  if (ending !== null || progress === null) return stepOf(operation);
+  return `${operation.step}: ${size(progress.doneBytes)} of ${size(progress.totalBytes)}`;
 }

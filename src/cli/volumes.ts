@@ -115,6 +115,12 @@ function shorten(text: string): string {
   return text.length > MAX_ERROR_LENGTH ? `${text.slice(0, MAX_ERROR_LENGTH).trimEnd()}...` : text;
 }
 
+function describeSnapshots({ snapshots, lastSnapshot = '', lastSnapshotAt = '' }: Volume['status']): string {
+  return snapshots === undefined
+    ? ''
+    : `${String(snapshots)}; the last one is ${lastSnapshot} (${lastSnapshotAt})`;
+}
+
 function details({ name, usedBytes, hostMountpoint, createdAt, status }: Volume): string {
   const { attachedHost = status.attachedTo, mountsHere } = status;
   return facts([
@@ -127,6 +133,7 @@ function details({ name, usedBytes, hostMountpoint, createdAt, status }: Volume)
     ['used', shownSize(status.usedBytes)],
     ['free', shownSize(status.freeBytes)],
     ['on disk', shownSize(usedBytes)],
+    ['snapshots', describeSnapshots(status)],
     ['file system', status.fs],
     ['created', createdAt],
     ['data on', status.host ?? status.node],

@@ -13,6 +13,8 @@ export interface OperationKind<Parameters = unknown> {
   readonly name: string;
   /** Checks the parameters, which are stored as JSON. They must not contain secrets. */
   readonly parameters: z.ZodType<Parameters>;
+  /** It waits while another operation has one of its volumes. Otherwise it is refused then. */
+  readonly waitsItsTurn?: boolean;
   readonly steps: readonly OperationStep<Parameters>[];
   /** Removes what the steps have left, after a failure or a cancellation. It can be repeated, and is retried like a step. */
   undo?(ctx: Ctx, operation: RunningOperation<Parameters>): Promise<void>;

@@ -6,7 +6,7 @@ import { failPoint } from '../lib/fail-points.js';
 import { quote } from '../lib/text.js';
 import { keys } from '../state/keys.js';
 import { type OperationRecord, records } from '../state/records.js';
-import type { State, Entry } from '../state/state.js';
+import { type Entry, pauseUntilChange, type State } from '../state/state.js';
 import { unchanged, maxOperations } from '../state/transaction.js';
 import type { VolumeRecords, VolumeKey } from '../volumes/records/volume-records.js';
 import type { OperationKind, OperationRequest } from './operation.js';
@@ -19,6 +19,8 @@ export interface OperationsDeps {
 
 /** This many ended operations stay in shared state. */
 const KEPT = 50;
+/** A watch reports each change. This only limits the wait if the watch is broken. */
+const RECHECK_MS = 5000;
 
 /** Reads and changes the records of operations in shared state. */
 export class Operations {
@@ -30,7 +32,8 @@ export class Operations {
 
   /**
    * Records a new operation, and returns before it has run.
-   * @throws `not_found` if a volume does not exist; `conflict` if one is not ready, or if another operation has it
+   * @throws `not_found` if a volume does not exist; `conflict` if one is not ready, or if another operation has it and this kind
+   * does not wait its turn
    */
   async begin<Parameters>(
     ctx: Ctx,
@@ -42,7 +45,7 @@ export class Operations {
       id: randomBytes(4).toString('hex'),
       kind: kind.name,
       subject: request.subject,
-      volumes: await Promise.all(request.volumes.map((name) => this.#freeVolume(ctx, name))),
+      volumes: await Promise.all(request.volumes.map((name) => this.#freeVolume(ctx, name, kind))),
       node: request.node,
       parameters: request.parameters,
       state: 'running',
@@ -75,6 +78,26 @@ export class Operations {
   async get(ctx: Ctx, id: string): Promise<OperationRecord> {
     const { key, value } = await this.#entry(ctx, id);
     return records.operation.decode(key, value);
+  }
+
+  /**
+   * Returns the operation when it has ended, in any way and on any host.
+   * @throws `not_found`; the reason of the signal
+   */
+  async awaitEnd(ctx: Ctx, id: string): Promise<OperationRecord> {
+    const ended = new AbortController();
+    const signal = AbortSignal.any([ctx.signal, ended.signal]);
+    const change = pauseUntilChange({ ...ctx, signal }, this.#deps.state, [keys.operation(id)]);
+    try {
+      for (;;) {
+        const operation = await this.get(ctx, id);
+        if (operation.state !== 'running') return operation;
+        await change.sleep(RECHECK_MS, signal);
+        signal.throwIfAborted();
+      }
+    } finally {
+      ended.abort();
+    }
   }
 
   /**
@@ -134,10 +157,14 @@ export class Operations {
   }
 
   /** The runner checks this again in a transaction. Here it only spares users an operation that fails at once. */
-  async #freeVolume(ctx: Ctx, name: string): Promise<VolumeKey> {
+  async #freeVolume(
+    ctx: Ctx,
+    name: string,
+    { waitsItsTurn }: Pick<OperationKind, 'waitsItsTurn'>,
+  ): Promise<VolumeKey> {
     const volume = await this.#deps.records.fetch(ctx, name);
     if (!volume) throw new AppError('not_found', `volume ${name} does not exist`);
-    this.#deps.records.rejectIfBusy(volume);
+    this.#deps.records.rejectIfBusy(waitsItsTurn ? { ...volume, reservation: undefined } : volume);
     return { name, id: volume.id };
   }
 

@@ -19,6 +19,7 @@ import { keys } from '../state/keys.js';
 import { records, type OperationRecord, type Reservation } from '../state/records.js';
 import { type State, putEntries } from '../state/state.js';
 import type { VolumeRecords } from '../volumes/records/volume-records.js';
+import { ReservedError } from '../volumes/volume-errors.js';
 import type { OperationKind, RunningOperation, OperationStep } from './operation.js';
 import type { Operations } from './operations.js';
 
@@ -35,6 +36,8 @@ export interface RunnerDeps {
 }
 
 const PROGRESS_MS = 1000;
+/** The pauses of an operation that waits its turn. */
+const TURN = { minMs: 25, maxMs: 1000 };
 const RETRY = { minMs: 500, maxMs: 30_000 };
 
 /** Runs what the records ask of this host, until `ctx.signal` aborts. An operation that is interrupted then stays `running`. */
@@ -134,7 +137,7 @@ class Run {
     const ctx = { ...life, signal: AbortSignal.any([life.signal, this.#interruption.signal]) };
     try {
       const { kind, running } = this.#prepare(operation);
-      if (operation.step === '') await this.#reserve(ctx, 'none');
+      if (operation.step === '') await this.#reserveInTurn(ctx, kind);
       for (const step of remainingSteps(kind, operation)) {
         const entered = await this.#change(life, (now) => enter(now, step, running));
         if (!isAdvancing(entered) || entered.node !== this.#deps.node) return entered;
@@ -206,9 +209,28 @@ class Run {
     for (const { name } of this.#begun.volumes) await this.#deps.converge(ctx, name);
   }
 
+  /** While it waits, the record says for what. */
+  async #reserveInTurn(ctx: Ctx, { waitsItsTurn }: OperationKind): Promise<void> {
+    let recorded = '';
+    for (let pauseMs = TURN.minMs; ; pauseMs = Math.min(2 * pauseMs, TURN.maxMs)) {
+      try {
+        await this.#reserve(ctx, 'none');
+        return;
+      } catch (reason) {
+        if (!waitsItsTurn || !(reason instanceof ReservedError)) throw reason;
+        const error = reason.message;
+        if (error !== recorded) await this.#change(ctx, (now) => ({ ...now, error }));
+        recorded = error;
+      }
+      await sleep(pauseMs, ctx.signal);
+      ctx.signal.throwIfAborted();
+    }
+  }
+
+  /** All operations reserve in the same order, so two never wait for each other. */
   async #reserve(ctx: Ctx, hold: Reservation['hold']): Promise<void> {
     const { id, kind, node, volumes } = this.#begun;
-    for (const volume of volumes)
+    for (const volume of volumes.toSorted((one, other) => (one.name < other.name ? -1 : 1)))
       await this.#deps.records.reserve(ctx, volume, { operation: id, kind, node, hold });
   }
 

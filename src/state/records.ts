@@ -161,6 +161,17 @@ const deletion = z.object({
 /** The part of a volume's record that is about its time in the trash. */
 export type Deletion = z.infer<typeof deletion>;
 
+/** What the controller of a volume has last seen of its snapshots. Only for showing: its store is the truth. */
+const snapshotSummary = z.object({
+  count: z.int().positive(),
+  /** Name of the one that was taken last, and its time (RFC 3339). */
+  newest: z.string(),
+  newestAt: z.string(),
+});
+
+/** The part of a volume's record that is about its snapshots. */
+export type SnapshotSummary = z.infer<typeof snapshotSummary>;
+
 const { sizeBytes: wantedBytes, pool: _pool, ...fixedOptions } = recordedOptions;
 
 /** The codec of each kind of record. keys.ts says where each is stored. */
@@ -274,6 +285,8 @@ export const records = {
     /** creating: the target does not run yet. removing: cannot be canceled. */
     status: z.enum(['creating', 'ready', 'removing']),
     reservation: reservation.optional(),
+    /** Missing if the volume has no snapshot. */
+    snapshots: snapshotSummary.optional(),
     /** Set with the status `removing`: its host keeps the data for TRASH_KEEP. */
     goesToTrash: z.boolean().optional(),
     /** Only in the trash. */

@@ -35,6 +35,9 @@ export function stillReleasingError(name: string, host: string): AppError {
   return new UsedElsewhereError(text);
 }
 
+/** An operation has reserved the volume. */
+export class ReservedError extends AppError {}
+
 /**
  * Says that an operation has reserved the volume.
  * @param host name of the host that runs the operation
@@ -49,7 +52,7 @@ export function reservedError(
   const text =
     `volume ${name} is busy with a ${kind} on host ${host}: wait until that has ended ("docker openebs operation ls"), ` +
     `or run "docker openebs operation cancel ${operation}"`;
-  return new AppError(code, text);
+  return new ReservedError(code, text);
 }
 
 /** Says that the volume is being removed. */

@@ -7,6 +7,7 @@ import { nodeCommands } from './nodes.js';
 import { operationCommands } from './operations.js';
 import { scheduleCommands } from './schedule.js';
 import { setupCommands } from './setup.js';
+import { snapshotCommands } from './snapshots.js';
 import { volumeCommands } from './volumes.js';
 
 /** The commands under one heading of the help. */
@@ -18,6 +19,7 @@ export interface Section {
 /** The sections of the help, in the order in which users need them. */
 export const sections: readonly Section[] = [
   { title: 'Volumes', commands: [...volumeCommands, ...operationCommands, ...scheduleCommands] },
+  { title: 'Undo', commands: snapshotCommands },
   { title: 'Health', commands: healthCommands },
   { title: 'Hosts', commands: [...nodeCommands, ...membershipCommands] },
   { title: 'Cluster maintenance', commands: maintenanceCommands },

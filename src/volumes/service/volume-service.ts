@@ -86,6 +86,12 @@ export interface VolumeStatus extends Partial<Omit<VolumeOptions, 'access'>> {
   readonly files?: number;
   /** Number of files that can still be created. */
   readonly freeFiles?: number;
+  /** Number of its snapshots. This and the next two are missing if it has none. */
+  readonly snapshots?: number;
+  /** Name of the snapshot that was taken last. */
+  readonly lastSnapshot?: string;
+  /** RFC 3339. */
+  readonly lastSnapshotAt?: string;
   /** The volume's problems on all hosts, then those that concern only this host; empty: none. */
   readonly error?: string;
   /** How to restore a deleted volume that had the same name; missing: there is none. */

@@ -60,6 +60,7 @@ export function viewVolume(
       access: deps.converger.using.accessOf(id),
       mountsHere,
       ...spaceOf(volume, space),
+      ...snapshotsOf(volume),
       error: errors.filter((error) => error !== null).join('. Also, '),
       ...restorableOf(name, deleted),
       repaired: deps.repairs.of(name),
@@ -75,6 +76,13 @@ function restorableOf(name: string, deleted: readonly DeletedVolume[]): Pick<Vol
 function growthOf(volume: VolumeRecord): Pick<VolumeStatus, 'resize'> {
   const resize = describeGrowth(volume);
   return resize === null ? {} : { resize };
+}
+
+function snapshotsOf({
+  snapshots,
+}: VolumeRecord): Pick<VolumeStatus, 'snapshots' | 'lastSnapshot' | 'lastSnapshotAt'> {
+  if (snapshots === undefined) return {};
+  return { snapshots: snapshots.count, lastSnapshot: snapshots.newest, lastSnapshotAt: snapshots.newestAt };
 }
 
 function placeOf(

@@ -30,6 +30,7 @@ describe('completion', () => {
         'volume',
         'operation',
         'schedule',
+        'snapshot',
         'cluster',
         'doctor',
         'logs',

@@ -1,0 +1,55 @@
+/** The routes that take, list and remove snapshots. */
+import type { Express, Request } from 'express';
+import { z } from 'zod';
+import { type Ctx, withDeadline } from '../../context.js';
+import { AppError } from '../../errors.js';
+import { parseSnapshotReference } from '../../lib/snapshot-names.js';
+import type { Operations } from '../../operations/operations.js';
+import type { SnapshotService } from '../../snapshots/snapshot-service.js';
+import { get, parametersOf, post } from '../endpoints.js';
+import type { BegunMessage, SnapshotCostMessage, SnapshotsMessage } from '../messages.js';
+
+/** What the routes for snapshots need. */
+export interface SnapshotRouteDeps {
+  readonly ctx: Ctx;
+  readonly snapshots: SnapshotService;
+  readonly operations: Pick<Operations, 'awaitEnd'>;
+}
+
+/** Most snapshots end within this time. The answer waits for that, so that the command need not poll. */
+const QUICK_MS = 1000;
+
+const takeRequest = z.strictObject({
+  volume: z.string(),
+  name: z.string().optional(),
+  maxHoldMs: z.number().nonnegative().optional(),
+});
+
+/** Adds `/v1/snapshots` and the routes below it. */
+export function addSnapshotRoutes(app: Express, { ctx, snapshots, operations }: SnapshotRouteDeps): void {
+  get(app, '/v1/snapshots', async (request): Promise<SnapshotsMessage> => {
+    const volume = volumeOf(request);
+    const found = await snapshots.list(ctx, volume);
+    return { snapshots: found.map((snapshot) => ({ volume, ...snapshot })) };
+  });
+  get(app, '/v1/snapshots/cost', (request): Promise<SnapshotCostMessage> => {
+    return snapshots.estimate(ctx, [volumeOf(request)]);
+  });
+  post(app, '/v1/snapshots', takeRequest, async ({ volume, name, maxHoldMs }): Promise<BegunMessage> => {
+    const request = { volumes: [volume], subject: volume, kind: 'manual', name, maxHoldMs } as const;
+    const { id } = await snapshots.begin(ctx, request);
+    await operations.awaitEnd(withDeadline(ctx, QUICK_MS), id).catch(() => undefined);
+    return { id };
+  });
+  post(app, '/v1/snapshots/remove', z.strictObject({ snapshot: z.string() }), async ({ snapshot }) => {
+    const { volume, name } = parseSnapshotReference(snapshot);
+    await snapshots.remove(ctx, volume, name);
+    return {};
+  });
+}
+
+function volumeOf({ query }: Request): string {
+  const { volume } = parametersOf(query, ['volume']);
+  if (volume === undefined) throw new AppError('invalid_argument', 'the parameter volume is missing');
+  return volume;
+}
