@@ -164,7 +164,8 @@ made_in_debian() {
 compiled() {
     made_in_debian plugin/build/base/compile.sh plugin/roles/preload.h plugin/roles/trim.c plugin/roles/space.c plugin/roles/reconnect.c \
         plugin/roles/login.c plugin/roles/login.h plugin/roles/writer.c plugin/roles/mounter.c plugin/roles/watcher.c \
-        plugin/roles/host-mount.c plugin/roles/grow.c plugin/roles/grow.h plugin/roles/sharing.c plugin/roles/sharing.h plugin/roles/waiting-room.c plugin/roles/waiting-room.h plugin/roles/portal.c plugin/roles/gate.c
+        plugin/roles/host-mount.c plugin/roles/grow.c plugin/roles/grow.h plugin/roles/sharing.c plugin/roles/sharing.h \
+        plugin/roles/copy.c plugin/roles/copy.h plugin/roles/waiting-room.c plugin/roles/waiting-room.h plugin/roles/portal.c plugin/roles/gate.c
 }
 
 # tar_of TREE: writes a tar of the tree to the output. It is reproducible: without times and user names, in a fixed order.

@@ -237,7 +237,11 @@ rm -rf "$run_dir"
 if [ -n "$purge" ] && [ -e "$state_dir" ]; then
     say "removing $state_dir"
     # The volumes that this script has removed are in the trash, also on the disks that remove_state leaves alone.
-    rm -rf "$state_dir"/pools/*/deleted-v?????????-[0-9]* || true
+    for deleted in "$state_dir"/pools/*/deleted-v?????????-[0-9]*; do
+        pool=${deleted%/*} id=${deleted##*/deleted-}
+        [ -e "$pool/${id%-*}" ] || rm -rf "$pool/snapshots-${id%-*}" || true
+    done
+    rm -rf "$state_dir"/pools/*/deleted-v?????????-[0-9]* "$state_dir"/pools/*/unfinished-v?????????-* || true
     remove_state 2>/dev/null || say "not removed, usually because a disk or folder is mounted there: $(find "$state_dir" -maxdepth 3 2>/dev/null | tr '\n' ' ')"
 fi
 [ -n "$keep_command" ] || rm -rf "$command" "$kept_dir"

@@ -6,6 +6,8 @@ package Keeper;
 #   hold VOLUME   as in Role.pm, for a copy of the plugin's mount of this volume
 #   write DISK    writes to the directory that it receives, and then closes the connection
 #   sync DISK     like write, but waits until the disk has the change
+#   duplicate ... copies the file that it receives, for a snapshot, a rollback or a clone (copy.h)
+#   erase         deletes the files in the directory that it receives
 use strict;
 use warnings;
 use parent -norequire, 'Role';
@@ -23,9 +25,11 @@ sub hold {
     return $self->run_mounter($client, 'hold ' . ($volume // ''), 'hold');
 }
 
-sub try_disk {
-    my ($self, $client, $how, $disk) = @_;
-    return $self->run_mounter($client, "$how " . ($disk // ''), $how);
+# A disk has one probe at a time. Copies and deletions run side by side, so each has a name of its own.
+sub use_disk {
+    my ($self, $client, $how, @arguments) = @_;
+    return $self->run_mounter($client, "$how @arguments", $how) if $how eq 'write' || $how eq 'sync';
+    return $self->run_mounter($client, 'job ' . ++$self->{jobs}, $how, @arguments);
 }
 
 sub is_holding { my ($self) = @_; return $self->running_children > 0 }

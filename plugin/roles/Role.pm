@@ -15,6 +15,7 @@ package Role;
 #   hold     keep the file system of the volume mounted until the connection ends; answers like openebs-mounter (mounter.c)
 #   write    keeper: write to a pool, in a process of its own (Keeper.pm)
 #   sync     like write, but wait until the disk has the change
+#   duplicate, erase  keeper: copy or delete files of a pool, in a process of its own (Keeper.pm)
 #   end      stop as on SIGTERM, but within a second, even if the role is in use: for a container that the engine cannot stop
 #
 # INVARIANT: a role reports `"state":"ready"` only while its service is usable, with the spec of the reported generation.
@@ -272,8 +273,8 @@ sub answer {
         $self->hold($client, split / /, $command);
         return;
     }
-    if ($command =~ /\A(?:write|sync)\b/) {
-        $self->try_disk($client, split / /, $command);
+    if ($command =~ /\A(?:write|sync|duplicate|erase)\b/) {
+        $self->use_disk($client, split / /, $command);
         return;
     }
     if ($command =~ /\Agrow (\d+)\z/ && $self->can('grow')) {
@@ -353,7 +354,7 @@ sub run_mounter {
 sub is_holding { my ($self) = @_; return $self->is_running('hold') }
 
 # Only the keeper writes to pools for the plugin.
-sub try_disk { return }
+sub use_disk { return }
 
 # Forks, and returns true in the child.
 sub is_new_child {

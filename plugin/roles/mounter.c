@@ -2,6 +2,7 @@
  * Attaches, mounts and unmounts volumes for the plugin. Usage: openebs-mounter SOCKET
  *                                                              openebs-mounter hold [DEVICE TYPE OPTIONS [BYTES]]
  *                                                              openebs-mounter write|sync
+ *                                                              openebs-mounter duplicate MODE LEAST RESERVE | erase (see copy.h)
  *                                                              openebs-mounter grow DIRECTORY ST_DEV BYTES (see grow.h)
  *                                                              openebs-mounter copy|cover ... (see host-mount.c)
  *
@@ -24,6 +25,12 @@
  *   flush DIRECTORY SOCKET KEEPER         lets one of these containers write to the file system and sync it. Answers like `try`
  *   try DIRECTORY write|sync KEEPER       lets the keeper write to the directory, and answers afterwards: with "done", or at once with
  *                                         "busy" if its last write still waits, or with "absent"
+ *   delegate KEEPER JOB DIRECTORY [FILE]  passes this connection, the open directory and the open file to the keeper, for `duplicate` or
+ *                                         `erase`. That answers as in copy.h. Without a keeper, the connection just ends
+ *   measure FILE                          answers with the bytes of data and the number of extents of a file
+ *   can-share DIRECTORY                   answers with "yes" if files can share blocks there
+ *   lock FILE                             takes the lock of a writer until the connection ends, and answers with the device and inode
+ *                                         numbers of the file
  *   watch                                 see watcher.c
  *   mounts TABLE                          see watcher.c
  *   file DEVICE                           answers with the device and inode numbers of the file that a loop device uses, and with
@@ -71,6 +78,7 @@
 #include <sys/vfs.h>
 #include <sys/wait.h>
 #include <unistd.h>
+#include "copy.h"
 #include "grow.h"
 #include "sharing.h"
 
@@ -434,6 +442,93 @@ static int try_directory(int connection, const char *name, const char *how, cons
     return answer(connection, 0, "done");
 }
 
+/* A target can put a link or a pipe in the place of a backing file. */
+static int open_regular(const char *name, struct stat *found)
+{
+    const int file = open(name, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
+    if (file < 0 || fstat(file, found) < 0)
+        return -1;
+    if (S_ISREG(found->st_mode))
+        return file;
+    errno = ELOOP;
+    return -1;
+}
+
+/* This process ends at once, so that no process of the plugin has a file of the pool open while the keeper works. */
+static int delegate(int connection, const char *keeper, const char *job, const char *directory_name, const char *file_name)
+{
+    char request[128], reply;
+    struct stat found;
+    const int directory = open(directory_name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+    const int file = directory >= 0 && file_name ? open_regular(file_name, &found) : directory;
+    if (file < 0) {
+        dprintf(connection, "failed %d %s\n", errno, strerror(errno));
+        return FAILED;
+    }
+    snprintf(request, sizeof request, "%s\n", job);
+    const int worker = ask_container(keeper, request, HAND_OVER_SECONDS, &reply);
+    return worker >= 0 && send_file(worker, connection) && send_file(worker, directory) && send_file(worker, file) ? 0 : FAILED;
+}
+
+/* Does in the keeper what `delegate` has asked for. The connection of the plugin ends with this process. */
+static int do_job(char **arguments)
+{
+    answer(STDOUT_FILENO, 0, "");
+    const int reports = receive_file(STDIN_FILENO);
+    const int directory = receive_file(STDIN_FILENO);
+    const int source = receive_file(STDIN_FILENO);
+    if (source < 0)
+        return FAILED;
+    if (strcmp(arguments[0], "erase") == 0) {
+        erase_directory(directory, 1);
+        return 0;
+    }
+    const struct duplication request = {.mode = arguments[1],
+                                        .least_bytes = atoll(arguments[2]),
+                                        .reserve_bytes = atoll(arguments[3]),
+                                        .source = source,
+                                        .directory = directory,
+                                        .reports = reports};
+    return duplicate_file(&request) < 0 ? FAILED : 0;
+}
+
+static int answer_measure(int connection, const char *name)
+{
+    char text[64];
+    struct stat found;
+    struct file_measure measure;
+    const int file = open_regular(name, &found);
+    if (file < 0 || measure_file(file, &measure) < 0)
+        return fail(connection, "measure", "the backing file");
+    snprintf(text, sizeof text, "%lld %llu", (long long)measure.data_bytes, measure.extents);
+    return answer(connection, 0, text);
+}
+
+static int answer_can_share(int connection, const char *name)
+{
+    const int directory = open(name, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (directory < 0)
+        return fail(connection, "open", name);
+    return answer(connection, 0, can_share_blocks(directory) ? "yes" : "no");
+}
+
+static int lock_file(int connection, const char *name)
+{
+    char text[64];
+    struct stat found;
+    const int is_written = has_writer(name);
+    const int file = open_regular(name, &found);
+    if (file < 0)
+        return answer(connection, CANNOT_OPEN, strerror(errno));
+    if (is_written || flock(file, LOCK_EX | LOCK_NB) < 0)
+        return answer(connection, LOCKED, "a container, a VSM or another program still uses the volume's backing file: stop it");
+    snprintf(text, sizeof text, "%llu:%llu", (unsigned long long)found.st_dev, (unsigned long long)found.st_ino);
+    answer(connection, 0, text);
+    wait_until_closed(connection);
+    /* The plugin waits for the end of the connection, and a new writer may follow at once. */
+    return close(file);
+}
+
 static int answer_file(int connection, const char *device)
 {
     struct loop_info64 info;
@@ -633,6 +728,14 @@ static int serve(int connection)
         return guard(connection, fields[1]);
     if (count == 4 && strcmp(fields[0], "try") == 0)
         return try_directory(connection, fields[1], fields[2], fields[3]);
+    if ((count == 4 || count == 5) && strcmp(fields[0], "delegate") == 0)
+        return delegate(connection, fields[1], fields[2], fields[3], count == 5 ? fields[4] : NULL);
+    if (count == 2 && strcmp(fields[0], "measure") == 0)
+        return answer_measure(connection, fields[1]);
+    if (count == 2 && strcmp(fields[0], "can-share") == 0)
+        return answer_can_share(connection, fields[1]);
+    if (count == 2 && strcmp(fields[0], "lock") == 0)
+        return lock_file(connection, fields[1]);
     if (count == 1 && strcmp(fields[0], "watch") == 0)
         return watch(connection);
     if (count == 2 && strcmp(fields[0], "mounts") == 0)
@@ -680,6 +783,8 @@ int main(int count, char **arguments)
     /* The list of arguments ends with NULL. */
     if ((count == 5 || count == 6) && strcmp(arguments[1], "hold") == 0)
         return hold(arguments[2], arguments[3], arguments[4], arguments[5]);
+    if ((count == 5 && strcmp(arguments[1], "duplicate") == 0) || (count == 2 && strcmp(arguments[1], "erase") == 0))
+        return do_job(arguments + 1);
     if (count == 5 && strcmp(arguments[1], "grow") == 0)
         return grow(arguments[2], arguments[3], arguments[4]);
     if (count >= 5 && strcmp(arguments[1], "copy") == 0)

@@ -23,8 +23,13 @@ export async function writeFileAtomic(
     await rm(temporary, { force: true });
     throw reason;
   }
-  await using directory = await open(path.dirname(file), 'r');
-  await directory.sync();
+  await syncPath(path.dirname(file));
+}
+
+/** Waits until the disk has the content of a file, or the names in a directory. */
+export async function syncPath(file: string): Promise<void> {
+  await using handle = await open(file, 'r');
+  await handle.sync();
 }
 
 async function writeAndSync(file: string, content: string | Buffer | Iterable<Buffer>) {

@@ -219,6 +219,7 @@ function buildPools(ctx: Ctx, parts: VolumesParts, mounter: Mounter): LocalPools
   const pools: Pools = {
     ...paths,
     letKeeperWrite: mounter.letKeeperWrite,
+    letKeeperWork: mounter.letKeeperWork,
     rejectCovered: (pool) => hiddenFiles.rejectCovered(pool),
   };
   const findHiddenPool = (id: string, file: string) => hiddenFiles.findPool(id, file);

@@ -7,6 +7,9 @@ export const storeMounter: FileStoreOptions['mounter'] = {
   fileOf: () => Promise.resolve({ identity: '' }),
   countBlocks: () => Promise.resolve({ written: 0, unwritten: 0, shared: 0 }),
   unshareSingleBlocks: () => Promise.resolve(),
+  canShareBlocks: () => Promise.resolve(false),
+  measureFile: () => Promise.reject(new Error('snapshots need the real program: see support/keeper.ts')),
+  lockFile: () => Promise.reject(new Error('rollbacks need the real program: see support/keeper.ts')),
   async growFile(ctx, file, sizeBytes) {
     await mustRun(ctx, 'truncate', ['--no-create', '--size', `>${String(sizeBytes)}`, file]);
   },

@@ -79,8 +79,35 @@ interface DeviceRequests {
   readonly readHead: (ctx: Ctx, device: string) => Promise<Buffer>;
 }
 
+/** What a file consists of (plugin/roles/copy.h). */
+interface FileMeasure {
+  readonly dataBytes: number;
+  readonly extents: number;
+}
+
+/** The lock of a writer on a backing file. Disposing of it unlocks the file. */
+export interface FileLock extends AsyncDisposable {
+  /** Identifies the file, as in store/file/identity.ts. */
+  readonly identity: string;
+}
+
+/** The requests for snapshots. */
+interface CopyRequests {
+  /** True if files in the file system of this directory can share blocks. */
+  readonly canShareBlocks: (directory: string) => Promise<boolean>;
+  /** Measures what a copy of the file would have to do. */
+  readonly measureFile: (ctx: Ctx, file: string) => Promise<FileMeasure>;
+  /**
+   * Keeps writers away from a backing file.
+   * @throws `in_use` if it has one
+   */
+  readonly lockFile: (ctx: Ctx, file: string) => Promise<FileLock>;
+  /** Gives the keeper a job of plugin/roles/copy.h. Returns the connection for its reports, which ends with the job. */
+  readonly letKeeperWork: (job: string, directory: string, file?: string) => Promise<net.Socket>;
+}
+
 /** The requests to the program. All throw `canceled`, `deadline_exceeded`, or `internal` with the kernel's error message. */
-export interface Mounter extends DeviceRequests {
+export interface Mounter extends DeviceRequests, CopyRequests {
   /** Lets the keeper write to the directory, however long that takes. Returns `busy` if its last write to this disk still waits. */
   readonly letKeeperWrite: (directory: string, how: 'write' | 'sync') => Promise<string>;
   /** Opens a connection for the protocol in plugin/roles/watcher.c. */
@@ -128,6 +155,7 @@ export function createMounter(life: Ctx, paths: Pick<HostPaths, 'view' | 'contai
   };
   return {
     ...deviceRequests(life, ask),
+    ...copyRequests(life, connect, socketOf(KEEPER_NAME)),
     letKeeperWrite: async (directory: string, how: 'write' | 'sync') =>
       parseAnswer(await readLine(await connect(['try', directory, how, socketOf(KEEPER_NAME)]))),
     connectWatcher: async () => (await connect(['watch'])).unref(),
@@ -222,6 +250,35 @@ function deviceRequests(life: Ctx, ask: Ask): DeviceRequests {
     shutDown: (ctx: Ctx, directory: string): Promise<void> => ask(ctx, ['shutdown', directory], done),
     fileOf: (device: string) => ask(life, ['file', device], toLoopFile),
     readHead: (ctx: Ctx, device: string) => ask(ctx, ['read', device], (text) => Buffer.from(text, 'hex')),
+  };
+}
+
+function copyRequests(life: Ctx, connect: Connect, keeper: string): CopyRequests {
+  const ask = askWith(connect);
+  return {
+    canShareBlocks: (directory) => ask(life, ['can-share', directory], (answer) => answer === 'yes'),
+    measureFile: (ctx, file) =>
+      ask(ctx, ['measure', file], (answer) => {
+        const [dataBytes = 0, extents = 0] = answer.split(' ').map(Number);
+        return { dataBytes, extents };
+      }),
+    async lockFile(ctx, file) {
+      const socket = await connect(['lock', file]);
+      const closed = new Promise((resolve) => socket.once('close', resolve));
+      const unlock = async () => {
+        socket.end();
+        await Promise.race([closed, sleep(END_MS)]);
+      };
+      try {
+        const identity = parseAnswer(await inTime(ctx, 'lock', readLine(socket)));
+        return { identity, [Symbol.asyncDispose]: unlock };
+      } catch (reason) {
+        socket.destroy();
+        throw reason;
+      }
+    },
+    letKeeperWork: (job, directory, file) =>
+      connect(['delegate', keeper, job, directory, ...(file === undefined ? [] : [file])]),
   };
 }
 

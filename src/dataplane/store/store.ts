@@ -59,7 +59,7 @@ export interface Store {
   allocatedBytes(replica: ReplicaKey): Promise<number | null>;
   /** Returns the first 4,096 bytes of the data, in which ext4 and xfs describe their layout. Call `verify` first. */
   readHead(replica: ReplicaKey): Promise<Buffer>;
-  /** Deletes the data for good, also from the trash. Missing data counts as deleted, so call `requirePool` first. */
+  /** Deletes the data and its snapshots for good, also from the trash. Missing data counts as deleted, so call `requirePool` first. */
   delete(replica: ReplicaKey): Promise<void>;
   /**
    * Moves the data to the trash of its pool, where it keeps its space. Does nothing if there is no data outside of the trash.
@@ -128,7 +128,7 @@ export interface StoredReplica extends ReplicaKey {
 export interface TrashedReplica extends StoredReplica {
   /** Milliseconds since 1970. */
   readonly deletedAtMs: number;
-  /** What a purge gives back to the pool. */
+  /** What a purge gives back to the pool, with the snapshots. Only an estimate if they or clones share blocks. */
   readonly allocatedBytes: number;
   /** False for the remains of an interrupted purge. */
   readonly hasData: boolean;

@@ -1,21 +1,207 @@
-/** The snapshots of the file store. */
-import { AppError } from '../../../errors.js';
-import type { Snapshots } from '../snapshots.js';
+/**
+ * The snapshots of the file store. A snapshot shares the blocks of the backing file (a reflink) where the pool can do that, and is a
+ * sparse copy elsewhere. A thick replica keeps no shared blocks, because to overwrite one takes new space.
+ */
+import path from 'node:path';
+import type { Ctx } from '../../../context.js';
+import { failPoint } from '../../../lib/fail-points.js';
+import { KeyedMutex } from '../../../lib/keyed-mutex.js';
+import type { Mounter } from '../../mounts/mounter.js';
+import {
+  type CloneSource,
+  missingCapture,
+  type Progress,
+  type Rollback,
+  type Snapshot,
+  type SnapshotCost,
+  type SnapshotLabel,
+  type Snapshots,
+} from '../snapshots.js';
+import type { Replica, ReplicaKey } from '../store.js';
+import { clone } from './clone.js';
+import { type Copy, copyFile } from './keeper-jobs.js';
+import { BACKING_FILE, backingFile } from './layout.js';
+import { requireDisk } from './pool-identity.js';
+import type { Pools } from './pool-probe.js';
+import { checkPool, onPool, requireDirectory } from './pools.js';
+import { buildNextData, dropPendingRollbacks, rollBack, type RollbackParts } from './rollback.js';
+import {
+  directoryOf,
+  type Draft,
+  findOwnEntry,
+  publish,
+  readSnapshots,
+  syncSnapshots,
+  withdraw,
+} from './snapshot-files.js';
+import { verify } from './verification.js';
+import { Shelf, type Unfinished, Workshop } from './workshop.js';
 
-/** Creates the snapshots for the pools of this host. They cannot take any yet. */
-export function createFileSnapshots(): Snapshots {
-  const refuse = () => Promise.reject(new AppError('internal', 'the file store cannot take snapshots yet'));
-  return {
-    sharesBlocks: () => Promise.resolve(false),
-    estimate: refuse,
-    capture: refuse,
-    commit: refuse,
-    discard: () => Promise.resolve(),
-    list: () => Promise.resolve([]),
-    delete: () => Promise.resolve(),
-    prepareRollBack: refuse,
-    discardRollBack: () => Promise.resolve(),
-    rollBack: refuse,
-    clone: refuse,
-  };
+/** The requests to the mounter that snapshots need. */
+export type SnapshotMounter = Pick<Mounter, 'canShareBlocks' | 'lockFile' | 'measureFile'>;
+
+interface Parts extends RollbackParts {
+  readonly mounter: SnapshotMounter;
+}
+
+interface Capture extends Unfinished {
+  readonly copy: Copy;
+}
+
+/** What a capture takes even for an empty file. */
+const LEAST_HOLD_MS = 20;
+/** Measured: 20 on a busy host, 100 on an idle one. */
+const SHARED_EXTENTS_PER_MS = 40;
+/** Assumed until a pool has shown its speed: 200 MB/s. */
+const COPIED_BYTES_PER_MS = 200_000;
+/** A smaller copy says little about the speed of its disk. */
+const LEAST_MEASURED_BYTES = 64 * 2 ** 20;
+
+/** The snapshots in the pools of this host. */
+export class FileSnapshots implements Snapshots {
+  readonly #parts: Parts;
+  /** By the directory that the snapshot will have. */
+  readonly #captures = new Shelf<Capture>();
+  /** One change of the snapshots of a volume at a time. */
+  readonly #turns = new KeyedMutex();
+  /** IDs of the volumes that have no remains of a rollback, as far as this process knows. */
+  readonly #tidied = new Set<string>();
+  /** Pool -> bytes per ms of its last large copy. */
+  readonly #speeds = new Map<string, number>();
+
+  constructor(paths: Pools, mounter: SnapshotMounter) {
+    this.#parts = { paths, mounter, workshop: new Workshop(paths), prepared: new Shelf() };
+  }
+
+  async sharesBlocks(pool: string): Promise<boolean> {
+    const { paths, mounter } = this.#parts;
+    await requireDirectory(paths, pool);
+    return onPool(pool, () => mounter.canShareBlocks(paths.view(paths.pool(pool))));
+  }
+
+  async estimate(ctx: Ctx, replica: Replica): Promise<SnapshotCost> {
+    const { paths, mounter } = this.#parts;
+    const { pool, isThick } = replica;
+    await verify(paths, replica);
+    const canShare = await this.sharesBlocks(pool);
+    const { dataBytes, extents } = await mounter.measureFile(ctx, paths.view(backingFile(paths, replica)));
+    const speed = this.#speeds.get(pool) ?? COPIED_BYTES_PER_MS;
+    const workMs = canShare ? extents / SHARED_EXTENTS_PER_MS : dataBytes / speed;
+    const isInstant = canShare && !isThick;
+    return { isInstant, copyBytes: isInstant ? 0 : dataBytes, holdMs: LEAST_HOLD_MS + Math.round(workMs) };
+  }
+
+  async capture(ctx: Ctx, replica: Replica, name: string, progress: Progress): Promise<void> {
+    const { paths, workshop } = this.#parts;
+    const key = directoryOf(paths, replica, name);
+    await this.discard(replica, name);
+    await verify(paths, replica);
+    await checkPool(paths, replica.pool);
+    const fill = async (directory: string) => ({
+      copy: await this.#copyLiveData(ctx, replica, directory, progress),
+    });
+    this.#captures.put(key, await workshop.build(replica, fill));
+    await failPoint('after snapshot capture');
+  }
+
+  async #copyLiveData(ctx: Ctx, replica: Replica, directory: string, report: Progress): Promise<Copy> {
+    const { paths } = this.#parts;
+    const { pool } = replica;
+    const source = paths.view(backingFile(paths, replica));
+    const startedAt = performance.now();
+    let copiedBytes = 0;
+    const progress: Progress = (doneBytes, totalBytes) => {
+      copiedBytes = doneBytes;
+      report(doneBytes, totalBytes);
+    };
+    const copy = await copyFile(ctx, paths, { pool, source, directory, mode: 'share', progress });
+    if (copiedBytes >= LEAST_MEASURED_BYTES)
+      this.#speeds.set(pool, copiedBytes / (performance.now() - startedAt));
+    return copy;
+  }
+
+  commit(ctx: Ctx, replica: Replica, label: SnapshotLabel): Promise<Snapshot> {
+    const { paths } = this.#parts;
+    return this.#turns.run(replica.volumeId, ctx.signal, async () => {
+      const capture = this.#captures.take(directoryOf(paths, replica, label.name));
+      await using workplace = capture?.workplace;
+      await verify(paths, replica);
+      const earlier = await findOwnEntry(paths, replica, label);
+      if (earlier !== null) {
+        await syncSnapshots(paths, replica);
+        return earlier.snapshot;
+      }
+      if (capture === undefined || workplace === undefined) throw missingCapture(label.name);
+      await capture.copy.synced(ctx);
+      const draft = { directory: workplace.directory, label, isCopy: !capture.copy.isShared };
+      if (replica.isThick && !draft.isCopy) return await this.#publishCopy(ctx, replica, draft);
+      return await publish(paths, replica, draft);
+    });
+  }
+
+  /** The writers of a thick replica have waited only for the reflink. Its snapshot is a copy of that. */
+  async #publishCopy(ctx: Ctx, replica: Replica, shared: Draft): Promise<Snapshot> {
+    const { paths, workshop } = this.#parts;
+    await using workplace = await workshop.open(replica);
+    const { directory } = workplace;
+    const source = path.join(shared.directory, BACKING_FILE);
+    const copy = await copyFile(ctx, paths, { pool: replica.pool, source, directory, mode: 'copy' });
+    await copy.synced(ctx);
+    return await publish(paths, replica, { directory, label: shared.label, isCopy: true });
+  }
+
+  async discard(replica: ReplicaKey, name: string): Promise<void> {
+    await this.#captures.discard(directoryOf(this.#parts.paths, replica, name));
+  }
+
+  async list(replica: ReplicaKey): Promise<Snapshot[]> {
+    await requireDisk(this.#parts.paths, replica.pool);
+    return readSnapshots(this.#parts.paths, replica);
+  }
+
+  async delete(ctx: Ctx, replica: ReplicaKey, name: string): Promise<void> {
+    const { paths, workshop } = this.#parts;
+    await requireDisk(paths, replica.pool);
+    const remains = await this.#turns.run(replica.volumeId, ctx.signal, () => withdraw(paths, replica, name));
+    await workshop.erase(replica.pool, remains);
+  }
+
+  async prepareRollBack(ctx: Ctx, replica: Replica, name: string, progress: Progress): Promise<void> {
+    await this.discardRollBack(replica);
+    const next = await buildNextData(ctx, this.#parts, replica, { name, progress });
+    this.#parts.prepared.put(replica.volumeId, next);
+  }
+
+  discardRollBack({ volumeId }: ReplicaKey): Promise<void> {
+    return this.#parts.prepared.discard(volumeId);
+  }
+
+  rollBack(ctx: Ctx, replica: Replica, rollback: Rollback): Promise<number> {
+    const { volumeId } = replica;
+    // The cleanup after a failure can fail too.
+    this.#tidied.delete(volumeId);
+    return this.#turns.run(volumeId, ctx.signal, () => rollBack(ctx, this.#parts, replica, rollback));
+  }
+
+  clone(ctx: Ctx, replica: Replica, source: CloneSource): Promise<void> {
+    return this.#turns.run(replica.volumeId, ctx.signal, () => clone(ctx, this.#parts, replica, source));
+  }
+
+  /** Frees the space that a crash has left taken, for a replica and in its pool. Reads the pool only once. Never rejects. */
+  async tidy(ctx: Ctx, replica: ReplicaKey): Promise<void> {
+    const { paths, workshop } = this.#parts;
+    const { pool, volumeId } = replica;
+    if (this.#tidied.has(volumeId)) return workshop.sweep(pool);
+    this.#tidied.add(volumeId);
+    const tidy = async () => {
+      // What is below the mountpoint of a missing disk says nothing about the pool.
+      await requireDisk(paths, pool);
+      await this.#turns.run(volumeId, ctx.signal, () => dropPendingRollbacks(paths, replica));
+      await workshop.sweep(pool);
+    };
+    await tidy().catch((err: unknown) => {
+      this.#tidied.delete(volumeId);
+      ctx.log.debug({ volumeId, err }, 'cannot remove the remains of snapshots');
+    });
+  }
 }

@@ -1,34 +1,34 @@
 /** The store whose pools are directories of this host. The data of each replica is one sparse file, its backing file. */
 import { constants } from 'node:fs';
-import { lstat, mkdir, rm, statfs, readdir } from 'node:fs/promises';
+import { rm, readdir } from 'node:fs/promises';
 import type { Ctx } from '../../../context.js';
 import { AppError, hasCode } from '../../../errors.js';
 import { failPoint } from '../../../lib/fail-points.js';
 import { formatSize } from '../../../lib/size.js';
 import { openUntrusted, pathOfOpenFile } from '../../../lib/untrusted-files.js';
-import { mustRun, mustSucceed, runCommand, reportsErrno } from '../../command.js';
+import { mustSucceed, runCommand, reportsErrno } from '../../command.js';
 import type { Mounter } from '../../mounts/mounter.js';
 import { VOLUME_ID } from '../../volume-id.js';
 import { reserveOf } from '../pool-space.js';
 import type { Store, Replica, StoredReplica, ReplicaKey } from '../store.js';
-import { createFileSnapshots } from './file-snapshots.js';
 import { FileClaims, type FileClaimsOptions } from './claims.js';
-import { createGeneration, raiseGeneration, readPlausibleGeneration } from './generation.js';
+import { FileSnapshots, type SnapshotMounter } from './file-snapshots.js';
+import { raiseGeneration, readPlausibleGeneration } from './generation.js';
 import { readBackingSize, withSecondName } from './identity.js';
-import { backingFile, backingDirectory } from './layout.js';
-import { rejectOtherDevice } from './other-devices.js';
-import { markPool, requireDisk, requirePool } from './pool-identity.js';
-import { probePool, type Pools } from './pool-probe.js';
 import {
-  BTRFS_MAGIC,
-  checkPool,
-  onPool,
-  poolError,
-  requireDirectory,
-  diskOf,
-  rejectFailedPool,
-} from './pools.js';
+  backingFile,
+  backingDirectory,
+  parseTrashName,
+  snapshotsDirectory,
+  volumeOfSnapshots,
+} from './layout.js';
+import { rejectOtherDevice } from './other-devices.js';
+import { requireDisk, requirePool } from './pool-identity.js';
+import { probePool, type Pools } from './pool-probe.js';
+import { checkPool, onPool, poolError, requireDirectory, diskOf, rejectFailedPool } from './pools.js';
 import type { HostPaths } from '../../host-paths.js';
+import { createReplicaDirectory } from './replica-directory.js';
+import { eraseSnapshots } from './snapshot-files.js';
 import {
   awaitRelease,
   deleteFromTrash,
@@ -44,16 +44,19 @@ import { checkBacking, requirePoolOf, verify } from './verification.js';
 /** What the file store needs from the host. */
 export interface FileStoreOptions {
   readonly paths: Pools;
-  readonly mounter: Pick<Mounter, 'fileOf' | 'growFile' | 'trimFile'> & FileClaimsOptions['mounter'];
+  readonly mounter: Pick<Mounter, 'fileOf' | 'growFile' | 'trimFile'> &
+    FileClaimsOptions['mounter'] &
+    SnapshotMounter;
 }
 
 /** Creates the store for the pools in the state directory of this host. */
 export function createFileStore(options: FileStoreOptions): Store {
   const { paths } = options;
   const claims = new FileClaims(options);
+  const snapshots = new FileSnapshots(paths, options.mounter);
   return {
     claims,
-    snapshots: createFileSnapshots(),
+    snapshots,
     async create(ctx, replica, format) {
       await createBacking(ctx, paths, replica);
       const isFormatted = await format(paths.view(backingFile(paths, replica)));
@@ -67,7 +70,11 @@ export function createFileStore(options: FileStoreOptions): Store {
     },
     grow: (ctx, replica, sizeBytes) => grow(ctx, options, replica, sizeBytes),
     verify: (replica) => verify(paths, replica),
-    maintain: (ctx, replica) => maintain(ctx, options, replica),
+    maintain(ctx, replica) {
+      // In the background, because it can take long. Before the checks, because the remains may be what fills the pool.
+      void snapshots.tidy(ctx, replica);
+      return maintain(ctx, options, replica);
+    },
     usage: (replica) => readUsage(paths, replica),
     allocatedBytes: async (replica) => (await usedBytes(paths, replica)) ?? null,
     readHead: (replica) => readHead(paths, replica),
@@ -165,51 +172,20 @@ async function listReplicas(paths: HostPaths): Promise<StoredReplica[]> {
     const names = await onPool(pool, () => readdir(paths.view(paths.pool(pool)))).catch(() => []);
     for (const volumeId of names.filter((name) => VOLUME_ID.test(name)))
       replicas.push({ pool, volumeId, location: backingDirectory(paths, { pool, volumeId }) });
+    // Snapshots whose replica somebody has deleted by hand still take space.
+    const owners = new Set(names.map((name) => parseTrashName(name)?.volumeId ?? name));
+    for (const volumeId of names.map(volumeOfSnapshots))
+      if (volumeId !== null && !owners.has(volumeId))
+        replicas.push({ pool, volumeId, location: snapshotsDirectory(paths, { pool, volumeId }) });
   }
   return replicas;
 }
 
 const MAKE_OR_GROW = constants.O_WRONLY | constants.O_CREAT | constants.O_APPEND;
 
-async function rejectLink(directory: string, hostDirectory: string): Promise<void> {
-  if ((await lstat(directory)).isDirectory()) return;
-  throw new AppError(
-    'conflict',
-    `${hostDirectory} is a symbolic link or a file, but must be a directory in the volume's pool: remove the link or file`,
-  );
-}
-
-/**
- * btrfs writes changed blocks to new places, so a volume in a full pool could not even overwrite its own files. This disables
- * that for all files that are created in the directory later, and with it their checksums and compression.
- */
-async function overwriteInPlace(ctx: Ctx, directory: string): Promise<void> {
-  if ((await statfs(directory)).type !== BTRFS_MAGIC) return;
-  try {
-    // The directory may have inherited the attribute for compression, which excludes the other one.
-    await mustRun(ctx, 'chattr', ['-c', directory]);
-    await mustRun(ctx, 'chattr', ['+C', directory]);
-  } catch (err) {
-    ctx.log.warn({ err, directory }, 'the volume needs free space in its pool even to overwrite files');
-  }
-}
-
 async function createBacking(ctx: Ctx, paths: Pools, { pool, volumeId, sizeBytes }: Replica): Promise<void> {
   await requireSpace(paths, pool);
-  await probePool(paths, pool, 'sync');
-  await markPool(paths, pool);
-  // Not `recursive`: that would create a missing pool, and Node.js would report a read-only pool as missing.
-  await mkdir(paths.view(backingDirectory(paths, { pool, volumeId })), { mode: 0o700 }).catch(
-    (reason: unknown) => {
-      if ((reason as NodeJS.ErrnoException).code !== 'EEXIST') throw poolError(reason, pool);
-    },
-  );
-  await rejectLink(
-    paths.view(backingDirectory(paths, { pool, volumeId })),
-    backingDirectory(paths, { pool, volumeId }),
-  );
-  await createGeneration(paths, { pool, volumeId });
-  await overwriteInPlace(ctx, paths.view(backingDirectory(paths, { pool, volumeId })));
+  await createReplicaDirectory(ctx, paths, { pool, volumeId });
   const file = paths.view(backingFile(paths, { pool, volumeId }));
   const handle = await openUntrusted(file, MAKE_OR_GROW).catch((reason: unknown) => {
     throw poolError(reason, pool);
@@ -271,6 +247,7 @@ async function allocateBacking(
 /** Deletes the data of a replica for good (`Store.delete`), for callers that have no store. */
 export async function deleteBacking(paths: Pools, { pool, volumeId }: ReplicaKey): Promise<void> {
   await probePool(paths, pool);
+  await eraseSnapshots(paths, { pool, volumeId });
   await rm(paths.view(backingDirectory(paths, { pool, volumeId })), { recursive: true, force: true }).catch(
     (reason: unknown) => {
       throw poolError(reason, pool);

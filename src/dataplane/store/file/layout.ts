@@ -1,4 +1,5 @@
 /** Where the file store keeps the data of a replica: `POOL/VOLUME-ID/disk.img`. All paths are those of the host. */
+import { randomBytes } from 'node:crypto';
 import path from 'node:path';
 import type { HostPaths } from '../../host-paths.js';
 import type { ReplicaKey, TrashedReplica } from '../store.js';
@@ -28,6 +29,8 @@ export function poolMarker(paths: Pick<HostPaths, 'pool'>, pool: string): string
 
 /** plugin/release/uninstall.sh knows these names too. */
 const TRASH_NAME = /^deleted-(v[a-z0-9]{9})-(\d{1,15})$/;
+const SNAPSHOTS_NAME = /^snapshots-(v[a-z0-9]{9})$/;
+const UNFINISHED_NAME = /^unfinished-(v[a-z0-9]{9})-[0-9a-f]{12}$/;
 
 /** The directory of a replica in the trash. `deletedAtMs`: milliseconds since 1970. */
 export function trashDirectory(
@@ -36,6 +39,29 @@ export function trashDirectory(
   deletedAtMs: number,
 ): string {
   return path.join(paths.pool(pool), `deleted-${volumeId}-${String(deletedAtMs)}`);
+}
+
+/** The directory with the snapshots of a replica. It stays in its place while the replica is in the trash. */
+export function snapshotsDirectory(paths: Pick<HostPaths, 'pool'>, { pool, volumeId }: ReplicaKey): string {
+  return path.join(paths.pool(pool), `snapshots-${volumeId}`);
+}
+
+/** Returns the ID of the volume whose snapshots are in the directory of a pool with this name, or null. */
+export function volumeOfSnapshots(name: string): string | null {
+  return SNAPSHOTS_NAME.exec(name)?.[1] ?? null;
+}
+
+/** Returns a new name for a directory whose data is not complete yet, or is being deleted (workshop.ts). */
+export function newUnfinishedDirectory(
+  paths: Pick<HostPaths, 'pool'>,
+  { pool, volumeId }: ReplicaKey,
+): string {
+  return path.join(paths.pool(pool), `unfinished-${volumeId}-${randomBytes(6).toString('hex')}`);
+}
+
+/** Returns the ID of the volume whose unfinished data is in the directory of a pool with this name, or null. */
+export function volumeOfUnfinished(name: string): string | null {
+  return UNFINISHED_NAME.exec(name)?.[1] ?? null;
 }
 
 /** Reads the name of a directory in a pool. Null: it is not in the trash. */

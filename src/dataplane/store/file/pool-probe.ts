@@ -9,10 +9,10 @@ import { onDisk } from '../../../lib/on-disk.js';
 import { sleep } from '../../../lib/sleep.js';
 import type { HostPaths } from '../../host-paths.js';
 import type { Mounter } from '../../mounts/mounter.js';
-import { identify } from './pools.js';
+import { identify, poolError } from './pools.js';
 
 /** The pools of this host. Without the way to the keeper, nobody writes first. */
-export interface Pools extends HostPaths, Partial<Pick<Mounter, 'letKeeperWrite'>> {
+export interface Pools extends HostPaths, Partial<Pick<Mounter, 'letKeeperWrite' | 'letKeeperWork'>> {
   /** @throws `conflict` while a mount hides a file of the pool that containers were using (hidden-files.ts) */
   readonly rejectCovered?: (pool: string) => Promise<void>;
 }
@@ -40,6 +40,22 @@ export async function probePool(paths: Pools, pool: string, probe: Probe = 'writ
   const limitMs = probe === 'sync' ? SYNC_MS : undefined;
   if (await onDisk(disk, () => letKeeperWrite(paths, pool, probe), limitMs))
     succeeded.set(key, performance.now());
+}
+
+/**
+ * Runs calls that change a pool, after the keeper has written to it.
+ * @throws what `probePool` throws, or the explained error of the calls
+ */
+export async function writeToPool<T>(
+  paths: Pools,
+  pool: string,
+  write: () => Promise<T>,
+  probe: Probe = 'write',
+): Promise<T> {
+  await probePool(paths, pool, probe);
+  return write().catch((reason: unknown) => {
+    throw poolError(reason, pool);
+  });
 }
 
 /** Returns false if the keeper does not run or does not answer. */

@@ -16,6 +16,13 @@ export function onPool<T>(pool: string, operation: () => Promise<T>): Promise<T>
   return onDisk(`pool ${pool}`, operation);
 }
 
+/** Like `onPool`, but explains the errors of Node.js. */
+export function readFromPool<T>(pool: string, read: () => Promise<T>): Promise<T> {
+  return onPool(pool, read).catch((reason: unknown) => {
+    throw poolError(reason, pool);
+  });
+}
+
 /**
  * Identifies a file until the next boot: the numbers of its device and its inode. Copies of a whole disk have the same inode
  * numbers. Null: there is no such file.

@@ -2,12 +2,12 @@
  * The trash of the file store. The directory of a deleted replica is renamed to `POOL/deleted-ID-TIME`. That is one atomic step, needs
  * no space, and takes the directory out of reach of the volume's target.
  */
-import { open, readdir, rename, rm, statfs } from 'node:fs/promises';
+import { lstat, readdir, rename, rm, statfs } from 'node:fs/promises';
 import path from 'node:path';
 import type { Ctx } from '../../../context.js';
 import { AppError } from '../../../errors.js';
 import { failPoint } from '../../../lib/fail-points.js';
-import { unlessMissing, writeFileAtomic } from '../../../lib/files.js';
+import { syncPath, unlessMissing, writeFileAtomic } from '../../../lib/files.js';
 import { sleep } from '../../../lib/sleep.js';
 import { readUntrusted } from '../../../lib/untrusted-files.js';
 import { runCommand } from '../../command.js';
@@ -17,7 +17,8 @@ import { isBackingFile } from './identity.js';
 import { BACKING_FILE, backingDirectory, parseTrashName, trashDirectory } from './layout.js';
 import { requireDisk, requirePool } from './pool-identity.js';
 import { type Pools, probePool } from './pool-probe.js';
-import { BTRFS_MAGIC, diskOf, onPool, poolError } from './pools.js';
+import { BTRFS_MAGIC, diskOf, onPool, poolError, readFromPool } from './pools.js';
+import { addSnapshotBytes, eraseSnapshots } from './snapshot-files.js';
 import { allocatedBytesOf } from './usage.js';
 
 const LABEL_FILE = 'volume.json';
@@ -92,9 +93,14 @@ export async function listTrash(paths: HostPaths): Promise<TrashedReplica[]> {
   return (await Promise.all(pools.map(readPool))).flat().sort(oldestFirst);
 }
 
-/** Deletes what the trash has of the replica. */
+/** Deletes what the trash has of the replica, with its snapshots. */
 export async function deleteFromTrash(paths: Pools, { pool, volumeId }: ReplicaKey): Promise<void> {
-  for (const { location } of await listEntries(paths, pool, volumeId)) {
+  const entries = await listEntries(paths, pool, volumeId);
+  const live = paths.view(backingDirectory(paths, { pool, volumeId }));
+  // They go first, because only the trash shows that they are due. Data outside of the trash, from a backup, keeps them.
+  if (entries.length > 0 && (await readFromPool(pool, () => unlessMissing(lstat(live)))) === null)
+    await eraseSnapshots(paths, { pool, volumeId });
+  for (const { location } of entries) {
     await probePool(paths, pool);
     await inPool(pool, () => rm(paths.view(location), { recursive: true, force: true }));
   }
@@ -128,7 +134,7 @@ type Entry = Omit<TrashedReplica, keyof Contents>;
 /** Lists the directories in the trash of a pool, or only those of one volume. The oldest comes first. */
 async function listEntries(paths: HostPaths, pool: string, onlyId?: string): Promise<Entry[]> {
   const list = () => unlessMissing(readdir(paths.view(paths.pool(pool))));
-  const names = (await inPool(pool, () => onPool(pool, list))) ?? [];
+  const names = (await readFromPool(pool, list)) ?? [];
   const entries = names.flatMap((name) => {
     const parsed = parseTrashName(name);
     if (parsed === null || (onlyId !== undefined && parsed.volumeId !== onlyId)) return [];
@@ -140,8 +146,13 @@ async function listEntries(paths: HostPaths, pool: string, onlyId?: string): Pro
 /** Each directory has its own time limit. With one for all, a large trash on a slow disk would make its pool look stuck. */
 async function readEntry(paths: HostPaths, entry: Entry): Promise<TrashedReplica | null> {
   const { pool, location } = entry;
-  const contents = await inPool(pool, () => onPool(pool, () => readContents(paths.view(location))));
-  return contents && { ...entry, ...contents };
+  const contents = await readFromPool(pool, () => readContents(paths.view(location)));
+  if (contents === null) return null;
+  return {
+    ...entry,
+    ...contents,
+    allocatedBytes: await addSnapshotBytes(paths, entry, contents.allocatedBytes),
+  };
 }
 
 type Contents = Pick<TrashedReplica, 'hasData' | 'allocatedBytes' | 'label'>;
@@ -168,8 +179,7 @@ async function renameDurably(from: string, to: string): Promise<void> {
   await failPoint('before trash rename');
   await rename(from, to);
   await failPoint('after trash rename');
-  await using pool = await open(path.dirname(to), 'r');
-  await pool.sync();
+  await syncPath(path.dirname(to));
 }
 
 function inPool<T>(pool: string, operation: () => Promise<T>): Promise<T> {

@@ -1,0 +1,200 @@
+/**
+ * Replaces the data of a replica with that of a snapshot.
+ *
+ * The snapshot that keeps the replaced data is published with the new data in its directory (`NEXT_FILE`), and does not count while
+ * that file is there. So one rename, of that file to the backing file, both switches the data and makes the snapshot exist. After a
+ * crash before it, the directory is only a leftover. After a crash behind it, only the generation may be missing.
+ */
+import { link, lstat, rename, rm } from 'node:fs/promises';
+import path from 'node:path';
+import type { Ctx } from '../../../context.js';
+import { failPoint } from '../../../lib/fail-points.js';
+import { syncPath } from '../../../lib/files.js';
+import type { Mounter } from '../../mounts/mounter.js';
+import type { Rollback } from '../snapshots.js';
+import type { Replica, ReplicaKey } from '../store.js';
+import { raiseGeneration, readPlausibleGeneration } from './generation.js';
+import { readBackingSize, removeSecondName } from './identity.js';
+import { copyFile } from './keeper-jobs.js';
+import { BACKING_FILE, backingDirectory, backingFile } from './layout.js';
+import { type Pools, writeToPool } from './pool-probe.js';
+import { identify, onPool } from './pools.js';
+import {
+  directoryOf,
+  eraseSnapshot,
+  findData,
+  findOwnEntry,
+  NEXT_FILE,
+  publish,
+  readEntries,
+} from './snapshot-files.js';
+import { checkBacking, requirePoolOf } from './verification.js';
+import type { Shelf, Unfinished, Workshop } from './workshop.js';
+
+/** What a rollback works with. */
+export interface RollbackParts {
+  readonly paths: Pools;
+  readonly mounter: Pick<Mounter, 'canShareBlocks' | 'lockFile'>;
+  readonly workshop: Workshop;
+  /** By volume ID. */
+  readonly prepared: Shelf<NextData>;
+}
+
+/** The new data of a rollback, complete and on the disk. */
+export interface NextData extends Unfinished {
+  /** What it was made from, and for which size. */
+  readonly recipe: string;
+}
+
+/** Rolls a replica back (`Snapshots.rollBack`). No other call may change its snapshots meanwhile. */
+export async function rollBack(
+  ctx: Ctx,
+  parts: RollbackParts,
+  replica: Replica,
+  rollback: Rollback,
+): Promise<number> {
+  const { paths } = parts;
+  await requirePoolOf(paths, replica);
+  const earlier = await findOwnEntry(paths, replica, rollback.kept);
+  const generation = await readPlausibleGeneration(paths, replica);
+  if (earlier === null) {
+    await dropPendingRollbacks(paths, replica);
+    await switchData(ctx, parts, replica, { ...rollback, generation });
+  }
+  const sync = async () => {
+    await syncPath(paths.view(backingDirectory(paths, replica)));
+    await syncPath(directoryOf(paths, replica, rollback.kept.name));
+  };
+  await writeToPool(paths, replica.pool, sync, 'sync');
+  await parts.prepared.discard(replica.volumeId);
+  const isRaised = generation > (earlier?.replacedGeneration ?? generation);
+  return isRaised ? generation : raiseGeneration(paths, replica);
+}
+
+/** Deletes what rollbacks have left that never switched the data. No rollback of the replica may run meanwhile. */
+export async function dropPendingRollbacks(paths: Pools, replica: ReplicaKey): Promise<void> {
+  for (const { isPending, snapshot } of await readEntries(paths, replica))
+    if (isPending) await eraseSnapshot(paths, replica, snapshot.name);
+}
+
+interface Switch extends Rollback {
+  /** That of the data which is replaced. */
+  readonly generation: number;
+}
+
+/** What the new data of a rollback must be now. */
+interface Order {
+  readonly source: string;
+  readonly leastBytes: number;
+  readonly recipe: string;
+}
+
+/** Accepts live data that is overwritten, outdated or too small: a rollback is the remedy for that, and it keeps the data. */
+async function readOrder(paths: Pools, replica: Replica, name: string): Promise<Order> {
+  await requirePoolOf(paths, replica);
+  const { file, snapshot } = await findData(paths, replica, name);
+  const presentBytes = await readBackingSize(paths, replica);
+  if (presentBytes === null) await checkBacking(paths, replica);
+  const leastBytes = Math.max(presentBytes ?? 0, replica.sizeBytes);
+  return { source: file, leastBytes, recipe: JSON.stringify([snapshot, leastBytes, replica.isThick]) };
+}
+
+/** Builds the new data of a rollback beside the live data. */
+export async function buildNextData(
+  ctx: Ctx,
+  { paths, workshop }: RollbackParts,
+  replica: Replica,
+  { name, progress }: Omit<Rollback, 'kept'>,
+): Promise<NextData> {
+  const { pool } = replica;
+  const { source, leastBytes, recipe } = await readOrder(paths, replica, name);
+  const mode = replica.isThick ? 'thick' : 'share';
+  return workshop.build(replica, async (directory) => {
+    const copy = await copyFile(ctx, paths, { pool, source, directory, mode, leastBytes, progress });
+    await copy.synced(ctx);
+    const nameNext = () => rename(path.join(directory, BACKING_FILE), path.join(directory, NEXT_FILE));
+    await writeToPool(paths, pool, nameNext);
+    return { recipe };
+  });
+}
+
+/** Since the data was prepared, the replica may have grown, or another snapshot may have got the name. */
+async function takeNextData(
+  ctx: Ctx,
+  parts: RollbackParts,
+  replica: Replica,
+  wanted: Switch,
+): Promise<NextData> {
+  const { recipe } = await readOrder(parts.paths, replica, wanted.name);
+  const prepared = parts.prepared.take(replica.volumeId);
+  if (prepared?.recipe === recipe) return prepared;
+  await prepared?.workplace[Symbol.asyncDispose]();
+  return buildNextData(ctx, parts, replica, wanted);
+}
+
+async function switchData(ctx: Ctx, parts: RollbackParts, replica: Replica, wanted: Switch): Promise<void> {
+  const { paths, mounter } = parts;
+  const { pool } = replica;
+  const { kept } = wanted;
+  // Explains missing data better than the lock would.
+  await readOrder(paths, replica, wanted.name);
+  const live = paths.view(backingFile(paths, replica));
+  await using lock = await mounter.lockFile(ctx, live);
+  await using workplace = (await takeNextData(ctx, parts, replica, wanted)).workplace;
+  const { directory } = workplace;
+  // Afterwards, the second name of the replaced file would look like the only copy of what containers have written.
+  await removeSecondName(paths, replica);
+  const isCopy = await keepLiveData(ctx, parts, replica, { directory, identity: lock.identity });
+  try {
+    await publish(paths, replica, { directory, label: kept, isCopy, replacedGeneration: wanted.generation });
+    await failPoint('before rollback switch');
+    await writeToPool(paths, pool, () =>
+      rename(path.join(directoryOf(paths, replica, kept.name), NEXT_FILE), live),
+    );
+  } catch (reason) {
+    await dropPendingRollbacks(paths, replica).catch((err: unknown) => {
+      ctx.log.warn({ volumeId: replica.volumeId, err }, 'cannot free the space of a failed rollback');
+    });
+    throw reason;
+  }
+  await failPoint('after rollback switch');
+}
+
+interface Keeping {
+  /** Gets the live data. */
+  readonly directory: string;
+  /** Identifies the file that is locked. */
+  readonly identity: string;
+}
+
+/** Returns true if the kept data shares no blocks. Where the pool cannot share them, the live file itself is kept, to save a copy. */
+async function keepLiveData(
+  ctx: Ctx,
+  { paths, mounter }: RollbackParts,
+  replica: Replica,
+  { directory, identity }: Keeping,
+): Promise<boolean> {
+  const { pool } = replica;
+  const source = paths.view(backingFile(paths, replica));
+  const canShare = await onPool(pool, () => mounter.canShareBlocks(directory));
+  const keepFile = () => linkIfAlone(source, path.join(directory, BACKING_FILE), identity);
+  if (!canShare && (await writeToPool(paths, pool, keepFile, 'sync'))) return true;
+  const copy = await copyFile(ctx, paths, { pool, source, directory, mode: 'share' });
+  await copy.synced(ctx);
+  // A thick replica has shared no blocks with its snapshots, and the file that shares them now is about to go.
+  return !copy.isShared || replica.isThick;
+}
+
+/**
+ * Gives the live file a second name. Returns false if the pool has no hard links, or if the file has another name, through which a
+ * target could change the snapshot. It checks the new name, because a target can replace the old one at any time.
+ */
+async function linkIfAlone(live: string, kept: string, identity: string): Promise<boolean> {
+  await link(live, kept).catch(() => undefined);
+  if ((await identify(kept)) === identity && (await lstat(kept)).nlink === 2) {
+    await syncPath(kept);
+    return true;
+  }
+  await rm(kept, { force: true });
+  return false;
+}

@@ -1,0 +1,270 @@
+/**
+ * Reads and writes the directories of snapshots: `POOL/snapshots-VOLUME-ID/NAME/`, with the data and its description. No target sees
+ * them. Each appears and disappears by one rename, so none is ever half there.
+ */
+import { lstat, mkdir, readdir, readFile, rename, rm, writeFile } from 'node:fs/promises';
+import path from 'node:path';
+import { z } from 'zod';
+import { AppError } from '../../../errors.js';
+import { attempt } from '../../../lib/attempt.js';
+import { failPoint } from '../../../lib/fail-points.js';
+import { syncPath, unlessMissing } from '../../../lib/files.js';
+import type { HostPaths } from '../../host-paths.js';
+import {
+  missingSnapshot,
+  type Snapshot,
+  SNAPSHOT_KINDS,
+  type SnapshotLabel,
+  takenName,
+} from '../snapshots.js';
+import type { ReplicaKey } from '../store.js';
+import { BACKING_FILE, newUnfinishedDirectory, snapshotsDirectory, volumeOfUnfinished } from './layout.js';
+import { eraseDirectory } from './keeper-jobs.js';
+import { type Pools, writeToPool } from './pool-probe.js';
+import { readFromPool } from './pools.js';
+
+const DESCRIPTION_FILE = 'snapshot.json';
+/** The new data of a rollback. While the directory of a snapshot has this file, the snapshot does not exist yet (rollback.ts). */
+export const NEXT_FILE = 'next.img';
+/** Only keeps a name inside its directory. The rule for users is stricter. */
+const SAFE_NAME = /^[^./\0][^/\0]{0,200}$/;
+
+const description = z.object({
+  kind: z.enum(SNAPSHOT_KINDS),
+  createdAt: z.string(),
+  project: z.string().optional(),
+  periods: z.array(z.string()).optional(),
+  operation: z.string(),
+  fileSystemBytes: z.number().optional(),
+  sequence: z.number(),
+  sizeBytes: z.number(),
+  allocatedBytes: z.number(),
+  isCopy: z.boolean(),
+  replacedGeneration: z.number().optional(),
+});
+
+/** What the directory of a snapshot says. */
+export interface SnapshotEntry {
+  readonly snapshot: Snapshot;
+  /** The directory belongs to a rollback that has not switched the data. */
+  readonly isPending: boolean;
+  /** If a rollback has kept this data: the generation that it had. */
+  readonly replacedGeneration?: number | undefined;
+}
+
+/**
+ * Returns the directory of a snapshot, as a path of the plugin.
+ * @throws `invalid_argument` for a name that would lead elsewhere
+ */
+export function directoryOf(paths: HostPaths, replica: ReplicaKey, name: string): string {
+  if (!SAFE_NAME.test(name))
+    throw new AppError('invalid_argument', `${JSON.stringify(name)} is not a valid name for a snapshot`);
+  return path.join(paths.view(snapshotsDirectory(paths, replica)), name);
+}
+
+/** Reads the directories of all snapshots of a replica, the oldest first. Each has its own time limit, because there may be many. */
+export async function readEntries(paths: HostPaths, replica: ReplicaKey): Promise<SnapshotEntry[]> {
+  const directory = paths.view(snapshotsDirectory(paths, replica));
+  const list = () => unlessMissing(readdir(directory, { withFileTypes: true }));
+  const entries: SnapshotEntry[] = [];
+  for (const found of (await readFromPool(replica.pool, list)) ?? []) {
+    const isSnapshot = found.isDirectory() && SAFE_NAME.test(found.name);
+    const entry = isSnapshot ? await readEntry(paths, replica, found.name) : null;
+    if (entry !== null) entries.push(entry);
+  }
+  return entries.sort((one, other) => one.snapshot.sequence - other.snapshot.sequence);
+}
+
+/** Lists the snapshots of a replica, the oldest first. */
+export async function readSnapshots(paths: HostPaths, replica: ReplicaKey): Promise<Snapshot[]> {
+  const entries = await readEntries(paths, replica);
+  return entries.filter(({ isPending }) => !isPending).map(({ snapshot }) => snapshot);
+}
+
+function readEntry(paths: HostPaths, replica: ReplicaKey, name: string): Promise<SnapshotEntry | null> {
+  const directory = directoryOf(paths, replica, name);
+  return readFromPool(replica.pool, async () => {
+    const text = await unlessMissing(readFile(path.join(directory, DESCRIPTION_FILE), 'utf8'));
+    const found = attempt(() => description.parse(JSON.parse(text ?? '')));
+    if (found === undefined) return describeByData(directory, name);
+    const { replacedGeneration, ...described } = found;
+    const next = path.join(directory, NEXT_FILE);
+    const isPending = replacedGeneration !== undefined && (await unlessMissing(lstat(next))) !== null;
+    return { snapshot: { name, ...described }, isPending, replacedGeneration };
+  });
+}
+
+/** A damaged description must not hide good data. Such a snapshot counts as the oldest one, and no schedule removes it. */
+async function describeByData(directory: string, name: string): Promise<SnapshotEntry | null> {
+  const data = await unlessMissing(lstat(path.join(directory, BACKING_FILE)));
+  if (data === null) return null;
+  const snapshot: Snapshot = {
+    name,
+    kind: 'manual',
+    createdAt: data.mtime.toISOString(),
+    operation: '',
+    sequence: 0,
+    sizeBytes: data.size,
+    allocatedBytes: data.blocks * 512,
+    isCopy: true,
+  };
+  return { snapshot, isPending: (await unlessMissing(lstat(path.join(directory, NEXT_FILE)))) !== null };
+}
+
+/** The data of a snapshot. */
+export interface SnapshotData {
+  /** A path of the plugin. */
+  readonly file: string;
+  readonly snapshot: Snapshot;
+}
+
+/**
+ * Finds the data of a snapshot, and checks that it is complete.
+ * @throws `not_found`; `conflict` if somebody has deleted or shortened it
+ */
+export async function findData(paths: HostPaths, replica: ReplicaKey, name: string): Promise<SnapshotData> {
+  const entry = await readEntry(paths, replica, name);
+  if (entry === null || entry.isPending) throw missingSnapshot(name);
+  const { sizeBytes } = entry.snapshot;
+  const file = path.join(directoryOf(paths, replica, name), BACKING_FILE);
+  const found = await readFromPool(replica.pool, () => unlessMissing(lstat(file)));
+  if (found?.isFile() === true && found.size === sizeBytes) return { file, snapshot: entry.snapshot };
+  const shown = path.join(snapshotsDirectory(paths, replica), name, BACKING_FILE);
+  throw new AppError(
+    'conflict',
+    `snapshot ${name} is damaged: ${shown} is missing, or does not have ${String(sizeBytes)} bytes. Restore the file, or choose ` +
+      'another snapshot',
+  );
+}
+
+/**
+ * Returns the snapshot that the operation of a label has already made, if any.
+ * @throws `conflict` if another operation has made one with this name
+ */
+export async function findOwnEntry(
+  paths: HostPaths,
+  replica: ReplicaKey,
+  { name, operation }: SnapshotLabel,
+): Promise<SnapshotEntry | null> {
+  const entry = await readEntry(paths, replica, name);
+  if (entry === null || entry.isPending) return null;
+  if (entry.snapshot.operation !== operation) throw takenName(name);
+  return entry;
+}
+
+/** A directory with synced data, which is to become a snapshot. */
+export interface Draft {
+  /** A path of the plugin. */
+  readonly directory: string;
+  readonly label: SnapshotLabel;
+  readonly isCopy: boolean;
+  readonly replacedGeneration?: number;
+}
+
+/** Makes a draft the newest snapshot of its replica. No other call may change the snapshots of the replica meanwhile. */
+export async function publish(paths: Pools, replica: ReplicaKey, draft: Draft): Promise<Snapshot> {
+  const { directory, label, isCopy, replacedGeneration } = draft;
+  const { pool } = replica;
+  const destination = directoryOf(paths, replica, label.name);
+  const entries = await readEntries(paths, replica);
+  const sequence = (entries.at(-1)?.snapshot.sequence ?? 0) + 1;
+  const { size, blocks } = await readFromPool(pool, () => lstat(path.join(directory, BACKING_FILE)));
+  const snapshot = { ...label, sequence, sizeBytes: size, allocatedBytes: blocks * 512, isCopy };
+  if (entries.some((entry) => !entry.isPending && entry.snapshot.name === label.name))
+    throw takenName(label.name);
+  // What has the name now is no snapshot, but the remains of a rollback or of a deletion in a full pool.
+  await eraseSnapshot(paths, replica, label.name);
+  const write = async () => {
+    const text = JSON.stringify(description.parse({ ...snapshot, replacedGeneration }), null, 2);
+    await writeFile(path.join(directory, DESCRIPTION_FILE), `${text}\n`, { mode: 0o600, flush: true });
+    await syncPath(directory);
+    await mkdir(path.dirname(destination), { mode: 0o700 }).catch((reason: unknown) => {
+      if ((reason as NodeJS.ErrnoException).code !== 'EEXIST') throw reason;
+    });
+    await failPoint('before snapshot rename');
+    await rename(directory, destination);
+    await failPoint('after snapshot rename');
+  };
+  await writeToPool(paths, pool, write, 'sync');
+  await syncSnapshots(paths, replica);
+  return snapshot;
+}
+
+/** Waits until the disk knows which snapshots a replica has. */
+export function syncSnapshots(paths: Pools, replica: ReplicaKey): Promise<void> {
+  const directory = paths.view(snapshotsDirectory(paths, replica));
+  const sync = async () => {
+    await unlessMissing(syncPath(directory));
+    await syncPath(path.dirname(directory));
+  };
+  return writeToPool(paths, replica.pool, sync, 'sync');
+}
+
+/**
+ * Takes a snapshot out of the list for good, and returns the directory that is still to be erased. In a pool that is too full for a
+ * rename, it deletes the snapshot in its place.
+ */
+export async function withdraw(paths: Pools, replica: ReplicaKey, name: string): Promise<string> {
+  const directory = directoryOf(paths, replica, name);
+  return moveAside(paths, replica, directory, async () => {
+    // The description is the last to go: data without it would count as a snapshot, also that of a pending rollback.
+    await rm(path.join(directory, BACKING_FILE), { force: true });
+    await rm(directory, { recursive: true, force: true });
+  });
+}
+
+/** Deletes a snapshot, and waits until its data is gone. */
+export async function eraseSnapshot(paths: Pools, replica: ReplicaKey, name: string): Promise<void> {
+  await eraseDirectory(paths, replica.pool, await withdraw(paths, replica, name));
+}
+
+/** Deletes all snapshots of a replica, and all unfinished work for it. */
+export async function eraseSnapshots(paths: Pools, replica: ReplicaKey): Promise<void> {
+  const { pool, volumeId } = replica;
+  const directory = paths.view(snapshotsDirectory(paths, replica));
+  await moveAside(paths, replica, directory, () => eraseDirectory(paths, pool, directory));
+  const parent = path.dirname(directory);
+  for (const name of (await readFromPool(pool, () => unlessMissing(readdir(parent)))) ?? [])
+    if (volumeOfUnfinished(name) === volumeId) await eraseDirectory(paths, pool, path.join(parent, name));
+}
+
+/** Renames a directory to one for unfinished work, which any later start erases. A missing directory counts as moved. */
+async function moveAside(
+  paths: Pools,
+  replica: ReplicaKey,
+  directory: string,
+  deleteInPlace: () => Promise<void>,
+): Promise<string> {
+  const { pool } = replica;
+  const aside = paths.view(newUnfinishedDirectory(paths, replica));
+  if ((await readFromPool(pool, () => unlessMissing(lstat(directory)))) === null) return aside;
+  const move = async () => {
+    await failPoint('before snapshot withdrawal');
+    await unlessMissing(rename(directory, aside)).catch(async (reason: unknown) => {
+      if (!['ENOSPC', 'EDQUOT'].includes((reason as NodeJS.ErrnoException).code ?? '')) throw reason;
+      await deleteInPlace();
+    });
+    await failPoint('after snapshot withdrawal');
+  };
+  await writeToPool(paths, pool, move, 'sync');
+  // Otherwise a power failure could bring the snapshot back without its data.
+  await syncSnapshots(paths, replica);
+  return aside;
+}
+
+/**
+ * Returns how much space a replica takes together with its snapshots. If they share blocks, that is only a lower bound: to find out
+ * what each has alone would mean to read all of their extents.
+ */
+export async function addSnapshotBytes(
+  paths: HostPaths,
+  replica: ReplicaKey,
+  ownBytes: number,
+): Promise<number> {
+  let [copiedBytes, sharedBytes] = [0, ownBytes];
+  for (const { isCopy, allocatedBytes } of await readSnapshots(paths, replica)) {
+    if (isCopy) copiedBytes += allocatedBytes;
+    else sharedBytes = Math.max(sharedBytes, allocatedBytes);
+  }
+  return copiedBytes + sharedBytes;
+}

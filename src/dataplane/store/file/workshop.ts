@@ -1,0 +1,119 @@
+/**
+ * Gives out the directories in which snapshots, rollbacks and clones are built: `POOL/unfinished-VOLUME-ID-RANDOM`. Only this process
+ * knows which of them are in use. All others are the remains of a crash or of a deletion, and never have the only copy of any data.
+ */
+import { mkdir, readdir } from 'node:fs/promises';
+import path from 'node:path';
+import { sleep } from '../../../lib/sleep.js';
+import type { ReplicaKey } from '../store.js';
+import { eraseDirectory } from './keeper-jobs.js';
+import { newUnfinishedDirectory, volumeOfUnfinished } from './layout.js';
+import { type Pools, writeToPool } from './pool-probe.js';
+import { readFromPool } from './pools.js';
+
+/** An empty directory for new data. Disposing of it erases it, unless it was renamed. */
+export interface Workplace extends AsyncDisposable {
+  /** A path of the plugin. */
+  readonly directory: string;
+}
+
+/** How long a caller waits for the space of erased data. A large file that shares its blocks can take minutes. */
+const ERASE_PATIENCE_MS = 2000;
+
+/** The directories for unfinished work in the pools of this host. */
+export class Workshop {
+  readonly #paths: Pools;
+  /** Names of the directories that are in use, or that are being erased. */
+  readonly #busy = new Set<string>();
+  /** Pools that have no remains, as far as this process knows. */
+  readonly #swept = new Set<string>();
+
+  constructor(paths: Pools) {
+    this.#paths = paths;
+  }
+
+  /** Makes a directory in the pool of a replica. */
+  async open(replica: ReplicaKey): Promise<Workplace> {
+    const { pool } = replica;
+    const directory = this.#paths.view(newUnfinishedDirectory(this.#paths, replica));
+    this.#busy.add(path.basename(directory));
+    await writeToPool(this.#paths, pool, () => mkdir(directory, { mode: 0o700 })).catch((reason: unknown) => {
+      this.#busy.delete(path.basename(directory));
+      throw reason;
+    });
+    return { directory, [Symbol.asyncDispose]: () => this.erase(pool, directory) };
+  }
+
+  /** Lets `fill` work in a new directory, and erases the directory if that fails. */
+  async build<T>(replica: ReplicaKey, fill: (directory: string) => Promise<T>): Promise<T & Unfinished> {
+    const workplace = await this.open(replica);
+    try {
+      return { ...(await fill(workplace.directory)), workplace };
+    } catch (reason) {
+      await workplace[Symbol.asyncDispose]();
+      throw reason;
+    }
+  }
+
+  /** Erases a directory for unfinished work, and goes on in the background if that takes long. Never rejects: a sweep retries. */
+  async erase(pool: string, directory: string): Promise<void> {
+    const patience = new AbortController();
+    await Promise.race([this.#erase(pool, directory), sleep(ERASE_PATIENCE_MS, patience.signal)]);
+    patience.abort();
+  }
+
+  /** Erases the remains in a pool. It reads the pool only at the first call, and after a failure. Never rejects. */
+  async sweep(pool: string): Promise<void> {
+    if (this.#swept.has(pool)) return;
+    this.#swept.add(pool);
+    const parent = this.#paths.view(this.#paths.pool(pool));
+    try {
+      for (const name of await readFromPool(pool, () => readdir(parent)))
+        if (volumeOfUnfinished(name) !== null && !this.#busy.has(name))
+          await this.#erase(pool, path.join(parent, name));
+    } catch {
+      this.#swept.delete(pool);
+    }
+  }
+
+  async #erase(pool: string, directory: string): Promise<void> {
+    this.#busy.add(path.basename(directory));
+    await eraseDirectory(this.#paths, pool, directory).catch(() => this.#swept.delete(pool));
+    this.#busy.delete(path.basename(directory));
+  }
+}
+
+/** Something that is built, and waits for its next step. */
+export interface Unfinished {
+  readonly workplace: Workplace;
+}
+
+/** Long enough for the copies of the other volumes of the same operation. */
+const SHELF_LIFE_MS = 6 * 3_600_000;
+
+/**
+ * Keeps unfinished work between two calls, in memory only: after a crash nobody knows whether it is complete. It discards work to which
+ * no operation returns, for example because the host that runs it has died.
+ */
+export class Shelf<T extends Unfinished> {
+  readonly #items = new Map<string, { readonly item: T; readonly expiry: NodeJS.Timeout }>();
+
+  /** Replaces what has this key. */
+  put(key: string, item: T): void {
+    void this.discard(key);
+    const expiry = setTimeout(() => void this.discard(key), SHELF_LIFE_MS).unref();
+    this.#items.set(key, { item, expiry });
+  }
+
+  /** The caller must dispose of its workplace. */
+  take(key: string): T | undefined {
+    const found = this.#items.get(key);
+    this.#items.delete(key);
+    clearTimeout(found?.expiry);
+    return found?.item;
+  }
+
+  async discard(key: string): Promise<void> {
+    await this.take(key)?.workplace[Symbol.asyncDispose]();
+  }
+}

@@ -1,0 +1,267 @@
+/** What the `Snapshots` of each store must do. See snapshots.test.ts for the adapters that pass it. */
+import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import type { Ctx } from '../../src/context.js';
+import type { SnapshotLabel } from '../../src/dataplane/store/snapshots.js';
+import type { Replica, ReplicaKey, Store } from '../../src/dataplane/store/store.js';
+
+/** A store with a pool, and what can happen to its data. */
+export interface SnapshotsUnderTest {
+  readonly store: Store;
+  readonly pool: string;
+  readonly sharesBlocks: boolean;
+  /** Writes a short text into the data, as a container would. */
+  write(replica: ReplicaKey, text: string): void;
+  read(replica: ReplicaKey): string;
+  /** Gives the data a writer, until the result is disposed of. */
+  use(replica: ReplicaKey): Promise<AsyncDisposable>;
+  /** Takes all space of the pool, until the result is disposed of. */
+  fillPool(): Disposable;
+  /** Returns the store after a restart of the plugin. */
+  restart(): Store;
+}
+
+const MIB = 2 ** 20;
+export const ignore = (): void => undefined;
+
+export const labelOf = (name: string, more: Partial<SnapshotLabel> = {}): SnapshotLabel => ({
+  name,
+  kind: 'manual',
+  createdAt: '2026-01-02T03:04:05.000Z',
+  operation: `op-${name}`,
+  ...more,
+});
+
+export function describeSnapshots(title: string, ctx: Ctx, start: () => SnapshotsUnderTest): void {
+  describe(`the snapshots ${title}`, () => {
+    let world: SnapshotsUnderTest;
+    let store: Store;
+    let one: Replica;
+    let other: Replica;
+    beforeEach(async () => {
+      world = start();
+      store = world.store;
+      one = { pool: world.pool, volumeId: 'v111111111', sizeBytes: 8 * MIB, generation: 1, isThick: false };
+      other = { ...one, volumeId: 'v222222222' };
+      await store.create(ctx, one, () => Promise.resolve(false));
+    });
+    afterEach(async () => {
+      for (const replica of [one, other]) await store.delete(replica);
+    });
+
+    /** The snapshot has its name as its content. */
+    async function take(name: string, more?: Partial<SnapshotLabel>) {
+      world.write(one, name);
+      await store.snapshots.capture(ctx, one, name, ignore);
+      return store.snapshots.commit(ctx, one, labelOf(name, more));
+    }
+    const names = async (replica = one) => (await store.snapshots.list(replica)).map(({ name }) => name);
+    const rollBack = (name: string, kept = 'kept', replica = one) =>
+      store.snapshots.rollBack(ctx, replica, {
+        name,
+        kept: labelOf(kept, { kind: 'rollback' }),
+        progress: ignore,
+      });
+    const clone = (name: string, replica = other) =>
+      store.snapshots.clone(ctx, replica, { origin: one, name, progress: ignore });
+    async function contentOf(name: string, sizeBytes = one.sizeBytes) {
+      await clone(name, { ...other, sizeBytes });
+      const text = world.read(other);
+      await store.delete(other);
+      return text;
+    }
+
+    it('say what a snapshot costs', async () => {
+      world.write(one, 'data');
+      expect(await store.snapshots.sharesBlocks(one.pool)).toBe(world.sharesBlocks);
+      const cost = await store.snapshots.estimate(ctx, one);
+      expect([cost.isInstant, cost.copyBytes === 0]).toEqual([world.sharesBlocks, world.sharesBlocks]);
+      expect(cost.copyBytes).toBeLessThanOrEqual(one.sizeBytes);
+      await expect(store.snapshots.estimate(ctx, other)).rejects.toMatchObject({ code: 'unavailable' });
+    });
+
+    it('keep the data as it was at the capture, and show it only after the commit', async () => {
+      world.write(one, 'at the capture');
+      const reports: number[][] = [];
+      await store.snapshots.capture(ctx, one, 'a', (done, total) => reports.push([done, total]));
+      world.write(one, 'later');
+      expect(await names()).toEqual([]);
+      const label = labelOf('a', {
+        kind: 'schedule',
+        periods: ['daily'],
+        project: 'shop',
+        fileSystemBytes: 7,
+      });
+      const snapshot = await store.snapshots.commit(ctx, one, label);
+      expect(snapshot).toMatchObject({ ...label, sizeBytes: one.sizeBytes, isCopy: !world.sharesBlocks });
+      expect(await world.restart().snapshots.list(one)).toEqual([snapshot]);
+      expect([await contentOf('a'), world.read(one)]).toEqual(['at the capture', 'later']);
+      expect(reports.at(-1)![0]).toBe(reports.at(-1)![1]);
+    });
+
+    it('are in the order of their commits, even if the clock is set back', async () => {
+      await take('c', { createdAt: '2030-01-01T00:00:00Z' });
+      await take('a', { createdAt: '2020-01-01T00:00:00Z' });
+      await store.snapshots.capture(ctx, one, 'x', ignore);
+      await store.snapshots.capture(ctx, one, 'b', ignore);
+      await Promise.all(['b', 'x'].map((name) => store.snapshots.commit(ctx, one, labelOf(name))));
+      expect((await names()).slice(0, 2)).toEqual(['c', 'a']);
+      await store.snapshots.delete(ctx, one, 'a');
+      await take('a');
+      expect((await names()).at(-1)).toBe('a');
+      expect(await names()).toHaveLength(4);
+    });
+
+    it('accept a repeated commit, but never give a name to a second snapshot', async () => {
+      const snapshot = await take('a');
+      expect(await store.snapshots.commit(ctx, one, labelOf('a'))).toEqual(snapshot);
+      world.write(one, 'other');
+      await store.snapshots.capture(ctx, one, 'a', ignore);
+      const second = store.snapshots.commit(ctx, one, labelOf('a', { operation: 'another' }));
+      await expect(second).rejects.toMatchObject({ code: 'conflict' });
+      await store.snapshots.discard(one, 'a');
+      expect(await contentOf('a')).toBe('a');
+    });
+
+    it('commit only the last capture, and none that was discarded or is from before a restart', async () => {
+      world.write(one, 'first');
+      await store.snapshots.capture(ctx, one, 'a', ignore);
+      await take('a');
+      expect(await contentOf('a')).toBe('a');
+      for (const name of ['b', 'c']) await store.snapshots.capture(ctx, one, name, ignore);
+      await store.snapshots.discard(one, 'b');
+      await expect(store.snapshots.commit(ctx, one, labelOf('b'))).rejects.toMatchObject({
+        code: 'not_found',
+      });
+      store = world.restart();
+      await expect(store.snapshots.commit(ctx, one, labelOf('c'))).rejects.toMatchObject({
+        code: 'not_found',
+      });
+    });
+
+    it('delete one snapshot, also twice, and leave the others', async () => {
+      for (const name of ['a', 'b']) await take(name);
+      await store.snapshots.delete(ctx, one, 'a');
+      await store.snapshots.delete(ctx, one, 'a');
+      expect([await names(), await contentOf('b'), world.read(one)]).toEqual([['b'], 'b', 'b']);
+    });
+
+    it('take nothing in a full pool, but can be deleted there', async () => {
+      await take('a');
+      using _ = world.fillPool();
+      await expect(take('b')).rejects.toMatchObject({ code: 'no_space' });
+      await expect(clone('a')).rejects.toMatchObject({ code: 'no_space' });
+      expect(await store.sizeOf(other)).toBeNull();
+      await store.snapshots.delete(ctx, one, 'a');
+      expect(await names()).toEqual([]);
+    });
+
+    it('go to the trash with their replica and come back, and end with its purge or deletion', async () => {
+      await take('a');
+      await store.purge(one);
+      await store.trash(one, '');
+      expect([await names(), await store.list()]).toEqual([['a'], []]);
+      await store.restore(one);
+      expect(await contentOf('a')).toBe('a');
+      await store.trash(one, '');
+      await store.purge(one);
+      expect(await names()).toEqual([]);
+      await store.create(ctx, one, () => Promise.resolve(false));
+      await take('b');
+      await store.delete(one);
+      expect([await names(), await store.list()]).toEqual([[], []]);
+    });
+
+    it('roll back, keep the replaced data as the newest snapshot, and raise the generation', async () => {
+      for (const name of ['a', 'b']) await take(name);
+      world.write(one, 'newest');
+      expect(await rollBack('a')).toBe(2);
+      await store.verify({ ...one, generation: 2 });
+      expect([world.read(one), await names()]).toEqual(['a', ['a', 'b', 'kept']]);
+      world.write(one, 'after the rollback');
+      expect([await contentOf('a'), await contentOf('kept')]).toEqual(['a', 'newest']);
+      expect(await rollBack('kept', 'again', { ...one, generation: 2 })).toBe(3);
+      expect([world.read(one), await contentOf('again')]).toEqual(['newest', 'after the rollback']);
+    });
+
+    it('change nothing if a rollback is repeated, whichever generation the records have', async () => {
+      await take('a');
+      await rollBack('a');
+      world.write(one, 'after the rollback');
+      store = world.restart();
+      expect([await rollBack('a'), await rollBack('a', 'kept', { ...one, generation: 2 })]).toEqual([2, 2]);
+      expect([world.read(one), await names()]).toEqual(['after the rollback', ['a', 'kept']]);
+    });
+
+    it('refuse a rollback with a writer, without the snapshot, or with a name that is taken', async () => {
+      for (const name of ['a', 'b']) await take(name);
+      {
+        await using _ = await world.use(one);
+        await expect(rollBack('a')).rejects.toMatchObject({ code: 'in_use' });
+      }
+      await expect(rollBack('missing')).rejects.toMatchObject({ code: 'not_found' });
+      const kept = labelOf('b', { operation: 'another' });
+      const taken = store.snapshots.rollBack(ctx, one, { name: 'a', kept, progress: ignore });
+      await expect(taken).rejects.toMatchObject({ code: 'conflict' });
+      expect([world.read(one), await names()]).toEqual(['b', ['a', 'b']]);
+    });
+
+    it('prepare a rollback while a writer goes on, and then copy nothing more', async () => {
+      await take('a');
+      {
+        await using _ = await world.use(one);
+        await store.snapshots.prepareRollBack(ctx, one, 'a', ignore);
+        world.write(one, 'the last write');
+        await expect(rollBack('a')).rejects.toMatchObject({ code: 'in_use' });
+      }
+      expect(await names()).toEqual(['a']);
+      const progress = () => expect.unreachable('the data is copied again');
+      await store.snapshots.rollBack(ctx, one, { name: 'a', kept: labelOf('kept'), progress });
+      expect([world.read(one), await contentOf('kept')]).toEqual(['a', 'the last write']);
+    });
+
+    it('do not use prepared data of another snapshot, even if that had the same name', async () => {
+      await take('a');
+      await store.snapshots.prepareRollBack(ctx, one, 'a', ignore);
+      await store.snapshots.delete(ctx, one, 'a');
+      world.write(one, 'the second a');
+      await store.snapshots.capture(ctx, one, 'a', ignore);
+      await store.snapshots.commit(ctx, one, labelOf('a', { operation: 'another' }));
+      await take('b');
+      await rollBack('a');
+      expect(world.read(one)).toBe('the second a');
+    });
+
+    it('keep the present size in a rollback across a resize', async () => {
+      await take('a');
+      await store.snapshots.prepareRollBack(ctx, one, 'a', ignore);
+      const larger = { ...one, sizeBytes: 16 * MIB, generation: await store.grow(ctx, one, 16 * MIB) };
+      await store.verify({ ...larger, generation: await rollBack('a', 'kept', larger) });
+      const sizes = (await store.snapshots.list(one)).map(({ sizeBytes }) => sizeBytes / MIB);
+      expect([await store.sizeOf(one), sizes, world.read(one)]).toEqual([16 * MIB, [8, 16], 'a']);
+    });
+
+    it('make a clone that is independent of its origin, and is never made twice', async () => {
+      await take('a');
+      const larger = { ...other, sizeBytes: 16 * MIB };
+      await clone('a', larger);
+      await store.verify(larger);
+      world.write(one, 'origin');
+      expect([world.read(other), await names(other)]).toEqual(['a', []]);
+      world.write(other, 'clone');
+      await clone('a', larger);
+      expect(world.read(one)).toBe('origin');
+      await store.delete(one);
+      await clone('a', larger);
+      expect(world.read(other)).toBe('clone');
+    });
+
+    it('make no clone of a snapshot that is missing or too large', async () => {
+      await take('a');
+      await expect(clone('missing')).rejects.toMatchObject({ code: 'not_found' });
+      await expect(clone('a', { ...other, sizeBytes: 4 * MIB })).rejects.toMatchObject({
+        code: 'invalid_argument',
+      });
+      expect(await store.list()).toMatchObject([{ volumeId: one.volumeId }]);
+    });
+  });
+}

@@ -1,0 +1,308 @@
+/** What only snapshots in files have to get right: the bytes of a copy, full pools, attributes, and files that others have changed. */
+import { randomBytes } from 'node:crypto';
+import * as fs from 'node:fs';
+import { dirname, join } from 'node:path';
+import { afterEach, beforeAll, expect, it, onTestFinished } from 'vitest';
+import { reserveOf } from '../../src/dataplane/store/pool-space.js';
+import type { Progress } from '../../src/dataplane/store/snapshots.js';
+import type { Replica } from '../../src/dataplane/store/store.js';
+import { hookFailPoints } from '../../src/lib/fail-points.js';
+import { ignore, labelOf } from '../contract/snapshots-contract.js';
+import { waitFor } from '../support/exec.js';
+import { PoolHost, readText, run } from '../support/real-pools.js';
+
+const MIB = 2 ** 20;
+const host = new PoolHost();
+const { ctx } = host;
+const store = host.startStore();
+const { snapshots } = store;
+
+beforeAll(() => {
+  for (const type of ['ext4', 'xfs', 'btrfs'] as const) host.addPool(type, type);
+});
+afterEach(() => {
+  hookFailPoints(null);
+});
+
+function replicaIn(pool: string, more: Partial<Replica> = {}): Replica {
+  const replica = {
+    pool,
+    volumeId: 'v111111111',
+    sizeBytes: 32 * MIB,
+    generation: 1,
+    isThick: false,
+    ...more,
+  };
+  onTestFinished(() => store.delete(replica));
+  return replica;
+}
+
+async function create(pool: string, more?: Partial<Replica>): Promise<Replica> {
+  const replica = replicaIn(pool, more);
+  await store.create(ctx, replica, () => Promise.resolve(false));
+  return replica;
+}
+
+async function take(replica: Replica, name: string, progress: Progress = ignore) {
+  await snapshots.capture(ctx, replica, name, progress);
+  return snapshots.commit(ctx, replica, labelOf(name));
+}
+
+const rollBack = (replica: Replica, name: string, kept = 'kept') =>
+  snapshots.rollBack(ctx, replica, { name, kept: labelOf(kept), progress: ignore });
+const fileOf = ({ pool, volumeId }: Replica, name: string, file = 'disk.img') =>
+  join(host.directoryOf(pool), `snapshots-${volumeId}`, name, file);
+const unfinishedIn = (pool: string) =>
+  fs.readdirSync(host.directoryOf(pool)).filter((name) => name.startsWith('unfinished-'));
+const names = async (replica: Replica) => (await snapshots.list(replica)).map(({ name }) => name);
+
+function writeAt(replica: Replica, data: Buffer, position: number): void {
+  const file = fs.openSync(host.fileOf(replica), 'r+');
+  fs.writeSync(file, data, 0, data.length, position);
+  fs.closeSync(file);
+}
+
+/** Leaves the reserve of the pool, and `spareBytes`. */
+function fill(pool: string, spareBytes: number): void {
+  const filler = join(host.directoryOf(pool), 'filler');
+  const { bavail, blocks, bsize } = fs.statfsSync(host.directoryOf(pool));
+  const bytes = bavail * bsize - reserveOf({ sizeBytes: blocks * bsize }) - spareBytes;
+  run('fallocate', '--length', String(bytes), filler);
+  onTestFinished(() => {
+    fs.rmSync(filler);
+  });
+}
+
+it('a copy has each byte of its source, also one that is only in the cache, and takes no space for zeros', async () => {
+  const replica = await create('ext4', { sizeBytes: 32 * MIB + 700 });
+  writeAt(replica, Buffer.alloc(8 * MIB), 8 * MIB);
+  for (const position of [0, 4095, MIB - 1, 9 * MIB + 17, 32 * MIB + 698])
+    writeAt(replica, randomBytes(2).fill(1, 0, 1), position);
+  writeAt(replica, randomBytes(3 * MIB), 20 * MIB + 5);
+  expect((await snapshots.estimate(ctx, replica)).copyBytes).toBeGreaterThan(11 * MIB);
+  expect((await take(replica, 'a')).allocatedBytes).toBeLessThan(3.1 * MIB);
+  run('cmp', host.fileOf(replica), fileOf(replica, 'a'));
+});
+
+it('a copy reads the disk, and not an older page in the cache', async () => {
+  const replica = await create('ext4');
+  writeAt(replica, Buffer.from('old'), 0);
+  run('sync', host.fileOf(replica));
+  // A write to the disk below the file system leaves the cache as it is, as a direct write can in a race with a read.
+  const [, block] = /^ +0: +0\.\. +0: +(\d+)/m.exec(run('filefrag', '-v', host.fileOf(replica)))!;
+  const disk = fs.openSync(host.imageOf('ext4'), 'r+');
+  fs.writeSync(disk, 'new', Number(block) * 4096);
+  fs.closeSync(disk);
+  expect(run('head', '-c3', host.fileOf(replica))).toBe('old');
+  await take(replica, 'a');
+  expect(run('head', '-c3', fileOf(replica, 'a'))).toBe('new');
+});
+
+it('a copy stops before the reserve of its pool, and leaves nothing', async () => {
+  const replica = await create('ext4');
+  writeAt(replica, randomBytes(24 * MIB), 0);
+  await take(replica, 'a');
+  host.write(replica, 'live');
+  fill('ext4', 16 * MIB);
+  const clone = replicaIn('ext4', { volumeId: 'v222222222' });
+  const copies = [
+    () => take(replica, 'b'),
+    () => rollBack(replica, 'a'),
+    () => snapshots.clone(ctx, clone, { origin: replica, name: 'a', progress: ignore }),
+  ];
+  for (const copy of copies) {
+    await expect(copy()).rejects.toMatchObject({ code: 'no_space', message: /keeps 128/ });
+    await waitFor('the copy is gone', () => unfinishedIn('ext4').length === 0);
+  }
+  expect([await names(replica), host.read(replica), await store.sizeOf(clone)]).toEqual([
+    ['a'],
+    'live',
+    null,
+  ]);
+});
+
+it('a canceled capture leaves nothing', async () => {
+  const replica = await create('ext4');
+  writeAt(replica, randomBytes(24 * MIB), 0);
+  const cancel = new AbortController();
+  const capture = snapshots.capture({ ...ctx, signal: cancel.signal }, replica, 'a', () => {
+    cancel.abort();
+  });
+  await expect(capture).rejects.toMatchObject({ code: 'canceled' });
+  await waitFor('the copy is gone', () => unfinishedIn('ext4').length === 0);
+});
+
+it('a rollback in a pool that shares no blocks copies only the snapshot', async () => {
+  const replica = await create('ext4');
+  await take(replica, 'a');
+  const { ino } = fs.statSync(host.fileOf(replica));
+  // As a crash leaves it.
+  fs.linkSync(host.fileOf(replica), join(dirname(host.fileOf(replica)), `used-${String(ino)}.img`));
+  const generation = await rollBack(replica, 'a');
+  expect(fs.statSync(fileOf(replica, 'kept'))).toMatchObject({ ino, nlink: 1 });
+  await store.verify({ ...replica, generation });
+});
+
+it('a target cannot change the kept data through a name that it has given the file', async () => {
+  const replica = await create('ext4');
+  await take(replica, 'a');
+  host.write(replica, 'live');
+  const hidden = join(dirname(host.fileOf(replica)), 'hidden');
+  fs.linkSync(host.fileOf(replica), hidden);
+  await rollBack(replica, 'a');
+  fs.truncateSync(hidden);
+  expect(readText(fileOf(replica, 'kept'))).toBe('live');
+});
+
+it('a link or a pipe in the place of the backing file is never copied, even if it appears after the check', async () => {
+  const replica = await create('ext4');
+  const secret = join(host.root, 'secret');
+  fs.writeFileSync(secret, 'secret');
+  const file = host.fileOf(replica);
+  for (const replace of [() => run('ln', '-s', secret, file), () => run('mkfifo', file)]) {
+    fs.rmSync(file);
+    replace();
+    const reports = await host.mounter.letKeeperWork('duplicate copy 0 0', dirname(file), file);
+    expect(String(await reports.toArray())).toMatch(/^failed 40 /);
+    await expect(host.mounter.lockFile(ctx, file)).rejects.toThrow('cannot open');
+    await expect(take(replica, 'a')).rejects.toMatchObject({ code: 'conflict' });
+  }
+});
+
+it('a rollback is refused while any program has the file open for writing', async () => {
+  const replica = await create('ext4');
+  await take(replica, 'a');
+  await using _ = await fs.promises.open(host.fileOf(replica), 'r+');
+  await expect(rollBack(replica, 'a')).rejects.toMatchObject({ code: 'in_use' });
+});
+
+it('a rollback repairs a volume that another program has overwritten', async () => {
+  const replica = await create('xfs');
+  await take(replica, 'a');
+  fs.writeFileSync(join(dirname(host.fileOf(replica)), 'overwritten'), '1\n');
+  await expect(store.verify(replica)).rejects.toMatchObject({ code: 'conflict' });
+  await store.verify({ ...replica, generation: await rollBack(replica, 'a') });
+});
+
+it('on btrfs, each copy has the attribute NOCOW if its source has, so that they can share their blocks', async () => {
+  const replica = await create('btrfs');
+  host.write(replica, 'data');
+  const clone = replicaIn('btrfs', { volumeId: 'v222222222' });
+  const hasNoCow = (file: string) => run('lsattr', file).split(' ')[0]!.includes('C');
+  const pool = host.directoryOf('btrfs');
+  run('chattr', '+c', pool);
+  expect(await take(replica, 'a')).toMatchObject({ isCopy: false });
+  await rollBack(replica, 'a');
+  await snapshots.clone(ctx, clone, { origin: replica, name: 'a', progress: ignore });
+  expect([replica, clone].map((one) => hasNoCow(host.fileOf(one)))).toEqual([true, true]);
+  // A file that was restored from a backup may lack the attribute, in a pool that gives it to new files.
+  run('chattr', '-c', pool);
+  run('cp', '--reflink=never', host.fileOf(clone), join(pool, 'restored'));
+  fs.renameSync(join(pool, 'restored'), host.fileOf(clone));
+  run('chattr', '+C', pool);
+  expect([hasNoCow(host.fileOf(clone)), (await take(clone, 'b')).isCopy]).toEqual([false, false]);
+});
+
+it.each(['xfs', 'btrfs'])('on %s, a thick volume has all of its blocks for itself', async (pool) => {
+  const replica = await create(pool, { isThick: true });
+  const clone = replicaIn(pool, { volumeId: 'v222222222', isThick: true });
+  host.write(replica, 'data');
+  const expectThick = async (one: Replica) => {
+    await waitFor('no block is shared', () => {
+      run('sync', '--file-system', host.directoryOf(pool));
+      return !run('filefrag', '-v', host.fileOf(one)).includes('shared');
+    });
+    expect(await store.allocatedBytes(one)).toBeGreaterThanOrEqual(one.sizeBytes);
+    expect(host.read(one)).toBe('data');
+  };
+  expect(await snapshots.estimate(ctx, replica)).toMatchObject({ isInstant: false });
+  expect(await take(replica, 'a')).toMatchObject({ isCopy: true });
+  await expectThick(replica);
+  await rollBack(replica, 'a');
+  await expectThick(replica);
+  await snapshots.clone(ctx, clone, { origin: replica, name: 'a', progress: ignore });
+  await expectThick(clone);
+});
+
+it('a clone gets its data only after `prepare` has succeeded', async () => {
+  const replica = await create('xfs');
+  await take(replica, 'a');
+  const clone = replicaIn('xfs', { volumeId: 'v222222222' });
+  const source = { origin: replica, name: 'a', progress: ignore };
+  const fail = () => Promise.reject(new Error('no new UUID'));
+  await expect(snapshots.clone(ctx, clone, { ...source, prepare: fail })).rejects.toThrow('no new UUID');
+  expect(await store.sizeOf(clone)).toBeNull();
+  const prepare = (file: string) => fs.promises.writeFile(file, 'new', { flag: 'r+' });
+  await snapshots.clone(ctx, clone, { ...source, prepare });
+  expect([host.fileOf(clone), fileOf(replica, 'a')].map((file) => run('head', '-c3', file))).toEqual([
+    'new',
+    '\0\0\0',
+  ]);
+});
+
+it('a snapshot with a damaged description stays usable, and one with damaged data is refused', async () => {
+  const replica = await create('xfs');
+  host.write(replica, 'old');
+  for (const name of ['a', 'b']) await take(replica, name);
+  host.write(replica, 'live');
+  fs.writeFileSync(fileOf(replica, 'b', 'snapshot.json'), '{');
+  fs.truncateSync(fileOf(replica, 'a'), MIB);
+  expect(await names(replica)).toEqual(['b', 'a']);
+  await expect(rollBack(replica, 'a')).rejects.toThrow('snapshot a is damaged');
+  await rollBack(replica, 'b');
+  expect(host.read(replica)).toBe('old');
+  await expect(snapshots.delete(ctx, replica, '../v111111111')).rejects.toMatchObject({
+    code: 'invalid_argument',
+  });
+});
+
+it('the snapshots of a volume whose data is lost are reported, and give a clone', async () => {
+  const replica = await create('xfs');
+  host.write(replica, 'old');
+  await take(replica, 'a');
+  fs.rmSync(dirname(host.fileOf(replica)), { recursive: true });
+  expect(await store.list()).toMatchObject([{ location: '/var/lib/openebs/pools/xfs/snapshots-v111111111' }]);
+  const clone = replicaIn('xfs', { volumeId: 'v222222222' });
+  await snapshots.clone(ctx, clone, { origin: replica, name: 'a', progress: ignore });
+  expect(host.read(clone)).toBe('old');
+});
+
+it('the trash counts snapshots, and its purge leaves those of data that was restored by hand', async () => {
+  const replica = await create('ext4');
+  writeAt(replica, randomBytes(MIB), 0);
+  for (const name of ['a', 'b']) await take(replica, name);
+  await store.trash(replica, '');
+  expect(await store.findInTrash(replica)).toMatchObject({ allocatedBytes: 3 * MIB });
+  await store.create(ctx, replica, () => Promise.resolve(false));
+  await store.purge(replica);
+  expect(await names(replica)).toEqual(['a', 'b']);
+});
+
+it('after a restart, the regular check erases the captures of the earlier process, and only those', async () => {
+  const replica = await create('ext4');
+  await snapshots.capture(ctx, replica, 'earlier', ignore);
+  const [earlier] = unfinishedIn('ext4');
+  const restarted = host.startStore();
+  await restarted.snapshots.capture(ctx, replica, 'a', ignore);
+  await restarted.maintain(ctx, replica);
+  await waitFor('the capture is gone', () => !unfinishedIn('ext4').includes(earlier!));
+  await restarted.snapshots.commit(ctx, replica, labelOf('a'));
+  expect(await names(replica)).toEqual(['a']);
+});
+
+it('a rollback that fails before its switch leaves nothing, and one that fails after it keeps both', async () => {
+  const replica = await create('ext4');
+  host.write(replica, 'old');
+  await take(replica, 'a');
+  host.write(replica, 'live');
+  const failAt = async (wanted: string) => {
+    hookFailPoints((point) => (point === wanted ? Promise.reject(new Error('on purpose')) : undefined));
+    await expect(rollBack(replica, 'a')).rejects.toThrow('on purpose');
+    hookFailPoints(null);
+  };
+  await failAt('before rollback switch');
+  expect([host.read(replica), fs.existsSync(dirname(fileOf(replica, 'kept')))]).toEqual(['live', false]);
+  await failAt('after rollback switch');
+  expect([host.read(replica), readText(fileOf(replica, 'kept'))]).toEqual(['old', 'live']);
+  expect(await rollBack(replica, 'a')).toBe(2);
+});

@@ -1,0 +1,120 @@
+/** The file store with its real programs, on a real file system in a file. It needs no engine. */
+import { execFileSync } from 'node:child_process';
+import { closeSync, fsyncSync, mkdirSync, mkdtempSync, openSync, readSync, rmSync, writeSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterAll, beforeAll } from 'vitest';
+import type { Ctx } from '../../src/context.js';
+import { createHostPaths } from '../../src/dataplane/host-paths.js';
+import { createMounter } from '../../src/dataplane/mounts/mounter.js';
+import { createFileStore } from '../../src/dataplane/store/file/file-store.js';
+import { backingFile } from '../../src/dataplane/store/file/layout.js';
+import type { ReplicaKey, Store } from '../../src/dataplane/store/store.js';
+import { createLog } from '../../src/log.js';
+import { provideKeeperPrograms, type RunningKeeper, startKeeper } from './keeper.js';
+
+export type PoolFileSystem = 'ext4' | 'xfs' | 'btrfs';
+
+export const run = (program: string, ...args: string[]): string =>
+  execFileSync(program, args, { encoding: 'utf8' }).trim();
+
+/** A host with one keeper, whose pools tests add. */
+export class PoolHost {
+  readonly #life = new AbortController();
+  readonly ctx: Ctx = { log: createLog('silent'), signal: this.#life.signal, requestId: 'test' };
+  readonly root = mkdtempSync(join(tmpdir(), 'pools-'));
+  readonly paths = createHostPaths(this.root, '/mnt');
+  readonly mounter = createMounter(this.ctx, this.paths);
+  readonly #programs = join(this.root, 'programs');
+  readonly #pools: string[] = [];
+  #keeper: RunningKeeper | undefined;
+
+  /** Create it at the top of a test file: it runs during all of its tests. */
+  constructor() {
+    beforeAll(async () => {
+      await provideKeeperPrograms(this.#programs);
+      await this.restartKeeper();
+    });
+    afterAll(async () => {
+      this.#life.abort();
+      await this.#keeper?.kill();
+      for (const pool of this.#pools) this.unmount(pool);
+      rmSync(this.root, { recursive: true });
+    });
+  }
+
+  async restartKeeper(): Promise<void> {
+    await this.#keeper?.kill();
+    this.#keeper = await startKeeper(this.paths, this.#programs);
+  }
+
+  /** Returns the store of a plugin that has just started. */
+  startStore(): Store {
+    const { mounter } = this;
+    const { letKeeperWork, letKeeperWrite } = mounter;
+    return createFileStore({ paths: { ...this.paths, letKeeperWork, letKeeperWrite }, mounter });
+  }
+
+  /** Makes a pool with a disk of its own. */
+  addPool(pool: string, fs: PoolFileSystem, size = '400M'): void {
+    mkdirSync(this.directoryOf(pool), { recursive: true });
+    run('truncate', '-s', size, this.imageOf(pool));
+    run(`mkfs.${fs}`, '-q', ...(fs === 'ext4' ? ['-b', '4096'] : []), this.imageOf(pool));
+    this.#pools.push(pool);
+    this.mount(pool);
+  }
+
+  mount(pool: string): void {
+    run('mount', '-o', 'loop', this.imageOf(pool), this.directoryOf(pool));
+  }
+
+  /** Lazy, because a lab host that has started meanwhile has a copy of the mount. */
+  unmount(pool: string): void {
+    run('sh', '-c', '! mountpoint -q "$0" || umount -l "$0"', this.directoryOf(pool));
+  }
+
+  /** Makes another pool with what the disk of this one has now: what a power failure would leave. */
+  addCrashedCopy(pool: string, copy: string): void {
+    mkdirSync(this.directoryOf(copy), { recursive: true });
+    run('cp', '--sparse=always', this.imageOf(pool), this.imageOf(copy));
+    const isXfs = run('blkid', '-p', '-o', 'value', '-s', 'TYPE', this.imageOf(copy)) === 'xfs';
+    run('mount', '-o', isXfs ? 'loop,nouuid' : 'loop', this.imageOf(copy), this.directoryOf(copy));
+    rmSync(this.imageOf(copy));
+    this.#pools.push(copy);
+  }
+
+  directoryOf(pool: string): string {
+    return this.paths.view(this.paths.pool(pool));
+  }
+
+  fileOf(replica: ReplicaKey): string {
+    return this.paths.view(backingFile(this.paths, replica));
+  }
+
+  /** Writes a short text into the data of a replica, and syncs it. */
+  write(replica: ReplicaKey, text: string): void {
+    const file = openSync(this.fileOf(replica), 'r+');
+    writeSync(file, text.padEnd(TEXT_BYTES), TEXT_AT);
+    fsyncSync(file);
+    closeSync(file);
+  }
+
+  read(replica: ReplicaKey): string {
+    return readText(this.fileOf(replica));
+  }
+
+  imageOf(pool: string): string {
+    return join(this.root, `${pool}.img`);
+  }
+}
+
+const [TEXT_AT, TEXT_BYTES] = [3 * 2 ** 20 - 10, 64];
+
+/** Returns the text that `PoolHost.write` has written into a file. */
+export function readText(name: string): string {
+  const file = openSync(name, 'r');
+  const text = Buffer.alloc(TEXT_BYTES);
+  readSync(file, text, 0, TEXT_BYTES, TEXT_AT);
+  closeSync(file);
+  return text.toString().trim();
+}
