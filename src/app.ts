@@ -6,13 +6,13 @@
  *    attached before can be mounted again without the network.
  * 3. Everything that needs Docker or etcd starts in the background and is retried until it works.
  */
-import type { ResizeRequests } from './admin/routes/resize.js';
 import type { TrashRequests } from './admin/routes/trash.js';
 import type { AdminServer } from './admin/server.js';
 import { openAdminSocket } from './app/admin-socket.js';
 import { type Background, startBackground } from './app/background.js';
 import { type ClusterState, openClusterState } from './app/cluster-state.js';
 import { explain, type Host, openHost, type PluginProcess } from './app/host.js';
+import { startLongWork } from './app/long-work.js';
 import type { Maintenance } from './background/maintenance.js';
 import { returnMemory } from './background/memory.js';
 import { createNodeRequests } from './cluster/requests/nodes.js';
@@ -25,8 +25,6 @@ import { HostView } from './dataplane/mounts/host-view.js';
 import type { AppError } from './errors.js';
 import { retryUntilDone } from './lib/retry.js';
 import type { Log } from './log.js';
-import { beginResize, resizeKind } from './operations/resize.js';
-import { startRunner } from './operations/runner.js';
 import { applyRename } from './startup/node-identity.js';
 import { withAdvertisedAddress } from './startup/shared-state.js';
 import { buildVolumes, type Volumes } from './volumes/build.js';
@@ -116,15 +114,15 @@ async function startServing(ctx: Ctx, opened: Opened): Promise<Running> {
   volumes.balloons.start(ctx);
   service.waitsForImage(() => host.engine.imageState() === 'importing');
   service.ready(volumes.service);
-  const resizes = startOperations(ctx, opened, volumes);
-  background = startBackground(ctx, { plugin, host, cluster, volumes });
+  const longWork = startLongWork(ctx, cluster, volumes);
+  background = startBackground(ctx, { plugin, host, cluster, volumes, longWork });
   const { clustering, maintenance } = background;
   // In a cluster, the other members may answer before this host's etcd has started.
   if (cluster.isAlone && host.shared.location.own) service.waitsForEtcd(maintenance.etcdStart);
   ctx.log.info({ node, cluster: host.identity.cluster }, 'started');
   const nodeRequests = createNodeRequests(ctx, { node, state: cluster.state });
   const trashRequests = createTrashRequests(ctx, volumes.trashService, service);
-  const serving = { clustering, nodeRequests, trashRequests, resizes };
+  const serving = { clustering, nodeRequests, trashRequests, longWork };
   return { maintenance, admin: openAdminSocket(ctx, { host, cluster, volumes, maintenance }, serving) };
 }
 
@@ -173,25 +171,6 @@ function buildHostVolumes(
     isBeingTakenDown: () => background()?.clustering.isBeingTakenDown() ?? false,
     isCutOff: () => background()?.maintenance.isCutOff() ?? false,
   });
-}
-
-/** Starts the runner with all kinds of operations, and returns the requests that begin them. */
-function startOperations(ctx: Ctx, { host, cluster }: Opened, volumes: Volumes): ResizeRequests {
-  const { node } = host.identity;
-  const { liveness, operations, records, state } = cluster;
-  const { store, upkeep, work } = volumes;
-  const resizing = { liveness, node, operations, records, store, upkeep };
-  startRunner(ctx, {
-    node,
-    state,
-    records,
-    operations,
-    kinds: [resizeKind(resizing)],
-    converge: (caller, name) => work.convergeInTurn(caller, name),
-  });
-  return {
-    begin: ({ volume, size }) => beginResize(ctx, resizing, volume, size),
-  };
 }
 
 /** A restore is like a create: a host that joins or leaves a cluster waits for it. */

@@ -4,6 +4,7 @@ package Keeper;
 # pool: openebs-mounter passes it an open mount or directory for each request.
 #
 #   hold VOLUME   as in Role.pm, for a copy of the plugin's mount of this volume
+#   freeze VOLUME as in Role.pm
 #   write DISK    writes to the directory that it receives, and then closes the connection
 #   sync DISK     like write, but waits until the disk has the change
 #   duplicate ... copies the file that it receives, for a snapshot, a rollback or a clone (copy.h)

@@ -13,6 +13,7 @@ package Role;
 #   abandon  initiator: stop at once, even if the device is in use, then answer like status
 #   grow     initiator: extend the device to the number of bytes that follows; answers like openebs-mounter (mounter.c)
 #   hold     keep the file system of the volume mounted until the connection ends; answers like openebs-mounter (mounter.c)
+#   freeze   hold a freeze of the volume whose ID follows, in a process of its own (freeze.c)
 #   write    keeper: write to a pool, in a process of its own (Keeper.pm)
 #   sync     like write, but wait until the disk has the change
 #   duplicate, erase  keeper: copy or delete files of a pool, in a process of its own (Keeper.pm)
@@ -271,6 +272,10 @@ sub answer {
     chomp $command;
     if ($command =~ s/\Ahold\b ?//) {
         $self->hold($client, split / /, $command);
+        return;
+    }
+    if ($command =~ /\Afreeze \S+\z/) {
+        $self->run_mounter($client, $command, 'freeze');
         return;
     }
     if ($command =~ /\A(?:write|sync|duplicate|erase)\b/) {

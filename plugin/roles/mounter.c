@@ -3,6 +3,7 @@
  *                                                              openebs-mounter hold [DEVICE TYPE OPTIONS [BYTES]]
  *                                                              openebs-mounter write|sync
  *                                                              openebs-mounter duplicate MODE LEAST RESERVE | erase (see copy.h)
+ *                                                              openebs-mounter freeze (see freeze.c)
  *                                                              openebs-mounter grow DIRECTORY ST_DEV BYTES (see grow.h)
  *                                                              openebs-mounter copy|cover ... (see host-mount.c)
  *
@@ -31,6 +32,8 @@
  *   can-share DIRECTORY                   answers with "yes" if files can share blocks there
  *   lock FILE                             takes the lock of a writer until the connection ends, and answers with the device and inode
  *                                         numbers of the file
+ *   freeze DIRECTORY SOCKET KEEPER MARKER passes the connection on to one of these containers, which continues as in freeze.c
+ *   thaw MARKER DEVICE TYPE               see freeze.h
  *   watch                                 see watcher.c
  *   mounts TABLE                          see watcher.c
  *   file DEVICE                           answers with the device and inode numbers of the file that a loop device uses, and with
@@ -79,6 +82,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 #include "copy.h"
+#include "freeze.h"
 #include "grow.h"
 #include "sharing.h"
 
@@ -425,6 +429,24 @@ static int flush(int connection, const char *directory, const char *initiator, c
     return answer(connection, 0, "done");
 }
 
+/* Closes the connection without an answer if neither container takes it. */
+static int pass_on_freeze(int connection, const char *directory, const char *initiator, const char *keeper, const char *marker_path)
+{
+    char request[NAME_MAX + 16];
+    const int marker = open(marker_path, O_RDWR | O_NOFOLLOW | O_CLOEXEC);
+    if (marker < 0)
+        return fail(connection, "open", marker_path);
+    snprintf(request, sizeof request, "freeze %s\n", basename(directory));
+    const int has_initiator = access(initiator, F_OK) == 0;
+    const int holder = hand_over(directory, has_initiator ? initiator : keeper, request, HAND_OVER_SECONDS);
+    if (holder < 0 || !send_file(holder, marker) || !send_file(holder, connection))
+        return FAILED;
+    /* The plugin must see the end of the connection if the other process is killed. */
+    close(connection);
+    wait_for_container(holder);
+    return 0;
+}
+
 /* The request names the disk, so that a write to a former disk of the pool does not count. */
 static int try_directory(int connection, const char *name, const char *how, const char *keeper)
 {
@@ -636,6 +658,17 @@ static int hold_copy(void)
     return close(copy) < 0 ? FAILED : 0;
 }
 
+static int receive_freeze(void)
+{
+    answer(STDOUT_FILENO, 0, "");
+    const int copy = receive_file(STDIN_FILENO);
+    const int marker = receive_file(STDIN_FILENO);
+    const int connection = receive_file(STDIN_FILENO);
+    close(STDIN_FILENO);
+    close(STDOUT_FILENO);
+    return connection < 0 ? FAILED : serve_freeze(connection, copy, marker);
+}
+
 static int write_to_directory(int syncs)
 {
     answer(STDOUT_FILENO, 0, "");
@@ -724,6 +757,10 @@ static int serve(int connection)
         return unmount(connection, fields[1], fields[2], fields[3]);
     if (count == 4 && strcmp(fields[0], "flush") == 0)
         return flush(connection, fields[1], fields[2], fields[3]);
+    if (count == 5 && strcmp(fields[0], "freeze") == 0)
+        return pass_on_freeze(connection, fields[1], fields[2], fields[3], fields[4]);
+    if (count == 4 && strcmp(fields[0], "thaw") == 0)
+        return thaw_leftover(fields[1], fields[2], fields[3]) < 0 ? fail(connection, "thaw", fields[2]) : answer(connection, 0, "");
     if (count == 2 && strcmp(fields[0], "guard") == 0)
         return guard(connection, fields[1]);
     if (count == 4 && strcmp(fields[0], "try") == 0)
@@ -778,6 +815,8 @@ int main(int count, char **arguments)
 {
     if (count == 2 && strcmp(arguments[1], "hold") == 0)
         return hold_copy();
+    if (count == 2 && strcmp(arguments[1], "freeze") == 0)
+        return receive_freeze();
     if (count == 2 && (strcmp(arguments[1], "write") == 0 || strcmp(arguments[1], "sync") == 0))
         return write_to_directory(strcmp(arguments[1], "sync") == 0);
     /* The list of arguments ends with NULL. */
@@ -792,7 +831,7 @@ int main(int count, char **arguments)
     if (count == 5 && strcmp(arguments[1], "cover") == 0)
         return print_cover(arguments[2], arguments[3], arguments[4]);
     if (count != 2) {
-        fprintf(stderr, "usage: openebs-mounter SOCKET | hold [DEVICE TYPE OPTIONS [BYTES]] | write | sync | grow ... | copy ... | cover ...\n");
+        fprintf(stderr, "usage: openebs-mounter SOCKET | hold [DEVICE TYPE OPTIONS [BYTES]] | write | sync | freeze | grow ... | copy ... | cover ...\n");
         return 2;
     }
     const int listener = start_listening(arguments[1]);

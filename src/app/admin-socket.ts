@@ -2,7 +2,6 @@
 import path from 'node:path';
 import { createClusterView } from '../admin/cluster-view.js';
 import type { VolumesMessage } from '../admin/messages.js';
-import type { ResizeRequests } from '../admin/routes/resize.js';
 import type { TrashRequests } from '../admin/routes/trash.js';
 import { type AdminServer, createAdminServer } from '../admin/server.js';
 import type { Clustering } from '../background/clustering.js';
@@ -18,6 +17,7 @@ import { forgetVolume } from '../volumes/service/forgetting.js';
 import type { VolumeView } from '../volumes/service/volume-service.js';
 import type { ClusterState } from './cluster-state.js';
 import type { Host } from './host.js';
+import type { LongWork } from './long-work.js';
 
 /** The parts that the routes of every plugin need, also of one that only lists its volumes. */
 export interface AdminParts {
@@ -32,7 +32,7 @@ export interface Serving {
   readonly clustering: Clustering;
   readonly nodeRequests: NodeRequests;
   readonly trashRequests: TrashRequests;
-  readonly resizes: ResizeRequests;
+  readonly longWork: LongWork;
 }
 
 /** Why the plugin only lists its volumes. */
@@ -73,7 +73,8 @@ export function openAdminSocket(ctx: Ctx, parts: AdminParts, mode: Serving | Ref
           neighbours: mode.clustering.neighbours,
           nodeRequests: mode.nodeRequests,
           trashRequests: mode.trashRequests,
-          resizes: mode.resizes,
+          resizes: mode.longWork.resizes,
+          snapshotRoutes: { ctx, operations, snapshots: mode.longWork.snapshots.service },
           placement: volumes.scheduling,
         }),
   });

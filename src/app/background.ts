@@ -8,6 +8,7 @@ import { createMountCheck } from '../dataplane/mounts/mount-check.js';
 import type { Volumes } from '../volumes/build.js';
 import type { ClusterState } from './cluster-state.js';
 import type { Host, PluginProcess } from './host.js';
+import type { LongWork } from './long-work.js';
 
 /** What the start has opened and built before the background tasks. */
 export interface BackgroundParts {
@@ -15,6 +16,7 @@ export interface BackgroundParts {
   readonly host: Host;
   readonly cluster: ClusterState;
   readonly volumes: Volumes;
+  readonly longWork: LongWork;
 }
 
 /** The running tasks. */
@@ -72,6 +74,8 @@ function maintainHost(ctx: Ctx, parts: BackgroundParts, clustering: Clustering):
     use: volumes.use,
     spaces: volumes.spaces,
     trash: volumes.trash,
+    summaries: parts.longWork.snapshots.summaries,
+    ownEvents: parts.longWork.events,
     hidden: volumes.hidden,
     scheduler: volumes.scheduler,
     findOrphanedItems: volumes.findOrphanedItems,

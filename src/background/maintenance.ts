@@ -5,6 +5,7 @@ import type { MountCheck } from '../dataplane/mounts/mount-check.js';
 import type { RoleContainers } from '../dataplane/roles/role-container.js';
 import type { Engine } from '../docker/engine.js';
 import { sleep } from '../lib/sleep.js';
+import type { Summaries } from '../snapshots/summaries.js';
 import type { SharedState } from '../startup/shared-state.js';
 import type { RecordCache } from '../state/record-cache.js';
 import type { Liveness } from '../volumes/records/liveness.js';
@@ -31,6 +32,7 @@ export interface MaintenanceDeps extends ReporterDeps, VolumeTasksDeps {
   readonly use: Pick<VolumeUse, 'measure' | 'all' | 'pools'>;
   readonly roles: Pick<RoleContainers, 'list' | 'observe' | 'isAsleep' | 'noteForgotten'>;
   readonly waiting: Pick<WaitingContainers, 'check' | 'hear' | 'problems'>;
+  readonly summaries: Pick<Summaries, 'check' | 'all'>;
   readonly repairs: Pick<RepairLog, 'all'>;
   readonly seenMounts: MountCheck;
   readonly clustering: { close(): Promise<void> };

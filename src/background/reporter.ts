@@ -5,9 +5,11 @@ import { readPools } from '../dataplane/store/file/pools.js';
 import type { Engine } from '../docker/engine.js';
 import type { DockerEvent } from '../docker/docker-event.js';
 import { EventStream } from '../docker/event-stream.js';
+import type { OwnEvents } from '../docker/own-events.js';
 import { InventoryReporter } from '../inventory/reporter.js';
 import { attempt } from '../lib/attempt.js';
 import { roleInEvent } from '../lib/container-labels.js';
+import type { Summaries } from '../snapshots/summaries.js';
 import type { NodeIdentity } from '../startup/node-identity.js';
 import { Journal } from '../registrator/journal.js';
 import { createMetrics } from '../registrator/metrics.js';
@@ -48,6 +50,8 @@ export interface ReporterDeps {
   readonly roles: Pick<RoleContainers, 'observe' | 'isAsleep'>;
   readonly use: Pick<VolumeUse, 'all' | 'pools'>;
   readonly spaces: Pick<SpaceReports, 'forRecord'>;
+  readonly summaries: Pick<Summaries, 'all'>;
+  readonly ownEvents: Pick<OwnEvents, 'subscribe'>;
   readonly upkeep: Pick<Upkeep, 'hear' | 'hasMounts'>;
   readonly waiting: Pick<WaitingContainers, 'hear' | 'problems'>;
   /** Returns the problems of volumes on this host, by volume name. */
@@ -100,6 +104,7 @@ export function startReporter(ctx: Ctx, deps: ReporterDeps, callbacks: ReporterC
       healthy: callbacks.isHealthy(),
       volumes: deps.use.all(),
       pools: deps.use.pools(),
+      snapshots: deps.summaries.all(),
       ...(found && { registrator: found }),
     };
   });
@@ -108,6 +113,10 @@ export function startReporter(ctx: Ctx, deps: ReporterDeps, callbacks: ReporterC
     deps.upkeep.hear(item);
     deps.waiting.hear(item);
     if (item.kind === 'event' && isEtcdRemoved(item.event)) callbacks.onEtcdRemoved();
+  });
+  deps.ownEvents.subscribe((item) => {
+    metrics.event(item, Date.now());
+    journal.accept(item);
   });
   const registrator = startPluginRegistrator(ctx, deps, { stream, evaluated: metrics.evaluated });
   return {

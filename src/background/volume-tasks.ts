@@ -12,6 +12,7 @@ import type { RoleContainers } from '../dataplane/roles/role-container.js';
 import type { Engine } from '../docker/engine.js';
 import { isAborted, sleep } from '../lib/sleep.js';
 import type { Scheduler } from '../scheduler/scheduler.js';
+import type { Summaries } from '../snapshots/summaries.js';
 import type { RecordCache } from '../state/record-cache.js';
 import type { Autogrow } from '../volumes/space/autogrow.js';
 import type { VolumeUse } from '../volumes/space/volume-use.js';
@@ -37,6 +38,7 @@ export interface VolumeTasksDeps {
   readonly autogrow: Pick<Autogrow, 'check'>;
   readonly use: Pick<VolumeUse, 'measure'>;
   readonly trash: Pick<Trash, 'tidy'>;
+  readonly summaries: Pick<Summaries, 'check'>;
   readonly hidden: Pick<HiddenVolumes, 'find'>;
   readonly scheduler: Pick<Scheduler, 'check'>;
   readonly findOrphanedItems: (ctx: Ctx) => Promise<OrphanedItem[]>;
@@ -126,10 +128,11 @@ export class VolumeTasks {
   }
 
   #repairs(): Task[] {
-    const { trash, upkeep } = this.#deps;
+    const { summaries, trash, upkeep } = this.#deps;
     return [
       { name: 'keeper', run: (ctx) => upkeep.maintainKeeper(ctx) },
       { name: 'trash', run: (ctx) => trash.tidy(ctx) },
+      { name: 'snapshots', run: (ctx) => summaries.check(ctx) },
     ];
   }
 

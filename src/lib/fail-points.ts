@@ -5,14 +5,17 @@
  *
  * The variable names a file, which the process reads at each point. `{"action": "kill", "point": NAME, "hit": 2}` kills the
  * process when it reaches that point for the second time (default: the first); before that, the process removes the file.
- * `record` adds the name of each point to FILE.log.
+ * `record` adds the name of each point to FILE.log. `wait` holds only the work that reaches the point, until the file changes.
  */
 import { appendFileSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { AppError } from '../errors.js';
 import { attempt } from './attempt.js';
+import { sleep } from './sleep.js';
 
 /** What the process is about to do, or has just done. */
 export type FailPoint = `${'before' | 'after'} ${string}`;
+
+const POLL_MS = 20;
 
 type Hook = (point: FailPoint) => Promise<void> | undefined;
 let hook: Hook | null = null;
@@ -42,24 +45,32 @@ export function armFailPoints(file: string | undefined): void {
     last = text;
     const hit = (reached.get(point) ?? 0) + 1;
     reached.set(point, hit);
-    if (text !== '') execute(file, JSON.parse(text) as Order, point, hit);
-    return undefined;
+    return text === '' ? undefined : execute(file, JSON.parse(text) as Order, point, hit);
   };
 }
 
 interface Order {
-  readonly action: 'record' | 'kill' | 'error';
+  readonly action: 'record' | 'kill' | 'error' | 'wait';
   readonly point?: FailPoint;
   readonly hit?: number;
 }
 
-function execute(file: string, order: Order, point: FailPoint, hit: number): void {
+function execute(file: string, order: Order, point: FailPoint, hit: number): Promise<void> | undefined {
   if (order.action === 'record') appendFileSync(`${file}.log`, `${point}\n`);
   else if (order.point === point && (order.hit ?? 1) === hit) {
+    if (order.action === 'wait') return waitForChange(file);
     rmSync(file, { force: true });
     if (order.action === 'kill') die(file);
     throw new AppError('internal', `failed on purpose ${point}`);
   }
+  return undefined;
+}
+
+async function waitForChange(file: string): Promise<void> {
+  const read = () => attempt(() => readFileSync(file, 'utf8'));
+  const order = read();
+  writeFileSync(`${file}.fired`, String(process.pid));
+  while (read() === order) await sleep(POLL_MS);
 }
 
 /**

@@ -88,7 +88,7 @@ export class Journal {
     this.#backoff = createBackoff({ minMs: this.#limits.retryMinMs, maxMs: this.#limits.retryMaxMs });
     this.#pace = createPace({ perSecond: this.#limits.bytesPerSecond, burst: this.#limits.burstBytes });
     this.#subscription = options.stream.subscribe((item) => {
-      this.#accept(item);
+      this.accept(item);
     });
     this.#running = this.#run();
   }
@@ -113,7 +113,8 @@ export class Journal {
       );
   }
 
-  #accept(item: StreamItem): void {
+  /** Queues an item. The journal does that itself for those of its stream. */
+  accept(item: StreamItem): void {
     if (item.kind === 'gap') {
       if (item.gap.reason !== 'renewed') this.#enqueue(noteOf(this.#options.node, 'gap', item.gap));
     } else if (!this.#limits.includeRoutine && isRoutineEvent(item.event)) this.#counts.filtered += 1;

@@ -10,6 +10,7 @@ import { Counter, Gauge, Histogram, Registry } from 'prom-client';
 import type { PoolSpace } from '../dataplane/store/pool-space.js';
 import { actionName, type StreamItem } from '../docker/docker-event.js';
 import type { EventStreamStats } from '../docker/event-stream.js';
+import type { SnapshotSummary } from '../state/records.js';
 import type { Use } from '../volumes/space/volume-use.js';
 import type { PolicyCall } from './evaluation.js';
 import type { JournalStats } from './journal.js';
@@ -60,7 +61,7 @@ function createEventMetrics(registry: Registry) {
   const registers = [registry];
   const events = new Counter({
     name: 'openebs_events_total',
-    help: 'Docker events by type and action.',
+    help: 'Docker events, and those of snapshots, by type and action.',
     labelNames: ['type', 'action'],
     registers,
   });
@@ -121,6 +122,8 @@ export interface MetricsSource {
   /** Volumes that are mounted on this host. Missing without the plugin, like `pools`. */
   readonly volumes?: readonly Use[];
   readonly pools?: Readonly<Record<string, PoolSpace>>;
+  /** By the names of the volumes that this host stores. Undefined for one without snapshots. */
+  readonly snapshots?: Readonly<Record<string, SnapshotSummary | undefined>>;
 }
 
 interface Scrape extends MetricsSource {
@@ -195,6 +198,20 @@ const groups: readonly MetricGroup[] = [
           },
         ]),
       ),
+  },
+  {
+    prefix: 'openebs_volume_',
+    label: 'volume',
+    metrics: {
+      snapshots: 'Number of snapshots of each volume that this host stores.',
+      last_snapshot_time_seconds:
+        'Time of its last snapshot, in seconds since 1970. If it is older than its schedule allows, see `docker openebs status`.',
+    },
+    read: ({ snapshots }) =>
+      mapped(snapshots, (summary) => ({
+        snapshots: summary?.count ?? 0,
+        last_snapshot_time_seconds: summary && Date.parse(summary.newestAt) / 1e3,
+      })),
   },
   {
     prefix: 'openebs_pool_',

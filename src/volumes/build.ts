@@ -9,6 +9,7 @@ import { createDirectAccess } from '../dataplane/access/direct-access.js';
 import { createIscsiAccess } from '../dataplane/access/iscsi-access.js';
 import { followUserRemap } from '../dataplane/file-systems/data-directory.js';
 import { createFileSystems, type FileSystems } from '../dataplane/file-systems/file-systems.js';
+import { createFreezer, type Freezer } from '../dataplane/file-systems/freezer.js';
 import { createGrower } from '../dataplane/file-systems/grower.js';
 import { followHostMounts } from '../dataplane/mounts/host-mounts.js';
 import type { HostMounts } from '../dataplane/mounts/host-view.js';
@@ -54,6 +55,8 @@ import { findOrphanedItems, type OrphanedItem } from './upkeep/orphaned-items.js
 import { Upkeep } from './upkeep/upkeep.js';
 import { VolumeUse } from './space/volume-use.js';
 import { WaitingContainers } from './waiting/waiting-containers.js';
+import { StoppingContainers } from './using/stopping-containers.js';
+import { WritePauses } from './using/write-pauses.js';
 
 type Given = 'node' | 'paths' | 'records' | 'inventory' | 'isBeingTakenDown' | 'isCutOff' | 'duplicate';
 
@@ -85,6 +88,8 @@ export interface ConnectedVolumes {
 
 /** What the rest of the plugin gets from the volumes. */
 export interface Volumes extends ConnectedVolumes {
+  /** For the layers that build on volumes. */
+  readonly deps: VolumeDeps;
   readonly store: Store;
   readonly fileSystems: FileSystems;
   readonly trash: Trash;
@@ -111,7 +116,7 @@ type DataPlane = Pick<
   | 'fileSystems'
   | 'grower'
   | 'hostPathOf'
->;
+> & { readonly freezer: Freezer };
 
 /** The parts that work on the data plane, and converge no volume. */
 interface Helpers extends Pick<
@@ -119,6 +124,8 @@ interface Helpers extends Pick<
   'trash' | 'balloons' | 'snapshotSpace' | 'use' | 'hidden' | 'scheduler'
 > {
   readonly counts: MountCounts;
+  readonly pauses: WritePauses;
+  readonly stopping: StoppingContainers;
 }
 
 /** Builds all parts that manage volumes, from the data plane upwards. `ctx` lives as long as the process. */
@@ -126,6 +133,7 @@ export async function buildVolumes(ctx: Ctx, parts: VolumesParts): Promise<Volum
   const { engine, liveness, node, paths, records, roles } = parts;
   const bootId = (await readFile('/proc/sys/kernel/random/boot_id', 'utf8')).trim();
   const plane = buildDataPlane(ctx, parts, bootId);
+  void plane.freezer.thawLeftovers();
   const helpers = await buildHelpers(ctx, parts, plane, bootId);
   serveMountCounts(ctx, parts.link, helpers.counts);
   servePoolSpace(ctx, parts.link, { node, records, store: plane.store });
@@ -141,6 +149,7 @@ export async function buildVolumes(ctx: Ctx, parts: VolumesParts): Promise<Volum
     spaces,
     waiting,
     work,
+    deps,
     store,
     fileSystems,
     trash,
@@ -195,6 +204,7 @@ function buildDataPlane(ctx: Ctx, parts: VolumesParts, bootId: string): DataPlan
     fileSystems,
     grower: createGrower({ engine, paths, hostPathOf, cluster }),
     hostPathOf,
+    freezer: createFreezer(ctx, { paths, mounter }),
   };
 }
 
@@ -230,7 +240,7 @@ function buildPools(ctx: Ctx, parts: VolumesParts, mounter: Mounter): LocalPools
 async function buildHelpers(
   ctx: Ctx,
   parts: VolumesParts,
-  { store, fileSystems }: DataPlane,
+  { access, fileSystems, freezer, store, targets }: DataPlane,
   bootId: string,
 ): Promise<Helpers> {
   const { config, duplicate, engine, isBeingTakenDown, liveness, node, paths, records } = parts;
@@ -240,8 +250,11 @@ async function buildHelpers(
   );
   const trash = new Trash({ node, paths, records, store, trashKeepMs, duplicate, isBeingTakenDown });
   const balloons = new Balloons({ node, records, liveness, paths, store, trash, fileSystems });
+  const stopping = new StoppingContainers(engine);
   return {
     counts,
+    stopping,
+    pauses: new WritePauses({ access, fileSystems, freezer, isDeviceInUse, paths, stopping, targets }),
     trash,
     balloons,
     snapshotSpace: new SnapshotSpace({ store, trash, balloons }),
@@ -297,6 +310,8 @@ function collectDeps(ctx: Ctx, parts: VolumesParts, plane: DataPlane, helpers: H
     hostPathOf: plane.hostPathOf,
     isDeviceInUse,
     counts: helpers.counts,
+    pauses: helpers.pauses,
+    stopping: helpers.stopping,
     trash: helpers.trash,
     balloons: helpers.balloons,
     snapshotSpace: helpers.snapshotSpace,

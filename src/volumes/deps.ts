@@ -24,6 +24,8 @@ import type { HiddenVolumes } from './upkeep/hidden-volumes.js';
 import type { RepairLog } from './upkeep/repair-log.js';
 import type { VolumeUse } from './space/volume-use.js';
 import type { Trash } from './trash/trash.js';
+import type { StoppingContainers } from './using/stopping-containers.js';
+import type { WritePauses } from './using/write-pauses.js';
 
 type Settings =
   | 'defaults'
@@ -73,6 +75,8 @@ export interface VolumeDeps extends Pick<Config, Settings> {
   >;
   readonly balloons: Pick<Balloons, 'mounted' | 'unmounted'>;
   readonly snapshotSpace: Pick<SnapshotSpace, 'reserve' | 'released'>;
+  readonly pauses: WritePauses;
+  readonly stopping: StoppingContainers;
   readonly use: Pick<VolumeUse, 'of' | 'howLong' | 'measureOne'>;
   readonly hidden: Pick<HiddenVolumes, 'of'>;
   readonly repairs: Pick<RepairLog, 'of'>;

@@ -4,6 +4,7 @@
  * error or a crash.
  */
 import type { FileSystems } from '../../src/dataplane/file-systems/file-systems.js';
+import type { Freezer } from '../../src/dataplane/file-systems/freezer.js';
 import type { Grower } from '../../src/dataplane/file-systems/grower.js';
 import type { Access, Device, DeviceSpec } from '../../src/dataplane/access/access.js';
 import { PortTakenError } from '../../src/dataplane/roles/role-client.js';
@@ -12,6 +13,7 @@ import type { FileProtection } from '../../src/dataplane/store/file/file-protect
 import type { Store } from '../../src/dataplane/store/store.js';
 import type { Targets, TargetObservation, TargetSpec } from '../../src/dataplane/targets/targets.js';
 import { AppError } from '../../src/errors.js';
+import { createFakeFreezer, type FreezeWorld } from './freezer.js';
 import { createFakeStore, replacedError, type StoreWorld } from './store.js';
 
 /** The product asks the kernel about devices by name, so these names must not exist on any machine. */
@@ -24,6 +26,7 @@ export interface FakeDataPlane {
   readonly access: Access;
   readonly fileSystems: FileSystems;
   readonly grower: Grower;
+  readonly freezer: Freezer;
   readonly world: World;
   /** All effects in order, for example `serve v1`. */
   readonly effects: string[];
@@ -34,7 +37,7 @@ export interface FakeDataPlane {
   revive(): void;
 }
 
-export interface World extends StoreWorld {
+export interface World extends StoreWorld, FreezeWorld {
   readonly targets: Map<string, TargetSpec>;
   /** IDs of the volumes whose targets are asleep. */
   readonly asleep: Set<string>;
@@ -115,6 +118,7 @@ export function createFakeDataPlane(hosting?: World): FakeDataPlane {
     silent: new Set(),
     removedByHand: new Set(),
     unprepared: new Set(),
+    frozen: new Map(),
   };
   if (hosting) {
     const { backing, targets, asleep, formatted, fileSystemBytes } = hosting;
@@ -336,6 +340,7 @@ export function createFakeDataPlane(hosting?: World): FakeDataPlane {
     restoreOwner: () => Promise.resolve(),
     measure: (mounts) => Promise.resolve(mounts.map(() => null)),
     resizeBalloon: () => Promise.resolve(),
+    suspendBalloon: () => Promise.resolve(() => undefined),
     observe: (mountpoint) => {
       const device = world.mounts.get(mountpoint);
       return Promise.resolve(
@@ -357,6 +362,7 @@ export function createFakeDataPlane(hosting?: World): FakeDataPlane {
     access,
     fileSystems,
     grower,
+    freezer: createFakeFreezer(world, effect),
     world,
     effects,
     failAt(effectNumber, when, reason = new AppError('internal', 'injected failure')) {

@@ -8,6 +8,8 @@ import { builtInScheduler } from '../../src/scheduler/built-in.js';
 import type { VolumeDeps } from '../../src/volumes/deps.js';
 import { SnapshotSpace } from '../../src/volumes/space/snapshot-space.js';
 import { Trash } from '../../src/volumes/trash/trash.js';
+import { StoppingContainers } from '../../src/volumes/using/stopping-containers.js';
+import { WritePauses } from '../../src/volumes/using/write-pauses.js';
 import type { FakeDataPlane } from './data-plane.js';
 
 /** An engine that answers. `users`: names of the containers that use a volume. */
@@ -33,10 +35,13 @@ export const emptyInventory: VolumeDeps['inventory'] = {
 type Given = 'records' | 'counts' | 'paths' | 'background';
 
 export function volumeDeps(
-  plane: Pick<FakeDataPlane, 'store' | 'protection' | 'targets' | 'access' | 'fileSystems' | 'grower'>,
+  plane: Pick<
+    FakeDataPlane,
+    'store' | 'protection' | 'targets' | 'access' | 'fileSystems' | 'grower' | 'freezer'
+  >,
   given: Pick<VolumeDeps, Given> & Partial<VolumeDeps>,
 ): VolumeDeps {
-  const deps: Omit<VolumeDeps, 'trash' | 'snapshotSpace'> = {
+  const deps: Omit<VolumeDeps, 'trash' | 'snapshotSpace' | 'pauses' | 'stopping'> = {
     node: 'node-a',
     store: plane.store,
     isSharedPool: () => false,
@@ -77,5 +82,13 @@ export function volumeDeps(
   };
   const trash = new Trash(deps);
   const balloons = { adjust: () => Promise.resolve(), claimsFell: () => undefined };
-  return { snapshotSpace: new SnapshotSpace({ store: deps.store, trash, balloons }), ...deps, trash };
+  const stopping = new StoppingContainers(deps.engine);
+  const pauses = new WritePauses({ ...deps, freezer: plane.freezer, stopping });
+  return {
+    snapshotSpace: new SnapshotSpace({ store: deps.store, trash, balloons }),
+    ...deps,
+    trash,
+    pauses,
+    stopping,
+  };
 }

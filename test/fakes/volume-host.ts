@@ -72,7 +72,7 @@ export interface VolumeHost {
   /** What the next process gets instead of the defaults, for example settings. */
   changed?: Partial<VolumeDeps>;
   /** The kinds of operations that the next process can run. Without any, it has no runner. */
-  kinds?: (deps: VolumeDeps) => readonly OperationKind[];
+  kinds?: (deps: VolumeDeps, parts: Pick<VolumeProcess, 'work' | 'operations'>) => readonly OperationKind[];
   start(): Promise<VolumeProcess>;
   storedKeys(): Promise<string[]>;
   /**
@@ -264,6 +264,7 @@ export function createVolumeHost(accessMode: AccessMode = 'iscsi', cluster?: Sha
         access: guarded(plane.access),
         fileSystems: guarded(plane.fileSystems),
         grower: guarded(plane.grower),
+        freezer: guarded(plane.freezer),
       };
       const deps = volumeDeps(adapters, {
         node: cluster?.node ?? 'node-a',
@@ -290,7 +291,10 @@ export function createVolumeHost(accessMode: AccessMode = 'iscsi', cluster?: Sha
         });
         const converge = (caller: Ctx, name: string) => connected.work.convergeInTurn(caller, name);
         const runner = { node: deps.node, state, records: volumeRecords, operations, converge };
-        startRunner({ ...ctx, signal: stopping.signal }, { ...runner, kinds: host.kinds(deps) });
+        startRunner(
+          { ...ctx, signal: stopping.signal },
+          { ...runner, kinds: host.kinds(deps, { work: connected.work, operations }) },
+        );
       }
       return {
         ...connected,

@@ -11,7 +11,7 @@ import { type LabHost, type LabOptions, startLabHost } from './lab.js';
 import { driverSocket, exchange, installPlugin } from './product.js';
 
 export interface Order {
-  readonly action: 'record' | 'kill' | 'error';
+  readonly action: 'record' | 'kill' | 'error' | 'wait';
   readonly point?: FailPoint;
   readonly hit?: number;
 }

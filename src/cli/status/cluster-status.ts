@@ -51,6 +51,7 @@ function summaryOf({ health, cluster, nodes, volumes: { volumes } }: Documents) 
       byState: Object.fromEntries(tally(volumes.map(stateOf))),
       attached: volumes.filter(isAttached).length,
       asleep: volumes.filter(isAsleep).length,
+      snapshots: countSnapshots(volumes),
     },
     records: { complete: health.recordsComplete ?? null, cache: health.cache ?? null },
     orphanedItems: health.orphanedItems ?? [],
@@ -79,6 +80,7 @@ export function textOf(
     facts([
       ['hosts', hostsLine(nodes, nameOf)],
       ['volumes', volumesLine(volumes)],
+      ['snapshots', snapshotsLine(volumes, now)],
       ['backup', backupLine(cluster, now)],
       ['registrator', registratorLine(health.observed?.registrator ?? null)],
       ['etcd', etcdLine(cluster)],
@@ -129,6 +131,20 @@ function volumesLine(volumes: readonly VolumeMessage[]): string {
       ? ''
       : `; ${count(sleeping, 'VSM')} asleep until another host needs ${sleeping === 1 ? 'it' : 'them'}`;
   return `${String(volumes.length)}: ${listed(volumes.map(stateOf))}; ${attached}${asleep}`;
+}
+
+function countSnapshots(volumes: readonly VolumeMessage[]): number {
+  return volumes.reduce((sum, { status }) => sum + (status.snapshots ?? 0), 0);
+}
+
+/** For example `12, of 3 volumes; the last one 5 min ago`. Empty without snapshots. */
+function snapshotsLine(volumes: readonly VolumeMessage[], now: number): string {
+  const times = volumes.flatMap(({ status: { lastSnapshotAt } }) =>
+    lastSnapshotAt === undefined ? [] : Date.parse(lastSnapshotAt),
+  );
+  if (times.length === 0) return '';
+  const age = span(Math.max(0, now - Math.max(...times)) / 1000);
+  return `${String(countSnapshots(volumes))}, of ${count(times.length, 'volume')}; the last one ${age} ago`;
 }
 
 function stateOf({ status }: VolumeMessage): string {

@@ -27,7 +27,10 @@ import {
 import { type Ext4Tools, createExt4Tools, type BeforeRepair } from './ext4.js';
 import { type Formatter, makeBeforeFirstMount, createFormatter } from './mkfs.js';
 
-type Mounter = Omit<AnyMounter, 'guard' | 'cutOff' | 'letKeeperWrite' | 'connectWatcher' | 'watchMounts'>;
+type Mounter = Omit<
+  AnyMounter,
+  'guard' | 'cutOff' | 'letKeeperWrite' | 'connectWatcher' | 'watchMounts' | 'connectFreeze' | 'thawLeftover'
+>;
 
 /** The state of a mounted file system. */
 export interface MountObservation {
@@ -86,9 +89,11 @@ export interface FileSystems extends Formatter, Omit<Ext4Tools, 'check'> {
   readonly measure: typeof measure;
   /**
    * Sets the size of the balloon, a file that takes free space from the users of a mounted file system (balloon.ts).
-   * @throws `internal` if the file system does not have enough free space
+   * @throws `internal` if the file system does not have enough free space; `unavailable` while the balloon is suspended
    */
   readonly resizeBalloon: (ctx: Ctx, mountpoint: string, bytes: number) => Promise<void>;
+  /** Waits for a resize of the balloon, and refuses later ones until the result is called. They would wait for a frozen file system. */
+  readonly suspendBalloon: (ctx: Ctx, mountpoint: string) => Promise<() => void>;
 }
 
 /**
@@ -134,8 +139,21 @@ export function createFileSystems(
       return { device: entry.source, readOnly, prepared: data !== 'missing' };
     },
     measure,
+    ...balloonRequests(mounter, locks),
+  };
+}
+
+function balloonRequests(
+  mounter: Mounter,
+  locks: KeyedMutex,
+): Pick<FileSystems, 'resizeBalloon' | 'suspendBalloon'> {
+  /** Each suspension has an object of its own, because the end of one may come after the beginning of the next. */
+  const suspensions = new Set<{ readonly mountpoint: string }>();
+  return {
     resizeBalloon: (ctx: Ctx, mountpoint: string, bytes: number): Promise<void> =>
       locks.run(mountpoint, ctx.signal, async () => {
+        if ([...suspensions].some((one) => one.mountpoint === mountpoint))
+          throw new AppError('unavailable', 'the file system is frozen for a snapshot');
         const entry = await entryOf(mountpoint);
         if (!entry) return;
         await limitUnwritten(ctx, entry, bytes > 0);
@@ -143,6 +161,12 @@ export function createFileSystems(
         if (await mounter.resizeBalloon(ctx, mounted, bytes)) return;
         const resizing = onVolume(mountpoint, () => resizeBalloon(ctx, mountpoint, bytes));
         await unlessAborted(resizing, ctx.signal);
+      }),
+    suspendBalloon: (ctx: Ctx, mountpoint: string) =>
+      locks.run(mountpoint, ctx.signal, () => {
+        const suspension = { mountpoint };
+        suspensions.add(suspension);
+        return Promise.resolve(() => void suspensions.delete(suspension));
       }),
   };
 }

@@ -112,6 +112,10 @@ export interface Mounter extends DeviceRequests, CopyRequests {
   readonly letKeeperWrite: (directory: string, how: 'write' | 'sync') => Promise<string>;
   /** Opens a connection for the protocol in plugin/roles/watcher.c. */
   readonly connectWatcher: () => Promise<net.Socket>;
+  /** Opens a connection for the protocol in plugin/roles/freeze.c. It ends at once if no container can hold the freeze. */
+  readonly connectFreeze: (directory: string, marker: string) => Promise<net.Socket>;
+  /** Thaws the file system on the device if the marker says that a freeze of the plugin still exists. */
+  readonly thawLeftover: (ctx: Ctx, marker: string, frozen: Omit<Mounted, 'directory'>) => Promise<void>;
   /** Opens a connection that gets a line at once, and one after each change of the mounts in this file /proc/PID/mountinfo. */
   readonly watchMounts: (table: string) => Promise<net.Socket>;
   /** Mounts the file system. The options are those of mount(8), separated by commas. */
@@ -159,6 +163,8 @@ export function createMounter(life: Ctx, paths: Pick<HostPaths, 'view' | 'contai
     letKeeperWrite: async (directory: string, how: 'write' | 'sync') =>
       parseAnswer(await readLine(await connect(['try', directory, how, socketOf(KEEPER_NAME)]))),
     connectWatcher: async () => (await connect(['watch'])).unref(),
+    connectFreeze: (directory, marker) => connect(['freeze', directory, ...holdersOf(directory), marker]),
+    thawLeftover: (ctx, marker, { device, type }) => ask(ctx, ['thaw', marker, device, type], done),
     watchMounts: async (table: string) => (await connect(['mounts', table])).unref(),
     async mount(
       ctx: Ctx,

@@ -81,7 +81,8 @@ function containerOf({ cluster }: KeeperOptions): RoleContainer {
       name: KEEPER_NAME,
       command: ['keeper'],
       labels: { 'openebs.role': 'keeper', 'openebs.cluster': cluster },
-      capabilities: [],
+      // To freeze a file system for a snapshot.
+      capabilities: ['SYS_ADMIN'],
       devices: [],
       deviceRules: [],
       securityOptions: ['label=disable', 'no-new-privileges'],

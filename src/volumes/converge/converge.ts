@@ -91,10 +91,16 @@ export class Converger {
       const wanted = wantedOf(this.#deps, volume.name, access) ?? situation.wanted;
       // Another volume has the name now.
       if (wanted.volume.id !== volume.id) return;
-      await this.#execute[step](ctx, { ...situation, wanted, device });
+      await this.#run(ctx, step, { ...situation, wanted, device });
       if (step === 'attachDevice') device = (await this.#deps.access.observe(ctx, volume.id)).path;
       await failPoint(`after ${step}`);
     }
+  }
+
+  /** A step of using may write to the volume, or wait for its file system, so it ends the pause of a snapshot first. */
+  async #run(ctx: Ctx, step: ConvergeStep, situation: ConvergeSituation): Promise<void> {
+    if (step in this.using.steps) await this.#deps.pauses.giveWay(situation.wanted.volume.name);
+    await this.#execute[step](ctx, situation);
   }
 
   /** Gives up on a volume that never settles. In a full pool, for example, btrfs becomes read-only again at every mount. */
@@ -114,7 +120,7 @@ export class Converger {
     const situation = await this.#observe(ctx, name, {});
     if (!situation?.observed.device.draining || !situation.observed.mount) return;
     ctx.log.info({ volume: name }, 'unmounting the file system because its device is stopping');
-    await this.#execute.unmountFileSystem(ctx, situation);
+    await this.#run(ctx, 'unmountFileSystem', situation);
   }
 
   /** Collects all that the plans and the steps need to know. Returns null if there is no such volume. */

@@ -98,6 +98,7 @@ export class LocalVolumeService implements VolumeService {
     const answerBy = performance.now() + this.#deps.mountTimeoutMs + UNDO_MS;
     const mounting = this.#work.locks.run(ctx, name, async () => {
       const volume = await this.#waitForVolume(ctx, name);
+      await this.#deps.pauses.giveWay(name);
       this.#work.noteMount(name);
       await counts.add(volume.id, mountId);
       counts.expected.delete(volume.id);
@@ -152,6 +153,7 @@ export class LocalVolumeService implements VolumeService {
     const unmounting = this.#work.locks.run(ctx, name, async () => {
       const volume = records.volume(name);
       if (!volume) return;
+      await this.#deps.pauses.giveWay(name);
       await this.#owners.unmounting(ctx, volume, mountId);
       if (counts.total(volume.id) === 1) await this.#deps.spaces.measureLast(ctx, volume);
       const held = await counts.drop(volume.id, mountId);

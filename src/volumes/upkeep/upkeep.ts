@@ -104,6 +104,7 @@ export class Upkeep {
 
   /** Notes which volumes a Docker event may concern. */
   hear(item: StreamItem): void {
+    this.#deps.stopping.hear(item);
     this.#checkSoon(urgentAfter(item, this.#deps));
     const { changes } = this.#deps.work;
     if (item.kind === 'gap') {

@@ -120,6 +120,8 @@ function start(duplicate: DuplicateNode = { host: null, isChecked: true }): Main
     }),
     paths: createHostPaths(root, '/mnt'),
     repairs: { all: () => [] },
+    summaries: { check: () => Promise.resolve(), all: () => ({}) },
+    ownEvents: { subscribe: () => undefined },
     autogrow: { check: () => Promise.resolve([]) },
     use: { measure: () => Promise.resolve([]), all: () => [], pools: () => ({}) },
     problems: () => ({}),

@@ -1,0 +1,39 @@
+/** Connects the long work on volumes: starts the runner with all kinds of operations, and returns what begins them. */
+import type { ResizeRequests } from '../admin/routes/resize.js';
+import type { Ctx } from '../context.js';
+import { OwnEvents } from '../docker/own-events.js';
+import { beginResize, resizeKind } from '../operations/resize.js';
+import { startRunner } from '../operations/runner.js';
+import { type BuiltSnapshots, buildSnapshots } from '../snapshots/build.js';
+import type { Volumes } from '../volumes/build.js';
+import type { ClusterState } from './cluster-state.js';
+
+/** What begins operations, and what they report. */
+export interface LongWork {
+  readonly resizes: ResizeRequests;
+  readonly snapshots: BuiltSnapshots;
+  readonly events: OwnEvents;
+}
+
+/** Runs the operations of this host until the signal aborts. */
+export function startLongWork(ctx: Ctx, cluster: ClusterState, volumes: Volumes): LongWork {
+  const { link, liveness, operations, records, state } = cluster;
+  const { deps, store, upkeep, work } = volumes;
+  const { node } = deps;
+  const events = new OwnEvents();
+  const resizing = { liveness, node, operations, records, store, upkeep };
+  const snapshots = buildSnapshots(ctx, { ...deps, events, link, operations, work });
+  startRunner(ctx, {
+    node,
+    state,
+    records,
+    operations,
+    kinds: [resizeKind(resizing), snapshots.kind],
+    converge: (caller, name) => work.convergeInTurn(caller, name),
+  });
+  return {
+    resizes: { begin: ({ volume, size }) => beginResize(ctx, resizing, volume, size) },
+    snapshots,
+    events,
+  };
+}

@@ -1,0 +1,70 @@
+/** Keeps the summary in the record of each volume true that this host controls, also after older records were restored. */
+import { isDeepStrictEqual } from 'node:util';
+import type { Ctx } from '../context.js';
+import type { Snapshot } from '../dataplane/store/snapshots.js';
+import { KeyedMutex } from '../lib/keyed-mutex.js';
+import type { SnapshotSummary, VolumeRecord } from '../state/records.js';
+import { isControlledBy, replicaOf } from '../volumes/records/volume.js';
+import type { SnapshotDeps } from './deps.js';
+
+type SummariesDeps = Pick<SnapshotDeps, 'node' | 'records' | 'store'>;
+
+/** Remembers what the store has, so that the regular check reads no disk. */
+export class Summaries {
+  readonly #deps: SummariesDeps;
+  readonly #turns = new KeyedMutex();
+  /** By volume ID. Undefined: the volume has no snapshot. */
+  readonly #known = new Map<string, SnapshotSummary | undefined>();
+
+  constructor(deps: SummariesDeps) {
+    this.#deps = deps;
+  }
+
+  /** Call it on the controller after the snapshots of a volume have changed. Never rejects: `check` repeats what fails. */
+  async refresh(ctx: Ctx, volume: VolumeRecord): Promise<void> {
+    await this.#update(ctx, volume, true).catch((err: unknown) => {
+      ctx.log.debug({ volume: volume.name, err }, 'cannot record the number of snapshots yet');
+    });
+  }
+
+  /** Corrects all records. Call it regularly. Never rejects: a volume whose pool fails reports that itself. */
+  async check(ctx: Ctx): Promise<void> {
+    if (!this.#deps.records.current) return;
+    const own = this.#ownVolumes();
+    const ids = new Set(own.map(({ id }) => id));
+    for (const id of this.#known.keys()) if (!ids.has(id)) this.#known.delete(id);
+    for (const volume of own.filter((one) => !this.#isTrue(one)))
+      await this.#update(ctx, volume, false).catch(() => undefined);
+  }
+
+  /** Returns the summaries of the volumes that this host controls, by their names. */
+  all(): Record<string, SnapshotSummary | undefined> {
+    return Object.fromEntries(this.#ownVolumes().map(({ name, snapshots }) => [name, snapshots]));
+  }
+
+  #ownVolumes(): VolumeRecord[] {
+    const { node, records } = this.#deps;
+    return records.volumes().filter((volume) => volume.status === 'ready' && isControlledBy(volume, node));
+  }
+
+  #isTrue({ id, snapshots }: VolumeRecord): boolean {
+    return this.#known.has(id) && isDeepStrictEqual(this.#known.get(id), snapshots);
+  }
+
+  #update(ctx: Ctx, volume: VolumeRecord, hasChanged: boolean): Promise<void> {
+    const { records, store } = this.#deps;
+    const { id, name } = volume;
+    return this.#turns.run(id, ctx.signal, async () => {
+      if (hasChanged) this.#known.delete(id);
+      if (!this.#known.has(id)) this.#known.set(id, summaryOf(await store.snapshots.list(replicaOf(volume))));
+      const snapshots = this.#known.get(id);
+      if (!this.#isTrue(records.volume(name) ?? volume))
+        await records.change(ctx, volume, (now) => ({ ...now, snapshots }));
+    });
+  }
+}
+
+function summaryOf(snapshots: readonly Snapshot[]): SnapshotSummary | undefined {
+  const newest = snapshots.at(-1);
+  return newest && { count: snapshots.length, newest: newest.name, newestAt: newest.createdAt };
+}

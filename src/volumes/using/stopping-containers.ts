@@ -1,0 +1,42 @@
+/** Knows from Docker's events which containers have got a signal to stop. The driver hears of a stop only when it is over. */
+import { type Ctx, withDeadline } from '../../context.js';
+import type { StreamItem } from '../../docker/docker-event.js';
+import type { Engine } from '../../docker/engine.js';
+
+/** HUP, USR1 and USR2 ask a program to reload, not to stop. */
+const RELOAD_SIGNALS = new Set(['1', '10', '12']);
+/** Twice Docker's default time for a stop. A container that runs for longer after a signal has probably ignored it. */
+const STOP_MS = 20_000;
+const INSPECT_MS = 2000;
+
+/** The containers of this host that are stopping. */
+export class StoppingContainers {
+  readonly #engine: Pick<Engine, 'inspectContainer'>;
+  /** Container ID -> when it got its last signal, by the monotonic clock. */
+  readonly #signaledAt = new Map<string, number>();
+
+  constructor(engine: Pick<Engine, 'inspectContainer'>) {
+    this.#engine = engine;
+  }
+
+  /** Takes an item of Docker's event stream. */
+  hear(item: StreamItem): void {
+    if (item.kind !== 'event' || item.event.type !== 'container') return;
+    const { action, actorId, attributes } = item.event;
+    if (action === 'die' || action === 'destroy') this.#signaledAt.delete(actorId);
+    if (action === 'kill' && !RELOAD_SIGNALS.has(attributes['signal'] ?? ''))
+      this.#signaledAt.set(actorId, performance.now());
+  }
+
+  /** True if a container with this volume is stopping. Asks the engine only while any container is. Never rejects. */
+  async anyUses(ctx: Ctx, volume: string): Promise<boolean> {
+    for (const [id, atMs] of this.#signaledAt)
+      if (performance.now() - atMs > STOP_MS) this.#signaledAt.delete(id);
+    const inspect = (id: string) =>
+      this.#engine.inspectContainer(withDeadline(ctx, INSPECT_MS), id).catch(() => null);
+    const containers = await Promise.all([...this.#signaledAt.keys()].map(inspect));
+    return containers.some(
+      (container) => container?.state === 'running' && container.volumes.includes(volume),
+    );
+  }
+}

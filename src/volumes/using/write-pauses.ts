@@ -1,0 +1,240 @@
+/**
+ * A pause is a time in which nobody on this host writes to a volume, so that a snapshot can capture its data. If the volume is mounted,
+ * its file system is frozen. Otherwise the pause only notices a mount.
+ *
+ * INVARIANTS
+ * - `end` succeeds only if nobody on this host could write since `freeze`.
+ * - Containers come first. A start or a stop waits briefly for the end of a pause, and then interrupts it.
+ * - A pause that is not renewed ends after 10 s, so the host that has asked for it may die.
+ */
+import { type Ctx, withDeadline } from '../../context.js';
+import type { Access, IsDeviceInUse } from '../../dataplane/access/access.js';
+import type { FileSystems } from '../../dataplane/file-systems/file-systems.js';
+import { type Freeze, type Freezer, InterruptedError } from '../../dataplane/file-systems/freezer.js';
+import type { HostPaths } from '../../dataplane/host-paths.js';
+import type { Targets } from '../../dataplane/targets/targets.js';
+import { AppError } from '../../errors.js';
+import { sleep } from '../../lib/sleep.js';
+import type { VolumeRecord } from '../../state/records.js';
+import type { StoppingContainers } from './stopping-containers.js';
+
+/** What pauses work with. */
+export interface WritePausesDeps {
+  readonly freezer: Pick<Freezer, 'open'>;
+  readonly fileSystems: Pick<FileSystems, 'observe' | 'isBusy' | 'suspendBalloon'>;
+  readonly access: Pick<Access, 'observe'>;
+  readonly targets: Pick<Targets, 'startKeeper'>;
+  readonly isDeviceInUse: IsDeviceInUse;
+  readonly paths: Pick<HostPaths, 'mountpoint'>;
+  readonly stopping: Pick<StoppingContainers, 'anyUses'>;
+}
+
+/** Names one pause. Each attempt of a snapshot has another `id`. */
+export interface PauseKey {
+  readonly volume: string;
+  readonly id: string;
+}
+
+/** A pause, and the capture that goes with it, end if they are not renewed for this long. */
+export const LEASE_MS = 10_000;
+/** Nearly all snapshots that share blocks end within this time. */
+const GIVE_WAY_MS = 2000;
+
+/** The pauses of this host. A volume has one at most. */
+export class WritePauses {
+  readonly #deps: WritePausesDeps;
+  /** By volume name. An interrupted pause stays until the next one or its `cancel`, so that its owner learns the reason. */
+  readonly #pauses = new Map<string, Pause>();
+
+  constructor(deps: WritePausesDeps) {
+    this.#deps = deps;
+  }
+
+  /**
+   * Begins a pause, in place of an earlier one. The caller holds the volume's lock. Writers go on until `freeze`.
+   * @returns true if the volume is mounted
+   * @throws `unavailable` if something writes that cannot be frozen; `conflict` if the file system has failed
+   */
+  async begin(ctx: Ctx, volume: VolumeRecord, id: string): Promise<boolean> {
+    const { name } = volume;
+    await this.#pauses.get(name)?.close('another snapshot has begun');
+    const freeze = await this.#openFreeze(ctx, volume);
+    this.#pauses.set(name, new Pause({ volume: name, id }, this.#deps.paths.mountpoint(volume.id), freeze));
+    return freeze !== null;
+  }
+
+  /** Waits until the disk has what was written so far, so that the freeze is short. */
+  sync(ctx: Ctx, key: PauseKey): Promise<void> {
+    return this.#find(key).sync(ctx);
+  }
+
+  /** Holds the writers. */
+  freeze(ctx: Ctx, key: PauseKey): Promise<void> {
+    const pause = this.#find(key);
+    return pause.use(ctx, async (limited, freeze) => {
+      pause.onClose(await this.#deps.fileSystems.suspendBalloon(limited, pause.mountpoint));
+      await freeze.freeze(limited);
+    });
+  }
+
+  /**
+   * Extends the pause, unless a container is stopping: Docker cannot end a process that waits for a frozen file system.
+   * @throws InterruptedError
+   */
+  async renew(ctx: Ctx, key: PauseKey): Promise<void> {
+    const pause = this.#find(key);
+    pause.renew();
+    if (await this.#deps.stopping.anyUses(ctx, key.volume)) await pause.close('a container was stopping');
+    pause.throwIfClosed();
+  }
+
+  /**
+   * Lets the writers go on.
+   * @throws InterruptedError if somebody may have written
+   */
+  async end(ctx: Ctx, key: PauseKey): Promise<void> {
+    try {
+      await this.#find(key).use(ctx, (limited, freeze) => freeze.thaw(limited));
+    } finally {
+      await this.cancel(key);
+    }
+  }
+
+  /** Ends the pause if it still exists. Never rejects. */
+  async cancel({ volume, id }: PauseKey): Promise<void> {
+    const pause = this.#pauses.get(volume);
+    if (pause?.key.id !== id) return;
+    await pause.close('it has ended');
+    if (this.#pauses.get(volume) === pause) this.#pauses.delete(volume);
+  }
+
+  /** True from the beginning of a pause to its end. */
+  isPaused(volume: string): boolean {
+    return this.#pauses.get(volume)?.closed.aborted === false;
+  }
+
+  /** Resolves when the volume has no pause. Call it with the volume's lock, before anything that mounts, unmounts or writes. */
+  async giveWay(volume: string): Promise<void> {
+    const pause = this.#pauses.get(volume);
+    if (!pause) return;
+    await sleep(GIVE_WAY_MS, pause.closed);
+    await pause.close('a container has started or stopped');
+  }
+
+  #find({ volume, id }: PauseKey): Pause {
+    const pause = this.#pauses.get(volume);
+    if (pause?.key.id === id) return pause;
+    throw new InterruptedError(volume, 'the plugin that had paused its writers has restarted');
+  }
+
+  /** Returns null if nothing on this host can write to the volume. */
+  async #openFreeze(ctx: Ctx, { id, name, fs }: VolumeRecord): Promise<Freeze | null> {
+    const { access, fileSystems, freezer, isDeviceInUse, paths, targets } = this.#deps;
+    const [mount, device] = await Promise.all([
+      fileSystems.observe(paths.mountpoint(id)),
+      access.observe(ctx, id),
+    ]);
+    if (mount === null && device.state === 'absent') return null;
+    const { path } = device;
+    if (path === null) throw unsettledError(name, 'its device does not answer');
+    if (mount === null) {
+      if (!fileSystems.isBusy(path) && !(await isDeviceInUse(path))) return null;
+      throw unsettledError(name, 'it is being mounted or unmounted');
+    }
+    if (mount.readOnly || mount.device !== path) {
+      const text = `the file system of volume ${name} has failed: stop the containers that use it, then take the snapshot`;
+      throw new AppError('conflict', text);
+    }
+    if (device.kind !== 'iscsi') await targets.startKeeper(withDeadline(ctx, LEASE_MS));
+    return freezer.open(ctx, { id, name, fs, device: path });
+  }
+}
+
+function unsettledError(volume: string, why: string): AppError {
+  return new AppError('unavailable', `volume ${volume} cannot be frozen, because ${why}`);
+}
+
+type Action = (ctx: Ctx, freeze: Freeze) => Promise<void>;
+
+/** One pause, from its beginning until its freeze is thawed. */
+class Pause {
+  readonly key: PauseKey;
+  readonly mountpoint: string;
+  readonly #freeze: Freeze | null;
+  readonly #closing = new AbortController();
+  readonly #lease = setTimeout(() => {
+    if (!this.#isSyncing) void this.close('the host that takes it did not answer');
+  }, LEASE_MS).unref();
+  #isSyncing = false;
+  #thawed = Promise.resolve();
+
+  constructor(key: PauseKey, mountpoint: string, freeze: Freeze | null) {
+    this.key = key;
+    this.mountpoint = mountpoint;
+    this.#freeze = freeze;
+  }
+
+  /** Aborts when the pause no longer counts. */
+  get closed(): AbortSignal {
+    return this.#closing.signal;
+  }
+
+  throwIfClosed(): void {
+    this.closed.throwIfAborted();
+  }
+
+  renew(): void {
+    this.throwIfClosed();
+    this.#lease.refresh();
+    this.#freeze?.renew();
+  }
+
+  /** A sync may take any time, because it holds nobody. It ends with its caller. */
+  async sync(ctx: Ctx): Promise<void> {
+    this.#isSyncing = true;
+    try {
+      await this.#run(ctx, (limited, freeze) => freeze.sync(limited));
+    } finally {
+      this.#isSyncing = false;
+      this.#lease.refresh();
+    }
+  }
+
+  /** Runs an action on the freeze, but not for long: the writers of other volumes may be waiting. */
+  async use(ctx: Ctx, action: Action): Promise<void> {
+    const limit = setTimeout(() => void this.close('its disk did not answer'), LEASE_MS).unref();
+    this.#lease.refresh();
+    try {
+      await this.#run(ctx, action);
+    } finally {
+      clearTimeout(limit);
+    }
+  }
+
+  /** If the pause closes meanwhile, throws the reason for that. */
+  async #run(ctx: Ctx, action: Action): Promise<void> {
+    this.throwIfClosed();
+    if (this.#freeze === null) return;
+    try {
+      await action({ ...ctx, signal: AbortSignal.any([ctx.signal, this.closed]) }, this.#freeze);
+    } finally {
+      this.throwIfClosed();
+    }
+  }
+
+  /** Runs `cleanUp` after the thaw. */
+  onClose(cleanUp: () => void): void {
+    const afterThaw = () => void this.#thawed.then(cleanUp);
+    if (this.closed.aborted) afterThaw();
+    else this.closed.addEventListener('abort', afterThaw);
+  }
+
+  /** Thaws. Only the first reason counts. */
+  close(why: string): Promise<void> {
+    if (this.closed.aborted) return this.#thawed;
+    clearTimeout(this.#lease);
+    if (this.#freeze) this.#thawed = this.#freeze.close();
+    this.#closing.abort(new InterruptedError(this.key.volume, why));
+    return this.#thawed;
+  }
+}

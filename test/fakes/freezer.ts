@@ -1,0 +1,35 @@
+/** Freezes in memory. test/quick/snapshots.test.ts and test/campaign/undo/ run the real ones. */
+import { type Freezer, InterruptedError } from '../../src/dataplane/file-systems/freezer.js';
+import { AppError } from '../../src/errors.js';
+import type { Effect } from './snapshots.js';
+
+export interface FreezeWorld {
+  /** volume id -> whose freeze it has. Delete an entry to thaw behind the plugin's back, or add one for another program. */
+  readonly frozen: Map<string, symbol>;
+}
+
+export function createFakeFreezer({ frozen }: FreezeWorld, effect: Effect): Freezer {
+  return {
+    thawLeftovers: () => Promise.resolve(),
+    open(_ctx, { id, name }) {
+      const own = Symbol(name);
+      const isOwn = () => frozen.get(id) === own;
+      return Promise.resolve({
+        sync: () => effect(`sync ${id}`, () => undefined),
+        async freeze() {
+          if (frozen.has(id)) throw new AppError('conflict', 'another program has frozen it');
+          await effect(`freeze ${id}`, () => frozen.set(id, own));
+        },
+        renew: () => undefined,
+        async thaw() {
+          if (!isOwn()) throw new InterruptedError(name, 'another program has thawed its file system');
+          await effect(`thaw ${id}`, () => frozen.delete(id));
+        },
+        close() {
+          if (isOwn()) frozen.delete(id);
+          return Promise.resolve();
+        },
+      });
+    },
+  };
+}

@@ -1,0 +1,139 @@
+/** Two hosts in memory that take snapshots, with a link between them. Each can use the volumes that the other stores. */
+import { AsyncLocalStorage } from 'node:async_hooks';
+import { onTestFinished } from 'vitest';
+import type { Ctx } from '../../src/context.js';
+import type { OwnEvent } from '../../src/docker/own-events.js';
+import { AppError } from '../../src/errors.js';
+import { unlessAborted } from '../../src/lib/sleep.js';
+import type { Link, RequestRoute } from '../../src/link/link.js';
+import { decodeValue, encodeValue } from '../../src/link/protocol.js';
+import { Routes } from '../../src/link/routes.js';
+import { type BuiltSnapshots, buildSnapshots } from '../../src/snapshots/build.js';
+import { keys } from '../../src/state/keys.js';
+import { records } from '../../src/state/records.js';
+import type { VolumeDeps } from '../../src/volumes/deps.js';
+import { stub } from '../support/stub.js';
+import { createMemoryState } from './memory-state.js';
+import { createVolumeHost, ctx, type VolumeHost, type VolumeProcess } from './volume-host.js';
+
+export const NODES = ['one', 'two'] as const;
+export type Node = (typeof NODES)[number];
+
+/** The running plugin of one host. */
+export interface SnapshotPlugin extends VolumeProcess {
+  readonly deps: VolumeDeps;
+  readonly snapshots: BuiltSnapshots;
+}
+
+/** How a process takes calls. */
+interface Listener {
+  readonly routes: Routes;
+  /** Aborts when the process dies. */
+  readonly life: AbortController;
+  readonly asThatProcess: <Result>(run: () => Result) => Result;
+}
+
+export class SnapshotCluster {
+  readonly memory = createMemoryState();
+  /** The hosts whose heartbeat is gone. */
+  readonly away = new Set<string>();
+  readonly hosts = { one: this.#createHost('one'), two: this.#createHost('two') };
+  /** What all hosts have reported for the journal. */
+  readonly events: OwnEvent[] = [];
+  /** Awaited before each call on the link. It can reject, as a network that fails. */
+  beforeCall: ((route: string, node: string) => Promise<void> | void) | null = null;
+  readonly #plugins = new Map<string, SnapshotPlugin>();
+  readonly #listeners = new Map<string, Listener>();
+
+  /** Starts both hosts, until the end of the test. */
+  static async start(): Promise<SnapshotCluster> {
+    const cluster = new SnapshotCluster();
+    onTestFinished(() => cluster.#close());
+    const { backing, targets, asleep, formatted, fileSystemBytes } = cluster.hosts.one.plane.world;
+    Object.assign(cluster.hosts.two.plane.world, { backing, targets, asleep, formatted, fileSystemBytes });
+    for (const id of NODES) {
+      const facts = { hostname: id, address: '127.0.0.1', engineVersion: '', pluginVersion: '' };
+      const value = records.node.encode({ schema: 1, id, ...facts, pools: {}, labels: {} });
+      await cluster.memory.transact(ctx, { if: [], then: [{ put: keys.node(id), value }] });
+    }
+    for (const node of NODES) await cluster.startPlugin(node);
+    return cluster;
+  }
+
+  plugin(node: Node): SnapshotPlugin {
+    return this.#plugins.get(node)!;
+  }
+
+  /** Runs a call in the plugin of a host. */
+  on<T>(node: Node, call: (plugin: SnapshotPlugin) => Promise<T>): Promise<T> {
+    const plugin = this.plugin(node);
+    return plugin.call(() => call(plugin));
+  }
+
+  async startPlugin(node: Node): Promise<void> {
+    const host = this.hosts[node];
+    const life = new AbortController();
+    const built = Promise.withResolvers<Pick<SnapshotPlugin, 'deps' | 'snapshots'>>();
+    host.kinds = (deps, { operations, work }) => {
+      const routes = new Routes();
+      this.#listeners.set(node, { routes, life, asThatProcess: AsyncLocalStorage.snapshot() });
+      const link = stub<Link>({
+        serveRequest: routes.serveRequest.bind(routes),
+        request: (caller, to, route, input) => this.#request({ caller, from: node, life }, to, route, input),
+      });
+      const events = { note: (event: OwnEvent) => this.events.push(event) };
+      const parts = { ...deps, events, link, operations, work, retryPausesMs: [1, 10, 100] };
+      const snapshots = buildSnapshots(ctx, parts);
+      built.resolve({ deps, snapshots });
+      return [snapshots.kind];
+    };
+    const plugin = { ...(await host.start()), ...(await built.promise) };
+    this.#plugins.set(node, plugin);
+    void plugin.died.then(() => {
+      life.abort();
+      // The processes that hold freezes thaw when their connections end, and the next start removes captures.
+      host.plane.world.frozen.clear();
+      host.plane.world.captures.clear();
+    });
+    await plugin.call(() => {
+      plugin.upkeep.follow(ctx);
+      return Promise.resolve();
+    });
+  }
+
+  async #request<Input, Output>(
+    { caller, from, life }: { caller: Ctx; from: string; life: AbortController },
+    node: string,
+    route: RequestRoute<Input, Output>,
+    input: Input,
+  ): Promise<Output> {
+    const never = new Promise<never>(() => undefined);
+    if (life.signal.aborted) return never;
+    await this.beforeCall?.(route.name, node);
+    const listener = this.#listeners.get(node)!;
+    const signal = AbortSignal.any([caller.signal, life.signal]);
+    const call = { name: route.name, from, input: decodeValue(encodeValue(input)), signal };
+    try {
+      listener.life.signal.throwIfAborted();
+      const answer = listener.asThatProcess(() => listener.routes.runRequest(call));
+      return route.output.parse(decodeValue(encodeValue(await unlessAborted(answer, listener.life.signal))));
+    } catch (reason) {
+      if (!listener.life.signal.aborted) throw AppError.from(reason);
+      if (listener.life === life) return never;
+      throw new AppError('unavailable', `cannot reach host ${node}`);
+    }
+  }
+
+  #createHost(node: Node): VolumeHost {
+    const unavailableMs = (other: string) => (this.away.has(other) ? 3_600_000 : 0);
+    const host = createVolumeHost('auto', { node, memory: this.memory, unavailableMs });
+    host.changed = { targetAddress: '0.0.0.0' };
+    return host;
+  }
+
+  async #close(): Promise<void> {
+    for (const plugin of this.#plugins.values()) plugin.die();
+    for (const host of Object.values(this.hosts)) await host.close();
+    await this.memory.close();
+  }
+}

@@ -1,0 +1,84 @@
+/** What docs/snapshots.md promises, on one host. Several hosts, kills and databases are in test/campaign/undo. */
+import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
+import { openebs, withCli } from '../support/cli.js';
+import { waitFor } from '../support/exec.js';
+import type { LabHost } from '../support/lab.js';
+import {
+  askAdmin,
+  cleanUp,
+  createVolume,
+  inside,
+  NO_TRASH,
+  runOn,
+  startIdle,
+  startProductHost,
+  startWriter,
+  statusOf,
+} from '../support/product.js';
+import {
+  expectCleanExt4,
+  inSnapshot,
+  makeSharingPool,
+  snapshotOk,
+  snapshotsOf,
+} from '../support/snapshots.js';
+
+let host: LabHost;
+
+beforeAll(async () => {
+  host = await startProductHost({ name: 'snapshots', bootScript: withCli() }, NO_TRASH);
+  await makeSharingPool(host, 'instant');
+});
+
+afterEach(() => cleanUp(host));
+
+afterAll(() => host.close());
+
+test('in a pool that shares blocks, a snapshot of a volume in use is instant, and shows everywhere', async () => {
+  await createVolume(host, 'db', { pool: 'instant' });
+  const writer = await startWriter(host, 'app', 'db');
+  await writer.waitForPasses(1);
+  // Nothing syncs this file.
+  await inside(host, 'app', 'echo before > /data/note');
+  expect(await snapshotOk(host, 'create db first')).toBe('db@first');
+  await inside(host, 'app', 'echo after > /data/note');
+  await writer.finish();
+  await expectCleanExt4(host, 'db@first');
+  expect(await inSnapshot(host, 'db@first', 'cat note')).toBe('before');
+
+  expect(await snapshotOk(host, 'ls')).toMatch(/^SNAPSHOT .*\ndb@first +\d+ \w+ ago +manual +1 GiB +shared$/);
+  expect(JSON.parse(await snapshotOk(host, 'inspect db@first'))).toMatchObject([
+    { name: 'first', isCopy: false },
+  ]);
+  expect(await statusOf(host, 'db')).toMatchObject({ snapshots: 1, lastSnapshot: 'first' });
+  expect((await openebs(host, 'status')).stdout).toMatch(/^snapshots +1, of 1 volume; the last one/m);
+  expect(await askAdmin(host, '/metrics')).toContain('openebs_volume_snapshots{volume="db"} 1');
+  await waitFor('the journal has the snapshot', async () => {
+    expect((await openebs(host, 'events --type snapshot')).stdout).toMatch(/snapshot +create +db@first/);
+    return true;
+  });
+
+  expect(await snapshotOk(host, 'rm db@first')).toBe('db@first');
+  expect(await snapshotsOf(host, 'db')).toEqual([]);
+  expect(await statusOf(host, 'db')).not.toHaveProperty('snapshots');
+});
+
+test('in another pool it is a sparse copy, whose cost the command says first', async () => {
+  await createVolume(host, 'files', { fs: 'xfs' });
+  await runOn(host, 'files', 'echo unused > /data/note');
+  const unused = await openebs(host, 'snapshot create files');
+  expect(unused.stderr).toMatch(
+    /^The snapshot of volume files is a copy of [\d.]+ .iB.*No container has to wait/,
+  );
+  expect(unused.stdout).toMatch(/^files@\d{8}-\d{6}\n$/);
+
+  await startIdle(host, 'app', 'files');
+  await inside(host, 'app', 'echo used > /data/note');
+  expect((await openebs(host, 'snapshot create files second --yes')).stderr).toContain(
+    'Writers will wait for',
+  );
+  expect(await inSnapshot(host, unused.stdout.trim(), 'cat note')).toBe('unused');
+  expect(await inSnapshot(host, 'files@second', 'cat note')).toBe('used');
+  for (const { allocatedBytes, sizeBytes } of await snapshotsOf(host, 'files'))
+    expect(allocatedBytes).toBeLessThan(sizeBytes / 4);
+});
