@@ -114,7 +114,7 @@ async function startServing(ctx: Ctx, opened: Opened): Promise<Running> {
   volumes.balloons.start(ctx);
   service.waitsForImage(() => host.engine.imageState() === 'importing');
   service.ready(volumes.service);
-  const longWork = startLongWork(ctx, cluster, volumes);
+  const longWork = startLongWork(ctx, host.engine, cluster, volumes);
   background = startBackground(ctx, { plugin, host, cluster, volumes, longWork });
   const { clustering, maintenance } = background;
   // In a cluster, the other members may answer before this host's etcd has started.

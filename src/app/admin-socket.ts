@@ -14,6 +14,7 @@ import { readJournal } from '../registrator/journal-records.js';
 import { keys } from '../state/keys.js';
 import type { Volumes } from '../volumes/build.js';
 import { forgetVolume } from '../volumes/service/forgetting.js';
+import { updateVolume } from '../volumes/service/update.js';
 import type { VolumeView } from '../volumes/service/volume-service.js';
 import type { ClusterState } from './cluster-state.js';
 import type { Host } from './host.js';
@@ -62,6 +63,7 @@ export function openAdminSocket(ctx: Ctx, parts: AdminParts, mode: Serving | Ref
     records: async (prefix) => (await shared.state.range(ctx, prefix === '' ? keys.root : prefix)).entries,
     volumes: () => listVolumes(volumes.service.list(), volumes.store),
     forget: (volume) => forgetVolume(ctx, records, volume),
+    update: ({ volume, options }) => updateVolume(ctx, records, volume, options),
     events: (query) => readJournal(ctx, shared.state, query),
     registry: () => maintenance.registry(),
     metrics: () => maintenance.metrics(),
@@ -74,7 +76,12 @@ export function openAdminSocket(ctx: Ctx, parts: AdminParts, mode: Serving | Ref
           nodeRequests: mode.nodeRequests,
           trashRequests: mode.trashRequests,
           resizes: mode.longWork.resizes,
-          snapshotRoutes: { ctx, operations, snapshots: mode.longWork.snapshots.service },
+          snapshotRoutes: {
+            ctx,
+            operations,
+            snapshots: mode.longWork.snapshots.service,
+            rollbacks: mode.longWork.rollbacks,
+          },
           placement: volumes.scheduling,
         }),
   });

@@ -1,10 +1,13 @@
 /** Connects the long work on volumes: starts the runner with all kinds of operations, and returns what begins them. */
 import type { ResizeRequests } from '../admin/routes/resize.js';
 import type { Ctx } from '../context.js';
+import type { Engine } from '../docker/engine.js';
 import { OwnEvents } from '../docker/own-events.js';
 import { beginResize, resizeKind } from '../operations/resize.js';
 import { startRunner } from '../operations/runner.js';
 import { type BuiltSnapshots, buildSnapshots } from '../snapshots/build.js';
+import type { Rollbacks } from '../snapshots/rollbacks.js';
+import { startUndo } from '../snapshots/undo.js';
 import type { Volumes } from '../volumes/build.js';
 import type { ClusterState } from './cluster-state.js';
 
@@ -12,28 +15,33 @@ import type { ClusterState } from './cluster-state.js';
 export interface LongWork {
   readonly resizes: ResizeRequests;
   readonly snapshots: BuiltSnapshots;
+  readonly rollbacks: Rollbacks;
   readonly events: OwnEvents;
 }
 
 /** Runs the operations of this host until the signal aborts. */
-export function startLongWork(ctx: Ctx, cluster: ClusterState, volumes: Volumes): LongWork {
+export function startLongWork(ctx: Ctx, engine: Engine, cluster: ClusterState, volumes: Volumes): LongWork {
   const { link, liveness, operations, records, state } = cluster;
-  const { deps, store, upkeep, work } = volumes;
+  const { deps, releaseFromUnavailableHost, store, upkeep, work } = volumes;
   const { node } = deps;
   const events = new OwnEvents();
   const resizing = { liveness, node, operations, records, store, upkeep };
   const snapshots = buildSnapshots(ctx, { ...deps, events, link, operations, work });
+  const { service, summaries } = snapshots;
+  const given = { engine, events, link, operations, releaseFromUnavailableHost, summaries, work };
+  const { kinds, rollbacks } = startUndo(ctx, { ...deps, ...given, snapshots: service });
   startRunner(ctx, {
     node,
     state,
     records,
     operations,
-    kinds: [resizeKind(resizing), snapshots.kind],
+    kinds: [resizeKind(resizing), snapshots.kind, ...kinds],
     converge: (caller, name) => work.convergeInTurn(caller, name),
   });
   return {
     resizes: { begin: ({ volume, size }) => beginResize(ctx, resizing, volume, size) },
     snapshots,
+    rollbacks,
     events,
   };
 }

@@ -2,10 +2,11 @@
 import { json } from 'node:stream/consumers';
 import type { PlacementMessage, ScheduleMessage, ScheduleRequest } from '../admin/messages.js';
 import { PROJECT_LABEL } from '../lib/container-labels.js';
-import { quote, splitPair } from '../lib/text.js';
+import { splitPair } from '../lib/text.js';
 import { askCluster } from './cluster-engine.js';
 import { type Call, exitCodes, Failure, type Output, type Run } from './command.js';
 import { table } from './output/table.js';
+import { optionsOf } from './volume-options.js';
 
 interface ExplainOptions {
   readonly opt: readonly string[];
@@ -63,17 +64,3 @@ export const defaultPlacement: Run<DefaultOptions> = async (call, context) => {
     : context.admin.get<PlacementMessage>('/v1/placement'));
   return { document: { options }, text: `${options === '' ? 'strategy=local' : options}\n` };
 };
-
-/**
- * Parses the values of `--opt`.
- * @throws Failure `usage`
- */
-function optionsOf(texts: readonly string[]): Readonly<Record<string, string>> {
-  return Object.fromEntries(
-    texts.map((text): [string, string] => {
-      const equals = text.indexOf('=');
-      if (equals > 0) return [text.slice(0, equals), text.slice(equals + 1)];
-      throw new Failure(exitCodes.usage, `invalid --opt ${quote(text)}: use KEY=VALUE`);
-    }),
-  );
-}

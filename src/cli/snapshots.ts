@@ -1,6 +1,7 @@
-/** The commands that take, list, inspect and remove snapshots. */
+/** The commands that take, list, inspect and remove snapshots, and roll back to them. */
 import type {
   BegunMessage,
+  RollBackRequest,
   SnapshotCostMessage,
   SnapshotMessage,
   SnapshotsMessage,
@@ -33,6 +34,22 @@ export const createSnapshot: Run<YesOption> = async ({ names: [volume = '', name
   const snapshot = (await snapshotsOf(admin, volume)).find(({ operation }) => operation === id);
   if (snapshot) return { document: snapshot, text: `${referenceOf(snapshot)}\n` };
   throw new Failure(exitCodes.failed, `somebody has already removed the new snapshot of volume ${volume}`);
+};
+
+interface RollbackOptions {
+  readonly restart: boolean;
+}
+
+/** Runs `snapshot rollback`. The rollback does not need this command to go on. */
+export const rollBack: Run<RollbackOptions> = async (
+  { names: [snapshot = ''], options: { restart } },
+  context,
+) => {
+  const { volume } = asUsage(() => parseSnapshotReference(snapshot));
+  const request: RollBackRequest = { snapshot, restart };
+  const { id } = await context.admin.post<BegunMessage>(`${PATH}/rollback`, request);
+  const rollback = await followOperation(context, id, COPY_TIMEOUT_MS);
+  return { document: rollback, text: `${volume}\n`, notes: [rollback.remark] };
 };
 
 /** Runs `snapshot ls`. A volume whose host does not answer is reported, and does not hide the snapshots of others. */

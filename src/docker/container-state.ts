@@ -1,5 +1,6 @@
 /** What the inspection of a container says about its last start. */
 import type Docker from 'dockerode';
+import { asObject } from '../lib/json.js';
 import { volumesOf } from './containers.js';
 
 /** mount: a volume was not found or not mounted. dependency: a container that it needs did not run. */
@@ -67,6 +68,35 @@ export function containerStateOf(inspected: Docker.ContainerInspectInfo): Contai
     failure: failureOf(State.Error),
     dependencies: dependenciesOf(HostConfig),
   };
+}
+
+/** Why a container would not be the same after a stop and a start. */
+export const restartObstacles = ['autoRemove', 'paused', 'swarm'] as const;
+
+/** A container that runs, is paused, or is about to be restarted by the engine. */
+export interface RunningContainer {
+  readonly id: string;
+  readonly name: string;
+  /** When it last began to run. Milliseconds since 1970, by its host's clock. */
+  readonly startedAtMs: number;
+  readonly obstacle: (typeof restartObstacles)[number] | null;
+}
+
+/** Reads from the inspection of a container whether it can be stopped and started again. */
+export function runningContainerOf(inspected: Docker.ContainerInspectInfo): RunningContainer {
+  const { id, name, startedAtMs } = containerStateOf(inspected);
+  return { id, name, startedAtMs, obstacle: obstacleOf(inspected) };
+}
+
+function obstacleOf({
+  Config,
+  HostConfig,
+  State,
+}: Docker.ContainerInspectInfo): RunningContainer['obstacle'] {
+  if (HostConfig.AutoRemove === true) return 'autoRemove';
+  // An image may have set this label, but a refusal does no harm.
+  if ('com.docker.swarm.task.id' in asObject(Config.Labels)) return 'swarm';
+  return State.Paused ? 'paused' : null;
 }
 
 /** The error of a container's last start, without the text that the engine puts before the error of a volume driver. */

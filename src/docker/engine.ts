@@ -13,7 +13,13 @@ import {
   type LocalVolume,
   volumesOf,
 } from './containers.js';
-import { type ContainerState, containerStateOf, type StoppedContainer } from './container-state.js';
+import {
+  type ContainerState,
+  containerStateOf,
+  type RunningContainer,
+  runningContainerOf,
+  type StoppedContainer,
+} from './container-state.js';
 import { parseDockerEvent } from './docker-event.js';
 import { call, inspectImages, openEngine, orAbsent, request, statusOf } from './engine-call.js';
 import { OwnContainers } from './own-containers.js';
@@ -25,6 +31,8 @@ export type Engine = Pick<DockerEngine, keyof DockerEngine>;
 const PING_TIMEOUT_MS = 1000;
 /** Starting a container mounts its volumes. This is long enough for one or two mounts. */
 const START_TIMEOUT_MS = 120_000;
+/** The engine kills a container after its own time limit, which users can raise. */
+const STOP_TIMEOUT_MS = 600_000;
 
 /** States of the containers to list: those that have mounted the volume, or all that can still start. */
 const statuses = {
@@ -110,6 +118,22 @@ export class DockerEngine extends OwnContainers {
     });
   }
 
+  /** The containers that have one of these volumes mounted, or that the engine is about to restart with one. */
+  runningUsers(ctx: Ctx, volumes: readonly string[]): Promise<RunningContainer[]> {
+    return call(ctx, `list the containers that use ${volumes.join(', ')}`, async (abortSignal) => {
+      const filters = { volume: [...volumes], status: [...statuses.running, 'restarting'] };
+      const found = await this.#docker.listContainers({ all: true, filters, abortSignal });
+      // The engine's filter also finds similar names, paths in the container, and local volumes.
+      const users = found.filter(({ Mounts }) =>
+        volumesOf(Mounts, (driver) => driver !== 'local').some((name) => volumes.includes(name)),
+      );
+      const inspected = await Promise.all(
+        users.map(({ Id }) => orAbsent(() => this.#docker.getContainer(Id).inspect({ abortSignal }), null)),
+      );
+      return inspected.flatMap((one) => (one?.State.Running === true ? [runningContainerOf(one)] : []));
+    });
+  }
+
   /** The volumes that all containers have which have this volume and do not run. */
   volumesBeside(ctx: Ctx, volume: string): Promise<ReadonlySet<string>> {
     return call(ctx, `list the containers that use volume ${volume}`, async (abortSignal) => {
@@ -190,6 +214,19 @@ export class DockerEngine extends OwnContainers {
         });
     };
     return call(ctx, 'start the container', start, START_TIMEOUT_MS);
+  }
+
+  /** Stops a container as `docker stop` does. Succeeds if it does not run, or does not exist. */
+  stopContainer(ctx: Ctx, id: string): Promise<void> {
+    const stop = async (abortSignal: AbortSignal) => {
+      await this.#docker
+        .getContainer(id)
+        .stop({ abortSignal })
+        .catch((reason: unknown) => {
+          if (statusOf(reason) !== 304 && statusOf(reason) !== 404) throw reason;
+        });
+    };
+    return call(ctx, 'stop the container', stop, STOP_TIMEOUT_MS);
   }
 
   /** The plugin's own containers, by the names that the plugin gave them. If two have the same name, the running one counts. */

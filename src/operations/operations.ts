@@ -1,10 +1,10 @@
 /** Begins, lists and cancels operations, from any host. It only reads and writes records: runner.ts of their host does the work. */
-import { randomBytes } from 'node:crypto';
 import type { Ctx } from '../context.js';
 import { AppError } from '../errors.js';
 import { failPoint } from '../lib/fail-points.js';
 import { quote } from '../lib/text.js';
 import { keys } from '../state/keys.js';
+import { newOperationRecord } from '../state/operation-record.js';
 import { type OperationRecord, records } from '../state/records.js';
 import { type Entry, pauseUntilChange, type State } from '../state/state.js';
 import { unchanged, maxOperations } from '../state/transaction.js';
@@ -40,25 +40,13 @@ export class Operations {
     kind: OperationKind<Parameters>,
     request: OperationRequest<Parameters>,
   ): Promise<OperationRecord> {
-    const operation: OperationRecord = {
-      schema: 1,
-      id: randomBytes(4).toString('hex'),
+    const operation = newOperationRecord({
       kind: kind.name,
       subject: request.subject,
       volumes: await Promise.all(request.volumes.map((name) => this.#freeVolume(ctx, name, kind))),
       node: request.node,
       parameters: request.parameters,
-      state: 'running',
-      step: '',
-      canCancel: true,
-      ending: null,
-      progress: null,
-      error: '',
-      remark: '',
-      createdAt: new Date().toISOString(),
-      endedAt: null,
-    };
-    await this.#forgetOld(ctx);
+    });
     if (await this.#write(ctx, operation, null)) return operation;
     return this.begin(ctx, kind, request);
   }
@@ -134,10 +122,13 @@ export class Operations {
     for (const { name } of volumes) await this.#deps.records.unreserve(ctx, name, id);
     await failPoint('before operation end');
     const endedAt = new Date().toISOString();
-    return this.change(ctx, id, (now) => {
+    const ended = await this.change(ctx, id, (now) => {
       if (now.state !== 'running') return now;
       return { ...now, state, ending: null, endedAt, error: state === 'failed' ? now.error : '' };
     });
+    // The end of the next operation makes up for a failure.
+    await this.#forgetOld(ctx, id).catch(() => undefined);
+    return ended;
   }
 
   /**
@@ -187,8 +178,9 @@ export class Operations {
     return ok;
   }
 
-  async #forgetOld(ctx: Ctx): Promise<void> {
-    const ended = (await this.list(ctx)).filter(({ state }) => state !== 'running');
+  /** Spares the operation that has just ended, whatever the clock of its host says: somebody may be waiting for its result. */
+  async #forgetOld(ctx: Ctx, newest: string): Promise<void> {
+    const ended = (await this.list(ctx)).filter(({ id, state }) => state !== 'running' && id !== newest);
     const old = ended
       .toSorted((one, other) => ((one.endedAt ?? '') < (other.endedAt ?? '') ? -1 : 1))
       .slice(0, -KEPT);

@@ -285,8 +285,14 @@ export const records = {
     /** creating: the target does not run yet. removing: cannot be canceled. */
     status: z.enum(['creating', 'ready', 'removing']),
     reservation: reservation.optional(),
+    /** Set until a clone has its data, which the operation `clone` copies from the volume with this ID. */
+    cloning: z.object({ originId: id }).optional(),
     /** Missing if the volume has no snapshot. */
     snapshots: snapshotSummary.optional(),
+    /** When (RFC 3339) and why its schedule has last taken no snapshot. Missing once it has taken one again. */
+    snapshotSkip: z.object({ at: z.string(), reason: z.string() }).optional(),
+    /** The fields of the options that `volume update` has changed. A repeated create may still name their first values. */
+    updated: z.array(z.string()).readonly().optional(),
     /** Set with the status `removing`: its host keeps the data for TRASH_KEEP. */
     goesToTrash: z.boolean().optional(),
     /** Only in the trash. */

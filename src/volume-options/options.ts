@@ -1,5 +1,5 @@
 /**
- * What users choose when they create a volume: `docker volume create -o NAME=VALUE`. Only the size can change later.
+ * What users choose when they create a volume: `docker volume create -o NAME=VALUE`. The size and a few others can change later.
  *
  * To add an option, add an entry to `volumeOptions`. From it follow the check of the value, the field of the volume's record
  * (state/records.ts), the comparison when the volume is created again, `docker volume inspect`, `-o help` and the table in
@@ -11,7 +11,9 @@ import { accessModes, type FileSystem, fileSystems, poolPattern, sizeLimits } fr
 import { AppError } from '../errors.js';
 import { strategies } from '../lib/placement.js';
 import { formatSize, parseSize, sizeSyntax, roundSize } from '../lib/size.js';
+import { SNAPSHOT_NAME } from '../lib/snapshot-names.js';
 import { nearest, quote } from '../lib/text.js';
+import { formatSchedule, parseSchedule, scheduleSyntax } from '../lib/time-schedule.js';
 import { describeMkfsOptions, parseMkfsOptions, type SectorBytes, sectorBytesFor } from './mkfs-options.js';
 import { describeMountOptions, parseMountOptions } from './mount-options.js';
 
@@ -36,6 +38,13 @@ export interface VolumeOption<T> extends Description {
   show?(value: T): string;
   /** `docker volume inspect` shows the field. */
   readonly isInspected?: boolean;
+  /** `docker openebs volume update` can change it. */
+  readonly isChangeable?: boolean;
+  /**
+   * What a clone gets. `same`: the value of its origin, because the data depends on it. `default`: that value, unless the user gives
+   * another one. Missing: nothing from its origin.
+   */
+  readonly inClone?: 'same' | 'default';
 }
 
 const option = <T>(entry: VolumeOption<T>): VolumeOption<T> => entry;
@@ -49,6 +58,16 @@ const owner = z.int().min(0).max(maxOwner);
 function showSize(bytes: number): string {
   const { text, isExact } = roundSize(bytes);
   return isExact ? text : `${String(bytes)} bytes`;
+}
+
+function readSchedule(text: string): string | null {
+  const schedule = parseSchedule(text);
+  return schedule && formatSchedule(schedule);
+}
+
+function isOrigin(text: string): boolean {
+  const [, volume, snapshot] = /^([a-zA-Z0-9][a-zA-Z0-9_.-]{1,254})(?:@(.*))?$/s.exec(text) ?? [];
+  return text === '' || (volume !== undefined && (snapshot === undefined || SNAPSHOT_NAME.test(snapshot)));
 }
 
 const provisions = ['thin', 'thick'] as const;
@@ -65,6 +84,7 @@ export const volumeOptions = {
     read: (text) => parseSize(text, sizeLimits.multipleBytes),
     show: showSize,
     isInspected: true,
+    inClone: 'default',
   }),
   autogrowBytes: option({
     name: 'autogrow',
@@ -75,6 +95,7 @@ export const volumeOptions = {
     fallback: 0,
     read: (text) => parseSize(text, sizeLimits.multipleBytes),
     show: (bytes) => (bytes === 0 ? '0' : showSize(bytes)),
+    isChangeable: true,
     isInspected: true,
   }),
   fs: option({
@@ -85,6 +106,7 @@ export const volumeOptions = {
     record: z.enum(fileSystems),
     fallback: null,
     isInspected: true,
+    inClone: 'same',
   }),
   mkfsOptions: option({
     name: 'mkfs',
@@ -95,6 +117,7 @@ export const volumeOptions = {
     fallback: [],
     read: (text, fs) => parseMkfsOptions(fs, text),
     show: (options) => options.join(' '),
+    inClone: 'same',
   }),
   mountOptions: option({
     name: 'mount',
@@ -105,6 +128,7 @@ export const volumeOptions = {
     fallback: [],
     read: (text, fs) => parseMountOptions(fs, text),
     show: (options) => options.join(','),
+    inClone: 'default',
   }),
   uid: option({
     name: 'uid',
@@ -114,6 +138,7 @@ export const volumeOptions = {
     record: owner,
     fallback: 0,
     read: readNumber,
+    inClone: 'same',
   }),
   gid: option({
     name: 'gid',
@@ -122,6 +147,7 @@ export const volumeOptions = {
     record: owner,
     fallback: 0,
     read: readNumber,
+    inClone: 'same',
   }),
   mode: option({
     name: 'mode',
@@ -133,6 +159,7 @@ export const volumeOptions = {
     // Requires four digits, because YAML turns an unquoted 0777 into 511, which would be another valid mode.
     read: (text) => (/^(0o)?[0-7]{4}$/.test(text) ? Number.parseInt(text.slice(-4), 8) : null),
     show: (mode) => mode.toString(8).padStart(4, '0'),
+    inClone: 'same',
   }),
   pool: option({
     name: 'pool',
@@ -142,6 +169,7 @@ export const volumeOptions = {
     record: z.string().regex(poolPattern),
     fallback: null,
     isInspected: true,
+    inClone: 'same',
   }),
   access: option({
     name: 'access',
@@ -149,6 +177,7 @@ export const volumeOptions = {
     allowed: accessModes.join(', '),
     record: z.enum(accessModes),
     fallback: 'auto',
+    inClone: 'default',
   }),
   provision: option({
     name: 'provision',
@@ -157,6 +186,27 @@ export const volumeOptions = {
     allowed: provisions.join(', '),
     record: z.enum(provisions),
     fallback: 'thin',
+    isInspected: true,
+  }),
+  snapshotSchedule: option({
+    name: 'snapshots',
+    otherNames: ['snapshot', 'schedule', 'snapshotschedule'],
+    meaning: 'takes snapshots regularly, and keeps this many of each period',
+    allowed: scheduleSyntax,
+    record: z.string().refine((text) => parseSchedule(text) !== null),
+    fallback: '',
+    read: readSchedule,
+    show: (text) => text || 'none',
+    isInspected: true,
+    isChangeable: true,
+  }),
+  from: option({
+    name: 'from',
+    otherNames: ['clone', 'source', 'origin'],
+    meaning: 'the volume begins as a copy of another volume, or of its snapshot',
+    allowed: 'VOLUME or VOLUME@SNAPSHOT',
+    record: z.string().refine(isOrigin),
+    fallback: '',
     isInspected: true,
   }),
 };
@@ -341,22 +391,82 @@ export function parseOptions(
 }
 
 /**
+ * Turns the strings of `volume update -o key=value` into the new values, by field.
+ * @throws AppError `invalid_argument`, also for an option that cannot change
+ */
+export function parseChanges(
+  options: Readonly<Record<string, string>>,
+  volume: VolumeOptions,
+): Partial<VolumeOptions> {
+  const changeable = entries.filter(([, { isChangeable }]) => isChangeable === true);
+  const values = Object.entries(options).map(([name, text]) => {
+    const entry = changeable.find(([, option]) => option.name === name);
+    if (entry !== undefined) return [entry[0], parseValue(entry[1], text, volume.fs)] as const;
+    const names = changeable.map(([, option]) => option.name).join(', ');
+    const hint =
+      name === volumeOptions.sizeBytes.name ? '. For the size, use "docker openebs volume resize"' : '';
+    throw new AppError(
+      'invalid_argument',
+      `option ${quote(name)} cannot be changed; allowed: ${names}${hint}`,
+    );
+  });
+  const changes: Partial<VolumeOptions> = Object.fromEntries(values);
+  if (changes.autogrowBytes !== undefined)
+    rejectIfAboveAutogrow({ ...volume, ...changes }, options[volumeOptions.autogrowBytes.name]);
+  return changes;
+}
+
+/**
+ * Checks the value of the option `from`, and returns it.
+ * @throws AppError `invalid_argument`
+ */
+export function parseOrigin(text: string): string {
+  // The file system does not matter for this option.
+  return parseValue(volumeOptions.from, text, 'ext4');
+}
+
+/**
+ * Like `parseOptions` for a clone: options that the user has not given follow its origin.
+ * @throws AppError `invalid_argument`
+ */
+export function parseCloneOptions(options: Readonly<Record<string, string>>, origin: VolumeSpec): VolumeSpec {
+  const inherited = entries
+    .filter(([, { name, inClone }]) => inClone !== undefined && !Object.hasOwn(options, name))
+    .map(([field]) => [field, origin[field]] as const);
+  const { sectorBytes, given } = origin;
+  return { ...parseOptions(options, origin), ...Object.fromEntries(inherited), sectorBytes, given };
+}
+
+/** Like `describeDifference`, but only for the options that a clone must share with its origin. */
+export function describeCloneDifference(origin: VolumeOptions, clone: VolumeOptions): string | undefined {
+  const free = entries.filter(([, { inClone }]) => inClone !== 'same').map(([field]) => field);
+  return describeDifference(origin, clone, free);
+}
+
+/**
  * Describes the first different option, e.g. `fs is ext4, requested xfs`. Undefined: the options are equal. Ignores `given`: an
  * explicit value can equal the default.
+ * @param ignored fields that may differ
  */
-export function describeDifference(existing: VolumeOptions, wanted: VolumeOptions): string | undefined {
-  const different = entries.find(([field]) => !isDeepStrictEqual(existing[field], wanted[field]));
+export function describeDifference(
+  existing: VolumeOptions,
+  wanted: VolumeOptions,
+  ignored: readonly string[] = [],
+): string | undefined {
+  const different = entries.find(
+    ([field]) => !ignored.includes(field) && !isDeepStrictEqual(existing[field], wanted[field]),
+  );
   if (different === undefined) return undefined;
   const [field, option] = different;
   const [is, requested] = [existing[field], wanted[field]].map((value) => {
     const text = textOf(option, value);
-    return Array.isArray(value) ? quote(text, 200) : text;
+    return Array.isArray(value) || text === '' ? quote(text, 200) : text;
   });
   return `${option.name} is ${is ?? ''}, requested ${requested ?? ''}`;
 }
 
-/** The options that `docker volume inspect` shows, by field. */
+/** The options that `docker volume inspect` shows, by field. Leaves out empty texts. */
 export function inspectedOptions(volume: VolumeOptions): Partial<VolumeOptions> {
-  const shown = entries.filter(([, option]) => option.isInspected === true);
+  const shown = entries.filter(([field, option]) => option.isInspected === true && volume[field] !== '');
   return Object.fromEntries(shown.map(([field]) => [field, volume[field]]));
 }

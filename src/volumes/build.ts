@@ -57,6 +57,8 @@ import { VolumeUse } from './space/volume-use.js';
 import { WaitingContainers } from './waiting/waiting-containers.js';
 import { StoppingContainers } from './using/stopping-containers.js';
 import { WritePauses } from './using/write-pauses.js';
+import { releaseFromUnavailableNode } from './service/removal.js';
+import type { VolumeRecord } from '../state/records.js';
 
 type Given = 'node' | 'paths' | 'records' | 'inventory' | 'isBeingTakenDown' | 'isCutOff' | 'duplicate';
 
@@ -84,6 +86,8 @@ export interface ConnectedVolumes {
   readonly spaces: SpaceReports;
   readonly waiting: WaitingContainers;
   readonly work: VolumeWork;
+  /** Frees a volume whose user has been unavailable for FAILOVER_AFTER. Does nothing with any other volume. */
+  readonly releaseFromUnavailableHost: (ctx: Ctx, volume: VolumeRecord) => Promise<unknown>;
 }
 
 /** What the rest of the plugin gets from the volumes. */
@@ -138,17 +142,11 @@ export async function buildVolumes(ctx: Ctx, parts: VolumesParts): Promise<Volum
   serveMountCounts(ctx, parts.link, helpers.counts);
   servePoolSpace(ctx, parts.link, { node, records, store: plane.store });
   const deps = collectDeps(ctx, parts, plane, helpers);
-  const { service, trashService, upkeep, spaces, waiting, work } = connectVolumes(deps);
   const { access, fileSystems, hostPathOf, store, targets } = plane;
   const { balloons, hidden, scheduler, snapshotSpace, trash, use } = helpers;
   const searched = { node, paths, hostPathOf, roles, records, liveness, access, store, targets, engine };
   return {
-    service,
-    trashService,
-    upkeep,
-    spaces,
-    waiting,
-    work,
+    ...connectVolumes(deps),
     deps,
     store,
     fileSystems,
@@ -336,5 +334,7 @@ export function connectVolumes(deps: VolumeDeps): ConnectedVolumes {
     spaces,
     waiting,
     work,
+    releaseFromUnavailableHost: (ctx, volume) =>
+      work.locks.run(ctx, volume.name, () => releaseFromUnavailableNode(ctx, serviceDeps, volume)),
   };
 }

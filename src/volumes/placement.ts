@@ -61,9 +61,9 @@ export function readNewVolume(
   return { name, spec, placement, isShared: isSharedPool(spec.pool) };
 }
 
-/** True if the scheduler chooses the host. The built-in one only does so for volumes with placement options. */
-export function isPlaced({ scheduler }: PlaceDeps, { placement, isShared }: NewVolume): boolean {
-  return isShared !== true && (placement !== null || scheduler.decidesAll);
+/** True if the scheduler chooses the host. The built-in one only does so for volumes with placement options, and none for a clone. */
+export function isPlaced({ scheduler }: PlaceDeps, { placement, isShared, spec }: NewVolume): boolean {
+  return isShared !== true && spec.from === '' && (placement !== null || scheduler.decidesAll);
 }
 
 /**

@@ -1,5 +1,6 @@
 /** Answers requests about placement that create nothing: those of `docker openebs`, and those of the cluster's Docker API. */
 import type { Ctx } from '../context.js';
+import { AppError } from '../errors.js';
 import { parsePlacementDefaults } from '../lib/placement.js';
 import type { Workload } from '../scheduler/scheduler.js';
 import type { VolumeDeps } from './deps.js';
@@ -61,6 +62,8 @@ async function explain(
 ): Promise<readonly RankedHost[]> {
   const { node, records } = deps;
   const volume = readNewVolume(ctx, deps, name, options);
+  if (volume.spec.from !== '')
+    throw new AppError('invalid_argument', 'option from: a clone is always stored on the host of its origin');
   const ranked = await rankHosts(ctx, deps, volume);
   if (isPlaced(deps, volume)) return ranked;
   const isDrained = records.isDrained(node);

@@ -91,6 +91,7 @@ export const parts: readonly Part[] = [
   { name: 'hosts', steps: [{ ...folder('hosts'), previous: 'feb00f28' }] },
   { name: 'members', steps: [folder('members')] },
   { name: 'sleep', steps: [folder('sleep')] },
+  { name: 'undo', steps: [folder('undo')] },
   { name: 'volumes', steps: [folder('volumes')] },
   { name: 'waiting', steps: [folder('waiting')] },
   { name: 'registrator', steps: [folder('registrator', { REGISTRATOR_KILLS: '60' })] },

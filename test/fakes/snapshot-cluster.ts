@@ -8,13 +8,20 @@ import { unlessAborted } from '../../src/lib/sleep.js';
 import type { Link, RequestRoute } from '../../src/link/link.js';
 import { decodeValue, encodeValue } from '../../src/link/protocol.js';
 import { Routes } from '../../src/link/routes.js';
-import { type BuiltSnapshots, buildSnapshots } from '../../src/snapshots/build.js';
+import type { OperationKind } from '../../src/operations/operation.js';
+import { type BuiltSnapshots, buildSnapshots, type SnapshotParts } from '../../src/snapshots/build.js';
 import { keys } from '../../src/state/keys.js';
 import { records } from '../../src/state/records.js';
 import type { VolumeDeps } from '../../src/volumes/deps.js';
 import { stub } from '../support/stub.js';
 import { createMemoryState } from './memory-state.js';
-import { createVolumeHost, ctx, type VolumeHost, type VolumeProcess } from './volume-host.js';
+import {
+  createVolumeHost,
+  ctx,
+  type ProcessParts,
+  type VolumeHost,
+  type VolumeProcess,
+} from './volume-host.js';
 
 export const NODES = ['one', 'two'] as const;
 export type Node = (typeof NODES)[number];
@@ -23,6 +30,11 @@ export type Node = (typeof NODES)[number];
 export interface SnapshotPlugin extends VolumeProcess {
   readonly deps: VolumeDeps;
   readonly snapshots: BuiltSnapshots;
+}
+
+/** What a process has for its operations. */
+export interface PluginParts extends VolumeDeps, ProcessParts, Pick<SnapshotParts, 'events'> {
+  readonly link: Link;
 }
 
 /** How a process takes calls. */
@@ -46,18 +58,26 @@ export class SnapshotCluster {
   readonly #listeners = new Map<string, Listener>();
 
   /** Starts both hosts, until the end of the test. */
-  static async start(): Promise<SnapshotCluster> {
-    const cluster = new SnapshotCluster();
-    onTestFinished(() => cluster.#close());
-    const { backing, targets, asleep, formatted, fileSystemBytes } = cluster.hosts.one.plane.world;
-    Object.assign(cluster.hosts.two.plane.world, { backing, targets, asleep, formatted, fileSystemBytes });
+  static start(): Promise<SnapshotCluster> {
+    return new SnapshotCluster().open();
+  }
+
+  protected async open(): Promise<this> {
+    onTestFinished(() => this.#close());
+    const { backing, targets, asleep, formatted, fileSystemBytes } = this.hosts.one.plane.world;
+    Object.assign(this.hosts.two.plane.world, { backing, targets, asleep, formatted, fileSystemBytes });
     for (const id of NODES) {
       const facts = { hostname: id, address: '127.0.0.1', engineVersion: '', pluginVersion: '' };
       const value = records.node.encode({ schema: 1, id, ...facts, pools: {}, labels: {} });
-      await cluster.memory.transact(ctx, { if: [], then: [{ put: keys.node(id), value }] });
+      await this.memory.transact(ctx, { if: [], then: [{ put: keys.node(id), value }] });
     }
-    for (const node of NODES) await cluster.startPlugin(node);
-    return cluster;
+    for (const node of NODES) await this.startPlugin(node);
+    return this;
+  }
+
+  /** Returns the kinds of operations that a new process runs. The signal of `life` aborts when it dies. */
+  protected kindsOf(_life: Ctx, _parts: PluginParts, snapshots: BuiltSnapshots): OperationKind[] {
+    return [snapshots.kind];
   }
 
   plugin(node: Node): SnapshotPlugin {
@@ -74,7 +94,7 @@ export class SnapshotCluster {
     const host = this.hosts[node];
     const life = new AbortController();
     const built = Promise.withResolvers<Pick<SnapshotPlugin, 'deps' | 'snapshots'>>();
-    host.kinds = (deps, { operations, work }) => {
+    host.kinds = (deps, process) => {
       const routes = new Routes();
       this.#listeners.set(node, { routes, life, asThatProcess: AsyncLocalStorage.snapshot() });
       const link = stub<Link>({
@@ -82,10 +102,10 @@ export class SnapshotCluster {
         request: (caller, to, route, input) => this.#request({ caller, from: node, life }, to, route, input),
       });
       const events = { note: (event: OwnEvent) => this.events.push(event) };
-      const parts = { ...deps, events, link, operations, work, retryPausesMs: [1, 10, 100] };
+      const parts = { ...deps, ...process, events, link, retryPausesMs: [1, 10, 100] };
       const snapshots = buildSnapshots(ctx, parts);
       built.resolve({ deps, snapshots });
-      return [snapshots.kind];
+      return this.kindsOf({ ...ctx, signal: life.signal }, parts, snapshots);
     };
     const plugin = { ...(await host.start()), ...(await built.promise) };
     this.#plugins.set(node, plugin);

@@ -24,7 +24,7 @@ import { records } from '../../src/state/records.js';
 import { createMemoryState } from './memory-state.js';
 import { openRecordCache } from '../../src/state/record-cache.js';
 import type { State, Watch, WatchEvent } from '../../src/state/state.js';
-import { connectVolumes } from '../../src/volumes/build.js';
+import { type ConnectedVolumes, connectVolumes } from '../../src/volumes/build.js';
 import { loadMountCounts } from '../../src/volumes/using/mount-counts.js';
 import type { VolumeWork } from '../../src/volumes/converge/volume-work.js';
 import type { VolumeDeps } from '../../src/volumes/deps.js';
@@ -56,6 +56,11 @@ export interface VolumeProcess {
   readonly died: Promise<void>;
 }
 
+/** What kinds of operations get from their process. */
+export interface ProcessParts extends ConnectedVolumes {
+  readonly operations: Operations;
+}
+
 export interface VolumeHost {
   readonly plane: FakeDataPlane;
   readonly directory: string;
@@ -72,7 +77,7 @@ export interface VolumeHost {
   /** What the next process gets instead of the defaults, for example settings. */
   changed?: Partial<VolumeDeps>;
   /** The kinds of operations that the next process can run. Without any, it has no runner. */
-  kinds?: (deps: VolumeDeps, parts: Pick<VolumeProcess, 'work' | 'operations'>) => readonly OperationKind[];
+  kinds?: (deps: VolumeDeps, parts: ProcessParts) => readonly OperationKind[];
   start(): Promise<VolumeProcess>;
   storedKeys(): Promise<string[]>;
   /**
@@ -293,7 +298,7 @@ export function createVolumeHost(accessMode: AccessMode = 'iscsi', cluster?: Sha
         const runner = { node: deps.node, state, records: volumeRecords, operations, converge };
         startRunner(
           { ...ctx, signal: stopping.signal },
-          { ...runner, kinds: host.kinds(deps, { work: connected.work, operations }) },
+          { ...runner, kinds: host.kinds(deps, { ...connected, operations }) },
         );
       }
       return {

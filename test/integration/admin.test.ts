@@ -90,6 +90,7 @@ function serve(more: Partial<AdminDeps> = {}): void {
     cluster: () => Promise.resolve({ ...cluster, etcd: { ...cluster.etcd, password: 'hidden' } }),
     nodes: () => Promise.resolve({ nodes: [node], problem: null }),
     forget: () => Promise.resolve(),
+    update: () => Promise.resolve(),
     volumes: () =>
       Promise.resolve({
         volumes: [{ name: 'db', mountpoint: '', createdAt: '2026-01-02T03:04:05Z', status: {} }],

@@ -93,6 +93,7 @@ function serve(more: Partial<AdminDeps> = {}): void {
     nodes: () =>
       Promise.resolve({ nodes: [node('ID-A', 'a', 'alive'), node('ID-B', 'b', 'alive')], problem: null }),
     forget: () => Promise.resolve(),
+    update: () => Promise.resolve(),
     volumes: () =>
       Promise.resolve({
         volumes: [

@@ -1,6 +1,6 @@
 /** What docs/snapshots.md promises, on one host. Several hosts, kills and databases are in test/campaign/undo. */
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
-import { openebs, withCli } from '../support/cli.js';
+import { openebs, openebsOk, withCli } from '../support/cli.js';
 import { waitFor } from '../support/exec.js';
 import type { LabHost } from '../support/lab.js';
 import {
@@ -81,4 +81,22 @@ test('in another pool it is a sparse copy, whose cost the command says first', a
   expect(await inSnapshot(host, 'files@second', 'cat note')).toBe('used');
   for (const { allocatedBytes, sizeBytes } of await snapshotsOf(host, 'files'))
     expect(allocatedBytes).toBeLessThan(sizeBytes / 4);
+});
+
+test('a rollback restarts the container, and a clone shows what it has replaced', async () => {
+  await createVolume(host, 'shop', { pool: 'instant' });
+  await startIdle(host, 'app', 'shop', '--stop-timeout', '0');
+  await inside(host, 'app', 'echo old > /data/note');
+  await snapshotOk(host, 'create shop first');
+  await inside(host, 'app', 'echo new > /data/note');
+  const printed = await openebsOk(host, 'snapshot rollback shop@first --restart');
+  expect(await inside(host, 'app', 'cat /data/note')).toBe('old');
+
+  const [kept = ''] = /shop@before-rollback-[\d-]+/.exec(printed) ?? [];
+  await createVolume(host, 'newer', { from: kept });
+  expect(await runOn(host, 'newer', 'cat /data/note')).toBe('new');
+  await openebsOk(host, 'volume update newer -o snapshots=daily:7');
+  expect(await statusOf(host, 'newer')).toMatchObject({ from: kept, snapshotSchedule: 'daily:7' });
+  // A scheduled snapshot would keep the volume from being removed for a moment.
+  await openebsOk(host, 'volume update newer -o snapshots=none');
 });

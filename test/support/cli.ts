@@ -1,7 +1,7 @@
 /** Runs `docker openebs` on a lab host, and installs the built script where the docker command finds its plugins. */
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
-import { LONG_WAIT_MS, type Result, waitFor } from './exec.js';
+import { failure, LONG_WAIT_MS, type Result, waitFor } from './exec.js';
 import type { LabHost } from './lab.js';
 import { repository } from './lab-seed.js';
 
@@ -25,6 +25,13 @@ export function openebs(host: LabHost, words: string, input = ''): Promise<Resul
     timeoutMs: 180_000,
     input,
   });
+}
+
+/** Like `openebs`, but returns all that the command has printed, and throws if it fails. */
+export async function openebsOk(host: LabHost, words: string): Promise<string> {
+  const result = await openebs(host, words);
+  if (result.code !== 0) throw new Error(failure(`docker openebs ${words}`, result));
+  return result.stdout + result.stderr;
 }
 
 /** Returns the join token in the output of `cluster init` and `cluster token create`. */

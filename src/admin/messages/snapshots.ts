@@ -21,3 +21,11 @@ export interface TakeSnapshotRequest {
   /** The snapshot fails if writers are expected to wait for longer. */
   readonly maxHoldMs?: number | undefined;
 }
+
+/** POST /v1/snapshots/rollback. Answers with `BegunMessage`. */
+export interface RollBackRequest {
+  /** VOLUME@NAME */
+  readonly snapshot: string;
+  /** Stops the containers that use the volume, and starts them again. */
+  readonly restart: boolean;
+}

@@ -18,3 +18,10 @@ export interface ResizeRequest {
   /** As in `docker volume create -o size`. */
   readonly size: string;
 }
+
+/** POST /v1/volumes/update */
+export interface UpdateRequest {
+  readonly volume: string;
+  /** As in `docker volume create -o`. */
+  readonly options: Readonly<Record<string, string>>;
+}

@@ -1,10 +1,11 @@
-/** The routes that take, list and remove snapshots. */
+/** The routes that take, list and remove snapshots, and roll back to them. */
 import type { Express, Request } from 'express';
 import { z } from 'zod';
 import { type Ctx, withDeadline } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { parseSnapshotReference } from '../../lib/snapshot-names.js';
 import type { Operations } from '../../operations/operations.js';
+import type { Rollbacks } from '../../snapshots/rollbacks.js';
 import type { SnapshotService } from '../../snapshots/snapshot-service.js';
 import { get, parametersOf, post } from '../endpoints.js';
 import type { BegunMessage, SnapshotCostMessage, SnapshotsMessage } from '../messages.js';
@@ -13,6 +14,7 @@ import type { BegunMessage, SnapshotCostMessage, SnapshotsMessage } from '../mes
 export interface SnapshotRouteDeps {
   readonly ctx: Ctx;
   readonly snapshots: SnapshotService;
+  readonly rollbacks: Rollbacks;
   readonly operations: Pick<Operations, 'awaitEnd'>;
 }
 
@@ -25,8 +27,13 @@ const takeRequest = z.strictObject({
   maxHoldMs: z.number().nonnegative().optional(),
 });
 
+const rollBackRequest = z.strictObject({ snapshot: z.string(), restart: z.boolean() });
+
 /** Adds `/v1/snapshots` and the routes below it. */
-export function addSnapshotRoutes(app: Express, { ctx, snapshots, operations }: SnapshotRouteDeps): void {
+export function addSnapshotRoutes(
+  app: Express,
+  { ctx, snapshots, rollbacks, operations }: SnapshotRouteDeps,
+): void {
   get(app, '/v1/snapshots', async (request): Promise<SnapshotsMessage> => {
     const volume = volumeOf(request);
     const found = await snapshots.list(ctx, volume);
@@ -41,6 +48,21 @@ export function addSnapshotRoutes(app: Express, { ctx, snapshots, operations }: 
     await operations.awaitEnd(withDeadline(ctx, QUICK_MS), id).catch(() => undefined);
     return { id };
   });
+  post(
+    app,
+    '/v1/snapshots/rollback',
+    rollBackRequest,
+    async ({ snapshot, restart }): Promise<BegunMessage> => {
+      const { volume, name } = parseSnapshotReference(snapshot);
+      const { id } = await rollbacks.begin(ctx, {
+        volumes: [volume],
+        subject: volume,
+        snapshot: name,
+        restart,
+      });
+      return { id };
+    },
+  );
   post(app, '/v1/snapshots/remove', z.strictObject({ snapshot: z.string() }), async ({ snapshot }) => {
     const { volume, name } = parseSnapshotReference(snapshot);
     await snapshots.remove(ctx, volume, name);

@@ -46,6 +46,16 @@ export const snapshotCommands: readonly Command[] = [
     options: { pretty },
     load: async () => (await import('../snapshots.js')).inspectSnapshots,
   }),
+  withOptions({
+    name: 'snapshot rollback',
+    summary: 'Return a volume to a snapshot',
+    details:
+      'Works on any host. The data that it replaces is kept as a new snapshot, so you can undo the rollback. The volume keeps its\n' +
+      'size and all of its snapshots. While containers use the volume, the command names them and changes nothing.',
+    arguments: [{ type: snapshotReference }],
+    options: { restart: flag('Stop the containers that use the volume, and start them again afterwards') },
+    load: async () => (await import('../snapshots.js')).rollBack,
+  }),
   {
     name: 'snapshot rm',
     alias: 'snapshot remove',

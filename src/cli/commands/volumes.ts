@@ -63,6 +63,16 @@ export const volumeCommands: readonly Command[] = [
     arguments: [{ type: volumeName }, { type: text('SIZE') }],
     load: async () => (await import('../resize.js')).resizeVolume,
   },
+  withOptions({
+    name: 'volume update',
+    summary: 'Change options of a volume',
+    details:
+      'These options can change: snapshots and autogrow. Works on any host, also while containers use the volume. Leave the\n' +
+      'options in a Compose file as they are: Compose offers to recreate a volume whose options were edited.',
+    arguments: [{ type: volumeName }],
+    options: { opt: repeated(text('KEY=VALUE'), 'Set an option, such as snapshots=hourly:24,daily:7', 'o') },
+    load: async () => (await import('../volume-options.js')).updateVolume,
+  }),
   {
     name: 'volume forget',
     summary: 'Remove volumes whose data is lost',

@@ -28,6 +28,18 @@ export function* volumeFindings(documents: Documents): Generator<Finding> {
   }
   yield* problemsOfOtherHosts(nodes, nameOf);
   yield* exposedPasswordFindings(documents);
+  yield* skippedSnapshotFindings(documents);
+}
+
+function* skippedSnapshotFindings({ volumes: { volumes } }: Documents): Generator<Finding> {
+  for (const { name, status } of volumes)
+    if (status.skippedSnapshot !== undefined)
+      yield wrong(
+        `volume ${name}`,
+        `its schedule skipped a snapshot ${status.skippedSnapshot}`,
+        `remove the cause, or end the schedule: docker openebs volume update ${name} -o snapshots=none`,
+        'its earlier snapshots stay, and the plugin retries every 10 minutes',
+      );
 }
 
 function* exposedPasswordFindings({ volumes: { volumes } }: Documents): Generator<Finding> {

@@ -5,7 +5,14 @@ import { AppError } from '../../errors.js';
 import { hostPort } from '../../lib/addresses.js';
 import type { VolumeRecord, TargetRecord, AttachmentRecord } from '../../state/records.js';
 import type { VolumeDeps } from '../deps.js';
-import { isControlledBy, isStoredOn, replicaOf, optionsOf, isHeldByOperation } from '../records/volume.js';
+import {
+  isControlledBy,
+  isStoredOn,
+  replicaOf,
+  optionsOf,
+  isHeldByOperation,
+  isHeldExclusively,
+} from '../records/volume.js';
 
 /** What the records and the holders on this host ask for. */
 export interface WantedVolume {
@@ -60,7 +67,8 @@ export function targetSpec(
     ...requirePlanned(target, 'target'),
     ...replicaOf(volume),
     admit: attachment,
-    isDirect: access === 'direct' && isLocal,
+    // A target without an initiator keeps the lock of the backing file, which the operation needs.
+    isDirect: attachment === null ? isHeldExclusively(volume) : access === 'direct' && isLocal,
     isLocal,
   };
 }

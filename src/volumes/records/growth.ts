@@ -61,6 +61,15 @@ export function withGrownFileSystem(volume: VolumeRecord, sizeBytes: number): Vo
   return { ...grown, growsAtNextMount: undefined, growthFailure: undefined, offlineGrowthFailed: undefined };
 }
 
+/**
+ * Notes that the replica has got other data, from a snapshot.
+ * @param fileSystemBytes the size of the file system in that data; 0 if it has none yet
+ */
+export function withReplacedData(volume: VolumeRecord, fileSystemBytes: number): VolumeRecord {
+  const formatted = fileSystemBytes > 0;
+  return { ...withGrownFileSystem(volume, formatted ? fileSystemBytes : Infinity), formatted };
+}
+
 /** Says for users how far a growth is, or why it has failed. Null: there is none. */
 export function describeGrowth(volume: VolumeRecord): string | null {
   const { growsAtNextMount, growthFailure = null, wantedBytes } = volume;

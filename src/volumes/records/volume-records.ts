@@ -18,6 +18,7 @@ import {
   type AttachmentRecord,
   type EvictionRecord,
   type NodeRecord,
+  type OperationRecord,
   type TargetRecord,
   type VolumeRecord,
   type Reservation,
@@ -104,14 +105,23 @@ export class VolumeRecords extends KnownVolumes {
 
   /**
    * Writes the records of a new volume. Returns false if another host has created a volume of that name.
+   * @param operation creates the data of the volume, and begins in the same transaction
    * @throws `conflict` while the cluster is being taken down
    */
-  async insert(ctx: Ctx, volume: VolumeRecord, target: TargetRecord | null): Promise<boolean> {
+  async insert(
+    ctx: Ctx,
+    volume: VolumeRecord,
+    target: TargetRecord | null,
+    operation?: OperationRecord,
+  ): Promise<boolean> {
     const done = await this.#transact(ctx, {
       if: [isAbsent(keys.volume(volume.name)), noTeardown],
       then: [
         { put: keys.volume(volume.name), value: records.volume.encode(volume) },
         putIdKey(volume, target),
+        ...(operation
+          ? [{ put: keys.operation(operation.id), value: records.operation.encode(operation) }]
+          : []),
       ],
     });
     if (!done) await this.rejectDuringTeardown(ctx, volume.name);

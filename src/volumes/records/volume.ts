@@ -93,6 +93,11 @@ export function isHeldByOperation({ reservation }: VolumeRecord, node: string): 
   return reservation?.hold === 'mounted' && reservation.node === node;
 }
 
+/** True if an operation has the data for itself, so that nothing else may open or change it. */
+export function isHeldExclusively({ reservation }: VolumeRecord): boolean {
+  return reservation?.hold === 'exclusive';
+}
+
 /** True until the host with the data has taken a restored volume out of the trash. */
 export function isRestoring(volume: VolumeRecord): boolean {
   return activeReplica(volume).state === 'restoring';

@@ -28,10 +28,13 @@ import {
   withActiveReplica,
 } from '../records/volume.js';
 import { rejectIfDuplicateNode } from '../volume-errors.js';
+import { asCloneOf, checkOrigin, newCloneOperation, waitUntilCopied } from './cloning.js';
 import { removalPending, removeIfHostLeftCluster, waitUntilRemoved } from './removal.js';
 
 /** How long one host may take to create the volume. Longer than the 15 s after which a stopped host counts as unavailable. */
 const HOST_MS = 25_000;
+/** The copy of a clone goes on after this time, but the create succeeds: Docker may wait only 30 s. Mounts then wait for the copy. */
+const COPY_MS = 20_000;
 const CANCEL_MS = 60_000;
 /** How long to wait while another host removes a volume that it could not create. */
 const REMOVAL_MS = 5000;
@@ -49,7 +52,7 @@ interface PendingCreate {
 }
 
 /**
- * Creates the volume, and waits until it is ready.
+ * Creates the volume, and waits until it is ready, except for a clone whose copy takes long.
  * The caller holds the volume's lock. If a host cannot create the volume, the next one gets it.
  * @throws `conflict` if the volume exists with other options or is being removed, `unavailable` if no host can store it
  */
@@ -61,12 +64,14 @@ export async function createVolume(ctx: Ctx, deps: ServiceDeps, request: NewVolu
     const pending = await begin(ctx, deps, request, failed);
     if (!pending) continue;
     const { volume, host, isNew } = pending;
+    const answer = withDeadline(ctx, Math.min(COPY_MS, deps.mountTimeoutMs));
+    if (!(await waitUntilCopied(answer, deps, volume.name))) return;
     const failure = await waitForHost(ctx, deps, pending);
     const isGone = failure !== null && (await cancel(deps, pending));
     // Its host may have finished just before.
     if (records.isReady(volume)) return;
     if (failure === null) continue;
-    if (!isGone || !isPlaced(deps, request) || ctx.signal.aborted) throw failure;
+    if (!isGone || !mayChooseAgain(ctx, deps, request)) throw failure;
     ctx.log.warn(
       { volume: volume.name, host, err: failure },
       'the chosen host could not create the volume: choosing a host again',
@@ -74,6 +79,10 @@ export async function createVolume(ctx: Ctx, deps: ServiceDeps, request: NewVolu
     // If another call began this create, the failure does not exclude the host: its cause may be gone by now.
     if (isNew) failed.set(host, failure.message);
   }
+}
+
+function mayChooseAgain({ signal }: Ctx, deps: ServiceDeps, request: NewVolume): boolean {
+  return isPlaced(deps, request) && !signal.aborted;
 }
 
 /** Writes the records, unless the volume exists. Null: try again, because another host was faster, or has removed the volume. */
@@ -93,12 +102,12 @@ async function begin(
   return volume && { volume, host: controllerOf(volume) ?? deps.node, isNew: existing === null };
 }
 
-/** A volume that has grown still matches the smaller size with which it was created, for example in a Compose file. */
+/** A volume that has grown or was updated still matches the options with which it was created, for example in a Compose file. */
 function differenceTo(existing: VolumeRecord, spec: VolumeSpec): string | undefined {
   const { wantedBytes } = existing;
   const hasGrown = existing.hasGrown === true || mustReplicaGrow(existing);
   const sizeBytes = hasGrown ? Math.min(wantedBytes, spec.sizeBytes) : wantedBytes;
-  return describeDifference({ ...optionsOf(existing), sizeBytes }, spec);
+  return describeDifference({ ...optionsOf(existing), sizeBytes }, spec, existing.updated);
 }
 
 /**
@@ -131,14 +140,19 @@ async function insertRecords(
   records.checkCluster();
   rejectIfDuplicateNode(deps, request.name);
   const id = newVolumeId();
+  const origin = request.spec.from === '' ? null : await checkOrigin(ctx, deps, request);
+  const choose = async () =>
+    origin ? (storingNode(origin) ?? deps.node) : chooseHost(ctx, deps, request, failed);
   // An external scheduler may be slow, so it runs outside the lock.
-  const chosen = scheduler.decidesAll ? await chooseHost(ctx, deps, request, failed) : null;
+  const chosen = scheduler.decidesAll ? await choose() : null;
   const insert = async () => {
-    const node = chosen ?? (await chooseHost(ctx, deps, request, failed));
+    const node = chosen ?? (await choose());
     const onHost = { ...newVolumeRecord(request.name, request.spec, node), id };
     const volume =
       request.isShared === true ? withActiveReplica(onHost, { node: null, controller: node }) : onHost;
-    return records.insert(ctx, volume, await planTargetRecord(deps, volume));
+    const target = await planTargetRecord(deps, volume);
+    if (origin === null) return records.insert(ctx, volume, target);
+    return records.insert(ctx, asCloneOf(volume, origin), target, newCloneOperation(volume, node));
   };
   const blocker = 'the plugin is still choosing a host for another volume';
   return work.locks.run(ctx, PLACEMENT_LOCK, insert, blocker).catch(async (reason: unknown) => {

@@ -20,6 +20,7 @@ import { readNewVolume } from '../placement.js';
 import { parseVolumeName, isControlledBy } from '../records/volume.js';
 import { restorableVolumes } from '../trash/deleted-volumes.js';
 import { mountFailure, beingRemovedError } from '../volume-errors.js';
+import { describeCloning, readNewClone, waitUntilCopied } from './cloning.js';
 import { createVolume, waitUntilCreated } from './creation.js';
 import { KeptOwners } from '../using/kept-owners.js';
 import { Preparation } from '../using/preparation.js';
@@ -68,7 +69,10 @@ export class LocalVolumeService implements VolumeService {
 
   async create(caller: Ctx, name: string, options: Readonly<Record<string, string>>): Promise<void> {
     parseVolumeName(name);
-    const request = readNewVolume(caller, this.#deps, name, options);
+    const request =
+      (options['from'] ?? '') === '' || Object.hasOwn(options, 'help')
+        ? readNewVolume(caller, this.#deps, name, options)
+        : await readNewClone(withDeadline(caller, CREATE_MS), this.#deps, name, options);
     // The create continues if the caller disconnects, because another caller may wait for this volume (`get`).
     const create = () => {
       const ctx = withDeadline({ ...caller, signal: this.#deps.background.signal }, CREATE_MS);
@@ -138,11 +142,20 @@ export class LocalVolumeService implements VolumeService {
       const volume = records.volume(name) ?? (await records.fetch(ctx, name));
       if (!volume) throw new AppError('not_found', `volume ${name} does not exist`);
       if (volume.status === 'removing') throw removalPending(this.#deps, volume);
+      await this.#waitForCopy(ctx, name);
       // An earlier process on this host began to create it. Only this call can finish that, because it holds the volume's lock.
       if (volume.status === 'creating' && isControlledBy(volume, node)) await this.#work.converge(ctx, name);
       await waitUntilCreated(ctx, this.#deps, name);
       if (records.volume(name)?.id === volume.id) return volume;
     }
+  }
+
+  /** The error has the code `unavailable`, so a container with a restart policy starts when the copy has ended. */
+  async #waitForCopy(ctx: Ctx, name: string): Promise<void> {
+    await waitUntilCopied(ctx, this.#deps, name);
+    const volume = this.#deps.records.volume(name);
+    const why = volume && describeCloning(volume);
+    if (why !== null) throw new AppError('unavailable', `volume ${name} has no data yet: ${why}`);
   }
 
   async unmount(caller: Ctx, name: string, mountId: string): Promise<void> {
@@ -187,11 +200,14 @@ export class LocalVolumeService implements VolumeService {
 
   /**
    * Waits while the volume is being created or removed, because it may be gone in a moment. Docker asks for the name before each
-   * create. If it hears that the volume exists, it reports success and sends no create.
+   * create. If it hears that the volume exists, it reports success and sends no create. A clone can be without data for long.
    */
   async #waitUntilSettled({ signal }: Ctx, name: string): Promise<void> {
     const endsAt = performance.now() + SETTLE_MS;
-    const isChanging = () => ['creating', 'removing'].includes(this.#viewFromCache(name)?.status.state ?? '');
+    const isChanging = () => {
+      const { state, clone } = this.#viewFromCache(name)?.status ?? {};
+      return state === 'removing' || (state === 'creating' && clone === undefined);
+    };
     while (isChanging() && !signal.aborted && performance.now() < endsAt) await sleep(POLL_MS, signal);
   }
 

@@ -78,8 +78,11 @@ async function abandonIfHostUnavailable(
   return records.abandon(ctx, volume);
 }
 
-/** Takes the attachment over from a node that is unavailable, as a mount does, and releases it. Returns false if there is none. */
-async function releaseFromUnavailableNode(
+/**
+ * Takes the attachment over from a node that is unavailable, as a mount does, and releases it. Returns false if there is none. The
+ * caller holds the volume's lock.
+ */
+export async function releaseFromUnavailableNode(
   ctx: Ctx,
   deps: ServiceDeps,
   volume: VolumeRecord,

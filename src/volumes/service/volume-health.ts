@@ -11,6 +11,7 @@ import { fileSystemBytesOf } from '../records/growth.js';
 import { isUnavailable } from '../records/liveness.js';
 import { controllerOf, optionsOf, storingNode } from '../records/volume.js';
 import { fullText, stalledProblemOf } from '../space/volume-use.js';
+import { describeCloning } from './cloning.js';
 import type { VolumeState } from './volume-service.js';
 
 /** The hosts of the cluster, read once for many volumes. */
@@ -37,11 +38,17 @@ export function healthOf(
   const reports = reportsOf(deps, volume, hosts);
   const full = space === null ? [] : fullProblemsOf(volume, space);
   const problems = [...(absence?.problems ?? []), ...reports, ...full];
-  if (volume.status !== 'ready') return { state: volume.status, problems };
+  if (volume.status !== 'ready')
+    return { state: volume.status, problems: [...problems, ...failedCopyOf(volume)] };
   if (absence) return { state: absence.state, problems };
   if (isDataMissing(deps, volume, hosts)) return { state: 'lost', problems };
   if (full.length > 0) return { state: 'full', problems };
   return { state: reports.length > 0 ? 'unhealthy' : 'ready', problems };
+}
+
+function failedCopyOf(volume: VolumeRecord): string[] {
+  const problem = volume.failure === undefined ? null : describeCloning(volume);
+  return problem === null ? [] : [problem];
 }
 
 function fullProblemsOf(volume: VolumeRecord, { full, files }: SpaceReport): string[] {

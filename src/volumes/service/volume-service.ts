@@ -60,6 +60,10 @@ export interface VolumeStatus extends Partial<Omit<VolumeOptions, 'access'>> {
   readonly size?: string;
   /** What a resize still waits for, or why it has failed; missing: nothing. */
   readonly resize?: string;
+  /** When and why its schedule has taken no snapshot; missing: it has taken the last one that was due. */
+  readonly skippedSnapshot?: string;
+  /** Why a clone has no data yet; missing: it has, or the volume is no clone. */
+  readonly clone?: string;
   /** Node that stores the data. */
   readonly node?: string;
   /** Name of that node. */

@@ -9,6 +9,7 @@ import { describeGrowth } from '../records/growth.js';
 import type { UnreadableVolume } from '../records/known-volumes.js';
 import type { DeletedVolume } from '../records/trash-records.js';
 import { optionsOf, isStoredOn } from '../records/volume.js';
+import { describeCloning } from './cloning.js';
 import { healthOf, type KnownHosts, ownProblemOf, reportedProblemOf } from './volume-health.js';
 import type { VolumeStatus, VolumeView } from './volume-service.js';
 import { restorableVolumes, restoreHint } from '../trash/deleted-volumes.js';
@@ -52,6 +53,8 @@ export function viewVolume(
       size: formatSize(options.sizeBytes),
       ...inspectedOptions(options),
       ...growthOf(volume),
+      ...cloningOf(volume),
+      ...skipOf(volume),
       ...placeOf(target, hosts),
       ...(target && { vsm: vsmOf(deps, target, attachment) }),
       attachedTo,
@@ -83,6 +86,15 @@ function snapshotsOf({
 }: VolumeRecord): Pick<VolumeStatus, 'snapshots' | 'lastSnapshot' | 'lastSnapshotAt'> {
   if (snapshots === undefined) return {};
   return { snapshots: snapshots.count, lastSnapshot: snapshots.newest, lastSnapshotAt: snapshots.newestAt };
+}
+
+function cloningOf(volume: VolumeRecord): Pick<VolumeStatus, 'clone'> {
+  const clone = describeCloning(volume);
+  return clone === null ? {} : { clone };
+}
+
+function skipOf({ snapshotSkip: skip }: VolumeRecord): Pick<VolumeStatus, 'skippedSnapshot'> {
+  return skip === undefined ? {} : { skippedSnapshot: `at ${skip.at}: ${skip.reason}` };
 }
 
 function placeOf(
@@ -131,11 +143,11 @@ function limitOf(
 }
 
 function spaceOf(
-  { epoch }: VolumeRecord,
+  { epoch, from }: VolumeRecord,
   space: SpaceReport | null,
 ): Pick<VolumeStatus, 'usedBytes' | 'freeBytes' | 'files' | 'freeFiles'> {
   // Without an epoch, no host has ever mounted it.
-  if (space === null) return epoch === 0 ? { usedBytes: 0 } : {};
+  if (space === null) return epoch === 0 && from === '' ? { usedBytes: 0 } : {};
   const { used, free, files } = space;
   return { usedBytes: used, freeBytes: free, ...(files && { files: files.used, freeFiles: files.free }) };
 }

@@ -4,7 +4,7 @@
  *
  * INVARIANTS
  * - Data is created only for volumes that were never ready. If the data of a ready volume is missing, it is lost, and an empty disk
- *   would hide that.
+ *   would hide that. A clone never gets blank data: an operation copies it (service/cloning.ts).
  * - The data of a volume that exists leaves the trash, whether a user has restored the volume, or somebody has restored older records.
  * - The plan changes only the active replica. Any other one belongs to an operation, so its host only removes its target.
  * - An upgrade of the plugin changes nothing that is in use. A target with an older image is replaced when no initiator is
@@ -84,13 +84,22 @@ export function planStoring(
   if (mustLeaveTrash(volume, observed)) return ['restoreReplica'];
   switch (volume.status) {
     case 'creating':
-      return hasData ? finish : ['createReplica', ...finish];
+      return planCreation(volume, hasData, finish);
     case 'ready':
       if (target.lostEpoch !== undefined) return ['replaceAttachment'];
       return isRestoring(volume) ? finish : planTarget(observed, isUnused);
     case 'removing':
       return planRemoval(volume, observed);
   }
+}
+
+function planCreation(
+  { cloning, from }: VolumeRecord,
+  hasData: boolean,
+  finish: StoringStep[],
+): StoringStep[] {
+  if (cloning) return [];
+  return hasData || from !== '' ? finish : ['createReplica', ...finish];
 }
 
 function mustLeaveTrash(volume: VolumeRecord, { hasData, isInTrash }: ObservedStorage): boolean {

@@ -17,6 +17,7 @@ import type { VolumeDeps } from '../deps.js';
 import {
   activeReplica,
   isControlledBy,
+  isHeldExclusively,
   isRestoring,
   isShared,
   replicaOf,
@@ -114,7 +115,7 @@ export class Storing {
     options: ConvergeOptions,
   ): Promise<ObservedStorage> {
     const { volume } = wanted;
-    const mayGrow = options.inBackground === true && this.#deps.records.current;
+    const mayGrow = options.inBackground === true && this.#deps.records.current && !isHeldExclusively(volume);
     return {
       hasData: hasData(volume, facts.storedBytes),
       isInTrash: facts.isInTrash && this.#deps.records.current,
@@ -284,7 +285,7 @@ export class Storing {
  * @throws `no_space`
  */
 export function rejectIfTooManyVolumes(
-  { records, node, maxVolumes }: VolumeDeps,
+  { records, node, maxVolumes }: Pick<VolumeDeps, 'records' | 'node' | 'maxVolumes'>,
   volume: VolumeRecord,
 ): void {
   const others = records.targetsOn(node).filter(({ volumeId }) => volumeId !== volume.id).length;

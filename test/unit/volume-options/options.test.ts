@@ -31,6 +31,8 @@ describe('parseOptions', () => {
     expect(parse({})).toEqual({
       sizeBytes: 10 * gib,
       autogrowBytes: 0,
+      snapshotSchedule: '',
+      from: '',
       fs: 'ext4',
       mkfsOptions: [],
       mountOptions: [],

@@ -46,7 +46,7 @@ describe('completion', () => {
     [['v'], ['volume', 'version', ':4']],
     [
       ['volume', ''],
-      ['ls', 'inspect', 'rm', 'restore', 'resize', 'forget', ':4'],
+      ['ls', 'inspect', 'rm', 'restore', 'resize', 'update', 'forget', ':4'],
     ],
     [
       ['volume', 'inspect', 'd'],

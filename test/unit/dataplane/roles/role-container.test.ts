@@ -115,6 +115,8 @@ function fakeEngine(given: Partial<Engine>): Engine {
     stoppedContainers: refuse('stoppedContainers'),
     inspectContainer: refuse('inspectContainer'),
     startContainer: refuse('startContainer'),
+    stopContainer: refuse('stopContainer'),
+    runningUsers: refuse('runningUsers'),
     ...given,
   };
 }

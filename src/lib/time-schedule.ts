@@ -1,0 +1,108 @@
+/**
+ * Schedules such as `hourly:24,daily:7`: says when the next copy of a volume is due, and which ones have expired. Pure functions.
+ *
+ * INVARIANTS
+ * - Copies expire by their number, never by their age. So a wrong clock, or a host that was off, deletes at most one for each new one.
+ * - The caller's order says which copy is newer, not their times.
+ */
+
+/** How often a schedule can take a copy. Each is a period of the calendar in UTC; weeks begin on Monday. */
+export const periods = ['hourly', 'daily', 'weekly', 'monthly'] as const;
+
+/** One of `periods`. */
+export type Period = (typeof periods)[number];
+
+/** How many copies to keep for each period. Empty: no schedule. */
+export type Schedule = ReadonlyMap<Period, number>;
+
+/** A snapshot or a backup that a schedule has taken. One copy can count for several periods. */
+export interface ScheduledCopy {
+  /** RFC 3339. */
+  readonly createdAt: string;
+  readonly periods?: readonly string[] | undefined;
+}
+
+const MOST_KEPT = 1000;
+const HOUR_MS = 3_600_000;
+const DAY_MS = 24 * HOUR_MS;
+/** 1 January 1970 was a Thursday. */
+const DAYS_SINCE_MONDAY = 3;
+/** A clock that is corrected by less than this does not enter a period twice. */
+const CORRECTION_MS = 600_000;
+
+/** Describes the syntax for users. */
+export const scheduleSyntax = `PERIOD:NUMBER, separated by commas, e.g. hourly:24,daily:7; periods: ${periods.join(', ')}; numbers: 1 to ${String(MOST_KEPT)}; none: no schedule`;
+
+/** Reads a schedule. Returns null if the text has another form. */
+export function parseSchedule(text: string): Schedule | null {
+  const schedule = new Map<Period, number>();
+  for (const item of ['', 'none'].includes(text.trim()) ? [] : text.split(',')) {
+    const [, name, count] = /^([a-z]+):([1-9]\d*)$/.exec(item.trim()) ?? [];
+    const period = periods.find((one) => one === name);
+    if (period === undefined || schedule.has(period) || Number(count) > MOST_KEPT) return null;
+    schedule.set(period, Number(count));
+  }
+  return schedule;
+}
+
+/** Returns the one text that stands for a schedule. It is empty for none. */
+export function formatSchedule(schedule: Schedule): string {
+  const given = periods.filter((period) => schedule.has(period));
+  return given.map((period) => `${period}:${String(schedule.get(period))}`).join(',');
+}
+
+/** Returns the number of the hour, day, week or month that contains this time. */
+export function periodNumber(period: Period, time: Date): number {
+  switch (period) {
+    case 'hourly':
+      return Math.floor(time.getTime() / HOUR_MS);
+    case 'daily':
+      return Math.floor(time.getTime() / DAY_MS);
+    case 'weekly':
+      return Math.floor((time.getTime() / DAY_MS + DAYS_SINCE_MONDAY) / 7);
+    case 'monthly':
+      return time.getUTCFullYear() * 12 + time.getUTCMonth();
+  }
+}
+
+/**
+ * Returns the periods that need a copy now: those whose newest copy is from another hour, day, week or month. That may also be a
+ * later one, so the schedule goes on after the clock was set back.
+ * @param copies the oldest first
+ */
+export function duePeriods(schedule: Schedule, copies: readonly ScheduledCopy[], now: Date): Period[] {
+  return periods.filter((period) => {
+    if (!schedule.has(period)) return false;
+    const newest = copies.findLast((copy) => countsFor(copy, period));
+    if (newest === undefined) return true;
+    const taken = new Date(newest.createdAt);
+    const aheadMs = taken.getTime() - now.getTime();
+    return (
+      periodNumber(period, taken) !== periodNumber(period, now) && !(aheadMs > 0 && aheadMs < CORRECTION_MS)
+    );
+  });
+}
+
+/**
+ * Returns the copies that none of their periods keeps. A period that is not in the schedule keeps all of its copies: a change of the
+ * schedule that forgets one must not delete them.
+ * @param copies the oldest first
+ */
+export function expiredCopies<Copy extends ScheduledCopy>(
+  schedule: Schedule,
+  copies: readonly Copy[],
+): Copy[] {
+  const surplus = new Map<string, ReadonlySet<Copy>>(
+    Array.from(schedule, ([period, count]) => {
+      return [period, new Set(copies.filter((copy) => countsFor(copy, period)).slice(0, -count))];
+    }),
+  );
+  return copies.filter((copy) => {
+    const { periods: own = [] } = copy;
+    return own.length > 0 && own.every((period) => surplus.get(period)?.has(copy) === true);
+  });
+}
+
+function countsFor(copy: ScheduledCopy, period: Period): boolean {
+  return copy.periods?.includes(period) === true;
+}

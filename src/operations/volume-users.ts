@@ -1,0 +1,189 @@
+/** Lets an operation get its volumes for itself: finds their containers on whichever host, stops them, and starts them again. */
+import { z } from 'zod';
+import type { Ctx } from '../context.js';
+import { restartObstacles, type RunningContainer } from '../docker/container-state.js';
+import type { Engine } from '../docker/engine.js';
+import { AppError, hasCode } from '../errors.js';
+import { sleep } from '../lib/sleep.js';
+import { few } from '../lib/text.js';
+import type { LinkCalls, LinkRoutes, RequestRoute } from '../link/link.js';
+import type { VolumeRecord } from '../state/records.js';
+import type { VolumeDeps } from '../volumes/deps.js';
+import { isUnavailable } from '../volumes/records/liveness.js';
+import type { RunningOperation } from './operation.js';
+import { rejectUnlessRestartable, type StoppedContainers, type StopRequest } from './stopped-containers.js';
+
+const usersRoute: RequestRoute<readonly string[], RunningContainer[]> = {
+  name: 'volume-users',
+  action: 'list the containers on',
+  input: z.array(z.string()).min(1),
+  output: z.array(
+    z.object({
+      id: z.string(),
+      name: z.string(),
+      startedAtMs: z.number(),
+      obstacle: z.enum(restartObstacles).nullable(),
+    }),
+  ),
+  timeoutMs: 10_000,
+};
+
+const stopRoute: RequestRoute<StopRequest, null> = {
+  name: 'stop-volume-users',
+  action: 'stop the containers on',
+  input: z.object({ operation: z.string(), volumes: z.array(z.string()).min(1) }),
+  output: z.null(),
+};
+
+/** Takes the ID of an operation, and answers with the problems. */
+const startRoute: RequestRoute<string, string[]> = {
+  name: 'start-volume-users',
+  action: 'start the containers on',
+  input: z.string(),
+  output: z.array(z.string()),
+};
+
+/** Lets other hosts list, stop and start the containers of this one. */
+export function serveVolumeUsers(
+  ctx: Ctx,
+  link: LinkRoutes,
+  engine: Pick<Engine, 'runningUsers'>,
+  stopped: StoppedContainers,
+): void {
+  link.serveRequest(ctx, usersRoute, (caller, { input }) => engine.runningUsers(caller, input));
+  link.serveRequest(ctx, stopRoute, (_caller, { input }) => stopped.stop(input).then(() => null));
+  link.serveRequest(ctx, startRoute, (_caller, { input }) => stopped.start(input));
+}
+
+/** What it takes to reach the users of volumes. */
+export interface VolumeUsersDeps extends Pick<VolumeDeps, 'records' | 'liveness'> {
+  readonly link: Pick<LinkCalls, 'request'>;
+  /** Frees a volume whose user has been unavailable for long. */
+  readonly releaseFromUnavailableHost: (ctx: Ctx, volume: VolumeRecord) => Promise<unknown>;
+}
+
+/** What an operation does about containers that use its volumes. */
+export interface Takeover {
+  /** True: stops them. False: fails with their names. */
+  readonly restart: boolean;
+  /** Saves the node for `start`, before it stops containers there. */
+  readonly beforeStop: (node: string) => Promise<void>;
+}
+
+/** The containers that use volumes on one host. */
+interface UsersOnHost {
+  readonly node: string;
+  readonly volumes: readonly string[];
+  readonly containers: readonly RunningContainer[];
+}
+
+const POLL_MS = 200;
+/** A release first writes the page cache, and a lost host keeps its volumes for FAILOVER_AFTER. */
+const RELEASE_MS = 120_000;
+/** More rounds mean that a program keeps starting containers. */
+const MOST_STOPS = 5;
+
+/** Works on any host. */
+export class VolumeUsers {
+  readonly #deps: VolumeUsersDeps;
+
+  constructor(deps: VolumeUsersDeps) {
+    this.#deps = deps;
+  }
+
+  /**
+   * Checks early that `takeVolumes` could succeed. Stops nothing.
+   * @throws `in_use` with the names of the containers
+   */
+  async check(ctx: Ctx, volumes: readonly VolumeRecord[], restart: boolean): Promise<void> {
+    for (const users of await this.#find(ctx, volumes)) this.#rejectUnlessStoppable(users, restart);
+  }
+
+  /**
+   * Resolves when the operation holds its volumes exclusively. Also handles containers that start meanwhile.
+   * @throws `in_use`
+   */
+  async takeVolumes(ctx: Ctx, operation: RunningOperation<unknown>, takeover: Takeover): Promise<void> {
+    let stops = 0;
+    let deadline = performance.now() + RELEASE_MS;
+    for (;;) {
+      const volumes = await this.#fetch(ctx, operation);
+      const found = await this.#find(ctx, volumes);
+      for (const users of found) this.#rejectUnlessStoppable(users, takeover.restart && stops < MOST_STOPS);
+      for (const { node, volumes: names } of found) {
+        await takeover.beforeStop(node);
+        await this.#deps.link.request(ctx, node, stopRoute, { operation: operation.id, volumes: names });
+      }
+      if (found.length > 0) [stops, deadline] = [stops + 1, performance.now() + RELEASE_MS];
+      for (const volume of volumes) await this.#deps.releaseFromUnavailableHost(ctx, volume);
+      if (await tryToHold(ctx, operation, performance.now() > deadline)) return;
+      await sleep(POLL_MS, ctx.signal);
+      ctx.signal.throwIfAborted();
+    }
+  }
+
+  /**
+   * Starts the containers that the operation has stopped on these hosts. Does not wait for a host that is unavailable.
+   * @returns one sentence for each container that does not run
+   */
+  async start(ctx: Ctx, operation: string, nodes: readonly string[]): Promise<string[]> {
+    const { link, records } = this.#deps;
+    const problems = nodes.map(async (node) => {
+      const host = records.nodeName(node);
+      try {
+        const found = await link.request(ctx, node, startRoute, operation);
+        return found.map((problem) => `on host ${host}, ${problem}`);
+      } catch (reason) {
+        ctx.signal.throwIfAborted();
+        return [`${AppError.from(reason).message}. Host ${host} starts its containers as soon as it can`];
+      }
+    });
+    return (await Promise.all(problems)).flat();
+  }
+
+  async #fetch(ctx: Ctx, { volumes }: RunningOperation<unknown>): Promise<VolumeRecord[]> {
+    const found = await Promise.all(volumes.map(({ name }) => this.#deps.records.fetch(ctx, name)));
+    return found.filter((volume) => volume !== null);
+  }
+
+  /**
+   * Also asks the last user of a free volume: a container that keeps crashing has no mount between two starts. A host that does not
+   * answer counts as having no containers, because its attachment still protects them.
+   */
+  async #find(ctx: Ctx, volumes: readonly VolumeRecord[]): Promise<UsersOnHost[]> {
+    const { link, liveness, records } = this.#deps;
+    const byNode = Map.groupBy(volumes, (volume) => records.usedBy(volume) ?? volume.lastUse?.node);
+    const found = Array.from(byNode, async ([node, used]): Promise<UsersOnHost[]> => {
+      if (node === undefined || isUnavailable(liveness, node)) return [];
+      const names = used.map(({ name }) => name);
+      const containers = await link.request(ctx, node, usersRoute, names).catch(() => []);
+      return containers.length === 0 ? [] : [{ node, volumes: names, containers }];
+    });
+    return (await Promise.all(found)).flat();
+  }
+
+  #rejectUnlessStoppable({ node, volumes, containers }: UsersOnHost, restart: boolean): void {
+    const place = ` on host ${this.#deps.records.nodeName(node)}`;
+    if (restart) {
+      rejectUnlessRestartable(containers, place);
+      return;
+    }
+    const what = volumes.length === 1 ? `volume ${few(volumes)} is` : `volumes ${few(volumes)} are`;
+    const names = few(containers.map(({ name }) => name).toSorted(), 10);
+    throw new AppError(
+      'in_use',
+      `${what} in use by ${names}${place}: stop the containers first, or use --restart`,
+    );
+  }
+}
+
+/** Returns false while a host has a volume attached, except at the last attempt. */
+async function tryToHold(ctx: Ctx, operation: RunningOperation<unknown>, isLast: boolean): Promise<boolean> {
+  try {
+    await operation.hold(ctx, 'exclusive');
+    return true;
+  } catch (reason) {
+    if (isLast || !hasCode(reason, 'in_use')) throw reason;
+    return false;
+  }
+}

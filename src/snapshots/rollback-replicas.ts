@@ -1,0 +1,185 @@
+/** The part of a rollback on the host that stores a volume: builds the new data, switches to it, and records that. */
+import { z } from 'zod';
+import { type Ctx, withDeadline } from '../context.js';
+import type { Progress, Snapshot } from '../dataplane/store/snapshots.js';
+import { LostDataError } from '../dataplane/store/store.js';
+import type { OwnEvents } from '../docker/own-events.js';
+import { AppError } from '../errors.js';
+import { failPoint } from '../lib/fail-points.js';
+import { SNAPSHOT_NAME } from '../lib/snapshot-names.js';
+import type { LinkRoutes, RequestRoute } from '../link/link.js';
+import type { VolumeRecord } from '../state/records.js';
+import type { VolumeWork } from '../volumes/converge/volume-work.js';
+import type { VolumeDeps } from '../volumes/deps.js';
+import { fileSystemBytesOf, withReplacedData } from '../volumes/records/growth.js';
+import {
+  isHeldExclusively,
+  isReachableFrom,
+  replicaOf,
+  withActiveReplica,
+} from '../volumes/records/volume.js';
+import { rejectIfDuplicateNode } from '../volumes/volume-errors.js';
+import { missingSnapshotError } from './snapshot-service.js';
+import type { Summaries } from './summaries.js';
+
+/** What the host with the data works with. */
+export interface RollbackReplicasDeps extends Pick<
+  VolumeDeps,
+  'node' | 'duplicate' | 'records' | 'store' | 'targets' | 'snapshotSpace'
+> {
+  readonly work: Pick<VolumeWork, 'locks' | 'converge'>;
+  readonly summaries: Pick<Summaries, 'refresh'>;
+  readonly events: Pick<OwnEvents, 'note'>;
+}
+
+/** What a rollback does with one volume. */
+export const replicaRollbackShape = z.object({
+  /** The ID of the operation, which has reserved the volume. */
+  operation: z.string(),
+  volume: z.string(),
+  snapshot: z.string().regex(SNAPSHOT_NAME),
+  keepAs: z.string().regex(SNAPSHOT_NAME),
+  project: z.string().optional(),
+});
+
+/** The input of each route below. */
+export type ReplicaRollback = z.infer<typeof replicaRollbackShape>;
+
+function route(name: string, action: string): RequestRoute<ReplicaRollback, null> {
+  return { name, action, input: replicaRollbackShape, output: z.null() };
+}
+
+/** Each calls the method of `RollbackReplicas` that has its name. */
+export const rollbackRoutes = {
+  prepare: route('prepare-rollback', 'prepare the rollback on'),
+  replace: route('replace-by-snapshot', 'replace the data on'),
+  discard: route('discard-rollback', 'clean up on'),
+};
+
+/** Starting and stopping a target takes seconds. */
+const TARGET_MS = 60_000;
+
+/**
+ * Checks that a volume with these snapshots can be rolled back, and returns the snapshot that it gets.
+ * @throws `not_found`; `conflict` if the name for the replaced data is taken
+ */
+export function chooseSnapshot(snapshots: readonly Snapshot[], rollback: ReplicaRollback): Snapshot {
+  const { volume, snapshot, keepAs } = rollback;
+  const source = snapshots.find(({ name }) => name === snapshot);
+  if (source === undefined) throw missingSnapshotError({ volume, name: snapshot });
+  if (snapshots.every(({ name, operation }) => name !== keepAs || operation === rollback.operation))
+    return source;
+  throw new AppError('conflict', `volume ${volume} already has a snapshot ${keepAs}: repeat the command`);
+}
+
+/** Rolls back the volumes that this host stores. Each method can be repeated. */
+export class RollbackReplicas {
+  readonly #deps: RollbackReplicasDeps;
+
+  constructor(deps: RollbackReplicasDeps) {
+    this.#deps = deps;
+  }
+
+  /** Lets the host of an operation call the methods. */
+  serve(ctx: Ctx, link: LinkRoutes): void {
+    for (const method of ['prepare', 'replace', 'discard'] as const)
+      link.serveRequest(ctx, rollbackRoutes[method], async (caller, { input }) => {
+        await this[method](caller, input, () => undefined);
+        return null;
+      });
+  }
+
+  /**
+   * Builds the new data beside the present one, which containers may still use.
+   * @throws `no_space`; what `chooseSnapshot` throws; `conflict` if the data is lost
+   */
+  async prepare(ctx: Ctx, rollback: ReplicaRollback, progress: Progress): Promise<void> {
+    const { snapshotSpace, store, targets } = this.#deps;
+    const volume = await this.#reserved(ctx, rollback);
+    const replica = replicaOf(volume);
+    const source = chooseSnapshot(await store.snapshots.list(replica), rollback);
+    if (await this.#hasSwitched(volume, rollback)) return;
+    await targets.startKeeper(ctx);
+    using room = await snapshotSpace.reserve(ctx, { action: 'rollback', volume, source });
+    const preparing = store.snapshots.prepareRollBack(ctx, replica, source.name, (doneBytes, totalBytes) => {
+      room.progress(doneBytes, totalBytes);
+      progress(doneBytes, totalBytes);
+    });
+    await preparing.catch((cause: unknown) => {
+      // Only the user can bring the data back, so a retry would wait for ever.
+      throw cause instanceof LostDataError ? new AppError('conflict', cause.message, { cause }) : cause;
+    });
+  }
+
+  /**
+   * Replaces the data of a volume that the operation holds exclusively.
+   * @throws `unavailable` for any failure after the switch, so that the operation repeats the call. After other errors the data is as
+   * it was
+   */
+  async replace(ctx: Ctx, rollback: ReplicaRollback, progress: Progress): Promise<void> {
+    const { events, summaries, work } = this.#deps;
+    const volume = await this.#reserved(ctx, rollback);
+    if (!isHeldExclusively(volume)) throw new AppError('conflict', `volume ${volume.name} may be in use`);
+    try {
+      await work.locks.run(ctx, volume.name, () => this.#switch(ctx, volume, rollback, progress));
+    } catch (cause) {
+      if (!(await this.#hasSwitched(volume, rollback))) throw cause;
+      throw new AppError('unavailable', AppError.from(cause).message, { cause });
+    }
+    const { snapshot, keepAs } = rollback;
+    ctx.log.info({ volume: volume.name, snapshot, keptAs: keepAs }, 'rolled the volume back');
+    events.note({
+      type: 'snapshot',
+      action: 'rollback',
+      actorId: `${volume.name}@${snapshot}`,
+      attributes: { keptAs: keepAs },
+    });
+    await summaries.refresh(ctx, volume);
+  }
+
+  /** Deletes what `prepare` has built, unless it has become the data of the volume. */
+  async discard(ctx: Ctx, rollback: ReplicaRollback, _progress: Progress): Promise<void> {
+    await this.#deps.store.snapshots.discardRollBack(replicaOf(await this.#reserved(ctx, rollback)));
+  }
+
+  async #switch(
+    ctx: Ctx,
+    volume: VolumeRecord,
+    rollback: ReplicaRollback,
+    progress: Progress,
+  ): Promise<void> {
+    const { records, store, targets, work } = this.#deps;
+    const { operation, keepAs, project } = rollback;
+    const replica = replicaOf(volume);
+    const source = chooseSnapshot(await store.snapshots.list(replica), rollback);
+    // This makes the target close the backing file.
+    await work.converge(withDeadline(ctx, TARGET_MS), volume.name, { detachNow: true });
+    await targets.startKeeper(ctx);
+    const kept = {
+      name: keepAs,
+      kind: 'rollback',
+      createdAt: new Date().toISOString(),
+      project,
+      operation,
+      fileSystemBytes: volume.formatted ? fileSystemBytesOf(volume) : 0,
+    } as const;
+    const generation = await store.snapshots.rollBack(ctx, replica, { name: source.name, kept, progress });
+    await failPoint('before rollback record');
+    await records.change(ctx, volume, (now) =>
+      withActiveReplica(withReplacedData(now, source.fileSystemBytes ?? source.sizeBytes), { generation }),
+    );
+  }
+
+  async #hasSwitched(volume: VolumeRecord, { operation }: ReplicaRollback): Promise<boolean> {
+    const snapshots = await this.#deps.store.snapshots.list(replicaOf(volume));
+    return snapshots.some((snapshot) => snapshot.operation === operation);
+  }
+
+  async #reserved(ctx: Ctx, { operation, volume: name }: ReplicaRollback): Promise<VolumeRecord> {
+    const { node, records } = this.#deps;
+    rejectIfDuplicateNode(this.#deps, name);
+    const volume = await records.fetch(ctx, name);
+    if (volume?.reservation?.operation === operation && isReachableFrom(volume, node)) return volume;
+    throw new AppError('conflict', `the rollback no longer has volume ${name}: repeat the command`);
+  }
+}

@@ -1,0 +1,30 @@
+/** The contract of rollbacks, for commands and for projects. rollback.ts implements it. */
+import type { Ctx } from '../context.js';
+import type { OperationRecord } from '../state/records.js';
+
+/** Returns volumes to a snapshot, from any host. */
+export interface Rollbacks {
+  /**
+   * Begins an operation of the kind `rollback`. It checks all volumes before it changes one, and once it has changed one it finishes
+   * all. It waits for the release of volumes whose containers have just stopped.
+   * @throws `not_found` if a volume or its snapshot does not exist; `in_use` if containers use a volume and may not be restarted;
+   * `conflict` if a volume is busy, or has a snapshot `keepAs`; `unavailable` if a host with the data is
+   */
+  begin(ctx: Ctx, request: RollbackRequest): Promise<OperationRecord>;
+}
+
+/** Asks for a rollback. */
+export interface RollbackRequest {
+  /** Names of the volumes. Different hosts may store and use them. */
+  readonly volumes: readonly string[];
+  /** What users call them: the name of a volume or of a project. */
+  readonly subject: string;
+  /** The name of a snapshot that each of the volumes has. */
+  readonly snapshot: string;
+  /** The name of the snapshot that keeps the replaced data. Without it, the name contains the time. */
+  readonly keepAs?: string | undefined;
+  /** The Compose project to which that snapshot belongs. */
+  readonly project?: string | undefined;
+  /** Stops the containers that use the volumes, and starts them again afterwards, also after a failure. */
+  readonly restart: boolean;
+}

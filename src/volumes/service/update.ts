@@ -1,0 +1,29 @@
+/** Changes options of a volume that exists: `docker openebs volume update`. The hosts that they concern follow the record. */
+import type { Ctx } from '../../context.js';
+import { AppError } from '../../errors.js';
+import { parseChanges } from '../../volume-options/options.js';
+import type { VolumeRecords } from '../records/volume-records.js';
+import { optionsOf } from '../records/volume.js';
+import { beingRemovedError } from '../volume-errors.js';
+
+/**
+ * Changes all of these options, or none. Works on any host, also while the host with the data is unavailable.
+ * @throws `not_found`; `invalid_argument`; `conflict` while the volume is being removed
+ */
+export async function updateVolume(
+  ctx: Ctx,
+  records: Pick<VolumeRecords, 'fetch' | 'change'>,
+  name: string,
+  options: Readonly<Record<string, string>>,
+): Promise<void> {
+  const volume = await records.fetch(ctx, name);
+  if (!volume) throw new AppError('not_found', `volume ${name} does not exist`);
+  await records.change(ctx, volume, (now) => {
+    if (now.status === 'removing') throw beingRemovedError(name);
+    const changes = parseChanges(options, { ...optionsOf(now), sizeBytes: now.wantedBytes });
+    const updated = [...new Set([...(now.updated ?? []), ...Object.keys(changes)])];
+    const snapshotSkip = changes.snapshotSchedule === undefined ? now.snapshotSkip : undefined;
+    return { ...now, ...changes, updated, snapshotSkip };
+  });
+  ctx.log.info({ volume: name, options }, 'volume updated');
+}

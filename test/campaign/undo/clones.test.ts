@@ -1,0 +1,124 @@
+/** Clones and schedules on two hosts, with each file system and with Compose. */
+import { mkdirSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
+import { openebs, openebsOk, withCli } from '../../support/cli.js';
+import { type Cluster, startCluster, untilAlive } from '../../support/cluster.js';
+import { killAt, startCrashHost } from '../../support/crash.js';
+import { waitFor } from '../../support/exec.js';
+import type { LabHost } from '../../support/lab.js';
+import { cleanUp, createVolume, inside, runOn, startIdle, statusOf } from '../../support/product.js';
+import { checkedMib, seed } from '../../support/resize.js';
+import { snapshotsOf } from '../../support/snapshots.js';
+
+let cluster: Cluster;
+/** Has the data, and fail points. */
+let storing: LabHost;
+/** Runs etcd. */
+let other: LabHost;
+
+beforeAll(async () => {
+  cluster = await startCluster(['clones-other'], () => ({}), { bootScript: withCli() });
+  other = cluster.hosts[0]!;
+  storing = await startCrashHost({ name: 'clones-storing', bootScript: withCli() }, ({ address }) => ({
+    ETCD_ENDPOINTS: `http://${other.address}:2379`,
+    TARGET_ADDRESS: address,
+  }));
+  await untilAlive(other, 2);
+});
+
+afterEach(async () => {
+  for (const host of [other, storing]) await cleanUp(host);
+});
+
+afterAll(() => Promise.all([storing.close(), cluster.close()]));
+
+const clone = (host: LabHost, name: string, ...options: string[]) =>
+  host.ok('volume', 'create', '-d', 'openebs', ...options.flatMap((option) => ['-o', option]), name);
+
+test.each(['ext4', 'xfs', 'btrfs'])(
+  'a clone of a mounted %s works beside it, and outlives it',
+  async (fs) => {
+    await createVolume(storing, fs, { size: '300M', fs });
+    await startIdle(storing, 'app', fs);
+    await inside(storing, 'app', 'echo one > /data/v');
+    await clone(other, 'copy', `from=${fs}`);
+    await inside(storing, 'app', 'echo two > /data/v');
+    expect(await runOn(storing, 'copy', 'cat /data/v; echo three > /data/v')).toBe('one');
+    expect([await inside(storing, 'app', 'cat /data/v'), await snapshotsOf(other, fs)]).toEqual(['two', []]);
+    await storing.ok('rm', '-f', 'app');
+    await openebsOk(other, `volume rm --now ${fs}`);
+    expect(await runOn(other, 'copy', 'cat /data/v')).toBe('three');
+    expect(await statusOf(other, 'copy')).toMatchObject({
+      state: 'ready',
+      fs,
+      from: fs,
+      host: 'clones-storing',
+    });
+  },
+);
+
+test('a clone of a snapshot can be larger, and gives one file back', async () => {
+  await createVolume(storing, 'files', { size: '100M' });
+  await seed(storing, 'files');
+  await openebsOk(other, 'snapshot create files monday');
+  await runOn(storing, 'files', 'rm /data/seed');
+  await expect(clone(other, 'old', 'from=files@sunday')).rejects.toThrow(
+    'volume files has no snapshot sunday',
+  );
+  await clone(storing, 'old', 'from=files@monday', 'size=500M');
+  await storing.ok(
+    'run',
+    '--rm',
+    '-v',
+    'old:/from:ro',
+    '-v',
+    'files:/to',
+    'lab',
+    'cp',
+    '-a',
+    '/from/seed',
+    '/to/',
+  );
+  expect(await checkedMib(storing, 'files')).toBeLessThan(100);
+  await startIdle(storing, 'app', 'old');
+  await waitFor('the file system has grown', async () => (await checkedMib(storing, 'old')) > 400);
+});
+
+test('a clone gets its data although the plugin is killed before the copy', async () => {
+  await createVolume(storing, 'source', { size: '100M' });
+  await seed(storing, 'source');
+  await killAt(storing, 'before clone: copying the data', () => clone(other, 'late', 'from=source'));
+  await waitFor('the clone is ready', async () => (await statusOf(other, 'late')).state === 'ready');
+  await checkedMib(other, 'late');
+  expect(await snapshotsOf(other, 'source')).toEqual([]);
+});
+
+test('Compose keeps a clone after its origin is gone and its schedule has changed, and the schedule runs', async () => {
+  await createVolume(storing, 'template', { size: '100M' });
+  await runOn(storing, 'template', 'echo one > /data/v');
+  const directory = join(other.dir, 'shop');
+  mkdirSync(directory);
+  const file = {
+    version: '3',
+    services: { app: { image: 'lab', container_name: 'app', network_mode: 'none', volumes: ['db:/data'] } },
+    volumes: { db: { driver: 'openebs', driver_opts: { from: 'template', snapshots: 'weekly:2' } } },
+  };
+  writeFileSync(join(directory, 'docker-compose.yml'), JSON.stringify(file));
+  const up = async () => {
+    const { code, stderr } = await other.compose(directory, 'up', '-d');
+    expect(code, stderr).toBe(0);
+  };
+  await up();
+  await inside(other, 'app', 'echo two >> /data/v');
+  await openebsOk(other, 'volume rm --now template');
+  await openebsOk(other, 'volume update shop_db -o snapshots=monthly:3');
+  expect((await openebs(other, 'volume update shop_db -o fs=xfs')).code).toBe(1);
+  await other.ok('rm', '-f', 'app');
+  await up();
+  expect(await inside(other, 'app', 'cat /data/v')).toBe('one\ntwo');
+  expect(await statusOf(storing, 'shop_db')).toMatchObject({ snapshotSchedule: 'monthly:3' });
+  const isMonthly = async () =>
+    (await snapshotsOf(other, 'shop_db')).some(({ periods }) => periods?.includes('monthly'));
+  await waitFor('the schedule has taken a snapshot', isMonthly);
+});

@@ -1,0 +1,165 @@
+/** Rollbacks on two hosts: containers on either one, a resize in between, kills, a reboot and a cancellation. */
+import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
+import type { OperationsMessage } from '../../../src/admin/messages.js';
+import type { FailPoint } from '../../../src/lib/fail-points.js';
+import { openebs, openebsOk, withCli } from '../../support/cli.js';
+import { type Cluster, startCluster, untilAlive } from '../../support/cluster.js';
+import { arm, hasFired, killAt, startCrashHost } from '../../support/crash.js';
+import { waitFor } from '../../support/exec.js';
+import type { LabHost } from '../../support/lab.js';
+import {
+  askAdmin,
+  cleanUp,
+  createVolume,
+  inside,
+  runOn,
+  startIdle,
+  statusOf,
+} from '../../support/product.js';
+import { checkedMib, resize, seed } from '../../support/resize.js';
+
+let cluster: Cluster;
+/** Has the data, and fail points. */
+let storing: LabHost;
+/** Runs etcd. */
+let other: LabHost;
+
+beforeAll(async () => {
+  cluster = await startCluster(['rollback-other'], () => ({}), { bootScript: withCli() });
+  other = cluster.hosts[0]!;
+  storing = await startCrashHost({ name: 'rollback-storing', bootScript: withCli() }, ({ address }) => ({
+    ETCD_ENDPOINTS: `http://${other.address}:2379`,
+    TARGET_ADDRESS: address,
+  }));
+  await untilAlive(other, 2);
+});
+
+afterEach(async () => {
+  for (const host of [other, storing]) await cleanUp(host);
+});
+
+afterAll(() => Promise.all([storing.close(), cluster.close()]));
+
+/** Creates a volume whose file `v` says `new`, and `old` in its snapshot `first`. */
+async function createChanged(name: string): Promise<void> {
+  await createVolume(storing, name, { size: '100M' });
+  await runOn(storing, name, 'echo old > /data/v');
+  await openebsOk(other, `snapshot create ${name} first`);
+  await runOn(storing, name, 'echo new > /data/v');
+}
+
+const startApp = (host: LabHost, name: string, volume: string, ...more: string[]) =>
+  startIdle(host, name, volume, '--stop-timeout', '1', ...more);
+
+const stateOf = (host: LabHost, container: string) =>
+  host.ok('inspect', '--format', '{{.State.Status}} {{.State.StartedAt}}', container);
+
+async function untilRunning(host: LabHost, container: string): Promise<void> {
+  const runs = async () => (await stateOf(host, container)).startsWith('running');
+  await waitFor(`${container} runs`, runs);
+}
+
+async function lastOperation() {
+  return (JSON.parse(await askAdmin(other, '/v1/operations')) as OperationsMessage).operations.at(-1)!;
+}
+
+async function untilEnded(): Promise<string> {
+  await waitFor('the operation has ended', async () => (await lastOperation()).state !== 'running');
+  return (await lastOperation()).state;
+}
+
+test('names the containers on another host, restarts only those that ran, and can itself be undone', async () => {
+  await createChanged('db');
+  await createVolume(other, 'db2', { size: '100M' });
+  await startApp(other, 'app', 'db');
+  await startApp(other, 'stopped', 'db', '--restart', 'always');
+  await startApp(other, 'neighbour', 'db2');
+  await other.ok('stop', 'stopped');
+  const untouched = () => Promise.all([stateOf(other, 'stopped'), stateOf(other, 'neighbour')]);
+  const before = await untouched();
+
+  const refused = await openebs(storing, 'snapshot rollback db@first');
+  expect(refused.stderr).toContain('volume db is in use by app on host rollback-other');
+  expect([refused.code, await inside(other, 'app', 'cat /data/v')]).toEqual([1, 'new']);
+
+  await inside(other, 'app', 'echo newest > /data/v');
+  const printed = await openebsOk(storing, 'snapshot rollback db@first --restart');
+  expect([await inside(other, 'app', 'cat /data/v'), await untouched()]).toEqual(['old', before]);
+  expect(await statusOf(other, 'db')).toMatchObject({ state: 'ready', error: '', mountsHere: 1 });
+
+  const [kept = ''] = /db@before-rollback-[\d-]+/.exec(printed) ?? [];
+  await openebsOk(other, `snapshot rollback ${kept} --restart`);
+  expect(await inside(other, 'app', 'cat /data/v')).toBe('newest');
+  await other.ok('stop', 'app');
+  expect(await runOn(storing, 'db', 'cat /data/v')).toBe('newest');
+});
+
+test('stops nothing if a container would vanish, and restarts one that keeps crashing', async () => {
+  await createChanged('crash');
+  const script = 'grep -q old /data/v && exec sleep 1000';
+  const run = [
+    'run',
+    '-d',
+    '--name',
+    'app',
+    '--network',
+    'none',
+    '--restart',
+    'always',
+    '--stop-timeout',
+    '1',
+  ];
+  await storing.ok(...run, '-v', 'crash:/data', 'lab', 'sh', '-c', script);
+  await startApp(storing, 'once', 'crash', '--rm');
+  const before = await stateOf(storing, 'once');
+  const refused = await openebs(other, 'snapshot rollback crash@first --restart');
+  expect(refused.stderr).toContain('container once on host rollback-storing was started with --rm');
+  expect(await stateOf(storing, 'once')).toBe(before);
+  await storing.ok('rm', '-f', 'once');
+  await openebsOk(other, 'snapshot rollback crash@first --restart');
+  expect(await inside(storing, 'app', 'cat /data/v')).toBe('old');
+});
+
+test.each(['ext4', 'xfs', 'btrfs'])('an %s keeps its size in a rollback across a resize', async (fs) => {
+  await createVolume(storing, fs, { size: '300M', fs });
+  await seed(storing, fs);
+  await openebsOk(other, `snapshot create ${fs} small`);
+  await resize(other, fs, '900M');
+  await runOn(storing, fs, 'rm /data/seed');
+  await openebsOk(other, `snapshot rollback ${fs}@small`);
+  await startApp(other, 'app', fs);
+  await waitFor('the file system has grown', async () => (await checkedMib(other, fs)) > 700);
+  expect(await statusOf(other, fs)).toMatchObject({ state: 'ready', error: '', sizeBytes: 900 * 2 ** 20 });
+});
+
+test.each<FailPoint>([
+  'before containers stop',
+  'before rollback: replacing the data',
+  'before rollback record',
+  'before container start',
+])('finishes and starts the container after the plugin was killed %s', async (point) => {
+  await createChanged('killed');
+  await startApp(storing, 'app', 'killed');
+  await killAt(storing, point, () => openebs(other, 'snapshot rollback killed@first --restart'));
+  expect(await untilEnded()).toBe('succeeded');
+  expect(await inside(storing, 'app', 'cat /data/v')).toBe('old');
+  expect((await openebsOk(other, 'snapshot ls -q killed')).trim().split('\n')).toHaveLength(2);
+});
+
+test.each([
+  ['after rollback: freeing the volumes', 'canceled', 'new'],
+  ['before rollback record', 'succeeded', 'old'],
+] as const)('starts the container after a power failure %s, when it is %s', async (point, state, content) => {
+  await createChanged('power');
+  await startApp(storing, 'app', 'power');
+  arm(storing, { action: 'kill', point });
+  const command = openebs(other, 'snapshot rollback power@first --restart');
+  await waitFor(`the plugin stops ${point}`, () => hasFired(storing));
+  const cancel = await openebs(other, `operation cancel ${(await lastOperation()).id}`);
+  expect(cancel.code).toBe(state === 'canceled' ? 0 : 1);
+  await storing.reboot();
+  await command;
+  expect(await untilEnded()).toBe(state);
+  await untilRunning(storing, 'app');
+  expect(await inside(storing, 'app', 'cat /data/v')).toBe(content);
+});

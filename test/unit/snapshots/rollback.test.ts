@@ -1,0 +1,280 @@
+/** The operation `rollback` on two hosts in memory. Host one stores `db`, host two stores `files`, and host two asks. */
+import { expect, it, vi } from 'vitest';
+import { z } from 'zod';
+import { AppError } from '../../../src/errors.js';
+import type { FailPoint } from '../../../src/lib/fail-points.js';
+import { beginResize } from '../../../src/operations/resize.js';
+import type { RollbackRequest } from '../../../src/snapshots/rollbacks.js';
+import { keys } from '../../../src/state/keys.js';
+import type { Node } from '../../fakes/snapshot-cluster.js';
+import { UndoCluster } from '../../fakes/undo-cluster.js';
+import { ctx } from '../../fakes/volume-host.js';
+
+const GIB = 2 ** 30;
+const PATIENCE = { timeout: 20_000, interval: 5 };
+
+/** Both volumes have the content `new`, and `old` in their snapshot `first`. */
+async function start(): Promise<UndoCluster> {
+  const cluster = await UndoCluster.start();
+  await cluster.create('one', 'db', 'old');
+  await cluster.create('two', 'files', 'old');
+  await cluster.snapshot('first', 'db', 'files');
+  for (const name of ['db', 'files']) await cluster.write(name, 'new');
+  return cluster;
+}
+
+function begin(cluster: UndoCluster, request: Partial<RollbackRequest> = {}) {
+  const usual = { volumes: ['db'], subject: 'db', snapshot: 'first', keepAs: 'kept', restart: true };
+  return cluster.on('two', () => cluster.undo('two').rollbacks.begin(ctx, { ...usual, ...request }));
+}
+
+const rollBack = async (cluster: UndoCluster, request: Partial<RollbackRequest> = {}) =>
+  cluster.ended(await begin(cluster, request));
+
+const contents = (cluster: UndoCluster) =>
+  Promise.all(['db', 'files'].map((name) => cluster.contentOf(name)));
+
+/** Holds the next stop of a container. Resolves when that has begun, to the function that lets it end. */
+function holdStop(cluster: UndoCluster): Promise<() => void> {
+  return new Promise((begun) => {
+    const end = Promise.withResolvers<undefined>();
+    cluster.whileStopping = () => {
+      begun(() => {
+        end.resolve(undefined);
+      });
+      return end.promise;
+    };
+  });
+}
+
+it('keeps the replaced data as a snapshot, to which a second rollback returns', async () => {
+  const cluster = await start();
+  const { state, remark } = await rollBack(cluster, { keepAs: undefined, restart: false });
+  const [, kept = ''] = await cluster.snapshotsOf('db');
+  expect(kept).toMatch(/^before-rollback-\d{8}-\d{6}$/);
+  expect([state, remark]).toEqual(['succeeded', `the replaced data is kept as db@${kept}`]);
+  expect(await contents(cluster)).toEqual(['old', 'new']);
+  expect(await cluster.read('db')).toMatchObject({ replicas: [{ generation: 2 }], snapshots: { count: 2 } });
+  expect(cluster.events.at(-1)).toMatchObject({ action: 'rollback', actorId: 'db@first' });
+  await rollBack(cluster, { snapshot: kept });
+  expect(await contents(cluster)).toEqual(['new', 'new']);
+});
+
+it('refuses a wrong request, and changes nothing', async () => {
+  const cluster = await start();
+  await cluster.snapshot('second', 'db');
+  const before = await cluster.operations();
+  await expect(begin(cluster, { volumes: ['db', 'files'], snapshot: 'second' })).rejects.toThrow(
+    'volume files has no snapshot second',
+  );
+  await expect(begin(cluster, { volumes: ['other'] })).rejects.toMatchObject({ code: 'not_found' });
+  await expect(begin(cluster, { snapshot: '../x' })).rejects.toMatchObject({ code: 'invalid_argument' });
+  await expect(begin(cluster, { keepAs: 'second' })).rejects.toThrow('already has a snapshot second');
+  const app = await cluster.run('one', 'app', 'db');
+  await expect(begin(cluster, { restart: false })).rejects.toThrow(
+    'volume db is in use by app on host one: stop the containers first, or use --restart',
+  );
+  app.obstacle = 'autoRemove';
+  await expect(begin(cluster)).rejects.toThrow('container app on host one was started with --rm');
+  expect([await cluster.operations(), cluster.actions]).toEqual([before, []]);
+});
+
+it.each<Node>(['one', 'two'])('restarts only the running users on host %s, in their order', async (node) => {
+  const cluster = await start();
+  for (const name of ['server', 'stopped', 'client']) await cluster.run(node, name, 'db');
+  await cluster.run(node, 'neighbour', 'files');
+  await cluster.stop('stopped');
+  cluster.containers.get('server')!.startedAtMs = Number.MAX_SAFE_INTEGER;
+  expect(await rollBack(cluster)).toMatchObject({ state: 'succeeded' });
+  expect(cluster.actions).toEqual(['stop server', 'stop client', 'start client', 'start server']);
+  expect([cluster.running(), await contents(cluster)]).toEqual([
+    ['server', 'client', 'neighbour'],
+    ['old', 'new'],
+  ]);
+  expect(cluster.hosts[node].leftFiles()).toEqual([]);
+});
+
+it('lets no host stop containers for an operation that has not reserved their volume', async () => {
+  const cluster = await start();
+  await cluster.run('one', 'app', 'db');
+  const route = { name: 'stop-volume-users', action: 'stop', input: z.unknown(), output: z.unknown() };
+  const stopping = cluster.undo('two').link.request(ctx, 'one', route, { operation: 'x', volumes: ['db'] });
+  await expect(stopping).rejects.toThrow('has not reserved');
+  expect(cluster.actions).toEqual([]);
+});
+
+it.each([
+  [null, 'succeeded', 'old'],
+  ['autoRemove', 'failed', 'new'],
+] as const)(
+  'handles a container that starts in the middle, with the obstacle %s',
+  async (obstacle, state, content) => {
+    const cluster = await start();
+    await cluster.run('two', 'app', 'db');
+    const stopping = holdStop(cluster);
+    const operation = await begin(cluster);
+    const endStop = await stopping;
+    (await cluster.run('two', 'late', 'db')).obstacle = obstacle;
+    endStop();
+    expect(await cluster.ended(operation)).toMatchObject({ state });
+    expect([cluster.running(), await cluster.contentOf('db')]).toEqual([['app', 'late'], content]);
+    expect(cluster.actions.includes('stop late')).toBe(obstacle === null);
+  },
+);
+
+it('refuses a container that starts while the data is replaced', async () => {
+  const cluster = await start();
+  cluster.hosts.one.atPoint = (point) => point === 'before rollback record';
+  await begin(cluster);
+  await cluster.plugin('one').died;
+  await expect(cluster.run('two', 'late', 'db')).rejects.toThrow(
+    'volume db is busy with a rollback on host one',
+  );
+});
+
+it('starts a container whose stop outlasts a cancellation', async () => {
+  const cluster = await start();
+  await cluster.run('two', 'app', 'db');
+  const stopping = holdStop(cluster);
+  const operation = await begin(cluster);
+  const endStop = await stopping;
+  await cluster.on('two', ({ operations }) => operations.cancel(ctx, operation.id));
+  endStop();
+  expect(await cluster.ended(operation)).toMatchObject({ state: 'canceled' });
+  expect([cluster.actions, cluster.running()]).toEqual([['stop app', 'start app'], ['app']]);
+  expect([await cluster.contentOf('db'), await cluster.snapshotsOf('db')]).toEqual(['new', ['first']]);
+});
+
+it('starts the containers when the host of the operation is lost and removed', async () => {
+  const cluster = await start();
+  await cluster.run('two', 'app', 'files');
+  cluster.hosts.one.atPoint = (point) => point === 'after rollback: freeing the volumes';
+  const operation = await begin(cluster, { volumes: ['db', 'files'] });
+  await cluster.plugin('one').died;
+  expect(cluster.running()).toEqual([]);
+  await cluster.memory.transact(ctx, { if: [], then: [{ delete: keys.node('one') }] });
+  await vi.waitUntil(() => !cluster.plugin('two').deps.records.isOfCluster('one'), PATIENCE);
+  await cluster.on('two', ({ operations }) => operations.cancel(ctx, operation.id));
+  await expect.poll(() => cluster.running(), PATIENCE).toEqual(['app']);
+});
+
+it('reports a container that does not start, and retries only if a volume was the cause', async () => {
+  const cluster = await start();
+  const [app, broken] = [await cluster.run('two', 'app', 'db'), await cluster.run('two', 'broken', 'db')];
+  await cluster.run('two', 'removed', 'db');
+  cluster.hosts.one.atPoint = (point) => {
+    if (point === 'before rollback record') cluster.containers.delete('removed');
+    return false;
+  };
+  [app.failure, broken.failure] = ['mount', 'other'];
+  // Keeps the retries from being used up on a busy machine.
+  cluster.hosts.two.atPoint = () => {
+    if (cluster.actions.includes('start broken')) app.failure = null;
+    return false;
+  };
+  const { state, error } = await rollBack(cluster);
+  expect([state, await cluster.contentOf('db')]).toEqual(['failed', 'old']);
+  expect(error).toMatch(
+    /^the data is rolled back.*db@kept.*container app does not run.*retries.*"docker start broken"$/,
+  );
+  await expect.poll(() => cluster.running(), PATIENCE).toEqual(['app']);
+  expect(cluster.actions.filter((action) => action === 'start broken')).toHaveLength(1);
+});
+
+it('takes the volume from a host that has been unavailable for long', async () => {
+  const cluster = await start();
+  await cluster.run('two', 'app', 'db');
+  cluster.plugin('two').die();
+  cluster.away.add('two');
+  cluster.hosts.two.plane.world.devices.clear();
+  const request = { volumes: ['db'], subject: 'db', snapshot: 'first', restart: false };
+  const operation = await cluster.on('one', () => cluster.undo('one').rollbacks.begin(ctx, request));
+  expect([(await cluster.ended(operation)).error, await cluster.contentOf('db')]).toEqual(['', 'old']);
+});
+
+it('keeps the size across a resize, and grows the older file system at its next mount', async () => {
+  const cluster = await start();
+  await cluster.ended(
+    await cluster.on('one', (one) => beginResize(ctx, { ...one.deps, ...one }, 'db', '3G')),
+  );
+  const { id } = (await cluster.read('db'))!;
+  const sizes = () => [cluster.world.backing.get(id)! / GIB, cluster.world.fileSystemBytes.get(id)! / GIB];
+  await rollBack(cluster);
+  expect(sizes()).toEqual([3, 1]);
+  await cluster.run('one', 'app', 'db');
+  expect(sizes()).toEqual([3, 3]);
+  await rollBack(cluster, { snapshot: 'kept', keepAs: 'again' });
+  expect([sizes(), (await cluster.read('db'))?.replicas[0].fileSystemBytes]).toEqual([[3, 3], undefined]);
+});
+
+it('formats a volume again that returns to a time before its first mount', async () => {
+  const cluster = await UndoCluster.start();
+  await cluster.on('one', ({ service }) => service.create(ctx, 'db', {}));
+  await cluster.snapshot('first', 'db');
+  await cluster.run('one', 'app', 'db');
+  expect(await rollBack(cluster)).toMatchObject({ state: 'succeeded' });
+  expect([
+    cluster.running(),
+    cluster.hosts.one.plane.effects.filter((one) => one.startsWith('mkfs')).length,
+  ]).toEqual([['app'], 2]);
+});
+
+it('changes no volume and stops no container if the pool of one volume is full', async () => {
+  const cluster = await start();
+  await cluster.run('one', 'app', 'db');
+  cluster.hosts.two.plane.world.fullPool = true;
+  const { state, error } = await rollBack(cluster, { volumes: ['db', 'files'] });
+  expect([state, error]).toEqual(['failed', expect.stringContaining('pool default')]);
+  expect([await contents(cluster), cluster.actions]).toEqual([['new', 'new'], []]);
+});
+
+it.each([
+  ['one', 'failed', 'new'],
+  ['two', 'succeeded', 'old'],
+] as const)(
+  'after a failed switch on host %s, the rollback of two volumes has %s for both',
+  async (node, state, content) => {
+    const cluster = await start();
+    await cluster.run('one', 'app', 'files');
+    const { snapshots } = cluster.hosts[node].plane.store;
+    vi.spyOn(snapshots, 'rollBack').mockRejectedValueOnce(new AppError('no_space', 'pool default is full'));
+    expect(await rollBack(cluster, { volumes: ['db', 'files'] })).toMatchObject({ state });
+    expect([await contents(cluster), cluster.running()]).toEqual([[content, content], ['app']]);
+  },
+);
+
+const steps = ['preparing the data', 'freeing the volumes', 'replacing the data', 'finishing'];
+const ofContainers: FailPoint[] = [
+  'before containers stop',
+  'before rollback record',
+  'before container start',
+];
+
+it.each<[Node, FailPoint]>([
+  ...steps.flatMap((step): [Node, FailPoint][] => [
+    ['one', `before rollback: ${step}`],
+    ['one', `after rollback: ${step}`],
+  ]),
+  ...ofContainers.flatMap((point): [Node, FailPoint][] => [
+    ['one', point],
+    ['two', point],
+  ]),
+])(
+  'rolls both volumes back once, and starts the containers, after host %s was killed %s',
+  async (node, point) => {
+    const cluster = await start();
+    await cluster.run('one', 'app', 'db');
+    await cluster.run('two', 'web', 'files');
+    cluster.hosts[node].atPoint = (reached) => reached === point;
+    const operation = await begin(cluster, { volumes: ['db', 'files'] });
+    await cluster.restart(node);
+    await cluster.ended(operation);
+    await expect.poll(() => cluster.running(), PATIENCE).toEqual(['app', 'web']);
+    expect(await contents(cluster)).toEqual(['old', 'old']);
+    for (const name of ['db', 'files']) {
+      const { id, replicas } = (await cluster.read(name))!;
+      expect(cluster.world.snapshots.get(id)?.map(({ data }) => data.content)).toEqual(['old', 'new']);
+      expect(replicas[0].generation).toBe(2);
+    }
+  },
+);
