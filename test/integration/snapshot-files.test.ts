@@ -240,6 +240,28 @@ it('a clone gets its data only after `prepare` has succeeded', async () => {
   ]);
 });
 
+it('a clone does not replace data that has come back from the trash during its copy', async () => {
+  const replica = await create('xfs');
+  await take(replica, 'a');
+  const clone = await create('xfs', { volumeId: 'v222222222' });
+  host.write(clone, 'of the user');
+  await store.trash(clone, '');
+  const prepare = () => store.restore(clone);
+  await snapshots.clone(ctx, clone, { origin: replica, name: 'a', progress: ignore, prepare });
+  expect(host.read(clone)).toBe('of the user');
+});
+
+it('after a rollback the pool claims the blocks that the volume shares, even if it shared none before', async () => {
+  const replica = await create('xfs');
+  writeAt(replica, randomBytes(MIB), 0);
+  await take(replica, 'a');
+  fs.truncateSync(host.fileOf(replica));
+  fs.truncateSync(host.fileOf(replica), replica.sizeBytes);
+  expect(await store.claims.count(replica)).toMatchObject({ sharedBytes: 0 });
+  await rollBack(replica, 'a');
+  expect(await store.diskOf('xfs')).toMatchObject({ claimedBytes: MIB });
+});
+
 it('a snapshot with a damaged description stays usable, and one with damaged data is refused', async () => {
   const replica = await create('xfs');
   host.write(replica, 'old');
@@ -273,6 +295,14 @@ it('the trash counts snapshots, and its purge leaves those of data that was rest
   for (const name of ['a', 'b']) await take(replica, name);
   await store.trash(replica, '');
   expect(await store.findInTrash(replica)).toMatchObject({ allocatedBytes: 3 * MIB });
+  const description = fileOf(replica, 'a', 'snapshot.json');
+  fs.renameSync(description, `${description}.aside`);
+  fs.mkdirSync(description);
+  expect(await store.findInTrash(replica), 'with an unreadable snapshot').toMatchObject({
+    allocatedBytes: MIB,
+  });
+  fs.rmdirSync(description);
+  fs.renameSync(`${description}.aside`, description);
   await store.create(ctx, replica, () => Promise.resolve(false));
   await store.purge(replica);
   expect(await names(replica)).toEqual(['a', 'b']);

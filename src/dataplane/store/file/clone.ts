@@ -54,6 +54,8 @@ async function build(ctx: Ctx, parts: CloneParts, replica: Replica, from: CloneS
     await writeToPool(paths, pool, () => syncPath(file), 'sync');
   }
   await createReplicaDirectory(ctx, paths, replica);
+  // Data may have come back from the trash during the copy. From now on it cannot, because the directory exists.
+  if ((await readBackingSize(paths, replica)) !== null) return;
   await failPoint('before clone rename');
   await writeToPool(paths, pool, () => rename(file, paths.view(backingFile(paths, replica))));
   await failPoint('after clone rename');

@@ -7,6 +7,7 @@ import type { Ctx } from '../../../context.js';
 import { failPoint } from '../../../lib/fail-points.js';
 import { KeyedMutex } from '../../../lib/keyed-mutex.js';
 import type { Mounter } from '../../mounts/mounter.js';
+import type { Claims } from '../claims.js';
 import {
   type CloneSource,
   missingCapture,
@@ -60,6 +61,7 @@ const LEAST_MEASURED_BYTES = 64 * 2 ** 20;
 /** The snapshots in the pools of this host. */
 export class FileSnapshots implements Snapshots {
   readonly #parts: Parts;
+  readonly #claims: Pick<Claims, 'count'>;
   /** By the directory that the snapshot will have. */
   readonly #captures = new Shelf<Capture>();
   /** One change of the snapshots of a volume at a time. */
@@ -69,7 +71,8 @@ export class FileSnapshots implements Snapshots {
   /** Pool -> bytes per ms of its last large copy. */
   readonly #speeds = new Map<string, number>();
 
-  constructor(paths: Pools, mounter: SnapshotMounter) {
+  constructor(paths: Pools, mounter: SnapshotMounter, claims: Pick<Claims, 'count'>) {
+    this.#claims = claims;
     this.#parts = { paths, mounter, workshop: new Workshop(paths), prepared: new Shelf() };
   }
 
@@ -176,11 +179,15 @@ export class FileSnapshots implements Snapshots {
     return this.#parts.prepared.discard(volumeId);
   }
 
-  rollBack(ctx: Ctx, replica: Replica, rollback: Rollback): Promise<number> {
+  async rollBack(ctx: Ctx, replica: Replica, rollback: Rollback): Promise<number> {
     const { volumeId } = replica;
     // The cleanup after a failure can fail too.
     this.#tidied.delete(volumeId);
-    return this.#turns.run(volumeId, ctx.signal, () => rollBack(ctx, this.#parts, replica, rollback));
+    const work = () => rollBack(ctx, this.#parts, replica, rollback);
+    const generation = await this.#turns.run(volumeId, ctx.signal, work);
+    // The new data shares all of its blocks, even if the replaced data shared none.
+    await this.#claims.count(replica);
+    return generation;
   }
 
   clone(ctx: Ctx, replica: Replica, source: CloneSource): Promise<void> {

@@ -53,7 +53,7 @@ export interface FileStoreOptions {
 export function createFileStore(options: FileStoreOptions): Store {
   const { paths } = options;
   const claims = new FileClaims(options);
-  const snapshots = new FileSnapshots(paths, options.mounter);
+  const snapshots = new FileSnapshots(paths, options.mounter, claims);
   return {
     claims,
     snapshots,

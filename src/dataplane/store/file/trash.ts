@@ -148,11 +148,10 @@ async function readEntry(paths: HostPaths, entry: Entry): Promise<TrashedReplica
   const { pool, location } = entry;
   const contents = await readFromPool(pool, () => readContents(paths.view(location)));
   if (contents === null) return null;
-  return {
-    ...entry,
-    ...contents,
-    allocatedBytes: await addSnapshotBytes(paths, entry, contents.allocatedBytes),
-  };
+  const ownBytes = contents.allocatedBytes;
+  // Snapshots that cannot be read must not keep the volume from being restored.
+  const allocatedBytes = await addSnapshotBytes(paths, entry, ownBytes).catch(() => ownBytes);
+  return { ...entry, ...contents, allocatedBytes };
 }
 
 type Contents = Pick<TrashedReplica, 'hasData' | 'allocatedBytes' | 'label'>;
