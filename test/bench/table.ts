@@ -70,6 +70,7 @@ const rowsOf = {
     'eight volumes of another host, VSMs awake',
     'host of a cluster: processor, plugin and etcd',
   ],
+  copy: ['sparse copy: until its source is free', 'sparse copy: until it is on the disk'],
   placement: ['choice of a host, 1,000 volumes on 30 hosts'],
   postgres: ['PostgreSQL, 1 client', 'PostgreSQL, 8 clients'],
   cluster: [

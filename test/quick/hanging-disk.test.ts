@@ -1,17 +1,9 @@
 /** File systems on a disk that does not answer: loop devices and a frozen pool, without an engine. */
-import { execFileSync, spawn } from 'node:child_process';
-import {
-  mkdirSync,
-  mkdtempSync,
-  readdirSync,
-  readFileSync,
-  rmSync,
-  symlinkSync,
-  writeFileSync,
-} from 'node:fs';
+import { execFileSync } from 'node:child_process';
+import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterAll, beforeAll, expect, it, vi } from 'vitest';
+import { afterAll, beforeAll, expect, it } from 'vitest';
 import type { Ctx } from '../../src/context.js';
 import { isDeviceInUse } from '../../src/dataplane/access/access.js';
 import { createFileSystems } from '../../src/dataplane/file-systems/file-systems.js';
@@ -20,8 +12,7 @@ import { createMounter } from '../../src/dataplane/mounts/mounter.js';
 import { createFileStore } from '../../src/dataplane/store/file/file-store.js';
 import { createLog } from '../../src/log.js';
 import { waitFor } from '../support/exec.js';
-import { repository } from '../support/lab-seed.js';
-import { provideProgram } from '../support/sanitizers.js';
+import { provideKeeperPrograms, type RunningKeeper, startKeeper } from '../support/keeper.js';
 import { defaultOptions } from '../fakes/volume.js';
 import { storeMounter } from '../fakes/mounter.js';
 
@@ -29,7 +20,6 @@ const root = mkdtempSync(join(tmpdir(), 'hanging-'));
 const paths = createHostPaths(root, join(root, 'mnt'));
 const pool = paths.view(paths.pool('hanging'));
 const mountpoint = join(root, 'mnt/vhanging1');
-const keeper = paths.view(paths.container('openebs-keeper'));
 const run = (program: string, ...args: string[]) => execFileSync(program, args, { encoding: 'utf8' }).trim();
 const within = (ms: number): Ctx => ({
   log: createLog('silent'),
@@ -38,18 +28,11 @@ const within = (ms: number): Ctx => ({
 });
 let device: string;
 
-/** The folder `programs` is like the one in the image: the scripts of the roles, and openebs-mounter. */
-const programs = join(root, 'programs');
-const role = `use Keeper; Role::set_spec_dir('${keeper}'); Keeper->new->run`;
+let keeper: RunningKeeper | undefined;
 
 beforeAll(async () => {
-  for (const directory of [pool, programs, keeper]) mkdirSync(directory, { recursive: true });
-  for (const name of ['Role.pm', 'Keeper.pm'])
-    symlinkSync(join(repository, 'plugin/roles', name), join(programs, name));
-  writeFileSync(join(keeper, 'spec'), 'drain 1\n');
-  await provideProgram('openebs-mounter', programs);
-  vi.stubEnv('PATH', `${programs}:${process.env['PATH'] ?? ''}`);
-  vi.stubEnv('OPENEBS_IMAGE', 'test');
+  mkdirSync(pool, { recursive: true });
+  await provideKeeperPrograms(join(root, 'programs'));
   run('truncate', '-s', '300M', join(root, 'pool.img'));
   run('mkfs.ext4', '-q', join(root, 'pool.img'));
   run('mount', '-o', 'loop', join(root, 'pool.img'), pool);
@@ -57,16 +40,12 @@ beforeAll(async () => {
   run('truncate', '-s', '100M', join(pool, 'disk.img'));
   run('mkfs.ext4', '-q', join(pool, 'disk.img'));
   device = run('losetup', '--find', '--show', join(pool, 'disk.img'));
-  const container = spawn('perl', [`-I${programs}`, '-e', role], { stdio: 'ignore' });
-  stopContainer = () => container.kill();
-  await waitFor('the container answers', () => readdirSync(keeper).includes('ctl'));
+  keeper = await startKeeper(paths, join(root, 'programs'));
 });
 
-let stopContainer = (): boolean => false;
-
-afterAll(() => {
+afterAll(async () => {
   life.abort();
-  stopContainer();
+  await keeper?.kill();
   run('losetup', '--detach', device);
   run('umount', pool);
   rmSync(root, { recursive: true });

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { vi } from 'vitest';
 import type { HostPaths } from '../../src/dataplane/host-paths.js';
 import { KEEPER_NAME } from '../../src/dataplane/roles/role-container.js';
-import { provideProgram, rolesFolder } from './sanitizers.js';
+import { linkBuiltProgram, provideProgram, rolesFolder } from './sanitizers.js';
 
 /** A keeper that runs. */
 export interface RunningKeeper {
@@ -14,11 +14,15 @@ export interface RunningKeeper {
   kill(): Promise<void>;
 }
 
-/** Fills a folder like the one in the image, with the scripts of the keeper and openebs-mounter, and puts it on the PATH. */
-export async function provideKeeperPrograms(programs: string): Promise<void> {
+/**
+ * Fills a folder like the one in the image, with the scripts of the keeper and openebs-mounter, and puts it on the PATH.
+ * @param isMeasured takes the program of the build, because sanitizers make it slow
+ */
+export async function provideKeeperPrograms(programs: string, isMeasured = false): Promise<void> {
   mkdirSync(programs, { recursive: true });
   for (const name of ['Role.pm', 'Keeper.pm']) symlinkSync(join(rolesFolder, name), join(programs, name));
-  await provideProgram('openebs-mounter', programs);
+  if (isMeasured) linkBuiltProgram('openebs-mounter', programs);
+  else await provideProgram('openebs-mounter', programs);
   vi.stubEnv('PATH', `${programs}:${process.env['PATH'] ?? ''}`);
   vi.stubEnv('OPENEBS_IMAGE', 'test');
 }

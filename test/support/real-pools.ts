@@ -1,6 +1,17 @@
 /** The file store with its real programs, on a real file system in a file. It needs no engine. */
 import { execFileSync } from 'node:child_process';
-import { closeSync, fsyncSync, mkdirSync, mkdtempSync, openSync, readSync, rmSync, writeSync } from 'node:fs';
+import {
+  closeSync,
+  fsyncSync,
+  mkdirSync,
+  mkdtempSync,
+  openSync,
+  readdirSync,
+  readFileSync,
+  readSync,
+  rmSync,
+  writeSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll } from 'vitest';
@@ -9,7 +20,9 @@ import { createHostPaths } from '../../src/dataplane/host-paths.js';
 import { createMounter } from '../../src/dataplane/mounts/mounter.js';
 import { createFileStore } from '../../src/dataplane/store/file/file-store.js';
 import { backingFile } from '../../src/dataplane/store/file/layout.js';
+import type { Pools } from '../../src/dataplane/store/file/pool-probe.js';
 import type { ReplicaKey, Store } from '../../src/dataplane/store/store.js';
+import { attempt } from '../../src/lib/attempt.js';
 import { createLog } from '../../src/log.js';
 import { provideKeeperPrograms, type RunningKeeper, startKeeper } from './keeper.js';
 
@@ -25,20 +38,25 @@ export class PoolHost {
   readonly root = mkdtempSync(join(tmpdir(), 'pools-'));
   readonly paths = createHostPaths(this.root, '/mnt');
   readonly mounter = createMounter(this.ctx, this.paths);
+  readonly pools: Pools = {
+    ...this.paths,
+    letKeeperWork: this.mounter.letKeeperWork,
+    letKeeperWrite: this.mounter.letKeeperWrite,
+  };
   readonly #programs = join(this.root, 'programs');
-  readonly #pools: string[] = [];
+  readonly #mounted = new Set<string>();
   #keeper: RunningKeeper | undefined;
 
   /** Create it at the top of a test file: it runs during all of its tests. */
-  constructor() {
+  constructor({ isMeasured = false } = {}) {
     beforeAll(async () => {
-      await provideKeeperPrograms(this.#programs);
+      await provideKeeperPrograms(this.#programs, isMeasured);
       await this.restartKeeper();
     });
     afterAll(async () => {
       this.#life.abort();
       await this.#keeper?.kill();
-      for (const pool of this.#pools) this.unmount(pool);
+      for (const pool of this.#mounted) this.removePool(pool);
       rmSync(this.root, { recursive: true });
     });
   }
@@ -48,11 +66,21 @@ export class PoolHost {
     this.#keeper = await startKeeper(this.paths, this.#programs);
   }
 
-  /** Returns the store of a plugin that has just started. */
-  startStore(): Store {
+  /** Returns the store of a plugin that has just started. `beforeJob` runs after all checks, just before the keeper gets a job. */
+  startStore(beforeJob?: (job: string) => void): Store {
     const { mounter } = this;
-    const { letKeeperWork, letKeeperWrite } = mounter;
-    return createFileStore({ paths: { ...this.paths, letKeeperWork, letKeeperWrite }, mounter });
+    const letKeeperWork: Pools['letKeeperWork'] = (job, directory, file) => {
+      beforeJob?.(job);
+      return mounter.letKeeperWork(job, directory, file);
+    };
+    return createFileStore({ paths: { ...this.pools, letKeeperWork }, mounter });
+  }
+
+  /** True while a process of the keeper does such a job. */
+  hasJob(kind: 'duplicate' | 'erase'): boolean {
+    const job = `${join(this.#programs, 'openebs-mounter')}\0${kind}\0`;
+    const commandOf = (pid: string) => attempt(() => readFileSync(`/proc/${pid}/cmdline`, 'utf8'));
+    return readdirSync('/proc').some((pid) => commandOf(pid)?.startsWith(job) === true);
   }
 
   /** Makes a pool with a disk of its own. */
@@ -60,27 +88,25 @@ export class PoolHost {
     mkdirSync(this.directoryOf(pool), { recursive: true });
     run('truncate', '-s', size, this.imageOf(pool));
     run(`mkfs.${fs}`, '-q', ...(fs === 'ext4' ? ['-b', '4096'] : []), this.imageOf(pool));
-    this.#pools.push(pool);
-    this.mount(pool);
-  }
-
-  mount(pool: string): void {
     run('mount', '-o', 'loop', this.imageOf(pool), this.directoryOf(pool));
+    this.#mounted.add(pool);
   }
 
-  /** Lazy, because a lab host that has started meanwhile has a copy of the mount. */
-  unmount(pool: string): void {
-    run('sh', '-c', '! mountpoint -q "$0" || umount -l "$0"', this.directoryOf(pool));
-  }
-
-  /** Makes another pool with what the disk of this one has now: what a power failure would leave. */
-  addCrashedCopy(pool: string, copy: string): void {
+  /** Makes another pool with a copy of the disk of this one, whose file system must not write meanwhile. */
+  addCopyOf(pool: string, copy: string): void {
     mkdirSync(this.directoryOf(copy), { recursive: true });
     run('cp', '--sparse=always', this.imageOf(pool), this.imageOf(copy));
     const isXfs = run('blkid', '-p', '-o', 'value', '-s', 'TYPE', this.imageOf(copy)) === 'xfs';
     run('mount', '-o', isXfs ? 'loop,nouuid' : 'loop', this.imageOf(copy), this.directoryOf(copy));
-    rmSync(this.imageOf(copy));
-    this.#pools.push(copy);
+    this.#mounted.add(copy);
+  }
+
+  removePool(pool: string): void {
+    // Lazy, because a lab host that has started meanwhile has a copy of the mount.
+    run('umount', '--lazy', this.directoryOf(pool));
+    this.#mounted.delete(pool);
+    rmSync(this.imageOf(pool));
+    rmSync(this.directoryOf(pool), { recursive: true });
   }
 
   directoryOf(pool: string): string {

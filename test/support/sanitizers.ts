@@ -65,6 +65,11 @@ export async function provideProgram(name: keyof typeof sourcesOf, folder: strin
     await buildSanitized(join(folder, name), files);
   } else {
     console.warn(`${name} runs without sanitizers: ${reason}`);
-    symlinkSync(join(repository, 'build/image/usr/local/lib/openebs', name), join(folder, name));
+    linkBuiltProgram(name, folder);
   }
+}
+
+/** Puts a program of the roles into a folder, as it is in the image. */
+export function linkBuiltProgram(name: keyof typeof sourcesOf, folder: string): void {
+  symlinkSync(join(repository, 'build/image/usr/local/lib/openebs', name), join(folder, name));
 }
