@@ -219,13 +219,15 @@ const groups: readonly MetricGroup[] = [
     metrics: {
       size_bytes: 'Size of the disk of each pool on this host.',
       free_bytes:
-        'Free space on the disk of each pool. Below 5 % of the disk (at least 128 MiB, at most 1 GiB), the volumes of the pool get no more space.',
+        'Free space on the disk of each pool, without reserved space. Below 5 % of the disk (at least 128 MiB, at most 1 GiB), the volumes of the pool get no more space.',
+      reserved_bytes: 'Space that volumes need to overwrite data which they share with snapshots and clones.',
       free_files: 'Files that can still be created on the disk of each pool.',
     },
     read: ({ pools }) =>
-      mapped(pools, ({ sizeBytes, freeBytes, freeFiles }) => ({
+      mapped(pools, ({ sizeBytes, freeBytes, claimedBytes = 0, freeFiles }) => ({
         size_bytes: sizeBytes,
         free_bytes: freeBytes,
+        reserved_bytes: claimedBytes,
         free_files: freeFiles,
       })),
   },

@@ -220,6 +220,8 @@ export class Balloons {
       const disk = await store.diskOf(pool).catch(() => null);
       if (disk) disks.set(disk.id, { ...disk, pool });
     }
+    // A disk that returns needs a new plan, which also counts its claims.
+    for (const id of this.#plans.keys()) if (!disks.has(id)) this.#plans.delete(id);
     const pauses = [...disks.values()].map(async (disk) => {
       if (!this.#isPlanned(disk, hasChanged)) await this.#keep(ctx, disk.pool);
       return this.#pauseAfter(disk);
