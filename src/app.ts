@@ -22,6 +22,7 @@ import type { Ctx } from './context.js';
 import { createHostPaths, type HostPaths } from './dataplane/host-paths.js';
 import { pruneMounts } from './dataplane/mounts/foreign-mounts.js';
 import { HostView } from './dataplane/mounts/host-view.js';
+import { PoolMounts } from './dataplane/pools/pool-mounts.js';
 import type { AppError } from './errors.js';
 import { retryUntilDone } from './lib/retry.js';
 import type { Log } from './log.js';
@@ -65,10 +66,15 @@ export function startApp(config: Config, service: StartingService, environment: 
   const ctx: Ctx = { log, signal: stopping.signal, requestId: 'start' };
   let running: Running | null = null;
   void returnMemory(ctx);
-  const paths: HostPaths = createHostPaths(hostRoot, mountRoot, (directory) => hostView.update(directory));
-  const hostView: HostView = new HostView(ctx, { paths, restart });
+  const followed: HostPaths = createHostPaths(hostRoot, mountRoot, (directory) => hostView.update(directory));
+  const hostView: HostView = new HostView(ctx, { paths: followed, restart });
+  const poolMounts = new PoolMounts(ctx, { paths: followed, hostView });
+  const paths = createHostPaths(hostRoot, mountRoot, async (directory) => {
+    await hostView.update(directory);
+    await poolMounts.require(directory);
+  });
   void retryUntilDone(ctx, 'start', async () => {
-    running = await start(ctx, { config, paths, hostView, appDirectory, service, restart });
+    running = await start(ctx, { config, paths, hostView, poolMounts, appDirectory, service, restart });
     dropForeignMounts(ctx, paths);
   }).catch(() => undefined);
   return {
@@ -136,6 +142,7 @@ async function startRenamed(ctx: Ctx, opened: Opened, refusal: AppError): Promis
   const maintenance: Maintenance = {
     health: () => ({ node, cluster: clusterId, healthy: false, problems: { node: refusal.message } }),
     registry: () => null,
+    publishNode: () => Promise.resolve(),
     metrics: () => Promise.resolve({ contentType: 'text/plain', text: 'openebs_healthy 0\n' }),
     async close() {
       cluster.liveness.close();
@@ -158,6 +165,7 @@ function buildHostVolumes(
     config: host.config,
     paths: host.paths,
     engine: host.engine,
+    poolMounts: plugin.poolMounts,
     roles: host.roles,
     repairs: host.repairs,
     image: host.image,

@@ -195,6 +195,19 @@ is_export() {
     return 1
 }
 
+# Unmounts the pools that the plugin has created, so that remove_state can delete their images.
+unmount_pools() {
+    for source in "$state_dir"/pool-images/*.xfs "$state_dir"/pool-devices/*.uuid; do
+        [ -e "$source" ] || continue
+        name=${source##*/}
+        pool=$state_dir/pools/${name%.*}
+        queue=/sys/block/$(awk -v pool="$pool" '$5 == pool { sub(/.*\//, "", $(NF - 1)); print $(NF - 1) }' /proc/self/mountinfo | tail -n 1)/queue
+        # The loop device of an image would refuse the discards of its next user too.
+        case $source in *.xfs) cat "$queue/discard_max_hw_bytes" 2>/dev/null >"$queue/discard_max_bytes" || true ;; esac 2>/dev/null
+        umount --lazy "$pool" 2>/dev/null || true
+    done
+}
+
 remove_images() {
     images=$(
         docker images --format '{{.Repository}}:{{.Tag}}' | grep '^openebs/dataplane:' | grep -v ':<none>$'
@@ -242,6 +255,7 @@ if [ -n "$purge" ] && [ -e "$state_dir" ]; then
         [ -e "$pool/${id%-*}" ] || rm -rf "$pool/snapshots-${id%-*}" || true
     done
     rm -rf "$state_dir"/pools/*/deleted-v?????????-[0-9]* "$state_dir"/pools/*/unfinished-v?????????-* || true
+    unmount_pools
     remove_state 2>/dev/null || say "not removed, usually because a disk or folder is mounted there: $(find "$state_dir" -maxdepth 3 2>/dev/null | tr '\n' ' ')"
 fi
 [ -n "$keep_command" ] || rm -rf "$command" "$kept_dir"

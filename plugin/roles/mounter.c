@@ -6,6 +6,7 @@
  *                                                              openebs-mounter freeze (see freeze.c)
  *                                                              openebs-mounter grow DIRECTORY ST_DEV BYTES (see grow.h)
  *                                                              openebs-mounter copy|cover ... (see host-mount.c)
+ *                                                              openebs-mounter pool ... (see pool.c)
  *
  * Node needs about 15 ms to start a program, because the kernel first copies the page tables of the large process. This program
  * is small. It serves each connection in its own process, so a disk that does not answer does not delay other requests. It ends
@@ -84,6 +85,7 @@
 #include "copy.h"
 #include "freeze.h"
 #include "grow.h"
+#include "pool.h"
 #include "sharing.h"
 
 enum { FAILED = 1, LOCKED = 3, CANNOT_OPEN = 4, NO_LOOP_DRIVER = 5 };
@@ -154,7 +156,7 @@ static int is_direct_io_safe(int file)
 }
 
 /* Since Linux 5.8, one call does everything. Before that, a program killed between two calls leaves the device behind. */
-static int configure(int device, int file, off_t bytes, int sector_bytes, const char *volume)
+int configure(int device, int file, off_t bytes, int sector_bytes, const char *volume)
 {
     struct loop_config config = {.fd = file, .block_size = sector_bytes};
     const int is_direct = is_direct_io_safe(file);
@@ -224,7 +226,7 @@ static void directory_of(const char *file, char *name, size_t size)
  * Whether another program has the file open for writing, for example because somebody has mounted it to look into it. Such programs hold no
  * lock. But while there are any, the kernel grants no read lease. Network file systems refuse leases for other reasons as well.
  */
-static int has_writer(const char *name)
+int has_writer(const char *name)
 {
     struct statfs pool;
     const int file = open(name, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
@@ -830,8 +832,10 @@ int main(int count, char **arguments)
         return copy_host_mount(arguments[2], arguments[3], arguments[4], arguments + 5);
     if (count == 5 && strcmp(arguments[1], "cover") == 0)
         return print_cover(arguments[2], arguments[3], arguments[4]);
+    if (count >= 3 && strcmp(arguments[1], "pool") == 0)
+        return run_pool_command(count - 2, arguments + 2);
     if (count != 2) {
-        fprintf(stderr, "usage: openebs-mounter SOCKET | hold [DEVICE TYPE OPTIONS [BYTES]] | write | sync | freeze | grow ... | copy ... | cover ...\n");
+        fprintf(stderr, "usage: openebs-mounter SOCKET | hold [DEVICE TYPE OPTIONS [BYTES]] | write | sync | freeze | grow ... | copy ... | cover ... | pool ...\n");
         return 2;
     }
     const int listener = start_listening(arguments[1]);

@@ -12,6 +12,7 @@ import { addClusterRoutes, type ClusterRequests } from './routes/cluster.js';
 import { addNodeRoutes, type NodeRequests } from './routes/nodes.js';
 import { addOperationRoutes, type OperationRouteDeps } from './routes/operations.js';
 import { addPlacementRoutes } from './routes/placement.js';
+import { addPoolRoutes, type PoolRouteDeps } from './routes/pools.js';
 import { addReportRoutes, type ReportRouteDeps } from './routes/reports.js';
 import { addResizeRoutes, type ResizeRequests } from './routes/resize.js';
 import { addSnapshotRoutes, type SnapshotRouteDeps } from './routes/snapshots.js';
@@ -33,6 +34,8 @@ export interface AdminDeps extends ReportRouteDeps, VolumeRouteDeps {
   readonly resizes?: ResizeRequests;
   /** Missing if the plugin only lists volumes (see `nodeRequests`). */
   readonly snapshotRoutes?: SnapshotRouteDeps;
+  /** Missing if the plugin only lists volumes (see `nodeRequests`). */
+  readonly poolRoutes?: PoolRouteDeps;
   readonly log: Log;
 }
 
@@ -88,6 +91,7 @@ export function createRouter(deps: AdminDeps): Express {
   if (deps.resizes) addResizeRoutes(app, deps.resizes);
   if (deps.snapshotRoutes) addSnapshotRoutes(app, deps.snapshotRoutes);
   if (deps.placement) addPlacementRoutes(app, deps.placement);
+  if (deps.poolRoutes) addPoolRoutes(app, deps.poolRoutes);
   if (deps.trashRequests) addTrashRoutes(app, deps.trashRequests);
   if (deps.nodeRequests) addNodeRoutes(app, deps.nodeRequests);
   if (deps.operationRoutes) addOperationRoutes(app, deps.operationRoutes);

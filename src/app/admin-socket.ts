@@ -83,6 +83,7 @@ export function openAdminSocket(ctx: Ctx, parts: AdminParts, mode: Serving | Ref
             rollbacks: mode.longWork.rollbacks,
           },
           placement: volumes.scheduling,
+          poolRoutes: { ctx, pools: volumes.pools, publish: () => maintenance.publishNode() },
         }),
   });
   admin.serve(ctx, paths.view(path.join(paths.run, 'admin.sock')));

@@ -73,6 +73,7 @@ function maintainHost(ctx: Ctx, parts: BackgroundParts, clustering: Clustering):
     autogrow: volumes.autogrow,
     use: volumes.use,
     spaces: volumes.spaces,
+    pools: volumes.pools,
     trash: volumes.trash,
     summaries: parts.longWork.snapshots.summaries,
     ownEvents: parts.longWork.events,

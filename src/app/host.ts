@@ -5,6 +5,7 @@ import type { Ctx } from '../context.js';
 import { makeDirectories } from '../dataplane/directories.js';
 import type { HostPaths } from '../dataplane/host-paths.js';
 import type { HostView } from '../dataplane/mounts/host-view.js';
+import type { PoolMounts } from '../dataplane/pools/pool-mounts.js';
 import { createRoleContainers, type RoleContainers } from '../dataplane/roles/role-container.js';
 import { createEngine, disablePlugin, type Engine } from '../docker/engine.js';
 import { readPackedImage } from '../docker/own-image.js';
@@ -27,6 +28,7 @@ export interface PluginProcess {
   readonly config: Config;
   readonly paths: HostPaths;
   readonly hostView: HostView;
+  readonly poolMounts: PoolMounts;
   /** Contains image.json, image.tar.gz and package.json. */
   readonly appDirectory: string;
   /** Answers Docker's calls, also while the plugin starts. */
@@ -60,6 +62,7 @@ export async function openHost(ctx: Ctx, plugin: PluginProcess): Promise<Host> {
     await stopWritesBelowState(ctx, { paths, hostMounts: hostView, engine });
     explain(service, 'its state directory')(reason);
   });
+  await plugin.poolMounts.start().catch(explain(service, 'its pools'));
   await makeDirectories(ctx, paths).catch(explain(service, 'its directories, which it cannot create'));
   service.waitsFor(`the Docker engine at ${config.dockerSocket} to answer`);
   await rejectLostState(ctx, paths, engine).catch(explain(service, 'its state directory'));

@@ -46,6 +46,8 @@ export interface Maintenance {
   /** Returns the state of the registrator, or null until it runs. */
   registry(): RegistryMessage | null;
   metrics(): Promise<Metrics>;
+  /** Writes the record of this host now. Never rejects, and waits only briefly for etcd. */
+  publishNode(): Promise<void>;
   /** Resolves when all tasks have ended after the signal has aborted, and closes shared state. */
   close(): Promise<void>;
 }
@@ -78,6 +80,7 @@ export function startMaintenance(ctx: Ctx, deps: MaintenanceDeps): StartedMainte
     health: () => healthOf(deps, { results, volumes, reporter }),
     registry: () => reporter.registry(),
     metrics: () => reporter.metrics(),
+    publishNode: () => reporter.publishNode(),
     async close(): Promise<void> {
       await reporter.close();
       await Promise.all([loops, deps.clustering.close(), deps.syslog.closed]);

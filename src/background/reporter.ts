@@ -8,6 +8,7 @@ import { EventStream } from '../docker/event-stream.js';
 import type { OwnEvents } from '../docker/own-events.js';
 import { InventoryReporter } from '../inventory/reporter.js';
 import { attempt } from '../lib/attempt.js';
+import { sleep } from '../lib/sleep.js';
 import { roleInEvent } from '../lib/container-labels.js';
 import type { Summaries } from '../snapshots/summaries.js';
 import type { NodeIdentity } from '../startup/node-identity.js';
@@ -78,6 +79,8 @@ export interface Reporter {
   stats(): ObservedMessage;
   /** Writes the record of this host if its reports about volumes have changed. */
   reportVolumes(): void;
+  /** Writes the record of this host now. Never rejects, and waits only briefly for etcd. */
+  publishNode(): Promise<void>;
   /** Returns true while the heartbeat of this host may have expired. */
   readonly isCutOff: () => boolean;
   /** Returns true while the stream of Docker's events is connected. */
@@ -89,6 +92,7 @@ export interface Reporter {
 }
 
 const NODE_INTERVAL_MS = 30_000;
+const PUBLISH_MS = 3000;
 
 /** Starts to follow Docker's events, and to report about this host. */
 export function startReporter(ctx: Ctx, deps: ReporterDeps, callbacks: ReporterCallbacks): Reporter {
@@ -122,6 +126,7 @@ export function startReporter(ctx: Ctx, deps: ReporterDeps, callbacks: ReporterC
   return {
     stats: () => ({ stream: stream.stats(), journal: journal.stats(), registrator: registrator.stats() }),
     reportVolumes: followVolumes(deps, node),
+    publishNode: () => Promise.race([node.refresh(), sleep(PUBLISH_MS)]),
     isCutOff: () => node.isLost,
     hearsEvents: () => stream.stats().connected,
     registry: () => registrator.stats(),

@@ -14,6 +14,7 @@ import { isAborted, sleep } from '../lib/sleep.js';
 import type { Scheduler } from '../scheduler/scheduler.js';
 import type { Summaries } from '../snapshots/summaries.js';
 import type { RecordCache } from '../state/record-cache.js';
+import type { PoolService } from '../volumes/pools/pool-service.js';
 import type { Autogrow } from '../volumes/space/autogrow.js';
 import type { VolumeUse } from '../volumes/space/volume-use.js';
 import type { Trash } from '../volumes/trash/trash.js';
@@ -37,6 +38,7 @@ export interface VolumeTasksDeps {
   readonly waiting: Pick<WaitingContainers, 'check'>;
   readonly autogrow: Pick<Autogrow, 'check'>;
   readonly use: Pick<VolumeUse, 'measure'>;
+  readonly pools: Pick<PoolService, 'maintain'>;
   readonly trash: Pick<Trash, 'tidy'>;
   readonly summaries: Pick<Summaries, 'check'>;
   readonly hidden: Pick<HiddenVolumes, 'find'>;
@@ -128,8 +130,9 @@ export class VolumeTasks {
   }
 
   #repairs(): Task[] {
-    const { summaries, trash, upkeep } = this.#deps;
+    const { pools, summaries, trash, upkeep } = this.#deps;
     return [
+      { name: 'pools', run: (ctx) => pools.maintain(ctx) },
       { name: 'keeper', run: (ctx) => upkeep.maintainKeeper(ctx) },
       { name: 'trash', run: (ctx) => trash.tidy(ctx) },
       { name: 'snapshots', run: (ctx) => summaries.check(ctx) },

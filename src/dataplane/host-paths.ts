@@ -22,6 +22,10 @@ export interface HostPaths {
   readonly poolDisks: string;
   /** Has a file for each pool, with the ID in its marker. */
   readonly poolIds: string;
+  /** Has the image of each pool that is one. */
+  readonly poolImages: string;
+  /** Has a file for each pool whose device the plugin mounts, with the UUID of its file system. */
+  readonly poolDevices: string;
   /** Directory of one data-plane container: its spec, secrets and control socket. */
   readonly container: (name: string) => string;
   readonly containers: string;
@@ -53,6 +57,7 @@ export interface HostPaths {
 
 /**
  * Resolves when the plugin sees the same disks as the host, at and below this directory of the host (mounts/host-view.ts).
+ * If the directory is in a pool that the plugin has created, that pool is mounted then (pools/pool-mounts.ts).
  * @throws `unavailable` if it cannot
  */
 export type AwaitMounts = (directory: string) => Promise<void>;
@@ -80,6 +85,8 @@ export function createHostPaths(
     pool,
     poolDisks: path.join(state, 'pool-disks'),
     poolIds: path.join(state, 'pool-ids'),
+    poolImages: path.join(state, 'pool-images'),
+    poolDevices: path.join(state, 'pool-devices'),
     container: (name: string) => path.join(state, 'containers', name),
     containers: path.join(state, 'containers'),
     etcdData: path.join(state, 'etcd'),

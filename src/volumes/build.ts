@@ -14,6 +14,7 @@ import { createGrower } from '../dataplane/file-systems/grower.js';
 import { followHostMounts } from '../dataplane/mounts/host-mounts.js';
 import type { HostMounts } from '../dataplane/mounts/host-view.js';
 import { createMounter, type Mounter } from '../dataplane/mounts/mounter.js';
+import type { PoolMounts } from '../dataplane/pools/pool-mounts.js';
 import type { RoleContainers } from '../dataplane/roles/role-container.js';
 import { createSensors } from '../dataplane/sensors.js';
 import { addSharedPools, type PoolAdapters, type SharedPools } from '../dataplane/shared-pools.js';
@@ -37,6 +38,7 @@ import { loadMountCounts, type MountCounts } from './using/mount-counts.js';
 import { serveMountCounts } from './using/remote-release.js';
 import { VolumeWork } from './converge/volume-work.js';
 import type { VolumeDeps } from './deps.js';
+import { PoolService } from './pools/pool-service.js';
 import { createScheduling, type Scheduling } from './scheduling.js';
 import type { Liveness } from './records/liveness.js';
 import { isStoredOn, replicaOf } from './records/volume.js';
@@ -58,13 +60,13 @@ import { WaitingContainers } from './waiting/waiting-containers.js';
 import { StoppingContainers } from './using/stopping-containers.js';
 import { WritePauses } from './using/write-pauses.js';
 import { releaseFromUnavailableNode } from './service/removal.js';
-import type { VolumeRecord } from '../state/records.js';
 
 type Given = 'node' | 'paths' | 'records' | 'inventory' | 'isBeingTakenDown' | 'isCutOff' | 'duplicate';
 
 /** What the volumes get from the rest of the plugin. */
 export interface VolumesParts extends Required<Pick<VolumeDeps, Given>> {
   readonly config: Config;
+  readonly poolMounts: PoolMounts;
   readonly roles: RoleContainers;
   /** ID of the cluster. */
   readonly cluster: string;
@@ -96,6 +98,7 @@ export interface Volumes extends ConnectedVolumes {
   readonly deps: VolumeDeps;
   readonly store: Store;
   readonly fileSystems: FileSystems;
+  readonly pools: PoolService;
   readonly trash: Trash;
   readonly balloons: Balloons;
   readonly snapshotSpace: SnapshotSpace;
@@ -150,6 +153,7 @@ export async function buildVolumes(ctx: Ctx, parts: VolumesParts): Promise<Volum
     deps,
     store,
     fileSystems,
+    pools: new PoolService(ctx, { node, paths, mounts: parts.poolMounts, store, records, link: parts.link }),
     trash,
     balloons,
     snapshotSpace,

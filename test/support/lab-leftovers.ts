@@ -133,6 +133,11 @@ export async function detachLoops(listed: readonly Loop[]): Promise<void> {
     );
     if (same) await exec('losetup', ['--detach', loop.name]);
   }
+  // The device of a pool's image refuses discards, also for its next user (plugin/roles/pool.c). The kernel removes none that is in use.
+  const numbers = listed.map(({ name }) => Number(name.replace('/dev/loop', '')));
+  const remove = 'open my $control, "+<", "/dev/loop-control"; ioctl $control, 0x4C81, 0 + $_ for @ARGV';
+  const ofImages = numbers.filter((number) => number >= 2000).map(String);
+  if (ofImages.length > 0) await exec('perl', ['-e', remove, ...ofImages]);
 }
 
 /**

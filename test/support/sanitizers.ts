@@ -54,7 +54,16 @@ export async function buildSanitized(
 /** The sources of the programs, as in compile.sh. */
 const sourcesOf = {
   'openebs-gate': ['gate.c', 'waiting-room.c'],
-  'openebs-mounter': ['mounter.c', 'watcher.c', 'host-mount.c', 'grow.c', 'sharing.c', 'copy.c', 'freeze.c'],
+  'openebs-mounter': [
+    'mounter.c',
+    'watcher.c',
+    'host-mount.c',
+    'grow.c',
+    'sharing.c',
+    'copy.c',
+    'freeze.c',
+    'pool.c',
+  ],
 };
 
 /** Puts a program of the roles into a folder: with sanitizers, or as it is in the image if this machine has none. */

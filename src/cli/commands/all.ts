@@ -5,6 +5,7 @@ import { maintenanceCommands } from './maintenance.js';
 import { membershipCommands } from './membership.js';
 import { nodeCommands } from './nodes.js';
 import { operationCommands } from './operations.js';
+import { poolCommands } from './pools.js';
 import { scheduleCommands } from './schedule.js';
 import { setupCommands } from './setup.js';
 import { snapshotCommands } from './snapshots.js';
@@ -18,7 +19,10 @@ export interface Section {
 
 /** The sections of the help, in the order in which users need them. */
 export const sections: readonly Section[] = [
-  { title: 'Volumes', commands: [...volumeCommands, ...operationCommands, ...scheduleCommands] },
+  {
+    title: 'Volumes',
+    commands: [...volumeCommands, ...poolCommands, ...operationCommands, ...scheduleCommands],
+  },
   { title: 'Undo', commands: snapshotCommands },
   { title: 'Health', commands: healthCommands },
   { title: 'Hosts', commands: [...nodeCommands, ...membershipCommands] },

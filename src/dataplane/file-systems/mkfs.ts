@@ -170,6 +170,6 @@ function names(options: readonly string[], setting: string): boolean {
 const XFS_IN_PROGRESS_OFFSET = 126;
 
 /** True if mkfs.xfs was interrupted. blkid reports such a device as xfs, but it cannot contain data. */
-function isUnfinishedXfs(head: Buffer): boolean {
+export function isUnfinishedXfs(head: Buffer): boolean {
   return head.subarray(0, 4).toString('latin1') === 'XFSB' && head[XFS_IN_PROGRESS_OFFSET] === 1;
 }

@@ -21,6 +21,7 @@ import {
   parseMountInfo,
   readMounts,
   type MountDifference,
+  mountAt,
   mountpointsIn,
   contains,
   type MountTree,
@@ -77,6 +78,7 @@ export class HostView implements HostMounts {
   #hasStateMoved = false;
   /** The host's mounts at the last comparison. */
   #compared = '';
+  #host: MountTree = { directory: '', mounts: [] };
   /** What the plugin could not repeat, why, and when, by the monotonic clock. */
   #stale = { differences: [] as readonly MountDifference[], reason: '', atMs: 0 };
   #running: Promise<void> = Promise.resolve();
@@ -132,6 +134,22 @@ export class HostView implements HostMounts {
     );
   }
 
+  /** Returns what the host has mounted at a directory below its state directory, as of the last `update`. */
+  mountAt(directory: string): MountEntry | undefined {
+    const below = path.relative(this.#deps.paths.state, directory);
+    return mountAt(this.#host.mounts, path.join(this.#host.directory, below));
+  }
+
+  /**
+   * Returns the file of the host's mount namespace.
+   * @throws `unavailable` outside of a managed plugin
+   */
+  async namespaceFile(): Promise<string> {
+    if (this.#directories === null)
+      throw new AppError('unavailable', 'this process cannot reach the mounts of its host');
+    return path.join(await findHostProcess(this.#directories), 'ns/mnt');
+  }
+
   async fingerprint(): Promise<string> {
     await this.#compareSoon();
     return this.#compared;
@@ -143,8 +161,7 @@ export class HostView implements HostMounts {
 
   async findCover(file: string, identity: string): Promise<string | null> {
     if (this.#directories === null) return null;
-    const namespace = path.join(await findHostProcess(this.#directories), 'ns/mnt');
-    const args = ['cover', namespace, file, identity];
+    const args = ['cover', await this.namespaceFile(), file, identity];
     const result = await runCommand(this.#life, 'openebs-mounter', args, { timeoutMs: STEP_MS });
     mustSucceed('openebs-mounter', result);
     return result.stdout.trim() || null;
@@ -191,6 +208,7 @@ export class HostView implements HostMounts {
       }
     }
     this.#compared = JSON.stringify(host);
+    this.#host = host;
     this.#stale = { differences, reason, atMs: performance.now() };
   }
 

@@ -90,6 +90,12 @@ function mountsOnTheWay(mounts: readonly MountEntry[], target: string): MountEnt
   }
 }
 
+/** Returns the mount that is visible at this directory; undefined if the directory is not a mountpoint. */
+export function mountAt(mounts: readonly MountEntry[], directory: string): MountEntry | undefined {
+  const visible = mountsOnTheWay(mounts, directory).at(-1);
+  return visible?.mountpoint === directory ? visible : undefined;
+}
+
 /** Names the directory that the path has in this mount, in the same way in all namespaces: `8:1 /var/lib/openebs`. */
 export function placeIn({ device, root, mountpoint }: MountEntry, target: string): string {
   return `${device} ${path.join(root, path.relative(mountpoint, target))}`;

@@ -3,7 +3,14 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import type { LabHost } from '../../support/lab.js';
 import { repository } from '../../support/lab-seed.js';
-import { createVolume, processesNamed, runOn, startIdle, startProductHost } from '../../support/product.js';
+import {
+  createVolume,
+  exchange,
+  processesNamed,
+  runOn,
+  startIdle,
+  startProductHost,
+} from '../../support/product.js';
 
 let host: LabHost;
 /** Outside of /usr, because lab hosts share /usr with this machine. */
@@ -52,7 +59,12 @@ test('"make down PURGE=1" removes everything, including volumes in use', async (
   await host.close();
   host = again;
   await createVolume(host, 'idle');
-  await createVolume(host, 'busy');
+  const pool = JSON.stringify({ name: 'image', size: '512M' });
+  expect(await exchange(join(host.run, 'openebs/admin.sock'), 'POST', '/v1/pools', pool)).toEqual([
+    200,
+    '{}',
+  ]);
+  await createVolume(host, 'busy', { pool: 'image' });
   await startIdle(host, 'user', 'busy');
   await host.ok('exec', 'user', 'sh', '-c', 'echo x > /data/x');
   await down({ PURGE: '1' });

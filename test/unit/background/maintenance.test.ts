@@ -144,6 +144,7 @@ function start(duplicate: DuplicateNode = { host: null, isChecked: true }): Main
         });
       },
     },
+    pools: { maintain: () => Promise.resolve() },
     trash: { tidy: () => Promise.resolve() },
     hidden: { find: () => Promise.resolve() },
     findOrphanedItems: () => done('orphanedItems').then(() => orphanedItems),

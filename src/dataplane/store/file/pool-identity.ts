@@ -7,7 +7,7 @@
  * None of the files that have an ID needs a sync: if one is lost or damaged, a pool with data gets a new ID.
  */
 import { randomUUID } from 'node:crypto';
-import { mkdir, readdir, readFile, stat, writeFile } from 'node:fs/promises';
+import { mkdir, readdir, readFile, rm, stat, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 import { AppError } from '../../../errors.js';
 import { exists, unlessMissing, writeFileAtomic } from '../../../lib/files.js';
@@ -53,6 +53,12 @@ export async function markPool(paths: Pools, pool: string): Promise<void> {
   const facts = await inspect(paths, pool);
   await rejectOtherDisk(paths, pool, facts);
   await adopt(paths, pool, facts);
+}
+
+/** Forgets the ID and the disk of a pool that was removed. */
+export async function forgetPool(paths: HostPaths, pool: string): Promise<void> {
+  for (const directory of [paths.poolIds, paths.poolDisks])
+    await rm(paths.view(path.join(directory, pool)), { force: true });
 }
 
 function isKnown({ markedId, knownId }: PoolFacts): boolean {

@@ -37,7 +37,7 @@ async function rejectLink(directory: string, hostDirectory: string): Promise<voi
  * btrfs writes changed blocks to new places, so a volume in a full pool could not even overwrite its own files. This disables
  * that for all files that are created in the directory later, and with it their checksums and compression.
  */
-async function overwriteInPlace(ctx: Ctx, directory: string): Promise<void> {
+export async function overwriteInPlace(ctx: Ctx, directory: string): Promise<void> {
   if ((await statfs(directory)).type !== BTRFS_MAGIC) return;
   try {
     // The directory may have inherited the attribute for compression, which excludes the other one.

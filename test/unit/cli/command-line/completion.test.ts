@@ -28,6 +28,7 @@ describe('completion', () => {
       [''],
       [
         'volume',
+        'pool',
         'operation',
         'schedule',
         'snapshot',

@@ -1,0 +1,279 @@
+/** Answers the commands `pool ...`: lists the pools of all hosts, and changes those of this host. */
+import { readdir } from 'node:fs/promises';
+import { z } from 'zod';
+import { poolPattern } from '../../config/values.js';
+import type { Ctx } from '../../context.js';
+import type { HostPaths } from '../../dataplane/host-paths.js';
+import { ManagedPools } from '../../dataplane/pools/managed-pools.js';
+import type { PoolMounts } from '../../dataplane/pools/pool-mounts.js';
+import { sourceFile } from '../../dataplane/pools/sources.js';
+import { MIN_POOL_BYTES } from '../../dataplane/pools/xfs.js';
+import type { Store } from '../../dataplane/store/store.js';
+import { AppError } from '../../errors.js';
+import { KeyedMutex } from '../../lib/keyed-mutex.js';
+import { formatSize, parseSize, sizeSyntax } from '../../lib/size.js';
+import { few, quote } from '../../lib/text.js';
+import type { Link, RequestRoute } from '../../link/link.js';
+import type { NodeRecord, VolumeRecord } from '../../state/records.js';
+import { volumeOptions } from '../../volume-options/options.js';
+import type { VolumeRecords } from '../records/volume-records.js';
+
+/** What the pools work with. */
+export interface PoolServiceDeps {
+  readonly node: string;
+  readonly paths: HostPaths;
+  readonly mounts: PoolMounts;
+  readonly store: Pick<Store, 'claims' | 'diskOf' | 'requireDisk' | 'snapshots'>;
+  readonly records: Pick<VolumeRecords, 'nodeName' | 'nodeRecords' | 'trash' | 'volumes'>;
+  readonly link: Pick<Link, 'request' | 'serveRequest'>;
+}
+
+const poolFacts = z.object({
+  name: z.string(),
+  /** `image`, `device` or `directory`; empty if its host does not answer. */
+  kind: z.string(),
+  /** The path of the image, the device or the directory. */
+  source: z.string(),
+  sizeBytes: z.number(),
+  /** Without `claimedBytes`. */
+  freeBytes: z.number(),
+  /** What its volumes need to overwrite data that they share with snapshots and clones. */
+  claimedBytes: z.number(),
+  /** Null if that is not known. */
+  hasInstantSnapshots: z.boolean().nullable(),
+  /** Why it cannot be used; empty if it can. */
+  problem: z.string(),
+});
+
+type PoolFacts = z.infer<typeof poolFacts>;
+
+/** A pool of a host. */
+export interface PoolView extends PoolFacts {
+  readonly node: string;
+  readonly host: string;
+  /** Without those in the trash. */
+  readonly volumes: number;
+}
+
+/** What a new pool is made of, as the user has typed it. Exactly one of `size` and `device` is allowed. */
+export interface PoolRequest {
+  readonly name: string;
+  readonly size?: string | undefined;
+  readonly device?: string | undefined;
+}
+
+const poolsRoute: RequestRoute<null, PoolFacts[]> = {
+  name: 'pools',
+  action: 'list the pools of',
+  input: z.null(),
+  output: z.array(poolFacts),
+  // Longer than the other host waits for a disk that does not answer.
+  timeoutMs: 12_000,
+};
+
+const UNKNOWN = {
+  kind: '',
+  source: '',
+  sizeBytes: 0,
+  freeBytes: 0,
+  claimedBytes: 0,
+  hasInstantSnapshots: null,
+};
+
+/** The pools as users see and change them. */
+export class PoolService {
+  readonly #deps: PoolServiceDeps;
+  readonly #managed: ManagedPools;
+  /** One change at a time, so that two pools get neither the same device nor the same space. */
+  readonly #turns = new KeyedMutex();
+
+  /** @param life other hosts can list the pools until its signal aborts */
+  constructor(life: Ctx, deps: PoolServiceDeps) {
+    this.#deps = deps;
+    this.#managed = new ManagedPools(deps.mounts);
+    deps.link.serveRequest(life, poolsRoute, () => this.#describeAll());
+  }
+
+  /** Lists the pools of all hosts. For a host that does not answer, it shows what that host has last recorded. */
+  async list(ctx: Ctx): Promise<PoolView[]> {
+    const { node, records } = this.#deps;
+    const others = records.nodeRecords().filter(({ id }) => id !== node);
+    const lists = await Promise.all([
+      this.#describeAll().then((pools) => this.#viewsOf(node, pools)),
+      ...others.map(async (record) => this.#viewsOf(record.id, await this.#ask(ctx, record))),
+    ]);
+    return lists
+      .flat()
+      .sort((one, other) => one.host.localeCompare(other.host) || one.name.localeCompare(other.name));
+  }
+
+  #ask(ctx: Ctx, { id, pools }: NodeRecord): Promise<PoolFacts[]> {
+    return this.#deps.link.request(ctx, id, poolsRoute, null).catch((reason: unknown) => {
+      const problem = AppError.from(reason).message;
+      return Object.entries(pools).map(([name, { sizeBytes, freeBytes }]) => ({
+        ...UNKNOWN,
+        name,
+        sizeBytes,
+        freeBytes,
+        problem,
+      }));
+    });
+  }
+
+  #viewsOf(node: string, pools: readonly PoolFacts[]): PoolView[] {
+    const { records } = this.#deps;
+    const all = records.volumes();
+    return pools.map((pool) => {
+      const volumes = all.filter((volume) => isIn(volume, node, pool.name)).length;
+      return { ...pool, node, host: records.nodeName(node), volumes };
+    });
+  }
+
+  async #names(): Promise<string[]> {
+    const { mounts, paths } = this.#deps;
+    const entries = await readdir(paths.view(paths.pools), { withFileTypes: true });
+    const directories = entries.filter((entry) => !entry.isFile()).map(({ name }) => name);
+    const names = new Set([...directories, ...mounts.sources().map(({ pool }) => pool)]);
+    return [...names].filter((name) => poolPattern.test(name));
+  }
+
+  async #describeAll(): Promise<PoolFacts[]> {
+    return Promise.all((await this.#names()).map((name) => this.#describe(name)));
+  }
+
+  async #describe(name: string): Promise<PoolFacts> {
+    const { store } = this.#deps;
+    try {
+      await store.requireDisk(name);
+      await store.claims.recount(name);
+      const { sizeBytes, freeBytes, claimedBytes = 0 } = await store.diskOf(name);
+      const hasInstantSnapshots = await store.snapshots.sharesBlocks(name);
+      return {
+        name,
+        ...this.#originOf(name),
+        sizeBytes,
+        freeBytes,
+        claimedBytes,
+        hasInstantSnapshots,
+        problem: '',
+      };
+    } catch (reason) {
+      return { ...UNKNOWN, name, ...this.#originOf(name), problem: AppError.from(reason).message };
+    }
+  }
+
+  #originOf(name: string): Pick<PoolFacts, 'kind' | 'source'> {
+    const { mounts, paths } = this.#deps;
+    const source = mounts.sourceOf(name);
+    if (source === undefined) return { kind: 'directory', source: paths.pool(name) };
+    const place = source.kind === 'image' ? sourceFile(paths, source) : mounts.deviceAt(name);
+    return { kind: source.kind, source: place ?? '' };
+  }
+
+  /**
+   * Creates a pool on this host. Succeeds if the same pool exists already.
+   * @throws `invalid_argument`, and what `ManagedPools.create` throws
+   */
+  async create(ctx: Ctx, { name, size, device }: PoolRequest): Promise<void> {
+    if (!poolPattern.test(name))
+      throw new AppError(
+        'invalid_argument',
+        `pool name ${quote(name)} is not allowed: use ${volumeOptions.pool.allowed}`,
+      );
+    if ((size === undefined) === (device === undefined))
+      throw new AppError('invalid_argument', `pool ${name} needs either --size, for an image, or --device`);
+    const medium = device === undefined ? { sizeBytes: parsePoolSize(size ?? '') } : { device };
+    await this.#inTurn(ctx, () => this.#managed.create(ctx, name, medium, this.#usageCheck(name)));
+  }
+
+  /**
+   * Makes a pool of this host larger: an image to `size`, a device to the size that it has now.
+   * @throws `not_found`, `invalid_argument`, `no_space`
+   */
+  resize(ctx: Ctx, name: string, size: string | undefined): Promise<void> {
+    const { mounts, paths } = this.#deps;
+    return this.#inTurn(ctx, async () => {
+      await this.#requireExisting(name);
+      const source = mounts.sourceOf(name);
+      const reject = (why: string) => new AppError('invalid_argument', `pool ${name} is ${why}`);
+      if (source === undefined)
+        throw reject(`a directory: extend the file system of ${paths.pool(name)} yourself`);
+      if (source.kind === 'image' && size === undefined) throw reject('an image: give its new size');
+      if (source.kind === 'device' && size !== undefined)
+        throw reject('a device: extend the device, and then run this command without a size');
+      await this.#managed.resize(ctx, source, size === undefined ? undefined : parsePoolSize(size));
+    });
+  }
+
+  /**
+   * Removes an empty pool of this host, and returns what the user should know, or ''.
+   * @throws `not_found`; `in_use` if it has volumes; what `ManagedPools.remove` throws
+   */
+  remove(ctx: Ctx, name: string): Promise<string> {
+    return this.#inTurn(ctx, async () => {
+      await this.#requireExisting(name);
+      if (name === 'default' && this.#deps.mounts.sourceOf(name) === undefined)
+        throw new AppError(
+          'invalid_argument',
+          'pool default cannot be removed: each host has this directory',
+        );
+      return this.#managed.remove(ctx, name, this.#usageCheck(name));
+    });
+  }
+
+  /** Repairs the images and devices. A timer calls it. Costs nothing on a host that has none. */
+  maintain(ctx: Ctx): Promise<void> {
+    return this.#managed.maintain(ctx);
+  }
+
+  #inTurn<T>(ctx: Ctx, work: () => Promise<T>): Promise<T> {
+    return this.#turns.run('pools', ctx.signal, async () => {
+      await this.#deps.mounts.reload();
+      return work();
+    });
+  }
+
+  async #requireExisting(name: string): Promise<void> {
+    const { node, records } = this.#deps;
+    const names = await this.#names();
+    if (names.includes(name)) return;
+    throw new AppError(
+      'not_found',
+      `host ${records.nodeName(node)} has no pool ${quote(name)}; its pools: ${few(names)}. Run the command on the host of the pool`,
+    );
+  }
+
+  #usageCheck(name: string): () => void {
+    const { node, records } = this.#deps;
+    return () => {
+      const volumes = records.volumes().filter((volume) => isIn(volume, node, name));
+      if (volumes.length > 0)
+        throw new AppError(
+          'in_use',
+          `pool ${name} has volumes: ${few(volumes.map((one) => one.name))}. Remove them first`,
+        );
+      const deleted = records.trash.all().filter(({ volume }) => isIn(volume, node, name));
+      if (deleted.length === 0) return;
+      throw new AppError(
+        'in_use',
+        `pool ${name} has volumes in its trash: ${few(deleted.map(({ volume }) => volume.name))}. To delete them for good, run: ` +
+          `docker openebs volume rm --now ${deleted.map(({ volume }) => volume.id).join(' ')}`,
+      );
+    };
+  }
+}
+
+function isIn({ replicas }: VolumeRecord, node: string, pool: string): boolean {
+  return replicas.some((replica) => replica.node === node && replica.pool === pool);
+}
+
+const MAX_IMAGE_BYTES = 2 ** 50;
+
+function parsePoolSize(text: string): number {
+  const bytes = parseSize(text, 2 ** 20);
+  if (bytes !== undefined && bytes >= MIN_POOL_BYTES && bytes <= MAX_IMAGE_BYTES) return bytes;
+  throw new AppError(
+    'invalid_argument',
+    `size ${quote(text)} is not allowed: use ${sizeSyntax}, from ${formatSize(MIN_POOL_BYTES)} to ${formatSize(MAX_IMAGE_BYTES)}`,
+  );
+}
