@@ -7,7 +7,16 @@ import { killAt, startCrashHost } from '../../support/crash.js';
 import { failure, LONG_WAIT_MS, waitFor } from '../../support/exec.js';
 import type { LabHost } from '../../support/lab.js';
 import { repository } from '../../support/lab-seed.js';
-import { cleanUp, createVolume, disablePlugin, recordsOf, runOn, statusOf } from '../../support/product.js';
+import {
+  cleanUp,
+  createVolume,
+  disablePlugin,
+  recordsOf,
+  runOn,
+  statusOf,
+  untilUsable,
+} from '../../support/product.js';
+import { snapshotsOf } from '../../support/snapshots.js';
 import { deletedNames, deletedVolumes, emptyTrash, untilDeleted } from '../../support/trash.js';
 
 const POOLS = '/var/lib/openebs/pools';
@@ -23,7 +32,11 @@ afterEach(async () => {
   if ((await host.ok('plugin', 'ls', '-q')) === '') return;
   await cleanUp(host);
   await emptyTrash(host);
-  expect(await host.shellOk(`find ${POOLS} -name disk.img -o -name 'deleted-*'`)).toBe('');
+  expect(
+    await host.shellOk(
+      `find ${POOLS} -name disk.img -o -name 'deleted-*' -o -name 'snapshots-*' -o -name 'unfinished-*'`,
+    ),
+  ).toBe('');
 });
 
 afterAll(async () => {
@@ -187,9 +200,27 @@ test('older records bring back the volumes that they have, and learn of those th
   for (const name of ['known', 'later']) expect(await runOn(host, name, 'cat /data/note')).toBe('kept');
 });
 
-test('uninstall.sh --purge also empties the trash on the disk of a pool', async () => {
+test('snapshots survive the trash and a power failure, and a purge that is killed still deletes them', async () => {
+  await withNote('db');
+  await command('snapshot create db first');
+  await runOn(host, 'db', 'echo changed > /data/note');
+  await host.ok('volume', 'rm', 'db');
+  await host.reboot();
+  await untilUsable(host);
+  await command('volume restore db');
+  await command('snapshot rollback db@first');
+  expect(await runOn(host, 'db', 'cat /data/note')).toBe('kept');
+  expect(await snapshotsOf(host, 'db')).toMatchObject([{ name: 'first' }, { kind: 'rollback' }]);
+  await killAt(host, 'after snapshot withdrawal', () => openebs(host, 'volume rm --now db'));
+  await waitFor('the pool is empty', async () => (await host.shellOk(`ls ${POOLS}/default`)) === '');
+});
+
+test('uninstall.sh --purge also deletes the trash and the snapshots on the disk of a pool', async () => {
   await host.shellOk(`mkdir ${POOLS}/own && mount -t tmpfs -o size=800M pool ${POOLS}/own`);
-  for (const name of ['removed', 'existing']) await createVolume(host, name, { pool: 'own', size: '100M' });
+  for (const name of ['removed', 'existing']) {
+    await createVolume(host, name, { pool: 'own', size: '100M' });
+    await command(`snapshot create ${name}`);
+  }
   await host.ok('volume', 'rm', 'removed');
   const env = { DOCKER_HOST: 'unix:///run/docker.sock' };
   await host.shellOk(`${repository}/plugin/release/uninstall.sh --purge`, { env, timeoutMs: 180_000 });
