@@ -18,6 +18,7 @@ import {
   replicaOf,
   withActiveReplica,
 } from '../volumes/records/volume.js';
+import type { Room } from '../volumes/space/snapshot-space.js';
 import { rejectIfDuplicateNode } from '../volumes/volume-errors.js';
 import { missingSnapshotError } from './snapshot-service.js';
 import type { Summaries } from './summaries.js';
@@ -58,6 +59,8 @@ export const rollbackRoutes = {
 
 /** Starting and stopping a target takes seconds. */
 const TARGET_MS = 60_000;
+/** An operation can end without a call to this host, for example if its own host is lost. */
+const ABANDONED_MS = 60_000;
 
 /**
  * Checks that a volume with these snapshots can be rolled back, and returns the snapshot that it gets.
@@ -72,9 +75,17 @@ export function chooseSnapshot(snapshots: readonly Snapshot[], rollback: Replica
   throw new AppError('conflict', `volume ${volume} already has a snapshot ${keepAs}: repeat the command`);
 }
 
+/** The space that prepared data will need when containers overwrite it. No volume may take that before the switch. */
+interface Claim {
+  readonly room: Room;
+  readonly timer: NodeJS.Timeout;
+}
+
 /** Rolls back the volumes that this host stores. Each method can be repeated. */
 export class RollbackReplicas {
   readonly #deps: RollbackReplicasDeps;
+  /** By volume ID. */
+  readonly #claims = new Map<string, Claim>();
 
   constructor(deps: RollbackReplicasDeps) {
     this.#deps = deps;
@@ -100,15 +111,18 @@ export class RollbackReplicas {
     const source = chooseSnapshot(await store.snapshots.list(replica), rollback);
     if (await this.#hasSwitched(volume, rollback)) return;
     await targets.startKeeper(ctx);
-    using room = await snapshotSpace.reserve(ctx, { action: 'rollback', volume, source });
+    this.#release(volume);
+    const room = await snapshotSpace.reserve(ctx, { action: 'rollback', volume, source });
     const preparing = store.snapshots.prepareRollBack(ctx, replica, source.name, (doneBytes, totalBytes) => {
       room.progress(doneBytes, totalBytes);
       progress(doneBytes, totalBytes);
     });
     await preparing.catch((cause: unknown) => {
+      room.release();
       // Only the user can bring the data back, so a retry would wait for ever.
       throw cause instanceof LostDataError ? new AppError('conflict', cause.message, { cause }) : cause;
     });
+    this.#keep(ctx, volume, room);
   }
 
   /**
@@ -126,6 +140,7 @@ export class RollbackReplicas {
       if (!(await this.#hasSwitched(volume, rollback))) throw cause;
       throw new AppError('unavailable', AppError.from(cause).message, { cause });
     }
+    this.#release(volume);
     const { snapshot, keepAs } = rollback;
     ctx.log.info({ volume: volume.name, snapshot, keptAs: keepAs }, 'rolled the volume back');
     events.note({
@@ -139,7 +154,31 @@ export class RollbackReplicas {
 
   /** Deletes what `prepare` has built, unless it has become the data of the volume. */
   async discard(ctx: Ctx, rollback: ReplicaRollback, _progress: Progress): Promise<void> {
-    await this.#deps.store.snapshots.discardRollBack(replicaOf(await this.#reserved(ctx, rollback)));
+    await this.#discard(await this.#reserved(ctx, rollback));
+  }
+
+  async #discard(volume: VolumeRecord): Promise<void> {
+    this.#release(volume);
+    await this.#deps.store.snapshots.discardRollBack(replicaOf(volume));
+  }
+
+  #keep({ log }: Ctx, volume: VolumeRecord, room: Room): void {
+    const { name, reservation } = volume;
+    const discardIfAbandoned = () => {
+      if (this.#deps.records.readableVolume(name)?.reservation?.operation === reservation?.operation) return;
+      this.#discard(volume).catch((err: unknown) => {
+        log.warn({ volume: name, err }, 'cannot delete the data of an abandoned rollback');
+      });
+    };
+    this.#release(volume);
+    this.#claims.set(volume.id, { room, timer: setInterval(discardIfAbandoned, ABANDONED_MS).unref() });
+  }
+
+  #release({ id }: VolumeRecord): void {
+    const claim = this.#claims.get(id);
+    this.#claims.delete(id);
+    clearInterval(claim?.timer);
+    claim?.room.release();
   }
 
   async #switch(

@@ -151,7 +151,7 @@ async function undo(ctx: Ctx, deps: RollbackDeps, rollback: Rollback): Promise<v
   await endExclusiveHold(ctx, deps, rollback);
   const problems = await deps.users.start(ctx, rollback.id, nodes);
   if (problems.length > 0) await rollback.remark(ctx, problems.join('. Also, '));
-  // A host that does not answer discards the data when its plugin starts.
+  // A host that does not answer discards the data when it sees that the reservation has ended.
   await Promise.allSettled(left.map(({ name }) => onStoringHost(ctx, deps, rollback, ['discard', name])));
 }
 

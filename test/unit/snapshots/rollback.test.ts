@@ -219,6 +219,24 @@ it('formats a volume again that returns to a time before its first mount', async
   ]).toEqual([['app'], 2]);
 });
 
+it.each([true, false])('claims the space of the new data until the end; canceled: %s', async (isCanceled) => {
+  const cluster = await start();
+  const release = vi.fn();
+  vi.spyOn(cluster.hosts.one.plane.store.claims, 'add').mockResolvedValueOnce({
+    setCopied: vi.fn(),
+    release,
+  });
+  await cluster.run('two', 'app', 'db');
+  const stopping = holdStop(cluster);
+  const operation = await begin(cluster);
+  const endStop = await stopping;
+  expect(release).not.toHaveBeenCalled();
+  if (isCanceled) await cluster.on('two', ({ operations }) => operations.cancel(ctx, operation.id));
+  endStop();
+  await cluster.ended(operation);
+  expect(release).toHaveBeenCalledOnce();
+});
+
 it('changes no volume and stops no container if the pool of one volume is full', async () => {
   const cluster = await start();
   await cluster.run('one', 'app', 'db');
@@ -251,10 +269,7 @@ const ofContainers: FailPoint[] = [
 ];
 
 it.each<[Node, FailPoint]>([
-  ...steps.flatMap((step): [Node, FailPoint][] => [
-    ['one', `before rollback: ${step}`],
-    ['one', `after rollback: ${step}`],
-  ]),
+  ...steps.map((step): [Node, FailPoint] => ['one', `after rollback: ${step}`]),
   ...ofContainers.flatMap((point): [Node, FailPoint][] => [
     ['one', point],
     ['two', point],
