@@ -97,6 +97,4 @@ test('a rollback restarts the container, and a clone shows what it has replaced'
   expect(await runOn(host, 'newer', 'cat /data/note')).toBe('new');
   await openebsOk(host, 'volume update newer -o snapshots=daily:7');
   expect(await statusOf(host, 'newer')).toMatchObject({ from: kept, snapshotSchedule: 'daily:7' });
-  // A scheduled snapshot would keep the volume from being removed for a moment.
-  await openebsOk(host, 'volume update newer -o snapshots=none');
 });

@@ -25,7 +25,7 @@ import { createVolume, waitUntilCreated } from './creation.js';
 import { KeptOwners } from '../using/kept-owners.js';
 import { Preparation } from '../using/preparation.js';
 import { Releases } from '../using/releases.js';
-import { isRemovedElsewhere, removalPending, removeVolume } from './removal.js';
+import { isRemovedElsewhere, removalPending, removeVolume, waitForSnapshot } from './removal.js';
 import type { VolumeService, VolumeView } from './volume-service.js';
 import { isLostHere, limitProblems, reportedProblemOf } from './volume-health.js';
 import { knownHosts, viewUnreadable, viewVolume } from './volume-view.js';
@@ -84,6 +84,7 @@ export class LocalVolumeService implements VolumeService {
 
   async remove(caller: Ctx, name: string): Promise<void> {
     const ctx = withDeadline(caller, REMOVE_MS);
+    await waitForSnapshot(ctx, this.#deps, name);
     await this.#work.locks.run(ctx, name, () => removeVolume(ctx, this.#deps, name, { skipsTrash: false }));
     this.#work.forget(name);
     this.#releases.interrupt(name);

@@ -4,7 +4,7 @@
  * A removal cannot be canceled, but the data goes to the trash (trash/). If the host that stores the data is unavailable, the volume
  * is gone for Docker, and that host finishes the removal when it is back.
  */
-import type { Ctx } from '../../context.js';
+import { type Ctx, withDeadline } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { isAnonymousVolume } from '../../lib/anonymous-volumes.js';
 import { sleep } from '../../lib/sleep.js';
@@ -19,6 +19,17 @@ import { rejectIfOwned } from './ownership.js';
 
 const POLL_MS = 25;
 const CHECKS = 3;
+const SNAPSHOT_MS = 10_000;
+
+/**
+ * Waits briefly while a snapshot has the volume: a schedule may have begun one just before the removal. Call it before taking the
+ * volume's lock, which the snapshot may need.
+ */
+export async function waitForSnapshot(ctx: Ctx, { records }: ServiceDeps, name: string): Promise<void> {
+  const { signal } = withDeadline(ctx, SNAPSHOT_MS);
+  while (!signal.aborted && records.readableVolume(name)?.reservation?.kind === 'snapshot')
+    await sleep(POLL_MS, signal);
+}
 
 /**
  * Removes the volume, and waits until its host has done so.

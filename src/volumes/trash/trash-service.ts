@@ -21,7 +21,7 @@ import {
   withController,
 } from '../records/volume.js';
 import { PLACEMENT_LOCK, planTargetRecord } from '../service/creation.js';
-import { removalPending, removeVolume } from '../service/removal.js';
+import { removalPending, removeVolume, waitForSnapshot } from '../service/removal.js';
 import { rejectIfTooManyVolumes } from '../storing/storing.js';
 import { recordsChangedError, rejectIfDuplicateNode } from '../volume-errors.js';
 import {
@@ -92,6 +92,7 @@ export class TrashService {
     const volume = await records.fetch(ctx, nameOrId);
     if (volume === null && now) return this.#purge(ctx, this.#deletedById(nameOrId).volume.id);
     if (volume === null) throw new AppError('not_found', `volume ${nameOrId} does not exist`);
+    await waitForSnapshot(ctx, this.#deps, volume.name);
     await work.locks.run(ctx, volume.name, async () => {
       if (records.volume(volume.name)?.id !== volume.id) return;
       await removeVolume(ctx, this.#deps, volume.name, { skipsTrash: now });

@@ -117,6 +117,22 @@ it('skips rather than fill a pool, and deletes nothing to make room', async () =
   expect((await cluster.read('db'))?.snapshotSkip).toBeUndefined();
 });
 
+it('lets a removal wait for a scheduled snapshot that has just begun', async () => {
+  const cluster = await start('hourly:1');
+  const removal = Promise.withResolvers<undefined>();
+  cluster.hosts.one.atPoint = (point) => {
+    if (point === 'before snapshot capture')
+      cluster
+        .on('one', ({ service }) => service.remove(ctx, 'db'))
+        .then(() => {
+          removal.resolve(undefined);
+        }, removal.reject);
+    return false;
+  };
+  await Promise.all([checkAt(cluster, '2026-03-01T01'), removal.promise]);
+  expect(await cluster.read('db')).toBeNull();
+});
+
 it('follows an update from another host, and keeps the snapshots when the schedule ends', async () => {
   const cluster = await start('');
   await checkAt(cluster, '2026-03-01T01');
