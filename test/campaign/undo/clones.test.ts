@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
 import { openebs, openebsOk, withCli } from '../../support/cli.js';
 import { type Cluster, startCluster, untilAlive } from '../../support/cluster.js';
-import { killAt, startCrashHost } from '../../support/crash.js';
+import { arm, disarm, hasFired, killAt, startCrashHost } from '../../support/crash.js';
 import { waitFor } from '../../support/exec.js';
 import type { LabHost } from '../../support/lab.js';
 import { cleanUp, createVolume, inside, runOn, startIdle, statusOf } from '../../support/product.js';
@@ -94,6 +94,18 @@ test('a clone gets its data although the plugin is killed before the copy', asyn
   expect(await snapshotsOf(other, 'source')).toEqual([]);
 });
 
+test('a clone whose copy outlasts its create gets its data, although its origin moves to the trash', async () => {
+  await createVolume(storing, 'large', { size: '100M' });
+  await seed(storing, 'large');
+  arm(storing, { action: 'wait', point: 'before clone: copying the data' });
+  await clone(other, 'slow', 'from=large');
+  await waitFor('the copy is about to begin', () => hasFired(storing));
+  expect(await statusOf(other, 'slow')).toMatchObject({ state: 'creating', error: '' });
+  await storing.ok('volume', 'rm', 'large');
+  disarm(storing);
+  await checkedMib(storing, 'slow');
+});
+
 test('Compose keeps a clone after its origin is gone and its schedule has changed, and the schedule runs', async () => {
   await createVolume(storing, 'template', { size: '100M' });
   await runOn(storing, 'template', 'echo one > /data/v');
@@ -102,7 +114,7 @@ test('Compose keeps a clone after its origin is gone and its schedule has change
   const file = {
     version: '3',
     services: { app: { image: 'lab', container_name: 'app', network_mode: 'none', volumes: ['db:/data'] } },
-    volumes: { db: { driver: 'openebs', driver_opts: { from: 'template', snapshots: 'weekly:2' } } },
+    volumes: { db: { driver: 'openebs:latest', driver_opts: { from: 'template', snapshots: 'weekly:2' } } },
   };
   writeFileSync(join(directory, 'docker-compose.yml'), JSON.stringify(file));
   const up = async () => {
@@ -113,7 +125,7 @@ test('Compose keeps a clone after its origin is gone and its schedule has change
   await inside(other, 'app', 'echo two >> /data/v');
   await openebsOk(other, 'volume rm --now template');
   await openebsOk(other, 'volume update shop_db -o snapshots=monthly:3');
-  expect((await openebs(other, 'volume update shop_db -o fs=xfs')).code).toBe(1);
+  expect((await openebs(other, 'volume update shop_db -o fs=xfs')).stderr).toContain('cannot be changed');
   await other.ok('rm', '-f', 'app');
   await up();
   expect(await inside(other, 'app', 'cat /data/v')).toBe('one\ntwo');

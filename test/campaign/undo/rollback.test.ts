@@ -4,7 +4,7 @@ import type { OperationsMessage } from '../../../src/admin/messages.js';
 import type { FailPoint } from '../../../src/lib/fail-points.js';
 import { openebs, openebsOk, withCli } from '../../support/cli.js';
 import { type Cluster, startCluster, untilAlive } from '../../support/cluster.js';
-import { arm, hasFired, killAt, startCrashHost } from '../../support/crash.js';
+import { arm, disarm, hasFired, killAt, startCrashHost } from '../../support/crash.js';
 import { waitFor } from '../../support/exec.js';
 import type { LabHost } from '../../support/lab.js';
 import {
@@ -118,6 +118,19 @@ test('stops nothing if a container would vanish, and restarts one that keeps cra
   await storing.ok('rm', '-f', 'once');
   await openebsOk(other, 'snapshot rollback crash@first --restart');
   expect(await inside(storing, 'app', 'cat /data/v')).toBe('old');
+});
+
+test('a container that starts while the data is replaced gets an error, and starts afterwards', async () => {
+  await createChanged('late');
+  arm(storing, { action: 'wait', point: 'before rollback: replacing the data' });
+  const command = openebsOk(other, 'snapshot rollback late@first');
+  await waitFor('the rollback has the volume', () => hasFired(storing));
+  const starting = startApp(other, 'app', 'late', '--restart', 'always');
+  await expect(starting).rejects.toThrow('volume late is busy with a rollback on host rollback-storing');
+  disarm(storing);
+  await command;
+  await untilRunning(other, 'app');
+  expect(await inside(other, 'app', 'cat /data/v')).toBe('old');
 });
 
 test.each(['ext4', 'xfs', 'btrfs'])('an %s keeps its size in a rollback across a resize', async (fs) => {

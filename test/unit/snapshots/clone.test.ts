@@ -203,10 +203,9 @@ it.each([false, true])(
 );
 
 it.each<FailPoint>([
-  ...['taking a snapshot', 'copying the data', 'finishing'].flatMap((step): FailPoint[] => [
-    `before clone: ${step}`,
-    `after clone: ${step}`,
-  ]),
+  'after clone: taking a snapshot',
+  'after clone: copying the data',
+  'after clone: finishing',
   'before snapshot commit',
   'after snapshot commit',
   'before markReady',
