@@ -48,6 +48,9 @@ export const rollBack: Run<RollbackOptions> = async (
   const { volume } = asUsage(() => parseSnapshotReference(snapshot));
   const request: RollBackRequest = { snapshot, restart };
   const { id } = await context.admin.post<BegunMessage>(`${PATH}/rollback`, request);
+  context.printError(
+    `The rollback goes on without this command. To cancel it: docker openebs operation cancel ${id}\n`,
+  );
   const rollback = await followOperation(context, id, COPY_TIMEOUT_MS);
   return { document: rollback, text: `${volume}\n`, notes: [rollback.remark] };
 };

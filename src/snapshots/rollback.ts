@@ -6,6 +6,7 @@
  * - Once a volume has other data, the operation waits for hosts and for space instead of leaving the others behind.
  * - However it ends, the containers that it has stopped start again (operations/stopped-containers.ts).
  */
+import { isDeepStrictEqual } from 'node:util';
 import { z } from 'zod';
 import type { Ctx } from '../context.js';
 import { AppError, hasCode } from '../errors.js';
@@ -17,6 +18,7 @@ import type { VolumeUsers } from '../operations/volume-users.js';
 import type { OperationRecord, VolumeRecord } from '../state/records.js';
 import type { VolumeDeps } from '../volumes/deps.js';
 import { isHeldExclusively, storingNode } from '../volumes/records/volume.js';
+import { reservedError } from '../volumes/volume-errors.js';
 import {
   chooseSnapshot,
   type RollbackReplicas,
@@ -28,11 +30,13 @@ import type { SnapshotService } from './snapshot-service.js';
 
 /** What a rollback works with. */
 export interface RollbackDeps extends Pick<VolumeDeps, 'node' | 'records' | 'link'> {
-  readonly operations: Pick<Operations, 'begin'>;
+  readonly operations: Pick<Operations, 'begin' | 'list'>;
   readonly snapshots: Pick<SnapshotService, 'list'>;
   readonly users: VolumeUsers;
   readonly replicas: RollbackReplicas;
 }
+
+const KIND = 'rollback';
 
 const parametersShape = replicaRollbackShape
   .omit({ operation: true, volume: true })
@@ -52,7 +56,7 @@ type Checkpoint = z.infer<typeof checkpointShape>;
 /** Returns the kind of operation that rolls volumes back. */
 export function rollbackKind(deps: RollbackDeps): OperationKind<z.infer<typeof parametersShape>> {
   return {
-    name: 'rollback',
+    name: KIND,
     parameters: parametersShape,
     waitsItsTurn: true,
     steps: [
@@ -79,6 +83,8 @@ export async function beginRollback(
   const { subject, project, restart } = request;
   const snapshot = parseSnapshotName(request.snapshot);
   const names = [...new Set(request.volumes)];
+  const running = await findRunning(ctx, deps, request);
+  if (running !== undefined) return running;
   const lists = await Promise.all(
     names.map(async (name) => [name, await snapshots.list(ctx, name)] as const),
   );
@@ -92,6 +98,45 @@ export async function beginRollback(
   const node = volumes.map(storingNode).find((one) => one !== null) ?? deps.node;
   const parameters = { snapshot, keepAs, project, restart };
   return operations.begin(ctx, rollbackKind(deps), { subject, volumes: names, node, parameters });
+}
+
+/**
+ * Returns the running rollback that the request repeats. A second one must not wait its turn: it would replace what containers write
+ * after the first, and its user would never hear which snapshot has the data from before both.
+ * @throws `conflict` if another rollback has one of the volumes
+ */
+async function findRunning(
+  ctx: Ctx,
+  { operations, records }: RollbackDeps,
+  request: RollbackRequest,
+): Promise<OperationRecord | undefined> {
+  const names = new Set(request.volumes);
+  for (const operation of await operations.list(ctx)) {
+    const { id, kind, node, volumes } = operation;
+    const shared = volumes.find(({ name }) => names.has(name));
+    if (shared === undefined || !isRollingBack(operation)) continue;
+    if (isRepeatedBy(operation, request)) return operation;
+    throw reservedError(
+      shared.name,
+      { operation: id, kind, node, hold: 'none' },
+      records.nodeName(node),
+      'conflict',
+    );
+  }
+  return undefined;
+}
+
+function isRollingBack({ kind, state, ending }: OperationRecord): boolean {
+  return kind === KIND && state === 'running' && (ending ?? 'succeeded') === 'succeeded';
+}
+
+function isRepeatedBy({ parameters, volumes }: OperationRecord, request: RollbackRequest): boolean {
+  const { snapshot, keepAs } = parametersShape.parse(parameters);
+  const hasSameVolumes = isDeepStrictEqual(
+    new Set(volumes.map(({ name }) => name)),
+    new Set(request.volumes),
+  );
+  return hasSameVolumes && snapshot === request.snapshot && keepAs === (request.keepAs ?? keepAs);
 }
 
 function checkpointOf(rollback: Rollback): Checkpoint {

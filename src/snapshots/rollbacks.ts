@@ -6,9 +6,9 @@ import type { OperationRecord } from '../state/records.js';
 export interface Rollbacks {
   /**
    * Begins an operation of the kind `rollback`. It checks all volumes before it changes one, and once it has changed one it finishes
-   * all. It waits for the release of volumes whose containers have just stopped.
+   * all. It waits for the release of volumes whose containers have just stopped. If the same rollback is running, it returns that.
    * @throws `not_found` if a volume or its snapshot does not exist; `in_use` if containers use a volume and may not be restarted;
-   * `conflict` if a volume is busy, or has a snapshot `keepAs`; `unavailable` if a host with the data is
+   * `conflict` if another rollback has a volume, or if one has a snapshot `keepAs`; `unavailable` if a host with the data is
    */
   begin(ctx: Ctx, request: RollbackRequest): Promise<OperationRecord>;
 }

@@ -122,6 +122,20 @@ it.each([
   },
 );
 
+it('joins a rollback that is running when its command is repeated, and refuses another one', async () => {
+  const cluster = await start();
+  await cluster.snapshot('second', 'db');
+  await cluster.run('two', 'app', 'db');
+  const stopping = holdStop(cluster);
+  const first = await begin(cluster, { keepAs: undefined });
+  const endStop = await stopping;
+  expect((await begin(cluster, { keepAs: undefined })).id).toBe(first.id);
+  await expect(begin(cluster, { snapshot: 'second' })).rejects.toThrow('volume db is busy with a rollback');
+  endStop();
+  await cluster.ended(first);
+  expect(await cluster.snapshotsOf('db')).toHaveLength(3);
+});
+
 it('refuses a container that starts while the data is replaced', async () => {
   const cluster = await start();
   cluster.hosts.one.atPoint = (point) => point === 'before rollback record';
