@@ -98,3 +98,16 @@ test('a rollback restarts the container, and a clone shows what it has replaced'
   await openebsOk(host, 'volume update newer -o snapshots=daily:7');
   expect(await statusOf(host, 'newer')).toMatchObject({ from: kept, snapshotSchedule: 'daily:7' });
 });
+
+test('a pool that the plugin creates keeps the space for shared data, and refuses a snapshot without it', async () => {
+  await openebsOk(host, 'pool create small --size 512M');
+  await createVolume(host, 'db', { pool: 'small' });
+  await startIdle(host, 'app', 'db');
+  const write = 'dd if=/dev/zero of=/data/table bs=1M count=40 conv=notrunc,fsync';
+  await inside(host, 'app', write);
+  await snapshotOk(host, 'create db first');
+  expect(await openebsOk(host, 'pool ls')).toMatch(/^small .* image .* 4\d[\d.]* MiB +1 +instant$/m);
+  await expect(inside(host, 'app', 'dd if=/dev/zero of=/data/big bs=1M')).rejects.toThrow('No space left');
+  await inside(host, 'app', `${write}; sync /data/big`);
+  await expect(snapshotOk(host, 'create db second')).rejects.toThrow('pool small needs');
+});
