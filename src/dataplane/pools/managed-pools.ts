@@ -57,11 +57,25 @@ export class ManagedPools {
       const source: PoolSource = { pool, kind: 'device' in medium ? 'device' : 'image' };
       if ('device' in medium) await formatDevice(ctx, paths, source, medium.device);
       else await createImage(ctx, paths, source, medium.sizeBytes);
-      await failPoint('before pool mount');
-      await mounts.mount(ctx, source);
+      await this.#mountNew(ctx, source, medium);
       await failPoint('after pool mount');
       await markPool(paths, pool);
     });
+  }
+
+  /** A host that cannot mount the new pool, for example without XFS, gets its space or its blank device back. */
+  async #mountNew(ctx: Ctx, source: PoolSource, medium: PoolMedium): Promise<void> {
+    try {
+      await failPoint('before pool mount');
+      await this.#mounts.mount(ctx, source);
+    } catch (reason) {
+      await this.#forget(source)
+        .then(() => ('device' in medium ? eraseDevice(medium.device) : undefined))
+        .catch((err: unknown) => {
+          ctx.log.warn({ pool: source.pool, err }, 'cannot remove the pool that has failed');
+        });
+      throw reason;
+    }
   }
 
   async #createAgain(ctx: Ctx, source: PoolSource, medium: PoolMedium): Promise<void> {
@@ -198,13 +212,9 @@ export class ManagedPools {
   }
 
   async #removeSource(ctx: Ctx, source: PoolSource): Promise<string> {
-    const { paths } = this.#mounts;
     const device = await this.#unmountEmpty(ctx, source);
     await failPoint('after pool unmount');
-    await this.#removeDirectory(source.pool);
-    await failPoint('before pool deletion');
-    await rm(paths.view(sourceFile(paths, source)));
-    await syncSources(paths, source);
+    await this.#forget(source);
     if (device === null)
       return `the disk of pool ${source.pool} cannot be mounted, so it keeps its file system`;
     if (source.kind === 'image') {
@@ -218,6 +228,15 @@ export class ManagedPools {
     );
   }
 
+  /** Deletes the mountpoint of a pool that is not mounted, and then its image or the note about its device. */
+  async #forget(source: PoolSource): Promise<void> {
+    const { paths } = this.#mounts;
+    await this.#removeDirectory(source.pool);
+    await failPoint('before pool deletion');
+    await rm(paths.view(sourceFile(paths, source)));
+    await syncSources(paths, source);
+  }
+
   /** Returns the device that was mounted; null for a disk that cannot be mounted. Nobody knows whether such an image is empty. */
   async #unmountEmpty(ctx: Ctx, source: PoolSource): Promise<string | null> {
     const { pool } = source;
@@ -225,7 +244,9 @@ export class ManagedPools {
       await this.#mounts.mount(ctx, source);
     } catch (reason) {
       if (source.kind === 'device') return null;
-      throw reason;
+      const file = sourceFile(this.#mounts.paths, source);
+      const text = `${AppError.from(reason).message}. If nobody needs its data, delete ${file}, and run the command again`;
+      throw new AppError('unavailable', text, { cause: reason });
     }
     const device = await this.#ownDevice(ctx, source);
     await this.#requireEmpty(pool);

@@ -5,7 +5,7 @@ import { afterAll, afterEach, beforeAll, expect, onTestFinished, test } from 'vi
 import type { PoolMessage } from '../../../src/admin/messages.js';
 import type { FailPoint } from '../../../src/lib/fail-points.js';
 import { openebs, openebsOk, untilStatus, withCli } from '../../support/cli.js';
-import { killAt, startCrashHost } from '../../support/crash.js';
+import { arm, killAt, startCrashHost } from '../../support/crash.js';
 import { exec, execOk, waitFor } from '../../support/exec.js';
 import type { LabHost } from '../../support/lab.js';
 import {
@@ -156,6 +156,17 @@ test('bad requests change nothing', async () => {
   for (const [words, text] of Object.entries(refusals))
     expect(await refusalOf(`pool ${words}`)).toContain(text);
   expect([await images(), (await pools()).map(({ name }) => name)]).toEqual(['', ['default']]);
+});
+
+test('a pool that cannot be mounted is not created, and leaves its device blank', async () => {
+  const disk = await Disk.connect('failing');
+  for (const medium of ['--size 600M', `--device ${disk.device}`]) {
+    arm(host, { action: 'error', point: 'before pool mount' });
+    expect(await refusalOf(`pool create fast ${medium}`)).toContain('failed on purpose');
+    expect([await images(), await poolNamed('fast')]).toEqual(['', undefined]);
+  }
+  expect(await execOk('sh', ['-c', 'blkid -p "$0" || true', disk.file])).toBe('');
+  await ok(`pool create fast --device ${disk.device}`);
 });
 
 test('a device that holds anything or is in use is refused, and stays as it is', async () => {
