@@ -58,6 +58,7 @@ export class ManagedPools {
       if ('device' in medium) await formatDevice(ctx, paths, source, medium.device);
       else await createImage(ctx, paths, source, medium.sizeBytes);
       await this.#mountNew(ctx, source, medium);
+      this.#complete.add(pool);
       await failPoint('after pool mount');
       await markPool(paths, pool);
     });
