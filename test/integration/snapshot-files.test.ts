@@ -5,7 +5,7 @@ import { dirname, join } from 'node:path';
 import { afterEach, beforeAll, expect, it, onTestFinished } from 'vitest';
 import { reserveOf } from '../../src/dataplane/store/pool-space.js';
 import type { Progress } from '../../src/dataplane/store/snapshots.js';
-import type { Replica } from '../../src/dataplane/store/store.js';
+import { LostDataError, type Replica } from '../../src/dataplane/store/store.js';
 import { hookFailPoints } from '../../src/lib/fail-points.js';
 import { ignore, labelOf } from '../contract/snapshots-contract.js';
 import { waitFor } from '../support/exec.js';
@@ -335,4 +335,18 @@ it('a rollback that fails before its switch leaves nothing, and one that fails a
   await failAt('after rollback switch');
   expect([host.read(replica), readText(fileOf(replica, 'kept'))]).toEqual(['old', 'live']);
   expect(await rollBack(replica, 'a')).toBe(2);
+});
+
+it('a volume that has lost its backing file offers its snapshots, and keeps them in the trash', async () => {
+  const replica = await create('ext4');
+  await take(replica, 'good');
+  fs.rmSync(host.fileOf(replica));
+  await expect(store.verify(replica)).rejects.toThrow('-o from=NAME@good NEW');
+  await expect(rollBack(replica, 'good')).rejects.toBeInstanceOf(LostDataError);
+  await store.trash(replica, '{}');
+  expect(await store.findInTrash(replica)).toMatchObject({ hasData: true });
+  await store.restore(replica);
+  await expect(store.verify(replica)).rejects.toThrow('has 0 bytes');
+  await rollBack(replica, 'good');
+  await store.verify(replica);
 });

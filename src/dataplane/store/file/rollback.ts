@@ -8,11 +8,12 @@
 import { link, lstat, rename, rm } from 'node:fs/promises';
 import path from 'node:path';
 import type { Ctx } from '../../../context.js';
+import { AppError } from '../../../errors.js';
 import { failPoint } from '../../../lib/fail-points.js';
 import { syncPath } from '../../../lib/files.js';
 import type { Mounter } from '../../mounts/mounter.js';
 import type { Rollback } from '../snapshots.js';
-import type { Replica, ReplicaKey } from '../store.js';
+import { LostDataError, type Replica, type ReplicaKey } from '../store.js';
 import { raiseGeneration, readPlausibleGeneration } from './generation.js';
 import { readBackingSize, removeSecondName } from './identity.js';
 import { copyFile } from './keeper-jobs.js';
@@ -94,7 +95,10 @@ async function readOrder(paths: Pools, replica: Replica, name: string): Promise<
   await requirePoolOf(paths, replica);
   const { file, snapshot } = await findData(paths, replica, name);
   const presentBytes = await readBackingSize(paths, replica);
-  if (presentBytes === null) await checkBacking(paths, replica);
+  if (presentBytes === null)
+    await checkBacking(paths, replica).catch((reason: unknown) => {
+      throw new LostDataError(AppError.from(reason).message);
+    });
   const leastBytes = Math.max(presentBytes ?? 0, replica.sizeBytes);
   return { source: file, leastBytes, recipe: JSON.stringify([snapshot, leastBytes, replica.isThick]) };
 }

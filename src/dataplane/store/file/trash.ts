@@ -2,7 +2,7 @@
  * The trash of the file store. The directory of a deleted replica is renamed to `POOL/deleted-ID-TIME`. That is one atomic step, needs
  * no space, and takes the directory out of reach of the volume's target.
  */
-import { lstat, readdir, rename, rm, statfs } from 'node:fs/promises';
+import { lstat, mkdir, readdir, rename, rm, statfs, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 import type { Ctx } from '../../../context.js';
 import { AppError } from '../../../errors.js';
@@ -18,7 +18,7 @@ import { BACKING_FILE, backingDirectory, parseTrashName, trashDirectory } from '
 import { requireDisk, requirePool } from './pool-identity.js';
 import { type Pools, probePool } from './pool-probe.js';
 import { BTRFS_MAGIC, diskOf, onPool, poolError, readFromPool } from './pools.js';
-import { addSnapshotBytes, eraseSnapshots } from './snapshot-files.js';
+import { addSnapshotBytes, eraseSnapshots, readSnapshots } from './snapshot-files.js';
 import { allocatedBytesOf } from './usage.js';
 
 const LABEL_FILE = 'volume.json';
@@ -31,6 +31,7 @@ export async function moveToTrash(paths: Pools, replica: ReplicaKey, label: stri
   const directory = paths.view(backingDirectory(paths, replica));
   await inPool(replica.pool, async () => {
     await probePool(paths, replica.pool, 'sync');
+    await standInForLostData(paths, replica);
     if ((await unlessMissing(readdir(directory))) === null) return;
     // The target could write to this directory, so a file that is already there proves nothing.
     await rm(path.join(directory, LABEL_FILE), { recursive: true, force: true });
@@ -39,6 +40,19 @@ export async function moveToTrash(paths: Pools, replica: ReplicaKey, label: stri
     const deletedAtMs = await nextDeletionTime(paths, replica.pool);
     await renameDurably(directory, paths.view(trashDirectory(paths, replica, deletedAtMs)));
   });
+}
+
+/**
+ * Snapshots may be all that is left of a volume. An empty backing file keeps them in the trash for as long as other data. It is too
+ * small to be mounted, and a rollback replaces it.
+ */
+async function standInForLostData(paths: Pools, replica: ReplicaKey): Promise<void> {
+  const directory = paths.view(backingDirectory(paths, replica));
+  if ((await unlessMissing(readdir(directory)))?.some(isBackingFile) === true) return;
+  if ((await findInTrash(paths, replica)) !== null || (await readSnapshots(paths, replica)).length === 0)
+    return;
+  await mkdir(directory, { recursive: true, mode: 0o700 });
+  await writeFile(path.join(directory, BACKING_FILE), '', { flag: 'wx', mode: 0o600 });
 }
 
 /** A clock that is behind must not make the newest volume the first one to be purged. */

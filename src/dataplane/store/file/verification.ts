@@ -9,6 +9,7 @@ import { backingDirectory, backingFile } from './layout.js';
 import { markPool, requirePool } from './pool-identity.js';
 import type { Pools } from './pool-probe.js';
 import { findPool, onPool } from './pools.js';
+import { readSnapshots } from './snapshot-files.js';
 import { findInTrash } from './trash.js';
 
 /** Like `Store.requirePool`, but need not list a pool that has the directory of this replica. */
@@ -35,10 +36,10 @@ function movedToPool(paths: HostPaths, { pool, volumeId }: ReplicaKey, other: st
 }
 
 /** Containers that use the file are reported before this (`rejectReplaced`). */
-function missingDirectory(file: string): AppError {
+function missingDirectory(file: string, offer: string): AppError {
   const text =
     `the volume's backing file ${file} is missing, and so is its directory: somebody has deleted it, or has restored this host or its ` +
-    'pool to a time before the volume was created. Restore the directory if you have a copy. If the data is lost, remove the ' +
+    `pool to a time before the volume was created. Restore the directory if you have a copy${offer}. If the data is lost, remove the ` +
     `volume: ${FORGET} NAME`;
   return new LostDataError(text);
 }
@@ -54,7 +55,8 @@ function inTrash({ location }: StoredReplica): AppError {
 async function rejectMissingDirectory(paths: HostPaths, replica: ReplicaKey): Promise<void> {
   if (await onPool(replica.pool, () => exists(paths.view(backingDirectory(paths, replica))))) return;
   const deleted = await findInTrash(paths, replica);
-  throw deleted?.hasData === true ? inTrash(deleted) : missingDirectory(backingFile(paths, replica));
+  if (deleted?.hasData === true) throw inTrash(deleted);
+  throw missingDirectory(backingFile(paths, replica), await offerSnapshot(paths, replica));
 }
 
 /**
@@ -69,10 +71,17 @@ export async function checkBacking(paths: HostPaths, replica: Replica): Promise<
   const file = backingFile(paths, { pool, volumeId });
   const other = found === null ? await findPool(paths, volumeId).catch(() => undefined) : undefined;
   if (other !== undefined && other !== pool) throw movedToPool(paths, { pool, volumeId }, other);
-  if (found === null) await rejectMissingDirectory(paths, { pool, volumeId });
-  throw found === null
-    ? new AppError('unavailable', `the volume's backing file ${file} is missing. ${RESTORE}`)
-    : tooSmall(replica, file, found);
+  if (found !== null) throw tooSmall(replica, file, found);
+  await rejectMissingDirectory(paths, { pool, volumeId });
+  const text = `the volume's backing file ${file} is missing. ${RESTORE}`;
+  throw new AppError('unavailable', `${text}${await offerSnapshot(paths, replica)}`);
+}
+
+/** Returns a sentence that says how to get the data of the newest snapshot; empty if there is none. */
+async function offerSnapshot(paths: HostPaths, replica: ReplicaKey): Promise<string> {
+  const newest = (await readSnapshots(paths, replica).catch(() => [])).at(-1);
+  if (newest === undefined) return '';
+  return `. Its snapshots still exist: "docker volume create -d openebs -o from=NAME@${newest.name} NEW" makes a volume from the newest one`;
 }
 
 const RESTORE =
