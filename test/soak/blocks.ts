@@ -36,21 +36,31 @@ export async function startBlocks(
     '/data/blocks',
   );
   let last = 0;
-  const acked = async (): Promise<number> => {
-    const { stdout } = await host.docker('logs', '--tail', '3', name);
-    for (const found of stdout.matchAll(/^acked (\d+)$/gm)) last = Math.max(last, Number(found[1]));
-    return last;
-  };
+  const acked = async (): Promise<number> => (last = Math.max(last, await lastAcked(host, name)));
   return {
     name,
     acked,
-    async check() {
-      const upTo = await acked();
-      const how = ['run', '--rm', ...whereBlocks(name), 'check', '/data/blocks', String(upTo)];
-      const result = await host.docker(...how);
-      if (result.code === 0 && result.stdout.startsWith('ok ')) return;
-      throw new Error(`${name}, with ${String(upTo)} acknowledged writes: ${failure('the check', result)}`);
-    },
+    check: async () => checkBlocks(host, name, await acked()),
     close: () => Promise.resolve(),
   };
+}
+
+/** Returns the number of the last write that the container has acknowledged; 0 if its last lines have none. */
+export async function lastAcked(host: LabHost, container: string): Promise<number> {
+  const { stdout } = await host.docker('logs', '--tail', '3', container);
+  return Math.max(0, ...[...stdout.matchAll(/^acked (\d+)$/gm)].map((found) => Number(found[1])));
+}
+
+/** Checks that a volume has all writes up to this number, and that no block is damaged. */
+export async function checkBlocks(host: LabHost, volume: string, upTo: number): Promise<void> {
+  const result = await host.docker(
+    'run',
+    '--rm',
+    ...whereBlocks(volume),
+    'check',
+    '/data/blocks',
+    String(upTo),
+  );
+  if (result.code === 0 && result.stdout.startsWith('ok ')) return;
+  throw new Error(`${volume}, with ${String(upTo)} acknowledged writes: ${failure('the check', result)}`);
 }

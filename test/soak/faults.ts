@@ -21,6 +21,8 @@ export interface Fault {
   readonly unnoticed?: boolean;
   /** True if the fault needs a volume that is attached over iSCSI. */
   readonly remote?: boolean;
+  /** True if the fault needs a writer of checksummed blocks. */
+  readonly hitsBlocks?: boolean;
   /** True if the fault leaves no space for new data. After any other fault, no write may have failed for lack of space. */
   readonly fillsPool?: boolean;
   /** @param volume a volume in use, and the name of its container. Some faults hit only this one. */
@@ -36,7 +38,7 @@ async function killMain(host: LabHost, container: string): Promise<void> {
   await host.shellOk(`kill -KILL ${pid}`);
 }
 
-async function killPlugin(host: LabHost): Promise<void> {
+export async function killPlugin(host: LabHost): Promise<void> {
   const killed = await host.killPlugin();
   await waitFor('the plugin has a new process', async () => (await host.pluginPid()) !== killed, {
     ignoreErrors: true,

@@ -9,6 +9,8 @@
 import { cpSync, mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, expect, test } from 'vitest';
+import { openebsOk, withCli } from '../support/cli.js';
+import { POOLS } from '../support/snapshots.js';
 import { LONG_WAIT_MS, failure, sleep, waitFor } from '../support/exec.js';
 import type { LabHost } from '../support/lab.js';
 import { NO_TRASH, startProductHost, statusOf } from '../support/product.js';
@@ -21,13 +23,15 @@ import { type Growth, startGrowth } from './growth.js';
 import { importSoakImage } from './image.js';
 import { startLoad } from './load.js';
 import { createRandom, pickByWeight } from '../support/random.js';
+import { undoFaults } from './undo.js';
 import { isRunning, type Workload } from './workload.js';
 
 const minutes = Number(process.env['MINUTES'] ?? '20');
 const seed = Number(process.env['SEED'] ?? String(Date.now() % 1_000_000));
 const only = process.env['FAULTS']?.split(',');
 const random = createRandom(seed);
-const chosen = only ? faults.filter(({ name }) => only.some((part) => name.includes(part))) : faults;
+const all = [...faults, ...undoFaults];
+const chosen = only ? all.filter(({ name }) => only.some((part) => name.includes(part))) : all;
 const results = 'build/soak';
 const history: string[] = [];
 const counts = new Map<string, number>();
@@ -90,6 +94,12 @@ async function untilWithoutErrors(after: string): Promise<void> {
   }
 }
 
+function victimsOf(fault: Fault): string[] {
+  if (fault.remote === true) return remote;
+  const names = workloads.map(({ name }) => name);
+  return fault.hitsBlocks === true ? names.filter((name) => name.startsWith('blocks-')) : names;
+}
+
 async function strike(fault: Fault, volume: string): Promise<void> {
   const before = fault.unnoticed === true ? await processesOf() : '';
   const refused = await refusedWrites();
@@ -138,7 +148,7 @@ async function checkFileSystems(): Promise<void> {
       },
       { ignoreErrors: true },
     );
-    const file = `${pool}/${status.id}/disk.img`;
+    const file = `${POOLS}/*/${status.id}/disk.img`;
     const check = {
       ext4: ['e2fsck', '-fn', file],
       xfs: ['xfs_repair', '-n', '-f', file],
@@ -158,10 +168,11 @@ afterAll(async () => {
 async function startHost(): Promise<void> {
   // Creates the pool's disk at the first boot, and mounts it at every boot.
   const disk = '/var/lib/pool.img';
-  const bootScript = `
+  const bootScript = `${withCli()}
     [ -e ${disk} ] || { truncate -s 40G ${disk}; mkfs.ext4 -q ${disk}; }
     mkdir -p ${pool}; mount -o loop ${disk} ${pool}`;
   host = await startProductHost({ name: 'soak', bootScript }, { ...NO_TRASH, VSM_IDLE: '5s' });
+  await openebsOk(host, 'pool create instant --size 3G');
   await importSoakImage(host);
   const idle = 'trap "exit 0" TERM; sleep 1000000 & wait';
   // `docker system prune` deletes unused images: two idle containers keep the images of the workloads in use.
@@ -183,6 +194,7 @@ async function startWorkloads(): Promise<void> {
     await startBlocks(host, 'blocks-ext4', { size: '400M' }),
     await startBlocks(host, 'blocks-xfs', { size: '400M', fs: 'xfs', access: 'iscsi' }),
     await startBlocks(host, 'blocks-btrfs', { size: '400M', fs: 'btrfs' }),
+    await startBlocks(host, 'blocks-shared', { size: '400M', pool: 'instant' }),
     await startLoad(host, 'load', { size: '400M', access: 'iscsi' }),
   ];
 }
@@ -219,7 +231,7 @@ test(`no acknowledged data is lost in ${String(minutes)} minutes of faults (seed
     const until = Date.now() + minutes * 60_000;
     for (let round = 1; Date.now() < until; round += 1) {
       const fault = pickByWeight(random, chosen);
-      const names = fault.remote === true ? remote : workloads.map(({ name }) => name);
+      const names = victimsOf(fault);
       const volume = names[random.below(names.length)] ?? '';
       tell(`${String(round)}: ${fault.name} (${volume})`);
       counts.set(fault.name, (counts.get(fault.name) ?? 0) + 1);

@@ -19,7 +19,7 @@ export async function displaceDataFile(
   replacement: keyof typeof shell,
   meanwhile: () => Promise<unknown> = () => Promise.resolve(),
 ): Promise<void> {
-  const folder = `/var/lib/openebs/pools/default/${(await statusOf(host, volume)).id}`;
+  const folder = await host.shellOk(`ls -d /var/lib/openebs/pools/*/${(await statusOf(host, volume)).id}`);
   await host.shellOk(`cd ${folder}; ${shell[replacement]}`);
   await meanwhile();
   await waitFor(
