@@ -120,14 +120,14 @@ async function startServing(ctx: Ctx, opened: Opened): Promise<Running> {
   volumes.balloons.start(ctx);
   service.waitsForImage(() => host.engine.imageState() === 'importing');
   service.ready(volumes.service);
-  const longWork = startLongWork(ctx, host.engine, cluster, volumes);
+  const trashRequests = createTrashRequests(ctx, volumes.trashService, service);
+  const longWork = startLongWork(ctx, { host, cluster, trashRequests }, volumes);
   background = startBackground(ctx, { plugin, host, cluster, volumes, longWork });
   const { clustering, maintenance } = background;
   // In a cluster, the other members may answer before this host's etcd has started.
   if (cluster.isAlone && host.shared.location.own) service.waitsForEtcd(maintenance.etcdStart);
   ctx.log.info({ node, cluster: host.identity.cluster }, 'started');
   const nodeRequests = createNodeRequests(ctx, { node, state: cluster.state });
-  const trashRequests = createTrashRequests(ctx, volumes.trashService, service);
   const serving = { clustering, nodeRequests, trashRequests, longWork };
   return { maintenance, admin: openAdminSocket(ctx, { host, cluster, volumes, maintenance }, serving) };
 }

@@ -216,6 +216,13 @@ remove_images() {
     [ -z "$images" ] || docker rmi --force $images >/dev/null
 }
 
+# Without --force, Docker keeps an image that a container uses.
+remove_kept_images() {
+    for tag in $(docker images --format '{{.Repository}}:{{.Tag}}' openebs-kept); do
+        docker rmi "$tag" >/dev/null 2>&1 || say "not removed, because a container uses it: image $tag"
+    done
+}
+
 # Deletes the state directory, but nothing that is mounted below it: a user's disk or folder may contain more than volumes. find
 # -xdev enters bind mounts of the same file system, so this also excludes the paths of all mounts, as patterns.
 remove_state() (
@@ -238,6 +245,7 @@ if docker version >/dev/null 2>&1; then
     remove_plugin
     remove_data_plane
     remove_images
+    [ -z "$purge" ] || remove_kept_images
 else
     [ -z "$purge" ] || [ ! -e "$state_dir" ] || die 'Docker does not answer, and may have containers that use the data when it starts again' \
         'start Docker, then run the same command again'

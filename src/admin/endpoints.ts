@@ -6,6 +6,7 @@ import { quote } from '../lib/text.js';
 
 /** Parses any body as JSON, whatever its Content-Type. */
 const jsonBody = express.json({ limit: 64 * 1024, type: () => true });
+const largeJsonBody = express.json({ limit: 4 * 2 ** 20, type: () => true });
 
 /** Adds a GET route that answers with the result of `read`. */
 export function get(app: Express, path: string, read: (request: Request) => unknown): void {
@@ -22,11 +23,26 @@ export function post<Body>(
   act: (body: Body, request: Request) => Promise<object>,
 ): void {
   app.post(path, jsonBody, async (request, response) => {
-    const parsed = shape.safeParse((request.body as unknown) ?? {});
-    if (!parsed.success)
-      throw new AppError('invalid_argument', `invalid request: ${z.prettifyError(parsed.error)}`);
-    response.json(await act(parsed.data, request));
+    response.json(await act(bodyOf(request, shape), request));
   });
+}
+
+/** Like `post`, for a body that contains files. */
+export function postFiles<Body>(
+  app: Express,
+  path: string,
+  shape: z.ZodType<Body>,
+  act: (body: Body) => Promise<object>,
+): void {
+  app.post(path, largeJsonBody, async (request, response) => {
+    response.json(await act(bodyOf(request, shape)));
+  });
+}
+
+function bodyOf<Body>(request: Request, shape: z.ZodType<Body>): Body {
+  const parsed = shape.safeParse((request.body as unknown) ?? {});
+  if (parsed.success) return parsed.data;
+  throw new AppError('invalid_argument', `invalid request: ${z.prettifyError(parsed.error)}`);
 }
 
 /**

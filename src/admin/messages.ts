@@ -11,6 +11,7 @@ export type * from './messages/nodes.js';
 export type * from './messages/operations.js';
 export type * from './messages/placement.js';
 export type * from './messages/pools.js';
+export type * from './messages/projects.js';
 export type * from './messages/registry.js';
 export type * from './messages/snapshots.js';
 export type * from './messages/trash.js';

@@ -13,6 +13,7 @@ import { addNodeRoutes, type NodeRequests } from './routes/nodes.js';
 import { addOperationRoutes, type OperationRouteDeps } from './routes/operations.js';
 import { addPlacementRoutes } from './routes/placement.js';
 import { addPoolRoutes, type PoolRouteDeps } from './routes/pools.js';
+import { addProjectRoutes, type ProjectRouteDeps } from './routes/projects.js';
 import { addReportRoutes, type ReportRouteDeps } from './routes/reports.js';
 import { addResizeRoutes, type ResizeRequests } from './routes/resize.js';
 import { addSnapshotRoutes, type SnapshotRouteDeps } from './routes/snapshots.js';
@@ -36,6 +37,8 @@ export interface AdminDeps extends ReportRouteDeps, VolumeRouteDeps {
   readonly snapshotRoutes?: SnapshotRouteDeps;
   /** Missing if the plugin only lists volumes (see `nodeRequests`). */
   readonly poolRoutes?: PoolRouteDeps;
+  /** Missing if the plugin only lists volumes (see `nodeRequests`). */
+  readonly projectRoutes?: ProjectRouteDeps;
   readonly log: Log;
 }
 
@@ -76,7 +79,7 @@ function createErrorHandler(log: Log): ErrorRequestHandler {
 const NO_OWN_ETCD =
   'this command works only if the plugin runs etcd itself, but on this host it runs no etcd now: "docker openebs cluster status" shows the reason';
 
-/** Creates the admin API. Only root can connect. Even so, answers contain no secrets except new join tokens. */
+/** Creates the admin API. Only root can connect. Even so, answers contain no secrets except new join tokens and the files for the rollback of a project. */
 export function createRouter(deps: AdminDeps): Express {
   const app = express();
   app.disable('x-powered-by').disable('etag').set('query parser', 'simple');
@@ -88,13 +91,7 @@ export function createRouter(deps: AdminDeps): Express {
     app.use(() => {
       throw refusal;
     });
-  if (deps.resizes) addResizeRoutes(app, deps.resizes);
-  if (deps.snapshotRoutes) addSnapshotRoutes(app, deps.snapshotRoutes);
-  if (deps.placement) addPlacementRoutes(app, deps.placement);
-  if (deps.poolRoutes) addPoolRoutes(app, deps.poolRoutes);
-  if (deps.trashRequests) addTrashRoutes(app, deps.trashRequests);
-  if (deps.nodeRequests) addNodeRoutes(app, deps.nodeRequests);
-  if (deps.operationRoutes) addOperationRoutes(app, deps.operationRoutes);
+  addOptionalRoutes(app, deps);
   if (deps.requests) addClusterRoutes(app, deps.requests);
   else
     app.use('/v1/cluster', () => {
@@ -105,4 +102,15 @@ export function createRouter(deps: AdminDeps): Express {
   });
   app.use(createErrorHandler(deps.log));
   return app;
+}
+
+function addOptionalRoutes(app: Express, deps: AdminDeps): void {
+  if (deps.resizes) addResizeRoutes(app, deps.resizes);
+  if (deps.snapshotRoutes) addSnapshotRoutes(app, deps.snapshotRoutes);
+  if (deps.projectRoutes) addProjectRoutes(app, deps.projectRoutes);
+  if (deps.placement) addPlacementRoutes(app, deps.placement);
+  if (deps.poolRoutes) addPoolRoutes(app, deps.poolRoutes);
+  if (deps.trashRequests) addTrashRoutes(app, deps.trashRequests);
+  if (deps.nodeRequests) addNodeRoutes(app, deps.nodeRequests);
+  if (deps.operationRoutes) addOperationRoutes(app, deps.operationRoutes);
 }

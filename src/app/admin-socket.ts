@@ -82,6 +82,7 @@ export function openAdminSocket(ctx: Ctx, parts: AdminParts, mode: Serving | Ref
             snapshots: mode.longWork.snapshots.service,
             rollbacks: mode.longWork.rollbacks,
           },
+          projectRoutes: { ctx, projects: mode.longWork.projects },
           placement: volumes.scheduling,
           poolRoutes: { ctx, pools: volumes.pools, publish: () => maintenance.publishNode() },
         }),

@@ -1,26 +1,29 @@
 /** Connects the long work on volumes: starts the runner with all kinds of operations, and returns what begins them. */
 import type { ResizeRequests } from '../admin/routes/resize.js';
 import type { Ctx } from '../context.js';
-import type { Engine } from '../docker/engine.js';
 import { OwnEvents } from '../docker/own-events.js';
 import { beginResize, resizeKind } from '../operations/resize.js';
 import { startRunner } from '../operations/runner.js';
+import type { ProjectRequests } from '../projects/project-requests.js';
 import { type BuiltSnapshots, buildSnapshots } from '../snapshots/build.js';
 import type { Rollbacks } from '../snapshots/rollbacks.js';
 import { startUndo } from '../snapshots/undo.js';
 import type { Volumes } from '../volumes/build.js';
-import type { ClusterState } from './cluster-state.js';
+import { buildProjects, type ProjectParts } from './projects.js';
 
 /** What begins operations, and what they report. */
 export interface LongWork {
   readonly resizes: ResizeRequests;
   readonly snapshots: BuiltSnapshots;
   readonly rollbacks: Rollbacks;
+  readonly projects: ProjectRequests;
   readonly events: OwnEvents;
 }
 
 /** Runs the operations of this host until the signal aborts. */
-export function startLongWork(ctx: Ctx, engine: Engine, cluster: ClusterState, volumes: Volumes): LongWork {
+export function startLongWork(ctx: Ctx, parts: ProjectParts, volumes: Volumes): LongWork {
+  const { cluster, host } = parts;
+  const { engine } = host;
   const { link, liveness, operations, records, state } = cluster;
   const { deps, releaseFromUnavailableHost, store, upkeep, work } = volumes;
   const { node } = deps;
@@ -30,18 +33,20 @@ export function startLongWork(ctx: Ctx, engine: Engine, cluster: ClusterState, v
   const { service, summaries } = snapshots;
   const given = { engine, events, link, operations, releaseFromUnavailableHost, summaries, work };
   const { kinds, rollbacks } = startUndo(ctx, { ...deps, ...given, snapshots: service });
+  const projects = buildProjects(parts, snapshots.service, rollbacks);
   startRunner(ctx, {
     node,
     state,
     records,
     operations,
-    kinds: [resizeKind(resizing), snapshots.kind, ...kinds],
+    kinds: [resizeKind(resizing), snapshots.kind, ...kinds, ...projects.kinds],
     converge: (caller, name) => work.convergeInTurn(caller, name),
   });
   return {
     resizes: { begin: ({ volume, size }) => beginResize(ctx, resizing, volume, size) },
     snapshots,
     rollbacks,
+    projects,
     events,
   };
 }

@@ -22,12 +22,14 @@ export const cancelOperations: Run = (call, context) => removeEach(call, context
 
 /**
  * Prints the steps of an operation, and returns it when it has succeeded.
+ * @param lastStep a step in which the caller's part is done: the function then returns earlier
  * @throws Failure if it has ended in another way, or not in time
  */
 export async function followOperation(
   context: CommandContext,
   id: string,
   timeoutMs: number,
+  lastStep?: string,
 ): Promise<OperationMessage> {
   const printProgress = progressPrinter(context);
   const operation = await waitFor(context, {
@@ -38,7 +40,7 @@ export async function followOperation(
       if (seen) printProgress(seen);
       return seen;
     },
-    missing: (seen) => (seen?.state === 'running' ? stepOf(seen) : null),
+    missing: (seen) => (seen?.state === 'running' && seen.step !== lastStep ? stepOf(seen) : null),
     reason: (seen) => (seen === undefined || seen.error === '' ? null : seen.error),
   });
   if (operation === undefined) {
@@ -46,7 +48,7 @@ export async function followOperation(
     throw new Failure(exitCodes.failed, text);
   }
   const { state, error, kind, subject } = operation;
-  if (state === 'succeeded') return operation;
+  if (state === 'succeeded' || operation.step === lastStep) return operation;
   throw new Failure(exitCodes.failed, error || `the ${kind} of ${subject} was canceled`);
 }
 

@@ -4,7 +4,12 @@ import { createAdminClient, DEFAULT_SOCKET } from './admin-client.js';
 import { parseCommandLine } from './command-line/parser.js';
 import { type CommandContext, type ExitCode, exitCodes, Failure, type ProcessContext } from './command.js';
 import { complete, socketOf } from './command-line/completion.js';
-import { configFolder, engineEndpoint, splitGlobals } from './command-line/docker-globals.js';
+import {
+  configFolder,
+  type DockerGlobals,
+  engineEndpoint,
+  splitGlobals,
+} from './command-line/docker-globals.js';
 import { createEngine } from './engine-client.js';
 import { formatterFor } from './output/format.js';
 import { plainLines } from './output/table.js';
@@ -39,18 +44,14 @@ export async function runProgram(program: Program): Promise<ExitCode> {
 }
 
 async function run(program: Program): Promise<ExitCode> {
-  const { args, env } = program;
-  const { globals, rest } = splitGlobals(args);
-  const contextFor = (givenSocket?: string, timeoutMs?: number): CommandContext => {
-    const engine = createEngine(engineEndpoint(globals, env));
-    const dockerConfig = configFolder(globals, env);
-    return { ...program, engine, dockerConfig, admin: createAdmin(engine, givenSocket, timeoutMs) };
-  };
+  const { globals, rest } = splitGlobals(program.args);
   const [first = '', ...more] = rest;
   if (first.startsWith('__complete')) {
-    await program.print(await complete(more, contextFor(socketOf(more), COMPLETION_MS).admin));
+    const { admin } = createContext(program, globals, socketOf(more), COMPLETION_MS);
+    await program.print(await complete(more, admin));
     return exitCodes.ok;
   }
+  if (first === 'compose') return answerCompose(program, more);
   const parsed = parseCommandLine(rest);
   if (parsed.kind === 'help') {
     await program.print(parsed.text);
@@ -60,10 +61,30 @@ async function run(program: Program): Promise<ExitCode> {
   // An invalid format must fail before the command changes anything.
   const format = formatterFor(call.options.format);
   const runCommand = await command.load();
-  const output = await runCommand(call, contextFor(call.options.socket));
+  const output = await runCommand(call, createContext(program, globals, call.options.socket));
   await program.print(format(output));
   for (const note of output.notes ?? []) program.printError(`${note}\n`);
   return output.exitCode ?? exitCodes.ok;
+}
+
+/** Runs the provider service. Compose does not pass docker's own flags on, so they come from its command line. */
+async function answerCompose(program: Program, args: readonly string[]): Promise<ExitCode> {
+  const { findCompose, readComposeCall } = await import('./projects/compose-call.js');
+  const { runProvider } = await import('./projects/provider.js');
+  const compose = await findCompose();
+  const context = createContext(program, splitGlobals(compose?.args ?? []).globals);
+  return runProvider(args, context, compose && readComposeCall(compose, program.env));
+}
+
+function createContext(
+  program: Program,
+  globals: DockerGlobals,
+  givenSocket?: string,
+  timeoutMs?: number,
+): CommandContext {
+  const engine = createEngine(engineEndpoint(globals, program.env));
+  const dockerConfig = configFolder(globals, program.env);
+  return { ...program, engine, dockerConfig, admin: createAdmin(engine, givenSocket, timeoutMs) };
 }
 
 /**

@@ -5,9 +5,10 @@
 import { createRequire } from 'node:module';
 import path from 'node:path';
 import type { Ctx } from '../context.js';
+import { composeSourceOf } from '../lib/compose-source.js';
 import { asObject, asText, type JsonObject } from '../lib/json.js';
 import { splitPair } from '../lib/text.js';
-import { type ContainerSpec, pathsOf, projectOf } from './container-spec.js';
+import { type ContainerSpec, pathsOf, projectOf } from '../docker/container-spec.js';
 import type { HostFiles } from './host-files.js';
 
 /** The containers that will follow. */
@@ -37,17 +38,14 @@ export async function forecastFor(
   files: Pick<HostFiles, 'read'>,
   first: ContainerSpec,
 ): Promise<Forecast> {
-  const labels = asObject(first['Labels']);
-  const directory = asText(labels['com.docker.compose.project.working_dir']);
+  const { directory, files: names } = composeSourceOf(asObject(first['Labels']));
   if (directory === '') return NO_FORECAST;
+  if (names.length === 0) return UNKNOWN;
   const project = { name: projectOf(first), directory };
   try {
     const texts: string[] = [];
-    const names = asText(labels['com.docker.compose.project.config_files']).split(',');
-    const base = startDirectory(directory, names[0] ?? '');
     for (const name of names) {
-      if (name === '' || (base === null && !path.isAbsolute(name))) return UNKNOWN;
-      const [found] = await files.read(ctx, path.resolve(base ?? '/', name));
+      const [found] = await files.read(ctx, name);
       if (!found) return UNKNOWN;
       texts.push(found.content);
     }
@@ -57,17 +55,6 @@ export async function forecastFor(
     ctx.log.debug({ project: project.name, cause: (reason as Error).name }, 'cannot read the Compose files');
     return UNKNOWN;
   }
-}
-
-/**
- * Compose 1 names its files relative to the directory in which it runs. No label has that one, but the directory of the project is
- * that of the first file. Null if this does not tell.
- */
-function startDirectory(directory: string, firstFile: string): string | null {
-  if (path.isAbsolute(firstFile)) return null;
-  const way = path.dirname(path.normalize(firstFile));
-  const start = path.resolve(directory, way === '.' ? way : way.replace(/[^/]+/g, '..'));
-  return !way.startsWith('..') && path.resolve(start, way) === path.resolve(directory) ? start : null;
 }
 
 /** The part of the package `yaml` that this file uses. */

@@ -6,7 +6,7 @@ import { isOwnDriver } from '../docker/containers.js';
 import { AppError } from '../errors.js';
 import type { HttpAnswer } from '../lib/http-call.js';
 import { asObject, asText, type JsonObject, parseJson } from '../lib/json.js';
-import { type ContainerSpec, projectOf } from './container-spec.js';
+import { type ContainerSpec, projectOf } from '../docker/container-spec.js';
 import type { FormerContainers } from './former-containers.js';
 import { withoutHosts } from './host-suffixes.js';
 import type { Brought, Images } from './images.js';

@@ -14,7 +14,13 @@ import { type FormerContainer, records } from '../state/records.js';
 import type { State } from '../state/state.js';
 import { unchanged } from '../state/transaction.js';
 import { type Forecast, NO_FORECAST } from './compose-files.js';
-import { type ContainerSpec, pathsOf, placementLabelsOf, serviceOf, volumesOf } from './container-spec.js';
+import {
+  type ContainerSpec,
+  pathsOf,
+  placementLabelsOf,
+  serviceOf,
+  volumesOf,
+} from '../docker/container-spec.js';
 import type { EngineClient } from './engine-client.js';
 import { type Listed, listedIn } from './listed.js';
 import type { Place } from './lookup.js';

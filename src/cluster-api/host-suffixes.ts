@@ -1,6 +1,6 @@
 /** Clients of the cluster's API can name an object together with its host, as in `web@node-2`. An engine does not know such names. */
 import { asObject, type JsonObject } from '../lib/json.js';
-import type { ContainerSpec } from './container-spec.js';
+import type { ContainerSpec } from '../docker/container-spec.js';
 
 /** The fields of `HostConfig` that name other objects, in a text or in a list of texts. */
 const REFERENCES = ['Binds', 'VolumesFrom', 'Links', 'IpcMode', 'NetworkMode', 'PidMode'];

@@ -10,7 +10,7 @@ import {
   pathsOf,
   projectOf,
   volumesOf,
-} from './container-spec.js';
+} from '../docker/container-spec.js';
 import type { EngineClient } from './engine-client.js';
 import type { HostFiles } from './host-files.js';
 import type { Lookup } from './lookup.js';

@@ -18,7 +18,7 @@ import {
   projectOf,
   resourcesOf,
   volumesOf,
-} from './container-spec.js';
+} from '../docker/container-spec.js';
 import type { EngineClient } from './engine-client.js';
 import type { FormerContainers, Predecessor, Successors } from './former-containers.js';
 import { ambiguousError } from './lookup.js';

@@ -40,6 +40,8 @@ export interface HostPaths {
   readonly finishedTeardown: string;
   readonly identity: string;
   readonly backups: string;
+  /** Has a directory for each Compose project, with the manifests of its snapshots. */
+  readonly projects: string;
   /** The records, if this host runs without etcd. */
   readonly localState: string;
   /** Says whether the records are kept in etcd or in a file. */
@@ -96,6 +98,7 @@ export function createHostPaths(
     finishedTeardown: path.join(state, 'finished-teardown.json'),
     identity: path.join(state, 'node.json'),
     backups: path.join(state, 'backups'),
+    projects: path.join(state, 'projects'),
     localState: path.join(state, 'local'),
     keptIn: path.join(state, 'kept-in.json'),
     certificates: path.join(state, 'certificates'),

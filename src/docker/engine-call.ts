@@ -68,7 +68,7 @@ function translate(cause: unknown, what: string, caller: AbortSignal): AppError 
 
 interface Dialed {
   readonly path: string;
-  readonly method?: 'GET' | 'POST';
+  readonly method?: 'GET' | 'POST' | 'DELETE';
   readonly options?: object;
   readonly statusCodes?: object;
   readonly abortSignal?: AbortSignal | undefined;
@@ -87,9 +87,16 @@ export function request(
   docker: Docker,
   path: string,
   abortSignal: AbortSignal,
-  { method = 'GET', options = {} }: { readonly method?: 'GET' | 'POST'; readonly options?: object } = {},
+  { method = 'GET', options = {} }: Pick<Dialed, 'method' | 'options'> = {},
 ): Promise<unknown> {
-  const statusCodes = { 200: true, 204: true, 404: 'no such object', 500: 'server error' };
+  const statusCodes = {
+    200: true,
+    201: true,
+    204: true,
+    304: true,
+    404: 'no such object',
+    500: 'server error',
+  };
   const modem = docker.modem as Dialer;
   return promisify(modem.dial.bind(modem))({ path, method, options, abortSignal, statusCodes });
 }

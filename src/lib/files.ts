@@ -5,17 +5,26 @@ import type { z } from 'zod';
 import { AppError } from '../errors.js';
 import { failPoint } from './fail-points.js';
 
+/** Who owns a file, and who may use it. */
+export interface FileRights {
+  readonly mode: number;
+  readonly uid: number;
+  readonly gid: number;
+}
+
 /**
  * Replaces a file atomically: readers always find either the old content or the new one, even after a crash. Resolves when the
  * content and the directory entry are on disk. Content that comes in parts is written one part at a time.
+ * @param rights by default, only the user of this process can use the file
  */
 export async function writeFileAtomic(
   file: string,
   content: string | Buffer | Iterable<Buffer>,
+  rights?: FileRights,
 ): Promise<void> {
   const temporary = `${file}.${randomBytes(4).toString('hex')}.tmp`;
   try {
-    await writeAndSync(temporary, content);
+    await writeAndSync(temporary, content, rights);
     await failPoint('before file rename');
     await rename(temporary, file);
     await failPoint('after file rename');
@@ -32,9 +41,13 @@ export async function syncPath(file: string): Promise<void> {
   await handle.sync();
 }
 
-async function writeAndSync(file: string, content: string | Buffer | Iterable<Buffer>) {
+async function writeAndSync(file: string, content: string | Buffer | Iterable<Buffer>, rights?: FileRights) {
   await using handle = await open(file, 'wx', 0o600);
   await handle.writeFile(content);
+  if (rights) {
+    await handle.chown(rights.uid, rights.gid);
+    await handle.chmod(rights.mode);
+  }
   await handle.sync();
 }
 

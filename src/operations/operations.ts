@@ -70,9 +70,10 @@ export class Operations {
 
   /**
    * Returns the operation when it has ended, in any way and on any host.
+   * @param onChange gets the record while the operation runs
    * @throws `not_found`; the reason of the signal
    */
-  async awaitEnd(ctx: Ctx, id: string): Promise<OperationRecord> {
+  async awaitEnd(ctx: Ctx, id: string, onChange?: (now: OperationRecord) => void): Promise<OperationRecord> {
     const ended = new AbortController();
     const signal = AbortSignal.any([ctx.signal, ended.signal]);
     const change = pauseUntilChange({ ...ctx, signal }, this.#deps.state, [keys.operation(id)]);
@@ -80,6 +81,7 @@ export class Operations {
       for (;;) {
         const operation = await this.get(ctx, id);
         if (operation.state !== 'running') return operation;
+        onChange?.(operation);
         await change.sleep(RECHECK_MS, signal);
         signal.throwIfAborted();
       }

@@ -1,6 +1,7 @@
 /** What docs/snapshots.md promises, on one host. Several hosts, kills and databases are in test/campaign/undo. */
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
 import { openebs, openebsOk, withCli } from '../support/cli.js';
+import { ComposeProject } from '../support/compose-project.js';
 import { waitFor } from '../support/exec.js';
 import type { LabHost } from '../support/lab.js';
 import {
@@ -110,4 +111,26 @@ test('a pool that the plugin creates keeps the space for shared data, and refuse
   await expect(inside(host, 'app', 'dd if=/dev/zero of=/data/big bs=1M')).rejects.toThrow('No space left');
   await inside(host, 'app', `${write}; sync /data/big`);
   await expect(snapshotOk(host, 'create db second')).rejects.toThrow('pool small needs');
+});
+
+test('the rollback of a project restores its data, its image and its files', async () => {
+  const shop = new ComposeProject(host, 'srv');
+  const app = { image: 'shop', environment: ['WORD=${WORD}'], volumes: ['data:/data'] };
+  const data = { driver: 'openebs:latest', driver_opts: { size: '64M', pool: 'instant' } };
+  shop.write('docker-compose.yml', { services: { app }, volumes: { data } });
+  const deploy = async (image: string, word: string) => {
+    shop.write('.env', `WORD=${word}`);
+    await host.ok('tag', image, 'shop');
+    expect(await host.compose(shop.directory, 'up', '-d')).toMatchObject({ code: 0 });
+    await inside(host, await shop.containers(), `echo ${word} > /data/note`);
+  };
+  await deploy('lab', 'old');
+  // As Compose calls its provider. test/campaign/undo has the versions of Compose that do so.
+  expect(await openebsOk(host, 'compose --project-name=shop up undo')).toContain('"type":"info"');
+  await openebsOk(host, 'project snapshot shop good');
+  await deploy('lab-content', 'new');
+  await openebsOk(host, 'project rollback shop');
+  expect(await inside(host, await shop.containers(), 'echo $WORD; cat /data/note')).toBe('old\nold');
+  expect(shop.read('.env')).toBe('WORD=old');
+  expect(await host.ok('images', '-q', 'shop')).toBe(await host.ok('images', '-q', 'lab'));
 });

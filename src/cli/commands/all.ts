@@ -6,6 +6,7 @@ import { membershipCommands } from './membership.js';
 import { nodeCommands } from './nodes.js';
 import { operationCommands } from './operations.js';
 import { poolCommands } from './pools.js';
+import { projectCommands } from './projects.js';
 import { scheduleCommands } from './schedule.js';
 import { setupCommands } from './setup.js';
 import { snapshotCommands } from './snapshots.js';
@@ -23,7 +24,7 @@ export const sections: readonly Section[] = [
     title: 'Volumes',
     commands: [...volumeCommands, ...poolCommands, ...operationCommands, ...scheduleCommands],
   },
-  { title: 'Undo', commands: snapshotCommands },
+  { title: 'Undo', commands: [...projectCommands, ...snapshotCommands] },
   { title: 'Health', commands: healthCommands },
   { title: 'Hosts', commands: [...nodeCommands, ...membershipCommands] },
   { title: 'Cluster maintenance', commands: maintenanceCommands },

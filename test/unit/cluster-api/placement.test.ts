@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import type { ContainerSpec } from '../../../src/cluster-api/container-spec.js';
+import type { ContainerSpec } from '../../../src/docker/container-spec.js';
 import { FormerContainers } from '../../../src/cluster-api/former-containers.js';
 import { HostFiles } from '../../../src/cluster-api/host-files.js';
 import { chooseHost, explainHost } from '../../../src/cluster-api/placement.js';

@@ -31,6 +31,7 @@ describe('completion', () => {
         'pool',
         'operation',
         'schedule',
+        'project',
         'snapshot',
         'cluster',
         'doctor',

@@ -1,9 +1,8 @@
 /** Reads the body of a request to create a container. */
 import { posix } from 'node:path';
-import { PROJECT_LABEL } from '../docker/containers.js';
-import { asObject, asText, type JsonObject } from '../lib/json.js';
+import { PROJECT_LABEL } from '../lib/container-labels.js';
+import { asList, asObject, asText, type JsonObject } from '../lib/json.js';
 import { anywhere, parsePlacement, type Placement, placementOptions } from '../lib/placement.js';
-import type { Needs } from '../scheduler/scheduler.js';
 
 /** The body of a request to create a container. */
 export type ContainerSpec = JsonObject;
@@ -39,10 +38,6 @@ export function placementLabelsOf(spec: ContainerSpec): string {
 export function placementOf(spec: ContainerSpec): Placement | null {
   const options = placementOptionsOf(spec);
   return options.length === 0 ? null : (parsePlacement(Object.fromEntries(options), []) ?? anywhere);
-}
-
-function asList(value: unknown): unknown[] {
-  return Array.isArray(value) ? value : [];
 }
 
 function texts(value: unknown): string[] {
@@ -95,18 +90,22 @@ export function volumesOf(spec: ContainerSpec): string[] {
 const SAME_EVERYWHERE =
   /^\/(etc\/(localtime|timezone|ssl\/certs)|usr\/share\/(zoneinfo|ca-certificates)|dev\/(null|zero|u?random|shm)|proc|sys)(\/|$)/;
 
+/** The sources of the container's bind mounts, except those that every host has. */
+export function boundPathsOf(spec: ContainerSpec): string[] {
+  return sourcesOf(spec, 'bind')
+    .map((source) => posix.resolve('/', source))
+    .filter((source) => !SAME_EVERYWHERE.test(source));
+}
+
 /** The devices of `--gpus` have no path, so `pathsOf` returns this word for them. */
 export const GRAPHICS_CARD = 'gpus';
 
 /** The files, directories and devices of its host that the container uses. */
 export function pathsOf(spec: ContainerSpec): string[] {
   const { Devices, DeviceRequests } = asObject(spec['HostConfig']);
-  const mounted = sourcesOf(spec, 'bind')
-    .map((source) => posix.resolve('/', source))
-    .filter((source) => !SAME_EVERYWHERE.test(source));
   const devices = asList(Devices).map((one) => asText(asObject(one)['PathOnHost']));
   const hasRequests = asList(DeviceRequests).length > 0;
-  return [...mounted, ...devices, ...(hasRequests ? [GRAPHICS_CARD] : [])];
+  return [...boundPathsOf(spec), ...devices, ...(hasRequests ? [GRAPHICS_CARD] : [])];
 }
 
 /** Network modes that every engine has, so that they do not tie a container to a host. */
@@ -120,8 +119,15 @@ export function networksOf(spec: ContainerSpec): string[] {
   return [...new Set(names)].filter((name) => !BUILT_IN_NETWORK.test(name));
 }
 
+/** What a container reserves on its host. */
+export interface Resources {
+  readonly ports: readonly number[];
+  readonly memoryBytes?: number;
+  readonly processors?: number;
+}
+
 /** The ports, memory and processors that the container reserves on its host. */
-export function resourcesOf(spec: ContainerSpec): Needs {
+export function resourcesOf(spec: ContainerSpec): Resources {
   const { Memory, NanoCpus } = asObject(spec['HostConfig']);
   return {
     ports: publishedPorts(spec),

@@ -1,0 +1,20 @@
+/** Messages about the snapshots of Compose projects. */
+import type { ProjectView } from '../../projects/project-requests.js';
+
+export type { Configuration, SavedFile, Service } from '../../projects/manifest.js';
+export type {
+  BegunRollback,
+  BegunSnapshot,
+  BegunUpdate,
+  PreparedUpdate,
+  ProjectRollbackRequest,
+  ProjectSnapshotRequest,
+  ProjectSnapshotView,
+  ProjectView,
+  ProjectUpdateRequest,
+} from '../../projects/project-requests.js';
+
+/** GET /v1/projects */
+export interface ProjectsMessage {
+  readonly projects: readonly ProjectView[];
+}

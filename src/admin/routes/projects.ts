@@ -1,0 +1,53 @@
+/** The routes for the snapshots of Compose projects. */
+import type { Express } from 'express';
+import { z } from 'zod';
+import type { Ctx } from '../../context.js';
+import { configurationShape as configuration } from '../../projects/manifest.js';
+import type { ProjectRequests } from '../../projects/project-requests.js';
+import { get, post, postFiles } from '../endpoints.js';
+import type { ProjectsMessage } from '../messages.js';
+
+/** What the routes for projects need. */
+export interface ProjectRouteDeps {
+  readonly ctx: Ctx;
+  readonly projects: ProjectRequests;
+}
+
+const project = z.string();
+const snapshotShape = z.strictObject({
+  project,
+  name: z.string().optional(),
+  configuration,
+  maxHoldMs: z.number().optional(),
+});
+const updateShape = z.strictObject({
+  project,
+  configuration,
+  starts: z.array(z.string()),
+  recreatesAll: z.boolean(),
+  keep: z.int().positive(),
+});
+const rollbackShape = z.strictObject({ project, snapshot: z.string(), configuration });
+
+/** Adds `/v1/projects`. */
+export function addProjectRoutes(app: Express, { ctx, projects }: ProjectRouteDeps): void {
+  get(app, '/v1/projects', async (): Promise<ProjectsMessage> => ({ projects: await projects.list(ctx) }));
+  get(app, '/v1/projects/:name', ({ params }) => projects.describe(ctx, String(params['name'])));
+  get(app, '/v1/projects/:name/cost', ({ params }) => projects.estimate(ctx, String(params['name'])));
+  postFiles(app, '/v1/projects/snapshots', snapshotShape, (request) => projects.snapshot(ctx, request));
+  postFiles(app, '/v1/projects/updates', updateShape, (request) => projects.prepareUpdate(ctx, request));
+  postFiles(app, '/v1/projects/rollbacks', rollbackShape, (request) => projects.rollBack(ctx, request));
+  post(
+    app,
+    '/v1/projects/restored-files',
+    z.strictObject({ operation: z.string() }),
+    async ({ operation }) => {
+      await projects.confirmFiles(ctx, operation);
+      return {};
+    },
+  );
+  post(app, '/v1/projects/remove', z.strictObject({ project, snapshot: z.string() }), async (request) => {
+    await projects.remove(ctx, request.project, request.snapshot);
+    return {};
+  });
+}

@@ -1,0 +1,55 @@
+/** Declares the commands for Compose projects. */
+import type { ProjectsMessage } from '../../admin/messages.js';
+import { type Command, flag, withOptions } from '../command-line/declaration.js';
+import { text } from '../command-line/values.js';
+
+const project = text('PROJECT', async (admin) => {
+  const { projects } = await admin.get<ProjectsMessage>('/v1/projects');
+  return projects.map(({ name }) => name);
+});
+
+const snapshot = text('SNAPSHOT', async (admin) => {
+  const { projects } = await admin.get<ProjectsMessage>('/v1/projects');
+  return [...new Set(projects.flatMap(({ snapshots }) => snapshots.map(({ name }) => name)))];
+});
+
+/** The commands `project ...`. */
+export const projectCommands: readonly Command[] = [
+  withOptions({
+    name: 'project snapshot',
+    summary: 'Take a snapshot of a Compose project',
+    details:
+      'Keeps the openebs volumes of the project at one point in time, its images, the configuration of its containers, its\n' +
+      'Compose files and .env. Names what it cannot keep. Run it on the host of the project, before you edit the files.',
+    arguments: [{ type: project }, { type: text('NAME'), isOptional: true }],
+    options: { yes: flag('Do not ask, however long writers will wait', 'y') },
+    load: async () => (await import('../projects/commands.js')).snapshotProject,
+  }),
+  {
+    name: 'project rollback',
+    summary: 'Take a Compose project back to a snapshot',
+    details:
+      'Restores data, images, containers and files, and starts what ran before. It needs no registry. It keeps the newer state\n' +
+      'as a snapshot, so you can undo the rollback. By default, SNAPSHOT is the newest one that no rollback has made.',
+    arguments: [{ type: project }, { type: snapshot, isOptional: true }],
+    load: async () => (await import('../projects/commands.js')).rollBackProject,
+  },
+  withOptions({
+    name: 'project ls',
+    summary: 'List the Compose projects of this host, or the snapshots of one',
+    details:
+      'KIND is manual, update (taken by "docker compose up") or rollback (the state that a rollback has replaced).',
+    arguments: [{ type: project, isOptional: true }],
+    options: { quiet: flag('Only display names', 'q') },
+    load: async () => (await import('../projects/commands.js')).listProjects,
+  }),
+  {
+    name: 'project rm',
+    alias: 'project remove',
+    summary: 'Delete snapshots of a Compose project',
+    details:
+      'Also deletes the snapshots of the volumes, and images that only they have kept. The project does not change.',
+    arguments: [{ type: project }, { type: snapshot, isRepeated: true }],
+    load: async () => (await import('../projects/commands.js')).removeProjectSnapshots,
+  },
+];

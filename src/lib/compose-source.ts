@@ -1,0 +1,37 @@
+/** Where the files of a Compose project are, according to the labels of its containers. */
+import path from 'node:path';
+import { asText, type JsonObject } from './json.js';
+
+/** The absolute paths from which Compose has read a project. They can be paths of another machine. */
+export interface ComposeSource {
+  /** Empty if it is unknown. */
+  readonly directory: string;
+  /** The Compose files, in their order. None if one of them is unknown. */
+  readonly files: readonly string[];
+  /** The values of `--env-file`. Without any, Compose reads `.env` in the directory. */
+  readonly envFiles: readonly string[];
+}
+
+/** Reads the paths from the labels of a container. An image can have set them: see container-labels.ts. */
+export function composeSourceOf(labels: JsonObject): ComposeSource {
+  const label = (name: string) => asText(labels[`com.docker.compose.project.${name}`]);
+  const directory = label('working_dir');
+  const base = startDirectory(directory, label('config_files').split(',')[0] ?? '');
+  const resolve = (list: string) => {
+    const names = list.split(',');
+    const isKnown = names.every((name) => name !== '' && (base !== null || path.isAbsolute(name)));
+    return isKnown ? names.map((name) => path.resolve(base ?? '/', name)) : [];
+  };
+  return { directory, files: resolve(label('config_files')), envFiles: resolve(label('environment_file')) };
+}
+
+/**
+ * Compose 1 names its files relative to the directory in which it runs. No label has that one, but the directory of the project is
+ * that of the first file. Null if this does not tell.
+ */
+function startDirectory(directory: string, firstFile: string): string | null {
+  if (path.isAbsolute(firstFile)) return null;
+  const way = path.dirname(path.normalize(firstFile));
+  const start = path.resolve(directory, way === '.' ? way : way.replace(/[^/]+/g, '..'));
+  return !way.startsWith('..') && path.resolve(start, way) === path.resolve(directory) ? start : null;
+}

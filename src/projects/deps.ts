@@ -1,0 +1,28 @@
+/** What the code for projects needs from the rest of the plugin. */
+import type { Ctx } from '../context.js';
+import type { Engine } from '../docker/engine.js';
+import type { ProjectEngine } from '../docker/project-engine.js';
+import type { Operations } from '../operations/operations.js';
+import type { RollbackRequest } from '../snapshots/rollbacks.js';
+import type { SnapshotService } from '../snapshots/snapshot-service.js';
+import type { OperationRecord } from '../state/records.js';
+import type { VolumeRecords } from '../volumes/records/volume-records.js';
+import type { ManifestFiles } from './manifest-files.js';
+
+/** The parts that all files of this folder use. */
+export interface ProjectDeps {
+  /** This host. */
+  readonly node: string;
+  readonly engine: ProjectEngine;
+  readonly containers: Pick<Engine, 'containers' | 'volumeUsers'>;
+  readonly files: ManifestFiles;
+  readonly records: Pick<VolumeRecords, 'fetch' | 'nodeName'>;
+  readonly operations: Operations;
+  readonly snapshots: Pick<SnapshotService, 'begin' | 'estimate' | 'list' | 'remove'>;
+  readonly beginRollback: (ctx: Ctx, request: RollbackRequest) => Promise<OperationRecord>;
+  /**
+   * Restores the volume with this ID from the trash.
+   * @throws `not_found`
+   */
+  readonly restoreVolume: (ctx: Ctx, id: string) => Promise<unknown>;
+}

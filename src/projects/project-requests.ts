@@ -1,0 +1,126 @@
+/** The contract of project snapshots for commands. A project lives on one host, so each method is about this host only. */
+import type { Ctx } from '../context.js';
+import type { SnapshotCost } from '../dataplane/store/snapshots.js';
+import type { ComposeSource } from '../lib/compose-source.js';
+import type { Configuration, Manifest, SavedFile } from './manifest.js';
+
+/**
+ * Takes, lists, restores and removes project snapshots. A change waits briefly for an earlier one of the same project, and then
+ * throws `conflict`. Each method throws `invalid_argument` for a wrong name.
+ */
+export interface ProjectRequests {
+  /** Lists the projects that have containers or snapshots. */
+  list(ctx: Ctx): Promise<ProjectView[]>;
+  /** Describes a project, also one that does not exist. */
+  describe(ctx: Ctx, project: string): Promise<ProjectView>;
+  /** Returns what a snapshot of its volumes costs now. */
+  estimate(ctx: Ctx, project: string): Promise<SnapshotCost>;
+  /**
+   * Begins a snapshot.
+   * @throws `not_found` if this host has nothing of the project
+   */
+  snapshot(ctx: Ctx, request: ProjectSnapshotRequest): Promise<BegunSnapshot>;
+  /** Begins a snapshot if Compose is about to change something, and records what Compose applies. */
+  prepareUpdate(ctx: Ctx, request: ProjectUpdateRequest): Promise<PreparedUpdate>;
+  /**
+   * Begins a rollback, or returns the one to that snapshot that runs already or lacks only its files.
+   * @throws `not_found`; `conflict` if something that it needs is missing
+   */
+  rollBack(ctx: Ctx, request: ProjectRollbackRequest): Promise<BegunRollback>;
+  /** Tells a rollback that the command has restored the files. */
+  confirmFiles(ctx: Ctx, operation: string): Promise<void>;
+  /**
+   * Removes a snapshot for good.
+   * @throws `not_found`
+   */
+  remove(ctx: Ctx, project: string, snapshot: string): Promise<void>;
+}
+
+/** A project on this host. It has no secrets. */
+export interface ProjectView {
+  readonly name: string;
+  /** The names of its containers. */
+  readonly containers: readonly string[];
+  /** From its containers; without any, from the last deployment. */
+  readonly source: ComposeSource;
+  /** The oldest is first. */
+  readonly snapshots: readonly ProjectSnapshotView[];
+  /** The names of snapshots whose manifest cannot be read. */
+  readonly damaged: readonly string[];
+}
+
+/** A project snapshot. It has no secrets. */
+export interface ProjectSnapshotView extends Pick<Manifest, 'name' | 'kind' | 'createdAt' | 'notes'> {
+  readonly volumes: readonly string[];
+  readonly images: readonly string[];
+  /** The paths of the host that its containers mount. */
+  readonly boundPaths: readonly string[];
+  /** The paths that a rollback may write or delete. */
+  readonly files: readonly string[];
+}
+
+/** Asks for a snapshot. */
+export interface ProjectSnapshotRequest {
+  readonly project: string;
+  readonly name?: string | undefined;
+  /** The files as they are now. */
+  readonly configuration: Configuration;
+  readonly maxHoldMs?: number | undefined;
+}
+
+/** A snapshot whose operation runs. */
+export interface BegunSnapshot {
+  readonly operation: string;
+  readonly snapshot: ProjectSnapshotView;
+}
+
+/** What the provider service knows about the command of Compose that has called it. */
+export interface ProjectUpdateRequest {
+  readonly project: string;
+  /** What Compose is about to apply. */
+  readonly configuration: Configuration;
+  /** The services that Compose will certainly start. Only their containers may stay stopped. */
+  readonly starts: readonly string[];
+  /** `--force-recreate`. */
+  readonly recreatesAll: boolean;
+  /** How many automatic snapshots stay. */
+  readonly keep: number;
+}
+
+/** The answer to a `ProjectUpdateRequest`. */
+export type PreparedUpdate = SkippedUpdate | BegunUpdate;
+
+/** An update that needs no snapshot. */
+export interface SkippedUpdate {
+  readonly skipped: 'new project' | 'nothing changes' | 'this update has one already';
+}
+
+/** An update whose snapshot has begun. */
+export interface BegunUpdate extends BegunSnapshot {
+  readonly cost: SnapshotCost;
+  /** The names of the containers that stop before the snapshot. */
+  readonly stopped: readonly string[];
+  /** The step of the operation in which the snapshot is complete, and Compose must go on. */
+  readonly handover: string;
+}
+
+/** Asks for a rollback. */
+export interface ProjectRollbackRequest {
+  readonly project: string;
+  readonly snapshot: string;
+  /** The files as they are now, with all those of the snapshot. */
+  readonly configuration: Configuration;
+}
+
+/** A rollback whose operation runs. */
+export interface BegunRollback {
+  readonly operation: string;
+  /** The snapshot with the newer state. */
+  readonly keptAs: string;
+  /** The step of the operation that waits for the files. */
+  readonly handover: string;
+  /** The command writes them in that step. They can contain secrets. */
+  readonly files: readonly SavedFile[];
+  /** The services of these files that had no container at the time of the snapshot. */
+  readonly missingServices: readonly string[];
+}

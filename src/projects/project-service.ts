@@ -1,0 +1,296 @@
+/** Carries out the commands about the snapshots of Compose projects: checks a request, writes its draft, and begins its operation. */
+import type { Ctx } from '../context.js';
+import type { SnapshotCost } from '../dataplane/store/snapshots.js';
+import { boundPathsOf } from '../docker/container-spec.js';
+import { AppError } from '../errors.js';
+import { failPoint } from '../lib/fail-points.js';
+import { parseSnapshotName } from '../lib/snapshot-names.js';
+import type { OperationKind } from '../operations/operation.js';
+import { areSameContainers, areSameServices, bestDescription, changedServices } from './comparison.js';
+import type { ProjectDeps } from './deps.js';
+import { saveDraft } from './draft.js';
+import { releaseImages } from './kept-images.js';
+import {
+  type Deployment,
+  imagesOf,
+  isProjectName,
+  type Manifest,
+  ownVolumeNames,
+  parseProjectName,
+  type ProjectObjects,
+} from './manifest.js';
+import { observeContainers, observeProject, withImages } from './observation.js';
+import type {
+  BegunRollback,
+  BegunSnapshot,
+  PreparedUpdate,
+  ProjectRequests,
+  ProjectRollbackRequest,
+  ProjectSnapshotRequest,
+  ProjectSnapshotView,
+  ProjectView,
+  ProjectUpdateRequest,
+} from './project-requests.js';
+import { ProjectTurns } from './project-turns.js';
+import { removeSnapshot } from './removal.js';
+import { prepareRollback } from './rollback-checks.js';
+import {
+  FILES_HANDOVER,
+  hasRestoredFiles,
+  PROJECT_ROLLBACK,
+  withRestoredFiles,
+  projectRollbackKind,
+  type RollbackParameters,
+  rollbackParameters,
+} from './rollback-kind.js';
+import { HANDOVER, projectSnapshotKind, type SnapshotParameters } from './snapshot-kind.js';
+
+/** After this time, a snapshot is too old to stand for the same update. */
+const SAME_UPDATE_MS = 3_600_000;
+const FREE: SnapshotCost = { isInstant: true, copyBytes: 0, holdMs: 0 };
+
+/** Implements `ProjectRequests`. */
+export class ProjectService implements ProjectRequests {
+  readonly #deps: ProjectDeps;
+  readonly #turns: ProjectTurns;
+  readonly #snapshotKind: OperationKind<SnapshotParameters>;
+  readonly #rollbackKind: OperationKind<RollbackParameters>;
+
+  constructor(deps: ProjectDeps) {
+    this.#deps = deps;
+    this.#turns = new ProjectTurns(deps);
+    this.#snapshotKind = projectSnapshotKind(deps, (id) => this.#turns.isAwaited(id));
+    this.#rollbackKind = projectRollbackKind(deps);
+  }
+
+  /** The kinds of operations that the runner of this host needs. */
+  get kinds(): readonly OperationKind[] {
+    return [this.#snapshotKind, this.#rollbackKind];
+  }
+
+  async list(ctx: Ctx): Promise<ProjectView[]> {
+    const { containers, files } = this.#deps;
+    const running = (await containers.containers(ctx)).flatMap(({ project }) => project ?? []);
+    const names = [...new Set([...running, ...(await files.projects())])].filter(isProjectName).toSorted();
+    const views: ProjectView[] = [];
+    for (const name of names) views.push(await this.describe(ctx, name));
+    return views.filter((view) => view.containers.length + view.snapshots.length + view.damaged.length > 0);
+  }
+
+  async describe(ctx: Ctx, project: string): Promise<ProjectView> {
+    const { files } = this.#deps;
+    const { containers, source } = await observeContainers(ctx, this.#deps, parseProjectName(project));
+    const { manifests, damaged } = await files.list(project);
+    const snapshots = manifests.filter(({ state }) => state === 'complete');
+    const last = (await files.deployments(project))[0] ?? snapshots.at(-1)?.deployment;
+    return {
+      name: project,
+      containers: containers.map(({ name }) => name),
+      source: source.files.length === 0 && last ? last.source : source,
+      snapshots: snapshots.map(viewOf),
+      damaged,
+    };
+  }
+
+  async estimate(ctx: Ctx, project: string): Promise<SnapshotCost> {
+    return this.#costOf(ctx, await observeProject(ctx, this.#deps, parseProjectName(project)));
+  }
+
+  snapshot(ctx: Ctx, request: ProjectSnapshotRequest): Promise<BegunSnapshot> {
+    const deps = this.#deps;
+    const { project, name, configuration, maxHoldMs } = request;
+    return this.#turns.run(ctx, project, async () => {
+      if (name !== undefined) parseSnapshotName(name);
+      const objects = await observeProject(ctx, deps, project, { declared: configuration.volumes });
+      if (objects.containers.length + objects.volumes.length === 0) throw missingProjectError(project);
+      const onDisk = await withImages(ctx, deps, configuration);
+      const deployment = bestDescription(
+        [onDisk, ...(await deps.files.deployments(project))],
+        objects.containers,
+      );
+      const draft = await saveDraft(ctx, deps, { project, kind: 'manual', name, objects, deployment });
+      return this.#beginSnapshot(ctx, draft, { stop: [], keep: null, maxHoldMs });
+    });
+  }
+
+  prepareUpdate(ctx: Ctx, request: ProjectUpdateRequest): Promise<PreparedUpdate> {
+    const deps = this.#deps;
+    const { project, configuration, recreatesAll, starts, keep } = request;
+    return this.#turns.run(ctx, project, async (): Promise<PreparedUpdate> => {
+      const earlier = await deps.files.deployments(project);
+      const next = await withImages(ctx, deps, configuration);
+      const [last = next, ...older] = earlier;
+      const objects = await observeProject(ctx, deps, project, { declared: last.volumes });
+      const { containers } = objects;
+      const changed = changedServices(next, earlier[0], containers);
+      const isNew = await this.#isNew(ctx, objects);
+      if (isNew || (next.services !== null && changed.length === 0 && !recreatesAll)) {
+        await deps.files.addDeployment(project, next);
+        return { skipped: isNew ? 'new project' : 'nothing changes' };
+      }
+      if (changed.length > 0 && (await this.#continuesUpdate(project, next, earlier[0])))
+        return { skipped: 'this update has one already' };
+      const cost = await this.#costOf(ctx, objects);
+      const replaced = containers.filter(({ service }) => recreatesAll || changed.includes(service));
+      const stopped = cost.isInstant
+        ? []
+        : replaced.filter((one) => one.wasRunning && starts.includes(one.service));
+      const deployment = bestDescription([last, ...older, next], containers);
+      const draft = await saveDraft(ctx, deps, { project, kind: 'update', objects, deployment, next });
+      const begun = await this.#beginSnapshot(ctx, draft, { stop: stopped.map(({ id }) => id), keep });
+      return { ...begun, cost, stopped: stopped.map(({ name }) => name), handover: HANDOVER };
+    });
+  }
+
+  async rollBack(
+    ctx: Ctx,
+    { project, snapshot, configuration }: ProjectRollbackRequest,
+  ): Promise<BegunRollback> {
+    const deps = this.#deps;
+    const unfinished = await this.#unfinishedRollback(ctx, parseProjectName(project), snapshot);
+    if (unfinished) return unfinished;
+    return this.#turns.run(ctx, project, async () => {
+      const target = await this.#complete(project, snapshot);
+      await prepareRollback(ctx, deps, target, await observeContainers(ctx, deps, project));
+      const objects = await observeProject(ctx, deps, project, { required: ownVolumeNames(target) });
+      const deployment = await withImages(ctx, deps, configuration);
+      const { name: keptAs } = await saveDraft(ctx, deps, { project, kind: 'rollback', objects, deployment });
+      const id = await this.#begin(ctx, this.#rollbackKind, { project, snapshot, keptAs });
+      return begunRollback(id, target, keptAs);
+    });
+  }
+
+  async confirmFiles(ctx: Ctx, operation: string): Promise<void> {
+    await this.#deps.operations.change(ctx, operation, (now) =>
+      now.kind === PROJECT_ROLLBACK ? withRestoredFiles(now) : now,
+    );
+  }
+
+  async remove(ctx: Ctx, project: string, snapshot: string): Promise<void> {
+    const deps = this.#deps;
+    const before = await deps.files.find(parseProjectName(project), parseSnapshotName(snapshot));
+    await this.#turns.run(ctx, project, async () => {
+      // The turn has finished a removal that was interrupted.
+      if (before?.state === 'removing') return;
+      const { damaged } = await deps.files.list(project);
+      if (!damaged.includes(snapshot))
+        return removeSnapshot(ctx, deps, await this.#complete(project, snapshot));
+      await deps.files.delete(project, snapshot);
+      await releaseImages(ctx, deps, project);
+    });
+  }
+
+  /** A command that is repeated after Ctrl-C must not roll back again: the project may have written new data since. */
+  async #unfinishedRollback(ctx: Ctx, project: string, snapshot: string): Promise<BegunRollback | null> {
+    const newest = await this.#turns.newest(ctx, project);
+    const { data: begun } = rollbackParameters.safeParse(newest?.parameters);
+    if (!newest || begun?.snapshot !== snapshot) return null;
+    const target = await this.#complete(project, snapshot);
+    const { containers } = await observeContainers(ctx, this.#deps, project);
+    const lacksOnlyFiles =
+      newest.state === 'succeeded' &&
+      !hasRestoredFiles(newest) &&
+      areSameContainers(containers, target.containers);
+    return newest.state === 'running' || lacksOnlyFiles
+      ? begunRollback(newest.id, target, begun.keptAs)
+      : null;
+  }
+
+  /**
+   * True for the second part of an update, such as `up` after `run migrate`. A new snapshot would have the old containers with data
+   * that is migrated already, and a rollback would choose it.
+   */
+  async #continuesUpdate(project: string, next: Deployment, last: Deployment | undefined): Promise<boolean> {
+    const newest = (await this.#deps.files.list(project)).manifests.at(-1);
+    if (newest?.kind !== 'update' || last === undefined) return false;
+    const ageMs = Date.now() - Date.parse(newest.createdAt);
+    return ageMs >= 0 && ageMs < SAME_UPDATE_MS && areSameServices(next, last);
+  }
+
+  async #complete(project: string, snapshot: string): Promise<Manifest> {
+    const manifest = await this.#deps.files.find(project, parseSnapshotName(snapshot));
+    if (manifest?.state === 'complete') return manifest;
+    throw new AppError(
+      'not_found',
+      `project ${project} has no snapshot ${snapshot} on this host: "docker openebs project ls ${project}" lists its snapshots`,
+    );
+  }
+
+  /** True if there is nothing to go back to: Compose creates the volumes before it calls the provider. */
+  async #isNew(ctx: Ctx, objects: ProjectObjects): Promise<boolean> {
+    if (objects.containers.length > 0) return false;
+    const volumes = await Promise.all(
+      ownVolumeNames(objects).map((name) => this.#deps.records.fetch(ctx, name)),
+    );
+    return volumes.every((volume) => volume?.lastUse === undefined);
+  }
+
+  async #costOf(ctx: Ctx, objects: ProjectObjects): Promise<SnapshotCost> {
+    const volumes = ownVolumeNames(objects);
+    return volumes.length === 0 ? FREE : this.#deps.snapshots.estimate(ctx, volumes);
+  }
+
+  async #beginSnapshot(
+    ctx: Ctx,
+    draft: Manifest,
+    how: Omit<SnapshotParameters, 'project' | 'snapshot'>,
+  ): Promise<BegunSnapshot> {
+    const parameters = { ...how, project: draft.project, snapshot: draft.name };
+    return { operation: await this.#begin(ctx, this.#snapshotKind, parameters), snapshot: viewOf(draft) };
+  }
+
+  async #begin<Parameters extends Pick<Manifest, 'project'>>(
+    ctx: Ctx,
+    kind: OperationKind<Parameters>,
+    parameters: Parameters,
+  ): Promise<string> {
+    const { node, operations } = this.#deps;
+    await failPoint('before project operation');
+    const { id } = await operations.begin(ctx, kind, {
+      subject: parameters.project,
+      volumes: [],
+      node,
+      parameters,
+    });
+    return id;
+  }
+}
+
+function viewOf(manifest: Manifest): ProjectSnapshotView {
+  const { name, kind, createdAt, notes, containers, deployment } = manifest;
+  const images = containers.length > 0 ? containers.map(({ image }) => image) : imagesOf(manifest);
+  return {
+    name,
+    kind,
+    createdAt,
+    notes,
+    volumes: ownVolumeNames(manifest),
+    images: [...new Set(images.map(({ reference }) => reference))],
+    boundPaths: [...new Set(containers.flatMap(({ spec }) => boundPathsOf(spec)))],
+    files: deployment.files.map(({ path }) => path),
+  };
+}
+
+function begunRollback(
+  operation: string,
+  { containers, deployment }: Manifest,
+  keptAs: string,
+): BegunRollback {
+  const missing = (deployment.services ?? []).filter(
+    ({ name, isDefault }) => isDefault && !containers.some(({ service }) => service === name),
+  );
+  return {
+    operation,
+    keptAs,
+    handover: FILES_HANDOVER,
+    files: deployment.files,
+    missingServices: missing.map(({ name }) => name),
+  };
+}
+
+function missingProjectError(project: string): AppError {
+  return new AppError(
+    'not_found',
+    `this host has no containers or volumes of a Compose project ${project}: "docker openebs project ls" lists its projects`,
+  );
+}

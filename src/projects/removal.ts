@@ -1,0 +1,54 @@
+/** Removes project snapshots, and cleans up after those that were not finished. Each function can be repeated after a crash. */
+import type { Ctx } from '../context.js';
+import { failPoint } from '../lib/fail-points.js';
+import type { ProjectDeps } from './deps.js';
+import { releaseImages } from './kept-images.js';
+import type { Manifest } from './manifest.js';
+import { findSnapshot } from './volume-operations.js';
+
+/** Removes a project snapshot with the snapshots of its volumes, and the tags that only it needs. */
+export async function removeSnapshot(ctx: Ctx, deps: ProjectDeps, manifest: Manifest): Promise<void> {
+  const { project, name, volumes } = manifest;
+  // Nothing changes if the host of a volume is unavailable.
+  const found = await Promise.all(volumes.map((volume) => findSnapshot(ctx, deps, manifest, volume)));
+  await deps.files.save({ ...manifest, state: 'removing' });
+  for (const volume of volumes.filter((_, index) => found[index] !== null)) {
+    await deps.snapshots.remove(ctx, volume.name, name);
+    await failPoint('after project has removed a snapshot');
+  }
+  await releaseImages(ctx, deps, project);
+  await deps.files.delete(project, name);
+}
+
+/** Makes a draft visible. */
+export function completeSnapshot({ files }: ProjectDeps, draft: Manifest): Promise<void> {
+  return files.save({ ...draft, state: 'complete', next: undefined });
+}
+
+/** True if a rollback has switched a volume. The snapshot that it keeps is then the only copy of the newer data. */
+export async function holdsReplacedData(ctx: Ctx, deps: ProjectDeps, kept: Manifest): Promise<boolean> {
+  if (kept.kind !== 'rollback' || kept.state === 'removing') return false;
+  const found = await Promise.all(kept.volumes.map((volume) => findSnapshot(ctx, deps, kept, volume)));
+  return found.some((snapshot) => snapshot?.kind === 'rollback');
+}
+
+/** Removes or completes what no operation will finish. Call it only while no other operation of the project runs. */
+export async function settleUnfinished(ctx: Ctx, deps: ProjectDeps, project: string): Promise<void> {
+  const { manifests } = await deps.files.list(project);
+  for (const manifest of manifests.filter(({ state }) => state !== 'complete')) {
+    if (await holdsReplacedData(ctx, deps, manifest)) await completeSnapshot(deps, manifest);
+    else await removeSnapshot(ctx, deps, manifest);
+  }
+}
+
+/** Removes the oldest snapshots that the provider service has taken, so that `keep` of them stay. */
+export async function removeOldUpdates(
+  ctx: Ctx,
+  deps: ProjectDeps,
+  project: string,
+  keep: number,
+): Promise<void> {
+  const { manifests } = await deps.files.list(project);
+  const automatic = manifests.filter(({ kind, state }) => kind === 'update' && state === 'complete');
+  for (const manifest of automatic.slice(0, -keep)) await removeSnapshot(ctx, deps, manifest);
+}

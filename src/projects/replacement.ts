@@ -1,0 +1,112 @@
+/** Replaces the containers and networks of a project with those of a snapshot. It observes what is left to do, so it can be repeated. */
+import type { Ctx } from '../context.js';
+import { containersOf, networksOf } from '../docker/container-spec.js';
+import { hasCode } from '../errors.js';
+import { labelsOf, PROJECT_LABEL } from '../lib/container-labels.js';
+import { failPoint } from '../lib/fail-points.js';
+import { asObject, asText, type JsonObject } from '../lib/json.js';
+import type { ProjectDeps } from './deps.js';
+import { restoreReference } from './kept-images.js';
+import { imagesOf, type Manifest, type SavedContainer, type SavedNetwork } from './manifest.js';
+import { HASH_LABEL, withNewIds } from './saved-container.js';
+
+/** The two states of a rollback. */
+export interface Rollback {
+  readonly target: Manifest;
+  /** The project as it was when the rollback began. */
+  readonly kept: Manifest;
+}
+
+/** Replaces the stopped containers, and leaves the new ones stopped. */
+export async function replaceContainers(ctx: Ctx, deps: ProjectDeps, rollback: Rollback): Promise<void> {
+  const { engine } = deps;
+  const { target, kept } = rollback;
+  const unchanged = unchangedContainers(rollback);
+  for (const { id } of kept.containers.toReversed()) {
+    if (!unchanged.has(id)) await engine.remove(ctx, 'containers', id);
+    await failPoint('after project has removed a container');
+  }
+  await restoreNetworks(ctx, deps, rollback);
+  for (const { name, spec, isMounted } of target.volumes)
+    if (isMounted && (await engine.inspect(ctx, 'volumes', name)) === null)
+      await engine.create(ctx, 'volumes', name, spec);
+  for (const image of imagesOf(target))
+    if (await engine.inspect(ctx, 'images', image.id)) await restoreReference(ctx, deps, image);
+  const newIds = new Map<string, string>();
+  for (const container of target.containers.filter(({ id }) => !unchanged.has(id))) {
+    const spec = withNewIds(container.spec, newIds);
+    newIds.set(container.id, await restoreContainer(ctx, deps, { ...container, spec }));
+  }
+}
+
+/** Returns the IDs of the containers that the update has left alone. They stay, with their logs and their own files. */
+export function unchangedContainers({ target, kept }: Rollback): ReadonlySet<string> {
+  const isSameNetwork = (key: string) => {
+    const before = target.networks.find(({ id, name }) => key === id || key === name);
+    return kept.networks.some(({ id }) => id === before?.id);
+  };
+  const replaced = new Set<string>();
+  const unchanged = new Set<string>();
+  for (const { id, name, spec } of target.containers) {
+    const now = kept.containers.find((one) => one.id === id && one.name === name);
+    const isSame =
+      now !== undefined &&
+      networksOf(spec).every((key) => isSameNetwork(key) && networksOf(now.spec).includes(key)) &&
+      !containersOf(spec).some((other) => replaced.has(other));
+    (isSame ? unchanged : replaced).add(id);
+  }
+  return unchanged;
+}
+
+/** True if Compose has created the network for this project. */
+export function isOwnNetwork(project: string, { spec }: SavedNetwork): boolean {
+  return labelsOf(spec)[PROJECT_LABEL] === project;
+}
+
+async function restoreNetworks(ctx: Ctx, deps: ProjectDeps, { target, kept }: Rollback): Promise<void> {
+  const { engine } = deps;
+  const hashOf = ({ spec }: SavedNetwork) => labelsOf(spec)[HASH_LABEL];
+  for (const network of kept.networks.filter((one) => isOwnNetwork(kept.project, one))) {
+    if (target.networks.some((one) => one.name === network.name && hashOf(one) === hashOf(network))) continue;
+    const inspected = await engine.inspect(ctx, 'networks', network.id);
+    // A container of another project, such as a proxy, may have joined it.
+    if (Object.keys(asObject(inspected?.['Containers'])).length === 0)
+      await engine.remove(ctx, 'networks', network.id);
+  }
+  for (const network of target.networks)
+    if ((await engine.inspect(ctx, 'networks', network.name)) === null)
+      await createNetwork(ctx, deps, network);
+}
+
+async function createNetwork(ctx: Ctx, { engine }: ProjectDeps, { name, spec }: SavedNetwork): Promise<void> {
+  try {
+    await engine.create(ctx, 'networks', name, spec);
+  } catch (reason) {
+    if (!hasCode(reason, 'conflict', 'internal')) throw reason;
+    // The engine does not show who chose the subnet. If the engine did, it may have given it to another network since.
+    await engine.create(ctx, 'networks', name, { ...spec, IPAM: { ...asObject(spec['IPAM']), Config: [] } });
+  }
+  await failPoint('after project has created a network');
+}
+
+/** Returns the ID of the new container. */
+async function restoreContainer(ctx: Ctx, deps: ProjectDeps, container: SavedContainer): Promise<string> {
+  const { engine } = deps;
+  const { name, spec, image } = container;
+  const endpoints = Object.entries(asObject(asObject(spec['NetworkingConfig'])['EndpointsConfig']));
+  if ((await engine.inspect(ctx, 'containers', name)) === null) {
+    // Engines before version 25 take one network in this request.
+    const first = endpoints.filter(([network]) => network === asObject(spec['HostConfig'])['NetworkMode']);
+    const NetworkingConfig = { EndpointsConfig: Object.fromEntries(first) };
+    const Image = await restoreReference(ctx, deps, image);
+    await engine.create(ctx, 'containers', name, { ...spec, Image, NetworkingConfig });
+    await failPoint('after project has created a container');
+  }
+  const created: JsonObject = (await engine.inspect(ctx, 'containers', name)) ?? {};
+  const connected = asObject(asObject(created['NetworkSettings'])['Networks']);
+  for (const [network, endpoint] of endpoints)
+    if (!(network in connected)) await engine.connect(ctx, network, name, asObject(endpoint));
+  for (const { path, base64 } of container.copiedFiles)
+    await engine.writeFile(ctx, name, path, Buffer.from(base64, 'base64'));
+  return asText(created['Id']);
+}

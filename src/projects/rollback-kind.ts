@@ -1,0 +1,159 @@
+/**
+ * The operation that rolls a project back. Until the volumes are switched, a failure starts the newer containers again. After that
+ * it leaves them stopped, because they must not run on the older data.
+ */
+import { z } from 'zod';
+import type { Ctx } from '../context.js';
+import { AppError, hasCode } from '../errors.js';
+import { sleep } from '../lib/sleep.js';
+import type { OperationKind, OperationStep, RunningOperation } from '../operations/operation.js';
+import type { OperationRecord } from '../state/records.js';
+import type { ProjectDeps } from './deps.js';
+import { keepImages } from './kept-images.js';
+import { startAgain, startContainers, stopContainers, switchAlwaysPolicy } from './lifecycle.js';
+import type { SavedVolume } from './manifest.js';
+import { completeSnapshot, holdsReplacedData, settleUnfinished } from './removal.js';
+import { replaceContainers, type Rollback, unchangedContainers } from './replacement.js';
+import { endVolumeOperations, runOnVolumes, snapshotVolumes, subjectOf } from './volume-operations.js';
+
+/** The name of this kind of operation. */
+export const PROJECT_ROLLBACK = 'project rollback';
+
+/** Checks the parameters. */
+export const rollbackParameters = z.object({
+  project: z.string(),
+  snapshot: z.string(),
+  /** The draft with the newer state. */
+  keptAs: z.string(),
+});
+/** The two snapshots of a rollback. */
+export type RollbackParameters = z.infer<typeof rollbackParameters>;
+type Running = RunningOperation<RollbackParameters>;
+
+/** The step in which the command restores the files. That comes before the start, because containers can mount them. */
+export const FILES_HANDOVER = 'restoring the files';
+const FILES_MS = 10_000;
+const FILES_POLL_MS = 25;
+
+/** Records that the command has restored the files of this rollback. */
+export function withRestoredFiles(rollback: OperationRecord): OperationRecord {
+  return { ...rollback, checkpoint: true };
+}
+
+/** True after `withRestoredFiles`. */
+export function hasRestoredFiles({ checkpoint }: OperationRecord): boolean {
+  return checkpoint === true;
+}
+
+/** Goes on without the files if the command was killed. */
+async function awaitFiles(ctx: Ctx, { operations }: ProjectDeps, id: string): Promise<void> {
+  const end = performance.now() + FILES_MS;
+  while (!hasRestoredFiles(await operations.get(ctx, id)) && performance.now() < end) {
+    await sleep(FILES_POLL_MS, ctx.signal);
+    ctx.signal.throwIfAborted();
+  }
+}
+
+/** Creates the kind. */
+export function projectRollbackKind(deps: ProjectDeps): OperationKind<RollbackParameters> {
+  const { engine } = deps;
+  const step = (
+    name: string,
+    run: (ctx: Ctx, rollback: Rollback, operation: Running) => Promise<void>,
+  ): OperationStep<RollbackParameters> => ({
+    name,
+    async run(ctx, operation) {
+      const { project, snapshot, keptAs } = operation.parameters;
+      const [target, kept] = [await deps.files.get(project, snapshot), await deps.files.get(project, keptAs)];
+      await run(ctx, { target, kept }, operation);
+    },
+  });
+  const files = step(FILES_HANDOVER, async (ctx, { kept, target }, { id }) => {
+    await completeSnapshot(deps, kept);
+    await deps.files.addDeployment(target.project, target.deployment);
+    await awaitFiles(ctx, deps, id);
+  });
+  return {
+    name: PROJECT_ROLLBACK,
+    parameters: rollbackParameters,
+    steps: [
+      step('stopping the containers', async (ctx, rollback) => {
+        const { kept } = rollback;
+        const unchanged = unchangedContainers(rollback);
+        await keepImages(ctx, deps, kept);
+        await switchAlwaysPolicy(
+          ctx,
+          engine,
+          kept.containers.filter(({ id }) => !unchanged.has(id)),
+          'no',
+        );
+        await stopContainers(ctx, engine, kept.containers);
+      }),
+      step('rolling back the volumes', (ctx, rollback, operation) =>
+        rollBackVolumes(ctx, deps, rollback, operation),
+      ),
+      { ...files, isPointOfNoReturn: true },
+      step('restoring the containers', (ctx, rollback) =>
+        replaceContainers(ctx, deps, rollback).catch(askToRepeat),
+      ),
+      step('starting the containers', (ctx, { target }) => {
+        const running = target.containers.filter(({ wasRunning }) => wasRunning);
+        return startContainers(ctx, engine, running).catch(askToRepeat);
+      }),
+    ],
+    undo: (ctx, operation) => undo(ctx, deps, operation),
+  };
+}
+
+async function rollBackVolumes(
+  ctx: Ctx,
+  deps: ProjectDeps,
+  rollback: Rollback,
+  operation: Running,
+): Promise<void> {
+  const { target, kept } = rollback;
+  const { project } = target;
+  const own = kept.volumes.filter(({ id }) => id !== null);
+  const isInTarget = (volume: SavedVolume) => target.volumes.some(({ id }) => id === volume.id);
+  // The volumes that the update has added stay as they are. The undo of this rollback needs their snapshots all the same.
+  const added = own.filter((volume) => !isInTarget(volume));
+  await snapshotVolumes(ctx, deps, operation, { draft: kept, volumes: added });
+  const request = {
+    subject: subjectOf(deps, project),
+    snapshot: target.name,
+    keepAs: kept.name,
+    project,
+    restart: false,
+  };
+  await runOnVolumes(ctx, deps, operation, {
+    draft: kept,
+    volumes: own.filter(isInTarget),
+    begin: (volumes) => deps.beginRollback(ctx, { ...request, volumes }),
+  });
+}
+
+function askToRepeat(reason: unknown): never {
+  if (!hasCode(reason, 'conflict', 'internal')) throw reason;
+  const text = `${reason.message.trim()}. The volumes are rolled back already: remove the cause, and repeat the command`;
+  throw new AppError(reason.code, text, { cause: reason });
+}
+
+async function undo(ctx: Ctx, deps: ProjectDeps, operation: Running): Promise<void> {
+  const { project, keptAs } = operation.parameters;
+  await endVolumeOperations(ctx, deps, project);
+  const kept = await deps.files.find(project, keptAs);
+  try {
+    if (kept?.state !== 'draft') return;
+    if (await holdsReplacedData(ctx, deps, kept)) {
+      await operation.remark(
+        ctx,
+        'volumes are rolled back already, so the containers stay stopped: repeat the command',
+      );
+      return;
+    }
+    await switchAlwaysPolicy(ctx, deps.engine, kept.containers, 'always');
+    await startAgain(ctx, deps.engine, kept.containers);
+  } finally {
+    await settleUnfinished(ctx, deps, project);
+  }
+}

@@ -1,0 +1,100 @@
+/**
+ * Lets an operation of a project use the operations of volumes. After a crash, a step finds the one that it has begun by its subject,
+ * and sees from the snapshots whether it has succeeded.
+ */
+import type { Ctx } from '../context.js';
+import type { Snapshot } from '../dataplane/store/snapshots.js';
+import { AppError, hasCode } from '../errors.js';
+import { failPoint } from '../lib/fail-points.js';
+import type { RunningOperation } from '../operations/operation.js';
+import type { OperationRecord } from '../state/records.js';
+import type { ProjectDeps } from './deps.js';
+import type { Manifest, SavedVolume } from './manifest.js';
+
+/** Names the operations on the volumes of a project. No volume has such a name, and other hosts can have a project of this name. */
+export function subjectOf({ node, records }: ProjectDeps, project: string): string {
+  return `project ${project} on ${records.nodeName(node)}`;
+}
+
+/** Work that leaves a snapshot with the name of the draft in each of some volumes. */
+export interface VolumeWork {
+  readonly draft: Manifest;
+  readonly volumes: readonly SavedVolume[];
+  readonly begin: (names: string[]) => Promise<OperationRecord>;
+}
+
+/**
+ * Does the work unless it is done, and reports its progress.
+ * @throws `conflict` with the error of its operation
+ */
+export async function runOnVolumes(
+  ctx: Ctx,
+  deps: ProjectDeps,
+  parent: Pick<RunningOperation<unknown>, 'reportProgress'>,
+  { draft, volumes, begin }: VolumeWork,
+): Promise<void> {
+  const follow = (id: string) =>
+    deps.operations.awaitEnd(ctx, id, ({ progress }) => {
+      if (progress) parent.reportProgress(progress.doneBytes, progress.totalBytes);
+    });
+  for (const { id } of await runningOnVolumes(ctx, deps, draft.project)) await follow(id);
+  const found = await Promise.all(volumes.map((volume) => findSnapshot(ctx, deps, draft, volume)));
+  if (!found.includes(null)) return;
+  const { id } = await begin(volumes.map(({ name }) => name));
+  await failPoint('after project has begun an operation');
+  const { state, error, kind, subject } = await follow(id);
+  if (state !== 'succeeded')
+    throw new AppError('conflict', error || `the ${kind} of ${subject} was canceled`);
+}
+
+/** Asks for the snapshots of some volumes of a draft. */
+export interface VolumeSnapshot extends Omit<VolumeWork, 'begin'> {
+  readonly maxHoldMs?: number | undefined;
+}
+
+/** Takes the snapshots of some volumes of a draft at one point in time. */
+export function snapshotVolumes(
+  ctx: Ctx,
+  deps: ProjectDeps,
+  parent: Pick<RunningOperation<unknown>, 'reportProgress'>,
+  { draft, volumes, maxHoldMs }: VolumeSnapshot,
+): Promise<void> {
+  const { project, name } = draft;
+  const begin = (names: string[]) =>
+    deps.snapshots.begin(ctx, {
+      volumes: names,
+      subject: subjectOf(deps, project),
+      name,
+      kind: 'project',
+      project,
+      maxHoldMs,
+    });
+  return runOnVolumes(ctx, deps, parent, { draft, volumes, begin });
+}
+
+/** Cancels the operations on the volumes of a project where that is still possible, and waits for their end. */
+export async function endVolumeOperations(ctx: Ctx, deps: ProjectDeps, project: string): Promise<void> {
+  for (const { id } of await runningOnVolumes(ctx, deps, project)) {
+    await deps.operations.cancel(ctx, id).catch((reason: unknown) => {
+      if (!hasCode(reason, 'conflict')) throw reason;
+    });
+    await deps.operations.awaitEnd(ctx, id);
+  }
+}
+
+async function runningOnVolumes(ctx: Ctx, deps: ProjectDeps, project: string): Promise<OperationRecord[]> {
+  const all = await deps.operations.list(ctx);
+  return all.filter(({ state, subject }) => state === 'running' && subject === subjectOf(deps, project));
+}
+
+/** Returns the snapshot of a volume that belongs to a project snapshot. Null also if the volume is gone, or another one has its name. */
+export async function findSnapshot(
+  ctx: Ctx,
+  { records, snapshots }: ProjectDeps,
+  manifest: Pick<Manifest, 'project' | 'name'>,
+  volume: SavedVolume,
+): Promise<Snapshot | null> {
+  if (volume.id === null || (await records.fetch(ctx, volume.name))?.id !== volume.id) return null;
+  const all = await snapshots.list(ctx, volume.name);
+  return all.find(({ name, project }) => name === manifest.name && project === manifest.project) ?? null;
+}

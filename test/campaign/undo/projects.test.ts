@@ -1,0 +1,285 @@
+/** Snapshots and rollbacks of Compose projects, with each generation of Compose. */
+import { existsSync, rmSync, statSync } from 'node:fs';
+import { join } from 'node:path';
+import { afterAll, afterEach, beforeAll, expect, it } from 'vitest';
+import type { ProjectSnapshotView } from '../../../src/admin/messages.js';
+import { cliFolder, withCli } from '../../support/cli.js';
+import { ComposeProject, installCompose } from '../../support/compose-project.js';
+import { whyNoConda } from '../../support/conda.js';
+import { arm, disarm, killAt, startCrashHost } from '../../support/crash.js';
+import { waitFor } from '../../support/exec.js';
+import type { LabHost } from '../../support/lab.js';
+
+let host: LabHost;
+let shop: ComposeProject;
+
+beforeAll(async () => {
+  host = await startCrashHost({ bootScript: withCli() });
+});
+afterAll(() => host.close());
+afterEach(async () => {
+  await shop.run(`
+    docker ps -aq --filter label=com.docker.compose.project=shop | xargs -r docker rm -fv
+    docker openebs project ls shop -q 2>/dev/null | xargs -r docker openebs project rm shop
+    docker volume ls -q --filter label=com.docker.compose.project=shop | xargs -r docker volume rm
+    docker network prune -f; rm -f ${cliFolder}/docker-compose`);
+});
+
+const volume = { driver: 'openebs:latest', driver_opts: { size: '64M' } };
+
+/** Many of the settings that an inspection shows in another form than a request takes. */
+function composeFile(more: { readonly undo?: object; readonly added?: object } = {}): object {
+  const dependsOn = more.undo ? ['undo'] : [];
+  const db = {
+    image: 'shop-db',
+    depends_on: dependsOn,
+    env_file: ['db.env'],
+    environment: { WORD: '${WORD}', SHELL_WORD: '${SHELL_WORD:-}', DOLLAR: 'a$$b' },
+    volumes: ['data:/data', '/anonymous', './conf:/conf:ro'],
+    networks: { default: { aliases: ['database'] }, back: { ipv4_address: '10.99.0.5' } },
+    healthcheck: { test: 'true', interval: '1s' },
+    restart: 'unless-stopped',
+    tmpfs: ['/scratch'],
+  };
+  const web = {
+    image: 'shop-db',
+    depends_on: { db: { condition: 'service_healthy' }, undo: more.undo && { condition: 'service_started' } },
+    hostname: 'front',
+    restart: 'always',
+    ports: ['8080:80'],
+    volumes: [{ type: 'volume', source: 'files', target: '/files' }, './.env:/settings:ro'],
+    environment: { WORD: '${WORD}' },
+  };
+  const mail = { image: 'lab', depends_on: dependsOn };
+  // Compose 1 does not know secrets from variables.
+  const secrets = more.undo && { word: { environment: 'WORD' } };
+  return {
+    services: { db: { ...db, secrets: secrets && [{ source: 'word', uid: '1234' }] }, web, mail, ...more },
+    secrets,
+    volumes: { data: volume, files: volume },
+    networks: { back: { ipam: { config: [{ subnet: '10.99.0.0/24' }] } } },
+  };
+}
+
+async function openShop(name: string, file: object): Promise<void> {
+  shop = new ComposeProject(host, name);
+  shop.write('docker-compose.yml', file);
+  shop.write('.env', 'WORD=old\n');
+  shop.write('db.env', 'PASSWORD=top-secret\n');
+  await shop.run('mkdir conf; chown 1234:1234 .env; docker tag lab shop-db');
+}
+
+/** Moves the tag to a new image, as a pull does. */
+const pull = () => shop.run('id=$(docker create lab); docker commit $id shop-db; docker rm $id');
+const inService = (service: string, script: string) =>
+  shop.run(
+    `docker exec $(docker ps -q --filter label=com.docker.compose.service=${service}) sh -ec '${script}'`,
+  );
+const writeData = async (word: string) => {
+  await inService('db', `echo ${word} > /data/word`);
+  await inService('web', `echo ${word} > /files/word`);
+};
+const readData = async () =>
+  `${await inService('db', 'cat /data/word')} ${await inService('web', 'cat /files/word')}`;
+const snapshots = async () =>
+  (
+    JSON.parse(await shop.run('docker openebs project ls shop --format json')) as {
+      snapshots: ProjectSnapshotView[];
+    }
+  ).snapshots;
+
+interface Inspected {
+  readonly Id: string;
+  readonly Name: string;
+  readonly Image: string;
+  readonly State: { readonly Running: boolean };
+  readonly Config: object;
+  readonly HostConfig: object;
+  readonly Mounts: readonly { Destination: string; Name?: string; RW: boolean }[];
+  readonly NetworkSettings: { Networks: Record<string, { Aliases: string[] | null; IPAMConfig: unknown }> };
+}
+
+/** What `docker inspect` shows, without the IDs of containers, and without differences between null and an empty list. */
+async function inspectAll(): Promise<unknown> {
+  const all = JSON.parse(await host.ok('inspect', ...(await shop.containers()).split('\n'))) as Inspected[];
+  const described = all.map(({ Id, Name, Image, State, Config, HostConfig, Mounts, NetworkSettings }) => {
+    const mounts = Mounts.map((one) => [one.Destination, one.Name, one.RW].join(' ')).toSorted();
+    const networks = Object.entries(NetworkSettings.Networks).map(([name, { Aliases, IPAMConfig }]) => {
+      return { name, IPAMConfig, aliases: Aliases?.filter((alias) => alias !== Id.slice(0, 12)).toSorted() };
+    });
+    const rest = {
+      Image,
+      isRunning: State.Running,
+      Config,
+      HostConfig: { ...HostConfig, Mounts: null },
+      mounts,
+      networks,
+    };
+    const text = JSON.stringify(rest).replaceAll(Id.slice(0, 12), 'ID').replaceAll('[]', 'null');
+    return [Name, JSON.parse(text) as unknown] as const;
+  });
+  return Object.fromEntries(described);
+}
+
+it.for(['1', '2.40.1', '5.5.1'])(
+  'restores a project of Compose %s exactly, also after down -v',
+  async (version, { skip }) => {
+    const compose = `SHELL_WORD=typed ${version === '1' ? 'docker-compose' : 'docker compose'}`;
+    await openShop(`manual-${version}`, composeFile());
+    if (version !== '1' && whyNoConda !== null) skip(whyNoConda);
+    if (version !== '1') await installCompose(host, version);
+    await pull();
+    await shop.run(`${compose} up -d; ${compose} stop mail`);
+    await writeData('old');
+    const before = await inspectAll();
+    const said = await shop.run('docker openebs project snapshot shop good --yes');
+    expect(said).toContain(`not kept: bind mount ${shop.directory}/conf of service db`);
+    expect(said).toContain('(anonymous) of the driver local');
+    // The variable of the shell is in no file.
+    if (version !== '1')
+      expect(said.match(/(?<=do not describe the containers of service )\w+/g)).toEqual(['db']);
+
+    await pull();
+    shop.write('.env', 'WORD=new\n');
+    shop.write('docker-compose.override.yml', {
+      services: { added: { image: 'lab', networks: ['new'] } },
+      networks: { new: {} },
+    });
+    await shop.run(`${compose} up -d; docker image prune -f`);
+    await writeData('new');
+    const after = await inspectAll();
+
+    await shop.run('mv conf moved');
+    expect((await shop.try('docker openebs project rollback shop')).stdout).toContain(
+      '/conf, which no longer exists',
+    );
+    await shop.run('mv moved conf');
+
+    const [, undo = ''] =
+      /to return to it: (.*)/.exec(await shop.run('docker openebs project rollback shop')) ?? [];
+    expect(await inspectAll()).toEqual(before);
+    expect([await readData(), shop.read('.env')]).toEqual(['old old', 'WORD=old\n']);
+    expect(await inService('web', 'cat /settings')).toBe('WORD=old');
+    expect(statSync(join(shop.directory, '.env')).uid).toBe(1234);
+    expect(existsSync(join(shop.directory, 'docker-compose.override.yml'))).toBe(false);
+    expect(await host.ok('network', 'ls')).not.toContain('shop_new');
+    const containers = await shop.containers();
+    await shop.run(`${compose} up -d`);
+    expect(await shop.containers()).toBe(containers);
+
+    await shop.run(undo);
+    expect(await inspectAll()).toEqual(after);
+    expect([await readData(), shop.read('.env')]).toEqual(['new new', 'WORD=new\n']);
+
+    await shop.run(`${compose} down -v`);
+    rmSync(join(shop.directory, 'docker-compose.yml'));
+    await shop.run('docker openebs project rollback shop good');
+    expect(await inspectAll()).toEqual(before);
+    expect(await readData()).toBe('old old');
+    const again = await shop.containers();
+    expect(await shop.run(`${compose} up -d`)).not.toMatch(/warn|recreat/i);
+    expect(await shop.containers()).toBe(again);
+    expect(host.log()).not.toContain('top-secret');
+  },
+);
+
+it.for(['2.40.1', '5.5.1'])(
+  'Compose %s takes a snapshot before each up that changes something',
+  async (version, { skip }) => {
+    const undo = { provider: { type: 'openebs', options: { keep: 2 } } };
+    await openShop(`provider-${version}`, composeFile({ undo }));
+    if (whyNoConda !== null) skip(whyNoConda);
+    await installCompose(host, version);
+    const up = 'SHELL_WORD=typed docker compose up -d';
+    expect(await shop.run(up)).toContain('no snapshot needed: new project');
+    expect(await shop.run(up)).toContain('no snapshot needed: nothing changes');
+    await writeData('old');
+    const before = await inspectAll();
+
+    shop.write('db.env', 'PASSWORD=other\n');
+    arm(host, { action: 'error', point: 'before project snapshot: taking the snapshot of the volumes' });
+    const failed = await shop.try(up);
+    expect(failed.stdout).toContain('no snapshot before the update: failed on purpose');
+    expect([failed.code, await inspectAll()]).toEqual([1, before]);
+
+    await pull();
+    shop.write('docker-compose.yml', composeFile({ undo, added: { image: 'lab', depends_on: ['undo'] } }));
+    expect(await shop.run(up)).toMatch(
+      /after shop-db-1, shop-web-1 stopped for the update[^]*took snapshot before-update-/,
+    );
+    await writeData('new');
+    await shop.run('docker openebs project rollback shop');
+    expect(await inspectAll()).toEqual(before);
+    expect([await readData(), shop.read('db.env')]).toEqual(['old old', 'PASSWORD=top-secret\n']);
+    expect(await inService('db', 'cat /run/secrets/word; stat -c :%u /run/secrets/word')).toBe('old:1234');
+    const containers = await shop.containers();
+    expect(await shop.run(up)).toContain('nothing changes');
+    expect(await shop.containers()).toBe(containers);
+
+    await shop.run('docker compose down');
+    shop.write('.env', 'WORD=third\n');
+    expect(await shop.run(up)).toContain('took snapshot');
+    await writeData('third');
+    expect(await shop.run('docker openebs project rollback shop')).toContain(
+      '"docker compose up -d" creates them',
+    );
+    await shop.run(up);
+    expect([await readData(), await inService('db', 'echo $WORD')]).toEqual(['old old', 'old']);
+
+    shop.write('docker-compose.yml', composeFile({ undo, added: { image: 'lab' } }));
+    shop.write('.env', 'WORD=fourth\n');
+    expect(await shop.run(up)).toContain('Compose can change added before the snapshot');
+    expect((await snapshots()).map(({ kind }) => kind)).toEqual(['rollback', 'update', 'rollback', 'update']);
+  },
+);
+
+it('finishes a rollback after the plugin or the command was killed, or the engine has restarted', async () => {
+  await openShop('killed', composeFile());
+  await shop.run('docker-compose up -d');
+  await writeData('old');
+  const before = await inspectAll();
+  await shop.run('docker openebs project snapshot shop good --yes');
+  const update = async () => {
+    shop.write('.env', 'WORD=new\n');
+    await shop.run('docker-compose up -d');
+    await writeData('new');
+  };
+  const rollBack = () => shop.run('docker openebs project rollback shop');
+
+  for (const point of [
+    'after project has begun an operation',
+    'after project has created a container',
+  ] as const) {
+    await update();
+    await killAt(host, point, rollBack);
+    expect([await inspectAll(), await readData(), shop.read('.env')]).toEqual([
+      before,
+      'old old',
+      'WORD=old\n',
+    ]);
+  }
+
+  await update();
+  const command = host.spawn(`${cliFolder}/docker-openebs`, ['project', 'rollback', 'shop']);
+  await waitFor('the rollback has begun', () => command.output().includes('repeat it'));
+  await command.stop();
+  await rollBack();
+  expect([await inspectAll(), await readData(), shop.read('.env')]).toEqual([
+    before,
+    'old old',
+    'WORD=old\n',
+  ]);
+
+  await update();
+  arm(host, { action: 'wait', point: 'before project rollback: restoring the containers' });
+  const interrupted = rollBack();
+  await waitFor('the volumes are rolled back', async () =>
+    (await shop.run('docker openebs operation ls')).includes('restoring the containers'),
+  );
+  await host.stopEngine();
+  await host.startEngine();
+  expect(await shop.run('docker ps -q --filter label=com.docker.compose.project=shop')).toBe('');
+  disarm(host);
+  await interrupted;
+  expect([await inspectAll(), await readData()]).toEqual([before, 'old old']);
+}, 900_000);

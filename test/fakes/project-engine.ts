@@ -1,0 +1,177 @@
+/** An engine in memory for the containers, images, networks and volumes of Compose projects. */
+import { createHash } from 'node:crypto';
+import type { ObjectKind, ProjectEngine } from '../../src/docker/project-engine.js';
+import { AppError } from '../../src/errors.js';
+import { labelsOf, PROJECT_LABEL } from '../../src/lib/container-labels.js';
+import { asList, asObject, asText, type JsonObject } from '../../src/lib/json.js';
+
+export interface FakeContainer {
+  readonly id: string;
+  readonly name: string;
+  readonly imageId: string;
+  spec: JsonObject;
+  readonly networks: Map<string, unknown>;
+  isRunning: boolean;
+}
+
+export class FakeProjectEngine implements ProjectEngine {
+  readonly containers = new Map<string, FakeContainer>();
+  /** ID -> labels */
+  readonly images = new Map<string, JsonObject>();
+  /** reference -> ID */
+  readonly tags = new Map<string, string>();
+  readonly networks = new Map<string, JsonObject>();
+  readonly volumes = new Map<string, JsonObject>();
+  /** Such as `stop shop-db`, in their order. */
+  readonly changes: string[] = [];
+  /** The change that fails, as in `changes`. */
+  failing = '';
+  /** Returns what the driver says about a volume. */
+  statusOf: (volume: string) => JsonObject = () => ({});
+  #created = 0;
+
+  labeledContainers(_ctx: unknown, project: string): Promise<string[]> {
+    const found = [...this.containers.values()].filter(
+      ({ spec }) => labelsOf(spec)[PROJECT_LABEL] === project,
+    );
+    return Promise.resolve(found.map(({ id }) => id));
+  }
+
+  labeledVolumes(_ctx: unknown, project: string): Promise<string[]> {
+    const found = [...this.volumes].filter(([, volume]) => labelsOf(volume)[PROJECT_LABEL] === project);
+    return Promise.resolve(found.map(([name]) => name));
+  }
+
+  tagsOf(_ctx: unknown, repository: string): Promise<string[]> {
+    return Promise.resolve([...this.tags.keys()].filter((tag) => tag.startsWith(`${repository}:`)));
+  }
+
+  inspect(_ctx: unknown, kind: ObjectKind, key: string): Promise<JsonObject | null> {
+    const imageId = this.tags.get(key) ?? key;
+    const [container, volume] = [this.#container(key), this.volumes.get(key)];
+    const found = {
+      containers: container && inspectionOf(container),
+      images: this.images.has(imageId) ? { Id: imageId, Config: { Labels: this.images.get(imageId) } } : null,
+      networks: this.#network(key),
+      volumes: volume && { ...volume, Status: this.statusOf(key) },
+    };
+    return Promise.resolve(found[kind] ?? null);
+  }
+
+  async remove(_ctx: unknown, kind: ObjectKind, key: string): Promise<void> {
+    const container = this.#container(key);
+    const name = container?.name ?? key;
+    await this.#change(`remove ${name}`);
+    if (container?.isRunning) throw new AppError('conflict', `container ${name} is running`);
+    if (kind === 'containers') this.containers.delete(name);
+    if (kind === 'networks') this.networks.delete(asText(this.#network(key)?.['Name']));
+    if (kind === 'images') this.tags.delete(key);
+  }
+
+  async create(_ctx: unknown, kind: ObjectKind, name: string, spec: JsonObject): Promise<void> {
+    await this.#change(`create ${name}`);
+    this.#created += 1;
+    const id = createHash('sha256').update(String(this.#created)).digest('hex');
+    if (kind === 'volumes') this.volumes.set(name, { ...spec, Name: name });
+    if (kind === 'networks') this.networks.set(name, { ...spec, Id: id, Name: name });
+    if (kind !== 'containers') return;
+    const imageId = this.tags.get(asText(spec['Image']));
+    if (imageId === undefined || this.containers.has(name))
+      throw new AppError('conflict', `cannot create ${name}`);
+    const networks = new Map(Object.entries(asObject(asObject(spec['NetworkingConfig'])['EndpointsConfig'])));
+    this.containers.set(name, { id, name, imageId, spec, networks, isRunning: false });
+  }
+
+  async tag(_ctx: unknown, imageId: string, reference: string): Promise<void> {
+    await this.#change(`tag ${reference}`);
+    this.tags.set(reference, imageId);
+  }
+
+  async connect(_ctx: unknown, network: string, name: string, endpoint: JsonObject): Promise<void> {
+    await this.#change(`connect ${name}`);
+    this.#container(name)!.networks.set(network, endpoint);
+  }
+
+  readFile(): Promise<null> {
+    return Promise.resolve(null);
+  }
+
+  writeFile(_ctx: unknown, name: string, path: string): Promise<void> {
+    return this.#change(`write ${path} in ${name}`);
+  }
+
+  async setRestartPolicy(_ctx: unknown, id: string, Name: string): Promise<void> {
+    const container = this.#container(id)!;
+    await this.#change(`restart ${container.name} ${Name}`);
+    const HostConfig = { ...asObject(container.spec['HostConfig']), RestartPolicy: { Name } };
+    container.spec = { ...container.spec, HostConfig };
+  }
+
+  async start(_ctx: unknown, name: string): Promise<void> {
+    await this.#change(`start ${name}`);
+    const container = this.#container(name)!;
+    for (const network of container.networks.keys())
+      if (!this.networks.has(network)) throw new AppError('conflict', `network ${network} not found`);
+    container.isRunning = true;
+  }
+
+  async stop(_ctx: unknown, name: string): Promise<void> {
+    await this.#change(`stop ${name}`);
+    const container = this.#container(name);
+    if (container) container.isRunning = false;
+  }
+
+  /** Deletes the images that have no tag and no container, as `docker image prune` does. */
+  prune(): void {
+    const used = new Set([
+      ...this.tags.values(),
+      ...[...this.containers.values()].map(({ imageId }) => imageId),
+    ]);
+    for (const id of this.images.keys()) if (!used.has(id)) this.images.delete(id);
+  }
+
+  /** The names of the running containers that mount a volume. */
+  usersOf(volume: string): string[] {
+    const running = [...this.containers.values()].filter(({ isRunning }) => isRunning);
+    return running.filter((one) => mountsOf(one).some(({ Name }) => Name === volume)).map(({ name }) => name);
+  }
+
+  #container(key: string): FakeContainer | undefined {
+    return [...this.containers.values()].find(({ id, name }) => key === id || key === name);
+  }
+
+  #network(key: string): JsonObject | undefined {
+    return [...this.networks.values()].find(({ Id, Name }) => key === Id || key === Name);
+  }
+
+  #change(change: string): Promise<void> {
+    if (change === this.failing) return Promise.reject(new AppError('internal', `cannot ${change}`));
+    this.changes.push(change);
+    return Promise.resolve();
+  }
+}
+
+function mountsOf({ spec }: FakeContainer): JsonObject[] {
+  return asList(asObject(spec['HostConfig'])['Binds']).map((bind) => {
+    const [source = '', Destination] = asText(bind).split(':');
+    return source.startsWith('/')
+      ? { Type: 'bind', Destination }
+      : { Type: 'volume', Name: source, Destination };
+  });
+}
+
+function inspectionOf(container: FakeContainer): JsonObject {
+  const { id, name, imageId, spec, networks, isRunning } = container;
+  const { HostConfig, NetworkingConfig, ...Config } = spec;
+  return {
+    Id: id,
+    Name: `/${name}`,
+    Created: '2026-01-01T00:00:00Z',
+    Image: imageId,
+    State: { Running: isRunning },
+    Config,
+    HostConfig,
+    Mounts: mountsOf(container),
+    NetworkSettings: { Networks: Object.fromEntries(networks) },
+  };
+}

@@ -1,0 +1,217 @@
+/** A host in memory with the project `shop`. The operations and records are real; the data of a volume is a text. */
+import { createHash } from 'node:crypto';
+import { join } from 'node:path';
+import { z } from 'zod';
+import type { Snapshot } from '../../src/dataplane/store/snapshots.js';
+import { AppError } from '../../src/errors.js';
+import { labelsOf, PROJECT_LABEL } from '../../src/lib/container-labels.js';
+import type { OperationKind } from '../../src/operations/operation.js';
+import { Operations } from '../../src/operations/operations.js';
+import type { ProjectDeps } from '../../src/projects/deps.js';
+import { ManifestFiles } from '../../src/projects/manifest-files.js';
+import type { Configuration } from '../../src/projects/manifest.js';
+import { ProjectService } from '../../src/projects/project-service.js';
+import { HASH_LABEL } from '../../src/projects/saved-container.js';
+import type { OperationRecord } from '../../src/state/records.js';
+import type { VolumeDeps } from '../../src/volumes/deps.js';
+import { stub } from '../support/stub.js';
+import { FakeProjectEngine } from './project-engine.js';
+import { createVolumeHost, ctx, type VolumeProcess } from './volume-host.js';
+
+/** A service in the Compose file of `shop`. */
+export interface FakeService {
+  readonly image: string;
+  readonly binds?: readonly string[];
+  readonly networks?: readonly string[];
+  readonly dependsOn?: string;
+  readonly password?: string;
+}
+export type ComposeFile = Readonly<Record<string, FakeService>>;
+
+const hashOf = (value: unknown) => createHash('sha256').update(JSON.stringify(value)).digest('hex');
+const source = { directory: '/srv/shop', files: ['/srv/shop/compose.yaml'], envFiles: [] };
+
+/** What the command would read from a file with these services. */
+export function configurationOf(file: ComposeFile): Configuration {
+  const base64 = Buffer.from(JSON.stringify(file)).toString('base64');
+  const path = source.files[0]!;
+  return {
+    source,
+    files: [{ path, copy: { realPath: path, base64, mode: 0o644, uid: 0, gid: 0 } }],
+    services: Object.entries(file).map(([name, service]) => {
+      return {
+        name,
+        hash: hashOf(service),
+        hasComparableHash: true,
+        image: service.image,
+        isDefault: true,
+        copiedPaths: [],
+      };
+    }),
+    volumes: [],
+  };
+}
+
+const labelShape = z.object({ name: z.string(), project: z.string(), from: z.string().optional() });
+
+interface FakeSnapshot {
+  readonly snapshot: Snapshot;
+  readonly content: string;
+}
+
+export class ProjectHost {
+  readonly host = createVolumeHost('auto');
+  readonly engine = new FakeProjectEngine();
+  /** By the name of the volume. */
+  readonly contents = new Map<string, string>();
+  readonly snapshots = new Map<string, FakeSnapshot[]>();
+  readonly directory = join(this.host.directory, 'projects');
+  isInstant = true;
+  /** Runs in each operation on volumes before it changes them. */
+  beforeVolumeWork: () => unknown = () => undefined;
+  process = stub<VolumeProcess>({});
+  service = stub<ProjectService>({});
+
+  /** Starts a process of the plugin. */
+  async start(): Promise<void> {
+    this.host.changed = { trashKeepMs: 3_600_000 };
+    this.host.users = (volume) => this.engine.usersOf(volume);
+    this.host.kinds = (deps) => {
+      const kind = this.#volumeKind();
+      this.engine.statusOf = (name) => ({ id: deps.records.volume(name)?.id });
+      this.service = new ProjectService(this.#depsOf(deps, kind));
+      return [kind, ...this.service.kinds];
+    };
+    this.process = await this.host.start();
+  }
+
+  /** Gives a reference to a new image, as `docker pull` does. Returns its ID. */
+  pull(reference: string, version: string): string {
+    const id = `sha256:${hashOf([reference, version])}`;
+    this.engine.images.set(id, {});
+    this.engine.tags.set(reference, id);
+    return id;
+  }
+
+  async createVolume(name: string, content: string): Promise<void> {
+    await this.process.service.create(ctx, name, {});
+    await this.engine.create(ctx, 'volumes', name, {
+      Driver: 'openebs',
+      Labels: { [PROJECT_LABEL]: 'shop' },
+    });
+    this.contents.set(name, content);
+  }
+
+  /** Does what `docker compose up --remove-orphans` does after the provider. Returns the containers that it has created. */
+  async up(file: ComposeFile): Promise<string[]> {
+    const { containers, tags } = this.engine;
+    const created: string[] = [];
+    for (const name of containers.keys()) if (!(name.replace('shop-', '') in file)) containers.delete(name);
+    for (const [service, definition] of Object.entries(file)) {
+      const name = `shop-${service}`;
+      const old = containers.get(name);
+      const isCurrent = labelsOf(old?.spec)[HASH_LABEL] === hashOf(definition);
+      if (!isCurrent || old?.imageId !== tags.get(definition.image)) {
+        containers.delete(name);
+        await this.#createContainer(service, definition);
+        created.push(name);
+      }
+      await this.engine.start(ctx, name);
+    }
+    return created;
+  }
+
+  /** Waits until no operation runs, and returns the last one of a project. */
+  async settled(): Promise<OperationRecord | undefined> {
+    const operations = this.process.operations;
+    for (;;) {
+      const all = await operations.list(ctx);
+      const running = all.find(({ state }) => state === 'running');
+      if (!running) return all.findLast(({ subject }) => subject === 'shop');
+      await operations.awaitEnd(ctx, running.id);
+    }
+  }
+
+  async #createContainer(service: string, definition: FakeService): Promise<void> {
+    const { image, binds = [], networks = ['shop_default'], dependsOn, password = '' } = definition;
+    for (const network of networks.filter((one) => !this.engine.networks.has(one)))
+      await this.engine.create(ctx, 'networks', network, { Labels: { [PROJECT_LABEL]: 'shop' } });
+    await this.engine.create(ctx, 'containers', `shop-${service}`, {
+      Image: image,
+      Env: [`PASSWORD=${password}`],
+      Labels: {
+        [PROJECT_LABEL]: 'shop',
+        [HASH_LABEL]: hashOf(definition),
+        'com.docker.compose.service': service,
+        'com.docker.compose.depends_on': dependsOn === undefined ? '' : `${dependsOn}:service_started:false`,
+        'com.docker.compose.project.working_dir': source.directory,
+        'com.docker.compose.project.config_files': source.files.join(','),
+      },
+      HostConfig: { Binds: binds, NetworkMode: networks[0], RestartPolicy: { Name: 'always' } },
+      NetworkingConfig: {
+        EndpointsConfig: Object.fromEntries(networks.map((one) => [one, { Aliases: [service] }])),
+      },
+    });
+  }
+
+  /** Takes a snapshot of all its volumes, or with `from` rolls them back. */
+  #volumeKind(): OperationKind<z.infer<typeof labelShape>> {
+    return {
+      name: 'work',
+      parameters: labelShape,
+      steps: [
+        {
+          name: 'changing the volumes',
+          run: async (_ctx, { id, volumes, parameters: { name, project, from } }) => {
+            await this.beforeVolumeWork();
+            for (const { name: volume } of volumes) {
+              const all = this.snapshots.get(volume) ?? [];
+              if (all.some(({ snapshot }) => snapshot.operation === id)) continue;
+              if (all.some(({ snapshot }) => snapshot.name === name))
+                throw new AppError('conflict', 'name is taken');
+              if (from !== undefined && this.engine.usersOf(volume).length > 0)
+                throw new AppError('in_use', 'in use');
+              const kind = from === undefined ? 'project' : 'rollback';
+              const snapshot = stub<Snapshot>({ name, project, kind, operation: id });
+              this.snapshots.set(volume, [...all, { snapshot, content: this.contents.get(volume)! }]);
+              const older = all.find((one) => one.snapshot.name === from);
+              if (older) this.contents.set(volume, older.content);
+            }
+          },
+        },
+      ],
+    };
+  }
+
+  #depsOf({ node, records }: VolumeDeps, kind: OperationKind<z.infer<typeof labelShape>>): ProjectDeps {
+    const operations = new Operations({ state: this.host.memory, records });
+    const all = (volume: string) => this.snapshots.get(volume) ?? [];
+    return {
+      node,
+      records,
+      operations,
+      engine: this.engine,
+      files: new ManifestFiles(this.directory),
+      containers: {
+        containers: () => Promise.resolve([]),
+        volumeUsers: (_ctx, volume) => Promise.resolve(this.engine.usersOf(volume)),
+      },
+      snapshots: {
+        estimate: () => Promise.resolve({ isInstant: this.isInstant, copyBytes: 0, holdMs: 1 }),
+        begin: (caller, { subject, volumes, name = '', project = '' }) =>
+          operations.begin(caller, kind, { subject, volumes, node, parameters: { name, project } }),
+        list: (_ctx, volume) => Promise.resolve(all(volume).map(({ snapshot }) => snapshot)),
+        remove: (_ctx, volume, name) => {
+          this.snapshots.set(
+            volume,
+            all(volume).filter(({ snapshot }) => snapshot.name !== name),
+          );
+          return Promise.resolve();
+        },
+      },
+      beginRollback: (caller, { subject, volumes, snapshot: from, keepAs: name = '', project = '' }) =>
+        operations.begin(caller, kind, { subject, volumes, node, parameters: { name, project, from } }),
+      restoreVolume: (caller, id) => this.process.trashService.restore(caller, id),
+    };
+  }
+}

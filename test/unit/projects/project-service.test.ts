@@ -1,0 +1,519 @@
+/** Snapshots and rollbacks of a project, with an engine and volumes in memory. */
+import { readdirSync, statSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import { AppError } from '../../../src/errors.js';
+import type { FailPoint } from '../../../src/lib/fail-points.js';
+import { asObject } from '../../../src/lib/json.js';
+import type {
+  BegunRollback,
+  PreparedUpdate,
+  ProjectUpdateRequest,
+} from '../../../src/projects/project-requests.js';
+import { HANDOVER } from '../../../src/projects/snapshot-kind.js';
+import { keys } from '../../../src/state/keys.js';
+import { type ComposeFile, configurationOf, ProjectHost } from '../../fakes/project-host.js';
+import { ctx } from '../../fakes/volume-host.js';
+
+const db = { image: 'db:1', binds: ['data:/data'], password: 'top-secret' };
+const web = {
+  image: 'web:latest',
+  binds: ['files:/files'],
+  dependsOn: 'db',
+  networks: ['shop_default', 'shop_front'],
+};
+const first: ComposeFile = { db, web, mail: { image: 'db:1' } };
+/** Changes db, drops mail and a network, and adds a service with a volume and a network. */
+const second: ComposeFile = {
+  db: { ...db, image: 'db:2' },
+  web: { ...web, networks: ['shop_default'] },
+  cache: { image: 'db:2', binds: ['cache:/data'], networks: ['shop_back'] },
+};
+
+let shop: ProjectHost;
+
+async function openShop(): Promise<void> {
+  shop = new ProjectHost();
+  await shop.start();
+  shop.pull('db:1', '');
+  shop.pull('web:latest', 'old');
+  await shop.createVolume('data', 'old rows');
+  await shop.createVolume('files', 'old files');
+  await shop.up(first);
+}
+
+beforeEach(openShop);
+afterEach(async () => {
+  vi.restoreAllMocks();
+  await shop.host.close();
+});
+
+const beginSnapshot = (name?: string, file = first) =>
+  shop.service.snapshot(ctx, { project: 'shop', name, configuration: configurationOf(file) });
+const beginWithoutFiles = (snapshot: string, file = second) =>
+  shop.service.rollBack(ctx, { project: 'shop', snapshot, configuration: configurationOf(file) });
+async function beginRollback(snapshot: string, file = second): Promise<BegunRollback> {
+  const begun = await beginWithoutFiles(snapshot, file);
+  await shop.service.confirmFiles(ctx, begun.operation);
+  return begun;
+}
+/** Lets each wait of an operation for the command or for Compose run out. */
+function skipWaits(): void {
+  const now = performance.now.bind(performance);
+  let skippedMs = 0;
+  vi.spyOn(performance, 'now').mockImplementation(() => now() + (skippedMs += 31_000));
+}
+const beginUpdate = (file: ComposeFile, more: Partial<ProjectUpdateRequest> = {}) => {
+  const request = { project: 'shop', starts: Object.keys(file), recreatesAll: false, keep: 5, ...more };
+  return shop.service.prepareUpdate(ctx, { ...request, configuration: configurationOf(file) });
+};
+
+async function succeeded<Begun>(begin: Promise<Begun>): Promise<Begun> {
+  const begun = await begin;
+  expect((await shop.settled()) ?? { state: 'succeeded', error: '' }).toMatchObject({
+    state: 'succeeded',
+    error: '',
+  });
+  return begun;
+}
+
+async function update(): Promise<void> {
+  shop.pull('db:2', '');
+  shop.pull('web:latest', 'new');
+  await shop.createVolume('cache', 'cached');
+  await shop.up(second);
+  shop.engine.networks.delete('shop_front');
+  shop.engine.tags.delete('db:1');
+  shop.engine.prune();
+  shop.contents.set('data', 'new rows').set('files', 'new files');
+}
+
+/** All that a rollback must bring back. */
+function stateOf() {
+  const { containers, networks, tags } = shop.engine;
+  const described = [...containers.values()].map(({ name, imageId, isRunning, networks: joined, spec }) => {
+    return [
+      name,
+      {
+        imageId,
+        isRunning,
+        networks: [...joined.keys()].toSorted(),
+        env: spec['Env'],
+        restart: asObject(spec['HostConfig'])['RestartPolicy'],
+      },
+    ] as const;
+  });
+  return {
+    containers: Object.fromEntries(described),
+    networks: [...networks.keys()].toSorted(),
+    web: tags.get('web:latest'),
+    data: [shop.contents.get('data'), shop.contents.get('files')],
+  };
+}
+
+const snapshotNames = async () =>
+  (await shop.service.describe(ctx, 'shop')).snapshots.map(({ name }) => name);
+const namesInVolume = (volume: string) =>
+  (shop.snapshots.get(volume) ?? []).map(({ snapshot }) => snapshot.name);
+const keptTags = () => shop.engine.tagsOf(ctx, 'openebs-kept');
+const nameOf = (prepared: PreparedUpdate) =>
+  'snapshot' in prepared ? prepared.snapshot.name : prepared.skipped;
+const expectFiles = ({ files }: BegunRollback, file: ComposeFile) => {
+  expect(files).toEqual(configurationOf(file).files);
+};
+const fillPool = () => {
+  shop.beforeVolumeWork = () => Promise.reject(new AppError('no_space', 'pool default is full'));
+};
+
+describe('a rollback', () => {
+  it('brings back data, pruned images, tags, services and networks, and can be undone', async () => {
+    shop.engine.containers.get('shop-mail')!.isRunning = false;
+    const before = stateOf();
+    await succeeded(beginSnapshot('good'));
+    await update();
+    const after = stateOf();
+    const begun = await succeeded(beginRollback('good'));
+    expect(stateOf()).toEqual(before);
+    expectFiles(begun, first);
+    expect(await shop.up(first)).toEqual([]);
+
+    shop.engine.tags.delete('db:2');
+    shop.engine.prune();
+    shop.contents.set('cache', 'changed since');
+    expectFiles(await succeeded(beginRollback(begun.keptAs, first)), second);
+    expect(stateOf()).toEqual(after);
+    expect(shop.contents.get('cache')).toBe('cached');
+  });
+
+  it('keeps containers that did not change, and stops and starts in the order of the dependencies', async () => {
+    await succeeded(beginSnapshot('good'));
+    shop.pull('web:latest', 'new');
+    await shop.up(first);
+    shop.engine.changes.length = 0;
+    await succeeded(beginRollback('good', first));
+    expect(shop.engine.changes.filter((change) => /shop-(db|web)/.test(change))).toEqual([
+      ...['restart shop-web no'],
+      ...['stop shop-web', 'stop shop-db', 'remove shop-web', 'create shop-web', 'connect shop-web'],
+      ...['start shop-db', 'start shop-web'],
+    ]);
+  });
+
+  it('works after "compose down -v", from the trash', async () => {
+    const before = stateOf();
+    await succeeded(beginSnapshot('good'));
+    for (const objects of [shop.engine.containers, shop.engine.networks, shop.engine.volumes])
+      objects.clear();
+    for (const name of ['data', 'files']) await shop.process.service.remove(ctx, name);
+    expect((await shop.service.describe(ctx, 'shop')).source.files).toEqual(['/srv/shop/compose.yaml']);
+    await succeeded(beginRollback('good'));
+    expect(stateOf()).toEqual(before);
+    expect(await shop.engine.labeledVolumes(ctx, 'shop')).toEqual(['data', 'files']);
+  });
+
+  const outsider = async (name: string) => {
+    await shop.engine.create(ctx, 'containers', name, {
+      Image: 'db:2',
+      HostConfig: { Binds: ['data:/data'] },
+    });
+    await shop.engine.start(ctx, name);
+  };
+  it.for<[string, () => unknown]>([
+    ['image db:1 with the ID', () => shop.engine.images.delete([...shop.engine.images.keys()][0]!)],
+    ['the snapshot files@good was removed', () => shop.snapshots.delete('files')],
+    ['stop backup first', () => outsider('backup')],
+    ['has the name shop-mail', () => outsider('shop-mail')],
+  ])('changes nothing, and says: %s', async ([message, cause]) => {
+    await succeeded(beginSnapshot('good'));
+    await update();
+    await cause();
+    shop.engine.changes.length = 0;
+    await expect(beginRollback('good')).rejects.toThrow(message);
+    expect(shop.engine.changes).toEqual([]);
+    expect(await snapshotNames()).toEqual(['good']);
+  });
+
+  it('starts the newer containers again if the pool is full', async () => {
+    await succeeded(beginSnapshot('good'));
+    await update();
+    const [after, tags] = [stateOf(), await keptTags()];
+    fillPool();
+    await beginRollback('good');
+    expect(await shop.settled()).toMatchObject({ state: 'failed', error: 'pool default is full' });
+    expect([stateOf(), await keptTags(), await snapshotNames()]).toEqual([after, tags, ['good']]);
+  });
+
+  it('that ends with half a project keeps the newer data, and the same command finishes it', async () => {
+    const before = stateOf();
+    await succeeded(beginSnapshot('good'));
+    await update();
+    const after = stateOf();
+    shop.engine.failing = 'create shop-web';
+    const { keptAs } = await beginRollback('good');
+    expect((await shop.settled())?.error).toContain('repeat the command');
+    expect([...shop.engine.containers.values()].filter(({ isRunning }) => isRunning)).toEqual([]);
+    shop.engine.failing = '';
+    await succeeded(beginRollback('good'));
+    expect(stateOf()).toEqual(before);
+    await succeeded(beginRollback(keptAs));
+    expect(stateOf()).toEqual(after);
+  });
+
+  it('whose command was killed ends without the files, and the next command restores only these', async () => {
+    await succeeded(beginSnapshot('good'));
+    await update();
+    skipWaits();
+    const begun = await succeeded(beginWithoutFiles('good'));
+    shop.contents.set('data', 'written since');
+    expect(await succeeded(beginRollback('good'))).toEqual(begun);
+    expect(shop.contents.get('data')).toBe('written since');
+    await succeeded(beginRollback('good'));
+    expect(shop.contents.get('data')).toBe('old rows');
+  });
+
+  it('leaves the volume of another project alone', async () => {
+    shop.engine.volumes.set('files', {
+      Driver: 'openebs',
+      Labels: { 'com.docker.compose.project': 'cloud' },
+    });
+    const { snapshot } = await succeeded(beginSnapshot('good'));
+    expect(snapshot.notes).toEqual([expect.stringContaining('not kept: volume files')]);
+    await update();
+    await succeeded(beginRollback('good'));
+    expect(stateOf().data).toEqual(['old rows', 'new files']);
+  });
+
+  it('that is repeated while it runs is the same rollback', async () => {
+    await succeeded(beginSnapshot('good'));
+    const gate = Promise.withResolvers<undefined>();
+    shop.beforeVolumeWork = () => gate.promise;
+    expect(await beginRollback('good')).toEqual(await beginRollback('good'));
+    gate.resolve(undefined);
+    await shop.settled();
+  });
+});
+
+describe('a snapshot', () => {
+  it('names what it cannot keep, and files that do not describe the containers', async () => {
+    await shop.engine.create(ctx, 'volumes', 'logs', { Driver: 'local' });
+    await shop.up({ ...first, db: { ...db, binds: ['/srv/conf:/conf', '/etc/localtime:/t', 'logs:/logs'] } });
+    expect((await succeeded(beginSnapshot())).snapshot.notes).toEqual([
+      'not kept: bind mount /srv/conf of service db',
+      'not kept: volume logs of the driver local',
+      expect.stringContaining('do not describe the containers of service db'),
+    ]);
+  });
+
+  it('keeps secrets out of shared state and answers, in files that only root can read', async () => {
+    await succeeded(beginSnapshot('good'));
+    await succeeded(beginRollback('good'));
+    const { entries } = await shop.host.memory.range(ctx, keys.root);
+    const shown = JSON.stringify([entries.map(({ value }) => value), await shop.service.list(ctx)]);
+    expect(shown).toContain('project rollback');
+    expect(shown).not.toContain('top-secret');
+    expect(shown).not.toContain(configurationOf(first).files[0]!.copy!.base64);
+    const modeOf = (file: string) => statSync(join(shop.directory, file)).mode & 0o777;
+    expect([modeOf('shop'), modeOf('shop/snapshot-good.json')]).toEqual([0o700, 0o600]);
+  });
+
+  it('does not follow paths that the image of a container has set', async () => {
+    const labels = { 'com.docker.compose.project.config_files': '/srv/shop/compose.yaml' };
+    for (const id of shop.engine.images.keys()) shop.engine.images.set(id, labels);
+    expect((await shop.service.describe(ctx, 'shop')).source.files).toEqual([]);
+  });
+
+  it('rejects wrong and taken names, and unknown projects', async () => {
+    await succeeded(beginSnapshot('good'));
+    await expect(beginSnapshot('good')).rejects.toMatchObject({ code: 'conflict' });
+    await expect(beginSnapshot('../x')).rejects.toMatchObject({ code: 'invalid_argument' });
+    await expect(shop.service.describe(ctx, '..')).rejects.toMatchObject({ code: 'invalid_argument' });
+    const request = { project: 'other', configuration: configurationOf({}) };
+    await expect(shop.service.snapshot(ctx, request)).rejects.toMatchObject({ code: 'not_found' });
+    expect(readdirSync(shop.directory, { recursive: true })).toEqual(['shop', 'shop/snapshot-good.json']);
+  });
+
+  it('waits for another one, and keeps its place when the clock is set back', async () => {
+    await succeeded(Promise.all([beginSnapshot('b'), beginSnapshot('c')]));
+    vi.spyOn(Date.prototype, 'toISOString').mockReturnValue('2001-01-01T00:00:00.000Z');
+    await succeeded(beginSnapshot('a'));
+    expect(await snapshotNames()).toEqual(['b', 'c', 'a']);
+  });
+
+  it('is removed with its volume snapshots, and with the tags that no other one needs', async () => {
+    await succeeded(beginSnapshot('one'));
+    shop.pull('web:latest', 'new');
+    await shop.up(first);
+    await succeeded(beginSnapshot('two'));
+    expect(await keptTags()).toHaveLength(3);
+    await shop.service.remove(ctx, 'shop', 'one');
+    expect([await snapshotNames(), namesInVolume('data')]).toEqual([['two'], ['two']]);
+    expect(await keptTags()).toHaveLength(2);
+    await expect(shop.service.remove(ctx, 'shop', 'one')).rejects.toMatchObject({ code: 'not_found' });
+  });
+
+  it('whose file is damaged hides no other one, and can be removed', async () => {
+    for (const name of ['one', 'two']) await succeeded(beginSnapshot(name));
+    writeFileSync(join(shop.directory, 'shop/snapshot-one.json'), '{"password": top-secret');
+    expect(await shop.service.describe(ctx, 'shop')).toMatchObject({
+      snapshots: [{ name: 'two' }],
+      damaged: ['one'],
+    });
+    await shop.service.remove(ctx, 'shop', 'one');
+    expect((await shop.service.describe(ctx, 'shop')).damaged).toEqual([]);
+  });
+});
+
+describe('an update', () => {
+  const edited = (password: string): ComposeFile => ({ ...first, db: { ...db, password } });
+  const running = () =>
+    [...shop.engine.containers.values()].filter((one) => one.isRunning).map(({ name }) => name);
+  const untilHandover = () =>
+    expect
+      .poll(async () => (await shop.process.operations.list(ctx)).map(({ step }) => step))
+      .toContain(HANDOVER);
+
+  beforeEach(async () => {
+    expect(await beginUpdate(first)).toEqual({ skipped: 'nothing changes' });
+  });
+
+  it('takes a snapshot of the old image when only the tag has moved', async () => {
+    const before = stateOf();
+    shop.pull('web:latest', 'new');
+    const name = nameOf(await succeeded(beginUpdate(first)));
+    await shop.up(first);
+    expect(await beginUpdate(first)).toEqual({ skipped: 'nothing changes' });
+    await succeeded(beginRollback(name, first));
+    expect(stateOf()).toEqual(before);
+  });
+
+  it('keeps the files that made the containers, also after an update that Compose did not finish', async () => {
+    await succeeded(beginUpdate(edited('never applied')));
+    const name = nameOf(await succeeded(beginUpdate(edited('third'))));
+    const manual = await succeeded(beginSnapshot('manual', edited('third')));
+    expect(manual.snapshot.notes).toEqual([]);
+    await shop.up(edited('third'));
+    for (const snapshot of [name, 'manual']) expectFiles(await succeeded(beginRollback(snapshot)), first);
+  });
+
+  it('after "compose down" keeps the data, the former files and the former image', async () => {
+    await shop.process.service.mount(ctx, 'data', 'container');
+    await shop.process.service.unmount(ctx, 'data', 'container');
+    const old = shop.engine.tags.get('web:latest');
+    shop.engine.containers.clear();
+    expect(await beginUpdate(first)).toEqual({ skipped: 'nothing changes' });
+    shop.pull('web:latest', 'new');
+    const name = nameOf(await succeeded(beginUpdate(edited('new'))));
+    await shop.up(edited('new'));
+    shop.contents.set('data', 'new rows');
+    const begun = await succeeded(beginRollback(name));
+    expectFiles(begun, first);
+    expect(begun.missingServices).toEqual(['db', 'web', 'mail']);
+    expect(stateOf()).toMatchObject({ web: old, data: ['old rows', 'old files'] });
+    expect(await beginUpdate(first)).toEqual({ skipped: 'nothing changes' });
+  });
+
+  it('takes one snapshot for a migration by "compose run" and the "up" after it', async () => {
+    shop.pull('web:latest', 'new');
+    await succeeded(beginUpdate(first, { starts: [] }));
+    expect(await beginUpdate(first)).toEqual({ skipped: 'this update has one already' });
+    vi.spyOn(Date, 'now').mockReturnValue(Date.now() + 2 * 3_600_000);
+    expect(await succeeded(beginUpdate(first))).toHaveProperty('snapshot');
+  });
+
+  it('takes no snapshot of a project that has never run', async () => {
+    shop.engine.containers.clear();
+    expect(await beginUpdate(edited('new'))).toEqual({ skipped: 'new project' });
+  });
+
+  it('removes only the oldest automatic snapshots', async () => {
+    await succeeded(beginSnapshot('manual'));
+    const names: string[] = [];
+    for (const password of ['a', 'b', 'c']) {
+      names.push(nameOf(await succeeded(beginUpdate(edited(password), { keep: 2 }))));
+      await shop.up(edited(password));
+    }
+    expect(await snapshotNames()).toEqual(['manual', ...names.slice(1)]);
+    expect(namesInVolume('data')).toEqual(['manual', ...names.slice(1)]);
+  });
+
+  it('stops nothing where snapshots are instant, or if Compose may not start it', async () => {
+    expect(await succeeded(beginUpdate(edited('a')))).toMatchObject({ stopped: [] });
+    shop.isInstant = false;
+    expect(await succeeded(beginUpdate(edited('b'), { starts: ['web'] }))).toMatchObject({ stopped: [] });
+    expect(shop.engine.changes.filter((change) => change.startsWith('stop'))).toEqual([]);
+  });
+
+  it('copies after the containers that Compose replaces have stopped, and leaves them stopped', async () => {
+    shop.isInstant = false;
+    let duringCopy: string[] = [];
+    shop.beforeVolumeWork = () => (duringCopy = running());
+    const name = nameOf(await beginUpdate(edited('a')));
+    await untilHandover();
+    expect([duringCopy, running()]).toEqual([
+      ['shop-web', 'shop-mail'],
+      ['shop-web', 'shop-mail'],
+    ]);
+    await succeeded(shop.up(edited('a')));
+    await succeeded(beginRollback(name));
+    expect(running()).toContain('shop-db');
+  });
+
+  it('starts them again if Compose does not go on', async () => {
+    shop.isInstant = false;
+    await beginUpdate(edited('a'));
+    await untilHandover();
+    skipWaits();
+    await shop.settled();
+    expect(running()).toContain('shop-db');
+  });
+
+  it('starts them again if the snapshot fails, and takes it at the next attempt', async () => {
+    shop.isInstant = false;
+    fillPool();
+    await beginUpdate(edited('a'));
+    expect(await shop.settled()).toMatchObject({ state: 'failed', error: 'pool default is full' });
+    expect(shop.engine.changes).toContain('stop shop-db');
+    expect([running().length, await snapshotNames(), await keptTags()]).toEqual([3, [], []]);
+    shop.beforeVolumeWork = () => undefined;
+    expect(await succeeded(beginUpdate(edited('a'), { starts: [] }))).toHaveProperty('snapshot');
+  });
+});
+
+describe('a plugin that is killed', () => {
+  /** Kills the plugin at each fail point of `act` in turn, starts the next one, and calls `check`. */
+  async function atEachPoint(
+    prepare: () => Promise<unknown>,
+    act: () => Promise<unknown>,
+    check: () => Promise<void>,
+  ) {
+    const killedAt: FailPoint[] = [];
+    for (let count = 1; ; count += 1) {
+      await prepare();
+      let reached = 0;
+      shop.host.atPoint = (point) =>
+        /^(before|after) project/.test(point) && (reached += 1) === count && killedAt.push(point) > 0;
+      await Promise.race([shop.process.call(() => act().then(() => shop.settled())), shop.process.died]);
+      shop.host.atPoint = null;
+      if (killedAt.length < count) return killedAt;
+      await shop.start();
+      await shop.settled();
+      await check();
+      await shop.host.close();
+      await openShop();
+    }
+  }
+
+  it('in a snapshot finishes it, or leaves nothing of it', async () => {
+    const check = async () => {
+      if ((await snapshotNames()).length === 0) await succeeded(beginSnapshot('good'));
+      expect([await snapshotNames(), namesInVolume('data'), namesInVolume('files')]).toEqual([
+        ['good'],
+        ['good'],
+        ['good'],
+      ]);
+      expect(await keptTags()).toHaveLength(2);
+    };
+    const points = await atEachPoint(
+      () => Promise.resolve(),
+      () => beginSnapshot('good'),
+      check,
+    );
+    expect(points).toContain('after project has begun an operation');
+  });
+
+  it('in a rollback finishes it, and loses neither state', async () => {
+    // A plugin that is killed early does not answer the command, which then restores no files.
+    skipWaits();
+    const states: unknown[] = [];
+    const prepare = async () => {
+      states[0] = stateOf();
+      await succeeded(beginSnapshot('good'));
+      await update();
+      states[1] = stateOf();
+    };
+    const check = async () => {
+      if ((await snapshotNames()).length === 1) {
+        expect(stateOf()).toEqual(states[1]);
+        await succeeded(beginRollback('good'));
+      }
+      expect(stateOf()).toEqual(states[0]);
+      const names = await snapshotNames();
+      expect(names).toHaveLength(2);
+      await succeeded(beginRollback(names[1]!));
+      expect(stateOf()).toEqual(states[1]);
+    };
+    expect(await atEachPoint(prepare, () => beginRollback('good'), check)).toContain(
+      'after project has created a container',
+    );
+  }, 120_000);
+
+  it('in a removal finishes it when the command is repeated', async () => {
+    const remove = () => shop.service.remove(ctx, 'shop', 'good');
+    const check = async () => {
+      await remove();
+      expect([namesInVolume('data'), namesInVolume('files'), await keptTags()]).toEqual([[], [], []]);
+      expect(readdirSync(join(shop.directory, 'shop'))).toEqual([]);
+    };
+    const points = await atEachPoint(() => succeeded(beginSnapshot('good')), remove, check);
+    expect(points).toContain('after project has removed a snapshot');
+  });
+});
