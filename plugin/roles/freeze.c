@@ -34,6 +34,7 @@ enum { THAWED = 't', FREEZING = 'b', FROZEN = 'f' };
 enum { DEADLINE_MS = 10000, POLL_MS = 10 };
 /* A process that has frozen, and does not thaw for this long after the plugin has left it, is stopped or paused. */
 enum { PATIENCE_MS = 2000 };
+static const char NOT_RENEWED[] = "its freeze was not renewed in time";
 
 static int answer(int connection, int code, const char *text)
 {
@@ -108,11 +109,15 @@ static int keep_frozen(int connection, int root, int marker)
     }
     answer(connection, DONE, "");
     const char command = next_command(connection);
-    if (thaw(root, marker) < 0)
-        return answer(connection, BROKEN, "another program has thawed its file system");
-    const int code = command == 't' ? answer(connection, DONE, "") : answer(connection, BROKEN, "its freeze was not renewed in time");
+    const int has_held = thaw(root, marker) == 0;
+    if (state_of(marker) != THAWED)
+        return answer(connection, FAILED, strerror(errno));
+    if (has_held && command == 't')
+        answer(connection, DONE, "");
+    else
+        answer(connection, BROKEN, has_held ? NOT_RENEWED : "another program has thawed its file system");
     waitpid(witness, NULL, 0);
-    return code;
+    return DONE;
 }
 
 int serve_freeze(int connection, int mount, int marker)
@@ -124,11 +129,11 @@ int serve_freeze(int connection, int mount, int marker)
     const int root = openat(mount, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (root < 0 || lock(marker) < 0)
         return answer(connection, FAILED, strerror(errno));
-    /* Writers go on meanwhile, and the freeze finds little left to write. It also reports a disk that fails. */
+    /* Writers go on meanwhile, and the freeze finds little left to write. If the disk fails, the freeze reports that. */
     syncfs(root);
     answer(connection, DONE, "");
     if (next_command(connection) != 'f')
-        return answer(connection, BROKEN, "its freeze was not renewed in time");
+        return answer(connection, BROKEN, NOT_RENEWED);
     if (mark(marker, FREEZING) < 0 || ioctl(root, FIFREEZE, 0) < 0) {
         const int reason = errno;
         mark(marker, THAWED);

@@ -35,6 +35,7 @@ export interface SnapshotParts extends SnapshotDeps {
 export function buildSnapshots(life: Ctx, parts: SnapshotParts): BuiltSnapshots {
   const summaries = new Summaries(parts);
   const kind = snapshotKind(parts, parts.retryPausesMs);
+  summaries.follow(life);
   servePauses(life, parts.link, parts);
   serveStore(life, parts.link, { ...parts, summaries });
   const service: SnapshotService = {

@@ -29,12 +29,22 @@ export class Summaries {
 
   /** Corrects all records. Call it regularly. Never rejects: a volume whose pool fails reports that itself. */
   async check(ctx: Ctx): Promise<void> {
-    if (!this.#deps.records.current) return;
     const own = this.#ownVolumes();
     const ids = new Set(own.map(({ id }) => id));
     for (const id of this.#known.keys()) if (!ids.has(id)) this.#known.delete(id);
-    for (const volume of own.filter((one) => !this.#isTrue(one)))
-      await this.#update(ctx, volume, false).catch(() => undefined);
+    if (this.#deps.records.current) await this.#correct(ctx, own);
+  }
+
+  /** Corrects a record as soon as somebody else has changed it, until the signal aborts. */
+  follow(ctx: Ctx): void {
+    this.#deps.records.onChange((names) => {
+      if (names.length === 0 || ctx.signal.aborted) return;
+      const changed = new Set(names);
+      void this.#correct(
+        ctx,
+        this.#ownVolumes().filter(({ name }) => changed.has(name)),
+      );
+    });
   }
 
   /** Returns the summaries of the volumes that this host controls, by their names. */
@@ -45,6 +55,11 @@ export class Summaries {
   #ownVolumes(): VolumeRecord[] {
     const { node, records } = this.#deps;
     return records.volumes().filter((volume) => volume.status === 'ready' && isControlledBy(volume, node));
+  }
+
+  async #correct(ctx: Ctx, volumes: readonly VolumeRecord[]): Promise<void> {
+    for (const volume of volumes.filter((one) => !this.#isTrue(one)))
+      await this.#update(ctx, volume, false).catch(() => undefined);
   }
 
   #isTrue({ id, snapshots }: VolumeRecord): boolean {

@@ -67,6 +67,7 @@ test('in a pool that shares blocks, a snapshot of a volume in use is instant, an
 test('in another pool it is a sparse copy, whose cost the command says first', async () => {
   await createVolume(host, 'files', { fs: 'xfs' });
   await runOn(host, 'files', 'echo unused > /data/note');
+  await waitFor('the volume is released', async () => (await statusOf(host, 'files')).attachedTo === '');
   const unused = await openebs(host, 'snapshot create files');
   expect(unused.stderr).toMatch(
     /^The snapshot of volume files is a copy of [\d.]+ .iB.*No container has to wait/,

@@ -47,9 +47,7 @@ function setUp(cost: Partial<SnapshotCostMessage>, typed?: string) {
 it('says the size and the wait of a copy first, and shows its progress', async () => {
   const { create, posted, printed } = setUp({ holdMs: 5000 });
   expect((await create()).text).toBe('db@first\n');
-  expect(printed[0]).toBe(
-    'The snapshot of volume db is a copy of 4 GiB, because its pool does not share blocks. Writers will wait for about 5 s.\n',
-  );
+  expect(printed[0]).toBe('The snapshot of volume db is a copy of 4 GiB. Writers will wait for about 5 s.\n');
   expect(printed).toContain('taking the snapshot: 1 GiB of 4 GiB\n');
   expect(posted).toEqual([{ volume: 'db', maxHoldMs: 5000 }]);
 });

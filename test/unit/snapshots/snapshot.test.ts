@@ -3,6 +3,7 @@ import { beforeEach, describe, expect, it, vi } from 'vitest';
 import { AppError } from '../../../src/errors.js';
 import type { FailPoint } from '../../../src/lib/fail-points.js';
 import type { SnapshotRequest } from '../../../src/snapshots/snapshot-service.js';
+import { keys } from '../../../src/state/keys.js';
 import type { OperationRecord } from '../../../src/state/records.js';
 import { type Node, NODES, SnapshotCluster } from '../../fakes/snapshot-cluster.js';
 import { ctx } from '../../fakes/volume-host.js';
@@ -287,10 +288,22 @@ describe('the snapshots of a volume', () => {
     await create('db', 'one');
     const old = (await record())!;
     await take({ name: 'first' });
-    await cluster.on('one', ({ deps }) => deps.records.change(ctx, old, () => old));
+    await cluster.on('two', ({ deps }) => deps.records.change(ctx, old, () => old));
     expect(await names()).toEqual(['first']);
+    await eventually(async () => {
+      const entry = await cluster.memory.get(ctx, keys.volume('db'));
+      expect(JSON.parse(entry!.value)).toMatchObject({ snapshots: { count: 1, newest: 'first' } });
+    });
+  });
+
+  it('are counted again after a crash between a removal and its record', async () => {
+    await create('db', 'one');
+    await take({ name: 'first' });
+    cluster.hosts.one.atPoint = (point) => point === 'after snapshot delete';
+    await expect(remove('first')).rejects.toThrow('cannot reach host one');
+    await cluster.startPlugin('one');
     await cluster.on('one', ({ snapshots }) => snapshots.summaries.check(ctx));
-    expect(await summary()).toMatchObject({ count: 1, newest: 'first' });
+    expect(await summary()).toBeUndefined();
   });
 
   it('cannot be removed while another kind of operation has the volume', async () => {
