@@ -3,8 +3,10 @@ import { afterAll, beforeAll, test } from 'vitest';
 import { importSoakImage, postgresPrograms as bin } from '../soak/image.js';
 import { waitFor } from '../support/exec.js';
 import type { LabHost } from '../support/lab.js';
+import { pgbench, POSTGRES_VOLUME, startPostgres } from '../support/pgbench.js';
 import { createVolume, inside, NO_TRASH, startProductHost } from '../support/product.js';
-import { atLeast, report, sized } from './table.js';
+import { heldMsOf, makeSharingPool, takeSnapshot } from '../support/snapshots.js';
+import { atLeast, atMost, report, sized } from './table.js';
 
 const DRIVERS = ['local', 'openebs'] as const;
 const SECONDS = sized(20, 1);
@@ -65,4 +67,22 @@ test('measures transactions per second', async () => {
       yardstick: `85 % of a volume of the local driver (${(sums.local / ROUNDS).toFixed(0)})`,
     });
   }
+});
+
+test('measures how long a snapshot holds a database whose data is in many pieces', async () => {
+  await makeSharingPool(host, 'instant', '20G');
+  await createVolume(host, 'aged', { ...POSTGRES_VOLUME, size: '10G', pool: 'instant' });
+  await startPostgres(host, 'aged', 'aged');
+  await pgbench(host, 'aged', `-i -q -s ${String(SCALE)}`);
+  for (let round = 0; round < sized(10, 0); round += 1) {
+    await takeSnapshot(host, 'aged', `s${String(round)}`);
+    await pgbench(host, 'aged', '-n -c 8 -j 2 -T 10');
+  }
+  await takeSnapshot(host, 'aged', 'last');
+  const limit = { bar: 1000, unit: 'ms', yardstick: '' };
+  atMost(
+    'writers held after ten snapshots with pgbench between them',
+    await heldMsOf(host, 'aged@last'),
+    limit,
+  );
 });

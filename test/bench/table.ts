@@ -72,7 +72,12 @@ const rowsOf = {
   ],
   copy: ['sparse copy: until its source is free', 'sparse copy: until it is on the disk'],
   placement: ['choice of a host, 1,000 volumes on 30 hosts'],
-  postgres: ['PostgreSQL, 1 client', 'PostgreSQL, 8 clients'],
+  postgres: [
+    'PostgreSQL, 1 client',
+    'PostgreSQL, 8 clients',
+    'writers held after ten snapshots with pgbench between them',
+  ],
+  snapshots: ['snapshot of a mounted 10 GiB volume', 'writers held, fresh volume'],
   cluster: [
     'end of the second join -> three healthy voters',
     "leader's etcd killed -> first write, the worst",

@@ -1,10 +1,17 @@
 /** Takes snapshots on lab hosts, and looks into them without the plugin. */
+import { join } from 'node:path';
 import { expect } from 'vitest';
-import type { SnapshotMessage, SnapshotsMessage } from '../../src/admin/messages.js';
+import type {
+  BegunMessage,
+  EventsMessage,
+  OperationsMessage,
+  SnapshotMessage,
+  SnapshotsMessage,
+} from '../../src/admin/messages.js';
 import { openebs } from './cli.js';
-import { failure } from './exec.js';
+import { failure, waitFor } from './exec.js';
 import type { LabHost } from './lab.js';
-import { askAdmin, statusOf } from './product.js';
+import { askAdmin, exchange, statusOf } from './product.js';
 
 export const POOLS = '/var/lib/openebs/pools';
 
@@ -20,6 +27,28 @@ export async function snapshotOk(host: LabHost, words: string): Promise<string> 
   const result = await openebs(host, `snapshot ${words}`);
   if (result.code !== 0) throw new Error(failure(`docker openebs snapshot ${words}`, result));
   return result.stdout.trim();
+}
+
+/** Takes a snapshot through the admin socket, without the time that the command needs to start. */
+export async function takeSnapshot(host: LabHost, volume: string, name: string): Promise<void> {
+  const socket = join(host.run, 'openebs/admin.sock');
+  const [status, text] = await exchange(socket, 'POST', '/v1/snapshots', JSON.stringify({ volume, name }));
+  expect(status, text).toBe(200);
+  const { id } = JSON.parse(text) as BegunMessage;
+  const ended = async () => {
+    const { operations } = JSON.parse(await askAdmin(host, '/v1/operations')) as OperationsMessage;
+    return operations.find((one) => one.id === id && one.state !== 'running');
+  };
+  expect(await waitFor('the snapshot has ended', ended, { everyMs: 25 })).toMatchObject({ error: '' });
+}
+
+/** Returns how long a snapshot has held the writers, from the request to freeze until the confirmation of the thaw. */
+export async function heldMsOf(host: LabHost, reference: string): Promise<number> {
+  const event = await waitFor('the journal has the snapshot', async () => {
+    const { events } = JSON.parse(await askAdmin(host, '/v1/events?type=snapshot')) as EventsMessage;
+    return events.find(({ action, actor }) => action === 'create' && actor === reference);
+  });
+  return Number(event.attributes['heldMs']);
 }
 
 export async function snapshotsOf(host: LabHost, volume: string): Promise<readonly SnapshotMessage[]> {
