@@ -5,6 +5,7 @@
  * INVARIANTS
  * - A capture counts only if its pause has held to its end, and no host has attached the volume meanwhile.
  * - All that can be slow happens before the freeze or after the thaw.
+ * - The freeze ends if it lasts much longer than allowed, or if its captures make no progress.
  * - The other hosts keep a pause or a capture only while this one renews it.
  */
 import { randomBytes } from 'node:crypto';
@@ -13,7 +14,7 @@ import { InterruptedError } from '../dataplane/file-systems/freezer.js';
 import type { Progress, SnapshotCost, SnapshotLabel } from '../dataplane/store/snapshots.js';
 import { AppError } from '../errors.js';
 import { failPoint } from '../lib/fail-points.js';
-import { sleep } from '../lib/sleep.js';
+import { sleep, unlessAborted } from '../lib/sleep.js';
 import type { VolumeRecord } from '../state/records.js';
 import { fileSystemBytesOf } from '../volumes/records/growth.js';
 import type { VolumeKey } from '../volumes/records/volume-records.js';
@@ -56,6 +57,10 @@ interface Part {
 }
 
 const RENEW_MS = 1000;
+/** An estimate can be wrong. A freeze is given up when it has lasted this many times as long, and `graceMs` more. */
+const OVERRUN = { factor: 3, graceMs: 2000 };
+/** A capture that copies nothing for this long has stopped, unless its estimate explains that: sharing blocks reports no progress. */
+const STALL_MS = 30_000;
 /** How long to try to tell other hosts that the attempt is over. They also find that out by themselves. */
 const CLEAN_UP_MS = 3000;
 
@@ -107,7 +112,8 @@ class Attempt {
       void this.#repeat(() => this.#renewCapture(part));
     }
     try {
-      await this.#take();
+      // The writers must not wait for a capture that does not end.
+      await unlessAborted(this.#take(), this.#ctx.signal);
     } catch (reason) {
       throw AppError.from(this.#over.signal.aborted ? this.#over.signal.reason : reason);
     } finally {
@@ -127,6 +133,7 @@ class Attempt {
 
     await failPoint('before snapshot freeze');
     const [createdAt, frozenAtMs] = [new Date().toISOString(), performance.now()];
+    void this.#repeat(this.#limitHold(mounted));
     await forAll(mounted, (part) => this.#tell(part, 'freeze'));
     await failPoint('after snapshot freeze');
     await forAll(mounted, (part) => this.#capture(part));
@@ -158,9 +165,31 @@ class Attempt {
   #rejectLongHold(mounted: readonly Part[]): void {
     const { maxHoldMs = Infinity } = this.#plan;
     if (sumOf(mounted, ({ cost }) => cost?.holdMs ?? 0) <= maxHoldMs) return;
-    const names = mounted.map(({ volume }) => volume.name).join(', ');
-    const text = `the snapshot would hold the writers of ${names} for more than ${String(maxHoldMs / 1000)} s: take it with --yes, or stop the containers first`;
+    const text = `the snapshot would hold the writers of ${namesOf(mounted)} for more than ${String(maxHoldMs / 1000)} s: take it with --yes, or stop the containers first`;
     throw new AppError('conflict', text);
+  }
+
+  /** Returns a check that rejects if the writers have waited for too long since this call. */
+  #limitHold(mounted: readonly Part[]): () => Promise<void> {
+    const { maxHoldMs = Infinity } = this.#plan;
+    const stallMs = Math.max(STALL_MS, OVERRUN.factor * sumOf(mounted, ({ cost }) => cost?.holdMs ?? 0));
+    const sinceMs = performance.now();
+    let moved = { doneBytes: 0, atMs: sinceMs };
+    const giveUp = (why: string) =>
+      Promise.reject(new AppError('conflict', `the snapshot of ${namesOf(mounted)} was given up, ${why}`));
+    return async () => {
+      if (!mounted.some(({ pause }) => pause === 'held')) return;
+      const [doneBytes, atMs] = [sumOf(mounted, (part) => part.doneBytes), performance.now()];
+      if (doneBytes > moved.doneBytes) moved = { doneBytes, atMs };
+      if (atMs - sinceMs > OVERRUN.factor * maxHoldMs + OVERRUN.graceMs)
+        await giveUp(
+          'because it held the writers for much longer than expected: take it with --yes, or when the disk is less busy',
+        );
+      if (atMs - moved.atMs > stallMs)
+        await giveUp(
+          'because it made no progress: check the disk of the pool, and that the container openebs-keeper is not paused',
+        );
+    };
   }
 
   async #capture({ controller, key }: Part): Promise<void> {
@@ -205,13 +234,13 @@ class Attempt {
     if (totalBytes > 0) this.#plan.progress(doneBytes, totalBytes);
   }
 
-  /** Renews until the attempt is over. A failure ends the attempt. */
-  async #repeat(renew: () => Promise<void>): Promise<void> {
+  /** Runs the task each second until the attempt is over. A failure ends the attempt. */
+  async #repeat(task: () => Promise<void>): Promise<void> {
     const { signal } = this.#ctx;
     for (;;) {
       await sleep(RENEW_MS, signal);
       if (signal.aborted) return;
-      await renew().catch((reason: unknown) => {
+      await task().catch((reason: unknown) => {
         this.#over.abort(reason);
       });
     }
@@ -225,6 +254,10 @@ class Attempt {
       this.#deps.link.request(ctx, part.controller, discardRoute, part.key),
     ]);
   }
+}
+
+function namesOf(parts: readonly Part[]): string {
+  return parts.map(({ volume }) => volume.name).join(', ');
 }
 
 function sumOf(parts: readonly Part[], read: (part: Part) => number): number {

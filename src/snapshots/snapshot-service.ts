@@ -42,7 +42,7 @@ export interface SnapshotRequest {
   readonly project?: string | undefined;
   /** For a schedule: `hourly`, `daily` and so on. */
   readonly periods?: readonly string[] | undefined;
-  /** The operation fails if it expects that writers would wait for longer. */
+  /** The operation fails if it expects that writers would wait for longer, and if they really wait about three times as long. */
   readonly maxHoldMs?: number | undefined;
 }
 

@@ -15,6 +15,7 @@ import { type Ctx, withDeadline } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import { unlessAborted } from '../../lib/sleep.js';
+import { readUntrusted } from '../../lib/untrusted-files.js';
 import { isDeviceInUse, sequenceOf } from '../access/access.js';
 import type { HostPaths } from '../host-paths.js';
 import type { Mounter } from '../mounts/mounter.js';
@@ -70,6 +71,8 @@ export interface FreezerOptions {
 
 /** The first byte of a marker while no freeze of the plugin exists. */
 const THAWED = 't';
+/** The file beside a marker names the file system. No role gets it, so a role cannot make the plugin thaw another one. */
+const DEVICE_SUFFIX = '.device';
 const [DONE, FROZEN_BY_OTHERS, BROKEN] = ['0', '6', '7'];
 /** A thaw waits for the disk. If that takes longer, it goes on in the background. */
 const CLOSE_MS = 5000;
@@ -90,23 +93,27 @@ export function createFreezer(life: Ctx, { mounter, paths }: FreezerOptions): Fr
       const marker = path.join(directory, volume.id);
       await unlessAborted(settle(marker), ctx.signal);
       await mkdir(directory, { recursive: true, mode: 0o700 });
-      await writeFile(marker, [THAWED, volume.device, volume.fs, await sequenceOf(volume.device)].join(' '));
+      await writeFile(
+        marker + DEVICE_SUFFIX,
+        [volume.device, volume.fs, await sequenceOf(volume.device)].join(' '),
+      );
+      await writeFile(marker, THAWED);
       const socket = await mounter.connectFreeze(paths.mountpoint(volume.id), marker);
       return new HeldFreeze(life, volume.name, socket, () => settleOrLog(marker));
     },
     async thawLeftovers() {
       const names = await readdir(directory).catch(() => []);
-      await Promise.all(names.map((name) => settleOrLog(path.join(directory, name))));
+      const markers = new Set(names.map((name) => path.basename(name, DEVICE_SUFFIX)));
+      await Promise.all([...markers].map((name) => settleOrLog(path.join(directory, name))));
     },
   };
 }
 
 /** Thaws if the marker says that the plugin's freeze still exists, and removes the marker. */
 async function thawLeftover(ctx: Ctx, mounter: FreezerOptions['mounter'], marker: string): Promise<void> {
-  const text = await readFile(marker, 'utf8').catch(() => '');
-  const [state, device = '', type = '', sequence] = text.split(' ');
-  // The roles can write to the marker.
-  if (state !== THAWED && /^\/dev\/loop\d+$/.test(device)) {
+  const state = (await readUntrusted(marker, 1))?.toString() ?? THAWED;
+  if (state !== THAWED) {
+    const [device = '', type = '', sequence] = (await readFile(marker + DEVICE_SUFFIX, 'utf8')).split(' ');
     // While the device is open, another volume cannot get its name.
     const handle = await open(device, 'r');
     try {
@@ -117,6 +124,7 @@ async function thawLeftover(ctx: Ctx, mounter: FreezerOptions['mounter'], marker
     }
   }
   await rm(marker, { force: true });
+  await rm(marker + DEVICE_SUFFIX, { force: true });
 }
 
 /** The plugin's end of the connection to the process that holds a freeze. */

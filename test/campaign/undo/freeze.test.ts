@@ -116,6 +116,33 @@ test('a freeze thaws when the whole keeper is killed', async () => {
   await expectRetaken(command);
 });
 
+test('the plugin reads only the first byte of a marker, however large a role makes it', async () => {
+  await startApp();
+  const { command } = await stopInFreeze(host, 'wait', 'db first');
+  const [holder] = await freezeProcesses(host);
+  await host.shellOk(
+    `truncate -s 3G /run/openebs/freezes/${(await statusOf(host, 'db')).id}; kill -9 ${holder}`,
+  );
+  await untilWritten(host, 'app');
+  disarm(host);
+  await expectRetaken(command);
+});
+
+test('a freeze thaws when nothing is copied, even if its process is stopped', async () => {
+  await startApp();
+  const { command } = await stopInFreeze(host, 'wait', 'db first');
+  const [holder] = await freezeProcesses(host);
+  await host.shellOk(`kill -STOP ${holder}`);
+  try {
+    await untilWritten(host, 'app');
+  } finally {
+    await host.shellOk(`kill -CONT ${holder}`);
+  }
+  disarm(host);
+  expect((await command).stderr).toContain('made no progress');
+  expect(await snapshotsOf(host, 'db')).toEqual([]);
+});
+
 test('a freeze lasts beyond its deadline while the plugin renews it', async () => {
   await startApp();
   const { command } = await stopInFreeze(host, 'wait', 'db first');

@@ -1,5 +1,5 @@
 /** The operation `snapshot` and the service, on two hosts in memory. */
-import { beforeEach, describe, expect, it, vi } from 'vitest';
+import { beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { AppError } from '../../../src/errors.js';
 import type { FailPoint } from '../../../src/lib/fail-points.js';
 import type { SnapshotRequest } from '../../../src/snapshots/snapshot-service.js';
@@ -151,6 +151,25 @@ describe('a snapshot', () => {
       'would hold the writers of db for more than 1 s',
     );
     expect(steps).toEqual(['sync one']);
+    expectNothingLeft();
+  });
+
+  it.each([
+    ['lasts much longer than allowed', 1000, 6000, 'held the writers for much longer than expected'],
+    ['makes no progress', undefined, 31_000, 'made no progress'],
+  ])('thaws, and is not repeated, if its capture %s', async (_how, maxHoldMs, lateMs, message) => {
+    await create('db', 'one', 'two');
+    const now = performance.now.bind(performance);
+    const clock = vi.spyOn(performance, 'now');
+    onTestFinished(() => {
+      clock.mockRestore();
+    });
+    onceBefore('snapshot-capture', () => {
+      clock.mockImplementation(() => now() + lateMs);
+      return new Promise(() => undefined);
+    });
+    expect((await take({ maxHoldMs })).error).toContain(message);
+    expect(await names()).toEqual([]);
     expectNothingLeft();
   });
 
