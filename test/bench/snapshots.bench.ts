@@ -1,7 +1,7 @@
 /** Measures snapshots on the host that stores and uses a volume. postgres.bench.ts and copy.bench.ts have more figures. */
-import { afterAll, beforeAll, test } from 'vitest';
+import { afterAll, beforeAll, expect, test } from 'vitest';
 import type { LabHost } from '../support/lab.js';
-import { createVolume, inside, NO_TRASH, startIdle, startProductHost } from '../support/product.js';
+import { createVolume, inside, NO_TRASH, startIdle, startProductHost, statusOf } from '../support/product.js';
 import { heldMsOf, makeSharingPool, takeSnapshot } from '../support/snapshots.js';
 import { atMost, median, report, sized, timedMs } from './table.js';
 
@@ -32,4 +32,18 @@ test('measures a snapshot that shares blocks', async () => {
   }
   atMost('snapshot of a mounted 10 GiB volume', median(total), { bar: 200, unit: 'ms', yardstick: '' });
   atMost('writers held, fresh volume', median(held), { bar: 100, unit: 'ms', yardstick: '' });
+});
+
+test('measures a clone of the first of these snapshots', async () => {
+  const times: number[] = [];
+  for (let round = 0; round < ROUNDS; round += 1) {
+    const name = `clone${String(round)}`;
+    times.push(await timedMs(() => createVolume(host, name, { size: '10G', from: 'shared@s0' })));
+    expect(await statusOf(host, name)).toMatchObject({ state: 'ready' });
+  }
+  atMost('clone of a snapshot of 10 GiB, ready to mount', median(times), {
+    bar: 1000,
+    unit: 'ms',
+    yardstick: '',
+  });
 });

@@ -77,7 +77,11 @@ const rowsOf = {
     'PostgreSQL, 8 clients',
     'writers held after ten snapshots with pgbench between them',
   ],
-  snapshots: ['snapshot of a mounted 10 GiB volume', 'writers held, fresh volume'],
+  snapshots: [
+    'snapshot of a mounted 10 GiB volume',
+    'writers held, fresh volume',
+    'clone of a snapshot of 10 GiB, ready to mount',
+  ],
   cluster: [
     'end of the second join -> three healthy voters',
     "leader's etcd killed -> first write, the worst",
