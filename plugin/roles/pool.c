@@ -67,7 +67,7 @@ static int find_loop(int image, char *path)
 }
 
 /* Returns the number of a new device with the image, and leaves it open; or -1. */
-static int make_loop(int image, const char *name, char *path)
+static int make_loop(int image, const char *name, char *path, int *open_device)
 {
     const int control = open("/dev/loop-control", O_RDWR | O_CLOEXEC);
     if (control < 0)
@@ -75,7 +75,7 @@ static int make_loop(int image, const char *name, char *path)
     for (int number = FIRST_LOOP; number < FIRST_LOOP + LOOPS; number++) {
         if (ioctl(control, LOOP_CTL_ADD, number) < 0 && errno != EEXIST)
             return -1;
-        const int device = open_loop(number, path);
+        const int device = *open_device = open_loop(number, path);
         if (device >= 0 && configure(device, image, 0, SECTOR_BYTES, name) == 0)
             return number;
         if (errno != EBUSY && errno != ENXIO && errno != ENOENT)
@@ -95,24 +95,6 @@ static int refuse_discards(int number)
     return file >= 0 && write(file, "0", 1) == 1 ? 0 : -1;
 }
 
-static int mount_image(const char *name, const char *directory)
-{
-    char path[PATH_BYTES];
-    const int is_written = has_writer(name);
-    const int image = open(name, O_RDWR | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
-    if (image < 0)
-        return fail("open", name);
-    /* Two loop devices with one image would destroy its file system. So would a mount while xfs_repair works on it. */
-    const int is_free = !is_written && flock(image, LOCK_EX | LOCK_NB) == 0;
-    const int number = is_free ? make_loop(image, name, path) : find_loop(image, path);
-    if (number < 0)
-        return fail(is_free ? "attach a loop device to" : "use an image that another program has open,", name);
-    if (refuse_discards(number) < 0)
-        return fail("turn off discards for", path);
-    /* Somebody may have mounted a copy of the image. */
-    return mount(path, directory, "xfs", MOUNT_FLAGS, "nouuid") < 0 ? fail("mount", name) : 0;
-}
-
 static int remove_loop(int number)
 {
     const int control = open("/dev/loop-control", O_RDWR | O_CLOEXEC);
@@ -124,6 +106,31 @@ static int remove_loop(int number)
         usleep(REMOVE_PAUSE_MICROSECONDS);
     }
     return fail("remove", "the loop device");
+}
+
+static int mount_image(const char *name, const char *directory)
+{
+    char path[PATH_BYTES];
+    const int is_written = has_writer(name);
+    const int image = open(name, O_RDWR | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
+    if (image < 0)
+        return fail("open", name);
+    /* Two loop devices with one image would destroy its file system. So would a mount while xfs_repair works on it. */
+    const int is_free = !is_written && flock(image, LOCK_EX | LOCK_NB) == 0;
+    int new_device = -1;
+    const int number = is_free ? make_loop(image, name, path, &new_device) : find_loop(image, path);
+    if (number < 0)
+        return fail(is_free ? "attach a loop device to" : "use an image that another program has open,", name);
+    if (refuse_discards(number) < 0)
+        return fail("turn off discards for", path);
+    /* Somebody may have mounted a copy of the image. */
+    if (mount(path, directory, "xfs", MOUNT_FLAGS, "nouuid") == 0)
+        return 0;
+    fail("mount", name);
+    /* Otherwise a volume could get the device, which refuses discards. */
+    if (is_free && close(new_device) == 0)
+        remove_loop(number);
+    return 1;
 }
 
 static int enter(const char *namespace)

@@ -22,6 +22,8 @@ export interface HostPaths {
   readonly poolDisks: string;
   /** Has a file for each pool, with the ID in its marker. */
   readonly poolIds: string;
+  /** Has an empty file for each volume whose blocks the plugin has shared, named by its ID. */
+  readonly poolClaims: string;
   /** Has the image of each pool that is one. */
   readonly poolImages: string;
   /** Has a file for each pool whose device the plugin mounts, with the UUID of its file system. */
@@ -87,6 +89,7 @@ export function createHostPaths(
     pool,
     poolDisks: path.join(state, 'pool-disks'),
     poolIds: path.join(state, 'pool-ids'),
+    poolClaims: path.join(state, 'pool-claims'),
     poolImages: path.join(state, 'pool-images'),
     poolDevices: path.join(state, 'pool-devices'),
     container: (name: string) => path.join(state, 'containers', name),

@@ -99,6 +99,22 @@ describe.each(['xfs', 'btrfs'] as const)('on %s', (fs) => {
   });
 });
 
+it('blocks that only another program shares are not claimed, but those of a clone without a snapshot are', async () => {
+  const world = new World('xfs');
+  const [volume, clone] = [await world.addVolume(16), world.record()];
+  run('cp', '--reflink=always', host.fileOf(replicaOf(volume)), `${host.directoryOf(world.pool)}/backup`);
+  expect(await world.claimedMib()).toBe(0);
+  await world.snapshot(volume, 'one');
+  const source = { allocatedBytes: 16 * MIB };
+  const room = await world.space.reserve(ctx, { action: 'clone', volume: clone, source });
+  const origin = replicaOf(volume);
+  await world.store.snapshots.clone(ctx, replicaOf(clone), { origin, name: 'one', progress: room.progress });
+  room.release();
+  await world.store.delete(origin);
+  write(clone, { bytes: MIB, every: MIB, times: 4 });
+  expect(await world.claimedMib()).toBe(12);
+});
+
 it('scattered writes to shared blocks take no more than they have claimed', async () => {
   const world = new World('xfs');
   const volume = await world.addVolume(32);
@@ -154,7 +170,7 @@ it('neither a clone nor a thick volume gets claimed space, but a rollback needs 
   (await world.space.reserve(ctx, { action: 'rollback', volume, source })).release();
 });
 
-it('a schedule takes at most half of the free space, and only a user makes the trash give some back', async () => {
+it('a schedule takes at most half of the free space, and only a user gets space from the trash', async () => {
   const demands: number[] = [];
   const world: World = new World('xfs', async (_ctx, pool, demand) => {
     const disk = await world.store.diskOf(pool);

@@ -33,7 +33,7 @@ export interface SpaceNeed {
   readonly volume: VolumeRecord;
   /** The snapshot from which a rollback or a clone takes its data. */
   readonly source?: Pick<Snapshot, 'allocatedBytes'>;
-  /** Nobody has asked for it just now, so it may take at most half of the pool's free space, and nothing from the trash. */
+  /** Nobody has asked for it just now, so it may take at most half of the pool's free space, not counting the trash. */
   readonly isRoutine?: boolean;
 }
 

@@ -137,6 +137,15 @@ test('an image that somebody has put back is mounted, and never replaced', async
   expect(await host.shellOk(`cat ${STATE}/pools/back/note; rm ${STATE}/pools/back/note`)).toContain('kept');
 });
 
+test('an image that cannot be mounted is kept', async () => {
+  const image = `${STATE}/pool-images/bad.xfs`;
+  await host.shellOk(`mkdir -p ${STATE}/pool-images; truncate -s 600M ${image}`);
+  expect(await refusalOf('pool create bad --size 600M')).toContain('pool bad cannot be mounted');
+  expect(await refusalOf('pool rm bad')).toContain(`If nobody needs its data, delete ${image}`);
+  expect(await host.shellOk(`losetup -j ${image}; rm ${image}`)).toBe('');
+  await ok('pool rm bad');
+});
+
 test('bad requests change nothing', async () => {
   await createVolume(host, 'db');
   const refusals = {

@@ -1,14 +1,19 @@
-/** Counts the blocks that backing files share (store/claims.ts). */
-import { readdir, stat, statfs } from 'node:fs/promises';
+/**
+ * Counts the blocks that backing files share (store/claims.ts), but only of volumes that have had an instant snapshot or are a clone.
+ * Otherwise snapshots of the whole disk by another program would take the free space from users who have never asked for that.
+ */
+import { mkdir, readdir, rm, stat, statfs } from 'node:fs/promises';
+import path from 'node:path';
 import { AppError } from '../../../errors.js';
 import { forEachConcurrently } from '../../../lib/concurrently.js';
+import { exists, writeFileAtomic } from '../../../lib/files.js';
 import { KeyedMutex } from '../../../lib/keyed-mutex.js';
 import { reportsErrno } from '../../command.js';
 import type { Mounter } from '../../mounts/mounter.js';
 import { VOLUME_ID } from '../../volume-id.js';
 import type { BlockCounts, Claim, ClaimedBytes, Claims } from '../claims.js';
 import type { ReplicaKey } from '../replica.js';
-import { backingFile } from './layout.js';
+import { backingDirectory, backingFile, snapshotsDirectory } from './layout.js';
 import { ledgerOf, type PoolLedger } from './ledger.js';
 import { type Pools, probePool } from './pool-probe.js';
 import { BTRFS_MAGIC, onPool, XFS_MAGIC } from './pools.js';
@@ -55,8 +60,11 @@ export class FileClaims implements Claims {
     for (const volumeId of known.filter((id) => !names.has(id))) open.ledger.forget(volumeId);
     const due = [...names].filter((name) => VOLUME_ID.test(name) && open.ledger.mayShare(name));
     await forEachConcurrently(due, AT_ONCE, async (volumeId) => {
+      const replica = { pool, volumeId };
+      const record = open.ledger.beginCount(volumeId);
       // A replica that cannot be read keeps its last count.
-      await this.#count(open, { pool, volumeId }).catch(() => undefined);
+      if (await this.#isCounted(replica)) await this.#count(open, replica).catch(() => undefined);
+      else record(0);
     });
   }
 
@@ -73,9 +81,29 @@ export class FileClaims implements Claims {
     return this.#turns.run(`${pool}/${volumeId}`, NEVER, async () => {
       const record = ledger.beginCount(volumeId);
       const counts = await this.#readCounts(replica, type);
-      record(counts.sharedBytes);
-      return counts;
+      const sharedBytes = (await this.#isCounted(replica)) ? counts.sharedBytes : 0;
+      record(sharedBytes);
+      return { ...counts, sharedBytes };
     });
+  }
+
+  /** The snapshots count too, in case the pool has come from another host. */
+  async #isCounted(replica: ReplicaKey): Promise<boolean> {
+    const { paths } = this.#options;
+    if (await exists(this.#markerOf(replica))) return true;
+    return onPool(replica.pool, () => exists(paths.view(snapshotsDirectory(paths, replica))));
+  }
+
+  #markerOf({ volumeId }: ReplicaKey): string {
+    const { paths } = this.#options;
+    return paths.view(path.join(paths.poolClaims, volumeId));
+  }
+
+  async #mark(replica: ReplicaKey): Promise<void> {
+    const marker = this.#markerOf(replica);
+    if (await exists(marker)) return;
+    await mkdir(path.dirname(marker), { recursive: true, mode: 0o700 });
+    await writeFileAtomic(marker, '');
   }
 
   async #readCounts(replica: ReplicaKey, type: number): Promise<BlockCounts> {
@@ -95,6 +123,7 @@ export class FileClaims implements Claims {
 
   async add(replica: ReplicaKey, bytes: ClaimedBytes): Promise<Claim> {
     const { type, ledger } = await this.#open(replica.pool);
+    if (bytes.sharedBytes > 0) await this.#mark(replica);
     if (type === XFS_MAGIC && bytes.sharedBytes > 0) await this.#unshareSingleBlocks(replica);
     return ledger.add(replica.volumeId, bytes);
   }
@@ -114,6 +143,14 @@ export class FileClaims implements Claims {
   async forget({ pool, volumeId }: ReplicaKey): Promise<void> {
     const open = await this.#open(pool).catch(() => null);
     open?.ledger.forget(volumeId);
+  }
+
+  /** Forgets that a replica has shared blocks, if its data was deleted for good. */
+  async drop(replica: ReplicaKey): Promise<void> {
+    const { paths } = this.#options;
+    if (await onPool(replica.pool, () => exists(paths.view(backingDirectory(paths, replica))))) return;
+    await this.forget(replica);
+    await rm(this.#markerOf(replica), { force: true });
   }
 
   async #open(pool: string): Promise<OpenPool> {

@@ -78,13 +78,13 @@ export function createFileStore(options: FileStoreOptions): Store {
     usage: (replica) => readUsage(paths, replica),
     allocatedBytes: async (replica) => (await usedBytes(paths, replica)) ?? null,
     readHead: (replica) => readHead(paths, replica),
-    delete: (replica) => deleteBacking(paths, replica).then(() => claims.forget(replica)),
+    delete: (replica) => deleteBacking(paths, replica).then(() => claims.drop(replica)),
     trash: (replica, label) => moveToTrash(paths, replica, label).then(() => claims.forget(replica)),
     async restore(replica) {
       await restoreFromTrash(paths, replica);
       await claims.recount(replica.pool);
     },
-    purge: (replica) => purge(paths, replica),
+    purge: (replica) => purge(paths, replica).then(() => claims.drop(replica)),
     awaitRelease: (ctx, pool, release) => awaitRelease(ctx, paths, pool, release),
     findInTrash: (replica) => findInTrash(paths, replica),
     listTrash: () => listTrash(paths),
