@@ -22,7 +22,7 @@ export interface HostPaths {
   readonly poolDisks: string;
   /** Has a file for each pool, with the ID in its marker. */
   readonly poolIds: string;
-  /** Has an empty file for each volume whose blocks the plugin has shared, named by its ID. */
+  /** Has a file for each volume whose blocks the plugin has shared (store/file/claims.ts). */
   readonly poolClaims: string;
   /** Has the image of each pool that is one. */
   readonly poolImages: string;

@@ -110,8 +110,13 @@ it('blocks that only another program shares are not claimed, but those of a clon
   const origin = replicaOf(volume);
   await world.store.snapshots.clone(ctx, replicaOf(clone), { origin, name: 'one', progress: room.progress });
   room.release();
-  await world.store.delete(origin);
   write(clone, { bytes: MIB, every: MIB, times: 4 });
+  await world.store.trash(replicaOf(clone), '');
+  const trashed = (await world.store.listTrash()).find(({ volumeId }) => volumeId === clone.id);
+  // A purge would free only what the clone has written itself.
+  expect(Math.round((trashed?.allocatedBytes ?? 0) / MIB)).toBe(4);
+  await world.store.restore(replicaOf(clone));
+  await world.store.delete(origin);
   expect(await world.claimedMib()).toBe(12);
 });
 

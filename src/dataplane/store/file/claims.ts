@@ -2,17 +2,18 @@
  * Counts the blocks that backing files share (store/claims.ts), but only of volumes that have had an instant snapshot or are a clone.
  * Otherwise snapshots of the whole disk by another program would take the free space from users who have never asked for that.
  */
-import { mkdir, readdir, rm, stat, statfs } from 'node:fs/promises';
+import { mkdir, readdir, readFile, rm, stat, statfs } from 'node:fs/promises';
 import path from 'node:path';
 import { AppError } from '../../../errors.js';
 import { forEachConcurrently } from '../../../lib/concurrently.js';
-import { exists, writeFileAtomic } from '../../../lib/files.js';
+import { exists, unlessMissing, writeFileAtomic } from '../../../lib/files.js';
 import { KeyedMutex } from '../../../lib/keyed-mutex.js';
 import { reportsErrno } from '../../command.js';
 import type { Mounter } from '../../mounts/mounter.js';
 import { VOLUME_ID } from '../../volume-id.js';
 import type { BlockCounts, Claim, ClaimedBytes, Claims } from '../claims.js';
 import type { ReplicaKey } from '../replica.js';
+import type { TrashedReplica } from '../store.js';
 import { backingDirectory, backingFile, snapshotsDirectory } from './layout.js';
 import { ledgerOf, type PoolLedger } from './ledger.js';
 import { type Pools, probePool } from './pool-probe.js';
@@ -137,6 +138,27 @@ export class FileClaims implements Claims {
       // A clone has no file yet, and inherits the setting from the pool.
       if (!reportsErrno(reason, 'ENOENT')) throw reason;
     });
+  }
+
+  /** Notes what a replica shares with other volumes, before it moves to the trash. Never rejects. */
+  async noteShared(replica: ReplicaKey): Promise<void> {
+    const { paths } = this.#options;
+    const note = async () => {
+      if (!(await exists(this.#markerOf(replica)))) return;
+      const { sharedBytes } = await this.count(replica);
+      // A purge also deletes the snapshots, and so frees what they share.
+      const snapshots = await onPool(replica.pool, () =>
+        unlessMissing(readdir(paths.view(snapshotsDirectory(paths, replica)))),
+      );
+      await writeFileAtomic(this.#markerOf(replica), String(snapshots?.length ? 0 : sharedBytes));
+    };
+    await note().catch(() => undefined);
+  }
+
+  /** Leaves out the blocks that a purge would not free. Otherwise the trash would purge older volumes in vain. */
+  async withoutShared(data: TrashedReplica): Promise<TrashedReplica> {
+    const sharedBytes = Number(await readFile(this.#markerOf(data), 'utf8').catch(() => '')) || 0;
+    return { ...data, allocatedBytes: Math.max(0, data.allocatedBytes - sharedBytes) };
   }
 
   /** Drops the claim of a replica that has left its place in the pool. */

@@ -79,7 +79,11 @@ export function createFileStore(options: FileStoreOptions): Store {
     allocatedBytes: async (replica) => (await usedBytes(paths, replica)) ?? null,
     readHead: (replica) => readHead(paths, replica),
     delete: (replica) => deleteBacking(paths, replica).then(() => claims.drop(replica)),
-    trash: (replica, label) => moveToTrash(paths, replica, label).then(() => claims.forget(replica)),
+    async trash(replica, label) {
+      await claims.noteShared(replica);
+      await moveToTrash(paths, replica, label);
+      await claims.forget(replica);
+    },
     async restore(replica) {
       await restoreFromTrash(paths, replica);
       await claims.recount(replica.pool);
@@ -87,7 +91,7 @@ export function createFileStore(options: FileStoreOptions): Store {
     purge: (replica) => purge(paths, replica).then(() => claims.drop(replica)),
     awaitRelease: (ctx, pool, release) => awaitRelease(ctx, paths, pool, release),
     findInTrash: (replica) => findInTrash(paths, replica),
-    listTrash: () => listTrash(paths),
+    listTrash: async () => Promise.all((await listTrash(paths)).map((data) => claims.withoutShared(data))),
     list: () => listReplicas(paths),
     diskOf: (pool) => diskOf(paths, pool),
     requirePool: (pool) => requirePool(paths, pool),
