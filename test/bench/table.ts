@@ -72,6 +72,7 @@ const rowsOf = {
   ],
   copy: ['sparse copy: until its source is free', 'sparse copy: until it is on the disk'],
   placement: ['choice of a host, 1,000 volumes on 30 hosts'],
+  projects: ['rollback of a project of three services'],
   postgres: [
     'PostgreSQL, 1 client',
     'PostgreSQL, 8 clients',
