@@ -2,6 +2,10 @@
 import type { LabHost } from '../support/lab.js';
 import { listeningPorts, processesNamed, recordsOf, volumeIndependentKeys } from '../support/product.js';
 
+/** The newest operations stay in the records after their end, as a history of bounded length. */
+const isOfVolume = (key: string) =>
+  !volumeIndependentKeys.test(key) && !key.startsWith('/openebs/operations/');
+
 export interface Figures {
   readonly processes: number;
   readonly containers: number;
@@ -35,7 +39,7 @@ export async function figuresOf(host: LabHost): Promise<Figures> {
     mounts: Number(await host.shellOk('wc -l </proc/1/mountinfo')),
     listeningPorts: (await listeningPorts(host)).length,
     dataPlaneDirectories: Number(directories),
-    records: (await recordsOf(host)).filter(({ key }) => !volumeIndependentKeys.test(key)).length,
+    records: (await recordsOf(host)).filter(({ key }) => isOfVolume(key)).length,
     pluginDescriptors: await descriptorsOf(plugin),
     pluginMemoryMb: await memoryOf(plugin),
     etcdDescriptors: await descriptorsOf(etcd),
