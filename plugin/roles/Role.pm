@@ -258,8 +258,9 @@ sub has_lost_control {
     return -d $SPEC_DIR && ((lstat "$SPEC_DIR/ctl")[1] // 0) != $self->{control_inode} && !has_twin();
 }
 
-sub answer {
-    my ($self, $client) = @_;
+# Returns the first line that the client sends within a second, or as much of it as has arrived.
+sub read_command {
+    my ($client) = @_;
     my $command = '';
     my $deadline = now() + 1;
     while ($command !~ /\n/ && length $command < $MAX_COMMAND_BYTES) {
@@ -270,6 +271,12 @@ sub answer {
         last if !$read && (defined $read || $! != $EINTR);
     }
     chomp $command;
+    return $command;
+}
+
+sub answer {
+    my ($self, $client) = @_;
+    my $command = read_command($client);
     if ($command =~ s/\Ahold\b ?//) {
         $self->hold($client, split / /, $command);
         return;
