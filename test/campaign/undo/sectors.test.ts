@@ -32,19 +32,24 @@ afterAll(() => host.close());
 /** Returns the sector size of the device that the container has at /data, and whether it uses direct I/O. */
 async function deviceOf(container: string): Promise<string[]> {
   const device = await inside(host, container, `grep ' /data ' /proc/mounts | cut -d ' ' -f 1`);
-  const facts = await host.shellOk(`cd /sys/block/${basename(device)}; cat queue/logical_block_size loop/dio`);
+  const facts = await host.shellOk(
+    `cd /sys/block/${basename(device)}; cat queue/logical_block_size loop/dio`,
+  );
   return facts.trim().split('\n');
 }
 
-test.each(['ext4', 'xfs', 'btrfs'])('%s keeps direct I/O after its file has shared its blocks', async (fs) => {
-  await createVolume(host, 'db', { fs });
-  await runOn(host, 'db', 'echo kept > /data/note');
-  const { id } = await statusOf(host, 'db');
-  await host.shellOk(`cp --reflink=always ${POOL}/${id}/disk.img ${POOL}/copy`);
-  await startIdle(host, 'app', 'db');
-  expect(await deviceOf('app')).toEqual(['4096', '1']);
-  expect(await inside(host, 'app', 'cat /data/note')).toBe('kept');
-});
+test.each(['ext4', 'xfs', 'btrfs'])(
+  '%s keeps direct I/O after its file has shared its blocks',
+  async (fs) => {
+    await createVolume(host, 'db', { fs });
+    await runOn(host, 'db', 'echo kept > /data/note');
+    const { id } = await statusOf(host, 'db');
+    await host.shellOk(`cp --reflink=always ${POOL}/${id}/disk.img ${POOL}/copy`);
+    await startIdle(host, 'app', 'db');
+    expect(await deviceOf('app')).toEqual(['4096', '1']);
+    expect(await inside(host, 'app', 'cat /data/note')).toBe('kept');
+  },
+);
 
 test.each([
   [{ fs: 'xfs', access: 'iscsi' }, '4096'],

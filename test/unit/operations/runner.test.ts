@@ -313,5 +313,6 @@ it('keeps only the newest operations that have ended', async () => {
       .poll(async () => (await two.operations.get(ctx, id)).state, { interval: 1, timeout: 20_000 })
       .toBe('succeeded');
   }
-  expect(await two.operations.list(ctx)).toHaveLength(51);
+  // Old operations are deleted after the end of a new one is recorded.
+  await expect.poll(() => two.operations.list(ctx)).toHaveLength(51);
 });

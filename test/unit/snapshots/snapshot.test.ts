@@ -201,10 +201,11 @@ describe('a capture does not count', () => {
     const world = worldOf('one');
     world.contents.set(id, 'torn');
     onceBefore(route, async () => {
-      await write();
+      // Each attempt begins with a list. The next one can begin before the writer has returned.
       cluster.beforeCall = (name) => {
         if (name === 'snapshot-list') world.contents.set(id, 'whole');
       };
+      await write();
     });
     expect((await take()).state).toBe('succeeded');
     expectNothingLeft();
