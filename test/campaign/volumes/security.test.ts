@@ -208,7 +208,7 @@ async function expectNoSecretRegistered(): Promise<void> {
 const replaceFileSystem = ({ id }: Status, make: string) =>
   host.shellOk(
     `cd /run && rm -rf image && mkdir image && ${make} && ` +
-      `mkfs.ext4 -qF -d image /var/lib/openebs/pools/default/${id}/disk.img && rm -r image`,
+      `mkfs.ext4 -qF -b 4096 -d image /var/lib/openebs/pools/default/${id}/disk.img && rm -r image`,
   );
 
 async function useVolumes(): Promise<void> {
