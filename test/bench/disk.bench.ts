@@ -5,8 +5,8 @@ import { createVolume, NO_TRASH, startIdle, startProductHost } from '../support/
 import { fio, writeFile } from './fio.js';
 import { atLeast, atMost, median, report, sized, timedMs } from './table.js';
 
-const ROUNDS = sized(7, 2);
-const EIGHT = [1, 2, 3, 4, 5, 6, 7, 8];
+const ROUNDS = sized(7, 1);
+const EIGHT = Array.from({ length: sized(8, 1) }, (_, index) => index + 1);
 const DRIVERS = ['local', 'openebs'] as const;
 let host: LabHost;
 

@@ -1,9 +1,11 @@
 /** Runs fio in a container, on the file /data/file with random bytes. */
 import type { LabHost } from '../support/lab.js';
 import { inside } from '../support/product.js';
-import { sized, timedMs } from './table.js';
+import { isShort, sized, timedMs } from './table.js';
 
-export const FILE_MIB = sized(512, 64);
+export const FILE_MIB = sized(512, 8);
+/** The short form counts requests: on a busy machine, a short time could end before the first one. */
+const LENGTH = isShort ? '--number_ios=100' : '--runtime=5 --time_based';
 const MIB = 2 ** 20;
 
 export interface Job {
@@ -27,7 +29,7 @@ export async function fio(
   container: string,
   { rw, block, depth }: Job,
 ): Promise<{ iops: number; mibs: number }> {
-  const job = `--rw=${rw} --bs=${block} --iodepth=${String(depth)} --runtime=${String(sized(5, 1))} --time_based`;
+  const job = `--rw=${rw} --bs=${block} --iodepth=${String(depth)} ${LENGTH}`;
   const file = `--name=job --filename=/data/file --size=${String(FILE_MIB)}M --direct=1 --ioengine=libaio --norandommap`;
   const text = await inside(host, container, `fio ${file} ${job} --output-format=json 2>/dev/null`);
   interface Side {
@@ -41,7 +43,9 @@ export async function fio(
 
 /** Writes a file through the page cache, as most programs do, and waits until it is on the disk. Returns MiB/s. */
 export async function writeBuffered(host: LabHost, container: string, file: string): Promise<number> {
-  const mib = sized(300, 30);
-  const script = `rm -f ${file}; sync; dd if=/dev/zero of=${file} bs=1M count=${String(mib)} conv=fsync 2>/dev/null`;
+  const mib = sized(300, 4);
+  // Beside other tests, it would wait for the disks of all their hosts.
+  const sync = isShort ? 'true' : 'sync';
+  const script = `rm -f ${file}; ${sync}; dd if=/dev/zero of=${file} bs=1M count=${String(mib)} conv=fsync 2>/dev/null`;
   return mib / ((await timedMs(() => inside(host, container, script))) / 1000);
 }

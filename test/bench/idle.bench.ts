@@ -11,7 +11,7 @@ import { createVolume, driverCall, NO_TRASH, startProductHost, statusOf } from '
 import { untilAsleep } from '../support/sleep.js';
 import { atMost, median, report, sized, timedMs, unlessShort } from './table.js';
 
-const VOLUMES = Array.from({ length: sized(100, 2) }, (_, index) => `idle-${String(index)}`);
+const VOLUMES = Array.from({ length: sized(100, 1) }, (_, index) => `idle-${String(index)}`);
 const EIGHT = VOLUMES.slice(0, 8);
 /** The Docker engine and Node return unused memory after some minutes. */
 const SETTLE_MS = sized(120_000, 0);

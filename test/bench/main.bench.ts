@@ -19,7 +19,7 @@ import {
 import { FILE_MIB, fio, writeBuffered, writeFile } from './fio.js';
 import { atLeast, atMost, median, percentile, report, sized, timedMs } from './table.js';
 
-const ROUNDS = sized(9, 2);
+const ROUNDS = sized(9, 1);
 const MANY = sized(1000, 50);
 const MIB = 2 ** 20;
 let host: LabHost;
@@ -152,7 +152,7 @@ async function qemuBench(image: string, block: number, depth: number, write: boo
     );
     return Number(/completed in ([\d.]+) seconds/.exec(output)?.[1]);
   };
-  const requests = sized(1, 0.1) * (block === 4096 ? (depth === 1 ? 15_000 : 60_000) : 1000);
+  const requests = sized(1, 0.02) * (block === 4096 ? (depth === 1 ? 15_000 : 60_000) : 1000);
   return requests / (await run(requests));
 }
 

@@ -1,33 +1,15 @@
 /** Runs the registrator as it is released: compiled, in its own process, with the Node options of its image. */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtempSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import type { RegistratorStats } from '../../src/registrator/registrator.js';
-import { LONG_WAIT_MS, execOk, waitFor } from '../support/exec.js';
+import { LONG_WAIT_MS, waitFor } from '../support/exec.js';
 import { freePort } from '../support/free-ports.js';
 import { nodeOptions } from './node-options.js';
 
-export interface Compiled {
-  readonly main: string;
-  remove(): void;
-}
-
-/** Compiles the current sources without a type check. */
-export async function compile(): Promise<Compiled> {
-  const directory = mkdtempSync(join(tmpdir(), 'registrator-bench-'));
-  const dist = join(directory, 'dist');
-  for (const name of ['node_modules', 'package.json']) symlinkSync(resolve(name), join(directory, name));
-  const flags = ['-p', 'tsconfig.json', '--noCheck', '--sourceMap', 'false', '--outDir', dist];
-  await execOk(process.execPath, ['node_modules/typescript/bin/tsc', ...flags]);
-  return {
-    main: join(dist, 'standalone/main.js'),
-    remove() {
-      rmSync(directory, { recursive: true, force: true });
-    },
-  };
-}
+/** The image of the registrator contains a copy of the plugin's program. */
+const main = resolve('build/plugin/rootfs/app/dist/standalone/main.js');
 
 export interface RegistratorProcess {
   readonly pid: number;
@@ -50,10 +32,12 @@ export interface Settings {
   readonly directory?: string;
 }
 
-export async function startRegistrator(
-  { main }: Compiled,
-  { socket, etcd, node, directory }: Settings,
-): Promise<RegistratorProcess> {
+export async function startRegistrator({
+  socket,
+  etcd,
+  node,
+  directory,
+}: Settings): Promise<RegistratorProcess> {
   const listen = `127.0.0.1:${String(await freePort())}`;
   const flags = ['--docker-socket', socket, '--etcd-endpoints', etcd, '--node-id', node, '--listen', listen];
   const start = performance.now();

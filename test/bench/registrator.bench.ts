@@ -20,7 +20,7 @@ import { startEtcd, type TestEtcd } from '../support/etcd.js';
 import { sleep, waitFor } from '../support/exec.js';
 import { startLabHost } from '../support/lab.js';
 import { inspectionOf, startFakeContainers, type FakeContainers } from './fake-containers.js';
-import { compile, startRegistrator, type Compiled, type RegistratorProcess } from './registrator-process.js';
+import { startRegistrator, type RegistratorProcess } from './registrator-process.js';
 import { atLeast, atMost, median, percentile, report, sized, timedMs } from './table.js';
 
 const log = createLog('silent');
@@ -29,16 +29,14 @@ const DEBOUNCE_MS = 50;
 /** Number of volumes that the latency test creates and removes, 50 per second. */
 const VOLUMES = sized(1000, 100);
 const CONTAINERS = sized(1000, 50);
-const EVENTS = sized(50_000, 500);
+const EVENTS = sized(50_000, 100);
 /** Time until the memory use is stable. */
 const REST_MS = sized(5000, 100);
-let compiled: Compiled;
 let etcd: TestEtcd;
 let state: State;
 let cleanups: (() => Promise<unknown>)[] = [];
 
 beforeAll(async () => {
-  compiled = await compile();
   etcd = await startEtcd();
   state = createEtcdState({ endpoints: [etcd.endpoint], log });
 });
@@ -46,7 +44,6 @@ beforeAll(async () => {
 afterAll(async () => {
   await state.close();
   await etcd[Symbol.asyncDispose]();
-  compiled.remove();
   report('registrator');
 });
 
@@ -65,7 +62,7 @@ async function fakeContainers(count: number): Promise<FakeContainers> {
 }
 
 async function registrator(socket: string, node: string): Promise<RegistratorProcess> {
-  const started = await startRegistrator(compiled, { socket, etcd: etcd.endpoint, node });
+  const started = await startRegistrator({ socket, etcd: etcd.endpoint, node });
   cleanups.push(() => started.kill());
   return started;
 }
@@ -186,7 +183,7 @@ test('measures how fast the file for Traefik follows a thousand containers', asy
       { everyMs: 5, ignoreErrors: true },
     );
   const startMs = performance.now();
-  const process = await startRegistrator(compiled, {
+  const process = await startRegistrator({
     socket: world.engine.socketPath,
     etcd: etcd.endpoint,
     node: 'traefik',
@@ -214,7 +211,7 @@ test('measures how fast the file for Traefik follows a thousand containers', asy
 });
 
 test('measures the memory after a hundred thousand events', async () => {
-  const world = await fakeContainers(200);
+  const world = await fakeContainers(sized(200, 20));
   const process = await registrator(world.engine.socketPath, 'many');
   let sent = 0;
   const emit = () => {
@@ -385,7 +382,7 @@ test('measures the time from an event to the change in etcd', async () => {
 
 const CALLERS = 8;
 const ROUNDS = sized(7, 1);
-const RATE_SECONDS = sized(4, 1);
+const RATE_SECONDS = sized(4, 0.1);
 
 /** How many objects all callers create and remove per second. */
 async function rateOf(seconds: number, once: (name: string) => Promise<void>): Promise<number> {
@@ -430,7 +427,7 @@ test.each(Object.keys(kinds))(
     ];
     for (let round = 0; round < ROUNDS; round += 1) {
       read.push(await besideReader(host.socket, rate));
-      const attached = await startRegistrator(compiled, {
+      const attached = await startRegistrator({
         socket: host.socket,
         etcd: etcd.endpoint,
         node: 'rate',

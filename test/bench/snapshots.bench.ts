@@ -1,7 +1,17 @@
-/** Measures snapshots on the host that stores and uses a volume. postgres.bench.ts and copy.bench.ts have more figures. */
-import { afterAll, beforeAll, expect, test } from 'vitest';
+/** Measures snapshots and the rollback of a project, on the host with the data. postgres.bench.ts and copy.bench.ts have more figures. */
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
+import { withCli } from '../support/cli.js';
+import { ComposeProject } from '../support/compose-project.js';
 import type { LabHost } from '../support/lab.js';
-import { createVolume, inside, NO_TRASH, startIdle, startProductHost, statusOf } from '../support/product.js';
+import {
+  cleanUp,
+  createVolume,
+  inside,
+  NO_TRASH,
+  startIdle,
+  startProductHost,
+  statusOf,
+} from '../support/product.js';
 import { heldMsOf, makeSharingPool, takeSnapshot } from '../support/snapshots.js';
 import { atMost, median, report, sized, timedMs } from './table.js';
 
@@ -10,13 +20,48 @@ const DATA_MIB = sized(1024, 8);
 let host: LabHost;
 
 beforeAll(async () => {
-  host = await startProductHost({ name: 'snapshot-bench' }, NO_TRASH);
+  host = await startProductHost({ name: 'snapshot-bench', bootScript: withCli() }, NO_TRASH);
   await makeSharingPool(host, 'instant', '20G');
 });
 
 afterAll(async () => {
   await host.close();
   report('snapshots');
+});
+
+// Compares it with the update that it undoes.
+test('measures the rollback of three services', async () => {
+  onTestFinished(() => cleanUp(host));
+  const shop = new ComposeProject(host, 'srv');
+  const names = ['db', 'cache', 'web'].slice(0, sized(3, 1));
+  const serviceOf = (name: string) => ({
+    image: 'lab',
+    environment: ['VERSION=${VERSION}'],
+    volumes: [`${name}:/data`],
+  });
+  shop.write('docker-compose.yml', {
+    services: Object.fromEntries(names.map((name) => [name, serviceOf(name)])),
+    volumes: Object.fromEntries(
+      names.map((name) => [
+        name,
+        { driver: 'openebs:latest', driver_opts: { size: '64M', pool: 'instant' } },
+      ]),
+    ),
+  });
+  const compose = (await shop.try('docker compose version')).code === 0 ? 'docker compose' : 'docker-compose';
+  shop.write('.env', 'VERSION=1\n');
+  await shop.run(`${compose} up -d; docker openebs project snapshot shop --yes`);
+  const [updates, rollbacks]: [number[], number[]] = [[], []];
+  for (let round = 0; round < sized(5, 1); round += 1) {
+    shop.write('.env', 'VERSION=2\n');
+    updates.push(await timedMs(() => shop.run(`${compose} up -d`)));
+    rollbacks.push(await timedMs(() => shop.run('docker openebs project rollback shop')));
+  }
+  atMost('rollback of a project of three services', median(rollbacks), {
+    unit: 'ms',
+    bar: median(updates) + 3000,
+    yardstick: `compose up, ${median(updates).toFixed(0)} ms, plus 3 s`,
+  });
 });
 
 test('measures a snapshot that shares blocks', async () => {

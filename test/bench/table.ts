@@ -16,7 +16,7 @@ interface Expected extends Pick<Row, 'bar' | 'unit' | 'yardstick'> {
 }
 
 /** BENCH=short measures everything, but so few times that the figures mean nothing. */
-const isShort = process.env['BENCH'] === 'short';
+export const isShort = process.env['BENCH'] === 'short';
 /** For yardsticks that take long, and are no limit. */
 export const unlessShort = <T>(measure: () => Promise<T>): Promise<T | null> =>
   isShort ? Promise.resolve(null) : measure();
@@ -72,13 +72,13 @@ const rowsOf = {
   ],
   copy: ['sparse copy: until its source is free', 'sparse copy: until it is on the disk'],
   placement: ['choice of a host, 1,000 volumes on 30 hosts'],
-  projects: ['rollback of a project of three services'],
   postgres: [
     'PostgreSQL, 1 client',
     'PostgreSQL, 8 clients',
     'writers held after ten snapshots with pgbench between them',
   ],
   snapshots: [
+    'rollback of a project of three services',
     'snapshot of a mounted 10 GiB volume',
     'writers held, fresh volume',
     'clone of a snapshot of 10 GiB, ready to mount',
