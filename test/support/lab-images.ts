@@ -2,11 +2,11 @@
  * Creates images for test containers from programs of this machine, so that no registry is needed. `lab` contains a shell,
  * common tools and fio. `lab-content` also has files in /data, which it declares as a volume.
  */
-import { mkdtempSync, realpathSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdtempSync, realpathSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { join, resolve } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { exec, execOk } from './exec.js';
+import { execOk } from './exec.js';
 import type { LabHost } from './lab.js';
 
 const programs = [
@@ -47,24 +47,17 @@ const programs = [
 /** Runs until it gets SIGTERM, and then exits at once. A plain `sleep` as pid 1 would ignore SIGTERM. */
 const idle = `CMD ["sh", "-c", "trap 'exit 0' TERM; sleep 1000000 & wait"]`;
 
-async function programPaths(): Promise<string[]> {
-  const paths: string[] = [];
-  for (const name of programs) {
-    const found = await exec('sh', [
-      '-c',
-      `PATH=$PATH:/usr/sbin:/sbin command -v /usr/bin/${name} || PATH=$PATH:/usr/sbin command -v ${name}`,
-    ]);
-    const path = found.stdout.trim();
-    if (!path.startsWith('/'))
-      throw new Error(`the lab image needs the program ${name}: install it on this machine`);
-    paths.push(path);
-  }
-  return paths;
+function pathOf(name: string): string {
+  const folders = ['/usr/bin', ...(process.env['PATH'] ?? '').split(':'), '/usr/sbin'];
+  const path = folders.map((folder) => resolve(folder, name)).find((file) => existsSync(file));
+  if (path === undefined)
+    throw new Error(`the lab image needs the program ${name}: install it on this machine`);
+  return path;
 }
 
 /** Lists the programs, the loader and all libraries that they load. */
 async function fileClosure(): Promise<string[]> {
-  const paths = await programPaths();
+  const paths = programs.map(pathOf);
   const loaded = await execOk('ldd', paths);
   const libraries = [...loaded.matchAll(/(?:=> |^\t)(\/\S+) \(0x/gm)].map((match) => match[1] ?? '');
   return [...new Set([...paths, ...libraries])].sort();

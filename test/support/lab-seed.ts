@@ -1,8 +1,7 @@
 /**
- * The initial data of a lab host's engine: images and the installed plugin. `docker import` and `docker plugin create` (which
- * compresses the whole rootfs) are slow. Each runs once, on a temporary host, and build/cache keeps the resulting
- * /var/lib/docker under a hash of the inputs. Each new host starts with a copy. The plugin is installed as users install it:
- * created, pushed to a registry, and installed from there under the alias `openebs`.
+ * The initial data of a lab host's engine: images and the installed plugin. `docker import` and `docker plugin install` are
+ * slow. Each runs once, on a temporary host, and build/cache keeps the resulting /var/lib/docker under a hash of the inputs.
+ * Each new host starts with a copy. The plugin is installed as users install it: from a registry, under the alias `openebs`.
  */
 import { createHash, randomBytes } from 'node:crypto';
 import {
@@ -168,13 +167,36 @@ async function makeImages(folder: string, options: SeedOptions, own: PackedImage
   }
 }
 
+/** Returns the folder with the packed plugin. That of this repository is usually packed already. */
+async function packPlugin(scratch: string): Promise<string> {
+  const isOwn = pluginFolder === join(repository, 'build/plugin');
+  const packed = join(isOwn ? join(repository, 'build') : scratch, 'packed');
+  const args = isOwn ? [] : [resolve(pluginFolder), packed];
+  await execOk(join(repository, 'plugin/release/pack.sh'), args, { timeoutMs: 300_000 });
+  return packed;
+}
+
+/** Puts a packed plugin into the host's registry as `registryName`. `make push` would compress it again, for half a minute. */
+async function upload(host: LabHost, packed: string): Promise<void> {
+  const url = `http://127.0.0.1:${String(registryPort)}/v2/openebs`;
+  const manifestType = 'application/vnd.docker.distribution.manifest.v2+json';
+  const script = `
+    cd ${packed}
+    send() { curl -sS --fail --noproxy '*' "$@"; }
+    for blob in sha256-*; do
+      place=$(send -i -X POST ${url}/blobs/uploads/ | tr -d '\\r' | sed -n 's/^Location: //p')
+      send -T $blob "$place&digest=sha256:\${blob#sha256-}"
+    done
+    send -T manifest.json -H 'Content-Type: ${manifestType}' ${url}/manifests/test`;
+  await host.shellOk(script, { timeoutMs: 300_000 });
+}
+
 /** Creates a registry with the built plugin, and the engine data of a host that installed the plugin from it. */
 async function makePlugin(folder: string, options: SeedOptions): Promise<void> {
   const host = await options.startBare('seed');
   try {
     await startRegistry(host, join(folder, 'registry'));
-    const env = { DOCKER_HOST: 'unix:///run/docker.sock', PLUGIN_FOLDER: pluginFolder };
-    await host.shellOk(`${repository}/plugin/release/push.sh ${registryName}`, { env, timeoutMs: 300_000 });
+    await upload(host, await packPlugin(host.dir));
     await installFromRegistry(host);
     await host.stopEngine();
     await copyTree(join(host.lib, 'docker/plugins'), join(folder, 'plugins'));
