@@ -23,11 +23,13 @@ check_scripts() {
     ! have shellcheck || shellcheck -x -S warning plugin/*.sh plugin/*/*.sh plugin/build/base/*.sh
 }
 
-(check types tsc -p tsconfig.json --noEmit && check test-types tsc -p test/tsconfig.json) &
-types=$!
+# It takes longer than all other checks together.
+check lint eslint . &
+lint=$!
+# This project includes src/.
+check types tsc -p test/tsconfig.json
 check format prettier --check --log-level warn .
 check scripts check_scripts
 check perl perlcritic --quiet --profile plugin/dev/perlcriticrc plugin/roles/*.pm plugin/roles/openebs-role
-check lint eslint .
-wait "$types"
+wait "$lint"
 [ ! -e "$out/failed" ]

@@ -30,8 +30,9 @@ run_tests() {
         --reporter=default --reporter=json --outputFile.json="$report" "$@"
 }
 
+# build_all [COMMAND...]: builds what the end-to-end tests need. COMMAND, such as nice, runs the scripts.
 build_all() {
-    plugin/build/cli.sh && plugin/release/archive.sh --folder
+    "$@" plugin/build/cli.sh && "$@" plugin/release/archive.sh --folder
 }
 
 part set-up "$top/plugin/dev/setup.sh" test || exit 1
@@ -42,12 +43,18 @@ if [ -n "${ONLY:-}" ]; then
     case $found in *test/quick/* | *test/campaign/*) part build build_all || { node test/summary.ts "$reports"; exit 1; } ;; esac
     part tests run_tests tests --project '!bench' --project '!soak' "$ONLY" || true
 else
-    # These tests often wait, and the checks use that time.
+    # The tests often wait, and the checks and the build use that time.
     part check nice -n 19 plugin/dev/check.sh >"$reports/check.log" 2>&1 &
+    checking=$!
+    part build build_all nice -n 10 >"$reports/build.log" 2>&1 &
+    building=$!
     part code run_tests code --project unit --project contract --project integration || true
-    wait "$!" || true
+    built=0
+    wait "$building" || built=$?
+    cat "$reports/build.log"
+    [ "$built" != 0 ] || part quick run_tests quick --project quick || true
+    wait "$checking" || true
     cat "$reports/check.log"
-    ! part build build_all || part quick run_tests quick --project quick || true
 fi
 step summary
 node test/summary.ts "$reports"
