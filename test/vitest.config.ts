@@ -1,4 +1,5 @@
 import { defineConfig } from 'vitest/config';
+import { LongestFirst } from './longest-first.js';
 
 /** Options of the tests that start lab hosts. */
 const hosts = {
@@ -13,6 +14,7 @@ export default defineConfig({
   test: {
     // Vitest's default of 1 s is too short on a busy machine.
     expect: { poll: { timeout: 10_000 } },
+    sequence: { sequencer: LongestFirst },
     // Only `make coverage` turns it on, because it makes the tests slower.
     coverage: {
       provider: 'v8',
@@ -55,6 +57,8 @@ export default defineConfig({
           name: 'quick',
           // The short form of the bench only checks that no figure is missing. The other tests distort the figures.
           include: ['test/quick/**/*.test.ts', 'test/bench/**/*.bench.ts'],
+          // The campaign runs its short form (campaign/parts.ts).
+          exclude: ['test/bench/postgres.bench.ts'],
           // The import of the plugin's image takes a tenth of the time. The test of the installation covers it, and so does the campaign.
           env: { BENCH: 'short', LAB_OWN_IMAGE: 'imported' },
           maxWorkers: 4,

@@ -59,6 +59,14 @@ const likeDocker29 = { DOCKER_MIN_API_VERSION: '1.44', DOCKER_API_VERSION: '1.44
 
 const newEngine = engine('28.5', '--feature=containerd-snapshotter=true', likeDocker29);
 
+/** `make test` has the short form of all other benches. This one first builds an image with PostgreSQL, which takes a minute. */
+const shortPostgresBench: Step = {
+  name: 'short bench',
+  projects: ['bench'],
+  files: ['postgres.bench'],
+  env: { BENCH: 'short' },
+};
+
 /** Many runs of the random tests. The output names the seed that repeats a run. */
 const longRuns = {
   HISTORY_RUNS: '3000',
@@ -91,7 +99,7 @@ export const parts: readonly Part[] = [
   { name: 'hosts', steps: [{ ...folder('hosts'), previous: 'feb00f28' }] },
   { name: 'members', steps: [folder('members')] },
   { name: 'sleep', steps: [folder('sleep')] },
-  { name: 'undo', steps: [folder('undo')] },
+  { name: 'undo', steps: [folder('undo'), shortPostgresBench] },
   { name: 'volumes', steps: [folder('volumes')] },
   { name: 'waiting', steps: [folder('waiting')] },
   { name: 'registrator', steps: [folder('registrator', { REGISTRATOR_KILLS: '60' })] },
@@ -102,6 +110,12 @@ export const parts: readonly Part[] = [
       { name: 'histories', projects: ['unit'], files: ['history.test', 'etcd/model'], env: longRuns },
       { name: 'kills', projects: ['contract'], files: ['local-state-crash'], env: longRuns },
       { name: 'fuzz', projects: ['integration'], files: ['fuzz.test'], env: longFuzzing },
+      {
+        name: 'conformance',
+        projects: ['integration'],
+        files: ['own-conformance'],
+        env: { CONFORMANCE_VOLUMES: '1000' },
+      },
       { name: 'soak', projects: ['soak'], env: { MINUTES: process.env['MINUTES'] ?? '4' } },
     ],
   },

@@ -1,4 +1,4 @@
-/** The conformance tests on the plugin's driver and volume service, with a thousand volumes and an outage of etcd. */
+/** The conformance tests on the plugin's driver and volume service, with many volumes and an outage of etcd. */
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -39,7 +39,8 @@ afterEach(async () => {
 describe('the driver of the plugin', () => {
   const log = createLog('silent');
   const ctx: Ctx = { log, signal: new AbortController().signal, requestId: 'test' };
-  const MANY = 1000;
+  /** A multiple of 50. The campaign has a thousand. */
+  const MANY = Number(process.env['CONFORMANCE_VOLUMES'] ?? '100');
 
   async function seed(state: EtcdState): Promise<void> {
     for (let at = 0; at < MANY; at += 50) {
@@ -83,7 +84,7 @@ describe('the driver of the plugin', () => {
     );
   }
 
-  it('conforms with a thousand volumes, also during and after an outage of etcd', async () => {
+  it(`conforms with ${String(MANY)} volumes, also during and after an outage of etcd`, async () => {
     const etcd = await startEtcd();
     closing.push(() => etcd[Symbol.asyncDispose]());
     await serve(etcd.endpoint);
@@ -104,6 +105,7 @@ describe('the driver of the plugin', () => {
     expect(measured.map(({ group }) => group)).toEqual([
       ...['latency', 'latency', 'latency', 'outage', 'outage', 'outage'],
     ]);
-    for (const { detail } of measured) expect(detail).toMatch(/p50 .* p99 .*, 100\d volumes present/);
+    const figures = new RegExp(`p50 .* p99 .*, ${String(MANY / 10)}\\d volumes present`);
+    for (const { detail } of measured) expect(detail).toMatch(figures);
   }, 300_000);
 });

@@ -4,7 +4,7 @@ import { expect, it } from 'vitest';
 import { parts } from '../campaign/parts.js';
 
 const top = join(import.meta.dirname, '../..');
-const all = globSync('test/*/**/*.{test,soak}.ts', { cwd: top });
+const all = globSync('test/*/**/*.{test,soak,bench}.ts', { cwd: top });
 const steps = parts.flatMap((part) => part.steps.map((step) => ({ ...step, part: part.name })));
 const selected = steps.flatMap(({ part, projects, files = [''] }) =>
   files.map((word) => ({

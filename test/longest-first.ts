@@ -1,0 +1,43 @@
+import { BaseSequencer, type TestSpecification } from 'vitest/node';
+
+/**
+ * The files of `make test` that take longest, in the order in which they start. In a new checkout Vitest knows no durations and
+ * starts the largest files first, so a short file with long tests would run alone at the end.
+ */
+const LONGEST = [
+  // These mostly wait, while the build and the checks need the processors.
+  'contract/registry-backend.test.ts',
+  'integration/standalone.test.ts',
+  'integration/own-conformance.test.ts',
+  'contract/etcd-leases.test.ts',
+  'unit/registrator/restart.test.ts',
+  'integration/claims.test.ts',
+  'contract/etcd-faults.test.ts',
+  'unit/volumes/service/creation.test.ts',
+  'unit/volumes/crash-model.test.ts',
+  // Only one of the first four needs the engine data with the plugin (support/lab-seed.ts), so none waits while it is made.
+  'bench/cluster.bench.ts',
+  'quick/install.test.ts',
+  'quick/cluster-api.test.ts',
+  'quick/access.test.ts',
+  'quick/cluster.test.ts',
+  'quick/volumes.test.ts',
+  'bench/idle.bench.ts',
+  'quick/snapshots.test.ts',
+  'quick/cli.test.ts',
+  'bench/registrator.bench.ts',
+  'bench/main.bench.ts',
+  'bench/snapshots.bench.ts',
+];
+
+function rankOf({ moduleId }: TestSpecification): number {
+  const rank = LONGEST.findIndex((file) => moduleId.endsWith(`/test/${file}`));
+  return rank === -1 ? LONGEST.length : rank;
+}
+
+/** Starts the files that take longest first, and the others in Vitest's order. */
+export class LongestFirst extends BaseSequencer {
+  override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
+    return (await super.sort(files)).toSorted((one, other) => rankOf(one) - rankOf(other));
+  }
+}
