@@ -3,41 +3,90 @@ import type { Ctx } from '../context.js';
 import { hasCode } from '../errors.js';
 import { asText } from '../lib/json.js';
 import type { ProjectDeps } from './deps.js';
-import { imagesOf, type Manifest, type SavedImage } from './manifest.js';
+import { type Deployment, imagesOf, type Manifest, type SavedImage } from './manifest.js';
 
 type Deps = Pick<ProjectDeps, 'engine' | 'files'>;
 
-const REPOSITORY = 'openebs-kept';
+/** The images of snapshots. */
+const KEPT = 'openebs-kept';
+/** The images of the last `compose up`. */
+const DEPLOYED = 'openebs-deployed';
 
-/** The name of a project has no dot, so no project's tags begin like those of another. */
-function prefixOf(project: string): string {
-  return `${REPOSITORY}:${project}.`;
+/** The tags of one project in one repository. */
+interface TagSet {
+  readonly repository: string;
+  readonly project: string;
 }
 
-function tagOf(project: string, { id }: SavedImage): string {
-  return prefixOf(project) + id.replace('sha256:', '').slice(0, 12);
+/** The name of a project has no dot, so no project's tags begin like those of another. */
+function prefixOf({ repository, project }: TagSet): string {
+  return `${repository}:${project}.`;
+}
+
+function tagOf(set: TagSet, { id }: SavedImage): string {
+  return prefixOf(set) + id.replace('sha256:', '').slice(0, 12);
+}
+
+async function addTags(
+  ctx: Ctx,
+  { engine }: Deps,
+  set: TagSet,
+  images: readonly SavedImage[],
+): Promise<void> {
+  for (const image of images)
+    if (await engine.inspect(ctx, 'images', image.id)) await engine.tag(ctx, image.id, tagOf(set, image));
+}
+
+/** The engine then deletes images that have no other tag. */
+async function removeOtherTags(
+  ctx: Ctx,
+  { engine }: Deps,
+  set: TagSet,
+  images: readonly SavedImage[],
+): Promise<void> {
+  const needed = images.map((image) => tagOf(set, image));
+  const tags = (await engine.tagsOf(ctx, set.repository)).filter((tag) => tag.startsWith(prefixOf(set)));
+  for (const tag of tags.filter((one) => !needed.includes(one)))
+    await engine.remove(ctx, 'images', tag).catch((reason: unknown) => {
+      // A container uses the image, and this is its last tag. The next call tries again.
+      if (!hasCode(reason, 'conflict')) throw reason;
+    });
 }
 
 /** Tags the images of a snapshot that still exist. The snapshots of a project share the tag of an image. */
-export async function keepImages(ctx: Ctx, { engine }: Deps, manifest: Manifest): Promise<void> {
-  for (const image of imagesOf(manifest))
-    if (await engine.inspect(ctx, 'images', image.id))
-      await engine.tag(ctx, image.id, tagOf(manifest.project, image));
+export function keepImages(ctx: Ctx, deps: Deps, manifest: Manifest): Promise<void> {
+  return addTags(ctx, deps, { repository: KEPT, project: manifest.project }, imagesOf(manifest));
 }
 
-/** Removes the tags that no snapshot of the project needs. The engine then deletes images that have no other tag. */
-export async function releaseImages(ctx: Ctx, { engine, files }: Deps, project: string): Promise<void> {
-  const { manifests, damaged } = await files.list(project);
+/** Removes the tags that no snapshot of the project needs. */
+export async function releaseImages(ctx: Ctx, deps: Deps, project: string): Promise<void> {
+  const { manifests, damaged } = await deps.files.list(project);
   if (damaged.length > 0) return;
-  const needed = manifests
-    .filter(({ state }) => state !== 'removing')
-    .flatMap((manifest) => imagesOf(manifest).map((image) => tagOf(project, image)));
-  const tags = (await engine.tagsOf(ctx, REPOSITORY)).filter((tag) => tag.startsWith(prefixOf(project)));
-  for (const tag of tags.filter((one) => !needed.includes(one)))
-    await engine.remove(ctx, 'images', tag).catch((reason: unknown) => {
-      // A container uses the image, and this is its last tag. The next removal of a snapshot tries again.
-      if (!hasCode(reason, 'conflict')) throw reason;
-    });
+  const needed = manifests.filter(({ state }) => state !== 'removing').flatMap(imagesOf);
+  await removeOtherTags(ctx, deps, { repository: KEPT, project }, needed);
+}
+
+/**
+ * Records what `compose up` is about to apply, and keeps its images for the snapshot before the next update. That snapshot would come
+ * too late: with the containerd image store, a build deletes the image whose tag it takes, even while a container uses it.
+ */
+export async function recordDeployment(
+  ctx: Ctx,
+  deps: Deps,
+  project: string,
+  deployment: Deployment,
+): Promise<void> {
+  const set = { repository: DEPLOYED, project };
+  await addTags(ctx, deps, set, deployment.images);
+  await deps.files.addDeployment(project, deployment);
+  await removeOtherTags(ctx, deps, set, deployment.images);
+}
+
+/** Gives the images of a snapshot that still exist their tags back. */
+export async function restoreReferences(ctx: Ctx, deps: Deps, manifest: Manifest): Promise<void> {
+  const byReference = new Map(imagesOf(manifest).map((image) => [image.reference, image]));
+  for (const image of byReference.values())
+    if (await deps.engine.inspect(ctx, 'images', image.id)) await restoreReference(ctx, deps, image);
 }
 
 /** Lets the reference of an image mean that image again. Returns the reference, or the ID if a digest no longer finds the image. */

@@ -28,20 +28,24 @@ export async function stopContainers(
   await allEnded(stops.values());
 }
 
-/** Starts each container after those that it depends on. If one fails, it still starts the others, and then rejects. */
+/** Starts each container that ran after those that it depends on. If one fails, it still starts the others, and then rejects. */
 export async function startContainers(
   ctx: Ctx,
   engine: ProjectEngine,
   containers: readonly SavedContainer[],
 ): Promise<void> {
   const starts = new Map<SavedContainer, Promise<void>>();
-  for (const container of containers) {
-    const dependencies = dependenciesOf(container, [...starts.keys()]);
+  const awaitDependencies = async (container: SavedContainer): Promise<void> => {
+    const earlier = containers.slice(0, containers.indexOf(container));
+    for (const { container: other, mustBeHealthy } of dependenciesOf(container, earlier)) {
+      // An application often depends on its database only through a migration, which has ended and does not start again.
+      await (starts.get(other)?.catch(() => undefined) ?? awaitDependencies(other));
+      if (mustBeHealthy) await untilHealthIsKnown(ctx, engine, other.name);
+    }
+  };
+  for (const container of containers.filter(({ wasRunning }) => wasRunning)) {
     const start = async () => {
-      for (const { container: other, mustBeHealthy } of dependencies) {
-        await starts.get(other)?.catch(() => undefined);
-        if (mustBeHealthy) await untilHealthIsKnown(ctx, engine, other.name);
-      }
+      await awaitDependencies(container);
       if (!isRunning(await engine.inspect(ctx, 'containers', container.name)))
         await engine.start(ctx, container.name);
       await failPoint('after project has started a container');
@@ -74,7 +78,9 @@ export async function startAgain(
   engine: ProjectEngine,
   containers: readonly SavedContainer[],
 ): Promise<void> {
-  await startContainers(ctx, engine, await stillStopped(ctx, engine, containers));
+  const stopped = await stillStopped(ctx, engine, containers);
+  const all = containers.map((one) => ({ ...one, wasRunning: stopped.includes(one) }));
+  await startContainers(ctx, engine, all);
 }
 
 /** Returns those of the containers that ran, still exist, and do not run now. */

@@ -5,20 +5,15 @@ import { quote } from '../lib/text.js';
 
 const jsonObject = z.record(z.string(), z.unknown()).readonly();
 
+const rights = z.object({ mode: z.int(), uid: z.int(), gid: z.int() });
+
 const savedFile = z.object({
   /** Absolute, as Compose names it. */
   path: z.string(),
+  /** Without symbolic links. */
+  realPath: z.string(),
   /** Null: the file does not exist. Compose would read it if it did. */
-  copy: z
-    .object({
-      /** Without symbolic links. */
-      realPath: z.string(),
-      base64: z.string(),
-      mode: z.int(),
-      uid: z.int(),
-      gid: z.int(),
-    })
-    .nullable(),
+  copy: rights.extend({ base64: z.string(), directory: rights }).nullable(),
 });
 /** A file of a project. */
 export type SavedFile = z.infer<typeof savedFile>;
@@ -128,12 +123,21 @@ export function ownVolumeNames({ volumes }: Pick<Manifest, 'volumes'>): string[]
   return volumes.filter(({ id }) => id !== null).map(({ name }) => name);
 }
 
-/** Returns the images that a rollback needs. Those of the containers come last, so that they decide what a tag means. */
+/**
+ * Returns the images that a rollback needs. The last one with a reference is the one that the tag must mean. Containers can differ
+ * in that: a stopped service with a profile keeps its image through many updates.
+ */
 export function imagesOf({
   containers,
   deployment,
 }: Pick<Manifest, 'containers' | 'deployment'>): SavedImage[] {
-  const used = containers.map((one) => one.image);
+  const hadTag = ({ image: { id, reference } }: SavedContainer) =>
+    Number(deployment.images.some((one) => one.id === id && one.reference === reference));
+  const used = containers
+    .toSorted(
+      (one, other) => hadTag(one) - hadTag(other) || Number(one.wasRunning) - Number(other.wasRunning),
+    )
+    .map((one) => one.image);
   const unused = deployment.images.filter(
     ({ reference }) => !used.some((one) => one.reference === reference),
   );

@@ -117,6 +117,8 @@ export interface BegunRollback {
   readonly operation: string;
   /** The snapshot with the newer state. */
   readonly keptAs: string;
+  /** The snapshot with the state before an attempt that has failed. `keptAs` then has what that attempt has left. */
+  readonly firstKeptAs?: string | undefined;
   /** The step of the operation that waits for the files. */
   readonly handover: string;
   /** The command writes them in that step. They can contain secrets. */

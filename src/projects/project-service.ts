@@ -7,9 +7,10 @@ import { failPoint } from '../lib/fail-points.js';
 import { parseSnapshotName } from '../lib/snapshot-names.js';
 import type { OperationKind } from '../operations/operation.js';
 import { areSameContainers, areSameServices, bestDescription, changedServices } from './comparison.js';
+import { restartedDependants, withRunning } from './dependants.js';
 import type { ProjectDeps } from './deps.js';
 import { saveDraft } from './draft.js';
-import { releaseImages } from './kept-images.js';
+import { recordDeployment, releaseImages } from './kept-images.js';
 import {
   type Deployment,
   imagesOf,
@@ -125,18 +126,24 @@ export class ProjectService implements ProjectRequests {
       const changed = changedServices(next, earlier[0], containers);
       const isNew = await this.#isNew(ctx, objects);
       if (isNew || (next.services !== null && changed.length === 0 && !recreatesAll)) {
-        await deps.files.addDeployment(project, next);
+        await recordDeployment(ctx, deps, project, next);
         return { skipped: isNew ? 'new project' : 'nothing changes' };
       }
       if (changed.length > 0 && (await this.#continuesUpdate(project, next, earlier[0])))
         return { skipped: 'this update has one already' };
       const cost = await this.#costOf(ctx, objects);
       const replaced = containers.filter(({ service }) => recreatesAll || changed.includes(service));
-      const stopped = cost.isInstant
-        ? []
-        : replaced.filter((one) => one.wasRunning && starts.includes(one.service));
+      const dependants = await restartedDependants(ctx, deps, containers, replaced);
+      const ending = new Set([...dependants, ...replaced.filter((one) => one.wasRunning && !cost.isInstant)]);
+      const stopped = containers.filter((one) => ending.has(one) && starts.includes(one.service));
       const deployment = bestDescription([last, ...older, next], containers);
-      const draft = await saveDraft(ctx, deps, { project, kind: 'update', objects, deployment, next });
+      const draft = await saveDraft(ctx, deps, {
+        project,
+        kind: 'update',
+        objects: withRunning(objects, dependants),
+        deployment,
+        next,
+      });
       const begun = await this.#beginSnapshot(ctx, draft, { stop: stopped.map(({ id }) => id), keep });
       return { ...begun, cost, stopped: stopped.map(({ name }) => name), handover: HANDOVER };
     });
@@ -151,12 +158,13 @@ export class ProjectService implements ProjectRequests {
     if (unfinished) return unfinished;
     return this.#turns.run(ctx, project, async () => {
       const target = await this.#complete(project, snapshot);
+      const firstKeptAs = await this.#keptByFailed(ctx, target);
       await prepareRollback(ctx, deps, target, await observeContainers(ctx, deps, project));
       const objects = await observeProject(ctx, deps, project, { required: ownVolumeNames(target) });
       const deployment = await withImages(ctx, deps, configuration);
       const { name: keptAs } = await saveDraft(ctx, deps, { project, kind: 'rollback', objects, deployment });
-      const id = await this.#begin(ctx, this.#rollbackKind, { project, snapshot, keptAs });
-      return begunRollback(id, target, keptAs);
+      const parameters = { project, snapshot, keptAs, firstKeptAs };
+      return begunRollback(await this.#begin(ctx, this.#rollbackKind, parameters), target, parameters);
     });
   }
 
@@ -191,9 +199,16 @@ export class ProjectService implements ProjectRequests {
       newest.state === 'succeeded' &&
       !hasRestoredFiles(newest) &&
       areSameContainers(containers, target.containers);
-    return newest.state === 'running' || lacksOnlyFiles
-      ? begunRollback(newest.id, target, begun.keptAs)
-      : null;
+    return newest.state === 'running' || lacksOnlyFiles ? begunRollback(newest.id, target, begun) : null;
+  }
+
+  /** Returns the snapshot with the newer data if the last rollback has failed after it had replaced that data. */
+  async #keptByFailed(ctx: Ctx, { project, name: target }: Manifest): Promise<string | undefined> {
+    const newest = await this.#turns.newest(ctx, project);
+    const { data: failed } = rollbackParameters.safeParse(newest?.parameters);
+    if (failed === undefined || newest?.state === 'succeeded') return undefined;
+    const kept = await this.#deps.files.find(project, failed.firstKeptAs ?? failed.keptAs);
+    return kept?.name === target ? undefined : kept?.name;
   }
 
   /**
@@ -274,7 +289,7 @@ function viewOf(manifest: Manifest): ProjectSnapshotView {
 function begunRollback(
   operation: string,
   { containers, deployment }: Manifest,
-  keptAs: string,
+  { keptAs, firstKeptAs }: RollbackParameters,
 ): BegunRollback {
   const missing = (deployment.services ?? []).filter(
     ({ name, isDefault }) => isDefault && !containers.some(({ service }) => service === name),
@@ -282,6 +297,7 @@ function begunRollback(
   return {
     operation,
     keptAs,
+    firstKeptAs,
     handover: FILES_HANDOVER,
     files: deployment.files,
     missingServices: missing.map(({ name }) => name),

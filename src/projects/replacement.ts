@@ -6,8 +6,8 @@ import { labelsOf, PROJECT_LABEL } from '../lib/container-labels.js';
 import { failPoint } from '../lib/fail-points.js';
 import { asObject, asText, type JsonObject } from '../lib/json.js';
 import type { ProjectDeps } from './deps.js';
-import { restoreReference } from './kept-images.js';
-import { imagesOf, type Manifest, type SavedContainer, type SavedNetwork } from './manifest.js';
+import { restoreReference, restoreReferences } from './kept-images.js';
+import type { Manifest, SavedContainer, SavedNetwork } from './manifest.js';
 import { HASH_LABEL, withNewIds } from './saved-container.js';
 
 /** The two states of a rollback. */
@@ -30,13 +30,15 @@ export async function replaceContainers(ctx: Ctx, deps: ProjectDeps, rollback: R
   for (const { name, spec, isMounted } of target.volumes)
     if (isMounted && (await engine.inspect(ctx, 'volumes', name)) === null)
       await engine.create(ctx, 'volumes', name, spec);
-  for (const image of imagesOf(target))
-    if (await engine.inspect(ctx, 'images', image.id)) await restoreReference(ctx, deps, image);
+  // Also before the containers: if one of them fails, `compose up` must not find the newer images.
+  await restoreReferences(ctx, deps, target);
   const newIds = new Map<string, string>();
   for (const container of target.containers.filter(({ id }) => !unchanged.has(id))) {
     const spec = withNewIds(container.spec, newIds);
     newIds.set(container.id, await restoreContainer(ctx, deps, { ...container, spec }));
   }
+  // Each container has needed the tag for its own image.
+  await restoreReferences(ctx, deps, target);
 }
 
 /** Returns the IDs of the containers that the update has left alone. They stay, with their logs and their own files. */

@@ -29,7 +29,10 @@ export async function prepareRollback(
     const users = await deps.containers.volumeUsers(ctx, volume.name);
     const others = users.filter((user) => !now.containers.some(({ name }) => name === user));
     if (others.length > 0)
-      throw refusal(target, `other containers use its volume ${volume.name}: stop ${few(others)} first`);
+      throw refusal(
+        target,
+        `other containers use its volume ${volume.name}, and would get the older data too: stop ${few(others)} first`,
+      );
   }
 }
 

@@ -25,6 +25,8 @@ export const rollbackParameters = z.object({
   snapshot: z.string(),
   /** The draft with the newer state. */
   keptAs: z.string(),
+  /** What the first attempt has kept, if this one repeats a rollback that failed after it had changed the data. */
+  firstKeptAs: z.string().optional(),
 });
 /** The two snapshots of a rollback. */
 export type RollbackParameters = z.infer<typeof rollbackParameters>;
@@ -96,10 +98,9 @@ export function projectRollbackKind(deps: ProjectDeps): OperationKind<RollbackPa
       step('restoring the containers', (ctx, rollback) =>
         replaceContainers(ctx, deps, rollback).catch(askToRepeat),
       ),
-      step('starting the containers', (ctx, { target }) => {
-        const running = target.containers.filter(({ wasRunning }) => wasRunning);
-        return startContainers(ctx, engine, running).catch(askToRepeat);
-      }),
+      step('starting the containers', (ctx, { target }) =>
+        startContainers(ctx, engine, target.containers).catch(askToRepeat),
+      ),
     ],
     undo: (ctx, operation) => undo(ctx, deps, operation),
   };

@@ -114,6 +114,8 @@ export function withNewIds(spec: ContainerSpec, newIds: ReadonlyMap<string, stri
 export interface Dependency {
   readonly container: SavedContainer;
   readonly mustBeHealthy: boolean;
+  /** True if Compose restarts the other container when it replaces this one. */
+  readonly restartsWithIt: boolean;
 }
 
 /** Returns the containers among `others` that a container depends on. */
@@ -126,7 +128,11 @@ export function dependenciesOf({ spec }: SavedContainer, others: readonly SavedC
   return others.flatMap((container) => {
     const entry = entries.find(([service]) => service === container.service);
     if (!entry && !used.includes(container.id) && !used.includes(container.name)) return [];
-    return { container, mustBeHealthy: entry?.[1] === 'service_healthy' };
+    return {
+      container,
+      mustBeHealthy: entry?.[1] === 'service_healthy',
+      restartsWithIt: entry?.[2] === 'true',
+    };
   });
 }
 

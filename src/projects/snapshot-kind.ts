@@ -5,7 +5,7 @@ import { AppError } from '../errors.js';
 import { sleep } from '../lib/sleep.js';
 import type { OperationKind, OperationStep, RunningOperation } from '../operations/operation.js';
 import type { ProjectDeps } from './deps.js';
-import { keepImages } from './kept-images.js';
+import { keepImages, recordDeployment } from './kept-images.js';
 import { startAgain, stillStopped, stopContainers } from './lifecycle.js';
 import type { Manifest, SavedContainer } from './manifest.js';
 import { completeSnapshot, removeOldUpdates, settleUnfinished } from './removal.js';
@@ -84,7 +84,7 @@ function stoppedBy({ parameters }: Running, { containers }: Manifest): SavedCont
 async function save(ctx: Ctx, deps: ProjectDeps, draft: Manifest, operation: Running): Promise<void> {
   const { project, keep } = operation.parameters;
   // Not before the volumes have their snapshots: after a failure, the next run would find nothing changed, and take none.
-  if (draft.next) await deps.files.addDeployment(project, draft.next);
+  if (draft.next) await recordDeployment(ctx, deps, project, draft.next);
   await completeSnapshot(deps, draft);
   if (keep === null) return;
   await removeOldUpdates(ctx, deps, project, keep).catch((reason: unknown) =>

@@ -91,7 +91,12 @@ export const parts: readonly Part[] = [
   // The other parts use the engine of this machine: 20.10 on Debian 12.
   {
     name: 'new-engine',
-    steps: [{ ...newEngine, files: [...engineTests, 'cluster-api/clients', 'cluster-api/one-engine'] }],
+    steps: [
+      {
+        ...newEngine,
+        files: [...engineTests, 'cluster-api/clients', 'cluster-api/one-engine', 'undo/built'],
+      },
+    ],
   },
   { name: 'live-restore', steps: [engine('26.1', '--live-restore')] },
   { name: 'cluster', steps: [folder('cluster')] },

@@ -12,6 +12,8 @@ export interface FakeContainer {
   spec: JsonObject;
   readonly networks: Map<string, unknown>;
   isRunning: boolean;
+  /** RFC 3339. */
+  finishedAt?: string;
 }
 
 export class FakeProjectEngine implements ProjectEngine {
@@ -168,7 +170,7 @@ function inspectionOf(container: FakeContainer): JsonObject {
     Name: `/${name}`,
     Created: '2026-01-01T00:00:00Z',
     Image: imageId,
-    State: { Running: isRunning },
+    State: { Running: isRunning, FinishedAt: container.finishedAt ?? '0001-01-01T00:00:00Z' },
     Config,
     HostConfig,
     Mounts: mountsOf(container),

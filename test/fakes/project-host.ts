@@ -24,6 +24,8 @@ export interface FakeService {
   readonly binds?: readonly string[];
   readonly networks?: readonly string[];
   readonly dependsOn?: string;
+  /** `restart: true` in `depends_on`. */
+  readonly restarts?: boolean;
   readonly password?: string;
 }
 export type ComposeFile = Readonly<Record<string, FakeService>>;
@@ -35,9 +37,10 @@ const source = { directory: '/srv/shop', files: ['/srv/shop/compose.yaml'], envF
 export function configurationOf(file: ComposeFile): Configuration {
   const base64 = Buffer.from(JSON.stringify(file)).toString('base64');
   const path = source.files[0]!;
+  const rights = { mode: 0o755, uid: 0, gid: 0 };
   return {
     source,
-    files: [{ path, copy: { realPath: path, base64, mode: 0o644, uid: 0, gid: 0 } }],
+    files: [{ path, realPath: path, copy: { ...rights, base64, directory: rights } }],
     services: Object.entries(file).map(([name, service]) => {
       return {
         name,
@@ -143,7 +146,10 @@ export class ProjectHost {
         [PROJECT_LABEL]: 'shop',
         [HASH_LABEL]: hashOf(definition),
         'com.docker.compose.service': service,
-        'com.docker.compose.depends_on': dependsOn === undefined ? '' : `${dependsOn}:service_started:false`,
+        'com.docker.compose.depends_on':
+          dependsOn === undefined
+            ? ''
+            : `${dependsOn}:service_started:${String(definition.restarts ?? false)}`,
         'com.docker.compose.project.working_dir': source.directory,
         'com.docker.compose.project.config_files': source.files.join(','),
       },

@@ -83,7 +83,7 @@ export const rollBackProject: Run = async ({ names: [project = '', name] }, cont
   const { configuration } = await readConfiguration(composeProjectOf(view), snapshot.files);
   const request: ProjectRollbackRequest = { project, snapshot: snapshot.name, configuration };
   const begun = await context.admin.post<BegunRollback>(`${PATH}/rollbacks`, request, CHANGE_TIMEOUT_MS);
-  const { operation, keptAs, missingServices } = begun;
+  const { operation, keptAs, firstKeptAs, missingServices } = begun;
   context.printError(
     `rolling ${project} back to ${snapshot.name} of ${ageOf(snapshot)}; if this command is interrupted, repeat it\n`,
   );
@@ -93,19 +93,25 @@ export const rollBackProject: Run = async ({ names: [project = '', name] }, cont
   await followOperation(context, operation, OPERATION_TIMEOUT_MS);
   const missing = `the snapshot has no containers of ${few(missingServices)}: "docker compose up -d" creates them`;
   return {
-    document: { project, snapshot: snapshot.name, keptAs, changedFiles: changed },
+    document: { project, snapshot: snapshot.name, keptAs, firstKeptAs, changedFiles: changed },
     text: `${snapshot.name}\n`,
     notes: [
       ...snapshot.volumes.map((volume) => `rolled back volume ${volume}`),
       ...changed.map((file) => `rolled back ${file}`),
       ...snapshot.notes,
       ...(missingServices.length > 0 ? [missing] : []),
-      `the newer state is kept; to return to it: docker openebs project rollback ${project} ${keptAs}`,
+      ...waysBack(project, begun),
       ...problems,
     ],
     exitCode: problems.length > 0 ? exitCodes.failed : exitCodes.ok,
   };
 };
+
+function waysBack(project: string, { keptAs, firstKeptAs }: BegunRollback): string[] {
+  const newer = `the newer state is kept; to return to it: docker openebs project rollback ${project} ${firstKeptAs ?? keptAs}`;
+  if (firstKeptAs === undefined) return [newer];
+  return [`what the project has written since the rollback that failed is in snapshot ${keptAs}`, newer];
+}
 
 /** Docker would refuse such a container, or mount an empty directory, after the newer containers are gone. */
 function rejectMissingPaths(project: string, { name, boundPaths, files }: ProjectSnapshotView): void {

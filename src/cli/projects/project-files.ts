@@ -1,9 +1,19 @@
 /** Reads and restores the files of a Compose project. The command does that, because the plugin does not see the directories of users. */
-import { constants } from 'node:fs';
-import { mkdir, open, realpath, unlink } from 'node:fs/promises';
+import { constants, type Stats } from 'node:fs';
+import {
+  type FileHandle,
+  lstat,
+  mkdir,
+  open,
+  readlink,
+  realpath,
+  rmdir,
+  stat,
+  unlink,
+} from 'node:fs/promises';
 import path from 'node:path';
 import type { SavedFile } from '../../admin/messages.js';
-import { unlessMissing, writeFileAtomic } from '../../lib/files.js';
+import { type FileRights, unlessMissing, writeFileAtomic } from '../../lib/files.js';
 import { exitCodes, Failure } from '../command.js';
 
 /** Each manifest has a copy of all files, and the plugin reads all manifests of a project at once. */
@@ -17,15 +27,25 @@ export async function readFiles(paths: readonly string[]): Promise<SavedFile[]> 
   const files: SavedFile[] = [];
   let leftBytes = MAX_BYTES;
   for (const file of new Set(paths)) {
-    const copy = await unlessMissing(readCopy(file, leftBytes)).catch(explain(`cannot keep ${file}`));
-    leftBytes -= Buffer.byteLength(copy?.base64 ?? '', 'base64');
-    files.push({ path: file, copy });
+    const saved = await readFile(file, leftBytes).catch(explain(`cannot keep ${file}`));
+    leftBytes -= Buffer.byteLength(saved.copy?.base64 ?? '', 'base64');
+    files.push(saved);
   }
   return files;
 }
 
-async function readCopy(file: string, maxBytes: number): Promise<SavedFile['copy']> {
-  const realPath = await realpath(file);
+async function readFile(file: string, maxBytes: number): Promise<SavedFile> {
+  const copy = await unlessMissing(realpath(file).then((found) => readCopy(found, maxBytes)));
+  return { path: file, realPath: await placeOf(file, copy), copy };
+}
+
+/** Returns where a rollback writes the copy. Without one, it deletes the name itself, and not the file that a new link leads to. */
+async function placeOf(file: string, copy: SavedFile['copy']): Promise<string> {
+  if (copy !== null) return wouldBeRealPath(file);
+  return path.join(await wouldBeRealPath(path.dirname(file)), path.basename(file));
+}
+
+async function readCopy(realPath: string, maxBytes: number): Promise<SavedFile['copy']> {
   // A pipe would block the open for ever.
   const handle = await open(realPath, constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK);
   try {
@@ -34,11 +54,15 @@ async function readCopy(file: string, maxBytes: number): Promise<SavedFile['copy
     if (!found.isFile()) return null;
     if (found.size > maxBytes)
       throw new Failure(exitCodes.failed, 'the files of the project have more than 2 MiB');
-    const { mode, uid, gid } = found;
-    return { realPath, base64: await handle.readFile('base64'), mode: mode & 0o777, uid, gid };
+    const directory = rightsOf(await stat(path.dirname(realPath)));
+    return { ...rightsOf(found), base64: await handle.readFile('base64'), directory };
   } finally {
     await handle.close();
   }
+}
+
+function rightsOf({ mode, uid, gid }: Stats): FileRights {
+  return { mode: mode & 0o777, uid, gid };
 }
 
 /** What `restoreFiles` has done. */
@@ -62,24 +86,52 @@ export async function restoreFiles(files: readonly SavedFile[]): Promise<Restore
   return { changed, problems };
 }
 
-/** Returns false if the file is right already. */
-async function restore({ path: file, copy }: SavedFile): Promise<boolean> {
-  const now = await unlessMissing(readCopy(file, MAX_BYTES));
-  if (now?.base64 === copy?.base64) return false;
+/** Returns false if the file is right already. Root writes here, so a link that has changed must not lead it to another file. */
+async function restore({ path: file, realPath, copy }: SavedFile): Promise<boolean> {
+  const now = await readFile(file, MAX_BYTES);
+  if (now.copy?.base64 === copy?.base64) return false;
+  if ((await placeOf(file, copy)) !== realPath) throw changedLinkError(realPath);
+  await using directory = await openDirectory(path.dirname(realPath), copy?.directory);
+  const target = pathIn(directory, path.basename(realPath));
   if (copy === null) {
-    await unlink(file);
+    await unlink(target);
     return true;
   }
-  // Root writes here, so a link that somebody has changed since must not lead it to another file.
-  const realPath = await wouldBeRealPath(file);
-  if (realPath !== copy.realPath)
-    throw new Failure(
-      exitCodes.failed,
-      `a symbolic link has changed, and the file was ${copy.realPath}: restore the link`,
-    );
-  await mkdir(path.dirname(realPath), { recursive: true });
-  await writeFileAtomic(realPath, Buffer.from(copy.base64, 'base64'), copy);
+  // Docker creates an empty directory where a container mounts a file that is missing.
+  if ((await unlessMissing(lstat(target)))?.isDirectory()) await rmdir(target);
+  await writeFileAtomic(target, Buffer.from(copy.base64, 'base64'), copy);
   return true;
+}
+
+/** Opens a directory whose path has no links. Creates it if it is missing, with these rights or with those of its parent. */
+async function openDirectory(realPath: string, rights?: FileRights): Promise<FileHandle> {
+  const flags = constants.O_RDONLY | constants.O_DIRECTORY | constants.O_NOFOLLOW;
+  const found = await unlessMissing(open(realPath, flags));
+  if (found !== null) {
+    if ((await readlink(pathIn(found))) === realPath) return found;
+    await found.close();
+    throw changedLinkError(realPath);
+  }
+  await using parent = await openDirectory(path.dirname(realPath));
+  const { mode, uid, gid } = rights ?? { ...rightsOf(await parent.stat()), mode: 0o755 };
+  const name = pathIn(parent, path.basename(realPath));
+  await mkdir(name, mode);
+  await using created = await open(name, flags);
+  await created.chown(uid, gid);
+  await created.chmod(mode);
+  return await open(name, flags);
+}
+
+/** Returns a path that stays in an open directory, even if somebody replaces that directory with a link. */
+function pathIn(directory: FileHandle, name = ''): string {
+  return path.join(`/proc/self/fd/${String(directory.fd)}`, name);
+}
+
+function changedLinkError(realPath: string): Failure {
+  return new Failure(
+    exitCodes.failed,
+    `a symbolic link has changed, and the path was ${realPath}: restore the link`,
+  );
 }
 
 /** Like `realpath`, also for a path whose last parts do not exist. */

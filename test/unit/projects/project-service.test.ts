@@ -1,6 +1,7 @@
 /** Snapshots and rollbacks of a project, with an engine and volumes in memory. */
 import { readdirSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { setImmediate } from 'node:timers/promises';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { AppError } from '../../../src/errors.js';
 import type { FailPoint } from '../../../src/lib/fail-points.js';
@@ -158,6 +159,42 @@ describe('a rollback', () => {
     ]);
   });
 
+  it('waits for a database that a service needs only through one that has ended', async () => {
+    const chain = { db, migrate: { image: 'db:1', dependsOn: 'db' }, web: { ...web, dependsOn: 'migrate' } };
+    await shop.up(chain);
+    shop.engine.containers.get('shop-migrate')!.isRunning = false;
+    await succeeded(beginSnapshot('good', chain));
+    const start = shop.engine.start.bind(shop.engine);
+    vi.spyOn(shop.engine, 'start').mockImplementation(async (_ctx, name) => {
+      if (name === 'shop-db') await setImmediate();
+      await start(ctx, name);
+    });
+    shop.engine.changes.length = 0;
+    await succeeded(beginRollback('good', chain));
+    expect(shop.engine.changes.filter((change) => change.startsWith('start'))).toEqual([
+      'start shop-db',
+      'start shop-web',
+    ]);
+  });
+
+  it.for(['stays', 'is removed'])(
+    'gives no tag to the outdated image of a container that %s',
+    async (fate) => {
+      const file = { ...first, tools: { image: web.image, dependsOn: 'web' } };
+      await shop.up(file);
+      const tools = { ...shop.engine.containers.get('shop-tools')!, isRunning: false };
+      const good = shop.pull(web.image, 'good');
+      await shop.up(first);
+      shop.engine.containers.set(tools.name, tools);
+      shop.pull(web.image, 'bad');
+      await succeeded(beginSnapshot('good', file));
+      if (fate === 'is removed') shop.engine.containers.clear();
+      await succeeded(beginRollback('good', file));
+      expect(shop.engine.tags.get(web.image)).toBe(good);
+      expect(shop.engine.containers.get(tools.name)?.imageId).toBe(tools.imageId);
+    },
+  );
+
   it('works after "compose down -v", from the trash', async () => {
     const before = stateOf();
     await succeeded(beginSnapshot('good'));
@@ -211,8 +248,10 @@ describe('a rollback', () => {
     const { keptAs } = await beginRollback('good');
     expect((await shop.settled())?.error).toContain('repeat the command');
     expect([...shop.engine.containers.values()].filter(({ isRunning }) => isRunning)).toEqual([]);
+    await beginRollback('good');
+    await shop.settled();
     shop.engine.failing = '';
-    await succeeded(beginRollback('good'));
+    expect(await succeeded(beginRollback('good'))).toMatchObject({ firstKeptAs: keptAs });
     expect(stateOf()).toEqual(before);
     await succeeded(beginRollback(keptAs));
     expect(stateOf()).toEqual(after);
@@ -377,6 +416,43 @@ describe('an update', () => {
     expect(await beginUpdate(first)).toEqual({ skipped: 'this update has one already' });
     vi.spyOn(Date, 'now').mockReturnValue(Date.now() + 2 * 3_600_000);
     expect(await succeeded(beginUpdate(first))).toHaveProperty('snapshot');
+  });
+
+  it('keeps the running image for its snapshot, because a build can delete an image that has no other tag', async () => {
+    const deployed = async () =>
+      (await shop.engine.tagsOf(ctx, 'openebs-deployed')).map((tag) => shop.engine.tags.get(tag));
+    const current = () => [db.image, web.image].map((reference) => shop.engine.tags.get(reference));
+    expect(await deployed()).toEqual(current());
+    shop.pull(web.image, 'built');
+    await succeeded(beginUpdate(first));
+    expect(await deployed()).toEqual(current());
+  });
+
+  it('counts a container as running that Compose has just stopped to restart it with its database', async () => {
+    const linked = (password: string) => ({
+      db: { ...db, password },
+      web: { ...web, restarts: true },
+      mail: { image: 'db:1', dependsOn: 'db', restarts: true },
+    });
+    await shop.up(linked('old'));
+    const stop = (name: string, agoMs: number) => {
+      const finishedAt = new Date(Date.now() - agoMs).toISOString();
+      Object.assign(shop.engine.containers.get(name)!, { isRunning: false, finishedAt });
+    };
+    stop('shop-mail', 3_600_000);
+    stop('shop-web', 0);
+    fillPool();
+    await beginUpdate(linked('new'));
+    await shop.settled();
+    expect(running().toSorted()).toEqual(['shop-db', 'shop-web']);
+
+    shop.beforeVolumeWork = () => undefined;
+    stop('shop-web', 0);
+    const name = nameOf(await beginUpdate(linked('new')));
+    await untilHandover();
+    await succeeded(shop.up(linked('new')));
+    await succeeded(beginRollback(name));
+    expect(running().toSorted()).toEqual(['shop-db', 'shop-web']);
   });
 
   it('takes no snapshot of a project that has never run', async () => {

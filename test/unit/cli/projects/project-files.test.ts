@@ -48,6 +48,40 @@ it('writes through a link that is still the same, and never through another one'
   expect(fs.readlinkSync(at('link'))).toBe('real');
 });
 
+it('deletes a link that the update has added, but nothing behind a link', async () => {
+  for (const name of ['conf', 'etc']) fs.mkdirSync(at(name));
+  write('etc/passwd');
+  const saved = await readFiles([at('conf/passwd'), at('.env')]);
+  fs.rmdirSync(at('conf'));
+  fs.symlinkSync('etc', at('conf'));
+  fs.symlinkSync('etc/passwd', at('.env'));
+  expect(await restoreFiles(saved)).toEqual({
+    changed: [at('.env')],
+    problems: [expect.stringContaining('a symbolic link has changed')],
+  });
+  expect(fs.readdirSync(at('etc'))).toEqual(['passwd']);
+});
+
+it('gives a deleted directory its owner and mode, because they may be all that protects a password', async () => {
+  fs.mkdirSync(at('deep/private'), { recursive: true });
+  write('deep/private/db.env');
+  const uid = process.getuid?.() === 0 ? 1234 : fs.statSync(directory).uid;
+  fs.chownSync(at('deep/private'), uid, -1);
+  fs.chmodSync(at('deep/private'), 0o700);
+  const saved = await readFiles([at('deep/private/db.env')]);
+  fs.rmSync(at('deep'), { recursive: true });
+  await restoreFiles(saved);
+  expect(fs.statSync(at('deep/private'))).toMatchObject({ uid, mode: fs.constants.S_IFDIR | 0o700 });
+});
+
+it('replaces the empty directory that Docker creates for a mounted file that is missing', async () => {
+  write('.env', 'old');
+  const saved = await readFiles([at('.env')]);
+  fs.rmSync(at('.env'));
+  fs.mkdirSync(at('.env'));
+  expect(await restoreFiles(saved)).toEqual({ changed: [at('.env')], problems: [] });
+});
+
 it('leaves pipes and directories alone, and refuses huge files', async () => {
   execFileSync('mkfifo', [at('pipe')]);
   fs.mkdirSync(at('.env'));
