@@ -278,6 +278,19 @@ it('a snapshot with a damaged description stays usable, and one with damaged dat
   });
 });
 
+it('a copy of a snapshot belongs to no schedule, and is ignored if no command could name it', async () => {
+  const replica = await create('ext4');
+  await snapshots.capture(ctx, replica, 'a', ignore);
+  await snapshots.commit(ctx, replica, { ...labelOf('a'), kind: 'schedule', periods: ['hourly'] });
+  const directory = dirname(fileOf(replica, 'a'));
+  for (const suffix of ['.keep', '~', ' copy']) fs.cpSync(directory, directory + suffix, { recursive: true });
+  const listed = (await snapshots.list(replica)).map(({ name, kind, periods }) => [name, kind, periods]);
+  expect(listed.sort()).toEqual([
+    ['a', 'schedule', ['hourly']],
+    ['a.keep', 'manual', undefined],
+  ]);
+});
+
 it('the snapshots of a volume whose data is lost are reported, and give a clone', async () => {
   const replica = await create('xfs');
   host.write(replica, 'old');

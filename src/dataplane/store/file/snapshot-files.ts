@@ -9,6 +9,7 @@ import { AppError } from '../../../errors.js';
 import { attempt } from '../../../lib/attempt.js';
 import { failPoint } from '../../../lib/fail-points.js';
 import { syncPath, unlessMissing } from '../../../lib/files.js';
+import { parseSnapshotName, SNAPSHOT_NAME } from '../../../lib/snapshot-names.js';
 import type { HostPaths } from '../../host-paths.js';
 import {
   missingSnapshot,
@@ -26,10 +27,10 @@ import { readFromPool } from './pools.js';
 const DESCRIPTION_FILE = 'snapshot.json';
 /** The new data of a rollback. While the directory of a snapshot has this file, the snapshot does not exist yet (rollback.ts). */
 export const NEXT_FILE = 'next.img';
-/** Only keeps a name inside its directory. The rule for users is stricter. */
-const SAFE_NAME = /^[^./\0][^/\0]{0,200}$/;
 
 const description = z.object({
+  /** Differs from the name of the directory if somebody has copied or renamed that. */
+  name: z.string().optional(),
   kind: z.enum(SNAPSHOT_KINDS),
   createdAt: z.string(),
   project: z.string().optional(),
@@ -57,9 +58,7 @@ export interface SnapshotEntry {
  * @throws `invalid_argument` for a name that would lead elsewhere
  */
 export function directoryOf(paths: HostPaths, replica: ReplicaKey, name: string): string {
-  if (!SAFE_NAME.test(name))
-    throw new AppError('invalid_argument', `${JSON.stringify(name)} is not a valid name for a snapshot`);
-  return path.join(paths.view(snapshotsDirectory(paths, replica)), name);
+  return path.join(paths.view(snapshotsDirectory(paths, replica)), parseSnapshotName(name));
 }
 
 /** Reads the directories of all snapshots of a replica, the oldest first. Each has its own time limit, because there may be many. */
@@ -68,7 +67,8 @@ export async function readEntries(paths: HostPaths, replica: ReplicaKey): Promis
   const list = () => unlessMissing(readdir(directory, { withFileTypes: true }));
   const entries: SnapshotEntry[] = [];
   for (const found of (await readFromPool(replica.pool, list)) ?? []) {
-    const isSnapshot = found.isDirectory() && SAFE_NAME.test(found.name);
+    // No command could name any other directory, such as a user's copy `first~`.
+    const isSnapshot = found.isDirectory() && SNAPSHOT_NAME.test(found.name);
     const entry = isSnapshot ? await readEntry(paths, replica, found.name) : null;
     if (entry !== null) entries.push(entry);
   }
@@ -87,11 +87,17 @@ function readEntry(paths: HostPaths, replica: ReplicaKey, name: string): Promise
     const text = await unlessMissing(readFile(path.join(directory, DESCRIPTION_FILE), 'utf8'));
     const found = attempt(() => description.parse(JSON.parse(text ?? '')));
     if (found === undefined) return describeByData(directory, name);
-    const { replacedGeneration, ...described } = found;
+    const { replacedGeneration, name: givenName = name, ...described } = found;
     const next = path.join(directory, NEXT_FILE);
     const isPending = replacedGeneration !== undefined && (await unlessMissing(lstat(next))) !== null;
-    return { snapshot: { name, ...described }, isPending, replacedGeneration };
+    const snapshot = { name, ...described };
+    return { snapshot: givenName === name ? snapshot : asManual(snapshot), isPending, replacedGeneration };
   });
+}
+
+/** Whoever copies or renames a snapshot wants to keep it, so no schedule, project or operation may take it for its own. */
+function asManual(snapshot: Snapshot): Snapshot {
+  return { ...snapshot, kind: 'manual', operation: '', periods: undefined, project: undefined };
 }
 
 /** A damaged description must not hide good data. Such a snapshot counts as the oldest one, and no schedule removes it. */
