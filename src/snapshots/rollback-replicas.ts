@@ -110,6 +110,7 @@ export class RollbackReplicas {
     const replica = replicaOf(volume);
     const source = chooseSnapshot(await store.snapshots.list(replica), rollback);
     if (await this.#hasSwitched(volume, rollback)) return;
+    await this.#requireData(volume);
     await targets.startKeeper(ctx);
     this.#release(volume);
     const room = await snapshotSpace.reserve(ctx, { action: 'rollback', volume, source });
@@ -155,6 +156,20 @@ export class RollbackReplicas {
   /** Deletes what `prepare` has built, unless it has become the data of the volume. */
   async discard(ctx: Ctx, rollback: ReplicaRollback, _progress: Progress): Promise<void> {
     await this.#discard(await this.#reserved(ctx, rollback));
+  }
+
+  /**
+   * A rollback keeps what it replaces, so it needs some data, however damaged. Without any, only the store can say how to get it back.
+   * @throws `conflict`, because a retry would wait for the user for ever
+   */
+  async #requireData(volume: VolumeRecord): Promise<void> {
+    const { store } = this.#deps;
+    const replica = replicaOf(volume);
+    if ((await store.sizeOf(replica)) !== null) return;
+    await store.verify(replica).catch((cause: unknown) => {
+      const text = `cannot roll back volume ${volume.name}: ${AppError.from(cause).message}`;
+      throw new AppError('conflict', text, { cause });
+    });
   }
 
   async #discard(volume: VolumeRecord): Promise<void> {

@@ -17,6 +17,7 @@ import {
   statusOf,
 } from '../../support/product.js';
 import { checkedMib, resize, seed } from '../../support/resize.js';
+import { POOLS } from '../../support/snapshots.js';
 
 let cluster: Cluster;
 /** Has the data, and fail points. */
@@ -131,6 +132,14 @@ test('a container that starts while the data is replaced gets an error, and star
   await command;
   await untilRunning(other, 'app');
   expect(await inside(other, 'app', 'cat /data/v')).toBe('old');
+});
+
+test('a volume without its backing file is refused with a way to the data of its snapshot', async () => {
+  await createChanged('lost');
+  await storing.shellOk(`rm ${POOLS}/default/${(await statusOf(storing, 'lost')).id}/*.img`);
+  expect((await openebs(other, 'snapshot rollback lost@first')).stderr).toContain('-o from=NAME@first NEW');
+  await other.ok('volume', 'create', '-d', 'openebs', '-o', 'from=lost@first', 'found');
+  expect(await runOn(storing, 'found', 'cat /data/v')).toBe('old');
 });
 
 test.each(['ext4', 'xfs', 'btrfs'])('an %s keeps its size in a rollback across a resize', async (fs) => {

@@ -136,6 +136,15 @@ it('joins a rollback that is running when its command is repeated, and refuses a
   expect(await cluster.snapshotsOf('db')).toHaveLength(3);
 });
 
+it('stops no container and changes no volume if one of them has lost its data', async () => {
+  const cluster = await start();
+  await cluster.run('two', 'app', 'db');
+  cluster.world.backing.delete((await cluster.read('files'))!.id);
+  const { state, error } = await rollBack(cluster, { volumes: ['db', 'files'] });
+  expect([state, cluster.actions, await cluster.contentOf('db')]).toEqual(['failed', [], 'new']);
+  expect(error).toContain("cannot roll back volume files: the volume's data disk.img is missing");
+});
+
 it('refuses a container that starts while the data is replaced', async () => {
   const cluster = await start();
   cluster.hosts.one.atPoint = (point) => point === 'before rollback record';
