@@ -17,6 +17,13 @@ export interface OperationsDeps {
   readonly records: VolumeRecords;
 }
 
+/** Names a step of an operation. */
+export interface AwaitedStep {
+  readonly id: string;
+  /** Without it, only the end of the operation counts. */
+  readonly step?: string | undefined;
+}
+
 /** This many ended operations stay in shared state. */
 const KEPT = 50;
 /** A watch reports each change. This only limits the wait if the watch is broken. */
@@ -73,7 +80,16 @@ export class Operations {
    * @param onChange gets the record while the operation runs
    * @throws `not_found`; the reason of the signal
    */
-  async awaitEnd(ctx: Ctx, id: string, onChange?: (now: OperationRecord) => void): Promise<OperationRecord> {
+  awaitEnd(ctx: Ctx, id: string, onChange?: (now: OperationRecord) => void): Promise<OperationRecord> {
+    return this.awaitStep(ctx, { id }, onChange);
+  }
+
+  /** Like `awaitEnd`, but also returns while the operation is in that step, unless it is cleaning up. */
+  async awaitStep(
+    ctx: Ctx,
+    { id, step }: AwaitedStep,
+    onChange?: (now: OperationRecord) => void,
+  ): Promise<OperationRecord> {
     const ended = new AbortController();
     const signal = AbortSignal.any([ctx.signal, ended.signal]);
     const change = pauseUntilChange({ ...ctx, signal }, this.#deps.state, [keys.operation(id)]);
@@ -81,6 +97,7 @@ export class Operations {
       for (;;) {
         const operation = await this.get(ctx, id);
         if (operation.state !== 'running') return operation;
+        if (operation.step === step && operation.ending === null) return operation;
         onChange?.(operation);
         await change.sleep(RECHECK_MS, signal);
         signal.throwIfAborted();

@@ -25,12 +25,12 @@ import {
   replicaRollbackShape,
   rollbackRoutes,
 } from './rollback-replicas.js';
-import type { RollbackRequest } from './rollbacks.js';
+import { PREPARED, type RollbackRequest } from './rollbacks.js';
 import type { SnapshotService } from './snapshot-service.js';
 
 /** What a rollback works with. */
 export interface RollbackDeps extends Pick<VolumeDeps, 'node' | 'records' | 'link'> {
-  readonly operations: Pick<Operations, 'begin' | 'list'>;
+  readonly operations: Pick<Operations, 'begin' | 'list' | 'awaitStep'>;
   readonly snapshots: Pick<SnapshotService, 'list'>;
   readonly users: VolumeUsers;
   readonly replicas: RollbackReplicas;
@@ -38,9 +38,10 @@ export interface RollbackDeps extends Pick<VolumeDeps, 'node' | 'records' | 'lin
 
 const KIND = 'rollback';
 
-const parametersShape = replicaRollbackShape
-  .omit({ operation: true, volume: true })
-  .extend({ restart: z.boolean() });
+const parametersShape = replicaRollbackShape.omit({ operation: true, volume: true }).extend({
+  restart: z.boolean(),
+  after: z.object({ id: z.string(), step: z.string().optional() }).optional(),
+});
 
 type Rollback = RunningOperation<z.infer<typeof parametersShape>>;
 
@@ -61,7 +62,7 @@ export function rollbackKind(deps: RollbackDeps): OperationKind<z.infer<typeof p
     waitsItsTurn: true,
     steps: [
       { name: 'preparing the data', run: (ctx, rollback) => prepare(ctx, deps, rollback) },
-      { name: 'freeing the volumes', run: (ctx, rollback) => takeVolumes(ctx, deps, rollback) },
+      { name: PREPARED, run: (ctx, rollback) => takeVolumes(ctx, deps, rollback) },
       {
         name: 'replacing the data',
         isPointOfNoReturn: true,
@@ -80,7 +81,7 @@ export async function beginRollback(
   request: RollbackRequest,
 ): Promise<OperationRecord> {
   const { operations, records, snapshots, users } = deps;
-  const { subject, project, restart } = request;
+  const { subject, project, restart, after } = request;
   const snapshot = parseSnapshotName(request.snapshot);
   const names = [...new Set(request.volumes)];
   const running = await findRunning(ctx, deps, request);
@@ -94,9 +95,9 @@ export async function beginRollback(
   const volumes = (await Promise.all(names.map((name) => records.fetch(ctx, name)))).flatMap(
     (one) => one ?? [],
   );
-  await users.check(ctx, volumes, restart);
+  if (after === undefined) await users.check(ctx, volumes, restart);
   const node = volumes.map(storingNode).find((one) => one !== null) ?? deps.node;
-  const parameters = { snapshot, keepAs, project, restart };
+  const parameters = { snapshot, keepAs, project, restart, after };
   return operations.begin(ctx, rollbackKind(deps), { subject, volumes: names, node, parameters });
 }
 
@@ -147,9 +148,15 @@ async function prepare(ctx: Ctx, deps: RollbackDeps, rollback: Rollback): Promis
   for (const { name } of rollback.volumes) await onStoringHost(ctx, deps, rollback, ['prepare', name]);
 }
 
-function takeVolumes(ctx: Ctx, { users }: RollbackDeps, rollback: Rollback): Promise<void> {
-  return users.takeVolumes(ctx, rollback, {
-    restart: rollback.parameters.restart,
+async function takeVolumes(ctx: Ctx, { operations, users }: RollbackDeps, rollback: Rollback): Promise<void> {
+  const { after, restart } = rollback.parameters;
+  if (after !== undefined && (await operations.awaitStep(ctx, after)).state !== 'running')
+    throw new AppError(
+      'conflict',
+      `operation ${after.id}, which has begun this rollback, has ended: repeat the command`,
+    );
+  await users.takeVolumes(ctx, rollback, {
+    restart,
     async beforeStop(node) {
       const checkpoint = checkpointOf(rollback);
       if (checkpoint.nodes.includes(node)) return;

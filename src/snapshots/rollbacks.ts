@@ -1,6 +1,10 @@
 /** The contract of rollbacks, for commands and for projects. rollback.ts implements it. */
 import type { Ctx } from '../context.js';
 import type { OperationRecord } from '../state/records.js';
+import type { AwaitedStep } from '../operations/operations.js';
+
+/** The step that a rollback enters when it has copied all data, and has changed nothing yet. */
+export const PREPARED = 'freeing the volumes';
 
 /** Returns volumes to a snapshot, from any host. */
 export interface Rollbacks {
@@ -27,4 +31,6 @@ export interface RollbackRequest {
   readonly project?: string | undefined;
   /** Stops the containers that use the volumes, and starts them again afterwards, also after a failure. */
   readonly restart: boolean;
+  /** An operation that stops the containers itself. The rollback stays in the step `PREPARED` until that one is in this step. */
+  readonly after?: AwaitedStep | undefined;
 }

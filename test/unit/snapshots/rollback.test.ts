@@ -4,7 +4,7 @@ import { z } from 'zod';
 import { AppError } from '../../../src/errors.js';
 import type { FailPoint } from '../../../src/lib/fail-points.js';
 import { beginResize } from '../../../src/operations/resize.js';
-import type { RollbackRequest } from '../../../src/snapshots/rollbacks.js';
+import { PREPARED, type RollbackRequest } from '../../../src/snapshots/rollbacks.js';
 import { keys } from '../../../src/state/keys.js';
 import type { Node } from '../../fakes/snapshot-cluster.js';
 import { UndoCluster } from '../../fakes/undo-cluster.js';
@@ -93,6 +93,31 @@ it.each<Node>(['one', 'two'])('restarts only the running users on host %s, in th
   ]);
   expect(cluster.hosts[node].leftFiles()).toEqual([]);
 });
+
+it.each([
+  ['running', 'succeeded', 'old'],
+  ['failed', 'failed', 'new'],
+] as const)(
+  'prepares while containers run, and switches only if the operation before it is %s',
+  async (parent, state, content) => {
+    const cluster = await start();
+    await cluster.run('one', 'app', 'db');
+    const operations = await cluster.on('two', (plugin) => Promise.resolve(plugin.operations));
+    const kind = { name: 'parent', parameters: z.null(), steps: [] };
+    const { id } = await operations.begin(ctx, kind, {
+      subject: 'shop',
+      volumes: [],
+      node: 'three',
+      parameters: null,
+    });
+    const rollback = await begin(cluster, { restart: false, after: { id, step: 'switch' } });
+    await operations.awaitStep(ctx, { id: rollback.id, step: PREPARED });
+    await cluster.stop('app');
+    await operations.change(ctx, id, (now) => ({ ...now, step: 'switch', state: parent }));
+    expect(await cluster.ended(rollback)).toMatchObject({ state });
+    expect(await cluster.contentOf('db')).toBe(content);
+  },
+);
 
 it('lets no host stop containers for an operation that has not reserved their volume', async () => {
   const cluster = await start();
