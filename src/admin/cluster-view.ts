@@ -127,6 +127,18 @@ const noRecord: NodeRecord = {
   labels: {},
 };
 
+/** Leaves out each list that is empty. */
+function poolProblemsOf({
+  pools,
+  unmountedPools = [],
+}: Pick<NodeRecord, 'pools' | 'unmountedPools'>): Pick<NodeMessage, 'fullPools' | 'unmountedPools'> {
+  const fullPools = Object.entries(pools).flatMap(([name, space]) => (isNearlyFull(space) ? [name] : []));
+  return {
+    fullPools: fullPools.length > 0 ? fullPools : undefined,
+    unmountedPools: unmountedPools.length > 0 ? unmountedPools : undefined,
+  };
+}
+
 function nodeOf(
   deps: ClusterViewDeps,
   id: string,
@@ -136,7 +148,6 @@ function nodeOf(
   const { hostname, address, engineVersion, pluginVersion, pools, labels, problems } = record ?? noRecord;
   const state = stateOf(heartbeats, id, deps);
   const duplicate = read(records.duplicateNode, duplicates.get(id)).record;
-  const fullPools = Object.entries(pools).flatMap(([name, space]) => (isNearlyFull(space) ? [name] : []));
   return {
     id,
     self: id === deps.node,
@@ -152,7 +163,7 @@ function nodeOf(
     // Volume problems that an earlier process of the node's plugin reported are outdated.
     ...(problems?.since === state.since && { problems: problems.volumes }),
     ...(problems?.since === state.since && problems.containers && { containers: problems.containers }),
-    ...(fullPools.length > 0 && { fullPools }),
+    ...poolProblemsOf(record ?? noRecord),
     ...(duplicate && { duplicate: `${duplicate.hostname} (${duplicate.address})` }),
   };
 }

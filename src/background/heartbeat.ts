@@ -46,7 +46,16 @@ export interface HeartbeatOptions {
 /** What a host says about itself. A list of fields, because `Omit` does not work on types with an index signature. */
 export type NodeDescription = Pick<
   NodeRecord,
-  'id' | 'hostname' | 'address' | 'engineVersion' | 'pluginVersion' | 'pools' | 'labels' | 'facts' | 'link'
+  | 'id'
+  | 'hostname'
+  | 'address'
+  | 'engineVersion'
+  | 'pluginVersion'
+  | 'pools'
+  | 'unmountedPools'
+  | 'labels'
+  | 'facts'
+  | 'link'
 >;
 
 const LEASE_MS = 15_000;

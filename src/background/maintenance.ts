@@ -21,6 +21,7 @@ import { type Metrics, type Reporter, type ReporterDeps, startReporter } from '.
 import type { SyslogTask } from './syslog.js';
 import { TaskResults } from './task-results.js';
 import { VolumeTasks, type VolumeTasksDeps } from './volume-tasks.js';
+import type { PoolService } from '../volumes/pools/pool-service.js';
 
 /** What the background tasks need. The fields up to `waiting` are those of which several tasks need different methods. */
 export interface MaintenanceDeps extends ReporterDeps, VolumeTasksDeps {
@@ -32,6 +33,7 @@ export interface MaintenanceDeps extends ReporterDeps, VolumeTasksDeps {
   readonly use: Pick<VolumeUse, 'measure' | 'all' | 'pools'>;
   readonly roles: Pick<RoleContainers, 'list' | 'observe' | 'isAsleep' | 'noteForgotten'>;
   readonly waiting: Pick<WaitingContainers, 'check' | 'hear' | 'problems'>;
+  readonly pools: Pick<PoolService, 'maintain' | 'unmounted'>;
   readonly summaries: Pick<Summaries, 'check' | 'all'>;
   readonly repairs: Pick<RepairLog, 'all'>;
   readonly seenMounts: MountCheck;

@@ -30,6 +30,7 @@ import type { RoleContainers } from '../dataplane/roles/role-container.js';
 import type { SharedState } from '../startup/shared-state.js';
 import type { SpaceReports } from '../volumes/space/space-reports.js';
 import type { DuplicateNode } from './duplicate-node.js';
+import type { PoolService } from '../volumes/pools/pool-service.js';
 
 /** What the reports about this host need. */
 export interface ReporterDeps {
@@ -50,6 +51,7 @@ export interface ReporterDeps {
   readonly liveness: Pick<Liveness, 'onHeartbeat'>;
   readonly roles: Pick<RoleContainers, 'observe' | 'isAsleep'>;
   readonly use: Pick<VolumeUse, 'all' | 'pools'>;
+  readonly pools: Pick<PoolService, 'unmounted'>;
   readonly spaces: Pick<SpaceReports, 'forRecord'>;
   readonly summaries: Pick<Summaries, 'all'>;
   readonly ownEvents: Pick<OwnEvents, 'subscribe'>;
@@ -108,6 +110,7 @@ export function startReporter(ctx: Ctx, deps: ReporterDeps, callbacks: ReporterC
       healthy: callbacks.isHealthy(),
       volumes: deps.use.all(),
       pools: deps.use.pools(),
+      unmountedPools: deps.pools.unmounted(),
       snapshots: deps.summaries.all(),
       ...(found && { registrator: found }),
     };
@@ -195,7 +198,7 @@ function keepNodeRecord(ctx: Ctx, deps: ReporterDeps): Heartbeat {
     containerProblems: () => deps.waiting.problems(),
     isInUse: () => deps.upkeep.hasMounts(),
     isLeaving: () => shared.cluster?.isLeaving === true,
-    describe: () => describeNode(ctx, deps),
+    describe: async () => ({ ...(await describeNode(ctx, deps)), unmountedPools: deps.pools.unmounted() }),
   });
   // The refresh finds out at once whether another host with this node ID has written the heartbeat.
   deps.liveness.onHeartbeat((node) => {

@@ -10,7 +10,7 @@ import { Counter, Gauge, Histogram, Registry } from 'prom-client';
 import type { PoolSpace } from '../dataplane/store/pool-space.js';
 import { actionName, type StreamItem } from '../docker/docker-event.js';
 import type { EventStreamStats } from '../docker/event-stream.js';
-import type { SnapshotSummary } from '../state/records.js';
+import type { VolumeRecord } from '../state/records.js';
 import type { Use } from '../volumes/space/volume-use.js';
 import type { PolicyCall } from './evaluation.js';
 import type { JournalStats } from './journal.js';
@@ -61,7 +61,7 @@ function createEventMetrics(registry: Registry) {
   const registers = [registry];
   const events = new Counter({
     name: 'openebs_events_total',
-    help: 'Docker events, and those of snapshots, by type and action.',
+    help: 'Docker events, and those of snapshots, projects, pools and failed operations, by type and action.',
     labelNames: ['type', 'action'],
     registers,
   });
@@ -122,8 +122,9 @@ export interface MetricsSource {
   /** Volumes that are mounted on this host. Missing without the plugin, like `pools`. */
   readonly volumes?: readonly Use[];
   readonly pools?: Readonly<Record<string, PoolSpace>>;
-  /** By the names of the volumes that this host stores. Undefined for one without snapshots. */
-  readonly snapshots?: Readonly<Record<string, SnapshotSummary | undefined>>;
+  readonly unmountedPools?: readonly string[];
+  /** By the names of the volumes that this host stores. */
+  readonly snapshots?: Readonly<Record<string, Pick<VolumeRecord, 'snapshots' | 'snapshotSkip'>>>;
 }
 
 interface Scrape extends MetricsSource {
@@ -206,11 +207,13 @@ const groups: readonly MetricGroup[] = [
       snapshots: 'Number of snapshots of each volume that this host stores.',
       last_snapshot_time_seconds:
         'Time of its last snapshot, in seconds since 1970. If it is older than its schedule allows, see `docker openebs status`.',
+      snapshot_skipped: '1 while its schedule skips snapshots. `docker openebs status` says why.',
     },
     read: ({ snapshots }) =>
-      mapped(snapshots, (summary) => ({
+      mapped(snapshots, ({ snapshots: summary, snapshotSkip }) => ({
         snapshots: summary?.count ?? 0,
         last_snapshot_time_seconds: summary && Date.parse(summary.newestAt) / 1e3,
+        snapshot_skipped: snapshotSkip !== undefined,
       })),
   },
   {
@@ -230,6 +233,14 @@ const groups: readonly MetricGroup[] = [
         reserved_bytes: claimedBytes,
         free_files: freeFiles,
       })),
+  },
+  {
+    prefix: 'openebs_pools_',
+    metrics: {
+      unmounted:
+        'Pools of this host whose image or device is not mounted. `docker openebs pool ls` says why.',
+    },
+    read: ({ unmountedPools }) => ({ all: { unmounted: unmountedPools?.length } }),
   },
   {
     prefix: 'openebs_event_stream_',

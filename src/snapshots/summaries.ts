@@ -47,9 +47,9 @@ export class Summaries {
     });
   }
 
-  /** Returns the summaries of the volumes that this host controls, by their names. */
-  all(): Record<string, SnapshotSummary | undefined> {
-    return Object.fromEntries(this.#ownVolumes().map(({ name, snapshots }) => [name, snapshots]));
+  /** Returns the summaries and the skips of the volumes that this host controls, by their names. */
+  all(): Record<string, Pick<VolumeRecord, 'snapshots' | 'snapshotSkip'>> {
+    return Object.fromEntries(this.#ownVolumes().map((volume) => [volume.name, volume]));
   }
 
   #ownVolumes(): VolumeRecord[] {

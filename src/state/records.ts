@@ -407,6 +407,8 @@ export const records = {
       z.string(),
       z.object({ sizeBytes: bytes, freeBytes: bytes, disk: z.string().optional() }),
     ),
+    /** Its pools whose image or device is not mounted. */
+    unmountedPools: z.array(z.string()).optional(),
     labels: z.record(z.string(), z.string()),
     link: link.nullish(),
     /** Facts about the node's engine. Placement conditions use the same names (scheduler/scheduler.ts). */

@@ -23,7 +23,9 @@ export interface NodeMessage extends Readonly<Pick<NodeRecord, NodeFact>> {
   /** The node is alive, but its plugin has stopped while containers use volumes there. */
   readonly isStopped?: boolean;
   /** Names of the node's pools that have no more space for volumes. It is missing if there are none. */
-  readonly fullPools?: readonly string[];
+  readonly fullPools?: readonly string[] | undefined;
+  /** Names of the node's pools whose image or device is not mounted. It is missing if there are none. */
+  readonly unmountedPools?: readonly string[] | undefined;
   /** Start of the node's plugin, RFC 3339; null if the node is not alive. */
   readonly since: string | null;
   /** The node has been unavailable for at least this time. Null if the time is unknown, or if the node is alive. */

@@ -51,8 +51,23 @@ export const healthCommands: readonly Command[] = [
       since: optional(text('TIME'), 'Only display events since this time'),
       until: optional(text('TIME'), 'Only display events until this time'),
       type: repeated(
-        text('TYPE', always(['container', 'image', 'plugin', 'volume', 'network', 'daemon', 'journal'])),
-        'Only display container, image, plugin, volume, network, daemon or journal (possibly lost) events',
+        text(
+          'TYPE',
+          always([
+            'container',
+            'image',
+            'plugin',
+            'volume',
+            'network',
+            'daemon',
+            'snapshot',
+            'project',
+            'pool',
+            'operation',
+            'journal',
+          ]),
+        ),
+        'Only display container, image, plugin, volume, network, daemon, snapshot, project, pool, operation or journal (possibly lost) events',
       ),
       action: repeated(text('ACTION'), 'Only display this action, such as start, die or mount'),
       actor: optional(

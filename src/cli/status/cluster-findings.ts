@@ -10,6 +10,7 @@ import { isOnlyVoter, ownMemberFailure } from './member-failure.js';
 import { nodeFindings, removedHostFindings } from './host-findings.js';
 import { volumeFindings, remoteUseFindings } from './volume-findings.js';
 import { observationFindings } from './registrator-findings.js';
+import { projectFindings } from './project-findings.js';
 
 /** Returns the problems first, then the notes. In each group the most serious finding is first, because it may cause the others. */
 export function findingsOf(documents: Documents): Finding[] {
@@ -21,6 +22,7 @@ export function findingsOf(documents: Documents): Finding[] {
     ...removedHostFindings(documents),
     ...volumeFindings(documents),
     ...waitingContainerFindings(documents),
+    ...projectFindings(documents),
     ...remoteUseFindings(documents),
     ...recordFindings(documents.health),
     ...observationFindings(documents.health),

@@ -1,5 +1,11 @@
 /** Shows the state of the cluster for people and for programs. */
-import type { ClusterMessage, NodeMessage, RegistryMessage, VolumeMessage } from '../../admin/messages.js';
+import type {
+  ClusterMessage,
+  NodeMessage,
+  OperationsMessage,
+  RegistryMessage,
+  VolumeMessage,
+} from '../../admin/messages.js';
 import type { NameOf } from '../../lib/host-names.js';
 import { few } from '../../lib/text.js';
 import { exitCodes, type Run } from '../command.js';
@@ -21,7 +27,10 @@ export const showStatus: Run<StatusOptions> = async (call, { admin }) => {
     admin.get<Documents['nodes']>('/v1/nodes'),
     admin.get<Documents['volumes']>('/v1/volumes'),
   ]);
-  const documents = { health, cluster, nodes, volumes };
+  const operations = cluster.etcd.usable
+    ? await admin.get<OperationsMessage>('/v1/operations').catch(() => undefined)
+    : undefined;
+  const documents = { health, cluster, nodes, volumes, operations };
   const findings = findingsOf(documents);
   const healthy = !findings.some(({ level }) => level === 'wrong');
   return {

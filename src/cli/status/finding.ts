@@ -1,5 +1,11 @@
 /** What `status` reads, and what it finds there. */
-import type { ClusterMessage, HealthMessage, NodesMessage, VolumesMessage } from '../../admin/messages.js';
+import type {
+  ClusterMessage,
+  HealthMessage,
+  NodesMessage,
+  OperationsMessage,
+  VolumesMessage,
+} from '../../admin/messages.js';
 
 /** The answers of the plugin from which `status` draws its findings. */
 export interface Documents {
@@ -7,6 +13,8 @@ export interface Documents {
   readonly cluster: ClusterMessage;
   readonly nodes: NodesMessage;
   readonly volumes: VolumesMessage;
+  /** Missing if etcd does not answer. */
+  readonly operations?: OperationsMessage | undefined;
 }
 
 /** A problem or a note, with its remedy. */

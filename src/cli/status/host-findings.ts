@@ -6,7 +6,7 @@ import { count, span } from '../output/table.js';
 import { LOG_COMMAND } from '../unreachable.js';
 import { type Documents, type Finding, note, wrong } from './finding.js';
 
-/** Reports hosts that are unavailable, stopped, duplicated or drained, full pools, and different versions of the plugin. */
+/** Reports hosts that are unavailable, stopped, duplicated or drained, pools that are full or not mounted, and different versions of the plugin. */
 export function* nodeFindings({ nodes: { nodes }, volumes: { volumes } }: Documents): Generator<Finding> {
   const nameOf = namesOfNodes(nodes);
   for (const node of nodes) {
@@ -54,10 +54,18 @@ function stoppedPlugin({ id }: NodeMessage, host: string, volumes: readonly Volu
 }
 
 function* poolFindings(
-  { id, fullPools = [] }: NodeMessage,
+  { id, self, fullPools = [], unmountedPools = [] }: NodeMessage,
   host: string,
   volumes: readonly VolumeMessage[],
 ): Generator<Finding> {
+  // On this host, the task that mounts the pools reports the failure with its cause.
+  for (const pool of self ? [] : unmountedPools)
+    yield wrong(
+      host,
+      `pool ${pool} is not mounted`,
+      'run "docker openebs pool ls", which shows the cause',
+      'its volumes are unavailable, and the plugin keeps trying to mount it',
+    );
   for (const pool of fullPools) {
     const names = volumes
       .filter(({ status }) => status.node === id && status.pool === pool)

@@ -221,6 +221,12 @@ export class PoolService {
     });
   }
 
+  /** Returns the pools of this host whose image or device is not mounted, from memory. */
+  unmounted(): string[] {
+    const { mounts } = this.#deps;
+    return mounts.sources().flatMap(({ pool }) => (mounts.deviceAt(pool) === undefined ? [pool] : []));
+  }
+
   /** Repairs the images and devices. A timer calls it. Costs nothing on a host that has none. */
   maintain(ctx: Ctx): Promise<void> {
     return this.#managed.maintain(ctx);

@@ -144,7 +144,7 @@ function start(duplicate: DuplicateNode = { host: null, isChecked: true }): Main
         });
       },
     },
-    pools: { maintain: () => Promise.resolve() },
+    pools: { maintain: () => Promise.resolve(), unmounted: () => [] },
     trash: { tidy: () => Promise.resolve() },
     hidden: { find: () => Promise.resolve() },
     findOrphanedItems: () => done('orphanedItems').then(() => orphanedItems),

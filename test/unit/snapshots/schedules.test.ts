@@ -6,6 +6,8 @@ import { updateVolume } from '../../../src/volumes/service/update.js';
 import { UndoCluster } from '../../fakes/undo-cluster.js';
 import { ctx } from '../../fakes/volume-host.js';
 import { stub } from '../../support/stub.js';
+import type { EventStreamStats } from '../../../src/docker/event-stream.js';
+import { createMetrics } from '../../../src/registrator/metrics.js';
 
 beforeEach(() => {
   vi.useFakeTimers({ toFake: ['Date'] });
@@ -101,6 +103,10 @@ it('skips rather than hold writers for seconds, says so, and goes on when it can
     ),
   ]);
   expect(cluster.events.at(-1)).toMatchObject({ action: 'skip', actorId: 'db' });
+  const snapshots = await cluster.on('one', (plugin) => Promise.resolve(plugin.snapshots.summaries.all()));
+  const stream = stub<EventStreamStats>({ connects: 1 });
+  const metrics = createMetrics(() => ({ healthy: true, stream, snapshots }));
+  expect(await metrics.text()).toContain('openebs_volume_snapshot_skipped{volume="db"} 1');
   await cluster.stop('app');
   await checkAt(cluster, '2026-03-01T03');
   expect([await snapshotsOf(cluster), findingsOf(cluster)]).toEqual([['20260301-03'], []]);

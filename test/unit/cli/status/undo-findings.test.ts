@@ -1,0 +1,53 @@
+/** What `status` says about projects, and about pools that are not mounted. */
+import { expect, it } from 'vitest';
+import type { OperationMessage } from '../../../../src/admin/messages.js';
+import { findingsOf } from '../../../../src/cli/status/cluster-findings.js';
+import type { Documents } from '../../../../src/cli/status/finding.js';
+import { aliveNode } from '../../../support/messages.js';
+import { stub } from '../../../support/stub.js';
+
+function findings(more: Partial<Documents>): string[] {
+  const etcd = { own: true, endpoints: [], usable: true, problem: null, answerMs: 3 };
+  return findingsOf({
+    health: { version: '0.1.0', node: 'a', cluster: 'c', healthy: true, problems: {} },
+    cluster: { id: 'c', createdAt: null, node: 'a', etcd },
+    nodes: { nodes: [aliveNode('a', 'web1', { self: true })], problem: null },
+    volumes: { volumes: [] },
+    ...more,
+  }).map(({ level, object, what }) => `${level} ${object}: ${what}`);
+}
+
+const rollback = (subject: string, state: OperationMessage['state'], error = '') =>
+  stub<OperationMessage>({
+    kind: 'project rollback',
+    node: 'a',
+    host: 'web1',
+    remark: '',
+    endedAt: 'noon',
+    subject,
+    state,
+    error,
+  });
+
+it('names projects whose last operation runs or has failed', () => {
+  const operations = [
+    rollback('wiki', 'failed', 'the port is taken'),
+    rollback('wiki', 'succeeded'),
+    rollback('shop', 'failed', 'the pool is full'),
+    rollback('blog', 'running'),
+  ];
+  expect(findings({ operations: { operations } })).toEqual([
+    'note project shop: a project rollback on host web1 failed at noon: the pool is full',
+    'note project blog: a project rollback on host web1 is in progress',
+  ]);
+});
+
+it('names the pool of another host that is not mounted', () => {
+  const nodes = [
+    aliveNode('a', 'web1', { self: true }),
+    aliveNode('b', 'web2', { unmountedPools: ['fast'] }),
+  ];
+  expect(findings({ nodes: { nodes, problem: null } })).toEqual([
+    'wrong host web2: pool fast is not mounted',
+  ]);
+});
