@@ -2,6 +2,7 @@
 import path from 'node:path';
 import { createClusterView } from '../admin/cluster-view.js';
 import type { VolumesMessage } from '../admin/messages.js';
+import type { PoolRouteDeps } from '../admin/routes/pools.js';
 import type { TrashRequests } from '../admin/routes/trash.js';
 import { type AdminServer, createAdminServer } from '../admin/server.js';
 import type { Clustering } from '../background/clustering.js';
@@ -84,11 +85,15 @@ export function openAdminSocket(ctx: Ctx, parts: AdminParts, mode: Serving | Ref
           },
           projectRoutes: { ctx, projects: mode.longWork.projects },
           placement: volumes.scheduling,
-          poolRoutes: { ctx, pools: volumes.pools, publish: () => maintenance.publishNode() },
+          poolRoutes: poolRoutesOf(ctx, parts, mode),
         }),
   });
   admin.serve(ctx, paths.view(path.join(paths.run, 'admin.sock')));
   return admin;
+}
+
+function poolRoutesOf(ctx: Ctx, { volumes, maintenance }: AdminParts, { longWork }: Serving): PoolRouteDeps {
+  return { ctx, events: longWork.events, pools: volumes.pools, publish: () => maintenance.publishNode() };
 }
 
 async function listVolumes(volumes: readonly VolumeView[], store: Store): Promise<VolumesMessage> {

@@ -33,12 +33,13 @@ export function startLongWork(ctx: Ctx, parts: ProjectParts, volumes: Volumes): 
   const { service, summaries } = snapshots;
   const given = { engine, events, link, operations, releaseFromUnavailableHost, summaries, work };
   const { kinds, rollbacks } = startUndo(ctx, { ...deps, ...given, snapshots: service });
-  const projects = buildProjects(parts, snapshots.service, rollbacks);
+  const projects = buildProjects(parts, snapshots.service, rollbacks, events);
   startRunner(ctx, {
     node,
     state,
     records,
     operations,
+    events,
     kinds: [resizeKind(resizing), snapshots.kind, ...kinds, ...projects.kinds],
     converge: (caller, name) => work.convergeInTurn(caller, name),
   });

@@ -7,6 +7,7 @@ import type { Rollbacks } from '../snapshots/rollbacks.js';
 import type { SnapshotService } from '../snapshots/snapshot-service.js';
 import type { ClusterState } from './cluster-state.js';
 import type { Host } from './host.js';
+import type { OwnEvents } from '../docker/own-events.js';
 
 /** What the start has opened for projects. */
 export interface ProjectParts {
@@ -20,6 +21,7 @@ export function buildProjects(
   parts: ProjectParts,
   snapshots: SnapshotService,
   rollbacks: Rollbacks,
+  events: OwnEvents,
 ): ProjectService {
   const { config, engine, identity, paths } = parts.host;
   return new ProjectService({
@@ -29,6 +31,7 @@ export function buildProjects(
     files: new ManifestFiles(paths.view(paths.projects)),
     records: parts.cluster.records,
     operations: parts.cluster.operations,
+    events,
     snapshots,
     beginRollback: (ctx, request) => rollbacks.begin(ctx, request),
     restoreVolume: (_ctx, id) => parts.trashRequests.restore(id, undefined),

@@ -22,6 +22,7 @@ import type { VolumeRecords } from '../volumes/records/volume-records.js';
 import { ReservedError } from '../volumes/volume-errors.js';
 import type { OperationKind, RunningOperation, OperationStep } from './operation.js';
 import type { Operations } from './operations.js';
+import type { OwnEvents } from '../docker/own-events.js';
 
 /** What is needed to run the operations of this host. */
 export interface RunnerDeps {
@@ -30,6 +31,7 @@ export interface RunnerDeps {
   readonly state: Pick<State, 'watch'>;
   readonly records: Pick<VolumeRecords, 'reserve'>;
   readonly operations: Operations;
+  readonly events: Pick<OwnEvents, 'note'>;
   readonly kinds: readonly OperationKind[];
   /** Brings the volume with this name to its requested state on this host. */
   readonly converge: (ctx: Ctx, volume: string) => Promise<void>;
@@ -129,7 +131,16 @@ class Run {
     const { state, ending } = operation;
     if (state !== 'running' || ending === null || operation.node !== node) return operation;
     if (ending !== 'succeeded') await this.#undo(ctx, operation);
-    return operations.end(ctx, operation, ending);
+    const ended = await operations.end(ctx, operation, ending);
+    const { kind, subject, error } = ended;
+    if (ended.state === 'failed')
+      this.#deps.events.note({
+        type: 'operation',
+        action: 'fail',
+        actorId: subject,
+        attributes: { kind, error },
+      });
+    return ended;
   }
 
   /** Runs the remaining steps. Returns the record after the last one of this host, or after a failure or a cancellation. */

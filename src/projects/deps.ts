@@ -8,6 +8,7 @@ import type { SnapshotService } from '../snapshots/snapshot-service.js';
 import type { OperationRecord } from '../state/records.js';
 import type { VolumeRecords } from '../volumes/records/volume-records.js';
 import type { ManifestFiles } from './manifest-files.js';
+import type { OwnEvents } from '../docker/own-events.js';
 
 /** The parts that all files of this folder use. */
 export interface ProjectDeps {
@@ -18,7 +19,8 @@ export interface ProjectDeps {
   readonly files: ManifestFiles;
   readonly records: Pick<VolumeRecords, 'fetch' | 'nodeName'>;
   readonly operations: Operations;
-  readonly snapshots: Pick<SnapshotService, 'begin' | 'estimate' | 'list' | 'remove'>;
+  readonly events: Pick<OwnEvents, 'note'>;
+  readonly snapshots: Pick<SnapshotService, 'begin' | 'checkSpace' | 'estimate' | 'list' | 'remove'>;
   readonly beginRollback: (ctx: Ctx, request: RollbackRequest) => Promise<OperationRecord>;
   /**
    * Restores the volume with this ID from the trash.

@@ -20,7 +20,10 @@ export interface ProjectRequests {
    * @throws `not_found` if this host has nothing of the project
    */
   snapshot(ctx: Ctx, request: ProjectSnapshotRequest): Promise<BegunSnapshot>;
-  /** Begins a snapshot if Compose is about to change something, and records what Compose applies. */
+  /**
+   * Begins a snapshot if Compose is about to change something, and records what Compose applies.
+   * @throws `conflict` if writers would wait for too long, or `no_space`; it has then stopped nothing
+   */
   prepareUpdate(ctx: Ctx, request: ProjectUpdateRequest): Promise<PreparedUpdate>;
   /**
    * Begins a rollback, or returns the one to that snapshot that runs already or lacks only its files.
@@ -85,6 +88,8 @@ export interface ProjectUpdateRequest {
   readonly recreatesAll: boolean;
   /** How many automatic snapshots stay. */
   readonly keep: number;
+  /** How long containers that keep running may wait for the snapshot. */
+  readonly maxHoldMs: number;
 }
 
 /** The answer to a `ProjectUpdateRequest`. */
@@ -97,7 +102,12 @@ export interface SkippedUpdate {
 
 /** An update whose snapshot has begun. */
 export interface BegunUpdate extends BegunSnapshot {
+  /** Of all volumes, before any container has stopped. */
   readonly cost: SnapshotCost;
+  /** How long the containers that keep running will wait. */
+  readonly holdMs: number;
+  /** The automatic snapshots that were deleted to make room for this one. */
+  readonly removed: readonly string[];
   /** The names of the containers that stop before the snapshot. */
   readonly stopped: readonly string[];
   /** The step of the operation in which the snapshot is complete, and Compose must go on. */

@@ -45,10 +45,11 @@ import {
   rollbackParameters,
 } from './rollback-kind.js';
 import { HANDOVER, projectSnapshotKind, type SnapshotParameters } from './snapshot-kind.js';
+import { makeRoom } from './retention.js';
+import { checkHold, costOf } from './update-cost.js';
 
 /** After this time, a snapshot is too old to stand for the same update. */
 const SAME_UPDATE_MS = 3_600_000;
-const FREE: SnapshotCost = { isInstant: true, copyBytes: 0, holdMs: 0 };
 
 /** Implements `ProjectRequests`. */
 export class ProjectService implements ProjectRequests {
@@ -94,7 +95,8 @@ export class ProjectService implements ProjectRequests {
   }
 
   async estimate(ctx: Ctx, project: string): Promise<SnapshotCost> {
-    return this.#costOf(ctx, await observeProject(ctx, this.#deps, parseProjectName(project)));
+    const objects = await observeProject(ctx, this.#deps, parseProjectName(project));
+    return costOf(ctx, this.#deps, ownVolumeNames(objects));
   }
 
   snapshot(ctx: Ctx, request: ProjectSnapshotRequest): Promise<BegunSnapshot> {
@@ -116,7 +118,7 @@ export class ProjectService implements ProjectRequests {
 
   prepareUpdate(ctx: Ctx, request: ProjectUpdateRequest): Promise<PreparedUpdate> {
     const deps = this.#deps;
-    const { project, configuration, recreatesAll, starts, keep } = request;
+    const { project, configuration, recreatesAll, starts, keep, maxHoldMs } = request;
     return this.#turns.run(ctx, project, async (): Promise<PreparedUpdate> => {
       const earlier = await deps.files.deployments(project);
       const next = await withImages(ctx, deps, configuration);
@@ -131,21 +133,21 @@ export class ProjectService implements ProjectRequests {
       }
       if (changed.length > 0 && (await this.#continuesUpdate(project, next, earlier[0])))
         return { skipped: 'this update has one already' };
-      const cost = await this.#costOf(ctx, objects);
+      const volumes = ownVolumeNames(objects);
+      const cost = await costOf(ctx, deps, volumes);
       const replaced = containers.filter(({ service }) => recreatesAll || changed.includes(service));
       const dependants = await restartedDependants(ctx, deps, containers, replaced);
       const ending = new Set([...dependants, ...replaced.filter((one) => one.wasRunning && !cost.isInstant)]);
       const stopped = containers.filter((one) => ending.has(one) && starts.includes(one.service));
+      const holdMs = await checkHold(ctx, deps, { volumes, cost, stopped, maxHoldMs });
+      const removed = await makeRoom(ctx, deps, project, volumes);
       const deployment = bestDescription([last, ...older, next], containers);
-      const draft = await saveDraft(ctx, deps, {
-        project,
-        kind: 'update',
-        objects: withRunning(objects, dependants),
-        deployment,
-        next,
-      });
-      const begun = await this.#beginSnapshot(ctx, draft, { stop: stopped.map(({ id }) => id), keep });
-      return { ...begun, cost, stopped: stopped.map(({ name }) => name), handover: HANDOVER };
+      const kept = withRunning(objects, dependants);
+      const draft = await saveDraft(ctx, deps, { project, kind: 'update', objects: kept, deployment, next });
+      const how = { stop: stopped.map(({ id }) => id), keep, maxHoldMs };
+      const begun = await this.#beginSnapshot(ctx, draft, how);
+      const names = stopped.map(({ name }) => name);
+      return { ...begun, cost, holdMs, removed, stopped: names, handover: HANDOVER };
     });
   }
 
@@ -238,11 +240,6 @@ export class ProjectService implements ProjectRequests {
       ownVolumeNames(objects).map((name) => this.#deps.records.fetch(ctx, name)),
     );
     return volumes.every((volume) => volume?.lastUse === undefined);
-  }
-
-  async #costOf(ctx: Ctx, objects: ProjectObjects): Promise<SnapshotCost> {
-    const volumes = ownVolumeNames(objects);
-    return volumes.length === 0 ? FREE : this.#deps.snapshots.estimate(ctx, volumes);
   }
 
   async #beginSnapshot(

@@ -5,6 +5,7 @@ import type { ProjectDeps } from './deps.js';
 import { releaseImages } from './kept-images.js';
 import type { Manifest } from './manifest.js';
 import { findSnapshot } from './volume-operations.js';
+import { noteEvent } from './events.js';
 
 /** Removes a project snapshot with the snapshots of its volumes, and the tags that only it needs. */
 export async function removeSnapshot(ctx: Ctx, deps: ProjectDeps, manifest: Manifest): Promise<void> {
@@ -18,11 +19,13 @@ export async function removeSnapshot(ctx: Ctx, deps: ProjectDeps, manifest: Mani
   }
   await releaseImages(ctx, deps, project);
   await deps.files.delete(project, name);
+  if (manifest.state === 'complete') noteEvent(deps, 'destroy', manifest);
 }
 
 /** Makes a draft visible. */
-export function completeSnapshot({ files }: ProjectDeps, draft: Manifest): Promise<void> {
-  return files.save({ ...draft, state: 'complete', next: undefined });
+export async function completeSnapshot(deps: ProjectDeps, draft: Manifest): Promise<void> {
+  await deps.files.save({ ...draft, state: 'complete', next: undefined });
+  if (draft.state !== 'complete') noteEvent(deps, 'snapshot', draft);
 }
 
 /** True if a rollback has switched a volume. The snapshot that it keeps is then the only copy of the newer data. */
@@ -39,16 +42,4 @@ export async function settleUnfinished(ctx: Ctx, deps: ProjectDeps, project: str
     if (await holdsReplacedData(ctx, deps, manifest)) await completeSnapshot(deps, manifest);
     else await removeSnapshot(ctx, deps, manifest);
   }
-}
-
-/** Removes the oldest snapshots that the provider service has taken, so that `keep` of them stay. */
-export async function removeOldUpdates(
-  ctx: Ctx,
-  deps: ProjectDeps,
-  project: string,
-  keep: number,
-): Promise<void> {
-  const { manifests } = await deps.files.list(project);
-  const automatic = manifests.filter(({ kind, state }) => kind === 'update' && state === 'complete');
-  for (const manifest of automatic.slice(0, -keep)) await removeSnapshot(ctx, deps, manifest);
 }

@@ -1,6 +1,6 @@
 /**
- * The operation that rolls a project back. Until the volumes are switched, a failure starts the newer containers again. After that
- * it leaves them stopped, because they must not run on the older data.
+ * The operation that rolls a project back. It copies the data while the project still runs. Until the volumes are switched, a failure
+ * starts the newer containers again. After that it leaves them stopped, because they must not run on the older data.
  */
 import { z } from 'zod';
 import type { Ctx } from '../context.js';
@@ -11,10 +11,20 @@ import type { OperationRecord } from '../state/records.js';
 import type { ProjectDeps } from './deps.js';
 import { keepImages } from './kept-images.js';
 import { startAgain, startContainers, stopContainers, switchAlwaysPolicy } from './lifecycle.js';
-import type { SavedVolume } from './manifest.js';
+import type { Manifest, SavedVolume } from './manifest.js';
 import { completeSnapshot, holdsReplacedData, settleUnfinished } from './removal.js';
 import { replaceContainers, type Rollback, unchangedContainers } from './replacement.js';
-import { endVolumeOperations, runOnVolumes, snapshotVolumes, subjectOf } from './volume-operations.js';
+import {
+  endVolumeOperations,
+  finishOnVolumes,
+  runOnVolumes,
+  snapshotVolumes,
+  subjectOf,
+} from './volume-operations.js';
+import { few } from '../lib/text.js';
+import { PREPARED } from '../snapshots/rollbacks.js';
+import { noteEvent } from './events.js';
+import { observeContainers } from './observation.js';
 
 /** The name of this kind of operation. */
 export const PROJECT_ROLLBACK = 'project rollback';
@@ -34,6 +44,7 @@ type Running = RunningOperation<RollbackParameters>;
 
 /** The step in which the command restores the files. That comes before the start, because containers can mount them. */
 export const FILES_HANDOVER = 'restoring the files';
+const SWITCH = 'rolling back the volumes';
 const FILES_MS = 10_000;
 const FILES_POLL_MS = 25;
 
@@ -58,7 +69,6 @@ async function awaitFiles(ctx: Ctx, { operations }: ProjectDeps, id: string): Pr
 
 /** Creates the kind. */
 export function projectRollbackKind(deps: ProjectDeps): OperationKind<RollbackParameters> {
-  const { engine } = deps;
   const step = (
     name: string,
     run: (ctx: Ctx, rollback: Rollback, operation: Running) => Promise<void>,
@@ -79,58 +89,81 @@ export function projectRollbackKind(deps: ProjectDeps): OperationKind<RollbackPa
     name: PROJECT_ROLLBACK,
     parameters: rollbackParameters,
     steps: [
-      step('stopping the containers', async (ctx, rollback) => {
-        const { kept } = rollback;
-        const unchanged = unchangedContainers(rollback);
-        await keepImages(ctx, deps, kept);
-        await switchAlwaysPolicy(
-          ctx,
-          engine,
-          kept.containers.filter(({ id }) => !unchanged.has(id)),
-          'no',
-        );
-        await stopContainers(ctx, engine, kept.containers);
-      }),
-      step('rolling back the volumes', (ctx, rollback, operation) =>
-        rollBackVolumes(ctx, deps, rollback, operation),
+      step('preparing the data', (ctx, rollback, operation) => prepare(ctx, deps, rollback, operation)),
+      step('stopping the containers', (ctx, rollback, operation) => stop(ctx, deps, rollback, operation)),
+      step(SWITCH, (ctx, rollback, operation) =>
+        finishOnVolumes(ctx, deps, operation, {
+          draft: rollback.kept,
+          volumes: volumesOf(rollback).replaced,
+        }),
       ),
       { ...files, isPointOfNoReturn: true },
       step('restoring the containers', (ctx, rollback) =>
         replaceContainers(ctx, deps, rollback).catch(askToRepeat),
       ),
-      step('starting the containers', (ctx, { target }) =>
-        startContainers(ctx, engine, target.containers).catch(askToRepeat),
-      ),
+      step('starting the containers', async (ctx, { kept, target }) => {
+        await startContainers(ctx, deps.engine, target.containers).catch(askToRepeat);
+        noteEvent(deps, 'rollback', target, { keptAs: kept.name });
+      }),
     ],
     undo: (ctx, operation) => undo(ctx, deps, operation),
   };
 }
 
-async function rollBackVolumes(
-  ctx: Ctx,
-  deps: ProjectDeps,
-  rollback: Rollback,
-  operation: Running,
-): Promise<void> {
-  const { target, kept } = rollback;
-  const { project } = target;
+/** The openebs volumes that the project has now. */
+interface RollbackVolumes {
+  readonly replaced: readonly SavedVolume[];
+  /** The update has added them, and they stay as they are. */
+  readonly added: readonly SavedVolume[];
+}
+
+function volumesOf({ target, kept }: Rollback): RollbackVolumes {
   const own = kept.volumes.filter(({ id }) => id !== null);
   const isInTarget = (volume: SavedVolume) => target.volumes.some(({ id }) => id === volume.id);
-  // The volumes that the update has added stay as they are. The undo of this rollback needs their snapshots all the same.
-  const added = own.filter((volume) => !isInTarget(volume));
-  await snapshotVolumes(ctx, deps, operation, { draft: kept, volumes: added });
+  return { replaced: own.filter(isInTarget), added: own.filter((volume) => !isInTarget(volume)) };
+}
+
+async function prepare(ctx: Ctx, deps: ProjectDeps, rollback: Rollback, operation: Running): Promise<void> {
+  const { target, kept } = rollback;
+  const { project } = target;
+  await keepImages(ctx, deps, kept);
   const request = {
     subject: subjectOf(deps, project),
     snapshot: target.name,
     keepAs: kept.name,
     project,
     restart: false,
+    after: { id: operation.id, step: SWITCH },
   };
   await runOnVolumes(ctx, deps, operation, {
     draft: kept,
-    volumes: own.filter(isInTarget),
+    volumes: volumesOf(rollback).replaced,
     begin: (volumes) => deps.beginRollback(ctx, { ...request, volumes }),
+    untilStep: PREPARED,
   });
+}
+
+async function stop(ctx: Ctx, deps: ProjectDeps, rollback: Rollback, operation: Running): Promise<void> {
+  const { kept } = rollback;
+  await rejectNewContainers(ctx, deps, kept);
+  const unchanged = unchangedContainers(rollback);
+  const replaced = kept.containers.filter(({ id }) => !unchanged.has(id));
+  await switchAlwaysPolicy(ctx, deps.engine, replaced, 'no');
+  await stopContainers(ctx, deps.engine, kept.containers);
+  // The undo of this rollback needs these snapshots, from the same point in time as those of the replaced data.
+  await snapshotVolumes(ctx, deps, operation, { draft: kept, volumes: volumesOf(rollback).added });
+}
+
+/** The copy can take hours, and the later steps know only the containers from before it. */
+async function rejectNewContainers(ctx: Ctx, deps: ProjectDeps, kept: Manifest): Promise<void> {
+  const { containers } = await observeContainers(ctx, deps, kept.project);
+  const created = containers.filter(({ id }) => !kept.containers.some((one) => one.id === id));
+  if (created.length === 0) return;
+  const names = few(created.map(({ name }) => name));
+  throw new AppError(
+    'conflict',
+    `somebody has created ${names} while the rollback of project ${kept.project} copied the data: repeat the command`,
+  );
 }
 
 function askToRepeat(reason: unknown): never {

@@ -8,7 +8,8 @@ import type { ProjectDeps } from './deps.js';
 import { keepImages, recordDeployment } from './kept-images.js';
 import { startAgain, stillStopped, stopContainers } from './lifecycle.js';
 import type { Manifest, SavedContainer } from './manifest.js';
-import { completeSnapshot, removeOldUpdates, settleUnfinished } from './removal.js';
+import { completeSnapshot, settleUnfinished } from './removal.js';
+import { removeOldUpdates } from './retention.js';
 import { endVolumeOperations, snapshotVolumes } from './volume-operations.js';
 
 /** The name of this kind of operation. */

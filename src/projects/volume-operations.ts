@@ -10,6 +10,8 @@ import type { RunningOperation } from '../operations/operation.js';
 import type { OperationRecord } from '../state/records.js';
 import type { ProjectDeps } from './deps.js';
 import type { Manifest, SavedVolume } from './manifest.js';
+import type { AwaitedStep } from '../operations/operations.js';
+import type { VolumeKey } from '../volumes/records/volume-records.js';
 
 /** Names the operations on the volumes of a project. No volume has such a name, and other hosts can have a project of this name. */
 export function subjectOf({ node, records }: ProjectDeps, project: string): string {
@@ -21,7 +23,13 @@ export interface VolumeWork {
   readonly draft: Manifest;
   readonly volumes: readonly SavedVolume[];
   readonly begin: (names: string[]) => Promise<OperationRecord>;
+  /** A step in which the operation waits for the caller, who later calls `finishOnVolumes`. */
+  readonly untilStep?: string;
 }
+
+/** The volumes of some work. */
+export type WorkedVolumes = Pick<VolumeWork, 'draft' | 'volumes'>;
+type Parent = Pick<RunningOperation<unknown>, 'reportProgress'>;
 
 /**
  * Does the work unless it is done, and reports its progress.
@@ -30,25 +38,77 @@ export interface VolumeWork {
 export async function runOnVolumes(
   ctx: Ctx,
   deps: ProjectDeps,
-  parent: Pick<RunningOperation<unknown>, 'reportProgress'>,
-  { draft, volumes, begin }: VolumeWork,
+  parent: Parent,
+  work: VolumeWork,
 ): Promise<void> {
-  const follow = (id: string) =>
-    deps.operations.awaitEnd(ctx, id, ({ progress }) => {
-      if (progress) parent.reportProgress(progress.doneBytes, progress.totalBytes);
-    });
-  for (const { id } of await runningOnVolumes(ctx, deps, draft.project)) await follow(id);
-  const found = await Promise.all(volumes.map((volume) => findSnapshot(ctx, deps, draft, volume)));
-  if (!found.includes(null)) return;
+  const { volumes, begin, untilStep: step } = work;
+  const last = await lastOperation(ctx, deps, work);
+  if (
+    last?.state === 'running' &&
+    (await follow(ctx, deps, parent, { id: last.id, step })).state === 'running'
+  )
+    return;
+  if (await isDone(ctx, deps, work)) return;
   const { id } = await begin(volumes.map(({ name }) => name));
   await failPoint('after project has begun an operation');
-  const { state, error, kind, subject } = await follow(id);
-  if (state !== 'succeeded')
-    throw new AppError('conflict', error || `the ${kind} of ${subject} was canceled`);
+  const reached = await follow(ctx, deps, parent, { id, step });
+  if (!['running', 'succeeded'].includes(reached.state)) throw failureOf(reached);
+}
+
+/**
+ * Waits for the end of work that `runOnVolumes` has left at its `untilStep`. It never begins that work again.
+ * @throws `conflict` with the error of its operation
+ */
+export async function finishOnVolumes(
+  ctx: Ctx,
+  deps: ProjectDeps,
+  parent: Parent,
+  work: WorkedVolumes,
+): Promise<void> {
+  const last = await lastOperation(ctx, deps, work);
+  const ended = last?.state === 'running' ? await follow(ctx, deps, parent, { id: last.id }) : last;
+  if (ended && ended.state !== 'succeeded') throw failureOf(ended);
+  if (!(await isDone(ctx, deps, work)))
+    throw new AppError(
+      'conflict',
+      `the operation on the volumes of project ${work.draft.project} no longer exists: repeat the command`,
+    );
+}
+
+async function lastOperation(
+  ctx: Ctx,
+  deps: ProjectDeps,
+  { draft, volumes }: WorkedVolumes,
+): Promise<OperationRecord | undefined> {
+  const isAffected = ({ id }: VolumeKey) => volumes.some((volume) => volume.id === id);
+  const all = await deps.operations.list(ctx);
+  return all.findLast(
+    (one) => one.subject === subjectOf(deps, draft.project) && one.volumes.some(isAffected),
+  );
+}
+
+function follow(
+  ctx: Ctx,
+  { operations }: ProjectDeps,
+  parent: Parent,
+  awaited: AwaitedStep,
+): Promise<OperationRecord> {
+  return operations.awaitStep(ctx, awaited, ({ progress }) => {
+    if (progress) parent.reportProgress(progress.doneBytes, progress.totalBytes);
+  });
+}
+
+async function isDone(ctx: Ctx, deps: ProjectDeps, { draft, volumes }: WorkedVolumes): Promise<boolean> {
+  const found = await Promise.all(volumes.map((volume) => findSnapshot(ctx, deps, draft, volume)));
+  return !found.includes(null);
+}
+
+function failureOf({ error, kind, subject }: OperationRecord): AppError {
+  return new AppError('conflict', error || `the ${kind} of ${subject} was canceled`);
 }
 
 /** Asks for the snapshots of some volumes of a draft. */
-export interface VolumeSnapshot extends Omit<VolumeWork, 'begin'> {
+export interface VolumeSnapshot extends WorkedVolumes {
   readonly maxHoldMs?: number | undefined;
 }
 
@@ -56,7 +116,7 @@ export interface VolumeSnapshot extends Omit<VolumeWork, 'begin'> {
 export function snapshotVolumes(
   ctx: Ctx,
   deps: ProjectDeps,
-  parent: Pick<RunningOperation<unknown>, 'reportProgress'>,
+  parent: Parent,
   { draft, volumes, maxHoldMs }: VolumeSnapshot,
 ): Promise<void> {
   const { project, name } = draft;

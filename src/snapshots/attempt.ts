@@ -165,8 +165,16 @@ class Attempt {
   #rejectLongHold(mounted: readonly Part[]): void {
     const { maxHoldMs = Infinity } = this.#plan;
     if (sumOf(mounted, ({ cost }) => cost?.holdMs ?? 0) <= maxHoldMs) return;
-    const text = `the snapshot would hold the writers of ${namesOf(mounted)} for more than ${String(maxHoldMs / 1000)} s: take it with --yes, or stop the containers first`;
+    const text = `the snapshot would hold the writers of ${namesOf(mounted)} for more than ${String(maxHoldMs / 1000)} s: ${this.#consent()}, or stop the containers first`;
     throw new AppError('conflict', text);
+  }
+
+  /** Tells users how to allow a longer hold. */
+  #consent(): string {
+    const byHand = 'take it with --yes';
+    return this.#plan.label.kind === 'project'
+      ? `${byHand} (for a provider service, raise max-hold)`
+      : byHand;
   }
 
   /** Returns a check that rejects if the writers have waited for too long since this call. */
@@ -183,7 +191,7 @@ class Attempt {
       if (doneBytes > moved.doneBytes) moved = { doneBytes, atMs };
       if (atMs - sinceMs > OVERRUN.factor * maxHoldMs + OVERRUN.graceMs)
         await giveUp(
-          'because it held the writers for much longer than expected: take it with --yes, or when the disk is less busy',
+          `because it held the writers for much longer than expected: ${this.#consent()}, or wait until the disk is less busy`,
         );
       if (atMs - moved.atMs > stallMs)
         await giveUp(

@@ -9,7 +9,7 @@ import type { OperationRecord } from '../state/records.js';
 import { reservedError } from '../volumes/volume-errors.js';
 import type { SnapshotDeps } from './deps.js';
 import { findVolume, keyOf, listSnapshots, runningController, runningUser } from './hosts.js';
-import { deleteRoute, estimateRoute, flushRoute } from './routes.js';
+import { checkSpaceRoute, deleteRoute, estimateRoute, flushRoute } from './routes.js';
 import { snapshotKind, type SnapshotParameters } from './snapshot-kind.js';
 import type { SnapshotRequest, SnapshotService } from './snapshot-service.js';
 import { serveStore } from './storing-host.js';
@@ -40,6 +40,7 @@ export function buildSnapshots(life: Ctx, parts: SnapshotParts): BuiltSnapshots 
   serveStore(life, parts.link, { ...parts, summaries });
   const service: SnapshotService = {
     estimate: (ctx, volumes) => estimate(ctx, parts, volumes),
+    checkSpace: (ctx, volumes) => checkSpace(ctx, parts, volumes),
     begin: (ctx, request) => begin(ctx, parts, kind, request),
     list: async (ctx, name) => listSnapshots(ctx, parts, await findVolume(ctx, parts, { name })),
     remove: (ctx, volume, name) => remove(ctx, parts, volume, name),
@@ -68,6 +69,12 @@ async function estimateOne(ctx: Ctx, deps: SnapshotDeps, name: string): Promise<
     cost = await measure();
   }
   return { ...cost, holdMs: Math.max(1, cost.holdMs) };
+}
+
+async function checkSpace(ctx: Ctx, deps: SnapshotDeps, names: readonly string[]): Promise<void> {
+  const volumes = await Promise.all(names.map((name) => findVolume(ctx, deps, { name })));
+  for (const [node, stored] of Map.groupBy(volumes, (volume) => runningController(deps, volume)))
+    await deps.link.request(ctx, node, checkSpaceRoute, stored.map(keyOf));
 }
 
 async function begin(

@@ -111,6 +111,15 @@ export const estimateRoute: RequestRoute<VolumeKey, SnapshotCost> = {
   timeoutMs: ANSWER_MS,
 };
 
+/** Checks that the pools have the space for a snapshot of all these volumes. */
+export const checkSpaceRoute: RequestRoute<VolumeKey[], undefined> = {
+  name: 'snapshot-check-space',
+  action: 'check the space for a snapshot on',
+  input: z.array(volume),
+  output: nothing,
+  timeoutMs: 60_000,
+};
+
 /** Lists up to `PAGE_LENGTH` snapshots. */
 export const listRoute: RequestRoute<Listing, Snapshot[]> = {
   name: 'snapshot-list',

@@ -16,6 +16,11 @@ export interface SnapshotService {
   /** Returns what one snapshot of all these volumes costs. `holdMs` is 0 if no host uses any of them. */
   estimate(ctx: Ctx, volumes: readonly string[]): Promise<SnapshotCost>;
   /**
+   * Checks that the pools have the space for one snapshot of all these volumes now. Like a snapshot, it can take space from the trash.
+   * @throws `no_space`
+   */
+  checkSpace(ctx: Ctx, volumes: readonly string[]): Promise<void>;
+  /**
    * Begins an operation of the kind `snapshot`, and returns before it has run. It waits until earlier operations on its volumes have
    * ended. Then all volumes get the snapshot at one point in time, or none does. `Operations.awaitEnd` returns the result; each
    * snapshot has the ID of the operation in its label.

@@ -14,6 +14,7 @@ import { findVolume } from './hosts.js';
 import {
   type AttemptKey,
   captureRoute,
+  checkSpaceRoute,
   type Commit,
   commitRoute,
   deleteRoute,
@@ -28,6 +29,7 @@ import {
 } from './routes.js';
 import { missingSnapshotError } from './snapshot-service.js';
 import type { Summaries } from './summaries.js';
+import type { VolumeKey } from '../volumes/records/volume-records.js';
 
 /** What the controller works with. */
 export interface StoringDeps extends SnapshotDeps {
@@ -42,6 +44,7 @@ export function serveStore(life: Ctx, link: LinkRoutes, deps: StoringDeps): void
   link.serveRequest(life, estimateRoute, async (ctx, { input }) =>
     snapshots.estimate(ctx, replicaOf(await findVolume(ctx, deps, input))),
   );
+  link.serveRequest(life, checkSpaceRoute, (ctx, { input }) => checkSpace(ctx, deps, input).then(nothing));
   link.serveRequest(life, listRoute, async (ctx, { input: { volume, after } }) => {
     const all = await snapshots.list(replicaOf(await findVolume(ctx, deps, volume)));
     return all.filter(({ sequence }) => sequence > after).slice(0, PAGE_LENGTH);
@@ -52,6 +55,19 @@ export function serveStore(life: Ctx, link: LinkRoutes, deps: StoringDeps): void
   link.serveRequest(life, renewCaptureRoute, (_ctx, { input }) => Promise.resolve(captures.renew(input)));
   link.serveRequest(life, commitRoute, (ctx, { input }) => captures.commit(ctx, input).then(nothing));
   link.serveRequest(life, discardRoute, (_ctx, { input }) => captures.discard(input).then(nothing));
+}
+
+/** Keeps each reservation to the end, because the volumes may be in one pool. */
+async function checkSpace(ctx: Ctx, deps: StoringDeps, volumes: readonly VolumeKey[]): Promise<void> {
+  const rooms: Room[] = [];
+  try {
+    for (const key of volumes) {
+      const volume = await findVolume(ctx, deps, key);
+      rooms.push(await deps.snapshotSpace.reserve(ctx, { action: 'snapshot', volume }));
+    }
+  } finally {
+    for (const room of rooms) room.release();
+  }
 }
 
 async function deleteSnapshot(

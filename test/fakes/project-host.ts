@@ -17,6 +17,8 @@ import type { VolumeDeps } from '../../src/volumes/deps.js';
 import { stub } from '../support/stub.js';
 import { FakeProjectEngine } from './project-engine.js';
 import { createVolumeHost, ctx, type VolumeProcess } from './volume-host.js';
+import type { OwnEvent } from '../../src/docker/own-events.js';
+import { PREPARED } from '../../src/snapshots/rollbacks.js';
 
 /** A service in the Compose file of `shop`. */
 export interface FakeService {
@@ -55,7 +57,12 @@ export function configurationOf(file: ComposeFile): Configuration {
   };
 }
 
-const labelShape = z.object({ name: z.string(), project: z.string(), from: z.string().optional() });
+const labelShape = z.object({
+  name: z.string(),
+  project: z.string(),
+  from: z.string().optional(),
+  after: z.object({ id: z.string(), step: z.string().optional() }).optional(),
+});
 
 interface FakeSnapshot {
   readonly snapshot: Snapshot;
@@ -69,7 +76,14 @@ export class ProjectHost {
   readonly contents = new Map<string, string>();
   readonly snapshots = new Map<string, FakeSnapshot[]>();
   readonly directory = join(this.host.directory, 'projects');
+  readonly events: OwnEvent[] = [];
   isInstant = true;
+  /** How long a snapshot holds the writers of each volume. */
+  holdMs = 1;
+  /** How many snapshots of `data` fit into the pool. */
+  room = Infinity;
+  /** Runs where a rollback copies the data. */
+  whileCopying: (signal: AbortSignal) => unknown = () => undefined;
   /** Runs in each operation on volumes before it changes them. */
   beforeVolumeWork: () => unknown = () => undefined;
   process = stub<VolumeProcess>({});
@@ -80,9 +94,10 @@ export class ProjectHost {
     this.host.changed = { trashKeepMs: 3_600_000 };
     this.host.users = (volume) => this.engine.usersOf(volume);
     this.host.kinds = (deps) => {
-      const kind = this.#volumeKind();
+      const operations = new Operations({ state: this.host.memory, records: deps.records });
+      const kind = this.#volumeKind(operations);
       this.engine.statusOf = (name) => ({ id: deps.records.volume(name)?.id });
-      this.service = new ProjectService(this.#depsOf(deps, kind));
+      this.service = new ProjectService(this.#depsOf(deps, operations, kind));
       return [kind, ...this.service.kinds];
     };
     this.process = await this.host.start();
@@ -161,14 +176,21 @@ export class ProjectHost {
   }
 
   /** Takes a snapshot of all its volumes, or with `from` rolls them back. */
-  #volumeKind(): OperationKind<z.infer<typeof labelShape>> {
+  #volumeKind(operations: Operations): OperationKind<z.infer<typeof labelShape>> {
     return {
       name: 'work',
       parameters: labelShape,
       steps: [
         {
-          name: 'changing the volumes',
-          run: async (_ctx, { id, volumes, parameters: { name, project, from } }) => {
+          name: 'copying',
+          run: async ({ signal }, { parameters: { from } }) => {
+            if (from !== undefined) await this.whileCopying(signal);
+          },
+        },
+        {
+          name: PREPARED,
+          run: async (caller, { id, volumes, parameters: { name, project, from, after } }) => {
+            if (after) await operations.awaitStep(caller, after);
             await this.beforeVolumeWork();
             for (const { name: volume } of volumes) {
               const all = this.snapshots.get(volume) ?? [];
@@ -189,13 +211,17 @@ export class ProjectHost {
     };
   }
 
-  #depsOf({ node, records }: VolumeDeps, kind: OperationKind<z.infer<typeof labelShape>>): ProjectDeps {
-    const operations = new Operations({ state: this.host.memory, records });
+  #depsOf(
+    { node, records }: VolumeDeps,
+    operations: Operations,
+    kind: OperationKind<z.infer<typeof labelShape>>,
+  ): ProjectDeps {
     const all = (volume: string) => this.snapshots.get(volume) ?? [];
     return {
       node,
       records,
       operations,
+      events: { note: (event) => void this.events.push(event) },
       engine: this.engine,
       files: new ManifestFiles(this.directory),
       containers: {
@@ -203,7 +229,12 @@ export class ProjectHost {
         volumeUsers: (_ctx, volume) => Promise.resolve(this.engine.usersOf(volume)),
       },
       snapshots: {
-        estimate: () => Promise.resolve({ isInstant: this.isInstant, copyBytes: 0, holdMs: 1 }),
+        estimate: (_ctx, { length }) =>
+          Promise.resolve({ isInstant: this.isInstant, copyBytes: 0, holdMs: length * this.holdMs }),
+        checkSpace: () =>
+          all('data').length < this.room
+            ? Promise.resolve()
+            : Promise.reject(new AppError('no_space', 'no room')),
         begin: (caller, { subject, volumes, name = '', project = '' }) =>
           operations.begin(caller, kind, { subject, volumes, node, parameters: { name, project } }),
         list: (_ctx, volume) => Promise.resolve(all(volume).map(({ snapshot }) => snapshot)),
@@ -215,8 +246,13 @@ export class ProjectHost {
           return Promise.resolve();
         },
       },
-      beginRollback: (caller, { subject, volumes, snapshot: from, keepAs: name = '', project = '' }) =>
-        operations.begin(caller, kind, { subject, volumes, node, parameters: { name, project, from } }),
+      beginRollback: (caller, { subject, volumes, snapshot: from, keepAs: name = '', project = '', after }) =>
+        operations.begin(caller, kind, {
+          subject,
+          volumes,
+          node,
+          parameters: { name, project, from, after },
+        }),
       restoreVolume: (caller, id) => this.process.trashService.restore(caller, id),
     };
   }

@@ -37,6 +37,7 @@ import { VolumeRecords } from '../../src/volumes/records/volume-records.js';
 import type { WaitingContainers } from '../../src/volumes/waiting/waiting-containers.js';
 import { createFakeDataPlane, type FakeDataPlane, type World } from './data-plane.js';
 import { engineWith, volumeDeps } from './volume-deps.js';
+import type { OwnEvent } from '../../src/docker/own-events.js';
 
 const log = createLog('silent');
 export const ctx: Ctx = { log, signal: new AbortController().signal, requestId: 'test' };
@@ -64,6 +65,8 @@ export interface ProcessParts extends ConnectedVolumes {
 export interface VolumeHost {
   readonly plane: FakeDataPlane;
   readonly directory: string;
+  /** What the runner has reported for the journal. */
+  readonly ownEvents: OwnEvent[];
   /** The containers that use a volume, as the engine reports them. */
   users: (volume: string) => string[];
   /** Called at each fail point that a live process reaches. The process dies there if it returns true. */
@@ -135,6 +138,7 @@ export function createVolumeHost(accessMode: AccessMode = 'iscsi', cluster?: Sha
   const host: VolumeHost = {
     plane,
     directory,
+    ownEvents: [],
     users: () => [],
     atPoint: null,
     pause: null,
@@ -295,7 +299,8 @@ export function createVolumeHost(accessMode: AccessMode = 'iscsi', cluster?: Sha
           return Promise.resolve();
         });
         const converge = (caller: Ctx, name: string) => connected.work.convergeInTurn(caller, name);
-        const runner = { node: deps.node, state, records: volumeRecords, operations, converge };
+        const events = { note: (event: OwnEvent) => void host.ownEvents.push(event) };
+        const runner = { node: deps.node, state, records: volumeRecords, operations, events, converge };
         startRunner(
           { ...ctx, signal: stopping.signal },
           { ...runner, kinds: host.kinds(deps, { ...connected, operations }) },

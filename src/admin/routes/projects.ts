@@ -26,6 +26,7 @@ const updateShape = z.strictObject({
   starts: z.array(z.string()),
   recreatesAll: z.boolean(),
   keep: z.int().positive(),
+  maxHoldMs: z.number().nonnegative(),
 });
 const rollbackShape = z.strictObject({ project, snapshot: z.string(), configuration });
 

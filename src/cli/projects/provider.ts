@@ -6,7 +6,7 @@ import { parseArgs } from 'node:util';
 import type { BegunUpdate, PreparedUpdate, Service, ProjectUpdateRequest } from '../../admin/messages.js';
 import { asObject, asText, type JsonObject } from '../../lib/json.js';
 import { few, quote } from '../../lib/text.js';
-import { wholeNumber } from '../command-line/values.js';
+import { duration, type ValueType, wholeNumber } from '../command-line/values.js';
 import { type CommandContext, type ExitCode, exitCodes, Failure } from '../command.js';
 import { followOperation } from '../operations.js';
 import { size, span } from '../output/table.js';
@@ -14,7 +14,7 @@ import { CHANGE_TIMEOUT_MS, describeProject, OPERATION_TIMEOUT_MS } from './comm
 import type { ComposeCall } from './compose-call.js';
 import { readConfiguration } from './configuration.js';
 
-const DEFAULT_KEEP = 5;
+const DEFAULTS = { keep: '5', 'max-hold': '30s' };
 
 const metadata = {
   description: 'Takes a snapshot of the project before Compose changes it',
@@ -25,7 +25,14 @@ const metadata = {
         description: 'How many automatic snapshots stay',
         required: false,
         type: 'integer',
-        default: String(DEFAULT_KEEP),
+        default: DEFAULTS.keep,
+      },
+      {
+        name: 'max-hold',
+        description: 'How long containers that keep running may wait for the snapshot',
+        required: false,
+        type: 'string',
+        default: DEFAULTS['max-hold'],
       },
     ],
   },
@@ -38,6 +45,7 @@ interface Update {
   /** The name of the provider service in the Compose file. */
   readonly service: string;
   readonly keep: number;
+  readonly maxHoldMs: number;
   readonly caller: ComposeCall | null;
 }
 
@@ -53,7 +61,8 @@ export async function runProvider(
 ): Promise<ExitCode> {
   const send = (type: 'info' | 'error', message: string) =>
     context.print(`${JSON.stringify({ type, message })}\n`);
-  const options = { 'project-name': { type: 'string' }, keep: { type: 'string' } } as const;
+  const text = { type: 'string' } as const;
+  const options = { 'project-name': text, keep: text, 'max-hold': text };
   const { values, positionals } = parseArgs({ args: [...args], options, strict: false });
   const [command = '', service = ''] = positionals;
   if (command === 'metadata') await context.print(`${JSON.stringify(metadata)}\n`);
@@ -65,8 +74,10 @@ export async function runProvider(
       'only Compose calls this command: add a service with "provider: {type: openebs}"',
     );
   try {
-    const update = { project: asText(values['project-name']), service, keep: parseKeep(values.keep), caller };
-    await prepareUpdate({ ...context, printError: (text) => void send('info', text.trimEnd()) }, update);
+    const keep = parseOption('keep', wholeNumber(1), values.keep);
+    const maxHoldMs = parseOption('max-hold', duration, values['max-hold']);
+    const update = { project: asText(values['project-name']), service, keep, maxHoldMs, caller };
+    await prepareUpdate({ ...context, printError: (line) => void send('info', line.trimEnd()) }, update);
     return exitCodes.ok;
   } catch (reason) {
     if (!(reason instanceof Failure)) throw reason;
@@ -75,20 +86,31 @@ export async function runProvider(
   }
 }
 
-function parseKeep(typed: string | boolean = String(DEFAULT_KEEP)): number {
-  const type = wholeNumber(1);
-  const keep = type.parse(String(typed));
-  if (keep !== undefined) return keep;
+function parseOption(
+  name: keyof typeof DEFAULTS,
+  type: ValueType<number>,
+  typed: string | boolean = DEFAULTS[name],
+): number {
+  const value = type.parse(String(typed));
+  if (value !== undefined) return value;
   throw new Failure(
     exitCodes.usage,
-    `invalid option keep ${quote(String(typed))} of the provider: use ${type.allowed}`,
+    `invalid option ${name} ${quote(String(typed))} of the provider: use ${type.allowed}`,
   );
+}
+
+/** The general remedy, `sudo docker openebs`, would not help somebody who has typed `docker compose`. */
+function requireRoot({ isRoot }: CommandContext, service: string): void {
+  if (isRoot) return;
+  const text = `the provider service ${service} needs root, also for members of the group docker: run "sudo docker compose ..."`;
+  throw new Failure(exitCodes.unreachable, text);
 }
 
 async function prepareUpdate(
   context: CommandContext,
-  { project, service, keep, caller }: Update,
+  { project, service, keep, maxHoldMs, caller }: Update,
 ): Promise<void> {
+  requireRoot(context, service);
   const view = await describeProject(context, project);
   const { configuration, model } = await readConfiguration({
     name: project,
@@ -101,6 +123,7 @@ async function prepareUpdate(
     starts: startedServices(caller, configuration.services ?? []),
     recreatesAll: caller?.command === 'up' && caller.rest.includes('--force-recreate'),
     keep,
+    maxHoldMs,
   };
   const prepared = await context.admin.post<PreparedUpdate>(
     '/v1/projects/updates',
@@ -117,18 +140,24 @@ async function prepareUpdate(
 }
 
 async function awaitSnapshot(context: CommandContext, project: string, begun: BegunUpdate): Promise<void> {
-  const { cost, stopped, snapshot, operation, handover } = begun;
-  if (!cost.isInstant) {
-    const stop = stopped.length === 0 ? '' : ` after ${few(stopped)} stopped for the update`;
-    const wait = `containers that still write wait for up to ${span(Math.ceil(cost.holdMs / 1000))}`;
-    const cancel = `to end that: docker openebs operation cancel ${operation}`;
-    context.printError(`copying ${size(cost.copyBytes)}${stop}; ${wait}; ${cancel}`);
-  }
+  const { cost, removed, snapshot, operation, handover } = begun;
+  if (removed.length > 0)
+    context.printError(`deleted ${few(removed)}, because the pool had no room for another snapshot`);
+  if (!cost.isInstant) context.printError(describeCopy(begun));
   const { remark } = await followOperation(context, operation, OPERATION_TIMEOUT_MS, handover);
   for (const note of [...snapshot.notes, remark]) if (note !== '') context.printError(note);
   context.printError(
     `took snapshot ${snapshot.name}; to undo the update: docker openebs project rollback ${project}`,
   );
+}
+
+function describeCopy({ cost, holdMs, stopped, operation }: BegunUpdate): string {
+  const about = (ms: number) => `about ${span(Math.ceil(ms / 1000))}`;
+  const stop = stopped.length === 0 ? '' : ` after ${few(stopped)} stopped for the update`;
+  const parts = [`copying ${size(cost.copyBytes)}${stop}`];
+  if (cost.holdMs > 0) parts.push(`that takes ${about(cost.holdMs)}`);
+  if (holdMs > 0) parts.push(`containers that keep running cannot write for ${about(holdMs)}`);
+  return [...parts, `to cancel: docker openebs operation cancel ${operation}`].join('; ');
 }
 
 /** Returns services that this command starts for certain. Any word that names a service narrows them, even the value of an option. */

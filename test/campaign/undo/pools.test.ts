@@ -9,6 +9,7 @@ import { arm, killAt, startCrashHost } from '../../support/crash.js';
 import { exec, execOk, waitFor } from '../../support/exec.js';
 import type { LabHost } from '../../support/lab.js';
 import {
+  askAdmin,
   cleanUp,
   createVolume,
   disablePlugin,
@@ -245,12 +246,20 @@ test('a pool waits for its disk, and refuses to choose between the disk and a co
   await ok(`pool create disk --device ${disk.device}`);
   await createVolume(host, 'db', { pool: 'disk', size: '100M' });
   await runOn(host, 'db', 'echo kept > /data/note; sync /data/note');
+  expect(await askAdmin(host, '/metrics')).toContain('openebs_pools_unmounted 0');
+  await waitFor('the journal has the pool', async () =>
+    /pool +create +disk +device=/.test(await ok('events --type pool')),
+  );
   await host.reboot(() => disk.disconnect());
   await untilUsable(host);
   expect((await tryOn(host, 'db', 'true')).stderr).toContain('no disk of this host has its file system');
   await expect(createVolume(host, 'new', { pool: 'disk' })).rejects.toThrow('cannot be mounted');
   await untilStatus(host, 'status reports the pool', ({ findings }) =>
     findings.some(({ object }) => object === 'pools'),
+  );
+  expect(await askAdmin(host, '/metrics')).toContain('openebs_pools_unmounted 1');
+  await waitFor('other hosts can see it', async () =>
+    (await askAdmin(host, '/v1/nodes')).includes('"unmountedPools":["disk"]'),
   );
 
   await disablePlugin(host);

@@ -229,7 +229,13 @@ it.for(['2.40.1', '5.5.1'])(
     shop.write('docker-compose.yml', composeFile({ undo, added: { image: 'lab' } }));
     shop.write('.env', 'WORD=fourth\n');
     expect(await shop.run(up)).toContain('Compose can change added before the snapshot');
-    expect((await snapshots()).map(({ kind }) => kind)).toEqual(['rollback', 'update', 'rollback', 'update']);
+    expect((await snapshots()).map(({ kind }) => kind)).toEqual([
+      'update',
+      'rollback',
+      'update',
+      'rollback',
+      'update',
+    ]);
   },
 );
 

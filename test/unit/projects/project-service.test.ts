@@ -1,8 +1,9 @@
 /** Snapshots and rollbacks of a project, with an engine and volumes in memory. */
+import { once } from 'node:events';
 import { readdirSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setImmediate } from 'node:timers/promises';
-import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { AppError } from '../../../src/errors.js';
 import type { FailPoint } from '../../../src/lib/fail-points.js';
 import { asObject } from '../../../src/lib/json.js';
@@ -15,6 +16,7 @@ import { HANDOVER } from '../../../src/projects/snapshot-kind.js';
 import { keys } from '../../../src/state/keys.js';
 import { type ComposeFile, configurationOf, ProjectHost } from '../../fakes/project-host.js';
 import { ctx } from '../../fakes/volume-host.js';
+import { VolumeRecords } from '../../../src/volumes/records/volume-records.js';
 
 const db = { image: 'db:1', binds: ['data:/data'], password: 'top-secret' };
 const web = {
@@ -65,7 +67,14 @@ function skipWaits(): void {
   vi.spyOn(performance, 'now').mockImplementation(() => now() + (skippedMs += 31_000));
 }
 const beginUpdate = (file: ComposeFile, more: Partial<ProjectUpdateRequest> = {}) => {
-  const request = { project: 'shop', starts: Object.keys(file), recreatesAll: false, keep: 5, ...more };
+  const request = {
+    project: 'shop',
+    starts: Object.keys(file),
+    recreatesAll: false,
+    keep: 5,
+    maxHoldMs: 30_000,
+    ...more,
+  };
   return shop.service.prepareUpdate(ctx, { ...request, configuration: configurationOf(file) });
 };
 
@@ -237,6 +246,52 @@ describe('a rollback', () => {
     await beginRollback('good');
     expect(await shop.settled()).toMatchObject({ state: 'failed', error: 'pool default is full' });
     expect([stateOf(), await keptTags(), await snapshotNames()]).toEqual([after, tags, ['good']]);
+    expect(shop.host.ownEvents.at(-1)).toEqual({
+      type: 'operation',
+      action: 'fail',
+      actorId: 'shop',
+      attributes: { kind: 'project rollback', error: 'pool default is full' },
+    });
+  });
+
+  it('copies while the project runs, and can be canceled then', async () => {
+    await succeeded(beginSnapshot('good'));
+    await update();
+    const [after, tags] = [stateOf(), await keptTags()];
+    // The host has written no record, and would count as removed from its cluster.
+    vi.spyOn(VolumeRecords.prototype, 'isOfCluster').mockReturnValue(true);
+    const copying = Promise.withResolvers<undefined>();
+    shop.whileCopying = (signal) => {
+      copying.resolve(undefined);
+      return once(signal, 'abort');
+    };
+    const { operation } = await beginRollback('good');
+    await copying.promise;
+    await shop.process.operations.cancel(ctx, operation);
+    expect(await shop.settled()).toMatchObject({ state: 'canceled' });
+    expect(shop.engine.changes.filter((change) => change.startsWith('stop'))).toEqual([]);
+    expect([stateOf(), await keptTags(), await snapshotNames()]).toEqual([after, tags, ['good']]);
+  });
+
+  it('changes no data if Compose has replaced a container during the copy', async () => {
+    await succeeded(beginSnapshot('good'));
+    await update();
+    shop.whileCopying = () => shop.up({ ...second, db: { ...db, image: 'db:2', password: 'other' } });
+    await beginRollback('good');
+    expect((await shop.settled())?.error).toContain('somebody has created shop-db while the rollback');
+    expect([stateOf().data, await snapshotNames()]).toEqual([['new rows', 'new files'], ['good']]);
+  });
+
+  it('is in the journal, like a snapshot and its removal', async () => {
+    await succeeded(beginSnapshot('good'));
+    const { keptAs } = await succeeded(beginRollback('good'));
+    await shop.service.remove(ctx, 'shop', 'good');
+    expect(shop.events.map(({ type, action, actorId }) => `${type} ${action} ${actorId}`)).toEqual([
+      'project snapshot shop@good',
+      `project snapshot shop@${keptAs}`,
+      'project rollback shop@good',
+      'project destroy shop@good',
+    ]);
   });
 
   it('that ends with half a project keeps the newer data, and the same command finishes it', async () => {
@@ -460,15 +515,50 @@ describe('an update', () => {
     expect(await beginUpdate(edited('new'))).toEqual({ skipped: 'new project' });
   });
 
-  it('removes only the oldest automatic snapshots', async () => {
-    await succeeded(beginSnapshot('manual'));
+  /** Applies an update for each password, and returns the names of their snapshots. */
+  async function applyUpdates(passwords: readonly string[], keep: number): Promise<string[]> {
     const names: string[] = [];
-    for (const password of ['a', 'b', 'c']) {
-      names.push(nameOf(await succeeded(beginUpdate(edited(password), { keep: 2 }))));
+    for (const password of passwords) {
+      names.push(nameOf(await succeeded(beginUpdate(edited(password), { keep }))));
       await shop.up(edited(password));
     }
-    expect(await snapshotNames()).toEqual(['manual', ...names.slice(1)]);
-    expect(namesInVolume('data')).toEqual(['manual', ...names.slice(1)]);
+    return names;
+  }
+
+  it('removes only the oldest automatic snapshots, but not the first of the last series', async () => {
+    await succeeded(beginSnapshot('manual'));
+    const [a, , c] = await applyUpdates(['a', 'b', 'c'], 1);
+    expect(await snapshotNames()).toEqual(['manual', a, c]);
+    vi.setSystemTime(Date.now() + 7 * 3_600_000);
+    onTestFinished(() => void vi.useRealTimers());
+    const [d] = await applyUpdates(['d'], 1);
+    expect(await snapshotNames()).toEqual(['manual', d]);
+    expect(namesInVolume('data')).toEqual(['manual', d]);
+  });
+
+  it('makes room in a pool that holds fewer copies than it keeps, or refuses before it stops anything', async () => {
+    shop.room = 3;
+    await succeeded(beginSnapshot('manual'));
+    const [a = '', b] = await applyUpdates(['a', 'b'], 5);
+    expect(await succeeded(beginUpdate(edited('c')))).toMatchObject({ removed: [b] });
+    expect(await snapshotNames()).toEqual(['manual', a, expect.any(String)]);
+    [shop.room, shop.isInstant] = [2, false];
+    await expect(beginUpdate(edited('d'))).rejects.toThrow(`"docker openebs project rm shop ${a}"`);
+    expect(await snapshotNames()).toEqual(['manual', a]);
+    expect(shop.engine.changes.filter((change) => change.startsWith('stop'))).toEqual([]);
+  });
+
+  it('refuses to hold containers that keep running for longer than allowed, before it stops anything', async () => {
+    [shop.holdMs, shop.isInstant] = [40_000, false];
+    await expect(beginUpdate(edited('a'))).rejects.toThrow(
+      'could not write to files for about 40s, and the provider allows 30s',
+    );
+    expect(shop.engine.changes.filter((change) => change.startsWith('stop'))).toEqual([]);
+    skipWaits();
+    expect(await succeeded(beginUpdate(edited('a'), { maxHoldMs: 40_000 }))).toMatchObject({
+      holdMs: 40_000,
+    });
+    expect(await succeeded(beginUpdate(edited('b'), { recreatesAll: true }))).toMatchObject({ holdMs: 0 });
   });
 
   it('stops nothing where snapshots are instant, or if Compose may not start it', async () => {
