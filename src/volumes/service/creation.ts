@@ -198,7 +198,7 @@ async function waitForHost(
   try {
     // Another host creates the volume when it sees the records (upkeep.ts).
     if (isHere) await deps.work.converge(ctx, volume.name);
-    await waitUntilCreated(isHere ? ctx : withDeadline(ctx, HOST_MS), deps, volume.name);
+    await waitUntilCreated(isHere ? ctx : withDeadline(ctx, HOST_MS), deps, volume);
     return null;
   } catch (reason) {
     return AppError.from(reason);
@@ -206,17 +206,18 @@ async function waitForHost(
 }
 
 /**
- * Waits until the volume is ready or gone.
+ * Waits until the volume is ready or gone. It does not wait for a newer volume of that name: this host may have to create that one,
+ * and the caller holds the lock.
  * @throws `unavailable` if the chosen node fails, is unavailable, or exceeds the deadline
  */
 export async function waitUntilCreated(
   ctx: Ctx,
   { records, liveness }: ServiceDeps,
-  name: string,
+  { name, id }: VolumeRecord,
 ): Promise<void> {
   for (;;) {
     const volume = records.volume(name);
-    if (volume?.status !== 'creating') return;
+    if (volume?.id !== id || volume.status !== 'creating') return;
     if (volume.failure !== undefined) throw new AppError('unavailable', volume.failure);
     const node = controllerOf(volume);
     const isHostUnavailable = node !== null && isUnavailable(liveness, node);

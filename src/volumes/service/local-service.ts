@@ -146,7 +146,7 @@ export class LocalVolumeService implements VolumeService {
       await this.#waitForCopy(ctx, name);
       // An earlier process on this host began to create it. Only this call can finish that, because it holds the volume's lock.
       if (volume.status === 'creating' && isControlledBy(volume, node)) await this.#work.converge(ctx, name);
-      await waitUntilCreated(ctx, this.#deps, name);
+      await waitUntilCreated(ctx, this.#deps, volume);
       if (records.volume(name)?.id === volume.id) return volume;
     }
   }

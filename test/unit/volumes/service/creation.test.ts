@@ -5,9 +5,12 @@ import { keys } from '../../../../src/state/keys.js';
 import { createMemoryState } from '../../../fakes/memory-state.js';
 import { records } from '../../../../src/state/records.js';
 import type { State } from '../../../../src/state/state.js';
+import { waitUntilCreated } from '../../../../src/volumes/service/creation.js';
+import type { ServiceDeps } from '../../../../src/volumes/service-deps.js';
 import { createVolumeHost, ctx, type VolumeHost, type VolumeProcess } from '../../../fakes/volume-host.js';
 import { eventually } from '../../../support/eventually.js';
 import { sleep } from '../../../support/exec.js';
+import { stub } from '../../../support/stub.js';
 
 const GiB = 2 ** 30;
 const names = ['one', 'two', 'three'] as const;
@@ -330,4 +333,22 @@ describe('while a volume is being created, Docker hears of it only when the resu
     expect((await answer).status.state).toBe('ready');
     expect(stored()).toEqual([0, 1, 0]);
   });
+});
+
+it('the wait for a volume ends when a newer one has its name, because the waiting host may have to create that one', async () => {
+  await create('db', { node: 'two' });
+  const { key, value } = (await memory.get(ctx, keys.volume('db')))!;
+  const former = records.volume.decode(key, value);
+  const deps = stub<ServiceDeps>({
+    records: stub<ServiceDeps['records']>({
+      volume: () => ({ ...former, id: 'v999999999', status: 'creating' }),
+      nodeName: (node) => node,
+    }),
+    liveness: stub<ServiceDeps['liveness']>({ unavailableMs: () => 0 }),
+  });
+  const ended = { ...ctx, signal: AbortSignal.abort() };
+  await expect(waitUntilCreated(ended, deps, former)).resolves.toBeUndefined();
+  await expect(waitUntilCreated(ended, deps, { ...former, id: 'v999999999' })).rejects.toThrow(
+    'still creating',
+  );
 });
