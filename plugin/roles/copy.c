@@ -19,6 +19,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/ioctl.h>
+#include <sys/mman.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 #include <sys/vfs.h>
@@ -26,7 +27,8 @@
 #include <unistd.h>
 #include "copy.h"
 
-enum { BLOCK_BYTES = 4096, WINDOW_BYTES = 1024 * 1024, THREADS = 4, REPORT_MS = 100 };
+/* A window has the size of a huge page. */
+enum { BLOCK_BYTES = 4096, WINDOW_BYTES = 2 * 1024 * 1024, THREADS = 4, REPORT_MS = 100 };
 
 /* The headers of Linux lack these (struct xfs_fsop_geom_v1 in fs/xfs/libxfs/xfs_fs.h). */
 struct xfs_features {
@@ -86,6 +88,10 @@ struct copy {
     off_t size, total_bytes;
     /* The new file has all of its blocks already. */
     int is_allocated;
+    /* The kernel lets one thread at a time write to a file, and the others would spin meanwhile. Here they sleep. */
+    pthread_mutex_t write_lock;
+    /* Guarded by `write_lock`: what was written since `limit_cache` last acted. */
+    off_t cached_bytes;
     /* Guards the fields below. */
     pthread_mutex_t lock;
     off_t next, done_bytes;
@@ -169,6 +175,19 @@ static int write_all(int file, const char *data, size_t length, off_t start)
     return 0;
 }
 
+/*
+ * Keeps a large copy from pushing the files of other programs out of the page cache: drops what is on the disk, and starts to write the
+ * rest. It does so after each tenth of the memory, where the kernel would start to write by default.
+ */
+static void limit_cache(struct copy *copy, size_t written)
+{
+    copy->cached_bytes += written;
+    if (copy->cached_bytes < (off_t)sysconf(_SC_PHYS_PAGES) / 10 * sysconf(_SC_PAGESIZE))
+        return;
+    copy->cached_bytes = 0;
+    posix_fadvise(copy->file, 0, 0, POSIX_FADV_DONTNEED);
+}
+
 /* Returns where the blocks from `at` on stop being all zeros, or stop being anything else. */
 static size_t end_of_run(const char *window, size_t at, size_t length, int is_zero)
 {
@@ -182,14 +201,10 @@ static size_t end_of_run(const char *window, size_t at, size_t length, int is_ze
     return at;
 }
 
-/* Returns the number of bytes that it has written. Blocks of zeros stay holes. */
-static ssize_t copy_window(const struct copy *copy, char *window, off_t start)
+/* Returns the number of bytes that it has written. Blocks of zeros stay holes. The caller has `write_lock`. */
+static ssize_t write_window(struct copy *copy, const char *window, size_t length, off_t start)
 {
-    const size_t length = copy->size - start < WINDOW_BYTES ? (size_t)(copy->size - start) : WINDOW_BYTES;
-    if (read_window(copy->request->source, window, length, start) < 0)
-        return -1;
-    /* All threads may be about to write. */
-    if (!copy->is_allocated && require_space(copy, THREADS * WINDOW_BYTES) < 0)
+    if (!copy->is_allocated && require_space(copy, length) < 0)
         return -1;
     ssize_t written = 0;
     for (size_t end = 0; end < length;) {
@@ -199,6 +214,21 @@ static ssize_t copy_window(const struct copy *copy, char *window, off_t start)
             return -1;
         written += end - at;
     }
+    limit_cache(copy, written);
+    return written;
+}
+
+/* Returns the number of bytes that it has written. */
+static ssize_t copy_window(struct copy *copy, char *window, off_t start)
+{
+    const size_t length = copy->size - start < WINDOW_BYTES ? (size_t)(copy->size - start) : WINDOW_BYTES;
+    if (read_window(copy->request->source, window, length, start) < 0)
+        return -1;
+    pthread_mutex_lock(&copy->write_lock);
+    const ssize_t written = write_window(copy, window, length, start);
+    const int reason = errno;
+    pthread_mutex_unlock(&copy->write_lock);
+    errno = reason;
     return written;
 }
 
@@ -206,6 +236,9 @@ static void *copy_windows(void *shared)
 {
     struct copy *copy = shared;
     char *window = aligned_alloc(WINDOW_BYTES, WINDOW_BYTES);
+    /* The disk fills a huge page with one request. Scattered small pages need several, each with hundreds of pieces. */
+    if (window)
+        madvise(window, WINDOW_BYTES, MADV_HUGEPAGE);
     for (off_t start = next_window(copy, window ? 0 : -1); start >= 0;)
         start = next_window(copy, copy_window(copy, window, start));
     free(window);
@@ -300,7 +333,7 @@ static int fill_and_sync(struct copy *copy)
 
 int duplicate_file(const struct duplication *request)
 {
-    struct copy copy = {.request = request, .lock = PTHREAD_MUTEX_INITIALIZER};
+    struct copy copy = {.request = request, .write_lock = PTHREAD_MUTEX_INITIALIZER, .lock = PTHREAD_MUTEX_INITIALIZER};
     signal(SIGPIPE, SIG_IGN);
     copy.file = openat(request->directory, "disk.img", O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
     if (copy.file >= 0 && fill_and_sync(&copy) == 0)
