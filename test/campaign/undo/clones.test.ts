@@ -1,37 +1,19 @@
 /** Clones and schedules on two hosts, with each file system and with Compose. */
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
-import { openebs, openebsOk, withCli } from '../../support/cli.js';
-import { type Cluster, startCluster, untilAlive } from '../../support/cluster.js';
-import { arm, disarm, hasFired, killAt, startCrashHost } from '../../support/crash.js';
+import { expect, test } from 'vitest';
+import { openebs, openebsOk } from '../../support/cli.js';
+import { arm, disarm, hasFired, killAt } from '../../support/crash.js';
 import { waitFor } from '../../support/exec.js';
 import type { LabHost } from '../../support/lab.js';
-import { cleanUp, createVolume, inside, runOn, startIdle, statusOf } from '../../support/product.js';
+import { createVolume, inside, runOn, startIdle, statusOf } from '../../support/product.js';
 import { checkedMib, seed } from '../../support/resize.js';
 import { snapshotsOf } from '../../support/snapshots.js';
+import { useTwoHosts } from './two-hosts.js';
 
-let cluster: Cluster;
-/** Has the data, and fail points. */
 let storing: LabHost;
-/** Runs etcd. */
 let other: LabHost;
-
-beforeAll(async () => {
-  cluster = await startCluster(['clones-other'], () => ({}), { bootScript: withCli() });
-  other = cluster.hosts[0]!;
-  storing = await startCrashHost({ name: 'clones-storing', bootScript: withCli() }, ({ address }) => ({
-    ETCD_ENDPOINTS: `http://${other.address}:2379`,
-    TARGET_ADDRESS: address,
-  }));
-  await untilAlive(other, 2);
-});
-
-afterEach(async () => {
-  for (const host of [other, storing]) await cleanUp(host);
-});
-
-afterAll(() => Promise.all([storing.close(), cluster.close()]));
+useTwoHosts('clones', (hosts) => ({ storing, other } = hosts));
 
 const clone = (host: LabHost, name: string, ...options: string[]) =>
   host.ok('volume', 'create', '-d', 'openebs', ...options.flatMap((option) => ['-o', option]), name);

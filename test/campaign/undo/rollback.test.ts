@@ -1,45 +1,19 @@
 /** Rollbacks on two hosts: containers on either one, a resize in between, kills, a reboot and a cancellation. */
-import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
+import { expect, test } from 'vitest';
 import type { OperationsMessage } from '../../../src/admin/messages.js';
 import type { FailPoint } from '../../../src/lib/fail-points.js';
-import { openebs, openebsOk, withCli } from '../../support/cli.js';
-import { type Cluster, startCluster, untilAlive } from '../../support/cluster.js';
-import { arm, disarm, hasFired, killAt, startCrashHost } from '../../support/crash.js';
+import { openebs, openebsOk } from '../../support/cli.js';
+import { arm, disarm, hasFired, killAt } from '../../support/crash.js';
 import { waitFor } from '../../support/exec.js';
 import type { LabHost } from '../../support/lab.js';
-import {
-  askAdmin,
-  cleanUp,
-  createVolume,
-  inside,
-  runOn,
-  startIdle,
-  statusOf,
-} from '../../support/product.js';
+import { askAdmin, createVolume, inside, runOn, startIdle, statusOf } from '../../support/product.js';
 import { checkedMib, resize, seed } from '../../support/resize.js';
 import { POOLS } from '../../support/snapshots.js';
+import { useTwoHosts } from './two-hosts.js';
 
-let cluster: Cluster;
-/** Has the data, and fail points. */
 let storing: LabHost;
-/** Runs etcd. */
 let other: LabHost;
-
-beforeAll(async () => {
-  cluster = await startCluster(['rollback-other'], () => ({}), { bootScript: withCli() });
-  other = cluster.hosts[0]!;
-  storing = await startCrashHost({ name: 'rollback-storing', bootScript: withCli() }, ({ address }) => ({
-    ETCD_ENDPOINTS: `http://${other.address}:2379`,
-    TARGET_ADDRESS: address,
-  }));
-  await untilAlive(other, 2);
-});
-
-afterEach(async () => {
-  for (const host of [other, storing]) await cleanUp(host);
-});
-
-afterAll(() => Promise.all([storing.close(), cluster.close()]));
+useTwoHosts('rollback', (hosts) => ({ storing, other } = hosts));
 
 /** Creates a volume whose file `v` says `new`, and `old` in its snapshot `first`. */
 async function createChanged(name: string): Promise<void> {
