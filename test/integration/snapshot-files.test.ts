@@ -121,6 +121,19 @@ it('a copy stops before the reserve of its pool, and leaves nothing', async () =
   ]);
 });
 
+it('a list notices what another program has changed since the last one', async () => {
+  const replica = await create('xfs');
+  for (const name of ['a', 'b', 'c']) await take(replica, name);
+  expect(await names(replica)).toEqual(['a', 'b', 'c']);
+  const description = fileOf(replica, 'a', 'snapshot.json');
+  fs.writeFileSync(
+    description,
+    fs.readFileSync(description, 'utf8').replace('"sequence": 1', '"sequence": 9'),
+  );
+  fs.rmSync(dirname(fileOf(replica, 'b')), { recursive: true });
+  expect(await names(replica)).toEqual(['c', 'a']);
+});
+
 it('a canceled capture leaves nothing', async () => {
   const replica = await create('ext4');
   writeAt(replica, randomBytes(24 * MIB), 0);

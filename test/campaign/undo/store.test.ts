@@ -254,7 +254,7 @@ it('a volume can have 1,000 snapshots, go to the trash with them, and be purged'
   const names = Array.from({ length: 1000 }, (_, index) => `s${String(index)}`);
   for (const [index, name] of names.entries()) {
     host.write(replica, name);
-    // Each commit reads all descriptions, so a thousand of them would take minutes.
+    // Each commit waits for the disk several times, so a thousand of them would take minutes.
     if (index % 100 === 0 || index >= 995) await take(plugin, name);
     else addByHand(replica, name, index + 1);
   }

@@ -2,47 +2,31 @@
  * Reads and writes the directories of snapshots: `POOL/snapshots-VOLUME-ID/NAME/`, with the data and its description. No target sees
  * them. Each appears and disappears by one rename, so none is ever half there.
  */
-import { lstat, mkdir, readdir, readFile, rename, rm, writeFile } from 'node:fs/promises';
+import { lstat, mkdir, readdir, rename, rm, writeFile } from 'node:fs/promises';
 import path from 'node:path';
-import { z } from 'zod';
 import { AppError } from '../../../errors.js';
-import { attempt } from '../../../lib/attempt.js';
+import { forEachConcurrently } from '../../../lib/concurrently.js';
 import { failPoint } from '../../../lib/fail-points.js';
 import { syncPath, unlessMissing } from '../../../lib/files.js';
 import { parseSnapshotName, SNAPSHOT_NAME } from '../../../lib/snapshot-names.js';
 import type { HostPaths } from '../../host-paths.js';
-import {
-  missingSnapshot,
-  type Snapshot,
-  SNAPSHOT_KINDS,
-  type SnapshotLabel,
-  takenName,
-} from '../snapshots.js';
+import { missingSnapshot, type Snapshot, type SnapshotLabel, takenName } from '../snapshots.js';
 import type { ReplicaKey } from '../store.js';
 import { BACKING_FILE, newUnfinishedDirectory, snapshotsDirectory, volumeOfUnfinished } from './layout.js';
 import { eraseDirectory } from './keeper-jobs.js';
 import { type Pools, writeToPool } from './pool-probe.js';
 import { readFromPool } from './pools.js';
+import {
+  description,
+  DESCRIPTION_FILE,
+  forgetDescriptions,
+  readDescription,
+} from './snapshot-descriptions.js';
 
-const DESCRIPTION_FILE = 'snapshot.json';
 /** The new data of a rollback. While the directory of a snapshot has this file, the snapshot does not exist yet (rollback.ts). */
 export const NEXT_FILE = 'next.img';
-
-const description = z.object({
-  /** Differs from the name of the directory if somebody has copied or renamed that. */
-  name: z.string().optional(),
-  kind: z.enum(SNAPSHOT_KINDS),
-  createdAt: z.string(),
-  project: z.string().optional(),
-  periods: z.array(z.string()).optional(),
-  operation: z.string(),
-  fileSystemBytes: z.number().optional(),
-  sequence: z.number(),
-  sizeBytes: z.number(),
-  allocatedBytes: z.number(),
-  isCopy: z.boolean(),
-  replacedGeneration: z.number().optional(),
-});
+/** A disk that hangs keeps this many threads of the plugin. */
+const READS_AT_ONCE = 4;
 
 /** What the directory of a snapshot says. */
 export interface SnapshotEntry {
@@ -65,14 +49,22 @@ export function directoryOf(paths: HostPaths, replica: ReplicaKey, name: string)
 export async function readEntries(paths: HostPaths, replica: ReplicaKey): Promise<SnapshotEntry[]> {
   const directory = paths.view(snapshotsDirectory(paths, replica));
   const list = () => unlessMissing(readdir(directory, { withFileTypes: true }));
+  // No command could name any other directory, such as a user's copy `first~`.
+  const names = ((await readFromPool(replica.pool, list)) ?? [])
+    .filter((found) => found.isDirectory() && SNAPSHOT_NAME.test(found.name))
+    .map(({ name }) => name);
+  forgetDescriptions(directory, new Set(names));
   const entries: SnapshotEntry[] = [];
-  for (const found of (await readFromPool(replica.pool, list)) ?? []) {
-    // No command could name any other directory, such as a user's copy `first~`.
-    const isSnapshot = found.isDirectory() && SNAPSHOT_NAME.test(found.name);
-    const entry = isSnapshot ? await readEntry(paths, replica, found.name) : null;
+  await forEachConcurrently(names, READS_AT_ONCE, async (name) => {
+    const entry = await readEntryIn(replica.pool, path.join(directory, name));
     if (entry !== null) entries.push(entry);
-  }
-  return entries.sort((one, other) => one.snapshot.sequence - other.snapshot.sequence);
+  });
+  return entries.sort(byAge);
+}
+
+/** Only snapshots with a damaged description have the same number. */
+function byAge({ snapshot: one }: SnapshotEntry, { snapshot: other }: SnapshotEntry): number {
+  return one.sequence - other.sequence || (one.name < other.name ? -1 : 1);
 }
 
 /** Lists the snapshots of a replica, the oldest first. */
@@ -82,10 +74,13 @@ export async function readSnapshots(paths: HostPaths, replica: ReplicaKey): Prom
 }
 
 function readEntry(paths: HostPaths, replica: ReplicaKey, name: string): Promise<SnapshotEntry | null> {
-  const directory = directoryOf(paths, replica, name);
-  return readFromPool(replica.pool, async () => {
-    const text = await unlessMissing(readFile(path.join(directory, DESCRIPTION_FILE), 'utf8'));
-    const found = attempt(() => description.parse(JSON.parse(text ?? '')));
+  return readEntryIn(replica.pool, directoryOf(paths, replica, name));
+}
+
+function readEntryIn(pool: string, directory: string): Promise<SnapshotEntry | null> {
+  const name = path.basename(directory);
+  return readFromPool(pool, async () => {
+    const found = await readDescription(directory);
     if (found === undefined) return describeByData(directory, name);
     const { replacedGeneration, name: givenName = name, ...described } = found;
     const next = path.join(directory, NEXT_FILE);
@@ -229,6 +224,7 @@ export async function eraseSnapshots(paths: Pools, replica: ReplicaKey): Promise
   const { pool, volumeId } = replica;
   const directory = paths.view(snapshotsDirectory(paths, replica));
   await moveAside(paths, replica, directory, () => eraseDirectory(paths, pool, directory));
+  forgetDescriptions(directory, new Set());
   const parent = path.dirname(directory);
   for (const name of (await readFromPool(pool, () => unlessMissing(readdir(parent)))) ?? [])
     if (volumeOfUnfinished(name) === volumeId) await eraseDirectory(paths, pool, path.join(parent, name));

@@ -1,0 +1,60 @@
+/** Reads the files that describe snapshots. It remembers them, because each command lists all snapshots of a volume several times. */
+import { lstat, readFile } from 'node:fs/promises';
+import path from 'node:path';
+import { z } from 'zod';
+import { attempt } from '../../../lib/attempt.js';
+import { unlessMissing } from '../../../lib/files.js';
+import { SNAPSHOT_KINDS } from '../snapshots.js';
+
+/** The name of the description in the directory of a snapshot. */
+export const DESCRIPTION_FILE = 'snapshot.json';
+
+/** The content of a description. */
+export const description = z.object({
+  /** Differs from the name of the directory if somebody has copied or renamed that. */
+  name: z.string().optional(),
+  kind: z.enum(SNAPSHOT_KINDS),
+  createdAt: z.string(),
+  project: z.string().optional(),
+  periods: z.array(z.string()).optional(),
+  operation: z.string(),
+  fileSystemBytes: z.number().optional(),
+  sequence: z.number(),
+  sizeBytes: z.number(),
+  allocatedBytes: z.number(),
+  isCopy: z.boolean(),
+  replacedGeneration: z.number().optional(),
+});
+
+type Description = z.infer<typeof description>;
+
+interface Known {
+  /** Changes whenever somebody writes or replaces the file. */
+  readonly version: string;
+  readonly content: Description | undefined;
+}
+
+/** Directory with the snapshots of a volume -> name of a snapshot -> its description. */
+const known = new Map<string, Map<string, Known>>();
+
+/** Returns the description in the directory of a snapshot; undefined if it is missing or damaged. Reads it only if it has changed. */
+export async function readDescription(directory: string): Promise<Description | undefined> {
+  const file = path.join(directory, DESCRIPTION_FILE);
+  const found = await unlessMissing(lstat(file));
+  if (found === null) return undefined;
+  const version = [found.dev, found.ino, found.size, found.ctimeMs].join(' ');
+  const [parent, name] = [path.dirname(directory), path.basename(directory)];
+  const earlier = known.get(parent)?.get(name);
+  if (earlier?.version === version) return earlier.content;
+  const text = await unlessMissing(readFile(file, 'utf8'));
+  const content = attempt(() => description.parse(JSON.parse(text ?? '')));
+  known.set(parent, (known.get(parent) ?? new Map<string, Known>()).set(name, { version, content }));
+  return content;
+}
+
+/** Frees the memory for snapshots that the directory of a volume no longer has. */
+export function forgetDescriptions(parent: string, remaining: ReadonlySet<string>): void {
+  const descriptions = known.get(parent);
+  for (const name of descriptions?.keys() ?? []) if (!remaining.has(name)) descriptions?.delete(name);
+  if (descriptions?.size === 0) known.delete(parent);
+}
