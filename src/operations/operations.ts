@@ -2,11 +2,12 @@
 import type { Ctx } from '../context.js';
 import { AppError } from '../errors.js';
 import { failPoint } from '../lib/fail-points.js';
+import { InterruptiblePause } from '../lib/sleep.js';
 import { quote } from '../lib/text.js';
 import { keys } from '../state/keys.js';
 import { newOperationRecord } from '../state/operation-record.js';
 import { type OperationRecord, records } from '../state/records.js';
-import { type Entry, pauseUntilChange, type State } from '../state/state.js';
+import { type Entry, putEntries, type State } from '../state/state.js';
 import { unchanged, maxOperations } from '../state/transaction.js';
 import type { VolumeRecords, VolumeKey } from '../volumes/records/volume-records.js';
 import type { OperationKind, OperationRequest } from './operation.js';
@@ -32,6 +33,8 @@ const RECHECK_MS = 5000;
 /** Reads and changes the records of operations in shared state. */
 export class Operations {
   readonly #deps: OperationsDeps;
+  /** The record that this process has read or written last. A change tries it first, and its transaction finds out if it is outdated. */
+  #last: Entry | null = null;
 
   constructor(deps: OperationsDeps) {
     this.#deps = deps;
@@ -90,20 +93,25 @@ export class Operations {
     { id, step }: AwaitedStep,
     onChange?: (now: OperationRecord) => void,
   ): Promise<OperationRecord> {
-    const ended = new AbortController();
-    const signal = AbortSignal.any([ctx.signal, ended.signal]);
-    const change = pauseUntilChange({ ...ctx, signal }, this.#deps.state, [keys.operation(id)]);
+    const key = keys.operation(id);
+    const change = new InterruptiblePause();
+    const reported: Entry[] = [];
+    const watch = this.#deps.state.watch(key, (event) => {
+      reported.push(...putEntries(event).filter((entry) => entry.key === key));
+      change.request();
+    });
     try {
       for (;;) {
-        const operation = await this.get(ctx, id);
+        const { value } = reported.splice(0).at(-1) ?? (await this.#entry(ctx, id));
+        const operation = records.operation.decode(key, value);
         if (operation.state !== 'running') return operation;
         if (operation.step === step && operation.ending === null) return operation;
         onChange?.(operation);
-        await change.sleep(RECHECK_MS, signal);
-        signal.throwIfAborted();
+        await change.sleep(RECHECK_MS, ctx.signal);
+        ctx.signal.throwIfAborted();
       }
     } finally {
-      ended.abort();
+      watch.close();
     }
   }
 
@@ -160,7 +168,7 @@ export class Operations {
     change: (now: OperationRecord) => OperationRecord,
   ): Promise<OperationRecord> {
     for (;;) {
-      const entry = await this.#entry(ctx, id);
+      const entry = this.#last?.key === keys.operation(id) ? this.#last : await this.#entry(ctx, id);
       const changed = change(records.operation.decode(entry.key, entry.value));
       if (await this.#write(ctx, changed, entry)) return changed;
     }
@@ -172,7 +180,7 @@ export class Operations {
     name: string,
     { waitsItsTurn }: Pick<OperationKind, 'waitsItsTurn'>,
   ): Promise<VolumeKey> {
-    const volume = await this.#deps.records.fetch(ctx, name);
+    const volume = await this.#deps.records.fetchRecord(ctx, name);
     if (!volume) throw new AppError('not_found', `volume ${name} does not exist`);
     this.#deps.records.rejectIfBusy(waitsItsTurn ? { ...volume, reservation: undefined } : volume);
     return { name, id: volume.id };
@@ -180,6 +188,7 @@ export class Operations {
 
   async #entry(ctx: Ctx, id: string): Promise<Entry> {
     const entry = await this.#deps.state.get(ctx, keys.operation(id));
+    this.#last = entry;
     if (entry) return entry;
     throw new AppError(
       'not_found',
@@ -190,11 +199,15 @@ export class Operations {
   async #write(ctx: Ctx, operation: OperationRecord, before: Entry | null): Promise<boolean> {
     const key = keys.operation(operation.id);
     const value = records.operation.encode(operation);
-    const { ok } = await this.#deps.state.transact(ctx, {
+    this.#last = null;
+    const result = await this.#deps.state.transact(ctx, {
       if: [unchanged(key, before)],
       then: [{ put: key, value }],
     });
-    return ok;
+    if (!result.ok) return false;
+    const { revision } = result;
+    this.#last = { key, value, createRevision: before?.createRevision ?? revision, modRevision: revision };
+    return true;
   }
 
   /** Spares the operation that has just ended, whatever the clock of its host says: somebody may be waiting for its result. */

@@ -211,7 +211,7 @@ class Attempt {
   }
 
   async #rejectIfAttachedAgain({ volume }: Part): Promise<void> {
-    const now = await this.#deps.records.fetch(this.#ctx, volume.name);
+    const now = await this.#deps.records.fetchRecord(this.#ctx, volume.name);
     if (now?.id !== volume.id || now.lastUse?.number !== volume.lastUse?.number)
       throw new InterruptedError(volume.name, 'a container has started');
   }

@@ -70,6 +70,11 @@ export class VolumeRecords extends KnownVolumes {
     return volume && this.volume(name);
   }
 
+  /** Like `fetch`, but reads only the record of the volume itself: one request instead of three. */
+  async fetchRecord(ctx: Ctx, name: string): Promise<VolumeRecord | null> {
+    return (await this.cache.refresh(ctx, keys.volume(name))) && this.volume(name);
+  }
+
   /** Reads the epoch from shared state, not from the cache; null: no such volume. */
   async recordedEpoch(ctx: Ctx, name: string): Promise<number | null> {
     return decode(records.volume, await this.#state.get(ctx, keys.volume(name)))?.epoch ?? null;
@@ -172,7 +177,7 @@ export class VolumeRecords extends KnownVolumes {
    */
   async reserve(ctx: Ctx, { name, id }: VolumeKey, reservation: Reservation): Promise<void> {
     const [key, attachmentKey] = [keys.volume(name), keys.attachment(id)];
-    await this.fetch(ctx, name);
+    await (reservation.hold === 'none' ? this.fetchRecord(ctx, name) : this.fetch(ctx, name));
     await this.#retry(ctx, [key, attachmentKey], () => {
       const volume = this.#existing(name, id);
       this.rejectIfBusy(volume, reservation.operation);
@@ -189,7 +194,7 @@ export class VolumeRecords extends KnownVolumes {
   /** Ends the reservation of this operation. Does nothing if there is none. */
   async unreserve(ctx: Ctx, name: string, operation: string): Promise<void> {
     const key = keys.volume(name);
-    await this.fetch(ctx, name);
+    await this.fetchRecord(ctx, name);
     await this.#retry(ctx, [key], () => {
       const volume = this.volume(name);
       if (volume?.reservation?.operation !== operation) return null;

@@ -84,6 +84,7 @@ it('calls neither shared state nor the data plane between two full hours', async
     vi.spyOn(operations, 'list'),
     vi.spyOn(snapshots.service, 'list'),
     vi.spyOn(deps.records, 'fetch'),
+    vi.spyOn(deps.records, 'fetchRecord'),
   ];
   vi.setSystemTime('2026-03-01T01:59:00Z');
   await cluster.on('one', () => cluster.undo('one').schedules.check(ctx));
