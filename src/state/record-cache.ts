@@ -26,6 +26,9 @@ import type { Entry, State, Watch, WatchEvent } from './state.js';
 /** A write of this host, which the cache applies before its watch reports it. */
 export type RecordedChange = { readonly put: string; readonly value: string } | { readonly delete: string };
 
+/** Gets the keys that have changed, and the entries that they had before. */
+export type ChangeListener = (keys: readonly string[], former: ReadonlyMap<string, Entry | null>) => void;
+
 const SAVE_DELAY_MS = 200;
 const SAVE_AGAIN_MS = 5000;
 
@@ -57,7 +60,7 @@ export class RecordCache {
   readonly #reported = new Map<string, number>();
   /** Key -> revision of a write or read of this process that the watch has not reported yet. */
   readonly #ahead = new Map<string, number>();
-  readonly #listeners: ((keys: readonly string[]) => void)[] = [];
+  readonly #listeners: ChangeListener[] = [];
   readonly #watches: Watch[];
   #saving: Promise<void> = Promise.resolve();
   /** A save that has not begun yet. It writes the entries that exist when it begins. */
@@ -114,11 +117,12 @@ export class RecordCache {
   async refresh(ctx: Ctx, key: string): Promise<Entry | null> {
     const before = this.#entries.get(key);
     const entry = await this.#options.state.get(ctx, key);
+    const former = new Map([[key, this.get(key)]]);
     // Ignores an answer without an entry if the key was written during the read: the answer is older than the write.
     const isNew = entry
       ? this.#advance(key, entry.modRevision, entry)
       : this.#entries.get(key) === before && this.#set(key, null);
-    if (isNew) this.#announce([key]);
+    if (isNew) this.#announce([key], former);
     return entry;
   }
 
@@ -154,7 +158,7 @@ export class RecordCache {
   }
 
   /** Calls the listener with the keys that have changed. */
-  onChange(listener: (keys: readonly string[]) => void): void {
+  onChange(listener: ChangeListener): void {
     this.#listeners.push(listener);
   }
 
@@ -176,13 +180,18 @@ export class RecordCache {
     for (const [key, own] of this.#ahead) {
       if (key.startsWith(prefix) && (isRestored || own <= revision)) this.#ahead.delete(key);
     }
+    const former = new Map([...found.keys()].map((key) => [key, this.get(key)]));
     const changed = [...found].filter(([key, entry]) => !this.#ahead.has(key) && this.#set(key, entry));
-    if (changed.length > 0) this.#announce(changed.map(([key]) => key));
+    if (changed.length > 0)
+      this.#announce(
+        changed.map(([key]) => key),
+        former,
+      );
   }
 
-  #announce(changed: readonly string[]): void {
+  #announce(changed: readonly string[], former: ReadonlyMap<string, Entry | null>): void {
     this.#saveSoon();
-    for (const listener of this.#listeners) listener(changed);
+    for (const listener of this.#listeners) listener(changed, former);
   }
 
   /** For a result that may be newer than the last event of the watch. Ignores one that is older, except after `assume`. */

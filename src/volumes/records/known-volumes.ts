@@ -12,9 +12,10 @@ import {
 } from '../../state/records.js';
 import type { RecordCache } from '../../state/record-cache.js';
 import { AppError } from '../../errors.js';
+import { attempt } from '../../lib/attempt.js';
 import { type NameOf, namesOfHosts } from '../../lib/host-names.js';
 import type { Entry } from '../../state/state.js';
-import { replicaOn } from './volume.js';
+import { isBookkeeping, replicaOn } from './volume.js';
 
 const nothingSet: NodeSettingsRecord = { schema: 1, labels: {}, drained: false };
 
@@ -205,14 +206,32 @@ export class KnownVolumes {
   /** Calls the listener with the names of volumes whose volume, target or attachment record changed. */
   onChange(listener: (names: readonly string[]) => void): void {
     this.cache.onChange((changed) => {
-      const isNamed = (key: string) => key.startsWith(keys.volumes);
-      const named = changed.filter(isNamed).map((key) => key.slice(keys.volumes.length));
-      const others = new Set(changed.filter((key) => !isNamed(key)));
-      const belonging = this.volumes().filter(
-        ({ id }) => others.has(keys.target(id)) || others.has(keys.attachment(id)),
-      );
-      listener([...new Set([...named, ...belonging.map(({ name }) => name)])]);
+      listener(this.#namesOf(changed));
     });
+  }
+
+  /** Like `onChange`, but leaves out the changes that ask nothing of any host (`isBookkeeping`). */
+  onRequest(listener: (names: readonly string[]) => void): void {
+    this.cache.onChange((changed, former) => {
+      const isRequest = (key: string) => {
+        if (!key.startsWith(keys.volumes)) return true;
+        const before = attempt(() => decode(records.volume, former.get(key) ?? null));
+        const now = this.#readIfValid(records.volume, key);
+        return !before || !now || !isBookkeeping(before, now);
+      };
+      listener(this.#namesOf(changed.filter(isRequest)));
+    });
+  }
+
+  /** Returns the names of the volumes to which these keys belong. */
+  #namesOf(changed: readonly string[]): string[] {
+    const isNamed = (key: string) => key.startsWith(keys.volumes);
+    const named = changed.filter(isNamed).map((key) => key.slice(keys.volumes.length));
+    const others = new Set(changed.filter((key) => !isNamed(key)));
+    const belonging = this.volumes().filter(
+      ({ id }) => others.has(keys.target(id)) || others.has(keys.attachment(id)),
+    );
+    return [...new Set([...named, ...belonging.map(({ name }) => name)])];
   }
 
   /** Returns the name of a host, for messages and for the commands that they suggest. */

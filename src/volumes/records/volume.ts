@@ -1,5 +1,6 @@
 /** Checks the names of volumes, creates their IDs, iSCSI names and attachments, and reads their replicas. */
 import { createHash, randomBytes } from 'node:crypto';
+import { isDeepStrictEqual } from 'node:util';
 import type { Replica } from '../../dataplane/store/store.js';
 import type { Admission } from '../../dataplane/targets/targets.js';
 import { AppError } from '../../errors.js';
@@ -165,4 +166,19 @@ export function withAttachment(
 export function lastUseElsewhere({ lastUse }: VolumeRecord, node: string): number {
   if (!lastUse) return 0;
   return lastUse.node === node ? lastUse.after : lastUse.number;
+}
+
+/**
+ * True if two records of a volume differ, but only in the summary of its snapshots, or in a reservation that holds nothing. No plan
+ * reads these, and a check of the volume would keep its lock from the snapshot that has changed them.
+ */
+export function isBookkeeping(before: VolumeRecord, now: VolumeRecord): boolean {
+  const bookOf = ({ reservation, snapshots }: VolumeRecord) => [reservation, snapshots];
+  const restOf = (volume: VolumeRecord) => ({
+    ...volume,
+    nonce: undefined,
+    snapshots: undefined,
+    reservation: volume.reservation?.hold === 'none' ? undefined : volume.reservation,
+  });
+  return !isDeepStrictEqual(bookOf(before), bookOf(now)) && isDeepStrictEqual(restOf(before), restOf(now));
 }

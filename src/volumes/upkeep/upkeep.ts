@@ -143,7 +143,7 @@ export class Upkeep {
       const due = names.filter((name) => !this.#waiting.has(name));
       await Promise.all(due.map((name) => this.#reconcileNamed(ctx, name, devices, which)));
     };
-    records.onChange((names) => {
+    records.onRequest((names) => {
       reconcile(names).catch((err: unknown) => {
         ctx.log.warn({ err }, 'cannot apply a change of the records now: retrying at the next regular check');
       });

@@ -121,6 +121,23 @@ it('runs the steps in order, and shows progress and remark on other hosts', asyn
   await expectFree();
 });
 
+it('lets other hosts check a volume only for a reservation that holds it', async () => {
+  await expect.poll(() => two.deps.records.volume('db')?.status).toBe('ready');
+  const volume = two.deps.records.volume('db')!;
+  const requested: string[] = [];
+  two.deps.records.onRequest((names) => requested.push(...names));
+  const reserve = async (hold: 'none' | 'exclusive') => {
+    await one.deps.records.reserve(ctx, volume, { operation: 'a', kind: 'polish', node: 'one', hold });
+    await expect.poll(() => two.deps.records.volume('db')?.reservation?.hold).toBe(hold);
+    return requested.splice(0);
+  };
+  expect([await reserve('none'), await reserve('exclusive'), await reserve('none')]).toEqual([
+    [],
+    ['db'],
+    ['db'],
+  ]);
+});
+
 it.each([
   ['before record write', 'first second last'],
   ['after record write', 'first second last'],
