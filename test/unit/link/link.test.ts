@@ -24,6 +24,7 @@ import { createLog } from '../../../src/log.js';
 import { openLink } from '../../../src/startup/open-link.js';
 import { parseConfig } from '../../../src/config/config.js';
 import { keys } from '../../../src/state/keys.js';
+import type { ChangeListener } from '../../../src/state/record-cache.js';
 import { records } from '../../../src/state/records.js';
 import { freePort } from '../../support/free-ports.js';
 import { peerAt } from '../../support/link.js';
@@ -74,13 +75,13 @@ interface HostsWithKeys extends Hosts {
 function withKeys(): HostsWithKeys {
   const values = new Map<string, string>();
   const hostKeys = new Map<string, HostKey>();
-  const listeners: ((changed: readonly string[]) => void)[] = [];
+  const listeners: ChangeListener[] = [];
   const cache = {
     list: () => [...values].map(([key, value]) => ({ key, value, createRevision: 1, modRevision: 1 })),
-    onChange: (listener: (changed: readonly string[]) => void) => void listeners.push(listener),
+    onChange: (listener: ChangeListener) => void listeners.push(listener),
   };
   const announce = (node: string) => {
-    for (const listener of listeners) listener([keys.node(node)]);
+    for (const listener of listeners) listener([keys.node(node)], new Map());
   };
   const hosts: HostsWithKeys = {
     publish(id, certificate, port) {

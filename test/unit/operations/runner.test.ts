@@ -8,6 +8,7 @@ import type { RunningOperation, OperationKind } from '../../../src/operations/op
 import { keys } from '../../../src/state/keys.js';
 import { records, type OperationRecord } from '../../../src/state/records.js';
 import type { State } from '../../../src/state/state.js';
+import type { VolumeRecords } from '../../../src/volumes/records/volume-records.js';
 import { createMemoryState } from '../../fakes/memory-state.js';
 import { createVolumeHost, ctx, type VolumeHost, type VolumeProcess } from '../../fakes/volume-host.js';
 
@@ -17,6 +18,7 @@ let memory: State;
 let hosts: Record<'one' | 'two', VolumeHost>;
 let one: VolumeProcess;
 let two: VolumeProcess;
+const recordsOf = new Map<string, VolumeRecords>();
 /** The names of the steps that have begun. */
 let ran: string[];
 let work: Partial<Record<string, Work>>;
@@ -57,7 +59,10 @@ beforeEach(async () => {
   [ran, work, memory] = [[], {}, createMemoryState()];
   const hostOf = (node: string) => {
     const host = createVolumeHost('auto', { node, memory, unavailableMs: () => 0 });
-    host.kinds = () => [polish, relayOn(node)];
+    host.kinds = (deps) => {
+      recordsOf.set(node, deps.records);
+      return [polish, relayOn(node)];
+    };
     return host;
   };
   hosts = { one: hostOf('one'), two: hostOf('two') };
@@ -122,13 +127,14 @@ it('runs the steps in order, and shows progress and remark on other hosts', asyn
 });
 
 it('lets other hosts check a volume only for a reservation that holds it', async () => {
-  await expect.poll(() => two.deps.records.volume('db')?.status).toBe('ready');
-  const volume = two.deps.records.volume('db')!;
+  const [writer, reader] = [recordsOf.get('one')!, recordsOf.get('two')!];
+  await expect.poll(() => reader.volume('db')?.status).toBe('ready');
+  const volume = reader.volume('db')!;
   const requested: string[] = [];
-  two.deps.records.onRequest((names) => requested.push(...names));
+  reader.onRequest((names) => requested.push(...names));
   const reserve = async (hold: 'none' | 'exclusive') => {
-    await one.deps.records.reserve(ctx, volume, { operation: 'a', kind: 'polish', node: 'one', hold });
-    await expect.poll(() => two.deps.records.volume('db')?.reservation?.hold).toBe(hold);
+    await writer.reserve(ctx, volume, { operation: 'a', kind: 'polish', node: 'one', hold });
+    await expect.poll(() => reader.volume('db')?.reservation?.hold).toBe(hold);
     return requested.splice(0);
   };
   expect([await reserve('none'), await reserve('exclusive'), await reserve('none')]).toEqual([
