@@ -62,7 +62,7 @@ export async function readEntries(paths: HostPaths, replica: ReplicaKey): Promis
   return entries.sort(byAge);
 }
 
-/** Only snapshots with a damaged description have the same number. */
+/** Snapshots that a user has copied, or whose description is damaged, can have the same number. */
 function byAge({ snapshot: one }: SnapshotEntry, { snapshot: other }: SnapshotEntry): number {
   return one.sequence - other.sequence || (one.name < other.name ? -1 : 1);
 }
