@@ -8,9 +8,10 @@ const XFS_BLOCK_BYTES = 4;
 const XFS_BLOCKS_PER_GROUP = 84;
 /**
  * An xfs keeps the size of its allocation groups, and usually begins with four. A growth holds the headers of all new groups in the
- * memory of the kernel, and then writes them. Those of this many groups still fit into the reserve of a pool.
+ * memory of the kernel, and then writes them. Those of this many groups still fit into the reserve of a pool. Each
+ * mount reads them one after the other: with four times as many, a mount from another host has exceeded its time limit on busy hosts.
  */
-const MOST_XFS_GROUPS = 4096;
+const MOST_XFS_GROUPS = 1024;
 
 /**
  * Checks that the file system that begins with these bytes can grow to this size. Blank data and btrfs have no limit.
@@ -28,7 +29,7 @@ function rejectTooManyGroups(head: Buffer, sizeBytes: number): void {
   if (sizeBytes <= largest) return;
   throw new AppError(
     'invalid_argument',
-    `this xfs can grow only to ${formatSize(largest)}, because a larger growth could use up the memory of its host and the space ` +
-      `of its pool. Create a volume of ${formatSize(sizeBytes)}, and copy the data into it`,
+    `this xfs can grow only to ${formatSize(largest)}, because a larger growth could use up the memory of its host, and would ` +
+      `make each mount slow. Create a volume of ${formatSize(sizeBytes)}, and copy the data into it`,
   );
 }

@@ -127,7 +127,7 @@ test('a volume grows while its VSM is asleep, and another host then mounts it', 
 });
 
 test.each([
-  ['xfs', 320, '320G'],
+  ['xfs', 320, '80G'],
   ['ext4', 64, '64G'],
 ])('an %s of %d MiB grows to its limit, %s, and a larger size changes nothing', async (fs, mib, limit) => {
   const name = `limit-${fs}`;
@@ -143,7 +143,7 @@ test.each([
     expect(status.resize).toBeUndefined();
   }
   await resize(other, name, limit);
-  expect(await checkedMib(other, name)).toBeGreaterThan(900 * mib);
+  expect(await checkedMib(other, name)).toBeGreaterThan(900 * parseInt(limit));
 });
 
 test.each(['ext4', 'xfs', 'btrfs'])('%s accepts the smallest step, and the size that it has', async (fs) => {

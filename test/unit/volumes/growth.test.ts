@@ -173,11 +173,11 @@ it('a full pool refuses the size, and the volume stays as it was', async () => {
 
 it('a size that the file system cannot reach is refused before the data grows', async () => {
   await start('auto', { fs: 'xfs', provision: 'thick' });
-  // The superblock of an xfs with allocation groups of 128 blocks of 4 KiB.
+  // The superblock of an xfs with allocation groups of 512 blocks of 4 KiB.
   const head = Buffer.alloc(4096);
   head.write('XFSB');
   head.writeUInt32BE(4096, 4);
-  head.writeUInt32BE(128, 84);
+  head.writeUInt32BE(512, 84);
   vi.spyOn(host.plane.store, 'readHead').mockResolvedValue(head);
   await want(3);
   await reconcile();
