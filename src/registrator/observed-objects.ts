@@ -357,8 +357,11 @@ export class ObservedObjects {
   async #inspect(ctx: Ctx, query: Query, id: string): Promise<void> {
     this.#counts.inspections += 1;
     const heard = (query.heard = []);
+    const listedAt = this.#dormantListedAt;
     const inspected = await this.#answerTo(query, this.#options.objects.inspect(ctx, query.kind, id));
-    query.isDormant = query.kind === 'volume' || asText(inspected?.['Name']).endsWith(ASLEEP);
+    const isDormant = query.kind === 'volume' || asText(inspected?.['Name']).endsWith(ASLEEP);
+    // If a gap was reported meanwhile, this answer may be outdated, and the list that follows must not skip the object.
+    query.isDormant = isDormant && listedAt === this.#dormantListedAt;
     await this.#report(query, id, () => afterEvents(inspected, heard));
   }
 

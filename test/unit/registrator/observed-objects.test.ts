@@ -92,6 +92,22 @@ async function begin(): Promise<void> {
   inspections = [];
 }
 
+it('a volume is inspected again after a gap, also if its inspection ends between the gap and the list', async () => {
+  await begin();
+  const inspection = Promise.withResolvers<undefined>();
+  hanging.set('volume v', inspection);
+  engine.set('volume v', { Name: 'old' });
+  emit(event('volume', 'create', 'v'));
+  await eventually(() => {
+    expect(inspections).toContain('volume v');
+  });
+  engine.set('volume v', { Name: 'new' });
+  listener({ kind: 'gap', gap });
+  inspection.resolve(undefined);
+  await settled();
+  expect(reports.at(-1)).toBe('volume v {"Name":"new"}');
+});
+
 describe('the observed objects of an engine', () => {
   it('are all reported at the start', async () => {
     engine
