@@ -60,6 +60,12 @@ const mount = async (ctx: Ctx) => {
   return join(mountpoint, 'data');
 };
 
+/**
+ * Fails if something keeps the file system. A lab host of another test copies this machine's mounts when it starts, and drops them a
+ * moment later. The last unmount may then be that host's, so the device need not be free at once.
+ */
+const deviceReleased = () => waitFor('the device is free', async () => !(await isDeviceInUse(device)));
+
 /** Processes of openebs-mounter that serve requests of this process. */
 function mounters(): string[] {
   const socket = `openebs-mounter-${String(process.pid)}.sock`;
@@ -89,7 +95,7 @@ it('an unmount that waits for a frozen disk blocks no process of the plugin, and
   }
   expect(readFileSync(join(await mount(within(20_000)), 'file'), 'utf8')).toBe('late');
   await fileSystems.unmount(within(20_000), mountpoint);
-  expect(await isDeviceInUse(device)).toBe(false);
+  await deviceReleased();
 });
 
 it('a flush waits for a frozen disk even if nothing has changed, and the file system stays mounted', async () => {
@@ -109,7 +115,7 @@ it('a flush waits for a frozen disk even if nothing has changed, and the file sy
   await fileSystems.flush(within(20_000), mountpoint);
   expect(readdirSync(data)).toEqual(['file']);
   await fileSystems.unmount(within(20_000), mountpoint);
-  expect(await isDeviceInUse(device)).toBe(false);
+  await deviceReleased();
 });
 
 it('the plugin does not write to a pool while the keeper waits for its disk', async () => {
