@@ -212,18 +212,18 @@ async function waitForHost(
  */
 export async function waitUntilCreated(
   ctx: Ctx,
-  { records, liveness }: ServiceDeps,
+  { records, liveness, node: here }: ServiceDeps,
   { name, id }: VolumeRecord,
 ): Promise<void> {
   for (;;) {
     const volume = records.volume(name);
     if (volume?.id !== id || volume.status !== 'creating') return;
     if (volume.failure !== undefined) throw new AppError('unavailable', volume.failure);
-    const node = controllerOf(volume);
-    const isHostUnavailable = node !== null && isUnavailable(liveness, node);
+    const node = controllerOf(volume) ?? here;
+    const isHostUnavailable = isUnavailable(liveness, node);
     if (isHostUnavailable || ctx.signal.aborted) {
       const why = isHostUnavailable ? 'is unavailable' : 'is still creating the volume';
-      const text = `volume ${name} is not created yet: host ${records.nodeName(node ?? '')} ${why}; try again`;
+      const text = `volume ${name} is not created yet: host ${records.nodeName(node)} ${why}; try again`;
       throw new AppError('unavailable', text);
     }
     await sleep(POLL_MS, ctx.signal);
