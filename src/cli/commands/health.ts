@@ -67,7 +67,7 @@ export const healthCommands: readonly Command[] = [
             'journal',
           ]),
         ),
-        'Only display container, image, plugin, volume, network, daemon, snapshot, project, pool, operation or journal (possibly lost) events',
+        'Only display this type, such as container, volume, snapshot, project, pool or journal (lost events)',
       ),
       action: repeated(text('ACTION'), 'Only display this action, such as start, die or mount'),
       actor: optional(
