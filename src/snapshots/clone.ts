@@ -175,7 +175,7 @@ const copy: CloneStep = async (ctx, deps, clone, pending) => {
       room.progress(doneBytes, totalBytes);
       clone.reportProgress(doneBytes, totalBytes);
     },
-    prepare: volume.formatted ? (file) => prepareClone(ctx, file, cloned) : undefined,
+    prepare: volume.formatted ? (file) => prepareClone(file, cloned) : undefined,
   });
 };
 

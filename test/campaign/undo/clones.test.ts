@@ -6,7 +6,7 @@ import { openebs, openebsOk } from '../../support/cli.js';
 import { arm, disarm, hasFired, killAt } from '../../support/crash.js';
 import { waitFor } from '../../support/exec.js';
 import type { LabHost } from '../../support/lab.js';
-import { createVolume, inside, runOn, startIdle, statusOf } from '../../support/product.js';
+import { createVolume, inside, runOn, startIdle, statusOf, untilUsable } from '../../support/product.js';
 import { checkedMib, seed } from '../../support/resize.js';
 import { snapshotsOf } from '../../support/snapshots.js';
 import { useTwoHosts } from './two-hosts.js';
@@ -115,4 +115,19 @@ test('Compose keeps a clone after its origin is gone and its schedule has change
   const isMonthly = async () =>
     (await snapshotsOf(other, 'shop_db')).some(({ periods }) => periods?.includes('monthly'));
   await waitFor('the schedule has taken a snapshot', isMonthly);
+});
+
+test('after a power failure, a clone has what only the journal of its origin has', async () => {
+  const fileSystems = ['ext4', 'xfs', 'btrfs'];
+  for (const fs of fileSystems) {
+    await createVolume(storing, `crashed-${fs}`, { fs, size: '300M' });
+    await startIdle(storing, fs, `crashed-${fs}`);
+  }
+  for (const fs of fileSystems) await inside(storing, fs, 'echo synced > /data/note; sync /data/note');
+  await storing.reboot();
+  await untilUsable(storing);
+  for (const fs of fileSystems) {
+    await clone(storing, `copy-${fs}`, `from=crashed-${fs}`);
+    expect(await runOn(storing, `copy-${fs}`, 'cat /data/note'), fs).toBe('synced');
+  }
 });
