@@ -172,6 +172,39 @@ const snapshotSummary = z.object({
 /** The part of a volume's record that is about its snapshots. */
 export type SnapshotSummary = z.infer<typeof snapshotSummary>;
 
+/** One backup in its repository. */
+const knownBackup = z.object({
+  /** The ID that restic has given it. */
+  id: z.string(),
+  /** Name of the repository. */
+  repository: z.string(),
+  /** The moment whose data it has, RFC 3339. */
+  at: z.string(),
+});
+
+/** One backup in the summary of a volume. */
+export type KnownBackup = z.infer<typeof knownBackup>;
+
+/** When (RFC 3339) and why a run has failed. */
+const failedRun = z.object({ at: z.string(), reason: z.string() });
+
+/** What the last runs have reported about the backups of a volume. Only for showing and warning: the repository is the truth. */
+const backupSummary = z.object({
+  /** The last one that succeeded, or the one from which the volume was restored. */
+  last: knownBackup.optional(),
+  /** Missing once a backup has succeeded again. */
+  failure: failedRun.optional(),
+  /** When a backup was last restored and compared without a difference, RFC 3339. */
+  verifiedAt: z.string().optional(),
+  /** Missing once a verification has succeeded again. A new backup does not end it, because it can share the damaged data. */
+  verifyFailure: failedRun.optional(),
+  /** When the user has last changed the volume's schedules, RFC 3339. Nothing is overdue right after that. */
+  plannedAt: z.string().optional(),
+});
+
+/** The part of a volume's record that is about its backups. */
+export type BackupSummary = z.infer<typeof backupSummary>;
+
 const { sizeBytes: wantedBytes, pool: _pool, ...fixedOptions } = recordedOptions;
 
 /** The codec of each kind of record. keys.ts says where each is stored. */
@@ -291,6 +324,7 @@ export const records = {
     snapshots: snapshotSummary.optional(),
     /** When (RFC 3339) and why its schedule has last taken no snapshot. Missing once it has taken one again. */
     snapshotSkip: z.object({ at: z.string(), reason: z.string() }).optional(),
+    backups: backupSummary.optional(),
     /** The fields of the options that `volume update` has changed. A repeated create may still name their first values. */
     updated: z.array(z.string()).readonly().optional(),
     /** Set with the status `removing`: its host keeps the data for TRASH_KEEP. */

@@ -169,15 +169,16 @@ export function lastUseElsewhere({ lastUse }: VolumeRecord, node: string): numbe
 }
 
 /**
- * True if two records of a volume differ, but only in the summary of its snapshots, or in a reservation that holds nothing. No plan
- * reads these, and a check of the volume would keep its lock from the snapshot that has changed them.
+ * True if two records of a volume differ, but only in the summaries of its snapshots and backups, or in a reservation that holds
+ * nothing. No plan reads these, and a check of the volume would keep its lock from the snapshot that has changed them.
  */
 export function isBookkeeping(before: VolumeRecord, now: VolumeRecord): boolean {
-  const bookOf = ({ reservation, snapshots }: VolumeRecord) => [reservation, snapshots];
+  const bookOf = ({ reservation, snapshots, backups }: VolumeRecord) => [reservation, snapshots, backups];
   const restOf = (volume: VolumeRecord) => ({
     ...volume,
     nonce: undefined,
     snapshots: undefined,
+    backups: undefined,
     reservation: volume.reservation?.hold === 'none' ? undefined : volume.reservation,
   });
   return !isDeepStrictEqual(bookOf(before), bookOf(now)) && isDeepStrictEqual(restOf(before), restOf(now));

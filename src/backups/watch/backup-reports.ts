@@ -1,0 +1,32 @@
+/** The contract by which backups, restores and verifications report how they have ended. */
+import type { Ctx } from '../../context.js';
+import type { KnownBackup } from '../../state/records.js';
+import type { VolumeKey } from '../../volumes/records/volume-records.js';
+
+/**
+ * Records the end of a run in the summary of its volumes and in the journal, and calls the URLs that users have set. Each call can be
+ * repeated, and ignores volumes that were removed. It rejects only if shared state is unavailable, never because of a URL.
+ */
+export interface BackupReports {
+  /** Call it once for the whole run, when the repository has all of it. */
+  backedUp(ctx: Ctx, subject: string, backups: readonly VolumeBackup[]): Promise<void>;
+  /** Call it also if a schedule cannot begin the backup, but not for a cancellation. */
+  backupFailed(ctx: Ctx, run: FailedRun): Promise<void>;
+  /** Call it when a volume has the files of a backup of its own lineage. It then counts as its last one, unless it has a newer one. */
+  restored(ctx: Ctx, restored: VolumeBackup): Promise<void>;
+}
+
+/** A volume with one of its backups. */
+export interface VolumeBackup {
+  readonly volume: VolumeKey;
+  readonly backup: KnownBackup;
+}
+
+/** A run that has failed. */
+export interface FailedRun {
+  /** What users call its object: the name of a volume or of a project. */
+  readonly subject: string;
+  readonly volumes: readonly VolumeKey[];
+  /** For users, with the remedy, and without secrets. */
+  readonly reason: string;
+}
