@@ -76,6 +76,9 @@ export const keys = {
   /** Long work on volumes. The record stays for a while after its end, so that users can see the result. */
   operation: (id: string) => `${root}/operations/${id}`,
   operations: `${root}/operations/`,
+  /** A place for backups, with its secrets. */
+  repository: (name: string) => `${root}/repositories/${name}`,
+  repositories: `${root}/repositories/`,
   eviction: (node: string, volumeId: string) => `${root}/evictions/${node}/${volumeId}`,
   evictionsOf: (node: string) => `${root}/evictions/${node}/`,
   event: (node: string, time: string, sequence: string) => `${root}/events/${node}/${time}-${sequence}`,

@@ -1,0 +1,108 @@
+/**
+ * What a backup looks like in a restic repository. Users rely on this format when they restore with plain restic, so it only grows.
+ *
+ * - The backup of a volume is one restic snapshot with the host `VOLUME`. It has the files in `/data`, and `/openebs/volume.json`.
+ * - The backup of a project's files has the host `project-NAME`. It has `/openebs/project.json`, and the same files below `/files`.
+ * - Tags say the rest. A volume can be called `project-shop`, so only the tag `type` tells the two apart.
+ */
+import { z } from 'zod';
+import { configurationShape } from '../projects/manifest.js';
+
+/** Where a backup has the files of its volume. */
+export const DATA_PATH = '/data';
+/** Where the backup of a volume has its `VolumeDescription`. */
+export const VOLUME_FILE = '/openebs/volume.json';
+/** Where the backup of a project has its `ProjectDescription`. */
+export const PROJECT_FILE = '/openebs/project.json';
+/** The backup of a project has each of its files here, followed by its absolute path. */
+export const PROJECT_FILES_PATH = '/files';
+/** Each backup of the plugin has this tag. The plugin ignores all other snapshots of a repository. */
+export const OWN_TAG = 'openebs';
+
+/** Checks a `VolumeDescription`. */
+export const volumeDescriptionShape = z.object({
+  schema: z.literal(1),
+  name: z.string(),
+  /** As the user would give them with `-o`, including `size`. */
+  options: z.record(z.string(), z.string()),
+  /** Docker's labels of the volume. */
+  labels: z.record(z.string(), z.string()),
+});
+/** What is needed to create a volume again. */
+export type VolumeDescription = z.infer<typeof volumeDescriptionShape>;
+
+/** Checks a `ProjectDescription`. */
+export const projectDescriptionShape = z.object({
+  schema: z.literal(1),
+  name: z.string(),
+  /** Name of the host on which it ran. */
+  host: z.string(),
+  configuration: configurationShape,
+  images: z.array(
+    z.object({ reference: z.string(), id: z.string(), digests: z.array(z.string()).optional() }),
+  ),
+  /** Names of its volumes that the same run has backed up. */
+  volumes: z.array(z.string()),
+});
+/** What is needed to start a project again. */
+export type ProjectDescription = z.infer<typeof projectDescriptionShape>;
+
+const identityShape = z.object({
+  type: z.enum(['volume', 'project']),
+  /** Name of the volume or of the project. */
+  name: z.string().regex(/^[a-zA-Z0-9][a-zA-Z0-9_.-]{0,254}$/),
+  /** Names the series: the ID of the volume that began it. Retention never touches another series. */
+  lineage: z.string(),
+  /** ID of the operation. The backups of a project and of its volumes share it. */
+  run: z.string(),
+  /** Retention only removes scheduled backups. */
+  kind: z.enum(['manual', 'schedule']),
+  /** The Compose project of a volume; for a project, its name. */
+  project: z.string().optional(),
+});
+/** Says what a backup contains, and why it was made. No value contains a comma, which restic takes for the end of a tag. */
+export type BackupIdentity = z.infer<typeof identityShape>;
+
+/** Checks a `Backup`. */
+export const backupShape = identityShape.extend({
+  /** restic's ID of the snapshot: 64 hexadecimal digits, of which users see 8. */
+  id: z.string().regex(/^[0-9a-f]{64}$/),
+  /** RFC 3339 in UTC, by the clock of the host that made it. */
+  time: z.string(),
+  /** The sum of the sizes of its files, holes included. */
+  sizeBytes: z.number(),
+  fileCount: z.number(),
+  /** How much it has added to the repository. */
+  addedBytes: z.number(),
+});
+/** One backup in a repository. */
+export type Backup = z.infer<typeof backupShape>;
+
+const PROJECT_PREFIX = 'project-';
+
+/** Returns restic's host of a backup. restic reads only the files that have changed since the last snapshot with the same host. */
+export function resticHostOf({ type, name }: Pick<BackupIdentity, 'type' | 'name'>): string {
+  return type === 'project' ? `${PROJECT_PREFIX}${name}` : name;
+}
+
+/** Returns restic's tags of a backup. */
+export function tagsOf({ type, lineage, run, kind, project }: BackupIdentity): string[] {
+  const tags = [OWN_TAG, `type=${type}`, `lineage=${lineage}`, `run=${run}`, `kind=${kind}`];
+  return project === undefined ? tags : [...tags, `project=${project}`];
+}
+
+/** Reads the host and the tags of a restic snapshot. Returns null if the plugin has not made it. */
+export function identityOf(host: string, tags: readonly string[]): BackupIdentity | null {
+  if (!tags.includes(OWN_TAG)) return null;
+  const valueOf = (key: string) => tags.find((tag) => tag.startsWith(`${key}=`))?.slice(key.length + 1);
+  const [type, project] = [valueOf('type'), valueOf('project')];
+  const parsed = identityShape.safeParse({
+    type,
+    name: type === 'project' ? host.slice(PROJECT_PREFIX.length) : host,
+    lineage: valueOf('lineage'),
+    run: valueOf('run'),
+    kind: valueOf('kind'),
+    ...(project !== undefined && { project }),
+  });
+  return parsed.success ? parsed.data : null;
+}

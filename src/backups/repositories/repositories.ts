@@ -1,0 +1,56 @@
+/** Finds the repositories of the cluster. */
+import type { Ctx } from '../../context.js';
+import { AppError } from '../../errors.js';
+import { few, quote } from '../../lib/text.js';
+import { keys } from '../../state/keys.js';
+import type { RecordCache } from '../../state/record-cache.js';
+import { repositoryRecord } from '../../state/repository-record.js';
+import type { Entry, State } from '../../state/state.js';
+import type { Repository } from '../restic/restic.js';
+
+/** Reads the records of repositories. In each list, the default one comes first. */
+export interface Repositories {
+  /** Answers from this host's cache, without a request. */
+  known(): readonly Repository[];
+  /** Reads them from shared state. */
+  list(ctx: Ctx): Promise<readonly Repository[]>;
+  /**
+   * Reads one from shared state. Without a name, or with an empty one, returns the default one.
+   * @throws `not_found` with the remedy
+   */
+  get(ctx: Ctx, name?: string): Promise<Repository>;
+}
+
+/** Creates the reader. */
+export function createRepositories(
+  state: Pick<State, 'range'>,
+  cache: Pick<RecordCache, 'list'>,
+): Repositories {
+  const list = async (ctx: Ctx) => decodeInOrder((await state.range(ctx, keys.repositories)).entries);
+  return {
+    known: () => decodeInOrder(cache.list(keys.repositories)),
+    list,
+    get: async (ctx, name) => chooseRepository(await list(ctx), name),
+  };
+}
+
+function decodeInOrder(entries: readonly Entry[]): Repository[] {
+  return repositoryRecord
+    .decodeAll(entries)
+    .toSorted((one, other) => one.rank - other.rank || (one.name < other.name ? -1 : 1));
+}
+
+/**
+ * Returns the repository with this name, or without a name the first one.
+ * @throws `not_found` with the remedy
+ */
+export function chooseRepository(all: readonly Repository[], name = ''): Repository {
+  const found = name === '' ? all[0] : all.find((one) => one.name === name);
+  if (found) return found;
+  const which = name === '' ? '' : ` ${quote(name)}`;
+  const remedy =
+    all.length === 0
+      ? 'add one with "docker openebs backup repo add NAME URL"'
+      : `use ${few(all.map((one) => one.name))}, or add it with "docker openebs backup repo add"`;
+  throw new AppError('not_found', `there is no backup repository${which}: ${remedy}`);
+}

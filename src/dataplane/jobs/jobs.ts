@@ -1,0 +1,84 @@
+/**
+ * The contract of jobs. A job runs one program of the data-plane image to its end, in a container of its own.
+ *
+ * GUARANTEES
+ * - Its command, its files and its output never pass through the Docker engine or a disk, so `docker inspect` and `docker logs` show
+ *   none of them. The files are in the container's memory, and end with it.
+ * - A job ends when its signal aborts, and when the plugin's process ends. So a step that is repeated starts it again.
+ * - Two jobs with the same name never run at once on one host, also across a restart of the plugin.
+ * - When `run` settles, the container is gone and its mounts are free, unless the Docker engine does not answer.
+ */
+import type { Ctx } from '../../context.js';
+import { AppError } from '../../errors.js';
+
+/** A directory of the host that a job sees. */
+export interface JobMount {
+  /** A path on the host. For a path in the plugin, see `HostPathOf`. */
+  readonly source: string;
+  readonly target: string;
+  readonly isReadOnly: boolean;
+}
+
+/** A file that a job finds when it starts. */
+export interface JobFile {
+  /** An absolute path, in a top-level directory that the image does not need, such as `/secrets/password`. */
+  readonly path: string;
+  readonly content: string | Buffer;
+  /** By default 0600. */
+  readonly mode?: number;
+  /** Another owner than root needs the capability CHOWN. */
+  readonly uid?: number;
+  readonly gid?: number;
+}
+
+/** What a job runs, and what it may use. It can write only to `/tmp`, which is in memory, and to its mounts. */
+export interface Job {
+  /** Up to 50 letters, digits and dashes, such as `import-OPERATION`. The container is `openebs-job-NAME`. */
+  readonly name: string;
+  /** The program and its arguments. Users of the host can see them, as they see the environment: secrets belong into `files`. */
+  readonly command: readonly string[];
+  readonly environment?: Readonly<Record<string, string>>;
+  readonly files?: readonly JobFile[];
+  readonly mounts?: readonly JobMount[];
+  /** Without `CAP_`. By default it has none. */
+  readonly capabilities?: readonly string[];
+  /** Gives it the network of the host. By default it has none. */
+  readonly hasNetwork?: boolean;
+  /** The host name that the program sees. */
+  readonly hostname?: string;
+  /** The program and its threads get higher process IDs than this one. */
+  readonly abovePid?: number;
+  /** Gets standard output as it comes, in place of `onLine`. */
+  readonly onOutput?: (chunk: Buffer) => void;
+  /** Gets each line of standard output that is not empty. A carriage return also ends a line. If a listener throws, the job ends with that error. */
+  readonly onLine?: (line: string) => void;
+  /** The same for standard error. */
+  readonly onErrorLine?: (line: string) => void;
+}
+
+/** How the program of a job has ended. */
+export interface JobEnd {
+  readonly code: number;
+  /** The last 20 lines of standard error. */
+  readonly errors: readonly string[];
+}
+
+/** The source of a mount does not exist on the host. */
+export class MissingSourceError extends AppError {
+  readonly source: string;
+
+  constructor(source: string) {
+    super('not_found', `the directory ${source} does not exist`);
+    this.source = source;
+  }
+}
+
+/** Runs the jobs of this host. */
+export interface Jobs {
+  /**
+   * Runs the job, with a low priority for the processor and the disks. Waits first for a job with the same name.
+   * @throws `unavailable` if the job was killed or the engine does not answer; `canceled` after the signal has aborted;
+   * MissingSourceError
+   */
+  run(ctx: Ctx, job: Job): Promise<JobEnd>;
+}

@@ -1,0 +1,148 @@
+/** restic and its repositories in memory. Several hosts of a test can share one. */
+import { createHash } from 'node:crypto';
+import type { Backup } from '../../src/backups/format.js';
+import { chooseRepository, type Repositories } from '../../src/backups/repositories/repositories.js';
+import {
+  type BackupEntry,
+  type BackupRequest,
+  type FileRequest,
+  type Repository,
+  RepositoryError,
+  type Restic,
+  type Restored,
+  type RestoreRequest,
+} from '../../src/backups/restic/restic.js';
+import type { Ctx } from '../../src/context.js';
+
+/** The files of a volume: contents by paths that begin with `/`. */
+export type FakeFiles = Readonly<Record<string, string>>;
+
+/** A backup with its content. */
+export interface StoredBackup {
+  readonly repository: string;
+  readonly backup: Backup;
+  readonly data: FakeFiles;
+  /** The files beside `/data`. */
+  readonly files: FakeFiles;
+}
+
+const sha256 = (text: string) => createHash('sha256').update(text).digest('hex');
+const isBelow = (path: string, top: string) => top === '/' || path === top || path.startsWith(`${top}/`);
+const sizeOf = (files: FakeFiles) => Object.values(files).join('').length;
+
+/** Returns the record of a repository. */
+export function fakeRepository(name = 'main', fields: Partial<Repository> = {}): Repository {
+  return {
+    schema: 1,
+    name,
+    url: `/mnt/${name}`,
+    password: `password-of-${name}`,
+    credentials: {},
+    id: sha256(name),
+    rank: 0,
+    node: 'node-1',
+    createdAt: '2026-01-01T00:00:00.000Z',
+    ...fields,
+  };
+}
+
+/** Returns a reader of this list, which a test can change. */
+export function fakeRepositories(all: readonly Repository[] = [fakeRepository()]): Repositories {
+  return {
+    known: () => all,
+    list: () => Promise.resolve(all),
+    get: (_ctx, name) => Promise.resolve().then(() => chooseRepository(all, name)),
+  };
+}
+
+/** Keeps backups in a list. */
+export class FakeRestic implements Restic {
+  stored: StoredBackup[] = [];
+  /** The name of each method that was called. */
+  readonly calls: (keyof Restic)[] = [];
+  /** The directories of the host that `backup` reads and `restore` writes. */
+  readonly directories = new Map<string, FakeFiles>();
+  /** Runs at the start of each call. It can wait, or throw a RepositoryError. */
+  before: (method: keyof Restic, ctx: Ctx) => Promise<void> | void = () => undefined;
+  now: () => Date = () => new Date();
+  #count = 0;
+
+  async list(ctx: Ctx, { name }: Repository): Promise<Backup[]> {
+    await this.#begin('list', ctx);
+    const found = this.stored.filter(({ repository }) => repository === name).map(({ backup }) => backup);
+    return found.toSorted((one, other) => Date.parse(one.time) - Date.parse(other.time));
+  }
+
+  async backup(ctx: Ctx, { name }: Repository, request: BackupRequest): Promise<Backup> {
+    await this.#begin('backup', ctx);
+    const data = this.directories.get(request.dataDirectory ?? '') ?? {};
+    const files = Object.fromEntries(request.files.map(({ path, content }) => [path, String(content)]));
+    const sizeBytes = sizeOf(data);
+    this.#count += 1;
+    const backup: Backup = {
+      ...request.identity,
+      id: sha256(String(this.#count)),
+      time: this.now().toISOString(),
+      sizeBytes,
+      fileCount: Object.keys(data).length,
+      addedBytes: sizeBytes,
+    };
+    request.onProgress?.(sizeBytes, sizeBytes);
+    this.stored.push({ repository: name, backup, data, files });
+    return backup;
+  }
+
+  async restore(ctx: Ctx, repository: Repository, request: RestoreRequest): Promise<Restored> {
+    await this.#begin('restore', ctx);
+    const { dataDirectory, deletesOthers = false, id, paths = ['/'] } = request;
+    const isChosen = ([path]: readonly [string, string]) => paths.some((top) => isBelow(path, top));
+    const chosen = Object.fromEntries(Object.entries(this.#find(repository, id).data).filter(isChosen));
+    const before = Object.entries(this.directories.get(dataDirectory) ?? {});
+    const kept = before.filter((entry) => !deletesOthers || !isChosen(entry));
+    this.directories.set(dataDirectory, { ...Object.fromEntries(kept), ...chosen });
+    request.onProgress?.(sizeOf(chosen), sizeOf(chosen));
+    return { fileCount: Object.keys(chosen).length, sizeBytes: sizeOf(chosen) };
+  }
+
+  async readFile(ctx: Ctx, repository: Repository, { id, path }: FileRequest): Promise<string> {
+    await this.#begin('readFile', ctx);
+    const text = this.#find(repository, id).files[path];
+    if (text === undefined) throw new RepositoryError('failed', `the backup has no file ${path}`);
+    return text;
+  }
+
+  async listFiles(ctx: Ctx, one: Repository, id: string, paths: readonly string[]): Promise<BackupEntry[]> {
+    await this.#begin('listFiles', ctx);
+    const entries = new Map<string, BackupEntry>();
+    const parentOf = (path: string) => path.slice(0, path.lastIndexOf('/'));
+    for (const [path, content] of Object.entries(this.#find(one, id).data)) {
+      entries.set(path, { path, type: 'file', sizeBytes: content.length });
+      for (let above = parentOf(path); above !== ''; above = parentOf(above))
+        entries.set(above, { path: above, type: 'dir', sizeBytes: 0 });
+    }
+    return [...entries.values()].filter(
+      ({ path }) => paths.includes(path) || paths.includes(parentOf(path) || '/'),
+    );
+  }
+
+  async forget(ctx: Ctx, _repository: Repository, ids: readonly string[]): Promise<void> {
+    await this.#begin('forget', ctx);
+    this.stored = this.stored.filter(({ backup }) => !ids.includes(backup.id));
+  }
+
+  prune(ctx: Ctx): Promise<void> {
+    return this.#begin('prune', ctx);
+  }
+
+  async #begin(method: keyof Restic, ctx: Ctx): Promise<void> {
+    this.calls.push(method);
+    await this.before(method, ctx);
+    ctx.signal.throwIfAborted();
+  }
+
+  #find({ name }: Repository, id: string): StoredBackup {
+    const found = this.stored.find(({ repository, backup }) => repository === name && backup.id === id);
+    if (!found) throw new RepositoryError('failed', `repository ${name} has no backup ${id}`);
+    return found;
+  }
+}
