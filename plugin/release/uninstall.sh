@@ -262,7 +262,8 @@ if [ -n "$purge" ] && [ -e "$state_dir" ]; then
         pool=${deleted%/*} id=${deleted##*/deleted-}
         [ -e "$pool/${id%-*}" ] || rm -rf "$pool/snapshots-${id%-*}" || true
     done
-    rm -rf "$state_dir"/pools/*/deleted-v?????????-[0-9]* "$state_dir"/pools/*/unfinished-v?????????-* || true
+    rm -rf "$state_dir"/pools/*/deleted-v?????????-[0-9]* "$state_dir"/pools/*/unfinished-v?????????-* \
+        "$state_dir"/pools/*/incoming-v????????? || true
     unmount_pools
     remove_state 2>/dev/null || say "not removed, usually because a disk or folder is mounted there: $(find "$state_dir" -maxdepth 3 2>/dev/null | tr '\n' ' ')"
 fi

@@ -3,6 +3,7 @@ import type { Ctx } from '../context.js';
 import type { Access, DeviceSpec } from './access/access.js';
 import type { Snapshots } from './store/snapshots.js';
 import type { Store } from './store/store.js';
+import type { Transfers } from './store/transfers.js';
 
 /** The adapters of one kind of shared pool. Its replicas have no host and no target. */
 export interface SharedPools {
@@ -33,6 +34,10 @@ function combineStores(others: Store, { has, store }: SharedPools): Store {
   const of = (pool: string) => (has(pool) ? store : others);
   return {
     snapshots: combineSnapshots((pool) => of(pool).snapshots),
+    transfers: {
+      ...combineTransfers((pool) => of(pool).transfers),
+      list: async () => (await Promise.all([others.transfers.list(), store.transfers.list()])).flat(),
+    },
     claims: {
       recount: (pool) => of(pool).claims.recount(pool),
       count: (replica) => of(replica.pool).claims.count(replica),
@@ -78,6 +83,17 @@ function combineSnapshots(of: (pool: string) => Snapshots): Snapshots {
     discardRollBack: (replica) => of(replica.pool).discardRollBack(replica),
     rollBack: (ctx, replica, rollback) => of(replica.pool).rollBack(ctx, replica, rollback),
     clone: (ctx, replica, source) => of(replica.pool).clone(ctx, replica, source),
+  };
+}
+
+function combineTransfers(of: (pool: string) => Transfers): Omit<Transfers, 'list'> {
+  return {
+    offer: (ctx, replica) => of(replica.pool).offer(ctx, replica),
+    send: (ctx, replica, part) => of(replica.pool).send(ctx, replica, part),
+    spaceFor: (destination, offer) => of(destination.pool).spaceFor(destination, offer),
+    receive: (ctx, destination, pass) => of(destination.pool).receive(ctx, destination, pass),
+    adopt: (ctx, destination) => of(destination.pool).adopt(ctx, destination),
+    discard: (destination) => of(destination.pool).discard(destination),
   };
 }
 

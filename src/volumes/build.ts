@@ -29,6 +29,7 @@ import { findServedFile } from '../dataplane/targets/observation.js';
 import type { Engine } from '../docker/engine.js';
 import { identifyEngineRun } from '../docker/engine-run.js';
 import type { Link } from '../link/link.js';
+import { serveReplicas } from './storing/replica-transfers.js';
 import { createScheduler } from '../scheduler/external.js';
 import type { Scheduler } from '../scheduler/scheduler.js';
 import type { RecordCache } from '../state/record-cache.js';
@@ -143,6 +144,7 @@ export async function buildVolumes(ctx: Ctx, parts: VolumesParts): Promise<Volum
   void plane.freezer.thawLeftovers();
   const helpers = await buildHelpers(ctx, parts, plane, bootId);
   serveMountCounts(ctx, parts.link, helpers.counts);
+  serveReplicas(ctx, parts.link, plane.store);
   servePoolSpace(ctx, parts.link, { node, records, store: plane.store });
   const deps = collectDeps(ctx, parts, plane, helpers);
   const { access, fileSystems, hostPathOf, store, targets } = plane;

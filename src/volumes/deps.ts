@@ -74,7 +74,7 @@ export interface VolumeDeps extends Pick<Config, Settings> {
     | 'startContainer'
   >;
   readonly balloons: Pick<Balloons, 'mounted' | 'unmounted'>;
-  readonly snapshotSpace: Pick<SnapshotSpace, 'reserve' | 'released'>;
+  readonly snapshotSpace: Pick<SnapshotSpace, 'reserve' | 'reserveForMove' | 'released'>;
   readonly pauses: WritePauses;
   readonly stopping: StoppingContainers;
   readonly use: Pick<VolumeUse, 'of' | 'howLong' | 'measureOne'>;

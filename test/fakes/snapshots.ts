@@ -150,7 +150,7 @@ export function createFakeSnapshots(world: SnapshotWorld, effect: Effect, store:
   };
 }
 
-function readData(world: SnapshotWorld, volumeId: string): FakeData {
+export function readData(world: SnapshotWorld, volumeId: string): FakeData {
   return {
     sizeBytes: world.backing.get(volumeId) ?? 0,
     content: world.contents.get(volumeId),
@@ -159,7 +159,7 @@ function readData(world: SnapshotWorld, volumeId: string): FakeData {
   };
 }
 
-function writeData(world: SnapshotWorld, volumeId: string, data: FakeData): void {
+export function writeData(world: SnapshotWorld, volumeId: string, data: FakeData): void {
   const put = <T>(map: Map<string, T>, value: T | undefined) =>
     value === undefined ? map.delete(volumeId) : map.set(volumeId, value);
   put(world.backing, data.sizeBytes);

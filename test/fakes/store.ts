@@ -2,10 +2,11 @@
 import type { Claims } from '../../src/dataplane/store/claims.js';
 import { type Store, type TrashedReplica, LostDataError } from '../../src/dataplane/store/store.js';
 import { AppError } from '../../src/errors.js';
-import { createFakeSnapshots, type Effect, type SnapshotWorld } from './snapshots.js';
+import { createFakeSnapshots, type Effect } from './snapshots.js';
+import { createFakeTransfers, type TransferWorld } from './transfers.js';
 
 /** What the store keeps. Tests change it to cause faults. */
-export interface StoreWorld extends SnapshotWorld {
+export interface StoreWorld extends TransferWorld {
   /** By volume ID. */
   readonly trash: Map<string, FakeTrash>;
   /** IDs of volumes whose backing file somebody replaced while containers used it. */
@@ -43,6 +44,7 @@ export function createFakeStore(world: StoreWorld, effect: Effect, poolName = 'd
   const store: Store = {
     claims: noClaims,
     snapshots: createFakeSnapshots(world, effect, () => store),
+    transfers: createFakeTransfers(world, effect, () => store),
     async create(_ctx, { pool, volumeId, sizeBytes }) {
       await store.requireSpace(pool);
       await effect(`createReplica ${volumeId}`, () => world.backing.set(volumeId, sizeBytes));
@@ -88,6 +90,7 @@ export function createFakeStore(world: StoreWorld, effect: Effect, poolName = 'd
     delete: ({ volumeId }) =>
       effect(`deleteReplica ${volumeId}`, () => {
         world.backing.delete(volumeId);
+        world.incoming.delete(volumeId);
         world.trash.delete(volumeId);
         world.formatted.delete(volumeId);
         world.snapshots.delete(volumeId);
@@ -96,7 +99,7 @@ export function createFakeStore(world: StoreWorld, effect: Effect, poolName = 'd
     list: () =>
       Promise.resolve(
         Array.from(world.backing.keys(), (volumeId) => ({
-          pool: poolName,
+          pool: world.adoptedInto.get(volumeId) ?? poolName,
           volumeId,
           location: `/${volumeId}`,
         })),

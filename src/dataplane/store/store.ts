@@ -15,6 +15,7 @@ import type { Claims } from './claims.js';
 import type { PoolDisk } from './pool-space.js';
 import type { Replica, ReplicaKey } from './replica.js';
 import type { Snapshots } from './snapshots.js';
+import type { Transfers } from './transfers.js';
 
 export type { Replica, ReplicaKey };
 
@@ -24,6 +25,8 @@ export interface Store {
   readonly claims: Claims;
   /** The snapshots of the replicas. */
   readonly snapshots: Snapshots;
+  /** The way of a replica into another pool. */
+  readonly transfers: Transfers;
   /**
    * Creates blank data for a new replica, or completes an interrupted attempt.
    * @returns what `format` has returned, or false if this kind of store cannot call it
@@ -59,7 +62,10 @@ export interface Store {
   allocatedBytes(replica: ReplicaKey): Promise<number | null>;
   /** Returns the first 4,096 bytes of the data, in which ext4 and xfs describe their layout. Call `verify` first. */
   readHead(replica: ReplicaKey): Promise<Buffer>;
-  /** Deletes the data and its snapshots for good, also from the trash. Missing data counts as deleted, so call `requirePool` first. */
+  /**
+   * Deletes the data and its snapshots for good, also from the trash, and what the pool has received of the volume. Missing data counts
+   * as deleted, so call `requirePool` first.
+   */
   delete(replica: ReplicaKey): Promise<void>;
   /**
    * Moves the data to the trash of its pool, where it keeps its space. Does nothing if there is no data outside of the trash.

@@ -1,5 +1,5 @@
 /**
- * Decides whether a pool can bear a snapshot, a rollback or a clone, and takes the space for it from the free space of its volumes.
+ * Decides whether a pool can bear a snapshot, a rollback, a clone or a move, and takes the space from the free space of its volumes.
  *
  * A copy takes its space at once. Shared blocks take the same space later, when the volume overwrites them
  * (dataplane/store/claims.ts). So both are refused unless the pool has that space now.
@@ -7,7 +7,7 @@
 import type { Ctx } from '../../context.js';
 import type { BlockCounts, Claim, ClaimedBytes } from '../../dataplane/store/claims.js';
 import { type PoolDisk, reserveOf, shortfallOf } from '../../dataplane/store/pool-space.js';
-import type { Replica } from '../../dataplane/store/replica.js';
+import type { Replica, ReplicaKey } from '../../dataplane/store/replica.js';
 import type { Progress, Snapshot } from '../../dataplane/store/snapshots.js';
 import type { Store } from '../../dataplane/store/store.js';
 import { AppError } from '../../errors.js';
@@ -55,6 +55,15 @@ interface Demand extends ClaimedBytes {
   readonly newBytes: number;
 }
 
+/** Who asks for space, and in which pool. */
+interface Request {
+  readonly action: keyof typeof ACTIONS;
+  /** The name of the volume. */
+  readonly name: string;
+  readonly replica: ReplicaKey;
+  readonly isRoutine?: boolean | undefined;
+}
+
 /** Reserves space in the pools of this host. */
 export class SnapshotSpace {
   readonly #deps: SnapshotSpaceDeps;
@@ -69,15 +78,31 @@ export class SnapshotSpace {
    * Reserves the space. Call it on the host with the data, and before the freeze, because it may resize the volume's balloon.
    * @throws `no_space` if the pool has too little; `unavailable` if it cannot be read
    */
-  async reserve(ctx: Ctx, need: SpaceNeed): Promise<Room> {
+  reserve(ctx: Ctx, need: SpaceNeed): Promise<Room> {
+    const { action, volume, isRoutine } = need;
+    const replica = replicaOf(volume);
+    const request = { action, name: volume.name, replica, isRoutine };
+    return this.#reserve(ctx, request, () => this.#demandOf(need, replica));
+  }
+
+  /**
+   * Reserves the space for a volume that moves into a pool of this host.
+   * @throws what `reserve` throws
+   */
+  reserveForMove(ctx: Ctx, name: string, replica: ReplicaKey, bytes: ClaimedBytes): Promise<Room> {
+    const demand = { ...bytes, newBytes: bytes.sharedBytes + bytes.copyBytes };
+    return this.#reserve(ctx, { action: 'move', name, replica }, () => Promise.resolve(demand));
+  }
+
+  async #reserve(ctx: Ctx, need: Request, measure: () => Promise<Demand>): Promise<Room> {
     const { balloons, store } = this.#deps;
-    const replica = replicaOf(need.volume);
+    const { replica } = need;
     const { pool } = replica;
     const { id } = await store.diskOf(pool);
-    const claim = await this.#turns.run(id, ctx.signal, () => this.#claim(ctx, need));
+    const claim = await this.#turns.run(id, ctx.signal, async () => this.#claim(ctx, need, await measure()));
     const release = () => {
       claim.release();
-      // A clone that has failed has no data to count.
+      // A clone that has failed has no data to count, and a move has none yet.
       store.claims.count(replica).catch(() => {
         balloons.claimsFell(pool);
       });
@@ -98,11 +123,10 @@ export class SnapshotSpace {
     this.#deps.balloons.claimsFell(pool);
   }
 
-  async #claim(ctx: Ctx, need: SpaceNeed): Promise<Claim> {
+  async #claim(ctx: Ctx, need: Request, { newBytes, ...bytes }: Demand): Promise<Claim> {
     const { store, trash } = this.#deps;
-    const replica = replicaOf(need.volume);
+    const { replica } = need;
     const { pool } = replica;
-    const { newBytes, ...bytes } = await this.#demandOf(need, replica);
     const missingOn = (disk: PoolDisk) => neededBytes(need, disk, newBytes) - disk.freeBytes;
     const before = await store.diskOf(pool);
     // Counting takes time, and the last counts can only be too high.
@@ -128,9 +152,9 @@ export class SnapshotSpace {
     return { ...bytes, newBytes: newlyShared + bytes.copyBytes };
   }
 
-  async #confirm(ctx: Ctx, need: SpaceNeed): Promise<void> {
+  async #confirm(ctx: Ctx, need: Request): Promise<void> {
     const { balloons, store } = this.#deps;
-    const replica = replicaOf(need.volume);
+    const { replica } = need;
     const { sharedBytes } = await store.claims.count(replica);
     if (sharedBytes === 0) return;
     await balloons.adjust(ctx, replica.pool);
@@ -166,7 +190,7 @@ function leastFreeBytes(disk: PoolDisk): number {
 }
 
 /** Returns how much free space the disk must have before `newBytes` are claimed. */
-function neededBytes({ isRoutine }: SpaceNeed, disk: PoolDisk, newBytes: number): number {
+function neededBytes({ isRoutine }: Request, disk: PoolDisk, newBytes: number): number {
   const clearOfReserve = disk.freeBytes + shortfallOf(disk);
   if (isRoutine === true) return clearOfReserve + 2 * newBytes;
   // So a volume that has filled its pool can still be rolled back.
@@ -177,14 +201,14 @@ const ACTIONS = {
   snapshot: 'take a snapshot of volume',
   rollback: 'roll back volume',
   clone: 'create the clone',
+  move: 'move volume',
 };
 
 function refusal(
-  { action, volume, isRoutine }: SpaceNeed,
+  { action, name, replica: { pool }, isRoutine }: Request,
   bytes: ClaimedBytes,
   missingBytes: number,
 ): AppError {
-  const { pool } = replicaOf(volume);
   const purpose =
     bytes.copyBytes > 0
       ? `a copy of ${formatSize(bytes.copyBytes)}`
@@ -196,6 +220,6 @@ function refusal(
       : `pool ${pool} needs ${formatSize(missingBytes)} more free space, to have room for ${purpose}`;
   return new AppError(
     'no_space',
-    `cannot ${ACTIONS[action]} ${volume.name}: ${cause}. Remove snapshots or volumes, or make the pool larger`,
+    `cannot ${ACTIONS[action]} ${name}: ${cause}. Remove snapshots or volumes, or make the pool larger`,
   );
 }

@@ -23,7 +23,6 @@ import { clone } from './clone.js';
 import { type Copy, copyFile } from './keeper-jobs.js';
 import { BACKING_FILE, backingFile } from './layout.js';
 import { requireDisk } from './pool-identity.js';
-import type { Pools } from './pool-probe.js';
 import { checkPool, onPool, requireDirectory } from './pools.js';
 import { buildNextData, dropPendingRollbacks, rollBack, type RollbackParts } from './rollback.js';
 import {
@@ -36,7 +35,7 @@ import {
   withdraw,
 } from './snapshot-files.js';
 import { verify } from './verification.js';
-import { Shelf, type Unfinished, Workshop } from './workshop.js';
+import { Shelf, type Unfinished } from './workshop.js';
 
 /** The requests to the mounter that snapshots need. */
 export type SnapshotMounter = Pick<Mounter, 'canShareBlocks' | 'lockFile' | 'measureFile'>;
@@ -71,9 +70,9 @@ export class FileSnapshots implements Snapshots {
   /** Pool -> bytes per ms of its last large copy. */
   readonly #speeds = new Map<string, number>();
 
-  constructor(paths: Pools, mounter: SnapshotMounter, claims: Pick<Claims, 'count'>) {
+  constructor(parts: Omit<Parts, 'prepared'>, claims: Pick<Claims, 'count'>) {
     this.#claims = claims;
-    this.#parts = { paths, mounter, workshop: new Workshop(paths), prepared: new Shelf() };
+    this.#parts = { ...parts, prepared: new Shelf() };
   }
 
   async sharesBlocks(pool: string): Promise<boolean> {

@@ -13,8 +13,10 @@ import { reserveOf } from '../pool-space.js';
 import type { Store, Replica, StoredReplica, ReplicaKey } from '../store.js';
 import { FileClaims, type FileClaimsOptions } from './claims.js';
 import { FileSnapshots, type SnapshotMounter } from './file-snapshots.js';
+import { FileTransfers } from './file-transfers.js';
 import { raiseGeneration, readPlausibleGeneration } from './generation.js';
 import { readBackingSize, withSecondName } from './identity.js';
+import { IncomingFiles } from './incoming-files.js';
 import {
   backingFile,
   backingDirectory,
@@ -40,6 +42,7 @@ import {
 } from './trash.js';
 import { readHead, readUsage, usedBytes } from './usage.js';
 import { checkBacking, requirePoolOf, verify } from './verification.js';
+import { Workshop } from './workshop.js';
 
 /** What the file store needs from the host. */
 export interface FileStoreOptions {
@@ -53,10 +56,12 @@ export interface FileStoreOptions {
 export function createFileStore(options: FileStoreOptions): Store {
   const { paths } = options;
   const claims = new FileClaims(options);
-  const snapshots = new FileSnapshots(paths, options.mounter, claims);
+  const workshop = new Workshop(paths);
+  const snapshots = new FileSnapshots({ ...options, workshop }, claims);
   return {
     claims,
     snapshots,
+    transfers: new FileTransfers({ ...options, workshop, claims }),
     async create(ctx, replica, format) {
       await createBacking(ctx, paths, replica);
       const isFormatted = await format(paths.view(backingFile(paths, replica)));
@@ -251,6 +256,7 @@ async function allocateBacking(
 /** Deletes the data of a replica for good (`Store.delete`), for callers that have no store. */
 export async function deleteBacking(paths: Pools, { pool, volumeId }: ReplicaKey): Promise<void> {
   await probePool(paths, pool);
+  await new IncomingFiles(paths, { pool, volumeId }).erase();
   await eraseSnapshots(paths, { pool, volumeId });
   await rm(paths.view(backingDirectory(paths, { pool, volumeId })), { recursive: true, force: true }).catch(
     (reason: unknown) => {

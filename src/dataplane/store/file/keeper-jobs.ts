@@ -87,14 +87,15 @@ function followReports(socket: Socket, { pool, progress }: CopyRequest, reserveB
   return { taken: taken.promise, synced: synced.promise };
 }
 
-interface Job {
+/** A job of the keeper in a pool, with its connection. */
+export interface Job {
   readonly paths: Pools;
   readonly pool: string;
   readonly socket: Socket;
 }
 
 /** Waits for a step of a copy without a time limit, but not for a disk that has stopped. */
-async function whileDiskAnswers<T>({ signal }: Ctx, job: Job, step: Promise<T>): Promise<T> {
+export async function whileDiskAnswers<T>({ signal }: Ctx, job: Job, step: Promise<T>): Promise<T> {
   const { paths, pool, socket } = job;
   const stopped = Promise.withResolvers<never>();
   const cancel = () => {
@@ -120,7 +121,8 @@ interface CopyPlace {
   readonly reserveBytes: number;
 }
 
-function copyError(errno: number, text: string, { pool, reserveBytes }: CopyPlace): AppError {
+/** Explains the errno with which a job of the keeper has failed. */
+export function copyError(errno: number, text: string, { pool, reserveBytes }: CopyPlace): AppError {
   if (errno === ENOSPC || errno === EDQUOT)
     return new AppError(
       'no_space',
@@ -143,7 +145,8 @@ function copyError(errno: number, text: string, { pool, reserveBytes }: CopyPlac
   );
 }
 
-function noKeeper(): AppError {
+/** Returns the error for a job that has ended without a result. */
+export function noKeeper(): AppError {
   return new AppError(
     'unavailable',
     `the container ${KEEPER_NAME}, which copies the data of volumes, has stopped or does not answer. The plugin restarts it, ` +

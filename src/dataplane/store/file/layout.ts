@@ -30,6 +30,7 @@ export function poolMarker(paths: Pick<HostPaths, 'pool'>, pool: string): string
 /** plugin/release/uninstall.sh knows these names too. */
 const TRASH_NAME = /^deleted-(v[a-z0-9]{9})-(\d{1,15})$/;
 const SNAPSHOTS_NAME = /^snapshots-(v[a-z0-9]{9})$/;
+const INCOMING_NAME = /^incoming-(v[a-z0-9]{9})$/;
 const UNFINISHED_NAME = /^unfinished-(v[a-z0-9]{9})-[0-9a-f]{12}$/;
 
 /** The directory of a replica in the trash. `deletedAtMs`: milliseconds since 1970. */
@@ -49,6 +50,16 @@ export function snapshotsDirectory(paths: Pick<HostPaths, 'pool'>, { pool, volum
 /** Returns the ID of the volume whose snapshots are in the directory of a pool with this name, or null. */
 export function volumeOfSnapshots(name: string): string | null {
   return SNAPSHOTS_NAME.exec(name)?.[1] ?? null;
+}
+
+/** The directory with what a pool has received of a volume that moves there (incoming-files.ts). */
+export function incomingDirectory(paths: Pick<HostPaths, 'pool'>, { pool, volumeId }: ReplicaKey): string {
+  return path.join(paths.pool(pool), `incoming-${volumeId}`);
+}
+
+/** Returns the ID of the volume that a pool receives into the directory with this name, or null. */
+export function volumeOfIncoming(name: string): string | null {
+  return INCOMING_NAME.exec(name)?.[1] ?? null;
 }
 
 /** Returns a new name for a directory whose data is not complete yet, or is being deleted (workshop.ts). */

@@ -231,7 +231,7 @@ export async function eraseSnapshots(paths: Pools, replica: ReplicaKey): Promise
 }
 
 /** Renames a directory to one for unfinished work, which any later start erases. A missing directory counts as moved. */
-async function moveAside(
+export async function moveAside(
   paths: Pools,
   replica: ReplicaKey,
   directory: string,

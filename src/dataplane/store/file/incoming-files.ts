@@ -1,0 +1,180 @@
+/**
+ * Reads and writes what a pool has received of a volume: `POOL/incoming-VOLUME-ID/`.
+ *
+ *   data/            becomes the directory of the replica. It has the file `generation` only after a complete last pass
+ *   snapshots/NAME/  becomes the directory of a snapshot. It has its description only when its data is complete
+ *
+ * `data` is the first to be made and the first to be adopted. So a directory without it is empty, or belongs to a replica that exists.
+ */
+import { mkdir, readdir, rename, rm } from 'node:fs/promises';
+import path from 'node:path';
+import type { Ctx } from '../../../context.js';
+import { failPoint } from '../../../lib/fail-points.js';
+import { exists, syncPath, unlessMissing, writeFileAtomic } from '../../../lib/files.js';
+import { parseSnapshotName } from '../../../lib/snapshot-names.js';
+import type { Snapshot } from '../snapshots.js';
+import type { ReplicaKey } from '../store.js';
+import { incompleteTransfer } from '../transfers.js';
+import { eraseDirectory } from './keeper-jobs.js';
+import { backingDirectory, generationFile, incomingDirectory, snapshotsDirectory } from './layout.js';
+import { markPool } from './pool-identity.js';
+import { type Pools, writeToPool } from './pool-probe.js';
+import { readFromPool } from './pools.js';
+import { overwriteInPlace } from './replica-directory.js';
+import {
+  description,
+  DESCRIPTION_FILE,
+  forgetDescriptions,
+  readDescription,
+} from './snapshot-descriptions.js';
+import { eraseSnapshots, moveAside } from './snapshot-files.js';
+
+/** Lies beside the file that was received last, and saves the next pass from reading that file (plugin/roles/transfer.h). */
+export const DIGESTS_FILE = 'digests';
+
+/** The directories of one incoming replica. All paths are those of the plugin. */
+export class IncomingFiles {
+  readonly #paths: Pools;
+  readonly #replica: ReplicaKey;
+  readonly #root: string;
+  readonly #snapshots: string;
+  readonly #generation: string;
+  /** The directory of the live data. */
+  readonly data: string;
+
+  constructor(paths: Pools, replica: ReplicaKey) {
+    this.#paths = paths;
+    this.#replica = replica;
+    this.#root = paths.view(incomingDirectory(paths, replica));
+    this.#snapshots = path.join(this.#root, 'snapshots');
+    this.data = path.join(this.#root, 'data');
+    this.#generation = path.join(this.data, path.basename(generationFile(paths, replica)));
+  }
+
+  /** Returns the directory of a snapshot. */
+  directoryOf(name: string): string {
+    return path.join(this.#snapshots, parseSnapshotName(name));
+  }
+
+  /** Makes the directories if they are missing, and marks the data as incomplete. */
+  async beginPass(ctx: Ctx): Promise<void> {
+    await this.#write(async () => {
+      await markPool(this.#paths, this.#replica.pool);
+      await makeDirectory(this.#root);
+      await overwriteInPlace(ctx, this.#root);
+      await makeDirectory(this.data);
+      await makeDirectory(this.#snapshots);
+      await rm(this.#generation, { force: true });
+      await syncPath(this.data);
+    });
+  }
+
+  /** Marks the data as complete, so that it can be adopted. */
+  complete(generation: number): Promise<void> {
+    return this.#write(() => writeFileAtomic(this.#generation, `${String(generation)}\n`));
+  }
+
+  /** Lists the names of the snapshots, also of incomplete ones. */
+  async snapshotNames(): Promise<string[]> {
+    return (await this.#read(() => unlessMissing(readdir(this.#snapshots)))) ?? [];
+  }
+
+  /** Says whether the directory with the name of a snapshot has all of it, a part of any snapshot, or a complete other one. */
+  async stateOf(wanted: Snapshot): Promise<'complete' | 'incomplete' | 'other'> {
+    const found = await this.#read(() => readDescription(this.directoryOf(wanted.name)));
+    forgetDescriptions(this.#snapshots, new Set());
+    if (found === undefined) return 'incomplete';
+    const facts = ['operation', 'createdAt', 'sequence', 'sizeBytes'] as const;
+    return facts.every((fact) => found[fact] === wanted[fact]) ? 'complete' : 'other';
+  }
+
+  /** Makes the directory of a snapshot if it is missing, and returns it. */
+  async beginSnapshot(name: string): Promise<string> {
+    await this.#write(() => makeDirectory(this.directoryOf(name)));
+    return this.directoryOf(name);
+  }
+
+  /** Marks a snapshot as complete. */
+  describe(snapshot: Snapshot): Promise<void> {
+    const text = `${JSON.stringify(description.parse(snapshot), null, 2)}\n`;
+    const file = path.join(this.directoryOf(snapshot.name), DESCRIPTION_FILE);
+    return this.#write(() => writeFileAtomic(file, text));
+  }
+
+  /** Deletes a snapshot that its source no longer has. */
+  eraseSnapshot(name: string): Promise<void> {
+    return this.#erase(this.directoryOf(name));
+  }
+
+  /** Gives the replica its data and its snapshots (`Transfers.adopt`), or completes an interrupted attempt. */
+  async adopt(): Promise<void> {
+    const [paths, replica] = [this.#paths, this.#replica];
+    if (!(await this.hasReplica())) {
+      if (!(await this.#has(this.#generation))) throw incompleteTransfer(replica.pool);
+      // They belong to data that somebody has deleted by hand.
+      await eraseSnapshots(paths, replica);
+      await this.#write(async () => {
+        for (const directory of [this.data, ...(await this.snapshotNames()).map((n) => this.directoryOf(n))])
+          await rm(path.join(directory, DIGESTS_FILE), { force: true });
+        await failPoint('before adoption of data');
+        await rename(this.data, paths.view(backingDirectory(paths, replica)));
+        await failPoint('after adoption of data');
+      });
+    }
+    await this.#write(() => syncPath(path.dirname(this.#root)));
+    await this.discard();
+  }
+
+  /** Deletes all that was received. If the data was adopted already, its snapshots follow it instead. */
+  async discard(): Promise<void> {
+    const hasSnapshots = (await this.snapshotNames()).length > 0;
+    if (hasSnapshots && !(await this.#has(this.data)))
+      await this.#write(async () => {
+        await rename(this.#snapshots, this.#paths.view(snapshotsDirectory(this.#paths, this.#replica)));
+        await syncPath(path.dirname(this.#root));
+      });
+    await this.erase();
+  }
+
+  /** Deletes all that was received. */
+  erase(): Promise<void> {
+    return this.#erase(this.#root);
+  }
+
+  /** True if the pool has a directory of the replica. */
+  hasReplica(): Promise<boolean> {
+    return this.#has(this.#paths.view(backingDirectory(this.#paths, this.#replica)));
+  }
+
+  async #erase(directory: string): Promise<void> {
+    const [paths, { pool }] = [this.#paths, this.#replica];
+    const eraseInPlace = async () => {
+      // Whatever remains after a crash must not count as complete.
+      await rm(this.#generation, { force: true });
+      await rm(path.join(directory, DESCRIPTION_FILE), { force: true });
+      await eraseDirectory(paths, pool, this.#snapshots);
+      await eraseDirectory(paths, pool, directory);
+    };
+    await eraseDirectory(paths, pool, await moveAside(paths, this.#replica, directory, eraseInPlace));
+  }
+
+  #has(file: string): Promise<boolean> {
+    return this.#read(() => exists(file));
+  }
+
+  #read<T>(read: () => Promise<T>): Promise<T> {
+    return readFromPool(this.#replica.pool, read);
+  }
+
+  #write(write: () => Promise<void>): Promise<void> {
+    return writeToPool(this.#paths, this.#replica.pool, write, 'sync');
+  }
+}
+
+/** Makes a directory that survives a power failure, unless it exists. */
+async function makeDirectory(directory: string): Promise<void> {
+  await mkdir(directory, { mode: 0o700 }).catch((reason: unknown) => {
+    if ((reason as NodeJS.ErrnoException).code !== 'EEXIST') throw reason;
+  });
+  await syncPath(path.dirname(directory));
+}

@@ -1,0 +1,136 @@
+/** Connects the store that receives a replica with the one that has it (dataplane/store/transfers.ts). The plugins only relay bytes. */
+import { z } from 'zod';
+import type { Ctx } from '../../context.js';
+import type { Replica } from '../../dataplane/store/replica.js';
+import { type Progress, type Snapshot, SNAPSHOT_KINDS } from '../../dataplane/store/snapshots.js';
+import type { Store } from '../../dataplane/store/store.js';
+import type { Destination, Offer, Part, Received } from '../../dataplane/store/transfers.js';
+import { VOLUME_ID } from '../../dataplane/volume-id.js';
+import { SNAPSHOT_NAME } from '../../lib/snapshot-names.js';
+import type { LinkCalls, LinkRoutes, RequestRoute, Route } from '../../link/link.js';
+import type { Room, SnapshotSpace } from '../space/snapshot-space.js';
+
+/** What the receiving host works with. */
+export interface PullDeps {
+  readonly link: Pick<LinkCalls, 'request' | 'tunnel'>;
+  readonly store: Pick<Store, 'transfers'>;
+  readonly snapshotSpace: Pick<SnapshotSpace, 'reserveForMove'>;
+}
+
+/** Which replica goes into which pool of this host. */
+export interface Transfer {
+  /** The name of the volume, for errors. */
+  readonly volume: string;
+  /** The node ID of the host with the data. It may be this host. */
+  readonly from: string;
+  readonly source: Replica;
+  readonly pool: string;
+}
+
+/** One pass of a transfer. */
+export interface Pull extends Transfer {
+  /** As in `Pass`. */
+  readonly isLast: boolean;
+  readonly progress: Progress;
+}
+
+const bytes = z.int().nonnegative();
+
+const replicaShape: z.ZodType<Replica> = z.object({
+  pool: z.string().regex(/^[^./][^/]*$/),
+  volumeId: z.string().regex(VOLUME_ID),
+  sizeBytes: bytes,
+  generation: z.int().positive(),
+  isThick: z.boolean(),
+});
+
+const snapshotShape: z.ZodType<Snapshot> = z.object({
+  name: z.string().regex(SNAPSHOT_NAME),
+  kind: z.enum(SNAPSHOT_KINDS),
+  createdAt: z.string(),
+  project: z.string().optional(),
+  periods: z.array(z.string()).optional(),
+  operation: z.string(),
+  fileSystemBytes: z.number().optional(),
+  sequence: z.number(),
+  sizeBytes: bytes,
+  allocatedBytes: bytes,
+  isCopy: z.boolean(),
+});
+
+const offerRoute: RequestRoute<Replica, Offer> = {
+  name: 'replica-offer',
+  action: "measure the volume's data on",
+  input: replicaShape,
+  output: z.object({
+    sizeBytes: bytes,
+    generation: z.int().positive(),
+    dataBytes: bytes,
+    snapshots: z.array(snapshotShape),
+  }),
+  timeoutMs: 120_000,
+};
+
+interface WantedPart {
+  readonly replica: Replica;
+  readonly part: Part;
+}
+
+const partRoute: Route<WantedPart> = {
+  name: 'replica-part',
+  action: "read the volume's data from",
+  input: z.object({
+    replica: replicaShape,
+    part: z.object({
+      snapshot: z.string().regex(SNAPSHOT_NAME).optional(),
+      sizeBytes: bytes,
+      finalGeneration: z.int().optional(),
+    }),
+  }),
+  timeoutMs: 120_000,
+};
+
+/** Lets all hosts, also this one, pull the replicas of this host. */
+export function serveReplicas(ctx: Ctx, link: LinkRoutes, { transfers }: Pick<Store, 'transfers'>): void {
+  link.serveRequest(ctx, offerRoute, (call, { input }) => transfers.offer(call, input));
+  link.serveTunnel(ctx, partRoute, (call, { input }) => transfers.send(call, input.replica, input.part));
+}
+
+/**
+ * Runs one pass into a pool of this host, and keeps the space for it from other volumes meanwhile.
+ * @throws what `Transfers.receive` throws; `unavailable` if the other host cannot be reached
+ */
+export async function pullReplica(ctx: Ctx, deps: PullDeps, pull: Pull): Promise<Received> {
+  const { link, store } = deps;
+  const { from, source: replica, isLast } = pull;
+  const offer = await link.request(ctx, from, offerRoute, replica);
+  using room = await reserve(ctx, deps, pull, offer);
+  return await store.transfers.receive(ctx, destinationOf(pull), {
+    offer,
+    isLast,
+    connect: (caller, part) => link.tunnel(caller, from, partRoute, { replica, part }),
+    progress(doneBytes, totalBytes) {
+      room.progress(doneBytes, totalBytes);
+      pull.progress(doneBytes, totalBytes);
+    },
+  });
+}
+
+/**
+ * Checks that a pool of this host has room for a replica. Call it before any container is stopped.
+ * @throws `no_space`, and what `Transfers.offer` throws
+ */
+export async function requireRoomFor(ctx: Ctx, deps: PullDeps, transfer: Transfer): Promise<void> {
+  const offer = await deps.link.request(ctx, transfer.from, offerRoute, transfer.source);
+  (await reserve(ctx, deps, transfer, offer)).release();
+}
+
+async function reserve(ctx: Ctx, deps: PullDeps, transfer: Transfer, offer: Offer): Promise<Room> {
+  const replica = destinationOf(transfer);
+  const claimed = await deps.store.transfers.spaceFor(replica, offer);
+  return deps.snapshotSpace.reserveForMove(ctx, transfer.volume, replica, claimed);
+}
+
+function destinationOf({ source: { volumeId, isThick }, pool }: Transfer): Destination {
+  return { pool, volumeId, isThick };
+}
