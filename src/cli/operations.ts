@@ -65,7 +65,7 @@ function progressPrinter(context: CommandContext): (operation: OperationMessage)
   return (operation) => {
     const { state, step, progress } = operation;
     if (state !== 'running' || progress === null) return;
-    const tenth = `${step} ${String(Math.floor((10 * progress.doneBytes) / progress.totalBytes))}`;
+    const tenth = `${progress.activity ?? step} ${String(Math.floor((10 * progress.doneBytes) / progress.totalBytes))}`;
     if (tenth !== printed) context.printError(`${activityOf(operation)}\n`);
     printed = tenth;
   };
@@ -80,5 +80,5 @@ function stepOf({ step, ending, error }: OperationMessage): string {
 function activityOf(operation: OperationMessage): string {
   const { ending, progress } = operation;
   if (ending !== null || progress === null) return stepOf(operation);
-  return `${operation.step}: ${size(progress.doneBytes)} of ${size(progress.totalBytes)}`;
+  return `${progress.activity ?? operation.step}: ${size(progress.doneBytes)} of ${size(progress.totalBytes)}`;
 }

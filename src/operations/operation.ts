@@ -15,6 +15,8 @@ export interface OperationKind<Parameters = unknown> {
   readonly parameters: z.ZodType<Parameters>;
   /** It waits while another operation has one of its volumes. Otherwise it is refused then. */
   readonly waitsItsTurn?: boolean;
+  /** Its steps call `reserve` and `release`, because it needs its volumes only for a part of its time. */
+  readonly reservesItself?: boolean;
   readonly steps: readonly OperationStep<Parameters>[];
   /** Removes what the steps have left, after a failure or a cancellation. It can be repeated, and is retried like a step. */
   undo?(ctx: Ctx, operation: RunningOperation<Parameters>): Promise<void>;
@@ -47,8 +49,15 @@ export interface RunningOperation<Parameters> {
    * @throws `in_use` if another host has a volume attached, or with `exclusive` any host
    */
   hold(ctx: Ctx, hold: Reservation['hold']): Promise<void>;
-  /** Reports the progress of the current step. Cheap: the runner records it once a second at most. */
-  reportProgress(doneBytes: number, totalBytes: number): void;
+  /** For a kind that `reservesItself`: reserves the volumes, as the runner does for other kinds. */
+  reserve(ctx: Ctx): Promise<void>;
+  /** Lets other operations have the volumes while this one goes on. */
+  release(ctx: Ctx): Promise<void>;
+  /**
+   * Reports the progress of the current step. Cheap: the runner records it once a second at most.
+   * @param activity what users read in place of the name of the step, if that has several parts
+   */
+  reportProgress(doneBytes: number, totalBytes: number, activity?: string): void;
   /** Returns what a step has saved last, in any process and on any host; undefined if none has. Check it, as it is stored as JSON. */
   checkpoint(): unknown;
   /** Replaces the checkpoint. It must be small, and must not contain secrets. */

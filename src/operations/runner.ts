@@ -4,7 +4,8 @@
  * INVARIANTS
  * - The record names a step before that step runs, so a new process continues with it.
  * - Only the host that the record names runs a step. The transaction that enters a step can name another host.
- * - An operation reserves its volumes before its first step, and frees them before its record says that it has ended.
+ * - An operation reserves its volumes before its first step, unless it `reservesItself`. It frees them before its record says that it
+ *   has ended.
  * - Its record says how it ends before it frees them. So no step runs again when others may already use the volumes.
  * - The transaction that enters a step also finds a cancellation. So nothing is canceled after its point of no return.
  * - The runner holds the lock of a volume only to mount it. Containers start and stop while an operation runs.
@@ -29,7 +30,7 @@ export interface RunnerDeps {
   /** This host. */
   readonly node: string;
   readonly state: Pick<State, 'watch'>;
-  readonly records: Pick<VolumeRecords, 'reserve'>;
+  readonly records: Pick<VolumeRecords, 'reserve' | 'unreserve'>;
   readonly operations: Operations;
   readonly events: Pick<OwnEvents, 'note'>;
   readonly kinds: readonly OperationKind[];
@@ -148,7 +149,7 @@ class Run {
     const ctx = { ...life, signal: AbortSignal.any([life.signal, this.#interruption.signal]) };
     try {
       const { kind, running } = this.#prepare(operation);
-      if (operation.step === '') await this.#reserveInTurn(ctx, kind);
+      if (operation.step === '' && !kind.reservesItself) await this.#reserveInTurn(ctx, kind);
       for (const step of remainingSteps(kind, operation)) {
         const entered = await this.#change(life, (now) => enter(now, step, running));
         if (!isAdvancing(entered) || entered.node !== this.#deps.node) return entered;
@@ -199,8 +200,12 @@ class Run {
       volumes,
       parameters: kind.parameters.parse(parameters),
       hold: (ctx, hold) => this.#hold(ctx, hold),
-      reportProgress: (doneBytes, totalBytes) => {
-        this.#progress = { doneBytes, totalBytes };
+      reserve: (ctx) => this.#reserveInTurn(ctx, kind),
+      release: async (ctx) => {
+        for (const volume of volumes) await this.#deps.records.unreserve(ctx, volume.name, id);
+      },
+      reportProgress: (doneBytes, totalBytes, activity) => {
+        this.#progress = { doneBytes, totalBytes, ...(activity !== undefined && { activity }) };
       },
       checkpoint: () => saved,
       saveCheckpoint: async (ctx, next) => {
@@ -226,6 +231,7 @@ class Run {
     for (let pauseMs = TURN.minMs; ; pauseMs = Math.min(2 * pauseMs, TURN.maxMs)) {
       try {
         await this.#reserve(ctx, 'none');
+        if (recorded !== '') await this.#change(ctx, (now) => ({ ...now, error: '' }));
         return;
       } catch (reason) {
         if (!waitsItsTurn || !(reason instanceof ReservedError)) throw reason;

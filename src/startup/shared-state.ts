@@ -171,6 +171,7 @@ export async function openRecords(
       keys.peers,
       keys.allNodeSettings,
       keys.placement,
+      keys.backupDefault,
     ],
     file: paths.view(paths.recordCache),
     log: ctx.log,

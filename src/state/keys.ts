@@ -39,6 +39,10 @@ export const keys = {
   allNodeSettings: `${root}/settings/`,
   /** Default placement of volumes. */
   placement: `${root}/placement`,
+  /** Default schedule and repository for the backups of volumes. */
+  backupDefault: `${root}/backup-default`,
+  /** When a host has last begun to delete unused data in a repository. */
+  prune: (repositoryId: string) => `${root}/prunes/${repositoryId}`,
   /**
    * Which containers a host has. Only the plugin writes here: `docker volume rm` relies on it. It belongs to no lease, because a
    * host that is switched off keeps its containers.

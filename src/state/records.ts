@@ -325,6 +325,10 @@ export const records = {
     /** When (RFC 3339) and why its schedule has last taken no snapshot. Missing once it has taken one again. */
     snapshotSkip: z.object({ at: z.string(), reason: z.string() }).optional(),
     backups: backupSummary.optional(),
+    /** The series of its backups, if another volume has begun it (backups/format.ts). Read it with `lineageOf`. */
+    lineage: id.optional(),
+    /** When (RFC 3339) a repository last had all that its schedule asks for. It only saves requests: the repository decides. */
+    scheduledBackup: z.object({ at: z.string(), repositoryId: z.string() }).optional(),
     /** The fields of the options that `volume update` has changed. A repeated create may still name their first values. */
     updated: z.array(z.string()).readonly().optional(),
     /** Set with the status `removing`: its host keeps the data for TRASH_KEEP. */
@@ -421,7 +425,7 @@ export const records = {
     /** How it will end. Set when no more step may run, while it cleans up and frees its volumes. */
     ending: z.enum(['succeeded', 'failed', 'canceled']).nullable(),
     /** Of the current step, in bytes; null if the step reports none. */
-    progress: z.object({ doneBytes: bytes, totalBytes: bytes }).nullable(),
+    progress: z.object({ doneBytes: bytes, totalBytes: bytes, activity: z.string().optional() }).nullable(),
     /** Why it has failed, or why its step is being retried; empty: no error. */
     error: z.string(),
     /** What the user should know about its result; empty: nothing. */
@@ -509,6 +513,14 @@ export const records = {
     /** In the syntax of the setting PLACEMENT. */
     options: z.string().max(2000),
   }),
+  backupDefault: codec('backup default', {
+    /** As the options of a volume. They count for each volume that has no value of its own. */
+    backupSchedule: recordedOptions.backupSchedule,
+    backupRepository: recordedOptions.backupRepository,
+    /** When a user has last changed it, RFC 3339. */
+    since: z.string(),
+  }),
+  prune: codec('prune', { at: z.string() }),
   event: codec('event', {
     node: z.string(),
     type: z.string(),
@@ -593,3 +605,6 @@ export type EventRecord = Decoded<'event'>;
 
 /** The value that one registrator wants for a key. */
 export type ClaimRecord = Decoded<'claim'>;
+
+/** The cluster's default for the backup options of volumes. */
+export type BackupDefaultRecord = Decoded<'backupDefault'>;

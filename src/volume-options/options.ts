@@ -65,6 +65,13 @@ function readSchedule(text: string): string | null {
   return schedule && formatSchedule(schedule);
 }
 
+/** Unlike for snapshots, `none` differs from no value: it overrides the cluster's default. */
+function readBackupSchedule(text: string): string | null {
+  if (['', 'default'].includes(text.trim())) return '';
+  const schedule = readSchedule(text);
+  return schedule === '' ? 'none' : schedule;
+}
+
 function isOrigin(text: string): boolean {
   const [, volume, snapshot] = /^([a-zA-Z0-9][a-zA-Z0-9_.-]{1,254})(?:@(.*))?$/s.exec(text) ?? [];
   return text === '' || (volume !== undefined && (snapshot === undefined || SNAPSHOT_NAME.test(snapshot)));
@@ -197,6 +204,28 @@ export const volumeOptions = {
     fallback: '',
     read: readSchedule,
     show: (text) => text || 'none',
+    isInspected: true,
+    isChangeable: true,
+  }),
+  backupSchedule: option({
+    name: 'backup',
+    otherNames: ['backups', 'backupschedule'],
+    meaning: 'makes backups regularly, and keeps this many of each period',
+    allowed: `${scheduleSyntax}; default: as "docker openebs backup default" says`,
+    record: z.string().refine((text) => parseSchedule(text) !== null),
+    fallback: '',
+    read: readBackupSchedule,
+    show: (text) => text || 'default',
+    isInspected: true,
+    isChangeable: true,
+  }),
+  backupRepository: option({
+    name: 'backup-repo',
+    otherNames: ['repo', 'repository', 'backup_repo', 'backup-repository'],
+    meaning: 'repository for its backups',
+    allowed: 'a name from "docker openebs backup repo ls"; empty: the default one',
+    record: z.string().regex(/^([a-z0-9][a-z0-9_.-]{0,62})?$/),
+    fallback: '',
     isInspected: true,
     isChangeable: true,
   }),
@@ -469,4 +498,17 @@ export function describeDifference(
 export function inspectedOptions(volume: VolumeOptions): Partial<VolumeOptions> {
   const shown = entries.filter(([field, option]) => option.isInspected === true && volume[field] !== '');
   return Object.fromEntries(shown.map(([field]) => [field, volume[field]]));
+}
+
+/** Returns the texts of `-o` that create an equal volume. Leaves out what is the default on every host, and the origin of a clone. */
+export function formatOptions(spec: VolumeSpec): Record<string, string> {
+  // A resize by hand can pass the limit of `autogrow`, which a new volume would reject.
+  const autogrowBytes = spec.autogrowBytes < spec.sizeBytes ? 0 : spec.autogrowBytes;
+  const volume = { ...spec, autogrowBytes, from: '' };
+  const given = new Set<string>(spec.given);
+  const texts = entries
+    .filter(([field, { fallback }]) => given.has(field) || !isDeepStrictEqual(volume[field], fallback))
+    .map(([field, option]) => [option.name, textOf(option, volume[field])] as const);
+  // `parseSize` does not read the word that follows an odd size.
+  return Object.fromEntries(texts.map(([name, text]) => [name, text.replace(/^(\d+) bytes$/, '$1')]));
 }

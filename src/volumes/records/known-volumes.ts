@@ -4,6 +4,7 @@ import type { Codec } from '../../state/codec.js';
 import {
   records,
   type AttachmentRecord,
+  type BackupDefaultRecord,
   type NodeRecord,
   type NodeSettingsRecord,
   type ReplicaRecord,
@@ -174,6 +175,11 @@ export class KnownVolumes {
   /** The cluster's default placement options, for volumes without their own; empty: none. */
   defaultPlacement(): string {
     return this.#read(records.placement, keys.placement)?.options ?? '';
+  }
+
+  /** The cluster's default for the backup options; null if no user has set one. */
+  backupDefault(): BackupDefaultRecord | null {
+    return this.#readIfValid(records.backupDefault, keys.backupDefault);
   }
 
   /** Ids of all nodes in the cluster. */

@@ -32,6 +32,8 @@ describe('parseOptions', () => {
       sizeBytes: 10 * gib,
       autogrowBytes: 0,
       snapshotSchedule: '',
+      backupSchedule: '',
+      backupRepository: '',
       from: '',
       fs: 'ext4',
       mkfsOptions: [],
