@@ -76,7 +76,7 @@ sub tick {
             $self->set_state('error', 'this etcd member has lost its data: its data directory has no log '
                     . '(member/wal/*.wal), so etcd does not start. If the cluster still works, do nothing: the plugin copies the '
                     . 'data from the other members. Otherwise mount the disk of /var/lib/openebs again; if it is lost, restore '
-                    . 'a backup (docker openebs cluster restore)');
+                    . 'a state backup (docker openebs cluster state-backup restore)');
             return;
         }
         # A first start on a full disk may leave an incomplete database, with which etcd fails at each later start. Without a

@@ -118,7 +118,7 @@ function startOwnEtcdTasks(ctx: Ctx, parts: ClusteringParts, own: OwnCluster): O
   });
   const loops = [
     teardown.run(ctx),
-    own.backups.run(ctx),
+    own.stateBackups.run(ctx),
     followRotation(ctx, {
       state,
       node: identity.node,
@@ -164,7 +164,7 @@ async function viewHost(ctx: Ctx, own: OwnCluster) {
     change,
     authorityDays: Math.floor((Date.parse(validTo) - Date.now()) / DAY_MS),
     failure: await own.memberFailure(ctx),
-    backup: (await own.backups.list())[0] ?? null,
+    stateBackup: (await own.stateBackups.list())[0] ?? null,
   };
 }
 

@@ -146,7 +146,7 @@ export class CloneDetection {
     return this.#first === Infinity ? undefined : this.#first;
   }
 
-  /** This host has written its heartbeat. Revisions are lower after etcd was restored from a backup. */
+  /** This host has written its heartbeat. Revisions are lower after etcd was restored from a state backup. */
   noteWritten(revision: number): void {
     this.#first = Math.min(this.#first, revision);
   }
@@ -175,7 +175,7 @@ export class CloneDetection {
 
   /**
    * When the host of a heartbeat was there, compared to this one. `earlier`: this host has not replaced that heartbeat, or only
-   * before etcd was restored from a backup. `back`: this host has replaced it, and the other one has written it again.
+   * before etcd was restored from a state backup. `back`: this host has replaced it, and the other one has written it again.
    */
   #orderOf(alive: Entry | null, heartbeat: AliveRecord | null): 'same' | 'earlier' | 'back' | 'later' {
     if (alive === null || heartbeat === null) return 'same';

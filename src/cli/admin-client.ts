@@ -8,7 +8,7 @@ import type { AdminClient, Query } from './clients.js';
 
 /** Where the plugin listens, unless `--socket` names another path. */
 export const DEFAULT_SOCKET = '/run/openebs/admin.sock';
-/** This is enough for most requests. Slower ones, such as backups, set their own `timeoutMs`. */
+/** This is enough for most requests. Slower ones, such as state backups, set their own `timeoutMs`. */
 const TIMEOUT_MS = 30_000;
 /** The system's error codes that mean that the plugin has not received the request. */
 const notSent = new Set([...notListening, 'EACCES', 'EPERM']);

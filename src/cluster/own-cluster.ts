@@ -6,9 +6,9 @@ import { KeyedMutex } from '../lib/keyed-mutex.js';
 import type { Log } from '../log.js';
 import { createEtcdState, type EtcdState } from '../state/etcd/etcd-state.js';
 import type { State } from '../state/state.js';
-import { Backups, type BackupsDeps } from './backup/backups.js';
-import { readRecords } from './backup/format.js';
-import { recover } from './backup/replace-etcd.js';
+import { StateBackups, type StateBackupsDeps } from './state-backup/state-backups.js';
+import { readRecords } from './state-backup/format.js';
+import { recover } from './state-backup/replace-etcd.js';
 import { readRotationProgress, type RotationProgress, saveRotationStep } from './certificates/authority.js';
 import { type Certificates, ensureCertificates, tlsOf } from './certificates/certificates.js';
 import { DatabaseUpkeep } from './database-upkeep.js';
@@ -27,7 +27,7 @@ export interface OwnClusterParts extends Omit<EtcdContainerOptions, 'advertise' 
   readonly log: Log;
   /** If a member is unreachable for this long, the manager replaces it with a member on another host. */
   readonly graceMs: number;
-  readonly backup: Pick<BackupsDeps, 'everyMs' | 'keep'>;
+  readonly stateBackup: Pick<StateBackupsDeps, 'everyMs' | 'keep'>;
 }
 
 /** Loads the membership and the certificates of this host. It does not start etcd. */
@@ -59,7 +59,7 @@ export class OwnCluster {
   /** Shared state in etcd. If the disk of this host is full, the errors of calls say so. */
   readonly state: State;
   readonly tokens: Tokens;
-  readonly backups: Backups;
+  readonly stateBackups: StateBackups;
   /** While this host leaves its cluster, the manager removes its etcd member, and it must not register again. */
   isLeaving = false;
   readonly #parts: OwnClusterParts;
@@ -98,7 +98,11 @@ export class OwnCluster {
     this.port = port;
     this.state = withFullDiskHint(this.#etcd, paths);
     this.tokens = new Tokens(this.state);
-    this.backups = new Backups({ ...parts.backup, paths, read: (ctx) => readRecords(ctx, this.#etcd) });
+    this.stateBackups = new StateBackups({
+      ...parts.stateBackup,
+      paths,
+      read: (ctx) => readRecords(ctx, this.#etcd),
+    });
   }
 
   get members(): EtcdState['members'] {

@@ -29,9 +29,9 @@ const shape = z.discriminatedUnion('kind', [
   z.object({
     kind: z.literal('recover'),
     cluster: z.string().min(1),
-    /** Path of the backup; null if the records come from the data of this host's old member. */
+    /** Path of the state backup; null if the records come from the data of this host's old member. */
     backup: z.string().nullable(),
-    /** Name of the backup that is created from the member's data. */
+    /** Name of the state backup that is created from the member's data. */
     rescue: z.string().regex(/^[A-Za-z0-9.-]+$/),
   }),
   /** The cluster is taken down: this removes all its containers on this host, and with `purge` all data. */
@@ -153,7 +153,7 @@ export function ownFiles(paths: HostPaths): string[] {
     paths.membership,
     paths.finishedTeardown,
     paths.identity,
-    paths.backups,
+    paths.stateBackups,
     paths.localState,
     paths.keptIn,
     paths.certificates,

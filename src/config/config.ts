@@ -54,7 +54,7 @@ export interface Config extends VolumeConfig {
   readonly syslog: { readonly to: Syslog; readonly caFile: string | undefined };
   readonly memberGraceMs: number;
   readonly discovery: 'multicast' | 'none';
-  readonly backup: { readonly everyMs: number; readonly keep: number };
+  readonly stateBackup: { readonly everyMs: number; readonly keep: number };
   readonly events: { readonly maxCount: number; readonly maxAgeMs: number; readonly includeRoutine: boolean };
   readonly policies: {
     /** Null: the registrator is off. */
@@ -131,9 +131,9 @@ function readSettings(read: Read): Config {
     syslog: { to: read('SYSLOG', text(syslog)), caFile: read('SYSLOG_CA_FILE', file) },
     memberGraceMs: read('MEMBER_GRACE', duration('5s', '30d')),
     discovery: read('DISCOVERY', z.enum(['multicast', 'none'])),
-    backup: {
-      everyMs: read('BACKUP_EVERY', duration('0s', '30d')),
-      keep: read('BACKUP_KEEP', wholeNumber(1, 1000)),
+    stateBackup: {
+      everyMs: read('STATE_BACKUP_EVERY', duration('0s', '30d')),
+      keep: read('STATE_BACKUP_KEEP', wholeNumber(1, 1000)),
     },
     ...readVolumeSettings(read),
     events: {

@@ -41,7 +41,7 @@ export interface HostPaths {
   /** Identifies the cluster teardown that this host has finished. */
   readonly finishedTeardown: string;
   readonly identity: string;
-  readonly backups: string;
+  readonly stateBackups: string;
   /** Has a directory for each Compose project, with the manifests of its snapshots. */
   readonly projects: string;
   /** The records, if this host runs without etcd. */
@@ -100,7 +100,7 @@ export function createHostPaths(
     transition: path.join(state, 'transition.json'),
     finishedTeardown: path.join(state, 'finished-teardown.json'),
     identity: path.join(state, 'node.json'),
-    backups: path.join(state, 'backups'),
+    stateBackups: path.join(state, 'state-backups'),
     projects: path.join(state, 'projects'),
     localState: path.join(state, 'local'),
     keptIn: path.join(state, 'kept-in.json'),

@@ -112,14 +112,14 @@ async function readTls(
 }
 
 async function connectOwn(ctx: Ctx, config: Config, parts: SharedStateParts): Promise<SharedState> {
-  const { backup, etcd, memberGraceMs, targetPorts } = config;
+  const { stateBackup, etcd, memberGraceMs, targetPorts } = config;
   const own = await openOwnCluster({
     ...parts,
     log: ctx.log,
     port: etcd.port,
     targetPorts,
     graceMs: memberGraceMs,
-    backup,
+    stateBackup,
   });
   return {
     state: own.state,

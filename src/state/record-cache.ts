@@ -10,7 +10,7 @@
  *   revision.
  * - The file is replaced as a whole and has a checksum. A damaged file is renamed, reported, and rebuilt from etcd. Until
  *   then, the cache is not `complete`, and nobody may conclude that a key does not exist.
- * - A listing of shared state replaces everything else, even with lower revisions: an etcd that was restored from a backup, or
+ * - A listing of shared state replaces everything else, even with lower revisions: an etcd that was restored from a state backup, or
  *   replaced, counts from a lower number.
  */
 import { createHash } from 'node:crypto';

@@ -33,7 +33,7 @@ const formation: FormationMessage = {
   memberRestart: null,
   change: null,
   authorityDays: 3650,
-  backup: null,
+  stateBackup: null,
 };
 const alone: FormationMessage = { ...formation, advertise: null, joinAt: null, role: 'alone', manager: null };
 
@@ -641,8 +641,8 @@ describe('docker openebs cluster recover, restore', () => {
     // Standard input may be a pipe with other data.
     [typing('c1', false), [], /Confirm this/],
   ])('recover and restore change nothing without the cluster ID: %j %j', async (input, options, message) => {
-    plugin.routes = { 'GET /v1/cluster': answer(clusterWith({})), 'GET /v1/cluster/backups': backups };
-    for (const words of [['recover'], ['restore', '/x']]) {
+    plugin.routes = { 'GET /v1/cluster': answer(clusterWith({})), 'GET /v1/cluster/state-backups': backups };
+    for (const words of [['recover'], ['state-backup', 'restore', '/x']]) {
       const ran = await runWith(input, 'cluster', ...words, ...options);
       expect(ran).toEqual({ code: 2, out: '', err: like(message) });
     }
@@ -654,7 +654,7 @@ describe('docker openebs cluster recover, restore', () => {
       'GET /v1/cluster': answer(clusterWith({ formation: { ...formation, change: 'x' } })),
       'POST /v1/cluster/recover': answer({ cluster: 'c1', advertise: ADDRESS, change: 'x' }),
     };
-    const restored = await json('cluster', 'restore', 'folder/../1.json', '--confirm', 'c1');
+    const restored = await json('cluster', 'state-backup', 'restore', 'folder/../1.json', '--confirm', 'c1');
     expect(restored).toEqual({ cluster: 'c1', node: 'ID-A', advertise: ADDRESS, role: 'voter' });
     const file = path.resolve('1.json');
     expect(changes()).toEqual([['POST /v1/cluster/recover', { backup: file, confirm: 'c1' }]]);
@@ -663,36 +663,36 @@ describe('docker openebs cluster recover, restore', () => {
   it('restore finds the cluster ID in the backup if the host has lost its data', async () => {
     plugin.routes = {
       'GET /v1/cluster': answer(clusterWith({ id: null })),
-      'GET /v1/cluster/backups': backups,
+      'GET /v1/cluster/state-backups': backups,
     };
-    expect((await run('cluster', 'restore', backup.file)).err).toMatch(/add --confirm c1\n$/);
+    expect((await run('cluster', 'state-backup', 'restore', backup.file)).err).toMatch(/add --confirm c1\n$/);
     plugin.routes = { ...plugin.routes, 'GET /v1/cluster': answer(clusterWith({ id: 'new' })) };
-    expect((await run('cluster', 'restore', backup.file)).err).toMatch(/add --confirm c1\n$/);
+    expect((await run('cluster', 'state-backup', 'restore', backup.file)).err).toMatch(/add --confirm c1\n$/);
     plugin.routes = { ...plugin.routes, 'GET /v1/cluster': answer(clusterWith({ id: null })) };
-    expect((await run('cluster', 'restore', '/other')).err).toMatch(/add --confirm ID\n$/);
+    expect((await run('cluster', 'state-backup', 'restore', '/other')).err).toMatch(/add --confirm ID\n$/);
     plugin.routes = { 'GET /v1/cluster': answer(clusterWith({ id: null })) };
-    expect((await run('cluster', 'restore', '/other')).err).toMatch(/add --confirm ID\n$/);
+    expect((await run('cluster', 'state-backup', 'restore', '/other')).err).toMatch(/add --confirm ID\n$/);
   });
 
-  it('backup prints the path of the new file, or lists all files', async () => {
-    plugin.routes = { 'POST /v1/cluster/backups': backups, 'GET /v1/cluster/backups': backups };
-    expect(await run('cluster', 'backup')).toEqual({
+  it('state-backup prints the path of the new file, or lists all files', async () => {
+    plugin.routes = { 'POST /v1/cluster/state-backups': backups, 'GET /v1/cluster/state-backups': backups };
+    expect(await run('cluster', 'state-backup')).toEqual({
       code: 0,
       out: `${backup.file}\n`,
       err: 'saved the records of the cluster (7 keys, 2 KiB), but not the data in volumes. Copy the file to another machine, because it is only on this host\n',
     });
-    expect(await json('cluster', 'backup')).toEqual(backup);
-    expect((await run('cluster', 'backup', 'ls')).out).toBe(
+    expect(await json('cluster', 'state-backup')).toEqual(backup);
+    expect((await run('cluster', 'state-backup', 'ls')).out).toBe(
       'FILE                              CREATED                CLUSTER   KEYS   SIZE    REVISION\n' +
         '/var/lib/openebs/backups/1.json   2026-01-02T03:04:05Z   c1        7      2 KiB   12\n',
     );
-    expect((await run('cluster', 'backup', 'ls', '-q')).out).toBe(`${backup.file}\n`);
-    expect(await json('cluster', 'backup', 'ls')).toEqual({ backups: [backup] });
-    plugin.routes = { 'POST /v1/cluster/backups': answer({ backups: [] }) };
-    expect(await run('cluster', 'backup')).toEqual({
+    expect((await run('cluster', 'state-backup', 'ls', '-q')).out).toBe(`${backup.file}\n`);
+    expect(await json('cluster', 'state-backup', 'ls')).toEqual({ backups: [backup] });
+    plugin.routes = { 'POST /v1/cluster/state-backups': answer({ backups: [] }) };
+    expect(await run('cluster', 'state-backup')).toEqual({
       code: 1,
       out: '',
-      err: like(/^the plugin created no backup/),
+      err: like(/^the plugin created no state backup/),
     });
   });
 });

@@ -267,9 +267,9 @@ function linesOf(text: string): string[] {
 
 /** Lists the files in the plugin's state directory, without those of etcd. Retries while a file is being written (`.tmp`). */
 async function filesOf(host: LabHost): Promise<string[]> {
-  // Backups belong to the cluster, not to a volume, and are created by a timer. Nor do the notes about pools.
+  // State backups belong to the cluster, not to a volume, and are created by a timer. Nor do the notes about pools.
   const find =
-    'cd /var/lib/openebs && find . -path "*etcd*" -prune -o -path ./backups -prune -o -path "./pool-*" -prune -o -name .openebs-pool -prune -o -print';
+    'cd /var/lib/openebs && find . -path "*etcd*" -prune -o -path ./state-backups -prune -o -path "./pool-*" -prune -o -name .openebs-pool -prune -o -print';
   let files: string[] = [];
   for (let tries = 0; tries < 10; tries += 1) {
     files = linesOf(await host.shellOk(find));

@@ -71,7 +71,7 @@ describe('settings', () => {
       trashKeepMs: 259_200_000,
       memberGraceMs: 300_000,
       discovery: 'multicast',
-      backup: { everyMs: 21_600_000, keep: 8 },
+      stateBackup: { everyMs: 21_600_000, keep: 8 },
       events: { maxCount: 10_000, maxAgeMs: 604_800_000, includeRoutine: false },
       policies: { defaults: ['objects', 'services', 'vsm'], directory: '/var/lib/openebs/policies' },
       registry: { closeMode: 'hand-over' },

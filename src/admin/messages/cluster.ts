@@ -1,5 +1,5 @@
-/** Messages about the cluster, its etcd, its join tokens and the backups of its records. */
-import type { BackupFile } from '../../cluster/backup/backups.js';
+/** Messages about the cluster, its etcd, its join tokens and its state backups. */
+import type { StateBackupFile } from '../../cluster/state-backup/state-backups.js';
 import type { FormationView } from '../../cluster/members/formation-view.js';
 import type { MemberFailure } from '../../cluster/members/member-failure.js';
 import type { NeighbourReport } from '../../cluster/neighbours.js';
@@ -41,8 +41,8 @@ export interface FormationMessage extends FormationView {
   readonly joinAt: string | null;
   /** Why the etcd member of this host cannot run; null if it runs, or if there is none. Known even without a majority. */
   readonly failure?: MemberFailure | null;
-  /** Newest backup on this host. */
-  readonly backup: BackupFile | null;
+  /** Newest state backup on this host. */
+  readonly stateBackup: StateBackupFile | null;
   /** ID of the last recovery that this host completed (see ChangingMessage); null if there was none. */
   readonly change: string | null;
   /** Days until the certificate authority of the cluster expires. */
@@ -122,7 +122,7 @@ export interface TokensMessage {
   readonly tokens: readonly TokenMessage[];
 }
 
-/** GET /v1/cluster/backups lists the backups on this host, the newest first. POST creates a backup, then lists them all. */
-export interface BackupsMessage {
-  readonly backups: readonly BackupFile[];
+/** GET /v1/cluster/state-backups lists the state backups on this host, the newest first. POST creates one, then lists them all. */
+export interface StateBackupsMessage {
+  readonly backups: readonly StateBackupFile[];
 }

@@ -6,7 +6,7 @@ import { type VoterCount, voterCounts } from '../../state/records.js';
 import { get, post } from '../endpoints.js';
 import type {
   AuthorityMessage,
-  BackupsMessage,
+  StateBackupsMessage,
   ChangingMessage,
   InitRequest,
   JoinRequest,
@@ -28,8 +28,8 @@ export interface ClusterRequests {
   recover(request: RecoverRequest): Promise<ChangingMessage>;
   teardown(request: TeardownRequest): Promise<TeardownMessage>;
   setVoters(voters: VoterCount): Promise<void>;
-  makeBackup(): Promise<void>;
-  backups(): Promise<BackupsMessage['backups']>;
+  makeStateBackup(): Promise<void>;
+  stateBackups(): Promise<StateBackupsMessage['backups']>;
   createToken(request: TokenRequest): Promise<NewTokenMessage>;
   tokens(): Promise<TokensMessage['tokens']>;
   revokeToken(id: string): Promise<void>;
@@ -62,10 +62,10 @@ export function addClusterRoutes(app: Express, requests: ClusterRequests): void 
   });
   get(app, '/v1/cluster/ca', () => requests.authority());
   post(app, '/v1/cluster/ca', z.strictObject({ confirm }), (body) => requests.rotateAuthority(body));
-  const backups = async () => ({ backups: await requests.backups() }) satisfies BackupsMessage;
-  get(app, '/v1/cluster/backups', backups);
-  post(app, '/v1/cluster/backups', z.unknown(), async () => {
-    await requests.makeBackup();
+  const backups = async () => ({ backups: await requests.stateBackups() }) satisfies StateBackupsMessage;
+  get(app, '/v1/cluster/state-backups', backups);
+  post(app, '/v1/cluster/state-backups', z.unknown(), async () => {
+    await requests.makeStateBackup();
     return backups();
   });
   addTokenRoutes(app, requests);

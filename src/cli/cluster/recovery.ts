@@ -1,6 +1,6 @@
 /** Starts a new etcd with one member, on this host. The other hosts then switch to it. */
 import path from 'node:path';
-import type { BackupsMessage, ClusterMessage, RecoverRequest } from '../../admin/messages.js';
+import type { StateBackupsMessage, ClusterMessage, RecoverRequest } from '../../admin/messages.js';
 import { quote } from '../../lib/text.js';
 import { type Call, type CommandContext, Failure, type Output, type Run } from '../command.js';
 import { changeCluster, showMembership, type TimeoutOption } from './change.js';
@@ -17,12 +17,12 @@ export const recoverCluster: Run<RecoverOptions> = async (call, context) => {
   return recover(call, context, { confirm: await confirmClusterId(call, context, what, id) });
 };
 
-/** Runs `cluster restore`, which uses a backup. */
-export const restoreCluster: Run<RecoverOptions> = async (call, context) => {
+/** Runs `cluster state-backup restore`, which uses a state backup. */
+export const restoreStateBackup: Run<RecoverOptions> = async (call, context) => {
   const file = path.resolve(call.names[0] ?? '');
   const id = await clusterOfBackup(context, file);
   const what =
-    `This starts a new etcd with the backup ${quote(file, 200)}. All records that are newer than the backup are lost. The data of ` +
+    `This starts a new etcd with the state backup ${quote(file, 200)}. All records that are newer than the backup are lost. The data of ` +
     'volumes that are not in the backup stays on the hosts.';
   return recover(call, context, { backup: file, confirm: await confirmClusterId(call, context, what, id) });
 };
@@ -34,8 +34,8 @@ export const restoreCluster: Run<RecoverOptions> = async (call, context) => {
  */
 async function clusterOfBackup({ admin }: CommandContext, file: string): Promise<string | null> {
   const { backups } = await admin
-    .get<BackupsMessage>('/v1/cluster/backups')
-    .catch((reason: unknown): BackupsMessage => {
+    .get<StateBackupsMessage>('/v1/cluster/state-backups')
+    .catch((reason: unknown): StateBackupsMessage => {
       if (reason instanceof Failure) return { backups: [] };
       throw reason;
     });

@@ -1,17 +1,17 @@
 /** Declares the commands that maintain the cluster as a whole. */
-import type { BackupsMessage } from '../../admin/messages.js';
+import type { StateBackupsMessage } from '../../admin/messages.js';
 import { type Command, flag, withOptions } from '../command-line/declaration.js';
 import { text } from '../command-line/values.js';
 import { confirm, timeout, voterCount } from './shared.js';
 
 const ASKS_FOR_ID = 'The command asks you to type the cluster ID.';
 
-const backupFile = text('FILE', async (admin) => {
-  const { backups } = await admin.get<BackupsMessage>('/v1/cluster/backups');
+const stateBackupFile = text('FILE', async (admin) => {
+  const { backups } = await admin.get<StateBackupsMessage>('/v1/cluster/state-backups');
   return backups.map(({ file }) => file);
 });
 
-/** The commands for etcd, its backups and the certificate authority, and `cluster down`. */
+/** The commands for etcd, its state backups and the certificate authority, and `cluster down`. */
 export const maintenanceCommands: readonly Command[] = [
   {
     name: 'cluster voters',
@@ -36,25 +36,25 @@ export const maintenanceCommands: readonly Command[] = [
     load: async () => (await import('../cluster/authority.js')).showAuthority,
   }),
   {
-    name: 'cluster backup',
+    name: 'cluster state-backup',
     summary: 'Back up the records of the cluster (not the data in volumes) to a file on this host',
     details:
       'The file contains the records of all volumes, hosts and registrations. Back up the data in volumes separately.',
-    load: async () => (await import('../cluster/backups.js')).makeBackup,
+    load: async () => (await import('../cluster/state-backups.js')).makeStateBackup,
   },
   withOptions({
-    name: 'cluster backup ls',
-    summary: 'List the backups of records (not of the data in volumes) on this host, newest first',
+    name: 'cluster state-backup ls',
+    summary: 'List the state backups (records, not the data in volumes) on this host, newest first',
     options: { quiet: flag('Only display paths', 'q') },
-    load: async () => (await import('../cluster/backups.js')).listBackups,
+    load: async () => (await import('../cluster/state-backups.js')).listStateBackups,
   }),
   withOptions({
-    name: 'cluster restore',
-    summary: 'Restore the records of the cluster from a backup; changes made after the backup are lost',
+    name: 'cluster state-backup restore',
+    summary: 'Restore the records of the cluster from a state backup; later changes are lost',
     details: `FILE is a path on this host. Data in volumes does not change. ${ASKS_FOR_ID}`,
-    arguments: [{ type: backupFile }],
+    arguments: [{ type: stateBackupFile }],
     options: { confirm, timeout: timeout('2m') },
-    load: async () => (await import('../cluster/recovery.js')).restoreCluster,
+    load: async () => (await import('../cluster/recovery.js')).restoreStateBackup,
   }),
   withOptions({
     name: 'cluster recover',

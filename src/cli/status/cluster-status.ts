@@ -127,8 +127,8 @@ function hostsLine(nodes: readonly NodeMessage[], nameOf: NameOf): string {
 /** Begins with what users must know: a date alone would read as if their data were safe. */
 function backupLine({ formation }: ClusterMessage, now: number): string {
   const data = 'the plugin does not back up the data in volumes';
-  if (!formation?.backup) return data;
-  return `${data}; it saved only its own records, ${span((now - Date.parse(formation.backup.createdAt)) / 1000)} ago`;
+  if (!formation?.stateBackup) return data;
+  return `${data}; it saved only its own records, ${span((now - Date.parse(formation.stateBackup.createdAt)) / 1000)} ago`;
 }
 
 function volumesLine(volumes: readonly VolumeMessage[]): string {

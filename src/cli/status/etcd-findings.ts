@@ -102,8 +102,8 @@ const alarms: ReadonlyMap<string, Finding> = new Map([
     wrong(
       'etcd',
       'its members have different data (CORRUPT): it rejects writes, so volumes cannot be created or mounted',
-      'restore a backup on a host that runs etcd: docker openebs cluster restore FILE ("docker openebs cluster backup ls" lists ' +
-        'the backups). To find the faulty member, run "docker logs openebs-etcd" on each host',
+      'restore a state backup on a host that runs etcd: docker openebs cluster state-backup restore FILE ' +
+        '("docker openebs cluster state-backup ls" lists them). To find the faulty member, run "docker logs openebs-etcd" on each host',
       'the plugin does not change the members',
     ),
   ],
@@ -160,7 +160,7 @@ function* lossFindings(
       etcd.usable
         ? 'nothing: the plugin copies the data from the other members'
         : 'bring back the disk of /var/lib/openebs, or start the hosts of the other voters. If neither is possible, restore a ' +
-            'backup: docker openebs cluster restore',
+            'state backup: docker openebs cluster state-backup restore',
       doing ?? 'the plugin does not start the member without its data',
     );
 }

@@ -41,7 +41,7 @@ export function etcdDetails({ cluster, health }: Documents, nameOf: NameOf): str
     ['etcd at', isReachable ? `${endpointsOf(etcd)}; answers in ${String(etcd.answerMs ?? 0)} ms` : ''],
     ...formationRows(formation, nameOf),
     ['records', recordsLine(health)],
-    ['records saved in', formation?.backup?.file],
+    ['state backup', formation?.stateBackup?.file],
   ]);
   return [rows, membersTable(formation, nameOf)].filter((part) => part !== '').join('\n');
 }

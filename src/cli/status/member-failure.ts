@@ -3,7 +3,7 @@ import type { ClusterMessage, MemberFailure } from '../../admin/messages.js';
 import { type Finding, wrong } from './finding.js';
 
 const RESTORE =
-  'restore the newest backup of the records: docker openebs cluster restore FILE ("docker openebs cluster backup ls" lists them)';
+  'restore the newest state backup: docker openebs cluster state-backup restore FILE ("docker openebs cluster state-backup ls" lists them)';
 const STOPPED = 'attached volumes keep working, but no volume can be created, removed or attached';
 
 /** Reports why the member of this host cannot run. Returns null if it runs, or if there is none. */

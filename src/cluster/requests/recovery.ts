@@ -1,15 +1,15 @@
-/** The requests `cluster recover` and `cluster restore`. The next start of the plugin carries them out (backup/replace-etcd.ts). */
+/** The requests `cluster recover` and `cluster state-backup restore`. The next start of the plugin carries them out (state-backup/replace-etcd.ts). */
 import { type Ctx, withDeadline } from '../../context.js';
 import { AppError } from '../../errors.js';
-import { BACKUP_SUFFIX, readBackup } from '../backup/backups.js';
+import { STATE_BACKUP_SUFFIX, readStateBackup } from '../state-backup/state-backups.js';
 import { hasMemberData } from '../members/member-identity.js';
 import { checkAdvertised } from '../members/membership.js';
 import { decideTransition } from '../transition.js';
 import { type RequestDeps, type ClusterChange, ETCD_MS } from './deps.js';
 
-/** The options of `cluster recover` and `cluster restore`. */
+/** The options of `cluster recover` and `cluster state-backup restore`. */
 export interface RecoveryOptions {
-  /** Path of a backup on this host. Without it, the data of this host's etcd member is used. */
+  /** Path of a state backup on this host. Without it, the data of this host's etcd member is used. */
   readonly backup?: string | undefined;
   readonly confirm: string;
 }
@@ -21,11 +21,11 @@ export async function decideRecovery(
   { backup, confirm }: RecoveryOptions,
 ): Promise<ClusterChange> {
   const { own, paths, clusterId, restart } = deps;
-  const cluster = backup === undefined ? clusterId() : (await readBackup(paths, backup)).head.cluster;
+  const cluster = backup === undefined ? clusterId() : (await readStateBackup(paths, backup)).head.cluster;
   if (cluster === null)
     throw new AppError(
       'not_found',
-      'this host does not know the ID of its cluster: run this command on another host, or restore a backup with "docker openebs cluster restore FILE"',
+      'this host does not know the ID of its cluster: run this command on another host, or restore a state backup with "docker openebs cluster state-backup restore FILE"',
     );
   if (confirm !== cluster)
     throw new AppError(
@@ -34,7 +34,7 @@ export async function decideRecovery(
     );
   await rejectWhileUnsafe(ctx, deps, backup);
   rejectFormerAddress(deps);
-  const change = `${new Date().toISOString().replace(/[:.]/g, '-')}-rescue${BACKUP_SUFFIX}`;
+  const change = `${new Date().toISOString().replace(/[:.]/g, '-')}-rescue${STATE_BACKUP_SUFFIX}`;
   await decideTransition(paths, { kind: 'recover', cluster, backup: backup ?? null, rescue: change });
   restart('the etcd of this cluster is replaced by a new one');
   return { cluster, advertise: own.membership().advertise, change };
@@ -53,7 +53,7 @@ async function rejectWhileUnsafe(
   if (!hasData && backup === undefined)
     throw new AppError(
       'not_found',
-      `this host has no data of an etcd member in ${paths.etcdData}: run this command on a host that has such data, or restore a backup with "docker openebs cluster restore FILE"`,
+      `this host has no data of an etcd member in ${paths.etcdData}: run this command on a host that has such data, or restore a state backup with "docker openebs cluster state-backup restore FILE"`,
     );
   if (backup !== undefined && (hasData || own.membership().advertise === null)) return;
   // Without a majority, etcd cannot list its members.
@@ -69,7 +69,7 @@ async function rejectWhileUnsafe(
   if (list.members.length > 1)
     throw new AppError(
       'conflict',
-      'etcd has a majority, so there is nothing to recover. To return to an earlier state, run "docker openebs cluster restore FILE"',
+      'etcd has a majority, so there is nothing to recover. To return to an earlier state, run "docker openebs cluster state-backup restore FILE"',
     );
 }
 

@@ -5,7 +5,7 @@ import { CLUSTER_CHANGE_MS } from '../../lib/cluster-change.js';
 import { keys } from '../../state/keys.js';
 import { records, type VoterCount } from '../../state/records.js';
 import { unchanged } from '../../state/transaction.js';
-import type { BackupFile } from '../backup/backups.js';
+import type { StateBackupFile } from '../state-backup/state-backups.js';
 import type { TokenOptions } from '../join/tokens.js';
 import { createToken, viewToken, type NewToken, type TokenView } from './tokens.js';
 import { checkAdvertised, isLoopbackUrl, urlOf, writeMembership } from '../members/membership.js';
@@ -22,8 +22,8 @@ export interface ClusterRequests {
   leave(options: { force: boolean }): Promise<ClusterChange>;
   recover(options: RecoveryOptions): Promise<ClusterChange>;
   teardown(options: TeardownOptions): Promise<Teardown>;
-  makeBackup(): Promise<void>;
-  backups(): Promise<BackupFile[]>;
+  makeStateBackup(): Promise<void>;
+  stateBackups(): Promise<StateBackupFile[]>;
   setVoters(voters: VoterCount): Promise<void>;
   createToken(options: TokenOptions): Promise<NewToken>;
   tokens(): Promise<TokenView[]>;
@@ -45,10 +45,10 @@ export function createClusterRequests(ctx: Ctx, deps: RequestDeps): ClusterReque
     leave: (options: { force: boolean }) => leave(limited(), deps, options),
     recover: (options: RecoveryOptions) => decideRecovery(limited(), deps, options),
     teardown: (options: TeardownOptions) => decideTeardown(ctx, state, options),
-    async makeBackup() {
-      await own.backups.make(ctx);
+    async makeStateBackup() {
+      await own.stateBackups.make(ctx);
     },
-    backups: () => own.backups.list(),
+    stateBackups: () => own.stateBackups.list(),
     setVoters: (voters: VoterCount) => setVoters(ctx, deps, voters),
     createToken: (options: TokenOptions) => createToken(ctx, own, options),
     tokens: async () => (await own.tokens.list(ctx)).map(viewToken),

@@ -93,7 +93,7 @@ export function nextStepOf(
   return rotationSteps[rotationSteps.indexOf(rotation.step) + 1] ?? null;
 }
 
-/** Checks whether a host has taken a step or a later one. It can be ahead after shared state was restored from a backup. */
+/** Checks whether a host has taken a step or a later one. It can be ahead after shared state was restored from a state backup. */
 export function hasTaken({ arriving, taken }: Participant, { id, step }: Rotation): boolean {
   if (arriving || taken?.rotation !== id) return false;
   return rotationSteps.indexOf(taken.step) >= rotationSteps.indexOf(step);

@@ -187,7 +187,7 @@ function otherDisk({ pool, volume }: TargetSpec): AppError {
 
 /**
  * Cached records may describe an earlier attachment than the target's spec. Applying them would admit a host that has lost the
- * volume to another one. So they must not have a lower epoch, except after etcd was restored from a backup.
+ * volume to another one. So they must not have a lower epoch, except after etcd was restored from a state backup.
  */
 async function rejectOlderEpoch(
   roles: RoleContainers,

@@ -17,7 +17,7 @@ import {
 import { recordsChangedError } from '../volume-errors.js';
 
 /**
- * Restores attachments that shared state has lost, e.g. because etcd was restored from an older backup. The host that stores a
+ * Restores attachments that shared state has lost, e.g. because etcd was restored from an older state backup. The host that stores a
  * volume still knows the attachment, because the spec of its target contains the initiator and its CHAP account. So the host
  * records it again, before it applies the outdated records, which would disconnect containers that write.
  *
@@ -53,7 +53,7 @@ async function rejectIfPartlyRestored(
   if (recorded !== null && recorded < served.epoch)
     throw new AppError(
       'unavailable',
-      `volume ${name} is unavailable: its records were restored from a backup, and this host has not received all of them yet. Try again in a moment`,
+      `volume ${name} is unavailable: its records were restored from a state backup, and this host has not received all of them yet. Try again in a moment`,
     );
 }
 

@@ -5,7 +5,7 @@
  *
  * If another node took the volume over before the removal, there is an eviction record, and the target is gone. Containers that
  * use the device here hang, and the engine cannot kill them, so the device is removed by force. Without an eviction record the
- * target may still serve, e.g. after etcd was restored from an older backup. Then devices in use are kept.
+ * target may still serve, e.g. after etcd was restored from an older state backup. Then devices in use are kept.
  */
 import { type Ctx, withDeadline } from '../../context.js';
 import { VOLUME_ID } from '../../dataplane/volume-id.js';
@@ -76,7 +76,7 @@ function deleteAbandoned(
       if (records.isPoolUsed(node, pool)) await store.requirePool(pool);
       // This host may still be creating it.
       await work.locks.run(limited, name, async () => {
-        // If etcd was restored from an older backup, its records may not show that a host has used the volume.
+        // If etcd was restored from an older state backup, its records may not show that a host has used the volume.
         if ((await targets.readAdmission(id)) !== null)
           throw new AppError(
             'in_use',

@@ -1,5 +1,5 @@
 /**
- * Finds data and containers of volumes that have no record, e.g. after etcd was restored from an older backup, and data that
+ * Finds data and containers of volumes that have no record, e.g. after etcd was restored from an older state backup, and data that
  * belongs to another node, e.g. after this host was reinstalled. They are reported and never removed, because they may hold the
  * only copy of a user's data.
  */

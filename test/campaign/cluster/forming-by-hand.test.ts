@@ -59,7 +59,7 @@ test('repeated commands change nothing, and wrong commands fail with the reason'
     ['cluster join openebs-join-1-nonsense', 'invalid join token'],
     ['cluster leave', 'still needed: it stores the data of 1 volume(s): db'],
     ['cluster recover --confirm x', 'is not the cluster ID'],
-    ['cluster restore /etc/passwd --confirm x', 'is not the cluster ID'],
+    ['cluster state-backup restore /etc/passwd --confirm x', 'is not the cluster ID'],
     ['node drain nobody', 'nobody'],
   ] as const) {
     const { code, stderr } = await openebs(a, words);
@@ -148,8 +148,8 @@ test('"cluster down" stops everything on all hosts and keeps the data', async ()
 });
 
 test('backups are listed, a host can leave, and a lost host can be removed', async () => {
-  const { file } = JSON.parse(await runOk(a, 'cluster backup --format json')) as { file: string };
-  expect(await runOk(a, 'cluster backup ls -q')).toContain(file);
+  const { file } = JSON.parse(await runOk(a, 'cluster state-backup --format json')) as { file: string };
+  expect(await runOk(a, 'cluster state-backup ls -q')).toContain(file);
   const id = (await runOk(c, 'node ls -q --format table')).split('\n');
   expect(id).toHaveLength(3);
   expect((await openebs(a, 'node drain three')).stderr).toBe(

@@ -1,4 +1,4 @@
-/** The system disk of a host is lost. The disk of its pool and a backup of the records survive. */
+/** The system disk of a host is lost. The disk of its pool and a state backup survive. */
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import type { NodesMessage } from '../../../src/admin/messages.js';
 import { openebs, untilStatus, withCli } from '../../support/cli.js';
@@ -32,7 +32,7 @@ async function loseSystemDisk(on: LabHost): Promise<void> {
     mkdir /var/lib/survivors
     cd /var/lib/openebs
     mv pools /var/lib/survivors
-    ! [ -e backups ] || mv backups /var/lib/survivors
+    ! [ -e state-backups ] || mv state-backups /var/lib/survivors
     rm -rf /var/lib/openebs/*
     mv /var/lib/survivors/pools .`);
 }
@@ -47,18 +47,18 @@ async function startAs(node: string): Promise<void> {
 test('a reinstalled host gets its volumes back', async () => {
   await createVolume(host, 'db');
   await runOn(host, 'db', 'echo kept > /data/note');
-  expect((await openebs(host, 'cluster backup')).code).toBe(0);
+  expect((await openebs(host, 'cluster state-backup')).code).toBe(0);
   await disablePlugin(host);
   await loseSystemDisk(host);
   // The default node ID is the ID of the engine, and a new engine has a new ID.
   await startAs('new');
   const file = await host.shellOk(`
-    mkdir -p /var/lib/openebs/backups
-    cp /var/lib/survivors/backups/* /var/lib/openebs/backups
-    ls /var/lib/openebs/backups/* | tail -n 1`);
-  const asked = await openebs(host, `cluster restore ${file}`);
+    mkdir -p /var/lib/openebs/state-backups
+    cp /var/lib/survivors/state-backups/* /var/lib/openebs/state-backups
+    ls /var/lib/openebs/state-backups/* | tail -n 1`);
+  const asked = await openebs(host, `cluster state-backup restore ${file}`);
   const [, cluster = ''] = /add --confirm (\S+)$/m.exec(asked.stderr) ?? [];
-  const restored = await openebs(host, `cluster restore ${file} --confirm ${cluster}`);
+  const restored = await openebs(host, `cluster state-backup restore ${file} --confirm ${cluster}`);
   expect(restored.code, asked.stderr + restored.stderr).toBe(0);
   await disablePlugin(host);
   await startAs('old');

@@ -100,17 +100,19 @@ test('a removed host leaves etcd at once, and another host can leave afterwards'
 test('the only member is not replaced: status and doctor name the cause, and their remedy works', async () => {
   const host = restored;
   await waitForVoters(host, 1);
-  const backup = (await openebs(host, 'cluster backup')).stdout.trim();
+  const backup = (await openebs(host, 'cluster state-backup')).stdout.trim();
   const { id } = await clusterOf(host);
   await damage(host, overwriteDatabase);
   await untilStatus(host, 'the status names the cause', ({ findings }) =>
     findings.some(({ what }) => what.includes('its data is damaged')),
   );
   const { stdout } = await openebs(host, 'status');
-  expect(stdout).toMatch(/invalid database[^]*cluster restore FILE/);
+  expect(stdout).toMatch(/invalid database[^]*cluster state-backup restore FILE/);
   expect(stdout).not.toMatch(/start the host/);
   expect((await checksOf(host)).get('etcd member')).toMatch(/^fail .*its data is damaged/);
   await host.shellOk('test -s /var/lib/openebs/etcd/member/snap/db');
-  expect(await openebs(host, `cluster restore ${backup} --confirm ${id ?? ''}`)).toMatchObject({ code: 0 });
+  expect(await openebs(host, `cluster state-backup restore ${backup} --confirm ${id ?? ''}`)).toMatchObject({
+    code: 0,
+  });
   await host.ok('run', '--rm', '--network', 'none', '-v', 'older:/data', 'lab', 'true');
 }, 400_000);

@@ -88,11 +88,11 @@ test('another host gets the space of the trash of all pools on a disk, for a thi
 test('the trash survives the restore of a backup, and a recovery', async () => {
   await createVolume(home, 'known', { size: '100M' });
   await runOn(home, 'known', 'echo kept > /data/note');
-  const { file } = JSON.parse(await command(first, 'cluster backup --format json')) as { file: string };
+  const { file } = JSON.parse(await command(first, 'cluster state-backup --format json')) as { file: string };
   await createVolume(home, 'later', { size: '100M' });
   await home.ok('volume', 'rm', 'known', 'later');
   const confirm = `--confirm ${(await clusterOf(first)).id ?? ''}`;
-  await command(first, `cluster restore ${file} ${confirm}`);
+  await command(first, `cluster state-backup restore ${file} ${confirm}`);
   await untilDeleted(first, 'later', 'db');
   expect(await runOn(first, 'known', 'cat /data/note')).toBe('kept');
   await command(first, 'volume restore later');

@@ -348,7 +348,7 @@ test('a restarted plugin knows since when its host has been there', async () => 
   expect((await original.get(keys.alive('n1')))?.value).toContain(`"first":${String(first)},`);
 });
 
-test('a host is no copy of itself if etcd is restored from a backup that has the heartbeat of its earlier start', async () => {
+test('a host is no copy of itself if etcd is restored from a state backup that has the heartbeat of its earlier start', async () => {
   const state = createFaultyState();
   const former = start(state, 100_000, () => true, { ...described, boot: 'former' });
   await former.heartbeat.refresh();

@@ -341,6 +341,6 @@ it('the check of the etcd member names the cause, and fails if etcd has stopped 
   expect(await check(true, null)).toEqual([]);
   expect(await check(true, damaged)).toMatchObject([{ state: 'warn', found: damaged.cause }]);
   expect(await check(false, damaged)).toMatchObject([
-    { state: 'fail', todo: expect.stringContaining('cluster restore FILE') as unknown },
+    { state: 'fail', todo: expect.stringContaining('cluster state-backup restore FILE') as unknown },
   ]);
 });

@@ -166,7 +166,7 @@ interface Host {
 const own = (node: string) => join(root, node, 'var/lib/openebs');
 
 function makeHost(node: string): void {
-  const folders = ['pools/default', 'etcd', 'certificates', 'cache', 'backups', 'containers', 'local'];
+  const folders = ['pools/default', 'etcd', 'certificates', 'cache', 'state-backups', 'containers', 'local'];
   for (const folder of folders) mkdirSync(join(own(node), folder), { recursive: true });
   for (const file of [
     'node.json',

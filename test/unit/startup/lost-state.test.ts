@@ -55,7 +55,7 @@ describe('the plugin on a host that has containers of the plugin', () => {
     'containers/openebs-etcd',
     'certificates/ca.crt',
     'local/head',
-    'backups/newest',
+    'state-backups/newest',
   ])('starts if the state directory contains %s', async (name) => {
     const isFile = /\.(json|crt)$/.test(name);
     mkdirSync(isFile ? join(home, name, '..') : join(home, name), { recursive: true });

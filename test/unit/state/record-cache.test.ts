@@ -169,7 +169,7 @@ describe('the cache', () => {
     await second.close();
   });
 
-  it('drops newer records after shared state was restored from a backup', async () => {
+  it('drops newer records after shared state was restored from a state backup', async () => {
     const { state, send } = scripted();
     const cache = await open(state);
     send({

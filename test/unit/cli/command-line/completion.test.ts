@@ -8,7 +8,7 @@ const answers: Readonly<Record<string, unknown>> = {
   '/v1/volumes': { volumes: [{ name: 'db' }, { name: 'data' }, { name: 'web' }] },
   '/v1/nodes': { nodes: [node('ID1', 'a'), node('ID2', 'same'), node('ID3', 'same')] },
   '/v1/cluster/tokens': { tokens: [{ id: 't1' }, { id: 't2' }] },
-  '/v1/cluster/backups': { backups: [{ file: '/b/1' }] },
+  '/v1/cluster/state-backups': { backups: [{ file: '/b/1' }] },
 };
 const admin = { get: <Message>(path: string) => Promise.resolve(answers[path] as Message) };
 const silent = { get: () => Promise.reject(new Error('no answer')) };
@@ -103,11 +103,11 @@ describe('completion', () => {
       ['t2', ':4'],
     ],
     [
-      ['cluster', 'backup', ''],
-      ['ls', ':4'],
+      ['cluster', 'state-backup', ''],
+      ['ls', 'restore', ':4'],
     ],
     [
-      ['cluster', 'restore', ''],
+      ['cluster', 'state-backup', 'restore', ''],
       ['/b/1', ':4'],
     ],
     [

@@ -77,8 +77,8 @@ describe('parseCommandLine', () => {
   });
 
   it('distinguishes a command from a longer one that starts with the same words', () => {
-    expect(callOf('cluster', 'backup').words).toBe('cluster backup');
-    expect(callOf('cluster', 'backup', 'ls', '-q').words).toBe('cluster backup ls');
+    expect(callOf('cluster', 'state-backup').words).toBe('cluster state-backup');
+    expect(callOf('cluster', 'state-backup', 'ls', '-q').words).toBe('cluster state-backup ls');
   });
 
   it('accepts - as a name', () => {
@@ -142,7 +142,10 @@ describe('parseCommandLine', () => {
       'invalid argument "2": use 1 or 3 or 5 (see docker openebs cluster voters --help)',
     ],
     [['cluster', 'join'], 'cluster join needs TOKEN (see docker openebs cluster join --help)'],
-    [['cluster', 'backup', 'sl'], 'unexpected argument "sl" (see docker openebs cluster backup --help)'],
+    [
+      ['cluster', 'state-backup', 'sl'],
+      'unexpected argument "sl" (see docker openebs cluster state-backup --help)',
+    ],
     [['node', 'label', 'a'], 'node label needs NODE KEY=VALUE (see docker openebs node label --help)'],
     [['completion'], 'completion needs bash|zsh (see docker openebs completion --help)'],
   ])('rejects %j with a message that says what is allowed', (args, message) => {

@@ -60,8 +60,8 @@ const formation: FormationMessage = {
   memberRestart: null,
   change: null,
   authorityDays: 3650,
-  backup: {
-    file: '/var/lib/openebs/backups/1.json',
+  stateBackup: {
+    file: '/var/lib/openebs/state-backups/1.json',
     createdAt: '2026-01-02T00:00:00Z',
     cluster: 'c1',
     keys: 7,
@@ -306,7 +306,13 @@ const cases: readonly Case[] = [
     formation: { failure: damaged, members: [], problem: 'cannot list the members' },
     problem: 'connection refused',
     problems: { etcd: 'etcd has stopped' },
-    wrong: [['this host: its data is damaged', 'No other member has the records', 'cluster restore FILE']],
+    wrong: [
+      [
+        'this host: its data is damaged',
+        'No other member has the records',
+        'cluster state-backup restore FILE',
+      ],
+    ],
   },
   {
     name: 'the member on this host has damaged data, and the others have no majority',
@@ -376,7 +382,7 @@ const cases: readonly Case[] = [
     problem: 'no member runs',
     wrong: [
       ['etcd: the state of its members is unknown'],
-      ['this host: ', 'does not start the member without its data', 'cluster restore'],
+      ['this host: ', 'does not start the member without its data', 'cluster state-backup restore'],
     ],
   },
   {
@@ -393,7 +399,7 @@ const cases: readonly Case[] = [
       [
         'etcd: its members have different data (CORRUPT)',
         'does not change the members',
-        'cluster restore FILE',
+        'cluster state-backup restore FILE',
       ],
       ['etcd: it reports the alarm toString'],
     ],
@@ -447,15 +453,15 @@ describe('the status of a cluster', () => {
     expect(text).toContain('etcd          answers; voters: 2 of 3; 1 down\n');
     expect(text).toContain(
       [
-        'cluster            c1, since 2026-01-01T00:00:00Z',
-        'etcd at            https://10.0.0.1:23790 (run by the plugin); answers in 3 ms',
-        'etcd here          voter, at 10.0.0.1',
-        'voters             2 of 3; 1 down',
-        'managed by         a',
-        'in progress        d catches up',
-        'join at            10.0.0.1:23792',
-        'records            not loaded',
-        'records saved in   /var/lib/openebs/backups/1.json',
+        'cluster        c1, since 2026-01-01T00:00:00Z',
+        'etcd at        https://10.0.0.1:23790 (run by the plugin); answers in 3 ms',
+        'etcd here      voter, at 10.0.0.1',
+        'voters         2 of 3; 1 down',
+        'managed by     a',
+        'in progress    d catches up',
+        'join at        10.0.0.1:23792',
+        'records        not loaded',
+        'state backup   /var/lib/openebs/state-backups/1.json',
         '',
         'MEMBER ON                ROLE            STATE        BEHIND   SIZE    ETCD',
         'a                        voter, leader   healthy      0        1 MiB   3.5.16',
@@ -492,7 +498,10 @@ describe('the status of a cluster', () => {
 
   it('shows what is unknown', () => {
     const text = textOf(
-      documentsOf({ formation: { members: [], manager: null, backup: null, joinAt: null }, problem: 'x' }),
+      documentsOf({
+        formation: { members: [], manager: null, stateBackup: null, joinAt: null },
+        problem: 'x',
+      }),
       [],
       now,
     );

@@ -1,4 +1,4 @@
-/** Backups on this host. Hosts without an etcd member create them too, because the only host with one may be lost. */
+/** State backups on this host. Hosts without an etcd member create them too, because the only host with one may be lost. */
 import { mkdir, readdir, readFile, rm, stat } from 'node:fs/promises';
 import path from 'node:path';
 import { type Ctx, withDeadline } from '../../context.js';
@@ -7,17 +7,20 @@ import { AppError } from '../../errors.js';
 import { writeFileAtomic } from '../../lib/files.js';
 import { sleep } from '../../lib/sleep.js';
 import type { Snapshot } from '../../state/state.js';
-import { type BackupHead, type Backup, encodeBackup, decodeBackup } from './format.js';
+import { type StateBackupHead, type StateBackup, encodeStateBackup, decodeStateBackup } from './format.js';
 
-/** A backup on this host, as `cluster backup ls` lists it. */
-export interface BackupFile extends Pick<BackupHead, 'cluster' | 'createdAt' | 'keys' | 'revision'> {
+/** A state backup on this host, as `cluster state-backup ls` lists it. */
+export interface StateBackupFile extends Pick<
+  StateBackupHead,
+  'cluster' | 'createdAt' | 'keys' | 'revision'
+> {
   /** Path on the host. */
   readonly file: string;
   readonly bytes: number;
 }
 
-/** What `Backups` needs. */
-export interface BackupsDeps {
+/** What `StateBackups` needs. */
+export interface StateBackupsDeps {
   readonly paths: HostPaths;
   /** Reads all records that a backup contains, as they were at one moment. */
   readonly read: (ctx: Ctx) => Promise<Snapshot>;
@@ -26,25 +29,25 @@ export interface BackupsDeps {
   readonly keep: number;
 }
 
-/** The end of the name of each backup file. */
-export const BACKUP_SUFFIX = '.openebs-backup.gz';
+/** The end of the name of each state backup. */
+export const STATE_BACKUP_SUFFIX = '.openebs-state.gz';
 const MAKE_TIMEOUT_MS = 120_000;
 const LOOK_MS = 60_000;
 const FIRST_MS = 30_000;
 
 /** Creates, lists and prunes the backups of shared state on this host. */
-export class Backups {
-  readonly #deps: BackupsDeps;
+export class StateBackups {
+  readonly #deps: StateBackupsDeps;
   /** Files that were read before, by name, time and size: a large backup takes long to read. */
-  readonly #known = new Map<string, BackupFile>();
+  readonly #known = new Map<string, StateBackupFile>();
 
-  constructor(deps: BackupsDeps) {
+  constructor(deps: StateBackupsDeps) {
     this.#deps = deps;
   }
 
   async make(ctx: Ctx): Promise<string> {
     const { keep, paths, read } = this.#deps;
-    const made = await writeBackup(paths, await read(withDeadline(ctx, MAKE_TIMEOUT_MS)));
+    const made = await writeStateBackup(paths, await read(withDeadline(ctx, MAKE_TIMEOUT_MS)));
     const byAge = (await this.list()).toSorted((one, other) => ageOf(one) - ageOf(other));
     for (const { file } of byAge.slice(keep)) await rm(paths.view(file), { force: true });
     return made;
@@ -57,33 +60,33 @@ export class Backups {
     while (!ctx.signal.aborted) {
       if ((await this.list()).every((one) => ageOf(one) >= everyMs))
         await this.make(ctx).catch((err: unknown) => {
-          if (!ctx.signal.aborted) ctx.log.warn({ err }, 'cannot create a backup');
+          if (!ctx.signal.aborted) ctx.log.warn({ err }, 'cannot create a state backup');
         });
       await sleep(Math.min(LOOK_MS, everyMs), ctx.signal);
     }
   }
 
   /** The newest first. Skips files that cannot be read. */
-  async list(): Promise<BackupFile[]> {
+  async list(): Promise<StateBackupFile[]> {
     const { paths } = this.#deps;
-    const names = await readdir(paths.view(paths.backups)).catch(() => []);
+    const names = await readdir(paths.view(paths.stateBackups)).catch(() => []);
     const found = await Promise.all(
       names
-        .filter((name) => name.endsWith(BACKUP_SUFFIX))
-        .map((name) => this.#describe(path.join(paths.backups, name)).catch(() => null)),
+        .filter((name) => name.endsWith(STATE_BACKUP_SUFFIX))
+        .map((name) => this.#describe(path.join(paths.stateBackups, name)).catch(() => null)),
     );
     return found
       .filter((one) => one !== null)
       .toSorted((one, other) => other.createdAt.localeCompare(one.createdAt));
   }
 
-  async #describe(file: string): Promise<BackupFile> {
+  async #describe(file: string): Promise<StateBackupFile> {
     const { paths } = this.#deps;
     const { mtimeMs, size: bytes } = await stat(paths.view(file));
     const version = `${file} ${String(mtimeMs)} ${String(bytes)}`;
     const before = this.#known.get(version);
     if (before) return before;
-    const { cluster, createdAt, keys, revision } = (await readBackup(paths, file)).head;
+    const { cluster, createdAt, keys, revision } = (await readStateBackup(paths, file)).head;
     const found = { file, bytes, cluster, createdAt, keys, revision };
     this.#known.set(version, found);
     return found;
@@ -91,26 +94,29 @@ export class Backups {
 }
 
 /** Returns the age of a backup. After the clock was set back, a backup can be from the future: then it counts as old. */
-function ageOf({ createdAt }: BackupFile): number {
+function ageOf({ createdAt }: StateBackupFile): number {
   const ageMs = Date.now() - Date.parse(createdAt);
   return ageMs < 0 ? Infinity : ageMs;
 }
 
-/** Writes a backup file, and returns its path on the host. */
-export async function writeBackup(paths: HostPaths, snapshot: Snapshot, name?: string): Promise<string> {
-  await mkdir(paths.view(paths.backups), { recursive: true, mode: 0o700 });
+/** Writes a state backup file, and returns its path on the host. */
+export async function writeStateBackup(paths: HostPaths, snapshot: Snapshot, name?: string): Promise<string> {
+  await mkdir(paths.view(paths.stateBackups), { recursive: true, mode: 0o700 });
   const now = new Date();
   const stamp = now.toISOString().replace(/[:.]/g, '-');
-  const file = path.join(paths.backups, name ?? `${stamp}-r${String(snapshot.revision)}${BACKUP_SUFFIX}`);
-  await writeFileAtomic(paths.view(file), await encodeBackup(snapshot, now));
+  const file = path.join(
+    paths.stateBackups,
+    name ?? `${stamp}-r${String(snapshot.revision)}${STATE_BACKUP_SUFFIX}`,
+  );
+  await writeFileAtomic(paths.view(file), await encodeStateBackup(snapshot, now));
   return file;
 }
 
 /**
- * Reads and checks a backup.
+ * Reads and checks a state backup.
  * @throws `not_found`, or `invalid_argument` for a wrong path or content
  */
-export async function readBackup(paths: HostPaths, file: string): Promise<Backup> {
+export async function readStateBackup(paths: HostPaths, file: string): Promise<StateBackup> {
   const isVisible = file.startsWith('/var/lib/') && !file.split('/').includes('..');
   if (!isVisible)
     throw new AppError(
@@ -120,5 +126,5 @@ export async function readBackup(paths: HostPaths, file: string): Promise<Backup
   const content = await readFile(paths.view(file)).catch((cause: unknown) => {
     throw new AppError('not_found', `${file} cannot be read: ${AppError.from(cause).message}`, { cause });
   });
-  return decodeBackup(file, content);
+  return decodeStateBackup(file, content);
 }

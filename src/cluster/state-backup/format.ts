@@ -1,6 +1,6 @@
 /**
- * The format of backups: one gzipped text file. The first line describes the backup, and each other line is one entry. A backup
- * does not contain:
+ * The format of state backups: one gzipped text file. The first line describes the backup, and each other line is one entry. A
+ * state backup does not contain:
  * - events
  * - records with a lease: their owner writes them again
  * - the inventory: containers change too quickly, and each host writes its list again
@@ -29,18 +29,18 @@ const head = z.object({
   /** SHA-256 of the lines that follow, hexadecimal. */
   sum: z.string(),
 });
-/** The first line of a backup. */
-export type BackupHead = z.infer<typeof head>;
+/** The first line of a state backup. */
+export type StateBackupHead = z.infer<typeof head>;
 const line = z.tuple([z.string().min(1), z.string()]);
 
-/** The content of a backup. */
-export interface Backup {
-  readonly head: BackupHead;
-  readonly entries: readonly BackupEntry[];
+/** The content of a state backup. */
+export interface StateBackup {
+  readonly head: StateBackupHead;
+  readonly entries: readonly StateBackupEntry[];
 }
 
-/** One record in a backup. */
-export type BackupEntry = readonly [key: string, value: string];
+/** One record in a state backup. */
+export type StateBackupEntry = readonly [key: string, value: string];
 
 /** Reads what a backup contains: no events, because they are most of the data, and a restored cluster does not need them. */
 export function readRecords(ctx: Ctx, etcd: Pick<EtcdState, 'rangeInPages'>): Promise<Snapshot> {
@@ -51,12 +51,12 @@ export function readRecords(ctx: Ctx, etcd: Pick<EtcdState, 'rangeInPages'>): Pr
  * Returns the content of a backup file.
  * @throws `unavailable` without the record of the cluster
  */
-export async function encodeBackup({ entries, revision }: Snapshot, now: Date): Promise<Buffer> {
+export async function encodeStateBackup({ entries, revision }: Snapshot, now: Date): Promise<Buffer> {
   const record = entries.find(({ key }) => key === keys.cluster);
   if (!record)
     throw new AppError(
       'unavailable',
-      'cannot create a backup: etcd has no record of the cluster. If the plugin has just started, try again in a moment. Otherwise etcd may have lost its data: restore a backup with "docker openebs cluster restore FILE"',
+      'cannot create a state backup: etcd has no record of the cluster. If the plugin has just started, try again in a moment. Otherwise etcd may have lost its data: restore a state backup with "docker openebs cluster state-backup restore FILE"',
     );
   const { id, incarnation = 0 } = records.cluster.decode(record.key, record.value);
   const omitted = [keys.authority, keys.inventories];
@@ -64,7 +64,7 @@ export async function encodeBackup({ entries, revision }: Snapshot, now: Date): 
     ({ key, leaseId }) => leaseId === undefined && !omitted.some((prefix) => key.startsWith(prefix)),
   );
   const lines = kept.map(({ key, value }) => JSON.stringify([key, withSecret(key, value, '')])).join('\n');
-  const first: BackupHead = {
+  const first: StateBackupHead = {
     schema: 1,
     cluster: id,
     incarnation,
@@ -90,7 +90,7 @@ export function withSecret(key: string, value: string, chapSecret: string): stri
  * Parses the content of a backup file.
  * @throws `invalid_argument` if it is damaged
  */
-export async function decodeBackup(file: string, content: Buffer): Promise<Backup> {
+export async function decodeStateBackup(file: string, content: Buffer): Promise<StateBackup> {
   try {
     const text = (await promisify(gunzip)(content)).toString('utf8');
     const end = text.indexOf('\n');
@@ -102,7 +102,7 @@ export async function decodeBackup(file: string, content: Buffer): Promise<Backu
     return { head: first, entries };
   } catch (cause) {
     const why = cause instanceof AppError ? cause.message : 'unknown format';
-    const text = `${file} is not a complete backup of the cluster: ${why}. Use another one: "docker openebs cluster backup ls" lists them`;
+    const text = `${file} is not a complete state backup: ${why}. Use another one: "docker openebs cluster state-backup ls" lists them`;
     throw new AppError('invalid_argument', text, { cause });
   }
 }

@@ -1,20 +1,20 @@
-/** Creates and lists backups of the records of the cluster. recovery.ts restores them. */
-import type { BackupsMessage } from '../../admin/messages.js';
+/** Creates and lists state backups: copies of the records of the cluster. recovery.ts restores them. */
+import type { StateBackupsMessage } from '../../admin/messages.js';
 import { exitCodes, Failure, type QuietOption, type Run } from '../command.js';
 import { count, size, table } from '../output/table.js';
 import { LOG_COMMAND } from '../unreachable.js';
 
-const PATH = '/v1/cluster/backups';
+const PATH = '/v1/cluster/state-backups';
 /** This is enough for a large etcd on a slow disk. */
 const BACKUP_MS = 300_000;
 
-/** Runs `cluster backup`. Standard output has only the path, so that a script can pass it to `cluster restore`. */
-export const makeBackup: Run = async (_call, context) => {
-  const [created] = (await context.admin.post<BackupsMessage>(PATH, {}, BACKUP_MS)).backups;
+/** Runs `cluster state-backup`. Standard output has only the path, so that a script can pass it to `cluster state-backup restore`. */
+export const makeStateBackup: Run = async (_call, context) => {
+  const [created] = (await context.admin.post<StateBackupsMessage>(PATH, {}, BACKUP_MS)).backups;
   if (created === undefined)
     throw new Failure(
       exitCodes.failed,
-      `the plugin created no backup and gave no reason: see its log (${LOG_COMMAND})`,
+      `the plugin created no state backup and gave no reason: see its log (${LOG_COMMAND})`,
     );
   const { file, keys, bytes } = created;
   const saved = `saved the records of the cluster (${count(keys, 'key')}, ${size(bytes)}), but not the data in volumes`;
@@ -22,9 +22,9 @@ export const makeBackup: Run = async (_call, context) => {
   return { document: created, text: `${file}\n`, notes: [note] };
 };
 
-/** Runs `cluster backup ls`. */
-export const listBackups: Run<QuietOption> = async (call, context) => {
-  const { backups } = await context.admin.get<BackupsMessage>(PATH);
+/** Runs `cluster state-backup ls`. */
+export const listStateBackups: Run<QuietOption> = async (call, context) => {
+  const { backups } = await context.admin.get<StateBackupsMessage>(PATH);
   const rows = backups.map(({ file, createdAt, cluster, keys, bytes, revision }) => [
     file,
     createdAt,

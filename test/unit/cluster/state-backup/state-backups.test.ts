@@ -3,8 +3,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { gunzipSync } from 'node:zlib';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
-import { Backups, readBackup } from '../../../../src/cluster/backup/backups.js';
-import { loadBackup } from '../../../../src/cluster/backup/replace-etcd.js';
+import { StateBackups, readStateBackup } from '../../../../src/cluster/state-backup/state-backups.js';
+import { loadStateBackup } from '../../../../src/cluster/state-backup/replace-etcd.js';
 import type { Ctx } from '../../../../src/context.js';
 import { createHostPaths, type HostPaths } from '../../../../src/dataplane/host-paths.js';
 import { hookFailPoints } from '../../../../src/lib/fail-points.js';
@@ -49,14 +49,14 @@ async function put(key: string, value: string): Promise<void> {
 }
 
 const backups = (keep = 3) =>
-  new Backups({ paths, read: (caller) => state.range(caller, keys.root), everyMs: 0, keep });
+  new StateBackups({ paths, read: (caller) => state.range(caller, keys.root), everyMs: 0, keep });
 
 describe('a backup', () => {
   it('contains all records except the key of a new authority and records that have a lease', async () => {
     await put(keys.rotation, 'with a private key');
     const file = await backups().make(ctx);
     const { revision } = await state.range(ctx, keys.root);
-    const { head, entries } = await readBackup(paths, file);
+    const { head, entries } = await readStateBackup(paths, file);
     expect(head).toMatchObject({ cluster: 'c1', incarnation: 3, keys: 252, revision });
     expect(await backups().list()).toMatchObject([{ file, cluster: 'c1', keys: 252, revision }]);
     expect(entries).toContainEqual(['/openebs/volumes/v249', 'value "249"\n']);
@@ -83,7 +83,7 @@ describe('a backup', () => {
     const file = await backups().make(ctx);
     expect(gunzipSync(readFileSync(paths.view(file))).toString()).not.toContain(chapSecret);
     const fresh = createMemoryState();
-    await loadBackup(ctx, await readBackup(paths, file), fresh, 0);
+    await loadStateBackup(ctx, await readStateBackup(paths, file), fresh, 0);
     const restored = records.attachment.decode(key, (await fresh.get(ctx, key))!.value);
     expect(restored).toMatchObject({
       ...attachment,
@@ -104,24 +104,26 @@ describe('a backup', () => {
     const whole = readFileSync(paths.view(file));
     for (let at = 0; at < whole.length; at += 41) {
       writeFileSync(paths.view(file), whole.subarray(0, at));
-      await expect(readBackup(paths, file), `cut at ${String(at)}`).rejects.toMatchObject({
+      await expect(readStateBackup(paths, file), `cut at ${String(at)}`).rejects.toMatchObject({
         code: 'invalid_argument',
       });
       const other = Buffer.from(whole);
       other[at]! ^= 0x10;
       writeFileSync(paths.view(file), other);
-      const taken = await readBackup(paths, file).catch(() => null);
+      const taken = await readStateBackup(paths, file).catch(() => null);
       // Some bytes in the header of gzip have no meaning.
       if (taken) expect(taken.entries).toHaveLength(252);
     }
   });
 
   it.each(['/etc/shadow', '/var/lib/../etc/shadow', 'relative', ''])('is not read from %j', async (file) => {
-    await expect(readBackup(paths, file)).rejects.toMatchObject({ code: 'invalid_argument' });
+    await expect(readStateBackup(paths, file)).rejects.toMatchObject({ code: 'invalid_argument' });
   });
 
   it('is named in the error if it does not exist', async () => {
-    await expect(readBackup(paths, '/var/lib/nothing')).rejects.toThrow(/\/var\/lib\/nothing cannot be read/);
+    await expect(readStateBackup(paths, '/var/lib/nothing')).rejects.toThrow(
+      /\/var\/lib\/nothing cannot be read/,
+    );
   });
 
   it('is not created if etcd has lost its data, because it would replace a good one', async () => {
@@ -159,7 +161,7 @@ describe('loading a backup', () => {
     await put(keys.finishedTeardown('n1'), 'a host that has finished the teardown');
     const file = await backups().make(ctx);
     const fresh = createMemoryState();
-    expect(await loadBackup(ctx, await readBackup(paths, file), fresh, 0)).toBe(4);
+    expect(await loadStateBackup(ctx, await readStateBackup(paths, file), fresh, 0)).toBe(4);
     const { entries } = await fresh.range(ctx, '/openebs/');
     expect(entries).toHaveLength(251);
     for (const key of [keys.duty('n1'), keys.rotation, keys.teardown, keys.finishedTeardown('n1')])
@@ -171,21 +173,21 @@ describe('loading a backup', () => {
 
   it('starts again after an interruption, and writes the record of the cluster last', async () => {
     const file = await backups().make(ctx);
-    const backup = await readBackup(paths, file);
+    const backup = await readStateBackup(paths, file);
     const fresh = createMemoryState();
     let left = 2;
     hookFailPoints(() => {
       left -= 1;
       return left === 0 ? Promise.reject(new Error('cut off')) : undefined;
     });
-    await expect(loadBackup(ctx, backup, fresh, 0)).rejects.toThrow('cut off');
+    await expect(loadStateBackup(ctx, backup, fresh, 0)).rejects.toThrow('cut off');
     hookFailPoints(null);
     expect(await fresh.get(ctx, keys.cluster)).toBeNull();
-    await loadBackup(ctx, backup, fresh, 0);
+    await loadStateBackup(ctx, backup, fresh, 0);
     expect((await fresh.range(ctx, '/openebs/')).entries).toHaveLength(251);
     // A third run changes nothing.
     const { revision } = await fresh.range(ctx, '/openebs/');
-    await loadBackup(ctx, backup, fresh, 0);
+    await loadStateBackup(ctx, backup, fresh, 0);
     expect((await fresh.range(ctx, '/openebs/')).revision).toBe(revision);
     await fresh.close();
   });
@@ -201,7 +203,7 @@ describe('loading a backup', () => {
       const then = [{ put: keys.cluster, value: records.cluster.encode(old) }];
       return fresh.transact(ctx, { if: [], then }).then(() => undefined);
     });
-    expect(await loadBackup(ctx, await readBackup(paths, file), fresh, 0)).toBe(4);
+    expect(await loadStateBackup(ctx, await readStateBackup(paths, file), fresh, 0)).toBe(4);
     const record = await fresh.get(ctx, keys.cluster);
     expect(records.cluster.decode(keys.cluster, record!.value)).toMatchObject({ incarnation: 4 });
     expect((await fresh.range(ctx, '/openebs/')).entries).toHaveLength(251);
@@ -211,7 +213,7 @@ describe('loading a backup', () => {
   it('uses a higher incarnation than the last recovery, even if the backup is older', async () => {
     const file = await backups().make(ctx);
     const fresh = createMemoryState();
-    expect(await loadBackup(ctx, await readBackup(paths, file), fresh, 7)).toBe(8);
+    expect(await loadStateBackup(ctx, await readStateBackup(paths, file), fresh, 7)).toBe(8);
     await fresh.close();
   });
 });

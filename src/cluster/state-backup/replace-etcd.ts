@@ -1,5 +1,5 @@
 /**
- * Replaces a lost etcd with a new one with a single member, and fills it from a backup or from the data of this host's member.
+ * Replaces a lost etcd with a new one with a single member, and fills it from a state backup or from the data of this host's member.
  * The old data is moved aside, so that members of the old and the new etcd can never vote together.
  *
  * INVARIANTS
@@ -30,8 +30,8 @@ import {
 import { hasMemberData, archiveMemberData } from '../members/member-identity.js';
 import { urlOf } from '../members/membership.js';
 import type { Recovery } from '../transition.js';
-import { BACKUP_SUFFIX, readBackup, writeBackup } from './backups.js';
-import { type Backup, readRecords, withSecret, type BackupEntry } from './format.js';
+import { STATE_BACKUP_SUFFIX, readStateBackup, writeStateBackup } from './state-backups.js';
+import { type StateBackup, readRecords, withSecret, type StateBackupEntry } from './format.js';
 
 /** What a recovery needs. */
 export interface RecoverParts extends EtcdContainerOptions {
@@ -65,10 +65,10 @@ export async function recover(
   const found = await readSource(ctx, { backup, name }, parts);
   if (found === null) return null;
   // archiveMemberData never overwrites a copy with the same name, so the data from before the first attempt is kept.
-  await archiveMemberData(paths, path.basename(name, BACKUP_SUFFIX));
+  await archiveMemberData(paths, path.basename(name, STATE_BACKUP_SUFFIX));
   await failPoint('after transition files');
   await ensureOwnEtcd(ctx, parts);
-  return withEtcd(parts, (state) => loadBackup(ctx, found, state, parts.incarnation));
+  return withEtcd(parts, (state) => loadStateBackup(ctx, found, state, parts.incarnation));
 }
 
 /** Gives up after ten minutes if nothing was changed yet: the host then returns to its old etcd and serves volumes again. */
@@ -76,16 +76,16 @@ async function readSource(
   ctx: Ctx,
   { backup, name }: { backup: string | null; name: string },
   parts: RecoverParts,
-): Promise<Backup | null> {
+): Promise<StateBackup | null> {
   const { paths } = parts;
   try {
-    return await readBackup(paths, backup ?? (await backUpMember(ctx, name, parts)));
+    return await readStateBackup(paths, backup ?? (await backUpMember(ctx, name, parts)));
   } catch (err) {
     const { mtimeMs } = await stat(paths.view(paths.transition));
     if (ctx.signal.aborted || Date.now() - mtimeMs < PATIENCE_MS || !(await hasMemberData(paths))) throw err;
     ctx.log.error(
       { err },
-      'recovery canceled, nothing was changed: cannot read the backup or the data of the etcd member',
+      'recovery canceled, nothing was changed: cannot read the state backup or the data of the etcd member',
     );
     return null;
   }
@@ -94,12 +94,12 @@ async function readSource(
 /** Writes the data of this host's member to a backup, unless an earlier attempt has done so. @returns its path */
 async function backUpMember(ctx: Ctx, name: string, parts: RecoverParts): Promise<string> {
   const { paths, roles } = parts;
-  const file = path.join(paths.backups, name);
-  if (await readBackup(paths, file).catch(() => null)) return file;
+  const file = path.join(paths.stateBackups, name);
+  if (await readStateBackup(paths, file).catch(() => null)) return file;
   if (!(await hasMemberData(paths)))
     throw new AppError(
       'not_found',
-      `${paths.etcdData} contains no data of an etcd member: remove ${paths.transition}, wait until the plugin has started, and run "docker openebs cluster recover" on a host that has such data, or restore a backup with "docker openebs cluster restore FILE"`,
+      `${paths.etcdData} contains no data of an etcd member: remove ${paths.transition}, wait until the plugin has started, and run "docker openebs cluster recover" on a host that has such data, or restore a state backup with "docker openebs cluster state-backup restore FILE"`,
     );
   const copy = path.join(paths.etcdData, 'rescue');
   await rm(paths.view(copy), { recursive: true, force: true });
@@ -109,7 +109,7 @@ async function backUpMember(ctx: Ctx, name: string, parts: RecoverParts): Promis
   try {
     await runRescueEtcd(ctx, parts, copy);
     await withEtcd(parts, async (state) =>
-      writeBackup(paths, await readRecords(withDeadline(ctx, READ_TIMEOUT_MS), state), name),
+      writeStateBackup(paths, await readRecords(withDeadline(ctx, READ_TIMEOUT_MS), state), name),
     );
   } finally {
     await roles.remove(ctx, RESCUE_CONTAINER, 0);
@@ -141,9 +141,9 @@ const LOAD_TIMEOUT_MS = 300_000;
  * @param known the incarnation that this host knows: an old backup may contain a lower one
  * @returns the new incarnation of the cluster
  */
-export async function loadBackup(
+export async function loadStateBackup(
   ctx: Ctx,
-  { head, entries }: Backup,
+  { head, entries }: StateBackup,
   state: Pick<State, 'get' | 'transact'>,
   known: number,
 ): Promise<number> {
@@ -176,7 +176,7 @@ export async function loadBackup(
  * empty. Each attachment gets a new password. If a target still uses the old password, its host records that one again
  * (volumes/using/attach.ts).
  */
-function asRestored([key, value]: BackupEntry): BackupEntry {
+function asRestored([key, value]: StateBackupEntry): StateBackupEntry {
   if (key.startsWith(keys.volumes)) return [key, value.replace('"status":"creating"', '"status":"ready"')];
   return [key, withSecret(key, value, newSecret())];
 }
