@@ -75,6 +75,7 @@ want_test() {
 }
 
 want_campaign() {
+    want 'test -x /usr/sbin/sshd' openssh-server 'tests backups over SFTP'
     want 'have caddy' caddy 'tests docs/caddy.md'
     want 'test -x /usr/sbin/haproxy' haproxy 'tests docs/haproxy.md'
     [ "$(uname -m)" != x86_64 ] || want 'have linux.uml' user-mode-linux 'tests the growth of a mounted ext4'

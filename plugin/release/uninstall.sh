@@ -149,7 +149,7 @@ remove_data_plane() {
     # The containers end by themselves when their writes are complete, or after DRAIN_TIMEOUT. With --purge nobody needs the writes.
     limit=3700
     [ -z "$purge" ] || limit=20
-    for role in initiator target keeper etcd; do
+    for role in job initiator target keeper etcd; do
         ids=$(own_containers "$role")
         [ -n "$ids" ] || continue
         say "removing the $role containers"

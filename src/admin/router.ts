@@ -15,6 +15,7 @@ import { addPlacementRoutes } from './routes/placement.js';
 import { addPoolRoutes, type PoolRouteDeps } from './routes/pools.js';
 import { addProjectRoutes, type ProjectRouteDeps } from './routes/projects.js';
 import { addReportRoutes, type ReportRouteDeps } from './routes/reports.js';
+import { addRepositoryRoutes, type RepositoryRouteDeps } from './routes/repositories.js';
 import { addResizeRoutes, type ResizeRequests } from './routes/resize.js';
 import { addSnapshotRoutes, type SnapshotRouteDeps } from './routes/snapshots.js';
 import { addTrashRoutes, type TrashRequests } from './routes/trash.js';
@@ -39,6 +40,8 @@ export interface AdminDeps extends ReportRouteDeps, VolumeRouteDeps {
   readonly poolRoutes?: PoolRouteDeps;
   /** Missing if the plugin only lists volumes (see `nodeRequests`). */
   readonly projectRoutes?: ProjectRouteDeps;
+  /** Missing if the plugin only lists volumes (see `nodeRequests`). */
+  readonly repositoryRoutes?: RepositoryRouteDeps;
   readonly log: Log;
 }
 
@@ -92,6 +95,7 @@ export function createRouter(deps: AdminDeps): Express {
       throw refusal;
     });
   addOptionalRoutes(app, deps);
+  addBackupRoutes(app, deps);
   if (deps.requests) addClusterRoutes(app, deps.requests);
   else
     app.use('/v1/cluster', () => {
@@ -102,6 +106,10 @@ export function createRouter(deps: AdminDeps): Express {
   });
   app.use(createErrorHandler(deps.log));
   return app;
+}
+
+function addBackupRoutes(app: Express, deps: AdminDeps): void {
+  if (deps.repositoryRoutes) addRepositoryRoutes(app, deps.repositoryRoutes);
 }
 
 function addOptionalRoutes(app: Express, deps: AdminDeps): void {

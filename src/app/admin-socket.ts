@@ -84,6 +84,7 @@ export function openAdminSocket(ctx: Ctx, parts: AdminParts, mode: Serving | Ref
             rollbacks: mode.longWork.rollbacks,
           },
           projectRoutes: { ctx, projects: mode.longWork.projects },
+          repositoryRoutes: mode.longWork.backups.repositoryRoutes,
           placement: volumes.scheduling,
           poolRoutes: poolRoutesOf(ctx, parts, mode),
         }),

@@ -4,6 +4,7 @@ import type { Config } from '../config/config.js';
 import type { Ctx } from '../context.js';
 import { makeDirectories } from '../dataplane/directories.js';
 import type { HostPaths } from '../dataplane/host-paths.js';
+import { ContainerJobs } from '../dataplane/jobs/container-jobs.js';
 import type { HostView } from '../dataplane/mounts/host-view.js';
 import type { PoolMounts } from '../dataplane/pools/pool-mounts.js';
 import { createRoleContainers, type RoleContainers } from '../dataplane/roles/role-container.js';
@@ -43,6 +44,7 @@ export interface Host {
   readonly paths: HostPaths;
   readonly engine: Engine;
   readonly roles: RoleContainers;
+  readonly jobs: ContainerJobs;
   readonly repairs: RepairLog;
   readonly identity: LoadedIdentity;
   /** Name of the image of the plugin's own containers. */
@@ -81,7 +83,8 @@ export async function openHost(ctx: Ctx, plugin: PluginProcess): Promise<Host> {
   const version = await readPluginVersion(appDirectory);
   service.waitsFor('its certificates and settings');
   const shared = await connectState(ctx, config, { paths, roles, image, cluster: identity.cluster });
-  return { config, paths, engine, roles, repairs, identity, image, version, shared };
+  const jobs = new ContainerJobs({ engine, paths, cluster: identity.cluster });
+  return { config, paths, engine, roles, jobs, repairs, identity, image, version, shared };
 }
 
 /** Returns an error handler that adds to the answers of `service` what the start waits for, and throws the error again. */

@@ -9,6 +9,7 @@ import { type BuiltSnapshots, buildSnapshots } from '../snapshots/build.js';
 import type { Rollbacks } from '../snapshots/rollbacks.js';
 import { startUndo } from '../snapshots/undo.js';
 import type { Volumes } from '../volumes/build.js';
+import { type Backups, buildBackups } from './backups.js';
 import { buildProjects, type ProjectParts } from './projects.js';
 
 /** What begins operations, and what they report. */
@@ -17,6 +18,7 @@ export interface LongWork {
   readonly snapshots: BuiltSnapshots;
   readonly rollbacks: Rollbacks;
   readonly projects: ProjectRequests;
+  readonly backups: Backups;
   readonly events: OwnEvents;
 }
 
@@ -34,6 +36,8 @@ export function startLongWork(ctx: Ctx, parts: ProjectParts, volumes: Volumes): 
   const given = { engine, events, link, operations, releaseFromUnavailableHost, summaries, work };
   const { kinds, rollbacks } = startUndo(ctx, { ...deps, ...given, snapshots: service });
   const projects = buildProjects(parts, snapshots.service, rollbacks, events);
+  const backups = buildBackups(ctx, parts, events);
+  void host.jobs.removeLeftovers(ctx);
   startRunner(ctx, {
     node,
     state,
@@ -48,6 +52,7 @@ export function startLongWork(ctx: Ctx, parts: ProjectParts, volumes: Volumes): 
     snapshots,
     rollbacks,
     projects,
+    backups,
     events,
   };
 }

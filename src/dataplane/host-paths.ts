@@ -31,6 +31,8 @@ export interface HostPaths {
   /** Directory of one data-plane container: its spec, secrets and control socket. */
   readonly container: (name: string) => string;
   readonly containers: string;
+  /** Has a directory with sockets for each job that runs. Like `containers`, its name marks a container as the plugin's. */
+  readonly jobs: string;
   readonly etcdData: string;
   /** Whose data is in `etcdData` (MemberIdentity). Stored outside of it, to detect missing or foreign data. */
   readonly etcdIncarnation: string;
@@ -94,6 +96,7 @@ export function createHostPaths(
     poolDevices: path.join(state, 'pool-devices'),
     container: (name: string) => path.join(state, 'containers', name),
     containers: path.join(state, 'containers'),
+    jobs: '/run/openebs/containers',
     etcdData: path.join(state, 'etcd'),
     etcdIncarnation: path.join(state, 'etcd-incarnation.json'),
     membership: path.join(state, 'membership.json'),

@@ -30,6 +30,28 @@ export interface ContainerSpec {
   readonly canSleep?: boolean;
 }
 
+/** How the container of a job is created (dataplane/jobs/). */
+export interface JobContainerSpec extends Pick<
+  ContainerSpec,
+  'name' | 'labels' | 'capabilities' | 'stopTimeoutSeconds'
+> {
+  readonly mounts: readonly JobContainerMount[];
+  /** Directories that it can write to, in memory. */
+  readonly memoryDirectories: readonly string[];
+  readonly hasNetwork: boolean;
+  readonly hostname: string | undefined;
+}
+
+/** A directory of the host, or a volume, in the container of a job. */
+export interface JobContainerMount {
+  /** A path on the host, which must exist. For a path in the plugin, see `HostPathOf`. */
+  readonly source: string;
+  readonly target: string;
+  readonly isReadOnly: boolean;
+  /** `source` is the name of a Docker volume. The engine creates one that does not exist. */
+  readonly isVolume?: boolean;
+}
+
 /** How a container that runs once has ended. */
 export interface JobResult {
   readonly code: number;
@@ -104,6 +126,20 @@ export class OwnContainers {
         if (!abortSignal.aborted) await stopAndRemove(container, 0, abortSignal);
       }
     });
+  }
+
+  /** Creates and starts the container of a job, in place of any with its name. The engine removes it when it ends. */
+  async startJob(ctx: Ctx, spec: JobContainerSpec): Promise<void> {
+    const securityOptions = ['label=disable', 'no-new-privileges'];
+    const role = { ...spec, command: ['job'], binds: [], devices: [], deviceRules: [], securityOptions };
+    const options = withJobSettings(await this.#optionsOf(ctx, role), spec);
+    const start = async (abortSignal: AbortSignal) => {
+      const container = this.#docker.getContainer(spec.name);
+      while (await this.#create(options, abortSignal)) await stopAndRemove(container, 0, abortSignal);
+      await failPoint('before job start');
+      await container.start({ abortSignal });
+    };
+    await call(ctx, `run container ${spec.name}`, start, CREATE_TIMEOUT_MS);
   }
 
   /**
@@ -255,6 +291,34 @@ function asJob({ Cmd = [], HostConfig, ...options }: CreateOptions): CreateOptio
     Entrypoint: Cmd,
     Tty: true,
     HostConfig: { ...HostConfig, RestartPolicy: { Name: 'no' } },
+  };
+}
+
+function withJobSettings({ HostConfig, ...options }: CreateOptions, spec: JobContainerSpec): CreateOptions {
+  const inMemory = spec.memoryDirectories.map(
+    (path) => [path, 'rw,nosuid,nodev,noexec,mode=700,size=1g'] as const,
+  );
+  const Mounts = spec.mounts.map(({ isReadOnly, isVolume, source, target }) => ({
+    Source: source,
+    Target: target,
+    ReadOnly: isReadOnly,
+    ...(isVolume === true ? { Type: 'volume', VolumeOptions: { NoCopy: true } } : { Type: 'bind' }),
+  }));
+  return {
+    ...options,
+    Hostname: spec.hostname,
+    HostConfig: {
+      ...HostConfig,
+      RestartPolicy: { Name: 'no' },
+      AutoRemove: true,
+      NetworkMode: spec.hasNetwork ? 'host' : 'none',
+      // A quarter of the default, so that applications come first on a busy host.
+      CpuShares: 256,
+      Tmpfs: Object.fromEntries(inMemory),
+      // dockerode's type asks for volume options that the engine does not need.
+      Mounts: Mounts as Docker.MountSettings[],
+      LogConfig: { Type: 'none', Config: {} },
+    },
   };
 }
 

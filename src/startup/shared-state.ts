@@ -172,6 +172,7 @@ export async function openRecords(
       keys.allNodeSettings,
       keys.placement,
       keys.backupDefault,
+      keys.repositories,
     ],
     file: paths.view(paths.recordCache),
     log: ctx.log,

@@ -22,7 +22,7 @@ export const credentialsShape = z.strictObject({
 export type RepositoryCredentials = z.infer<typeof credentialsShape>;
 
 /** The fields that say how restic reaches and opens a repository. */
-export const repositoryAccessFields = {
+export const repositoryAccessShape = z.object({
   name: z.string().regex(repositoryNamePattern),
   /** In restic's syntax. It contains no secret. */
   url: line,
@@ -38,14 +38,14 @@ export const repositoryAccessFields = {
     .string()
     .regex(/^[A-Za-z0-9_-]{1,64}$/)
     .optional(),
-  /** Bytes a second, for each host; missing or 0: no limit. */
+  /** Bytes a second, for each job; missing or 0: no limit. */
   uploadLimit: z.int().nonnegative().optional(),
   downloadLimit: z.int().nonnegative().optional(),
-};
+});
 
 /** The codec of the record. */
 export const repositoryRecord = codec('repository', {
-  ...repositoryAccessFields,
+  ...repositoryAccessShape.shape,
   /** restic's ID of the repository. */
   id: z.string().regex(/^[0-9a-f]{64}$/),
   /** The repository with the lowest rank is the default one. */

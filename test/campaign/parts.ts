@@ -99,6 +99,7 @@ export const parts: readonly Part[] = [
     ],
   },
   { name: 'live-restore', steps: [engine('26.1', '--live-restore')] },
+  { name: 'backups', steps: [folder('backups')] },
   { name: 'cluster', steps: [folder('cluster')] },
   { name: 'damage', steps: [folder('damage')] },
   { name: 'hosts', steps: [{ ...folder('hosts'), previous: 'feb00f28' }] },

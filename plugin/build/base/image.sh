@@ -1,5 +1,5 @@
 #!/bin/sh
-# Unpacks the Debian packages of the data-plane image, which all roles share: target, initiator and etcd.
+# Unpacks the Debian packages of the data-plane image, which all roles and jobs share.
 # usage: image.sh TREE   (as root, in Debian; see plugin/lib.sh in_debian)
 . "$(dirname "$0")/common.sh"
 
@@ -7,13 +7,18 @@
 qemu_minimum=10.0.13
 
 unpack "$1" base-files base-passwd libc-bin dash coreutils sed grep perl-base util-linux mount fuse3 \
-    tgt qemu-utils qemu-block-extra etcd-server
+    tgt qemu-utils qemu-block-extra etcd-server restic openssh-client ca-certificates rsync findutils
 
 # basic_programs contains umount, which libfuse runs to unmount an export.
 # shellcheck disable=SC2086 # one word per program
-keep_programs $basic_programs perl fusermount3 tgtd tgtadm tgtimg qemu-storage-daemon qemu-img etcd
+keep_programs $basic_programs perl fusermount3 tgtd tgtadm tgtimg qemu-storage-daemon qemu-img etcd \
+    ionice restic ssh ssh-keyscan rsync find
 
-remove_unused_files
+remove_unused_files_except_certificates
+# Helpers for hardware keys and for logins by host.
+rm -rf "$tree/usr/lib/openssh"
+# Where a backup sees the files of its volume.
+mkdir "$tree/data"
 keep_modules qemu perl-base
 find "$tree/$libs/qemu" -type f ! -name 'block-iscsi.so' -delete
 remove_unused_libraries
@@ -22,6 +27,10 @@ with_devices
 smoke perl -MIO::Socket::UNIX -MIO::Socket::INET -MSocket -MPOSIX -MFcntl -e 1
 smoke tgtd --version
 smoke etcd --version
+smoke ionice --ignore --class best-effort restic version
+smoke ssh -V
+smoke rsync --version
+smoke find --version
 smoke losetup --version
 smoke blkid --version
 smoke qemu-img --version

@@ -110,7 +110,7 @@ export interface FileRequest {
 export interface Restic {
   /** Lists the backups of the plugin, the oldest first. */
   list(ctx: Ctx, repository: Repository): Promise<Backup[]>;
-  /** Makes a backup. If a file cannot be read, it fails, and `list` does not show what it has saved. */
+  /** Makes a backup. If a file cannot be read, it fails, and removes what it has saved if the repository allows that. */
   backup(ctx: Ctx, repository: Repository, request: BackupRequest): Promise<Backup>;
   /** Restores files with their owners, modes, times, links, extended attributes and holes. Does not sync them. */
   restore(ctx: Ctx, repository: Repository, request: RestoreRequest): Promise<Restored>;

@@ -1,5 +1,6 @@
 /** Collects the commands. To add a group, declare it in a file of this folder and name it in a section. */
 import type { Command } from '../command-line/declaration.js';
+import { backupCommands } from './backups.js';
 import { healthCommands } from './health.js';
 import { maintenanceCommands } from './maintenance.js';
 import { membershipCommands } from './membership.js';
@@ -25,6 +26,7 @@ export const sections: readonly Section[] = [
     commands: [...volumeCommands, ...poolCommands, ...operationCommands, ...scheduleCommands],
   },
   { title: 'Undo', commands: [...projectCommands, ...snapshotCommands] },
+  { title: 'Backups', commands: backupCommands },
   { title: 'Health', commands: healthCommands },
   { title: 'Hosts', commands: [...nodeCommands, ...membershipCommands] },
   { title: 'Cluster maintenance', commands: maintenanceCommands },

@@ -9,15 +9,11 @@
  * - When `run` settles, the container is gone and its mounts are free, unless the Docker engine does not answer.
  */
 import type { Ctx } from '../../context.js';
+import type { JobContainerMount } from '../../docker/own-containers.js';
 import { AppError } from '../../errors.js';
 
-/** A directory of the host that a job sees. */
-export interface JobMount {
-  /** A path on the host. For a path in the plugin, see `HostPathOf`. */
-  readonly source: string;
-  readonly target: string;
-  readonly isReadOnly: boolean;
-}
+/** A directory of the host, or a volume, that a job sees. */
+export type JobMount = JobContainerMount;
 
 /** A file that a job finds when it starts. */
 export interface JobFile {

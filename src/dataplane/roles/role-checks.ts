@@ -1,5 +1,6 @@
 /** Compares the role containers of this host with what the Docker engine knows of them, and with the current image. */
 import { stat } from 'node:fs/promises';
+import path from 'node:path';
 import type { Ctx } from '../../context.js';
 import type { Engine } from '../../docker/engine.js';
 import { AppError } from '../../errors.js';
@@ -7,6 +8,7 @@ import { ASLEEP } from '../../lib/container-labels.js';
 import { forEachConcurrently } from '../../lib/concurrently.js';
 import { unlessMissing } from '../../lib/files.js';
 import type { HostPaths } from '../host-paths.js';
+import { JOB_PREFIX } from '../jobs/container-jobs.js';
 import { type RoleContainers, GROWER_PREFIX, parseRoleName } from './role-container.js';
 
 /** What is needed to find the roles that the engine has lost track of. */
@@ -75,16 +77,18 @@ async function findForgotten(ctx: Ctx, { engine, roles }: ForgottenWatchDeps) {
 export async function removeLeftoverContainers(
   ctx: Ctx,
   engine: Pick<Engine, 'answers' | 'removeOrphanedContainers'>,
-  paths: Pick<HostPaths, 'view' | 'container'>,
+  paths: Pick<HostPaths, 'view' | 'container' | 'jobs'>,
 ): Promise<void> {
   if (!(await engine.answers(ctx))) return;
   const isLeftover = async (name: string, mounted: readonly string[]) => {
     // The plugin was killed before it could remove this container.
     if (name.startsWith(GROWER_PREFIX))
       return mounted.some((source) => source.includes('/propagated-mount/'));
-    const directory = paths.container(name.endsWith(ASLEEP) ? name.slice(0, -ASLEEP.length) : name);
+    const isJob = name.startsWith(JOB_PREFIX);
+    const role = name.endsWith(ASLEEP) ? name.slice(0, -ASLEEP.length) : name;
+    const directory = isJob ? path.join(paths.jobs, name) : paths.container(role);
     // Labels and names prove nothing: a user's container can have them too.
-    if (parseRoleName(name) === null || !mounted.includes(directory)) return false;
+    if ((!isJob && parseRoleName(name) === null) || !mounted.includes(directory)) return false;
     return (await unlessMissing(stat(paths.view(directory))).catch(() => undefined)) === null;
   };
   const containers = await engine.removeOrphanedContainers(ctx, 'openebs.role', isLeftover);

@@ -98,6 +98,7 @@ function fakeEngine(given: Partial<Engine>): Engine {
     answers: refuse('answers'),
     info: refuse('info'),
     runJob: refuse('runJob'),
+    startJob: refuse('startJob'),
     ensureImage: refuse('ensureImage'),
     imageState: () => 'ready',
     findsDirectory: refuse('findsDirectory'),

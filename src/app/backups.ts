@@ -1,0 +1,43 @@
+/** Connects restic and the repositories, on which backups and restores build. */
+import type { RepositoryRouteDeps } from '../admin/routes/repositories.js';
+import { type Catalog, createCatalog } from '../backups/repositories/catalog.js';
+import { createRepositories, type Repositories } from '../backups/repositories/repositories.js';
+import { RepositoryService } from '../backups/repositories/repository-service.js';
+import { buildRestic } from '../backups/restic/build.js';
+import type { Restic } from '../backups/restic/restic.js';
+import type { Ctx } from '../context.js';
+import type { OwnEvents } from '../docker/own-events.js';
+import type { ClusterState } from './cluster-state.js';
+import type { Host } from './host.js';
+
+/** What the start has opened for backups. */
+export interface BackupParts {
+  readonly host: Host;
+  readonly cluster: ClusterState;
+}
+
+/** The way to the repositories. */
+export interface Backups {
+  readonly restic: Restic;
+  readonly repositories: Repositories;
+  readonly catalog: Catalog;
+  readonly repositoryRoutes: RepositoryRouteDeps;
+}
+
+/** Builds them. `ctx` lives as long as the process. */
+export function buildBackups(ctx: Ctx, { cluster, host }: BackupParts, events: OwnEvents): Backups {
+  const { cache, link, records, state } = cluster;
+  const { node } = host.identity;
+  const { restic, setup } = buildRestic(ctx, {
+    node,
+    cluster: host.identity.cluster,
+    jobs: host.jobs,
+    paths: host.paths,
+    link,
+    hostName: () => records.nodeName(node),
+  });
+  const repositories = createRepositories(state, cache);
+  const catalog = createCatalog(ctx, { node, link, restic, repositories });
+  const service = new RepositoryService({ node, state, cache, repositories, setup, events });
+  return { restic, repositories, catalog, repositoryRoutes: { ctx, service, repositories, catalog } };
+}

@@ -1,0 +1,171 @@
+/** Runs single commands of restic in jobs, and ends those whose repository does not answer. */
+import { randomBytes } from 'node:crypto';
+import type { Ctx } from '../../context.js';
+import { type Job, type JobEnd, type Jobs, MissingSourceError } from '../../dataplane/jobs/jobs.js';
+import { AppError } from '../../errors.js';
+import { accessOf, type RepositoryAccess } from './access.js';
+import { type Attempt, failureOf, repositoryError } from './failures.js';
+
+type Passed =
+  'files' | 'mounts' | 'capabilities' | 'hostname' | 'abovePid' | 'onLine' | 'onOutput' | 'onErrorLine';
+
+/** One command of restic, with what its job needs besides the repository. */
+export interface ResticCommand extends Pick<Job, Passed> {
+  /** The words after `restic`. */
+  readonly words: readonly string[];
+  /** Without it, the command takes no lock. */
+  readonly writes?: boolean;
+  /** A cache would hide that a file in the repository is damaged. */
+  readonly avoidsCache?: boolean;
+  /** The command does almost nothing, so it gets less time. */
+  readonly isProbe?: boolean;
+}
+
+/** How long commands wait for a repository. */
+export interface Patience {
+  /** While restic retries a request. By itself, it would retry for 15 minutes. */
+  readonly retryMs: number;
+  readonly probeRetryMs: number;
+  /** For a whole probe, because a server can accept a connection and never answer. */
+  readonly probeMs: number;
+}
+
+/** What commands need from their host. */
+export interface CommandDeps {
+  readonly jobs: Jobs;
+  /** Returns the name of this host. */
+  readonly hostName: () => string;
+  /** Begins the host name of each job, which restic writes into its locks (locks.ts). */
+  readonly lockOwner: string;
+  /** Returns the directory of the host for restic's cache, or null if its disk has no room. */
+  readonly cacheDirectory: () => Promise<string | null>;
+  readonly patience?: Patience;
+}
+
+const PATIENCE: Patience = { retryMs: 120_000, probeRetryMs: 10_000, probeMs: 120_000 };
+const CACHE_MOUNT = '/cache';
+const EXIT_INTERRUPTED = 130;
+const ENVIRONMENT = {
+  // Each snapshot of a volume is mounted from another device. restic would store its number, and so find every directory changed.
+  RESTIC_FEATURES: 'device-id-for-hardlinks=true',
+  RESTIC_PROGRESS_FPS: '1',
+};
+
+/** Runs the commands of this host. */
+export class ResticCommands {
+  readonly #deps: CommandDeps;
+  readonly #running = new Set<string>();
+
+  constructor(deps: CommandDeps) {
+    this.#deps = deps;
+  }
+
+  /** True while the job with this host name runs. A name is never used again. */
+  isRunning(hostname: string): boolean {
+    return this.#running.has(hostname);
+  }
+
+  /** Names this host and the repository for an error. */
+  attemptOn(repository: RepositoryAccess): Attempt {
+    return { repository, host: this.#deps.hostName() };
+  }
+
+  /**
+   * Runs a command, and returns its lines of standard error.
+   * @throws RepositoryError unless it succeeds
+   */
+  async run(ctx: Ctx, repository: RepositoryAccess, command: ResticCommand): Promise<readonly string[]> {
+    const id = randomBytes(6).toString('hex');
+    const hostname = `${this.#deps.lockOwner}-${id}`;
+    const attempt = this.attemptOn(repository);
+    const job = { name: `restic-${id}`, hostname, ...(await this.#jobOf(repository, command)) };
+    this.#running.add(hostname);
+    try {
+      const { code, errors } = await this.#runWatched(ctx, attempt, job, command.isProbe === true);
+      if (code === EXIT_INTERRUPTED) throw new AppError('unavailable', 'somebody has interrupted restic');
+      if (code !== 0) throw failureOf(attempt, code, errors);
+      return errors;
+    } catch (reason) {
+      const isMissing = reason instanceof MissingSourceError && reason.source === repository.url;
+      throw isMissing ? repositoryError(attempt, 'missing', reason.message) : reason;
+    } finally {
+      this.#running.delete(hostname);
+    }
+  }
+
+  /**
+   * Runs a command, and returns its standard output.
+   * @throws RepositoryError, also for more output than `maxBytes`
+   */
+  async read(
+    ctx: Ctx,
+    repository: RepositoryAccess,
+    command: ResticCommand,
+    maxBytes: number,
+  ): Promise<string> {
+    const chunks: Buffer[] = [];
+    let bytes = 0;
+    const onOutput = (chunk: Buffer) => {
+      bytes += chunk.length;
+      if (bytes <= maxBytes) return void chunks.push(chunk);
+      const detail = `the answer to "restic ${command.words.join(' ')}" has more than ${String(maxBytes)} bytes`;
+      throw repositoryError(this.attemptOn(repository), 'failed', detail);
+    };
+    await this.run(ctx, repository, { ...command, onOutput });
+    return Buffer.concat(chunks).toString();
+  }
+
+  async #jobOf(repository: RepositoryAccess, command: ResticCommand): Promise<Omit<Job, 'name'>> {
+    const { words, writes = false, avoidsCache, isProbe, ...passed } = command;
+    const { capabilities = [], files = [], mounts = [] } = passed;
+    const access = accessOf(repository, writes);
+    const cache = avoidsCache === true || isProbe === true ? null : await this.#deps.cacheDirectory();
+    return {
+      ...passed,
+      command: ['restic', ...access.options, ...modeOptions(writes, cache !== null), ...words],
+      environment: { ...ENVIRONMENT, ...access.environment },
+      files: [...access.files, ...files],
+      mounts: [...access.mounts, ...mounts].concat(
+        cache === null ? [] : { source: cache, target: CACHE_MOUNT, isReadOnly: false },
+      ),
+      capabilities: [...new Set([...access.capabilities, ...capabilities])],
+      hasNetwork: access.hasNetwork,
+    };
+  }
+
+  async #runWatched(ctx: Ctx, attempt: Attempt, job: Job, isProbe: boolean): Promise<JobEnd> {
+    const { probeMs, probeRetryMs, retryMs } = this.#deps.patience ?? PATIENCE;
+    const givenUp = new AbortController();
+    const giveUpAfter = (ms: number) =>
+      setTimeout(() => {
+        givenUp.abort();
+      }, ms).unref();
+    const probeTimer = isProbe ? giveUpAfter(probeMs) : undefined;
+    let retryTimer: NodeJS.Timeout | undefined;
+    let lastRetry = 'no answer';
+    const onErrorLine = (line: string) => {
+      if (line.includes('returned error, retrying')) {
+        lastRetry = line.replace(/ returned error, retrying after \S+/, ':');
+        retryTimer ??= giveUpAfter(isProbe ? probeRetryMs : retryMs);
+      } else if (line.includes('operation successful after')) {
+        clearTimeout(retryTimer);
+        retryTimer = undefined;
+      }
+      job.onErrorLine?.(line);
+    };
+    try {
+      const signal = AbortSignal.any([ctx.signal, givenUp.signal]);
+      return await this.#deps.jobs.run({ ...ctx, signal }, { ...job, onErrorLine });
+    } catch (reason) {
+      throw givenUp.signal.aborted && !ctx.signal.aborted ? failureOf(attempt, null, [lastRetry]) : reason;
+    } finally {
+      clearTimeout(probeTimer);
+      clearTimeout(retryTimer);
+    }
+  }
+}
+
+function modeOptions(writes: boolean, hasCache: boolean): string[] {
+  const cache = hasCache ? [`--cache-dir=${CACHE_MOUNT}`, '--cleanup-cache'] : ['--no-cache'];
+  return writes ? cache : [...cache, '--no-lock'];
+}

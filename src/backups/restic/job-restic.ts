@@ -1,0 +1,218 @@
+/** Implements the contract of restic with Debian's program, in jobs. */
+import path from 'node:path';
+import type { Ctx } from '../../context.js';
+import { AppError } from '../../errors.js';
+import { parseJson } from '../../lib/json.js';
+import { type Backup, DATA_PATH, OWN_TAG, resticHostOf, tagsOf } from '../format.js';
+import type { ResticCommand, ResticCommands } from './commands.js';
+import { failureOf, repositoryError, textOfErrorLine } from './failures.js';
+import type { RepositoryLocks } from './locks.js';
+import {
+  backupStatus,
+  type BackupSummary,
+  backupSummary,
+  parseBackups,
+  parseEntries,
+  restoreStatus,
+  sizesOf,
+} from './messages.js';
+import {
+  type BackupEntry,
+  type BackupRequest,
+  type FileRequest,
+  type Repository,
+  RepositoryError,
+  type Restic,
+  type Restored,
+  type RestoreRequest,
+} from './restic.js';
+import type { RepositorySetup } from './setup.js';
+
+/** The parts that run restic. */
+export interface ResticParts {
+  readonly commands: ResticCommands;
+  readonly locks: RepositoryLocks;
+  readonly setup: RepositorySetup;
+}
+
+/** Without SYS_ADMIN, the kernel hides the extended attributes `trusted.*`, and refuses to set them. */
+const READING = ['DAC_OVERRIDE', 'SYS_ADMIN'];
+const WRITING = [...READING, 'CHOWN', 'FOWNER', 'FSETID', 'MKNOD', 'SETFCAP'];
+/** A backup outlasts the lock of a host that has died, which expires after 30 minutes. */
+const BACKUP_WAIT_MINUTES = 45;
+const REMOVAL_WAIT_MINUTES = 10;
+/** About 50,000 backups. */
+const MAX_LIST_BYTES = 48 << 20;
+/** For how long a repository counts as the right one. Each check costs a job and half a second of a processor. */
+const CHECKED_MS = 30_000;
+const RESTORE_ROOT = '/target';
+/** restic says this if it cannot delete a file, and can still exit with 0. */
+const NOT_REMOVED = 'unable to remove';
+
+/** Runs restic on this host. */
+export class JobRestic implements Restic {
+  readonly #parts: ResticParts;
+  /** By the name of a repository: its record at the last check, and the time of that by the monotonic clock. */
+  readonly #checked = new Map<string, { readonly record: string; readonly at: number }>();
+
+  constructor(parts: ResticParts) {
+    this.#parts = parts;
+  }
+
+  async list(ctx: Ctx, repository: Repository): Promise<Backup[]> {
+    await this.#rejectOther(ctx, repository);
+    const command = { words: ['snapshots', '--json', `--tag=${OWN_TAG}`] };
+    return parseBackups(await this.#parts.commands.read(ctx, repository, command, MAX_LIST_BYTES));
+  }
+
+  async backup(ctx: Ctx, repository: Repository, request: BackupRequest): Promise<Backup> {
+    await this.#rejectOther(ctx, repository);
+    const summaries: BackupSummary[] = [];
+    const onLine = (line: string) => {
+      const message = parseJson(line);
+      const status = backupStatus.safeParse(message).data;
+      if (status) request.onProgress?.(status.bytes_done, Math.max(status.bytes_done, status.total_bytes));
+      const { data } = backupSummary.safeParse(message);
+      if (data) summaries.push(data);
+    };
+    try {
+      await this.#parts.locks.run(
+        ctx,
+        repository,
+        { ...backupCommand(request), onLine },
+        BACKUP_WAIT_MINUTES,
+      );
+    } catch (reason) {
+      const [saved] = summaries;
+      if (!saved || !(reason instanceof RepositoryError)) throw reason;
+      throw await this.#dropIncomplete(ctx, repository, saved.snapshot_id, reason);
+    }
+    const [summary] = summaries;
+    if (!summary) throw this.#error(repository, 'restic has not named the backup that it made');
+    return { ...request.identity, id: summary.snapshot_id, time: summary.backup_start, ...sizesOf(summary) };
+  }
+
+  async restore(ctx: Ctx, repository: Repository, request: RestoreRequest): Promise<Restored> {
+    let restored: Restored = { fileCount: 0, sizeBytes: 0 };
+    const onLine = (line: string) => {
+      const { data } = restoreStatus.safeParse(parseJson(line));
+      if (!data) return;
+      const sizeBytes = data.bytes_restored + data.bytes_skipped;
+      restored = { fileCount: data.files_restored + data.files_skipped, sizeBytes };
+      request.onProgress?.(sizeBytes, Math.max(sizeBytes, data.total_bytes));
+    };
+    // restic would go on, and download all other files in vain.
+    const onErrorLine = (line: string) => {
+      const text = textOfErrorLine(line);
+      if (!text.includes(RESTORE_ROOT) || !text.includes('no space left on device')) return;
+      const cause = 'the volume or its pool has no room for the files of the backup';
+      throw new AppError('no_space', `${cause}: make the volume larger, or free space in the pool`);
+    };
+    await this.#parts.commands.run(ctx, repository, { ...restoreCommand(request), onLine, onErrorLine });
+    return restored;
+  }
+
+  readFile(ctx: Ctx, repository: Repository, { id, maxBytes, path: file }: FileRequest): Promise<string> {
+    return this.#parts.commands.read(ctx, repository, { words: ['dump', '--', id, file] }, maxBytes);
+  }
+
+  async listFiles(
+    ctx: Ctx,
+    repository: Repository,
+    id: string,
+    paths: readonly string[],
+  ): Promise<BackupEntry[]> {
+    if (paths.length === 0) return [];
+    const command = { words: ['ls', '--json', '--', id, ...paths.map(pathInBackup)] };
+    return parseEntries(await this.#parts.commands.read(ctx, repository, command, MAX_LIST_BYTES));
+  }
+
+  async forget(ctx: Ctx, repository: Repository, ids: readonly string[]): Promise<void> {
+    if (ids.length > 0) await this.#remove(ctx, repository, ['forget', '--', ...ids]);
+  }
+
+  prune(ctx: Ctx, repository: Repository): Promise<void> {
+    return this.#remove(ctx, repository, ['prune']);
+  }
+
+  async #remove(ctx: Ctx, repository: Repository, words: readonly string[]): Promise<void> {
+    const { commands, locks } = this.#parts;
+    await this.#rejectOther(ctx, repository);
+    const errors = await locks.run(ctx, repository, { words }, REMOVAL_WAIT_MINUTES);
+    if (errors.some((line) => line.includes(NOT_REMOVED)))
+      throw failureOf(commands.attemptOn(repository), 0, errors);
+  }
+
+  /** restic saves a snapshot even if it cannot read some files. A restore would take that for the newest backup. */
+  async #dropIncomplete(
+    ctx: Ctx,
+    repository: Repository,
+    id: string,
+    failure: RepositoryError,
+  ): Promise<RepositoryError> {
+    try {
+      await this.forget(ctx, repository, [id]);
+      return failure;
+    } catch (err) {
+      ctx.log.warn({ err }, 'cannot remove an incomplete backup');
+      const warning = `The incomplete backup ${id.slice(0, 8)} could not be removed: do not restore it`;
+      return new RepositoryError(failure.problem, `${failure.message}. ${warning}`);
+    }
+  }
+
+  async #rejectOther(ctx: Ctx, repository: Repository): Promise<void> {
+    const record = JSON.stringify(repository);
+    const last = this.#checked.get(repository.name);
+    if (last?.record === record && performance.now() - last.at < CHECKED_MS) return;
+    if ((await this.#parts.setup.identify(ctx, repository)) !== repository.id)
+      throw repositoryError(
+        this.#parts.commands.attemptOn(repository),
+        'missing',
+        'another repository is there',
+      );
+    this.#checked.set(repository.name, { record, at: performance.now() });
+  }
+
+  #error(repository: Repository, detail: string): RepositoryError {
+    return repositoryError(this.#parts.commands.attemptOn(repository), 'failed', detail);
+  }
+}
+
+function pathInBackup(pathInVolume: string): string {
+  return path.resolve(DATA_PATH, `.${path.resolve('/', pathInVolume)}`);
+}
+
+function backupCommand({ dataDirectory, files, identity }: BackupRequest): ResticCommand {
+  const mounts =
+    dataDirectory === undefined ? [] : [{ source: dataDirectory, target: DATA_PATH, isReadOnly: true }];
+  const tops = [
+    ...mounts.map(({ target }) => target),
+    ...files.map((file) => file.path.split('/', 2).join('/')),
+  ];
+  const tags = tagsOf(identity).map((tag) => `--tag=${tag}`);
+  const hasOwners = files.some(({ gid = 0, uid = 0 }) => uid !== 0 || gid !== 0);
+  return {
+    words: ['backup', '--json', `--host=${resticHostOf(identity)}`, ...tags, ...new Set(tops)],
+    files,
+    mounts,
+    capabilities: hasOwners ? [...READING, 'CHOWN'] : READING,
+  };
+}
+
+/** Restores `/data` itself, not only what is in it, so that the volume's root directory gets its owner and mode back. */
+function restoreCommand(request: RestoreRequest): ResticCommand {
+  const { dataDirectory, deletesOthers = false, id, paths = ['/'], verifies = false } = request;
+  if (paths.length === 0) throw new AppError('invalid_argument', 'a restore needs at least one path');
+  const includes = paths.map((one) => `--include=${pathInBackup(one).replaceAll(/[\\[\]*?]/g, '\\$&')}`);
+  const options = [
+    `--target=${RESTORE_ROOT}`,
+    `--delete=${String(deletesOthers)}`,
+    `--verify=${String(verifies)}`,
+  ];
+  return {
+    words: ['restore', '--json', '--sparse', '--overwrite=always', ...options, ...includes, '--', id],
+    mounts: [{ source: dataDirectory, target: `${RESTORE_ROOT}${DATA_PATH}`, isReadOnly: false }],
+    capabilities: WRITING,
+    avoidsCache: verifies,
+  };
+}

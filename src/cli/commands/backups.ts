@@ -1,0 +1,24 @@
+/** Declares the commands for backups. */
+import { type Command, flag, optional, withOptions } from '../command-line/declaration.js';
+import { text } from '../command-line/values.js';
+import { repositoryCommands, repositoryName } from './repositories.js';
+import { volumeName } from './shared.js';
+
+/** The commands `backup ...`. */
+export const backupCommands: readonly Command[] = [
+  withOptions({
+    name: 'backup ls',
+    summary: 'List the backups in the repositories',
+    details:
+      'Reads the repositories, so it also shows the backups of volumes that no longer exist. ADDED is what a backup has added to\n' +
+      'its repository.',
+    arguments: [{ type: { ...volumeName, placeholder: 'VOLUME' }, isOptional: true }],
+    options: {
+      project: optional(text('NAME'), 'Only those of this Compose project'),
+      repo: optional(repositoryName, 'Only those in this repository'),
+      quiet: flag('Only display IDs', 'q'),
+    },
+    load: async () => (await import('../backups/list.js')).listBackups,
+  }),
+  ...repositoryCommands,
+];

@@ -1,0 +1,129 @@
+/**
+ * Runs jobs in containers. A job's directory with its sockets exists from before its container is created until that is gone. So a
+ * directory without a running job names a container that may be left.
+ */
+import { mkdir, readdir, rm } from 'node:fs/promises';
+import path from 'node:path';
+import { type Ctx, withDeadline } from '../../context.js';
+import type { Engine } from '../../docker/engine.js';
+import type { JobContainerSpec } from '../../docker/own-containers.js';
+import { AppError } from '../../errors.js';
+import { ROLE_LABEL, SPEC_DIRECTORY } from '../../lib/container-labels.js';
+import { failPoint } from '../../lib/fail-points.js';
+import { exists, unlessMissing } from '../../lib/files.js';
+import { KeyedMutex } from '../../lib/keyed-mutex.js';
+import { unlessAborted } from '../../lib/sleep.js';
+import type { HostPaths } from '../host-paths.js';
+import { JobSockets } from './job-sockets.js';
+import { type Job, type JobEnd, type Jobs, MissingSourceError } from './jobs.js';
+
+/** The start of the names of the containers of jobs. */
+export const JOB_PREFIX = 'openebs-job-';
+
+/** Longer than Job.pm lets a program clean up. */
+const STOP_SECONDS = 12;
+/** A started container connects within milliseconds, unless somebody has killed it. */
+const CONNECT_MS = 60_000;
+/** The engine's error for a bind mount without a source. */
+const NO_SOURCE = /bind source path does not exist: (.*\S)/;
+
+/** What jobs need from their host. */
+export interface JobOptions {
+  readonly engine: Pick<Engine, 'startJob' | 'removeContainer'>;
+  readonly paths: Pick<HostPaths, 'view' | 'jobs'>;
+  /** ID of the cluster. */
+  readonly cluster: string;
+}
+
+/** The jobs of this host. */
+export class ContainerJobs implements Jobs {
+  readonly #options: JobOptions;
+  readonly #turns = new KeyedMutex();
+  /** The names of the containers whose jobs run. */
+  readonly #running = new Set<string>();
+
+  constructor(options: JobOptions) {
+    this.#options = options;
+  }
+
+  async run(ctx: Ctx, job: Job): Promise<JobEnd> {
+    const name = `${JOB_PREFIX}${job.name}`;
+    try {
+      await unlessAborted(this.removeLeftovers(ctx), ctx.signal);
+      return await this.#turns.run(name, ctx.signal, () => this.#runInTurn(ctx, name, job));
+    } catch (reason) {
+      if (!ctx.signal.aborted) throw AppError.from(reason);
+      throw new AppError('canceled', `the job ${name} was canceled`, { cause: reason });
+    }
+  }
+
+  /** Removes the containers that an earlier process has left, or that the engine could not remove. Never rejects. */
+  async removeLeftovers(ctx: Ctx): Promise<void> {
+    const { paths } = this.#options;
+    try {
+      const names = (await unlessMissing(readdir(paths.view(paths.jobs)))) ?? [];
+      const remove = (name: string) => this.#turns.run(name, ctx.signal, () => this.#remove(ctx, name));
+      await Promise.all(names.filter((name) => !this.#running.has(name)).map(remove));
+    } catch (err) {
+      ctx.log.warn({ err }, 'cannot remove the container of an earlier job: the next job tries again');
+    }
+  }
+
+  async #runInTurn(ctx: Ctx, name: string, job: Job): Promise<JobEnd> {
+    await this.#remove(ctx, name);
+    const sockets = new JobSockets();
+    this.#running.add(name);
+    try {
+      await mkdir(this.#directoryOf(name), { recursive: true, mode: 0o700 });
+      await sockets.listen(this.#directoryOf(name));
+      await this.#options.engine.startJob(ctx, this.#specOf(name, job)).catch(explainMissingSource);
+      await unlessAborted(sockets.connected(), withDeadline(ctx, CONNECT_MS).signal).catch(() => {
+        throw new AppError('unavailable', `the container ${name} has not started its work`);
+      });
+      await failPoint('before job program');
+      const { code, errors } = await unlessAborted(sockets.converse(job), ctx.signal);
+      await failPoint('after job program');
+      if (code === null) throw new AppError('unavailable', `the container ${name} was stopped or killed`);
+      return { code, errors };
+    } finally {
+      sockets.close();
+      // The caller's signal may have aborted, but it relies on the mounts being free.
+      await this.#remove({ ...ctx, signal: new AbortController().signal }, name).catch((err: unknown) => {
+        ctx.log.warn({ err }, 'cannot remove the container of a job: the next job tries again');
+      });
+      this.#running.delete(name);
+    }
+  }
+
+  async #remove(ctx: Ctx, name: string): Promise<void> {
+    if (!(await exists(this.#directoryOf(name)))) return;
+    await this.#options.engine.removeContainer(ctx, name, STOP_SECONDS);
+    await rm(this.#directoryOf(name), { recursive: true, force: true });
+  }
+
+  #directoryOf(name: string): string {
+    const { paths } = this.#options;
+    return paths.view(path.join(paths.jobs, name));
+  }
+
+  #specOf(name: string, job: Job): JobContainerSpec {
+    const { cluster, paths } = this.#options;
+    const { capabilities = [], files = [], mounts = [] } = job;
+    const topDirectories = files.map((file) => file.path.split('/', 2).join('/'));
+    return {
+      name,
+      labels: { [ROLE_LABEL]: 'job', 'openebs.cluster': cluster },
+      mounts: [{ source: path.join(paths.jobs, name), target: SPEC_DIRECTORY, isReadOnly: true }, ...mounts],
+      memoryDirectories: [...new Set(['/tmp', ...topDirectories])],
+      capabilities,
+      hasNetwork: job.hasNetwork === true,
+      hostname: job.hostname,
+      stopTimeoutSeconds: STOP_SECONDS,
+    };
+  }
+}
+
+function explainMissingSource(reason: unknown): never {
+  const source = NO_SOURCE.exec(String(AppError.from(reason).cause))?.[1];
+  throw source === undefined ? AppError.from(reason) : new MissingSourceError(source);
+}

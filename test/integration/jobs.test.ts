@@ -1,0 +1,144 @@
+/** Jobs with the real Job.pm, as a plain process in place of a container. */
+import { type ChildProcess, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import path from 'node:path';
+import { afterEach, beforeEach, expect, it } from 'vitest';
+import type { Ctx } from '../../src/context.js';
+import { ContainerJobs, type JobOptions } from '../../src/dataplane/jobs/container-jobs.js';
+import { MissingSourceError } from '../../src/dataplane/jobs/jobs.js';
+import type { JobContainerSpec } from '../../src/docker/own-containers.js';
+import { AppError } from '../../src/errors.js';
+import { createLog } from '../../src/log.js';
+
+const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
+const roles = path.join(import.meta.dirname, '../../plugin/roles');
+
+let folder: string;
+let jobs: ContainerJobs;
+let engine: { -readonly [Method in keyof JobOptions['engine']]: JobOptions['engine'][Method] };
+let specs: JobContainerSpec[];
+let calls: string[];
+let containers: Map<string, { readonly process: ChildProcess; readonly ended: Promise<unknown> }>;
+
+beforeEach(() => {
+  folder = mkdtempSync(path.join(tmpdir(), 'jobs-'));
+  [specs, calls, containers] = [[], [], new Map()];
+  engine = {
+    startJob(_ctx, spec) {
+      specs.push(spec);
+      calls.push(`start ${spec.name}`);
+      const directory = path.join(folder, spec.mounts[0]!.source);
+      const args = [`-I${roles}`, '-MJob', '-e', 'Job->new(shift)->run', directory];
+      const process = spawn('perl', args, { stdio: 'ignore', detached: true });
+      containers.set(spec.name, { process, ended: once(process, 'exit') });
+      return Promise.resolve();
+    },
+    // It sends no signal, so a job has to end by itself, as it must when the plugin has died.
+    async removeContainer(_ctx, name) {
+      await containers.get(name)?.ended;
+      calls.push(`remove ${name}`);
+    },
+  };
+  const paths = { jobs: '/jobs', view: (hostPath: string) => path.join(folder, hostPath) };
+  jobs = new ContainerJobs({ engine, paths, cluster: 'c1' });
+});
+
+afterEach(() => {
+  rmSync(folder, { recursive: true, force: true });
+});
+
+const shell = (script: string) => ['sh', '-c', script];
+const leftovers = () => readdirSync(path.join(folder, 'jobs'));
+/** Runs until SIGINT, and then leaves the file that is its argument. */
+const ENDLESS =
+  '$| = 1; $SIG{INT} = sub { open my $file, ">", shift @ARGV; exit }; print "up\n"; sleep 1 for 1 .. 60';
+const endless = () => ['perl', '-e', ENDLESS, path.join(folder, 'interrupted')];
+
+it('passes command, environment and files past the engine, and returns lines and the exit code', async () => {
+  const file = path.join(folder, 'secrets/a b/key');
+  const lines: string[] = [];
+  const end = await jobs.run(ctx, {
+    name: 'one',
+    command: [
+      ...shell('stat -c %a "$0"; cat "$0"; printf "\\r%s\\n\\nend" "$WORD"; seq 30 >&2; exit 3'),
+      file,
+    ],
+    environment: { WORD: 'a=ü' },
+    files: [{ path: file, content: 'hidden\nvalue' }],
+    onLine: (line) => lines.push(line),
+  });
+  expect(lines).toEqual(['600', 'hidden', 'value', 'a=ü', 'end']);
+  expect(end).toEqual({ code: 3, errors: Array.from({ length: 20 }, (_, index) => String(index + 11)) });
+  expect(JSON.stringify(specs)).not.toMatch(/hidden|WORD|stat/);
+  expect(specs[0]).toMatchObject({ name: 'openebs-job-one', capabilities: [], hasNetwork: false });
+  expect(leftovers()).toEqual([]);
+});
+
+it('passes large binary files and output unchanged', async () => {
+  const content = Buffer.from(Array.from({ length: 1 << 20 }, (_, index) => index % 251));
+  const file = path.join(folder, 'large');
+  const chunks: Buffer[] = [];
+  const onOutput = (chunk: Buffer) => chunks.push(chunk);
+  await jobs.run(ctx, { name: 'one', command: ['cat', file], files: [{ path: file, content }], onOutput });
+  expect(Buffer.concat(chunks).equals(content)).toBe(true);
+});
+
+it('reports a program that does not exist', async () => {
+  const { code, errors } = await jobs.run(ctx, { name: 'one', command: ['no-such-program'] });
+  expect([code, errors.join()]).toEqual([127, expect.stringContaining('no-such-program')]);
+});
+
+it('interrupts the program when the plugin closes the connection, and waits for its end', async () => {
+  const cancel = new AbortController();
+  const onLine = () => {
+    cancel.abort();
+  };
+  const run = jobs.run({ ...ctx, signal: cancel.signal }, { name: 'one', command: endless(), onLine });
+  await expect(run).rejects.toMatchObject({ code: 'canceled' });
+  expect(readFileSync(path.join(folder, 'interrupted'), 'utf8')).toBe('');
+  expect(leftovers()).toEqual([]);
+});
+
+it('ends with the error of a listener', async () => {
+  const onLine = () => {
+    throw new AppError('no_space', 'full');
+  };
+  await expect(jobs.run(ctx, { name: 'one', command: endless(), onLine })).rejects.toMatchObject({
+    code: 'no_space',
+  });
+  expect(existsSync(path.join(folder, 'interrupted'))).toBe(true);
+});
+
+it.each([
+  ['stopped', 1, 'SIGTERM'],
+  ['killed', -1, 'SIGKILL'],
+] as const)('never takes a job that was %s for a success', async (_how, sign, signal) => {
+  const onLine = () => process.kill(sign * containers.get('openebs-job-one')!.process.pid!, signal);
+  const run = jobs.run(ctx, { name: 'one', command: endless(), onLine });
+  await expect(run).rejects.toMatchObject({ code: 'unavailable' });
+});
+
+it('removes what an earlier process has left before it starts a job, and runs one name once at a time', async () => {
+  mkdirSync(path.join(folder, 'jobs/openebs-job-old'), { recursive: true });
+  await jobs.run(ctx, { name: 'new', command: ['true'] });
+  expect(calls.splice(0)).toEqual([
+    'remove openebs-job-old',
+    'start openebs-job-new',
+    'remove openebs-job-new',
+  ]);
+  await Promise.all([1, 2].map(() => jobs.run(ctx, { name: 'same', command: ['true'] })));
+  expect(calls.map((call) => call.split(' ')[0])).toEqual(['start', 'remove', 'start', 'remove']);
+});
+
+it('names a directory that the host does not have', async () => {
+  const cause = new Error(
+    'invalid mount config for type "bind": bind source path does not exist: /mnt/my disk ',
+  );
+  engine.startJob = () => Promise.reject(new AppError('internal', 'cannot run', { cause }));
+  await expect(jobs.run(ctx, { name: 'one', command: ['true'] })).rejects.toEqual(
+    new MissingSourceError('/mnt/my disk'),
+  );
+  expect(leftovers()).toEqual([]);
+});

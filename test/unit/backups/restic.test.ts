@@ -1,0 +1,228 @@
+/** The decisions around restic, with scripted jobs. campaign/backups/restic.test.ts runs the real program. */
+import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import { type BackupIdentity, identityOf, resticHostOf, tagsOf } from '../../../src/backups/format.js';
+import { buildRestic } from '../../../src/backups/restic/build.js';
+import { lockOwnerOf } from '../../../src/backups/restic/locks.js';
+import type { Restic } from '../../../src/backups/restic/restic.js';
+import type { Ctx } from '../../../src/context.js';
+import type { Job, JobEnd } from '../../../src/dataplane/jobs/jobs.js';
+import { AppError } from '../../../src/errors.js';
+import { unlessAborted } from '../../../src/lib/sleep.js';
+import type { Link } from '../../../src/link/link.js';
+import { createLog } from '../../../src/log.js';
+import { fakeRepository } from '../../fakes/restic.js';
+import { stub } from '../../support/stub.js';
+
+const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
+const repository = fakeRepository();
+const identity: BackupIdentity = { type: 'volume', name: 'db', lineage: 'v1', run: 'o1', kind: 'manual' };
+const request = { identity, dataDirectory: '/snapshot', files: [] };
+const ID = 'a'.repeat(64);
+const SUMMARY = JSON.stringify({
+  message_type: 'summary',
+  snapshot_id: ID,
+  backup_start: '2026-01-01T02:00:00.123456789+02:00',
+});
+const MINUTE_MS = 60_000;
+
+/** What a job prints. Without a code, it never ends. */
+interface Script {
+  readonly code?: number;
+  readonly output?: string;
+  readonly errors?: readonly string[];
+}
+
+let restic: Restic;
+let jobs: Job[];
+/** By the first words of a command. */
+let scripts: Record<string, (job: Job) => Script>;
+/** What the other host says about any of its jobs; null: it does not answer. */
+let runsThere: boolean | null;
+
+const wordsOf = ({ command }: Job) =>
+  command
+    .slice(1)
+    .filter((word) => !word.startsWith('-'))
+    .join(' ');
+const jobsOf = (word: string) => jobs.filter((job) => wordsOf(job).startsWith(word));
+
+function run({ signal }: Ctx, job: Job): Promise<JobEnd> {
+  jobs.push(job);
+  const [, script] = Object.entries(scripts).find(([words]) => wordsOf(job).startsWith(words))!;
+  const { code, errors = [], output = '' } = script(job);
+  job.onOutput?.(Buffer.from(output));
+  job.onLine?.(output);
+  for (const line of errors) job.onErrorLine?.(line);
+  return code === undefined
+    ? unlessAborted(new Promise(() => undefined), signal)
+    : Promise.resolve({ code, errors });
+}
+
+beforeEach(() => {
+  jobs = [];
+  scripts = {
+    'cat config': () => ({ code: 0, output: JSON.stringify({ id: repository.id }) }),
+    backup: () => ({ code: 0, output: SUMMARY }),
+    forget: () => ({ code: 0 }),
+  };
+  const link = stub<Link>({
+    serveRequest: () => undefined,
+    hosts: () => [{ node: 'other', hostname: 'web2', address: null }],
+    request: (_ctx, _node, route) =>
+      runsThere === null
+        ? Promise.reject(new AppError('unavailable', 'away'))
+        : Promise.resolve(route.output.parse(runsThere)),
+  });
+  const paths = { cache: '/cache', view: () => '/dev/null/no-cache' };
+  const patience = { retryMs: 5, probeRetryMs: 5, probeMs: 5 };
+  ({ restic } = buildRestic(ctx, {
+    jobs: { run },
+    link,
+    paths,
+    patience,
+    node: 'own',
+    cluster: 'c1',
+    hostName: () => 'web1',
+  }));
+});
+
+afterEach(() => {
+  vi.useRealTimers();
+});
+
+it('reads its own tags back, tells a project from a volume of the same host, and ignores other snapshots', () => {
+  const project: BackupIdentity = { ...identity, type: 'project', name: 'shop', project: 'shop' };
+  for (const one of [project, { ...identity, name: 'project-shop' }]) {
+    expect(resticHostOf(one)).toBe('project-shop');
+    expect(identityOf('project-shop', tagsOf(one))).toEqual(one);
+  }
+  expect(identityOf('db', tagsOf(identity).slice(1))).toBeNull();
+  expect(identityOf('../db', tagsOf(identity))).toBeNull();
+});
+
+it.each([
+  ['s3:https://host/bucket', { user: 'id', secret: 'hidden-1' }],
+  ['rest:https://host/path', { user: 'me', secret: 'hidden-2' }],
+  ['sftp:me@host:/path', { sshKey: 'hidden-3' }],
+])('gives the secrets of %s only as files', async (url, credentials) => {
+  await restic.backup(ctx, { ...repository, url, credentials, password: 'hidden-0' }, request);
+  const { files, ...visible } = jobs.at(-1)!;
+  expect(JSON.stringify(files).match(/hidden/g)).toHaveLength(2);
+  expect(JSON.stringify(visible)).not.toContain('hidden');
+});
+
+it('keeps secrets out of an error, whatever the server says', async () => {
+  scripts['backup'] = () => ({
+    code: 1,
+    errors: ['Fatal: rest:https://me:a%2Fb@host wants a/b and password-of-main'],
+  });
+  const remote = { ...repository, url: 'rest:https://host/', credentials: { user: 'me', secret: 'a/b' } };
+  await expect(restic.backup(ctx, remote, request)).rejects.toThrow('me:***@host wants *** and ***');
+});
+
+it('bounds the bandwidth', async () => {
+  await restic.backup(ctx, { ...repository, uploadLimit: 2 ** 20, downloadLimit: 1 }, request);
+  expect(jobs.at(-1)!.command).toEqual(expect.arrayContaining(['--limit-upload=1024', '--limit-download=1']));
+});
+
+it('writes nothing to another repository at the same URL', async () => {
+  const other = { ...repository, id: ID };
+  await expect(restic.backup(ctx, other, request)).rejects.toMatchObject({ problem: 'missing' });
+  await expect(restic.forget(ctx, other, [ID])).rejects.toMatchObject({ problem: 'missing' });
+  expect(new Set(jobs.map(wordsOf))).toEqual(new Set(['cat config']));
+});
+
+it('removes a backup that lacks files, and says so if it cannot', async () => {
+  const error = JSON.stringify({
+    message_type: 'error',
+    error: { message: 'input/output error' },
+    item: '/data/a',
+  });
+  scripts['backup'] = () => ({ code: 3, output: SUMMARY, errors: [error] });
+  await expect(restic.backup(ctx, repository, request)).rejects.toThrow('/data/a: input/output error');
+  expect(jobsOf('forget').map(wordsOf)).toEqual([`forget ${ID}`]);
+  scripts['forget'] = () => ({ code: 0, errors: ['unable to remove snapshot/aaaaaaaa from the repository'] });
+  await expect(restic.backup(ctx, repository, request)).rejects.toThrow(
+    'The incomplete backup aaaaaaaa could not',
+  );
+});
+
+it('gives up on a server that never answers, and on one that restic keeps retrying', async () => {
+  scripts['backup'] = () => ({
+    errors: ['Save(<data/1>) returned error, retrying after 1s: (507) Insufficient Storage'],
+  });
+  await expect(restic.backup(ctx, repository, request)).rejects.toMatchObject({ problem: 'full' });
+  scripts['cat config'] = () => ({});
+  await expect(restic.list(ctx, fakeRepository('silent'))).rejects.toThrow(
+    /silent is unreachable from host web1.*no answer/,
+  );
+});
+
+describe('locks', () => {
+  interface Lock {
+    readonly hostname: string;
+    readonly time: string;
+    readonly pid: number;
+  }
+
+  const lockOf = (owner: string, ageMinutes: number): Lock => ({
+    hostname: `${owner}-0123456789ab`,
+    time: new Date(Date.now() - ageMinutes * MINUTE_MS).toISOString(),
+    pid: 7,
+  });
+  const [own, other] = [lockOwnerOf('c1', 'own'), lockOwnerOf('c1', 'other')];
+
+  /** Tries to forget a backup. Each attempt that waits takes a minute. Returns the minutes until `unlock`, or null without one. */
+  async function minutesUntilUnlock(...locks: Lock[]): Promise<number | null> {
+    vi.useFakeTimers({ toFake: ['Date', 'performance'] });
+    let minutes = 0;
+    scripts['list locks'] = () => ({
+      code: 0,
+      output: locks.map((_, index) => String(index).repeat(64)).join('\n'),
+    });
+    scripts['cat lock'] = ({ command }) => ({
+      code: 0,
+      output: JSON.stringify(locks[Number(command.at(-1)![0])]),
+    });
+    scripts['unlock'] = () => ({ code: 0 });
+    scripts['forget'] = ({ command }) => {
+      if (jobsOf('unlock').length > 0) return { code: 0 };
+      if (command.includes('--retry-lock=1m')) {
+        vi.advanceTimersByTime(MINUTE_MS);
+        minutes += 1;
+      }
+      return { code: 11 };
+    };
+    return restic.forget(ctx, repository, [ID]).then(
+      () => minutes,
+      (reason: unknown) => {
+        expect(reason).toMatchObject({ problem: 'locked' });
+        return null;
+      },
+    );
+  }
+
+  it.each([own, other])(
+    'removes the lock of a job that has ended on %s at once, under its name',
+    async (owner) => {
+      runsThere = false;
+      const lock = lockOf(owner, 0);
+      expect(await minutesUntilUnlock(lock)).toBe(0);
+      expect(jobsOf('unlock')).toMatchObject([{ hostname: lock.hostname, abovePid: 7 }]);
+    },
+  );
+
+  it('never removes the lock of a running job, even if a wrong clock makes it look old', async () => {
+    runsThere = true;
+    expect(await minutesUntilUnlock(lockOf(own, 0), lockOf(other, 600))).toBeNull();
+  });
+
+  it('keeps the young lock of a host that does not answer', async () => {
+    runsThere = null;
+    expect(await minutesUntilUnlock(lockOf(other, 0))).toBeNull();
+  });
+
+  it("removes a stranger's old lock only after it has not been renewed for 7 minutes", async () => {
+    expect(await minutesUntilUnlock(lockOf(lockOwnerOf('c2', 'own'), 600))).toBe(8);
+  });
+});
