@@ -33,6 +33,7 @@ describe('completion', () => {
         'schedule',
         'project',
         'snapshot',
+        'backup',
         'cluster',
         'doctor',
         'logs',
