@@ -1,11 +1,13 @@
 /** Connects the long work on volumes: starts the runner with all kinds of operations, and returns what begins them. */
 import type { ResizeRequests } from '../admin/routes/resize.js';
 import type { Ctx } from '../context.js';
+import { createDockerVolumes } from '../docker/docker-volumes.js';
 import { OwnEvents } from '../docker/own-events.js';
 import { beginResize, resizeKind } from '../operations/resize.js';
 import { startRunner } from '../operations/runner.js';
 import type { ProjectRequests } from '../projects/project-requests.js';
 import { type BuiltSnapshots, buildSnapshots } from '../snapshots/build.js';
+import type { FillingKindDeps } from '../snapshots/filling/filling-kind.js';
 import type { Rollbacks } from '../snapshots/rollbacks.js';
 import { startUndo } from '../snapshots/undo.js';
 import type { Volumes } from '../volumes/build.js';
@@ -17,6 +19,7 @@ export interface LongWork {
   readonly resizes: ResizeRequests;
   readonly snapshots: BuiltSnapshots;
   readonly rollbacks: Rollbacks;
+  readonly filling: FillingKindDeps;
   readonly projects: ProjectRequests;
   readonly backups: Backups;
   readonly events: OwnEvents;
@@ -34,7 +37,10 @@ export function startLongWork(ctx: Ctx, parts: ProjectParts, volumes: Volumes): 
   const snapshots = buildSnapshots(ctx, { ...deps, events, link, operations, work });
   const { service, summaries } = snapshots;
   const given = { engine, events, link, operations, releaseFromUnavailableHost, summaries, work };
-  const { kinds, rollbacks } = startUndo(ctx, { ...deps, ...given, snapshots: service });
+  const undo = startUndo(ctx, { ...deps, ...given, service: volumes.service, snapshots: service });
+  const { fillings, kinds, rollbacks, users } = undo;
+  const dockerVolumes = createDockerVolumes(host.paths.view(host.config.dockerSocket));
+  const filling = { dockerVolumes, fillings, node, operations, records, users };
   const projects = buildProjects(parts, snapshots.service, rollbacks, events);
   const backups = buildBackups(ctx, parts, events);
   void host.jobs.removeLeftovers(ctx);
@@ -51,6 +57,7 @@ export function startLongWork(ctx: Ctx, parts: ProjectParts, volumes: Volumes): 
     resizes: { begin: ({ volume, size }) => beginResize(ctx, resizing, volume, size) },
     snapshots,
     rollbacks,
+    filling,
     projects,
     backups,
     events,

@@ -46,6 +46,8 @@ export interface HostPaths {
   readonly stateBackups: string;
   /** Has a directory for each Compose project, with the manifests of its snapshots. */
   readonly projects: string;
+  /** Has a file for each volume that an operation of this host is filling. */
+  readonly fillings: string;
   /** The records, if this host runs without etcd. */
   readonly localState: string;
   /** Says whether the records are kept in etcd or in a file. */
@@ -105,6 +107,7 @@ export function createHostPaths(
     identity: path.join(state, 'node.json'),
     stateBackups: path.join(state, 'state-backups'),
     projects: path.join(state, 'projects'),
+    fillings: path.join(state, 'fillings'),
     localState: path.join(state, 'local'),
     keptIn: path.join(state, 'kept-in.json'),
     certificates: path.join(state, 'certificates'),

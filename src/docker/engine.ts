@@ -111,9 +111,11 @@ export class DockerEngine extends OwnContainers {
     return call(ctx, `list the containers that use volume ${volume}`, async (abortSignal) => {
       const filters = { volume: [volume], status: statuses[which] };
       const found = await this.#docker.listContainers({ all: true, filters, abortSignal });
-      // The engine's filter also finds volumes whose names only begin like this one.
+      // The engine's filter also finds volumes whose names only begin like this one, and local volumes.
       return found.flatMap((container) =>
-        container.Mounts.filter(({ Name }) => Name === volume).map(() => nameOf(container)),
+        container.Mounts.filter(({ Name, Driver }) => Name === volume && Driver !== 'local').map(() =>
+          nameOf(container),
+        ),
       );
     });
   }

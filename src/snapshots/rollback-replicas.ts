@@ -219,9 +219,10 @@ export class RollbackReplicas {
     } as const;
     const generation = await store.snapshots.rollBack(ctx, replica, { name: source.name, kept, progress });
     await failPoint('before rollback record');
-    await records.change(ctx, volume, (now) =>
-      withActiveReplica(withReplacedData(now, source.fileSystemBytes ?? source.sizeBytes), { generation }),
-    );
+    await records.change(ctx, volume, (now) => ({
+      ...withActiveReplica(withReplacedData(now, source.fileSystemBytes ?? source.sizeBytes), { generation }),
+      filling: undefined,
+    }));
   }
 
   async #hasSwitched(volume: VolumeRecord, { operation }: ReplicaRollback): Promise<boolean> {

@@ -1,4 +1,4 @@
-/** Puts the parts together that build on snapshots: rollbacks, clones and schedules. */
+/** Puts the parts together that build on snapshots: rollbacks, clones, fillings and schedules. */
 import path from 'node:path';
 import type { Ctx } from '../context.js';
 import type { Link } from '../link/link.js';
@@ -7,8 +7,9 @@ import type { Operations } from '../operations/operations.js';
 import { StoppedContainers, type StoppedContainersDeps } from '../operations/stopped-containers.js';
 import { serveVolumeUsers, VolumeUsers, type VolumeUsersDeps } from '../operations/volume-users.js';
 import type { VolumeWork } from '../volumes/converge/volume-work.js';
-import type { VolumeDeps } from '../volumes/deps.js';
 import { type CloneDeps, cloneKind } from './clone.js';
+import type { Fillings } from './filling/fillings.js';
+import { type FillingDeps, HostFillings } from './filling/host-fillings.js';
 import { RollbackReplicas, type RollbackReplicasDeps } from './rollback-replicas.js';
 import { beginRollback, rollbackKind } from './rollback.js';
 import type { Rollbacks } from './rollbacks.js';
@@ -21,7 +22,7 @@ export interface UndoParts
     CloneDeps,
     RollbackReplicasDeps,
     VolumeUsersDeps,
-    Pick<VolumeDeps, 'paths'>,
+    Omit<FillingDeps, 'replicas' | 'work' | 'operations'>,
     Pick<StoppedContainersDeps, 'engine' | 'retryMs'> {
   readonly link: Link;
   readonly work: VolumeWork;
@@ -33,6 +34,8 @@ export interface UndoParts
 export interface Undo {
   readonly rollbacks: Rollbacks;
   readonly schedules: SnapshotSchedules;
+  readonly fillings: Fillings;
+  readonly users: VolumeUsers;
   /** For the runner. */
   readonly kinds: readonly OperationKind[];
 }
@@ -52,6 +55,8 @@ export function startUndo(life: Ctx, parts: UndoParts): Undo {
   return {
     rollbacks: { begin: (ctx, request) => beginRollback(ctx, rollingBack, request) },
     schedules,
+    fillings: new HostFillings(rollingBack),
+    users: rollingBack.users,
     kinds: [rollbackKind(rollingBack), cloneKind(parts)],
   };
 }

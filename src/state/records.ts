@@ -146,6 +146,19 @@ const reservation = z.looseObject({
 /** The part of a volume's record that names the operation which has reserved it. */
 export type Reservation = z.infer<typeof reservation>;
 
+/** An operation writes files into the volume, and no container may mount it before they are complete (snapshots/filling/). */
+const filling = z.looseObject({
+  /** ID and kind of the operation, and the node that runs it. */
+  operation: id,
+  kind: z.string(),
+  node: z.string(),
+  /** The snapshot with the former data. A new volume has none. */
+  snapshot: z.string().optional(),
+});
+
+/** The part of a volume's record that says that its files are incomplete. */
+export type FillingMark = z.infer<typeof filling>;
+
 /** What the record of a volume gets when it moves to the trash. */
 const deletion = z.object({
   /** RFC 3339, by the clock of the host with the data. */
@@ -318,6 +331,7 @@ export const records = {
     /** creating: the target does not run yet. removing: cannot be canceled. */
     status: z.enum(['creating', 'ready', 'removing']),
     reservation: reservation.optional(),
+    filling: filling.optional(),
     /** Set until a clone has its data, which the operation `clone` copies from the volume with this ID. */
     cloning: z.object({ originId: id }).optional(),
     /** Missing if the volume has no snapshot. */

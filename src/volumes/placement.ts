@@ -13,7 +13,7 @@ import { namesOfHosts } from '../lib/host-names.js';
 import { formatSize } from '../lib/size.js';
 import { hasName } from '../scheduler/built-in.js';
 import type { Host, Verdict, Workload } from '../scheduler/scheduler.js';
-import type { NodeRecord } from '../state/records.js';
+import type { FillingMark, NodeRecord, VolumeRecord } from '../state/records.js';
 import { parseOptions, type VolumeSpec } from '../volume-options/options.js';
 import type { VolumeDeps } from './deps.js';
 import type { DeletedVolume } from './records/trash-records.js';
@@ -23,6 +23,9 @@ import { drainedNodeError } from './volume-errors.js';
 /** What it takes to choose a host. */
 export type PlaceDeps = Pick<VolumeDeps, 'node' | 'records' | 'liveness' | 'scheduler' | 'inventory'>;
 
+/** What it takes to read the options of a new volume. */
+export type OptionDeps = Pick<VolumeDeps, 'defaults' | 'isSharedPool' | 'placementDefaults' | 'records'>;
+
 /** What a create asks for. */
 export interface NewVolume {
   readonly name: string;
@@ -31,6 +34,14 @@ export interface NewVolume {
   readonly placement: Placement | null;
   /** Its pool belongs to no host, so there is none to choose. */
   readonly isShared?: boolean;
+  /** Set if an operation of this host creates it for itself. The host is chosen by then. */
+  readonly filling?: NewFilling;
+}
+
+/** What the record of a volume gets from the operation that will fill it. */
+export interface NewFilling {
+  readonly mark: FillingMark;
+  readonly adapt?: ((volume: VolumeRecord) => VolumeRecord) | undefined;
 }
 
 /** What the scheduler says about a host, with the name that users see. */
@@ -44,7 +55,7 @@ export interface RankedHost extends Verdict {
  */
 export function readNewVolume(
   ctx: Ctx,
-  { defaults, isSharedPool, placementDefaults, records }: VolumeDeps,
+  { defaults, isSharedPool, placementDefaults, records }: OptionDeps,
   name: string,
   options: Readonly<Record<string, string>>,
 ): NewVolume {
@@ -62,8 +73,12 @@ export function readNewVolume(
 }
 
 /** True if the scheduler chooses the host. The built-in one only does so for volumes with placement options, and none for a clone. */
-export function isPlaced({ scheduler }: PlaceDeps, { placement, isShared, spec }: NewVolume): boolean {
-  return isShared !== true && spec.from === '' && (placement !== null || scheduler.decidesAll);
+export function isPlaced(
+  { scheduler }: PlaceDeps,
+  { placement, isShared, spec, filling }: NewVolume,
+): boolean {
+  const hasHost = isShared === true || spec.from !== '' || filling !== undefined;
+  return !hasHost && (placement !== null || scheduler.decidesAll);
 }
 
 /**

@@ -1,7 +1,7 @@
 /** Errors that several files report about an unavailable volume. */
 import type { Ctx } from '../context.js';
 import { AppError, hasCode, isTimeout, type ErrorCode } from '../errors.js';
-import type { Reservation } from '../state/records.js';
+import type { FillingMark, Reservation } from '../state/records.js';
 
 /** What users can do about two hosts with the same node ID. */
 export const CLONE_REMEDY =
@@ -53,6 +53,28 @@ export function reservedError(
     `volume ${name} is busy with a ${kind} on host ${host}: wait until that has ended ("docker openebs operation ls"), ` +
     `or run "docker openebs operation cancel ${operation}"`;
   return new ReservedError(code, text);
+}
+
+/** Says for users why the files of a volume are incomplete. */
+export function describeFilling(name: string, { kind, snapshot }: FillingMark): string {
+  const remedy =
+    snapshot === undefined
+      ? `docker volume rm ${name}`
+      : `docker openebs snapshot rollback ${name}@${snapshot}`;
+  return `its ${kind} has not finished. Wait for that ("docker openebs operation ls"). If it has failed, run "${remedy}"`;
+}
+
+/**
+ * Says that the files of a volume are incomplete.
+ * @param code with `unavailable`, a container that needs the volume waits for it
+ */
+export function fillingError(name: string, filling: FillingMark, code: ErrorCode): AppError {
+  return new AppError(code, `volume ${name} is incomplete: ${describeFilling(name, filling)}`);
+}
+
+/** Says that a volume with this name exists already. */
+export function takenNameError(name: string): AppError {
+  return new AppError('conflict', `volume ${name} already exists: remove it, or choose another name`);
 }
 
 /** Says that the volume is being removed. */

@@ -44,9 +44,12 @@ export class UndoCluster extends SnapshotCluster {
 
   /** Starts both hosts with these settings, until the end of the test. */
   static override start(settings: Partial<VolumeDeps> = {}): Promise<UndoCluster> {
-    const cluster = new UndoCluster();
-    for (const node of NODES) cluster.#prepare(node, settings);
-    return cluster.open();
+    return new UndoCluster().openWith(settings);
+  }
+
+  protected openWith(settings: Partial<VolumeDeps> = {}): Promise<this> {
+    for (const node of NODES) this.#prepare(node, settings);
+    return this.open();
   }
 
   undo(node: Node): UndoPlugin {

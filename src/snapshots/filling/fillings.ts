@@ -4,7 +4,7 @@
  *
  * GUARANTEES
  * - From `create` or `reuse` until `complete`, no container can mount the volume, on any host, and whatever crashes.
- * - Each method can be repeated. All but `chooseHost` run on the host of the operation, which must stay the same.
+ * - Each method can be repeated. All but `check` and `chooseHost` run on the host of the operation, which must stay the same.
  */
 import type { Ctx } from '../../context.js';
 import type { VolumeRecord } from '../../state/records.js';
@@ -30,8 +30,13 @@ export interface VolumeToCreate {
 /** Lets an operation have a volume for itself while its files are incomplete. */
 export interface Fillings {
   /**
-   * Checks the name and the options of a new volume, and returns the node on which its operation should run. Changes nothing.
-   * @throws `invalid_argument`; `conflict` if the name is taken; `unavailable` if no host can store it
+   * Checks the name and the options of a new volume.
+   * @throws `invalid_argument`; `conflict` if the name is taken
+   */
+  check(ctx: Ctx, name: string, options: Readonly<Record<string, string>>): Promise<void>;
+  /**
+   * Checks the same, and returns the node on which the operation for that volume should run. Changes nothing.
+   * @throws also `unavailable` if no host can store it
    */
   chooseHost(ctx: Ctx, name: string, options: Readonly<Record<string, string>>): Promise<string>;
   /**
@@ -46,12 +51,12 @@ export interface Fillings {
    */
   reuse(ctx: Ctx, filling: Filling): Promise<string>;
   /**
-   * Mounts the volume, calls `work`, and waits until the disk has what that has written. After a crash, `work` finds any part of what
+   * Mounts the volume, calls `work`, waits until the disk has what that has written, and unmounts it. After a crash, `work` finds any part of what
    * it has written before.
    * @param work gets the path on the host of the directory that containers see, for the mount of a job
    */
   write<Result>(ctx: Ctx, filling: Filling, work: (directory: string) => Promise<Result>): Promise<Result>;
-  /** Unmounts the volume, and lets containers use it. Call it at or after the point of no return. */
+  /** Lets containers use the volume. Call it at or after the point of no return. */
   complete(ctx: Ctx, filling: Filling): Promise<void>;
   /** Deletes a new volume for good, and gives a reused one its former data back. Changes no data after `complete`. */
   abandon(ctx: Ctx, filling: Filling): Promise<void>;

@@ -27,7 +27,7 @@ import {
   controllerOf,
   withActiveReplica,
 } from '../records/volume.js';
-import { rejectIfDuplicateNode } from '../volume-errors.js';
+import { rejectIfDuplicateNode, takenNameError } from '../volume-errors.js';
 import { asCloneOf, checkOrigin, newCloneOperation, waitUntilCopied } from './cloning.js';
 import { removalPending, removeIfHostLeftCluster, waitUntilRemoved } from './removal.js';
 
@@ -94,12 +94,20 @@ async function begin(
 ): Promise<PendingCreate | null> {
   const { records } = deps;
   const existing = await findExisting(ctx, deps, request.name);
-  const difference = existing && differenceTo(existing, request.spec);
-  if (difference)
-    throw new AppError('conflict', `volume ${request.name} already exists with other options: ${difference}`);
+  if (existing) rejectIfDifferent(existing, request);
   if (!existing && !(await insertRecords(ctx, deps, request, failed))) return null;
   const volume = records.volume(request.name) ?? (await records.fetch(ctx, request.name));
   return volume && { volume, host: controllerOf(volume) ?? deps.node, isNew: existing === null };
+}
+
+function rejectIfDifferent(existing: VolumeRecord, { name, spec, filling }: NewVolume): void {
+  if (filling !== undefined) {
+    if (existing.filling?.operation === filling.mark.operation) return;
+    throw takenNameError(name);
+  }
+  const difference = differenceTo(existing, spec);
+  if (difference)
+    throw new AppError('conflict', `volume ${name} already exists with other options: ${difference}`);
 }
 
 /** A volume that has grown or was updated still matches the options with which it was created, for example in a Compose file. */
@@ -147,7 +155,7 @@ async function insertRecords(
   const chosen = scheduler.decidesAll ? await choose() : null;
   const insert = async () => {
     const node = chosen ?? (await choose());
-    const onHost = { ...newVolumeRecord(request.name, request.spec, node), id };
+    const onHost = withFilling({ ...newVolumeRecord(request.name, request.spec, node), id }, request);
     const volume =
       request.isShared === true ? withActiveReplica(onHost, { node: null, controller: node }) : onHost;
     const target = await planTargetRecord(deps, volume);
@@ -162,6 +170,10 @@ async function insertRecords(
     if (found?.id === id) return true;
     throw reason;
   });
+}
+
+function withFilling(volume: VolumeRecord, { filling }: NewVolume): VolumeRecord {
+  return filling === undefined ? volume : { ...(filling.adapt?.(volume) ?? volume), filling: filling.mark };
 }
 
 /** Returns the record of the target that a new or restored volume gets; null in a shared pool. The caller holds PLACEMENT_LOCK. */

@@ -16,10 +16,10 @@ import { sleep } from '../../lib/sleep.js';
 import type { VolumeRecord } from '../../state/records.js';
 import type { VolumeWork } from '../converge/volume-work.js';
 import type { ServiceDeps } from '../service-deps.js';
-import { readNewVolume } from '../placement.js';
+import { type NewVolume, readNewVolume } from '../placement.js';
 import { parseVolumeName, isControlledBy } from '../records/volume.js';
 import { restorableVolumes } from '../trash/deleted-volumes.js';
-import { mountFailure, beingRemovedError } from '../volume-errors.js';
+import { mountFailure, beingRemovedError, fillingError } from '../volume-errors.js';
 import { describeCloning, readNewClone, waitUntilCopied } from './cloning.js';
 import { createVolume, waitUntilCreated } from './creation.js';
 import { KeptOwners } from '../using/kept-owners.js';
@@ -73,6 +73,12 @@ export class LocalVolumeService implements VolumeService {
       (options['from'] ?? '') === '' || Object.hasOwn(options, 'help')
         ? readNewVolume(caller, this.#deps, name, options)
         : await readNewClone(withDeadline(caller, CREATE_MS), this.#deps, name, options);
+    await this.createFrom(caller, request);
+  }
+
+  /** Creates a volume whose options have been read. */
+  async createFrom(caller: Ctx, request: NewVolume): Promise<void> {
+    const { name } = request;
     // The create continues if the caller disconnects, because another caller may wait for this volume (`get`).
     const create = () => {
       const ctx = withDeadline({ ...caller, signal: this.#deps.background.signal }, CREATE_MS);
@@ -103,6 +109,7 @@ export class LocalVolumeService implements VolumeService {
     const answerBy = performance.now() + this.#deps.mountTimeoutMs + UNDO_MS;
     const mounting = this.#work.locks.run(ctx, name, async () => {
       const volume = await this.#waitForVolume(ctx, name);
+      this.#rejectIfIncomplete(name);
       await this.#deps.pauses.giveWay(name);
       this.#work.noteMount(name);
       await counts.add(volume.id, mountId);
@@ -111,6 +118,8 @@ export class LocalVolumeService implements VolumeService {
         await this.#work.converge(ctx, name, { newMount: mountId });
         // The convergence can end without a mount, because the volume was removed at the same time.
         if (!this.#deps.records.isReady(volume)) throw beingRemovedError(name);
+        // The records may have been outdated before the attachment.
+        this.#rejectIfIncomplete(name);
         await this.#owners.mounted(ctx, volume, mountId);
         ctx.signal.throwIfAborted();
       } catch (reason) {
@@ -127,6 +136,11 @@ export class LocalVolumeService implements VolumeService {
       return `${paths.mountpoint(volume.id)}/${DATA_DIRECTORY}`;
     });
     return mounting.catch((reason: unknown) => this.#failStart(name, reason));
+  }
+
+  #rejectIfIncomplete(name: string): void {
+    const filling = this.#deps.records.volume(name)?.filling;
+    if (filling !== undefined) throw fillingError(name, filling, 'unavailable');
   }
 
   /** The start of a container may fail with this error, and Docker does not retry it. */

@@ -64,6 +64,8 @@ export interface VolumeStatus extends Partial<Omit<VolumeOptions, 'access'>> {
   readonly skippedSnapshot?: string;
   /** Why a clone has no data yet; missing: it has, or the volume is no clone. */
   readonly clone?: string;
+  /** Why its files are incomplete, during a restore or an import; missing: they are complete. */
+  readonly filling?: string;
   /** Node that stores the data. */
   readonly node?: string;
   /** Name of that node. */

@@ -13,6 +13,7 @@ import { describeCloning } from './cloning.js';
 import { healthOf, type KnownHosts, ownProblemOf, reportedProblemOf } from './volume-health.js';
 import type { VolumeStatus, VolumeView } from './volume-service.js';
 import { restorableVolumes, restoreHint } from '../trash/deleted-volumes.js';
+import { describeFilling } from '../volume-errors.js';
 import type { ServiceDeps } from '../service-deps.js';
 
 /** Describes a volume whose record is unreadable. It must be listed too, because Docker forgets volumes that a driver does not list. */
@@ -54,6 +55,7 @@ export function viewVolume(
       ...inspectedOptions(options),
       ...growthOf(volume),
       ...cloningOf(volume),
+      ...(volume.filling && { filling: describeFilling(name, volume.filling) }),
       ...skipOf(volume),
       ...placeOf(target, hosts),
       ...(target && { vsm: vsmOf(deps, target, attachment) }),
