@@ -285,7 +285,7 @@ sub answer {
         $self->run_mounter($client, $command, 'freeze');
         return;
     }
-    if ($command =~ /\A(?:write|sync|duplicate|erase)\b/) {
+    if ($command =~ /\A(?:write|sync|duplicate|erase|send|receive)\b/) {
         $self->use_disk($client, split / /, $command);
         return;
     }

@@ -19,16 +19,13 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/ioctl.h>
-#include <sys/mman.h>
 #include <sys/stat.h>
-#include <sys/statvfs.h>
 #include <sys/vfs.h>
-#include <time.h>
 #include <unistd.h>
 #include "copy.h"
+#include "windows.h"
 
-/* A window has the size of a huge page. */
-enum { BLOCK_BYTES = 4096, WINDOW_BYTES = 2 * 1024 * 1024, THREADS = 4, REPORT_MS = 100 };
+enum { THREADS = 4 };
 
 /* The headers of Linux lack these (struct xfs_fsop_geom_v1 in fs/xfs/libxfs/xfs_fs.h). */
 struct xfs_features {
@@ -100,28 +97,10 @@ struct copy {
     int failure;
 };
 
-static long long now_ms(void)
-{
-    struct timespec now;
-    clock_gettime(CLOCK_MONOTONIC, &now);
-    return now.tv_sec * 1000LL + now.tv_nsec / 1000000;
-}
-
 static int report_progress(int reports, off_t done_bytes, off_t total_bytes)
 {
     const off_t shown_bytes = done_bytes < total_bytes ? done_bytes : total_bytes;
     return dprintf(reports, "progress %lld %lld\n", (long long)shown_bytes, (long long)total_bytes) < 0 ? -1 : 0;
-}
-
-static int require_space(const struct copy *copy, off_t bytes)
-{
-    struct statvfs pool;
-    if (fstatvfs(copy->file, &pool) < 0)
-        return -1;
-    if ((off_t)(pool.f_bavail * pool.f_frsize) - bytes >= copy->request->reserve_bytes)
-        return 0;
-    errno = ENOSPC;
-    return -1;
 }
 
 /* Returns the start of the next window with data, or -1 if the copy is over. `written`: the result of this thread's last window. */
@@ -148,31 +127,6 @@ static off_t next_window(struct copy *copy, ssize_t written)
     }
     pthread_mutex_unlock(&copy->lock);
     return start;
-}
-
-/* A direct read needs a whole number of blocks, also at the end of the file. */
-static int read_window(int file, char *window, size_t length, off_t start)
-{
-    for (size_t at = 0; at < length;) {
-        const ssize_t count = pread(file, window + at, WINDOW_BYTES - at, start + at);
-        if (count == 0)
-            errno = ENODATA;
-        if (count <= 0)
-            return -1;
-        at += count;
-    }
-    return 0;
-}
-
-static int write_all(int file, const char *data, size_t length, off_t start)
-{
-    for (size_t at = 0; at < length;) {
-        const ssize_t count = pwrite(file, data + at, length - at, start + at);
-        if (count < 0)
-            return -1;
-        at += count;
-    }
-    return 0;
 }
 
 /*
@@ -204,7 +158,7 @@ static size_t end_of_run(const char *window, size_t at, size_t length, int is_ze
 /* Returns the number of bytes that it has written. Blocks of zeros stay holes. The caller has `write_lock`. */
 static ssize_t write_window(struct copy *copy, const char *window, size_t length, off_t start)
 {
-    if (!copy->is_allocated && require_space(copy, length) < 0)
+    if (!copy->is_allocated && require_space(copy->file, length, copy->request->reserve_bytes) < 0)
         return -1;
     ssize_t written = 0;
     for (size_t end = 0; end < length;) {
@@ -222,7 +176,7 @@ static ssize_t write_window(struct copy *copy, const char *window, size_t length
 static ssize_t copy_window(struct copy *copy, char *window, off_t start)
 {
     const size_t length = copy->size - start < WINDOW_BYTES ? (size_t)(copy->size - start) : WINDOW_BYTES;
-    if (read_window(copy->request->source, window, length, start) < 0)
+    if (read_blocks(copy->request->source, window, length, start) < 0)
         return -1;
     pthread_mutex_lock(&copy->write_lock);
     const ssize_t written = write_window(copy, window, length, start);
@@ -235,24 +189,11 @@ static ssize_t copy_window(struct copy *copy, char *window, off_t start)
 static void *copy_windows(void *shared)
 {
     struct copy *copy = shared;
-    char *window = aligned_alloc(WINDOW_BYTES, WINDOW_BYTES);
-    /* The disk fills a huge page with one request. Scattered small pages need several, each with hundreds of pieces. */
-    if (window)
-        madvise(window, WINDOW_BYTES, MADV_HUGEPAGE);
+    char *window = new_window();
     for (off_t start = next_window(copy, window ? 0 : -1); start >= 0;)
         start = next_window(copy, copy_window(copy, window, start));
     free(window);
     return NULL;
-}
-
-/* Some file systems refuse direct I/O, and disks with large sectors refuse these windows. Loop devices use the page cache there too. */
-static void bypass_cache(int file)
-{
-    static _Alignas(BLOCK_BYTES) char block[BLOCK_BYTES];
-    if (fcntl(file, F_SETFL, O_DIRECT) == 0 && (pread(file, block, BLOCK_BYTES, BLOCK_BYTES) >= 0 || errno != EINVAL))
-        return;
-    fcntl(file, F_SETFL, 0);
-    posix_fadvise(file, 0, 0, POSIX_FADV_DONTNEED);
 }
 
 static int copy_data(struct copy *copy)
@@ -313,7 +254,7 @@ static int fill(struct copy *copy)
     if (is_shared)
         return 1;
     copy->is_allocated = strcmp(request->mode, "thick") == 0;
-    if (copy->is_allocated && (require_space(copy, size) < 0 || fallocate(copy->file, 0, 0, size) < 0))
+    if (copy->is_allocated && (require_space(copy->file, size, request->reserve_bytes) < 0 || fallocate(copy->file, 0, 0, size) < 0))
         return -1;
     return copy_data(copy);
 }

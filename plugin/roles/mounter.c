@@ -3,6 +3,8 @@
  *                                                              openebs-mounter hold [DEVICE TYPE OPTIONS [BYTES]]
  *                                                              openebs-mounter write|sync
  *                                                              openebs-mounter duplicate MODE LEAST RESERVE | erase (see copy.h)
+ *                                                              openebs-mounter send final|live BYTES (see transfer.h)
+ *                                                              openebs-mounter receive thick|thin BYTES RESERVE
  *                                                              openebs-mounter freeze (see freeze.c)
  *                                                              openebs-mounter grow DIRECTORY ST_DEV BYTES (see grow.h)
  *                                                              openebs-mounter copy|cover ... (see host-mount.c)
@@ -27,8 +29,8 @@
  *   flush DIRECTORY SOCKET KEEPER         lets one of these containers write to the file system and sync it. Answers like `try`
  *   try DIRECTORY write|sync KEEPER       lets the keeper write to the directory, and answers afterwards: with "done", or at once with
  *                                         "busy" if its last write still waits, or with "absent"
- *   delegate KEEPER JOB DIRECTORY [FILE]  passes this connection, the open directory and the open file to the keeper, for `duplicate` or
- *                                         `erase`. That answers as in copy.h. Without a keeper, the connection just ends
+ *   delegate KEEPER JOB DIRECTORY [FILE]  passes this connection, the open directory and the open file to the keeper, for a job of
+ *                                         copy.h or transfer.h, which say how it answers. Without a keeper, the connection just ends
  *   measure FILE                          answers with the bytes of data and the number of extents of a file
  *   can-share DIRECTORY                   answers with "yes" if files can share blocks there
  *   lock FILE                             takes the lock of a writer until the connection ends, and answers with the device and inode
@@ -87,6 +89,7 @@
 #include "grow.h"
 #include "pool.h"
 #include "sharing.h"
+#include "transfer.h"
 
 enum { FAILED = 1, LOCKED = 3, CANNOT_OPEN = 4, NO_LOOP_DRIVER = 5 };
 enum { SECTOR_BYTES = 512, TRIES = 100, MOST_FIELDS = 5, REQUEST_BYTES = 16384, HAND_OVER_SECONDS = 10 };
@@ -494,6 +497,22 @@ static int delegate(int connection, const char *keeper, const char *job, const c
     return worker >= 0 && send_file(worker, connection) && send_file(worker, directory) && send_file(worker, file) ? 0 : FAILED;
 }
 
+static int transfer(char **arguments, int connection, int directory, int file)
+{
+    const off_t size = atoll(arguments[2]);
+    signal(SIGPIPE, SIG_IGN);
+    if (strcmp(arguments[0], "send") == 0) {
+        const int is_final = strcmp(arguments[1], "final") == 0;
+        return send_chunks(&(struct sending){.file = file, .size = size, .is_final = is_final, .input = connection, .output = connection});
+    }
+    return receive_chunks(&(struct receiving){.directory = directory,
+                                              .size = size,
+                                              .is_thick = strcmp(arguments[1], "thick") == 0,
+                                              .reserve_bytes = atoll(arguments[3]),
+                                              .input = connection,
+                                              .reports = connection});
+}
+
 /* Does in the keeper what `delegate` has asked for. The connection of the plugin ends with this process. */
 static int do_job(char **arguments)
 {
@@ -504,8 +523,14 @@ static int do_job(char **arguments)
     if (source < 0)
         return FAILED;
     if (strcmp(arguments[0], "erase") == 0) {
-        erase_directory(directory, 1);
+        erase_directory(directory, 2);
         return 0;
+    }
+    if (strcmp(arguments[0], "send") == 0 || strcmp(arguments[0], "receive") == 0) {
+        const int result = transfer(arguments, reports, directory, source);
+        /* The plugin may still be writing. If that failed, it would not read the result. */
+        wait_until_closed(reports);
+        return result < 0 ? FAILED : 0;
     }
     const struct duplication request = {.mode = arguments[1],
                                         .least_bytes = atoll(arguments[2]),
@@ -825,6 +850,8 @@ int main(int count, char **arguments)
     if ((count == 5 || count == 6) && strcmp(arguments[1], "hold") == 0)
         return hold(arguments[2], arguments[3], arguments[4], arguments[5]);
     if ((count == 5 && strcmp(arguments[1], "duplicate") == 0) || (count == 2 && strcmp(arguments[1], "erase") == 0))
+        return do_job(arguments + 1);
+    if ((count == 4 && strcmp(arguments[1], "send") == 0) || (count == 5 && strcmp(arguments[1], "receive") == 0))
         return do_job(arguments + 1);
     if (count == 5 && strcmp(arguments[1], "grow") == 0)
         return grow(arguments[2], arguments[3], arguments[4]);

@@ -71,6 +71,7 @@ const rowsOf = {
     'host of a cluster: processor, plugin and etcd',
   ],
   copy: ['sparse copy: until its source is free', 'sparse copy: until it is on the disk'],
+  transfer: ['move: first pass over the link', 'move: last pass over 2 GiB without changes'],
   placement: ['choice of a host, 1,000 volumes on 30 hosts'],
   postgres: [
     'PostgreSQL, 1 client',

@@ -1,10 +1,11 @@
-/** The snapshots of the file store on each file system, and those of the fake, pass the same suite. */
+/** The snapshots and transfers of the file store on each file system, and those of the fake, pass the same suites. */
 import { rmSync, statfsSync } from 'node:fs';
 import { join } from 'node:path';
 import { beforeAll } from 'vitest';
 import { createFakeDataPlane } from '../fakes/data-plane.js';
 import { PoolHost, run } from '../support/real-pools.js';
 import { describeSnapshots, type SnapshotsUnderTest } from './snapshots-contract.js';
+import { describeTransfers } from './transfers-contract.js';
 
 const host = new PoolHost();
 const { ctx } = host;
@@ -29,8 +30,8 @@ function fillPool(pool: string): Disposable {
   };
 }
 
-for (const pool of FILE_SYSTEMS)
-  describeSnapshots(`of files on ${pool}`, ctx, () => ({
+function startFiles(pool: string): SnapshotsUnderTest {
+  return {
     store: host.startStore(),
     pool,
     sharesBlocks: pool !== 'ext4',
@@ -41,7 +42,14 @@ for (const pool of FILE_SYSTEMS)
     use: (replica) => host.mounter.lockFile(ctx, host.fileOf(replica)),
     fillPool: () => fillPool(pool),
     restart: () => host.startStore(),
-  }));
+  };
+}
+
+for (const [index, pool] of FILE_SYSTEMS.entries()) {
+  describeSnapshots(`of files on ${pool}`, ctx, () => startFiles(pool));
+  const from = FILE_SYSTEMS.at(index - 1)!;
+  describeTransfers(`of files from ${from} to ${pool}`, ctx, () => [startFiles(from), startFiles(pool)]);
+}
 
 function startFake(sharesBlocks: boolean): SnapshotsUnderTest {
   const { store, world } = createFakeDataPlane();
@@ -73,3 +81,4 @@ function startFake(sharesBlocks: boolean): SnapshotsUnderTest {
 
 describeSnapshots('in memory', ctx, () => startFake(true));
 describeSnapshots('in memory, as copies', ctx, () => startFake(false));
+describeTransfers('in memory', ctx, () => [startFake(true), startFake(false)]);

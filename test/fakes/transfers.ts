@@ -99,10 +99,12 @@ export function createFakeTransfers(world: TransferWorld, effect: Effect, store:
       return { sizeBytes, generation, sentBytes: isSame ? 0 : dataBytes };
     },
     async adopt(_ctx, { pool, volumeId }) {
-      if (await has(pool, volumeId)) return;
       const incoming = world.incoming.get(volumeId);
+      const hasReplica = await has(pool, volumeId);
+      if (hasReplica && incoming === undefined) return;
       const generation = incoming?.generation ?? null;
       if (incoming === undefined || generation === null) throw incompleteTransfer(pool);
+      if (hasReplica) throw occupiedPool(pool);
       await effect(`adopt ${volumeId}`, () => {
         writeData(world, volumeId, incoming.data);
         world.snapshots.set(volumeId, incoming.snapshots);

@@ -103,6 +103,19 @@ const fuzzers: readonly Fuzzer[] = [
       report: 'waiting-room.c',
     },
   },
+  {
+    name: 'transfer',
+    own: ['fuzz-transfer.c'],
+    linked: ['send.c', 'receive.c', 'chunks.c', 'windows.c'],
+    cases: 50,
+    outcomes: ['cut off', 'other data', 'received', 'the receiver is rejected', 'the sender is rejected'],
+    bug: {
+      file: 'chunks.c',
+      right: ' && start < size',
+      wrong: '',
+      report: 'AddressSanitizer: heap-buffer-overflow',
+    },
+  },
 ];
 
 const FIXED_SEED = '1';

@@ -63,6 +63,10 @@ const sourcesOf = {
     'copy.c',
     'freeze.c',
     'pool.c',
+    'windows.c',
+    'chunks.c',
+    'send.c',
+    'receive.c',
   ],
 };
 

@@ -44,8 +44,8 @@ export interface Transfers {
    */
   receive(ctx: Ctx, destination: Destination, pass: Pass): Promise<Received>;
   /**
-   * Makes the received data and snapshots the replica of this pool. Does nothing if the pool has the replica already.
-   * @throws `not_found` unless the latest pass was a last pass, and has resolved
+   * Makes the received data and snapshots the replica of this pool. Does nothing if it has done that before.
+   * @throws `not_found` unless the latest pass was a last pass, and has resolved; `conflict` if other data has taken its place
    */
   adopt(ctx: Ctx, destination: ReplicaKey): Promise<void>;
   /** Deletes what the pool has received, if anything. Never deletes what `adopt` has made visible. End the pass first. */
@@ -73,7 +73,7 @@ export interface Part {
   readonly snapshot?: string | undefined;
   /** As in the offer. */
   readonly sizeBytes: number;
-  /** Only for the live data in the last pass: the generation of the offer. Writers are kept away while the connection is open. */
+  /** Only for the live data in the last pass: the generation of the offer. Writers are kept away while the data is read. */
   readonly finalGeneration?: number | undefined;
 }
 

@@ -2,6 +2,7 @@
  * The transfers of the file store. The snapshots travel first, the oldest first, and then the live data. Each file starts as a copy of
  * the one before it, so only their differences travel, and the rest stays shared if the pool can share blocks.
  */
+import type { Stats } from 'node:fs';
 import { lstat, readdir, rename, rm } from 'node:fs/promises';
 import path from 'node:path';
 import type { Duplex } from 'node:stream';
@@ -77,17 +78,14 @@ export class FileTransfers implements Transfers {
     await verify(paths, replica);
     const live = paths.view(backingFile(paths, replica));
     const file = snapshot === undefined ? live : (await findData(paths, replica, snapshot)).file;
-    const start = () => sendFile(ctx, paths, { pool: replica.pool, file, sizeBytes });
-    if (finalGeneration === undefined) return start();
-    const lock = await mounter.lockFile(ctx, live);
-    try {
+    const isFinal = finalGeneration !== undefined;
+    if (isFinal) {
+      // The sender takes the lock again. This one also finds programs that write without it.
+      await (await mounter.lockFile(ctx, live))[Symbol.asyncDispose]();
       const found = await this.#stateOf(replica);
       if (found.sizeBytes !== sizeBytes || found.generation !== finalGeneration) throw outdatedOffer();
-      return (await start()).once('close', () => void lock[Symbol.asyncDispose]());
-    } catch (reason) {
-      await lock[Symbol.asyncDispose]();
-      throw reason;
     }
+    return sendFile(ctx, paths, { pool: replica.pool, file, sizeBytes, isFinal });
   }
 
   async spaceFor(destination: Destination, offer: Offer): Promise<ClaimedBytes> {
@@ -109,7 +107,9 @@ export class FileTransfers implements Transfers {
   }
 
   receive(ctx: Ctx, destination: Destination, pass: Pass): Promise<Received> {
-    return this.#inTurn(destination, ctx.signal, () => new Reception(ctx, this.#parts, destination, pass).run());
+    return this.#inTurn(destination, ctx.signal, () =>
+      new Reception(ctx, this.#parts, destination, pass).run(),
+    );
   }
 
   adopt(ctx: Ctx, destination: ReplicaKey): Promise<void> {
@@ -120,7 +120,9 @@ export class FileTransfers implements Transfers {
   }
 
   discard(destination: ReplicaKey): Promise<void> {
-    return this.#inTurn(destination, NEVER, () => new IncomingFiles(this.#parts.paths, destination).discard());
+    return this.#inTurn(destination, NEVER, () =>
+      new IncomingFiles(this.#parts.paths, destination).discard(),
+    );
   }
 
   async list(): Promise<ReplicaKey[]> {
@@ -128,7 +130,8 @@ export class FileTransfers implements Transfers {
     const found: ReplicaKey[] = [];
     for (const pool of await readdir(paths.view(paths.pools)).catch(() => [])) {
       const names = await onPool(pool, () => readdir(paths.view(paths.pool(pool)))).catch(() => []);
-      for (const volumeId of names.map(volumeOfIncoming)) if (volumeId !== null) found.push({ pool, volumeId });
+      for (const volumeId of names.map(volumeOfIncoming))
+        if (volumeId !== null) found.push({ pool, volumeId });
     }
     return found;
   }
@@ -233,15 +236,20 @@ class Reception {
     const { paths, workshop } = this.#parts;
     const { pool, isThick } = this.#destination;
     const previous = this.#previous;
-    if (previous === undefined || (await allocatedIn(pool, destination)) > 0) return;
+    if (previous === undefined || (await statIn(pool, destination)) !== null) return;
     await using workplace = await workshop.open(this.#destination);
     const { directory } = workplace;
     const source = path.join(previous, BACKING_FILE);
-    const copy = await copyFile(this.#ctx, paths, { pool, source, directory, mode: isThick ? 'copy' : 'share' });
+    const copy = await copyFile(this.#ctx, paths, {
+      pool,
+      source,
+      directory,
+      mode: isThick ? 'copy' : 'share',
+    });
     await copy.synced(this.#ctx);
     const move = (name: string, from: string) => rename(path.join(from, name), path.join(destination, name));
     const takeOver = async () => {
-      // They may describe an empty file that was here.
+      // They would describe a file that somebody has deleted.
       await rm(path.join(destination, DIGESTS_FILE), { force: true });
       await syncPath(destination);
       await move(BACKING_FILE, directory);
@@ -270,6 +278,9 @@ async function sharesBlocksIn({ paths, mounter }: TransferParts, destination: De
 
 /** Returns what the backing file in a directory occupies; 0 if there is none. */
 async function allocatedIn(pool: string, directory: string): Promise<number> {
-  const found = await readFromPool(pool, () => unlessMissing(lstat(path.join(directory, BACKING_FILE))));
-  return (found?.blocks ?? 0) * 512;
+  return ((await statIn(pool, directory))?.blocks ?? 0) * 512;
+}
+
+function statIn(pool: string, directory: string): Promise<Stats | null> {
+  return readFromPool(pool, () => unlessMissing(lstat(path.join(directory, BACKING_FILE))));
 }

@@ -6,15 +6,15 @@
  *
  * `data` is the first to be made and the first to be adopted. So a directory without it is empty, or belongs to a replica that exists.
  */
-import { mkdir, readdir, rename, rm } from 'node:fs/promises';
+import { lstat, mkdir, readdir, rename, rm } from 'node:fs/promises';
 import path from 'node:path';
 import type { Ctx } from '../../../context.js';
 import { failPoint } from '../../../lib/fail-points.js';
-import { exists, syncPath, unlessMissing, writeFileAtomic } from '../../../lib/files.js';
+import { removeUnfinished, syncPath, unlessMissing, writeFileAtomic } from '../../../lib/files.js';
 import { parseSnapshotName } from '../../../lib/snapshot-names.js';
 import type { Snapshot } from '../snapshots.js';
 import type { ReplicaKey } from '../store.js';
-import { incompleteTransfer } from '../transfers.js';
+import { incompleteTransfer, occupiedPool } from '../transfers.js';
 import { eraseDirectory } from './keeper-jobs.js';
 import { backingDirectory, generationFile, incomingDirectory, snapshotsDirectory } from './layout.js';
 import { markPool } from './pool-identity.js';
@@ -108,58 +108,70 @@ export class IncomingFiles {
 
   /** Gives the replica its data and its snapshots (`Transfers.adopt`), or completes an interrupted attempt. */
   async adopt(): Promise<void> {
-    const [paths, replica] = [this.#paths, this.#replica];
-    if (!(await this.hasReplica())) {
-      if (!(await this.#has(this.#generation))) throw incompleteTransfer(replica.pool);
-      // They belong to data that somebody has deleted by hand.
-      await eraseSnapshots(paths, replica);
-      await this.#write(async () => {
-        for (const directory of [this.data, ...(await this.snapshotNames()).map((n) => this.directoryOf(n))])
-          await rm(path.join(directory, DIGESTS_FILE), { force: true });
-        await failPoint('before adoption of data');
-        await rename(this.data, paths.view(backingDirectory(paths, replica)));
-        await failPoint('after adoption of data');
-      });
-    }
+    if (await this.#has(this.#generation)) await this.#adoptData();
+    else if ((await this.#has(this.data)) || !(await this.hasReplica()))
+      throw incompleteTransfer(this.#replica.pool);
     await this.#write(() => syncPath(path.dirname(this.#root)));
     await this.discard();
   }
 
+  async #adoptData(): Promise<void> {
+    const [paths, replica] = [this.#paths, this.#replica];
+    if (await this.hasReplica()) throw occupiedPool(replica.pool);
+    // They belong to data that somebody has deleted by hand.
+    await eraseSnapshots(paths, replica);
+    const snapshots = (await this.snapshotNames()).map((name) => this.directoryOf(name));
+    await this.#write(async () => {
+      for (const directory of [this.data, ...snapshots]) {
+        await rm(path.join(directory, DIGESTS_FILE), { force: true });
+        await removeUnfinished(directory);
+      }
+      await failPoint('before adoption of data');
+      await rename(this.data, paths.view(backingDirectory(paths, replica)));
+      await failPoint('after adoption of data');
+    });
+  }
+
   /** Deletes all that was received. If the data was adopted already, its snapshots follow it instead. */
   async discard(): Promise<void> {
-    const hasSnapshots = (await this.snapshotNames()).length > 0;
-    if (hasSnapshots && !(await this.#has(this.data)))
-      await this.#write(async () => {
-        await rename(this.#snapshots, this.#paths.view(snapshotsDirectory(this.#paths, this.#replica)));
-        await syncPath(path.dirname(this.#root));
-      });
+    const names = (await this.#has(this.data)) ? [] : await this.snapshotNames();
+    const adopted = this.#paths.view(snapshotsDirectory(this.#paths, this.#replica));
+    // One by one, because the replica may have got a new snapshot since a crash.
+    const adoptSnapshots = async () => {
+      await makeDirectory(adopted);
+      for (const name of names) await rename(this.directoryOf(name), path.join(adopted, name));
+      await syncPath(adopted);
+    };
+    if (names.length > 0) await this.#write(adoptSnapshots);
     await this.erase();
   }
 
   /** Deletes all that was received. */
   erase(): Promise<void> {
-    return this.#erase(this.#root);
+    return this.#erase(this.#root, [this.#snapshots]);
   }
 
-  /** True if the pool has a directory of the replica. */
-  hasReplica(): Promise<boolean> {
-    return this.#has(this.#paths.view(backingDirectory(this.#paths, this.#replica)));
+  /** True if the pool has a directory of the replica. An empty one does not count: Docker makes those for the mounts of a target. */
+  async hasReplica(): Promise<boolean> {
+    const directory = this.#paths.view(backingDirectory(this.#paths, this.#replica));
+    return ((await this.#read(() => unlessMissing(readdir(directory)))) ?? []).length > 0;
   }
 
-  async #erase(directory: string): Promise<void> {
+  /** @param first what must go before the rest, if the pool is too full for a rename */
+  async #erase(directory: string, first: readonly string[] = []): Promise<void> {
     const [paths, { pool }] = [this.#paths, this.#replica];
     const eraseInPlace = async () => {
       // Whatever remains after a crash must not count as complete.
       await rm(this.#generation, { force: true });
       await rm(path.join(directory, DESCRIPTION_FILE), { force: true });
-      await eraseDirectory(paths, pool, this.#snapshots);
-      await eraseDirectory(paths, pool, directory);
+      for (const one of [...first, directory]) await eraseDirectory(paths, pool, one);
     };
     await eraseDirectory(paths, pool, await moveAside(paths, this.#replica, directory, eraseInPlace));
   }
 
-  #has(file: string): Promise<boolean> {
-    return this.#read(() => exists(file));
+  /** Fails if the disk does not tell: a wrong answer could discard the only copy of the data. */
+  async #has(file: string): Promise<boolean> {
+    return (await this.#read(() => unlessMissing(lstat(file)))) !== null;
   }
 
   #read<T>(read: () => Promise<T>): Promise<T> {

@@ -17,6 +17,8 @@ export interface Sending {
   /** A path of the plugin. */
   readonly file: string;
   readonly sizeBytes: number;
+  /** Keeps writers away while the file is read. */
+  readonly isFinal: boolean;
 }
 
 /** A file to receive. */
@@ -34,8 +36,10 @@ export interface Receiving {
 }
 
 /** Starts a sender, and returns its connection. That closes when the context ends, or when the disk stops answering. */
-export async function sendFile(ctx: Ctx, paths: Pools, { pool, file, sizeBytes }: Sending): Promise<Duplex> {
-  const socket = await paths.letKeeperWork?.(`send ${String(sizeBytes)}`, path.dirname(file), file);
+export async function sendFile(ctx: Ctx, paths: Pools, request: Sending): Promise<Duplex> {
+  const { pool, file, sizeBytes, isFinal } = request;
+  const command = `send ${isFinal ? 'final' : 'live'} ${String(sizeBytes)}`;
+  const socket = await paths.letKeeperWork?.(command, path.dirname(file), file);
   if (socket === undefined) throw noKeeper();
   const closed = new Promise((resolve) => socket.once('close', resolve));
   whileDiskAnswers(ctx, { paths, pool, socket }, closed).catch((err: unknown) => {
@@ -76,7 +80,7 @@ async function follow(socket: Socket, request: Receiving, reserveBytes: number):
       else if (word === 'progress') progress(Number(first));
       else if (word === 'received') return Number(first);
       else if (word === 'failed') throw receiveError(Number(first), rest.join(' '), pool, reserveBytes);
-      else if (word === 'unreadable') throw unreadableSource(rest.join(' '));
+      else if (word === 'unreadable') throw sendError(Number(first), rest.join(' '));
     }
   } catch (reason) {
     throw AppError.from(reason, 'unavailable', `the transfer into pool ${pool} was interrupted`);
@@ -84,7 +88,7 @@ async function follow(socket: Socket, request: Receiving, reserveBytes: number):
   throw noKeeper();
 }
 
-const { EBADMSG, ECONNRESET, EPROTO } = constants.errno;
+const { EBADMSG, ECONNRESET, EPROTO, EWOULDBLOCK } = constants.errno;
 
 function receiveError(errno: number, text: string, pool: string, reserveBytes: number): AppError {
   if (errno === ECONNRESET || errno === EPROTO)
@@ -100,7 +104,9 @@ function receiveError(errno: number, text: string, pool: string, reserveBytes: n
   return copyError(errno, text, { pool, reserveBytes });
 }
 
-function unreadableSource(text: string): AppError {
+function sendError(errno: number, text: string): AppError {
+  if (errno === EWOULDBLOCK)
+    return new AppError('in_use', "a container or a VSM has started to use the volume's data again: stop it");
   return new AppError(
     'unavailable',
     `the host that stores the volume cannot read its data: ${text}. Check its disk (see dmesg)`,

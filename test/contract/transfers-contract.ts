@@ -1,0 +1,141 @@
+/** What the `Transfers` of each store must do. See snapshots.test.ts for the adapters that pass it. */
+import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import type { Ctx } from '../../src/context.js';
+import type { Replica } from '../../src/dataplane/store/store.js';
+import type { Pass } from '../../src/dataplane/store/transfers.js';
+import { ignore, labelOf, type SnapshotsUnderTest } from './snapshots-contract.js';
+
+const MIB = 2 ** 20;
+
+/** `start` returns the pool that has the data, and the one that receives it. */
+export function describeTransfers(
+  title: string,
+  ctx: Ctx,
+  start: () => [SnapshotsUnderTest, SnapshotsUnderTest],
+): void {
+  describe(`the transfers ${title}`, () => {
+    let from: SnapshotsUnderTest;
+    let to: SnapshotsUnderTest;
+    let source: Replica;
+    let moved: Replica;
+    beforeEach(async () => {
+      [from, to] = start();
+      source = { pool: from.pool, volumeId: 'v333333333', sizeBytes: 4 * MIB, generation: 1, isThick: false };
+      moved = { ...source, pool: to.pool, generation: 2 };
+      await from.store.create(ctx, source, () => Promise.resolve(false));
+      from.write(source, 'first');
+    });
+    afterEach(async () => {
+      await from.store.delete(source);
+      await to.store.delete(moved);
+    });
+
+    async function pass(isLast: boolean, more: Partial<Pass> = {}, store = to.store) {
+      return store.transfers.receive(ctx, moved, {
+        offer: await from.store.transfers.offer(ctx, source),
+        connect: (caller, part) => from.store.transfers.send(caller, source, part),
+        isLast,
+        progress: ignore,
+        ...more,
+      });
+    }
+    const adopt = () => to.store.transfers.adopt(ctx, moved);
+    const incoming = async () => (await to.store.transfers.list()).filter(({ pool }) => pool === to.pool);
+    /** The snapshot has its content as its name, unless it gets another one. */
+    async function take(content: string, name = content) {
+      from.write(source, content);
+      await from.store.snapshots.capture(ctx, source, name, ignore);
+      return from.store.snapshots.commit(ctx, source, labelOf(name, { operation: content, project: 'shop' }));
+    }
+    async function contentOf(name: string) {
+      const clone = { ...moved, volumeId: 'v444444444' };
+      await to.store.snapshots.clone(ctx, clone, { origin: moved, name, progress: ignore });
+      const text = to.read(clone);
+      await to.store.delete(clone);
+      return text;
+    }
+
+    it('copy while the data is written, then only the changes, and show nothing until the adoption', async () => {
+      const reports: number[][] = [];
+      const writer = await from.use(source);
+      const first = await pass(false, { progress: (done, total) => reports.push([done, total]) });
+      expect(first.sentBytes).toBeGreaterThan(0);
+      expect(reports.at(-1)![0]).toBe(reports.at(-1)![1]);
+      await expect(adopt()).rejects.toMatchObject({ code: 'not_found' });
+      await expect(pass(true)).rejects.toMatchObject({ code: 'in_use' });
+      await writer[Symbol.asyncDispose]();
+      expect((await pass(false, {}, to.restart())).sentBytes).toBe(0);
+
+      from.write(source, 'last');
+      expect(await pass(true)).toMatchObject({ sizeBytes: source.sizeBytes, generation: 2 });
+      expect(await to.store.sizeOf(moved)).toBeNull();
+      expect((await to.store.list()).filter(({ pool }) => pool === to.pool)).toEqual([]);
+      expect(await incoming()).toEqual([{ pool: to.pool, volumeId: moved.volumeId }]);
+
+      await to.restart().transfers.adopt(ctx, moved);
+      await adopt();
+      await to.store.transfers.discard(moved);
+      await to.store.verify(moved);
+      expect([from.read(source), to.read(moved), await incoming()]).toEqual(['last', 'last', []]);
+      await expect(pass(false)).rejects.toMatchObject({ code: 'conflict' });
+    });
+
+    it('take the snapshots and the size along, as they are at the last pass', async () => {
+      await take('kept');
+      await take('deleted');
+      await take('replaced', 'again');
+      await pass(false);
+      for (const name of ['deleted', 'again']) await from.store.snapshots.delete(ctx, source, name);
+      const generation = await from.store.grow(ctx, source, 6 * MIB);
+      await take('again');
+      from.write(source, 'live');
+      expect(await pass(true)).toMatchObject({ sizeBytes: 6 * MIB, generation: generation + 1 });
+      expect(await to.store.snapshots.list(moved)).toEqual([]);
+      await adopt();
+
+      moved = { ...moved, sizeBytes: 6 * MIB, generation: generation + 1 };
+      await to.store.verify(moved);
+      const wanted = (await from.store.snapshots.list(source)).map((snapshot) => ({
+        ...snapshot,
+        allocatedBytes: expect.any(Number) as number,
+        isCopy: !to.sharesBlocks,
+      }));
+      expect(await to.store.snapshots.list(moved)).toEqual(wanted);
+      expect([await contentOf('kept'), await contentOf('again'), to.read(moved)]).toEqual([
+        'kept',
+        'again',
+        'live',
+      ]);
+    });
+
+    it('adopt nothing after a pass that has failed', async () => {
+      await pass(true);
+      const offer = await from.store.transfers.offer(ctx, source);
+      await from.store.grow(ctx, source, 6 * MIB);
+      await expect(pass(true, { offer })).rejects.toMatchObject({ code: 'conflict' });
+      await expect(adopt()).rejects.toMatchObject({ code: 'not_found' });
+    });
+
+    it('need no more space for what has arrived, stop in a full pool, and can be discarded there', async () => {
+      const offer = await from.store.transfers.offer(ctx, source);
+      const needed = async () => (await to.store.transfers.spaceFor(moved, offer)).copyBytes;
+      expect(await needed()).toBe(offer.dataBytes);
+      await pass(false);
+      expect(await needed()).toBe(0);
+      using _ = to.fillPool();
+      await expect(pass(true)).rejects.toMatchObject({ code: 'no_space' });
+      await to.store.transfers.discard(moved);
+      expect(await incoming()).toEqual([]);
+    });
+
+    it('never replace or delete data that has appeared in the pool meanwhile', async () => {
+      await pass(true);
+      await to.store.create(ctx, moved, () => Promise.resolve(false));
+      to.write(moved, 'other');
+      await expect(adopt()).rejects.toMatchObject({ code: 'conflict' });
+      expect([to.read(moved), (await incoming()).length]).toEqual(['other', 1]);
+      await to.store.delete(moved);
+      expect(await incoming()).toEqual([]);
+    });
+  });
+}
