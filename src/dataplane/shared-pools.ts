@@ -1,6 +1,7 @@
 /** Adds a kind of pool that all hosts reach, such as Ceph, to the pools of this host. Each call goes to the adapter of its pool. */
 import type { Ctx } from '../context.js';
 import type { Access, DeviceSpec } from './access/access.js';
+import type { MoveMarks } from './store/move-marks.js';
 import type { Snapshots } from './store/snapshots.js';
 import type { Store } from './store/store.js';
 import type { Transfers } from './store/transfers.js';
@@ -38,6 +39,7 @@ function combineStores(others: Store, { has, store }: SharedPools): Store {
       ...combineTransfers((pool) => of(pool).transfers),
       list: async () => (await Promise.all([others.transfers.list(), store.transfers.list()])).flat(),
     },
+    moveMarks: combineMoveMarks((pool) => of(pool).moveMarks, [others.moveMarks, store.moveMarks]),
     claims: {
       recount: (pool) => of(pool).claims.recount(pool),
       count: (replica) => of(replica.pool).claims.count(replica),
@@ -94,6 +96,18 @@ function combineTransfers(of: (pool: string) => Transfers): Omit<Transfers, 'lis
     receive: (ctx, destination, pass) => of(destination.pool).receive(ctx, destination, pass),
     adopt: (ctx, destination) => of(destination.pool).adopt(ctx, destination),
     discard: (destination) => of(destination.pool).discard(destination),
+  };
+}
+
+function combineMoveMarks(of: (pool: string) => MoveMarks, all: readonly MoveMarks[]): MoveMarks {
+  return {
+    mark: (replica, successor) => of(replica.pool).mark(replica, successor),
+    find: (replica) => of(replica.pool).find(replica),
+    list: async () => (await Promise.all(all.map((marks) => marks.list()))).flat(),
+    unmark: (replica) => of(replica.pool).unmark(replica),
+    delete: (replica) => of(replica.pool).delete(replica),
+    noteArrival: (replica, arrival) => of(replica.pool).noteArrival(replica, arrival),
+    readArrival: (replica) => of(replica.pool).readArrival(replica),
   };
 }
 

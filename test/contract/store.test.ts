@@ -14,6 +14,7 @@ import { createFakeDataPlane } from '../fakes/data-plane.js';
 import { storeMounter } from '../fakes/mounter.js';
 import { FakeSharedPool, SHARED_POOL } from '../fakes/shared-pool.js';
 import type { StoreWorld } from '../fakes/store.js';
+import { describeMoveMarks } from './move-marks-contract.js';
 import { describeStore, type StoreUnderTest } from './store-contract.js';
 
 const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
@@ -53,6 +54,7 @@ const replica = {
 };
 
 describeStore('of files', ctx, startFileStore);
+describeMoveMarks('of files', ctx, startFileStore);
 
 it('the store of files neither restores nor purges an old copy below the mountpoint of a missing disk', async () => {
   const world = startFileStore((paths) => {
@@ -97,10 +99,13 @@ function startFakeStore(store: Store, world: StoreWorld): StoreUnderTest {
   };
 }
 
-describeStore('in memory', ctx, () => {
+function startMemoryStore(): StoreUnderTest {
   const { store, world } = createFakeDataPlane();
   return startFakeStore(store, world);
-});
+}
+
+describeStore('in memory', ctx, startMemoryStore);
+describeMoveMarks('in memory', ctx, startMemoryStore);
 
 function startSharedStore(): StoreUnderTest {
   const pool = new FakeSharedPool();
@@ -108,3 +113,4 @@ function startSharedStore(): StoreUnderTest {
 }
 
 describeStore('of a shared pool, beside that of the host', ctx, startSharedStore, SHARED_POOL);
+describeMoveMarks('of a shared pool', ctx, startSharedStore, SHARED_POOL);

@@ -102,6 +102,8 @@ export function createFakeDataPlane(hosting?: World): FakeDataPlane {
     contents: new Map(),
     snapshots: new Map(),
     captures: new Map(),
+    moved: new Map(),
+    arrivals: new Map(),
     incoming: new Map(),
     adoptedInto: new Map(),
     sharesBlocks: true,

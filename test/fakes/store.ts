@@ -1,12 +1,14 @@
 /** A store in memory, with one pool. It passes the same contract as the real one (contract/store-contract.ts). */
 import type { Claims } from '../../src/dataplane/store/claims.js';
+import { movedAway } from '../../src/dataplane/store/move-marks.js';
 import { type Store, type TrashedReplica, LostDataError } from '../../src/dataplane/store/store.js';
 import { AppError } from '../../src/errors.js';
+import { createFakeMoveMarks, type MoveMarkWorld } from './move-marks.js';
 import { createFakeSnapshots, type Effect } from './snapshots.js';
 import { createFakeTransfers, type TransferWorld } from './transfers.js';
 
 /** What the store keeps. Tests change it to cause faults. */
-export interface StoreWorld extends TransferWorld {
+export interface StoreWorld extends TransferWorld, MoveMarkWorld {
   /** By volume ID. */
   readonly trash: Map<string, FakeTrash>;
   /** IDs of volumes whose backing file somebody replaced while containers used it. */
@@ -45,6 +47,7 @@ export function createFakeStore(world: StoreWorld, effect: Effect, poolName = 'd
     claims: noClaims,
     snapshots: createFakeSnapshots(world, effect, () => store),
     transfers: createFakeTransfers(world, effect, () => store),
+    moveMarks: createFakeMoveMarks(world, effect),
     async create(_ctx, { pool, volumeId, sizeBytes }) {
       await store.requireSpace(pool);
       await effect(`createReplica ${volumeId}`, () => world.backing.set(volumeId, sizeBytes));
@@ -71,6 +74,7 @@ export function createFakeStore(world: StoreWorld, effect: Effect, poolName = 'd
       await store.requirePool(pool);
       if (world.replaced.has(volumeId)) throw replacedError();
       const found = world.backing.get(volumeId);
+      if (world.moved.has(volumeId)) throw movedAway('mv');
       if (found === undefined && world.trash.has(volumeId))
         throw new AppError('unavailable', "the volume's data is in the trash");
       if (found === undefined) throw new LostDataError("the volume's data disk.img is missing from its pool");
@@ -92,6 +96,7 @@ export function createFakeStore(world: StoreWorld, effect: Effect, poolName = 'd
         world.backing.delete(volumeId);
         world.incoming.delete(volumeId);
         world.trash.delete(volumeId);
+        world.moved.delete(volumeId);
         world.formatted.delete(volumeId);
         world.snapshots.delete(volumeId);
       }),

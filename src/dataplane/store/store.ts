@@ -12,6 +12,7 @@
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
 import type { Claims } from './claims.js';
+import type { MoveMarks } from './move-marks.js';
 import type { PoolDisk } from './pool-space.js';
 import type { Replica, ReplicaKey } from './replica.js';
 import type { Snapshots } from './snapshots.js';
@@ -27,6 +28,8 @@ export interface Store {
   readonly snapshots: Snapshots;
   /** The way of a replica into another pool. */
   readonly transfers: Transfers;
+  /** Which replicas have left their pools, and which have arrived. */
+  readonly moveMarks: MoveMarks;
   /**
    * Creates blank data for a new replica, or completes an interrupted attempt.
    * @returns what `format` has returned, or false if this kind of store cannot call it
@@ -48,7 +51,7 @@ export interface Store {
   /**
    * Checks that the data is that of the replica. Call it before the replica gets a new writer.
    * @throws LostDataError if the data is missing; `conflict` if somebody has replaced it or made it smaller, or if it is
-   * of an earlier generation
+   * of an earlier generation; `unavailable` if a move has marked it
    */
   verify(replica: Replica): Promise<void>;
   /**

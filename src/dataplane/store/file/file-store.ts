@@ -20,10 +20,13 @@ import { IncomingFiles } from './incoming-files.js';
 import {
   backingFile,
   backingDirectory,
+  movedDirectory,
+  parseMovedName,
   parseTrashName,
   snapshotsDirectory,
   volumeOfSnapshots,
 } from './layout.js';
+import { createMoveMarks, deleteMoved } from './move-marks.js';
 import { rejectOtherDevice } from './other-devices.js';
 import { requireDisk, requirePool } from './pool-identity.js';
 import { probePool, type Pools } from './pool-probe.js';
@@ -61,6 +64,7 @@ export function createFileStore(options: FileStoreOptions): Store {
   return {
     claims,
     snapshots,
+    moveMarks: createMoveMarks(paths, claims),
     transfers: new FileTransfers({ ...options, workshop, claims }),
     async create(ctx, replica, format) {
       await createBacking(ctx, paths, replica);
@@ -181,8 +185,13 @@ async function listReplicas(paths: HostPaths): Promise<StoredReplica[]> {
     const names = await onPool(pool, () => readdir(paths.view(paths.pool(pool)))).catch(() => []);
     for (const volumeId of names.filter((name) => VOLUME_ID.test(name)))
       replicas.push({ pool, volumeId, location: backingDirectory(paths, { pool, volumeId }) });
+    const marked = names.flatMap((name) => parseMovedName(pool, name) ?? []);
+    for (const moved of marked)
+      replicas.push({ pool, volumeId: moved.volumeId, location: movedDirectory(paths, moved) });
     // Snapshots whose replica somebody has deleted by hand still take space.
-    const owners = new Set(names.map((name) => parseTrashName(name)?.volumeId ?? name));
+    const owners = new Set(
+      names.map((name) => (parseTrashName(name) ?? parseMovedName(pool, name))?.volumeId ?? name),
+    );
     for (const volumeId of names.map(volumeOfSnapshots))
       if (volumeId !== null && !owners.has(volumeId))
         replicas.push({ pool, volumeId, location: snapshotsDirectory(paths, { pool, volumeId }) });
@@ -264,4 +273,5 @@ export async function deleteBacking(paths: Pools, { pool, volumeId }: ReplicaKey
     },
   );
   await deleteFromTrash(paths, { pool, volumeId });
+  await deleteMoved(paths, { pool, volumeId });
 }

@@ -1,7 +1,9 @@
 /** Where the file store keeps the data of a replica: `POOL/VOLUME-ID/disk.img`. All paths are those of the host. */
 import { randomBytes } from 'node:crypto';
 import path from 'node:path';
+import { attempt } from '../../../lib/attempt.js';
 import type { HostPaths } from '../../host-paths.js';
+import type { MovedReplica } from '../move-marks.js';
 import type { ReplicaKey, TrashedReplica } from '../store.js';
 
 /** The name of the backing file in the directory of its replica. */
@@ -79,4 +81,23 @@ export function volumeOfUnfinished(name: string): string | null {
 export function parseTrashName(name: string): Pick<TrashedReplica, 'volumeId' | 'deletedAtMs'> | null {
   const [, volumeId, time] = TRASH_NAME.exec(name) ?? [];
   return volumeId === undefined ? null : { volumeId, deletedAtMs: Number(time) };
+}
+
+const MOVED_NAME = /^moved-(v[a-z0-9]{9})-([1-9]\d{0,14})-([^@]+)@(.+)$/;
+
+/** The directory of a replica that a move has marked: `moved-ID-GENERATION-POOL@NODE`, with the values of its successor. */
+export function movedDirectory(
+  paths: Pick<HostPaths, 'pool'>,
+  { pool, volumeId, successor }: MovedReplica,
+): string {
+  const place = `${successor.pool}@${encodeURIComponent(successor.node)}`;
+  return path.join(paths.pool(pool), `moved-${volumeId}-${String(successor.generation)}-${place}`);
+}
+
+/** Reads the name of a directory in a pool. Null: it is no marked replica. */
+export function parseMovedName(pool: string, name: string): MovedReplica | null {
+  const [, volumeId, generation, newPool = '', encoded = ''] = MOVED_NAME.exec(name) ?? [];
+  const node = attempt(() => decodeURIComponent(encoded));
+  if (volumeId === undefined || node === undefined) return null;
+  return { pool, volumeId, successor: { node, pool: newPool, generation: Number(generation) } };
 }

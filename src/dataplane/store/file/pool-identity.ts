@@ -14,7 +14,7 @@ import { exists, unlessMissing, writeFileAtomic } from '../../../lib/files.js';
 import type { HostPaths } from '../../host-paths.js';
 import { VOLUME_ID } from '../../volume-id.js';
 import { FORGET, LostDataError } from '../store.js';
-import { parseTrashName, poolMarker, volumeOfSnapshots } from './layout.js';
+import { parseMovedName, parseTrashName, poolMarker, volumeOfSnapshots } from './layout.js';
 import { type Pools, probePool } from './pool-probe.js';
 import { onPool, poolError, requireDirectory } from './pools.js';
 
@@ -99,7 +99,9 @@ async function hasData(paths: HostPaths, pool: string): Promise<boolean> {
     throw poolError(reason, pool);
   });
   return names.some(
-    (name) => VOLUME_ID.test(name) || parseTrashName(name) !== null || volumeOfSnapshots(name) !== null,
+    (name) =>
+      VOLUME_ID.test(name) ||
+      (parseTrashName(name) ?? parseMovedName(pool, name) ?? volumeOfSnapshots(name)) !== null,
   );
 }
 

@@ -6,6 +6,7 @@ import { FORGET, LostDataError, type Replica, type ReplicaKey, type StoredReplic
 import { rejectEarlierGeneration } from './generation.js';
 import { COPY_OUT, readBackingSize, rejectReplaced } from './identity.js';
 import { backingDirectory, backingFile } from './layout.js';
+import { rejectMoved } from './move-marks.js';
 import { markPool, requirePool } from './pool-identity.js';
 import type { Pools } from './pool-probe.js';
 import { findPool, onPool } from './pools.js';
@@ -30,8 +31,8 @@ export async function verify(paths: Pools, replica: Replica): Promise<void> {
 
 function movedToPool(paths: HostPaths, { pool, volumeId }: ReplicaKey, other: string): AppError {
   const text =
-    `the volume's backing file ${backingFile(paths, { pool, volumeId })} is missing, but pool ${other} has a directory of the volume. A volume cannot ` +
-    `change its pool. If somebody has moved it there, move it back: "mv ${backingDirectory(paths, { pool: other, volumeId })} ${paths.pool(pool)}/"`;
+    `the volume's backing file ${backingFile(paths, { pool, volumeId })} is missing, but pool ${other} has a directory of the volume. Only "docker openebs volume move" ` +
+    `changes the pool of a volume. If somebody has moved the directory by hand, move it back: "mv ${backingDirectory(paths, { pool: other, volumeId })} ${paths.pool(pool)}/"`;
   return new AppError('unavailable', text);
 }
 
@@ -39,7 +40,8 @@ function movedToPool(paths: HostPaths, { pool, volumeId }: ReplicaKey, other: st
 function missingDirectory(file: string, offer: string): AppError {
   const text =
     `the volume's backing file ${file} is missing, and so is its directory: somebody has deleted it, or has restored this host or its ` +
-    `pool to a time before the volume was created. Restore the directory if you have a copy${offer}. If the data is lost, remove the ` +
+    `pool to a time before the volume was created. Or the volume has moved, and the records here are older: then its new host corrects ` +
+    `them when etcd answers. Restore the directory if you have a copy${offer}. If the data is lost, remove the ` +
     `volume: ${FORGET} NAME`;
   return new LostDataError(text);
 }
@@ -68,6 +70,7 @@ export async function checkBacking(paths: HostPaths, replica: Replica): Promise<
   const found = await readBackingSize(paths, { pool, volumeId });
   if (found !== null) await rejectEarlierGeneration(paths, replica);
   if (found !== null && found >= sizeBytes) return;
+  if (found === null) await rejectMoved(paths, { pool, volumeId });
   const file = backingFile(paths, { pool, volumeId });
   const other = found === null ? await findPool(paths, volumeId).catch(() => undefined) : undefined;
   if (other !== undefined && other !== pool) throw movedToPool(paths, { pool, volumeId }, other);

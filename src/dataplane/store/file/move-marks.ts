@@ -1,0 +1,132 @@
+/**
+ * The marks of moves in the file store (store/move-marks.ts). The directory of a moved replica is renamed, as for the trash: its new
+ * name is the whole mark, and no role or device finds the backing file any more.
+ */
+import { readdir, rename, rm } from 'node:fs/promises';
+import path from 'node:path';
+import { z } from 'zod';
+import { attempt } from '../../../lib/attempt.js';
+import { failPoint } from '../../../lib/fail-points.js';
+import { syncPath, unlessMissing, writeFileAtomic } from '../../../lib/files.js';
+import { readUntrusted } from '../../../lib/untrusted-files.js';
+import type { HostPaths } from '../../host-paths.js';
+import { type Arrival, movedAway, type MovedReplica, type MoveMarks } from '../move-marks.js';
+import type { Replica, ReplicaKey } from '../replica.js';
+import type { FileClaims } from './claims.js';
+import { readNumber } from './generation.js';
+import { backingDirectory, generationFile, movedDirectory, parseMovedName } from './layout.js';
+import { requireDisk } from './pool-identity.js';
+import { type Pools, probePool } from './pool-probe.js';
+import { onPool, poolError, readFromPool } from './pools.js';
+import { eraseSnapshots } from './snapshot-files.js';
+
+const ARRIVAL_FILE = 'arrival.json';
+const MAX_ARRIVAL_BYTES = 1024;
+
+const arrivalShape = z.object({ node: z.string(), generation: z.int().positive() });
+
+/** Creates the marks for the pools of this host. */
+export function createMoveMarks(
+  paths: Pools,
+  claims: Pick<FileClaims, 'drop' | 'forget' | 'recount'>,
+): MoveMarks {
+  return {
+    async mark(replica, successor) {
+      if ((await findMoved(paths, replica)) !== null) return;
+      const marked = movedDirectory(paths, { ...replica, successor });
+      await changePool(paths, replica.pool, () =>
+        renameDurably(paths, backingDirectory(paths, replica), marked),
+      );
+      await claims.forget(replica);
+    },
+    find: (replica) => findMoved(paths, replica),
+    async list() {
+      const pools = await readdir(paths.view(paths.pools)).catch(() => []);
+      return (await Promise.all(pools.map((pool) => listMoved(paths, pool).catch(() => [])))).flat();
+    },
+    async unmark(replica) {
+      await unmark(paths, replica);
+      await claims.recount(replica.pool);
+    },
+    async delete(replica) {
+      await deleteMoved(paths, replica);
+      await claims.drop(replica);
+    },
+    noteArrival: (replica, { node, generation }) =>
+      changePool(paths, replica.pool, () =>
+        writeFileAtomic(arrivalFile(paths, replica), JSON.stringify({ node, generation })),
+      ),
+    readArrival: (replica) => readArrival(paths, replica),
+  };
+}
+
+/**
+ * Checks that a replica has no mark.
+ * @throws `unavailable`
+ */
+export async function rejectMoved(paths: HostPaths, replica: ReplicaKey): Promise<void> {
+  const moved = await findMoved(paths, replica);
+  if (moved !== null)
+    throw movedAway(`mv ${movedDirectory(paths, moved)} ${backingDirectory(paths, replica)}`);
+}
+
+/** Deletes a marked replica (`MoveMarks.delete`). The snapshots go first, because only the mark shows that they are due. */
+export async function deleteMoved(paths: Pools, replica: ReplicaKey): Promise<void> {
+  const moved = await findMoved(paths, replica);
+  if (moved === null) return;
+  const live = paths.view(backingDirectory(paths, replica));
+  await changePool(paths, replica.pool, async () => {
+    if ((await unlessMissing(readdir(live))) === null) await eraseSnapshots(paths, replica);
+    await failPoint('before moved replica deletion');
+    await rm(paths.view(movedDirectory(paths, moved)), { recursive: true, force: true });
+  });
+}
+
+async function findMoved(paths: HostPaths, { pool, volumeId }: ReplicaKey): Promise<MovedReplica | null> {
+  return (await listMoved(paths, pool)).find((moved) => moved.volumeId === volumeId) ?? null;
+}
+
+async function listMoved(paths: HostPaths, pool: string): Promise<MovedReplica[]> {
+  const names = await readFromPool(pool, () => unlessMissing(readdir(paths.view(paths.pool(pool)))));
+  return (names ?? []).flatMap((name) => parseMovedName(pool, name) ?? []);
+}
+
+/** The generation comes first, because only the mark shows that it is due. */
+async function unmark(paths: Pools, replica: Replica): Promise<void> {
+  const moved = await findMoved(paths, replica);
+  if (moved === null) return;
+  const marked = movedDirectory(paths, moved);
+  const file = paths.view(path.join(marked, path.basename(generationFile(paths, replica))));
+  await changePool(paths, replica.pool, async () => {
+    if (((await readNumber(file)) ?? 1) < replica.generation)
+      await writeFileAtomic(file, `${String(replica.generation)}\n`);
+    await renameDurably(paths, marked, backingDirectory(paths, replica));
+  });
+}
+
+function arrivalFile(paths: HostPaths, replica: ReplicaKey): string {
+  return paths.view(path.join(backingDirectory(paths, replica), ARRIVAL_FILE));
+}
+
+async function readArrival(paths: HostPaths, replica: ReplicaKey): Promise<Arrival | null> {
+  const text = await onPool(replica.pool, () =>
+    readUntrusted(arrivalFile(paths, replica), MAX_ARRIVAL_BYTES),
+  );
+  return attempt(() => arrivalShape.parse(JSON.parse(text?.toString() ?? ''))) ?? null;
+}
+
+async function renameDurably(paths: HostPaths, from: string, to: string): Promise<void> {
+  await failPoint('before move mark');
+  await rename(paths.view(from), paths.view(to));
+  await failPoint('after move mark');
+  await syncPath(paths.view(path.dirname(to)));
+}
+
+/** The probe keeps a disk that hangs from blocking a thread of the plugin. */
+async function changePool(paths: Pools, pool: string, change: () => Promise<void>): Promise<void> {
+  await requireDisk(paths, pool);
+  await probePool(paths, pool, 'sync');
+  await change().catch((reason: unknown) => {
+    throw poolError(reason, pool);
+  });
+}
