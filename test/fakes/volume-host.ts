@@ -97,6 +97,8 @@ export interface VolumeHost {
 interface Life {
   dead: boolean;
   end: () => void;
+  /** Resolves if the process has died while it wrote a file. Its cache would wait for that write for ever. */
+  readonly stuckInWrite: PromiseWithResolvers<undefined>;
 }
 
 type Hook = (point: FailPoint) => Promise<void> | undefined;
@@ -182,8 +184,8 @@ export function createVolumeHost(accessMode: AccessMode = 'iscsi', cluster?: Sha
   function atFailPoint(point: FailPoint): Promise<void> | undefined {
     const life = lives.getStore();
     if (!life) return undefined;
-    if (life.dead) return never();
-    if (host.atPoint?.(point) !== true) return undefined;
+    if (!life.dead && host.atPoint?.(point) !== true) return undefined;
+    if (point.endsWith(' file rename')) life.stuckInWrite.resolve(undefined);
     life.dead = true;
     life.end();
     return never();
@@ -229,6 +231,7 @@ export function createVolumeHost(accessMode: AccessMode = 'iscsi', cluster?: Sha
     const { promise: died, resolve: end } = Promise.withResolvers<undefined>();
     const life: Life = {
       dead: false,
+      stuckInWrite: Promise.withResolvers(),
       end: () => {
         end(undefined);
       },
@@ -263,7 +266,7 @@ export function createVolumeHost(accessMode: AccessMode = 'iscsi', cluster?: Sha
         file: join(directory, 'cache/records.json'),
         log,
       });
-      closing.push(() => cache.close());
+      closing.push(() => Promise.race([cache.close(), life.stuckInWrite.promise]));
       if (!host.stateAway) await cache.synced;
       const volumeRecords = new VolumeRecords(state, cache);
       const adapters = {
