@@ -13,6 +13,7 @@ const layers = [
   ['volume-driver', 'admin', 'registrator', 'cluster-api'],
   ['backups'],
   ['projects'],
+  ['moves'],
   ['snapshots'],
   ['operations'],
   ['volumes'],

@@ -9,6 +9,7 @@ import type { Log } from '../log.js';
 import type { Scheduling } from '../volumes/scheduling.js';
 import type { ErrorMessage } from './messages.js';
 import { addClusterRoutes, type ClusterRequests } from './routes/cluster.js';
+import { addMoveRoutes, type MoveRouteDeps } from './routes/moves.js';
 import { addNodeRoutes, type NodeRequests } from './routes/nodes.js';
 import { addOperationRoutes, type OperationRouteDeps } from './routes/operations.js';
 import { addPlacementRoutes } from './routes/placement.js';
@@ -36,6 +37,8 @@ export interface AdminDeps extends ReportRouteDeps, VolumeRouteDeps {
   readonly resizes?: ResizeRequests;
   /** Missing if the plugin only lists volumes (see `nodeRequests`). */
   readonly snapshotRoutes?: SnapshotRouteDeps;
+  /** Missing if the plugin only lists volumes (see `nodeRequests`). */
+  readonly moveRoutes?: MoveRouteDeps;
   /** Missing if the plugin only lists volumes (see `nodeRequests`). */
   readonly poolRoutes?: PoolRouteDeps;
   /** Missing if the plugin only lists volumes (see `nodeRequests`). */
@@ -113,6 +116,7 @@ function addBackupRoutes(app: Express, deps: AdminDeps): void {
 }
 
 function addOptionalRoutes(app: Express, deps: AdminDeps): void {
+  if (deps.moveRoutes) addMoveRoutes(app, deps.moveRoutes);
   if (deps.resizes) addResizeRoutes(app, deps.resizes);
   if (deps.snapshotRoutes) addSnapshotRoutes(app, deps.snapshotRoutes);
   if (deps.projectRoutes) addProjectRoutes(app, deps.projectRoutes);

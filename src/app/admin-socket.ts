@@ -83,6 +83,7 @@ export function openAdminSocket(ctx: Ctx, parts: AdminParts, mode: Serving | Ref
             snapshots: mode.longWork.snapshots.service,
             rollbacks: mode.longWork.rollbacks,
           },
+          moveRoutes: { ctx, moves: mode.longWork.moves },
           projectRoutes: { ctx, projects: mode.longWork.projects },
           repositoryRoutes: mode.longWork.backups.repositoryRoutes,
           placement: volumes.scheduling,

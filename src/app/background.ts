@@ -76,6 +76,7 @@ function maintainHost(ctx: Ctx, parts: BackgroundParts, clustering: Clustering):
     pools: volumes.pools,
     trash: volumes.trash,
     summaries: parts.longWork.snapshots.summaries,
+    moveRemains: parts.longWork.moves.remains,
     ownEvents: parts.longWork.events,
     hidden: volumes.hidden,
     scheduler: volumes.scheduler,

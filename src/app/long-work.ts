@@ -3,6 +3,7 @@ import type { ResizeRequests } from '../admin/routes/resize.js';
 import type { Ctx } from '../context.js';
 import { createDockerVolumes } from '../docker/docker-volumes.js';
 import { OwnEvents } from '../docker/own-events.js';
+import { type StartedMoves, startMoves } from '../moves/build.js';
 import { beginResize, resizeKind } from '../operations/resize.js';
 import { startRunner } from '../operations/runner.js';
 import type { ProjectRequests } from '../projects/project-requests.js';
@@ -20,6 +21,7 @@ export interface LongWork {
   readonly snapshots: BuiltSnapshots;
   readonly rollbacks: Rollbacks;
   readonly filling: FillingKindDeps;
+  readonly moves: StartedMoves;
   readonly projects: ProjectRequests;
   readonly backups: Backups;
   readonly events: OwnEvents;
@@ -41,6 +43,7 @@ export function startLongWork(ctx: Ctx, parts: ProjectParts, volumes: Volumes): 
   const { fillings, kinds, rollbacks, users } = undo;
   const dockerVolumes = createDockerVolumes(host.paths.view(host.config.dockerSocket));
   const filling = { dockerVolumes, fillings, node, operations, records, users };
+  const moves = startMoves(ctx, { ...deps, ...given });
   const projects = buildProjects(parts, snapshots.service, rollbacks, events);
   const backups = buildBackups(ctx, parts, events);
   void host.jobs.removeLeftovers(ctx);
@@ -50,7 +53,7 @@ export function startLongWork(ctx: Ctx, parts: ProjectParts, volumes: Volumes): 
     records,
     operations,
     events,
-    kinds: [resizeKind(resizing), snapshots.kind, ...kinds, ...projects.kinds],
+    kinds: [resizeKind(resizing), snapshots.kind, ...kinds, moves.kind, ...projects.kinds],
     converge: (caller, name) => work.convergeInTurn(caller, name),
   });
   return {
@@ -58,6 +61,7 @@ export function startLongWork(ctx: Ctx, parts: ProjectParts, volumes: Volumes): 
     snapshots,
     rollbacks,
     filling,
+    moves,
     projects,
     backups,
     events,

@@ -11,6 +11,7 @@ import {
 import type { RoleContainers } from '../dataplane/roles/role-container.js';
 import type { Engine } from '../docker/engine.js';
 import { isAborted, sleep } from '../lib/sleep.js';
+import type { MoveRemains } from '../moves/remains.js';
 import type { Scheduler } from '../scheduler/scheduler.js';
 import type { Summaries } from '../snapshots/summaries.js';
 import type { RecordCache } from '../state/record-cache.js';
@@ -41,6 +42,7 @@ export interface VolumeTasksDeps {
   readonly pools: Pick<PoolService, 'maintain'>;
   readonly trash: Pick<Trash, 'tidy'>;
   readonly summaries: Pick<Summaries, 'check'>;
+  readonly moveRemains: Pick<MoveRemains, 'tidy'>;
   readonly hidden: Pick<HiddenVolumes, 'find'>;
   readonly scheduler: Pick<Scheduler, 'check'>;
   readonly findOrphanedItems: (ctx: Ctx) => Promise<OrphanedItem[]>;
@@ -75,11 +77,12 @@ export class VolumeTasks {
   /** Runs until the signal aborts. */
   async run(): Promise<void> {
     const ctx = this.#ctx;
-    const { cache, upkeep } = this.#deps;
+    const { cache, moveRemains, upkeep } = this.#deps;
     const { isIdle, pace } = this.#options;
     let hasEngineStarted = false;
     upkeep.follow(ctx, () => hasEngineStarted);
     void cache.synced.then(() => upkeep.reconcile(ctx, 'urgent')).catch(() => undefined);
+    void cache.synced.then(() => moveRemains.tidy(ctx)).catch(() => undefined);
     this.#startChecks();
     await sleep(pace.engineStartMs, ctx.signal);
     hasEngineStarted = true;
@@ -140,7 +143,7 @@ export class VolumeTasks {
   }
 
   #searches(): Task[] {
-    const { engine, hidden, paths, roles, upkeep } = this.#deps;
+    const { engine, hidden, moveRemains, paths, roles, upkeep } = this.#deps;
     const findForgotten = createForgottenWatch({
       engine,
       roles: {
@@ -156,6 +159,7 @@ export class VolumeTasks {
       { name: 'owners', run: (ctx) => keepOwnedByRoot(ctx, paths) },
       { name: 'containers', run: findForgotten },
       { name: 'hidden', run: (ctx) => hidden.find(ctx) },
+      { name: 'moves', run: (ctx) => moveRemains.tidy(ctx) },
       { name: 'orphanedItems', run: (ctx) => this.#findOrphanedItems(ctx) },
       { name: 'leftovers', run: (ctx) => removeLeftoverContainers(ctx, engine, paths) },
       { name: 'older', run: (ctx) => this.#findOlderRoles(ctx) },

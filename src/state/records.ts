@@ -119,10 +119,10 @@ const replica = z.looseObject({
   /** The size for which its file system was made. Only set from a growth of the data until the file system has grown too. */
   fileSystemBytes: recordedOptions.sizeBytes.optional(),
   /**
-   * Missing data is an error only while the replica is ready: it may not exist yet, may still be in the trash, or its host has begun
-   * to delete it.
+   * Missing data is an error only while the replica is ready: it may not exist yet, may still be in the trash, a move may not have
+   * put it in its place yet, or its host has begun to delete it.
    */
-  state: z.enum(['creating', 'restoring', 'ready', 'deleting']),
+  state: z.enum(['creating', 'restoring', 'arriving', 'ready', 'deleting']),
   /** Each deliberate change of the data's size or place adds one. */
   generation: z.int().positive(),
 });

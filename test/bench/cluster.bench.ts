@@ -13,7 +13,8 @@ import {
   waitForVoters,
 } from '../support/forming.js';
 import type { LabHost, LabProcess } from '../support/lab.js';
-import { createVolume, runOn, tryOn } from '../support/product.js';
+import { moveVolume } from '../support/moves.js';
+import { createVolume, inside, runOn, startIdle, tryOn } from '../support/product.js';
 import type { WriteOutcome } from './cluster-writer.js';
 import { atMost, report, sized } from './table.js';
 
@@ -266,6 +267,23 @@ test('measures how fast a cluster forms', async () => {
   row('end of the second join -> three healthy voters', nowMs() - began, 30);
   await joinCluster(d, token);
   await waitForFormation(d, 'the host is a spare', ({ role }) => role === 'spare');
+});
+
+test('measures how long a move stops a container', async () => {
+  const [a, b] = hosts as [LabHost, LabHost];
+  await createVolume(a, 'moving', { size: '3G' });
+  await startIdle(a, 'moving', 'moving', '--stop-timeout', '0');
+  await inside(
+    a,
+    'moving',
+    `dd if=/dev/urandom of=/data/file bs=1M count=${String(sized(2048, 8))} conv=fsync`,
+  );
+  await moveVolume(b, { volume: 'moving', node: b.name, restart: true });
+  const times = await a.ok('inspect', '--format', '{{.State.FinishedAt}} {{.State.StartedAt}}', 'moving');
+  const [stoppedAt = 0, startedAt = 0] = times.split(' ').map((time) => Date.parse(time));
+  row('move of a quiet 2 GiB volume: its container is stopped', startedAt - stoppedAt, 10);
+  await a.ok('rm', '-f', 'moving');
+  await b.ok('volume', 'rm', 'moving');
 });
 
 test('measures how soon the cluster recovers after the loss of the leader', async () => {

@@ -86,6 +86,7 @@ const rowsOf = {
   ],
   cluster: [
     'end of the second join -> three healthy voters',
+    'move of a quiet 2 GiB volume: its container is stopped',
     "leader's etcd killed -> first write, the worst",
     "leader's host without power -> first write, the worst",
     'end of the grace time -> a spare votes, three healthy',

@@ -104,6 +104,7 @@ export const parts: readonly Part[] = [
   { name: 'damage', steps: [folder('damage')] },
   { name: 'hosts', steps: [{ ...folder('hosts'), previous: 'feb00f28' }] },
   { name: 'members', steps: [folder('members')] },
+  { name: 'moves', steps: [folder('moves')] },
   { name: 'sleep', steps: [folder('sleep')] },
   { name: 'undo', steps: [folder('undo'), shortPostgresBench] },
   { name: 'volumes', steps: [folder('volumes')] },

@@ -77,6 +77,20 @@ test('a volume grows under its container on another host, and does not shrink', 
   await b.ok('rm', '-f', 'grows');
 });
 
+test('a volume moves to another host with its snapshot, and its container runs again', async () => {
+  await createVolume(a, 'moving', { size: '32M' });
+  await startIdle(b, 'moves', 'moving', '--stop-timeout', '0');
+  await runOk(c, 'snapshot create moving first --yes');
+  await inside(b, 'moves', 'echo kept > /data/note');
+  expect(await runOk(c, 'volume move moving two --restart')).toBe('moving');
+  expect(await inside(b, 'moves', 'cat /data/note')).toBe('kept');
+  const status = await statusOf(b, 'moving');
+  expect(status).toMatchObject({ access: 'direct', lastSnapshot: 'first' });
+  expect(await a.shellOk('ls /var/lib/openebs/pools/default')).not.toContain(status.id);
+  await b.ok('rm', '-f', 'moves');
+  await runOk(b, 'volume rm --now moving');
+});
+
 const untilRegistered = (state: string) =>
   waitFor(`the policy vsm says ${state}`, async () => {
     const [entry] = await recordsOf(b, '/openebs/vsms/one');

@@ -1,4 +1,5 @@
 /** Messages about volumes. */
+import type { MoveRequest } from '../../moves/moves.js';
 import type { VolumeView } from '../../volumes/service/volume-service.js';
 
 /** GET /v1/volumes */
@@ -17,6 +18,15 @@ export interface ResizeRequest {
   readonly volume: string;
   /** As in `docker volume create -o size`. */
   readonly size: string;
+}
+
+/** POST /v1/moves. Answers with `BegunMoveMessage`, before the volume has moved. */
+export type VolumeMoveRequest = Omit<MoveRequest, 'after'>;
+
+/** The answer to `VolumeMoveRequest`. */
+export interface BegunMoveMessage {
+  /** The ID of the operation; null if the volume is in that place already. */
+  readonly id: string | null;
 }
 
 /** POST /v1/volumes/update */

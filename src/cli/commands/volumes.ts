@@ -1,8 +1,8 @@
 /** Declares the commands for volumes. */
 import type { TrashMessage } from '../../admin/messages.js';
-import { type Command, flag, repeated, withOptions } from '../command-line/declaration.js';
+import { type Command, flag, optional, repeated, withOptions } from '../command-line/declaration.js';
 import { text } from '../command-line/values.js';
-import { pretty, volumeName } from './shared.js';
+import { ABOUT_NODE, nodeName, pretty, volumeName } from './shared.js';
 
 const deletedVolumeName = text('NAME', async (admin) => {
   const { volumes } = await admin.get<TrashMessage>('/v1/trash');
@@ -63,6 +63,20 @@ export const volumeCommands: readonly Command[] = [
     arguments: [{ type: volumeName }, { type: text('SIZE') }],
     load: async () => (await import('../resize.js')).resizeVolume,
   },
+  withOptions({
+    name: 'volume move',
+    summary: 'Move the data of a volume to another host or pool',
+    details:
+      'Works on any host, and takes the snapshots along. Without NODE and --pool, the scheduler chooses a host. While containers\n' +
+      'use the volume, the command names them and changes nothing. With --restart they run during a first pass, and stop only\n' +
+      `for the changes since then. They stay on their host. ${ABOUT_NODE}`,
+    arguments: [{ type: volumeName }, { type: nodeName, isOptional: true }],
+    options: {
+      pool: optional(text('POOL'), 'The new pool, if it has another name than the present one'),
+      restart: flag('Stop the containers that use the volume, and start them again afterwards'),
+    },
+    load: async () => (await import('../move.js')).moveVolume,
+  }),
   withOptions({
     name: 'volume update',
     summary: 'Change options of a volume',

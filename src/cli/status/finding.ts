@@ -47,6 +47,7 @@ export const taskNames: Readonly<Record<string, string>> = {
   containers: 'containers of volumes',
   image: 'image for the containers of the plugin',
   cluster: 'cluster record',
+  moves: 'clean-up after moves',
   hidden: 'search for hidden volumes',
   orphanedItems: 'search for orphaned items',
   leftovers: 'leftover containers',

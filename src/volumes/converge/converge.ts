@@ -8,8 +8,12 @@
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { failPoint } from '../../lib/fail-points.js';
+import type { VolumeRecord } from '../../state/records.js';
 import type { VolumeDeps } from '../deps.js';
+import { isAt } from '../records/moving.js';
+import { activeReplica, storingNode } from '../records/volume.js';
 import { restoreAttachment } from '../storing/admissions.js';
+import { reclaimVolume } from '../storing/arrivals.js';
 import { Storing } from '../storing/storing.js';
 import { Using, chooseAccess } from '../using/using.js';
 import { type ConvergeStep, OPTIONAL_STEPS, planSteps } from './plan.js';
@@ -57,12 +61,19 @@ export class Converger {
    */
   async #repairOrReject(ctx: Ctx, situation: ConvergeSituation): Promise<boolean> {
     const { options, observed, wanted, openFile } = situation;
+    if (this.#mayBeInOtherPool(situation) && (await reclaimVolume(ctx, this.#deps, wanted.volume)))
+      return true;
     if (!observed.target.upToDate && (await restoreAttachment(ctx, this.#deps, wanted))) return true;
     await this.using.rejectIfCutOff(situation);
     this.using.rejectIfReadOnly(situation);
     if (options.newMount !== undefined && observed.device.present)
       await rejectReplacedFile(this.#deps, wanted.volume, openFile);
     return false;
+  }
+
+  /** Records from before a move between two pools of this host would make the target give up its file. */
+  #mayBeInOtherPool({ wanted, observed }: ConvergeSituation): boolean {
+    return wanted.isStoredHere && !observed.hasData && this.#deps.records.current;
   }
 
   /** Returns false if the caller wants no more steps, or if an optional step has failed: the volume works all the same. */
@@ -89,8 +100,9 @@ export class Converger {
       await failPoint(`before ${step}`);
       // The previous step may have changed the records.
       const wanted = wantedOf(this.#deps, volume.name, access) ?? situation.wanted;
-      // Another volume has the name now.
-      if (wanted.volume.id !== volume.id) return;
+      // Another volume has the name now, or the plan is from before a move.
+      if (wanted.volume.id !== volume.id || !isAt(activeReplica(wanted.volume), activeReplica(volume)))
+        return;
       await this.#run(ctx, step, { ...situation, wanted, device });
       if (step === 'attachDevice') device = (await this.#deps.access.observe(ctx, volume.id)).path;
       await failPoint(`after ${step}`);
@@ -123,9 +135,18 @@ export class Converger {
     await this.#run(ctx, 'unmountFileSystem', situation);
   }
 
+  /** A move changes the records of a volume and of its target at once, but the cache gets them from separate watches. */
+  async #readVolume(ctx: Ctx, name: string): Promise<VolumeRecord | null> {
+    const { records } = this.#deps;
+    const volume = records.volume(name);
+    const target = volume && records.readableTarget(volume.id);
+    const isTorn = volume !== null && target !== null && target.node !== storingNode(volume);
+    return isTorn && records.current ? records.fetch(ctx, name) : volume;
+  }
+
   /** Collects all that the plans and the steps need to know. Returns null if there is no such volume. */
   async #observe(ctx: Ctx, name: string, options: ConvergeOptions): Promise<ConvergeSituation | null> {
-    const volume = this.#deps.records.volume(name);
+    const volume = await this.#readVolume(ctx, name);
     if (!volume) return null;
     const [stored, used] = await Promise.all([this.storing.look(ctx, volume), this.using.look(ctx, volume)]);
     const { device, mount } = used;

@@ -40,6 +40,7 @@ const NEEDS_TARGET: ReadonlySet<UsingStep> = new Set([
 
 /** Nobody can use the volume until these steps are done. */
 const BEFORE_ANY_USE: ReadonlySet<StoringStep> = new Set([
+  'acceptReplica',
   'replaceAttachment',
   'restoreReplica',
   'markReady',

@@ -171,6 +171,31 @@ export class VolumeRecords extends KnownVolumes {
   }
 
   /**
+   * Changes where the data of a volume is, together with the record of its target. Returns false if `change` returns null.
+   * @throws what `change` throws
+   */
+  async relocate(
+    ctx: Ctx,
+    { name, id }: VolumeKey,
+    target: TargetRecord | null,
+    change: (volume: VolumeRecord) => VolumeRecord | null,
+  ): Promise<boolean> {
+    const key = keys.volume(name);
+    let isChanged = false;
+    await this.#retry(ctx, [key, keys.attachment(id)], () => {
+      const volume = change(this.#existing(name, id));
+      isChanged = volume !== null;
+      return (
+        volume && {
+          if: [this.#unchanged(key)],
+          then: [{ put: key, value: records.volume.encode(volume) }, putIdKey(volume, target)],
+        }
+      );
+    });
+    return isChanged;
+  }
+
+  /**
    * Reserves the volume for an operation, or changes how that operation holds it.
    * @throws `not_found`; `conflict` if another operation has the volume, or if it is not ready; `in_use` for an exclusive hold of a
    * volume that is attached

@@ -14,6 +14,7 @@ import { AppError, hasCode } from '../../errors.js';
 import { sleep } from '../../lib/sleep.js';
 import type { TargetRecord, VolumeRecord } from '../../state/records.js';
 import { describeDifference, type VolumeSpec } from '../../volume-options/options.js';
+import type { VolumeDeps } from '../deps.js';
 import type { ServiceDeps } from '../service-deps.js';
 import { mustReplicaGrow } from '../records/growth.js';
 import { chooseHost, isPlaced, type NewVolume } from '../placement.js';
@@ -177,10 +178,7 @@ function withFilling(volume: VolumeRecord, { filling }: NewVolume): VolumeRecord
 }
 
 /** Returns the record of the target that a new or restored volume gets; null in a shared pool. The caller holds PLACEMENT_LOCK. */
-export async function planTargetRecord(
-  deps: ServiceDeps,
-  volume: VolumeRecord,
-): Promise<TargetRecord | null> {
+export async function planTargetRecord(deps: VolumeDeps, volume: VolumeRecord): Promise<TargetRecord | null> {
   const node = storingNode(volume);
   return node === null ? null : newTargetRecord(volume, { node, ...(await placeOn(deps, node)) });
 }
@@ -190,7 +188,7 @@ export async function planTargetRecord(
  * this one is in use, or outside its own TARGET_PORTS.
  */
 async function placeOn(
-  { node: here, records, targetAddress, targetPorts: ports }: ServiceDeps,
+  { node: here, records, targetAddress, targetPorts: ports }: VolumeDeps,
   node: string,
 ): Promise<Pick<TargetRecord, 'address' | 'port'>> {
   const taken = records.portsOn(node);

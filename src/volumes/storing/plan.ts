@@ -15,6 +15,7 @@
  */
 import type { CanRecreate } from '../../dataplane/targets/targets.js';
 import type { VolumeRecord } from '../../state/records.js';
+import { isArriving } from '../records/moving.js';
 import { isRestoring, isShared } from '../records/volume.js';
 
 /** What the host that stores a volume observes of its replica and its target. */
@@ -67,6 +68,8 @@ export type StoringStep =
   | 'trashRecords'
   /** Moves the data out of the trash. Never creates any. */
   | 'restoreReplica'
+  /** Puts the data that a move has brought in its place. */
+  | 'acceptReplica'
   | 'deleteReplica'
   | 'deleteRecords';
 
@@ -86,6 +89,7 @@ export function planStoring(
     case 'creating':
       return planCreation(volume, hasData, finish);
     case 'ready':
+      if (isArriving(volume)) return ['acceptReplica'];
       if (target.lostEpoch !== undefined) return ['replaceAttachment'];
       return isRestoring(volume) ? finish : planTarget(observed, isUnused);
     case 'removing':

@@ -26,6 +26,7 @@ import {
   withActiveReplica,
 } from '../records/volume.js';
 import { replaceAttachment } from './admissions.js';
+import { acceptReplica } from './arrivals.js';
 import { rejectReplacedFile } from './data-problems.js';
 import { IdleTimes } from './idle-times.js';
 import type { StoringStep, ObservedStorage } from './plan.js';
@@ -74,6 +75,7 @@ export class Storing {
     trashReplica: (ctx, { wanted }) => this.#trashReplica(ctx, wanted.volume),
     trashRecords: (ctx, { wanted }) => this.#deps.trash.record(ctx, wanted.volume),
     restoreReplica: (ctx, { wanted }) => this.#restoreReplica(ctx, wanted.volume),
+    acceptReplica: (ctx, { wanted }) => acceptReplica(ctx, this.#deps, wanted.volume),
     deleteReplica: (ctx, { wanted }) => this.#deleteReplica(ctx, wanted.volume),
     deleteRecords: (ctx, { wanted }) => this.#deps.records.delete(ctx, wanted.volume),
   };
@@ -216,6 +218,7 @@ export class Storing {
   async #updateTarget(ctx: Ctx, situation: ConvergeSituation): Promise<void> {
     const { records, protection, targets, targetAddress: address } = this.#deps;
     const { wanted, observed, options } = situation;
+    await this.#requireDataForNewTarget(situation);
     const spec = targetSpec(wanted, wanted.attachment);
     const admits = spec.admit !== null && !spec.isDirect;
     if (admits) await protection.rejectOtherDevice(spec, true);
@@ -224,6 +227,12 @@ export class Storing {
     if (!hasOutdatedAddress(this.#deps, wanted.volume)) return targets.release(ctx, spec);
     await targets.release(ctx, { ...spec, address });
     await records.changeTarget(ctx, wanted.volume.id, { address });
+  }
+
+  /** Records from before a move must not leave a target on the old host. */
+  async #requireDataForNewTarget({ wanted: { volume }, observed }: ConvergeSituation): Promise<void> {
+    if (volume.status === 'ready' && !observed.hasData && !observed.target.present)
+      await this.#deps.store.verify(replicaOf(volume));
   }
 
   /** Retries with other ports: another process may have taken the port while the target did not run. */
@@ -287,12 +296,13 @@ export class Storing {
 export function rejectIfTooManyVolumes(
   { records, node, maxVolumes }: Pick<VolumeDeps, 'records' | 'node' | 'maxVolumes'>,
   volume: VolumeRecord,
+  action = isRestoring(volume) ? 'restored' : 'created',
 ): void {
   const others = records.targetsOn(node).filter(({ volumeId }) => volumeId !== volume.id).length;
   if (others < maxVolumes || isShared(volume)) return;
   throw new AppError(
     'no_space',
-    `volume ${volume.name} cannot be ${isRestoring(volume) ? 'restored' : 'created'}: host ${records.nodeName(node)} stores ` +
+    `volume ${volume.name} cannot be ${action}: host ${records.nodeName(node)} stores ` +
       `${String(others)} volumes, and its setting MAX_VOLUMES is ${String(maxVolumes)}. Remove volumes or raise MAX_VOLUMES`,
   );
 }

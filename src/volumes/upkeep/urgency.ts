@@ -4,6 +4,7 @@ import { roleInEvent } from '../../lib/container-labels.js';
 import type { VolumeRecord } from '../../state/records.js';
 import { hasOutdatedAddress } from '../converge/wanted.js';
 import type { VolumeDeps } from '../deps.js';
+import { isArriving } from '../records/moving.js';
 import { isRestoring, isStoredOn } from '../records/volume.js';
 
 type Deps = Pick<VolumeDeps, 'records' | 'counts'>;
@@ -44,13 +45,13 @@ function isKilledTarget({ type, action, attributes }: DockerEvent): boolean {
  * Returns true if the check of the volume must not wait until the engine has started. That is so in these cases:
  * - Containers used it on the host that stores it when the plugin stopped. The new process has to mount it again before it can give it
  *   space that has become free (balloons.ts).
- * - An earlier process died while it created, restored or removed the volume. The engine does not repeat such a create once Get
+ * - An earlier process died while it created, restored, received or removed the volume. The engine does not repeat such a create once Get
  *   returns the unfinished volume.
  * - Another host may be waiting, because it has the volume attached, or because the target has an outdated address.
  */
 export function isUrgentAtStart(deps: VolumeDeps, volume: VolumeRecord): boolean {
   const { records, node, counts } = deps;
   if (counts.total(volume.id) > 0 && isStoredOn(volume, node)) return true;
-  if (volume.status !== 'ready' || isRestoring(volume)) return true;
+  if (volume.status !== 'ready' || isRestoring(volume) || isArriving(volume)) return true;
   return records.isAttachedElsewhere(volume.id, node) || hasOutdatedAddress(deps, volume);
 }

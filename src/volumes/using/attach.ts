@@ -199,7 +199,7 @@ function problemOfHost({ records }: VolumeDeps, { node, volume }: TargetRecord):
   return problem === null ? null : `on host ${records.nodeName(node)}, ${problem}`;
 }
 
-/** A target that wakes may find its port taken. Then this gives up, and the next plan attaches the device at the new port. */
+/** A target that wakes may find its port taken, and a move changes its address. Then this gives up, and the next plan uses the new ones. */
 async function attachUnlessMoved(
   ctx: Ctx,
   { access, records }: VolumeDeps,
@@ -207,7 +207,8 @@ async function attachUnlessMoved(
 ): Promise<void> {
   const moved = new AbortController();
   const timer = setInterval(() => {
-    if (records.readableTarget(wanted.volume.id)?.port !== wanted.target?.port) moved.abort();
+    const now = records.readableTarget(wanted.volume.id);
+    if (now?.port !== wanted.target?.port || now?.address !== wanted.target?.address) moved.abort();
   }, POLL_MS);
   try {
     await access.attach({ ...ctx, signal: AbortSignal.any([ctx.signal, moved.signal]) }, deviceSpec(wanted));

@@ -120,6 +120,7 @@ function start(duplicate: DuplicateNode = { host: null, isChecked: true }): Main
     }),
     paths: createHostPaths(root, '/mnt'),
     repairs: { all: () => [] },
+    moveRemains: { tidy: () => Promise.resolve() },
     summaries: { check: () => Promise.resolve(), all: () => ({}) },
     ownEvents: { subscribe: () => undefined },
     autogrow: { check: () => Promise.resolve([]) },

@@ -217,6 +217,7 @@ class World {
     trashReplica: () => expect.unreachable(),
     trashRecords: () => expect.unreachable(),
     restoreReplica: () => expect.unreachable(),
+    acceptReplica: () => expect.unreachable(),
     deleteReplica: (_node, { status }) => {
       expect(status, 'status when data is deleted').toBe('removing');
       expect([this.target, this.at.host.mount, this.at.other.mount], 'users of deleted data').toEqual([

@@ -1,0 +1,204 @@
+/**
+ * The operation that moves a volume. It runs on the old host until the switch, so the loss of the new host cannot keep the volume or
+ * its containers. It ends on the new host, so the old one is not needed after the switch.
+ *
+ * INVARIANTS
+ * - Until the switch, a failure or a cancellation leaves the volume as it was.
+ * - However it ends, the containers that it has stopped start again (operations/stopped-containers.ts).
+ */
+import { z } from 'zod';
+import { type Ctx, withDeadline } from '../context.js';
+import { AppError, hasCode } from '../errors.js';
+import type { OperationKind, RunningOperation } from '../operations/operation.js';
+import type { VolumeUsers } from '../operations/volume-users.js';
+import { isUnavailable } from '../volumes/records/liveness.js';
+import { isArriving, isAt, withDestination, withoutReplicas } from '../volumes/records/moving.js';
+import type { VolumeKey } from '../volumes/records/volume-records.js';
+import { activeReplica, isHeldExclusively } from '../volumes/records/volume.js';
+import type { Departure, Departures } from './departures.js';
+import type { MoveDeps } from './deps.js';
+import { COPIED, MOVE } from './moves.js';
+import { settleRoute } from './remains.js';
+
+/** What the steps of a move work with. */
+export interface MoveKindDeps extends MoveDeps {
+  readonly users: VolumeUsers;
+  readonly departures: Departures;
+}
+
+const placeShape = z.object({ node: z.string(), pool: z.string() });
+
+/** The parameters of a move. */
+export const moveShape = z.object({
+  from: placeShape,
+  to: placeShape,
+  restart: z.boolean(),
+  after: z.object({ id: z.string(), step: z.string().optional() }).optional(),
+});
+
+/** What `moveShape` describes. */
+export type MoveParameters = z.infer<typeof moveShape>;
+
+type Move = RunningOperation<MoveParameters>;
+
+/** The hosts that may have stopped containers. */
+const checkpointShape = z.array(z.string()).default([]);
+
+/** Other hosts clean up by themselves if they do not answer in this time. */
+const CLEAN_UP_MS = 60_000;
+
+/** Returns the kind of operation that moves a volume. */
+export function moveKind(deps: MoveKindDeps): OperationKind<MoveParameters> {
+  return {
+    name: MOVE,
+    parameters: moveShape,
+    waitsItsTurn: true,
+    steps: [
+      { name: 'copying the data', run: (ctx, move) => copy(ctx, deps, move) },
+      { name: COPIED, run: (ctx, move) => takeVolume(ctx, deps, move) },
+      { name: 'copying the changes', run: (ctx, move) => copyChanges(ctx, deps, move) },
+      {
+        name: 'switching to the new place',
+        isPointOfNoReturn: true,
+        run: (ctx, move) => deps.departures.switchOver(ctx, departureOf(move)),
+      },
+      {
+        name: 'finishing',
+        runsOn: ({ parameters }) => parameters.to.node,
+        run: (ctx, move) => finish(ctx, deps, move),
+      },
+    ],
+    undo: (ctx, move) => undo(ctx, deps, move),
+  };
+}
+
+function volumeOf({ volumes: [volume] }: Move): VolumeKey {
+  if (volume === undefined) throw new AppError('internal', 'the record of the move names no volume');
+  return volume;
+}
+
+function departureOf(move: Move): Departure {
+  const { from, to } = move.parameters;
+  const progress = (doneBytes: number, totalBytes: number) => {
+    move.reportProgress(doneBytes, totalBytes);
+  };
+  return { operation: move.id, volume: volumeOf(move), from, to, progress };
+}
+
+/** If no container may be stopped, none may start either. Then one pass is enough. */
+async function copy(ctx: Ctx, deps: MoveKindDeps, move: Move): Promise<void> {
+  const { departures, records } = deps;
+  const { after, from, restart, to } = move.parameters;
+  const departure = departureOf(move);
+  const volume = await departures.read(ctx, departure);
+  if (volume === null) return;
+  await records.change(ctx, volume, (now) =>
+    isAt(activeReplica(now), from) ? withDestination(now, to) : now,
+  );
+  if (restart || after !== undefined) return departures.copyLive(ctx, departure);
+  await takeVolume(ctx, deps, move);
+  await departures.copyLast(ctx, departure);
+}
+
+async function takeVolume(
+  ctx: Ctx,
+  { departures, operations, users }: MoveKindDeps,
+  move: Move,
+): Promise<void> {
+  const { after, restart } = move.parameters;
+  if ((await departures.read(ctx, departureOf(move))) === null) return;
+  if (after !== undefined && (await operations.awaitStep(ctx, after)).state !== 'running')
+    throw new AppError(
+      'conflict',
+      `operation ${after.id}, which has begun this move, has ended: repeat the command`,
+    );
+  await users.takeVolumes(ctx, move, {
+    restart,
+    async beforeStop(node) {
+      const nodes = checkpointShape.parse(move.checkpoint());
+      if (!nodes.includes(node)) await move.saveCheckpoint(ctx, [...nodes, node]);
+    },
+  });
+}
+
+/** Stopped containers do not wait for a new host that is lost. */
+async function copyChanges(ctx: Ctx, deps: MoveKindDeps, move: Move): Promise<void> {
+  const { departures, failoverAfterMs, liveness, records } = deps;
+  const { node } = move.parameters.to;
+  await departures.copyLast(ctx, departureOf(move)).catch((cause: unknown) => {
+    if (ctx.signal.aborted || node === deps.node || !isUnavailable(liveness, node, failoverAfterMs))
+      throw cause;
+    const text =
+      `host ${records.nodeName(node)} is unavailable, so volume ${volumeOf(move).name} stays where it is: repeat the command when ` +
+      'that host is back';
+    throw new AppError('conflict', text, { cause });
+  });
+}
+
+async function finish(ctx: Ctx, deps: MoveKindDeps, move: Move): Promise<void> {
+  const { events, records, users } = deps;
+  const { from, to } = move.parameters;
+  const { name } = volumeOf(move);
+  await awaitArrival(ctx, deps, move);
+  const problems = await users.start(ctx, move.id, checkpointShape.parse(move.checkpoint()));
+  const [oldHost, host] = [records.nodeName(from.node), records.nodeName(to.node)];
+  const moved = `volume ${name} is in pool ${to.pool} of host ${host} now`;
+  const isClean = await settleOn(ctx, deps, from.node, move);
+  await move.remark(
+    ctx,
+    isClean ? moved : `${moved}. Host ${oldHost} deletes the old data as soon as it can`,
+  );
+  ctx.log.info({ volume: name, from: oldHost, pool: to.pool }, 'the volume has moved to this host');
+  events.note({
+    type: 'volume',
+    action: 'move',
+    actorId: name,
+    attributes: { from: oldHost, pool: to.pool },
+  });
+  if (problems.length > 0) throw new AppError('conflict', `${moved}. But ${problems.join('. Also, ')}`);
+}
+
+/** The storing plan accepts the data (volumes/storing/arrivals.ts). No container can use the volume before that, so this keeps trying. */
+async function awaitArrival(ctx: Ctx, { records, summaries, work }: MoveKindDeps, move: Move): Promise<void> {
+  const { name } = volumeOf(move);
+  await records.fetch(ctx, name);
+  const failure = await work.convergeInTurn(ctx, name).then(
+    () => null,
+    (reason: unknown) => AppError.from(reason),
+  );
+  const volume = await records.fetchRecord(ctx, name);
+  if (volume === null || !isAt(activeReplica(volume), move.parameters.to))
+    throw new AppError('conflict', `volume ${name} was moved or removed meanwhile: repeat the command`);
+  if (!isArriving(volume)) return summaries.refresh(ctx, volume);
+  const text = `cannot put the data of volume ${name} in its place: ${failure?.message ?? 'try again'}`;
+  throw new AppError(hasCode(failure, 'not_found') ? 'conflict' : 'unavailable', text, { cause: failure });
+}
+
+async function undo(ctx: Ctx, deps: MoveKindDeps, move: Move): Promise<void> {
+  const { departures, records, users } = deps;
+  const key = volumeOf(move);
+  departures.forget(move.id);
+  const volume = await records.fetchRecord(ctx, key.name);
+  if (volume?.reservation?.operation !== move.id) return;
+  await records.change(ctx, key, (now) => withoutReplicas(now, ({ state }) => state === 'creating'));
+  // The convergence that follows the change of the hold may fail. That must not keep the containers from starting.
+  await move.hold(ctx, 'none').catch((reason: unknown) => {
+    if (isHeldExclusively(records.volume(key.name) ?? volume)) throw reason;
+  });
+  const problems = await users.start(ctx, move.id, checkpointShape.parse(move.checkpoint()));
+  if (problems.length > 0) await move.remark(ctx, problems.join('. Also, '));
+  await settleOn(ctx, deps, move.parameters.to.node, move);
+}
+
+/** Lets a host delete what it no longer needs of the volume. Returns false if that host has to do it later. */
+async function settleOn(ctx: Ctx, deps: MoveKindDeps, node: string, move: Move): Promise<boolean> {
+  if (node !== deps.node && isUnavailable(deps.liveness, node)) return false;
+  try {
+    await deps.link.request(withDeadline(ctx, CLEAN_UP_MS), node, settleRoute, volumeOf(move));
+    return true;
+  } catch (err) {
+    ctx.signal.throwIfAborted();
+    ctx.log.info({ volume: volumeOf(move).name, err }, 'cannot clean up after the move yet');
+    return false;
+  }
+}

@@ -1,0 +1,72 @@
+/**
+ * Reads and changes what the record of a volume says about its move. Pure functions.
+ *
+ * The replicas pass these states: [old ready, new creating] while the data is copied, [new arriving, old deleting] after the switch,
+ * [new ready, old deleting] when the new host has accepted the data, and [new ready] at the end.
+ */
+import type { ReplicaRecord, VolumeRecord } from '../../state/records.js';
+import { activeReplica, withActiveReplica } from './volume.js';
+
+/** A pool of a host. */
+export interface Place {
+  readonly node: string;
+  readonly pool: string;
+}
+
+/** True if both are the same pool of the same host. */
+export function isAt(
+  replica: Pick<ReplicaRecord, 'node' | 'pool'>,
+  { node, pool }: Pick<ReplicaRecord, 'node' | 'pool'>,
+): boolean {
+  return replica.node === node && replica.pool === pool;
+}
+
+/** True from the switch of a move until the new host has accepted the data. Nobody has written to the volume in that time. */
+export function isArriving(volume: VolumeRecord): boolean {
+  return activeReplica(volume).state === 'arriving';
+}
+
+/** Returns the volume with a second replica, which a move is about to fill. */
+export function withDestination(volume: VolumeRecord, place: Place): VolumeRecord {
+  const active = activeReplica(volume);
+  return { ...volume, replicas: [active, { ...active, ...place, state: 'creating' }] };
+}
+
+/** Returns the volume without the inactive replicas that match. */
+export function withoutReplicas(
+  volume: VolumeRecord,
+  isGone: (replica: ReplicaRecord) => boolean,
+): VolumeRecord {
+  const [active, ...others] = volume.replicas;
+  return { ...volume, replicas: [active, ...others.filter((replica) => !isGone(replica))] };
+}
+
+/** Returns the volume with one replica in this place, whose host has yet to accept it. */
+export function withArrivingReplica(
+  volume: VolumeRecord,
+  { node, pool }: Place,
+  generation: number,
+): VolumeRecord {
+  const before = activeReplica(volume);
+  // A Compose file still names the first pool.
+  const updated = pool === before.pool ? volume.updated : [...new Set([...(volume.updated ?? []), 'pool'])];
+  return { ...volume, updated, replicas: [{ ...before, node, pool, generation, state: 'arriving' }] };
+}
+
+/** Returns the volume after the switch of its move. */
+export function withSwitchedReplicas(volume: VolumeRecord, place: Place, generation: number): VolumeRecord {
+  const switched = withArrivingReplica(volume, place, generation);
+  return {
+    ...switched,
+    replicas: [activeReplica(switched), { ...activeReplica(volume), state: 'deleting' }],
+  };
+}
+
+/** Returns the volume as containers can use it again. This ends the exclusive hold too, so that does not depend on the old host. */
+export function withAcceptedReplica(volume: VolumeRecord): VolumeRecord {
+  const { reservation } = volume;
+  return {
+    ...withActiveReplica(volume, { state: 'ready' }),
+    reservation: reservation && { ...reservation, hold: 'none' },
+  };
+}

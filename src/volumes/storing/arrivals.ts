@@ -1,0 +1,87 @@
+/**
+ * The new host's part in the switch of a move: accepts the data when the records name it, and corrects records that are older than
+ * that. The caller holds the volume's lock.
+ *
+ * INVARIANTS
+ * - A replica has its note of arrival before it has a writer, and gets it only after the records have named it.
+ * - Each replica of an earlier generation had a mark by then (moves/departures.ts). So the note with the highest generation is the
+ *   volume, whatever the records say.
+ */
+import type { Ctx } from '../../context.js';
+import { findFreePort } from '../../dataplane/targets/ports.js';
+import { failPoint } from '../../lib/fail-points.js';
+import type { TargetRecord, VolumeRecord } from '../../state/records.js';
+import type { VolumeDeps } from '../deps.js';
+import { isArriving, isAt, withAcceptedReplica, withArrivingReplica } from '../records/moving.js';
+import { activeReplica, isStoredOn, replicaOf, targetIqn } from '../records/volume.js';
+
+/** What the new host of a volume works with. */
+export type ArrivalDeps = Pick<
+  VolumeDeps,
+  'node' | 'records' | 'store' | 'targets' | 'targetAddress' | 'targetPorts'
+>;
+
+/** Puts the data of an arriving replica in its place, and records that containers can use it. */
+export async function acceptReplica(ctx: Ctx, deps: ArrivalDeps, { id, name }: VolumeRecord): Promise<void> {
+  const { node, records, store } = deps;
+  // Cached records may be from before the old host has taken the volume back.
+  const volume = await records.fetch(ctx, name);
+  if (volume?.id !== id || !isArriving(volume) || !isStoredOn(volume, node)) return;
+  const replica = replicaOf(volume);
+  const { generation, pool } = replica;
+  // This host is the old one, if the new one was lost before it had accepted the data.
+  await store.moveMarks.unmark(replica);
+  await store.transfers.adopt(ctx, replica);
+  await store.verify(replica);
+  await store.moveMarks.noteArrival(replica, { node, generation });
+  await failPoint('before arrival record');
+  const target = await ownTarget(ctx, deps, volume, pool);
+  await records.relocate(ctx, volume, target, (now) =>
+    isArriving(now) && activeReplica(now).generation === generation ? withAcceptedReplica(now) : null,
+  );
+}
+
+/**
+ * Records this host as the one that stores the volume, if a move has brought it here after the time of the records. The records must
+ * be current. Returns true if it has changed them.
+ */
+export async function reclaimVolume(ctx: Ctx, deps: ArrivalDeps, volume: VolumeRecord): Promise<boolean> {
+  const { node, records, store } = deps;
+  for (const { pool, volumeId } of await store.list()) {
+    const place = { node, pool };
+    if (volumeId !== volume.id || isAt(activeReplica(volume), place)) continue;
+    const arrival = await store.moveMarks.readArrival({ pool, volumeId });
+    if (arrival?.node !== node) continue;
+    const { generation } = arrival;
+    const isOutdated = (now: VolumeRecord) =>
+      now.status === 'ready' && activeReplica(now).generation < generation;
+    if (!isOutdated(volume)) continue;
+    const target = await ownTarget(ctx, deps, volume, pool);
+    const isRecorded = await records.relocate(ctx, volume, target, (now) =>
+      isOutdated(now) ? withAcceptedReplica(withArrivingReplica(now, place, generation)) : null,
+    );
+    if (isRecorded)
+      ctx.log.warn(
+        { volume: volume.name, pool },
+        'recorded this host as that of the volume: the records were older than its move',
+      );
+    return isRecorded;
+  }
+  return false;
+}
+
+/** Returns the record of the volume's target on this host. One that exists keeps its address, because an initiator may use it. */
+export async function ownTarget(
+  ctx: Ctx,
+  { node, records, targetAddress, targetPorts, targets }: ArrivalDeps,
+  { id, name }: VolumeRecord,
+  pool: string,
+): Promise<TargetRecord> {
+  const { settings } = await targets.observe(ctx, { pool, volumeId: id });
+  const address = settings.get('address') ?? targetAddress;
+  const others = records.targetsOn(node).filter(({ volumeId }) => volumeId !== id);
+  const port =
+    Number(settings.get('port')) ||
+    (await findFreePort(address, targetPorts, new Set(others.map((one) => one.port))));
+  return { schema: 1, volume: name, volumeId: id, node, iqn: targetIqn(id), address, port };
+}
