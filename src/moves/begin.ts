@@ -85,7 +85,8 @@ async function findRunning(
     ({ kind, subject, state, ending }) =>
       kind === MOVE && subject === name && state === 'running' && (ending ?? 'succeeded') === 'succeeded',
   );
-  if (running === undefined) return undefined;
+  // An operation on a host that was removed never ends by itself.
+  if (running === undefined || !records.isOfCluster(running.node)) return undefined;
   const { to } = moveShape.parse(running.parameters);
   if (isAt(to, { node: wish.node ?? to.node, pool: wish.pool ?? to.pool })) return running;
   const { id, kind, node } = running;
