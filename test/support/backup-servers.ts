@@ -59,7 +59,7 @@ export async function startS3Server(host: LabHost): Promise<BackupServer> {
   const control = await startServer(
     host,
     [...environment, ...quiet, minio, 'server', '--address', address, directory],
-    `curl -fs --noproxy '*' http://${address}/minio/health/cluster`,
+    `curl -fs --max-time 5 --noproxy '*' http://${address}/minio/health/cluster`,
   );
   return { ...control, url: `s3:http://${address}/backups/cluster`, credentials, directory };
 }

@@ -5,6 +5,7 @@ import { type Job, type JobEnd, type Jobs, MissingSourceError } from '../../data
 import { AppError } from '../../errors.js';
 import { accessOf, type RepositoryAccess } from './access.js';
 import { type Attempt, failureOf, repositoryError } from './failures.js';
+import { Retries } from './retries.js';
 
 type Passed =
   'files' | 'mounts' | 'capabilities' | 'hostname' | 'abovePid' | 'onLine' | 'onOutput' | 'onErrorLine';
@@ -42,7 +43,7 @@ export interface CommandDeps {
   readonly patience?: Patience;
 }
 
-const PATIENCE: Patience = { retryMs: 120_000, probeRetryMs: 10_000, probeMs: 120_000 };
+const PATIENCE: Patience = { retryMs: 120_000, probeRetryMs: 5000, probeMs: 120_000 };
 const CACHE_MOUNT = '/cache';
 const EXIT_INTERRUPTED = 130;
 const ENVIRONMENT = {
@@ -136,31 +137,24 @@ export class ResticCommands {
   async #runWatched(ctx: Ctx, attempt: Attempt, job: Job, isProbe: boolean): Promise<JobEnd> {
     const { probeMs, probeRetryMs, retryMs } = this.#deps.patience ?? PATIENCE;
     const givenUp = new AbortController();
-    const giveUpAfter = (ms: number) =>
-      setTimeout(() => {
-        givenUp.abort();
-      }, ms).unref();
-    const probeTimer = isProbe ? giveUpAfter(probeMs) : undefined;
-    let retryTimer: NodeJS.Timeout | undefined;
-    let lastRetry = 'no answer';
+    const giveUp = () => {
+      givenUp.abort();
+    };
+    const probeTimer = isProbe ? setTimeout(giveUp, probeMs).unref() : undefined;
+    const retries = new Retries(isProbe ? probeRetryMs : retryMs);
     const onErrorLine = (line: string) => {
-      if (line.includes('returned error, retrying')) {
-        lastRetry = line.replace(/ returned error, retrying after \S+/, ':');
-        retryTimer ??= giveUpAfter(isProbe ? probeRetryMs : retryMs);
-      } else if (line.includes('operation successful after')) {
-        clearTimeout(retryTimer);
-        retryTimer = undefined;
-      }
+      if (retries.isHopelessAfter(line)) giveUp();
       job.onErrorLine?.(line);
     };
     try {
       const signal = AbortSignal.any([ctx.signal, givenUp.signal]);
       return await this.#deps.jobs.run({ ...ctx, signal }, { ...job, onErrorLine });
     } catch (reason) {
-      throw givenUp.signal.aborted && !ctx.signal.aborted ? failureOf(attempt, null, [lastRetry]) : reason;
+      throw givenUp.signal.aborted && !ctx.signal.aborted
+        ? failureOf(attempt, null, [retries.lastError])
+        : reason;
     } finally {
       clearTimeout(probeTimer);
-      clearTimeout(retryTimer);
     }
   }
 }

@@ -19,15 +19,18 @@ const BY_EXIT_CODE: Readonly<Record<number, RepositoryProblem>> = {
 
 /** Texts of restic, ssh and servers. The first pattern that matches any line decides. */
 const BY_TEXT: readonly (readonly [RepositoryProblem, RegExp])[] = [
+  // The host's disk is full, not the repository.
+  ['failed', / \/cache\/.*no space left/],
   ['full', /no space left|quota exceeded|insufficient storage|\(507\)|minimum free (?:drive|disk)/i],
   [
     'append-only',
     /Remove\(<(?:snapshot|data|index)\/.*(?:\(403\)|access denied|forbidden|not permitted|WORM)/i,
   ],
   ['missing', /bucket does not exist|bucket not found/i],
+  ['unreachable', /subprocess ssh: (?:ssh: |Host key verification failed|.*Permission denied)/],
   [
     'unreachable',
-    /dial tcp|connection (?:refused|reset|lost|timed out)|timeout|no route to host|sftp session|ssh command exited|subprocess ssh|x509:|tls:|\((?:40[13]|50[234])\)|access denied|forbidden|signature|access key/i,
+    /dial tcp|connection (?:refused|reset|lost|timed out)|timeout|no route to host|sftp session|ssh command exited|x509:|tls:|\((?:40[13]|50[234])\)|access denied|forbidden|signature|access key/i,
   ],
   [
     'damaged',
@@ -35,6 +38,8 @@ const BY_TEXT: readonly (readonly [RepositoryProblem, RegExp])[] = [
   ],
 ];
 
+/** restic could not read some files. Their names could match any of the patterns. */
+const EXIT_INCOMPLETE = 3;
 const MAX_DETAIL_CHARS = 400;
 
 /** Returns the text of a line of restic's standard error, which is JSON for some errors. */
@@ -49,7 +54,7 @@ export function failureOf(attempt: Attempt, code: number | null, lines: readonly
   const texts = lines.map(textOfErrorLine);
   const byCode = BY_EXIT_CODE[code ?? 0];
   if (byCode) return repositoryError(attempt, byCode, byCode === 'locked' ? texts.join(' ') : '');
-  for (const [problem, pattern] of BY_TEXT) {
+  for (const [problem, pattern] of code === EXIT_INCOMPLETE ? [] : BY_TEXT) {
     const text = texts.find((one) => pattern.test(one));
     if (text !== undefined) return repositoryError(attempt, problem, text);
   }
@@ -75,7 +80,9 @@ function wordsFor(attempt: Attempt): Record<RepositoryProblem, readonly [cause: 
   return {
     unreachable: [
       `is unreachable from host ${host}, or rejects its login`,
-      `check the server and the network, or change the login with ${update}`,
+      repository.url.startsWith('sftp:')
+        ? `check the server and the network, or give a new --ssh-key or --known-hosts to ${update}`
+        : `check the server and the network, or change the login with ${update}`,
     ],
     locked: [
       'is locked',

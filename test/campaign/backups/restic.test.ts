@@ -270,7 +270,9 @@ describe.skipIf(whyNoConda !== null)('a server', () => {
     await server.stop();
     await host.shellOk(`cd ${server.directory}; rm host*; ssh-keygen -q -t ed25519 -N '' -f host`);
     await server.start();
-    expect((await openebs(host, 'backup ls --repo sftp')).stderr).toContain('Host key verification failed');
+    expect((await openebs(host, 'backup ls --repo sftp')).stderr).toContain(
+      'give a new --ssh-key or --known-hosts',
+    );
     await openebsOk(
       host,
       `backup repo update sftp --known-hosts /dev/stdin <<END\n$(ssh-keyscan -p 2222 ${host.address} 2>/dev/null)\nEND`,
@@ -288,6 +290,18 @@ describe.skipIf(whyNoConda !== null)('a server', () => {
     await expectRejectedLogin('rest', server);
     const ids = (await restic.list(ctx, repository)).map(({ id }) => id);
     await expect(restic.forget(ctx, repository, ids)).rejects.toMatchObject({ problem: 'append-only' });
+    await server.stop();
+  });
+
+  test('with a private authority is accepted only with --ca-file', async () => {
+    const server = await startRestServer(host);
+    await server.stop();
+    await host.shellOk(`openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=lab \
+      -addext subjectAltName=IP:${host.address} -keyout /run/key.pem -out /run/ca.pem`);
+    await server.start('--cert=/run/ca.pem', '--key=/run/key.pem');
+    const words = `backup repo add tls rest:https://${host.address}:8000/tls ${await loginOptions(host, server)}`;
+    expect((await openebs(host, words)).stderr).toContain('x509');
+    await openebsOk(host, `${words} --ca-file /run/ca.pem`);
     await server.stop();
   });
 });

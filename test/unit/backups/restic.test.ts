@@ -12,6 +12,7 @@ import type { Link } from '../../../src/link/link.js';
 import { createLog } from '../../../src/log.js';
 import { fakeRepository } from '../../fakes/restic.js';
 import { stub } from '../../support/stub.js';
+import { Retries } from '../../../src/backups/restic/retries.js';
 
 const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
 const repository = fakeRepository();
@@ -74,7 +75,7 @@ beforeEach(() => {
         : Promise.resolve(route.output.parse(runsThere)),
   });
   const paths = { cache: '/cache', view: () => '/dev/null/no-cache' };
-  const patience = { retryMs: 5, probeRetryMs: 5, probeMs: 5 };
+  const patience = { retryMs: 0, probeRetryMs: 0, probeMs: 5 };
   ({ restic } = buildRestic(ctx, {
     jobs: { run },
     link,
@@ -136,10 +137,12 @@ it('removes a backup that lacks files, and says so if it cannot', async () => {
   const error = JSON.stringify({
     message_type: 'error',
     error: { message: 'input/output error' },
-    item: '/data/a',
+    item: '/data/timeout',
   });
   scripts['backup'] = () => ({ code: 3, output: SUMMARY, errors: [error] });
-  await expect(restic.backup(ctx, repository, request)).rejects.toThrow('/data/a: input/output error');
+  await expect(restic.backup(ctx, repository, request)).rejects.toThrow(
+    /could not be used.*timeout: input\/output error/,
+  );
   expect(jobsOf('forget').map(wordsOf)).toEqual([`forget ${ID}`]);
   scripts['forget'] = () => ({ code: 0, errors: ['unable to remove snapshot/aaaaaaaa from the repository'] });
   await expect(restic.backup(ctx, repository, request)).rejects.toThrow(
@@ -156,6 +159,18 @@ it('gives up on a server that never answers, and on one that restic keeps retryi
   await expect(restic.list(ctx, fakeRepository('silent'))).rejects.toThrow(
     /silent is unreachable from host web1.*no answer/,
   );
+});
+
+it('gives up only after an unbroken series of failed requests', () => {
+  vi.useFakeTimers({ toFake: ['performance'] });
+  const retries = new Retries(2 * MINUTE_MS);
+  const after = (minutes: number, line = 'Save(<data/1>) returned error, retrying after 1s: timeout') => {
+    vi.advanceTimersByTime(minutes * MINUTE_MS);
+    return retries.isHopelessAfter(line);
+  };
+  const success = 'Save(<data/1>) operation successful after 2 retries';
+  const answers = [after(0), after(1), after(0, success), after(1), after(10), after(1), after(1)];
+  expect(answers).toEqual([false, false, false, false, false, false, true]);
 });
 
 describe('locks', () => {
