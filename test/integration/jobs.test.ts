@@ -24,7 +24,9 @@ let containers: Map<string, { readonly process: ChildProcess; readonly ended: Pr
 
 beforeEach(() => {
   folder = mkdtempSync(path.join(tmpdir(), 'jobs-'));
-  [specs, calls, containers] = [[], [], new Map()];
+  specs = [];
+  calls = [];
+  containers = new Map();
   engine = {
     startJob(_ctx, spec) {
       specs.push(spec);

@@ -55,7 +55,9 @@ const setup: RepositorySetup = {
 
 beforeEach(async () => {
   folder = mkdtempSync(path.join(tmpdir(), 'repositories-'));
-  [state, restic, places] = [createMemoryState(), new FakeRestic(), new Map()];
+  state = createMemoryState();
+  restic = new FakeRestic();
+  places = new Map();
   const cache = { list: () => [], record: () => Promise.resolve() };
   repositories = createRepositories(state, cache);
   const events = { note: () => undefined };
