@@ -162,7 +162,7 @@ made_in_debian() {
 
 # compiled: prints the folder with the compiled C programs and libraries, for the image and for the plugin.
 compiled() {
-    made_in_debian plugin/build/base/compile.sh plugin/roles/freeze.c plugin/roles/freeze.h \
+    made_in_debian plugin/build/base/compile.sh plugin/roles/freeze.c plugin/roles/freeze.h plugin/roles/read.c plugin/roles/read.h \
         plugin/roles/preload.h plugin/roles/trim.c plugin/roles/space.c plugin/roles/reconnect.c \
         plugin/roles/login.c plugin/roles/login.h plugin/roles/writer.c plugin/roles/mounter.c plugin/roles/watcher.c \
         plugin/roles/host-mount.c plugin/roles/grow.c plugin/roles/grow.h plugin/roles/sharing.c plugin/roles/sharing.h plugin/roles/pool.c plugin/roles/pool.h \

@@ -9,6 +9,7 @@
  *                                                              openebs-mounter grow DIRECTORY ST_DEV BYTES (see grow.h)
  *                                                              openebs-mounter copy|cover ... (see host-mount.c)
  *                                                              openebs-mounter pool ... (see pool.c)
+ *                                                              openebs-mounter read ... (see read.c)
  *
  * Node needs about 15 ms to start a program, because the kernel first copies the page tables of the large process. This program
  * is small. It serves each connection in its own process, so a disk that does not answer does not delay other requests. It ends
@@ -88,6 +89,7 @@
 #include "freeze.h"
 #include "grow.h"
 #include "pool.h"
+#include "read.h"
 #include "sharing.h"
 #include "transfer.h"
 
@@ -861,8 +863,10 @@ int main(int count, char **arguments)
         return print_cover(arguments[2], arguments[3], arguments[4]);
     if (count >= 3 && strcmp(arguments[1], "pool") == 0)
         return run_pool_command(count - 2, arguments + 2);
+    if (count >= 3 && strcmp(arguments[1], "read") == 0)
+        return run_on_image(count - 2, arguments + 2);
     if (count != 2) {
-        fprintf(stderr, "usage: openebs-mounter SOCKET | hold [DEVICE TYPE OPTIONS [BYTES]] | write | sync | freeze | grow ... | copy ... | cover ... | pool ...\n");
+        fprintf(stderr, "usage: openebs-mounter SOCKET | hold [DEVICE TYPE OPTIONS [BYTES]] | write | sync | freeze | grow ... | copy ... | cover ... | pool ... | read ...\n");
         return 2;
     }
     const int listener = start_listening(arguments[1]);

@@ -8,6 +8,7 @@ import { AppError, type ErrorCode } from '../errors.js';
 import type { Log } from '../log.js';
 import type { Scheduling } from '../volumes/scheduling.js';
 import type { ErrorMessage } from './messages.js';
+import { addBackupRunRoutes, type BackupRunRouteDeps } from './routes/backup-runs.js';
 import { addClusterRoutes, type ClusterRequests } from './routes/cluster.js';
 import { addMoveRoutes, type MoveRouteDeps } from './routes/moves.js';
 import { addNodeRoutes, type NodeRequests } from './routes/nodes.js';
@@ -45,6 +46,8 @@ export interface AdminDeps extends ReportRouteDeps, VolumeRouteDeps {
   readonly projectRoutes?: ProjectRouteDeps;
   /** Missing if the plugin only lists volumes (see `nodeRequests`). */
   readonly repositoryRoutes?: RepositoryRouteDeps;
+  /** Missing if the plugin only lists volumes (see `nodeRequests`). */
+  readonly backupRunRoutes?: BackupRunRouteDeps;
   readonly log: Log;
 }
 
@@ -112,6 +115,7 @@ export function createRouter(deps: AdminDeps): Express {
 }
 
 function addBackupRoutes(app: Express, deps: AdminDeps): void {
+  if (deps.backupRunRoutes) addBackupRunRoutes(app, deps.backupRunRoutes);
   if (deps.repositoryRoutes) addRepositoryRoutes(app, deps.repositoryRoutes);
 }
 

@@ -85,6 +85,7 @@ export function openAdminSocket(ctx: Ctx, parts: AdminParts, mode: Serving | Ref
           },
           moveRoutes: { ctx, moves: mode.longWork.moves },
           projectRoutes: { ctx, projects: mode.longWork.projects },
+          backupRunRoutes: mode.longWork.backupRuns.routes,
           repositoryRoutes: mode.longWork.backups.repositoryRoutes,
           placement: volumes.scheduling,
           poolRoutes: poolRoutesOf(ctx, parts, mode),

@@ -1,5 +1,6 @@
 /** Connects the long work on volumes: starts the runner with all kinds of operations, and returns what begins them. */
 import type { ResizeRequests } from '../admin/routes/resize.js';
+import { Reports } from '../backups/watch/reports.js';
 import type { Ctx } from '../context.js';
 import { createDockerVolumes } from '../docker/docker-volumes.js';
 import { OwnEvents } from '../docker/own-events.js';
@@ -12,6 +13,7 @@ import type { FillingKindDeps } from '../snapshots/filling/filling-kind.js';
 import type { Rollbacks } from '../snapshots/rollbacks.js';
 import { startUndo } from '../snapshots/undo.js';
 import type { Volumes } from '../volumes/build.js';
+import { type BackupRuns, startBackupRuns } from './backup-runs.js';
 import { type Backups, buildBackups } from './backups.js';
 import { buildProjects, type ProjectParts } from './projects.js';
 
@@ -24,6 +26,7 @@ export interface LongWork {
   readonly moves: StartedMoves;
   readonly projects: ProjectRequests;
   readonly backups: Backups;
+  readonly backupRuns: BackupRuns;
   readonly events: OwnEvents;
 }
 
@@ -46,6 +49,11 @@ export function startLongWork(ctx: Ctx, parts: ProjectParts, volumes: Volumes): 
   const moves = startMoves(ctx, { ...deps, ...given });
   const projects = buildProjects(parts, snapshots.service, rollbacks, events);
   const backups = buildBackups(ctx, parts, events);
+  const reports = new Reports({ records, events });
+  const { privateSnapshots } = snapshots;
+  const making = { ...deps, ...backups, privateSnapshots, projects, reports, snapshots: service, users };
+  const backupRuns = startBackupRuns(ctx, parts, making);
+  const higherKinds = [...projects.kinds, ...backupRuns.kinds];
   void host.jobs.removeLeftovers(ctx);
   startRunner(ctx, {
     node,
@@ -53,7 +61,7 @@ export function startLongWork(ctx: Ctx, parts: ProjectParts, volumes: Volumes): 
     records,
     operations,
     events,
-    kinds: [resizeKind(resizing), snapshots.kind, ...kinds, moves.kind, ...projects.kinds],
+    kinds: [resizeKind(resizing), snapshots.kind, ...kinds, moves.kind, ...higherKinds],
     converge: (caller, name) => work.convergeInTurn(caller, name),
   });
   return {
@@ -64,6 +72,7 @@ export function startLongWork(ctx: Ctx, parts: ProjectParts, volumes: Volumes): 
     moves,
     projects,
     backups,
+    backupRuns,
     events,
   };
 }

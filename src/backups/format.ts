@@ -27,6 +27,8 @@ export const volumeDescriptionShape = z.object({
   options: z.record(z.string(), z.string()),
   /** Docker's labels of the volume. */
   labels: z.record(z.string(), z.string()),
+  /** The options as Docker has kept them from the create. Compose 1 rejects a volume if they differ from its file. */
+  dockerOptions: z.record(z.string(), z.string()).optional(),
 });
 /** What is needed to create a volume again. */
 export type VolumeDescription = z.infer<typeof volumeDescriptionShape>;
@@ -47,7 +49,8 @@ export const projectDescriptionShape = z.object({
 /** What is needed to start a project again. */
 export type ProjectDescription = z.infer<typeof projectDescriptionShape>;
 
-const identityShape = z.object({
+/** Checks a `BackupIdentity`. */
+export const identityShape = z.object({
   type: z.enum(['volume', 'project']),
   /** Name of the volume or of the project. */
   name: z.string().regex(/^[a-zA-Z0-9][a-zA-Z0-9_.-]{0,254}$/),
@@ -59,6 +62,12 @@ const identityShape = z.object({
   kind: z.enum(['manual', 'schedule']),
   /** The Compose project of a volume; for a project, its name. */
   project: z.string().optional(),
+  /** Only for a scheduled backup of a volume: the periods for which it counts, such as `daily`. */
+  periods: z.array(z.string()).readonly().optional(),
+  /** With `periods`: higher than that of each earlier one in its series, whatever the clock says. */
+  sequence: z.int().optional(),
+  /** With `periods`: the ID of the volume. A restored copy in another cluster has the same lineage, but not this. */
+  source: z.string().optional(),
 });
 /** Says what a backup contains, and why it was made. No value contains a comma, which restic takes for the end of a tag. */
 export type BackupIdentity = z.infer<typeof identityShape>;
@@ -86,16 +95,20 @@ export function resticHostOf({ type, name }: Pick<BackupIdentity, 'type' | 'name
 }
 
 /** Returns restic's tags of a backup. */
-export function tagsOf({ type, lineage, run, kind, project }: BackupIdentity): string[] {
-  const tags = [OWN_TAG, `type=${type}`, `lineage=${lineage}`, `run=${run}`, `kind=${kind}`];
-  return project === undefined ? tags : [...tags, `project=${project}`];
+export function tagsOf(identity: BackupIdentity): string[] {
+  const { type, lineage, run, kind, project, periods, sequence, source } = identity;
+  const values = { type, lineage, run, kind, project, periods: periods?.join('+'), sequence, source };
+  const tags = Object.entries(values).flatMap(([key, value]) =>
+    value === undefined ? [] : `${key}=${String(value)}`,
+  );
+  return [OWN_TAG, ...tags];
 }
 
 /** Reads the host and the tags of a restic snapshot. Returns null if the plugin has not made it. */
 export function identityOf(host: string, tags: readonly string[]): BackupIdentity | null {
   if (!tags.includes(OWN_TAG)) return null;
   const valueOf = (key: string) => tags.find((tag) => tag.startsWith(`${key}=`))?.slice(key.length + 1);
-  const [type, project] = [valueOf('type'), valueOf('project')];
+  const [type, project, periods] = [valueOf('type'), valueOf('project'), valueOf('periods')];
   const parsed = identityShape.safeParse({
     type,
     name: type === 'project' ? host.slice(PROJECT_PREFIX.length) : host,
@@ -103,6 +116,11 @@ export function identityOf(host: string, tags: readonly string[]): BackupIdentit
     run: valueOf('run'),
     kind: valueOf('kind'),
     ...(project !== undefined && { project }),
+    ...(periods !== undefined && {
+      periods: periods.split('+'),
+      sequence: Number(valueOf('sequence')) || 0,
+      source: valueOf('source'),
+    }),
   });
   return parsed.success ? parsed.data : null;
 }

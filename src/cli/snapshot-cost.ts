@@ -9,7 +9,7 @@ export interface YesOption {
 }
 
 /** Writers may wait for this long without the user's consent. */
-const UNASKED_HOLD_MS = 5000;
+export const UNASKED_HOLD_MS = 5000;
 /** An instant snapshot that is shorter than this needs no words. */
 const NOTICEABLE_MS = 1000;
 

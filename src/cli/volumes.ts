@@ -136,6 +136,8 @@ function details({ name, usedBytes, hostMountpoint, createdAt, status }: Volume)
     ['snapshots', describeSnapshots(status)],
     ['schedule', status.snapshotSchedule],
     ['skipped', status.skippedSnapshot],
+    ['backup schedule', status.backupSchedule],
+    ['backup repository', status.backupRepository],
     ['file system', status.fs],
     ['created', createdAt],
     ['from', status.from],

@@ -107,6 +107,8 @@ interface VolumeConfig {
   readonly vsmIdleMs: number;
   /** 0 means that there is no trash. */
   readonly trashKeepMs: number;
+  /** For how long a scheduled backup may hold the writers of a volume. */
+  readonly backupMaxHoldMs: number;
   readonly failoverAfterMs: number;
 }
 
@@ -192,6 +194,7 @@ function readVolumeSettings(read: Read): VolumeConfig {
     drainTimeoutMs: read('DRAIN_TIMEOUT', duration('1s', '1h')),
     vsmIdleMs: read('VSM_IDLE', duration('1s', '365d', 'never')),
     trashKeepMs: read('TRASH_KEEP', duration('1s', '365d', '0')),
+    backupMaxHoldMs: read('BACKUP_MAX_HOLD', duration('1s', '1d')),
     failoverAfterMs: read('FAILOVER_AFTER', duration('1s', '365d')),
   };
 }

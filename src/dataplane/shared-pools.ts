@@ -77,6 +77,7 @@ function combineSnapshots(of: (pool: string) => Snapshots): Snapshots {
     estimate: (ctx, replica) => of(replica.pool).estimate(ctx, replica),
     capture: (ctx, replica, name, progress) => of(replica.pool).capture(ctx, replica, name, progress),
     commit: (ctx, replica, label) => of(replica.pool).commit(ctx, replica, label),
+    keepPrivate: (ctx, replica, name, prepare) => of(replica.pool).keepPrivate(ctx, replica, name, prepare),
     discard: (replica, name) => of(replica.pool).discard(replica, name),
     list: (replica) => of(replica.pool).list(replica),
     delete: (ctx, replica, name) => of(replica.pool).delete(ctx, replica, name),

@@ -38,6 +38,7 @@ export interface JobContainerSpec extends Pick<
   readonly mounts: readonly JobContainerMount[];
   /** Directories that it can write to, in memory. */
   readonly memoryDirectories: readonly string[];
+  readonly mountsImages: boolean;
   readonly hasNetwork: boolean;
   readonly hostname: string | undefined;
 }
@@ -64,6 +65,8 @@ type CreateOptions = Docker.ContainerCreateOptions & { readonly name: string };
 /** Limit for the creation of a container: the engine may never answer it. */
 const CREATE_TIMEOUT_MS = 120_000;
 const POLL_MS = 100;
+/** /dev/loop-control, and all loop devices. */
+const LOOP_DEVICE_RULES = ['c 10:237 rwm', 'b 7:* rwm'];
 
 /** The operations on the plugin's own containers, which run the image of own-image.ts. */
 export class OwnContainers {
@@ -130,8 +133,12 @@ export class OwnContainers {
 
   /** Creates and starts the container of a job, in place of any with its name. The engine removes it when it ends. */
   async startJob(ctx: Ctx, spec: JobContainerSpec): Promise<void> {
-    const securityOptions = ['label=disable', 'no-new-privileges'];
-    const role = { ...spec, command: ['job'], binds: [], devices: [], deviceRules: [], securityOptions };
+    // Docker's default AppArmor profile forbids mount(2), even with SYS_ADMIN.
+    const securityOptions = ['label=disable', 'no-new-privileges'].concat(
+      spec.mountsImages ? 'apparmor=unconfined' : [],
+    );
+    const deviceRules = spec.mountsImages ? LOOP_DEVICE_RULES : [];
+    const role = { ...spec, command: ['job'], binds: [], devices: [], deviceRules, securityOptions };
     const options = withJobSettings(await this.#optionsOf(ctx, role), spec);
     const start = async (abortSignal: AbortSignal) => {
       const container = this.#docker.getContainer(spec.name);

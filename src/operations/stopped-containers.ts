@@ -34,6 +34,8 @@ export interface StopRequest {
   /** The ID of the operation that has reserved the volumes. */
   readonly operation: string;
   readonly volumes: readonly string[];
+  /** The IDs of those to stop. By default, all. */
+  readonly only?: readonly string[] | undefined;
 }
 
 const stoppedShape = z.object({
@@ -94,10 +96,11 @@ export class StoppedContainers {
    * @throws `conflict` unless the operation has reserved the volumes; `in_use` if a container cannot be restarted: then it stops none
    */
   stop(request: StopRequest): Promise<void> {
-    const { operation, volumes } = request;
+    const { only, operation, volumes } = request;
     return this.#inTurn(operation, async () => {
       await this.#requireReserved(request);
-      const users = await this.#deps.engine.runningUsers(this.#ctx, volumes);
+      const running = await this.#deps.engine.runningUsers(this.#ctx, volumes);
+      const users = running.filter(({ id }) => only?.includes(id) ?? true);
       rejectUnlessRestartable(users);
       const isOther = (one: Stopped) => one.operation !== operation || users.every(({ id }) => id !== one.id);
       const added = users.map(({ id, name, startedAtMs }) => {

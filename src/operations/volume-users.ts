@@ -31,7 +31,11 @@ const usersRoute: RequestRoute<readonly string[], RunningContainer[]> = {
 const stopRoute: RequestRoute<StopRequest, null> = {
   name: 'stop-volume-users',
   action: 'stop the containers on',
-  input: z.object({ operation: z.string(), volumes: z.array(z.string()).min(1) }),
+  input: z.object({
+    operation: z.string(),
+    volumes: z.array(z.string()).min(1),
+    only: z.array(z.string()).optional(),
+  }),
   output: z.null(),
 };
 
@@ -120,6 +124,11 @@ export class VolumeUsers {
       await sleep(POLL_MS, ctx.signal);
       ctx.signal.throwIfAborted();
     }
+  }
+
+  /** Stops users of reserved volumes on one host, until `start`. The volumes stay available to others. */
+  async stop(ctx: Ctx, node: string, request: StopRequest): Promise<void> {
+    await this.#deps.link.request(ctx, node, stopRoute, request);
   }
 
   /**

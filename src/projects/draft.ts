@@ -80,10 +80,16 @@ async function withCopiedFiles(
   return { ...container, copiedFiles };
 }
 
-function notesOnData({ containers, volumes }: ProjectObjects): string[] {
+/** Returns one line for each volume and bind mount of a project whose data the plugin does not keep. */
+export function notesOnData(
+  { containers, volumes }: ProjectObjects,
+  isKept: (path: string) => boolean = () => false,
+): string[] {
   const foreign = volumes.filter(({ id }) => id === null);
   const paths = containers.flatMap(({ service, spec }) =>
-    boundPathsOf(spec).map((path) => `not kept: bind mount ${path} of service ${service}`),
+    boundPathsOf(spec)
+      .filter((path) => !isKept(path))
+      .map((path) => `not kept: bind mount ${path} of service ${service}`),
   );
   const others = foreign.map(({ name, spec }) => {
     const shown = isAnonymousVolume(name) ? `${name.slice(0, 12)} (anonymous)` : name;

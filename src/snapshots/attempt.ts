@@ -1,6 +1,6 @@
 /**
  * One attempt to take a snapshot of several volumes at one point in time: pause all writers, capture all, let the writers go on, and
- * only then commit.
+ * only then commit the captures, or keep them private.
  *
  * INVARIANTS
  * - A capture counts only if its pause has held to its end, and no host has attached the volume meanwhile.
@@ -20,12 +20,14 @@ import { fileSystemBytesOf } from '../volumes/records/growth.js';
 import type { VolumeKey } from '../volumes/records/volume-records.js';
 import type { SnapshotDeps } from './deps.js';
 import { findVolume, keyOf, runningController, runningUser } from './hosts.js';
+import type { PrivateSnapshot } from './private-snapshots.js';
 import {
   type AttemptKey,
   beginPauseRoute,
   captureRoute,
   commitRoute,
   discardRoute,
+  keepRoute,
   type PauseAction,
   pauseRoute,
   prepareRoute,
@@ -37,6 +39,8 @@ export interface AttemptPlan {
   readonly volumes: readonly VolumeKey[];
   readonly label: Omit<SnapshotLabel, 'createdAt' | 'fileSystemBytes'>;
   readonly maxHoldMs: number | undefined;
+  /** Tells users how to allow a longer hold, such as `take it with --yes`. */
+  readonly consent: string;
   readonly progress: Progress;
 }
 
@@ -56,6 +60,15 @@ interface Part {
   doneBytes: number;
 }
 
+/** When the captures were taken, and for how long their writers have waited. */
+interface Taken {
+  readonly createdAt: string;
+  readonly heldMs: number;
+}
+
+/** Saves the capture of one volume. */
+type Save = (part: Part, taken: Taken) => Promise<unknown>;
+
 const RENEW_MS = 1000;
 /** An estimate can be wrong. A freeze is given up when it has lasted this many times as long, and `graceMs` more. */
 const OVERRUN = { factor: 3, graceMs: 2000 };
@@ -69,9 +82,22 @@ const CLEAN_UP_MS = 3000;
  * @throws `unavailable` if another attempt may succeed
  */
 export async function attemptSnapshot(ctx: Ctx, deps: SnapshotDeps, plan: AttemptPlan): Promise<void> {
+  await (await createAttempt(ctx, deps, plan)).commit();
+}
+
+/** Like `attemptSnapshot`, but keeps the captures as private copies. They end with `ctx.signal`. */
+export async function attemptPrivateSnapshot(
+  ctx: Ctx,
+  deps: SnapshotDeps,
+  plan: AttemptPlan,
+): Promise<PrivateSnapshot> {
+  return (await createAttempt(ctx, deps, plan)).keep();
+}
+
+async function createAttempt(ctx: Ctx, deps: SnapshotDeps, plan: AttemptPlan): Promise<Attempt> {
   const attempt = randomBytes(8).toString('hex');
   const parts = await Promise.all(plan.volumes.map((volume) => findPart(ctx, deps, { volume, attempt })));
-  await new Attempt(ctx, deps, plan, parts).run();
+  return new Attempt(ctx, deps, plan, parts);
 }
 
 async function findPart(ctx: Ctx, deps: SnapshotDeps, key: AttemptKey): Promise<Part> {
@@ -98,6 +124,7 @@ class Attempt {
   readonly #deps: SnapshotDeps;
   readonly #plan: AttemptPlan;
   readonly #parts: readonly Part[];
+  #isSaved = false;
 
   constructor(ctx: Ctx, deps: SnapshotDeps, plan: AttemptPlan, parts: readonly Part[]) {
     this.#ctx = { ...ctx, signal: AbortSignal.any([ctx.signal, this.#over.signal]) };
@@ -106,25 +133,47 @@ class Attempt {
     this.#parts = parts;
   }
 
-  async run(): Promise<void> {
+  async commit(): Promise<void> {
+    await this.#run((part, taken) => this.#commit(part, taken));
+    await this.#end();
+  }
+
+  async keep(): Promise<PrivateSnapshot> {
+    const { createdAt } = await this.#run(({ controller, key }) =>
+      this.#deps.link.request(this.#ctx, controller, keepRoute, key),
+    );
+    return {
+      takenAt: createdAt,
+      copies: this.#parts.map(({ controller, key }) => ({ node: controller, key })),
+      signal: this.#ctx.signal,
+      [Symbol.asyncDispose]: () => this.#end(),
+    };
+  }
+
+  /** After a success, the renewals go on until `#end`. */
+  async #run(save: Save): Promise<Taken> {
     for (const part of this.#parts) {
       void this.#repeat(() => this.#renewPause(part));
       void this.#repeat(() => this.#renewCapture(part));
     }
     try {
       // The writers must not wait for a capture that does not end.
-      await unlessAborted(this.#take(), this.#ctx.signal);
+      return await unlessAborted(this.#take(save), this.#ctx.signal);
     } catch (reason) {
-      throw AppError.from(this.#over.signal.aborted ? this.#over.signal.reason : reason);
-    } finally {
-      this.#over.abort();
-      await Promise.allSettled(this.#parts.map((part) => this.#cleanUp(part)));
+      const error = AppError.from(this.#over.signal.aborted ? this.#over.signal.reason : reason);
+      await this.#end();
+      throw error;
     }
   }
 
-  async #take(): Promise<void> {
+  async #end(): Promise<void> {
+    this.#over.abort();
+    await Promise.allSettled(this.#parts.map((part) => this.#cleanUp(part)));
+  }
+
+  async #take(save: Save): Promise<Taken> {
     const parts = this.#parts;
-    const forAll = (some: readonly Part[], work: (part: Part) => Promise<void>) =>
+    const forAll = (some: readonly Part[], work: (part: Part) => Promise<unknown>) =>
       Promise.all(some.map(work));
     await forAll(parts, (part) => this.#prepare(part));
     const mounted = parts.filter(({ isMounted }) => isMounted);
@@ -149,7 +198,9 @@ class Attempt {
       await this.#rejectIfAttachedAgain(part);
       await this.#endPause(part);
     });
-    await forAll(parts, (part) => this.#commit(part, createdAt, part.isMounted ? heldMs : 0));
+    await forAll(parts, (part) => save(part, { createdAt, heldMs: part.isMounted ? heldMs : 0 }));
+    this.#isSaved = true;
+    return { createdAt, heldMs };
   }
 
   /** The pause comes first, because its sync makes the cost exact. */
@@ -165,16 +216,8 @@ class Attempt {
   #rejectLongHold(mounted: readonly Part[]): void {
     const { maxHoldMs = Infinity } = this.#plan;
     if (sumOf(mounted, ({ cost }) => cost?.holdMs ?? 0) <= maxHoldMs) return;
-    const text = `the snapshot would hold the writers of ${namesOf(mounted)} for more than ${String(maxHoldMs / 1000)} s: ${this.#consent()}, or stop the containers first`;
+    const text = `the snapshot would hold the writers of ${namesOf(mounted)} for more than ${String(maxHoldMs / 1000)} s: ${this.#plan.consent}, or stop the containers first`;
     throw new AppError('conflict', text);
-  }
-
-  /** Tells users how to allow a longer hold. */
-  #consent(): string {
-    const byHand = 'take it with --yes';
-    return this.#plan.label.kind === 'project'
-      ? `${byHand} (for a provider service, raise max-hold)`
-      : byHand;
   }
 
   /** Returns a check that rejects if the writers have waited for too long since this call. */
@@ -191,7 +234,7 @@ class Attempt {
       if (doneBytes > moved.doneBytes) moved = { doneBytes, atMs };
       if (atMs - sinceMs > OVERRUN.factor * maxHoldMs + OVERRUN.graceMs)
         await giveUp(
-          `because it held the writers for much longer than expected: ${this.#consent()}, or wait until the disk is less busy`,
+          `because it held the writers for much longer than expected: ${this.#plan.consent}, or wait until the disk is less busy`,
         );
       if (atMs - moved.atMs > stallMs)
         await giveUp(
@@ -216,7 +259,7 @@ class Attempt {
       throw new InterruptedError(volume.name, 'a container has started');
   }
 
-  async #commit({ controller, key, volume }: Part, createdAt: string, heldMs: number): Promise<void> {
+  async #commit({ controller, key, volume }: Part, { createdAt, heldMs }: Taken): Promise<void> {
     const fileSystemBytes = volume.formatted ? fileSystemBytesOf(volume) : 0;
     const label = { ...this.#plan.label, createdAt, fileSystemBytes };
     await this.#deps.link.request(this.#ctx, controller, commitRoute, { ...key, label, heldMs });
@@ -239,7 +282,7 @@ class Attempt {
     part.doneBytes = await this.#deps.link.request(this.#ctx, part.controller, renewCaptureRoute, part.key);
     const totalBytes = sumOf(this.#parts, ({ cost, doneBytes }) => Math.max(cost?.copyBytes ?? 0, doneBytes));
     const doneBytes = sumOf(this.#parts, (one) => one.doneBytes);
-    if (totalBytes > 0) this.#plan.progress(doneBytes, totalBytes);
+    if (totalBytes > 0 && !this.#isSaved) this.#plan.progress(doneBytes, totalBytes);
   }
 
   /** Runs the task each second until the attempt is over. A failure ends the attempt. */

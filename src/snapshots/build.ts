@@ -7,10 +7,12 @@ import type { Link } from '../link/link.js';
 import type { OperationKind } from '../operations/operation.js';
 import type { OperationRecord } from '../state/records.js';
 import { reservedError } from '../volumes/volume-errors.js';
+import { attemptPrivateSnapshot } from './attempt.js';
 import type { SnapshotDeps } from './deps.js';
 import { findVolume, keyOf, listSnapshots, runningController, runningUser } from './hosts.js';
+import type { PrivateRequest, PrivateSnapshot, PrivateSnapshots } from './private-snapshots.js';
 import { checkSpaceRoute, deleteRoute, estimateRoute, flushRoute } from './routes.js';
-import { snapshotKind, type SnapshotParameters } from './snapshot-kind.js';
+import { RETRY_PAUSES_MS, retryAttempts, snapshotKind, type SnapshotParameters } from './snapshot-kind.js';
 import type { SnapshotRequest, SnapshotService } from './snapshot-service.js';
 import { serveStore } from './storing-host.js';
 import { Summaries } from './summaries.js';
@@ -22,6 +24,7 @@ export interface BuiltSnapshots {
   /** For the runner. */
   readonly kind: OperationKind<SnapshotParameters>;
   readonly summaries: Summaries;
+  readonly privateSnapshots: PrivateSnapshots;
 }
 
 /** What snapshots get from the rest of the plugin. */
@@ -37,7 +40,7 @@ export function buildSnapshots(life: Ctx, parts: SnapshotParts): BuiltSnapshots 
   const kind = snapshotKind(parts, parts.retryPausesMs);
   summaries.follow(life);
   servePauses(life, parts.link, parts);
-  serveStore(life, parts.link, { ...parts, summaries });
+  const read = serveStore(life, parts.link, { ...parts, summaries });
   const service: SnapshotService = {
     estimate: (ctx, volumes) => estimate(ctx, parts, volumes),
     checkSpace: (ctx, volumes) => checkSpace(ctx, parts, volumes),
@@ -45,7 +48,16 @@ export function buildSnapshots(life: Ctx, parts: SnapshotParts): BuiltSnapshots 
     list: async (ctx, name) => listSnapshots(ctx, parts, await findVolume(ctx, parts, { name })),
     remove: (ctx, volume, name) => remove(ctx, parts, volume, name),
   };
-  return { service, kind, summaries };
+  const take = (ctx: Ctx, request: PrivateRequest) => takePrivate(ctx, parts, request);
+  return { service, kind, summaries, privateSnapshots: { take, read } };
+}
+
+function takePrivate(ctx: Ctx, parts: SnapshotParts, request: PrivateRequest): Promise<PrivateSnapshot> {
+  const { isRoutine, operation, ...plan } = request;
+  const label = { name: `private-${operation}`, kind: isRoutine ? 'schedule' : 'manual', operation } as const;
+  return retryAttempts(ctx, parts.retryPausesMs ?? RETRY_PAUSES_MS, () =>
+    attemptPrivateSnapshot(ctx, parts, { ...plan, label }),
+  );
 }
 
 async function estimate(ctx: Ctx, deps: SnapshotDeps, volumes: readonly string[]): Promise<SnapshotCost> {

@@ -57,7 +57,8 @@ const ANSWER_MS = 15_000;
 
 const volume = z.object({ name: z.string(), id: z.string() });
 const name = z.string().regex(SNAPSHOT_NAME);
-const attemptKey = z.object({ volume, attempt: z.string() });
+/** Checks an `AttemptKey`. */
+export const attemptKey = z.object({ volume, attempt: z.string() });
 const label = z.object({
   name,
   kind: z.enum(SNAPSHOT_KINDS),
@@ -168,6 +169,14 @@ export const commitRoute: RequestRoute<Commit, undefined> = {
   name: 'snapshot-commit',
   action: 'save a snapshot on',
   input: attemptKey.extend({ label, heldMs: z.number() }),
+  output: nothing,
+};
+
+/** Makes a capture a private copy, which stays until the capture is given up. */
+export const keepRoute: RequestRoute<AttemptKey, undefined> = {
+  name: 'snapshot-keep',
+  action: 'save a snapshot on',
+  input: attemptKey,
   output: nothing,
 };
 

@@ -117,10 +117,13 @@ export class SnapshotSchedules {
     }
   }
 
-  /** The operation may be the snapshot that an earlier process has begun for this schedule. */
-  async #hasOperation(ctx: Ctx, { id }: VolumeRecord): Promise<boolean> {
+  /** The operation may be the snapshot that an earlier process has begun for this schedule. One that has released the volume is no obstacle. */
+  async #hasOperation(ctx: Ctx, { id, reservation }: VolumeRecord): Promise<boolean> {
     const all = await this.#deps.operations.list(ctx);
-    return all.some(({ state, volumes }) => state === 'running' && volumes.some((one) => one.id === id));
+    const running = all.filter(
+      ({ state, volumes }) => state === 'running' && volumes.some((one) => one.id === id),
+    );
+    return running.some((one) => one.kind === 'snapshot' || one.id === reservation?.operation);
   }
 
   /** Returns false if it has skipped a snapshot. */

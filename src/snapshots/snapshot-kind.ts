@@ -61,18 +61,29 @@ async function takeOrGiveUp(
   running: Running,
   pausesMs: readonly number[],
 ): Promise<void> {
-  for (let attempt = 0; ; attempt += 1) {
+  await retryAttempts(ctx, pausesMs, () => take(ctx, deps, running)).catch((reason: unknown) => {
+    ctx.signal.throwIfAborted();
+    throw noteFailure(deps, running, reason);
+  });
+}
+
+/** Repeats an attempt to take a snapshot after each of these pauses, as long as its failure is temporary. */
+export async function retryAttempts<Result>(
+  ctx: Ctx,
+  pausesMs: readonly number[],
+  attempt: () => Promise<Result>,
+): Promise<Result> {
+  for (const pauseMs of pausesMs) {
     try {
-      await take(ctx, deps, running);
-      return;
+      return await attempt();
     } catch (err) {
       ctx.signal.throwIfAborted();
-      const pauseMs = pausesMs[attempt];
-      if (pauseMs === undefined || !isTemporary(err)) throw noteFailure(deps, running, err);
-      ctx.log.info({ operation: running.id, err }, 'cannot take the snapshot yet: retrying');
+      if (!isTemporary(err)) throw err;
+      ctx.log.info({ err }, 'cannot take the snapshot yet: retrying');
       await sleep(pauseMs, ctx.signal);
     }
   }
+  return attempt();
 }
 
 function isTemporary(reason: unknown): reason is AppError {
@@ -108,6 +119,7 @@ async function take(ctx: Ctx, deps: SnapshotDeps, running: Running): Promise<voi
     volumes,
     label: { name, kind, project, periods, operation: id },
     maxHoldMs,
+    consent: `take it with --yes${kind === 'project' ? ' (for a provider service, raise max-hold)' : ''}`,
     progress: (doneBytes, totalBytes) => {
       running.reportProgress(doneBytes, totalBytes);
     },

@@ -1,7 +1,8 @@
 /** The part of snapshots on the controller of a volume: it captures, commits, lists and deletes for any host. */
 import type { Ctx } from '../context.js';
+import { prepareClone } from '../dataplane/file-systems/cloned.js';
 import { InterruptedError } from '../dataplane/file-systems/freezer.js';
-import type { SnapshotCost } from '../dataplane/store/snapshots.js';
+import { missingCapture, type PrivateCopy, type SnapshotCost } from '../dataplane/store/snapshots.js';
 import { AppError } from '../errors.js';
 import { failPoint } from '../lib/fail-points.js';
 import type { LinkRoutes } from '../link/link.js';
@@ -21,12 +22,14 @@ import {
   type Deletion,
   discardRoute,
   estimateRoute,
+  keepRoute,
   listRoute,
   PAGE_LENGTH,
   type Preparation,
   prepareRoute,
   renewCaptureRoute,
 } from './routes.js';
+import type { PrivateSnapshots, ReadCopy } from './private-snapshots.js';
 import { missingSnapshotError } from './snapshot-service.js';
 import type { Summaries } from './summaries.js';
 import type { VolumeKey } from '../volumes/records/volume-records.js';
@@ -36,8 +39,8 @@ export interface StoringDeps extends SnapshotDeps {
   readonly summaries: Pick<Summaries, 'refresh'>;
 }
 
-/** Serves the routes of the controller. */
-export function serveStore(life: Ctx, link: LinkRoutes, deps: StoringDeps): void {
+/** Serves the routes of the controller, and returns the access to the private copies on this host. */
+export function serveStore(life: Ctx, link: LinkRoutes, deps: StoringDeps): PrivateSnapshots['read'] {
   const { snapshots } = deps.store;
   const captures = new Captures(life, deps);
   const nothing = () => undefined;
@@ -55,6 +58,8 @@ export function serveStore(life: Ctx, link: LinkRoutes, deps: StoringDeps): void
   link.serveRequest(life, renewCaptureRoute, (_ctx, { input }) => Promise.resolve(captures.renew(input)));
   link.serveRequest(life, commitRoute, (ctx, { input }) => captures.commit(ctx, input).then(nothing));
   link.serveRequest(life, discardRoute, (_ctx, { input }) => captures.discard(input).then(nothing));
+  link.serveRequest(life, keepRoute, (ctx, { input }) => captures.keep(ctx, input).then(nothing));
+  return (ctx, key, read) => captures.read(ctx, key, read);
 }
 
 /** Keeps each reservation to the end, because the volumes may be in one pool. */
@@ -89,7 +94,7 @@ async function deleteSnapshot(
   await summaries.refresh(ctx, volume);
 }
 
-/** A capture, from the reservation of its space to its commit. */
+/** A capture, from the reservation of its space to its commit, or to the end of its private copy. */
 interface Capture {
   readonly attempt: string;
   readonly volume: VolumeRecord;
@@ -101,13 +106,14 @@ interface Capture {
   /** Resolves when the store no longer works on it. */
   idle: Promise<unknown>;
   doneBytes: number;
+  copy?: PrivateCopy;
 }
 
 /** The captures of this host. One that is not renewed is discarded, so the host that has asked for it may die. */
 class Captures {
   readonly #life: Ctx;
   readonly #deps: StoringDeps;
-  /** By volume ID. */
+  /** By `idOf`. */
   readonly #captures = new Map<string, Capture>();
 
   constructor(life: Ctx, deps: StoringDeps) {
@@ -118,8 +124,9 @@ class Captures {
   async prepare(ctx: Ctx, { attempt, isRoutine, name, volume: key }: Preparation): Promise<SnapshotCost> {
     const { snapshotSpace, store, targets } = this.#deps;
     const volume = await findVolume(ctx, this.#deps, key);
-    const earlier = this.#captures.get(volume.id);
-    if (earlier) await this.discard(earlier);
+    // A backup reads its private copy for hours, while the volume gets other snapshots.
+    for (const earlier of [...this.#captures.values()])
+      if (earlier.volume.id === volume.id && !earlier.copy) await this.discard(earlier);
     await targets.startKeeper(ctx);
     const cost = await store.snapshots.estimate(ctx, replicaOf(volume));
     const room = await snapshotSpace.reserve(ctx, { action: 'snapshot', volume, isRoutine });
@@ -128,7 +135,7 @@ class Captures {
     ctx.signal.throwIfAborted();
     const lease = setTimeout(() => void this.discard({ attempt, volume }), LEASE_MS).unref();
     const state = { ending: new AbortController(), idle: Promise.resolve(), doneBytes: 0 };
-    this.#captures.set(volume.id, { attempt, volume, name, room, lease, ...state });
+    this.#captures.set(idOf({ attempt, volume }), { attempt, volume, name, room, lease, ...state });
     return cost;
   }
 
@@ -172,10 +179,27 @@ class Captures {
     });
   }
 
+  keep(caller: Ctx, key: AttemptKey): Promise<void> {
+    return this.#work(caller, key, async (ctx, capture) => {
+      const { name, room, volume } = capture;
+      await room.confirm(ctx);
+      const cloned = { fs: volume.fs, growsToBytes: null, growsMounted: false };
+      const prepare = volume.formatted ? (file: string) => prepareClone(file, cloned) : undefined;
+      capture.copy = await this.#deps.store.snapshots.keepPrivate(ctx, replicaOf(volume), name, prepare);
+      await failPoint('after private snapshot');
+    });
+  }
+
+  read<Result>(caller: Ctx, key: AttemptKey, read: ReadCopy<Result>): Promise<Result> {
+    return this.#work(caller, key, (ctx, { copy, name, volume }) =>
+      copy ? read(ctx, copy.file, volume) : Promise.reject(missingCapture(name)),
+    );
+  }
+
   /** Never rejects: the store removes what stays. */
   async discard({ attempt, volume }: AttemptKey): Promise<void> {
-    const capture = this.#captures.get(volume.id);
-    if (capture?.attempt !== attempt) return;
+    const capture = this.#captures.get(idOf({ attempt, volume }));
+    if (!capture) return;
     if (!capture.ending.signal.aborted) {
       clearTimeout(capture.lease);
       capture.ending.abort(new InterruptedError(volume.name, 'the host that takes it did not answer'));
@@ -185,32 +209,35 @@ class Captures {
   }
 
   async #remove(capture: Capture): Promise<void> {
-    const { name, room, volume } = capture;
-    await this.#deps.store.snapshots.discard(replicaOf(volume), name).catch((err: unknown) => {
+    const { copy, name, room, volume } = capture;
+    const removing =
+      copy?.[Symbol.asyncDispose]() ?? this.#deps.store.snapshots.discard(replicaOf(volume), name);
+    await Promise.resolve(removing).catch((err: unknown) => {
       this.#life.log.warn({ volume: volume.name, err }, 'cannot remove an unfinished snapshot');
     });
     room.release();
-    if (this.#captures.get(volume.id) === capture) this.#captures.delete(volume.id);
+    if (copy) this.#deps.snapshotSpace.released(replicaOf(volume).pool);
+    this.#captures.delete(idOf(capture));
   }
 
-  async #work(
+  async #work<Result>(
     caller: Ctx,
     key: AttemptKey,
-    work: (ctx: Ctx, capture: Capture) => Promise<void>,
-  ): Promise<void> {
+    work: (ctx: Ctx, capture: Capture) => Promise<Result>,
+  ): Promise<Result> {
     const capture = this.#find(key);
     const { signal } = capture.ending;
     capture.lease.refresh();
     const working = work({ ...caller, signal: AbortSignal.any([caller.signal, signal]) }, capture);
     capture.idle = working.catch(() => undefined);
-    await working.catch((reason: unknown) => {
+    return working.catch((reason: unknown) => {
       throw AppError.from(signal.aborted ? signal.reason : reason);
     });
   }
 
   #find({ attempt, volume }: AttemptKey): Capture {
-    const capture = this.#captures.get(volume.id);
-    if (capture?.attempt !== attempt)
+    const capture = this.#captures.get(idOf({ attempt, volume }));
+    if (!capture)
       throw new InterruptedError(
         volume.name,
         'the plugin has restarted, or the host that takes it did not answer',
@@ -218,4 +245,8 @@ class Captures {
     capture.ending.signal.throwIfAborted();
     return capture;
   }
+}
+
+function idOf({ attempt, volume }: AttemptKey): string {
+  return `${volume.id} ${attempt}`;
 }

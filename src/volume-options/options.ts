@@ -9,22 +9,13 @@ import { isDeepStrictEqual } from 'node:util';
 import { z } from 'zod';
 import { accessModes, type FileSystem, fileSystems, poolPattern, sizeLimits } from '../config/values.js';
 import { AppError } from '../errors.js';
-import { strategies } from '../lib/placement.js';
 import { formatSize, parseSize, sizeSyntax, roundSize } from '../lib/size.js';
 import { SNAPSHOT_NAME } from '../lib/snapshot-names.js';
 import { nearest, quote } from '../lib/text.js';
 import { formatSchedule, parseSchedule, scheduleSyntax } from '../lib/time-schedule.js';
 import { describeMkfsOptions, parseMkfsOptions, type SectorBytes, sectorBytesFor } from './mkfs-options.js';
 import { describeMountOptions, parseMountOptions } from './mount-options.js';
-
-/** How `-o help`, messages and docs/volumes.md describe an option. */
-interface Description {
-  readonly name: string;
-  /** What other drivers call it: for suggestions in error messages. */
-  readonly otherNames?: readonly string[];
-  readonly meaning: string;
-  readonly allowed: string;
-}
+import { type Description, otherOptions } from './other-options.js';
 
 /** The entry's key is the name of the field in the volume's record. */
 export interface VolumeOption<T> extends Description {
@@ -265,37 +256,6 @@ export interface VolumeSpec extends VolumeOptions {
   readonly given?: readonly DirectoryOption[] | undefined;
 }
 
-/** Options that no record keeps. */
-export const otherOptions: readonly (Description & { readonly fallback: string })[] = [
-  // These choose the host (lib/placement.ts).
-  {
-    name: 'node',
-    otherNames: ['host'],
-    meaning: 'host that stores the volume',
-    allowed: 'ID or host name',
-    fallback: '',
-  },
-  {
-    name: 'constraint',
-    meaning: 'rules for the host that stores the volume, such as "disk==ssd"',
-    allowed: 'KEY==VALUE, KEY!=VALUE, separated by commas',
-    fallback: '',
-  },
-  {
-    name: 'affinity',
-    meaning: '==: on the host of another volume, container or image; !=: on any other host',
-    allowed: 'volume==NAME, container!=NAME, image==NAME',
-    fallback: '',
-  },
-  {
-    name: 'strategy',
-    meaning: 'which of several possible hosts stores the volume',
-    allowed: strategies.join(', '),
-    fallback: 'local',
-  },
-  { name: 'help', meaning: 'print this table and create nothing', allowed: 'any value', fallback: '' },
-];
-
 const entries = Object.entries(volumeOptions) as [keyof VolumeOptions, VolumeOption<unknown>][];
 const described = [...entries.map(([, option]) => option), ...otherOptions];
 
@@ -450,8 +410,15 @@ export function parseChanges(
  * @throws AppError `invalid_argument`
  */
 export function parseOrigin(text: string): string {
-  // The file system does not matter for this option.
-  return parseValue(volumeOptions.from, text, 'ext4');
+  return parseOption(volumeOptions.from, text);
+}
+
+/**
+ * Checks the value of one option that does not depend on the file system, and returns it.
+ * @throws AppError `invalid_argument`
+ */
+export function parseOption<T>(option: VolumeOption<T>, text: string): T {
+  return parseValue(option, text, 'ext4');
 }
 
 /**

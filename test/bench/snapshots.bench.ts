@@ -1,5 +1,6 @@
-/** Measures snapshots and the rollback of a project, on the host with the data. postgres.bench.ts and copy.bench.ts have more figures. */
+/** Measures snapshots, backups and the rollback of a project, on the host with the data. postgres.bench.ts and copy.bench.ts have more figures. */
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
+import { addLocalRepository, backUp } from '../support/backups.js';
 import { withCli } from '../support/cli.js';
 import { ComposeProject } from '../support/compose-project.js';
 import type { LabHost } from '../support/lab.js';
@@ -13,7 +14,7 @@ import {
   statusOf,
 } from '../support/product.js';
 import { heldMsOf, makeSharingPool, takeSnapshot } from '../support/snapshots.js';
-import { atMost, median, report, sized, timedMs } from './table.js';
+import { atLeast, atMost, median, report, sized, timedMs } from './table.js';
 
 const ROUNDS = sized(5, 1);
 const DATA_MIB = sized(1024, 8);
@@ -89,6 +90,34 @@ test('measures a clone of the first of these snapshots', async () => {
   atMost('clone of a snapshot of 10 GiB, ready to mount', median(times), {
     bar: 1000,
     unit: 'ms',
+    yardstick: '',
+  });
+});
+
+// Direct writes keep the files out of the page cache, which the snapshot could not use.
+test('measures a backup beside plain restic', async () => {
+  const [files, fileMib] = [sized(32, 1), sized(64, 1)];
+  const repository = await addLocalRepository(host);
+  await createVolume(host, 'saved', { size: '10G', pool: 'instant' });
+  await startIdle(host, 'saved', 'saved');
+  const write = `dd if=/dev/urandom of=/data/$n bs=1M count=${String(fileMib)} iflag=fullblock oflag=direct`;
+  await inside(host, 'saved', `for n in $(seq ${String(files)}); do ${write}; done`);
+  const directory = `/proc/${await host.ok('inspect', '--format', '{{.State.Pid}}', 'saved')}/root/data`;
+  const ownMs = await timedMs(() => backUp(host, 'saved'));
+  await repository.run('restic -r /var/lib/plain init');
+  const plainMs = await timedMs(() => repository.run(`cd ${directory}; restic -r /var/lib/plain backup .`));
+  const speed = (ms: number) => (files * fileMib * 1000) / ms;
+  atLeast('first backup of a volume in use', speed(ownMs), {
+    unit: 'MiB/s',
+    bar: 0.9 * speed(plainMs),
+    yardstick: `90 % of plain restic (${speed(plainMs).toFixed(0)} MiB/s)`,
+  });
+  const storedBytes = async () => Number.parseInt(await repository.run('du -sb $RESTIC_REPOSITORY'));
+  const before = await storedBytes();
+  await backUp(host, 'saved');
+  atMost('second backup of an unchanged volume: added', ((await storedBytes()) - before) / 1000, {
+    bar: 1000,
+    unit: 'kB',
     yardstick: '',
   });
 });

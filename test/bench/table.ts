@@ -83,6 +83,8 @@ const rowsOf = {
     'snapshot of a mounted 10 GiB volume',
     'writers held, fresh volume',
     'clone of a snapshot of 10 GiB, ready to mount',
+    'first backup of a volume in use',
+    'second backup of an unchanged volume: added',
   ],
   cluster: [
     'end of the second join -> three healthy voters',

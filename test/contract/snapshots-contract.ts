@@ -70,6 +70,18 @@ export function describeSnapshots(title: string, ctx: Ctx, start: () => Snapshot
       return text;
     }
 
+    it('keep a private copy that no list shows, and that leaves the name free', async () => {
+      await store.snapshots.capture(ctx, one, 'private', ignore);
+      const copy = await store.snapshots.keepPrivate(ctx, one, 'private', undefined);
+      expect(await names()).toEqual([]);
+      await expect(store.snapshots.commit(ctx, one, labelOf('private'))).rejects.toMatchObject({
+        code: 'not_found',
+      });
+      await take('private');
+      await copy[Symbol.asyncDispose]();
+      expect(await contentOf('private')).toBe('private');
+    });
+
     it('say what a snapshot costs', async () => {
       world.write(one, 'data');
       expect(await store.snapshots.sharesBlocks(one.pool)).toBe(world.sharesBlocks);

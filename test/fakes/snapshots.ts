@@ -26,7 +26,7 @@ export interface SnapshotWorld {
   readonly contents: Map<string, string>;
   /** volume id -> its snapshots, the oldest first */
   readonly snapshots: Map<string, FakeSnapshot[]>;
-  /** "VOLUME-ID@NAME" -> a capture; "VOLUME-ID" -> the data of a prepared rollback. Clear it to simulate a restart of the plugin. */
+  /** "VOLUME-ID@NAME" -> a capture; "VOLUME-ID" -> the data of a prepared rollback; a file -> a private copy. A restart clears it. */
   readonly captures: Map<string, FakeData>;
   /** False: a snapshot copies the whole size of its volume, at `COPY_BYTES_PER_MS`. */
   sharesBlocks: boolean;
@@ -99,6 +99,16 @@ export function createFakeSnapshots(world: SnapshotWorld, effect: Effect, store:
           add(volumeId, label, data);
         });
       return find(volumeId, label.name)!.snapshot;
+    },
+    async keepPrivate(_ctx, { volumeId }, name) {
+      const data = world.captures.get(`${volumeId}@${name}`);
+      if (data === undefined) throw missingCapture(name);
+      const file = `/pool/${volumeId}-${name}/disk.img`;
+      await effect(`keepPrivate ${volumeId}`, () => {
+        world.captures.delete(`${volumeId}@${name}`);
+        world.captures.set(file, data);
+      });
+      return { file, [Symbol.asyncDispose]: () => Promise.resolve(void world.captures.delete(file)) };
     },
     discard: ({ volumeId }, name) =>
       effect(`discard ${volumeId}`, () => world.captures.delete(`${volumeId}@${name}`)),

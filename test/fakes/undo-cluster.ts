@@ -70,7 +70,7 @@ export class UndoCluster extends SnapshotCluster {
     mkdirSync(paths.view(paths.cache), { recursive: true });
     const undo = startUndo(life, {
       ...parts,
-      engine: this.#engineOf(node),
+      engine: this.engineOf(node),
       retryMs: 10,
       snapshots,
       summaries,
@@ -176,7 +176,7 @@ export class UndoCluster extends SnapshotCluster {
       .map(([name, { obstacle, startedAtMs }]) => ({ id: name, name, obstacle, startedAtMs }));
   }
 
-  #engineOf(node: string): StoppedContainersDeps['engine'] {
+  protected engineOf(node: string): StoppedContainersDeps['engine'] {
     return {
       runningUsers: (_ctx, volumes) => Promise.resolve(this.#usersOf(node, volumes)),
       stopContainer: async (_ctx, name) => {

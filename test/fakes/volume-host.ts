@@ -260,7 +260,7 @@ export function createVolumeHost(accessMode: AccessMode = 'iscsi', cluster?: Sha
       const cache = await openRecordCache({
         state,
         prefixes: [
-          ...[keys.volumes, keys.targets, keys.attachments, keys.trash],
+          ...[keys.volumes, keys.targets, keys.attachments, keys.trash, keys.backupDefault],
           ...(cluster ? [keys.nodes, keys.formerNodes, keys.allNodeSettings] : []),
         ],
         file: join(directory, 'cache/records.json'),

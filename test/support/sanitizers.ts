@@ -63,6 +63,7 @@ const sourcesOf = {
     'copy.c',
     'freeze.c',
     'pool.c',
+    'read.c',
     'windows.c',
     'chunks.c',
     'send.c',

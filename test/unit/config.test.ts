@@ -66,6 +66,7 @@ describe('settings', () => {
       scheduler: { path: null, onFailure: 'built-in' },
       mountTimeoutMs: 25_000,
       drainTimeoutMs: 90_000,
+      backupMaxHoldMs: 30_000,
       failoverAfterMs: 30_000,
       vsmIdleMs: 60_000,
       trashKeepMs: 259_200_000,

@@ -6,14 +6,25 @@ import { AppError } from '../../errors.js';
 import { accessOf, type RepositoryAccess } from './access.js';
 import { type Attempt, failureOf, repositoryError } from './failures.js';
 import { Retries } from './retries.js';
+import { CANNOT_MOUNT, unreadableImageError } from './image.js';
 
 type Passed =
-  'files' | 'mounts' | 'capabilities' | 'hostname' | 'abovePid' | 'onLine' | 'onOutput' | 'onErrorLine';
+  | 'files'
+  | 'mounts'
+  | 'capabilities'
+  | 'mountsImages'
+  | 'hostname'
+  | 'abovePid'
+  | 'onLine'
+  | 'onOutput'
+  | 'onErrorLine';
 
 /** One command of restic, with what its job needs besides the repository. */
 export interface ResticCommand extends Pick<Job, Passed> {
   /** The words after `restic`. */
   readonly words: readonly string[];
+  /** The words before `restic`: a program that prepares the job (image.ts). */
+  readonly prefix?: readonly string[];
   /** Without it, the command takes no lock. */
   readonly writes?: boolean;
   /** A cache would hide that a file in the repository is damaged. */
@@ -84,6 +95,7 @@ export class ResticCommands {
     try {
       const { code, errors } = await this.#runWatched(ctx, attempt, job, command.isProbe === true);
       if (code === EXIT_INTERRUPTED) throw new AppError('unavailable', 'somebody has interrupted restic');
+      if (code === CANNOT_MOUNT) throw unreadableImageError(errors);
       if (code !== 0) throw failureOf(attempt, code, errors);
       return errors;
     } catch (reason) {
@@ -117,13 +129,13 @@ export class ResticCommands {
   }
 
   async #jobOf(repository: RepositoryAccess, command: ResticCommand): Promise<Omit<Job, 'name'>> {
-    const { words, writes = false, avoidsCache, isProbe, ...passed } = command;
+    const { prefix = [], words, writes = false, avoidsCache, isProbe, ...passed } = command;
     const { capabilities = [], files = [], mounts = [] } = passed;
     const access = accessOf(repository, writes);
     const cache = avoidsCache === true || isProbe === true ? null : await this.#deps.cacheDirectory();
     return {
       ...passed,
-      command: ['restic', ...access.options, ...modeOptions(writes, cache !== null), ...words],
+      command: [...prefix, 'restic', ...access.options, ...modeOptions(writes, cache !== null), ...words],
       environment: { ...ENVIRONMENT, ...access.environment },
       files: [...access.files, ...files],
       mounts: [...access.mounts, ...mounts].concat(

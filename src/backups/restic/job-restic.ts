@@ -6,6 +6,7 @@ import { parseJson } from '../../lib/json.js';
 import { type Backup, DATA_PATH, OWN_TAG, resticHostOf, tagsOf } from '../format.js';
 import type { ResticCommand, ResticCommands } from './commands.js';
 import { failureOf, repositoryError, textOfErrorLine } from './failures.js';
+import { imageAccessOf } from './image.js';
 import type { RepositoryLocks } from './locks.js';
 import {
   backupStatus,
@@ -182,11 +183,11 @@ function pathInBackup(pathInVolume: string): string {
   return path.resolve(DATA_PATH, `.${path.resolve('/', pathInVolume)}`);
 }
 
-function backupCommand({ dataDirectory, files, identity }: BackupRequest): ResticCommand {
+function backupCommand({ dataDirectory, files, identity, image }: BackupRequest): ResticCommand {
   const mounts =
     dataDirectory === undefined ? [] : [{ source: dataDirectory, target: DATA_PATH, isReadOnly: true }];
   const tops = [
-    ...mounts.map(({ target }) => target),
+    ...((image ?? dataDirectory) === undefined ? [] : [DATA_PATH]),
     ...files.map((file) => file.path.split('/', 2).join('/')),
   ];
   const tags = tagsOf(identity).map((tag) => `--tag=${tag}`);
@@ -195,7 +196,8 @@ function backupCommand({ dataDirectory, files, identity }: BackupRequest): Resti
     words: ['backup', '--json', `--host=${resticHostOf(identity)}`, ...tags, ...new Set(tops)],
     files,
     mounts,
-    capabilities: hasOwners ? [...READING, 'CHOWN'] : READING,
+    ...(image && imageAccessOf(image)),
+    capabilities: READING.concat(hasOwners ? 'CHOWN' : [], image ? 'MKNOD' : []),
   };
 }
 

@@ -17,6 +17,7 @@ import type { JobFile } from '../../dataplane/jobs/jobs.js';
 import { AppError, type ErrorCode } from '../../errors.js';
 import type { RepositoryRecord } from '../../state/repository-record.js';
 import type { Backup, BackupIdentity } from '../format.js';
+import type { VolumeImage } from './image.js';
 
 /** A repository with its secrets. Never log it, and never put it into the parameters of an operation: use its name there. */
 export type Repository = RepositoryRecord;
@@ -62,6 +63,8 @@ export interface BackupRequest {
   readonly identity: BackupIdentity;
   /** The directory of the host that becomes `/data`. A project has none. */
   readonly dataDirectory?: string | undefined;
+  /** In place of `dataDirectory`: the copy of a volume, whose files become `/data`. */
+  readonly image?: VolumeImage | undefined;
   /** Files below `/openebs` and `/files` (format.ts). */
   readonly files: readonly JobFile[];
   readonly onProgress?: OnProgress | undefined;

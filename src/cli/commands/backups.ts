@@ -1,11 +1,13 @@
 /** Declares the commands for backups. */
 import { type Command, flag, optional, withOptions } from '../command-line/declaration.js';
 import { text } from '../command-line/values.js';
+import { backupRunCommands } from './backup-runs.js';
 import { repositoryCommands, repositoryName } from './repositories.js';
 import { volumeName } from './shared.js';
 
 /** The commands `backup ...`. */
 export const backupCommands: readonly Command[] = [
+  ...backupRunCommands,
   withOptions({
     name: 'backup ls',
     summary: 'List the backups in the repositories',

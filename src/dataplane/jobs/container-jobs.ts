@@ -116,6 +116,7 @@ export class ContainerJobs implements Jobs {
       mounts: [{ source: path.join(paths.jobs, name), target: SPEC_DIRECTORY, isReadOnly: true }, ...mounts],
       memoryDirectories: [...new Set(['/tmp', ...topDirectories])],
       capabilities,
+      mountsImages: job.mountsImages === true,
       hasNetwork: job.hasNetwork === true,
       hostname: job.hostname,
       stopTimeoutSeconds: STOP_SECONDS,

@@ -38,6 +38,8 @@ export interface Job {
   readonly mounts?: readonly JobMount[];
   /** Without `CAP_`. By default it has none. */
   readonly capabilities?: readonly string[];
+  /** Lets it attach loop devices and mount them, for itself alone. It also needs SYS_ADMIN and MKNOD for that. */
+  readonly mountsImages?: boolean;
   /** Gives it the network of the host. By default it has none. */
   readonly hasNetwork?: boolean;
   /** The host name that the program sees. */

@@ -6,7 +6,7 @@
  * - A snapshot is listed only when it is complete and on the disk. It never changes afterwards.
  * - Snapshots follow their replica: they stay while it is in the trash, and `Store.delete` and `Store.purge` delete them.
  * - A method that fails, or whose context is canceled, gives back the space that it has taken.
- * - A thick replica shares no blocks with its snapshots, clones or origin, except between `capture` and the end of `commit`.
+ * - A thick replica shares no blocks with its snapshots, clones or origin, except from `capture` to the end of `commit` or of a private copy.
  * - A copy stops with `no_space` before it takes the reserve of the pool.
  * - A copy may take any time while it makes progress. It ends with its context, or with `unavailable` if the disk stops answering.
  */
@@ -38,6 +38,18 @@ export interface Snapshots {
    * @throws `conflict` if the snapshot of another operation has the name; `not_found` if there is no capture: capture again
    */
   commit(ctx: Ctx, replica: Replica, label: SnapshotLabel): Promise<Snapshot>;
+  /**
+   * Hands the capture with this name over to the caller, in place of `commit`. It never becomes a snapshot, and a restart of the
+   * plugin deletes it.
+   * @param prepare changes its data first, as for a clone
+   * @throws `not_found` if there is no capture: capture again
+   */
+  keepPrivate(
+    ctx: Ctx,
+    replica: Replica,
+    name: string,
+    prepare: CloneSource['prepare'],
+  ): Promise<PrivateCopy>;
   /** Deletes the capture with this name, if there is one. Never deletes a snapshot. */
   discard(replica: ReplicaKey, name: string): Promise<void>;
   /**
@@ -69,6 +81,12 @@ export interface Snapshots {
    * @throws `not_found` if the snapshot is missing; `invalid_argument` if it is larger than the replica, or in another pool; `no_space`
    */
   clone(ctx: Ctx, replica: Replica, source: CloneSource): Promise<void>;
+}
+
+/** The data of a replica at one time, which its owner may also change. Disposing of it deletes it. */
+export interface PrivateCopy extends AsyncDisposable {
+  /** A path on the host. Whoever has the file open can still read it after it was deleted. */
+  readonly file: string;
 }
 
 /** Why a snapshot was taken. */

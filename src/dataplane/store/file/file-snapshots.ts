@@ -11,6 +11,7 @@ import type { Claims } from '../claims.js';
 import {
   type CloneSource,
   missingCapture,
+  type PrivateCopy,
   type Progress,
   type Rollback,
   type Snapshot,
@@ -150,6 +151,29 @@ export class FileSnapshots implements Snapshots {
     const copy = await copyFile(ctx, paths, { pool: replica.pool, source, directory, mode: 'copy' });
     await copy.synced(ctx);
     return await publish(paths, replica, { directory, label: shared.label, isCopy: true });
+  }
+
+  async keepPrivate(
+    ctx: Ctx,
+    replica: Replica,
+    name: string,
+    prepare: CloneSource['prepare'],
+  ): Promise<PrivateCopy> {
+    const { paths } = this.#parts;
+    const capture = this.#captures.take(directoryOf(paths, replica, name));
+    if (capture === undefined) throw missingCapture(name);
+    const { copy, workplace } = capture;
+    const dispose = async () => workplace[Symbol.asyncDispose]();
+    try {
+      // Only the sync tells whether the disk has taken all of the copy.
+      await copy.synced(ctx);
+      await prepare?.(path.join(workplace.directory, BACKING_FILE));
+    } catch (reason) {
+      await dispose();
+      throw reason;
+    }
+    const file = path.join(paths.pool(replica.pool), path.basename(workplace.directory), BACKING_FILE);
+    return { file, [Symbol.asyncDispose]: dispose };
   }
 
   async discard(replica: ReplicaKey, name: string): Promise<void> {

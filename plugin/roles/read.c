@@ -1,0 +1,136 @@
+/*
+ * Runs a program that reads the files of a private copy of a volume at /data (src/backups/restic/image.ts).
+ *
+ * Usage: openebs-mounter read FILE SECTOR-BYTES TYPE formatted|unformatted OWNER PROGRAM [ARGUMENT...]
+ *
+ * It is for a container of its own. The mount exists only there, and the kernel removes the loop device after its last user. So both
+ * end with the container, however that ends.
+ *
+ * The file system is mounted read-only, but its device is writable: the kernel must replay the journal of a volume that has crashed.
+ * A volume that no container has used yet has no directory `data`, and perhaps no file system. Then /data is an empty directory with
+ * OWNER, which has the form uid=0,gid=0,mode=755.
+ */
+#define _GNU_SOURCE
+#include <errno.h>
+#include <fcntl.h>
+#include <linux/loop.h>
+#include <linux/major.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/ioctl.h>
+#include <sys/mount.h>
+#include <sys/stat.h>
+#include <sys/sysmacros.h>
+#include <unistd.h>
+#include "pool.h"
+#include "read.h"
+
+enum { FILE_WORD, SECTOR_WORD, TYPE_WORD, STATE_WORD, OWNER_WORD, PROGRAM_WORD };
+/* restic has no such exit code. */
+enum { CANNOT_MOUNT = 120 };
+enum { LOOP_CONTROL_MINOR = 237, TRIES = 100, PATH_BYTES = 64 };
+/* Covers the superblocks of ext4, xfs and btrfs. */
+enum { HEAD_BYTES = 128 * 1024 };
+static const unsigned long MOUNT_FLAGS = MS_RDONLY | MS_NOSUID | MS_NODEV | MS_NOEXEC;
+
+static int fail(const char *what)
+{
+    fprintf(stderr, "cannot %s: %s\n", what, strerror(errno));
+    return -1;
+}
+
+/* The container has its own /dev, without the devices of the host. */
+static int open_device(const char *path, mode_t type, dev_t number)
+{
+    if (mknod(path, type | 0600, number) < 0 && errno != EEXIST)
+        return -1;
+    return open(path, O_RDWR | O_CLOEXEC);
+}
+
+/* The minor number differs from the number in the name if the host allows partitions on loop devices. */
+static int open_loop(int number, char *path)
+{
+    unsigned int minor_number;
+    snprintf(path, PATH_BYTES, "/sys/block/loop%d/dev", number);
+    FILE *numbers = fopen(path, "re");
+    if (!numbers)
+        return -1;
+    const int found = fscanf(numbers, "%*u:%u", &minor_number);
+    fclose(numbers);
+    snprintf(path, PATH_BYTES, "/dev/loop%d", number);
+    return found == 1 ? open_device(path, S_IFBLK, makedev(LOOP_MAJOR, minor_number)) : -1;
+}
+
+/* Writes the path of the new device. It stays open until the program starts. */
+static int attach(int file, int sector_bytes, char *path)
+{
+    const int control = open_device("/dev/loop-control", S_IFCHR, makedev(MISC_MAJOR, LOOP_CONTROL_MINOR));
+    for (int attempt = 0; control >= 0 && attempt < TRIES; attempt++) {
+        const int number = ioctl(control, LOOP_CTL_GET_FREE);
+        if (number < 0)
+            break;
+        const int device = open_loop(number, path);
+        if (device >= 0 && configure(device, file, 0, sector_bytes, "openebs-backup") == 0)
+            return 0;
+        /* Another program has taken the device: try the next one. */
+        if (errno != EBUSY && errno != ENXIO && errno != ENOENT)
+            break;
+        if (device >= 0)
+            close(device);
+        usleep(1000);
+    }
+    return fail("attach a loop device");
+}
+
+static int is_blank(int file)
+{
+    static const char zeros[HEAD_BYTES];
+    static char head[HEAD_BYTES];
+    return pread(file, head, sizeof head, 0) == sizeof head && memcmp(head, zeros, sizeof head) == 0;
+}
+
+static int mount_empty(const char *owner)
+{
+    return mount("none", "/data", "tmpfs", MOUNT_FLAGS, owner) < 0 ? fail("make an empty directory") : 0;
+}
+
+/* A link could lead to the secrets of this container. */
+static int expose_data(const char *owner)
+{
+    struct stat found;
+    if (lstat("/mnt/data", &found) < 0)
+        return errno == ENOENT ? mount_empty(owner) : fail("read its root directory");
+    errno = ENOTDIR;
+    if (!S_ISDIR(found.st_mode) || mount("/mnt/data", "/data", NULL, MS_BIND, NULL) < 0)
+        return fail("open its directory \"data\"");
+    return 0;
+}
+
+static int mount_image(char **words)
+{
+    char device[PATH_BYTES];
+    const char *type = words[TYPE_WORD];
+    const int file = open(words[FILE_WORD], O_RDWR | O_NOFOLLOW | O_CLOEXEC);
+    if (file < 0)
+        return fail("open its file");
+    if (strcmp(words[STATE_WORD], "unformatted") == 0 && is_blank(file))
+        return mount_empty(words[OWNER_WORD]);
+    if (attach(file, atoi(words[SECTOR_WORD]), device) < 0)
+        return -1;
+    /* The origin may be mounted on this host, with the same UUID. */
+    if (mount(device, "/mnt", type, MOUNT_FLAGS, strcmp(type, "xfs") == 0 ? "nouuid" : "") < 0)
+        return fail("mount its file system");
+    return expose_data(words[OWNER_WORD]);
+}
+
+int run_on_image(int count, char **words)
+{
+    if (count <= PROGRAM_WORD)
+        return 2;
+    if (mount_image(words) < 0)
+        return CANNOT_MOUNT;
+    execvp(words[PROGRAM_WORD], words + PROGRAM_WORD);
+    fail("start the program");
+    return CANNOT_MOUNT;
+}

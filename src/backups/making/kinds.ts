@@ -1,0 +1,128 @@
+/** The operations `backup` and `scheduled backup`. They run on the host of their project, or else on that with the data. */
+import type { Ctx } from '../../context.js';
+import { AppError, hasCode } from '../../errors.js';
+import { periodNumber } from '../../lib/time-schedule.js';
+import type { OperationKind, RunningOperation } from '../../operations/operation.js';
+import { keys } from '../../state/keys.js';
+import { records as codecs } from '../../state/records.js';
+import { unchanged } from '../../state/transaction.js';
+import { backupPlanOf } from '../../volumes/records/backup-plan.js';
+import type { Backup } from '../format.js';
+import type { Repository } from '../restic/restic.js';
+import type { MakingDeps } from './deps.js';
+import { dueBackup, expiredBackups, type ScheduledVolume } from './retention.js';
+import { type BackupParameters, backupParameters, BackupRun, type RunVolume } from './run.js';
+
+type Running = RunningOperation<BackupParameters>;
+
+const common = { parameters: backupParameters, waitsItsTurn: true, reservesItself: true };
+
+/** Returns the kind of operation for a backup that a user has asked for. */
+export function manualBackupKind(deps: MakingDeps): OperationKind<BackupParameters> {
+  const backUp = (ctx: Ctx, running: Running) =>
+    new BackupRun(deps, running, 'manual').backUp(ctx, () =>
+      Promise.resolve(running.volumes.map((key) => ({ key }))),
+    );
+  return {
+    ...common,
+    name: 'backup',
+    steps: [{ name: 'backing up', run: backUp }],
+    undo: (ctx, running) => undo(ctx, deps, running),
+  };
+}
+
+/** Returns the kind of operation that backs up those of its volumes that are due, and applies their retention. */
+export function scheduledBackupKind(deps: MakingDeps): OperationKind<BackupParameters> {
+  return {
+    ...common,
+    name: 'scheduled backup',
+    steps: [
+      { name: 'backing up', run: (ctx, running) => backUpDue(ctx, deps, running) },
+      { name: 'removing old backups', run: (ctx, running) => removeOld(ctx, deps, running) },
+    ],
+    undo: (ctx, running) => undo(ctx, deps, running),
+  };
+}
+
+/** The repository is read first, so that one that fails stops no container. */
+async function backUpDue(ctx: Ctx, deps: MakingDeps, running: Running): Promise<void> {
+  const repository = await deps.repositories.get(ctx, running.parameters.repository);
+  const now = new Date();
+  await new BackupRun(deps, running, 'schedule').backUp(ctx, async () => {
+    const earlier = (await deps.restic.list(ctx, repository)).filter((backup) => !isOf(running, backup));
+    return (await scheduledVolumes(ctx, deps, running)).flatMap((scheduled): RunVolume[] => {
+      const { id, name } = scheduled.volume;
+      const place = dueBackup(earlier, scheduled, now);
+      return place ? [{ key: { id, name }, place }] : [];
+    });
+  });
+  const scheduledBackup = { at: now.toISOString(), repositoryId: repository.id };
+  for (const volume of running.volumes)
+    await deps.records
+      .change(ctx, volume, (record) => ({ ...record, scheduledBackup }))
+      .catch((reason: unknown) => {
+        if (!hasCode(reason, 'not_found')) throw reason;
+      });
+}
+
+/** The backup is safe by now, so a failure here is only a remark. The next run tries again. */
+async function removeOld(ctx: Ctx, deps: MakingDeps, running: Running): Promise<void> {
+  const { repositories, restic } = deps;
+  const run = new BackupRun(deps, running, 'schedule');
+  try {
+    const repository = await repositories.get(ctx, running.parameters.repository);
+    const all = await restic.list(ctx, repository);
+    // Only a new backup makes an old one expire.
+    if (!all.some((backup) => backup.run === run.id)) return;
+    const isReplaced = (backup: Backup) => isOf(running, backup) && backup.run !== run.id;
+    const expired = expiredBackups(all, await scheduledVolumes(ctx, deps, running), isReplaced);
+    if (expired.length === 0) return;
+    await restic.forget(
+      ctx,
+      repository,
+      expired.map(({ id }) => id),
+    );
+    if (await takeTurnToPrune(ctx, deps, repository)) await restic.prune(ctx, repository);
+  } catch (err) {
+    ctx.signal.throwIfAborted();
+    ctx.log.warn({ operation: running.id, err }, 'cannot remove old backups');
+    await run.note(ctx, [`old backups stay: ${AppError.from(err).message}`]);
+  }
+}
+
+function isOf({ id }: Running, { run }: Backup): boolean {
+  return run === id || run.startsWith(`${id}-`);
+}
+
+/** Reads the schedules now, because the user may have raised a number during the upload. */
+async function scheduledVolumes(
+  ctx: Ctx,
+  { records, state }: MakingDeps,
+  running: Running,
+): Promise<ScheduledVolume[]> {
+  const entry = await state.get(ctx, keys.backupDefault);
+  const defaults = entry && codecs.backupDefault.decode(entry.key, entry.value);
+  const found = await Promise.all(running.volumes.map(({ name }) => records.fetch(ctx, name)));
+  return found.flatMap((volume, index) =>
+    volume && volume.id === running.volumes[index]?.id
+      ? { volume, schedule: backupPlanOf(volume, defaults).schedule }
+      : [],
+  );
+}
+
+/** All backups wait for a prune, so the cluster begins only one a day. */
+async function takeTurnToPrune(ctx: Ctx, { state }: MakingDeps, repository: Repository): Promise<boolean> {
+  const [key, now] = [keys.prune(repository.id), new Date()];
+  const entry = await state.get(ctx, key);
+  const last = entry && new Date(codecs.prune.decode(key, entry.value).at);
+  if (last && periodNumber('daily', last) === periodNumber('daily', now)) return false;
+  const value = codecs.prune.encode({ schema: 1, at: now.toISOString() });
+  return (await state.transact(ctx, { if: [unchanged(key, entry)], then: [{ put: key, value }] })).ok;
+}
+
+async function undo(ctx: Ctx, deps: MakingDeps, running: Running): Promise<void> {
+  await new BackupRun(deps, running, 'manual').cleanUp(ctx);
+  const { ending, error, subject } = await deps.operations.get(ctx, running.id);
+  if (ending === 'failed')
+    await deps.reports.backupFailed(ctx, { subject, volumes: running.volumes, reason: error });
+}

@@ -1,0 +1,257 @@
+/**
+ * One run of a backup: it takes a private snapshot of its volumes at one point in time, uploads each, and last the files of their
+ * project. The snapshot survives no crash, so an interrupted run begins again; restic then sends only what the repository lacks.
+ *
+ * INVARIANTS
+ * - The volumes are reserved only from the first command of a container to the last one, not during the upload.
+ * - The checkpoint names the hosts of containers before any command or stop, so that a later run or the cleanup resumes them.
+ */
+import { z } from 'zod';
+import type { Ctx } from '../../context.js';
+import { AppError, hasCode } from '../../errors.js';
+import { PROJECT_LABEL } from '../../lib/container-labels.js';
+import { failPoint } from '../../lib/fail-points.js';
+import type { RunningOperation } from '../../operations/operation.js';
+import { isProjectName } from '../../projects/manifest.js';
+import { findVolume, keyOf } from '../../snapshots/hosts.js';
+import type { PlacedCopy, PrivateSnapshot } from '../../snapshots/private-snapshots.js';
+import type { VolumeRecord } from '../../state/records.js';
+import { lineageOf } from '../../volumes/records/backup-plan.js';
+import type { VolumeKey } from '../../volumes/records/volume-records.js';
+import { isRestoring } from '../../volumes/records/volume.js';
+import type { Backup, BackupIdentity } from '../format.js';
+import type { VolumeBackup } from '../watch/backup-reports.js';
+import type { MakingDeps } from './deps.js';
+import { prepareContainers, resumeContainers, usingHostShape, usingHostsOf } from './labeled-containers.js';
+import { type ReadProject, readProject } from './projects.js';
+import type { SeriesPlace } from './retention.js';
+import { filesOfProject, findDockerFacts, uploadCopy } from './upload.js';
+
+/** Checks `BackupParameters`. */
+export const backupParameters = z.object({
+  /** Name of the repository. */
+  repository: z.string(),
+  /** The backup also has the files of this project, which is on the host of the operation. */
+  project: z.string().optional(),
+  /** It fails if writers are expected to wait for longer. */
+  maxHoldMs: z.number().optional(),
+});
+/** What the record of a backup keeps of its request. */
+export type BackupParameters = z.infer<typeof backupParameters>;
+
+const checkpointShape = z.object({
+  /** How many runs have begun. */
+  runs: z.int().default(0),
+  /** The hosts whose containers wait for `resumeContainers`. */
+  hosts: z.array(usingHostShape).default([]),
+  /** What users should know. */
+  notes: z.array(z.string()).default([]),
+  /** The result. */
+  backups: z
+    .array(z.object({ name: z.string(), id: z.string(), sizeBytes: z.number(), addedBytes: z.number() }))
+    .default([]),
+});
+/** What a backup has done so far. */
+export type BackupCheckpoint = z.infer<typeof checkpointShape>;
+
+/** A volume of a run. */
+export interface RunVolume {
+  readonly key: VolumeKey;
+  /** Only for a scheduled backup. */
+  readonly place?: SeriesPlace;
+}
+
+/** Each run may stop containers or hold their writes, so there is a last one. */
+const MOST_RUNS = 3;
+const MOST_NOTES = 20;
+
+const CONSENTS = {
+  manual: 'make the backup with --yes',
+  schedule:
+    'move the data to a pool with instant snapshots ("docker openebs volume move --pool"), raise the setting BACKUP_MAX_HOLD',
+};
+
+/** Reads the checkpoint of a backup. */
+export function parseCheckpoint(checkpoint: unknown): BackupCheckpoint {
+  return checkpointShape.parse(checkpoint ?? {});
+}
+
+/** The work of one operation on this host. It keeps no state of its own. */
+export class BackupRun {
+  readonly #deps: MakingDeps;
+  readonly #operation: RunningOperation<BackupParameters>;
+  readonly #kind: BackupIdentity['kind'];
+
+  constructor(deps: MakingDeps, operation: RunningOperation<BackupParameters>, kind: BackupIdentity['kind']) {
+    this.#deps = deps;
+    this.#operation = operation;
+    this.#kind = kind;
+  }
+
+  /** The tag `run` of the newest run. Each has its own, so that a restore never mixes two points in time. */
+  get id(): string {
+    const { runs } = this.#saved;
+    return runs > 1 ? `${this.#operation.id}-${String(runs)}` : this.#operation.id;
+  }
+
+  /**
+   * Backs up the volumes that `choose` returns, and reports that.
+   * @throws a temporary error only while another run may follow
+   */
+  async backUp(ctx: Ctx, choose: () => Promise<readonly RunVolume[]>): Promise<void> {
+    await this.cleanUp(ctx);
+    const runs = this.#saved.runs + 1;
+    if (runs > MOST_RUNS)
+      throw new AppError(
+        'conflict',
+        `the backup was interrupted ${String(MOST_RUNS)} times: "docker openebs logs" may say why`,
+      );
+    await this.#save(ctx, { runs });
+    try {
+      const volumes = await choose();
+      if (volumes.length > 0) await this.#run(ctx, volumes);
+    } catch (cause) {
+      ctx.signal.throwIfAborted();
+      await this.cleanUp(ctx);
+      const isLast = runs === MOST_RUNS && hasCode(cause, 'unavailable', 'no_leader', 'deadline_exceeded');
+      throw isLast ? new AppError('conflict', cause.message, { cause }) : cause;
+    }
+  }
+
+  /** Lets the containers go on, and frees the volumes. */
+  async cleanUp(ctx: Ctx): Promise<void> {
+    const { hosts } = this.#saved;
+    if (hosts.length > 0) {
+      await this.note(ctx, await resumeContainers(ctx, this.#deps, this.#operation.id, hosts));
+      await this.#save(ctx, { hosts: [] });
+    }
+    await this.#operation.release(ctx);
+  }
+
+  /** Adds lines to the remark of the operation. */
+  async note(ctx: Ctx, added: readonly string[]): Promise<void> {
+    if (added.length === 0) return;
+    const notes = [...new Set([...this.#saved.notes, ...added])].slice(-MOST_NOTES);
+    await this.#save(ctx, { notes });
+    await this.#operation.remark(ctx, notes.join('; '));
+  }
+
+  async #run(life: Ctx, volumes: readonly RunVolume[]): Promise<void> {
+    const { project, repository } = this.#operation.parameters;
+    const read = project === undefined ? null : await readProject(life, this.#deps, project);
+    await this.note(life, read?.notes ?? []);
+    const [takenAt, uploaded] = await this.#uploadVolumes(life, volumes);
+    if (read) await this.#uploadProject(life, read, uploaded);
+    await failPoint('before backup report');
+    await this.#save(life, {
+      backups: uploaded.map(({ addedBytes, id, name, sizeBytes }) => ({ name, id, sizeBytes, addedBytes })),
+    });
+    const reported = volumes.map(({ key }, index): VolumeBackup => {
+      return { volume: key, backup: { id: uploaded[index]?.id ?? '', repository, at: takenAt } };
+    });
+    await this.#deps.reports.backedUp(life, project ?? volumes[0]?.key.name ?? '', reported);
+  }
+
+  /** Returns the time of the snapshot, and the backups in the order of the volumes. */
+  async #uploadVolumes(ctx: Ctx, volumes: readonly RunVolume[]): Promise<[string, Backup[]]> {
+    await this.#operation.reserve(ctx);
+    const records = await Promise.all(volumes.map(({ key }) => this.#fetchComplete(ctx, key)));
+    await using snapshot = await this.#takeSnapshot(ctx, records);
+    await this.cleanUp(ctx);
+    const uploaded: Backup[] = [];
+    for (const [index, copy] of snapshot.copies.entries()) {
+      const [volume, place] = [records[index], volumes[index]?.place];
+      if (volume)
+        uploaded.push(await this.#uploadVolume({ ...ctx, signal: snapshot.signal }, copy, volume, place));
+      await failPoint('after volume upload');
+    }
+    return [snapshot.takenAt, uploaded];
+  }
+
+  async #fetchComplete(ctx: Ctx, key: VolumeKey): Promise<VolumeRecord> {
+    await this.#deps.records.fetch(ctx, key.name);
+    const volume = await findVolume(ctx, this.#deps, key);
+    if (isComplete(volume)) return volume;
+    throw new AppError(
+      'conflict',
+      `volume ${key.name} does not have all of its data: "docker openebs volume inspect ${key.name}" says why`,
+    );
+  }
+
+  async #takeSnapshot(ctx: Ctx, volumes: readonly VolumeRecord[]): Promise<PrivateSnapshot> {
+    const operation = this.#operation;
+    const hosts = usingHostsOf(this.#deps, volumes);
+    if (hosts.length > 0) await this.#save(ctx, { hosts });
+    await this.note(ctx, await prepareContainers(ctx, this.#deps, operation.id, hosts));
+    await failPoint('before backup snapshot');
+    return this.#deps.privateSnapshots.take(ctx, {
+      operation: operation.id,
+      volumes: volumes.map(keyOf),
+      isRoutine: this.#kind === 'schedule',
+      maxHoldMs: operation.parameters.maxHoldMs,
+      consent: CONSENTS[this.#kind],
+      progress: (doneBytes, totalBytes) => {
+        operation.reportProgress(doneBytes, totalBytes, 'taking the snapshot');
+      },
+    });
+  }
+
+  async #uploadVolume(
+    ctx: Ctx,
+    copy: PlacedCopy,
+    volume: VolumeRecord,
+    place?: SeriesPlace,
+  ): Promise<Backup> {
+    const { name } = volume;
+    const { parameters } = this.#operation;
+    try {
+      const docker = await findDockerFacts(ctx, this.#deps, volume);
+      const project = [parameters.project ?? docker.labels[PROJECT_LABEL] ?? ''].find(isProjectName);
+      const identity = {
+        type: 'volume',
+        name,
+        lineage: lineageOf(volume),
+        run: this.id,
+        kind: this.#kind,
+        project,
+        ...place,
+      } as const;
+      const upload = { ...copy, repository: parameters.repository, identity, docker };
+      return await uploadCopy(ctx, this.#deps, upload, (doneBytes, totalBytes) => {
+        if (totalBytes > 0) this.#operation.reportProgress(doneBytes, totalBytes, `uploading ${name}`);
+      });
+    } catch (reason) {
+      // The signal says why the copy was lost.
+      ctx.signal.throwIfAborted();
+      throw reason;
+    }
+  }
+
+  async #uploadProject(ctx: Ctx, { description }: ReadProject, uploaded: readonly Backup[]): Promise<void> {
+    const { repositories, restic } = this.#deps;
+    const { name } = description;
+    const lineage = uploaded[0]?.lineage ?? '';
+    await restic.backup(ctx, await repositories.get(ctx, this.#operation.parameters.repository), {
+      identity: { type: 'project', name, lineage, run: this.id, kind: this.#kind, project: name },
+      files: filesOfProject({ ...description, volumes: uploaded.map((backup) => backup.name) }),
+    });
+  }
+
+  get #saved(): BackupCheckpoint {
+    return parseCheckpoint(this.#operation.checkpoint());
+  }
+
+  #save(ctx: Ctx, changes: Partial<BackupCheckpoint>): Promise<void> {
+    return this.#operation.saveCheckpoint(ctx, { ...this.#saved, ...changes });
+  }
+}
+
+/** False while a clone, a restore or an import has not given the volume all of its files. */
+export function isComplete(volume: VolumeRecord): boolean {
+  return (
+    volume.status === 'ready' &&
+    volume.cloning === undefined &&
+    volume.filling === undefined &&
+    !isRestoring(volume)
+  );
+}

@@ -1,0 +1,69 @@
+/** The commands that make a backup, and set the default schedule. */
+import type {
+  BackupCostMessage,
+  BackupDefaultMessage,
+  BackupResultMessage,
+  BegunMessage,
+  NewBackupRequest,
+} from '../../admin/messages.js';
+import { splitPair } from '../../lib/text.js';
+import { exitCodes, Failure, type Run } from '../command.js';
+import { followOperation } from '../operations.js';
+import { size, table } from '../output/table.js';
+import { confirmSnapshotCost, UNASKED_HOLD_MS, type YesOption } from '../snapshot-cost.js';
+
+interface CreateOptions extends YesOption {
+  readonly project: string | undefined;
+  readonly repo: string | undefined;
+}
+
+const PATH = '/v1/backup-runs';
+const DEFAULT_PATH = '/v1/backup-default';
+/** The plugin may have to ask all hosts for a project, and lets one of them write its cache to the disk. */
+const BEGIN_TIMEOUT_MS = 120_000;
+/** A first backup over a slow line takes days. */
+const UPLOAD_TIMEOUT_MS = 14 * 24 * 3_600_000;
+
+/** Runs `backup create`. The backup does not need this command to go on. */
+export const createBackup: Run<CreateOptions> = async ({ names: [volume], options }, context) => {
+  const { admin } = context;
+  const name = volume ?? options.project;
+  if (name === undefined || (volume !== undefined && options.project !== undefined))
+    throw new Failure(exitCodes.usage, 'name either a volume, or a project with --project');
+  const type = volume === undefined ? 'project' : 'volume';
+  const request: NewBackupRequest = { type, name, repository: options.repo };
+  const { cost } = await admin.post<BackupCostMessage>(`${PATH}/cost`, request, BEGIN_TIMEOUT_MS);
+  const maxHoldMs = cost
+    ? await confirmSnapshotCost(context, `${type} ${name}`, cost, options)
+    : UNASKED_HOLD_MS;
+  const { id } = await admin.post<BegunMessage>(PATH, { ...request, maxHoldMs }, BEGIN_TIMEOUT_MS);
+  context.printError(
+    `The backup goes on without this command. To cancel it: docker openebs operation cancel ${id}\n`,
+  );
+  await followOperation(context, id, UPLOAD_TIMEOUT_MS);
+  const result = await admin.get<BackupResultMessage>(`${PATH}/${id}`);
+  const rows = result.backups.map((one) => [
+    one.id.slice(0, 8),
+    one.name,
+    result.repository,
+    size(one.sizeBytes),
+    size(one.addedBytes),
+  ]);
+  return {
+    document: result,
+    text: table(['BACKUP', 'VOLUME', 'REPOSITORY', 'SIZE', 'ADDED'], rows),
+    notes: result.notes,
+  };
+};
+
+/** Runs `backup default`. */
+export const backupDefault: Run = async ({ names }, { admin }) => {
+  if (names.some((text) => !text.includes('=')))
+    throw new Failure(exitCodes.usage, 'use OPTION=VALUE, such as backup=daily:7');
+  const request: BackupDefaultMessage = { options: Object.fromEntries(names.map(splitPair)) };
+  const { options } = await (names.length > 0
+    ? admin.post<BackupDefaultMessage>(DEFAULT_PATH, request)
+    : admin.get<BackupDefaultMessage>(DEFAULT_PATH));
+  const texts = Object.entries(options).map((pair) => pair.join('='));
+  return { document: { options }, text: `${texts.join(' ')}\n` };
+};

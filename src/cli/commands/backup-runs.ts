@@ -1,0 +1,35 @@
+/** Declares the commands that make backups. */
+import { type Command, flag, optional, withOptions } from '../command-line/declaration.js';
+import { text } from '../command-line/values.js';
+import { repositoryName } from './repositories.js';
+import { volumeName } from './shared.js';
+
+/** The commands `backup create` and `backup default`. */
+export const backupRunCommands: readonly Command[] = [
+  withOptions({
+    name: 'backup create',
+    summary: 'Back up a volume or a Compose project',
+    details:
+      'Works on any host. It reads a snapshot, so containers keep running. The backup of a project has all of its openebs volumes at\n' +
+      'one point in time, and its Compose files. No schedule ever removes a backup that this command has made.',
+    arguments: [{ type: text('VOLUME', volumeName.suggest), isOptional: true }],
+    options: {
+      project: optional(text('NAME'), 'Back up this Compose project'),
+      repo: optional(
+        repositoryName,
+        'Use this repository, not that of the option backup-repo or the default one',
+      ),
+      yes: flag('Do not ask, however long writers will wait for the snapshot', 'y'),
+    },
+    load: async () => (await import('../backups/create.js')).createBackup,
+  }),
+  {
+    name: 'backup default',
+    summary: 'Show or change the backup schedule of all volumes that have none of their own',
+    details:
+      'For example, backup=daily:7,weekly:4 or backup=none, and backup-repo=NAME. It also counts for volumes that exist already.\n' +
+      'Without OPTION=VALUE the command shows the default.',
+    arguments: [{ type: text('OPTION=VALUE'), isOptional: true, isRepeated: true }],
+    load: async () => (await import('../backups/create.js')).backupDefault,
+  },
+];

@@ -1,0 +1,159 @@
+/** Two hosts in memory that make backups into one repository. The containers of `UndoCluster` can have labels and a project. */
+import type { BackupResult, NewBackup } from '../../src/backups/making/backup-service.js';
+import { type Making, startMaking } from '../../src/backups/making/build.js';
+import type { MakingDeps } from '../../src/backups/making/deps.js';
+import type { BackupRequest, Repository } from '../../src/backups/restic/restic.js';
+import type { BackupReports } from '../../src/backups/watch/backup-reports.js';
+import type { Ctx } from '../../src/context.js';
+import { type Job, MissingSourceError } from '../../src/dataplane/jobs/jobs.js';
+import type { ProjectEngine } from '../../src/docker/project-engine.js';
+import { PROJECT_LABEL } from '../../src/lib/container-labels.js';
+import type { JsonObject } from '../../src/lib/json.js';
+import type { OperationKind } from '../../src/operations/operation.js';
+import { VolumeUsers } from '../../src/operations/volume-users.js';
+import type { ProjectView } from '../../src/projects/project-requests.js';
+import type { BuiltSnapshots } from '../../src/snapshots/build.js';
+import type { OperationRecord } from '../../src/state/records.js';
+import { stub } from '../support/stub.js';
+import { fakeRepositories, fakeRepository, FakeRestic } from './restic.js';
+import type { Node, PluginParts } from './snapshot-cluster.js';
+import { UndoCluster } from './undo-cluster.js';
+import { ctx } from './volume-host.js';
+
+type Labels = Record<string, string>;
+
+export class BackupCluster extends UndoCluster {
+  readonly restic = new FakeRestic();
+  readonly repositories: Repository[] = [fakeRepository()];
+  /** By the name of a container. All have the same image. */
+  readonly labels = new Map<string, Labels>();
+  readonly imageLabels: Labels = {};
+  /** The files of both hosts, by path. */
+  readonly files = new Map<string, string>();
+  /** What the runs have reported, such as `ok db` and `failed db: REASON`. */
+  readonly reported: string[] = [];
+  readonly #making = new Map<string, Making>();
+
+  static override start(): Promise<BackupCluster> {
+    return new BackupCluster().openWith();
+  }
+
+  making(node: Node): Making {
+    return this.#making.get(node)!;
+  }
+
+  /** Begins a backup on host two. */
+  begin(name: string, more: Partial<NewBackup> = {}): Promise<OperationRecord> {
+    return this.on('two', () => this.making('two').service.begin(ctx, { type: 'volume', name, ...more }));
+  }
+
+  /** Makes a backup, which must succeed. */
+  async backUp(name: string, more: Partial<NewBackup> = {}): Promise<BackupResult> {
+    const { error, id, state } = await this.ended(await this.begin(name, more));
+    if (state !== 'succeeded') throw new Error(error);
+    return this.on('two', () => this.making('two').service.resultOf(ctx, id));
+  }
+
+  /** Returns `NAME: CONTENT` for each backup in the repository. */
+  contents(): string[] {
+    return this.restic.stored.map(({ backup, data }) => `${backup.name}: ${data['/content'] ?? backup.type}`);
+  }
+
+  protected override kindsOf(life: Ctx, parts: PluginParts, built: BuiltSnapshots): OperationKind[] {
+    const kinds = super.kindsOf(life, parts, built);
+    const { node } = parts;
+    const source = { directory: '/srv/shop', files: ['/srv/shop/compose.yml'], envFiles: [] };
+    const making = startMaking(life, {
+      ...parts,
+      state: this.memory,
+      restic: stub<MakingDeps['restic']>({
+        list: (caller, repository) => this.restic.list(caller, repository),
+        backup: (caller, repository, request) => this.restic.backup(caller, repository, this.#mount(request)),
+        forget: (caller, repository, ids) => this.restic.forget(caller, repository, ids),
+        prune: (caller) => this.restic.prune(caller),
+      }),
+      repositories: fakeRepositories(this.repositories),
+      reports: this.#reports(),
+      snapshots: built.service,
+      privateSnapshots: built.privateSnapshots,
+      users: new VolumeUsers(parts),
+      containers: { ...this.engineOf(node), containers: () => Promise.resolve(this.#listed(node)) },
+      engine: this.#projectEngine(node),
+      runInContainer: (_ctx, { container, text, user }) => {
+        this.actions.push(`${text} in ${container}${user && ` as ${user}`}`);
+        return Promise.resolve(text === 'false' ? 1 : 0);
+      },
+      projects: { describe: () => Promise.resolve(stub<ProjectView>({ source })) },
+      jobs: { run: (_ctx, job) => Promise.resolve().then(() => this.#readFiles(job)) },
+      maxHoldMs: 30_000,
+    });
+    this.#making.set(node, making);
+    return [...kinds, ...making.kinds];
+  }
+
+  #mount(request: BackupRequest): BackupRequest {
+    const file = request.image?.file;
+    if (file === undefined) return request;
+    const copy = Object.values(this.hosts)
+      .map(({ plane }) => plane.world.captures.get(file))
+      .find(Boolean);
+    this.restic.directories.set(file, { '/content': copy!.content ?? '' });
+    return { ...request, dataDirectory: file };
+  }
+
+  #reports(): BackupReports {
+    const note = (lines: readonly string[]) => Promise.resolve(void this.reported.push(...lines));
+    return stub<BackupReports>({
+      backedUp: (_ctx, _subject, backups) => note(backups.map(({ volume }) => `ok ${volume.name}`)),
+      backupFailed: (_ctx, { reason, volumes }) =>
+        note(volumes.map(({ name }) => `failed ${name}: ${reason}`)),
+    });
+  }
+
+  #listed(node: string) {
+    return [...this.containers]
+      .filter(([, container]) => container.node === node)
+      .map(([name, { volume }]) => {
+        return {
+          id: name,
+          name,
+          image: 'app',
+          volumes: [volume],
+          project: this.labels.get(name)?.[PROJECT_LABEL] ?? '',
+        };
+      });
+  }
+
+  #projectEngine(node: string): ProjectEngine {
+    return stub<ProjectEngine>({
+      labeledVolumes: () => Promise.resolve([]),
+      labeledContainers: (_ctx, name) =>
+        Promise.resolve(this.#listed(node).flatMap(({ id, project }) => (project === name ? id : []))),
+      inspect: async (_ctx, kind, key): Promise<JsonObject> => {
+        if (kind === 'images') return { Config: { Labels: this.imageLabels }, RepoDigests: ['app@sha256:1'] };
+        if (kind === 'volumes')
+          return { Driver: 'openebs', Labels: { host: node }, Status: { id: (await this.read(key))?.id } };
+        const Config = { Image: 'app', Labels: { ...this.imageLabels, ...this.labels.get(key) } };
+        return {
+          Id: key,
+          Name: key,
+          Image: 'sha256:2',
+          Config,
+          Mounts: [{ Name: this.containers.get(key)?.volume }],
+        };
+      },
+    });
+  }
+
+  /** Answers like the program in making/host-files.ts. */
+  #readFiles({ mounts = [], onOutput }: Job) {
+    const sources = mounts.filter(({ target }) => target.includes('file-')).map(({ source }) => source);
+    const lines = sources.map((source, number) => {
+      const text = this.files.get(source);
+      if (text === undefined) throw new MissingSourceError(source);
+      return `${String(number)} 33184 5 6 16877 0 0 ${Buffer.from(text).toString('hex')}\n`;
+    });
+    onOutput?.(Buffer.from(lines.join('')));
+    return { code: 0, errors: [] };
+  }
+}

@@ -1,0 +1,32 @@
+/** How data comes in and leaves, on one host. Faults, servers and several hosts are in test/campaign/backups. */
+import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
+import {
+  addLocalRepository,
+  backUp,
+  expectNoBackupRemains,
+  type LocalRepository,
+} from '../support/backups.js';
+import { withCli } from '../support/cli.js';
+import type { LabHost } from '../support/lab.js';
+import { cleanUp, createVolume, inside, NO_TRASH, startIdle, startProductHost } from '../support/product.js';
+
+let host: LabHost;
+let repository: LocalRepository;
+
+beforeAll(async () => {
+  host = await startProductHost({ name: 'data', bootScript: withCli() }, NO_TRASH);
+  repository = await addLocalRepository(host);
+});
+
+afterEach(() => cleanUp(host));
+
+afterAll(() => host.close());
+
+test('a volume in use is backed up with its dump, and plain restic reads it', async () => {
+  await createVolume(host, 'db', { size: '64M' });
+  await startIdle(host, 'app', 'db', '--label', 'docker-volume-backup.archive-pre=cp /data/note /data/dump');
+  await inside(host, 'app', 'echo order > /data/note');
+  expect(await backUp(host, 'db')).toMatchObject({ repository: 'main', backups: [{ name: 'db' }] });
+  expect(await repository.run('restic dump --host db latest /data/dump')).toBe('order');
+  await expectNoBackupRemains(host);
+});

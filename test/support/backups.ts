@@ -1,0 +1,41 @@
+/** Makes backups on lab hosts, and reads them without the plugin. */
+import { expect } from 'vitest';
+import type { BackupResultMessage } from '../../src/admin/messages.js';
+import { addRepository, makeDirectoryPlace, plainRestic } from './backup-servers.js';
+import { openebs } from './cli.js';
+import { failure, LONG_WAIT_MS, waitFor } from './exec.js';
+import type { LabHost } from './lab.js';
+import { POOLS } from './snapshots.js';
+
+/** A repository in a directory of a lab host. */
+export interface LocalRepository {
+  /** Runs a script on the host in which `restic` is the plain program, and uses this repository. */
+  run(script: string): Promise<string>;
+}
+
+/** Adds the repository `main`. */
+export async function addLocalRepository(host: LabHost): Promise<LocalRepository> {
+  const place = await makeDirectoryPlace(host);
+  const password = await addRepository(host, 'main', place);
+  const start = `export RESTIC_PASSWORD='${password}' RESTIC_REPOSITORY=${place.url}; restic() { ${plainRestic} --no-cache "$@"; }`;
+  return { run: (script) => host.shellOk(`${start}\n${script}`, { timeoutMs: LONG_WAIT_MS }) };
+}
+
+/** Runs `docker openebs backup create WORDS`, which must succeed. */
+export async function backUp(host: LabHost, words: string): Promise<BackupResultMessage> {
+  const result = await openebs(host, `backup create ${words} --yes --format json`);
+  if (result.code !== 0) throw new Error(failure(`docker openebs backup create ${words}`, result));
+  return JSON.parse(result.stdout) as BackupResultMessage;
+}
+
+/** Waits until the host has no private snapshot and no job. */
+export async function expectNoBackupRemains(host: LabHost): Promise<void> {
+  await waitFor('nothing of the backup is left', async () => {
+    expect(
+      await host.shellOk(
+        `ls -d ${POOLS}/*/unfinished-* 2>/dev/null || true; docker ps -aq --filter name=openebs-job-`,
+      ),
+    ).toBe('');
+    return true;
+  });
+}

@@ -1,0 +1,213 @@
+/** Backups by hand, on two hosts in memory. Host one stores the volume `db`, and host two uses it. */
+import { expect, it } from 'vitest';
+import { projectDescriptionShape, volumeDescriptionShape } from '../../../../src/backups/format.js';
+import { RepositoryError } from '../../../../src/backups/restic/restic.js';
+import { PROJECT_LABEL } from '../../../../src/lib/container-labels.js';
+import type { FailPoint } from '../../../../src/lib/fail-points.js';
+import { sleep } from '../../../../src/lib/sleep.js';
+import { BackupCluster } from '../../../fakes/backup-cluster.js';
+import { fakeRepository } from '../../../fakes/restic.js';
+import { ctx } from '../../../fakes/volume-host.js';
+import { eventually } from '../../../support/eventually.js';
+
+const OFFEN = 'docker-volume-backup.';
+const STOP_AND_DUMP = {
+  [`${OFFEN}stop-during-backup`]: 'true',
+  [`${OFFEN}archive-pre`]: 'dump',
+  [`${OFFEN}archive-pre.user`]: 'postgres',
+  [`${OFFEN}exec-post`]: 'tidy',
+};
+
+async function start(labels: Record<string, string> = {}): Promise<BackupCluster> {
+  const cluster = await BackupCluster.start();
+  await cluster.create('one', 'db', 'first', { size: '1G', uid: '0', mount: 'noatime' });
+  cluster.labels.set('app', labels);
+  await cluster.run('two', 'app', 'db');
+  return cluster;
+}
+
+async function expectNothingLeft(cluster: BackupCluster): Promise<void> {
+  expect(await cluster.snapshotsOf('db')).toEqual([]);
+  expect((await cluster.read('db'))?.reservation).toBeUndefined();
+  expect(cluster.running()).toContain('app');
+  await eventually(() => {
+    expect([...cluster.world.captures.keys()]).toEqual([]);
+  });
+}
+
+/** Makes the uploads wait until `goOn`, or until they are canceled. */
+function holdUploads({ restic }: BackupCluster) {
+  const [reached, held] = [Promise.withResolvers<undefined>(), new AbortController()];
+  restic.before = (_method, { signal }) => {
+    reached.resolve(undefined);
+    return sleep(60_000, AbortSignal.any([signal, held.signal]));
+  };
+  return { reached: reached.promise, goOn: held.abort.bind(held) };
+}
+
+it('backs up a volume in use with its options and labels, and stops nothing', async () => {
+  const cluster = await start();
+  expect(await cluster.backUp('db')).toMatchObject({
+    repository: 'main',
+    backups: [{ name: 'db' }],
+    notes: [],
+  });
+  const { backup, files } = cluster.restic.stored[0]!;
+  expect(backup).toMatchObject({ kind: 'manual', lineage: (await cluster.read('db'))?.id });
+  expect(volumeDescriptionShape.parse(JSON.parse(files['/openebs/volume.json']!))).toEqual({
+    schema: 1,
+    name: 'db',
+    options: { size: '1 GiB', fs: 'ext4', pool: 'default', uid: '0', mount: 'noatime' },
+    labels: { host: 'two' },
+  });
+  expect([cluster.contents(), cluster.actions, cluster.reported]).toEqual([['db: first'], [], ['ok db']]);
+  await expectNothingLeft(cluster);
+});
+
+it('leaves the volume to others during the upload, and a repeated request follows it', async () => {
+  const cluster = await start();
+  const uploads = holdUploads(cluster);
+  const begun = await cluster.begin('db');
+  await uploads.reached;
+  await cluster.write('db', 'second');
+  await cluster.snapshot('meanwhile', 'db');
+  expect((await cluster.begin('db')).id).toBe(begun.id);
+  uploads.goOn();
+  expect(await cluster.ended(begun)).toMatchObject({ state: 'succeeded' });
+  expect([cluster.contents(), await cluster.snapshotsOf('db')]).toEqual([['db: first'], ['meanwhile']]);
+});
+
+it('leaves nothing after a cancellation, and does not report it as a failure', async () => {
+  const cluster = await start();
+  const uploads = holdUploads(cluster);
+  const begun = await cluster.begin('db');
+  await uploads.reached;
+  await cluster.on('two', ({ operations }) => operations.cancel(ctx, begun.id));
+  expect(await cluster.ended(begun)).toMatchObject({ state: 'canceled' });
+  expect([cluster.contents(), cluster.reported]).toEqual([[], []]);
+  await expectNothingLeft(cluster);
+});
+
+it('reports a repository that fails, and does not try again', async () => {
+  const cluster = await start();
+  cluster.restic.before = () => {
+    throw new RepositoryError('full', 'repository main is full');
+  };
+  await expect(cluster.backUp('db')).rejects.toThrow('repository main is full');
+  expect([cluster.restic.calls, cluster.reported]).toEqual([
+    ['backup'],
+    ['failed db: repository main is full'],
+  ]);
+  await expectNothingLeft(cluster);
+});
+
+it('uses the repository of the volume unless the request names one, and rejects a missing one at once', async () => {
+  const cluster = await start();
+  cluster.repositories.push(fakeRepository('far'));
+  await cluster.create('one', 'logs', '', { 'backup-repo': 'far' });
+  expect(await cluster.backUp('logs')).toMatchObject({ repository: 'far' });
+  expect(await cluster.backUp('logs', { repository: 'main' })).toMatchObject({ repository: 'main' });
+  await expect(cluster.begin('db', { repository: 'other' })).rejects.toThrow('no backup repository "other"');
+  expect(await cluster.operations()).toHaveLength(2);
+});
+
+it('dumps, stops only labeled containers, and resumes them before the upload', async () => {
+  const cluster = await start(STOP_AND_DUMP);
+  await cluster.run('two', 'reader', 'db');
+  cluster.whileStopping = () => cluster.write('db', 'flushed');
+  cluster.restic.before = () => void cluster.actions.push('upload');
+  await cluster.backUp('db');
+  expect(cluster.actions).toEqual([
+    'dump in app as postgres',
+    'stop app',
+    'start app',
+    'tidy in app',
+    'upload',
+  ]);
+  expect(cluster.contents()).toEqual(['db: flushed']);
+});
+
+it('does not start a container again whose label says so', async () => {
+  const cluster = await start({ [`${OFFEN}stop-during-backup-no-restart`]: 'true' });
+  await cluster.backUp('db');
+  expect(cluster.actions).toEqual(['stop app']);
+});
+
+it('fails if the dump fails, but only remarks on the command after it', async () => {
+  const cluster = await start({ ...STOP_AND_DUMP, [`${OFFEN}archive-pre`]: 'false' });
+  await expect(cluster.backUp('db')).rejects.toThrow('archive-pre of container app has failed (exit code 1)');
+  expect([cluster.actions, cluster.contents()]).toEqual([['false in app as postgres', 'tidy in app'], []]);
+  await expectNothingLeft(cluster);
+  cluster.labels.set('app', { [`${OFFEN}archive-post`]: 'false' });
+  expect((await cluster.backUp('db')).notes).toEqual([
+    expect.stringContaining('archive-post of container app'),
+  ]);
+});
+
+it('ignores the labels of an image, and says so', async () => {
+  const cluster = await start({ [`${OFFEN}archive-pre`]: 'own' });
+  Object.assign(cluster.imageLabels, STOP_AND_DUMP);
+  const { notes } = await cluster.backUp('db');
+  expect(cluster.actions).toEqual(['own in app']);
+  expect(notes).toEqual([expect.stringContaining(`ignored: ${OFFEN}stop-during-backup, `)]);
+});
+
+it.each<FailPoint>([
+  'before backup snapshot',
+  'before snapshot capture',
+  'after private snapshot',
+  'after volume upload',
+  'before backup report',
+])('begins again after a crash %s, and the containers run', async (point) => {
+  const cluster = await start(STOP_AND_DUMP);
+  cluster.hosts.one.atPoint = (at) => at === point;
+  const begun = await cluster.begin('db');
+  await cluster.restart('one');
+  expect(await cluster.ended(begun)).toMatchObject({ state: 'succeeded', error: '' });
+  expect([cluster.contents().at(-1), cluster.actions.at(-1)]).toEqual(['db: first', 'tidy in app']);
+  expect(cluster.reported).toEqual(['ok db']);
+  await expectNothingLeft(cluster);
+});
+
+it('gives up after three crashes', async () => {
+  const cluster = await start(STOP_AND_DUMP);
+  const crashes = (at: FailPoint) => at === 'before backup snapshot';
+  cluster.hosts.one.atPoint = crashes;
+  const begun = await cluster.begin('db');
+  for (let crash = 0; crash < 3; crash += 1) {
+    await cluster.plugin('one').died;
+    await cluster.startPlugin('one');
+  }
+  expect((await cluster.ended(begun)).error).toContain('interrupted 3 times');
+  await expectNothingLeft(cluster);
+});
+
+it('backs up the volumes of a project from two hosts at one time, and then its files', async () => {
+  const cluster = await start({ [PROJECT_LABEL]: 'shop' });
+  await cluster.create('two', 'files', 'pictures');
+  cluster.labels.set('web', { [PROJECT_LABEL]: 'shop' });
+  await cluster.run('two', 'web', 'files');
+  cluster.files.set(
+    '/srv/shop/compose.yml',
+    'include: [sub/more.yml]\nservices: { db: { env_file: [db.env, {path: gone.env}] } }',
+  );
+  cluster.files.set('/srv/shop/sub/more.yml', 'secrets: { key: { file: ./key } }');
+  for (const name of ['db.env', 'sub/key', 'unrelated']) cluster.files.set(`/srv/shop/${name}`, name);
+  cluster.restic.before = () => cluster.write('files', 'too late');
+  const request = { type: 'project', name: 'shop' } as const;
+  const begun = await cluster.on('one', () => cluster.making('one').service.begin(ctx, request));
+  expect(await cluster.ended(begun)).toMatchObject({ state: 'succeeded', node: 'two' });
+  expect(cluster.contents()).toEqual(['db: first', 'files: pictures', 'shop: project']);
+  for (const { backup } of cluster.restic.stored)
+    expect(backup).toMatchObject({ run: begun.id, project: 'shop' });
+  const { '/openebs/project.json': description = '', ...plain } = cluster.restic.stored[2]!.files;
+  expect(Object.keys(plain)).toEqual(
+    ['compose.yml', 'sub/more.yml', 'db.env', 'sub/key'].map((name) => `/files/srv/shop/${name}`),
+  );
+  expect(projectDescriptionShape.parse(JSON.parse(description))).toMatchObject({
+    host: 'two',
+    volumes: ['db', 'files'],
+    images: [{ reference: 'app', digests: ['app@sha256:1'] }],
+  });
+  await expect(cluster.begin('blog', { type: 'project' })).rejects.toThrow('has a Compose project blog');
+});

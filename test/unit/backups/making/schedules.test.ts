@@ -1,0 +1,195 @@
+/** Scheduled backups on two hosts in memory. Host one stores the volume `db`. The tests set the clock. */
+import { afterEach, beforeEach, expect, it, vi } from 'vitest';
+import { changeBackupDefault, readBackupDefault } from '../../../../src/backups/defaults.js';
+import { identityOf, tagsOf } from '../../../../src/backups/format.js';
+import { RepositoryError } from '../../../../src/backups/restic/restic.js';
+import { PROJECT_LABEL } from '../../../../src/lib/container-labels.js';
+import { updateVolume } from '../../../../src/volumes/service/update.js';
+import { BackupCluster } from '../../../fakes/backup-cluster.js';
+import { fakeRepositories, fakeRepository } from '../../../fakes/restic.js';
+import { NODES } from '../../../fakes/snapshot-cluster.js';
+import { ctx } from '../../../fakes/volume-host.js';
+import { eventually } from '../../../support/eventually.js';
+
+beforeEach(() => {
+  vi.useFakeTimers({ toFake: ['Date'] });
+});
+
+afterEach(() => {
+  vi.useRealTimers();
+});
+
+async function start(backup: string, size = '1G'): Promise<BackupCluster> {
+  const cluster = await BackupCluster.start();
+  await cluster.create('one', 'db', '', { backup, size });
+  return cluster;
+}
+
+/** Writes each day, such as `2026-03-01`, into the volume, and lets both hosts check their schedules on that day. */
+async function checkOn(cluster: BackupCluster, ...days: string[]): Promise<void> {
+  for (const day of days) {
+    vi.setSystemTime(`${day}T01:00:00Z`);
+    await cluster.write('db', day);
+    await Promise.all(NODES.map((node) => cluster.on(node, () => cluster.making(node).schedules.check(ctx))));
+  }
+}
+
+const daysOf = (cluster: BackupCluster) => cluster.contents().map((text) => text.replace('db: ', ''));
+
+async function update(cluster: BackupCluster, options: Record<string, string>): Promise<void> {
+  await cluster.on('one', ({ deps }) => updateVolume(ctx, deps.records, 'db', options));
+}
+
+it('makes one backup a day, removes only scheduled ones beyond their number, and prunes', async () => {
+  const cluster = await start('daily:2,weekly:2');
+  await cluster.write('db', 'manual');
+  await cluster.backUp('db');
+  // 2 March is a Monday.
+  await checkOn(cluster, '2026-03-01', '2026-03-01', '2026-03-02', '2026-03-03', '2026-03-04', '2026-03-05');
+  expect(daysOf(cluster)).toEqual(['manual', '2026-03-01', '2026-03-02', '2026-03-04', '2026-03-05']);
+  expect(cluster.restic.calls.slice(-2)).toEqual(['forget', 'prune']);
+  const { backup } = cluster.restic.stored[2]!;
+  expect(identityOf('db', tagsOf(backup))).toMatchObject({
+    periods: ['daily', 'weekly'],
+    sequence: 2,
+    source: backup.lineage,
+  });
+});
+
+it('reads neither the repository nor shared state while nothing is due, also after a restart', async () => {
+  const cluster = await start('daily:2');
+  await checkOn(cluster, '2026-03-01');
+  cluster.plugin('one').die();
+  await cluster.restart('one');
+  cluster.restic.calls.length = 0;
+  const list = vi.spyOn(cluster.plugin('one').operations, 'list');
+  await checkOn(cluster, '2026-03-01');
+  expect([cluster.restic.calls, list.mock.calls]).toEqual([[], []]);
+});
+
+it('loses at most one backup for each new one if the clock jumps', async () => {
+  const cluster = await start('daily:3');
+  await checkOn(cluster, '2026-03-01', '2026-03-02', '2099-01-01', '2001-01-01');
+  expect(daysOf(cluster)).toEqual(['2026-03-02', '2099-01-01', '2001-01-01']);
+  await checkOn(cluster, '2026-03-03', '2026-03-04');
+  expect(daysOf(cluster)).toEqual(['2001-01-01', '2026-03-03', '2026-03-04']);
+});
+
+it('never removes the backups of an earlier volume with the same name', async () => {
+  const cluster = await start('daily:1');
+  await checkOn(cluster, '2026-03-01');
+  await cluster.on('one', ({ service }) => service.remove(ctx, 'db'));
+  await cluster.create('one', 'db', '', { backup: 'daily:1' });
+  await checkOn(cluster, '2026-03-02', '2026-03-03');
+  expect(daysOf(cluster)).toEqual(['2026-03-01', '2026-03-03']);
+});
+
+it('does not take the backup of a restored copy for its own', async () => {
+  const cluster = await start('daily:5');
+  await checkOn(cluster, '2026-03-01');
+  const first = cluster.restic.stored[0]!;
+  const backup = {
+    ...first.backup,
+    id: 'copy',
+    run: 'other',
+    source: 'other',
+    sequence: 2,
+    time: '2026-03-02T00:00:00Z',
+  };
+  cluster.restic.stored.push({ ...first, backup });
+  await checkOn(cluster, '2026-03-02');
+  expect(daysOf(cluster).at(-1)).toBe('2026-03-02');
+});
+
+it('counts a backup once that a crash has made it repeat', async () => {
+  const cluster = await start('daily:2');
+  await checkOn(cluster, '2026-03-01');
+  cluster.hosts.one.atPoint = (point) => point === 'after volume upload';
+  void checkOn(cluster, '2026-03-02');
+  await cluster.restart('one');
+  expect(await cluster.ended((await cluster.operations()).at(-1)!)).toMatchObject({ state: 'succeeded' });
+  expect(daysOf(cluster)).toEqual(['2026-03-01', '2026-03-02']);
+});
+
+it("follows the cluster's default, unless the volume has an option of its own", async () => {
+  const cluster = await start('default');
+  const deps = { state: cluster.memory, repositories: fakeRepositories() };
+  await checkOn(cluster, '2026-03-01');
+  for (const wrong of [{ backup: 'often' }, { size: '1G' }, { 'backup-repo': 'other' }])
+    await expect(changeBackupDefault(ctx, deps, wrong)).rejects.toThrow(/often|size|other/);
+  expect(await readBackupDefault(ctx, deps)).toEqual({ backup: 'none' });
+  expect(await changeBackupDefault(ctx, deps, { backup: 'weekly:4,daily:7' })).toEqual({
+    backup: 'daily:7,weekly:4',
+  });
+  await eventually(() => {
+    expect(cluster.plugin('one').deps.records.backupDefault()).not.toBeNull();
+  });
+  await checkOn(cluster, '2026-03-02');
+  await update(cluster, { backup: 'none' });
+  await checkOn(cluster, '2026-03-03');
+  expect(daysOf(cluster)).toEqual(['2026-03-02']);
+  await update(cluster, { backup: 'daily:1' });
+  await checkOn(cluster, '2026-03-04');
+  await update(cluster, { backup: 'default' });
+  await checkOn(cluster, '2026-03-05');
+  expect(daysOf(cluster)).toEqual(['2026-03-02', '2026-03-04', '2026-03-05']);
+});
+
+it('reports once that there is no repository, and begins as soon as there is one', async () => {
+  const cluster = await start('daily:2');
+  cluster.repositories.pop();
+  await checkOn(cluster, '2026-03-01', '2026-03-01');
+  expect(cluster.reported).toEqual([expect.stringContaining('failed db: there is no backup repository')]);
+  cluster.repositories.push(fakeRepository());
+  await checkOn(cluster, '2026-03-01');
+  expect(daysOf(cluster)).toEqual(['2026-03-01']);
+});
+
+it('stops no container for a repository that does not answer', async () => {
+  const cluster = await start('daily:2');
+  cluster.labels.set('app', { 'docker-volume-backup.stop-during-backup': 'true' });
+  await cluster.run('one', 'app', 'db');
+  cluster.restic.before = () => {
+    throw new RepositoryError('unreachable', 'no answer');
+  };
+  await checkOn(cluster, '2026-03-01', '2026-03-01');
+  expect([cluster.actions, cluster.reported]).toEqual([[], ['failed db: no answer']]);
+});
+
+it('fails with the remedy if a copy would hold the writers for too long', async () => {
+  const cluster = await start('daily:2', '100G');
+  cluster.world.sharesBlocks = false;
+  await cluster.run('one', 'app', 'db');
+  await checkOn(cluster, '2026-03-01');
+  expect(cluster.reported).toEqual([
+    expect.stringMatching(/^failed db: .*more than 30 s.*volume move --pool.*BACKUP_MAX_HOLD/),
+  ]);
+});
+
+it('backs up to an append-only repository, and remarks that old backups stay', async () => {
+  const cluster = await start('daily:1');
+  cluster.restic.before = (method) => {
+    if (method === 'forget') throw new RepositoryError('append-only', 'it is append-only');
+  };
+  await checkOn(cluster, '2026-03-01', '2026-03-02');
+  expect(cluster.reported).toEqual(['ok db', 'ok db']);
+  expect((await cluster.operations()).at(-1)).toMatchObject({
+    state: 'succeeded',
+    remark: 'old backups stay: it is append-only',
+  });
+});
+
+it('backs up the volumes of a project together, with its files, and removes them together', async () => {
+  const cluster = await start('daily:1');
+  await cluster.create('two', 'files', 'pictures', { backup: 'daily:1' });
+  await cluster.create('two', 'cache', '');
+  for (const name of ['db', 'files', 'cache']) {
+    cluster.labels.set(name, { [PROJECT_LABEL]: 'shop' });
+    await cluster.run('two', name, name);
+  }
+  cluster.files.set('/srv/shop/compose.yml', 'services: {}');
+  await checkOn(cluster, '2026-03-01', '2026-03-02');
+  expect(cluster.contents().toSorted()).toEqual(['db: 2026-03-02', 'files: pictures', 'shop: project']);
+  expect(new Set(cluster.restic.stored.map(({ backup }) => backup.run)).size).toBe(1);
+  expect(cluster.restic.stored.at(-1)?.files).toHaveProperty(['/files/srv/shop/compose.yml']);
+});
