@@ -5,6 +5,7 @@
 import type { ErrorCode } from '../errors.js';
 
 export type * from './messages/backup-runs.js';
+export type * from './messages/backup-watch.js';
 export type * from './messages/cluster.js';
 export type * from './messages/events.js';
 export type * from './messages/health.js';

@@ -9,6 +9,7 @@ import type { Log } from '../log.js';
 import type { Scheduling } from '../volumes/scheduling.js';
 import type { ErrorMessage } from './messages.js';
 import { addBackupRunRoutes, type BackupRunRouteDeps } from './routes/backup-runs.js';
+import { addBackupWatchRoutes, type BackupWatchRouteDeps } from './routes/backup-watch.js';
 import { addClusterRoutes, type ClusterRequests } from './routes/cluster.js';
 import { addMoveRoutes, type MoveRouteDeps } from './routes/moves.js';
 import { addNodeRoutes, type NodeRequests } from './routes/nodes.js';
@@ -40,6 +41,8 @@ export interface AdminDeps extends ReportRouteDeps, VolumeRouteDeps {
   readonly snapshotRoutes?: SnapshotRouteDeps;
   /** Missing if the plugin only lists volumes (see `nodeRequests`). */
   readonly moveRoutes?: MoveRouteDeps;
+  /** Missing if the plugin only lists volumes (see `nodeRequests`). */
+  readonly backupWatchRoutes?: BackupWatchRouteDeps;
   /** Missing if the plugin only lists volumes (see `nodeRequests`). */
   readonly poolRoutes?: PoolRouteDeps;
   /** Missing if the plugin only lists volumes (see `nodeRequests`). */
@@ -117,6 +120,7 @@ export function createRouter(deps: AdminDeps): Express {
 function addBackupRoutes(app: Express, deps: AdminDeps): void {
   if (deps.backupRunRoutes) addBackupRunRoutes(app, deps.backupRunRoutes);
   if (deps.repositoryRoutes) addRepositoryRoutes(app, deps.repositoryRoutes);
+  if (deps.backupWatchRoutes) addBackupWatchRoutes(app, deps.backupWatchRoutes);
 }
 
 function addOptionalRoutes(app: Express, deps: AdminDeps): void {

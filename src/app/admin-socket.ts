@@ -87,6 +87,7 @@ export function openAdminSocket(ctx: Ctx, parts: AdminParts, mode: Serving | Ref
           projectRoutes: { ctx, projects: mode.longWork.projects },
           backupRunRoutes: mode.longWork.backupRuns.routes,
           repositoryRoutes: mode.longWork.backups.repositoryRoutes,
+          backupWatchRoutes: { ctx, ...mode.longWork.watch },
           placement: volumes.scheduling,
           poolRoutes: poolRoutesOf(ctx, parts, mode),
         }),

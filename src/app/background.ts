@@ -9,6 +9,7 @@ import type { Volumes } from '../volumes/build.js';
 import type { ClusterState } from './cluster-state.js';
 import type { Host, PluginProcess } from './host.js';
 import type { LongWork } from './long-work.js';
+import { backupHealthOfAll } from '../volumes/records/backup-health.js';
 
 /** What the start has opened and built before the background tasks. */
 export interface BackgroundParts {
@@ -77,6 +78,7 @@ function maintainHost(ctx: Ctx, parts: BackgroundParts, clustering: Clustering):
     trash: volumes.trash,
     summaries: parts.longWork.snapshots.summaries,
     moveRemains: parts.longWork.moves.remains,
+    backups: () => backupHealthOfAll(cluster.records),
     ownEvents: parts.longWork.events,
     hidden: volumes.hidden,
     scheduler: volumes.scheduler,

@@ -1,6 +1,6 @@
 /** Connects the long work on volumes: starts the runner with all kinds of operations, and returns what begins them. */
 import type { ResizeRequests } from '../admin/routes/resize.js';
-import { Reports } from '../backups/watch/reports.js';
+import { type BackupWatch, startBackupWatch } from '../backups/watch/build.js';
 import type { Ctx } from '../context.js';
 import { createDockerVolumes } from '../docker/docker-volumes.js';
 import { OwnEvents } from '../docker/own-events.js';
@@ -27,6 +27,7 @@ export interface LongWork {
   readonly projects: ProjectRequests;
   readonly backups: Backups;
   readonly backupRuns: BackupRuns;
+  readonly watch: BackupWatch;
   readonly events: OwnEvents;
 }
 
@@ -49,11 +50,12 @@ export function startLongWork(ctx: Ctx, parts: ProjectParts, volumes: Volumes): 
   const moves = startMoves(ctx, { ...deps, ...given });
   const projects = buildProjects(parts, snapshots.service, rollbacks, events);
   const backups = buildBackups(ctx, parts, events);
-  const reports = new Reports({ records, events });
+  const watch = startBackupWatch(ctx, { ...deps, ...backups, events, fillings, operations, state });
+  const { reports } = watch;
   const { privateSnapshots } = snapshots;
   const making = { ...deps, ...backups, privateSnapshots, projects, reports, snapshots: service, users };
   const backupRuns = startBackupRuns(ctx, parts, making);
-  const higherKinds = [...projects.kinds, ...backupRuns.kinds];
+  const higherKinds = [...projects.kinds, ...backupRuns.kinds, watch.verifications.kind];
   void host.jobs.removeLeftovers(ctx);
   startRunner(ctx, {
     node,
@@ -73,6 +75,7 @@ export function startLongWork(ctx: Ctx, parts: ProjectParts, volumes: Volumes): 
     projects,
     backups,
     backupRuns,
+    watch,
     events,
   };
 }

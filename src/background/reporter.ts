@@ -17,6 +17,7 @@ import { createMetrics } from '../registrator/metrics.js';
 import { Heartbeat, type NodeDescription } from './heartbeat.js';
 import { startPluginRegistrator } from './plugin-registrator.js';
 import { keys } from '../state/keys.js';
+import type { BackupHealth } from '../volumes/records/backup-health.js';
 import { settingsOf } from '../volumes/records/known-volumes.js';
 import type { LinkRecord } from '../state/records.js';
 import type { RecordCache } from '../state/record-cache.js';
@@ -54,6 +55,8 @@ export interface ReporterDeps {
   readonly pools: Pick<PoolService, 'unmounted'>;
   readonly spaces: Pick<SpaceReports, 'forRecord'>;
   readonly summaries: Pick<Summaries, 'all'>;
+  /** Judges the backups of all volumes, by their names. */
+  readonly backups: () => Readonly<Record<string, BackupHealth>>;
   readonly ownEvents: Pick<OwnEvents, 'subscribe'>;
   readonly upkeep: Pick<Upkeep, 'hear' | 'hasMounts'>;
   readonly waiting: Pick<WaitingContainers, 'hear' | 'problems'>;
@@ -112,6 +115,7 @@ export function startReporter(ctx: Ctx, deps: ReporterDeps, callbacks: ReporterC
       pools: deps.use.pools(),
       unmountedPools: deps.pools.unmounted(),
       snapshots: deps.summaries.all(),
+      backups: deps.backups(),
       ...(found && { registrator: found }),
     };
   });

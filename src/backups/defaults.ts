@@ -19,7 +19,7 @@ export interface DefaultsDeps {
 }
 
 /** The options that the default has. */
-const FIELDS = ['backupSchedule', 'backupRepository'] as const;
+const FIELDS = ['backupSchedule', 'backupRepository', 'backupVerification'] as const;
 
 /** Returns the options that have a default. */
 export async function readBackupDefault(ctx: Ctx, { state }: DefaultsDeps): Promise<OptionTexts> {

@@ -4,7 +4,7 @@ import { quote } from '../lib/text.js';
 import { type CommandContext, exitCodes, Failure, type Output, type Run } from './command.js';
 import { type InspectOptions, notFound, removeEach, showFound } from './inspect.js';
 import { askNodes, findNode } from './nodes.js';
-import { facts, size, table } from './output/table.js';
+import { facts, size, span, table } from './output/table.js';
 import { deletedTable } from './trash.js';
 
 interface ListOptions {
@@ -98,13 +98,23 @@ function filterOf(texts: readonly string[], nodes: NodesMessage['nodes']): (volu
     given.every(({ key }) => given.some((other) => other.key === key && other.matches(volume)));
 }
 
-const heads = ['NAME', 'STATE', 'SIZE', 'USED', 'FS', 'DATA ON', 'ATTACHED TO', 'PROBLEM'];
+const heads = ['NAME', 'STATE', 'SIZE', 'USED', 'FS', 'DATA ON', 'ATTACHED TO', 'LAST BACKUP', 'PROBLEM'];
 const MAX_ERROR_LENGTH = 60;
 
 function row({ name, status }: Volume): readonly string[] {
   const { state = '', sizeBytes, usedBytes, fs = '', error = '' } = status;
   const { host = status.node ?? '', attachedHost = status.attachedTo ?? '' } = status;
-  return [name, state, shownSize(sizeBytes), shownSize(usedBytes), fs, host, attachedHost, shorten(error)];
+  const sizes = [shownSize(sizeBytes), shownSize(usedBytes)];
+  return [name, state, ...sizes, fs, host, attachedHost, describeBackup(status), shorten(error)];
+}
+
+/** For example `3 h ago`, `none`, or `2 d ago (overdue)`. */
+function describeBackup({ lastBackupAt, backupProblems: [problem] = [] }: Volume['status']): string {
+  const age =
+    lastBackupAt === undefined
+      ? 'none'
+      : `${span(Math.max(0, Date.now() - Date.parse(lastBackupAt)) / 1000)} ago`;
+  return problem === undefined ? age : `${age} (${problem.kind})`;
 }
 
 function shownSize(bytes: number | null | undefined): string {
@@ -119,6 +129,17 @@ function describeSnapshots({ snapshots, lastSnapshot = '', lastSnapshotAt = '' }
   return snapshots === undefined
     ? ''
     : `${String(snapshots)}; the last one is ${lastSnapshot} (${lastSnapshotAt})`;
+}
+
+function backupFacts(status: Volume['status']): [string, string | undefined][] {
+  return [
+    ['backup schedule', status.backupSchedule],
+    ['backup repository', status.backupRepository],
+    ['verify schedule', status.backupVerification],
+    ['last backup', status.lastBackupAt],
+    ['verified', status.backupVerifiedAt],
+    ['backup problem', status.backupProblems?.map(({ text }) => text).join('. Also, ')],
+  ];
 }
 
 function details({ name, usedBytes, hostMountpoint, createdAt, status }: Volume): string {
@@ -136,8 +157,7 @@ function details({ name, usedBytes, hostMountpoint, createdAt, status }: Volume)
     ['snapshots', describeSnapshots(status)],
     ['schedule', status.snapshotSchedule],
     ['skipped', status.skippedSnapshot],
-    ['backup schedule', status.backupSchedule],
-    ['backup repository', status.backupRepository],
+    ...backupFacts(status),
     ['file system', status.fs],
     ['created', createdAt],
     ['from', status.from],

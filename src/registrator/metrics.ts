@@ -11,6 +11,7 @@ import type { PoolSpace } from '../dataplane/store/pool-space.js';
 import { actionName, type StreamItem } from '../docker/docker-event.js';
 import type { EventStreamStats } from '../docker/event-stream.js';
 import type { VolumeRecord } from '../state/records.js';
+import type { BackupHealth } from '../volumes/records/backup-health.js';
 import type { Use } from '../volumes/space/volume-use.js';
 import type { PolicyCall } from './evaluation.js';
 import type { JournalStats } from './journal.js';
@@ -61,7 +62,7 @@ function createEventMetrics(registry: Registry) {
   const registers = [registry];
   const events = new Counter({
     name: 'openebs_events_total',
-    help: 'Docker events, and those of snapshots, projects, pools and failed operations, by type and action.',
+    help: 'Docker events, and those of snapshots, backups, projects, pools and failed operations, by type and action.',
     labelNames: ['type', 'action'],
     registers,
   });
@@ -125,6 +126,8 @@ export interface MetricsSource {
   readonly unmountedPools?: readonly string[];
   /** By the names of the volumes that this host stores. */
   readonly snapshots?: Readonly<Record<string, Pick<VolumeRecord, 'snapshots' | 'snapshotSkip'>>>;
+  /** By the names of the volumes of all hosts, so that a host that is down does not take its alerts with it. */
+  readonly backups?: Readonly<Record<string, BackupHealth>>;
 }
 
 interface Scrape extends MetricsSource {
@@ -214,6 +217,24 @@ const groups: readonly MetricGroup[] = [
         snapshots: summary?.count ?? 0,
         last_snapshot_time_seconds: summary && Date.parse(summary.newestAt) / 1e3,
         snapshot_skipped: snapshotSkip !== undefined,
+      })),
+  },
+  {
+    prefix: 'openebs_volume_',
+    label: 'volume',
+    metrics: {
+      last_backup_time_seconds:
+        'Time of the last backup, in seconds since 1970; 0: none. Each host reports all volumes that have or should have one.',
+      last_verification_time_seconds: 'When a backup was last restored and compared; 0: never.',
+      backup_failed: '1 if its last backup or verification has failed. `docker openebs status` says why.',
+      backup_overdue: '1 if its scheduled backup or verification is overdue, whatever the cause.',
+    },
+    read: ({ backups }) =>
+      mapped(backups, ({ last, verifiedAt, failure, verifyFailure, problems }) => ({
+        last_backup_time_seconds: last ? Date.parse(last.at) / 1e3 : 0,
+        last_verification_time_seconds: verifiedAt === undefined ? 0 : Date.parse(verifiedAt) / 1e3,
+        backup_failed: (failure ?? verifyFailure) !== undefined,
+        backup_overdue: problems.some(({ kind }) => kind === 'overdue' || kind === 'verification overdue'),
       })),
   },
   {

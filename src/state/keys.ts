@@ -83,6 +83,9 @@ export const keys = {
   /** A place for backups, with its secrets. */
   repository: (name: string) => `${root}/repositories/${name}`,
   repositories: `${root}/repositories/`,
+  /** The URLs that are called after each backup. */
+  notification: (kind: string) => `${root}/notifications/${kind}`,
+  notifications: `${root}/notifications/`,
   eviction: (node: string, volumeId: string) => `${root}/evictions/${node}/${volumeId}`,
   evictionsOf: (node: string) => `${root}/evictions/${node}/`,
   event: (node: string, time: string, sequence: string) => `${root}/events/${node}/${time}-${sequence}`,

@@ -6,6 +6,7 @@
 import { isIP } from 'node:net';
 import { z } from 'zod';
 import { poolPattern } from '../config/values.js';
+import { notificationKinds } from '../lib/notification-kinds.js';
 import { sectorSizes } from '../volume-options/mkfs-options.js';
 import { directoryOptions, recordedOptions } from '../volume-options/options.js';
 import { type Codec, codec } from './codec.js';
@@ -531,10 +532,19 @@ export const records = {
     /** As the options of a volume. They count for each volume that has no value of its own. */
     backupSchedule: recordedOptions.backupSchedule,
     backupRepository: recordedOptions.backupRepository,
+    backupVerification: recordedOptions.backupVerification,
     /** When a user has last changed it, RFC 3339. */
     since: z.string(),
   }),
   prune: codec('prune', { at: z.string() }),
+  notification: codec('notification', {
+    kind: z.enum(notificationKinds),
+    /** Whoever knows it can report a success. Its name keeps it out of all listings (admin/redact.ts). */
+    secretUrl: z.url(),
+    isForFailuresOnly: z.boolean(),
+    /** Missing once a call has succeeded again. */
+    failure: failedRun.optional(),
+  }),
   event: codec('event', {
     node: z.string(),
     type: z.string(),
@@ -613,6 +623,9 @@ export type NodeSettingsRecord = Decoded<'nodeSettings'>;
 
 /** Which containers and local volumes a host has. */
 export type InventoryRecord = Decoded<'inventory'>;
+
+/** A URL that the plugin calls after each backup. */
+export type NotificationRecord = Decoded<'notification'>;
 
 /** One Docker event in the journal. */
 export type EventRecord = Decoded<'event'>;

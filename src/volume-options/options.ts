@@ -12,7 +12,7 @@ import { AppError } from '../errors.js';
 import { formatSize, parseSize, sizeSyntax, roundSize } from '../lib/size.js';
 import { SNAPSHOT_NAME } from '../lib/snapshot-names.js';
 import { nearest, quote } from '../lib/text.js';
-import { formatSchedule, parseSchedule, scheduleSyntax } from '../lib/time-schedule.js';
+import { formatSchedule, parseSchedule, periods, scheduleSyntax } from '../lib/time-schedule.js';
 import { describeMkfsOptions, parseMkfsOptions, type SectorBytes, sectorBytesFor } from './mkfs-options.js';
 import { describeMountOptions, parseMountOptions } from './mount-options.js';
 import { type Description, otherOptions } from './other-options.js';
@@ -217,6 +217,18 @@ export const volumeOptions = {
     allowed: 'a name from "docker openebs backup repo ls"; empty: the default one',
     record: z.string().regex(/^([a-z0-9][a-z0-9_.-]{0,62})?$/),
     fallback: '',
+    isInspected: true,
+    isChangeable: true,
+  }),
+  backupVerification: option({
+    name: 'backup-verify',
+    otherNames: ['verify', 'backup_verify', 'backup-verification'],
+    meaning: 'restores and compares its last backup regularly',
+    allowed: `${periods.join(', ')} or none; default: as "docker openebs backup default" says`,
+    record: z.enum(['', 'none', ...periods]),
+    fallback: '',
+    read: (text) => (text === 'default' ? '' : text),
+    show: (text) => text || 'default',
     isInspected: true,
     isChangeable: true,
   }),

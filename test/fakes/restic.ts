@@ -125,6 +125,10 @@ export class FakeRestic implements Restic {
     );
   }
 
+  check(ctx: Ctx): Promise<void> {
+    return this.#begin('check', ctx);
+  }
+
   async forget(ctx: Ctx, _repository: Repository, ids: readonly string[]): Promise<void> {
     await this.#begin('forget', ctx);
     this.stored = this.stored.filter(({ backup }) => !ids.includes(backup.id));

@@ -182,9 +182,9 @@ describe('docker openebs volume', () => {
     expect(await run('volume', 'ls')).toEqual({
       code: 0,
       out:
-        'NAME   STATE   SIZE     USED    FS     DATA ON   ATTACHED TO   PROBLEM\n' +
-        'db     ready   10 GiB   3 MiB   ext4   a                       its data is gone\n' +
-        'web    ready   10 GiB           xfs    a         b\n',
+        'NAME   STATE   SIZE     USED    FS     DATA ON   ATTACHED TO   LAST BACKUP   PROBLEM\n' +
+        'db     ready   10 GiB   3 MiB   ext4   a                       none          its data is gone\n' +
+        'web    ready   10 GiB           xfs    a         b             none\n',
       err: '',
     });
     expect(await json('volume', 'ls')).toMatchObject({ volumes: [{ name: 'db' }, { name: 'web' }] });
@@ -222,7 +222,7 @@ describe('docker openebs volume', () => {
     const lost = volume('db', { node: 'ID-C', host: 'c', state: 'lost', error: 'its host was removed' });
     await restartWith({ volumes: () => Promise.resolve({ volumes: [lost] }) });
     expect((await run('volume', 'ls', '-f', 'node=c', '-f', 'state=lost')).out).toMatch(
-      /^db +lost .* c +its host/m,
+      /^db +lost .* c +none +its host/m,
     );
     const { out } = await run('status');
     expect(out).toMatch(/^1 problem:\n {2}host c: /);

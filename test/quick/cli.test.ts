@@ -61,8 +61,8 @@ test('volume ls lists and filters volumes, and volume inspect shows one', async 
   );
   const lines = (await runOk('volume ls')).split('\n');
   expect(lines[0]).toMatch(/^NAME +STATE +SIZE +USED +FS +DATA ON +ATTACHED TO/);
-  expect(lines[1]).toMatch(/^db +ready +1 GiB +[\d.]+ [KM]iB +ext4 +cli +cli$/);
-  expect(lines[2]).toMatch(/^web +ready +2 GiB +[\d.]+ (bytes|[KM]iB) +xfs +cli$/);
+  expect(lines[1]).toMatch(/^db +ready +1 GiB +[\d.]+ [KM]iB +ext4 +cli +cli +none$/);
+  expect(lines[2]).toMatch(/^web +ready +2 GiB +[\d.]+ (bytes|[KM]iB) +xfs +cli +none$/);
   expect(await runOk('volume ls -q --filter fs=xfs')).toBe('web\n');
   expect(await runOk('volume ls -q --filter attached=cli')).toBe('db\n');
   const { id, iqn } = await statusOf(host, 'db');

@@ -128,6 +128,12 @@ export class JobRestic implements Restic {
     return parseEntries(await this.#parts.commands.read(ctx, repository, command, MAX_LIST_BYTES));
   }
 
+  async check(ctx: Ctx, repository: Repository, options: { readonly readsData: boolean }): Promise<void> {
+    await this.#rejectOther(ctx, repository);
+    const words = ['check', `--read-data=${String(options.readsData)}`];
+    await this.#parts.commands.run(ctx, repository, { words, avoidsCache: true });
+  }
+
   async forget(ctx: Ctx, repository: Repository, ids: readonly string[]): Promise<void> {
     if (ids.length > 0) await this.#remove(ctx, repository, ['forget', '--', ...ids]);
   }

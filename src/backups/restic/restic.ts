@@ -121,6 +121,11 @@ export interface Restic {
   readFile(ctx: Ctx, repository: Repository, request: FileRequest): Promise<string>;
   /** Returns those of these paths in the volume that its backup has, and for a directory also what is directly in it. */
   listFiles(ctx: Ctx, repository: Repository, id: string, paths: readonly string[]): Promise<BackupEntry[]>;
+  /**
+   * Checks, without a cache, that the repository has everything that any of its backups needs. It also fails while a prune runs.
+   * @param options with `readsData`, it also downloads all data, and compares it with its checksums
+   */
+  check(ctx: Ctx, repository: Repository, options: { readonly readsData: boolean }): Promise<void>;
   /** Removes these backups. Their data stays until `prune`. Waits up to 10 minutes for running backups. */
   forget(ctx: Ctx, repository: Repository, ids: readonly string[]): Promise<void>;
   /** Deletes the data that no backup needs. Backups wait meanwhile, and it can take long: call it once a day at most. */

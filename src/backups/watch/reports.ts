@@ -3,12 +3,15 @@ import type { Ctx } from '../../context.js';
 import type { OwnEvents } from '../../docker/own-events.js';
 import { hasCode } from '../../errors.js';
 import type { BackupSummary } from '../../state/records.js';
+import { backupHealthOfAll } from '../../volumes/records/backup-health.js';
 import type { VolumeKey, VolumeRecords } from '../../volumes/records/volume-records.js';
 import type { BackupReports, FailedRun, VolumeBackup } from './backup-reports.js';
+import type { Notifications } from './notifications.js';
 
 /** Where the reports go. */
 export interface ReportsDeps {
-  readonly records: Pick<VolumeRecords, 'change'>;
+  readonly records: Pick<VolumeRecords, 'change' | 'volumes' | 'backupDefault'>;
+  readonly notifications: Pick<Notifications, 'send'>;
   readonly events: Pick<OwnEvents, 'note'>;
 }
 
@@ -23,19 +26,21 @@ export class Reports implements BackupReports {
     this.#deps = deps;
   }
 
-  async backedUp(ctx: Ctx, _subject: string, backups: readonly VolumeBackup[]): Promise<void> {
+  async backedUp(ctx: Ctx, subject: string, backups: readonly VolumeBackup[]): Promise<void> {
     for (const { volume, backup } of backups) {
       await this.#change(ctx, volume, (now) => ({ ...now, last: backup, failure: undefined }));
       this.#note('create', volume, { backup: backup.id, repository: backup.repository });
     }
+    await this.#announce(ctx, 'success', `The backup of ${subject} has succeeded.`);
   }
 
-  async backupFailed(ctx: Ctx, { volumes, reason }: FailedRun): Promise<void> {
-    const failure = { at: new Date().toISOString(), reason: reason.slice(0, MAX_REASON_LENGTH) };
+  async backupFailed(ctx: Ctx, { subject, volumes, reason }: FailedRun): Promise<void> {
+    const failure = failureOf(reason);
     for (const volume of volumes) {
       await this.#change(ctx, volume, (now) => ({ ...now, failure }));
       this.#note('fail', volume, { reason: failure.reason });
     }
+    await this.#announce(ctx, 'failure', `The backup of ${subject} has failed: ${failure.reason}`);
   }
 
   async restored(ctx: Ctx, { volume, backup }: VolumeBackup): Promise<void> {
@@ -43,6 +48,31 @@ export class Reports implements BackupReports {
       now.last && Date.parse(now.last.at) > Date.parse(backup.at) ? now : { ...now, last: backup },
     );
     this.#note('restore', volume, { backup: backup.id, repository: backup.repository });
+  }
+
+  /** Call it when this backup was restored and compared. */
+  async verified(ctx: Ctx, { volume, backup }: VolumeBackup): Promise<void> {
+    const verifiedAt = new Date().toISOString();
+    await this.#change(ctx, volume, (now) => ({ ...now, verifiedAt, verifyFailure: undefined }));
+    this.#note('verify', volume, { backup: backup.id, repository: backup.repository });
+    await this.#announce(ctx, 'success', `The verification of the backup of ${volume.name} has succeeded.`);
+  }
+
+  /** Call it also if a schedule cannot begin the verification, but not for a cancellation. */
+  async verificationFailed(ctx: Ctx, volume: VolumeKey, reason: string): Promise<void> {
+    const verifyFailure = failureOf(reason);
+    await this.#change(ctx, volume, (now) => ({ ...now, verifyFailure }));
+    this.#note('verify-fail', volume, { reason: verifyFailure.reason });
+    const text = `The verification of the backup of ${volume.name} has failed: ${verifyFailure.reason}`;
+    await this.#announce(ctx, 'failure', text);
+  }
+
+  #announce(ctx: Ctx, outcome: 'success' | 'failure', text: string): Promise<void> {
+    const { notifications, records } = this.#deps;
+    const problems = Object.entries(backupHealthOfAll(records)).flatMap(([name, health]) =>
+      health.problems.map((problem) => `volume ${name}: ${problem.text}`),
+    );
+    return notifications.send(ctx, { outcome, text, otherProblems: outcome === 'success' ? problems : [] });
   }
 
   async #change(ctx: Ctx, volume: VolumeKey, change: (now: BackupSummary) => BackupSummary): Promise<void> {
@@ -56,4 +86,8 @@ export class Reports implements BackupReports {
   #note(action: string, { name }: VolumeKey, attributes: Record<string, string>): void {
     this.#deps.events.note({ type: 'backup', action, actorId: name, attributes });
   }
+}
+
+function failureOf(reason: string): NonNullable<BackupSummary['failure']> {
+  return { at: new Date().toISOString(), reason: reason.slice(0, MAX_REASON_LENGTH) };
 }

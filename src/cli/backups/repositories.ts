@@ -1,10 +1,10 @@
 /** The commands `backup repo ...`. */
-import { readFile } from 'node:fs/promises';
 import type { AddedRepositoryMessage, RepositoriesMessage, RepositoryMessage } from '../../admin/messages.js';
 import { newSecret } from '../../lib/secrets.js';
 import { type CommandContext, exitCodes, Failure, type QuietOption, type Run } from '../command.js';
 import { forEachName } from '../inspect.js';
 import { size, table } from '../output/table.js';
+import { readLine, readText } from './secret-files.js';
 
 /** Longer than the plugin waits for a repository that does not answer. */
 const CHANGE_MS = 10 * 60_000;
@@ -124,29 +124,4 @@ async function readAccess(options: AccessOptions, context: CommandContext): Prom
     uploadLimit: options.limitUpload,
     downloadLimit: options.limitDownload,
   };
-}
-
-async function readLine(
-  option: string,
-  file: string | undefined,
-  context: CommandContext,
-): Promise<string | undefined> {
-  if (file === '-' && context.input.isTerminal) context.printError(`Value for ${option}: `);
-  const line = file === '-' ? ((await context.input.readLine()) ?? '') : await readText(option, file);
-  if (line !== '' && line?.includes('\n') !== true) return line;
-  throw new Failure(exitCodes.usage, `${option} needs exactly one line that is not empty`);
-}
-
-/** The error does not name the file: a user may have given the secret itself. */
-async function readText(option: string, file: string | undefined): Promise<string | undefined> {
-  if (file === undefined) return undefined;
-  try {
-    return (await readFile(file, 'utf8')).trim();
-  } catch (cause) {
-    const { code = 'error' } = cause as NodeJS.ErrnoException;
-    throw new Failure(
-      exitCodes.usage,
-      `cannot read the file of ${option} (${code}): give the path of a file`,
-    );
-  }
 }

@@ -27,8 +27,8 @@ export const backupRunCommands: readonly Command[] = [
     name: 'backup default',
     summary: 'Show or change the backup schedule of all volumes that have none of their own',
     details:
-      'For example, backup=daily:7,weekly:4 or backup=none, and backup-repo=NAME. It also counts for volumes that exist already.\n' +
-      'Without OPTION=VALUE the command shows the default.',
+      'For example, backup=daily:7,weekly:4 or backup=none, backup-repo=NAME, and backup-verify=weekly. It also counts for\n' +
+      'volumes that exist already. Without OPTION=VALUE the command shows the default.',
     arguments: [{ type: text('OPTION=VALUE'), isOptional: true, isRepeated: true }],
     load: async () => (await import('../backups/create.js')).backupDefault,
   },

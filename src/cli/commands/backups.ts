@@ -2,6 +2,7 @@
 import { type Command, flag, optional, withOptions } from '../command-line/declaration.js';
 import { text } from '../command-line/values.js';
 import { backupRunCommands } from './backup-runs.js';
+import { backupWatchCommands } from './backup-watch.js';
 import { repositoryCommands, repositoryName } from './repositories.js';
 import { volumeName } from './shared.js';
 
@@ -22,5 +23,6 @@ export const backupCommands: readonly Command[] = [
     },
     load: async () => (await import('../backups/list.js')).listBackups,
   }),
+  ...backupWatchCommands,
   ...repositoryCommands,
 ];

@@ -62,6 +62,7 @@ export const healthCommands: readonly Command[] = [
             'daemon',
             'snapshot',
             'project',
+            'backup',
             'pool',
             'operation',
             'journal',

@@ -3,6 +3,7 @@ import type { ClusterMessage, HealthMessage } from '../../admin/messages.js';
 import { few } from '../../lib/text.js';
 import { count } from '../output/table.js';
 import { LOG_COMMAND } from '../unreachable.js';
+import { backupFindings } from './backup-findings.js';
 import { waitingContainerFindings } from './container-findings.js';
 import { formationFindings, majorityLost } from './etcd-findings.js';
 import { type Documents, type Finding, note, taskNames, wrong } from './finding.js';
@@ -21,6 +22,7 @@ export function findingsOf(documents: Documents): Finding[] {
     ...nodeFindings(documents),
     ...removedHostFindings(documents),
     ...volumeFindings(documents),
+    ...backupFindings(documents),
     ...waitingContainerFindings(documents),
     ...projectFindings(documents),
     ...remoteUseFindings(documents),

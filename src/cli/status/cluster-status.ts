@@ -2,6 +2,7 @@
 import type {
   ClusterMessage,
   NodeMessage,
+  NotificationsMessage,
   OperationsMessage,
   RegistryMessage,
   VolumeMessage,
@@ -11,6 +12,7 @@ import { few } from '../../lib/text.js';
 import { exitCodes, type Run } from '../command.js';
 import { namesOfNodes, shownState } from '../nodes.js';
 import { count, facts, size, span, table } from '../output/table.js';
+import { backupsLine } from './backup-findings.js';
 import { findingsOf } from './cluster-findings.js';
 import { etcdDetails, etcdLine, hasUnsettledMembers } from './etcd-status.js';
 import type { Documents, Finding } from './finding.js';
@@ -27,10 +29,13 @@ export const showStatus: Run<StatusOptions> = async (call, { admin }) => {
     admin.get<Documents['nodes']>('/v1/nodes'),
     admin.get<Documents['volumes']>('/v1/volumes'),
   ]);
-  const operations = cluster.etcd.usable
-    ? await admin.get<OperationsMessage>('/v1/operations').catch(() => undefined)
-    : undefined;
-  const documents = { health, cluster, nodes, volumes, operations };
+  const fromEtcd = async <Message>(path: string) =>
+    cluster.etcd.usable ? admin.get<Message>(path).catch(() => undefined) : undefined;
+  const [operations, notifications] = await Promise.all([
+    fromEtcd<OperationsMessage>('/v1/operations'),
+    fromEtcd<NotificationsMessage>('/v1/notifications'),
+  ]);
+  const documents = { health, cluster, nodes, volumes, operations, notifications };
   const findings = findingsOf(documents);
   const healthy = !findings.some(({ level }) => level === 'wrong');
   return {
@@ -61,6 +66,7 @@ function summaryOf({ health, cluster, nodes, volumes: { volumes } }: Documents) 
       attached: volumes.filter(isAttached).length,
       asleep: volumes.filter(isAsleep).length,
       snapshots: countSnapshots(volumes),
+      backedUp: volumes.filter(({ status }) => status.lastBackupAt !== undefined).length,
     },
     records: { complete: health.recordsComplete ?? null, cache: health.cache ?? null },
     orphanedItems: health.orphanedItems ?? [],
@@ -90,9 +96,10 @@ export function textOf(
       ['hosts', hostsLine(nodes, nameOf)],
       ['volumes', volumesLine(volumes)],
       ['snapshots', snapshotsLine(volumes, now)],
-      ['backup', backupLine(cluster, now)],
+      ['backups', backupsLine(volumes, now)],
       ['registrator', registratorLine(health.observed?.registrator ?? null)],
       ['etcd', etcdLine(cluster)],
+      ['records', recordsLine(cluster, now)],
       ['plugin', health.version],
     ]),
     poolTable(nodes, volumes, nameOf),
@@ -124,11 +131,11 @@ function hostsLine(nodes: readonly NodeMessage[], nameOf: NameOf): string {
   }).join('; ');
 }
 
-/** Begins with what users must know: a date alone would read as if their data were safe. */
-function backupLine({ formation }: ClusterMessage, now: number): string {
-  const data = 'the plugin does not back up the data in volumes';
-  if (!formation?.stateBackup) return data;
-  return `${data}; it saved only its own records, ${span((now - Date.parse(formation.stateBackup.createdAt)) / 1000)} ago`;
+/** Says what a state backup lacks: a date alone would read as if the data were safe. */
+function recordsLine({ formation }: ClusterMessage, now: number): string {
+  if (!formation?.stateBackup) return '';
+  const age = span((now - Date.parse(formation.stateBackup.createdAt)) / 1000);
+  return `saved ${age} ago, without the data in volumes`;
 }
 
 function volumesLine(volumes: readonly VolumeMessage[]): string {

@@ -3,6 +3,7 @@ import type {
   ClusterMessage,
   HealthMessage,
   NodesMessage,
+  NotificationsMessage,
   OperationsMessage,
   VolumesMessage,
 } from '../../admin/messages.js';
@@ -13,8 +14,9 @@ export interface Documents {
   readonly cluster: ClusterMessage;
   readonly nodes: NodesMessage;
   readonly volumes: VolumesMessage;
-  /** Missing if etcd does not answer. */
+  /** This and the next are missing if etcd does not answer. */
   readonly operations?: OperationsMessage | undefined;
+  readonly notifications?: NotificationsMessage | undefined;
 }
 
 /** A problem or a note, with its remedy. */

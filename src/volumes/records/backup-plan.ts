@@ -1,5 +1,5 @@
 /** What the options of a volume and the cluster's default say about its backups. */
-import { parseSchedule, type Period, type Schedule } from '../../lib/time-schedule.js';
+import { parseSchedule, type Period, periods, type Schedule } from '../../lib/time-schedule.js';
 import type { BackupDefaultRecord, VolumeRecord } from '../../state/records.js';
 
 /** When and where a volume is backed up. */
@@ -8,18 +8,28 @@ export interface BackupPlan {
   readonly schedule: Schedule;
   /** Name of the repository; empty: the default one. */
   readonly repository: string;
+  /** How often its last backup is verified; null: only by hand. */
+  readonly verification: Period | null;
   /** Since when this schedule applies to the volume, RFC 3339. */
   readonly since: string;
+  /** The same for `verification`. */
+  readonly verificationSince: string;
 }
 
 /** Returns the plan of a volume. Each of its options wins against the default. */
 export function backupPlanOf(volume: VolumeRecord, defaults: BackupDefaultRecord | null): BackupPlan {
   const followed = volume.backupSchedule === '' ? defaults : null;
-  const changes = [volume.createdAt, volume.backups?.plannedAt ?? '', followed?.since ?? ''];
+  const latest = (ofDefault = '') =>
+    [volume.createdAt, volume.backups?.plannedAt ?? '', ofDefault].reduce((one, other) =>
+      one > other ? one : other,
+    );
+  const verification = volume.backupVerification || defaults?.backupVerification;
   return {
     schedule: parseSchedule((followed ?? volume).backupSchedule) ?? new Map<Period, number>(),
     repository: volume.backupRepository || (defaults?.backupRepository ?? ''),
-    since: changes.reduce((one, other) => (one > other ? one : other)),
+    verification: periods.find((period) => period === verification) ?? null,
+    since: latest(followed?.since),
+    verificationSince: latest(defaults?.since),
   };
 }
 

@@ -2,6 +2,7 @@
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { parseChanges } from '../../volume-options/options.js';
+import { withChangedPlan } from '../records/backup-health.js';
 import type { VolumeRecords } from '../records/volume-records.js';
 import { optionsOf } from '../records/volume.js';
 import { beingRemovedError } from '../volume-errors.js';
@@ -23,7 +24,7 @@ export async function updateVolume(
     const changes = parseChanges(options, { ...optionsOf(now), sizeBytes: now.wantedBytes });
     const updated = [...new Set([...(now.updated ?? []), ...Object.keys(changes)])];
     const snapshotSkip = changes.snapshotSchedule === undefined ? now.snapshotSkip : undefined;
-    return { ...now, ...changes, updated, snapshotSkip };
+    return { ...now, ...changes, updated, snapshotSkip, backups: withChangedPlan(now.backups, changes) };
   });
   ctx.log.info({ volume: name, options }, 'volume updated');
 }

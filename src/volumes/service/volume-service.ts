@@ -1,6 +1,7 @@
 /** The contract between Docker's driver protocol (volume-driver/) and the volumes. */
 import type { Ctx } from '../../context.js';
 import type { VolumeOptions } from '../../volume-options/options.js';
+import type { BackupProblem } from '../records/backup-health.js';
 
 /**
  * The volume operations behind Docker's driver protocol. All errors are AppErrors: a Docker user reads them as `create db:
@@ -98,6 +99,12 @@ export interface VolumeStatus extends Partial<Omit<VolumeOptions, 'access'>> {
   readonly lastSnapshot?: string;
   /** RFC 3339. */
   readonly lastSnapshotAt?: string;
+  /** The moment whose data its last backup has, RFC 3339; missing: it has none. */
+  readonly lastBackupAt?: string;
+  /** When a backup was last restored and compared, RFC 3339; missing: never. */
+  readonly backupVerifiedAt?: string;
+  /** Backups and verifications that have failed or are overdue; missing: none. */
+  readonly backupProblems?: readonly BackupProblem[];
   /** The volume's problems on all hosts, then those that concern only this host; empty: none. */
   readonly error?: string;
   /** How to restore a deleted volume that had the same name; missing: there is none. */

@@ -5,6 +5,7 @@ import { hostPort } from '../../lib/addresses.js';
 import { formatSize } from '../../lib/size.js';
 import type { AttachmentRecord, SpaceReport, TargetRecord, VolumeRecord } from '../../state/records.js';
 import { inspectedOptions } from '../../volume-options/options.js';
+import { backupHealthOf } from '../records/backup-health.js';
 import { describeGrowth } from '../records/growth.js';
 import type { UnreadableVolume } from '../records/known-volumes.js';
 import type { DeletedVolume } from '../records/trash-records.js';
@@ -66,6 +67,7 @@ export function viewVolume(
       mountsHere,
       ...spaceOf(volume, space),
       ...snapshotsOf(volume),
+      ...backupsOf(deps, volume),
       error: errors.filter((error) => error !== null).join('. Also, '),
       ...restorableOf(name, deleted),
       repaired: deps.repairs.of(name),
@@ -88,6 +90,18 @@ function snapshotsOf({
 }: VolumeRecord): Pick<VolumeStatus, 'snapshots' | 'lastSnapshot' | 'lastSnapshotAt'> {
   if (snapshots === undefined) return {};
   return { snapshots: snapshots.count, lastSnapshot: snapshots.newest, lastSnapshotAt: snapshots.newestAt };
+}
+
+function backupsOf(
+  { records }: ServiceDeps,
+  volume: VolumeRecord,
+): Pick<VolumeStatus, 'lastBackupAt' | 'backupVerifiedAt' | 'backupProblems'> {
+  const { last, verifiedAt, problems } = backupHealthOf(records, volume);
+  return {
+    ...(last && { lastBackupAt: last.at }),
+    ...(verifiedAt !== undefined && { backupVerifiedAt: verifiedAt }),
+    ...(problems.length > 0 && { backupProblems: problems }),
+  };
 }
 
 function cloningOf(volume: VolumeRecord): Pick<VolumeStatus, 'clone'> {

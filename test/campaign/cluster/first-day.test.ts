@@ -109,13 +109,13 @@ test('all hosts show that a container has filled a volume, also after it has end
   await untilAllShow(
     hosts,
     'full',
-    /^shopdata +full +100 MiB +[\d.]+ MiB +ext4 +web2 +volume shopdata is full/m,
+    /^shopdata +full +100 MiB +[\d.]+ MiB +ext4 +web2 +none +volume shopdata is full/m,
   );
   await type(
     web1,
     'docker --context openebs run -d --name db -v shopdata:/data lab sh -c "rm /data/all; sync /data; exec sleep 1000"',
   );
-  await untilAllShow(hosts, 'ready', /^shopdata +ready +100 MiB +[\d.]+ [KM]iB +ext4 +web2 +web2$/m);
+  await untilAllShow(hosts, 'ready', /^shopdata +ready +100 MiB +[\d.]+ [KM]iB +ext4 +web2 +web2 +none$/m);
   expect(await statusOf(web1, 'shopdata')).toMatchObject({ host: 'web2', attachedHost: 'web2' });
   await type(web1, 'docker openebs volume inspect --pretty shopdata');
   await type(web3, 'docker run -d --name shop lab sleep 1000');
@@ -137,14 +137,18 @@ test(
     await untilAllShow(
       [web1, web3],
       'unavailable',
-      /^shopdata +unavailable .* web2 +web2 +its data is on host web2/m,
+      /^shopdata +unavailable .* web2 +web2 +none +its data is on host web2/m,
     );
     expect(await type(web1, 'docker openebs status', { code: 1 })).toMatch(/^\d problems?:\n/);
     expect(await type(web1, 'docker openebs node rm web2', { code: 1 })).toContain(
       'host web2 is still needed',
     );
     await typeWell(web1, 'docker openebs node rm --force web2');
-    await untilAllShow([web1, web3], 'lost', /^shopdata +lost .* web2 +web2 +its data is on host web2/m);
+    await untilAllShow(
+      [web1, web3],
+      'lost',
+      /^shopdata +lost .* web2 +web2 +none +its data is on host web2/m,
+    );
     expect(await type(web1, 'docker openebs status', { code: 1 })).toContain(
       'host web2: is not in the cluster',
     );

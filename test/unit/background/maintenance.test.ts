@@ -122,6 +122,7 @@ function start(duplicate: DuplicateNode = { host: null, isChecked: true }): Main
     repairs: { all: () => [] },
     moveRemains: { tidy: () => Promise.resolve() },
     summaries: { check: () => Promise.resolve(), all: () => ({}) },
+    backups: () => ({}),
     ownEvents: { subscribe: () => undefined },
     autogrow: { check: () => Promise.resolve([]) },
     use: { measure: () => Promise.resolve([]), all: () => [], pools: () => ({}) },

@@ -34,6 +34,7 @@ describe('parseOptions', () => {
       snapshotSchedule: '',
       backupSchedule: '',
       backupRepository: '',
+      backupVerification: '',
       from: '',
       fs: 'ext4',
       mkfsOptions: [],

@@ -334,7 +334,7 @@ describe('the text of the status', () => {
         '',
         'hosts         2 alive: a (this host), b',
         'volumes       2: 2 ready; 1 attached',
-        'backup        the plugin does not back up the data in volumes',
+        'backups       none: no volume has a backup ("docker openebs backup --help")',
         'registrator   ready: 1 policy, 7 keys',
         'etcd          answers at https://127.0.0.1:23790 (run by the plugin)',
         'plugin        0.1.0',

@@ -475,9 +475,9 @@ describe('the status of a cluster', () => {
 
   it('shows the members of a healthy etcd only on request, and never suggests that data is backed up', () => {
     const text = textOf(documentsOf({}), [], now);
-    expect(text.split('\n').filter((line) => /etcd|voter|backup/i.test(line))).toEqual([
-      'backup        the plugin does not back up the data in volumes; it saved only its own records, 3 h ago',
+    expect(text.split('\n').filter((line) => /etcd|voter|backup|records/i.test(line))).toEqual([
       'etcd          healthy, runs on 3 hosts',
+      'records       saved 3 h ago, without the data in volumes',
     ]);
     expect(text).not.toContain('ID-');
     expect(textOf(documentsOf({}), [], now, true)).toMatch(/^cluster +c1[^]*^a +voter, leader +healthy/m);

@@ -1,0 +1,47 @@
+/** The routes that verify backups, and that set the URLs which are called after each one. */
+import type { Express } from 'express';
+import { z } from 'zod';
+import type { Notifications } from '../../backups/watch/notifications.js';
+import type { Verifications } from '../../backups/watch/verification.js';
+import type { Ctx } from '../../context.js';
+import { notificationKinds } from '../../lib/notification-kinds.js';
+import { get, post } from '../endpoints.js';
+import type { BegunMessage, NotificationsMessage } from '../messages.js';
+
+/** What the routes for verifications and notifications need. */
+export interface BackupWatchRouteDeps {
+  readonly ctx: Ctx;
+  readonly notifications: Pick<Notifications, 'list' | 'set' | 'remove'>;
+  readonly verifications: Pick<Verifications, 'begin'>;
+}
+
+/** Adds `/v1/verifications` and `/v1/notifications`. */
+export function addBackupWatchRoutes(app: Express, deps: BackupWatchRouteDeps): void {
+  const { ctx, notifications, verifications } = deps;
+  const verification = z.strictObject({
+    volume: z.string(),
+    node: z.string().optional(),
+    pool: z.string().optional(),
+    readsAll: z.boolean(),
+  });
+  post(app, '/v1/verifications', verification, async (request): Promise<BegunMessage> => {
+    const { id } = await verifications.begin(ctx, request);
+    return { id };
+  });
+  get(app, '/v1/notifications', async (): Promise<NotificationsMessage> => {
+    return { notifications: await notifications.list(ctx) };
+  });
+  const notification = z.strictObject({
+    kind: z.enum(notificationKinds),
+    url: z.string().max(2000),
+    isForFailuresOnly: z.boolean(),
+  });
+  post(app, '/v1/notifications', notification, async (request) => {
+    await notifications.set(ctx, request);
+    return {};
+  });
+  app.delete('/v1/notifications/:kind', async (request, response) => {
+    await notifications.remove(ctx, request.params.kind);
+    response.json({});
+  });
+}

@@ -1,0 +1,34 @@
+/** Puts the parts together that report on backups and verify them. */
+import type { Ctx } from '../../context.js';
+import type { Operations } from '../../operations/operations.js';
+import type { State } from '../../state/state.js';
+import type { VolumeDeps } from '../../volumes/deps.js';
+import { Notifications } from './notifications.js';
+import { Reports, type ReportsDeps } from './reports.js';
+import { VerificationSchedules } from './verification-schedules.js';
+import { type VerificationDeps, Verifications } from './verification.js';
+
+/** What these parts need from the rest of the plugin. */
+export interface WatchParts
+  extends Omit<VerificationDeps, 'reports'>, Pick<VolumeDeps, 'duplicate'>, Pick<ReportsDeps, 'events'> {
+  readonly state: State;
+  readonly operations: Operations;
+}
+
+/** What the rest of the plugin gets. */
+export interface BackupWatch {
+  readonly notifications: Notifications;
+  readonly reports: Reports;
+  readonly verifications: Verifications;
+  readonly schedules: VerificationSchedules;
+}
+
+/** Builds the parts, and follows the schedules of verifications until the signal aborts. */
+export function startBackupWatch(life: Ctx, parts: WatchParts): BackupWatch {
+  const notifications = new Notifications(parts.state);
+  const reports = new Reports({ ...parts, notifications });
+  const verifications = new Verifications({ ...parts, reports });
+  const schedules = new VerificationSchedules({ ...parts, reports, verifications });
+  void schedules.run(life);
+  return { notifications, reports, verifications, schedules };
+}

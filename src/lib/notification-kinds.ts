@@ -1,0 +1,5 @@
+/** The services that the plugin can call after a backup. They differ in how they learn of a failure. */
+export const notificationKinds = ['healthchecks', 'ntfy'] as const;
+
+/** One of `notificationKinds`. */
+export type NotificationKind = (typeof notificationKinds)[number];

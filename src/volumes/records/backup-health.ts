@@ -1,0 +1,130 @@
+/**
+ * Says whether the backups of a volume have failed or are overdue.
+ *
+ * INVARIANT: it needs only the records and the clock. So any host notices a missing backup, also if the host with the data, or its
+ * schedule, does not run.
+ */
+import { attempt } from '../../lib/attempt.js';
+import { type Period, periods } from '../../lib/time-schedule.js';
+import type { BackupSummary, VolumeRecord } from '../../state/records.js';
+import { type BackupPlan, backupPlanOf } from './backup-plan.js';
+import type { KnownVolumes } from './known-volumes.js';
+
+/** Something that is wrong with the backups of a volume. */
+export interface BackupProblem {
+  readonly kind: 'failed' | 'overdue' | 'verification failed' | 'verification overdue';
+  /** Continues "volume db: ". */
+  readonly text: string;
+}
+
+/** What is known about the backups of a volume now. */
+export interface BackupHealth extends BackupSummary {
+  readonly plan: BackupPlan;
+  /** The most serious one is first. */
+  readonly problems: readonly BackupProblem[];
+}
+
+const HOUR_MS = 3_600_000;
+const DAY_MS = 24 * HOUR_MS;
+
+/** The longest time between two runs, and how much later a run may end: it takes time, and waits for those of other volumes. */
+const limits: Readonly<Record<Period, { readonly everyMs: number; readonly graceMs: number }>> = {
+  hourly: { everyMs: HOUR_MS, graceMs: HOUR_MS },
+  daily: { everyMs: DAY_MS, graceMs: 6 * HOUR_MS },
+  weekly: { everyMs: 7 * DAY_MS, graceMs: DAY_MS },
+  monthly: { everyMs: 31 * DAY_MS, graceMs: DAY_MS },
+};
+
+/** Judges the backups of a volume. Never throws: a damaged default must not keep Docker from listing volumes. */
+export function backupHealthOf(
+  records: Pick<KnownVolumes, 'backupDefault'>,
+  volume: VolumeRecord,
+): BackupHealth {
+  const plan = backupPlanOf(volume, attempt(() => records.backupDefault()) ?? null);
+  return { ...volume.backups, plan, problems: problemsOf(volume, plan, Date.now()) };
+}
+
+/** Judges all volumes of the cluster that have or should have backups, by their names. */
+export function backupHealthOfAll(
+  records: Pick<KnownVolumes, 'backupDefault' | 'volumes'>,
+): Record<string, BackupHealth> {
+  const all = records.volumes().map((volume) => [volume.name, backupHealthOf(records, volume)] as const);
+  return Object.fromEntries(
+    all.filter(
+      ([, { last, plan, problems }]) => last !== undefined || plan.schedule.size + problems.length > 0,
+    ),
+  );
+}
+
+/** Returns the summary after the user has changed these options. Who ends a schedule has dealt with its failure. */
+export function withChangedPlan(
+  summary: BackupSummary | undefined,
+  {
+    backupSchedule,
+    backupVerification,
+  }: Partial<Pick<VolumeRecord, 'backupSchedule' | 'backupVerification'>>,
+): BackupSummary | undefined {
+  if (backupSchedule === undefined && backupVerification === undefined) return summary;
+  return {
+    ...summary,
+    plannedAt: new Date().toISOString(),
+    failure: backupSchedule === 'none' ? undefined : summary?.failure,
+    verifyFailure: backupVerification === 'none' ? undefined : summary?.verifyFailure,
+  };
+}
+
+function problemsOf(volume: VolumeRecord, plan: BackupPlan, nowMs: number): BackupProblem[] {
+  if (volume.status !== 'ready') return [];
+  const { failure, verifyFailure } = volume.backups ?? {};
+  const texts: readonly (readonly [BackupProblem['kind'], string | undefined])[] = [
+    [
+      'verification failed',
+      verifyFailure && `the verification of its backup failed ${describe(verifyFailure)}`,
+    ],
+    ['failed', failure && `its backup failed ${describe(failure)}`],
+    ['overdue', describeLateBackup(volume, plan, nowMs)],
+    ['verification overdue', describeLateVerification(volume, plan, nowMs)],
+  ];
+  return texts.flatMap(([kind, text]) => (text === undefined ? [] : [{ kind, text }]));
+}
+
+function describe({ at, reason }: { readonly at: string; readonly reason: string }): string {
+  return `at ${at}: ${reason}`;
+}
+
+function describeLateBackup(volume: VolumeRecord, plan: BackupPlan, nowMs: number): string | undefined {
+  const period = periods.find((one) => plan.schedule.has(one));
+  const lastAt = volume.backups?.last?.at;
+  if (period === undefined || !isOverdue(period, lastAt, plan.since, nowMs)) return undefined;
+  return `its ${period} backup is overdue: ${describeLast(lastAt, nowMs)}`;
+}
+
+function describeLateVerification(volume: VolumeRecord, plan: BackupPlan, nowMs: number): string | undefined {
+  const { verification: period } = plan;
+  const { last, verifiedAt } = volume.backups ?? {};
+  if (period === null || last === undefined) return undefined;
+  if (!isOverdue(period, verifiedAt, plan.verificationSince, nowMs)) return undefined;
+  return `the ${period} verification of its backup is overdue: ${describeLast(verifiedAt, nowMs)}`;
+}
+
+function describeLast(at: string | undefined, nowMs: number): string {
+  if (at === undefined) return 'there has been none yet';
+  const last = `the last one is from ${at}`;
+  return isInFuture(Date.parse(at), nowMs)
+    ? `${last}, which is in the future, so a clock is or was wrong`
+    : last;
+}
+
+/** A time from a wrong clock does not count. Otherwise it would hide missing backups until that time has come. */
+function isOverdue(period: Period, lastAt: string | undefined, since: string, nowMs: number): boolean {
+  const { everyMs, graceMs } = limits[period];
+  const isWithin = (time: string, ms: number) =>
+    !isInFuture(Date.parse(time), nowMs) && nowMs <= Date.parse(time) + ms;
+  if (lastAt !== undefined && isWithin(lastAt, everyMs + graceMs)) return false;
+  return !isWithin(since, graceMs);
+}
+
+/** The clocks of hosts may differ a little. */
+function isInFuture(timeMs: number, nowMs: number): boolean {
+  return timeMs > nowMs + HOUR_MS;
+}

@@ -1,0 +1,128 @@
+/** What docs/backup-checks.md promises, with a real repository in a directory, which the tests damage. */
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
+import { openebs, openebsOk, withCli } from '../../support/cli.js';
+import { arm, killAtFailPoint, startCrashHost } from '../../support/crash.js';
+import { waitFor } from '../../support/exec.js';
+import type { LabHost } from '../../support/lab.js';
+import { askAdmin, createVolume, runOn } from '../../support/product.js';
+import { makeSharingPool, POOLS } from '../../support/snapshots.js';
+
+const REPOSITORY = '/var/lib/repository';
+const TOPIC = 'secret-topic';
+/** Prints the priority and the text of each request. */
+const NTFY = `require('http').createServer((request, response) => request.on('data', (text) => {
+  console.log(request.url, request.headers.priority, String(text));
+  response.end();
+})).listen(8099, '127.0.0.1', () => console.log('listening'))`;
+
+let host: LabHost;
+/** The file of the repository with the data that only the first backup has, and that of the last backup. */
+let oldPack: string;
+let newPack: string;
+
+const verify = (options = '') => openebs(host, `backup verify db ${options}`);
+const largestPack = (condition = '') =>
+  host.shellOk(`ls -S $(find ${REPOSITORY}/data -type f ${condition}) | head -1`);
+
+/** Runs a script that damages a file of the repository, and puts the file back after the test. */
+async function damage(file: string, script: string): Promise<void> {
+  await host.shellOk(`cp -p ${file} /var/lib/intact; ${script}`);
+  onTestFinished(async () => {
+    await host.shellOk(`mv /var/lib/intact ${file}`);
+  });
+}
+
+const overwrite = (file: string, offset: number) =>
+  damage(file, `head -c 16 /dev/zero | dd of=${file} bs=1 seek=${String(offset)} conv=notrunc status=none`);
+
+async function expectNothingLeft(): Promise<void> {
+  expect(await openebsOk(host, 'volume ls -q')).toBe('db\n');
+  expect(await openebsOk(host, 'volume ls -q --deleted')).toBe('');
+  expect(await host.shellOk(`find ${POOLS} -name disk.img | wc -l`)).toBe('1');
+}
+
+beforeAll(async () => {
+  host = await startCrashHost({ name: 'verify', bootScript: withCli() });
+  await host.shellOk(`mkdir ${REPOSITORY}`);
+  await openebsOk(host, `backup repo add main ${REPOSITORY}`);
+  await createVolume(host, 'db', { size: '1G' });
+  await runOn(host, 'db', 'head -c 4M /dev/urandom > /data/file; truncate -s 300M /data/holes');
+  await openebsOk(host, 'backup create db');
+  oldPack = await largestPack();
+  await runOn(host, 'db', 'head -c 4M /dev/urandom > /data/file');
+  await openebsOk(host, 'backup create db');
+  newPack = await largestPack(`! -path ${oldPack}`);
+});
+
+afterAll(() => host.close());
+
+test('damaged data fails a verification, and status, the list, the metrics and the URL say so', async () => {
+  const ntfy = host.spawn(process.execPath, ['-e', NTFY]);
+  await waitFor('the server listens', () => Promise.resolve(ntfy.output().includes('listening')));
+  const set = await openebs(host, 'backup notify set ntfy', `http://127.0.0.1:8099/${TOPIC}\n`);
+  expect(set).toMatchObject({ code: 0 });
+  await overwrite(newPack, 100_000);
+  const { code, stderr } = await verify();
+  expect([code, stderr]).toEqual([1, expect.stringContaining('repository main is damaged')]);
+  const status = await openebs(host, 'status');
+  expect([status.code, status.stdout]).toEqual([
+    1,
+    expect.stringContaining('verification of its backup failed'),
+  ]);
+  expect(await openebsOk(host, 'volume ls')).toMatch(/^db .* \d+ \w+ ago \(verification failed\)$/m);
+  expect(await askAdmin(host, '/metrics')).toContain('openebs_volume_backup_failed{volume="db"} 1');
+  expect(ntfy.output()).toContain(`/${TOPIC} high The verification of the backup of db has failed`);
+  const shown = [host.log(), await askAdmin(host, '/v1/records'), await openebsOk(host, 'backup notify ls')];
+  expect(shown.join()).not.toContain(TOPIC);
+  await openebsOk(host, 'backup notify rm ntfy');
+  await expectNothingLeft();
+});
+
+test('a damaged index fails it, although the cache has an intact one', async () => {
+  await overwrite(await host.shellOk(`ls ${REPOSITORY}/index/* | head -1`), 40);
+  expect((await verify()).stderr).toContain('repository main is damaged');
+});
+
+test('missing data of an older backup fails it', async () => {
+  await damage(oldPack, `rm ${oldPack}`);
+  expect((await verify()).stderr).toContain('repository main is damaged');
+});
+
+test('changed data of an older backup fails it with --read-all', async () => {
+  await overwrite(oldPack, 100_000);
+  expect((await verify('--read-all')).stderr).toContain('repository main is damaged');
+});
+
+test('it takes no more than half of a pool', async () => {
+  await makeSharingPool(host, 'small', '600M');
+  await waitFor('the host reports the pool', async () =>
+    (await askAdmin(host, '/v1/nodes')).includes('"small"'),
+  );
+  await host.shellOk(`cd ${POOLS}/small; fallocate -l $(($(stat -f -c '%a * %S' .) - (196 << 20))) ballast`);
+  expect((await verify('--pool small')).stderr).toContain(
+    'pool small on host verify has too little free space',
+  );
+  await host.shellOk(`rm ${POOLS}/small/ballast`);
+  await expectNothingLeft();
+});
+
+test('an intact backup passes, also if the plugin is killed, and ends the warning', async () => {
+  arm(host, { action: 'kill', point: 'after verification: restoring and comparing' });
+  const verifying = openebs(host, 'backup verify');
+  expect(await killAtFailPoint(host, verifying)).toBe(true);
+  expect(await verifying).toMatchObject({ code: 0, stdout: 'db\n' });
+  expect(await openebsOk(host, 'status')).toMatch(/^backups +of 1 volume, at most/m);
+  expect(await host.ok('volume', 'inspect', '-f', '{{.Status.backupVerifiedAt}}', 'db')).toMatch(/^20/);
+  await expectNothingLeft();
+});
+
+test("the cluster's default verifies by itself", async () => {
+  await host.ok('volume', 'rm', 'db');
+  await createVolume(host, 'web');
+  await openebsOk(host, 'backup default backup=daily:2 backup-verify=weekly');
+  await waitFor(
+    'the volume has a verified backup',
+    async () => (await host.ok('volume', 'inspect', 'web')).includes('backupVerifiedAt'),
+    { everyMs: 2000 },
+  );
+});

@@ -1,0 +1,105 @@
+/** Two hosts in memory that report and verify backups. Host one stores the volume `db`. */
+import { type Backup, VOLUME_FILE } from '../../src/backups/format.js';
+import { type BackupWatch, startBackupWatch } from '../../src/backups/watch/build.js';
+import { Notifications } from '../../src/backups/watch/notifications.js';
+import type { VerificationRequest } from '../../src/backups/watch/verification.js';
+import { backupFindings } from '../../src/cli/status/backup-findings.js';
+import type { Documents } from '../../src/cli/status/finding.js';
+import type { Ctx } from '../../src/context.js';
+import type { OperationKind } from '../../src/operations/operation.js';
+import type { BuiltSnapshots } from '../../src/snapshots/build.js';
+import { keys } from '../../src/state/keys.js';
+import { type OperationRecord, records } from '../../src/state/records.js';
+import { updateVolume } from '../../src/volumes/service/update.js';
+import { stub } from '../support/stub.js';
+import { fakeRepositories, fakeRepository, FakeRestic } from './restic.js';
+import { type Node, NODES, type PluginParts } from './snapshot-cluster.js';
+import { DISK_BYTES } from './store.js';
+import { UndoCluster } from './undo-cluster.js';
+import { ctx } from './volume-host.js';
+
+export class WatchCluster extends UndoCluster {
+  readonly restic = new FakeRestic();
+  readonly repositories = [fakeRepository()];
+  readonly notifications = new Notifications(this.memory);
+  readonly #watches = new Map<string, BackupWatch>();
+
+  /** Starts both hosts, and creates `db` with these options. */
+  static async withVolume(options: Record<string, string> = {}): Promise<WatchCluster> {
+    const cluster = await new WatchCluster().openWith();
+    for (const node of NODES) await cluster.#reportPool(node);
+    await cluster.create('one', 'db', 'data', options);
+    return cluster;
+  }
+
+  watch(node: Node): BackupWatch {
+    return this.#watches.get(node)!;
+  }
+
+  /** Puts a backup of a volume into the repository, and reports it. */
+  async backUp(name = 'db', content = 'data'): Promise<Backup> {
+    const volume = (await this.read(name))!;
+    const options = { size: '2G', fs: 'xfs', provision: 'thick', backup: 'daily:7', snapshots: 'hourly:2' };
+    this.restic.directories.set('/source', { '/file': content });
+    const made = await this.restic.backup(ctx, fakeRepository(), {
+      identity: { type: 'volume', name, lineage: volume.id, run: 'run', kind: 'manual' },
+      dataDirectory: '/source',
+      files: [{ path: VOLUME_FILE, content: JSON.stringify({ schema: 1, name, options, labels: {} }) }],
+    });
+    const backup = { id: made.id, repository: 'main', at: made.time };
+    await this.on('one', () => this.watch('one').reports.backedUp(ctx, name, [{ volume, backup }]));
+    return made;
+  }
+
+  /** Reports that a backup of a volume has failed. */
+  async failBackup(reason: string, name = 'db'): Promise<void> {
+    const run = { subject: name, volumes: [(await this.read(name))!], reason };
+    await this.on('one', () => this.watch('one').reports.backupFailed(ctx, run));
+  }
+
+  /** Begins a verification of `db` from the host that does not store it. */
+  beginVerification(request: Partial<VerificationRequest> = {}): Promise<OperationRecord> {
+    const whole = { volume: 'db', readsAll: false, ...request };
+    return this.on('two', () => this.watch('two').verifications.begin(ctx, whole));
+  }
+
+  async verify(request: Partial<VerificationRequest> = {}): Promise<OperationRecord> {
+    return this.ended(await this.beginVerification(request));
+  }
+
+  async update(options: Record<string, string>): Promise<void> {
+    await this.on('one', ({ deps }) => updateVolume(ctx, deps.records, 'db', options));
+  }
+
+  /** Returns what `status` says about backups on the host that does not store `db`. */
+  async findings(): Promise<string[]> {
+    await this.on('two', ({ deps }) => deps.records.fetch(ctx, 'db'));
+    const volumes = { volumes: this.plugin('two').service.list() };
+    const notifications = { notifications: await this.notifications.list(ctx) };
+    const found = backupFindings(stub<Documents>({ volumes, notifications }));
+    return Array.from(found, ({ object, what }) => `${object}: ${what}`);
+  }
+
+  /** Returns the names of all volumes in shared state. */
+  async volumeNames(): Promise<string[]> {
+    const { entries } = await this.memory.range(ctx, keys.volumes);
+    return records.volume.decodeAll(entries).map(({ name }) => name);
+  }
+
+  protected override kindsOf(life: Ctx, parts: PluginParts, built: BuiltSnapshots): OperationKind[] {
+    const kinds = super.kindsOf(life, parts, built);
+    const { fillings } = this.undo(parts.node === 'one' ? 'one' : 'two');
+    const repositories = fakeRepositories(this.repositories);
+    const { memory: state, restic } = this;
+    const watch = startBackupWatch(life, { ...parts, fillings, repositories, restic, state });
+    this.#watches.set(parts.node, watch);
+    return [...kinds, watch.verifications.kind];
+  }
+
+  async #reportPool(node: Node): Promise<void> {
+    const { key, value } = (await this.memory.get(ctx, keys.node(node)))!;
+    const pools = { default: { sizeBytes: DISK_BYTES, freeBytes: DISK_BYTES } };
+    const changed = records.node.encode({ ...records.node.decode(key, value), pools });
+    await this.memory.transact(ctx, { if: [], then: [{ put: key, value: changed }] });
+  }
+}
