@@ -83,7 +83,7 @@ export function openAdminSocket(ctx: Ctx, parts: AdminParts, mode: Serving | Ref
             snapshots: mode.longWork.snapshots.service,
             rollbacks: mode.longWork.rollbacks,
           },
-          moveRoutes: { ctx, moves: mode.longWork.moves },
+          moveRoutes: { ctx, moves: mode.longWork.moves, drains: mode.longWork.drains },
           projectRoutes: { ctx, projects: mode.longWork.projects },
           backupRunRoutes: mode.longWork.backupRuns.routes,
           repositoryRoutes: mode.longWork.backups.repositoryRoutes,

@@ -5,6 +5,7 @@ import type { Ctx } from '../context.js';
 import { createDockerVolumes } from '../docker/docker-volumes.js';
 import { OwnEvents } from '../docker/own-events.js';
 import { type StartedMoves, startMoves } from '../moves/build.js';
+import { createDrains, type Drains } from '../moves/drain.js';
 import { beginResize, resizeKind } from '../operations/resize.js';
 import { startRunner } from '../operations/runner.js';
 import type { ProjectRequests } from '../projects/project-requests.js';
@@ -24,6 +25,7 @@ export interface LongWork {
   readonly rollbacks: Rollbacks;
   readonly filling: FillingKindDeps;
   readonly moves: StartedMoves;
+  readonly drains: Drains;
   readonly projects: ProjectRequests;
   readonly backups: Backups;
   readonly backupRuns: BackupRuns;
@@ -48,6 +50,7 @@ export function startLongWork(ctx: Ctx, parts: ProjectParts, volumes: Volumes): 
   const dockerVolumes = createDockerVolumes(host.paths.view(host.config.dockerSocket));
   const filling = { dockerVolumes, fillings, node, operations, records, users };
   const moves = startMoves(ctx, { ...deps, ...given });
+  const drains = createDrains({ ...deps, moves, operations, state });
   const projects = buildProjects(parts, snapshots.service, rollbacks, events);
   const backups = buildBackups(ctx, parts, events);
   const watch = startBackupWatch(ctx, { ...deps, ...backups, events, fillings, operations, state });
@@ -63,7 +66,7 @@ export function startLongWork(ctx: Ctx, parts: ProjectParts, volumes: Volumes): 
     records,
     operations,
     events,
-    kinds: [resizeKind(resizing), snapshots.kind, ...kinds, moves.kind, ...higherKinds],
+    kinds: [resizeKind(resizing), snapshots.kind, ...kinds, moves.kind, drains.kind, ...higherKinds],
     converge: (caller, name) => work.convergeInTurn(caller, name),
   });
   return {
@@ -72,6 +75,7 @@ export function startLongWork(ctx: Ctx, parts: ProjectParts, volumes: Volumes): 
     rollbacks,
     filling,
     moves,
+    drains,
     projects,
     backups,
     backupRuns,

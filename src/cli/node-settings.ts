@@ -1,19 +1,24 @@
 /** Changes one node: its labels, whether it is drained, or whether it belongs to the cluster. */
 import type {
+  BegunMessage,
   ClusterMessage,
+  DrainRequest,
   NodeMessage,
   NodeSettingsMessage,
   NodeSettingsRequest,
 } from '../admin/messages.js';
 import { quote } from '../lib/text.js';
-import { type CommandContext, exitCodes, Failure, type Run } from './command.js';
+import { type CommandContext, exitCodes, Failure, type Output, type Run } from './command.js';
 import { askNodes, findNode, namesOfNodes } from './nodes.js';
+import { followOperation } from './operations.js';
 import { count } from './output/table.js';
 import { votersFor } from './status/etcd-findings.js';
 import { waitFor } from './wait.js';
 
 interface DrainOptions {
   readonly undo: boolean;
+  readonly move: boolean;
+  readonly restart: boolean;
 }
 
 interface RemoveOptions {
@@ -32,15 +37,46 @@ export const labelNode: Run = async ({ names: [name = '', ...texts] }, context) 
 
 /** Runs `node drain`. */
 export const drainNode: Run<DrainOptions> = async (call, context) => {
+  const { move, restart, undo } = call.options;
+  if (undo && move) throw new Failure(exitCodes.usage, '--undo moves no volumes: leave out --move');
+  if (restart && !move) throw new Failure(exitCodes.usage, '--restart needs --move');
   const found = await resolveNode(context, call.names[0] ?? '');
-  const drained = !call.options.undo;
+  if (move) return drainAndMove(context, found, restart);
+  const drained = !undo;
   const notes = drained ? await warnOfFewerVoters(context, found) : [];
   const document = await changeSettings(context, found, { drained });
   const text = drained
-    ? 'is drained: it gets no new volumes, and other hosts run etcd. Its volumes and containers stay on it'
+    ? 'is drained: it gets no new volumes, and other hosts run etcd. Its containers stay on it, and without --move also its volumes'
     : 'is no longer drained: it can get new volumes and run etcd';
   return { document, text: `host ${found.shown} ${text}\n`, notes };
 };
+
+/** The plugin moves the volumes, so they do not need this command to go on. */
+async function drainAndMove(context: CommandContext, found: FoundNode, restart: boolean): Promise<Output> {
+  const { node, nodes, shown } = found;
+  if (node.state === 'unavailable' || node.isStopped === true)
+    throw new Failure(
+      exitCodes.failed,
+      `the volumes of host ${shown} cannot be moved, because its plugin does not run: bring it back, or restore them from backups`,
+    );
+  if (nodes.every((other) => other === node || other.drained))
+    throw new Failure(
+      exitCodes.failed,
+      `the volumes of host ${shown} cannot be moved, because the cluster has no other host that is not drained: let one join`,
+    );
+  if (!node.drained) {
+    for (const warning of await warnOfFewerVoters(context, found)) context.printError(`${warning}\n`);
+    await changeSettings(context, found, { drained: true });
+  }
+  const request: DrainRequest = { node: node.id, restart };
+  const { id } = await context.admin.post<BegunMessage>('/v1/drains', request);
+  const drain = await followOperation(context, id, Infinity);
+  return {
+    document: drain,
+    text: `host ${shown} is drained, and stores no volumes\n`,
+    notes: drain.remark === '' ? [] : drain.remark.split('\n'),
+  };
+}
 
 /** Returns a warning if etcd runs on fewer hosts after the drain, because it then tolerates fewer failures. */
 async function warnOfFewerVoters({ admin }: CommandContext, { node, nodes }: FoundNode): Promise<string[]> {

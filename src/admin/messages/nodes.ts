@@ -4,6 +4,9 @@ import type { ContainerProblem, NodeRecord } from '../../state/records.js';
 /** POST /v1/nodes/NODE/settings. Answer: NodeSettingsMessage. DELETE /v1/nodes/NODE[?force=1] removes the node. */
 export type { NodeChange as NodeSettingsRequest } from '../../cluster/requests/nodes.js';
 
+/** POST /v1/drains. Answer: BegunMessage. */
+export type { DrainRequest } from '../../moves/drain.js';
+
 /** GET /v1/nodes. Reads shared state, or this host's cache if shared state does not answer. */
 export interface NodesMessage {
   readonly nodes: readonly NodeMessage[];

@@ -28,10 +28,17 @@ export const nodeCommands: readonly Command[] = [
   },
   withOptions({
     name: 'node drain',
-    summary: 'Stop placing volumes and etcd members on a host',
-    details: `Existing volumes stay on the host, and containers can still use them. ${ABOUT_NODE}`,
+    summary: 'Stop placing volumes and etcd members on a host, or also empty it',
+    details:
+      'Without --move, existing volumes stay on the host. With it, the plugin moves one after the other, and the command says which\n' +
+      'are left and why. That goes on after Ctrl-C or a reboot; "operation cancel" ends it. Containers stay on the host.\n' +
+      ABOUT_NODE,
     arguments: [{ type: nodeName }],
-    options: { undo: flag('Allow new volumes and etcd members again') },
+    options: {
+      move: flag('Move its volumes to the hosts that the scheduler chooses'),
+      restart: flag('Also move volumes that are in use: their containers stop briefly, and start again'),
+      undo: flag('Allow new volumes and etcd members again'),
+    },
     load: async () => (await import('../node-settings.js')).drainNode,
   }),
   {

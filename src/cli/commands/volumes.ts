@@ -81,8 +81,9 @@ export const volumeCommands: readonly Command[] = [
     name: 'volume update',
     summary: 'Change options of a volume',
     details:
-      'These options can change: snapshots and autogrow. Works on any host, also while containers use the volume. Leave the\n' +
-      'options in a Compose file as they are: Compose offers to recreate a volume whose options were edited.',
+      'These options can change: snapshots, autogrow, backup, backup-repo and backup-verify. Works on any host, also while\n' +
+      'containers use the volume. Leave the options in a Compose file as they are: Compose offers to recreate a volume whose\n' +
+      'options were edited.',
     arguments: [{ type: volumeName }],
     options: { opt: repeated(text('KEY=VALUE'), 'Set an option, such as snapshots=hourly:24,daily:7', 'o') },
     load: async () => (await import('../volume-options.js')).updateVolume,

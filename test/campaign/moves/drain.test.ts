@@ -1,0 +1,49 @@
+/** "Retire a host" of docs/cluster.md, on two hosts. The one that goes is the only one that runs etcd at first. */
+import { afterAll, beforeAll, expect, test } from 'vitest';
+import { openebs, openebsOk, withCli } from '../../support/cli.js';
+import { arm, killAtFailPoint, startCrashHost } from '../../support/crash.js';
+import { closeAll, GRACE, initCluster, joinCluster } from '../../support/forming.js';
+import type { LabHost } from '../../support/lab.js';
+import { createVolume, inside, runOn, startIdle, startProductHost, statusOf } from '../../support/product.js';
+import { snapshotsOf } from '../../support/snapshots.js';
+
+let old: LabHost;
+let stays: LabHost;
+
+beforeAll(async () => {
+  old = await startCrashHost({ name: 'old', bootScript: withCli() }, GRACE);
+  stays = await startProductHost({ name: 'stays', bootScript: withCli() }, GRACE);
+  await joinCluster(stays, await initCluster(old));
+});
+
+afterAll(() => closeAll([old, stays]));
+
+test('a drain moves what is free, says what is left, goes on after a kill, and lets the host leave', async () => {
+  for (const name of ['db', 'wiki']) {
+    await createVolume(old, name, { size: '100M' });
+    await runOn(old, name, `echo ${name} > /data/file`);
+  }
+  await openebsOk(old, 'snapshot create wiki monday');
+  await startIdle(old, 'app', 'db');
+
+  const first = await openebs(stays, 'node drain old --move');
+  expect([first.code, first.stderr]).toEqual([
+    1,
+    expect.stringMatching(/still stores .*\n {2}db: .*app.*--restart/),
+  ]);
+  expect(await statusOf(stays, 'wiki')).toMatchObject({ host: 'stays' });
+  expect(await snapshotsOf(stays, 'wiki')).toEqual(['monday']);
+
+  await inside(old, 'app', 'echo more >> /data/file');
+  arm(old, { action: 'kill', point: 'before move: freeing the volume' });
+  const second = openebs(stays, 'node drain old --move --restart');
+  expect(await killAtFailPoint(old, second)).toBe(true);
+  expect(await second).toMatchObject({ code: 0, stdout: 'host old is drained, and stores no volumes\n' });
+  expect((await second).stderr).toContain('host old: its containers still use db');
+  expect(await inside(old, 'app', 'cat /data/file')).toBe('db\nmore');
+
+  await old.ok('rm', '-f', 'app');
+  await openebsOk(old, 'cluster leave');
+  expect(await runOn(stays, 'db', 'cat /data/file')).toBe('db\nmore');
+  expect(await runOn(stays, 'wiki', 'cat /data/file')).toBe('wiki');
+}, 600_000);
