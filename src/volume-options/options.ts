@@ -12,33 +12,11 @@ import { AppError } from '../errors.js';
 import { formatSize, parseSize, sizeSyntax, roundSize } from '../lib/size.js';
 import { SNAPSHOT_NAME } from '../lib/snapshot-names.js';
 import { nearest, quote } from '../lib/text.js';
-import { formatSchedule, parseSchedule, periods, scheduleSyntax } from '../lib/time-schedule.js';
 import { describeMkfsOptions, parseMkfsOptions, type SectorBytes, sectorBytesFor } from './mkfs-options.js';
 import { describeMountOptions, parseMountOptions } from './mount-options.js';
-import { type Description, otherOptions } from './other-options.js';
-
-/** The entry's key is the name of the field in the volume's record. */
-export interface VolumeOption<T> extends Description {
-  /** The allowed values, of users and in records. A field becomes a part of paths and of arguments for root's programs. */
-  readonly record: z.ZodType<T>;
-  /** Also the value of volumes that are older than the option. Null: a setting of the plugin (OptionDefaults). */
-  readonly fallback: NoInfer<T> | null;
-  /** Converts the user's text to a value; null if it has another form. Missing: the value is the text. */
-  read?(text: string, fs: FileSystem): unknown;
-  /** The opposite of `read`. Missing: the value as it is. */
-  show?(value: T): string;
-  /** `docker volume inspect` shows the field. */
-  readonly isInspected?: boolean;
-  /** `docker openebs volume update` can change it. */
-  readonly isChangeable?: boolean;
-  /**
-   * What a clone gets. `same`: the value of its origin, because the data depends on it. `default`: that value, unless the user gives
-   * another one. Missing: nothing from its origin.
-   */
-  readonly inClone?: 'same' | 'default';
-}
-
-const option = <T>(entry: VolumeOption<T>): VolumeOption<T> => entry;
+import { otherOptions } from './other-options.js';
+import { scheduleOptions } from './schedule-options.js';
+import { option, type VolumeOption } from './volume-option.js';
 
 const readNumber = (text: string) => (/^(0|[1-9]\d{0,14})$/.test(text) ? Number(text) : null);
 
@@ -49,18 +27,6 @@ const owner = z.int().min(0).max(maxOwner);
 function showSize(bytes: number): string {
   const { text, isExact } = roundSize(bytes);
   return isExact ? text : `${String(bytes)} bytes`;
-}
-
-function readSchedule(text: string): string | null {
-  const schedule = parseSchedule(text);
-  return schedule && formatSchedule(schedule);
-}
-
-/** Unlike for snapshots, `none` differs from no value: it overrides the cluster's default. */
-function readBackupSchedule(text: string): string | null {
-  if (['', 'default'].includes(text.trim())) return '';
-  const schedule = readSchedule(text);
-  return schedule === '' ? 'none' : schedule;
 }
 
 function isOrigin(text: string): boolean {
@@ -186,52 +152,7 @@ export const volumeOptions = {
     fallback: 'thin',
     isInspected: true,
   }),
-  snapshotSchedule: option({
-    name: 'snapshots',
-    otherNames: ['snapshot', 'schedule', 'snapshotschedule'],
-    meaning: 'takes snapshots regularly, and keeps this many of each period',
-    allowed: scheduleSyntax,
-    record: z.string().refine((text) => parseSchedule(text) !== null),
-    fallback: '',
-    read: readSchedule,
-    show: (text) => text || 'none',
-    isInspected: true,
-    isChangeable: true,
-  }),
-  backupSchedule: option({
-    name: 'backup',
-    otherNames: ['backups', 'backupschedule'],
-    meaning: 'makes backups regularly, and keeps this many of each period',
-    allowed: `${scheduleSyntax}; default: as "docker openebs backup default" says`,
-    record: z.string().refine((text) => parseSchedule(text) !== null),
-    fallback: '',
-    read: readBackupSchedule,
-    show: (text) => text || 'default',
-    isInspected: true,
-    isChangeable: true,
-  }),
-  backupRepository: option({
-    name: 'backup-repo',
-    otherNames: ['repo', 'repository', 'backup_repo', 'backup-repository'],
-    meaning: 'repository for its backups',
-    allowed: 'a name from "docker openebs backup repo ls"; empty: the default one',
-    record: z.string().regex(/^([a-z0-9][a-z0-9_.-]{0,62})?$/),
-    fallback: '',
-    isInspected: true,
-    isChangeable: true,
-  }),
-  backupVerification: option({
-    name: 'backup-verify',
-    otherNames: ['verify', 'backup_verify', 'backup-verification'],
-    meaning: 'restores and compares its last backup regularly',
-    allowed: `${periods.join(', ')} or none; default: as "docker openebs backup default" says`,
-    record: z.enum(['', 'none', ...periods]),
-    fallback: '',
-    read: (text) => (text === 'default' ? '' : text),
-    show: (text) => text || 'default',
-    isInspected: true,
-    isChangeable: true,
-  }),
+  ...scheduleOptions,
   from: option({
     name: 'from',
     otherNames: ['clone', 'source', 'origin'],

@@ -19,18 +19,19 @@ export interface BackupPlan {
 /** Returns the plan of a volume. Each of its options wins against the default. */
 export function backupPlanOf(volume: VolumeRecord, defaults: BackupDefaultRecord | null): BackupPlan {
   const followed = volume.backupSchedule === '' ? defaults : null;
-  const latest = (ofDefault = '') =>
-    [volume.createdAt, volume.backups?.plannedAt ?? '', ofDefault].reduce((one, other) =>
-      one > other ? one : other,
-    );
   const verification = volume.backupVerification || defaults?.backupVerification;
   return {
     schedule: parseSchedule((followed ?? volume).backupSchedule) ?? new Map<Period, number>(),
     repository: volume.backupRepository || (defaults?.backupRepository ?? ''),
     verification: periods.find((period) => period === verification) ?? null,
-    since: latest(followed?.since),
-    verificationSince: latest(defaults?.since),
+    since: lastChangeOf(volume, followed),
+    verificationSince: lastChangeOf(volume, defaults),
   };
+}
+
+function lastChangeOf({ createdAt, backups }: VolumeRecord, defaults: BackupDefaultRecord | null): string {
+  const changes = [createdAt, backups?.plannedAt ?? '', defaults?.since ?? ''];
+  return changes.reduce((one, other) => (one > other ? one : other));
 }
 
 /** Returns the ID of the series to which the backups of the volume belong. */
