@@ -12,6 +12,7 @@ const layers = [
   ['startup'],
   ['volume-driver', 'admin', 'registrator', 'cluster-api'],
   ['backups'],
+  ['imports'],
   ['projects'],
   ['moves'],
   ['snapshots'],

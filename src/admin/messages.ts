@@ -9,6 +9,7 @@ export type * from './messages/backup-watch.js';
 export type * from './messages/cluster.js';
 export type * from './messages/events.js';
 export type * from './messages/health.js';
+export type * from './messages/imports.js';
 export type * from './messages/nodes.js';
 export type * from './messages/operations.js';
 export type * from './messages/placement.js';

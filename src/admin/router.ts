@@ -12,6 +12,7 @@ import { addBackupRunRoutes, type BackupRunRouteDeps } from './routes/backup-run
 import { addBackupWatchRoutes, type BackupWatchRouteDeps } from './routes/backup-watch.js';
 import { addClusterRoutes, type ClusterRequests } from './routes/cluster.js';
 import { addMoveRoutes, type MoveRouteDeps } from './routes/moves.js';
+import { addImportRoutes, type ImportRouteDeps } from './routes/imports.js';
 import { addNodeRoutes, type NodeRequests } from './routes/nodes.js';
 import { addOperationRoutes, type OperationRouteDeps } from './routes/operations.js';
 import { addPlacementRoutes } from './routes/placement.js';
@@ -35,6 +36,8 @@ export interface AdminDeps extends ReportRouteDeps, VolumeRouteDeps {
   readonly placement?: Scheduling | null;
   /** Missing if the plugin only lists volumes (see `nodeRequests`). */
   readonly trashRequests?: TrashRequests;
+  /** Missing if the plugin only lists volumes (see `nodeRequests`). */
+  readonly importRoutes?: ImportRouteDeps;
   /** Missing if the plugin only lists volumes (see `nodeRequests`). */
   readonly resizes?: ResizeRequests;
   /** Missing if the plugin only lists volumes (see `nodeRequests`). */
@@ -125,6 +128,7 @@ function addBackupRoutes(app: Express, deps: AdminDeps): void {
 
 function addOptionalRoutes(app: Express, deps: AdminDeps): void {
   if (deps.moveRoutes) addMoveRoutes(app, deps.moveRoutes);
+  if (deps.importRoutes) addImportRoutes(app, deps.importRoutes);
   if (deps.resizes) addResizeRoutes(app, deps.resizes);
   if (deps.snapshotRoutes) addSnapshotRoutes(app, deps.snapshotRoutes);
   if (deps.projectRoutes) addProjectRoutes(app, deps.projectRoutes);

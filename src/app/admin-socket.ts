@@ -76,6 +76,7 @@ export function openAdminSocket(ctx: Ctx, parts: AdminParts, mode: Serving | Ref
           neighbours: mode.clustering.neighbours,
           nodeRequests: mode.nodeRequests,
           trashRequests: mode.trashRequests,
+          importRoutes: { ctx, imports: mode.longWork.imports },
           resizes: mode.longWork.resizes,
           snapshotRoutes: {
             ctx,

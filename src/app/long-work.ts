@@ -6,6 +6,7 @@ import { createDockerVolumes } from '../docker/docker-volumes.js';
 import { OwnEvents } from '../docker/own-events.js';
 import { type StartedMoves, startMoves } from '../moves/build.js';
 import { createDrains, type Drains } from '../moves/drain.js';
+import type { Imports } from '../imports/imports.js';
 import { beginResize, resizeKind } from '../operations/resize.js';
 import { startRunner } from '../operations/runner.js';
 import type { ProjectRequests } from '../projects/project-requests.js';
@@ -16,6 +17,7 @@ import { startUndo } from '../snapshots/undo.js';
 import type { Volumes } from '../volumes/build.js';
 import { type BackupRuns, startBackupRuns } from './backup-runs.js';
 import { type Backups, buildBackups } from './backups.js';
+import { buildImports } from './imports.js';
 import { buildProjects, type ProjectParts } from './projects.js';
 
 /** What begins operations, and what they report. */
@@ -26,6 +28,7 @@ export interface LongWork {
   readonly filling: FillingKindDeps;
   readonly moves: StartedMoves;
   readonly drains: Drains;
+  readonly imports: Imports;
   readonly projects: ProjectRequests;
   readonly backups: Backups;
   readonly backupRuns: BackupRuns;
@@ -43,7 +46,7 @@ export function startLongWork(ctx: Ctx, parts: ProjectParts, volumes: Volumes): 
   const events = new OwnEvents();
   const resizing = { liveness, node, operations, records, store, upkeep };
   const snapshots = buildSnapshots(ctx, { ...deps, events, link, operations, work });
-  const { service, summaries } = snapshots;
+  const { privateSnapshots, service, summaries } = snapshots;
   const given = { engine, events, link, operations, releaseFromUnavailableHost, summaries, work };
   const undo = startUndo(ctx, { ...deps, ...given, service: volumes.service, snapshots: service });
   const { fillings, kinds, rollbacks, users } = undo;
@@ -51,14 +54,14 @@ export function startLongWork(ctx: Ctx, parts: ProjectParts, volumes: Volumes): 
   const filling = { dockerVolumes, fillings, node, operations, records, users };
   const moves = startMoves(ctx, { ...deps, ...given });
   const drains = createDrains({ ...deps, moves, operations, state });
+  const imports = buildImports(parts, filling);
   const projects = buildProjects(parts, snapshots.service, rollbacks, events);
   const backups = buildBackups(ctx, parts, events);
   const watch = startBackupWatch(ctx, { ...deps, ...backups, events, fillings, operations, state });
   const { reports } = watch;
-  const { privateSnapshots } = snapshots;
   const making = { ...deps, ...backups, privateSnapshots, projects, reports, snapshots: service, users };
   const backupRuns = startBackupRuns(ctx, parts, making);
-  const higherKinds = [...projects.kinds, ...backupRuns.kinds, watch.verifications.kind];
+  const higherKinds = [imports.kind, ...projects.kinds, ...backupRuns.kinds, watch.verifications.kind];
   void host.jobs.removeLeftovers(ctx);
   startRunner(ctx, {
     node,
@@ -76,6 +79,7 @@ export function startLongWork(ctx: Ctx, parts: ProjectParts, volumes: Volumes): 
     filling,
     moves,
     drains,
+    imports,
     projects,
     backups,
     backupRuns,

@@ -48,6 +48,8 @@ export interface HostPaths {
   readonly projects: string;
   /** Has a file for each volume that an operation of this host is filling. */
   readonly fillings: string;
+  /** Has a file for each import that has stopped containers, with their configuration. */
+  readonly imports: string;
   /** The records, if this host runs without etcd. */
   readonly localState: string;
   /** Says whether the records are kept in etcd or in a file. */
@@ -108,6 +110,7 @@ export function createHostPaths(
     stateBackups: path.join(state, 'state-backups'),
     projects: path.join(state, 'projects'),
     fillings: path.join(state, 'fillings'),
+    imports: path.join(state, 'imports'),
     localState: path.join(state, 'local'),
     keptIn: path.join(state, 'kept-in.json'),
     certificates: path.join(state, 'certificates'),

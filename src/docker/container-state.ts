@@ -88,15 +88,13 @@ export function runningContainerOf(inspected: Docker.ContainerInspectInfo): Runn
   return { id, name, startedAtMs, obstacle: obstacleOf(inspected) };
 }
 
-function obstacleOf({
-  Config,
-  HostConfig,
-  State,
-}: Docker.ContainerInspectInfo): RunningContainer['obstacle'] {
-  if (HostConfig.AutoRemove === true) return 'autoRemove';
+/** Returns why an inspected container cannot be stopped and started again, or null. */
+export function obstacleOf(inspected: unknown): RunningContainer['obstacle'] {
+  const { Config, HostConfig, State } = asObject(inspected);
+  if (asObject(HostConfig)['AutoRemove'] === true) return 'autoRemove';
   // An image may have set this label, but a refusal does no harm.
-  if ('com.docker.swarm.task.id' in asObject(Config.Labels)) return 'swarm';
-  return State.Paused ? 'paused' : null;
+  if ('com.docker.swarm.task.id' in asObject(asObject(Config)['Labels'])) return 'swarm';
+  return asObject(State)['Paused'] === true ? 'paused' : null;
 }
 
 /** The error of a container's last start, without the text that the engine puts before the error of a volume driver. */

@@ -69,7 +69,10 @@ const OBSTACLES: Readonly<Record<NonNullable<RunningContainer['obstacle']>, stri
  * @param place follows the name of the container in the error, for example ` on host web2`
  * @throws `in_use`
  */
-export function rejectUnlessRestartable(containers: readonly RunningContainer[], place = ''): void {
+export function rejectUnlessRestartable(
+  containers: readonly Pick<RunningContainer, 'name' | 'obstacle'>[],
+  place = '',
+): void {
   for (const { name, obstacle } of containers)
     if (obstacle !== null) throw new AppError('in_use', `container ${name}${place} ${OBSTACLES[obstacle]}`);
 }

@@ -90,7 +90,11 @@ export async function restoreReferences(ctx: Ctx, deps: Deps, manifest: Manifest
 }
 
 /** Lets the reference of an image mean that image again. Returns the reference, or the ID if a digest no longer finds the image. */
-export async function restoreReference(ctx: Ctx, { engine }: Deps, image: SavedImage): Promise<string> {
+export async function restoreReference(
+  ctx: Ctx,
+  { engine }: Pick<Deps, 'engine'>,
+  image: SavedImage,
+): Promise<string> {
   const { id, reference } = image;
   const current = await engine.inspect(ctx, 'images', reference);
   if (asText(current?.['Id']) === id) return reference;

@@ -70,6 +70,8 @@ const container = z.object({
   /** The files at the `copiedPaths` of its service, each as a tar archive. */
   copiedFiles: z.array(z.object({ path: z.string(), base64: z.string() })),
 });
+/** Checks a `SavedContainer`. */
+export const savedContainerShape = container;
 /** A container of a project. */
 export type SavedContainer = z.infer<typeof container>;
 

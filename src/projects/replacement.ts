@@ -91,8 +91,12 @@ async function createNetwork(ctx: Ctx, { engine }: ProjectDeps, { name, spec }: 
   await failPoint('after project has created a network');
 }
 
-/** Returns the ID of the new container. */
-async function restoreContainer(ctx: Ctx, deps: ProjectDeps, container: SavedContainer): Promise<string> {
+/** Creates a saved container unless it exists, and returns its ID. */
+export async function restoreContainer(
+  ctx: Ctx,
+  deps: Pick<ProjectDeps, 'engine'>,
+  container: SavedContainer,
+): Promise<string> {
   const { engine } = deps;
   const { name, spec, image } = container;
   const endpoints = Object.entries(asObject(asObject(spec['NetworkingConfig'])['EndpointsConfig']));

@@ -123,6 +123,7 @@ export function dependenciesOf({ spec }: SavedContainer, others: readonly SavedC
   const label = labelsOf(spec)[DEPENDS_ON_LABEL];
   const entries = asText(label)
     .split(',')
+    .filter((entry) => entry !== '')
     .map((entry) => entry.split(':'));
   const used = containersOf(spec).map((key) => key.replace(/^\//, ''));
   return others.flatMap((container) => {

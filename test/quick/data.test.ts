@@ -6,9 +6,17 @@ import {
   expectNoBackupRemains,
   type LocalRepository,
 } from '../support/backups.js';
-import { withCli } from '../support/cli.js';
+import { openebsOk, withCli } from '../support/cli.js';
 import type { LabHost } from '../support/lab.js';
-import { cleanUp, createVolume, inside, NO_TRASH, startIdle, startProductHost } from '../support/product.js';
+import {
+  cleanUp,
+  createVolume,
+  inside,
+  NO_TRASH,
+  runOn,
+  startIdle,
+  startProductHost,
+} from '../support/product.js';
 
 let host: LabHost;
 let repository: LocalRepository;
@@ -29,4 +37,13 @@ test('a volume in use is backed up with its dump, and plain restic reads it', as
   expect(await backUp(host, 'db')).toMatchObject({ repository: 'main', backups: [{ name: 'db' }] });
   expect(await repository.run('restic dump --host db latest /data/dump')).toBe('order');
   await expectNoBackupRemains(host);
+});
+
+test('a local volume is imported under its name, and its original stays', async () => {
+  await runOn(host, 'old', 'echo order > /data/note');
+  await openebsOk(host, 'volume import old -o size=64M');
+  expect(await host.ok('volume', 'inspect', '-f', '{{.Driver}}', 'old', 'old-original')).toBe(
+    'openebs:latest\nlocal',
+  );
+  expect(await runOn(host, 'old', 'cat /data/note')).toBe('order');
 });

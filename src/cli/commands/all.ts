@@ -2,6 +2,7 @@
 import type { Command } from '../command-line/declaration.js';
 import { backupCommands } from './backups.js';
 import { healthCommands } from './health.js';
+import { projectImport, volumeImport } from './imports.js';
 import { maintenanceCommands } from './maintenance.js';
 import { membershipCommands } from './membership.js';
 import { nodeCommands } from './nodes.js';
@@ -23,9 +24,9 @@ export interface Section {
 export const sections: readonly Section[] = [
   {
     title: 'Volumes',
-    commands: [...volumeCommands, ...poolCommands, ...operationCommands, ...scheduleCommands],
+    commands: [...volumeCommands, volumeImport, ...poolCommands, ...operationCommands, ...scheduleCommands],
   },
-  { title: 'Undo', commands: [...projectCommands, ...snapshotCommands] },
+  { title: 'Undo', commands: [...projectCommands, projectImport, ...snapshotCommands] },
   { title: 'Backups', commands: backupCommands },
   { title: 'Health', commands: healthCommands },
   { title: 'Hosts', commands: [...nodeCommands, ...membershipCommands] },

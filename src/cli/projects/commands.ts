@@ -53,7 +53,8 @@ export async function describeProject(
   throw new Failure(exitCodes.failed, `project ${project} runs on host ${host}: run the command there`);
 }
 
-function composeProjectOf({ name, source }: ProjectView): ComposeProject {
+/** Returns how to ask Compose about a project. */
+export function composeProjectOf({ name, source }: ProjectView): ComposeProject {
   return { name, source, program: ['docker', 'compose'] };
 }
 

@@ -87,12 +87,12 @@ export class HostFillings implements Fillings {
     const { node, records } = this.#deps;
     const { operation, kind, volume: name } = filling;
     const volume = await records.fetch(ctx, name);
-    if (volume?.filling?.operation === operation && volume.filling.snapshot !== undefined)
-      return volume.filling.snapshot;
-    if (volume?.reservation?.operation !== operation || !isHeldExclusively(volume)) throw lostError(filling);
+    if (volume === null || !hasExclusively(filling, volume)) throw lostError(filling);
+    const earlier = volume.filling;
+    if (earlier?.operation === operation && earlier.snapshot !== undefined) return earlier.snapshot;
     await this.#addNote(filling);
     // An earlier operation may have left incomplete files. Then its snapshot has the data that counts.
-    const snapshot = volume.filling?.snapshot ?? (await this.#takeSnapshot(ctx, filling, volume));
+    const snapshot = earlier?.snapshot ?? (await this.#takeSnapshot(ctx, filling, volume));
     await failPoint('after filling has taken its snapshot');
     await records.change(ctx, volume, (now) => ({ ...now, filling: { operation, kind, node, snapshot } }));
     return snapshot;
@@ -279,6 +279,10 @@ export class HostFillings implements Fillings {
 /** Returns what the snapshot of the former data names as its operation. A rollback would take one with the plain ID for its own. */
 function firstSnapshotOf({ operation }: Filling): string {
   return `${operation}-before`;
+}
+
+function hasExclusively({ operation }: Filling, volume: VolumeRecord): boolean {
+  return volume.reservation?.operation === operation && isHeldExclusively(volume);
 }
 
 function lostError({ kind, volume }: Filling): AppError {

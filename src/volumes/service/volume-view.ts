@@ -56,7 +56,7 @@ export function viewVolume(
       ...inspectedOptions(options),
       ...growthOf(volume),
       ...cloningOf(volume),
-      ...(volume.filling && { filling: describeFilling(name, volume.filling) }),
+      ...fillingOf(volume),
       ...skipOf(volume),
       ...placeOf(target, hosts),
       ...(target && { vsm: vsmOf(deps, target, attachment) }),
@@ -107,6 +107,10 @@ function backupsOf(
 function cloningOf(volume: VolumeRecord): Pick<VolumeStatus, 'clone'> {
   const clone = describeCloning(volume);
   return clone === null ? {} : { clone };
+}
+
+function fillingOf({ name, filling }: VolumeRecord): Pick<VolumeStatus, 'filling'> {
+  return filling === undefined ? {} : { filling: describeFilling(name, filling) };
 }
 
 function skipOf({ snapshotSkip: skip }: VolumeRecord): Pick<VolumeStatus, 'skippedSnapshot'> {

@@ -76,31 +76,25 @@ test('install, init and join show nothing that looks like an error', { timeout: 
   for (const words of ['node ls', 'version', 'status --verbose']) await type(web1, `docker openebs ${words}`);
 });
 
-test('the recipes copy a local volume and a directory with their owners', async () => {
+test('the page imports a local volume and a directory with their owners', async () => {
   await type(
     web1,
     'docker run --rm -v pgdata:/data lab sh -c "echo kept >/data/file; chown -R 70:71 /data; chmod 700 /data"',
   );
   await type(web1, 'mkdir -p /var/lib/uploads; echo photo >/var/lib/uploads/file');
-  for (const source of ['pgdata', '/srv/uploads']) {
-    const block = blockOf('volumes', `src=${source},`);
-    await type(
-      web1,
-      block
-        .replaceAll('debian:trixie', 'lab')
-        .replaceAll('/srv/', '/var/lib/')
-        .replace(/\b\d+G\b/, '100M'),
-    );
-  }
+  for (const words of ['import pgdata', '--from', 'volume rm'])
+    await type(web1, blockOf('import', words).replace('sudo ', '').replace('/srv/', '/var/lib/'));
   const read =
-    'docker run --rm -v db:/db -v uploads:/up lab sh -c "stat -c %u:%g:%a /db; cat /db/file /up/file"';
+    'docker run --rm -v pgdata:/db -v uploads:/up lab sh -c "stat -c %u:%g:%a /db; cat /db/file /up/file"';
   expect(await type(web3, read)).toBe('70:71:700\nkept\nphoto\n');
 });
 
 test('the list of dangling volumes has those of other hosts, and the safe ways spare them', async () => {
   await type(web2, 'docker volume prune -f');
   expect(await type(web2, 'docker volume ls -qf dangling=true -f driver=local')).toBe('');
-  expect(await type(web2, 'docker volume rm $(docker volume ls -qf dangling=true)')).toBe('db\nuploads\n');
+  expect(await type(web2, 'docker volume rm $(docker volume ls -qf dangling=true)')).toBe(
+    'pgdata\nuploads\n',
+  );
 });
 
 test('all hosts show that a container has filled a volume, also after it has ended', async () => {

@@ -49,7 +49,7 @@ describe('completion', () => {
     [['v'], ['volume', 'version', ':4']],
     [
       ['volume', ''],
-      ['ls', 'inspect', 'rm', 'restore', 'resize', 'move', 'update', 'forget', ':4'],
+      ['ls', 'inspect', 'rm', 'restore', 'resize', 'move', 'update', 'forget', 'import', ':4'],
     ],
     [
       ['volume', 'inspect', 'd'],

@@ -1,0 +1,26 @@
+/** Connects imports with the engine and with the jobs of this host. */
+import { createProjectEngine } from '../docker/project-engine.js';
+import type { ImportDeps } from '../imports/deps.js';
+import { JobDirectories } from '../imports/directories.js';
+import { Imports } from '../imports/imports.js';
+import type { ProjectParts } from './projects.js';
+
+/** Builds the service. Its kind of operation must be given to the runner. */
+export function buildImports(
+  { cluster, host }: ProjectParts,
+  { dockerVolumes, fillings }: Pick<ImportDeps, 'dockerVolumes' | 'fillings'>,
+): Imports {
+  const { config, engine, identity, jobs, paths } = host;
+  return new Imports({
+    node: identity.node,
+    records: cluster.records,
+    operations: cluster.operations,
+    defaults: config.defaults,
+    paths,
+    engine: createProjectEngine(paths.view(config.dockerSocket)),
+    containers: engine,
+    dockerVolumes,
+    fillings,
+    directoriesOf: (operation) => new JobDirectories(jobs, operation),
+  });
+}

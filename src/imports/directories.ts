@@ -1,0 +1,190 @@
+/** Measures, copies, compares and renames directories of the host, each in a job. The plugin itself cannot see them. */
+import path from 'node:path';
+import type { Ctx } from '../context.js';
+import type { Job, JobEnd, JobMount, Jobs } from '../dataplane/jobs/jobs.js';
+import { AppError } from '../errors.js';
+import { plain } from '../lib/text.js';
+
+/** What a directory holds. */
+export interface DirectoryUsage {
+  /** What its files occupy on the disk, without their holes. */
+  readonly bytes: number;
+  readonly files: number;
+}
+
+/** Two paths on the host. */
+export interface DirectoryPair {
+  readonly from: string;
+  readonly to: string;
+}
+
+/** How to tell that two files are equal: by their sizes and times, or by all their bytes. Owners and attributes always count. */
+export type Equality = 'times' | 'contents';
+
+/** Works on the directories of one import. Each call can be repeated, and throws `not_found` if a directory does not exist. */
+export interface Directories {
+  measure(ctx: Ctx, directory: string): Promise<DirectoryUsage>;
+  /**
+   * Makes `to` equal to `from`, with owners, links, ACLs, extended attributes and holes. Files may change meanwhile.
+   * @throws `no_space`
+   */
+  copy(ctx: Ctx, pair: DirectoryPair, equality: Equality, progress: (share: number) => void): Promise<void>;
+  /** Returns the name of a file that differs, or null if none does. */
+  compare(ctx: Ctx, pair: DirectoryPair, equality: Equality): Promise<string | null>;
+  /** Renames the directory of one local volume to that of another, empty one. Does nothing if `from` does not exist. */
+  setAside(ctx: Ctx, pair: DirectoryPair): Promise<void>;
+  /** Undoes `setAside`, if that has happened. Afterwards `to` does not exist. Returns false if neither does. */
+  putBack(ctx: Ctx, pair: DirectoryPair): Promise<boolean>;
+  /** Waits until the disk knows which local volumes exist. `directory` is that of any of them, even a removed one. */
+  syncVolumes(ctx: Ctx, directory: string): Promise<void>;
+}
+
+/**
+ * The attributes of btrfs fit no other file system, and xfs shows its ACLs once more as `trusted.SGI_ACL_*`. With a filter for
+ * attributes, rsync no longer skips `system.*` by itself.
+ */
+const RSYNC = [
+  'rsync',
+  '--archive',
+  '--hard-links',
+  '--acls',
+  '--xattrs',
+  '--sparse',
+  '--numeric-ids',
+  '--delete',
+  '--filter=-x system.*',
+  '--filter=-x btrfs.*',
+  '--filter=-x trusted.SGI_ACL_*',
+];
+const BY: Readonly<Record<Equality, string>> = { times: '--modify-window=-1', contents: '--checksum' };
+/** The exit code of rsync if files have vanished. The comparison finds what that has left. */
+const VANISHED = 24;
+/** Without SYS_ADMIN, Linux hides the attributes `trusted.*`, and refuses to set `security.*`. */
+const READING = ['DAC_OVERRIDE', 'SYS_ADMIN'];
+const WRITING = [...READING, 'CHOWN', 'FOWNER', 'FSETID', 'MKNOD', 'SETFCAP'];
+
+const MISSING = 3;
+/** `rmdir` and `mv --no-copy` cannot lose a file. A directory may also be a symbolic link to one. */
+const EXISTS = 'exists() { [ -e "$1" ] || [ -L "$1" ]; }';
+const SYNC = 'for one in "${1%/*}" "${2%/*}" /volumes; do [ ! -d "$one" ] || sync "$one"; done';
+const SET_ASIDE = `${EXISTS}
+  if exists "$1"; then
+    if exists "$2"; then rmdir "$2"; fi
+    mv --no-copy -T "$1" "$2"
+  fi
+  ${SYNC}`;
+const PUT_BACK = `${EXISTS}
+  if ! exists "$1"; then
+    exists "$2" || exit ${String(MISSING)}
+    mv --no-copy -T "$2" "$1"
+  elif exists "$2"; then
+    rmdir "$2"
+  fi
+  ${SYNC}`;
+
+/** Implements `Directories` with rsync and coreutils. */
+export class JobDirectories implements Directories {
+  readonly #jobs: Jobs;
+  readonly #name: string;
+
+  /** @param operation the ID of the import */
+  constructor(jobs: Jobs, operation: string) {
+    this.#jobs = jobs;
+    this.#name = `import-${operation}`;
+  }
+
+  async measure(ctx: Ctx, directory: string): Promise<DirectoryUsage> {
+    const numbers: number[] = [];
+    // A file that vanishes lets du fail, but its sum is still good enough.
+    const end = await this.#run(ctx, {
+      command: ['sh', '-c', 'du -s -B1 /from; du -s --inodes /from'],
+      mounts: [{ source: directory, target: '/from', isReadOnly: true }],
+      capabilities: ['DAC_OVERRIDE'],
+      onLine: (line) => numbers.push(Number.parseInt(line, 10)),
+    });
+    const [bytes, files] = numbers;
+    if (bytes === undefined || files === undefined) throw failure(`cannot measure ${directory}`, end);
+    return { bytes, files };
+  }
+
+  async copy(
+    ctx: Ctx,
+    pair: DirectoryPair,
+    equality: Equality,
+    progress: (share: number) => void,
+  ): Promise<void> {
+    if (pair.to.startsWith(path.join(pair.from, '/')))
+      throw new AppError('conflict', `${pair.from} contains the new volume: import a directory below it`);
+    const end = await this.#run(ctx, {
+      command: [...RSYNC, BY[equality], '--info=progress2', '--no-inc-recursive', '/from/', '/to/'],
+      mounts: mountsOf(pair, false),
+      capabilities: WRITING,
+      onLine(line) {
+        const percent = /^\s*[\d,]+\s+(\d+)%/.exec(line)?.[1];
+        if (percent !== undefined) progress(Number(percent) / 100);
+      },
+    });
+    if (end.code === 0 || end.code === VANISHED) return;
+    if (end.errors.some((line) => line.includes('No space left on device')))
+      throw new AppError('no_space', `the files of ${pair.from} do not fit`);
+    throw failure(`cannot copy ${pair.from}`, end);
+  }
+
+  async compare(ctx: Ctx, pair: DirectoryPair, equality: Equality): Promise<string | null> {
+    const differing: string[] = [];
+    const end = await this.#run(ctx, {
+      // With %i, rsync also names files of which only an attribute differs.
+      command: [...RSYNC, BY[equality], '--dry-run', '--out-format=%i %n', '/from/', '/to/'],
+      mounts: mountsOf(pair, true),
+      capabilities: READING,
+      onLine(line) {
+        if (differing.length === 0) differing.push(line.replace(/^\S+\s+/, ''));
+      },
+    });
+    if (end.code !== 0 && end.code !== VANISHED) throw failure(`cannot compare ${pair.from}`, end);
+    return differing[0] ?? (end.code === VANISHED ? '.' : null);
+  }
+
+  async setAside(ctx: Ctx, pair: DirectoryPair): Promise<void> {
+    const end = await this.#inVolumes(ctx, SET_ASIDE, pair);
+    if (end.code !== 0) throw failure(`cannot rename ${pair.from} to ${pair.to}`, end);
+  }
+
+  async putBack(ctx: Ctx, pair: DirectoryPair): Promise<boolean> {
+    const end = await this.#inVolumes(ctx, PUT_BACK, pair);
+    if (end.code === 0 || end.code === MISSING) return end.code === 0;
+    throw failure(`cannot rename ${pair.to} back to ${pair.from}`, end);
+  }
+
+  async syncVolumes(ctx: Ctx, directory: string): Promise<void> {
+    const end = await this.#inVolumes(ctx, SYNC, { from: directory, to: directory });
+    if (end.code !== 0) throw failure("cannot write the list of Docker's volumes to the disk", end);
+  }
+
+  /** Linux renames only within one mount, so the script gets Docker's directory of all local volumes. */
+  #inVolumes(ctx: Ctx, script: string, { from, to }: DirectoryPair): Promise<JobEnd> {
+    const volumes = path.dirname(path.dirname(from));
+    const inJob = (directory: string) => path.join('/volumes', path.relative(volumes, directory));
+    return this.#run(ctx, {
+      command: ['sh', '-ec', script, 'import', inJob(from), inJob(to)],
+      mounts: [{ source: volumes, target: '/volumes', isReadOnly: false }],
+      capabilities: ['DAC_OVERRIDE'],
+    });
+  }
+
+  #run(ctx: Ctx, job: Omit<Job, 'name'>): Promise<JobEnd> {
+    return this.#jobs.run(ctx, { ...job, name: this.#name });
+  }
+}
+
+function mountsOf({ from, to }: DirectoryPair, isReadOnly: boolean): JobMount[] {
+  return [
+    { source: from, target: '/from', isReadOnly: true },
+    { source: to, target: '/to', isReadOnly },
+  ];
+}
+
+function failure(what: string, { code, errors }: JobEnd): AppError {
+  const cause = errors.slice(0, 2).map(plain).join('; ') || `exit code ${String(code)}`;
+  return new AppError('conflict', `${what}: ${cause}`);
+}

@@ -1,0 +1,246 @@
+/** Imports on a real engine, with the commands of docs/import.md: what they keep, what Compose makes of it, and faults. */
+import { afterAll, afterEach, beforeAll, expect, it } from 'vitest';
+import { parse } from 'yaml';
+import type { OperationsMessage } from '../../../src/admin/messages.js';
+import type { FailPoint } from '../../../src/lib/fail-points.js';
+import { cliFolder, openebs, openebsOk, withCli } from '../../support/cli.js';
+import { ComposeProject, installCompose } from '../../support/compose-project.js';
+import { whyNoConda } from '../../support/conda.js';
+import { arm, disarm, hasFired, killAt, startCrashHost } from '../../support/crash.js';
+import { LONG_WAIT_MS, waitFor } from '../../support/exec.js';
+import type { LabHost } from '../../support/lab.js';
+import { blockOf } from '../../support/pages.js';
+import { inside, NO_TRASH, runOn, statusOf } from '../../support/product.js';
+
+let host: LabHost;
+
+beforeAll(async () => {
+  host = await startCrashHost({ bootScript: withCli() }, NO_TRASH);
+});
+afterAll(() => host.close());
+afterEach(async () => {
+  disarm(host);
+  await host.shellOk(`
+    docker ps -aq --filter ancestor=lab | xargs -r docker rm -fv
+    docker volume ls -q | xargs -r docker volume rm
+    docker network prune -f; rm -f ${cliFolder}/docker-compose`);
+  expect(await host.shellOk('find /var/lib/openebs/fillings /var/lib/openebs/imports -type f || true')).toBe(
+    '',
+  );
+});
+
+const typed = (text: string) => blockOf('import', text).replace('sudo docker openebs ', '').trim();
+const volumes = () => host.shellOk('docker volume ls --format "{{.Name}} {{.Driver}}" | sort');
+
+/** One file of each kind that a copy can get wrong. */
+const fillWithOddFiles = (directory: string) =>
+  host.shellOk(`cd ${directory}
+    mkdir -p deep/empty; echo text > 'deep/a name'; ln 'deep/a name' hard; ln -s /nowhere soft; mkfifo pipe; mknod null c 1 3
+    echo odd > "$(printf 'new\\nline\\377')"; truncate -s 320M holes; echo end >> holes; echo run > program
+    chown -hR 70:71 .; chmod 4750 program; chmod 2700 .
+    /usr/bin/python3 -c "
+import os, struct
+for name in ('user.note', 'trusted.note'): os.setxattr('hard', name, b'kept')
+os.setxattr('.', 'user.root', b'kept')
+os.setxattr('program', 'security.capability', struct.pack('<5I', 0x2000001, 1024, 0, 0, 0))
+entries = [(1, 7, -1), (2, 5, 1234), (4, 5, -1), (16, 5, -1), (32, 0, -1)]
+os.setxattr('deep', 'system.posix_acl_default', struct.pack('<I', 2) + b''.join(struct.pack('<HHi', *one) for one in entries))"`);
+
+/** Describes all files of a volume or a directory, with other programs than the import uses. */
+async function describeFiles(source: string): Promise<string> {
+  const script = `cd /data
+    find . -printf '%p %y %U:%G %m %T@ %l\\n' | sort; stat -c '%h %t:%T' hard null; stat -c %s holes; tail -c 4 holes
+    [ "$(du -sk . | cut -f1)" -lt 1000 ]
+    tar -c --sort=name --exclude=holes --xattrs --xattrs-include='*' --xattrs-exclude='trusted.SGI*' . | grep -aoE 'SCHILY.xattr.[a-z_.]+=[a-z]*' | sort
+    cat hard new*`;
+  return host.ok(
+    'run',
+    '--rm',
+    '--cap-add',
+    'SYS_ADMIN',
+    '-v',
+    `${source}:/data:ro`,
+    'lab',
+    'sh',
+    '-ec',
+    script,
+  );
+}
+
+it('keeps every kind of file of a local volume and of a directory, and the originals', async () => {
+  await host.ok('volume', 'create', '--label', 'team=red', 'pgdata');
+  await fillWithOddFiles(await host.ok('volume', 'inspect', '-f', '{{.Mountpoint}}', 'pgdata'));
+  await host.shellOk('mkdir /var/lib/uploads');
+  await fillWithOddFiles('/var/lib/uploads');
+  const before = [await describeFiles('pgdata'), await describeFiles('/var/lib/uploads')];
+  for (const name of ['trusted.note=kept', 'user.root', 'security.capability', 'posix_acl_default'])
+    expect(before[0]).toContain(name);
+
+  expect(await openebsOk(host, typed('import pgdata'))).toContain('docker volume rm pgdata-original');
+  await openebsOk(host, `${typed('--from').replace('/srv/', '/var/lib/')} -o fs=xfs -o size=300M`);
+  expect(await volumes()).toBe('pgdata openebs:latest\npgdata-original local\nuploads openebs:latest');
+  expect([await describeFiles('pgdata'), await describeFiles('uploads')]).toEqual(before);
+  expect([await describeFiles('pgdata-original'), await describeFiles('/var/lib/uploads')]).toEqual(before);
+  expect(await host.ok('volume', 'inspect', '-f', '{{.Labels.team}}', 'pgdata')).toBe('red');
+  await host.shellOk(blockOf('import', 'volume rm'));
+  expect(await describeFiles('pgdata')).toBe(before[0]);
+});
+
+it('leaves the original and its container alone if the files do not fit', async () => {
+  const id = await host.ok('run', '-d', '--name', 'app', '-v', 'db:/data', 'lab');
+  await inside(host, 'app', 'head -c 15M /dev/urandom > /data/file');
+  expect((await openebs(host, 'volume import db')).stderr).toContain(
+    'even a stopped one: app. Use --recreate',
+  );
+  const { code, stderr } = await openebs(host, 'volume import db --recreate -o size=16M');
+  expect([code, stderr]).toEqual([1, expect.stringContaining('do not fit into volume db (16 MiB)')]);
+  expect([await volumes(), await openebsOk(host, 'volume ls -q')]).toEqual(['db local', '']);
+  expect(await host.ok('inspect', '-f', '{{.Id}} {{.State.Running}}', 'app')).toBe(`${id} true`);
+});
+
+it.for(['1', '2.40.1', '5.5.1'])(
+  'Compose %s keeps an imported project as it is',
+  async (version, { skip }) => {
+    if (version !== '1' && whyNoConda !== null) skip(whyNoConda);
+    if (version !== '1') await installCompose(host, version);
+    const compose = version === '1' ? 'docker-compose' : 'docker compose';
+    const shop = new ComposeProject(host, `compose-${version}`);
+    // Compose 1 does not know secrets from variables.
+    const secrets = version === '1' ? undefined : { word: { environment: 'WORD' } };
+    const db = {
+      image: 'lab',
+      volumes: ['db:/data', '/anonymous'],
+      restart: 'always',
+      secrets: secrets && ['word'],
+    };
+    const web = {
+      image: 'lab',
+      depends_on: ['db'],
+      volumes: [{ type: 'volume', source: 'files', target: '/data' }],
+    };
+    const file = { services: { db, web }, secrets, volumes: { db: {}, files: {} } };
+    shop.write('.env', 'WORD=secret\n');
+    shop.write('docker-compose.yml', file);
+    await shop.run(`${compose} up -d
+    ${compose} exec -T db sh -c 'echo orders > /data/file; echo cache > /anonymous/file'
+    ${compose} exec -T web sh -c 'echo photo > /data/file'`);
+
+    const { code, stdout, stderr } = await openebs(host, typed('project import'));
+    expect([code, stderr]).toEqual([0, expect.stringMatching(/volume [0-9a-f]{64} stays local/)]);
+    expect(stdout).toContain('db: { name: shop_db, external: true }');
+    const containers = await shop.containers();
+    const read = `${compose} exec -T db cat /data/file /anonymous/file; ${compose} exec -T web cat /data/file`;
+    const upChangesNothing = async () => {
+      const printed = await shop.run(`${compose} up -d ${version === '1' ? '' : '--yes'}`);
+      expect(printed).not.toMatch(/recreat|match|not created by/i);
+      expect([await shop.containers(), await shop.run(read)]).toEqual([containers, 'orders\ncache\nphoto']);
+    };
+    await upChangesNothing();
+    if (secrets) expect(await shop.run(`${compose} exec -T db cat /run/secrets/word`)).toBe('secret');
+    shop.write('docker-compose.yml', { ...file, ...(parse(stdout) as object) });
+    await upChangesNothing();
+    await shop.run(`${compose} down -v; ${compose} up -d`);
+    expect(await shop.run(`${compose} exec -T db cat /data/file`)).toBe('orders');
+    expect((await statusOf(host, 'shop_db')).mountsHere).toBe(1);
+  },
+);
+
+/** Starts a container with the local volume `db`. Each of its starts adds a line, also those that the import does not expect. */
+async function startCounting(): Promise<void> {
+  const script = `trap 'exit 0' TERM; echo start >> /data/starts; sync /data/starts /data; echo started; sleep 1000000 & wait`;
+  const mount = 'type=volume,volume-driver=local,src=db,dst=/data';
+  await host.ok(
+    'run',
+    '-d',
+    '--name',
+    'app',
+    '--restart',
+    'always',
+    '--mount',
+    mount,
+    'lab',
+    'sh',
+    '-c',
+    script,
+  );
+  await inside(host, 'app', 'echo orders > /data/file; sync -f /data');
+}
+
+async function lastImport(): Promise<string> {
+  const ask = async () => {
+    const { operations } = JSON.parse(
+      (await openebs(host, 'operation ls --format json')).stdout,
+    ) as OperationsMessage;
+    const last = operations.at(-1);
+    return last?.state !== 'running' && `${last?.state ?? ''} ${last?.error ?? ''}`.trim();
+  };
+  return waitFor('the import has ended', ask, { timeoutMs: LONG_WAIT_MS, everyMs: 500, ignoreErrors: true });
+}
+
+async function expectImported(): Promise<void> {
+  expect([await lastImport(), await volumes()]).toEqual([
+    'succeeded',
+    'db openebs:latest\ndb-original local',
+  ]);
+  const format = '{{.State.Running}} {{.HostConfig.RestartPolicy.Name}} {{range .Mounts}}{{.Driver}}{{end}}';
+  expect(await host.ok('inspect', '-f', format, 'app')).toBe('true always openebs:latest');
+  expect([
+    await inside(host, 'app', 'cat /data/file'),
+    await runOn(host, 'db-original', 'cat /data/file'),
+  ]).toEqual(['orders', 'orders']);
+  await waitFor('the container has started', async () => (await host.ok('logs', 'app')) !== '');
+  const starts = Number(await runOn(host, 'db-original', 'wc -l < /data/starts'));
+  expect(Number(await inside(host, 'app', 'wc -l < /data/starts'))).toBe(starts + 1);
+}
+
+const importDb = () => openebs(host, 'volume import db --recreate -o size=64M');
+
+/** Begins the import, and resolves when it waits at the point. */
+async function importUntil(point: FailPoint): Promise<void> {
+  arm(host, { action: 'wait', point });
+  void importDb().catch(() => undefined);
+  await waitFor(`the import is ${point}`, () => hasFired(host));
+}
+
+const points: FailPoint[] = [
+  'after import: copying the files',
+  'after import has set the original aside',
+  'after import has removed a container',
+  'after import has removed the local volume',
+  'after project has created a container',
+];
+
+it.each(points)('finishes if the plugin is killed %s', async (point) => {
+  await startCounting();
+  await killAt(host, point, importDb);
+  await expectImported();
+});
+
+it.each(points)('finishes if the power fails %s', async (point) => {
+  await startCounting();
+  await importUntil(point);
+  await host.powerOff();
+  await host.powerOn();
+  await expectImported();
+});
+
+it('finishes if the engine is killed after the comparison', async () => {
+  await startCounting();
+  await importUntil('after import: comparing the files');
+  await host.stopEngine({ signal: 'SIGKILL' });
+  disarm(host);
+  await host.startEngine();
+  await expectImported();
+});
+
+it('lets no container start while the original is aside, and puts it back after a cancellation', async () => {
+  await startCounting();
+  await importUntil('after import has set the original aside');
+  expect((await host.docker('start', 'app')).code).not.toBe(0);
+  const id = (await openebsOk(host, 'operation ls -q')).trim().split('\n').at(-1)!;
+  await openebsOk(host, `operation cancel ${id}`);
+  disarm(host);
+  expect([await lastImport(), await volumes()]).toEqual(['canceled', 'db local']);
+  expect(await inside(host, 'app', 'cat /data/file')).toBe('orders');
+  expect(await host.ok('inspect', '-f', '{{.HostConfig.RestartPolicy.Name}}', 'app')).toBe('always');
+});

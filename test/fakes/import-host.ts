@@ -1,0 +1,163 @@
+/** A host in memory with local volumes of Docker, their containers, and the operation that imports them. */
+import { basename, dirname } from 'node:path';
+import type { Ctx } from '../../src/context.js';
+import type { ListedContainer } from '../../src/docker/containers.js';
+import type { DockerVolumes, ListedVolume, VolumeMetadata } from '../../src/docker/docker-volumes.js';
+import type { ObjectKind } from '../../src/docker/project-engine.js';
+import { AppError } from '../../src/errors.js';
+import type { Directories, DirectoryPair } from '../../src/imports/directories.js';
+import { Imports } from '../../src/imports/imports.js';
+import { asList, asObject, asText, type JsonObject } from '../../src/lib/json.js';
+import type { OperationKind } from '../../src/operations/operation.js';
+import type { BuiltSnapshots } from '../../src/snapshots/build.js';
+import { stub } from '../support/stub.js';
+import { FakeProjectEngine } from './project-engine.js';
+import type { PluginParts } from './snapshot-cluster.js';
+import { UndoCluster } from './undo-cluster.js';
+
+export const directoryOf = (volume: string): string => `/docker/volumes/${volume}/_data`;
+
+/** Follows Docker's rules: a container keeps the driver of its volume, and a volume that a container has cannot be removed. */
+export class LocalVolumesEngine extends FakeProjectEngine {
+  /** Path on the host -> what the directory holds. */
+  readonly directories = new Map<string, string>();
+  /** Container ID -> the local volumes that it has. */
+  readonly #locals = new Map<string, readonly string[]>();
+
+  override async inspect(ctx: unknown, kind: ObjectKind, key: string): Promise<JsonObject | null> {
+    const inspected = await super.inspect(ctx, kind, key);
+    if (inspected === null || kind !== 'containers') return inspected;
+    const locals = this.#locals.get(asText(inspected['Id'])) ?? [];
+    const withDriver = (mount: JsonObject) => ({
+      ...mount,
+      Driver: locals.includes(asText(mount['Name'])) ? 'local' : 'openebs',
+    });
+    return { ...inspected, Mounts: asList(inspected['Mounts']).map(asObject).map(withDriver) };
+  }
+
+  override async create(ctx: unknown, kind: ObjectKind, name: string, spec: JsonObject): Promise<void> {
+    await super.create(ctx, kind, name, spec);
+    if (kind === 'volumes') this.directories.set(directoryOf(name), '');
+    if (kind !== 'containers') return;
+    const names = asList(asObject(spec['HostConfig'])['Binds']).map((bind) => asText(bind).split(':')[0]!);
+    const locals = names.filter((one) => this.volumes.has(one));
+    this.#locals.set(this.containers.get(name)!.id, locals);
+  }
+
+  override async remove(ctx: unknown, kind: ObjectKind, key: string): Promise<void> {
+    if (kind !== 'volumes') return super.remove(ctx, kind, key);
+    if ([...this.containers.keys()].some((name) => this.localsOf(name).includes(key)))
+      throw new AppError('conflict', `volume ${key} is in use`);
+    if (!this.volumes.delete(key)) throw new Error(`this would remove the plugin's volume ${key}`);
+    this.directories.delete(directoryOf(key));
+  }
+
+  override async start(ctx: unknown, name: string): Promise<void> {
+    if (this.localsOf(name).some((volume) => !this.directories.has(directoryOf(volume))))
+      throw new AppError('conflict', 'no such file or directory');
+    await super.start(ctx, name);
+  }
+
+  localsOf(container: string): readonly string[] {
+    return this.#locals.get(this.containers.get(container)?.id ?? '') ?? [];
+  }
+}
+
+/** Host one imports. */
+export class ImportHost extends UndoCluster {
+  readonly engine = new LocalVolumesEngine();
+  /** What Docker has learned about the plugin's volumes. */
+  readonly registered = new Map<string, VolumeMetadata>();
+  /** Awaited after each job, with the name of its method. It can reject, as a job that fails. */
+  afterJob: (job: keyof Directories, ctx: Ctx) => Promise<unknown> | undefined = () => undefined;
+  readonly #imports = new Map<string, Imports>();
+
+  static override start(): Promise<ImportHost> {
+    return new ImportHost().openWith();
+  }
+
+  call<T>(call: (imports: Imports) => Promise<T>): Promise<T> {
+    return this.on('one', () => call(this.#imports.get('one')!));
+  }
+
+  protected override kindsOf(life: Ctx, parts: PluginParts, built: BuiltSnapshots): OperationKind[] {
+    const kinds = super.kindsOf(life, parts, built);
+    if (parts.node !== 'one') return kinds;
+    const listed = () => [...this.engine.containers.values()].map(({ id }) => stub<ListedContainer>({ id }));
+    const imports = new Imports({
+      ...parts,
+      engine: this.engine,
+      containers: { containers: () => Promise.resolve(listed()) },
+      dockerVolumes: this.#dockerVolumes(parts),
+      fillings: this.undo('one').fillings,
+      directoriesOf: () => this.#directories(),
+    });
+    this.#imports.set(parts.node, imports);
+    return [...kinds, imports.kind];
+  }
+
+  #dockerVolumes({ records }: PluginParts): DockerVolumes {
+    const list = (): ListedVolume[] => [
+      ...Array.from(this.engine.volumes, ([name, { Labels = {}, Options = {} }]) => ({
+        name,
+        driver: 'local',
+        directory: directoryOf(name),
+        labels: Labels as Record<string, string>,
+        options: Options as Record<string, string>,
+      })),
+      ...records
+        .volumes()
+        .filter(({ name }) => !this.engine.volumes.has(name))
+        .map(({ name }) => {
+          return {
+            name,
+            driver: 'openebs',
+            directory: '',
+            labels: {},
+            options: {},
+            ...this.registered.get(name),
+          };
+        }),
+    ];
+    return {
+      list: () => Promise.resolve(list()),
+      register: (_ctx, name, metadata) => Promise.resolve(void this.registered.set(name, metadata)),
+    };
+  }
+
+  #directories(): Directories {
+    const { directories } = this.engine;
+    const { contents } = this.world;
+    const read = (directory: string) => {
+      const content = directories.get(directory);
+      if (content === undefined) throw new AppError('not_found', `the directory ${directory} does not exist`);
+      return content;
+    };
+    const idOf = ({ to }: DirectoryPair) => basename(dirname(to));
+    const rename = (from: string, to: string) => {
+      if ((directories.get(to) ?? '') !== '') throw new AppError('conflict', `${to} is not empty`);
+      directories.set(to, read(from)).delete(from);
+    };
+    const job = async <T>(name: keyof Directories, ctx: Ctx, work: () => T): Promise<T> => {
+      const result = work();
+      await this.afterJob(name, ctx);
+      return result;
+    };
+    return {
+      measure: (ctx, directory) => job('measure', ctx, () => ({ bytes: read(directory).length, files: 1 })),
+      copy: (ctx, pair) => job('copy', ctx, () => void contents.set(idOf(pair), read(pair.from))),
+      compare: (ctx, pair) =>
+        job('compare', ctx, () => (contents.get(idOf(pair)) === read(pair.from) ? null : 'file')),
+      setAside: (ctx, { from, to }) =>
+        job('setAside', ctx, () => {
+          if (directories.has(from)) rename(from, to);
+        }),
+      putBack: (ctx, { from, to }) =>
+        job('putBack', ctx, () => {
+          if (!directories.has(from) && directories.has(to)) rename(to, from);
+          return directories.has(from);
+        }),
+      syncVolumes: (ctx) => job('syncVolumes', ctx, () => undefined),
+    };
+  }
+}
