@@ -107,6 +107,7 @@ export function createRouter(deps: AdminDeps): Express {
       throw refusal;
     });
   addOptionalRoutes(app, deps);
+  addTransferRoutes(app, deps);
   addBackupRoutes(app, deps);
   if (deps.requests) addClusterRoutes(app, deps.requests);
   else
@@ -126,9 +127,12 @@ function addBackupRoutes(app: Express, deps: AdminDeps): void {
   if (deps.backupWatchRoutes) addBackupWatchRoutes(app, deps.backupWatchRoutes);
 }
 
-function addOptionalRoutes(app: Express, deps: AdminDeps): void {
+function addTransferRoutes(app: Express, deps: AdminDeps): void {
   if (deps.moveRoutes) addMoveRoutes(app, deps.moveRoutes);
   if (deps.importRoutes) addImportRoutes(app, deps.importRoutes);
+}
+
+function addOptionalRoutes(app: Express, deps: AdminDeps): void {
   if (deps.resizes) addResizeRoutes(app, deps.resizes);
   if (deps.snapshotRoutes) addSnapshotRoutes(app, deps.snapshotRoutes);
   if (deps.projectRoutes) addProjectRoutes(app, deps.projectRoutes);
