@@ -30,12 +30,14 @@ afterEach(() => cleanUp(host));
 
 afterAll(() => host.close());
 
-test('a volume in use is backed up with its dump, and plain restic reads it', async () => {
+test('a volume in use is backed up with its dump, plain restic reads it, and it passes a verification', async () => {
   await createVolume(host, 'db', { size: '64M' });
   await startIdle(host, 'app', 'db', '--label', 'docker-volume-backup.archive-pre=cp /data/note /data/dump');
   await inside(host, 'app', 'echo order > /data/note');
   expect(await backUp(host, 'db')).toMatchObject({ repository: 'main', backups: [{ name: 'db' }] });
   expect(await repository.run('restic dump --host db latest /data/dump')).toBe('order');
+  expect(await openebsOk(host, 'backup verify db')).toContain('matches its checksums');
+  expect(await openebsOk(host, 'volume ls')).toMatch(/^NAME .*\ndb .* \d+ \w+ ago\n$/);
   await expectNoBackupRemains(host);
 });
 

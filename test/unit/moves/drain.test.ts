@@ -1,4 +1,4 @@
-/** The drain of host one, in memory. Its moves only change the record: test/campaign/moves/drain.test.ts has real ones. */
+/** The drain of host one, in memory. In most tests its moves only change the record, so that a test can hold or fail each one. */
 import { once } from 'node:events';
 import { expect, it } from 'vitest';
 import { z } from 'zod';
@@ -11,6 +11,7 @@ import type { OperationKind } from '../../../src/operations/operation.js';
 import type { BuiltSnapshots } from '../../../src/snapshots/build.js';
 import type { OperationRecord } from '../../../src/state/records.js';
 import { storingNode, withActiveReplica } from '../../../src/volumes/records/volume.js';
+import { MoveCluster } from '../../fakes/move-cluster.js';
 import type { PluginParts } from '../../fakes/snapshot-cluster.js';
 import { UndoCluster } from '../../fakes/undo-cluster.js';
 import { ctx } from '../../fakes/volume-host.js';
@@ -93,6 +94,42 @@ class DrainCluster extends UndoCluster {
     return [...super.kindsOf(life, parts, built), move, drains.kind];
   }
 }
+
+class RealMovesCluster extends MoveCluster {
+  readonly drains = new Map<string, Drains>();
+
+  static override start(): Promise<RealMovesCluster> {
+    return new RealMovesCluster().openApart({});
+  }
+
+  async drain(restart: boolean): Promise<OperationRecord> {
+    await createNodeRequests(ctx, { node: 'two', state: this.memory }).setNode('one', { drained: true });
+    return this.ended(
+      await this.on('two', () => this.drains.get('two')!.begin(ctx, { node: 'one', restart })),
+    );
+  }
+
+  protected override kindsOf(life: Ctx, parts: PluginParts, built: BuiltSnapshots): OperationKind[] {
+    const kinds = super.kindsOf(life, parts, built);
+    const moves = this.moves(parts.node === 'one' ? 'one' : 'two');
+    const drains = createDrains({ ...parts, moves, state: this.memory });
+    this.drains.set(parts.node, drains);
+    return [...kinds, drains.kind];
+  }
+}
+
+it('moves a volume in use only with --restart, and names its containers as what is left', async () => {
+  const cluster = await RealMovesCluster.start();
+  for (const name of ['db', 'wiki']) await cluster.create('one', name, `data of ${name}`);
+  await cluster.run('one', 'app', 'db');
+  expect((await cluster.drain(false)).error).toMatch(/:\n {2}db: .*app.*--restart[^\n]*$/);
+  expect(await cluster.drain(true)).toMatchObject({
+    state: 'succeeded',
+    remark: 'host one: its containers still use db. Run them on another host',
+  });
+  expect([cluster.worldOf('one').backing.size, cluster.running()]).toEqual([0, ['app']]);
+  expect(await cluster.contentOf('db')).toBe('data of db');
+});
 
 it('moves all volumes of the host, and names what else it has', async () => {
   const cluster = await DrainCluster.start();
