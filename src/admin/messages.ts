@@ -17,6 +17,7 @@ export type * from './messages/pools.js';
 export type * from './messages/projects.js';
 export type * from './messages/registry.js';
 export type * from './messages/repositories.js';
+export type * from './messages/restores.js';
 export type * from './messages/snapshots.js';
 export type * from './messages/trash.js';
 export type * from './messages/volumes.js';

@@ -21,6 +21,7 @@ import { addProjectRoutes, type ProjectRouteDeps } from './routes/projects.js';
 import { addReportRoutes, type ReportRouteDeps } from './routes/reports.js';
 import { addRepositoryRoutes, type RepositoryRouteDeps } from './routes/repositories.js';
 import { addResizeRoutes, type ResizeRequests } from './routes/resize.js';
+import { addRestoreRoutes, type RestoreRouteDeps } from './routes/restores.js';
 import { addSnapshotRoutes, type SnapshotRouteDeps } from './routes/snapshots.js';
 import { addTrashRoutes, type TrashRequests } from './routes/trash.js';
 import { addVolumeRoutes, type VolumeRouteDeps } from './routes/volumes.js';
@@ -54,6 +55,8 @@ export interface AdminDeps extends ReportRouteDeps, VolumeRouteDeps {
   readonly repositoryRoutes?: RepositoryRouteDeps;
   /** Missing if the plugin only lists volumes (see `nodeRequests`). */
   readonly backupRunRoutes?: BackupRunRouteDeps;
+  /** Missing if the plugin only lists volumes (see `nodeRequests`). */
+  readonly restoreRoutes?: RestoreRouteDeps;
   readonly log: Log;
 }
 
@@ -125,6 +128,7 @@ function addBackupRoutes(app: Express, deps: AdminDeps): void {
   if (deps.backupRunRoutes) addBackupRunRoutes(app, deps.backupRunRoutes);
   if (deps.repositoryRoutes) addRepositoryRoutes(app, deps.repositoryRoutes);
   if (deps.backupWatchRoutes) addBackupWatchRoutes(app, deps.backupWatchRoutes);
+  if (deps.restoreRoutes) addRestoreRoutes(app, deps.restoreRoutes);
 }
 
 function addTransferRoutes(app: Express, deps: AdminDeps): void {

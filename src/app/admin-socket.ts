@@ -2,6 +2,7 @@
 import path from 'node:path';
 import { createClusterView } from '../admin/cluster-view.js';
 import type { VolumesMessage } from '../admin/messages.js';
+import type { AdminDeps } from '../admin/router.js';
 import type { PoolRouteDeps } from '../admin/routes/pools.js';
 import type { TrashRequests } from '../admin/routes/trash.js';
 import { type AdminServer, createAdminServer } from '../admin/server.js';
@@ -69,32 +70,35 @@ export function openAdminSocket(ctx: Ctx, parts: AdminParts, mode: Serving | Ref
     registry: () => maintenance.registry(),
     metrics: () => maintenance.metrics(),
     operationRoutes: { ctx, operations, nameOf: (node) => records.nodeName(node) },
-    ...('refusal' in mode
-      ? { refusal: mode.refusal }
-      : {
-          requests: mode.clustering.requests,
-          neighbours: mode.clustering.neighbours,
-          nodeRequests: mode.nodeRequests,
-          trashRequests: mode.trashRequests,
-          importRoutes: { ctx, imports: mode.longWork.imports },
-          resizes: mode.longWork.resizes,
-          snapshotRoutes: {
-            ctx,
-            operations,
-            snapshots: mode.longWork.snapshots.service,
-            rollbacks: mode.longWork.rollbacks,
-          },
-          moveRoutes: { ctx, moves: mode.longWork.moves, drains: mode.longWork.drains },
-          projectRoutes: { ctx, projects: mode.longWork.projects },
-          backupRunRoutes: mode.longWork.backupRuns.routes,
-          repositoryRoutes: mode.longWork.backups.repositoryRoutes,
-          backupWatchRoutes: { ctx, ...mode.longWork.watch },
-          placement: volumes.scheduling,
-          poolRoutes: poolRoutesOf(ctx, parts, mode),
-        }),
+    ...('refusal' in mode ? { refusal: mode.refusal } : servingRoutesOf(ctx, parts, mode)),
   });
   admin.serve(ctx, paths.view(path.join(paths.run, 'admin.sock')));
   return admin;
+}
+
+function servingRoutesOf(ctx: Ctx, parts: AdminParts, mode: Serving): Partial<AdminDeps> {
+  return {
+    requests: mode.clustering.requests,
+    neighbours: mode.clustering.neighbours,
+    nodeRequests: mode.nodeRequests,
+    trashRequests: mode.trashRequests,
+    importRoutes: { ctx, imports: mode.longWork.imports },
+    resizes: mode.longWork.resizes,
+    snapshotRoutes: {
+      ctx,
+      operations: parts.cluster.operations,
+      snapshots: mode.longWork.snapshots.service,
+      rollbacks: mode.longWork.rollbacks,
+    },
+    moveRoutes: { ctx, moves: mode.longWork.moves, drains: mode.longWork.drains },
+    projectRoutes: { ctx, projects: mode.longWork.projects },
+    backupRunRoutes: mode.longWork.backupRuns.routes,
+    repositoryRoutes: mode.longWork.backups.repositoryRoutes,
+    backupWatchRoutes: { ctx, ...mode.longWork.watch },
+    restoreRoutes: { ctx, restores: mode.longWork.restores },
+    placement: parts.volumes.scheduling,
+    poolRoutes: poolRoutesOf(ctx, parts, mode),
+  };
 }
 
 function poolRoutesOf(ctx: Ctx, { volumes, maintenance }: AdminParts, { longWork }: Serving): PoolRouteDeps {

@@ -1,5 +1,7 @@
 /** Connects the long work on volumes: starts the runner with all kinds of operations, and returns what begins them. */
 import type { ResizeRequests } from '../admin/routes/resize.js';
+import type { RestoreRequests } from '../backups/restore/restore-requests.js';
+import { Restores } from '../backups/restore/restores.js';
 import { type BackupWatch, startBackupWatch } from '../backups/watch/build.js';
 import type { Ctx } from '../context.js';
 import { createDockerVolumes } from '../docker/docker-volumes.js';
@@ -33,6 +35,7 @@ export interface LongWork {
   readonly backups: Backups;
   readonly backupRuns: BackupRuns;
   readonly watch: BackupWatch;
+  readonly restores: RestoreRequests;
   readonly events: OwnEvents;
 }
 
@@ -61,7 +64,10 @@ export function startLongWork(ctx: Ctx, parts: ProjectParts, volumes: Volumes): 
   const { reports } = watch;
   const making = { ...deps, ...backups, privateSnapshots, projects, reports, snapshots: service, users };
   const backupRuns = startBackupRuns(ctx, parts, making);
-  const higherKinds = [imports.kind, ...projects.kinds, ...backupRuns.kinds, watch.verifications.kind];
+  const restoring = { ...deps, ...filling, ...backups, operations, reports };
+  const restores = new Restores({ ...restoring, jobs: host.jobs, service: volumes.service });
+  const backupKinds = [...backupRuns.kinds, ...restores.kinds, watch.verifications.kind];
+  const higherKinds = [imports.kind, ...projects.kinds, ...backupKinds];
   void host.jobs.removeLeftovers(ctx);
   startRunner(ctx, {
     node,
@@ -72,18 +78,7 @@ export function startLongWork(ctx: Ctx, parts: ProjectParts, volumes: Volumes): 
     kinds: [resizeKind(resizing), snapshots.kind, ...kinds, moves.kind, drains.kind, ...higherKinds],
     converge: (caller, name) => work.convergeInTurn(caller, name),
   });
-  return {
-    resizes: { begin: ({ volume, size }) => beginResize(ctx, resizing, volume, size) },
-    snapshots,
-    rollbacks,
-    filling,
-    moves,
-    drains,
-    imports,
-    projects,
-    backups,
-    backupRuns,
-    watch,
-    events,
-  };
+  const resizes: ResizeRequests = { begin: ({ volume, size }) => beginResize(ctx, resizing, volume, size) };
+  const ofBackups = { backups, backupRuns, restores, watch };
+  return { resizes, snapshots, rollbacks, filling, moves, drains, imports, projects, events, ...ofBackups };
 }

@@ -136,7 +136,7 @@ function countUnmetPreferences({ constraints, affinities }: Workload, host: Host
 }
 
 /** True if `name` is the host's ID or its hostname. The case of a hostname does not matter. */
-export function hasName({ id, hostname }: Host, name: string): boolean {
+export function hasName({ id, hostname }: Pick<Host, 'id' | 'hostname'>, name: string): boolean {
   return id === name || hostname.toLowerCase() === name.toLowerCase();
 }
 

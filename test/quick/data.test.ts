@@ -30,7 +30,7 @@ afterEach(() => cleanUp(host));
 
 afterAll(() => host.close());
 
-test('a volume in use is backed up with its dump, plain restic reads it, and it passes a verification', async () => {
+test('a volume in use is backed up with its dump, plain restic reads it, and it is verified and restored', async () => {
   await createVolume(host, 'db', { size: '64M' });
   await startIdle(host, 'app', 'db', '--label', 'docker-volume-backup.archive-pre=cp /data/note /data/dump');
   await inside(host, 'app', 'echo order > /data/note');
@@ -38,6 +38,8 @@ test('a volume in use is backed up with its dump, plain restic reads it, and it 
   expect(await repository.run('restic dump --host db latest /data/dump')).toBe('order');
   expect(await openebsOk(host, 'backup verify db')).toContain('matches its checksums');
   expect(await openebsOk(host, 'volume ls')).toMatch(/^NAME .*\ndb .* \d+ \w+ ago\n$/);
+  await openebsOk(host, 'backup restore db --as copy');
+  expect(await runOn(host, 'copy', 'cat /data/dump')).toBe('order');
   await expectNoBackupRemains(host);
 });
 

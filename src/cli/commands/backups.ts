@@ -4,6 +4,7 @@ import { text } from '../command-line/values.js';
 import { backupRunCommands } from './backup-runs.js';
 import { backupWatchCommands } from './backup-watch.js';
 import { repositoryCommands, repositoryName } from './repositories.js';
+import { restoreCommand } from './restore.js';
 import { volumeName } from './shared.js';
 
 /** The commands `backup ...`. */
@@ -24,5 +25,6 @@ export const backupCommands: readonly Command[] = [
     load: async () => (await import('../backups/list.js')).listBackups,
   }),
   ...backupWatchCommands,
+  restoreCommand,
   ...repositoryCommands,
 ];

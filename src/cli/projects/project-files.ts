@@ -104,7 +104,7 @@ async function restore({ path: file, realPath, copy }: SavedFile): Promise<boole
 }
 
 /** Opens a directory whose path has no links. Creates it if it is missing, with these rights or with those of its parent. */
-async function openDirectory(realPath: string, rights?: FileRights): Promise<FileHandle> {
+export async function openDirectory(realPath: string, rights?: FileRights): Promise<FileHandle> {
   const flags = constants.O_RDONLY | constants.O_DIRECTORY | constants.O_NOFOLLOW;
   const found = await unlessMissing(open(realPath, flags));
   if (found !== null) {
@@ -123,7 +123,7 @@ async function openDirectory(realPath: string, rights?: FileRights): Promise<Fil
 }
 
 /** Returns a path that stays in an open directory, even if somebody replaces that directory with a link. */
-function pathIn(directory: FileHandle, name = ''): string {
+export function pathIn(directory: FileHandle, name = ''): string {
   return path.join(`/proc/self/fd/${String(directory.fd)}`, name);
 }
 
@@ -135,7 +135,7 @@ function changedLinkError(realPath: string): Failure {
 }
 
 /** Like `realpath`, also for a path whose last parts do not exist. */
-async function wouldBeRealPath(file: string): Promise<string> {
+export async function wouldBeRealPath(file: string): Promise<string> {
   const found = await unlessMissing(realpath(file));
   return found ?? path.join(await wouldBeRealPath(path.dirname(file)), path.basename(file));
 }

@@ -1,0 +1,10 @@
+/** Messages about restores of backups. */
+export type {
+  BeginRequest as BeginRestoreRequest,
+  BegunRestore,
+  PlannedRestore,
+  ProjectBackup,
+  RestoredProject,
+  RestorePlan,
+  RestoreWish,
+} from '../../backups/restore/restore-requests.js';

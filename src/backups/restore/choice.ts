@@ -1,0 +1,187 @@
+/** Decides which backups of a repository a restore uses. Pure. */
+import { AppError } from '../../errors.js';
+import { formatSize } from '../../lib/size.js';
+import { few, nearest, quote } from '../../lib/text.js';
+import type { Backup } from '../format.js';
+import type { RestoreWish } from './restore-requests.js';
+
+/** What the user wants back. */
+export type Selection = Pick<RestoreWish, 'volume' | 'project' | 'atMs' | 'ids'>;
+
+/** The backups to restore. */
+export interface Choice {
+  readonly volumes: readonly Backup[];
+  readonly projects: readonly Backup[];
+  readonly notes: readonly string[];
+  /** Why a volume is left out. Only if the user has asked for everything: one volume must not hold up all others. */
+  readonly problems: readonly string[];
+}
+
+/** What a repository has, and what the cluster has now. */
+export interface Stock {
+  /** Name of the repository. */
+  readonly repository: string;
+  /** The oldest is first. */
+  readonly backups: readonly Backup[];
+  readonly nowMs: number;
+  /** Returns the lineage of the volume that has this name now. */
+  readonly lineageOf: (volume: string) => string | undefined;
+}
+
+const CLOCK_TOLERANCE_MS = 10 * 60_000;
+
+/**
+ * Chooses the newest backup of each selected volume, and the files of its project that belong to it.
+ * @throws `not_found` with what the repository has; `conflict` if different volumes have had one name; `invalid_argument`
+ */
+export function chooseBackups(stock: Stock, selection: Selection): Choice {
+  const wanted = backupsOf(stock.backups, selection);
+  if (wanted.length === 0) throw nothingError(stock, selection);
+  const named = selection.ids.map((id) => findById(wanted, id));
+  const isNamed = (backup: Backup) => named.some((one) => one === backup || isSameRun(one, backup));
+  const eligible = upTo(wanted, selection.atMs, isNamed);
+  const volumes: Backup[] = [];
+  const notes: string[] = [];
+  const problems: string[] = [];
+  for (const [name, backups] of byName(eligible, 'volume')) {
+    const chosen = backups.findLast(isNamed) ?? newestUnlessInDoubt(backups, stock.lineageOf(name));
+    if (chosen === undefined) problems.push(describeDoubt(name, backups));
+    else volumes.push(chosen);
+    if (chosen && !isNamed(chosen) && backups.some(({ lineage }) => lineage !== chosen.lineage))
+      notes.push(
+        `another volume called ${name} has backups, too: "docker openebs backup ls ${name}" lists all`,
+      );
+  }
+  if (problems.length > 0 && !wantsAll(selection)) throw new AppError('conflict', problems.join('\n'));
+  const projects = [...byName(eligible, 'project').values()].flatMap((all) => filesFor(volumes, all) ?? []);
+  return {
+    volumes,
+    projects,
+    notes: [...notes, ...describeMixedRuns(volumes), ...describeFuture(volumes, stock)],
+    problems,
+  };
+}
+
+/** True for `--all`. */
+export function wantsAll({ volume, project }: Selection): boolean {
+  return volume === undefined && project === undefined;
+}
+
+function backupsOf(all: readonly Backup[], { volume, project }: Selection): readonly Backup[] {
+  if (volume !== undefined) return all.filter(({ type, name }) => type === 'volume' && name === volume);
+  if (project === undefined) return all;
+  // A volume belongs to the project that has used it last.
+  const tagged = all.filter((backup) => backup.type === 'volume' && backup.project !== undefined);
+  const owners = new Map(tagged.map((backup) => [backup.name, backup.project]));
+  return all.filter(({ type, name }) => (type === 'project' ? name : owners.get(name)) === project);
+}
+
+function findById(backups: readonly Backup[], id: string): Backup {
+  const [found, ...others] = backups.filter((backup) => backup.id.startsWith(id));
+  if (found !== undefined && others.length === 0) return found;
+  const cause = found === undefined ? 'is no backup of what you restore' : 'is the beginning of several IDs';
+  throw new AppError(
+    'invalid_argument',
+    `${quote(id, 64)} ${cause}: use an ID from "docker openebs backup ls"`,
+  );
+}
+
+function runOf({ run, project, name }: Backup): string {
+  return `${run} ${project ?? name}`;
+}
+
+function isSameRun(one: Backup, other: Backup): boolean {
+  return runOf(one) === runOf(other);
+}
+
+/** The backups of one run have the data of one moment, so a time never falls between them. */
+function upTo(backups: readonly Backup[], atMs = Infinity, isNamed: (backup: Backup) => boolean): Backup[] {
+  const begun = new Set(backups.filter(({ time }) => Date.parse(time) <= atMs).map(runOf));
+  const found = backups.filter((backup) => begun.has(runOf(backup)) || isNamed(backup));
+  if (found.length > 0) return found;
+  const text = `there is no backup from before ${timeOf(atMs)}: the oldest one is from ${timeOf(backups[0]?.time ?? 0)}`;
+  throw new AppError('not_found', text);
+}
+
+function byName(backups: readonly Backup[], type: Backup['type']): Map<string, Backup[]> {
+  const found = backups.filter((backup) => backup.type === type);
+  return Map.groupBy(
+    found.toSorted((one, other) => one.name.localeCompare(other.name, 'en')),
+    ({ name }) => name,
+  );
+}
+
+/**
+ * A later lineage may be the empty volume that `compose up` has created after a fire, so only the user can choose it. If the first
+ * lineage also has the newest backup, somebody has restored it since. But the present volume may be another cluster's namesake.
+ */
+function newestUnlessInDoubt(backups: readonly Backup[], present: string | undefined): Backup | undefined {
+  const newest = newestOf(backups);
+  const isOfOtherSeries = present !== newest?.lineage && backups.some(({ lineage }) => lineage === present);
+  return newest?.lineage === backups[0]?.lineage && !isOfOtherSeries ? newest : undefined;
+}
+
+/** Scheduled backups are numbered, so one from a host with a wrong clock does not hide the later ones. */
+function newestOf(backups: readonly Backup[]): Backup | undefined {
+  const last = backups.at(-1);
+  if (last?.sequence === undefined) return last;
+  const series = backups.filter(({ lineage, source }) => lineage === last.lineage && source === last.source);
+  return series.toSorted((one, other) => (one.sequence ?? 0) - (other.sequence ?? 0)).at(-1);
+}
+
+function describeFuture(volumes: readonly Backup[], { nowMs }: Stock): string[] {
+  return volumes
+    .filter(({ time }) => Date.parse(time) > nowMs + CLOCK_TOLERANCE_MS)
+    .map(
+      ({ name, time }) =>
+        `the backup of ${name} is dated ${timeOf(time)}: a clock is wrong, so it may not be the newest one`,
+    );
+}
+
+function describeDoubt(name: string, backups: readonly Backup[]): string {
+  const series = [...Map.groupBy(backups, ({ lineage }) => lineage).values()];
+  const lines = series
+    .flatMap((one) => newestOf(one) ?? [])
+    .map(
+      ({ id, time, sizeBytes, fileCount }) =>
+        `  --id ${id.slice(0, 8)}   ${timeOf(time)}, ${formatSize(sizeBytes)} in ${String(fileCount)} files`,
+    );
+  return [
+    `${String(series.length)} different volumes have had the name ${name}, and the newest one may be empty. ` +
+      'Repeat the command with an earlier --at, or with the last backup of the one that you mean:',
+    ...lines,
+  ].join('\n');
+}
+
+/** Prefers the files that were saved with the data: newer ones may name a version of the application that does not fit it. */
+function filesFor(volumes: readonly Backup[], backups: readonly Backup[]): Backup | undefined {
+  return backups.findLast((files) => volumes.some((one) => isSameRun(one, files))) ?? backups.at(-1);
+}
+
+function describeMixedRuns(volumes: readonly Backup[]): string[] {
+  return [...Map.groupBy(volumes, ({ project }) => project)]
+    .filter(([project, backups]) => project !== undefined && new Set(backups.map(runOf)).size > 1)
+    .map(([project = '', backups]) => {
+      const times = few(backups.map(({ name, time }) => `${name} of ${timeOf(time)}`));
+      return `the volumes of project ${project} were not backed up together, so their data may not match: ${times}`;
+    });
+}
+
+/** Compose puts the name of the project before that of a volume, which users often leave out. */
+function nothingError({ repository, backups }: Stock, { volume, project }: Selection): AppError {
+  const name = volume ?? project;
+  if (name === undefined) return new AppError('not_found', `repository ${repository} has no backups`);
+  const type = volume === undefined ? 'project' : 'volume';
+  const names = [...byName(backups, type).keys()];
+  const near = names.find((one) => one.endsWith(`_${name}`)) ?? nearest(name, names);
+  const hint = near === undefined ? '"docker openebs backup ls" lists all' : `did you mean ${near}?`;
+  return new AppError(
+    'not_found',
+    `repository ${repository} has no backup of ${type} ${quote(name)}: ${hint}`,
+  );
+}
+
+/** Formats a time so that `--at` takes it. */
+function timeOf(time: string | number): string {
+  return `${new Date(time).toISOString().slice(0, 19)}Z`;
+}

@@ -1,0 +1,296 @@
+/** Implements `RestoreRequests`: decides what happens to each volume, and begins one operation for each. */
+import { posix } from 'node:path';
+import { isDeepStrictEqual } from 'node:util';
+import { z } from 'zod';
+import type { Ctx } from '../../context.js';
+import { AppError, hasCode } from '../../errors.js';
+import { formatSize, parseSize } from '../../lib/size.js';
+import { few, quote } from '../../lib/text.js';
+import type { OperationKind } from '../../operations/operation.js';
+import type { Operations } from '../../operations/operations.js';
+import { hasName } from '../../scheduler/built-in.js';
+import type { FillingKind } from '../../snapshots/filling/filling-kind.js';
+import type { OperationRecord, VolumeRecord } from '../../state/records.js';
+import type { VolumeDeps } from '../../volumes/deps.js';
+import { lineageOf } from '../../volumes/records/backup-plan.js';
+import { parseVolumeName, storingNode } from '../../volumes/records/volume.js';
+import type { VolumeService } from '../../volumes/service/volume-service.js';
+import { takenNameError } from '../../volumes/volume-errors.js';
+import type { Backup } from '../format.js';
+import type { Repositories } from '../repositories/repositories.js';
+import type { Repository, Restic } from '../restic/restic.js';
+import { chooseBackups, wantsAll } from './choice.js';
+import { type OpenBackup, readProjectBackup, readVolumeDescription, recreationOf } from './descriptions.js';
+import {
+  type Extraction,
+  extractionKind,
+  restoreKind,
+  type RestoreKindDeps,
+  type RestoreSource,
+  restoreSourceShape,
+} from './restore-kinds.js';
+import type {
+  BeginRequest,
+  BegunRestore,
+  PlannedRestore,
+  ProjectBackup,
+  RestorePlan,
+  RestoreRequests,
+  RestoreWish,
+} from './restore-requests.js';
+
+/** What restores work with. */
+export interface RestoreDeps extends RestoreKindDeps, Pick<VolumeDeps, 'isSharedPool' | 'defaults'> {
+  readonly operations: Pick<Operations, 'begin' | 'list'>;
+  readonly restic: Pick<Restic, 'list' | 'listFiles' | 'readFile' | 'restore'>;
+  readonly repositories: Repositories;
+  readonly service: Pick<VolumeService, 'get'>;
+}
+
+/** What a plan knows when it decides about one volume. */
+interface Planning {
+  readonly wish: RestoreWish;
+  readonly repository: Repository;
+  readonly operations: readonly OperationRecord[];
+}
+
+const withSource = z.object({ source: restoreSourceShape });
+
+/** Restores backups. Its kinds of operations must be given to the runner. */
+export class Restores implements RestoreRequests {
+  readonly kinds: readonly OperationKind[];
+  readonly #deps: RestoreDeps;
+  readonly #restore: FillingKind<RestoreSource>;
+  readonly #extraction: OperationKind<Extraction>;
+
+  constructor(deps: RestoreDeps) {
+    this.#deps = deps;
+    this.#restore = restoreKind(deps);
+    this.#extraction = extractionKind(deps);
+    this.kinds = [this.#restore, this.#extraction];
+  }
+
+  async plan(ctx: Ctx, wish: RestoreWish): Promise<RestorePlan> {
+    const { operations, records, repositories, restic } = this.#deps;
+    this.#rejectUnknownPlace(wish);
+    const repository = await repositories.get(ctx, wish.repository ?? this.#repositoryOf(wish));
+    const presentLineage = (name: string) => {
+      const volume = records.readableVolume(name);
+      return volume === null ? undefined : lineageOf(volume);
+    };
+    const backups = await restic.list(ctx, repository);
+    const choice = chooseBackups(
+      { repository: repository.name, backups, nowMs: Date.now(), lineageOf: presentLineage },
+      wish,
+    );
+    const planning = { wish, repository, operations: await operations.list(ctx) };
+    const restores: PlannedRestore[] = [];
+    const [notes, problems] = [[...choice.notes], [...choice.problems]];
+    for (const backup of choice.volumes) {
+      try {
+        const planned = await this.#planOne(ctx, planning, backup);
+        if (planned === null) notes.push(`volume ${backup.name} exists already, and stays as it is`);
+        else restores.push(planned);
+      } catch (reason) {
+        if (!wantsAll(wish) || !hasCode(reason, 'conflict', 'invalid_argument')) throw reason;
+        problems.push(reason.message);
+      }
+    }
+    return { repository: repository.name, restores, projects: choice.projects, notes, problems };
+  }
+
+  async begin(ctx: Ctx, { wish, planned, queue }: BeginRequest): Promise<BegunRestore> {
+    const { node, operations, repositories, restic } = this.#deps;
+    const { action, backup, target } = planned;
+    const repository = await repositories.get(ctx, wish.repository);
+    const source = { repository: repository.name, backup, paths: pathsOf(wish), queue };
+    if (action === 'extract') {
+      const request = { subject: target, volumes: [], node, parameters: { directory: target, source } };
+      return { operation: (await operations.begin(ctx, this.#extraction, request)).id, notes: [] };
+    }
+    if (action === 'replace') {
+      const request = { volume: target, source, target: { isNew: false, restart: wish.restart } } as const;
+      return { operation: (await this.#restore.begin(ctx, request)).id, notes: [] };
+    }
+    const description = await readVolumeDescription(ctx, { restic, repository, backup });
+    const { notes, ...creation } = recreationOf(backup, description, {
+      name: target,
+      node: wish.node,
+      pool: wish.pool,
+      hasPool: (pool) => this.#hasPool(wish.node ?? node, pool),
+      repositories: (await repositories.list(ctx)).map(({ name }) => name),
+      repository: repository.name,
+    });
+    const { id } = await this.#restore.begin(ctx, {
+      volume: target,
+      source,
+      target: { isNew: true, ...creation },
+    });
+    return { operation: id, notes };
+  }
+
+  async readProject(ctx: Ctx, repository: string, backup: Backup): Promise<ProjectBackup> {
+    const { repositories, restic } = this.#deps;
+    return readProjectBackup(ctx, { restic, repository: await repositories.get(ctx, repository), backup });
+  }
+
+  /** A volume that exists knows where its last backup is. */
+  #repositoryOf({ volume }: RestoreWish): string | undefined {
+    const { records, repositories } = this.#deps;
+    const last = volume === undefined ? undefined : records.readableVolume(volume)?.backups?.last?.repository;
+    const wanted = last ?? records.backupDefault()?.backupRepository;
+    return repositories.known().find(({ name }) => name === wanted)?.name;
+  }
+
+  /** Returns null for a volume that `--all` leaves alone. So users can repeat that command while their containers run. */
+  async #planOne(ctx: Ctx, planning: Planning, backup: Backup): Promise<PlannedRestore | null> {
+    const { wish, repository } = planning;
+    const open = { restic: this.#deps.restic, repository, backup };
+    await this.#rejectMissingPaths(ctx, open, pathsOf(wish));
+    const target = wish.directory ?? parseVolumeName(wish.as ?? backup.name);
+    const running = this.#findRunning(planning, backup, target);
+    if (wish.directory !== undefined) return { backup, target, action: 'extract', running };
+    const volume = await this.#deps.records.fetchRecord(ctx, target);
+    if (volume === null || volume.status === 'removing') return { backup, target, action: 'create', running };
+    if (running !== undefined)
+      return { backup, target, action: isBeingCreated(volume) ? 'create' : 'replace', running };
+    if (wish.as !== undefined) throw takenNameError(target);
+    await this.#rejectIfLost(ctx, volume);
+    if (wantsAll(wish)) return leaveAlone(volume, backup);
+    await this.#rejectUnlessReplaceable(ctx, open, wish, volume);
+    return { backup, target, action: 'replace' };
+  }
+
+  /** A second operation must not wait its turn: it would replace what containers write after the first. */
+  #findRunning({ operations, wish }: Planning, backup: Backup, target: string): string | undefined {
+    const running = operations.find(
+      ({ kind, node, subject, state }) =>
+        state === 'running' &&
+        subject === target &&
+        (kind === this.#restore.name || (kind === this.#extraction.name && node === this.#deps.node)),
+    );
+    if (running === undefined) return undefined;
+    const { source } = withSource.parse(running.parameters);
+    if (source.backup.id === backup.id && isDeepStrictEqual(source.paths, pathsOf(wish))) return running.id;
+    const text = `another restore of ${target} is running: wait for its end, or run "docker openebs operation cancel ${running.id}"`;
+    throw new AppError('conflict', text);
+  }
+
+  /** restic would restore nothing, and report a success. */
+  async #rejectMissingPaths(
+    ctx: Ctx,
+    { repository, backup }: OpenBackup,
+    paths: readonly string[],
+  ): Promise<void> {
+    if (paths.length === 0) return;
+    const list = (wanted: readonly string[]) =>
+      this.#deps.restic.listFiles(ctx, repository, backup.id, wanted);
+    const found = new Set((await list(paths)).map(({ path }) => path));
+    const missing = paths.filter((path) => !found.has(path)).map((path) => quote(path, 200));
+    if (missing.length === 0) return;
+    const top = (await list(['/'])).filter(({ path }) => path !== '/').map(({ path }) => quote(path));
+    throw new AppError(
+      'not_found',
+      `backup ${backup.id.slice(0, 8)} of ${backup.name} has no ${few(missing)}. Choose an earlier one with --at, ` +
+        `or check the path: it begins in the volume, which has ${few(top, 10) || 'no files'}`,
+    );
+  }
+
+  async #rejectIfLost(ctx: Ctx, volume: VolumeRecord): Promise<void> {
+    const { records, service } = this.#deps;
+    const { name } = volume;
+    const { state } = (await service.get(ctx, name)).status;
+    if (state !== 'lost' && state !== 'unavailable') return;
+    const node = storingNode(volume) ?? '';
+    const host = records.nodeName(node);
+    const remove = `remove its containers, run "docker volume rm ${name}"`;
+    const remedy =
+      state === 'unavailable'
+        ? `host ${host} is unavailable. If it is lost for good, run "docker openebs node rm --force ${host}", ${remove}`
+        : `its data on host ${host} is lost. First ${records.isOfCluster(node) ? `run "docker openebs volume forget ${name}"` : remove}`;
+    throw new AppError(
+      'conflict',
+      `cannot restore into volume ${name}: ${remedy}, and repeat the command. Or restore it under another name with --as`,
+    );
+  }
+
+  async #rejectUnlessReplaceable(
+    ctx: Ctx,
+    open: OpenBackup,
+    wish: RestoreWish,
+    volume: VolumeRecord,
+  ): Promise<void> {
+    const { name } = volume;
+    if (wish.volume !== undefined && (wish.node ?? wish.pool) !== undefined) {
+      const text = `volume ${name} exists, and a restore does not move it: leave --node and --pool out, or add --as`;
+      throw new AppError('invalid_argument', text);
+    }
+    await this.#deps.users.check(ctx, [volume], wish.restart).catch((cause: unknown) => {
+      if (wish.project === undefined || !hasCode(cause, 'in_use')) throw cause;
+      const text = `containers use volume ${name}: stop them first, for example with "docker compose -p ${wish.project} down"`;
+      throw new AppError('in_use', text, { cause });
+    });
+    if (pathsOf(wish).length === 0) await rejectIfTooSmall(ctx, open, volume);
+  }
+
+  /** The creation would notice it, too, but only after other volumes of the project have been replaced. */
+  #rejectUnknownPlace({ node, pool }: RestoreWish): void {
+    const { records } = this.#deps;
+    if (node !== undefined && !records.nodeRecords().some((one) => hasName(one, node)))
+      throw new AppError('not_found', `there is no host ${quote(node)}: "docker openebs node ls" lists all`);
+    if (pool === undefined || this.#hasPool(node ?? this.#deps.node, pool)) return;
+    const host = node ?? records.nodeName(this.#deps.node);
+    throw new AppError(
+      'not_found',
+      `host ${host} has no pool ${quote(pool)}: "docker openebs pool ls" lists all`,
+    );
+  }
+
+  #hasPool(host: string, pool: string): boolean {
+    const { defaults, isSharedPool, records } = this.#deps;
+    const found = records.nodeRecords().find((one) => hasName(one, host));
+    const pools = [...Object.keys(found?.pools ?? {}), ...(found?.unmountedPools ?? [])];
+    return pool === defaults.pool || isSharedPool(pool) || pools.includes(pool);
+  }
+}
+
+function isBeingCreated({ filling }: VolumeRecord): boolean {
+  return filling !== undefined && filling.snapshot === undefined;
+}
+
+/** Returns absolute paths in the volume, which `..` cannot leave. Empty: all files. */
+function pathsOf({ paths }: RestoreWish): string[] {
+  const absolute = [...new Set(paths.map((path) => posix.resolve('/', path)))];
+  if (!absolute.includes('/')) return absolute;
+  throw new AppError(
+    'invalid_argument',
+    'a path names the whole volume: name a file or a directory, or leave --path out',
+  );
+}
+
+function leaveAlone(volume: VolumeRecord, backup: Backup): null {
+  if (lineageOf(volume) === backup.lineage && volume.filling === undefined) return null;
+  const { name } = volume;
+  throw new AppError(
+    'conflict',
+    `volume ${name} is not restored, because another volume has its name, perhaps an empty one from "docker compose up". ` +
+      `To replace its files, run "docker openebs backup restore ${name} --id ${backup.id.slice(0, 8)}"`,
+  );
+}
+
+/** The size of a backup includes holes, so it alone proves nothing. */
+async function rejectIfTooSmall(
+  ctx: Ctx,
+  open: OpenBackup,
+  { name, wantedBytes }: VolumeRecord,
+): Promise<void> {
+  if (open.backup.sizeBytes <= wantedBytes) return;
+  const { size = '' } = (await readVolumeDescription(ctx, open)).options;
+  const formerBytes = parseSize(size) ?? 0;
+  if (formerBytes <= wantedBytes) return;
+  throw new AppError(
+    'conflict',
+    `volume ${name} has ${formatSize(wantedBytes)}, and its backup needs up to ${formatSize(formerBytes)}: ` +
+      `first run "docker openebs volume resize ${name} ${size.replace(' ', '')}"`,
+  );
+}

@@ -1,0 +1,185 @@
+/** Runs `backup restore`. The plugin restores the volumes, and this command writes the files of projects. */
+import { randomUUID } from 'node:crypto';
+import type {
+  BeginRestoreRequest,
+  BegunRestore,
+  PlannedRestore,
+  ProjectBackup,
+  RestorePlan,
+  RestoreWish,
+} from '../../admin/messages.js';
+import { asList, asObject, asText } from '../../lib/json.js';
+import { few, plain } from '../../lib/text.js';
+import { type CommandContext, exitCodes, type Output, type Run } from '../command.js';
+import { followOperation } from '../operations.js';
+import { count, size, span, table } from '../output/table.js';
+import { type FileChoices, type FilesPlan, planProjectFiles, writeProjectFiles } from './compose-files.js';
+import { prepareDirectory } from './directory.js';
+import { type RestoreOptions, wishOf } from './wish.js';
+
+const PATH = '/v1/restores';
+/** The plugin has its own, shorter limits for a repository that does not answer. */
+const READ_TIMEOUT_MS = 30 * 60_000;
+/** A large volume over a slow line takes days. */
+const RESTORE_TIMEOUT_MS = 14 * 24 * 3_600_000;
+
+/** A project whose files can be written. */
+interface PlannedProject {
+  readonly backup: ProjectBackup;
+  readonly files: FilesPlan;
+}
+
+/** Runs `backup restore`. */
+export const restoreBackups: Run<RestoreOptions> = async (call, context) => {
+  const wish = wishOf(call);
+  const plan = await context.admin.post<RestorePlan>(`${PATH}/plan`, wish, READ_TIMEOUT_MS);
+  const restore = new Restore(context, { ...wish, repository: plan.repository }, plan);
+  const projects = await restore.planProjects(call.options, call.options.all);
+  if (call.options.dryRun) return restore.preview(projects);
+  if (plan.restores.length > 0) context.printError(tableOf(plan));
+  return restore.carryOut(projects);
+};
+
+/** One run of the command. After a failure it goes on with the other volumes and projects. */
+class Restore {
+  readonly #context: CommandContext;
+  readonly #wish: RestoreWish;
+  readonly #plan: RestorePlan;
+  readonly #queue = randomUUID();
+  readonly #restored: string[] = [];
+  readonly #notes: string[];
+  readonly #problems: string[];
+
+  constructor(context: CommandContext, wish: RestoreWish, plan: RestorePlan) {
+    this.#context = context;
+    this.#wish = wish;
+    this.#plan = plan;
+    this.#notes = [...plan.notes];
+    this.#problems = [...plan.problems];
+  }
+
+  /** Changes nothing. With `--project`, an obstacle for the files ends the command before any data is replaced. */
+  async planProjects(choices: FileChoices, goesOn: boolean): Promise<PlannedProject[]> {
+    const { repository, projects } = this.#plan;
+    const planned: PlannedProject[] = [];
+    for (const one of projects) {
+      try {
+        const request = { repository, backup: one };
+        const backup = await this.#context.admin.post<ProjectBackup>(
+          `${PATH}/project`,
+          request,
+          READ_TIMEOUT_MS,
+        );
+        planned.push({ backup, files: await planProjectFiles(backup, choices) });
+      } catch (reason) {
+        if (!goesOn) throw reason;
+        this.#noteFailure(`the files of project ${one.name} are not restored`, reason);
+      }
+    }
+    return planned;
+  }
+
+  preview(projects: readonly PlannedProject[]): Output {
+    const files = projects.flatMap((project) => project.files.files.map(({ target }) => target));
+    const text = tableOf(this.#plan) + files.map((file) => `would write ${file}\n`).join('');
+    return this.#output({ restores: this.#plan.restores, files }, text);
+  }
+
+  /** Begins all operations and writes all files before it waits, so that the plugin can finish without this command. */
+  async carryOut(projects: readonly PlannedProject[]): Promise<Output> {
+    let following = Promise.resolve();
+    for (const planned of this.#plan.restores) {
+      const operation = await this.#attempt(planned, () => this.#begin(planned));
+      // Shared state keeps only the last operations that have ended, so following starts at once.
+      if (operation !== null) following = following.then(() => this.#follow(planned, operation));
+    }
+    const written: PlannedProject[] = [];
+    for (const project of projects) if (await this.#write(project)) written.push(project);
+    await following;
+    for (const project of written) await this.#advise(project);
+    const text = this.#restored.map((name) => `${name}\n`).join('');
+    return this.#output(
+      { restored: this.#restored, projects: written.map(({ backup }) => backup.name) },
+      text,
+    );
+  }
+
+  async #begin(planned: PlannedRestore): Promise<string> {
+    if (planned.running !== undefined) return planned.running;
+    if (planned.action === 'extract') await prepareDirectory(planned.target);
+    const request: BeginRestoreRequest = { wish: this.#wish, planned, queue: this.#queue };
+    const { operation, notes } = await this.#context.admin.post<BegunRestore>(PATH, request, READ_TIMEOUT_MS);
+    this.#notes.push(...notes);
+    return operation;
+  }
+
+  async #follow(planned: PlannedRestore, operation: string): Promise<void> {
+    const { target } = planned;
+    const printError = (line: string) => {
+      this.#context.printError(`${target}: ${line}`);
+    };
+    const ended = await this.#attempt(planned, () =>
+      followOperation({ ...this.#context, printError }, operation, RESTORE_TIMEOUT_MS),
+    );
+    if (ended === null) return;
+    this.#restored.push(target);
+    if (ended.remark !== '') this.#notes.push(ended.remark);
+  }
+
+  async #write({ backup, files }: PlannedProject): Promise<boolean> {
+    try {
+      for (const line of await writeProjectFiles(files)) this.#context.printError(`${line}\n`);
+      return true;
+    } catch (reason) {
+      this.#noteFailure(`the files of project ${backup.name} are not restored`, reason);
+      return false;
+    }
+  }
+
+  /** Compose would create a missing volume without a word, and the application would start empty. */
+  async #advise({ backup, files }: PlannedProject): Promise<void> {
+    const { name, volumes } = backup;
+    const listed = await this.#context.engine.ask('/volumes').catch(() => null);
+    const present = asList(asObject(listed)['Volumes']).map((volume) => asText(asObject(volume)['Name']));
+    const missing = volumes.filter((volume) => ![...present, ...this.#restored].includes(volume));
+    const warning = `project ${name} has volumes that are not restored, and Compose would create them empty: ${few(missing)}`;
+    this.#notes.push(...backup.notes, ...files.notes, ...(missing.length > 0 ? [warning] : []));
+    if (this.#problems.length === 0) this.#notes.push(plain(`to start project ${name}: ${files.start}`));
+  }
+
+  async #attempt<Result>({ target }: PlannedRestore, work: () => Promise<Result>): Promise<Result | null> {
+    try {
+      return await work();
+    } catch (reason) {
+      this.#noteFailure(`the restore of ${target} has failed`, reason);
+      return null;
+    }
+  }
+
+  #noteFailure(what: string, reason: unknown): void {
+    this.#problems.push(`${what}: ${(reason as Error).message}`);
+  }
+
+  #output(document: object, text: string): Output {
+    const problems = this.#problems;
+    return {
+      document: { ...document, problems },
+      text,
+      notes: [...this.#notes, ...problems],
+      exitCode: problems.length > 0 ? exitCodes.failed : exitCodes.ok,
+    };
+  }
+}
+
+const DESTINATIONS = { create: 'new volume', replace: 'existing volume', extract: 'directory' } as const;
+
+function tableOf({ restores }: RestorePlan): string {
+  const rows = restores.map(({ action, backup, target }) => [
+    backup.id.slice(0, 8),
+    backup.name,
+    `${backup.time.slice(0, 19)}Z (${span(Math.max(0, Date.now() - Date.parse(backup.time)) / 1000)} ago)`,
+    `${size(backup.sizeBytes)} in ${count(backup.fileCount, 'file')}`,
+    `${DESTINATIONS[action]} ${target}`,
+  ]);
+  return table(['BACKUP', 'VOLUME', 'TIME', 'SIZE', 'INTO'], rows);
+}

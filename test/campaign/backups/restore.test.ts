@@ -1,0 +1,110 @@
+/** `backup restore` with real restic and real volumes: what comes back, and what crashes and hostile files cannot do. */
+import { afterAll, beforeAll, expect, test } from 'vitest';
+import { addRepository, makeDirectoryPlace } from '../../support/backup-servers.js';
+import { openebs, openebsOk, withCli } from '../../support/cli.js';
+import { arm, disarm, killAt, startCrashHost } from '../../support/crash.js';
+import { waitFor } from '../../support/exec.js';
+import type { LabHost } from '../../support/lab.js';
+import { blockOf } from '../../support/pages.js';
+import { createVolume, inside, NO_TRASH, runOn, startIdle, tryOn } from '../../support/product.js';
+
+/** The hole is larger than the volume. */
+const FILL = `
+  mkdir conf; echo saved > conf/app.ini; echo odd > 'conf/[a]*'; ln conf/app.ini hard; ln -s /etc/passwd soft; mkfifo pipe
+  head -c 3000000 /dev/urandom > random; truncate -s 300M sparse; echo end >> sparse
+  chown 70:71 . random; chmod 4750 random; chmod 0710 .; setcap cap_net_raw+ep conf/app.ini
+  python3 -c "import os; [os.setxattr(f, k, b'value') for f in ['.', 'random'] for k in ['user.one', 'trusted.two']]"`;
+const DESCRIBE = `
+  find . -printf '%p %y %m %U:%G %n %l %T@\\n' | sort; cksum random sparse; du -m sparse | awk '{ print ($1 < 20) }'
+  python3 -c "import os; print([sorted(os.listxattr(f)) for f in ['.', 'random', 'conf/app.ini']])"`;
+
+let host: LabHost;
+let saved: string;
+
+/** Runs programs of the host in the directory of a volume. */
+async function inVolume(volume: string, script: string): Promise<string> {
+  await startIdle(host, 'holder', volume);
+  try {
+    return await host.shellOk(
+      `set -e; cd /proc/$(docker inspect -f '{{.State.Pid}}' holder)/root/data\n${script}`,
+    );
+  } finally {
+    await host.ok('rm', '-f', 'holder');
+  }
+}
+
+beforeAll(async () => {
+  host = await startCrashHost({ name: 'restorer', bootScript: withCli() }, { ...NO_TRASH, CLUSTER: 'none' });
+  await addRepository(host, 'main', await makeDirectoryPlace(host));
+  await createVolume(host, 'db', { size: '100M' });
+  saved = await inVolume('db', FILL + DESCRIBE);
+  await openebsOk(host, 'backup create db');
+}, 900_000);
+
+afterAll(() => host.close());
+
+test('restores owners, links, attributes and holes, into a new volume and over other files', async () => {
+  expect(saved).toContain("['trusted.two', 'user.one'], ['security.capability']");
+  await inVolume(
+    'db',
+    'rm -r conf soft; ln -s / conf; echo x > sparse; head -c 60000000 /dev/urandom > newer; chown 0:0 .',
+  );
+  await startIdle(host, 'app', 'db');
+  const printed = await host.shellOk(
+    `set -e; exec 2>&1\n${blockOf('restore', '--as db-copy').replaceAll('sudo ', '')}`,
+    { timeoutMs: 300_000 },
+  );
+  expect(await inside(host, 'app', 'cat /data/conf/app.ini')).toBe('saved');
+  for (const volume of ['db-copy', 'db']) expect(await inVolume(volume, DESCRIBE)).toBe(saved);
+  const [kept] = /db@before-restore-\S+/.exec(printed) ?? [];
+  await host.ok('rm', '-f', 'app');
+  await openebsOk(host, `snapshot rollback ${kept!}`);
+  expect(await runOn(host, 'db', 'cat /data/sparse')).toBe('x');
+});
+
+test('restores some files, and follows no link that is in their way', async () => {
+  await runOn(host, 'db', 'cd /data; rm -rf conf; mkdir victim; ln -s victim conf; echo mine > other');
+  const page = blockOf('restore', '--to /var/tmp').replaceAll('sudo ', '').replace('/var/tmp', '/var/lib');
+  await host.shellOk(`set -e\n${page}`, { timeoutMs: 300_000 });
+  expect(await host.shellOk('cd /var/lib/restored; find . -type f; cat db/conf/app.ini')).toBe(
+    './db/conf/app.ini\nsaved',
+  );
+  expect(await runOn(host, 'db', 'cd /data; cat conf/app.ini other; ls victim')).toBe('saved\nmine');
+  await openebsOk(host, "backup restore db --path 'conf/[a]*'");
+  expect(await runOn(host, 'db', "cat '/data/conf/[a]*'")).toBe('odd');
+  expect((await openebs(host, 'backup restore db --path data/conf')).stderr).toContain('which has "/conf"');
+});
+
+test('goes on after a crash of the plugin', async () => {
+  await killAt(host, 'before restore downloads', () => openebsOk(host, 'backup restore db'));
+  expect(await inVolume('db', DESCRIBE)).toBe(saved);
+});
+
+test('keeps containers away until the files are complete, and goes on after a power loss', async () => {
+  arm(host, { action: 'wait', point: 'after restore: restoring the files' });
+  const restoring = openebs(host, 'backup restore db --as reborn');
+  await waitFor('the restore writes', async () =>
+    /reborn.*restoring the files/.test(await openebsOk(host, 'operation ls')),
+  );
+  expect((await tryOn(host, 'reborn', 'true')).stderr).toContain('volume reborn is incomplete');
+  await host.powerOff();
+  await restoring;
+  disarm(host);
+  await host.powerOn();
+  await waitFor('the restore ends', async () =>
+    /reborn.*succeeded/.test((await openebs(host, 'operation ls')).stdout),
+  );
+  expect(await inVolume('reborn', DESCRIBE)).toBe(saved);
+});
+
+test('leaves the volume as it was, and no new one, if the repository is damaged', async () => {
+  await runOn(host, 'db', 'echo newer > /data/hard');
+  await host.shellOk(`pack=$(ls -S /var/lib/backups/data/*/* | head -1)
+    dd if=/dev/zero of=$pack bs=1k seek=1000 count=1 conv=notrunc`);
+  for (const words of ['', '--as broken', '--to /var/lib/salvaged'])
+    expect((await openebs(host, `backup restore db ${words}`)).code).toBe(1);
+  expect(await runOn(host, 'db', 'cat /data/hard')).toBe('newer');
+  expect(await host.ok('volume', 'ls', '-q')).not.toContain('broken');
+  expect(await host.shellOk('cat /var/lib/salvaged/db/conf/app.ini')).toBe('saved');
+  expect(await host.ok('ps', '-aq', '--filter', 'name=openebs-job')).toBe('');
+});

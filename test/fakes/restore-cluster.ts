@@ -1,0 +1,134 @@
+/** Two hosts in memory with one repository. The command `backup restore` runs on host one. */
+import { type Backup, type BackupIdentity, VOLUME_FILE } from '../../src/backups/format.js';
+import type { Repository, Restored, RestoreRequest } from '../../src/backups/restic/restic.js';
+import { beginRequestShape, restoreWishShape } from '../../src/backups/restore/restore-requests.js';
+import { Restores } from '../../src/backups/restore/restores.js';
+import { Reports } from '../../src/backups/watch/reports.js';
+import type { AdminClient, Engine } from '../../src/cli/clients.js';
+import { parseCommandLine } from '../../src/cli/command-line/parser.js';
+import type { CommandContext, Output } from '../../src/cli/command.js';
+import type { Ctx } from '../../src/context.js';
+import type { Job } from '../../src/dataplane/jobs/jobs.js';
+import type { VolumeMetadata } from '../../src/docker/docker-volumes.js';
+import type { OperationKind } from '../../src/operations/operation.js';
+import type { BuiltSnapshots } from '../../src/snapshots/build.js';
+import { stub } from '../support/stub.js';
+import { fakeRepositories, fakeRepository, FakeRestic } from './restic.js';
+import type { Node, PluginParts } from './snapshot-cluster.js';
+import { UndoCluster } from './undo-cluster.js';
+import { ctx } from './volume-host.js';
+
+/** The series of all backups, unless a test names another. */
+export const LINEAGE = 'vformer123';
+
+/** Its restores write the content of `/file` into the data of a volume. A download that fails leaves `incomplete` there. */
+class ContentRestic extends FakeRestic {
+  write: (directory: string, content: string) => void = () => undefined;
+
+  override async restore(caller: Ctx, repository: Repository, request: RestoreRequest): Promise<Restored> {
+    const { dataDirectory } = request;
+    this.write(dataDirectory, 'incomplete');
+    const restored = await super.restore(caller, repository, request);
+    this.write(dataDirectory, this.directories.get(dataDirectory)?.['/file'] ?? '');
+    return restored;
+  }
+}
+
+export class RestoreCluster extends UndoCluster {
+  readonly restic = new ContentRestic();
+  /** What Docker has learned about new volumes, by their names. */
+  readonly registered = new Map<string, VolumeMetadata>();
+  /** The directories that jobs have emptied. */
+  readonly emptied: string[] = [];
+  /** What commands have printed while they ran. */
+  readonly printed: string[] = [];
+  readonly #restores = new Map<string, Restores>();
+
+  static override start(): Promise<RestoreCluster> {
+    const cluster = new RestoreCluster();
+    cluster.restic.write = (directory, content) => {
+      const [, id] = /\/(v[a-z0-9]{9})\/data$/.exec(directory) ?? [];
+      if (id !== undefined) cluster.world.contents.set(id, content);
+    };
+    return cluster.openWith({});
+  }
+
+  /** Adds a backup whose only file has the content `saved`. */
+  async backUp(
+    identity: Partial<BackupIdentity> & { name: string },
+    description = {},
+    path = VOLUME_FILE,
+  ): Promise<void> {
+    const content = JSON.stringify({
+      schema: 1,
+      name: identity.name,
+      options: {},
+      labels: {},
+      ...description,
+    });
+    this.restic.directories.set('/source', { '/file': 'saved' });
+    await this.restic.backup(ctx, fakeRepository(), {
+      identity: { type: 'volume', lineage: LINEAGE, run: 'run', kind: 'manual', ...identity },
+      dataDirectory: '/source',
+      files: [{ path, content }],
+    });
+  }
+
+  failDownloads(error: Error): void {
+    this.restic.before = (method) => {
+      if (method === 'restore') throw error;
+    };
+  }
+
+  /** Runs `docker openebs backup restore` with these words. */
+  async restore(words: string): Promise<Output> {
+    const parsed = parseCommandLine(['backup', 'restore', ...words.split(' ')]);
+    if (parsed.kind === 'help') throw new Error(parsed.text);
+    // The casts: each path has its own type of message.
+    const admin = stub<AdminClient>({
+      get: async () => ({ operations: await this.operations() }) as never,
+      post: (path, body) => this.on('one', () => this.#answer(path, body)) as never,
+    });
+    const engine = stub<Engine>({
+      ask: () => Promise.resolve({ Volumes: [...this.registered.keys()].map((Name) => ({ Name })) }),
+    });
+    const run = await parsed.command.load();
+    return run(
+      parsed.call,
+      stub<CommandContext>({ admin, engine, printError: (text) => this.printed.push(text) }),
+    );
+  }
+
+  protected override kindsOf(life: Ctx, parts: PluginParts, built: BuiltSnapshots): OperationKind[] {
+    const others = super.kindsOf(life, parts, built);
+    const { fillings, users } = this.undo(parts.node as Node);
+    const run = (_ctx: Ctx, { mounts = [] }: Job) => {
+      this.emptied.push(...mounts.map(({ source }) => source));
+      return Promise.resolve({ code: 0, errors: [] });
+    };
+    const register = (_ctx: Ctx, name: string, metadata: VolumeMetadata) => {
+      this.registered.set(name, metadata);
+      return Promise.resolve();
+    };
+    const restores = new Restores({
+      ...parts,
+      fillings,
+      users,
+      jobs: { run },
+      dockerVolumes: { register },
+      restic: this.restic,
+      repositories: fakeRepositories(),
+      reports: new Reports({ ...parts, notifications: { send: () => Promise.resolve() } }),
+    });
+    this.#restores.set(parts.node, restores);
+    return [...others, ...restores.kinds];
+  }
+
+  #answer(path: string, body: object): Promise<object> {
+    const restores = this.#restores.get('one')!;
+    if (path === '/v1/restores/plan') return restores.plan(ctx, restoreWishShape.parse(body));
+    if (path === '/v1/restores') return restores.begin(ctx, beginRequestShape.parse(body));
+    const { repository, backup } = body as { repository: string; backup: Backup };
+    return restores.readProject(ctx, repository, backup);
+  }
+}
