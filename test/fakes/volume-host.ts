@@ -4,7 +4,8 @@
  * all its actions stop at once and nothing is rolled back or cleaned up, as with SIGKILL.
  */
 import { AsyncLocalStorage } from 'node:async_hooks';
-import { mkdtempSync, readdirSync, rmSync, statSync } from 'node:fs';
+import { mkdtempSync, readdirSync, statSync } from 'node:fs';
+import { rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { AccessMode } from '../../src/config/values.js';
@@ -170,7 +171,8 @@ export function createVolumeHost(accessMode: AccessMode = 'iscsi', cluster?: Sha
       if (hooks.size === 0) hookFailPoints(null);
       await Promise.all(closing.map((close) => close()));
       if (!cluster) await memory.close();
-      rmSync(directory, { recursive: true });
+      // Unlike a real process, one that has died here still finishes the write that it has begun.
+      await rm(directory, { recursive: true, maxRetries: 5 });
     },
   };
 
