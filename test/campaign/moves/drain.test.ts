@@ -32,7 +32,7 @@ test('a drain moves what is free, says what is left, goes on after a kill, and l
     expect.stringMatching(/still stores .*\n {2}db: .*app.*--restart/),
   ]);
   expect(await statusOf(stays, 'wiki')).toMatchObject({ host: 'stays' });
-  expect(await snapshotsOf(stays, 'wiki')).toEqual(['monday']);
+  expect(await snapshotsOf(stays, 'wiki')).toMatchObject([{ name: 'monday' }]);
 
   await inside(old, 'app', 'echo more >> /data/file');
   arm(old, { action: 'kill', point: 'before move: freeing the volume' });
