@@ -37,7 +37,7 @@ const owners = {
   etcd3: ['state'],
   express: ['volume-driver', 'admin', 'standalone'],
   'node:child_process': ['dataplane', 'cli'],
-  'node:dgram': ['cluster'],
+  'node:dgram': ['cluster', 'projects'],
   '@peculiar/x509': ['cluster'],
   'prom-client': ['registrator'],
   'quickjs-emscripten-core': ['registrator'],

@@ -185,12 +185,13 @@ export class EngineClient {
       method,
       path: `${version === '' ? '' : `/v${version}`}${path}`,
       ...(body !== undefined && { headers: { 'content-type': 'application/json' } }),
-      agent: this.#agentOf(ctx, host),
+      agent: this.agentOf(ctx, host),
       signal: ctx.signal,
     };
   }
 
-  #agentOf(ctx: Ctx, host: EngineHost): EngineAgent {
+  /** Returns what connects an HTTP client with the engine of a host. */
+  agentOf(ctx: Ctx, host: EngineHost): Agent {
     const key = `${host.node} ${host.peer?.clientUrl ?? ''}`;
     let agent = this.#agents.get(key);
     if (!agent) {

@@ -8,18 +8,25 @@ import { AppError } from '../errors.js';
 import type { HttpAnswer } from '../lib/http-call.js';
 import { asObject, asText, parseJson } from '../lib/json.js';
 import { KeyedMutex } from '../lib/keyed-mutex.js';
-import { readTar, type TarFile, type TarLink, writeTar } from '../lib/tar.js';
+import { readTar, type TarFile, type TarLink, withoutContent, writeTar } from '../lib/tar.js';
+import type { PathKind } from '../projects/sending/project-hosts.js';
 import type { EngineClient } from './engine-client.js';
-
-/** `file` is all that exists and is no directory, also a socket or a device. `unknown`: the engine does not tell. */
-export type PathKind = 'directory' | 'file' | 'missing' | 'unknown';
 
 /** A name that no directory contains. */
 const NEVER = 'openebs-no-such-file';
 /** Where the helper container has the path. */
 const INSIDE = '/mounted';
 const MAX_ARCHIVE_BYTES = 2 ** 20;
+/** The headers of a directory fit into this. */
+const HEADER_BYTES = 2 ** 14;
 const HELPER_MS = 60_000;
+
+/** A path of a host, and where the helper container has it. */
+interface Mounted {
+  readonly host: EngineHost;
+  readonly file: string;
+  readonly inside: string;
+}
 
 const bind = (Source: string, Target: string) => ({ Type: 'bind', Source, Target });
 
@@ -62,48 +69,89 @@ export class HostFiles {
   }
 
   /**
-   * A small file of this host, or the files below a small directory.
-   * @throws if it is missing or too large
+   * A small file, or the files below a small directory.
+   * @throws if it is missing; `invalid_argument` if it is too large
    */
-  read(ctx: Ctx, file: string): Promise<readonly TarFile[]> {
-    return this.#whileMounted(ctx, file, async (limited, archive) => {
-      const answer = await this.#client.stream(limited, this.#client.own(), { path: archive, version: '' });
-      if (answer.statusCode !== 200) throw failure(`read ${file}`, { text: await readAll(answer) });
-      let received = Buffer.alloc(0);
-      for await (const chunk of answer as AsyncIterable<Buffer>) {
-        received = Buffer.concat([received, chunk]);
-        if (received.length > MAX_ARCHIVE_BYTES)
-          throw new AppError('invalid_argument', `cannot read ${file}: it is larger than 1 MiB`);
-      }
-      return readTar(received);
-    });
+  async read(ctx: Ctx, file: string, host = this.#client.own()): Promise<readonly TarFile[]> {
+    return readTar(await this.#packWhole(ctx, { host, file, inside: INSIDE }));
   }
 
   /** Adds or replaces entries below a directory of this host. */
   write(ctx: Ctx, directory: string, entries: readonly (TarFile | TarLink)[]): Promise<void> {
-    return this.#whileMounted(ctx, directory, async (limited, archive) => {
+    return this.#unpack(ctx, this.#client.own(), directory, writeTar(entries));
+  }
+
+  /**
+   * Copies a small file or directory of this host to the same path of another one, with its owners and modes. Missing parents get
+   * those of this host too, because they may be all that protects a password.
+   */
+  async copy(ctx: Ctx, file: string, to: EngineHost): Promise<void> {
+    const own = this.#client.own();
+    const named = (one: string) => ({ host: own, file: one, inside: path.join(INSIDE, path.basename(one)) });
+    const missing: string[] = [];
+    for (
+      let one = path.dirname(file);
+      (await this.kindOf(ctx, to, one)) === 'missing';
+      one = path.dirname(one)
+    )
+      missing.unshift(one);
+    for (const one of missing)
+      await this.#unpack(
+        ctx,
+        to,
+        path.dirname(one),
+        withoutContent(await this.#pack(ctx, named(one), HEADER_BYTES)),
+      );
+    await this.#unpack(ctx, to, path.dirname(file), await this.#packWhole(ctx, named(file)));
+  }
+
+  async #packWhole(ctx: Ctx, mounted: Mounted): Promise<Buffer> {
+    const archive = await this.#pack(ctx, mounted, MAX_ARCHIVE_BYTES);
+    if (archive.length <= MAX_ARCHIVE_BYTES) return archive;
+    throw new AppError('invalid_argument', `cannot read ${mounted.file}: it is larger than 1 MiB`);
+  }
+
+  /** Returns a tar archive. If that is longer than the limit, it is cut off somewhere after it. */
+  #pack(ctx: Ctx, mounted: Mounted, maxBytes: number): Promise<Buffer> {
+    return this.#whileMounted(ctx, mounted, async (limited, archive) => {
+      const answer = await this.#client.stream(limited, mounted.host, { path: archive, version: '' });
+      if (answer.statusCode !== 200) throw failure(`read ${mounted.file}`, { text: await readAll(answer) });
+      let received = Buffer.alloc(0);
+      for await (const chunk of answer as AsyncIterable<Buffer>) {
+        received = Buffer.concat([received, chunk]);
+        if (received.length > maxBytes) break;
+      }
+      return received;
+    });
+  }
+
+  #unpack(ctx: Ctx, host: EngineHost, directory: string, entries: Buffer): Promise<void> {
+    return this.#whileMounted(ctx, { host, file: directory, inside: INSIDE }, async (limited, archive) => {
       const request = { method: 'PUT', path: archive, version: '' };
-      const body = Readable.from([writeTar(entries)]);
-      const answer = await this.#client.stream(limited, this.#client.own(), request, body);
+      const answer = await this.#client.stream(limited, host, request, Readable.from([entries]));
       const text = await readAll(answer);
       if (answer.statusCode !== 200) throw failure(`write to ${directory}`, { text });
     });
   }
 
   /** @param action gets the path of the API at which the engine copies the file */
-  #whileMounted<T>(ctx: Ctx, file: string, action: (ctx: Ctx, archive: string) => Promise<T>): Promise<T> {
-    const [client, own] = [this.#client, this.#client.own()];
+  #whileMounted<T>(
+    ctx: Ctx,
+    { host, file, inside }: Mounted,
+    action: (ctx: Ctx, archive: string) => Promise<T>,
+  ): Promise<T> {
+    const client = this.#client;
     const container = `/containers/${this.#helper}`;
     return this.#turns.run('', ctx.signal, async () => {
       // The helper is also removed if the caller has gone.
       const lasting = withDeadline({ ...ctx, signal: new AbortController().signal }, HELPER_MS);
-      const remove = () => client.ask(lasting, own, { method: 'DELETE', path: container, version: '' });
-      const create = () => client.ask(lasting, own, creationOf(this.#helper, [bind(file, INSIDE)]));
+      const remove = () => client.ask(lasting, host, { method: 'DELETE', path: container, version: '' });
+      const create = () => client.ask(lasting, host, creationOf(this.#helper, [bind(file, inside)]));
       let created = await create();
       if (created.status === 409) created = await remove().then(create);
       if (created.status !== 201) throw failure(`open ${file}`, created);
       try {
-        return await action(lasting, `${container}/archive?path=${INSIDE}`);
+        return await action(lasting, `${container}/archive?path=${encodeURIComponent(inside)}`);
       } finally {
         await remove();
       }
@@ -112,5 +160,5 @@ export class HostFiles {
 }
 
 function failure(what: string, { text }: Pick<HttpAnswer, 'text'>): AppError {
-  return new AppError('unavailable', `cannot ${what}: ${asText(asObject(parseJson(text))['message'])}`);
+  return new AppError('conflict', `cannot ${what}: ${asText(asObject(parseJson(text))['message'])}`);
 }

@@ -3,22 +3,19 @@
  * `docker images`, builds and pulls only use this host. But an older image replaces a newer one only if the user asks for it.
  */
 import type { ServerResponse } from 'node:http';
-import { isDeepStrictEqual } from 'node:util';
-import { Readable } from 'node:stream';
-import { text } from 'node:stream/consumers';
 import type { EngineHost } from '../cluster/engines/engines.js';
 import type { Ctx } from '../context.js';
-import { linesOf } from '../lib/lines.js';
+import { builtAt, isSameImage, runsOn } from '../docker/images.js';
 import { AppError } from '../errors.js';
 import { asObject, asText, type JsonObject, parseJson } from '../lib/json.js';
 import { RecentMap } from '../lib/recent-map.js';
 import { unlessAborted } from '../lib/sleep.js';
 import type { EngineClient } from './engine-client.js';
 import { withFilters } from './filters.js';
+import { architectureOf, type Copy, copyImage } from './image-copy.js';
 import { listedIn } from './listed.js';
 import type { ApiRequest } from './request.js';
 
-const MAX_LINE_CHARS = 2 ** 20;
 const PROGRESS_MS = 200;
 const REMEMBERED = 1000;
 /** How long a pull counts for `docker run --pull always`, which does not pull again. */
@@ -28,14 +25,6 @@ const OFFERED_MS = 5000;
 
 /** The events with which a host gets an image. */
 const ARRIVALS = ['load', 'pull', 'tag'];
-
-/** An image to copy from one host to another. */
-export interface Copy {
-  /** A name with a tag, or an ID. */
-  readonly image: string;
-  readonly from: EngineHost;
-  readonly to: EngineHost;
-}
 
 interface Offer extends Copy {
   /** By the monotonic clock. */
@@ -95,8 +84,8 @@ export class Images {
     const first = sourceAmong(having, to);
     if (first === null) return { name };
     const there = having.find(({ host }) => host.node === to.node);
-    const architecture = await this.#architectureOf(ctx, to);
-    const usable = having.filter((one) => one === there || runsOn(one, architecture));
+    const architecture = await architectureOf(ctx, this.#client, to);
+    const usable = having.filter((one) => one === there || runsOn(one.image, architecture));
     const source = sourceAmong(usable, to);
     if (source === null) {
       const problem = otherArchitecture(name, { source: first, to }, architecture);
@@ -194,11 +183,6 @@ export class Images {
       .map(({ host, text }) => ({ host, image: asObject(parseJson(text)) }));
   }
 
-  async #architectureOf(ctx: Ctx, host: EngineHost): Promise<string> {
-    const { text } = await this.#client.ask(ctx, host, { path: '/version', version: '' });
-    return asText(asObject(parseJson(text))['Arch']);
-  }
-
   /** Whether the pull stands for a copy between hosts, and not for one from a registry. */
   isOffered(pull: ApiRequest): boolean {
     return this.#offersOf(pulledImage(pull)).length > 0;
@@ -259,28 +243,16 @@ export class Images {
     return copying;
   }
 
-  async #copy({ image, from, to }: Copy, onBytes: (bytes: number) => void): Promise<void> {
-    const what = `cannot copy image ${image} from host ${from.name} to host ${to.name}`;
+  async #copy(copy: Copy, onBytes: (bytes: number) => void): Promise<void> {
+    const { image, from, to } = copy;
     this.#ctx.log.info(
       { image, from: from.name, to: to.name },
       'copying an image to the host of a new container',
     );
-    const save = { path: `/images/get?names=${encodeURIComponent(image)}`, version: '' };
-    const archive = await this.#client.stream(this.#ctx, from, save);
-    if (archive.statusCode !== 200)
-      throw new AppError(
-        'unavailable',
-        `${what}: ${asText(asObject(parseJson(await text(archive)))['message'])}`,
-      );
-    const counted = Readable.from(count(archive, onBytes), { objectMode: false });
-    const load = { method: 'POST', path: '/images/load?quiet=1', version: '' };
-    const answer = await this.#client.stream(this.#ctx, to, load, counted);
-    for await (const line of linesOf(answer, MAX_LINE_CHARS)) {
-      const { error, message } = asObject(parseJson(line ?? ''));
-      const reason =
-        asText(error) || (answer.statusCode === 200 ? '' : asText(message) || 'it rejects the image');
-      if (reason !== '') throw new AppError('unavailable', `${what}: ${reason}`);
-    }
+    await copyImage(this.#ctx, this.#client, copy, onBytes).catch((cause: unknown) => {
+      // Clients take a conflict for one of the container's name.
+      throw new AppError('unavailable', AppError.from(cause).message, { cause });
+    });
   }
 }
 
@@ -288,7 +260,7 @@ export class Images {
 function sourceAmong(having: readonly Source[], to: EngineHost): Source | null {
   const there = having.find(({ host }) => host.node === to.node);
   const here = having.find(({ host }) => host.peer === null);
-  if (here && there) return isSame(here.image, there.image) ? null : here;
+  if (here && there) return isSameImage(here.image, there.image) ? null : here;
   if (there) return null;
   return here ?? having.toSorted((one, other) => createdAt(other) - createdAt(one))[0] ?? null;
 }
@@ -305,10 +277,6 @@ function notNewer(name: string, here: Source, there: Source): string {
   );
 }
 
-function runsOn({ image }: Source, architecture: string): boolean {
-  return architecture === '' || [architecture, ''].includes(asText(image['Architecture']));
-}
-
 function otherArchitecture(name: string, { source, to }: Way, architecture: string): string {
   return (
     `image ${name} on host ${source.host.name} is for ${asText(source.image['Architecture'])}, but host ${to.name} needs ${architecture}: ` +
@@ -320,23 +288,7 @@ const inspectionOf = (image: string) => ({ path: `/images/${encodeURI(image)}/js
 
 const keyOf = ({ image, to }: Copy) => `${image} ${to.node}`;
 
-const createdAt = ({ image }: Source) => Date.parse(asText(image['Created'])) || 0;
-
-/** True if two inspections describe the same image. It does not compare the ID, which depends on how the engine stores images. */
-function isSame(one: JsonObject, other: JsonObject): boolean {
-  const layersOf = (image: JsonObject) => asObject(image['RootFS'])['Layers'];
-  return (
-    one['Id'] === other['Id'] ||
-    (one['Created'] === other['Created'] && isDeepStrictEqual(layersOf(one), layersOf(other)))
-  );
-}
-
-async function* count(stream: AsyncIterable<Buffer>, onBytes: (bytes: number) => void) {
-  for await (const chunk of stream) {
-    onBytes(chunk.length);
-    yield chunk;
-  }
-}
+const createdAt = ({ image }: Source) => builtAt(image);
 
 function pulledImage({ query }: ApiRequest): string {
   const [from, tag] = [query.get('fromImage') ?? '', query.get('tag') ?? ''];

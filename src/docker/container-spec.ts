@@ -59,18 +59,23 @@ export function containersOf(spec: ContainerSpec): string[] {
 interface Mount {
   readonly type: string;
   readonly source: string;
+  readonly isReadOnly: boolean;
 }
 
 /** The mounts that have a source, from both `-v` (Binds) and `--mount` (Mounts). Anonymous volumes have none. */
 function mountsOf(spec: ContainerSpec): Mount[] {
   const { Binds, Mounts } = asObject(spec['HostConfig']);
   const binds = texts(Binds).map((text) => {
-    const [source = ''] = text.split(':');
-    return { type: source.startsWith('/') ? 'bind' : 'volume', source: text.includes(':') ? source : '' };
+    const [source = '', , options = ''] = text.split(':');
+    return {
+      type: source.startsWith('/') ? 'bind' : 'volume',
+      source: text.includes(':') ? source : '',
+      isReadOnly: options.split(',').includes('ro'),
+    };
   });
   const mounts = asList(Mounts).map((mount) => {
-    const { Type, Source } = asObject(mount);
-    return { type: asText(Type), source: asText(Source) };
+    const { Type, Source, ReadOnly } = asObject(mount);
+    return { type: asText(Type), source: asText(Source), isReadOnly: ReadOnly === true };
   });
   return [...binds, ...mounts].filter(({ source }) => source !== '');
 }
@@ -95,6 +100,13 @@ export function boundPathsOf(spec: ContainerSpec): string[] {
   return sourcesOf(spec, 'bind')
     .map((source) => posix.resolve('/', source))
     .filter((source) => !SAME_EVERYWHERE.test(source));
+}
+
+/** The sources of the bind mounts to which the container can write. */
+export function writablePathsOf(spec: ContainerSpec): string[] {
+  return mountsOf(spec)
+    .filter(({ type, isReadOnly }) => type === 'bind' && !isReadOnly)
+    .map(({ source }) => posix.resolve('/', source));
 }
 
 /** The devices of `--gpus` have no path, so `pathsOf` returns this word for them. */
@@ -130,14 +142,32 @@ export interface Resources {
 export function resourcesOf(spec: ContainerSpec): Resources {
   const { Memory, NanoCpus } = asObject(spec['HostConfig']);
   return {
-    ports: publishedPorts(spec),
+    ports: portsOf(spec).map(({ port }) => port),
     ...(Number(Memory) > 0 && { memoryBytes: Number(Memory) }),
     ...(Number(NanoCpus) > 0 && { processors: Number(NanoCpus) / 1e9 }),
   };
 }
 
-function publishedPorts(spec: ContainerSpec): number[] {
+/** A port of its host that a container publishes. */
+export interface PublishedPort {
+  /** Empty: all addresses. */
+  readonly address: string;
+  readonly port: number;
+  /** Such as `tcp`. */
+  readonly protocol: string;
+}
+
+/** The ports that the container publishes, except those that the engine chooses. */
+export function portsOf(spec: ContainerSpec): PublishedPort[] {
   const { PortBindings } = asObject(spec['HostConfig']);
-  const bindings = Object.values(asObject(PortBindings)).flat();
-  return bindings.map((binding) => Number(asObject(binding)['HostPort'])).filter((port) => port > 0);
+  const ports = Object.entries(asObject(PortBindings)).flatMap(([inside, bindings]) =>
+    asList(bindings)
+      .map(asObject)
+      .map(({ HostIp, HostPort }) => ({
+        address: asText(HostIp),
+        port: Number(HostPort),
+        protocol: inside.split('/')[1] ?? 'tcp',
+      })),
+  );
+  return ports.filter(({ port }) => port > 0);
 }

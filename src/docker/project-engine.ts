@@ -1,4 +1,5 @@
 /** What the snapshots of Compose projects need of the Docker engine. */
+import type { Agent } from 'node:http';
 import { posix } from 'node:path';
 import { buffer } from 'node:stream/consumers';
 import type Docker from 'dockerode';
@@ -35,7 +36,8 @@ export interface ProjectEngine {
   readFile(ctx: Ctx, container: string, path: string): Promise<Buffer | null>;
   /** Writes what `readFile` has returned, and creates missing directories. */
   writeFile(ctx: Ctx, container: string, path: string, archive: Buffer): Promise<void>;
-  setRestartPolicy(ctx: Ctx, container: string, policy: 'no' | 'always'): Promise<void>;
+  /** Sets the field `RestartPolicy` of a container. */
+  setRestartPolicy(ctx: Ctx, container: string, policy: JsonObject): Promise<void>;
   start(ctx: Ctx, container: string): Promise<void>;
   /** Stops a container with its own signal and time limit. */
   stop(ctx: Ctx, container: string): Promise<void>;
@@ -44,9 +46,10 @@ export interface ProjectEngine {
 /** Starting or creating a container mounts its volumes. */
 const CHANGE_TIMEOUT_MS = 120_000;
 
-/** Creates the client for the engine at this socket. */
-export function createProjectEngine(socketPath: string): ProjectEngine {
-  return new DockerProjectEngine(openEngine(socketPath));
+/** Creates the client for the engine at this socket, or for the one to which this agent connects. */
+export function createProjectEngine(way: string | Agent): ProjectEngine {
+  // dockerode needs a socket in any case, which the agent ignores.
+  return new DockerProjectEngine(typeof way === 'string' ? openEngine(way) : openEngine('/unused', way));
 }
 
 class DockerProjectEngine implements ProjectEngine {
@@ -133,9 +136,9 @@ class DockerProjectEngine implements ProjectEngine {
     await call(ctx, `write ${path} in container ${container}`, write, CHANGE_TIMEOUT_MS);
   }
 
-  setRestartPolicy(ctx: Ctx, container: string, policy: 'no' | 'always'): Promise<void> {
+  setRestartPolicy(ctx: Ctx, container: string, policy: JsonObject): Promise<void> {
     const path = `${pathOf('containers', container)}/update`;
-    const options = { RestartPolicy: { Name: policy } };
+    const options = { RestartPolicy: policy };
     return this.#post(ctx, `change the restart policy of container ${container}`, { path, options });
   }
 

@@ -19,7 +19,7 @@ import { readJsonFile, syncPath, writeFileAtomic } from '../lib/files.js';
 import { asList, asObject, asText, type JsonObject } from '../lib/json.js';
 import { few } from '../lib/text.js';
 import { rejectUnlessRestartable } from '../operations/stopped-containers.js';
-import { startAgain, startContainers, stopContainers, switchAlwaysPolicy } from '../projects/lifecycle.js';
+import { startAgain, startContainers, stopContainers, switchRestartPolicies } from '../projects/lifecycle.js';
 import { type SavedContainer, savedContainerShape } from '../projects/manifest.js';
 import { restoreContainer } from '../projects/replacement.js';
 import { inDependencyOrder, isRunning, saveContainer, withNewIds } from '../projects/saved-container.js';
@@ -140,7 +140,7 @@ export class ImportUsers {
     }
     const gone = known.filter(({ name }) => removed === 'keep' && found.every((one) => one.name !== name));
     await this.#write(inDependencyOrder([...gone, ...present]));
-    await switchAlwaysPolicy(ctx, engine, found, 'no');
+    await switchRestartPolicies(ctx, engine, found, 'off');
     await stopContainers(
       ctx,
       engine,
@@ -184,7 +184,7 @@ export class ImportUsers {
   /** Undoes `stop`. */
   async resume(ctx: Ctx): Promise<void> {
     const containers = await this.#read();
-    await switchAlwaysPolicy(ctx, this.#deps.engine, containers, 'always');
+    await switchRestartPolicies(ctx, this.#deps.engine, containers, 'on');
     const failure = await startAgain(ctx, this.#deps.engine, containers).catch((reason: unknown) =>
       finalErrorOf(ctx, reason),
     );

@@ -17,6 +17,7 @@ const BLOCK = 512;
 const at = { name: 0, mode: 100, size: 124, time: 136, checksum: 148, type: 156, target: 157, magic: 257 };
 const REGULAR = '0';
 const LINK = '2';
+const DIRECTORY = '5';
 
 const paddingOf = (size: number) => (BLOCK - (size % BLOCK)) % BLOCK;
 
@@ -32,6 +33,20 @@ export function readTar(archive: Buffer): TarFile[] {
     start += BLOCK + size + paddingOf(size);
   }
   return files;
+}
+
+/** Returns an archive with only the first entry of one that begins with a directory: that directory, without its content. */
+export function withoutContent(archive: Buffer): Buffer {
+  let start = 0;
+  // Headers with long names or attributes can come before that of the directory.
+  while (
+    start + BLOCK < archive.length &&
+    archive.toString('utf8', start + at.type, start + at.type + 1) !== DIRECTORY
+  ) {
+    const size = Math.max(0, parseInt(archive.toString('utf8', start + at.size, start + at.time), 8) || 0);
+    start += BLOCK + size + paddingOf(size);
+  }
+  return Buffer.concat([archive.subarray(0, start + BLOCK), Buffer.alloc(2 * BLOCK)]);
 }
 
 /** An archive whose entries belong to root. Whoever unpacks it creates the directories. */

@@ -66,7 +66,8 @@ export async function saveDraft(ctx: Ctx, deps: ProjectDeps, request: DraftReque
   return draft;
 }
 
-async function withCopiedFiles(
+/** Adds the secrets and configs that Compose has copied into a container. */
+export async function withCopiedFiles(
   ctx: Ctx,
   { engine }: ProjectDeps,
   container: SavedContainer,

@@ -6,11 +6,14 @@ import type { ProjectDeps } from './deps.js';
 import { type Deployment, imagesOf, type Manifest, type SavedImage } from './manifest.js';
 
 type Deps = Pick<ProjectDeps, 'engine' | 'files'>;
+type EngineDeps = Pick<ProjectDeps, 'engine'>;
 
 /** The images of snapshots. */
 const KEPT = 'openebs-kept';
 /** The images of the last `compose up`. */
 const DEPLOYED = 'openebs-deployed';
+/** The images that another host has sent, until they have other tags. */
+const SENT = 'openebs-sent';
 
 /** The tags of one project in one repository. */
 interface TagSet {
@@ -29,7 +32,7 @@ function tagOf(set: TagSet, { id }: SavedImage): string {
 
 async function addTags(
   ctx: Ctx,
-  { engine }: Deps,
+  { engine }: EngineDeps,
   set: TagSet,
   images: readonly SavedImage[],
 ): Promise<void> {
@@ -40,7 +43,7 @@ async function addTags(
 /** The engine then deletes images that have no other tag. */
 async function removeOtherTags(
   ctx: Ctx,
-  { engine }: Deps,
+  { engine }: EngineDeps,
   set: TagSet,
   images: readonly SavedImage[],
 ): Promise<void> {
@@ -82,19 +85,35 @@ export async function recordDeployment(
   await removeOtherTags(ctx, deps, set, deployment.images);
 }
 
+/** Forgets what `compose up` has applied on this host, and removes the tags of its images. */
+export async function forgetDeployments(ctx: Ctx, deps: Deps, project: string): Promise<void> {
+  await removeOtherTags(ctx, deps, { repository: DEPLOYED, project }, []);
+  await deps.files.deleteDeployments(project);
+}
+
+/** Returns the tag that an image gets on the host to which it is sent. */
+export function sentTagOf(project: string, image: SavedImage): string {
+  return tagOf({ repository: SENT, project }, image);
+}
+
+/** Removes those tags, and with them the images that nothing else needs. */
+export function releaseSentImages(ctx: Ctx, deps: EngineDeps, project: string): Promise<void> {
+  return removeOtherTags(ctx, deps, { repository: SENT, project }, []);
+}
+
 /** Gives the images of a snapshot that still exist their tags back. */
-export async function restoreReferences(ctx: Ctx, deps: Deps, manifest: Manifest): Promise<void> {
+export async function restoreReferences(
+  ctx: Ctx,
+  deps: EngineDeps,
+  manifest: Pick<Manifest, 'containers' | 'deployment'>,
+): Promise<void> {
   const byReference = new Map(imagesOf(manifest).map((image) => [image.reference, image]));
   for (const image of byReference.values())
     if (await deps.engine.inspect(ctx, 'images', image.id)) await restoreReference(ctx, deps, image);
 }
 
 /** Lets the reference of an image mean that image again. Returns the reference, or the ID if a digest no longer finds the image. */
-export async function restoreReference(
-  ctx: Ctx,
-  { engine }: Pick<Deps, 'engine'>,
-  image: SavedImage,
-): Promise<string> {
+export async function restoreReference(ctx: Ctx, { engine }: EngineDeps, image: SavedImage): Promise<string> {
   const { id, reference } = image;
   const current = await engine.inspect(ctx, 'images', reference);
   if (asText(current?.['Id']) === id) return reference;

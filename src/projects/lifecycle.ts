@@ -1,13 +1,17 @@
 /** Stops and starts containers of a project as Compose does: side by side, and in the order of their dependencies. */
 import type { Ctx } from '../context.js';
 import type { ProjectEngine } from '../docker/project-engine.js';
+import { AppError } from '../errors.js';
 import { failPoint } from '../lib/fail-points.js';
-import { asObject } from '../lib/json.js';
+import { asObject, asText, type JsonObject } from '../lib/json.js';
 import { sleep } from '../lib/sleep.js';
 import type { SavedContainer } from './manifest.js';
 import { dependenciesOf, isRunning } from './saved-container.js';
 
 const HEALTH_POLL_MS = 100;
+const SETTLE_POLL_MS = 500;
+/** An application may exit until its database answers. Docker's pauses before this many restarts add up to about 25 s. */
+const MOST_RESTARTS = 8;
 
 /** Stops each container after those that depend on it. */
 export async function stopContainers(
@@ -98,18 +102,68 @@ export async function stillStopped(
 }
 
 /**
- * Switches the restart policy `always` of those containers that were saved with it. With that policy, an engine that restarts also
- * starts stopped containers, and the newer version would change the older data.
+ * Takes their restart policies from containers, or gives the saved ones back. An engine that restarts also starts stopped containers:
+ * always with the policy `always`, and with `on-failure` if their stop has left an exit code.
  */
-export async function switchAlwaysPolicy(
+export async function switchRestartPolicies(
   ctx: Ctx,
   engine: ProjectEngine,
   containers: readonly SavedContainer[],
-  policy: 'no' | 'always',
+  to: 'off' | 'on',
 ): Promise<void> {
   for (const { id, spec } of containers) {
-    const hadPolicy = asObject(asObject(spec['HostConfig'])['RestartPolicy'])['Name'] === 'always';
-    if (hadPolicy && (await engine.inspect(ctx, 'containers', id)))
-      await engine.setRestartPolicy(ctx, id, policy);
+    const saved = asObject(asObject(spec['HostConfig'])['RestartPolicy']);
+    if (!['', 'no'].includes(asText(saved['Name'])) && (await engine.inspect(ctx, 'containers', id)))
+      await engine.setRestartPolicy(ctx, id, to === 'on' ? saved : { Name: 'no' });
   }
+}
+
+/** Returns the names of the containers that wait for a restart, or are unhealthy. */
+export async function troubledContainers(
+  ctx: Ctx,
+  engine: ProjectEngine,
+  containers: readonly SavedContainer[],
+): Promise<string[]> {
+  const names: string[] = [];
+  for (const { name } of containers) {
+    const { Health, Restarting } = asObject((await engine.inspect(ctx, 'containers', name))?.['State']);
+    if (Restarting === true || asObject(Health)['Status'] === 'unhealthy') names.push(name);
+  }
+  return names;
+}
+
+/**
+ * Waits until containers that have just started are healthy, and none of them has restarted for some time.
+ * @throws `conflict` if one exits for good, keeps restarting, or is unhealthy
+ */
+export async function untilSettled(
+  ctx: Ctx,
+  engine: ProjectEngine,
+  containers: readonly SavedContainer[],
+  settleMs: number,
+): Promise<void> {
+  let [lastStarts, quietSince] = ['', performance.now()];
+  while (containers.length > 0) {
+    const states: JsonObject[] = [];
+    for (const { name } of containers)
+      states.push(checkedState(name, await engine.inspect(ctx, 'containers', name)));
+    const starts = states.map(({ StartedAt }) => asText(StartedAt)).join();
+    const isRestarting = states.some(({ Restarting }) => Restarting === true);
+    if (isRestarting || starts !== lastStarts) [lastStarts, quietSince] = [starts, performance.now()];
+    const isStarting = isRestarting || states.some(({ Health }) => asObject(Health)['Status'] === 'starting');
+    if (!isStarting && performance.now() - quietSince >= settleMs) return;
+    await sleep(SETTLE_POLL_MS, ctx.signal);
+    ctx.signal.throwIfAborted();
+  }
+}
+
+function checkedState(name: string, inspected: JsonObject | null): JsonObject {
+  const failure = (what: string) => new AppError('conflict', `container ${name} ${what}`);
+  if (inspected === null) throw failure('was removed');
+  const state = asObject(inspected['State']);
+  if (!isRunning(inspected)) throw failure(`has exited with code ${String(state['ExitCode'])}`);
+  if (Number(inspected['RestartCount']) >= MOST_RESTARTS) throw failure('keeps restarting');
+  if (state['Restarting'] !== true && asObject(state['Health'])['Status'] === 'unhealthy')
+    throw failure('is unhealthy');
+  return state;
 }

@@ -3,13 +3,14 @@ import { mkdir, readdir, readFile, rm } from 'node:fs/promises';
 import path from 'node:path';
 import { z } from 'zod';
 import { AppError } from '../errors.js';
-import { removeUnfinished, unlessMissing, writeFileAtomic } from '../lib/files.js';
+import { readJsonFile, removeUnfinished, unlessMissing, writeFileAtomic } from '../lib/files.js';
 import { parseJson } from '../lib/json.js';
 import { type Deployment, deploymentShape, type Manifest, manifestShape } from './manifest.js';
 
 const PREFIX = 'snapshot-';
 const SUFFIX = '.json';
 const DEPLOYMENTS = 'deployments.json';
+const MOVE = 'move.json';
 /** Each `compose up` that fails adds one. The one that made the containers must still be there afterwards. */
 const KEPT_DEPLOYMENTS = 10;
 
@@ -89,6 +90,27 @@ export class ManifestFiles {
     const newest = JSON.stringify(deploymentShape.parse(deployment));
     const others = (await this.deployments(project)).filter((one) => JSON.stringify(one) !== newest);
     await this.#write(project, DEPLOYMENTS, [deployment, ...others].slice(0, KEPT_DEPLOYMENTS));
+  }
+
+  /** Forgets all deployments. */
+  deleteDeployments(project: string): Promise<void> {
+    return rm(path.join(this.#directory, project, DEPLOYMENTS), { force: true });
+  }
+
+  /** Reads what `saveMove` has written. Returns null if the project is not moving. */
+  findMove<Plan>(project: string, shape: z.ZodType<Plan>): Promise<Plan | null> {
+    const damaged = `/var/lib/openebs/projects/${project}/${MOVE} is damaged: make sure that only one host has the project, and delete the file`;
+    return readJsonFile(path.join(this.#directory, project, MOVE), shape, damaged);
+  }
+
+  /** Writes the plan for the move of a project atomically. */
+  saveMove(project: string, plan: object): Promise<void> {
+    return this.#write(project, MOVE, plan);
+  }
+
+  /** Deletes that plan if it exists. */
+  deleteMove(project: string): Promise<void> {
+    return rm(path.join(this.#directory, project, MOVE), { force: true });
   }
 
   #text(project: string, file: string): Promise<string | null> {

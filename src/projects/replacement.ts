@@ -10,6 +10,8 @@ import { restoreReference, restoreReferences } from './kept-images.js';
 import type { Manifest, SavedContainer, SavedNetwork } from './manifest.js';
 import { HASH_LABEL, withNewIds } from './saved-container.js';
 
+type EngineDeps = Pick<ProjectDeps, 'engine'>;
+
 /** The two states of a rollback. */
 export interface Rollback {
   readonly target: Manifest;
@@ -27,6 +29,20 @@ export async function replaceContainers(ctx: Ctx, deps: ProjectDeps, rollback: R
     await failPoint('after project has removed a container');
   }
   await restoreNetworks(ctx, deps, rollback);
+  await createContainers(ctx, deps, target, unchanged);
+}
+
+/**
+ * Creates the saved containers that do not exist, with their volumes, and gives their images their tags.
+ * @param unchanged the IDs of those to leave alone
+ */
+export async function createContainers(
+  ctx: Ctx,
+  deps: EngineDeps,
+  target: Pick<Manifest, 'containers' | 'deployment' | 'volumes'>,
+  unchanged: ReadonlySet<string> = new Set(),
+): Promise<void> {
+  const { engine } = deps;
   for (const { name, spec, isMounted } of target.volumes)
     if (isMounted && (await engine.inspect(ctx, 'volumes', name)) === null)
       await engine.create(ctx, 'volumes', name, spec);
@@ -66,21 +82,33 @@ export function isOwnNetwork(project: string, { spec }: SavedNetwork): boolean {
 }
 
 async function restoreNetworks(ctx: Ctx, deps: ProjectDeps, { target, kept }: Rollback): Promise<void> {
-  const { engine } = deps;
   const hashOf = ({ spec }: SavedNetwork) => labelsOf(spec)[HASH_LABEL];
   for (const network of kept.networks.filter((one) => isOwnNetwork(kept.project, one))) {
     if (target.networks.some((one) => one.name === network.name && hashOf(one) === hashOf(network))) continue;
-    const inspected = await engine.inspect(ctx, 'networks', network.id);
-    // A container of another project, such as a proxy, may have joined it.
-    if (Object.keys(asObject(inspected?.['Containers'])).length === 0)
-      await engine.remove(ctx, 'networks', network.id);
+    await removeIfUnused(ctx, deps, network.id);
   }
-  for (const network of target.networks)
-    if ((await engine.inspect(ctx, 'networks', network.name)) === null)
+  await createNetworks(ctx, deps, target.networks);
+}
+
+/** Removes a network, unless a container of another project, such as a proxy, has joined it. */
+export async function removeIfUnused(ctx: Ctx, { engine }: EngineDeps, network: string): Promise<void> {
+  const inspected = await engine.inspect(ctx, 'networks', network);
+  if (inspected && Object.keys(asObject(inspected['Containers'])).length === 0)
+    await engine.remove(ctx, 'networks', network);
+}
+
+/** Creates the saved networks that do not exist. */
+export async function createNetworks(
+  ctx: Ctx,
+  deps: EngineDeps,
+  networks: readonly SavedNetwork[],
+): Promise<void> {
+  for (const network of networks)
+    if ((await deps.engine.inspect(ctx, 'networks', network.name)) === null)
       await createNetwork(ctx, deps, network);
 }
 
-async function createNetwork(ctx: Ctx, { engine }: ProjectDeps, { name, spec }: SavedNetwork): Promise<void> {
+async function createNetwork(ctx: Ctx, { engine }: EngineDeps, { name, spec }: SavedNetwork): Promise<void> {
   try {
     await engine.create(ctx, 'networks', name, spec);
   } catch (reason) {
@@ -94,7 +122,7 @@ async function createNetwork(ctx: Ctx, { engine }: ProjectDeps, { name, spec }: 
 /** Creates a saved container unless it exists, and returns its ID. */
 export async function restoreContainer(
   ctx: Ctx,
-  deps: Pick<ProjectDeps, 'engine'>,
+  deps: EngineDeps,
   container: SavedContainer,
 ): Promise<string> {
   const { engine } = deps;

@@ -10,7 +10,7 @@ import type { OperationKind, OperationStep, RunningOperation } from '../operatio
 import type { OperationRecord } from '../state/records.js';
 import type { ProjectDeps } from './deps.js';
 import { keepImages } from './kept-images.js';
-import { startAgain, startContainers, stopContainers, switchAlwaysPolicy } from './lifecycle.js';
+import { startAgain, startContainers, stopContainers, switchRestartPolicies } from './lifecycle.js';
 import type { Manifest, SavedVolume } from './manifest.js';
 import { completeSnapshot, holdsReplacedData, settleUnfinished } from './removal.js';
 import { replaceContainers, type Rollback, unchangedContainers } from './replacement.js';
@@ -148,7 +148,7 @@ async function stop(ctx: Ctx, deps: ProjectDeps, rollback: Rollback, operation: 
   await rejectNewContainers(ctx, deps, kept);
   const unchanged = unchangedContainers(rollback);
   const replaced = kept.containers.filter(({ id }) => !unchanged.has(id));
-  await switchAlwaysPolicy(ctx, deps.engine, replaced, 'no');
+  await switchRestartPolicies(ctx, deps.engine, replaced, 'off');
   await stopContainers(ctx, deps.engine, kept.containers);
   // The undo of this rollback needs these snapshots, from the same point in time as those of the replaced data.
   await snapshotVolumes(ctx, deps, operation, { draft: kept, volumes: volumesOf(rollback).added });
@@ -185,7 +185,7 @@ async function undo(ctx: Ctx, deps: ProjectDeps, operation: Running): Promise<vo
       );
       return;
     }
-    await switchAlwaysPolicy(ctx, deps.engine, kept.containers, 'always');
+    await switchRestartPolicies(ctx, deps.engine, kept.containers, 'on');
     await startAgain(ctx, deps.engine, kept.containers);
   } finally {
     await settleUnfinished(ctx, deps, project);

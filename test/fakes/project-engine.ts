@@ -16,6 +16,9 @@ export interface FakeContainer {
   finishedAt?: string;
 }
 
+/** Counts for all engines, so that two of them never choose the same ID. */
+let created = 0;
+
 export class FakeProjectEngine implements ProjectEngine {
   readonly containers = new Map<string, FakeContainer>();
   /** ID -> labels */
@@ -30,7 +33,12 @@ export class FakeProjectEngine implements ProjectEngine {
   failing = '';
   /** Returns what the driver says about a volume. */
   statusOf: (volume: string) => JsonObject = () => ({});
-  #created = 0;
+  /** ID -> more fields of the inspection of an image. */
+  readonly imageFacts = new Map<string, JsonObject>();
+  /** Name -> fields that replace those in the inspection of a container. */
+  readonly troubles = new Map<string, JsonObject>();
+  /** Called before each change. */
+  onChange: (change: string) => void = () => undefined;
 
   labeledContainers(_ctx: unknown, project: string): Promise<string[]> {
     const found = [...this.containers.values()].filter(
@@ -52,8 +60,8 @@ export class FakeProjectEngine implements ProjectEngine {
     const imageId = this.tags.get(key) ?? key;
     const [container, volume] = [this.#container(key), this.volumes.get(key)];
     const found = {
-      containers: container && inspectionOf(container),
-      images: this.images.has(imageId) ? { Id: imageId, Config: { Labels: this.images.get(imageId) } } : null,
+      containers: container && { ...inspectionOf(container), ...this.troubles.get(container.name) },
+      images: this.images.has(imageId) ? this.#image(imageId) : null,
       networks: this.#network(key),
       volumes: volume && { ...volume, Status: this.statusOf(key) },
     };
@@ -67,18 +75,19 @@ export class FakeProjectEngine implements ProjectEngine {
     if (container?.isRunning) throw new AppError('conflict', `container ${name} is running`);
     if (kind === 'containers') this.containers.delete(name);
     if (kind === 'networks') this.networks.delete(asText(this.#network(key)?.['Name']));
+    if (kind === 'volumes') this.volumes.delete(key);
     if (kind === 'images') this.tags.delete(key);
   }
 
   async create(_ctx: unknown, kind: ObjectKind, name: string, spec: JsonObject): Promise<void> {
     await this.#change(`create ${name}`);
-    this.#created += 1;
-    const id = createHash('sha256').update(String(this.#created)).digest('hex');
+    created += 1;
+    const id = createHash('sha256').update(String(created)).digest('hex');
     if (kind === 'volumes') this.volumes.set(name, { ...spec, Name: name });
     if (kind === 'networks') this.networks.set(name, { ...spec, Id: id, Name: name });
     if (kind !== 'containers') return;
-    const imageId = this.tags.get(asText(spec['Image']));
-    if (imageId === undefined || this.containers.has(name))
+    const imageId = this.tags.get(asText(spec['Image'])) ?? asText(spec['Image']);
+    if (!this.images.has(imageId) || this.containers.has(name))
       throw new AppError('conflict', `cannot create ${name}`);
     const networks = new Map(Object.entries(asObject(asObject(spec['NetworkingConfig'])['EndpointsConfig'])));
     this.containers.set(name, { id, name, imageId, spec, networks, isRunning: false });
@@ -102,10 +111,10 @@ export class FakeProjectEngine implements ProjectEngine {
     return this.#change(`write ${path} in ${name}`);
   }
 
-  async setRestartPolicy(_ctx: unknown, id: string, Name: string): Promise<void> {
+  async setRestartPolicy(_ctx: unknown, id: string, RestartPolicy: JsonObject): Promise<void> {
     const container = this.#container(id)!;
-    await this.#change(`restart ${container.name} ${Name}`);
-    const HostConfig = { ...asObject(container.spec['HostConfig']), RestartPolicy: { Name } };
+    await this.#change(`restart ${container.name} ${asText(RestartPolicy['Name'])}`);
+    const HostConfig = { ...asObject(container.spec['HostConfig']), RestartPolicy };
     container.spec = { ...container.spec, HostConfig };
   }
 
@@ -138,6 +147,15 @@ export class FakeProjectEngine implements ProjectEngine {
     return running.filter((one) => mountsOf(one).some(({ Name }) => Name === volume)).map(({ name }) => name);
   }
 
+  #image(id: string): JsonObject {
+    return {
+      Id: id,
+      Config: { Labels: this.images.get(id) },
+      RootFS: { Layers: [id] },
+      ...this.imageFacts.get(id),
+    };
+  }
+
   #container(key: string): FakeContainer | undefined {
     return [...this.containers.values()].find(({ id, name }) => key === id || key === name);
   }
@@ -148,6 +166,7 @@ export class FakeProjectEngine implements ProjectEngine {
 
   #change(change: string): Promise<void> {
     if (change === this.failing) return Promise.reject(new AppError('internal', `cannot ${change}`));
+    this.onChange(change);
     this.changes.push(change);
     return Promise.resolve();
   }

@@ -1,0 +1,14 @@
+/** What it takes to send a project to another host. */
+import type { LinkCalls } from '../../link/link.js';
+import type { VolumeRecords } from '../../volumes/records/volume-records.js';
+import type { ProjectDeps } from '../deps.js';
+import type { ProjectHosts } from './project-hosts.js';
+
+/** The parts that all files of this folder use. */
+export interface SendingDeps extends ProjectDeps {
+  readonly hosts: ProjectHosts;
+  readonly link: Pick<LinkCalls, 'request' | 'stream'>;
+  readonly records: Pick<VolumeRecords, 'fetch' | 'nodeName' | 'usedBy' | 'isOfCluster'>;
+  /** The setting CLUSTER_API of this host. */
+  readonly sharesEngine: boolean;
+}

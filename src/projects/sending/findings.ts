@@ -1,0 +1,21 @@
+/** What a survey finds out about a project and another host. */
+
+/** One fact. Its text is for users. */
+export interface Finding {
+  /**
+   * - `obstacle`: the project cannot run there.
+   * - `loss`: it can, but with other data than here.
+   * - `note`: users should know it.
+   */
+  readonly kind: 'obstacle' | 'loss' | 'note';
+  readonly text: string;
+}
+
+/** Returns a finding that keeps the project from running on the other host. */
+export const obstacle = (text: string): Finding => ({ kind: 'obstacle', text });
+
+/** Returns a finding about data that the project would not have on the other host. */
+export const loss = (text: string): Finding => ({ kind: 'loss', text });
+
+/** Returns a finding that only informs. */
+export const note = (text: string): Finding => ({ kind: 'note', text });
