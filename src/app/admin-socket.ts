@@ -91,7 +91,7 @@ function servingRoutesOf(ctx: Ctx, parts: AdminParts, mode: Serving): Partial<Ad
       rollbacks: mode.longWork.rollbacks,
     },
     moveRoutes: { ctx, moves: mode.longWork.moves, drains: mode.longWork.drains },
-    projectRoutes: { ctx, projects: mode.longWork.projects },
+    projectRoutes: { ctx, projects: mode.longWork.projects, projectMoves: mode.longWork.projectMoves },
     backupRunRoutes: mode.longWork.backupRuns.routes,
     repositoryRoutes: mode.longWork.backups.repositoryRoutes,
     backupWatchRoutes: { ctx, ...mode.longWork.watch },

@@ -11,7 +11,7 @@ import { createDrains, type Drains } from '../moves/drain.js';
 import type { Imports } from '../imports/imports.js';
 import { beginResize, resizeKind } from '../operations/resize.js';
 import { startRunner } from '../operations/runner.js';
-import type { ProjectRequests } from '../projects/project-requests.js';
+import type { ProjectMoveRequests, ProjectRequests } from '../projects/project-requests.js';
 import { type BuiltSnapshots, buildSnapshots } from '../snapshots/build.js';
 import type { FillingKindDeps } from '../snapshots/filling/filling-kind.js';
 import type { Rollbacks } from '../snapshots/rollbacks.js';
@@ -20,7 +20,7 @@ import type { Volumes } from '../volumes/build.js';
 import { type BackupRuns, startBackupRuns } from './backup-runs.js';
 import { type Backups, buildBackups } from './backups.js';
 import { buildImports } from './imports.js';
-import { buildProjects, type ProjectParts } from './projects.js';
+import { buildProjectMoves, buildProjects, type ProjectParts } from './projects.js';
 
 /** What begins operations, and what they report. */
 export interface LongWork {
@@ -32,6 +32,7 @@ export interface LongWork {
   readonly drains: Drains;
   readonly imports: Imports;
   readonly projects: ProjectRequests;
+  readonly projectMoves: ProjectMoveRequests;
   readonly backups: Backups;
   readonly backupRuns: BackupRuns;
   readonly watch: BackupWatch;
@@ -59,6 +60,7 @@ export function startLongWork(ctx: Ctx, parts: ProjectParts, volumes: Volumes): 
   const drains = createDrains({ ...deps, moves, operations, state });
   const imports = buildImports(parts, filling);
   const projects = buildProjects(parts, snapshots.service, rollbacks, events);
+  const projectMoves = buildProjectMoves(ctx, parts, projects, moves);
   const backups = buildBackups(ctx, parts, events);
   const watch = startBackupWatch(ctx, { ...deps, ...backups, events, fillings, operations, state });
   const { reports } = watch;
@@ -67,7 +69,7 @@ export function startLongWork(ctx: Ctx, parts: ProjectParts, volumes: Volumes): 
   const restoring = { ...deps, ...filling, ...backups, operations, reports };
   const restores = new Restores({ ...restoring, jobs: host.jobs, service: volumes.service });
   const backupKinds = [...backupRuns.kinds, ...restores.kinds, watch.verifications.kind];
-  const higherKinds = [imports.kind, ...projects.kinds, ...backupKinds];
+  const higherKinds = [imports.kind, ...projects.kinds, projectMoves.kind, ...backupKinds];
   void host.jobs.removeLeftovers(ctx);
   startRunner(ctx, {
     node,
@@ -80,5 +82,6 @@ export function startLongWork(ctx: Ctx, parts: ProjectParts, volumes: Volumes): 
   });
   const resizes: ResizeRequests = { begin: ({ volume, size }) => beginResize(ctx, resizing, volume, size) };
   const ofBackups = { backups, backupRuns, restores, watch };
-  return { resizes, snapshots, rollbacks, filling, moves, drains, imports, projects, events, ...ofBackups };
+  const ofMoves = { moves, drains, projectMoves };
+  return { resizes, snapshots, rollbacks, filling, imports, projects, events, ...ofMoves, ...ofBackups };
 }

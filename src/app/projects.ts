@@ -1,13 +1,22 @@
-/** Connects the snapshots of Compose projects with the engine and with the snapshots of volumes. */
+/** Connects the snapshots and moves of Compose projects with the engines, and with those of volumes. */
 import type { TrashRequests } from '../admin/routes/trash.js';
+import { EngineClient } from '../cluster-api/engine-client.js';
+import { TunneledProjectHosts } from '../cluster-api/project-hosts.js';
+import { Engines } from '../cluster/engines/engines.js';
+import type { Ctx } from '../context.js';
 import { createProjectEngine } from '../docker/project-engine.js';
+import type { Moves } from '../moves/moves.js';
 import { ManifestFiles } from '../projects/manifest-files.js';
+import { ProjectMoves } from '../projects/move/project-moves.js';
 import { ProjectService } from '../projects/project-service.js';
 import type { Rollbacks } from '../snapshots/rollbacks.js';
 import type { SnapshotService } from '../snapshots/snapshot-service.js';
 import type { ClusterState } from './cluster-state.js';
 import type { Host } from './host.js';
 import type { OwnEvents } from '../docker/own-events.js';
+
+/** Most programs that lack something on their host exit within this time. */
+const SETTLE_MS = 5000;
 
 /** What the start has opened for projects. */
 export interface ProjectParts {
@@ -36,4 +45,32 @@ export function buildProjects(
     beginRollback: (ctx, request) => rollbacks.begin(ctx, request),
     restoreVolume: (_ctx, id) => parts.trashRequests.restore(id, undefined),
   });
+}
+
+/** Builds the moves of projects, and serves their routes. Their kind of operation must be given to the runner. */
+export function buildProjectMoves(
+  ctx: Ctx,
+  parts: ProjectParts,
+  projects: ProjectService,
+  moves: Moves,
+): ProjectMoves {
+  const { config, paths } = parts.host;
+  const { cache, link, liveness, records } = parts.cluster;
+  const { node } = projects.deps;
+  const engineSocket = paths.view(config.dockerSocket);
+  const engines = new Engines({ cache, link, node, hostname: records.nodeName(node), engineSocket });
+  const client = new EngineClient({ engines, unavailableMs: (other) => liveness.unavailableMs(other) });
+  const hosts = new TunneledProjectHosts(ctx, client, node);
+  const more = {
+    hosts,
+    link,
+    liveness,
+    moves,
+    records,
+    settleMs: SETTLE_MS,
+    sharesEngine: config.clusterApi,
+  };
+  const projectMoves = new ProjectMoves({ ...projects.deps, ...more }, projects.turns);
+  projectMoves.serve(ctx, link);
+  return projectMoves;
 }

@@ -136,3 +136,31 @@ export interface BegunRollback {
   /** The services of these files that had no container at the time of the snapshot. */
   readonly missingServices: readonly string[];
 }
+
+/** Moves projects between hosts. Unlike `ProjectRequests`, it works for the projects of all hosts. */
+export interface ProjectMoveRequests {
+  /**
+   * Begins the move of a project, or returns the one to that host that runs already. It has stopped nothing if it throws.
+   * @throws `not_found`; `conflict` with all that is in the way; `invalid_argument` if CLUSTER_API is off on one of the two hosts
+   */
+  begin(ctx: Ctx, request: ProjectMoveRequest): Promise<BegunMove>;
+}
+
+/** Asks for the move of a project. */
+export interface ProjectMoveRequest {
+  readonly project: string;
+  /** The ID of the new host. */
+  readonly node: string;
+  /** Accepts that local volumes and directories stay behind. */
+  readonly force: boolean;
+  /** The files as they are now, if the command runs on the host of the project. */
+  readonly configuration?: Configuration | undefined;
+}
+
+/** The answer to a `ProjectMoveRequest`. */
+export interface BegunMove {
+  /** Null if the project is on that host already. */
+  readonly operation: string | null;
+  /** What is copied, and what will be different there. */
+  readonly notes: readonly string[];
+}

@@ -70,6 +70,16 @@ export class ProjectService implements ProjectRequests {
     return [this.#snapshotKind, this.#rollbackKind];
   }
 
+  /** The parts on which other work on projects builds. */
+  get deps(): ProjectDeps {
+    return this.#deps;
+  }
+
+  /** Other changes of projects must take their turns here too. */
+  get turns(): ProjectTurns {
+    return this.#turns;
+  }
+
   async list(ctx: Ctx): Promise<ProjectView[]> {
     const { containers, files } = this.#deps;
     const running = (await containers.containers(ctx)).flatMap(({ project }) => project ?? []);

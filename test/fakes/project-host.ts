@@ -16,7 +16,13 @@ import type { OperationRecord } from '../../src/state/records.js';
 import type { VolumeDeps } from '../../src/volumes/deps.js';
 import { stub } from '../support/stub.js';
 import { FakeProjectEngine } from './project-engine.js';
-import { createVolumeHost, ctx, type VolumeProcess } from './volume-host.js';
+import {
+  createVolumeHost,
+  ctx,
+  type SharedCluster,
+  type VolumeHost,
+  type VolumeProcess,
+} from './volume-host.js';
 import type { OwnEvent } from '../../src/docker/own-events.js';
 import { PREPARED } from '../../src/snapshots/rollbacks.js';
 
@@ -70,12 +76,12 @@ interface FakeSnapshot {
 }
 
 export class ProjectHost {
-  readonly host = createVolumeHost('auto');
+  readonly host: VolumeHost;
   readonly engine = new FakeProjectEngine();
   /** By the name of the volume. */
-  readonly contents = new Map<string, string>();
-  readonly snapshots = new Map<string, FakeSnapshot[]>();
-  readonly directory = join(this.host.directory, 'projects');
+  contents = new Map<string, string>();
+  snapshots = new Map<string, FakeSnapshot[]>();
+  readonly directory: string;
   readonly events: OwnEvent[] = [];
   isInstant = true;
   /** How long a snapshot holds the writers of each volume. */
@@ -88,6 +94,13 @@ export class ProjectHost {
   beforeVolumeWork: () => unknown = () => undefined;
   process = stub<VolumeProcess>({});
   service = stub<ProjectService>({});
+  /** Returns more kinds of operations for a new process. */
+  moreKinds: (deps: ProjectDeps, volumes: VolumeDeps) => OperationKind[] = () => [];
+
+  constructor(cluster?: SharedCluster) {
+    this.host = createVolumeHost('auto', cluster);
+    this.directory = join(this.host.directory, 'projects');
+  }
 
   /** Starts a process of the plugin. */
   async start(): Promise<void> {
@@ -97,8 +110,9 @@ export class ProjectHost {
       const operations = new Operations({ state: this.host.memory, records: deps.records });
       const kind = this.#volumeKind(operations);
       this.engine.statusOf = (name) => ({ id: deps.records.volume(name)?.id });
-      this.service = new ProjectService(this.#depsOf(deps, operations, kind));
-      return [kind, ...this.service.kinds];
+      const projectDeps = this.#depsOf(deps, operations, kind);
+      this.service = new ProjectService(projectDeps);
+      return [kind, ...this.service.kinds, ...this.moreKinds(projectDeps, deps)];
     };
     this.process = await this.host.start();
   }

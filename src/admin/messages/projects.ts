@@ -3,10 +3,12 @@ import type { ProjectView } from '../../projects/project-requests.js';
 
 export type { Configuration, SavedFile, Service } from '../../projects/manifest.js';
 export type {
+  BegunMove,
   BegunRollback,
   BegunSnapshot,
   BegunUpdate,
   PreparedUpdate,
+  ProjectMoveRequest,
   ProjectRollbackRequest,
   ProjectSnapshotRequest,
   ProjectSnapshotView,

@@ -1,9 +1,9 @@
-/** The routes for the snapshots of Compose projects. */
+/** The routes for the snapshots and moves of Compose projects. */
 import type { Express } from 'express';
 import { z } from 'zod';
 import type { Ctx } from '../../context.js';
 import { configurationShape as configuration } from '../../projects/manifest.js';
-import type { ProjectRequests } from '../../projects/project-requests.js';
+import type { ProjectMoveRequests, ProjectRequests } from '../../projects/project-requests.js';
 import { get, post, postFiles } from '../endpoints.js';
 import type { ProjectsMessage } from '../messages.js';
 
@@ -11,6 +11,7 @@ import type { ProjectsMessage } from '../messages.js';
 export interface ProjectRouteDeps {
   readonly ctx: Ctx;
   readonly projects: ProjectRequests;
+  readonly projectMoves: ProjectMoveRequests;
 }
 
 const project = z.string();
@@ -29,15 +30,22 @@ const updateShape = z.strictObject({
   maxHoldMs: z.number().nonnegative(),
 });
 const rollbackShape = z.strictObject({ project, snapshot: z.string(), configuration });
+const moveShape = z.strictObject({
+  project,
+  node: z.string(),
+  force: z.boolean(),
+  configuration: configuration.optional(),
+});
 
 /** Adds `/v1/projects`. */
-export function addProjectRoutes(app: Express, { ctx, projects }: ProjectRouteDeps): void {
+export function addProjectRoutes(app: Express, { ctx, projects, projectMoves }: ProjectRouteDeps): void {
   get(app, '/v1/projects', async (): Promise<ProjectsMessage> => ({ projects: await projects.list(ctx) }));
   get(app, '/v1/projects/:name', ({ params }) => projects.describe(ctx, String(params['name'])));
   get(app, '/v1/projects/:name/cost', ({ params }) => projects.estimate(ctx, String(params['name'])));
   postFiles(app, '/v1/projects/snapshots', snapshotShape, (request) => projects.snapshot(ctx, request));
   postFiles(app, '/v1/projects/updates', updateShape, (request) => projects.prepareUpdate(ctx, request));
   postFiles(app, '/v1/projects/rollbacks', rollbackShape, (request) => projects.rollBack(ctx, request));
+  postFiles(app, '/v1/projects/moves', moveShape, (request) => projectMoves.begin(ctx, request));
   post(
     app,
     '/v1/projects/restored-files',

@@ -2,6 +2,7 @@
 import type { ProjectsMessage } from '../../admin/messages.js';
 import { type Command, flag, withOptions } from '../command-line/declaration.js';
 import { text } from '../command-line/values.js';
+import { ABOUT_NODE, nodeName } from './shared.js';
 
 const project = text('PROJECT', async (admin) => {
   const { projects } = await admin.get<ProjectsMessage>('/v1/projects');
@@ -34,6 +35,17 @@ export const projectCommands: readonly Command[] = [
     arguments: [{ type: project }, { type: snapshot, isOptional: true }],
     load: async () => (await import('../projects/commands.js')).rollBackProject,
   },
+  withOptions({
+    name: 'project move',
+    summary: 'Move a Compose project to another host',
+    details:
+      'Copies its images and volumes while it runs, and stops it only for the last changes. Its snapshots, its Compose files and\n' +
+      'small files that it mounts read-only go along. If it does not start there, it runs on its old host again.\n' +
+      `Both hosts need CLUSTER_API=on. ${ABOUT_NODE}`,
+    arguments: [{ type: project }, { type: nodeName }],
+    options: { force: flag('Move it although local volumes or files stay behind') },
+    load: async () => (await import('../projects/move.js')).moveProject,
+  }),
   withOptions({
     name: 'project ls',
     summary: 'List the Compose projects of this host, or the snapshots of one',

@@ -1,7 +1,7 @@
-/** Finds the Compose projects whose snapshot or rollback is in progress, or has failed. */
+/** Finds the Compose projects whose snapshot, rollback or move is in progress, or has failed. */
 import { type Documents, type Finding, note } from './finding.js';
 
-const KINDS = ['project snapshot', 'project rollback'];
+const KINDS = ['project snapshot', 'project rollback', 'project move'];
 
 /** Reports the last operation of each project, unless it has succeeded or was canceled. */
 export function* projectFindings({ operations }: Documents): Generator<Finding> {

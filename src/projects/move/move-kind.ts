@@ -1,0 +1,195 @@
+/**
+ * The operation that moves a project to another host. The old host runs all of it, and uses the engine of the new one.
+ *
+ * INVARIANTS
+ * - The containers of the old host are stopped, and have no restart policy, before the new host gets any.
+ * - They start again only after the engine of the new host has confirmed that it has none, or after that host has left the cluster.
+ * - They are removed only after the project has run on the new host. Until then they keep their logs and their own files.
+ */
+import { z } from 'zod';
+import type { Ctx } from '../../context.js';
+import { AppError, hasCode } from '../../errors.js';
+import { failPoint } from '../../lib/fail-points.js';
+import { few } from '../../lib/text.js';
+import type { OperationKind, OperationStep, RunningOperation } from '../../operations/operation.js';
+import { forgetDeployments, releaseImages, releaseSentImages } from '../kept-images.js';
+import { startContainers, stopContainers, switchRestartPolicies, untilSettled } from '../lifecycle.js';
+import { imagesOf, type SavedContainer } from '../manifest.js';
+import { observeContainers } from '../observation.js';
+import { sendImages, sparingNewerTags, withImageIds, withSentImages } from '../sending/images.js';
+import {
+  introduceVolumes,
+  mountedVolumesOf,
+  packProject,
+  removeProject,
+  unpackProject,
+} from '../sending/parcel.js';
+import { sendHistory, volumesRoute } from '../sending/routes.js';
+import { findPlan, makePlan, type MoveDeps, type Plan, PROJECT_MOVE, savePlan } from './plan.js';
+import { undoMove } from './undo.js';
+import { checkVolumeMoves, copyVolumes, finishVolumes, LAST_PASS } from './volume-moves.js';
+
+/** Checks the parameters. */
+export const moveParameters = z.object({ project: z.string(), node: z.string() });
+/** The project, and its new host. */
+export type MoveParameters = z.infer<typeof moveParameters>;
+
+type Running = RunningOperation<MoveParameters>;
+type Work = (ctx: Ctx, deps: MoveDeps, plan: Plan, operation: Running) => Promise<void>;
+
+/** Creates the kind. */
+export function projectMoveKind(deps: MoveDeps): OperationKind<MoveParameters> {
+  const step = (name: string, work: Work): OperationStep<MoveParameters> => ({
+    name,
+    async run(ctx, operation) {
+      const { project, node } = operation.parameters;
+      const plan = await findPlan(deps, project);
+      if (plan?.node !== node)
+        throw new AppError(
+          'conflict',
+          `the plan for this move of project ${project} no longer exists: repeat the command`,
+        );
+      rejectIfRemoved(deps, plan);
+      if (plan.phase !== 'arrived') await work(ctx, deps, plan, operation);
+    },
+  });
+  return {
+    name: PROJECT_MOVE,
+    parameters: moveParameters,
+    steps: [
+      step('copying the images', prepare),
+      step('copying the volumes', copyVolumes),
+      step('stopping the containers', stop),
+      step(LAST_PASS, finishVolumes),
+      step('starting the containers', start),
+      {
+        name: 'cleaning up the old host',
+        isPointOfNoReturn: true,
+        run: (ctx, { parameters }) => leave(ctx, deps, parameters),
+      },
+    ],
+    undo: (ctx, operation) => undoMove(ctx, deps, operation.parameters.project, operation),
+  };
+}
+
+/** Calls to such a host would be retried for ever. */
+function rejectIfRemoved({ records }: MoveDeps, { node }: Plan): void {
+  if (!records.isOfCluster(node))
+    throw new AppError('conflict', `host ${records.nodeName(node)} was removed from the cluster`);
+}
+
+async function prepare(ctx: Ctx, deps: MoveDeps, plan: Plan, operation: Running): Promise<void> {
+  const { parcel, node } = plan;
+  const { project } = parcel;
+  await introduceVolumes(ctx, deps.hosts.engineOf(node), parcel).catch(naming(deps, plan, 'cannot move to'));
+  const { manifests } = await deps.files.list(project);
+  const [deployed] = await deps.files.deployments(project);
+  const images = [...(deployed?.images ?? []), ...[...manifests, parcel].flatMap(imagesOf)];
+  const reportProgress = operation.reportProgress.bind(operation);
+  await savePlan(deps, {
+    ...plan,
+    imageIds: await sendImages(ctx, deps, { project, node, images, reportProgress }),
+  });
+}
+
+/** The copies can take hours, so it checks everything again first. */
+async function stop(ctx: Ctx, deps: MoveDeps, earlier: Plan, operation: Running): Promise<void> {
+  let plan = earlier;
+  if (plan.phase === 'copying') {
+    const parcel = await packProject(ctx, deps, plan.parcel.project, plan.parcel.deployment);
+    rejectOtherContainers(plan, parcel.containers);
+    const checked = await makePlan(ctx, deps, { ...parcel, deployment: plan.parcel.deployment }, plan);
+    await checkVolumeMoves(ctx, deps, operation);
+    plan = await savePlan(deps, { ...checked, imageIds: plan.imageIds, phase: 'stopping' });
+  }
+  await stopHere(ctx, deps, plan);
+}
+
+async function stopHere(ctx: Ctx, deps: MoveDeps, plan: Plan): Promise<void> {
+  const { project, containers } = plan.parcel;
+  rejectOtherContainers(plan, (await observeContainers(ctx, deps, project)).containers);
+  await switchRestartPolicies(ctx, deps.engine, containers, 'off');
+  await stopContainers(ctx, deps.engine, containers);
+}
+
+function rejectOtherContainers({ parcel }: Plan, now: readonly SavedContainer[]): void {
+  const notIn = (some: readonly SavedContainer[]) => (one: SavedContainer) =>
+    !some.some(({ id }) => id === one.id);
+  const changed = [...now.filter(notIn(parcel.containers)), ...parcel.containers.filter(notIn(now))];
+  if (changed.length === 0) return;
+  const names = few([...new Set(changed.map(({ name }) => name))]);
+  throw new AppError(
+    'conflict',
+    `somebody has created or removed ${names} during the move: repeat the command`,
+  );
+}
+
+async function start(ctx: Ctx, deps: MoveDeps, plan: Plan): Promise<void> {
+  const { node, parcel, imageIds, mountedCopies, troubled } = plan;
+  const engine = deps.hosts.engineOf(node);
+  // Somebody may have started a container since the stop.
+  await stopHere(ctx, deps, plan);
+  await savePlan(deps, { ...plan, phase: 'starting' });
+  try {
+    // A repeated step must not replace a file that a container there has mounted.
+    if ((await engine.labeledContainers(ctx, parcel.project)).length === 0)
+      for (const path of mountedCopies) await deps.hosts.copyPath(ctx, node, path);
+    await deps.link.request(ctx, node, volumesRoute, mountedVolumesOf(parcel));
+    await unpackProject(ctx, engine, await sparingNewerTags(ctx, engine, withImageIds(parcel, imageIds)));
+    await startContainers(ctx, engine, parcel.containers);
+    const expected = parcel.containers.filter(
+      ({ name, wasRunning }) => wasRunning && !troubled.includes(name),
+    );
+    await untilSettled(ctx, engine, expected, deps.settleMs);
+  } catch (reason) {
+    naming(deps, plan, 'does not start on')(reason);
+  }
+}
+
+/** Adds the project and its new host to an error. */
+function naming({ records }: MoveDeps, { parcel, node }: Plan, verb: string): (reason: unknown) => never {
+  return (reason) => {
+    if (!hasCode(reason, 'conflict', 'internal')) throw reason;
+    const text = `project ${parcel.project} ${verb} host ${records.nodeName(node)}: ${reason.message.trim()}`;
+    throw new AppError(reason.code, text, { cause: reason });
+  };
+}
+
+/** The containers go first: whatever fails afterwards, only one host has the project. */
+async function leave(ctx: Ctx, deps: MoveDeps, { project, node }: MoveParameters): Promise<void> {
+  const plan = await findPlan(deps, project);
+  // An earlier attempt has done everything.
+  if (plan?.node !== node) return;
+  if (plan.phase !== 'arrived') await savePlan(deps, { ...plan, phase: 'arrived' });
+  await removeProject(ctx, deps.engine, plan.parcel);
+  await failPoint('after project has left its host');
+  rejectIfRemoved(deps, plan);
+  for (const path of plan.composeCopies) await deps.hosts.copyPath(ctx, node, path);
+  await handOverHistory(ctx, deps, plan);
+  await releaseSentImages(ctx, { engine: deps.hosts.engineOf(node) }, project);
+  const attributes = { to: deps.records.nodeName(node) };
+  deps.events.note({ type: 'project', action: 'move', actorId: project, attributes });
+  await deps.files.deleteMove(project);
+}
+
+/** The snapshots of the volumes have moved with them. This sends the rest of the project's snapshots, one at a time. */
+async function handOverHistory(
+  ctx: Ctx,
+  deps: MoveDeps,
+  { parcel: { project }, node, imageIds }: Plan,
+): Promise<void> {
+  for (const manifest of (await deps.files.list(project)).manifests) {
+    await sendHistory(
+      ctx,
+      deps,
+      { project, node },
+      { manifests: [withImageIds(manifest, imageIds)], deployments: [] },
+    );
+    await failPoint('after project has sent a snapshot');
+    await deps.files.delete(project, manifest.name);
+  }
+  const deployments = (await deps.files.deployments(project)).map((one) => withSentImages(one, imageIds));
+  await sendHistory(ctx, deps, { project, node }, { manifests: [], deployments });
+  await forgetDeployments(ctx, deps, project);
+  await releaseImages(ctx, deps, project);
+}

@@ -1,0 +1,234 @@
+/** Two hosts in memory between which the project `shop` can move. The move of a volume only changes its record. */
+import { onTestFinished } from 'vitest';
+import { z } from 'zod';
+import type { Ctx } from '../../src/context.js';
+import type { ProjectEngine } from '../../src/docker/project-engine.js';
+import { AppError } from '../../src/errors.js';
+import { asObject } from '../../src/lib/json.js';
+import type { LinkCalls } from '../../src/link/link.js';
+import { decodeValue, encodeValue } from '../../src/link/protocol.js';
+import { Routes } from '../../src/link/routes.js';
+import { COPIED, MOVE, type Moves } from '../../src/moves/moves.js';
+import type { OperationKind } from '../../src/operations/operation.js';
+import type { Operations } from '../../src/operations/operations.js';
+import type { ProjectDeps } from '../../src/projects/deps.js';
+import { ProjectMoves } from '../../src/projects/move/project-moves.js';
+import type { ProjectHosts } from '../../src/projects/sending/project-hosts.js';
+import { keys } from '../../src/state/keys.js';
+import { records, type VolumeRecord } from '../../src/state/records.js';
+import type { VolumeDeps } from '../../src/volumes/deps.js';
+import { activeReplica, storingNode } from '../../src/volumes/records/volume.js';
+import { createMemoryState } from './memory-state.js';
+import { ProjectHost } from './project-host.js';
+import { ctx } from './volume-host.js';
+
+const NODES = ['one', 'two'] as const;
+export type Node = (typeof NODES)[number];
+
+/** Stands for the content of a directory that is too large to copy. */
+export const LARGE = 'more than 1 MiB';
+
+const moveShape = z.object({
+  node: z.string(),
+  after: z.object({ id: z.string(), step: z.string().optional() }),
+});
+
+export class ProjectCluster {
+  readonly memory = createMemoryState();
+  /** The hosts that do not answer, and have no heartbeat. */
+  readonly away = new Set<string>();
+  readonly one = this.#createHost('one');
+  readonly two = this.#createHost('two');
+  /** Path -> content, for each host. */
+  readonly files = { one: new Map<string, string>(), two: new Map<string, string>() };
+  /** What has happened on both hosts, in its order, such as `one: stop shop-db`. */
+  readonly history: string[] = [];
+  /** The starts at which the other host ran the project too, or would have after a reboot. */
+  readonly doubleStarts: string[] = [];
+  /** The hosts whose setting CLUSTER_API is off at their next start. */
+  readonly unshared = new Set<string>();
+  /** Why the move of a volume cannot begin. */
+  refusal: string | null = null;
+  /** Called with each new entry of `history`. */
+  onEvent: (event: string) => void = () => undefined;
+  /** Runs in the passes of the move of a volume. */
+  inPass: (pass: 'first' | 'last', volume: string, signal: AbortSignal) => unknown = () => undefined;
+  readonly #moves = new Map<string, ProjectMoves>();
+  readonly #routes = new Map<string, Routes>();
+
+  /** Starts both hosts, until the end of the test. */
+  static async start(): Promise<ProjectCluster> {
+    const cluster = new ProjectCluster();
+    onTestFinished(async () => {
+      for (const node of NODES) cluster[node].process.die();
+      for (const node of NODES) await cluster[node].host.close();
+      await cluster.memory.close();
+    });
+    Object.assign(cluster.two, { contents: cluster.one.contents, snapshots: cluster.one.snapshots });
+    for (const id of NODES) {
+      const facts = { hostname: id, address: '127.0.0.1', engineVersion: '', pluginVersion: '' };
+      const value = records.node.encode({ schema: 1, id, ...facts, pools: {}, labels: {} });
+      await cluster.memory.transact(ctx, { if: [], then: [{ put: keys.node(id), value }] });
+    }
+    for (const node of NODES) await cluster[node].start();
+    return cluster;
+  }
+
+  moves(node: Node): ProjectMoves {
+    return this.#moves.get(node)!;
+  }
+
+  /** Returns the host that stores a volume. */
+  async storedOn(name: string): Promise<string | null> {
+    return storingNode(await this.#record(name));
+  }
+
+  /** Returns the names of the containers that run on a host. */
+  running(node: Node): string[] {
+    const all = [...this[node].engine.containers.values()];
+    return all
+      .filter(({ isRunning }) => isRunning)
+      .map(({ name }) => name)
+      .toSorted();
+  }
+
+  async #record(name: string): Promise<VolumeRecord> {
+    const { key, value } = (await this.memory.get(ctx, keys.volume(name)))!;
+    return records.volume.decode(key, value);
+  }
+
+  #note(event: string): void {
+    this.history.push(event);
+    this.onEvent(event);
+  }
+
+  #createHost(node: Node): ProjectHost {
+    const unavailableMs = (other: string) => (this.away.has(other) ? 3_600_000 : 0);
+    const host = new ProjectHost({ node, memory: this.memory, unavailableMs });
+    host.engine.onChange = (change) => {
+      const others = [...this[node === 'one' ? 'two' : 'one'].engine.containers.values()];
+      const mayRun = others.some(
+        ({ isRunning, spec }) =>
+          isRunning || asObject(asObject(spec['HostConfig'])['RestartPolicy'])['Name'] !== 'no',
+      );
+      if (change.startsWith('start ') && mayRun) this.doubleStarts.push(`${node}: ${change}`);
+      this.#note(`${node}: ${change}`);
+    };
+    host.moreKinds = (deps, volumes) => this.#kindsOf(node, deps, volumes);
+    return host;
+  }
+
+  #kindsOf(node: Node, deps: ProjectDeps, { records: known, liveness }: VolumeDeps): OperationKind[] {
+    const kind = this.#moveKind(deps.operations);
+    const moves: Moves = {
+      begin: async (caller, { volume, node: to = '', after }) => {
+        if (this.refusal !== null) throw new AppError('unavailable', this.refusal);
+        const running = (await deps.operations.list(caller)).find(
+          (one) => one.subject === volume && one.state === 'running',
+        );
+        const parameters = moveShape.parse({ node: to, after });
+        return (
+          running ??
+          deps.operations.begin(caller, kind, { subject: volume, volumes: [volume], node, parameters })
+        );
+      },
+    };
+    const given = {
+      hosts: this.#hostsOf(node),
+      link: this.#linkOf(node),
+      sharesEngine: !this.unshared.has(node),
+    };
+    const service = new ProjectMoves(
+      { ...deps, ...given, records: known, liveness, moves, settleMs: 0 },
+      this[node].service.turns,
+    );
+    const routes = new Routes();
+    service.serve(ctx, routes);
+    this.#routes.set(node, routes);
+    this.#moves.set(node, service);
+    return [kind, service.kind];
+  }
+
+  #moveKind(operations: Operations): OperationKind<z.infer<typeof moveShape>> {
+    const pass = async ({ signal }: Ctx, which: 'first' | 'last', volume: string) => {
+      await this.inPass(which, volume, signal);
+      signal.throwIfAborted();
+      this.#note(`${which} pass of ${volume}`);
+    };
+    return {
+      name: MOVE,
+      parameters: moveShape,
+      steps: [
+        { name: 'copying', run: (caller, { volumes }) => pass(caller, 'first', volumes[0]!.name) },
+        {
+          name: COPIED,
+          run: async (caller, { parameters: { after, node }, volumes }) => {
+            const { name } = volumes[0]!;
+            if ((await operations.awaitStep(caller, after)).state !== 'running')
+              throw new AppError('conflict', 'ended');
+            if (NODES.some((one) => this[one].engine.usersOf(name).length > 0))
+              throw new AppError('in_use', 'in use');
+            await pass(caller, 'last', name);
+            const volume = await this.#record(name);
+            const replicas = [{ ...activeReplica(volume), node }] as const;
+            const value = records.volume.encode({ ...volume, replicas });
+            await this.memory.transact(ctx, { if: [], then: [{ put: keys.volume(name), value }] });
+          },
+        },
+      ],
+    };
+  }
+
+  #reach(node: string): ProjectHost {
+    if (this.away.has(node)) throw new AppError('unavailable', `cannot reach host ${node}`);
+    return this[node as Node];
+  }
+
+  #linkOf(from: Node): Pick<LinkCalls, 'request' | 'stream'> {
+    const routesOf = (node: string) =>
+      this.#reach(node).process.call(() => Promise.resolve(this.#routes.get(node)!));
+    return {
+      request: async ({ signal }, node, route, input) => {
+        const call = { name: route.name, from, input: decodeValue(encodeValue(input)), signal };
+        return route.output.parse(decodeValue(encodeValue(await (await routesOf(node)).runRequest(call))));
+      },
+      stream: async ({ signal }, node, { name }, { input, body }) =>
+        (await routesOf(node)).runStream({ name, from, input, signal }, body),
+    };
+  }
+
+  #hostsOf(own: Node): ProjectHosts {
+    const filesOf = (node: string) => this.files[this.#reach(node) === this.one ? 'one' : 'two'];
+    return {
+      search: (_ctx, project) => {
+        const nodes = NODES.filter((node) => this[node].engine.containers.has(`${project}-db`));
+        return Promise.resolve({ nodes, failures: [] });
+      },
+      engineOf: (node) =>
+        new Proxy<ProjectEngine>(this[node as Node].engine, {
+          get:
+            (_engine, method: keyof ProjectEngine) =>
+            async (...args: unknown[]): Promise<unknown> => {
+              const { engine } = await Promise.resolve(this.#reach(node));
+              return Reflect.apply(engine[method].bind(engine), undefined, args) as unknown;
+            },
+        }),
+      architectureOf: () => Promise.resolve('amd64'),
+      // The other engine stores images in another way, so their IDs change.
+      copyImage: async (caller, { id, node }) => {
+        const { Created, RootFS } = (await this[own].engine.inspect(caller, 'images', id))!;
+        const copy = `sha256:${id.slice(-1)}${id.slice('sha256:'.length, -1)}`;
+        this.#reach(node).engine.images.set(copy, {});
+        this.#reach(node).engine.imageFacts.set(copy, { Created, RootFS });
+        this.#note(`${node}: load an image`);
+        return copy;
+      },
+      kindOf: (_ctx, node, path) => Promise.resolve(filesOf(node).has(path) ? 'file' : 'missing'),
+      read: (_ctx, node, path) => {
+        const content = filesOf(node).get(path)!;
+        return Promise.resolve(content === LARGE ? null : [{ name: '', content }]);
+      },
+      copyPath: (_ctx, node, path) => Promise.resolve(void filesOf(node).set(path, filesOf(own).get(path)!)),
+    };
+  }
+}
