@@ -61,6 +61,8 @@ export class JobRestic implements Restic {
   }
 
   async list(ctx: Ctx, repository: Repository): Promise<Backup[]> {
+    // A user waits for the list, and only the check gives up within seconds on a server that is down.
+    this.#checked.delete(repository.name);
     await this.#rejectOther(ctx, repository);
     const command = { words: ['snapshots', '--json', `--tag=${OWN_TAG}`] };
     return parseBackups(await this.#parts.commands.read(ctx, repository, command, MAX_LIST_BYTES));

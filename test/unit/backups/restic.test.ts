@@ -156,9 +156,7 @@ it('gives up on a server that never answers, and on one that restic keeps retryi
   });
   await expect(restic.backup(ctx, repository, request)).rejects.toMatchObject({ problem: 'full' });
   scripts['cat config'] = () => ({});
-  await expect(restic.list(ctx, fakeRepository('silent'))).rejects.toThrow(
-    /silent is unreachable from host web1.*no answer/,
-  );
+  await expect(restic.list(ctx, repository)).rejects.toThrow(/main is unreachable from host web1.*no answer/);
 });
 
 it('gives up only after an unbroken series of failed requests', () => {
