@@ -1,7 +1,7 @@
 /** What only transfers of files have to get right: each byte, holes, shared blocks, interruptions, and disks that lie. */
 import { randomBytes } from 'node:crypto';
 import * as fs from 'node:fs';
-import { dirname, join } from 'node:path';
+import { basename, dirname, join } from 'node:path';
 import { Duplex, Transform } from 'node:stream';
 import { afterEach, beforeAll, expect, it, onTestFinished } from 'vitest';
 import type { Ctx } from '../../src/context.js';
@@ -286,4 +286,27 @@ it('a discard after an interrupted adoption keeps the snapshots', async () => {
   await expect(transfers.adopt(ctx, move.moved)).rejects.toThrow('after adoption of data');
   await transfers.discard(move.moved);
   await expectArrival(move, ['a']);
+});
+
+it('refuses to offer a replica with copies that would not travel', async () => {
+  const move = await prepare('xfs');
+  await take(move, 'first');
+  const snapshot = join(host.directoryOf('old'), `snapshots-${move.source.volumeId}`, 'first');
+  run('cp', '-a', snapshot, `${snapshot}~`);
+  run('cp', host.fileOf(move.source), `${host.fileOf(move.source)}.bak`);
+  await expect(transfers.offer(ctx, move.source)).rejects.toThrow(/disk\.img\.bak.*first~/);
+});
+
+it('leaves the private copy of a backup alone when the volume moves away and back', async () => {
+  const move = await prepare('xfs');
+  const { source, moved } = move;
+  await store.snapshots.capture(ctx, source, 'backup', ignore);
+  await using copy = await store.snapshots.keepPrivate(ctx, source, 'backup', undefined);
+  for (const way of [move, { source: moved, moved: { ...source, generation: 3 } }]) {
+    await pull(way, true);
+    await store.moveMarks.mark(way.source, { ...way.moved, node: 'two' });
+    await transfers.adopt(ctx, way.moved);
+    await store.moveMarks.delete(way.source);
+    expect(fs.readdirSync(host.directoryOf('old'))).toContain(basename(dirname(copy.file)));
+  }
 });

@@ -22,7 +22,7 @@ import type { Progress, Snapshot } from './snapshots.js';
 export interface Transfers {
   /**
    * Describes what a pass has to copy now.
-   * @throws what `Store.verify` throws
+   * @throws what `Store.verify` throws; `conflict` if the replica has data that would not travel
    */
   offer(ctx: Ctx, replica: Replica): Promise<Offer>;
   /**

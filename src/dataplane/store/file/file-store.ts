@@ -64,7 +64,7 @@ export function createFileStore(options: FileStoreOptions): Store {
   return {
     claims,
     snapshots,
-    moveMarks: createMoveMarks(paths, claims),
+    moveMarks: createMoveMarks(paths, claims, workshop),
     transfers: new FileTransfers({ ...options, workshop, claims }),
     async create(ctx, replica, format) {
       await createBacking(ctx, paths, replica);

@@ -25,6 +25,7 @@ import {
 } from '../transfers.js';
 import type { FileClaims } from './claims.js';
 import type { SnapshotMounter } from './file-snapshots.js';
+import { rejectForeignFiles } from './foreign-files.js';
 import { readPlausibleGeneration } from './generation.js';
 import { readBackingSize } from './identity.js';
 import { DIGESTS_FILE, IncomingFiles } from './incoming-files.js';
@@ -63,6 +64,7 @@ export class FileTransfers implements Transfers {
   async offer(ctx: Ctx, replica: Replica): Promise<Offer> {
     const { paths, mounter } = this.#parts;
     await verify(paths, replica);
+    await rejectForeignFiles(paths, replica);
     const { dataBytes } = await mounter.measureFile(ctx, paths.view(backingFile(paths, replica)));
     return { ...(await this.#stateOf(replica)), dataBytes, snapshots: await readSnapshots(paths, replica) };
   }
@@ -114,7 +116,7 @@ export class FileTransfers implements Transfers {
 
   adopt(ctx: Ctx, destination: ReplicaKey): Promise<void> {
     return this.#inTurn(destination, ctx.signal, async () => {
-      await new IncomingFiles(this.#parts.paths, destination).adopt();
+      await new IncomingFiles(this.#parts.paths, destination).adopt(this.#parts.workshop);
       await this.#parts.claims.count(destination);
     });
   }

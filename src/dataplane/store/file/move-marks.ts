@@ -19,6 +19,7 @@ import { requireDisk } from './pool-identity.js';
 import { type Pools, probePool } from './pool-probe.js';
 import { onPool, poolError, readFromPool } from './pools.js';
 import { eraseSnapshots } from './snapshot-files.js';
+import type { Workshop } from './workshop.js';
 
 const ARRIVAL_FILE = 'arrival.json';
 const MAX_ARRIVAL_BYTES = 1024;
@@ -29,6 +30,7 @@ const arrivalShape = z.object({ node: z.string(), generation: z.int().positive()
 export function createMoveMarks(
   paths: Pools,
   claims: Pick<FileClaims, 'drop' | 'forget' | 'recount'>,
+  workshop: Workshop,
 ): MoveMarks {
   return {
     async mark(replica, successor) {
@@ -49,7 +51,7 @@ export function createMoveMarks(
       await claims.recount(replica.pool);
     },
     async delete(replica) {
-      await deleteMoved(paths, replica);
+      await deleteMoved(paths, replica, workshop);
       await claims.drop(replica);
     },
     noteArrival: (replica, { node, generation }) =>
@@ -71,12 +73,12 @@ export async function rejectMoved(paths: HostPaths, replica: ReplicaKey): Promis
 }
 
 /** Deletes a marked replica (`MoveMarks.delete`). The snapshots go first, because only the mark shows that they are due. */
-export async function deleteMoved(paths: Pools, replica: ReplicaKey): Promise<void> {
+export async function deleteMoved(paths: Pools, replica: ReplicaKey, spared?: Workshop): Promise<void> {
   const moved = await findMoved(paths, replica);
   if (moved === null) return;
   const live = paths.view(backingDirectory(paths, replica));
   await changePool(paths, replica.pool, async () => {
-    if ((await unlessMissing(readdir(live))) === null) await eraseSnapshots(paths, replica);
+    if ((await unlessMissing(readdir(live))) === null) await eraseSnapshots(paths, replica, spared);
     await failPoint('before moved replica deletion');
     await rm(paths.view(movedDirectory(paths, moved)), { recursive: true, force: true });
   });

@@ -22,6 +22,7 @@ import {
   forgetDescriptions,
   readDescription,
 } from './snapshot-descriptions.js';
+import type { Workshop } from './workshop.js';
 
 /** The new data of a rollback. While the directory of a snapshot has this file, the snapshot does not exist yet (rollback.ts). */
 export const NEXT_FILE = 'next.img';
@@ -219,15 +220,19 @@ export async function eraseSnapshot(paths: Pools, replica: ReplicaKey, name: str
   await eraseDirectory(paths, replica.pool, await withdraw(paths, replica, name));
 }
 
-/** Deletes all snapshots of a replica, and all unfinished work for it. */
-export async function eraseSnapshots(paths: Pools, replica: ReplicaKey): Promise<void> {
+/**
+ * Deletes all snapshots of a replica, and all unfinished work for it.
+ * @param spared keeps what it has open, if the volume lives on: a backup may still have to read its private copy
+ */
+export async function eraseSnapshots(paths: Pools, replica: ReplicaKey, spared?: Workshop): Promise<void> {
   const { pool, volumeId } = replica;
   const directory = paths.view(snapshotsDirectory(paths, replica));
   await moveAside(paths, replica, directory, () => eraseDirectory(paths, pool, directory));
   forgetDescriptions(directory, new Set());
   const parent = path.dirname(directory);
   for (const name of (await readFromPool(pool, () => unlessMissing(readdir(parent)))) ?? [])
-    if (volumeOfUnfinished(name) === volumeId) await eraseDirectory(paths, pool, path.join(parent, name));
+    if (volumeOfUnfinished(name) === volumeId && spared?.isBusy(name) !== true)
+      await eraseDirectory(paths, pool, path.join(parent, name));
 }
 
 /** Renames a directory to one for unfinished work, which any later start erases. A missing directory counts as moved. */

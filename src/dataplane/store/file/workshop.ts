@@ -32,6 +32,11 @@ export class Workshop {
     this.#paths = paths;
   }
 
+  /** True if this process uses or erases the directory of a pool with this name. */
+  isBusy(name: string): boolean {
+    return this.#busy.has(name);
+  }
+
   /** Makes a directory in the pool of a replica. */
   async open(replica: ReplicaKey): Promise<Workplace> {
     const { pool } = replica;
