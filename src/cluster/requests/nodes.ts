@@ -3,7 +3,7 @@ import { type Ctx, withDeadline } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { keys } from '../../state/keys.js';
 import { readNames } from '../../state/node-names.js';
-import { type NodeSettingsRecord, records } from '../../state/records.js';
+import { type NodeSettingsRecord, records, type VolumeRecord } from '../../state/records.js';
 import type { Operation, State } from '../../state/state.js';
 import { maxOperations, unchanged } from '../../state/transaction.js';
 
@@ -143,7 +143,9 @@ export async function rejectIfNodeInUse(
     readStoredVolumes(ctx, state, node),
     isLost ? [] : readAttachedVolumes(ctx, state, node),
   ]);
-  const stored = replicas.filter(({ isRemoving }) => !isLost || !isRemoving).map(({ name }) => name);
+  const namesOf = (loss: Loss) => replicas.filter((one) => one.loss === loss).map(({ name }) => name);
+  const stored = isLost ? namesOf('the data') : replicas.map(({ name }) => name);
+  const arriving = isLost ? namesOf('the move') : [];
   const problems: string[] = [];
   if (used.length > 0)
     problems.push(
@@ -154,15 +156,29 @@ export async function rejectIfNodeInUse(
       `it stores the data of ${String(stored.length)} volume(s): ${listNames(stored)}. ${isLost ? RESCUE : MOVE}. ` +
         'With --force, the cluster loses these volumes and their data; "docker volume rm" then frees their names',
     );
+  if (arriving.length > 0)
+    problems.push(
+      `it has not accepted ${String(arriving.length)} volume(s) that are moving to it: ${listNames(arriving)}. With --force, their old hosts take them back`,
+    );
   if (problems.length === 0) return;
   const host = await nameOf(ctx, state, node);
   throw new AppError('in_use', `host ${host} is still needed: ${problems.join('. Also, ')}`);
 }
 
+/** What a volume loses with a node. */
+type Loss = 'the data' | 'the move' | 'nothing';
+
 /** A volume that has a replica on a node. */
 interface StoredVolume {
   readonly name: string;
-  readonly isRemoving: boolean;
+  readonly loss: Loss;
+}
+
+/** The states of the replicas during a move are described in volumes/records/moving.ts. */
+function lossOf({ replicas: [active, ...others], status }: VolumeRecord, node: string): Loss {
+  if (status === 'removing') return 'nothing';
+  if (active.state !== 'arriving') return active.node === node ? 'the data' : 'nothing';
+  return (others[0] ?? active).node === node ? 'the data' : 'the move';
 }
 
 /** A volume whose record this version cannot read counts too, if that record or the record of its target mentions the node. */
@@ -182,7 +198,7 @@ async function readStoredVolumes(
     const isStored = volume
       ? volume.replicas.some((replica) => replica.node === node)
       : entry.value.includes(node) || served.some((target) => target.volume === name);
-    return isStored ? [{ name, isRemoving: volume?.status === 'removing' }] : [];
+    return isStored ? [{ name, loss: volume ? lossOf(volume, node) : 'the data' }] : [];
   });
 }
 

@@ -4,7 +4,7 @@ import { createLog } from '../../../../src/log.js';
 import { keys } from '../../../../src/state/keys.js';
 import { readNames } from '../../../../src/state/node-names.js';
 import { createMemoryState } from '../../../fakes/memory-state.js';
-import { records, type VolumeRecord } from '../../../../src/state/records.js';
+import { records, type ReplicaRecord, type VolumeRecord } from '../../../../src/state/records.js';
 import type { State } from '../../../../src/state/state.js';
 import { readyVolumeWith } from '../../../fakes/volume.js';
 
@@ -50,6 +50,27 @@ it('a lost host that stores the data of a volume can be removed only with force'
   await remove(true);
   expect(await isKnown()).toBe(false);
 });
+
+type Stored = readonly [node: string, state: ReplicaRecord['state']];
+
+it.each<[Stored, Stored, RegExp]>([
+  [['a', 'ready'], ['old', 'creating'], /^removed$/],
+  [['a', 'ready'], ['old', 'deleting'], /^removed$/],
+  [['a', 'arriving'], ['old', 'deleting'], /it stores the data of 1 volume/],
+  [['old', 'ready'], ['a', 'creating'], /it stores the data of 1 volume/],
+  [['old', 'arriving'], ['a', 'deleting'], /needed: it has not accepted 1 .*: db. .* take them back$/],
+])(
+  'the removal of a lost host tells what a volume with the replicas %j and %j loses',
+  async (active, other, outcome) => {
+    const volume = readyVolumeWith({});
+    const replicaOf = ([node, stage]: Stored) => ({ ...volume.replicas[0], node, state: stage });
+    await put(
+      keys.volume('db'),
+      records.volume.encode({ ...volume, replicas: [replicaOf(active), replicaOf(other)] }),
+    );
+    expect(await remove().then(() => 'removed', String)).toMatch(outcome);
+  },
+);
 
 it('a host is needed for its replica, even if it serves no target', async () => {
   await createVolume('old');
