@@ -12,6 +12,7 @@ import { LostDataError } from '../dataplane/store/store.js';
 import { AppError } from '../errors.js';
 import { failPoint } from '../lib/fail-points.js';
 import type { VolumeRecord } from '../state/records.js';
+import { isUnavailable } from '../volumes/records/liveness.js';
 import { isAt, type Place, withArrivingReplica, withSwitchedReplicas } from '../volumes/records/moving.js';
 import type { VolumeKey } from '../volumes/records/volume-records.js';
 import { activeReplica, isHeldExclusively, replicaOf } from '../volumes/records/volume.js';
@@ -28,6 +29,8 @@ export interface Departure {
   readonly from: Place;
   readonly to: Place;
   readonly progress: Progress;
+  /** A pass gives up when the new host has been unavailable for so long. */
+  readonly patienceMs: number;
 }
 
 /** Starting and stopping a target takes seconds. */
@@ -109,7 +112,21 @@ export class Departures {
     if (!records.isOfCluster(to.node)) throw this.#removedHostError(departure);
     await this.#requireData(volume);
     await targets.startKeeper(ctx);
-    return runPass(ctx, link, { ...to, operation, volume: departure.volume, isLast }, progress);
+    const request = { ...to, operation, volume: departure.volume, isLast };
+    return runPass(ctx, link, request, progress).catch((cause: unknown) => {
+      if (!ctx.signal.aborted) this.#rejectIfLost(departure, cause);
+      throw cause;
+    });
+  }
+
+  /** The volume and its stopped containers do not wait for a new host that is lost. */
+  #rejectIfLost({ volume, to, patienceMs }: Departure, cause: unknown): void {
+    const { liveness, node, records } = this.#deps;
+    if (to.node === node || !isUnavailable(liveness, to.node, patienceMs)) return;
+    const text =
+      `host ${records.nodeName(to.node)} is unavailable, so volume ${volume.name} stays where it is: repeat the command when ` +
+      'that host is back';
+    throw new AppError('conflict', text, { cause });
   }
 
   /** @throws `conflict` if only the user or another host can bring the data back, because a retry would wait for ever */

@@ -17,6 +17,7 @@ import type { Operations } from '../operations/operations.js';
 import { keys } from '../state/keys.js';
 import { type OperationRecord, records as codecs, type VolumeRecord } from '../state/records.js';
 import type { State } from '../state/state.js';
+import { dependsOn } from '../volumes/records/moving.js';
 import type { VolumeRecords } from '../volumes/records/volume-records.js';
 import { isStoredOn, replicaOf } from '../volumes/records/volume.js';
 import { MOVE, type Moves } from './moves.js';
@@ -167,11 +168,11 @@ class Emptying {
     const { entries } = await state.range(ctx, keys.volumes);
     return codecs.volume
       .decodeAll(entries)
-      .filter((volume) => isStoredOn(volume, node) && volume.status !== 'removing');
+      .filter((volume) => dependsOn(volume, node) && volume.status !== 'removing');
   }
 
   async #move(ctx: Ctx, volume: VolumeRecord): Promise<void> {
-    const { node, operations } = this.#deps;
+    const { node, operations, records } = this.#deps;
     await rejectUnlessDrained(ctx, this.#deps, node);
     await this.#drain.saveCheckpoint(ctx, { volumeId: volume.id });
     const move = await this.#begin(ctx, volume);
@@ -180,7 +181,9 @@ class Emptying {
     const bytes = this.#bytes.get(volume.id) ?? 0;
     // Each pass of a move counts from zero.
     let share = 0;
-    const { state, error } = await operations.awaitEnd(ctx, move.id, ({ progress }) => {
+    const { state, error } = await operations.awaitEnd(ctx, move.id, ({ node: host, progress }) => {
+      // A move whose host was removed never ends by itself. If this fails, the next call tries again.
+      if (!records.isOfCluster(host)) operations.cancel(ctx, move.id).catch(() => undefined);
       if (progress === null || progress.totalBytes === 0) return;
       share = Math.max(share, progress.doneBytes / progress.totalBytes);
       this.#drain.reportProgress(this.#doneBytes + Math.round(share * bytes), totalBytes);
@@ -211,9 +214,12 @@ class Emptying {
 
   #leftError(left: readonly VolumeRecord[]): AppError {
     const { node, records } = this.#deps;
-    const lines = left.slice(0, MOST_REASONS).map(({ id, name }) => {
-      const reason = this.#obstacles.get(id)?.reason ?? 'it has come to the host meanwhile';
-      return `  ${name}: ${reason.replaceAll('\n', '\n  ')}`;
+    const lines = left.slice(0, MOST_REASONS).map((volume) => {
+      const otherwise = isStoredOn(volume, node)
+        ? 'it has come to the host meanwhile'
+        : 'its new host has not accepted the data';
+      const reason = this.#obstacles.get(volume.id)?.reason ?? otherwise;
+      return `  ${volume.name}: ${reason.replaceAll('\n', '\n  ')}`;
     });
     const more = left.length > MOST_REASONS ? [`  and ${String(left.length - MOST_REASONS)} more`] : [];
     const head = `host ${records.nodeName(node)} still stores these volumes. Remove the causes, and repeat the command:`;

@@ -4,6 +4,7 @@
  *
  * INVARIANTS
  * - Until the switch, a failure or a cancellation leaves the volume as it was.
+ * - If the new host cannot accept the data, the old one takes the volume back (remains.ts).
  * - However it ends, the containers that it has stopped start again (operations/stopped-containers.ts).
  */
 import { z } from 'zod';
@@ -47,8 +48,15 @@ const checkpointShape = z.array(z.string()).default([]);
 /** Other hosts clean up by themselves if they do not answer in this time. */
 const CLEAN_UP_MS = 60_000;
 
+/** A reboot of the new host must not undo hours of copying. No container has been stopped at that time. */
+const FIRST_PASS_PATIENCE_MS = 15 * 60_000;
+
+/** Operation ID -> when this process has first failed to accept its data. */
+type Failures = Map<string, number>;
+
 /** Returns the kind of operation that moves a volume. */
 export function moveKind(deps: MoveKindDeps): OperationKind<MoveParameters> {
+  const failures: Failures = new Map();
   return {
     name: MOVE,
     parameters: moveShape,
@@ -56,16 +64,22 @@ export function moveKind(deps: MoveKindDeps): OperationKind<MoveParameters> {
     steps: [
       { name: 'copying the data', run: (ctx, move) => copy(ctx, deps, move) },
       { name: COPIED, run: (ctx, move) => takeVolume(ctx, deps, move) },
-      { name: 'copying the changes', run: (ctx, move) => copyChanges(ctx, deps, move) },
+      {
+        name: 'copying the changes',
+        run: (ctx, move) => deps.departures.copyLast(ctx, departureOf(deps, move)),
+      },
       {
         name: 'switching to the new place',
         isPointOfNoReturn: true,
-        run: (ctx, move) => deps.departures.switchOver(ctx, departureOf(move)),
+        run: (ctx, move) => deps.departures.switchOver(ctx, departureOf(deps, move)),
       },
       {
         name: 'finishing',
         runsOn: ({ parameters }) => parameters.to.node,
-        run: (ctx, move) => finish(ctx, deps, move),
+        async run(ctx, move) {
+          await awaitArrival(ctx, deps, move, failures);
+          await finish(ctx, deps, move);
+        },
       },
     ],
     undo: (ctx, move) => undo(ctx, deps, move),
@@ -77,19 +91,20 @@ function volumeOf({ volumes: [volume] }: Move): VolumeKey {
   return volume;
 }
 
-function departureOf(move: Move): Departure {
+function departureOf({ failoverAfterMs }: MoveDeps, move: Move): Departure {
   const { from, to } = move.parameters;
   const progress = (doneBytes: number, totalBytes: number) => {
     move.reportProgress(doneBytes, totalBytes);
   };
-  return { operation: move.id, volume: volumeOf(move), from, to, progress };
+  return { operation: move.id, volume: volumeOf(move), from, to, progress, patienceMs: failoverAfterMs };
 }
 
 /** If no container may be stopped, none may start either. Then one pass is enough. */
 async function copy(ctx: Ctx, deps: MoveKindDeps, move: Move): Promise<void> {
   const { departures, records } = deps;
   const { after, from, restart, to } = move.parameters;
-  const departure = departureOf(move);
+  const patienceMs = Math.max(FIRST_PASS_PATIENCE_MS, deps.failoverAfterMs);
+  const departure = { ...departureOf(deps, move), patienceMs };
   const volume = await departures.read(ctx, departure);
   if (volume === null) return;
   await records.change(ctx, volume, (now) =>
@@ -100,13 +115,10 @@ async function copy(ctx: Ctx, deps: MoveKindDeps, move: Move): Promise<void> {
   await departures.copyLast(ctx, departure);
 }
 
-async function takeVolume(
-  ctx: Ctx,
-  { departures, operations, users }: MoveKindDeps,
-  move: Move,
-): Promise<void> {
+async function takeVolume(ctx: Ctx, deps: MoveKindDeps, move: Move): Promise<void> {
+  const { departures, operations, users } = deps;
   const { after, restart } = move.parameters;
-  if ((await departures.read(ctx, departureOf(move))) === null) return;
+  if ((await departures.read(ctx, departureOf(deps, move))) === null) return;
   if (after !== undefined && (await operations.awaitStep(ctx, after)).state !== 'running')
     throw new AppError(
       'conflict',
@@ -121,25 +133,10 @@ async function takeVolume(
   });
 }
 
-/** Stopped containers do not wait for a new host that is lost. */
-async function copyChanges(ctx: Ctx, deps: MoveKindDeps, move: Move): Promise<void> {
-  const { departures, failoverAfterMs, liveness, records } = deps;
-  const { node } = move.parameters.to;
-  await departures.copyLast(ctx, departureOf(move)).catch((cause: unknown) => {
-    if (ctx.signal.aborted || node === deps.node || !isUnavailable(liveness, node, failoverAfterMs))
-      throw cause;
-    const text =
-      `host ${records.nodeName(node)} is unavailable, so volume ${volumeOf(move).name} stays where it is: repeat the command when ` +
-      'that host is back';
-    throw new AppError('conflict', text, { cause });
-  });
-}
-
 async function finish(ctx: Ctx, deps: MoveKindDeps, move: Move): Promise<void> {
   const { events, records, users } = deps;
   const { from, to } = move.parameters;
   const { name } = volumeOf(move);
-  await awaitArrival(ctx, deps, move);
   const problems = await users.start(ctx, move.id, checkpointShape.parse(move.checkpoint()));
   const [oldHost, host] = [records.nodeName(from.node), records.nodeName(to.node)];
   const moved = `volume ${name} is in pool ${to.pool} of host ${host} now`;
@@ -158,8 +155,13 @@ async function finish(ctx: Ctx, deps: MoveKindDeps, move: Move): Promise<void> {
   if (problems.length > 0) throw new AppError('conflict', `${moved}. But ${problems.join('. Also, ')}`);
 }
 
-/** The storing plan accepts the data (volumes/storing/arrivals.ts). No container can use the volume before that, so this keeps trying. */
-async function awaitArrival(ctx: Ctx, { records, summaries, work }: MoveKindDeps, move: Move): Promise<void> {
+/**
+ * Lets the storing plan accept the data (volumes/storing/arrivals.ts). No container can use the volume before that, so this gives up
+ * if the data is missing, or if it keeps failing while the old host could take the volume back.
+ */
+async function awaitArrival(ctx: Ctx, deps: MoveKindDeps, move: Move, failures: Failures): Promise<void> {
+  const { failoverAfterMs, liveness, records, summaries, work } = deps;
+  const { from, to } = move.parameters;
   const { name } = volumeOf(move);
   await records.fetch(ctx, name);
   const failure = await work.convergeInTurn(ctx, name).then(
@@ -167,11 +169,19 @@ async function awaitArrival(ctx: Ctx, { records, summaries, work }: MoveKindDeps
     (reason: unknown) => AppError.from(reason),
   );
   const volume = await records.fetchRecord(ctx, name);
-  if (volume === null || !isAt(activeReplica(volume), move.parameters.to))
+  const since = failures.get(move.id) ?? performance.now();
+  failures.delete(move.id);
+  if (volume === null || !isAt(activeReplica(volume), to))
     throw new AppError('conflict', `volume ${name} was moved or removed meanwhile: repeat the command`);
   if (!isArriving(volume)) return summaries.refresh(ctx, volume);
   const text = `cannot put the data of volume ${name} in its place: ${failure?.message ?? 'try again'}`;
-  throw new AppError(hasCode(failure, 'not_found') ? 'conflict' : 'unavailable', text, { cause: failure });
+  const isOverdue = performance.now() - since >= failoverAfterMs && !isUnavailable(liveness, from.node);
+  if (isOverdue || hasCode(failure, 'not_found')) {
+    const outcome = `The volume returns to pool ${from.pool} of host ${records.nodeName(from.node)}`;
+    throw new AppError('conflict', `${text}. ${outcome}`, { cause: failure });
+  }
+  failures.set(move.id, since);
+  throw new AppError('unavailable', text, { cause: failure });
 }
 
 async function undo(ctx: Ctx, deps: MoveKindDeps, move: Move): Promise<void> {
@@ -185,6 +195,8 @@ async function undo(ctx: Ctx, deps: MoveKindDeps, move: Move): Promise<void> {
   await move.hold(ctx, 'none').catch((reason: unknown) => {
     if (isHeldExclusively(records.volume(key.name) ?? volume)) throw reason;
   });
+  // Without the hold, the old host takes the volume back. The containers need it.
+  if (isArriving(volume)) await settleOn(ctx, deps, move.parameters.from.node, move);
   const problems = await users.start(ctx, move.id, checkpointShape.parse(move.checkpoint()));
   if (problems.length > 0) await move.remark(ctx, problems.join('. Also, '));
   await settleOn(ctx, deps, move.parameters.to.node, move);

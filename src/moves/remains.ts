@@ -5,7 +5,7 @@
  *
  * INVARIANTS
  * - It deletes only data that has a mark, or that was never accepted. So no record, however wrong, makes it delete what is in use.
- * - Marked data is deleted only after the records say that its successor was accepted.
+ * - Marked data is deleted only after the records say that its successor was accepted, and only while the host of the volume is alive.
  * - It removes a mark only if nobody can have written to the successor.
  */
 import { z } from 'zod';
@@ -18,7 +18,13 @@ import type { RequestRoute } from '../link/link.js';
 import type { ReplicaRecord, VolumeRecord } from '../state/records.js';
 import { isArriving, isAt, withArrivingReplica, withoutReplicas } from '../volumes/records/moving.js';
 import type { VolumeKey } from '../volumes/records/volume-records.js';
-import { activeReplica, isStoredOn, replicaOf, replicaOn } from '../volumes/records/volume.js';
+import {
+  activeReplica,
+  isHeldExclusively,
+  isStoredOn,
+  replicaOf,
+  replicaOn,
+} from '../volumes/records/volume.js';
 import { ownTarget, reclaimVolume } from '../volumes/storing/arrivals.js';
 import { isDuplicateNode, rejectIfDuplicateNode } from '../volumes/volume-errors.js';
 import type { MoveDeps } from './deps.js';
@@ -150,21 +156,31 @@ export class MoveRemains {
   }
 
   async #settleMarked(ctx: Ctx, volume: VolumeRecord, moved: MovedReplica): Promise<boolean> {
-    const { node, records } = this.#deps;
-    const active = activeReplica(volume);
-    if (isArriving(volume)) {
-      const isStranded = isAt(active, moved.successor) && !records.isOfCluster(moved.successor.node);
-      return isStranded && this.#takeBack(ctx, volume, moved);
-    }
-    if (isAt(active, { node, pool: moved.pool }))
+    const { node } = this.#deps;
+    if (isArriving(volume)) return this.#isStranded(volume, moved) && this.#takeBack(ctx, volume, moved);
+    if (isAt(activeReplica(volume), { node, pool: moved.pool }))
       return volume.reservation?.kind !== MOVE && this.#unmarkUnlessArrived(ctx, volume, moved);
     await this.#deleteIfReplaced(ctx, volume, moved);
     return false;
   }
 
+  /** True if the successor is not accepted, and its move has given up, or has lost its host. */
+  #isStranded(volume: VolumeRecord, { successor }: MovedReplica): boolean {
+    if (!isArriving(volume) || !isAt(activeReplica(volume), successor)) return false;
+    return !isHeldExclusively(volume) || !this.#deps.records.isOfCluster(successor.node);
+  }
+
+  #isAlive(node: string | null): boolean {
+    const { liveness, records } = this.#deps;
+    if (node === null || node === this.#deps.node) return true;
+    return records.isOfCluster(node) && liveness.unavailableMs(node) === 0;
+  }
+
+  /** If the host of the volume is lost, the marked data is the last copy. */
   async #deleteIfReplaced(ctx: Ctx, volume: VolumeRecord, moved: MovedReplica): Promise<void> {
     const { snapshotSpace, store } = this.#deps;
-    if (activeReplica(volume).generation < moved.successor.generation) return;
+    const { generation, node } = activeReplica(volume);
+    if (generation < moved.successor.generation || !this.#isAlive(node)) return;
     await store.moveMarks.delete(moved);
     snapshotSpace.released(moved.pool);
     ctx.log.info(
@@ -200,19 +216,20 @@ export class MoveRemains {
     return true;
   }
 
-  /** The operation cannot go on without its host, so it loses the volume. The containers that it has stopped then start. */
-  async #takeBack(ctx: Ctx, volume: VolumeRecord, { pool, successor }: MovedReplica): Promise<boolean> {
+  /** An operation cannot go on without its host, so it loses the volume. The containers that it has stopped then start. */
+  async #takeBack(ctx: Ctx, volume: VolumeRecord, moved: MovedReplica): Promise<boolean> {
     const { node, records } = this.#deps;
+    const { pool, successor } = moved;
     const target = await ownTarget(ctx, this.#deps, volume, pool);
-    const isRecorded = await records.relocate(ctx, volume, target, (now) =>
-      isArriving(now) && isAt(activeReplica(now), successor)
-        ? { ...withArrivingReplica(now, { node, pool }, successor.generation + 1), reservation: undefined }
-        : null,
-    );
+    const isRecorded = await records.relocate(ctx, volume, target, (now) => {
+      if (!this.#isStranded(now, moved)) return null;
+      const reservation = records.isOfCluster(successor.node) ? now.reservation : undefined;
+      return { ...withArrivingReplica(now, { node, pool }, successor.generation + 1), reservation };
+    });
     if (isRecorded)
       ctx.log.warn(
-        { volume: volume.name },
-        'the volume stays on this host: its new host was removed from the cluster',
+        { volume: volume.name, pool },
+        'the volume stays in this pool: its new host has not accepted the data',
       );
     return isRecorded;
   }

@@ -149,3 +149,9 @@ export function mountFailure(
   const why = problem ?? failure.message;
   return new AppError('deadline_exceeded', `volume ${name} could not be mounted within ${seconds} s: ${why}`);
 }
+
+/** Returns the error for a volume whose move has failed, and whose old host has not taken it back yet. */
+export function unfinishedMoveError(name: string): AppError {
+  const text = `volume ${name} is between two places, because its move has failed: try again when its old host is available and has taken it back`;
+  return new AppError('in_use', text);
+}

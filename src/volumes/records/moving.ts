@@ -26,6 +26,12 @@ export function isArriving(volume: VolumeRecord): boolean {
   return activeReplica(volume).state === 'arriving';
 }
 
+/** True if this node has the active replica, or the old one of a move whose data nobody has accepted yet. */
+export function dependsOn(volume: VolumeRecord, node: string): boolean {
+  const needed = isArriving(volume) ? volume.replicas : [activeReplica(volume)];
+  return needed.some((replica) => replica.node === node);
+}
+
 /** Returns the volume with a second replica, which a move is about to fill. */
 export function withDestination(volume: VolumeRecord, place: Place): VolumeRecord {
   const active = activeReplica(volume);

@@ -23,8 +23,15 @@ import {
   type VolumeRecord,
   type Reservation,
 } from '../../state/records.js';
+import { isArriving } from './moving.js';
 import { needsMark, type Removal, withMark } from './removal-mark.js';
-import { beingRemovedError, fillingError, reservedError, volumeInUseError } from '../volume-errors.js';
+import {
+  beingRemovedError,
+  fillingError,
+  reservedError,
+  unfinishedMoveError,
+  volumeInUseError,
+} from '../volume-errors.js';
 import {
   activeReplica,
   attachmentWith,
@@ -278,6 +285,8 @@ export class VolumeRecords extends KnownVolumes {
       const volume = this.volume(name);
       if (volume?.id !== id || !needsMark(volume, removal)) return null;
       if (volume.reservation) throw this.#reservedError(name, volume.reservation, 'in_use');
+      // The only copy may be on the old host, and would not reach the trash.
+      if (isArriving(volume)) throw unfinishedMoveError(name);
       // Throws if a newer version has written the target: this one could not finish the removal.
       this.target(id);
       // Each attachment writes the volume's record.

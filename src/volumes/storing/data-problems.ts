@@ -4,6 +4,7 @@ import { LostDataError } from '../../dataplane/store/store.js';
 import { AppError, hasCode } from '../../errors.js';
 import type { VolumeRecord } from '../../state/records.js';
 import type { VolumeDeps } from '../deps.js';
+import { isArriving } from '../records/moving.js';
 import {
   replicaOf,
   isControlledBy,
@@ -110,6 +111,8 @@ export async function explainMissingData(
 ): Promise<AppError> {
   if (volume?.status !== 'ready' || isRestoring(volume) || !isReachableFrom(volume, deps.node))
     return failure;
+  // The data of a move is not in its place until it is accepted, and the failure says why it is not.
+  if (isArriving(volume)) return failure;
   try {
     await deps.store.verify(replicaOf(volume));
     return failure;

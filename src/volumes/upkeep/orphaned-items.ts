@@ -11,7 +11,7 @@ import type { HostPathOf } from '../../dataplane/mounts/host-mounts.js';
 import { findWrittenMountpoints } from '../../dataplane/mounts/mountpoints.js';
 import { type RoleContainers, targetName, parseRoleName } from '../../dataplane/roles/role-container.js';
 import { COPY_OUT } from '../../dataplane/store/file/identity.js';
-import { BACKING_FILE } from '../../dataplane/store/file/layout.js';
+import { BACKING_FILE, movedDirectory, snapshotsDirectory } from '../../dataplane/store/file/layout.js';
 import type { Store } from '../../dataplane/store/store.js';
 import type { Targets } from '../../dataplane/targets/targets.js';
 import { VOLUME_ID } from '../../dataplane/volume-id.js';
@@ -21,6 +21,7 @@ import type { TargetRecord, VolumeRecord } from '../../state/records.js';
 import { isUnavailable, type Liveness } from '../records/liveness.js';
 import type { TrashRecords } from '../records/trash-records.js';
 import type { VolumeRecords } from '../records/volume-records.js';
+import { storingNode } from '../records/volume.js';
 
 /** Something that users have to look at and remove themselves. */
 export interface OrphanedItem {
@@ -40,13 +41,13 @@ export interface OrphanedItemDeps {
   readonly roles: Pick<RoleContainers, 'list'>;
   readonly records: Pick<
     VolumeRecords,
-    'hasRecordOf' | 'nodeName' | 'readableTarget' | 'readableVolume' | 'volume'
+    'hasRecordOf' | 'isOfCluster' | 'nodeName' | 'readableTarget' | 'readableVolume' | 'volume'
   > & {
     readonly trash: Pick<TrashRecords, 'get'>;
   };
   readonly liveness: Pick<Liveness, 'unavailableMs'>;
   readonly access: Pick<Access, 'list'>;
-  readonly store: Pick<Store, 'list'>;
+  readonly store: Pick<Store, 'list' | 'moveMarks'>;
   readonly targets: Pick<Targets, 'observe'>;
   readonly engine: Pick<Engine, 'ownContainers' | 'volumeUsers'>;
 }
@@ -54,7 +55,26 @@ export interface OrphanedItemDeps {
 /** Searches the pools, the role containers and the mountpoints of this host. */
 export async function findOrphanedItems(ctx: Ctx, deps: OrphanedItemDeps): Promise<OrphanedItem[]> {
   const data = await orphanedData(ctx, deps);
-  return [...data, ...(await orphanedContainers(deps, data)), ...(await orphanedFiles(deps))];
+  return [
+    ...data,
+    ...(await lastCopies(deps)),
+    ...(await orphanedContainers(deps, data)),
+    ...(await orphanedFiles(deps)),
+  ];
+}
+
+/** Finds the old data of moved volumes that this host does not delete by itself (moves/remains.ts). */
+async function lastCopies({ paths, records, store }: OrphanedItemDeps): Promise<OrphanedItem[]> {
+  return (await store.moveMarks.list()).flatMap((moved) => {
+    const deleted = records.trash.get(moved.volumeId)?.volume;
+    const host = deleted ? storingNode(deleted) : (records.readableTarget(moved.volumeId)?.node ?? null);
+    if (host !== null && records.isOfCluster(host)) return [];
+    return {
+      what: movedDirectory(paths, moved),
+      why: 'is the data of a volume from before its move, and may be the last copy: the volume or its new host was removed',
+      hint: `copy the files you need from ${BACKING_FILE}. Then delete the directory, and ${snapshotsDirectory(paths, moved)} if it exists`,
+    };
+  });
 }
 
 async function orphanedFiles({ hostPathOf, paths }: OrphanedItemDeps): Promise<OrphanedItem[]> {

@@ -1,6 +1,6 @@
 /** The drain of host one, in memory. In most tests its moves only change the record, so that a test can hold or fail each one. */
 import { once } from 'node:events';
-import { expect, it } from 'vitest';
+import { expect, it, vi } from 'vitest';
 import { z } from 'zod';
 import { createNodeRequests } from '../../../src/cluster/requests/nodes.js';
 import type { Ctx } from '../../../src/context.js';
@@ -9,7 +9,9 @@ import { createDrains, type Drains } from '../../../src/moves/drain.js';
 import { MOVE, type MoveRequest } from '../../../src/moves/moves.js';
 import type { OperationKind } from '../../../src/operations/operation.js';
 import type { BuiltSnapshots } from '../../../src/snapshots/build.js';
+import { keys } from '../../../src/state/keys.js';
 import type { OperationRecord } from '../../../src/state/records.js';
+import { withSwitchedReplicas } from '../../../src/volumes/records/moving.js';
 import { storingNode, withActiveReplica } from '../../../src/volumes/records/volume.js';
 import { MoveCluster } from '../../fakes/move-cluster.js';
 import type { PluginParts } from '../../fakes/snapshot-cluster.js';
@@ -105,7 +107,7 @@ class RealMovesCluster extends MoveCluster {
   async drain(restart: boolean): Promise<OperationRecord> {
     await createNodeRequests(ctx, { node: 'two', state: this.memory }).setNode('one', { drained: true });
     return this.ended(
-      await this.on('two', () => this.drains.get('two')!.begin(ctx, { node: 'one', restart })),
+      await this.on('one', () => this.drains.get('one')!.begin(ctx, { node: 'one', restart })),
     );
   }
 
@@ -131,6 +133,20 @@ it('moves a volume in use only with --restart, and names its containers as what 
   expect(await cluster.contentOf('db')).toBe('data of db');
 });
 
+it('ends if the new host of a volume was removed before it had accepted the data', async () => {
+  const cluster = await RealMovesCluster.start();
+  await cluster.create('one', 'db', 'data');
+  cluster.hosts.two.atPoint = (point) => point === 'before acceptReplica';
+  const { id } = await cluster.beginMove({}, 'one');
+  await cluster.plugin('two').died;
+  const { operations, deps } = cluster.plugin('one');
+  const patience = { timeout: 20_000, interval: 5 };
+  await vi.waitUntil(async () => (await operations.get(ctx, id)).node === 'two', patience);
+  await cluster.memory.transact(ctx, { if: [], then: [{ delete: keys.node('two') }] });
+  await vi.waitUntil(() => !deps.records.isOfCluster('two'), patience);
+  expect((await cluster.drain(false)).error).toContain('db: its move was canceled');
+});
+
 it('moves all volumes of the host, and names what else it has', async () => {
   const cluster = await DrainCluster.start();
   await cluster.on('one', ({ service }) => service.remove(ctx, 'mail'));
@@ -152,6 +168,16 @@ it('says which volumes are left and why, and goes on with them when it is repeat
   cluster.whileMoving = () => Promise.resolve();
   expect((await cluster.ended(await cluster.drain(true))).state).toBe('succeeded');
   expect(await cluster.left()).toEqual([]);
+});
+
+it('does not succeed while the new host of a volume has not accepted its data', async () => {
+  const cluster = await DrainCluster.start();
+  const [db, place] = [(await cluster.read('db'))!, { node: 'three', pool: 'default' }];
+  await cluster.on('one', ({ deps }) =>
+    deps.records.change(ctx, db, (now) => withSwitchedReplicas(now, place, 2)),
+  );
+  const { error } = await cluster.ended(await cluster.drain());
+  expect(error.split('\n').slice(1)).toEqual(['  db: its new host has not accepted the data']);
 });
 
 it('asks again for a move that was refused for a moment', async () => {

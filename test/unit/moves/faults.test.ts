@@ -2,9 +2,11 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { beforeEach, expect, it, vi } from 'vitest';
+import { AppError } from '../../../src/errors.js';
 import type { FailPoint } from '../../../src/lib/fail-points.js';
 import { keys } from '../../../src/state/keys.js';
 import type { OperationRecord } from '../../../src/state/records.js';
+import { findOrphanedItems } from '../../../src/volumes/upkeep/orphaned-items.js';
 import { MoveCluster } from '../../fakes/move-cluster.js';
 import type { Node } from '../../fakes/snapshot-cluster.js';
 import { ctx } from '../../fakes/volume-host.js';
@@ -47,6 +49,11 @@ async function untilOnlyOn(node: Node): Promise<void> {
 
 function removeNode(node: Node): Promise<unknown> {
   return cluster.memory.transact(ctx, { if: [], then: [{ delete: keys.node(node) }] });
+}
+
+function lose(node: Node): void {
+  cluster.plugin(node).die();
+  cluster.away.add(node);
 }
 
 const OLD_HOST_POINTS: readonly FailPoint[] = [
@@ -118,8 +125,7 @@ it.each<[string, FailPoint]>([
 it('gives up and starts the containers if the new host is lost while they are stopped', async () => {
   await cluster.run('one', 'app', 'db');
   cluster.whileStopping = () => {
-    cluster.plugin('two').die();
-    cluster.away.add('two');
+    lose('two');
     return Promise.resolve();
   };
   const { state, error } = await cluster.ended(await cluster.beginMove({ restart: true }, 'one'));
@@ -130,6 +136,91 @@ it('gives up and starts the containers if the new host is lost while they are st
   expect([cluster.running(), cluster.partsOf(id)]).toEqual([['app'], [...STAYED, 'two: received']]);
   await restart('two');
   await untilOnlyOn('one');
+});
+
+it.each<[FailPoint, boolean]>([
+  ['before move: copying the data', false],
+  ['before move: copying the data', true],
+  ['before move: switching to the new place', false],
+])('gives up if the new host is lost %s, with --restart: %s', async (point, mayRestart) => {
+  const move = await moveUntil('one', point, mayRestart);
+  lose('two');
+  await restart('one');
+  expect((await cluster.ended(move)).error).toContain('host two is unavailable, so volume db stays');
+  await cluster.run('one', 'app', 'db');
+});
+
+it('returns with its containers if the new host has lost what it had received', async () => {
+  await cluster.run('one', 'app', 'db');
+  const move = await moveUntil('two', 'before acceptReplica', true);
+  cluster.worldOf('two').incoming.clear();
+  await restart('two');
+  expect((await cluster.ended(move)).error).toContain('The volume returns to pool default of host one');
+  await untilOnlyOn('one');
+  expect([await cluster.contentOf('db'), cluster.running()]).toEqual(['first', ['app']]);
+});
+
+it('returns if the new pool keeps failing', async () => {
+  await moveUntil('two', 'before acceptReplica');
+  const host = cluster.hosts.two;
+  host.changed = { ...host.changed, failoverAfterMs: 1 };
+  host.plane.store.transfers.adopt = () => Promise.reject(new AppError('unavailable', 'the disk is dead'));
+  await restart('two');
+  await untilOnlyOn('one');
+  expect(await cluster.contentOf('db')).toBe('first');
+});
+
+it('cannot be removed while the old host, which is away, has the only copy', async () => {
+  const move = await moveUntil('two', 'before acceptReplica');
+  const { operations } = cluster.plugin('one');
+  await vi.waitUntil(async () => (await operations.get(ctx, move.id)).node === 'two', PATIENCE);
+  lose('one');
+  cluster.worldOf('two').incoming.clear();
+  await restart('two');
+  expect((await cluster.ended(move)).state).toBe('failed');
+  const { records } = cluster.plugin('two').deps;
+  await expect(records.markRemoving(ctx, { name: 'db', id })).rejects.toThrow('is between two places');
+  await restart('one');
+  await untilOnlyOn('one');
+  expect(await cluster.contentOf('db')).toBe('first');
+});
+
+it('keeps the old data while the new host is unavailable, and reports it when that host is removed', async () => {
+  await moveUntil('one', 'before move record');
+  // The old host cannot look at its marks until the new one is lost.
+  const { moveMarks } = cluster.hosts.one.plane.store;
+  const marks = vi.spyOn(moveMarks, 'list').mockResolvedValue([]);
+  await restart('one');
+  await vi.waitUntil(() => cluster.partsOf(id).includes('two: target'), PATIENCE);
+  lose('two');
+  marks.mockRestore();
+  const { deps } = cluster.plugin('one');
+  const engine = { ...deps.engine, ownContainers: () => Promise.resolve(new Map()) };
+  const report = () =>
+    findOrphanedItems(ctx, { ...deps, engine, roles: { list: () => Promise.resolve([]) } });
+  await cluster.tidy('one');
+  expect([cluster.partsOf(id), await report()]).toEqual([['one: marked', ...MOVED], []]);
+  await removeNode('two');
+  await vi.waitUntil(() => !deps.records.isOfCluster('two'), PATIENCE);
+  cluster.away.clear();
+  await cluster.tidy('one');
+  expect((await report()).map(({ what }) => what)).toEqual([
+    expect.stringContaining(`/moved-${id}-2-default@two`),
+  ]);
+});
+
+it('fails at once if it is repeated while older records have forgotten the mark', async () => {
+  const restore = await cluster.saveRecords();
+  await moveUntil('one', 'before move record');
+  await restore();
+  cluster.beforeCall = (route) => {
+    if (route === 'settle-move') throw new AppError('unavailable', 'a host does not answer');
+  };
+  await cluster.restart('one');
+  expect((await cluster.move()).error).toContain('its data here may be outdated');
+  cluster.beforeCall = null;
+  await cluster.tidy('one');
+  expect((await cluster.move()).state).toBe('succeeded');
 });
 
 it('stays if the new host is removed between the mark and the switch', async () => {

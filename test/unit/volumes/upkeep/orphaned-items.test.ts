@@ -55,6 +55,7 @@ const look = (containers: string[], isAlive = false, { here = [], elsewhere = []
     node: 'NOW',
     records: {
       hasRecordOf: (id) => id.startsWith('vknown'),
+      isOfCluster: () => true,
       trash: { get: () => null },
       nodeName: (id) => id,
       volume: () => null,
