@@ -8,7 +8,12 @@ import type { ProjectParts } from './projects.js';
 /** Builds the service. Its kind of operation must be given to the runner. */
 export function buildImports(
   { cluster, host }: ProjectParts,
-  { dockerVolumes, fillings }: Pick<ImportDeps, 'dockerVolumes' | 'fillings'>,
+  {
+    dockerVolumes,
+    fillings,
+    store,
+    trash,
+  }: Pick<ImportDeps, 'dockerVolumes' | 'fillings' | 'store' | 'trash'>,
 ): Imports {
   const { config, engine, identity, jobs, paths } = host;
   return new Imports({
@@ -21,6 +26,8 @@ export function buildImports(
     containers: engine,
     dockerVolumes,
     fillings,
+    store,
+    trash,
     directoriesOf: (operation) => new JobDirectories(jobs, operation),
   });
 }

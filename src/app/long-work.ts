@@ -58,7 +58,7 @@ export function startLongWork(ctx: Ctx, parts: ProjectParts, volumes: Volumes): 
   const filling = { dockerVolumes, fillings, node, operations, records, users };
   const moves = startMoves(ctx, { ...deps, ...given });
   const drains = createDrains({ ...deps, moves, operations, state });
-  const imports = buildImports(parts, filling);
+  const imports = buildImports(parts, { ...deps, ...filling });
   const projects = buildProjects(parts, snapshots.service, rollbacks, events);
   const projectMoves = buildProjectMoves(ctx, parts, projects, moves);
   const backups = buildBackups(ctx, parts, events);

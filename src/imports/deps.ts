@@ -8,7 +8,10 @@ import type { VolumeDeps } from '../volumes/deps.js';
 import type { Directories } from './directories.js';
 
 /** The parts that all files of this folder use. */
-export interface ImportDeps extends Pick<VolumeDeps, 'node' | 'records' | 'defaults' | 'paths'> {
+export interface ImportDeps extends Pick<
+  VolumeDeps,
+  'node' | 'records' | 'defaults' | 'paths' | 'store' | 'trash'
+> {
   readonly engine: ProjectEngine;
   readonly containers: Pick<Engine, 'containers'>;
   readonly dockerVolumes: DockerVolumes;

@@ -1,7 +1,13 @@
 /** Measures, copies, compares and renames directories of the host, each in a job. The plugin itself cannot see them. */
 import path from 'node:path';
 import type { Ctx } from '../context.js';
-import type { Job, JobEnd, JobMount, Jobs } from '../dataplane/jobs/jobs.js';
+import {
+  type Job,
+  type JobEnd,
+  type JobMount,
+  type Jobs,
+  MissingSourceError,
+} from '../dataplane/jobs/jobs.js';
 import { AppError } from '../errors.js';
 import { plain } from '../lib/text.js';
 
@@ -10,6 +16,13 @@ export interface DirectoryUsage {
   /** What its files occupy on the disk, without their holes. */
   readonly bytes: number;
   readonly files: number;
+}
+
+/** What is at a path. */
+export interface FoundDirectory {
+  /** Stays the same after a rename or a restart of the host. A bare mountpoint has another, and so has a directory that was made again. */
+  readonly identity: string;
+  readonly isEmpty: boolean;
 }
 
 /** Two paths on the host. */
@@ -23,6 +36,8 @@ export type Equality = 'times' | 'contents';
 
 /** Works on the directories of one import. Each call can be repeated, and throws `not_found` if a directory does not exist. */
 export interface Directories {
+  /** Returns null if the directory does not exist. */
+  look(ctx: Ctx, directory: string): Promise<FoundDirectory | null>;
   measure(ctx: Ctx, directory: string): Promise<DirectoryUsage>;
   /**
    * Makes `to` equal to `from`, with owners, links, ACLs, extended attributes and holes. Files may change meanwhile.
@@ -33,7 +48,7 @@ export interface Directories {
   compare(ctx: Ctx, pair: DirectoryPair, equality: Equality): Promise<string | null>;
   /** Renames the directory of one local volume to that of another, empty one. Does nothing if `from` does not exist. */
   setAside(ctx: Ctx, pair: DirectoryPair): Promise<void>;
-  /** Undoes `setAside`, if that has happened. Afterwards `to` does not exist. Returns false if neither does. */
+  /** Undoes `setAside`, if that has happened. Afterwards `to` does not exist. Returns false if neither does. Replaces an empty `from`. */
   putBack(ctx: Ctx, pair: DirectoryPair): Promise<boolean>;
   /** Waits until the disk knows which local volumes exist. `directory` is that of any of them, even a removed one. */
   syncVolumes(ctx: Ctx, directory: string): Promise<void>;
@@ -78,9 +93,11 @@ const PUT_BACK = `${EXISTS}
     exists "$2" || exit ${String(MISSING)}
     mv --no-copy -T "$2" "$1"
   elif exists "$2"; then
-    rmdir "$2"
+    rmdir "$2" || mv --no-copy -T "$2" "$1"
   fi
   ${SYNC}`;
+/** The number of a device can change with each boot, so the type of the file system stands in for it. */
+const LOOK = 'stat -f -c %t /from; stat -c %i-%.9W /from; ls -AU /from | head -c 1 | wc -c';
 
 /** Implements `Directories` with rsync and coreutils. */
 export class JobDirectories implements Directories {
@@ -91,6 +108,23 @@ export class JobDirectories implements Directories {
   constructor(jobs: Jobs, operation: string) {
     this.#jobs = jobs;
     this.#name = `import-${operation}`;
+  }
+
+  async look(ctx: Ctx, directory: string): Promise<FoundDirectory | null> {
+    const lines: string[] = [];
+    try {
+      const end = await this.#run(ctx, {
+        command: ['sh', '-ec', LOOK],
+        mounts: [{ source: directory, target: '/from', isReadOnly: true }],
+        capabilities: ['DAC_OVERRIDE'],
+        onLine: (line) => lines.push(line),
+      });
+      if (end.code !== 0) throw failure(`cannot read ${directory}`, end);
+    } catch (reason) {
+      if (reason instanceof MissingSourceError) return null;
+      throw reason;
+    }
+    return { identity: lines.slice(0, 2).join('-'), isEmpty: lines[2] === '0' };
   }
 
   async measure(ctx: Ctx, directory: string): Promise<DirectoryUsage> {

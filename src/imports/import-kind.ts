@@ -9,34 +9,38 @@
  * - The name is never free, so Docker never creates an empty volume for it.
  * - Without its directory, no container can start with the local volume. The last comparison comes after that, so no write is lost.
  * - Containers are removed only after the point of no return. Before it, a failure leaves everything as it was.
+ * - Only the original is ever copied: never an empty mountpoint, or what a prune has left.
  * - If somebody has removed the original meanwhile, a failure keeps the copy.
  */
-import path from 'node:path';
 import { z } from 'zod';
 import type { Ctx } from '../context.js';
-import type { ListedVolume } from '../docker/docker-volumes.js';
 import { AppError, hasCode } from '../errors.js';
-import { failPoint } from '../lib/fail-points.js';
 import { formatSize, parseSize } from '../lib/size.js';
 import { few, quote } from '../lib/text.js';
 import type { OperationKind, RunningOperation } from '../operations/operation.js';
 import type { Filling } from '../snapshots/filling/fillings.js';
 import type { ImportDeps } from './deps.js';
 import type { Directories, Equality } from './directories.js';
+import { keptDirectoryOf, type Original, Originals } from './originals.js';
 import { chooseSize, type ImportPlan, planShape, type Source } from './plan.js';
-import { findUsers, ImportUsers } from './users.js';
+import { rejectUnlessRoom } from './space.js';
+import { finalErrorOf, findUsers, ImportUsers } from './users.js';
 
 /** The name of this kind of operation. */
 export const IMPORT = 'import';
 
-/** A volume that keeps an original has the ID of its import in this label. */
-const KEPT_LABEL = 'openebs.import';
-
 const checkpointShape = z.object({
+  /** For each source, the `identity` of its directory. */
+  identities: z.array(z.string()).default([]),
   /** For each source, what its files take, and the option `size`. */
   sizes: z.array(z.object({ bytes: z.number(), option: z.string() })).default([]),
-  /** copied: each new volume has had all files once. replacing: containers and local volumes may be gone. */
-  phase: z.enum(['copying', 'copied', 'replacing']).default('copying'),
+  /**
+   * copied: each new volume has had all files once. renaming: originals may be aside. replacing: containers and local volumes may be
+   * gone.
+   */
+  phase: z.enum(['copying', 'copied', 'renaming', 'replacing']).default('copying'),
+  /** What the user must check after the import. */
+  doubts: z.array(z.string()).default([]),
 });
 
 type Checkpoint = z.infer<typeof checkpointShape>;
@@ -64,7 +68,7 @@ export function importKind(deps: ImportDeps): OperationKind<ImportPlan> {
   };
 }
 
-/** Removed containers come back only if the import goes on. */
+/** Stopped or removed containers come back only if the import goes on. */
 function keepTrying(cause: unknown): never {
   throw new AppError('unavailable', `${AppError.from(cause).message}. The import keeps trying`, { cause });
 }
@@ -75,6 +79,7 @@ class Import {
   readonly #operation: RunningOperation<ImportPlan>;
   readonly #sources: readonly Source[];
   readonly #directories: Directories;
+  readonly #originals: Originals;
   readonly #users: ImportUsers;
 
   constructor(deps: ImportDeps, operation: RunningOperation<ImportPlan>) {
@@ -82,10 +87,13 @@ class Import {
     this.#operation = operation;
     this.#sources = operation.parameters.sources;
     this.#directories = deps.directoriesOf(operation.id);
+    this.#originals = new Originals(deps, operation.id);
     this.#users = new ImportUsers(deps, operation.parameters, operation.id);
   }
 
   async measure(ctx: Ctx): Promise<void> {
+    // This comes first, because the host may restart during the long measurement.
+    if (this.#checkpoint().identities.length === 0) await this.#identify(ctx);
     const given = this.#operation.parameters.options['size'];
     const sizes: Checkpoint['sizes'] = [];
     for (const { name, directory } of this.#sources) {
@@ -103,6 +111,8 @@ class Import {
       const options = { ...this.#operation.parameters.options, size: this.#sizeOf(source).option };
       await this.#deps.fillings.create(ctx, this.#fillingOf(source), { options });
     }
+    const needs = this.#sources.map((source) => ({ name: source.name, bytes: this.#sizeOf(source).bytes }));
+    await rejectUnlessRoom(ctx, this.#deps, needs);
   }
 
   /** Containers still run. So they stop only for what changes meanwhile, and not at all if the files do not fit. */
@@ -115,7 +125,7 @@ class Import {
     const hasWriters = (await findUsers(ctx, this.#deps, this.#operation.parameters)).some(
       ({ wasRunning }) => wasRunning,
     );
-    await this.#users.stop(ctx, 'forget');
+    await this.#users.stop(ctx);
     for (const source of this.#sources) {
       if (hasWriters) await this.#copy(ctx, source, source.directory, 'times');
       await this.#makeEqual(ctx, source, source.directory);
@@ -124,18 +134,17 @@ class Import {
 
   async setAside(ctx: Ctx): Promise<void> {
     const locals = this.#sources.filter(({ local }) => local !== undefined);
-    if (locals.length === 0) return;
-    await this.#users.stop(ctx, 'forget');
-    for (const source of locals) await this.#moveOriginal(ctx, source);
+    await this.#users.stop(ctx);
+    for (const source of locals) await this.#originals.prepare(ctx, this.#originalOf(source));
+    await this.#save(ctx, { phase: 'renaming' });
+    for (const source of locals) await this.#originals.setAside(ctx, this.#originalOf(source));
     // A container that has started just before the rename still has the directory.
-    await this.#users.stop(ctx, 'forget');
+    await this.#users.stop(ctx);
     for (const source of locals) await this.#catchUp(ctx, source);
   }
 
   async replace(ctx: Ctx): Promise<void> {
     const { fillings } = this.#deps;
-    const isRepeated = this.#checkpoint().phase === 'replacing';
-    await this.#users.stop(ctx, isRepeated ? 'keep' : 'forget');
     await this.#save(ctx, { phase: 'replacing' });
     await this.#users.remove(ctx);
     for (const source of this.#sources) await this.#replaceLocal(ctx, source);
@@ -146,35 +155,62 @@ class Import {
   }
 
   async finish(ctx: Ctx): Promise<void> {
-    const results = this.#sources.map((source) => {
+    const results: string[] = [];
+    for (const source of this.#sources) {
       const size = formatSize(parseSize(this.#sizeOf(source).option) ?? 0);
-      const place = source.keptAs === undefined ? source.directory : `the local volume ${source.keptAs}`;
-      return `volume ${source.name} has a size of ${size}, and its original is kept in ${place}`;
-    });
-    await this.#operation.remark(ctx, results.join('; '));
+      const original = await this.#describeOriginal(ctx, source);
+      results.push(`volume ${source.name} has a size of ${size}, and its original ${original}`);
+    }
+    const namesakes = (await this.#originals.namesakes(ctx)).map(
+      ({ name }) => `the local volume ${name} has what containers wrote while the plugin was down`,
+    );
+    await this.#operation.remark(ctx, [...results, ...namesakes, ...this.#checkpoint().doubts].join('; '));
     await this.#users.createAndStart(ctx);
   }
 
   async undo(ctx: Ctx): Promise<void> {
-    const { fillings } = this.#deps;
     const { phase } = this.#checkpoint();
     if (phase === 'replacing') return;
-    const orphans: Source[] = [];
-    for (const source of this.#sources)
-      if (phase === 'copied' && !(await this.#putBack(ctx, source))) orphans.push(source);
-    if (orphans.length > 0) {
-      const names = few(orphans.map(({ name }) => name));
-      await this.#operation.remark(
-        ctx,
-        `the original of ${names} was removed meanwhile, so its copy stays: check its files`,
-      );
+    const orphans: string[] = [];
+    const notBack: unknown[] = [];
+    const notFreed: unknown[] = [];
+    for (const source of this.#sources) {
+      const isBack = await this.#putBack(ctx, source).catch((reason: unknown) => void notBack.push(reason));
+      if (isBack === undefined) continue;
+      if (!isBack) orphans.push(source.name);
+      // The copies go before the containers start: on a full disk, nothing works before that.
+      const ending = this.#deps.fillings[isBack ? 'abandon' : 'complete'](ctx, this.#fillingOf(source));
+      await ending.catch((reason: unknown) => notFreed.push(reason));
     }
-    try {
-      await this.#users.resume(ctx);
-    } finally {
-      for (const source of this.#sources)
-        await fillings[orphans.includes(source) ? 'complete' : 'abandon'](ctx, this.#fillingOf(source));
+    // The containers need their originals, and nobody else would start them later.
+    if (notBack.length > 0) keepTrying(notBack[0]);
+    const problems = [...notFreed];
+    await this.#users.resume(ctx).catch((reason: unknown) => problems.push(reason));
+    const remarks = problems.map((reason) => `cannot clean up: ${finalErrorOf(ctx, reason).message}`);
+    await this.#operation.remark(ctx, [...describeOrphans(orphans), ...remarks].join('; '));
+  }
+
+  /** Returns false if the original is gone. */
+  async #putBack(ctx: Ctx, source: Source): Promise<boolean> {
+    const { phase } = this.#checkpoint();
+    if (phase === 'copying') return true;
+    return this.#originals.putBack(ctx, this.#originalOf(source), phase === 'renaming');
+  }
+
+  async #identify(ctx: Ctx): Promise<void> {
+    const identities: string[] = [];
+    for (const { directory } of this.#sources) {
+      const found = await this.#directories.look(ctx, directory);
+      if (found === null) throw new AppError('not_found', `the directory ${directory} does not exist`);
+      identities.push(found.identity);
     }
+    await this.#save(ctx, { identities });
+  }
+
+  async #describeOriginal(ctx: Ctx, source: Source): Promise<string> {
+    if (source.keptAs === undefined) return `is kept in ${source.directory}`;
+    const isKept = await this.#originals.isKept(ctx, source);
+    return isKept ? `is kept in the local volume ${source.keptAs}` : 'was removed meanwhile';
   }
 
   async #copy(ctx: Ctx, source: Source, from: string, equality: Equality): Promise<void> {
@@ -182,7 +218,10 @@ class Import {
     const progress = (share: number) => {
       this.#operation.reportProgress(Math.round(share * bytes), bytes);
     };
-    const copy = (to: string) => this.#directories.copy(ctx, { from, to }, equality, progress);
+    const copy = async (to: string) => {
+      await this.#originals.require(ctx, this.#originalOf(source), from);
+      await this.#directories.copy(ctx, { from, to }, equality, progress);
+    };
     await this.#deps.fillings.write(ctx, this.#fillingOf(source), copy).catch((cause: unknown) => {
       if (!hasCode(cause, 'no_space')) throw cause;
       const text =
@@ -209,63 +248,34 @@ class Import {
 
   /** Copies what was written since the comparison. */
   async #catchUp(ctx: Ctx, source: Source): Promise<void> {
-    const from = keptDirectoryOf(source) ?? source.directory;
+    const from = keptDirectoryOf(source);
     if ((await this.#findDifference(ctx, source, from, 'times')) !== null)
       await this.#makeEqual(ctx, source, from);
   }
 
-  /** The volume that keeps the original has none of its labels, so that `compose down -v` leaves it. */
-  async #moveOriginal(ctx: Ctx, source: Source): Promise<void> {
-    const [{ keptAs, directory: from }, to] = [source, keptDirectoryOf(source)];
-    if (keptAs === undefined || to === undefined) return;
-    const { id } = this.#operation;
-    if ((await this.#find(ctx, keptAs)) === undefined)
-      await this.#deps.engine.create(ctx, 'volumes', keptAs, {
-        Driver: 'local',
-        Labels: { [KEPT_LABEL]: id },
-      });
-    await failPoint('after import has created a volume for the original');
-    if (!(await this.#hasKeptVolume(ctx, source)))
-      throw new AppError('conflict', `the original needs the name ${keptAs}, but another volume has it now`);
-    await this.#directories.setAside(ctx, { from, to });
-    await failPoint('after import has set the original aside');
-  }
-
   async #replaceLocal(ctx: Ctx, source: Source): Promise<void> {
-    const { dockerVolumes, engine } = this.#deps;
     const { name, local, keptAs } = source;
     if (local === undefined) return;
-    // After the removal, the name means the new volume.
-    if ((await this.#find(ctx, name))?.driver === 'local') {
-      // Docker deletes what the volume has, so this makes sure that it has nothing. A bound directory was open for writers until now.
-      await (keptAs === undefined ? this.#catchUp(ctx, source) : this.#moveOriginal(ctx, source));
-      await engine.remove(ctx, 'volumes', name);
-      await failPoint('after import has removed the local volume');
-    }
+    if (keptAs === undefined && (await this.#originals.isLocal(ctx, name)))
+      await this.#catchUpIfPossible(ctx, source);
+    await this.#originals.removeLocal(ctx, name);
     // Compose 1 refuses a volume with other options than its file has, so Docker learns none.
-    await dockerVolumes.register(ctx, name, { labels: local.labels, options: {} });
+    await this.#deps.dockerVolumes.register(ctx, name, { labels: local.labels, options: {} });
   }
 
-  /** Returns false if the local volume or its files are gone. */
-  async #putBack(ctx: Ctx, source: Source): Promise<boolean> {
-    const [{ name, keptAs, directory: from }, to] = [source, keptDirectoryOf(source)];
-    if (keptAs === undefined || to === undefined) return true;
-    if ((await this.#find(ctx, name))?.driver !== 'local') return false;
-    const isOwn = await this.#hasKeptVolume(ctx, source);
-    if (!isOwn && (await this.#find(ctx, keptAs)) !== undefined) return true;
-    if (!(await this.#directories.putBack(ctx, { from, to }))) return false;
-    await failPoint('after import has put the original back');
-    if (isOwn) await this.#deps.engine.remove(ctx, 'volumes', keptAs);
-    return true;
+  /** A bound directory was open for writers until now. The containers are gone, so a failure must not hold the import up. */
+  async #catchUpIfPossible(ctx: Ctx, source: Source): Promise<void> {
+    try {
+      await this.#catchUp(ctx, source);
+    } catch (reason) {
+      ctx.log.warn({ volume: source.name, err: finalErrorOf(ctx, reason) }, 'cannot copy the last changes');
+      const doubt = `volume ${source.name} may lack the last changes in ${source.directory}: compare their files`;
+      await this.#save(ctx, { doubts: [...new Set([...this.#checkpoint().doubts, doubt])] });
+    }
   }
 
-  async #hasKeptVolume(ctx: Ctx, { keptAs = '' }: Source): Promise<boolean> {
-    const kept = await this.#find(ctx, keptAs);
-    return kept?.driver === 'local' && kept.labels[KEPT_LABEL] === this.#operation.id;
-  }
-
-  async #find(ctx: Ctx, name: string): Promise<ListedVolume | undefined> {
-    return (await this.#deps.dockerVolumes.list(ctx)).find((one) => one.name === name);
+  #originalOf(source: Source): Original {
+    return { ...source, identity: this.#checkpoint().identities[this.#sources.indexOf(source)] ?? '' };
   }
 
   #fillingOf({ name }: Source): Filling {
@@ -287,7 +297,10 @@ class Import {
   }
 }
 
-/** Docker keeps the files of a local volume in `volumes/NAME/_data`. */
-function keptDirectoryOf({ directory, keptAs }: Source): string | undefined {
-  return keptAs && path.join(directory, '../..', keptAs, path.basename(directory));
+function describeOrphans(names: readonly string[]): string[] {
+  if (names.length === 0) return [];
+  return [
+    `the original of ${few(names)} was removed meanwhile, so its copy stays: check its files. ` +
+      'If a local volume hides it, "docker openebs status" shows what to do',
+  ];
 }

@@ -10,7 +10,14 @@ import { observeProject } from '../projects/observation.js';
 import { parseVolumeName } from '../volumes/records/volume.js';
 import type { ImportDeps } from './deps.js';
 import { IMPORT, importKind } from './import-kind.js';
-import { directorySource, type ImportPlan, localSource, planShape, rejectUnfitOptions } from './plan.js';
+import {
+  directorySource,
+  type ImportPlan,
+  localSource,
+  planShape,
+  rejectUnfitOptions,
+  type Source,
+} from './plan.js';
 import { findUsers } from './users.js';
 
 /** What both requests have. */
@@ -144,10 +151,23 @@ export class Imports {
   async #begin(ctx: Ctx, subject: string, plan: ImportPlan): Promise<BegunImport> {
     const { fillings, node, operations } = this.#deps;
     rejectUnfitOptions(plan.options);
-    for (const { name } of plan.sources) await fillings.check(ctx, name, plan.options);
+    for (const source of plan.sources) {
+      await this.#rejectNamesake(ctx, source);
+      await fillings.check(ctx, source.name, plan.options);
+    }
     await findUsers(ctx, this.#deps, plan);
     const { id } = await operations.begin(ctx, this.kind, { subject, volumes: [], node, parameters: plan });
     return begunOf({ id, plan });
+  }
+
+  /** A local volume cannot choose another name, and the removal of either volume would lose data. */
+  async #rejectNamesake(ctx: Ctx, { name, directory, local }: Source): Promise<void> {
+    if (local === undefined || (await this.#deps.records.fetchRecord(ctx, name)) === null) return;
+    throw new AppError(
+      'conflict',
+      `the plugin has a volume ${name} already, and the local volume ${name} of host ${this.#host()} is another one. To keep both, ` +
+        `stop the containers of the local one, and run "docker openebs volume import NEW_NAME --from ${directory}"`,
+    );
   }
 
   async #findRunning(ctx: Ctx, matches: (plan: ImportPlan) => boolean): Promise<RunningImport | undefined> {

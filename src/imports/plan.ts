@@ -85,19 +85,26 @@ export function localSource(volume: ListedVolume, all: readonly ListedVolume[]):
   const { name, directory, options } = volume;
   const labels = Object.entries(volume.labels).filter(([label]) => !DROPPED_LABELS.includes(label));
   const local = { labels: Object.fromEntries(labels), directory };
-  const { device, o: mountOptions = '', type = '' } = options;
-  if (device === undefined) return { name, directory, local, keptAs: keptName(name, all) };
-  if (mountOptions.split(',').some((option) => option === 'bind' || option === 'rbind'))
-    return { name, directory: path.resolve('/', device), local };
+  const { device, type = '' } = options;
+  if (device === undefined) return { name, directory, local, keptAs: freeName(name, 'original', all) };
+  const bound = boundDirectoryOf(volume);
+  if (bound !== undefined) return { name, directory: bound, local };
   throw new AppError(
     'conflict',
     `volume ${name} is a mount of the type ${quote(type)}: mount that on this host, and import the directory with --from`,
   );
 }
 
-function keptName(name: string, all: readonly ListedVolume[]): string {
+/** Returns the directory of the host to which a local volume is bound, if it is. */
+export function boundDirectoryOf({ options: { device, o = '' } }: ListedVolume): string | undefined {
+  const isBound = o.split(',').some((option) => option === 'bind' || option === 'rbind');
+  return isBound && device !== undefined ? path.resolve('/', device) : undefined;
+}
+
+/** Returns the name with a suffix, and with a number if Docker has such a volume already. */
+export function freeName(name: string, suffix: string, all: readonly ListedVolume[]): string {
   const taken = new Set(all.map((one) => one.name));
-  const first = `${name.slice(0, LONGEST_NAME)}-original`;
+  const first = `${name.slice(0, LONGEST_NAME)}-${suffix}`;
   let kept = first;
   for (let number = 2; taken.has(kept); number += 1) kept = `${first}-${String(number)}`;
   return kept;

@@ -75,9 +75,10 @@ export const savedContainerShape = container;
 /** A container of a project. */
 export type SavedContainer = z.infer<typeof container>;
 
-const network = z.object({ id: z.string(), name: z.string(), spec: jsonObject });
+/** Checks a `SavedNetwork`. */
+export const savedNetworkShape = z.object({ id: z.string(), name: z.string(), spec: jsonObject });
 /** A network to which containers of a project are connected. */
-export type SavedNetwork = z.infer<typeof network>;
+export type SavedNetwork = z.infer<typeof savedNetworkShape>;
 
 const volume = z.object({
   name: z.string(),
@@ -106,7 +107,7 @@ export const manifestShape = z.object({
   state: z.enum(['draft', 'complete', 'removing']),
   /** Each comes after those that it depends on. */
   containers: z.array(container),
-  networks: z.array(network),
+  networks: z.array(savedNetworkShape),
   volumes: z.array(volume),
   deployment: deploymentShape,
   /** What a rollback cannot bring back, for users. */

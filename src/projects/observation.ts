@@ -100,7 +100,12 @@ async function ownLabelsOf(
   return Object.fromEntries(own);
 }
 
-async function observeNetwork(ctx: Ctx, { engine }: Deps, key: string): Promise<SavedNetwork[]> {
+/** Observes the network with this name or ID. The list is empty if there is none. */
+export async function observeNetwork(
+  ctx: Ctx,
+  { engine }: Pick<Deps, 'engine'>,
+  key: string,
+): Promise<SavedNetwork[]> {
   const inspected = await engine.inspect(ctx, 'networks', key);
   if (inspected === null) return [];
   const { Id, Name, Attachable, Driver, EnableIPv4, EnableIPv6, Internal, IPAM, Labels, Options } = inspected;

@@ -57,9 +57,10 @@ export function reservedError(
 
 /** Says for users why the files of a volume are incomplete. */
 export function describeFilling(name: string, { kind, snapshot }: FillingMark): string {
+  // For Docker, the name can mean the local volume that is being imported.
   const remedy =
     snapshot === undefined
-      ? `docker volume rm ${name}`
+      ? `docker openebs volume rm ${name}`
       : `docker openebs snapshot rollback ${name}@${snapshot}`;
   return `its ${kind} has not finished. Wait for that ("docker openebs operation ls"). If it has failed, run "${remedy}"`;
 }
@@ -72,9 +73,9 @@ export function fillingError(name: string, filling: FillingMark, code: ErrorCode
   return new AppError(code, `volume ${name} is incomplete: ${describeFilling(name, filling)}`);
 }
 
-/** Says that a volume with this name exists already. */
+/** Says that a volume with this name exists already. It advises no removal: for Docker, the name may mean a local volume. */
 export function takenNameError(name: string): AppError {
-  return new AppError('conflict', `volume ${name} already exists: remove it, or choose another name`);
+  return new AppError('conflict', `volume ${name} already exists: choose another name`);
 }
 
 /** Says that the volume is being removed. */

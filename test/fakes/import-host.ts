@@ -21,6 +21,9 @@ export const directoryOf = (volume: string): string => `/docker/volumes/${volume
 export class LocalVolumesEngine extends FakeProjectEngine {
   /** Path on the host -> what the directory holds. */
   readonly directories = new Map<string, string>();
+  /** Path on the host -> what tells its directory from others, if that is not the path. */
+  readonly identities = new Map<string, string>();
+  #made = 0;
   /** Container ID -> the local volumes that it has. */
   readonly #locals = new Map<string, readonly string[]>();
 
@@ -28,16 +31,18 @@ export class LocalVolumesEngine extends FakeProjectEngine {
     const inspected = await super.inspect(ctx, kind, key);
     if (inspected === null || kind !== 'containers') return inspected;
     const locals = this.#locals.get(asText(inspected['Id'])) ?? [];
-    const withDriver = (mount: JsonObject) => ({
-      ...mount,
-      Driver: locals.includes(asText(mount['Name'])) ? 'local' : 'openebs',
-    });
+    const binds = asList(asObject(inspected['HostConfig'])['Binds']).map((bind) => asText(bind).split(':'));
+    const withDriver = (mount: JsonObject, index: number) => {
+      const [source = '', , mode] = binds[index]!;
+      const Source = source.startsWith('/') ? source : directoryOf(source);
+      return { ...mount, Source, RW: mode !== 'ro', Driver: locals.includes(source) ? 'local' : 'openebs' };
+    };
     return { ...inspected, Mounts: asList(inspected['Mounts']).map(asObject).map(withDriver) };
   }
 
   override async create(ctx: unknown, kind: ObjectKind, name: string, spec: JsonObject): Promise<void> {
     await super.create(ctx, kind, name, spec);
-    if (kind === 'volumes') this.directories.set(directoryOf(name), '');
+    if (kind === 'volumes') this.putAnother(directoryOf(name), '');
     if (kind !== 'containers') return;
     const names = asList(asObject(spec['HostConfig'])['Binds']).map((bind) => asText(bind).split(':')[0]!);
     const locals = names.filter((one) => this.volumes.has(one));
@@ -58,6 +63,13 @@ export class LocalVolumesEngine extends FakeProjectEngine {
     await super.start(ctx, name);
   }
 
+  /** Puts a new directory at a path. */
+  putAnother(directory: string, content: string): void {
+    this.#made += 1;
+    this.directories.set(directory, content);
+    this.identities.set(directory, String(this.#made));
+  }
+
   localsOf(container: string): readonly string[] {
     return this.#locals.get(this.containers.get(container)?.id ?? '') ?? [];
   }
@@ -68,6 +80,8 @@ export class ImportHost extends UndoCluster {
   readonly engine = new LocalVolumesEngine();
   /** What Docker has learned about the plugin's volumes. */
   readonly registered = new Map<string, VolumeMetadata>();
+  /** Called before each job. It can throw, as a job that cannot start. */
+  beforeJob: (job: keyof Directories) => void = () => undefined;
   /** Awaited after each job, with the name of its method. It can reject, as a job that fails. */
   afterJob: (job: keyof Directories, ctx: Ctx) => Promise<unknown> | undefined = () => undefined;
   readonly #imports = new Map<string, Imports>();
@@ -126,7 +140,7 @@ export class ImportHost extends UndoCluster {
   }
 
   #directories(): Directories {
-    const { directories } = this.engine;
+    const { directories, identities } = this.engine;
     const { contents } = this.world;
     const read = (directory: string) => {
       const content = directories.get(directory);
@@ -137,13 +151,20 @@ export class ImportHost extends UndoCluster {
     const rename = (from: string, to: string) => {
       if ((directories.get(to) ?? '') !== '') throw new AppError('conflict', `${to} is not empty`);
       directories.set(to, read(from)).delete(from);
+      identities.set(to, identities.get(from) ?? from).delete(from);
     };
     const job = async <T>(name: keyof Directories, ctx: Ctx, work: () => T): Promise<T> => {
+      this.beforeJob(name);
       const result = work();
       await this.afterJob(name, ctx);
       return result;
     };
+    const look = (directory: string) =>
+      directories.has(directory)
+        ? { identity: identities.get(directory) ?? directory, isEmpty: read(directory) === '' }
+        : null;
     return {
+      look: (ctx, directory) => job('look', ctx, () => look(directory)),
       measure: (ctx, directory) => job('measure', ctx, () => ({ bytes: read(directory).length, files: 1 })),
       copy: (ctx, pair) => job('copy', ctx, () => void contents.set(idOf(pair), read(pair.from))),
       compare: (ctx, pair) =>
@@ -154,7 +175,7 @@ export class ImportHost extends UndoCluster {
         }),
       putBack: (ctx, { from, to }) =>
         job('putBack', ctx, () => {
-          if (!directories.has(from) && directories.has(to)) rename(to, from);
+          if (directories.has(to) && (!directories.has(from) || read(to) !== '')) rename(to, from);
           return directories.has(from);
         }),
       syncVolumes: (ctx) => job('syncVolumes', ctx, () => undefined),

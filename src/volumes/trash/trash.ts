@@ -64,6 +64,11 @@ export class Trash {
     return this.#pools;
   }
 
+  /** Returns how much space `reclaim` could free on the disk of a pool. */
+  async bytesOnDiskOf(pool: string): Promise<number> {
+    return (await this.#trashOnDiskOf(pool)).reduce((sum, { allocatedBytes }) => sum + allocatedBytes, 0);
+  }
+
   /**
    * Moves the data of a volume into the trash. If its pool is too full even for that, it purges the oldest volumes, and deletes the
    * data only when the trash is empty.

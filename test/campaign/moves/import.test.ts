@@ -233,6 +233,25 @@ it('finishes if the engine is killed after the comparison', async () => {
   await expectImported();
 });
 
+it('keeps the copy if the original is removed, and the plugin restarts', async () => {
+  await startCounting();
+  await importUntil('after import has set the original aside');
+  await host.shellOk('docker volume rm db-original; sync');
+  await host.powerOff();
+  await host.powerOn();
+  expect(await lastImport()).toContain('were removed during the import');
+  await host.shellOk('docker rm -f app; docker volume ls -qf driver=local | xargs -r docker volume rm');
+  expect(await runOn(host, 'db', 'cat /data/file')).toBe('orders');
+});
+
+it('brings back a container that a prune takes while it is stopped', async () => {
+  await startCounting();
+  await importUntil('after import: comparing the files');
+  await host.ok('rm', 'app');
+  disarm(host);
+  await expectImported();
+});
+
 it('lets no container start while the original is aside, and puts it back after a cancellation', async () => {
   await startCounting();
   await importUntil('after import has set the original aside');

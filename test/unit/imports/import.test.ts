@@ -1,5 +1,6 @@
 /** Imports on a host in memory. The project `shop` has the local volumes `shop_db` and `shop_files`. */
 import { expect, it } from 'vitest';
+import { reserveOf } from '../../../src/dataplane/store/pool-space.js';
 import { AppError } from '../../../src/errors.js';
 import type { Directories } from '../../../src/imports/directories.js';
 import type { BegunImport, VolumeImportRequest } from '../../../src/imports/imports.js';
@@ -7,6 +8,7 @@ import { chooseSize } from '../../../src/imports/plan.js';
 import type { FailPoint } from '../../../src/lib/fail-points.js';
 import { asObject } from '../../../src/lib/json.js';
 import { directoryOf, ImportHost } from '../../fakes/import-host.js';
+import { DISK_BYTES } from '../../fakes/store.js';
 import { ctx } from '../../fakes/volume-host.js';
 
 const GIB = 2 ** 30;
@@ -260,6 +262,200 @@ it.each<FailPoint>(['after import has put the original back', 'after filling was
     await expectUnchanged(host);
   },
 );
+
+/** Lets the plugin die at a point, and starts it again after `act`. Returns the ended import. */
+async function interrupt(host: ImportHost, point: FailPoint, act: () => unknown) {
+  host.hosts.one.atPoint = (reached) => reached === point;
+  const begun = await importShop(host);
+  await host.plugin('one').died;
+  await act();
+  await host.restart('one');
+  return host.ended({ id: begun.operation! });
+}
+
+const removeOriginal = ({ engine }: ImportHost) => engine.remove(ctx, 'volumes', 'shop_db-original');
+
+it.each<[string, (host: ImportHost) => unknown]>([
+  ['nothing', () => undefined],
+  ['a volume with its name', ({ engine }) => engine.create(ctx, 'volumes', 'shop_db-original', {})],
+  [
+    'an empty directory in its old place',
+    ({ engine }) => {
+      engine.putAnother(directoryOf('shop_db'), '');
+    },
+  ],
+])('keeps the copy if a repeated step finds %s instead of the original', async (_what, act) => {
+  const host = await start();
+  const { state, remark } = await interrupt(host, 'after import has set the original aside', async () => {
+    await removeOriginal(host);
+    await act(host);
+  });
+  expect([state, await host.contentOf('shop_db')]).toEqual(['failed', 'db']);
+  expect(remark).toContain('the original of shop_db was removed');
+});
+
+it('does not copy what a slow prune has left of the original', async () => {
+  const host = await start();
+  const { engine } = host;
+  after(host, 'setAside', 2, () => {
+    engine.directories.set(directoryOf('shop_db-original'), 'd');
+    // An inspection of the volume would wait for the end of the prune, and then find nothing.
+    engine.volumes.delete('shop_db-original');
+    return undefined;
+  });
+  const { state } = await end(host, importShop(host));
+  expect([state, await host.contentOf('shop_db')]).toEqual(['failed', 'db']);
+});
+
+it('goes on, and says so, if the original is removed after the point of no return', async () => {
+  const host = await start();
+  const { remark } = await interrupt(host, 'after import has removed a container', () =>
+    removeOriginal(host),
+  );
+  expect(remark).toMatch(/^volume shop_db has a size of [^;]*, and its original was removed meanwhile;/);
+  expect(await host.contentOf('shop_db')).toBe('db');
+  expectContainers(host, []);
+});
+
+it('never advises a command that would remove the local volume', async () => {
+  const host = await start();
+  await host.create('two', 'shop_files', 'other');
+  await expect(importShop(host)).rejects.toThrow(
+    `To keep both, stop the containers of the local one, and run "docker openebs volume import NEW_NAME --from ${directoryOf('shop_files')}"`,
+  );
+  let refusal: unknown;
+  after(host, 'copy', 1, () => host.run('one', 'early', 'shop_db').catch((err: unknown) => (refusal = err)));
+  await end(host, importVolume(host, {}));
+  expect(String(refusal)).toContain('run "docker openebs volume rm shop_db"');
+});
+
+it.each<FailPoint>(['after import: measuring the files', 'after import: copying the files'])(
+  'fails if the source is no longer mounted after a restart %s',
+  async (point) => {
+    const host = await start();
+    host.engine.putAnother('/mnt/nas', 'photos');
+    host.hosts.one.atPoint = (reached) => reached === point;
+    const begun = await importVolume(host, { volume: 'photos', from: '/mnt/nas' });
+    await host.plugin('one').died;
+    host.engine.putAnother('/mnt/nas', '');
+    await host.restart('one');
+    expect((await host.ended({ id: begun.operation! })).error).toContain('mount its file system again');
+    expect(await host.read('photos')).toBeNull();
+  },
+);
+
+it.each(['succeeded', 'failed'])(
+  'brings back running containers and networks that a prune took, when it has %s',
+  async (state) => {
+    const host = await start();
+    const { engine } = host;
+    await engine.create(ctx, 'networks', 'back', { Driver: 'bridge' });
+    await engine.connect(ctx, 'back', 'db', {});
+    after(host, 'compare', 2, () => {
+      for (const name of ['db', 'sidecar', 'job']) engine.containers.delete(name);
+      engine.networks.clear();
+      return state === 'failed' ? fail() : undefined;
+    });
+    expect((await end(host, importShop(host))).state).toBe(state);
+    expect([engine.containers.has('job'), [...engine.containers.get('db')!.networks.keys()]]).toEqual([
+      false,
+      ['back'],
+    ]);
+    await addContainer(host, 'job', {});
+    expectContainers(host, state === 'failed' ? ['shop_db'] : []);
+  },
+);
+
+it('frees its space and starts the containers if no job can start', async () => {
+  const host = await start();
+  after(host, 'compare', 2, () => {
+    host.beforeJob = () => {
+      throw new AppError('internal', 'no space left on device');
+    };
+    return undefined;
+  });
+  expect(await end(host, importShop(host))).toMatchObject({ state: 'failed', remark: '' });
+  await expectUnchanged(host);
+});
+
+it('tries again to put an original back', async () => {
+  const host = await start();
+  after(host, 'compare', 4, fail);
+  let attempts = 0;
+  host.beforeJob = (job) => {
+    if (job === 'putBack' && ++attempts === 1) throw new AppError('internal', 'no space left on device');
+  };
+  expect(await end(host, importShop(host))).toMatchObject({ state: 'failed', remark: '' });
+  await expectUnchanged(host);
+});
+
+it('keeps the files of a local volume that Docker has created while the plugin was down', async () => {
+  const host = await start();
+  const { engine } = host;
+  const { remark } = await interrupt(host, 'after import has removed the local volume', async () => {
+    await engine.create(ctx, 'volumes', 'shop_db', { Driver: 'local' });
+    engine.directories.set(directoryOf('shop_db'), 'late');
+    await addContainer(host, 'stranger', { Binds: ['shop_db:/data'] }, {});
+    await engine.start(ctx, 'stranger');
+  });
+  expect(remark).toContain('the local volume shop_db-meanwhile has what containers wrote');
+  const kept = ['original', 'meanwhile'].map((one) => engine.directories.get(directoryOf(`shop_db-${one}`)));
+  expect([await host.contentOf('shop_db'), ...kept]).toEqual(['db', 'db', 'late']);
+  expect([engine.usersOf('shop_db').toSorted(), engine.localsOf('stranger')]).toEqual([
+    ['db', 'stranger'],
+    [],
+  ]);
+});
+
+async function addBoundVolume({ engine }: ImportHost, name: string, device: string): Promise<void> {
+  await engine.create(ctx, 'volumes', name, { Options: { type: 'none', o: 'bind', device } });
+}
+
+it('starts the containers with a remark if it cannot copy the last changes of a bound directory', async () => {
+  const host = await start();
+  const { engine } = host;
+  engine.directories.set('/srv/log', 'a');
+  await addBoundVolume(host, 'log', '/srv/log');
+  await addContainer(host, 'reader', { Binds: ['log:/data'] });
+  await engine.start(ctx, 'reader');
+  host.beforeJob = () => {
+    if (!engine.containers.has('reader'))
+      engine.directories.set('/srv/log', `${engine.directories.get('/srv/log')!}x`);
+  };
+  const { remark } = await end(host, importVolume(host, { volume: 'log' }));
+  expect(remark).toContain('volume log may lack the last changes in /srv/log');
+  expect([engine.usersOf('log'), engine.localsOf('reader')]).toEqual([['reader'], []]);
+});
+
+it('copies nothing if the pool has no room for all volumes together', async () => {
+  const host = await start();
+  const jobs: string[] = [];
+  host.beforeJob = (job) => void jobs.push(job);
+  const free = reserveOf({ sizeBytes: DISK_BYTES }) + 'files'.length;
+  host.hosts.one.plane.world.otherBytes = DISK_BYTES - free;
+  expect((await end(host, importShop(host))).error).toContain('has room for 5');
+  expect(jobs).not.toContain('copy');
+  await expectUnchanged(host);
+});
+
+it('refuses a directory that containers write to through its parent or a bound volume', async () => {
+  const host = await start();
+  await addBoundVolume(host, 'bound', '/srv/app/uploads');
+  const binds = {
+    parent: '/srv/app:/app',
+    through: 'bound:/data',
+    reader: '/srv/app:/app:ro',
+    neighbour: '/srv/app/up:/app',
+    monitor: '/:/host',
+  };
+  for (const [name, bind] of Object.entries(binds)) {
+    await addContainer(host, name, { Binds: [bind] });
+    await host.engine.start(ctx, name);
+  }
+  await expect(importVolume(host, { volume: 'uploads', from: '/srv/app/uploads' })).rejects.toThrow(
+    /in use by parent(,| and) through: stop/,
+  );
+});
 
 it('chooses a size with room for as many bytes and files again', () => {
   const sizeOf = (bytes: number, files: number) =>
