@@ -83,6 +83,7 @@ function combineSnapshots(of: (pool: string) => Snapshots): Snapshots {
     delete: (ctx, replica, name) => of(replica.pool).delete(ctx, replica, name),
     prepareRollBack: (ctx, replica, name, progress) =>
       of(replica.pool).prepareRollBack(ctx, replica, name, progress),
+    wipe: (ctx, replica) => of(replica.pool).wipe(ctx, replica),
     discardRollBack: (replica) => of(replica.pool).discardRollBack(replica),
     rollBack: (ctx, replica, rollback) => of(replica.pool).rollBack(ctx, replica, rollback),
     clone: (ctx, replica, source) => of(replica.pool).clone(ctx, replica, source),

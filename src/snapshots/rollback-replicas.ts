@@ -153,6 +153,20 @@ export class RollbackReplicas {
     await summaries.refresh(ctx, volume);
   }
 
+  /** Destroys the present data of a volume that the operation holds exclusively, so that `prepare` has its space. */
+  async wipe(ctx: Ctx, rollback: ReplicaRollback): Promise<void> {
+    const { store, work } = this.#deps;
+    const volume = await this.#reserved(ctx, rollback);
+    if (!isHeldExclusively(volume)) throw new AppError('conflict', `volume ${volume.name} may be in use`);
+    await work.locks.run(ctx, volume.name, async () => {
+      const replica = replicaOf(volume);
+      chooseSnapshot(await store.snapshots.list(replica), rollback);
+      if (await this.#hasSwitched(volume, rollback)) return;
+      await work.converge(withDeadline(ctx, TARGET_MS), volume.name, { detachNow: true });
+      await store.snapshots.wipe(ctx, replica);
+    });
+  }
+
   /** Deletes what `prepare` has built, unless it has become the data of the volume. */
   async discard(ctx: Ctx, rollback: ReplicaRollback, _progress: Progress): Promise<void> {
     await this.#discard(await this.#reserved(ctx, rollback));

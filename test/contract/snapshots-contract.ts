@@ -231,6 +231,19 @@ export function describeSnapshots(title: string, ctx: Ctx, start: () => Snapshot
       expect([world.read(one), await contentOf('kept')]).toEqual(['a', 'the last write']);
     });
 
+    it('wipe only data that nobody uses, and can still roll it back', async () => {
+      await take('a');
+      {
+        await using _ = await world.use(one);
+        await expect(store.snapshots.wipe(ctx, one)).rejects.toMatchObject({ code: 'in_use' });
+      }
+      await store.snapshots.wipe(ctx, one);
+      await store.verify(one);
+      expect(world.read(one)).not.toBe('a');
+      await rollBack('a');
+      expect(world.read(one)).toBe('a');
+    });
+
     it('do not use prepared data of another snapshot, even if that had the same name', async () => {
       await take('a');
       await store.snapshots.prepareRollBack(ctx, one, 'a', ignore);

@@ -127,6 +127,10 @@ export function createFakeSnapshots(world: SnapshotWorld, effect: Effect, store:
       await copy(pool, wanted, progress);
       await effect(`prepareRollBack ${volumeId}`, () => world.captures.set(volumeId, wanted));
     },
+    async wipe(_ctx, { volumeId }) {
+      if (world.hasWriter(volumeId)) throw new AppError('in_use', "the volume's data is in use");
+      await effect(`wipe ${volumeId}`, () => world.contents.delete(volumeId));
+    },
     discardRollBack: ({ volumeId }) =>
       effect(`discardRollBack ${volumeId}`, () => world.captures.delete(volumeId)),
     async rollBack(_ctx, replica, { name, kept, progress }) {

@@ -65,6 +65,11 @@ export interface Snapshots {
    * @throws `not_found` if the snapshot is missing; `no_space`
    */
   prepareRollBack(ctx: Ctx, replica: Replica, name: string, progress: Progress): Promise<void>;
+  /**
+   * Destroys the present data, to make room for a rollback that need not keep it. Its snapshots stay.
+   * @throws `in_use` while a device or a target has the data open
+   */
+  wipe(ctx: Ctx, replica: Replica): Promise<void>;
   /** Deletes what `prepareRollBack` has built, if it is still there. */
   discardRollBack(replica: ReplicaKey): Promise<void>;
   /**

@@ -43,7 +43,7 @@ export interface FillingDeps
   readonly service: Pick<LocalVolumeService, 'createFrom'>;
   readonly work: Pick<VolumeWork, 'convergeInTurn'>;
   readonly operations: Pick<Operations, 'change'>;
-  readonly replicas: Pick<RollbackReplicas, 'prepare' | 'replace'>;
+  readonly replicas: Pick<RollbackReplicas, 'prepare' | 'replace' | 'wipe'>;
   readonly summaries: Pick<Summaries, 'refresh'>;
 }
 
@@ -196,13 +196,19 @@ export class HostFillings implements Fillings {
 
   /** The rollback also removes the field `filling`. */
   async #rollBack(ctx: Ctx, filling: Filling, volume: VolumeRecord, snapshot: string): Promise<void> {
+    const { replicas } = this.#deps;
     const { operation } = filling;
     const rollback = { operation, volume: volume.name, snapshot, keepAs: `incomplete-${operation}` };
     try {
       if (!isHeldExclusively(volume)) await this.#release(ctx, filling, volume);
       await this.#reserve(ctx, filling, volume, 'exclusive');
-      await this.#deps.replicas.prepare(ctx, rollback, ignoreProgress);
-      await this.#deps.replicas.replace(ctx, rollback, ignoreProgress);
+      await replicas.prepare(ctx, rollback, ignoreProgress).catch(async (reason: unknown) => {
+        if (!hasCode(reason, 'no_space')) throw reason;
+        // The incomplete files may be what has filled the pool.
+        await replicas.wipe(ctx, rollback);
+        await replicas.prepare(ctx, rollback, ignoreProgress);
+      });
+      await replicas.replace(ctx, rollback, ignoreProgress);
     } catch (reason) {
       throw retriedIfInUse(reason);
     }

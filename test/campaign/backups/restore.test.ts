@@ -7,6 +7,7 @@ import { waitFor } from '../../support/exec.js';
 import type { LabHost } from '../../support/lab.js';
 import { blockOf } from '../../support/pages.js';
 import { createVolume, inside, NO_TRASH, runOn, startIdle, tryOn } from '../../support/product.js';
+import { POOLS } from '../../support/snapshots.js';
 
 /** The hole is larger than the volume. */
 const FILL = `
@@ -107,4 +108,16 @@ test('leaves the volume as it was, and no new one, if the repository is damaged'
   expect(await host.ok('volume', 'ls', '-q')).not.toContain('broken');
   expect(await host.shellOk('cat /var/lib/salvaged/db/conf/app.ini')).toBe('saved');
   expect(await host.ok('ps', '-aq', '--filter', 'name=openebs-job')).toBe('');
+});
+
+test('gives a volume its data back if its pool has room for only two copies', async () => {
+  await host.shellOk(`truncate -s 1G /var/lib/small.img; mkfs.ext4 -q -m 0 /var/lib/small.img
+    mkdir -p ${POOLS}/small; mount -o loop /var/lib/small.img ${POOLS}/small`);
+  await createVolume(host, 'large', { size: '400M', pool: 'small' });
+  await runOn(host, 'large', 'yes | head -c 290000000 > /data/big');
+  await openebsOk(host, 'backup create large --yes');
+  await runOn(host, 'large', 'echo newer > /data/note');
+  arm(host, { action: 'error', point: 'after restore: restoring the files' });
+  expect((await openebs(host, 'backup restore large')).stderr).toContain('failed on purpose');
+  expect(await runOn(host, 'large', 'cat /data/note')).toBe('newer');
 });

@@ -1,6 +1,6 @@
 /** An operation that fills a volume, on two hosts in memory. Host one stores the volumes, and host two asks. */
 import { basename, dirname } from 'node:path';
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
 import { z } from 'zod';
 import type { Ctx } from '../../../src/context.js';
 import { AppError } from '../../../src/errors.js';
@@ -135,6 +135,20 @@ it.each(['db', 'copy'])('leaves nothing of a canceled filling of %s', async (vol
   expect(await cluster.ended({ id })).toMatchObject({ state: 'canceled', remark: '' });
   expect([await cluster.contentOf('db'), await cluster.snapshotsOf('db')]).toEqual(['old', []]);
   expect([await cluster.read('copy'), [...cluster.world.backing.keys()]]).toEqual([null, [before?.id]]);
+});
+
+it('gets the former data back if the incomplete files have filled the pool', async () => {
+  const cluster = await FillingCluster.start();
+  await cluster.run('two', 'app', 'db');
+  const { snapshotSpace } = cluster.plugin('one').deps;
+  const reserve = snapshotSpace.reserve.bind(snapshotSpace);
+  vi.spyOn(snapshotSpace, 'reserve').mockImplementation((caller, need) =>
+    cluster.world.contents.get(need.volume.id) === 'half' ? fail() : reserve(caller, need),
+  );
+  cluster.halfway = fail;
+  expect(await cluster.ended(await cluster.begin('db'))).toMatchObject({ state: 'failed', remark: '' });
+  expect([await cluster.contentOf('db'), cluster.running()]).toEqual(['old', ['app']]);
+  expect(await cluster.snapshotsOf('db')).toEqual([]);
 });
 
 it('keeps containers away when the operation is lost, until a rollback', async () => {

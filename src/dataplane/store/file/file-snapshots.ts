@@ -25,7 +25,7 @@ import { type Copy, copyFile } from './keeper-jobs.js';
 import { BACKING_FILE, backingFile } from './layout.js';
 import { requireDisk } from './pool-identity.js';
 import { checkPool, onPool, requireDirectory } from './pools.js';
-import { buildNextData, dropPendingRollbacks, rollBack, type RollbackParts } from './rollback.js';
+import { buildNextData, dropPendingRollbacks, rollBack, type RollbackParts, wipe } from './rollback.js';
 import {
   directoryOf,
   type Draft,
@@ -196,6 +196,11 @@ export class FileSnapshots implements Snapshots {
     await this.discardRollBack(replica);
     const next = await buildNextData(ctx, this.#parts, replica, { name, progress });
     this.#parts.prepared.put(replica.volumeId, next);
+  }
+
+  async wipe(ctx: Ctx, replica: Replica): Promise<void> {
+    await this.#turns.run(replica.volumeId, ctx.signal, () => wipe(ctx, this.#parts, replica));
+    await this.#claims.count(replica);
   }
 
   discardRollBack({ volumeId }: ReplicaKey): Promise<void> {

@@ -5,7 +5,7 @@
  * that file is there. So one rename, of that file to the backing file, both switches the data and makes the snapshot exist. After a
  * crash before it, the directory is only a leftover. After a crash behind it, only the generation may be missing.
  */
-import { link, lstat, rename, rm } from 'node:fs/promises';
+import { constants, link, lstat, open, rename, rm } from 'node:fs/promises';
 import path from 'node:path';
 import type { Ctx } from '../../../context.js';
 import { AppError } from '../../../errors.js';
@@ -76,6 +76,21 @@ export async function rollBack(
 export async function dropPendingRollbacks(paths: Pools, replica: ReplicaKey): Promise<void> {
   for (const { isPending, snapshot } of await readEntries(paths, replica))
     if (isPending) await eraseSnapshot(paths, replica, snapshot.name);
+}
+
+/** Frees all blocks of the live data (`Snapshots.wipe`). A crash can leave it too small, which a rollback accepts. */
+export async function wipe(ctx: Ctx, { paths, mounter }: RollbackParts, replica: Replica): Promise<void> {
+  await requirePoolOf(paths, replica);
+  const live = paths.view(backingFile(paths, replica));
+  await using _ = await mounter.lockFile(ctx, live);
+  const free = async () => {
+    await using file = await open(live, constants.O_WRONLY | constants.O_NOFOLLOW);
+    const { size } = await file.stat();
+    await file.truncate(0);
+    await file.truncate(Math.max(size, replica.sizeBytes));
+    await file.sync();
+  };
+  await writeToPool(paths, replica.pool, free, 'sync');
 }
 
 interface Switch extends Rollback {
