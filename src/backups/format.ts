@@ -3,6 +3,7 @@
  *
  * - The backup of a volume is one restic snapshot with the host `VOLUME`. It has the files in `/data`, and `/openebs/volume.json`.
  * - The backup of a project's files has the host `project-NAME`. It has `/openebs/project.json`, and the same files below `/files`.
+ * - A snapshot with the tag `incomplete=ID` only says that the snapshot with this ID lacks files.
  * - Tags say the rest. A volume can be called `project-shop`, so only the tag `type` tells the two apart.
  */
 import { z } from 'zod';
@@ -18,6 +19,8 @@ export const PROJECT_FILE = '/openebs/project.json';
 export const PROJECT_FILES_PATH = '/files';
 /** Each backup of the plugin has this tag. The plugin ignores all other snapshots of a repository. */
 export const OWN_TAG = 'openebs';
+/** Begins the tag of a snapshot that disowns another one, whose ID follows. An append-only repository allows no other way. */
+export const INCOMPLETE_TAG = 'incomplete=';
 
 /** Checks a `VolumeDescription`. */
 export const volumeDescriptionShape = z.object({
@@ -66,7 +69,9 @@ export const identityShape = z.object({
   periods: z.array(z.string()).readonly().optional(),
   /** With `periods`: higher than that of each earlier one in its series, whatever the clock says. */
   sequence: z.int().optional(),
-  /** With `periods`: the ID of the volume. A restored copy in another cluster has the same lineage, but not this. */
+  /** With `periods`: when it was found to be due, by the clock of the host that follows the schedule. RFC 3339. */
+  due: z.string().optional(),
+  /** The ID of the volume. A restored copy in another cluster has the same lineage, but not this. */
   source: z.string().optional(),
 });
 /** Says what a backup contains, and why it was made. No value contains a comma, which restic takes for the end of a tag. */
@@ -96,8 +101,8 @@ export function resticHostOf({ type, name }: Pick<BackupIdentity, 'type' | 'name
 
 /** Returns restic's tags of a backup. */
 export function tagsOf(identity: BackupIdentity): string[] {
-  const { type, lineage, run, kind, project, periods, sequence, source } = identity;
-  const values = { type, lineage, run, kind, project, periods: periods?.join('+'), sequence, source };
+  const { type, lineage, run, kind, project, periods, sequence, due, source } = identity;
+  const values = { type, lineage, run, kind, project, periods: periods?.join('+'), sequence, due, source };
   const tags = Object.entries(values).flatMap(([key, value]) =>
     value === undefined ? [] : `${key}=${String(value)}`,
   );
@@ -109,6 +114,7 @@ export function identityOf(host: string, tags: readonly string[]): BackupIdentit
   if (!tags.includes(OWN_TAG)) return null;
   const valueOf = (key: string) => tags.find((tag) => tag.startsWith(`${key}=`))?.slice(key.length + 1);
   const [type, project, periods] = [valueOf('type'), valueOf('project'), valueOf('periods')];
+  const source = valueOf('source');
   const parsed = identityShape.safeParse({
     type,
     name: type === 'project' ? host.slice(PROJECT_PREFIX.length) : host,
@@ -119,8 +125,9 @@ export function identityOf(host: string, tags: readonly string[]): BackupIdentit
     ...(periods !== undefined && {
       periods: periods.split('+'),
       sequence: Number(valueOf('sequence')) || 0,
-      source: valueOf('source'),
+      due: valueOf('due'),
     }),
+    ...(source !== undefined && { source }),
   });
   return parsed.success ? parsed.data : null;
 }

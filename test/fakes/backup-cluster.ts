@@ -28,6 +28,9 @@ export class BackupCluster extends UndoCluster {
   /** By the name of a container. All have the same image. */
   readonly labels = new Map<string, Labels>();
   readonly imageLabels: Labels = {};
+  hasImage = true;
+  /** The paths in `files` that root may not read. */
+  readonly unreadable = new Set<string>();
   /** The files of both hosts, by path. */
   readonly files = new Map<string, string>();
   /** What the runs have reported, such as `ok db` and `failed db: REASON`. */
@@ -129,7 +132,8 @@ export class BackupCluster extends UndoCluster {
       labeledVolumes: () => Promise.resolve([]),
       labeledContainers: (_ctx, name) =>
         Promise.resolve(this.#listed(node).flatMap(({ id, project }) => (project === name ? id : []))),
-      inspect: async (_ctx, kind, key): Promise<JsonObject> => {
+      inspect: async (_ctx, kind, key): Promise<JsonObject | null> => {
+        if (kind === 'images' && !this.hasImage) return null;
         if (kind === 'images') return { Config: { Labels: this.imageLabels }, RepoDigests: ['app@sha256:1'] };
         if (kind === 'volumes')
           return { Driver: 'openebs', Labels: { host: node }, Status: { id: (await this.read(key))?.id } };
@@ -153,6 +157,8 @@ export class BackupCluster extends UndoCluster {
       if (text === undefined) throw new MissingSourceError(source);
       return `${String(number)} 33184 5 6 16877 0 0 ${Buffer.from(text).toString('hex')}\n`;
     });
+    const denied = sources.findIndex((source) => this.unreadable.has(source));
+    if (denied >= 0) return { code: 13, errors: [`${String(denied)}: Permission denied`] };
     onOutput?.(Buffer.from(lines.join('')));
     return { code: 0, errors: [] };
   }

@@ -14,13 +14,13 @@ export interface ReadFiles {
 
 /**
  * Prints a line for each regular file: its number, then mode, owner and group of it and of its directory, and its bytes in hexadecimal
- * or `-`. The arguments are the limit for all bytes, and the number of files.
+ * or `-`. An error begins with the number, too. The arguments are the limit for all bytes, and the number of files.
  */
 const READER = `
 my ($left, $count) = @ARGV;
 for my $number (grep { -f "/host/file-$_" } 0 .. $count - 1) {
-    open my $file, '<', "/host/file-$number" or die "$!\\n";
-    defined read $file, my $bytes, $left + 1 or die "$!\\n";
+    open my $file, '<', "/host/file-$number" or die "$number: $!\\n";
+    defined read $file, my $bytes, $left + 1 or die "$number: $!\\n";
     my $fits = length $bytes <= $left;
     $left -= length $bytes if $fits;
     my @rights = map { (stat "/host/$_-$number")[2, 4, 5] } qw(file directory);
@@ -48,8 +48,7 @@ export async function readHostFiles(
       capabilities: ['DAC_READ_SEARCH'],
       onOutput: (chunk) => chunks.push(chunk),
     });
-    if (code !== 0)
-      throw new AppError('internal', `cannot read the files of the project: ${errors.join(' ')}`);
+    if (code !== 0) throw unreadableError(errors.join(' '), paths);
   } catch (reason) {
     const missing = reason instanceof MissingSourceError ? reason.source : null;
     const others = paths.filter((file) => file !== missing && path.dirname(file) !== missing);
@@ -62,6 +61,12 @@ export async function readHostFiles(
     files: found.filter(({ copy }) => copy !== null),
     tooLarge: found.filter(({ copy }) => copy === null).map((file) => file.path),
   };
+}
+
+function unreadableError(text: string, paths: readonly string[]): AppError {
+  const [, number, cause = text] = /^(\d+): (.*)/.exec(text) ?? [];
+  const file = paths[Number(number)] ?? 'a file';
+  return new AppError('conflict', `cannot read ${file} (${cause}): let root on its host read it`);
 }
 
 function parseLine(line: string, paths: readonly string[]): SavedFile {

@@ -9,6 +9,7 @@ import { unchanged } from '../../state/transaction.js';
 import { backupPlanOf } from '../../volumes/records/backup-plan.js';
 import type { Backup } from '../format.js';
 import type { Repository } from '../restic/restic.js';
+import { isRestoringFrom } from '../restore/restore-kinds.js';
 import type { MakingDeps } from './deps.js';
 import { dueBackup, expiredBackups, type ScheduledVolume } from './retention.js';
 import { type BackupParameters, backupParameters, BackupRun, type RunVolume } from './run.js';
@@ -47,12 +48,13 @@ export function scheduledBackupKind(deps: MakingDeps): OperationKind<BackupParam
 /** The repository is read first, so that one that fails stops no container. */
 async function backUpDue(ctx: Ctx, deps: MakingDeps, running: Running): Promise<void> {
   const repository = await deps.repositories.get(ctx, running.parameters.repository);
-  const now = new Date();
+  const { dueAt, project } = running.parameters;
+  const now = new Date(dueAt ?? Date.now());
   await new BackupRun(deps, running, 'schedule').backUp(ctx, async () => {
     const earlier = (await deps.restic.list(ctx, repository)).filter((backup) => !isOf(running, backup));
     return (await scheduledVolumes(ctx, deps, running)).flatMap((scheduled): RunVolume[] => {
       const { id, name } = scheduled.volume;
-      const place = dueBackup(earlier, scheduled, now);
+      const place = dueBackup(earlier, scheduled, now, project !== undefined);
       return place ? [{ key: { id, name }, place }] : [];
     });
   });
@@ -67,7 +69,7 @@ async function backUpDue(ctx: Ctx, deps: MakingDeps, running: Running): Promise<
 
 /** The backup is safe by now, so a failure here is only a remark. The next run tries again. */
 async function removeOld(ctx: Ctx, deps: MakingDeps, running: Running): Promise<void> {
-  const { repositories, restic } = deps;
+  const { operations, repositories, restic } = deps;
   const run = new BackupRun(deps, running, 'schedule');
   try {
     const repository = await repositories.get(ctx, running.parameters.repository);
@@ -77,6 +79,11 @@ async function removeOld(ctx: Ctx, deps: MakingDeps, running: Running): Promise<
     const isReplaced = (backup: Backup) => isOf(running, backup) && backup.run !== run.id;
     const expired = expiredBackups(all, await scheduledVolumes(ctx, deps, running), isReplaced);
     if (expired.length === 0) return;
+    // A restore takes no lock, and may be reading the oldest backup.
+    if ((await operations.list(ctx)).some((one) => isRestoringFrom(one, repository.name))) {
+      await run.note(ctx, ['old backups stay until the next run, because a restore is running']);
+      return;
+    }
     await restic.forget(
       ctx,
       repository,

@@ -14,8 +14,9 @@ export const usingHostShape = z.object({ node: z.string(), volumes: z.array(z.st
 /** A host, with the names of the volumes that it uses. */
 export type UsingHost = z.infer<typeof usingHostShape>;
 
-const preparedShape = z.object({ stop: z.array(z.string()), notes: z.array(z.string()) });
-/** The IDs of the containers to stop for the snapshot, and what users should know. */
+const texts = z.array(z.string());
+const preparedShape = z.object({ stop: texts, notes: texts, flaws: texts });
+/** The IDs of the containers to stop for the snapshot, what users should know, and why the backup will not be what they have asked for. */
 type Prepared = z.infer<typeof preparedShape>;
 
 const beforeRoute: RequestRoute<string[], Prepared> = {
@@ -39,6 +40,7 @@ const COMMAND_MS = 3_600_000;
 interface Labeled extends Wishes {
   readonly id: string;
   readonly name: string;
+  readonly hasImage: boolean;
 }
 
 /** Lets the backups of all hosts reach the containers of this one. */
@@ -48,7 +50,12 @@ export function serveLabeledContainers(life: Ctx, deps: MakingDeps): void {
     for (const user of users) await runCommand(ctx, deps, user, 'pre');
     for (const { id, stop } of users) if (stop === 'for good') await deps.containers.stopContainer(ctx, id);
     const stop = users.filter((user) => user.stop === 'for the snapshot').map(({ id }) => id);
-    return { stop, notes: users.filter(({ ignored }) => ignored.length > 0).map(noteOnIgnored) };
+    const unheard = users.filter(({ ignored }) => ignored.length > 0);
+    return {
+      stop,
+      notes: unheard.filter(({ hasImage }) => hasImage).map(noteOnIgnored),
+      flaws: unheard.filter(({ hasImage }) => !hasImage).map(describeMissingImage),
+    };
   });
   deps.link.serveRequest(life, afterRoute, async (ctx, { input }) => {
     const problems: string[] = [];
@@ -69,20 +76,19 @@ export function usingHostsOf({ records }: MakingDeps, volumes: readonly VolumeRe
 
 /**
  * Runs the commands that come before the snapshot, and then stops containers. Call `resumeContainers` afterwards, also if this fails.
- * @returns what users should know
  */
 export async function prepareContainers(
   ctx: Ctx,
   deps: MakingDeps,
   operation: string,
   hosts: readonly UsingHost[],
-): Promise<string[]> {
+): Promise<Omit<Prepared, 'stop'>> {
   const prepared: (Prepared & UsingHost)[] = [];
   for (const host of hosts)
     prepared.push({ ...host, ...(await deps.link.request(ctx, host.node, beforeRoute, host.volumes)) });
   for (const { node, stop, volumes } of prepared)
     if (stop.length > 0) await deps.users.stop(ctx, node, { operation, volumes, only: stop });
-  return prepared.flatMap(({ notes }) => notes);
+  return { notes: prepared.flatMap(({ notes }) => notes), flaws: prepared.flatMap(({ flaws }) => flaws) };
 }
 
 /**
@@ -118,7 +124,7 @@ async function findLabeled(
     const container = await engine.inspect(ctx, 'containers', id);
     if (container === null) continue;
     const image = await engine.inspect(ctx, 'images', asText(container['Image']));
-    labeled.push({ id, name, ...wishesOf(container, image) });
+    labeled.push({ id, name, hasImage: image !== null, ...wishesOf(container, image) });
   }
   return labeled;
 }
@@ -150,4 +156,8 @@ function commandError({ name }: Labeled, { label }: LabeledCommand, why: string)
 
 function noteOnIgnored({ ignored, name }: Labeled): string {
   return `ignored: ${few(ignored)} of container ${name}, because its image may have set that: give the container a label with another value`;
+}
+
+function describeMissingImage({ ignored, name }: Labeled): string {
+  return `${few(ignored)} of container ${name} had no effect, because its image is gone and may have set that: recreate the container`;
 }

@@ -2,10 +2,12 @@
  * Decides which scheduled backups are due and which have expired, from what a repository has. Pure functions.
  *
  * INVARIANTS
- * - Only scheduled backups of the volume's own lineage expire, and those of a project's files with the last volume of their run.
+ * - Only scheduled backups that the volume itself has made expire, and those of a project's files with the last volume of their run.
+ *   The volume from which it was restored may still be in use in another cluster.
+ * - One hour, day, week or month takes one place, however often it was backed up.
  * - Their sequence says which are the oldest, never their time (lib/time-schedule.ts).
  */
-import { duePeriods, expiredCopies, type Schedule } from '../../lib/time-schedule.js';
+import { duePeriods, expiredCopies, periodNumber, periods, type Schedule } from '../../lib/time-schedule.js';
 import type { VolumeRecord } from '../../state/records.js';
 import { lineageOf } from '../../volumes/records/backup-plan.js';
 import type { Backup, BackupIdentity } from '../format.js';
@@ -17,28 +19,28 @@ export interface ScheduledVolume {
 }
 
 /** The place of a new backup in its series. */
-export type SeriesPlace = Pick<BackupIdentity, 'periods' | 'sequence' | 'source'>;
+export type SeriesPlace = Pick<BackupIdentity, 'periods' | 'sequence' | 'due'>;
 
 interface SeriesBackup extends Backup {
   readonly createdAt: string;
 }
 
-/** Returns the place of the backup that is due now; null if none is. */
+/**
+ * Returns the place of the backup that is due now; null if none is.
+ * @param needsFiles true if a backup counts only with the files of its project
+ */
 export function dueBackup(
   all: readonly Backup[],
   { schedule, volume }: ScheduledVolume,
   now: Date,
+  needsFiles: boolean,
 ): SeriesPlace | null {
   const series = seriesOf(all, volume);
-  // The backups of a restored copy, for example in a test cluster, do not have this volume's data.
-  const periods = duePeriods(
-    schedule,
-    series.filter(({ source }) => source === volume.id),
-    now,
-  );
-  return periods.length === 0
-    ? null
-    : { periods, sequence: (series.at(-1)?.sequence ?? 0) + 1, source: volume.id };
+  const runsWithFiles = new Set(all.filter(({ type }) => type === 'project').map(({ run }) => run));
+  const finished = series.filter(({ project, run }) => !needsFiles || !project || runsWithFiles.has(run));
+  const due = duePeriods(schedule, finished, now);
+  const sequence = (series.at(-1)?.sequence ?? 0) + 1;
+  return due.length === 0 ? null : { periods: due, sequence, due: now.toISOString() };
 }
 
 /**
@@ -52,13 +54,9 @@ export function expiredBackups(
 ): Backup[] {
   const expired = volumes.flatMap(({ schedule, volume }) => {
     const series = seriesOf(all, volume);
-    return [
-      ...series.filter(isReplaced),
-      ...expiredCopies(
-        schedule,
-        series.filter((one) => !isReplaced(one)),
-      ),
-    ];
+    const counted = withoutRepeats(series.filter((one) => !isReplaced(one)));
+    const repeated = counted.filter((one) => one.periods?.length === 0);
+    return [...series.filter(isReplaced), ...repeated, ...expiredCopies(schedule, counted)];
   });
   const ids = new Set(expired.map(({ id }) => id));
   const endedRuns = new Set(expired.map(({ run }) => run));
@@ -66,12 +64,27 @@ export function expiredBackups(
   return all.filter(({ id, run }) => ids.has(id) || endedRuns.has(run));
 }
 
-/** The oldest comes first. */
+/** Takes from each backup the periods for which a later one stands, such as the retry of a run that has failed halfway. */
+function withoutRepeats(series: readonly SeriesBackup[]): SeriesBackup[] {
+  const placeOf = ({ createdAt }: SeriesBackup, name: string) => {
+    const period = periods.find((one) => one === name);
+    return `${name} ${period ? String(periodNumber(period, new Date(createdAt))) : createdAt}`;
+  };
+  const newest = new Map(
+    series.flatMap((one) => one.periods?.map((name) => [placeOf(one, name), one] as const) ?? []),
+  );
+  return series.map((one) => ({
+    ...one,
+    periods: one.periods?.filter((name) => newest.get(placeOf(one, name)) === one),
+  }));
+}
+
+/** The oldest comes first. Their periods go by `due`, because the host that uploads may have another clock. */
 function seriesOf(all: readonly Backup[], volume: VolumeRecord): SeriesBackup[] {
-  const isOwn = ({ kind, lineage, name, type }: Backup) =>
-    type === 'volume' && kind === 'schedule' && name === volume.name && lineage === lineageOf(volume);
+  const isOwn = ({ kind, lineage, source, type }: Backup) =>
+    type === 'volume' && kind === 'schedule' && source === volume.id && lineage === lineageOf(volume);
   return all
     .filter(isOwn)
-    .map((backup) => ({ ...backup, createdAt: backup.time }))
+    .map((backup) => ({ ...backup, createdAt: backup.due ?? backup.time }))
     .toSorted((one, other) => (one.sequence ?? 0) - (other.sequence ?? 0));
 }

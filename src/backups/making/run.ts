@@ -35,6 +35,8 @@ export const backupParameters = z.object({
   project: z.string().optional(),
   /** It fails if writers are expected to wait for longer. */
   maxHoldMs: z.number().optional(),
+  /** When a schedule has found the backup to be due. */
+  dueAt: z.string().optional(),
 });
 /** What the record of a backup keeps of its request. */
 export type BackupParameters = z.infer<typeof backupParameters>;
@@ -46,6 +48,8 @@ const checkpointShape = z.object({
   hosts: z.array(usingHostShape).default([]),
   /** What users should know. */
   notes: z.array(z.string()).default([]),
+  /** Why the present run will fail, but only after it has saved the volumes. */
+  flaws: z.array(z.string()).default([]),
   /** The result. */
   backups: z
     .array(z.object({ name: z.string(), id: z.string(), sizeBytes: z.number(), addedBytes: z.number() }))
@@ -64,6 +68,7 @@ export interface RunVolume {
 /** Each run may stop containers or hold their writes, so there is a last one. */
 const MOST_RUNS = 3;
 const MOST_NOTES = 20;
+const TEMPORARY = ['unavailable', 'no_leader', 'deadline_exceeded'] as const;
 
 const CONSENTS = {
   manual: 'make the backup with --yes',
@@ -106,14 +111,14 @@ export class BackupRun {
         'conflict',
         `the backup was interrupted ${String(MOST_RUNS)} times: "docker openebs logs" may say why`,
       );
-    await this.#save(ctx, { runs });
+    await this.#save(ctx, { runs, flaws: [] });
     try {
       const volumes = await choose();
       if (volumes.length > 0) await this.#run(ctx, volumes);
     } catch (cause) {
       ctx.signal.throwIfAborted();
       await this.cleanUp(ctx);
-      const isLast = runs === MOST_RUNS && hasCode(cause, 'unavailable', 'no_leader', 'deadline_exceeded');
+      const isLast = runs === MOST_RUNS && hasCode(cause, ...TEMPORARY);
       throw isLast ? new AppError('conflict', cause.message, { cause }) : cause;
     }
   }
@@ -138,10 +143,13 @@ export class BackupRun {
 
   async #run(life: Ctx, volumes: readonly RunVolume[]): Promise<void> {
     const { project, repository } = this.#operation.parameters;
-    const read = project === undefined ? null : await readProject(life, this.#deps, project);
+    const read = project === undefined ? null : await this.#readProject(life, project);
     await this.note(life, read?.notes ?? []);
     const [takenAt, uploaded] = await this.#uploadVolumes(life, volumes);
     if (read) await this.#uploadProject(life, read, uploaded);
+    const { flaws } = this.#saved;
+    if (flaws.length > 0)
+      throw new AppError('conflict', `the files of the volumes are saved, but ${flaws.join('. Also, ')}`);
     await failPoint('before backup report');
     await this.#save(life, {
       backups: uploaded.map(({ addedBytes, id, name, sizeBytes }) => ({ name, id, sizeBytes, addedBytes })),
@@ -150,6 +158,23 @@ export class BackupRun {
       return { volume: key, backup: { id: uploaded[index]?.id ?? '', repository, at: takenAt } };
     });
     await this.#deps.reports.backedUp(life, project ?? volumes[0]?.key.name ?? '', reported);
+  }
+
+  /** A file that cannot be read must not leave the volumes without a backup. */
+  async #readProject(ctx: Ctx, project: string): Promise<ReadProject | null> {
+    try {
+      return await readProject(ctx, this.#deps, project);
+    } catch (reason) {
+      ctx.signal.throwIfAborted();
+      if (hasCode(reason, ...TEMPORARY) && this.#saved.runs < MOST_RUNS) throw reason;
+      await this.#addFlaws(ctx, [`not those of project ${project}: ${AppError.from(reason).message}`]);
+      return null;
+    }
+  }
+
+  async #addFlaws(ctx: Ctx, added: readonly string[]): Promise<void> {
+    if (added.length > 0)
+      await this.#save(ctx, { flaws: [...this.#saved.flaws, ...added].slice(0, MOST_NOTES) });
   }
 
   /** Returns the time of the snapshot, and the backups in the order of the volumes. */
@@ -182,7 +207,9 @@ export class BackupRun {
     const operation = this.#operation;
     const hosts = usingHostsOf(this.#deps, volumes);
     if (hosts.length > 0) await this.#save(ctx, { hosts });
-    await this.note(ctx, await prepareContainers(ctx, this.#deps, operation.id, hosts));
+    const { flaws, notes } = await prepareContainers(ctx, this.#deps, operation.id, hosts);
+    await this.note(ctx, notes);
+    await this.#addFlaws(ctx, flaws);
     await failPoint('before backup snapshot');
     return this.#deps.privateSnapshots.take(ctx, {
       operation: operation.id,
@@ -211,6 +238,7 @@ export class BackupRun {
         type: 'volume',
         name,
         lineage: lineageOf(volume),
+        source: volume.id,
         run: this.id,
         kind: this.#kind,
         project,

@@ -4,6 +4,7 @@
  * INVARIANTS
  * - While nothing is due, a check reads only from memory.
  * - A backup that is due begins or is reported as failed. Only another operation on its volume delays it.
+ * - The clock of this host says what is due, also if another host runs the backup. Two clocks could find it due again and again.
  * - A host that was off makes one backup, not all that it has missed.
  */
 import { z } from 'zod';
@@ -32,6 +33,8 @@ interface DueBackup {
   /** Leaves out the other volumes of its project. */
   readonly isAlone: boolean;
   readonly maxHoldMs: number;
+  /** The time of the host that asks. */
+  readonly dueAt: string;
 }
 
 /** The runs of one plan that have failed in a row. */
@@ -50,6 +53,7 @@ const beginRoute: RequestRoute<DueBackup, string> = {
     volume: z.object({ name: z.string(), id: z.string() }),
     isAlone: z.boolean(),
     maxHoldMs: z.number(),
+    dueAt: z.iso.datetime(),
   }),
   output: z.string(),
   timeoutMs: 120_000,
@@ -108,16 +112,16 @@ export class BackupSchedules {
   }
 
   #hasTurn(volume: VolumeRecord): boolean {
-    if (this.#busy.has(volume.id) || !this.#mayBeDue(volume)) return false;
+    if (this.#busy.has(volume.id) || !this.#mayBeDue(volume, new Date())) return false;
     return performance.now() >= (this.#failuresOf(volume)?.retryAtMs ?? 0);
   }
 
-  #mayBeDue(volume: VolumeRecord): boolean {
+  #mayBeDue(volume: VolumeRecord, now: Date): boolean {
     const plan = this.#planOf(volume);
     if (plan.schedule.size === 0 || !isComplete(volume)) return false;
     const last = volume.scheduledBackup;
     if (!last || last.repositoryId !== this.#repositoryOf(plan)?.id) return true;
-    return duePeriods(plan.schedule, [{ createdAt: last.at, periods }], new Date()).length > 0;
+    return duePeriods(plan.schedule, [{ createdAt: last.at, periods }], now).length > 0;
   }
 
   /** Never rejects. */
@@ -155,10 +159,11 @@ export class BackupSchedules {
       );
   }
 
-  /** After a failure the volume goes alone, because another volume of its project may be the cause. */
+  /** After two failures the volume goes alone, because another volume of its project may be the cause. */
   async #ask(ctx: Ctx, volume: VolumeRecord): Promise<string> {
     const { link, maxHoldMs, node } = this.#deps;
-    const due = { volume: keyOf(volume), isAlone: this.#failuresOf(volume) !== undefined, maxHoldMs };
+    const isAlone = (this.#failuresOf(volume)?.count ?? 0) > 1;
+    const due = { volume: keyOf(volume), isAlone, maxHoldMs, dueAt: new Date().toISOString() };
     const user = volume.lastUse?.node ?? node;
     return link.request(ctx, this.#isThere(user) ? user : node, beginRoute, due).catch((reason: unknown) => {
       // A backup without the files of its project is better than none.
@@ -167,7 +172,7 @@ export class BackupSchedules {
     });
   }
 
-  async #begin(ctx: Ctx, { isAlone, maxHoldMs, volume: key }: DueBackup): Promise<OperationRecord> {
+  async #begin(ctx: Ctx, { dueAt, isAlone, maxHoldMs, volume: key }: DueBackup): Promise<OperationRecord> {
     const { node, operations, records, repositories } = this.#deps;
     const running = (await operations.list(ctx)).find(
       (one) =>
@@ -183,12 +188,12 @@ export class BackupSchedules {
     const project = await projectOfVolume(ctx, this.#deps, key.name);
     const others = isAlone
       ? []
-      : (project?.volumes ?? []).filter((name) => this.#goesAlong(name, repository));
+      : (project?.volumes ?? []).filter((name) => this.#goesAlong(name, repository, new Date(dueAt)));
     return operations.begin(ctx, this.#kind, {
       subject: project?.name ?? key.name,
       volumes: [...new Set([key.name, ...others])],
       node: project ? node : (controllerOf(volume) ?? node),
-      parameters: { repository: repository.name, project: project?.name, maxHoldMs },
+      parameters: { repository: repository.name, project: project?.name, maxHoldMs, dueAt },
     });
   }
 
@@ -198,11 +203,12 @@ export class BackupSchedules {
     return node === self || (records.isOfCluster(node) && !isUnavailable(liveness, node));
   }
 
-  #goesAlong(name: string, repository: Repository): boolean {
+  #goesAlong(name: string, repository: Repository, now: Date): boolean {
     const volume = this.#deps.records.readableVolume(name);
-    return (
-      !!volume && this.#mayBeDue(volume) && this.#repositoryOf(this.#planOf(volume))?.id === repository.id
-    );
+    if (!volume || this.#repositoryOf(this.#planOf(volume))?.id !== repository.id) return false;
+    // Its own host may have a clock that is ahead. The two hosts would then take turns for ever.
+    const isAhead = Date.parse(volume.scheduledBackup?.at ?? '') > now.getTime();
+    return !isAhead && this.#mayBeDue(volume, now);
   }
 
   #noteFailure(volume: VolumeRecord): void {

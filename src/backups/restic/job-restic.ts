@@ -3,7 +3,7 @@ import path from 'node:path';
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { parseJson } from '../../lib/json.js';
-import { type Backup, DATA_PATH, OWN_TAG, resticHostOf, tagsOf } from '../format.js';
+import { type Backup, DATA_PATH, INCOMPLETE_TAG, OWN_TAG, resticHostOf, tagsOf } from '../format.js';
 import type { ResticCommand, ResticCommands } from './commands.js';
 import { failureOf, repositoryError, textOfErrorLine } from './failures.js';
 import { imageAccessOf } from './image.js';
@@ -152,21 +152,31 @@ export class JobRestic implements Restic {
       throw failureOf(commands.attemptOn(repository), 0, errors);
   }
 
-  /** restic saves a snapshot even if it cannot read some files. A restore would take that for the newest backup. */
+  /**
+   * restic saves a snapshot even if it cannot read some files. A restore would take that for the newest backup. The mark comes first,
+   * because a removal waits for all other backups, and the repository may refuse it.
+   */
   async #dropIncomplete(
     ctx: Ctx,
     repository: Repository,
     id: string,
     failure: RepositoryError,
   ): Promise<RepositoryError> {
-    try {
-      await this.forget(ctx, repository, [id]);
-      return failure;
-    } catch (err) {
-      ctx.log.warn({ err }, 'cannot remove an incomplete backup');
-      const warning = `The incomplete backup ${id.slice(0, 8)} could not be removed: do not restore it`;
-      return new RepositoryError(failure.problem, `${failure.message}. ${warning}`);
-    }
+    const hasWorked = (work: Promise<unknown>) =>
+      work.then(
+        () => true,
+        (err: unknown) => {
+          ctx.log.warn({ backup: id, err }, 'cannot mark or remove an incomplete backup');
+          return false;
+        },
+      );
+    const isMarked = await hasWorked(
+      this.#parts.locks.run(ctx, repository, markCommand(id), REMOVAL_WAIT_MINUTES),
+    );
+    const isRemoved = await hasWorked(this.forget(ctx, repository, [id]));
+    if (isMarked || isRemoved) return failure;
+    const warning = `The incomplete backup ${id.slice(0, 8)} could not be removed: do not restore it`;
+    return new RepositoryError(failure.problem, `${failure.message}. ${warning}`);
   }
 
   async #rejectOther(ctx: Ctx, repository: Repository): Promise<void> {
@@ -206,6 +216,15 @@ function backupCommand({ dataDirectory, files, identity, image }: BackupRequest)
     mounts,
     ...(image && imageAccessOf(image)),
     capabilities: READING.concat(hasOwners ? 'CHOWN' : [], image ? 'MKNOD' : []),
+  };
+}
+
+/** No volume can have the host of the mark as its name. */
+function markCommand(id: string): ResticCommand {
+  const tags = [OWN_TAG, `${INCOMPLETE_TAG}${id}`].map((tag) => `--tag=${tag}`);
+  return {
+    words: ['backup', '--json', '--host=_incomplete', ...tags, '/openebs'],
+    files: [{ path: '/openebs/incomplete', content: `Snapshot ${id} lacks files.\n` }],
   };
 }
 

@@ -1,7 +1,7 @@
 /** Reads what restic prints with `--json`. */
 import { z } from 'zod';
 import { asList, parseJson } from '../../lib/json.js';
-import { type Backup, DATA_PATH, identityOf } from '../format.js';
+import { type Backup, DATA_PATH, identityOf, INCOMPLETE_TAG } from '../format.js';
 import type { BackupEntry } from './restic.js';
 
 /** restic leaves out numbers that are 0. */
@@ -63,12 +63,13 @@ export function sizesOf(
   };
 }
 
-/** Reads the answer to `snapshots`. Returns the backups of the plugin, the oldest first. */
+/** Reads the answer to `snapshots`. Returns the complete backups of the plugin, the oldest first. */
 export function parseBackups(text: string): Backup[] {
-  const backups = asList(parseJson(text)).flatMap((value) => {
-    const { data } = snapshot.safeParse(value);
-    const identity = data && identityOf(data.hostname, data.tags);
-    return identity ? [{ ...identity, id: data.id, time: data.time, ...sizesOf(data.summary) }] : [];
+  const snapshots = asList(parseJson(text)).flatMap((value) => snapshot.safeParse(value).data ?? []);
+  const tags = new Set(snapshots.flatMap((one) => one.tags));
+  const backups = snapshots.flatMap((one) => {
+    const identity = tags.has(`${INCOMPLETE_TAG}${one.id}`) ? null : identityOf(one.hostname, one.tags);
+    return identity ? [{ ...identity, id: one.id, time: one.time, ...sizesOf(one.summary) }] : [];
   });
   return backups.toSorted((one, other) => Date.parse(one.time) - Date.parse(other.time));
 }

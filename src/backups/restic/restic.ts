@@ -55,6 +55,16 @@ export function hasProblem(reason: unknown, ...problems: RepositoryProblem[]): r
   return reason instanceof RepositoryError && problems.includes(reason.problem);
 }
 
+/** Runs work that reads a repository. That takes no lock, so the repository looks damaged if a prune repacks data at that moment. */
+export async function twiceIfDamaged(work: () => Promise<void>): Promise<void> {
+  try {
+    await work();
+  } catch (reason) {
+    if (!hasProblem(reason, 'damaged')) throw reason;
+    await work();
+  }
+}
+
 /** Gets the progress of a call, about once a second. */
 export type OnProgress = (doneBytes: number, totalBytes: number) => void;
 
@@ -113,7 +123,7 @@ export interface FileRequest {
 export interface Restic {
   /** Lists the backups of the plugin, the oldest first. */
   list(ctx: Ctx, repository: Repository): Promise<Backup[]>;
-  /** Makes a backup. If a file cannot be read, it fails, and removes what it has saved if the repository allows that. */
+  /** Makes a backup. If a file cannot be read, it fails, and `list` does not show what it has saved. */
   backup(ctx: Ctx, repository: Repository, request: BackupRequest): Promise<Backup>;
   /** Restores files with their owners, modes, times, links, extended attributes and holes. Does not sync them. */
   restore(ctx: Ctx, repository: Repository, request: RestoreRequest): Promise<Restored>;

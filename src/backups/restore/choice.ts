@@ -24,9 +24,12 @@ export interface Stock {
   /** The oldest is first. */
   readonly backups: readonly Backup[];
   readonly nowMs: number;
-  /** Returns the lineage of the volume that has this name now. */
-  readonly lineageOf: (volume: string) => string | undefined;
+  /** Returns the volume that has this name now. */
+  readonly presentOf: (volume: string) => Origin | undefined;
 }
+
+/** Tells volumes with one name apart. */
+export type Origin = Pick<Backup, 'lineage' | 'source'>;
 
 const CLOCK_TOLERANCE_MS = 10 * 60_000;
 
@@ -44,10 +47,10 @@ export function chooseBackups(stock: Stock, selection: Selection): Choice {
   const notes: string[] = [];
   const problems: string[] = [];
   for (const [name, backups] of byName(eligible, 'volume')) {
-    const chosen = backups.findLast(isNamed) ?? newestUnlessInDoubt(backups, stock.lineageOf(name));
+    const chosen = backups.findLast(isNamed) ?? newestUnlessInDoubt(backups, stock.presentOf(name));
     if (chosen === undefined) problems.push(describeDoubt(name, backups));
     else volumes.push(chosen);
-    if (chosen && !isNamed(chosen) && backups.some(({ lineage }) => lineage !== chosen.lineage))
+    if (chosen && !isNamed(chosen) && backups.some((one) => originOf(one) !== originOf(chosen)))
       notes.push(
         `another volume called ${name} has backups, too: "docker openebs backup ls ${name}" lists all`,
       );
@@ -115,10 +118,28 @@ function byName(backups: readonly Backup[], type: Backup['type']): Map<string, B
  * A later lineage may be the empty volume that `compose up` has created after a fire, so only the user can choose it. If the first
  * lineage also has the newest backup, somebody has restored it since. But the present volume may be another cluster's namesake.
  */
-function newestUnlessInDoubt(backups: readonly Backup[], present: string | undefined): Backup | undefined {
+function newestUnlessInDoubt(backups: readonly Backup[], present: Origin | undefined): Backup | undefined {
   const newest = newestOf(backups);
-  const isOfOtherSeries = present !== newest?.lineage && backups.some(({ lineage }) => lineage === present);
-  return newest?.lineage === backups[0]?.lineage && !isOfOtherSeries ? newest : undefined;
+  if (newest === undefined || newest.lineage !== backups[0]?.lineage) return undefined;
+  const series = backups.filter(({ lineage }) => lineage === newest.lineage);
+  const isOfOtherSeries =
+    present?.lineage !== newest.lineage && backups.some(({ lineage }) => lineage === present?.lineage);
+  return isOfOtherSeries || mayBeOfTestCopy(newest, series, present) ? undefined : newest;
+}
+
+/** A restored volume has not replaced its original if that still exists, or has made backups since. */
+function mayBeOfTestCopy(newest: Backup, series: readonly Backup[], present: Origin | undefined): boolean {
+  const { lineage, source = lineage } = newest;
+  if (source === lineage || source === present?.source) return false;
+  const first = series.findIndex((one) => one.source === source);
+  return series.some(
+    (one, index) =>
+      one.source !== source && (index > first || (present && originOf(one) === originOf(present))),
+  );
+}
+
+function originOf({ lineage, source = lineage }: Origin): string {
+  return `${lineage} ${source}`;
 }
 
 /** Scheduled backups are numbered, so one from a host with a wrong clock does not hide the later ones. */
@@ -139,7 +160,7 @@ function describeFuture(volumes: readonly Backup[], { nowMs }: Stock): string[] 
 }
 
 function describeDoubt(name: string, backups: readonly Backup[]): string {
-  const series = [...Map.groupBy(backups, ({ lineage }) => lineage).values()];
+  const series = [...Map.groupBy(backups, originOf).values()];
   const lines = series
     .flatMap((one) => newestOf(one) ?? [])
     .map(
@@ -147,7 +168,7 @@ function describeDoubt(name: string, backups: readonly Backup[]): string {
         `  --id ${id.slice(0, 8)}   ${timeOf(time)}, ${formatSize(sizeBytes)} in ${String(fileCount)} files`,
     );
   return [
-    `${String(series.length)} different volumes have had the name ${name}, and the newest one may be empty. ` +
+    `${String(series.length)} different volumes have had the name ${name}, and the newest one may be empty or a test copy. ` +
       'Repeat the command with an earlier --at, or with the last backup of the one that you mean:',
     ...lines,
   ].join('\n');

@@ -14,9 +14,10 @@ import {
   type FillingKindDeps,
   type RunningFilling,
 } from '../../snapshots/filling/filling-kind.js';
+import type { OperationRecord } from '../../state/records.js';
 import { backupShape, DATA_PATH } from '../format.js';
 import type { Repositories } from '../repositories/repositories.js';
-import type { Restic } from '../restic/restic.js';
+import { type Restic, twiceIfDamaged } from '../restic/restic.js';
 import type { BackupReports } from '../watch/backup-reports.js';
 
 /** What these operations work with. */
@@ -45,6 +46,13 @@ export interface Extraction {
   readonly source: RestoreSource;
 }
 
+const withSource = z.object({ source: restoreSourceShape });
+
+/** True for a restore or an extraction that still needs the repository with this name. */
+export function isRestoringFrom({ parameters, state }: OperationRecord, repository: string): boolean {
+  return state === 'running' && withSource.safeParse(parameters).data?.source.repository === repository;
+}
+
 /** Returns the kind of operation that restores into a new or an existing volume. */
 export function restoreKind(deps: RestoreKindDeps): FillingKind<RestoreSource> {
   const queues = new KeyedMutex();
@@ -54,11 +62,13 @@ export function restoreKind(deps: RestoreKindDeps): FillingKind<RestoreSource> {
     step: 'restoring the files',
     fill(ctx, operation, directory) {
       const { source } = operation.parameters;
-      return queues.run(source.queue, ctx.signal, async () => {
-        if (source.paths.length === 0) await empty(ctx, deps, operation, directory);
-        await failPoint('before restore downloads');
-        await download(ctx, deps, operation, directory);
-      });
+      return queues.run(source.queue, ctx.signal, () =>
+        twiceIfDamaged(async () => {
+          if (source.paths.length === 0) await empty(ctx, deps, operation, directory);
+          await failPoint('before restore downloads');
+          await download(ctx, deps, operation, directory);
+        }),
+      );
     },
     adapt: (volume, source) =>
       continuesSeries(volume.name, source) ? { ...volume, lineage: source.backup.lineage } : volume,
@@ -74,7 +84,8 @@ export function extractionKind(deps: RestoreKindDeps): OperationKind<Extraction>
     steps: [
       {
         name: 'restoring the files',
-        run: (ctx, operation) => download(ctx, deps, operation, operation.parameters.directory),
+        run: (ctx, operation) =>
+          twiceIfDamaged(() => download(ctx, deps, operation, operation.parameters.directory)),
       },
     ],
     // The directory is the user's. What a damaged repository has still given may be all that is left of the data.

@@ -74,13 +74,13 @@ export class Restores implements RestoreRequests {
     const { operations, records, repositories, restic } = this.#deps;
     this.#rejectUnknownPlace(wish);
     const repository = await repositories.get(ctx, wish.repository ?? this.#repositoryOf(wish));
-    const presentLineage = (name: string) => {
+    const presentOf = (name: string) => {
       const volume = records.readableVolume(name);
-      return volume === null ? undefined : lineageOf(volume);
+      return volume === null ? undefined : { lineage: lineageOf(volume), source: volume.id };
     };
     const backups = await restic.list(ctx, repository);
     const choice = chooseBackups(
-      { repository: repository.name, backups, nowMs: Date.now(), lineageOf: presentLineage },
+      { repository: repository.name, backups, nowMs: Date.now(), presentOf },
       wish,
     );
     const planning = { wish, repository, operations: await operations.list(ctx) };

@@ -22,7 +22,7 @@ import type { VolumeRecords } from '../../volumes/records/volume-records.js';
 import { activeReplica, isReachableFrom, replicaOf, storingNode } from '../../volumes/records/volume.js';
 import { type Backup, backupShape, VOLUME_FILE, volumeDescriptionShape } from '../format.js';
 import type { Repositories } from '../repositories/repositories.js';
-import { hasProblem, type Repository, type Restic } from '../restic/restic.js';
+import { type Repository, type Restic, twiceIfDamaged } from '../restic/restic.js';
 import type { Reports } from './reports.js';
 import { withinHalfOfPool } from './verification-space.js';
 
@@ -207,16 +207,6 @@ export class Verifications {
 
 function fillingOf({ id }: Verification): Filling {
   return { operation: id, kind: VERIFICATION, volume: `verify-${id}` };
-}
-
-/** A verification takes no lock, so a repository looks damaged if retention deletes or repacks data at that moment. */
-async function twiceIfDamaged(work: () => Promise<void>): Promise<void> {
-  try {
-    await work();
-  } catch (reason) {
-    if (!hasProblem(reason, 'damaged')) throw reason;
-    await work();
-  }
 }
 
 /**

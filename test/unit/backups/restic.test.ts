@@ -150,6 +150,22 @@ it('removes a backup that lacks files, and says so if it cannot', async () => {
   );
 });
 
+it('does not list a backup that lacks files, even if the repository keeps it', async () => {
+  const snapshots: object[] = [];
+  scripts['backup'] = ({ command }) => {
+    const tags = command.flatMap((word) => /^--tag=(.*)/.exec(word)?.[1] ?? []);
+    const id = snapshots.length === 0 ? ID : 'b'.repeat(64);
+    snapshots.push({ id, time: '2026-01-01T00:00:00Z', hostname: 'db', tags });
+    return { code: id === ID ? 3 : 0, output: SUMMARY };
+  };
+  scripts['forget'] = () => ({ code: 0, errors: ['unable to remove snapshot/aaaaaaaa from the repository'] });
+  scripts['snapshots'] = () => ({ code: 0, output: JSON.stringify(snapshots) });
+  await expect(restic.backup(ctx, repository, request)).rejects.toThrow('could not be used');
+  expect(await restic.list(ctx, repository)).toEqual([]);
+  snapshots.pop();
+  expect(await restic.list(ctx, repository)).toMatchObject([{ id: ID }]);
+});
+
 it('gives up on a server that never answers, and on one that restic keeps retrying', async () => {
   scripts['backup'] = () => ({
     errors: ['Save(<data/1>) returned error, retrying after 1s: (507) Insufficient Storage'],

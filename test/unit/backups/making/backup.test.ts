@@ -152,6 +152,27 @@ it('ignores the labels of an image, and says so', async () => {
   expect(notes).toEqual([expect.stringContaining(`ignored: ${OFFEN}stop-during-backup, `)]);
 });
 
+it('saves the volume and then fails if labels cannot count because the image is gone', async () => {
+  const cluster = await start();
+  cluster.hasImage = false;
+  await cluster.backUp('db');
+  cluster.labels.set('app', STOP_AND_DUMP);
+  await expect(cluster.backUp('db')).rejects.toThrow(/are saved, but .* app .*recreate the container/);
+  expect([cluster.contents(), cluster.actions]).toEqual([['db: first', 'db: first'], []]);
+  expect(cluster.reported).toEqual(['ok db', expect.stringContaining('failed db')]);
+});
+
+it('saves the volumes and then fails if a file of their project cannot be read', async () => {
+  const cluster = await start({ [PROJECT_LABEL]: 'shop' });
+  for (const name of ['compose.yml', '.env']) cluster.files.set(`/srv/shop/${name}`, '');
+  cluster.unreadable.add('/srv/shop/.env');
+  await expect(cluster.backUp('shop', { type: 'project' })).rejects.toThrow(
+    'not those of project shop: cannot read /srv/shop/.env (Permission denied)',
+  );
+  expect(cluster.contents()).toEqual(['db: first']);
+  await expectNothingLeft(cluster);
+});
+
 it.each<FailPoint>([
   'before backup snapshot',
   'before snapshot capture',

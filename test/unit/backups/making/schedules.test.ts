@@ -1,5 +1,5 @@
 /** Scheduled backups on two hosts in memory. Host one stores the volume `db`. The tests set the clock. */
-import { afterEach, beforeEach, expect, it, vi } from 'vitest';
+import { afterEach, beforeEach, expect, it, onTestFinished, vi } from 'vitest';
 import { changeBackupDefault, readBackupDefault } from '../../../../src/backups/defaults.js';
 import { identityOf, tagsOf } from '../../../../src/backups/format.js';
 import { RepositoryError } from '../../../../src/backups/restic/restic.js';
@@ -99,6 +99,88 @@ it('does not take the backup of a restored copy for its own', async () => {
   cluster.restic.stored.push({ ...first, backup });
   await checkOn(cluster, '2026-03-02');
   expect(daysOf(cluster).at(-1)).toBe('2026-03-02');
+});
+
+it('never removes the backups of the volume from which it was restored', async () => {
+  const cluster = await start('daily:1');
+  await checkOn(cluster, '2026-03-01');
+  cluster.restic.stored = cluster.restic.stored.map((one) => ({
+    ...one,
+    backup: { ...one.backup, source: 'original' },
+  }));
+  await checkOn(cluster, '2026-03-02', '2026-03-03');
+  expect(daysOf(cluster)).toEqual(['2026-03-01', '2026-03-03']);
+});
+
+it('removes nothing while a restore reads the repository', async () => {
+  const cluster = await start('daily:1');
+  await checkOn(cluster, '2026-03-01');
+  const source = { repository: 'main', backup: cluster.restic.stored[0]!.backup, paths: [], queue: '' };
+  const [ended] = await cluster.operations();
+  const restore = { ...ended!, kind: 'restore', state: 'running', parameters: { source } } as const;
+  const list = vi
+    .spyOn(cluster.plugin('one').operations, 'list')
+    .mockResolvedValue([{ ...restore, volumes: [] }]);
+  await checkOn(cluster, '2026-03-02');
+  expect(daysOf(cluster)).toEqual(['2026-03-01', '2026-03-02']);
+  list.mockRestore();
+  await checkOn(cluster, '2026-03-03');
+  expect(daysOf(cluster)).toEqual(['2026-03-03']);
+});
+
+/** Host two runs the project `shop` with the volume `db`, and with `files`, which it stores itself. */
+async function startShop(backup: string): Promise<BackupCluster> {
+  const cluster = await start(backup);
+  await cluster.create('two', 'files', 'pictures', { backup });
+  for (const name of ['db', 'files']) {
+    cluster.labels.set(name, { [PROJECT_LABEL]: 'shop' });
+    await cluster.run('two', name, name);
+  }
+  cluster.files.set('/srv/shop/compose.yml', 'services: {}');
+  return cluster;
+}
+
+it('comes to rest if the hosts of a project have different clocks', async () => {
+  const cluster = await startShop('daily:3');
+  const clocks = { one: '2026-03-01T01:00:00Z', two: '2026-03-02T02:00:00Z' };
+  cluster.restic.now = () => new Date('2026-03-09');
+  // All hosts of the test read one clock. So it shows the time of the host that asks, and another one when the backup runs.
+  const { operations } = cluster.plugin('two');
+  const begin = operations.begin.bind(operations);
+  vi.spyOn(operations, 'begin').mockImplementation((...words) => {
+    vi.setSystemTime(clocks.two);
+    return begin(...words);
+  });
+  const checkBoth = async () => {
+    for (const node of NODES) {
+      for (const name of ['db', 'files']) await cluster.on(node, ({ deps }) => deps.records.fetch(ctx, name));
+      vi.setSystemTime(clocks[node]);
+      await cluster.on(node, () => cluster.making(node).schedules.check(ctx));
+    }
+  };
+  await checkBoth();
+  await checkBoth();
+  cluster.restic.calls.length = 0;
+  await checkBoth();
+  expect(cluster.restic.calls).toEqual([]);
+});
+
+it('repeats a project whose files are missing, and counts that day once', async () => {
+  const cluster = await startShop('daily:2');
+  await checkOn(cluster, '2026-03-01');
+  cluster.unreadable.add('/srv/shop/compose.yml');
+  await checkOn(cluster, '2026-03-02');
+  expect(cluster.reported.at(-1)).toContain('cannot read /srv/shop/compose.yml');
+  cluster.unreadable.clear();
+  const now = performance.now.bind(performance);
+  const later = vi.spyOn(performance, 'now').mockImplementation(() => now() + 3_600_000);
+  onTestFinished(() => {
+    later.mockRestore();
+  });
+  await checkOn(cluster, '2026-03-02');
+  const runs = Map.groupBy(cluster.restic.stored, ({ backup }) => backup.run);
+  expect(Array.from(runs.values(), ({ length }) => length)).toEqual([3, 3]);
+  expect(daysOf(cluster)).toEqual(expect.arrayContaining(['2026-03-01', '2026-03-02']));
 });
 
 it('counts a backup once that a crash has made it repeat', async () => {

@@ -12,8 +12,9 @@ function backup(name: string, at: number, fields: Partial<Backup> = {}): Backup 
   return { type: 'volume', name, lineage: 'first', run: id, kind: 'manual', id, time, ...sizes, ...fields };
 }
 
-function choose(backups: Backup[], selection: Partial<Selection>, present?: string) {
-  const stock = { repository: 'main', backups, nowMs: hour(12), lineageOf: () => present };
+function choose(backups: Backup[], selection: Partial<Selection>, lineage?: string, source = lineage) {
+  const present = lineage === undefined ? undefined : { lineage, source };
+  const stock = { repository: 'main', backups, nowMs: hour(12), presentOf: () => present };
   const { volumes, projects, notes, problems } = chooseBackups(stock, { ids: [], ...selection });
   return { hours: [...volumes, ...projects].map(({ id }) => Number(id.slice(0, 2))), notes, problems };
 }
@@ -69,6 +70,24 @@ describe('several volumes with one name', () => {
     const notes = [expect.stringContaining('another volume called db')];
     expect(choose(later, { volume: 'db' }, 'first')).toMatchObject({ hours: [4], notes });
     expect(() => choose(later, { volume: 'db' }, 'empty')).toThrow('2 different volumes');
+  });
+});
+
+describe('a volume that was restored elsewhere', () => {
+  const original = (at: number) => backup('db', at, { source: 'first' });
+  const copy = (at: number) => backup('db', at, { source: 'copy' });
+
+  it('is in doubt if the original has gone on, or is still there', () => {
+    const both = [original(1), copy(2), original(3), copy(4)];
+    expect(() => choose(both, { volume: 'db' })).toThrow(/--id 03a.*\n.*--id 04a/);
+    expect(() => choose([original(1), copy(2)], { volume: 'db' }, 'first')).toThrow('test copy');
+    expect(choose(both, { volume: 'db' }, 'first', 'copy').hours).toEqual([4]);
+  });
+
+  it('takes the place of an original that has ended, and does not hide one that is newer', () => {
+    const notes = [expect.stringContaining('another volume called db')];
+    expect(choose([original(1), copy(2)], { volume: 'db' })).toMatchObject({ hours: [2], notes });
+    expect(choose([original(1), copy(2), original(3)], { volume: 'db' }).hours).toEqual([3]);
   });
 });
 

@@ -95,6 +95,15 @@ describe('a volume that is missing', () => {
     expect(await cluster.operations()).toEqual([]);
   });
 
+  it('begins again if a prune has made the repository look damaged', async () => {
+    const cluster = await start();
+    cluster.restic.before = (method) => {
+      if (method === 'restore' && downloads(cluster) === 1) throw new RepositoryError('damaged', 'no pack');
+    };
+    expect((await cluster.restore('db')).exitCode).toBe(0);
+    expect([await cluster.contentOf('db'), cluster.emptied.length]).toEqual(['saved', 2]);
+  });
+
   it('is removed again if the repository is damaged', async () => {
     const cluster = await start();
     cluster.failDownloads(new RepositoryError('damaged', 'a pack is missing'));
