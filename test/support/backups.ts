@@ -14,8 +14,8 @@ export interface LocalRepository {
 }
 
 /** Adds the repository `main`. */
-export async function addLocalRepository(host: LabHost): Promise<LocalRepository> {
-  const place = await makeDirectoryPlace(host);
+export async function addLocalRepository(host: LabHost, directory?: string): Promise<LocalRepository> {
+  const place = await makeDirectoryPlace(host, directory);
   const password = await addRepository(host, 'main', place);
   const start = `export RESTIC_PASSWORD='${password}' RESTIC_REPOSITORY=${place.url}; restic() { ${plainRestic} --no-cache "$@"; }`;
   return { run: (script) => host.shellOk(`${start}\n${script}`, { timeoutMs: LONG_WAIT_MS }) };
