@@ -4,6 +4,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { openebs, tokenIn, withCli } from '../support/cli.js';
+import { onClusterOk } from '../support/cluster-api.js';
+import { ComposeProject } from '../support/compose-project.js';
 import { LONG_WAIT_MS, waitFor } from '../support/exec.js';
 import { closeAll, GRACE, waitForVoters } from '../support/forming.js';
 import type { LabHost } from '../support/lab.js';
@@ -233,6 +235,27 @@ test('one Compose file works on every host, and Compose keeps the volume', async
     expect(await host.compose(folder, 'down', '-v')).toMatchObject({ code: 0 });
   }
   expect(await runOn(c, 'db', 'cat /data/word')).toBe('word');
+});
+
+test('a project moves to another host with its volume, and Compose then has nothing to do', async () => {
+  const service = {
+    image: 'lab',
+    container_name: 'app',
+    network_mode: 'none',
+    stop_signal: 'SIGKILL',
+    volumes: ['data:/data'],
+  };
+  const volumes = { data: { driver: 'openebs:latest', driver_opts: { size: '128M' } } };
+  const project = new ComposeProject(a, 'moving');
+  project.write('docker-compose.yml', { version: '3', services: { app: service }, volumes });
+  const compose = (words: string) => onClusterOk(a, `cd ${project.directory}; compose ${words}`);
+  await compose('up -d');
+  await inside(a, 'app', 'echo kept > /data/note');
+  await runOk(b, 'project move shop two');
+  const id = await b.ok('inspect', '-f', '{{.Id}}', 'app');
+  await compose('up -d');
+  expect([await inside(b, id, 'cat /data/note'), await project.containers()]).toEqual(['kept', '']);
+  await compose('down -v');
 });
 
 test('a volume of a stopped container cannot be removed on another host', async () => {

@@ -1,0 +1,174 @@
+/** `project move` between two hosts, with real engines, Compose and volumes. The tests build on each other. */
+import { afterAll, beforeAll, expect, test } from 'vitest';
+import { openebs, openebsOk, withCli } from '../../support/cli.js';
+import { clusterSocket } from '../../support/cluster-api.js';
+import { installCompose } from '../../support/compose-project.js';
+import { whyNoConda } from '../../support/conda.js';
+import { arm, disarm, killAt, startCrashHost } from '../../support/crash.js';
+import { LONG_WAIT_MS, waitFor } from '../../support/exec.js';
+import { closeAll, initCluster, joinCluster } from '../../support/forming.js';
+import type { LabHost } from '../../support/lab.js';
+import { inside, statusOf, untilUsable } from '../../support/product.js';
+
+/** Each lab host has its own /var/lib. */
+const DIRECTORY = '/var/lib/sites/shop';
+const WRITE = 'while :; do n=$$((n+1)); echo $$n >> /data/rows; sync /data/rows; sleep 0.1; done';
+const PRINT_GAPS = 'n=0; while read row; do n=$((n+1)); [ $row = $n ] || echo gap at $n; done < /data/rows';
+const composeFile = {
+  services: {
+    db: {
+      image: 'shop-db:1',
+      command: ['sh', '-c', `n=$$(tail -1 /data/rows); ${WRITE}`],
+      stop_signal: 'SIGKILL',
+      restart: 'always',
+      env_file: ['db.env'],
+      secrets: ['token'],
+      volumes: ['data:/data'],
+    },
+    web: {
+      image: 'lab',
+      // A test can make it fail on one host: each has its own /run/host-name.
+      command: ['sh', '-c', '[ "$$(cat /host-name)" != "$$(cat /data/refused)" ] && exec sleep 10000'],
+      stop_signal: 'SIGKILL',
+      depends_on: ['db'],
+      ports: ['8080:80'],
+      volumes: ['./conf:/conf:ro', 'data:/data', '/run/host-name:/host-name:ro'],
+    },
+  },
+  secrets: { token: { environment: 'TOKEN' } },
+  volumes: { data: { driver: 'openebs', driver_opts: { size: '200M' } } },
+};
+
+const hosts: LabHost[] = [];
+let one: LabHost;
+let two: LabHost;
+
+const inProject = (host: LabHost, script: string) =>
+  host.shellOk(`exec 2>&1; export DOCKER_CONFIG=/run/docker-config; cd ${DIRECTORY}; ${script}`, {
+    timeoutMs: LONG_WAIT_MS,
+  });
+const containersOn = (host: LabHost, ...flags: string[]) =>
+  host.ok(
+    'ps',
+    ...flags,
+    '--filter',
+    'label=com.docker.compose.project=shop',
+    '--format',
+    '{{.Names}} {{.ID}}',
+  );
+const move = (from: LabHost, to: LabHost) =>
+  from.shell(`DOCKER_CONFIG=/run/docker-config docker openebs project move shop ${to.name}`, {
+    timeoutMs: LONG_WAIT_MS,
+  });
+const untilNothingRuns = (host: LabHost) =>
+  waitFor('no operation runs', async () => !(await openebsOk(host, 'operation ls')).includes('running'), {
+    ignoreErrors: true,
+  });
+
+/** Checks that one host runs the project with all its rows, and that the other has nothing of it. */
+async function expectOnlyOn(host: LabHost): Promise<void> {
+  const other = host === one ? two : one;
+  expect([(await containersOn(host)).split('\n').length, await containersOn(other, '-a')]).toEqual([2, '']);
+  expect(await other.ok('network', 'ls', '-q', '-f', 'name=shop')).toBe('');
+  expect(await inside(host, 'shop-db-1', `${PRINT_GAPS}; cat /run/secrets/token; echo $WORD`)).toBe(
+    'secret-word',
+  );
+  expect(await host.ok('inspect', '-f', '{{.HostConfig.RestartPolicy.Name}}', 'shop-db-1')).toBe('always');
+  for (const each of hosts) {
+    expect(await each.ok('images', '-q', 'openebs-sent')).toBe('');
+    expect(await each.ok('ps', '-aq', '-f', 'name=openebs-files')).toBe('');
+  }
+}
+
+beforeAll(async () => {
+  if (whyNoConda !== null) return;
+  for (const name of ['one', 'two']) {
+    const host = await startCrashHost(
+      { name, bootScript: `${withCli()}\necho ${name} > /run/host-name` },
+      { CLUSTER_API: 'on' },
+    );
+    hosts.push(host);
+    await installCompose(host, '5.5.1');
+  }
+  [one, two] = hosts as [LabHost, LabHost];
+  await joinCluster(two, await initCluster(one, 1));
+  await one.shellOk(`mkdir -p ${DIRECTORY}/conf; cd ${DIRECTORY}; cat > compose.yaml <<'END'
+${JSON.stringify(composeFile)}
+END
+    echo TOKEN=secret- > .env; echo WORD=word > db.env; echo setting > conf/app; chmod 600 .env; chmod 750 .; chown -R 1234:5678 .
+    docker run --name base lab touch /built; docker commit base shop-db:1; docker rm base`);
+  await inProject(one, 'docker compose up -d; docker openebs project snapshot shop good --yes');
+});
+
+afterAll(() => closeAll(hosts));
+
+const withCompose = test.skipIf(whyNoConda !== null);
+
+withCompose('a taken port is refused while the project runs', async () => {
+  const before = await containersOn(one);
+  await two.ok('run', '-d', '--name', 'taker', '-p', '8080:80', 'lab', 'sleep', '1000');
+  const { code, stderr } = await move(one, two);
+  expect([code, stderr]).toEqual([1, expect.stringContaining('port 8080/tcp is in use on host two')]);
+  expect((await openebs(two, 'project move shop two')).stderr).toContain('run the command on host one');
+  expect(await containersOn(one)).toBe(before);
+  await two.ok('rm', '-f', 'taker');
+});
+
+withCompose(
+  'a project moves with its image, its files and its snapshot, and Compose has nothing to do',
+  async () => {
+    const rows = Number(await inside(one, 'shop-db-1', 'tail -1 /data/rows'));
+    const { code, stderr } = await move(one, two);
+    expect(code, stderr).toBe(0);
+    await expectOnlyOn(two);
+    expect(Number(await inside(two, 'shop-db-1', 'tail -1 /data/rows'))).toBeGreaterThan(rows);
+    expect(await statusOf(two, 'shop_data')).toMatchObject({ host: 'two' });
+    const files = 'find . -printf "%p %m %U:%G %y\\n" | sort; cat .env db.env conf/app';
+    expect(await inProject(two, files)).toBe(await inProject(one, files));
+    const before = await containersOn(two);
+    await inProject(one, `DOCKER_HOST=${clusterSocket} docker compose up -d`);
+    await inProject(two, 'docker compose up -d');
+    expect([await containersOn(two), await containersOn(one, '-a')]).toEqual([before, '']);
+    expect(await openebsOk(one, 'project ls -q')).toBe('');
+    await inside(two, 'shop-db-1', 'touch /data/later');
+    await inProject(two, 'docker openebs project rollback shop good');
+    expect(await inside(two, 'shop-db-1', 'ls /data')).toBe('rows');
+  },
+);
+
+withCompose('a project that does not start there runs here again, in the same containers', async () => {
+  await inside(two, 'shop-db-1', 'echo one > /data/refused');
+  const before = await containersOn(two);
+  const { code, stderr } = await move(two, one);
+  expect(stderr).toMatch(
+    /does not start on host one: container shop-web-1 has exited with code 1\n.*runs on host two again/,
+  );
+  expect([code, await containersOn(two)]).toEqual([1, before]);
+  await expectOnlyOn(two);
+  await inside(two, 'shop-db-1', 'rm /data/refused');
+});
+
+withCompose(
+  'an old host that loses its power while the project runs on the new one starts nothing',
+  async () => {
+    arm(two, { action: 'wait', point: 'after project move: starting the containers' });
+    const moving = move(two, one).catch(() => undefined);
+    await waitFor('it runs on the new host', async () => (await containersOn(one)).split('\n').length === 2);
+    const since = await two.ok('inspect', '-f', '{{.State.FinishedAt}}', 'shop-db-1');
+    await two.powerOff();
+    await two.powerOn();
+    await moving;
+    await untilUsable(two);
+    await untilNothingRuns(one);
+    await expectOnlyOn(one);
+    const starts = ['--filter', 'event=start', '--filter', 'label=com.docker.compose.project=shop'];
+    expect(await two.ok('events', '--since', since, '--until', '0s', ...starts)).toBe('');
+    disarm(two);
+  },
+);
+
+withCompose('a move goes on after the plugin was killed between two stops', async () => {
+  await killAt(one, 'after project has stopped a container', () => move(one, two));
+  await untilNothingRuns(one);
+  await expectOnlyOn(two);
+});
