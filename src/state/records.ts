@@ -9,25 +9,9 @@ import { poolPattern } from '../config/values.js';
 import { notificationKinds } from '../lib/notification-kinds.js';
 import { sectorSizes } from '../volume-options/mkfs-options.js';
 import { directoryOptions, recordedOptions } from '../volume-options/options.js';
+import { clusterRecords } from './cluster-records.js';
 import { type Codec, codec } from './codec.js';
-
-/** Allowed numbers of voting etcd members. */
-export const voterCounts = [1, 3, 5] as const;
-
-/** One of `voterCounts`. */
-export type VoterCount = (typeof voterCounts)[number];
-
-const etcdUrl = z.string().regex(/^https:\/\/(\[[0-9a-fA-F:.]+\]|[0-9.]+):\d{1,5}$/);
-const number64 = z.string().regex(/^[0-9]{1,20}$/);
-
-/**
- * trust: hosts also trust the new authority. issue: they use certificates of the new one. forget: they trust only the new one.
- */
-export const rotationSteps = ['trust', 'issue', 'forget'] as const;
-
-/** One of `rotationSteps`. */
-export type RotationStep = (typeof rotationSteps)[number];
-const rotationStep = z.enum(rotationSteps);
+import { containerRecords } from './container-records.js';
 
 /**
  * Values of records become parts of paths, of container specs, and of arguments for programs that run as root. These patterns
@@ -80,30 +64,6 @@ const link = z.object({
 });
 /** The part of a node's record that is about its link. */
 export type LinkRecord = z.infer<typeof link>;
-
-/** The ways in which several claims give one value (registrator/backends/common.ts). */
-export const mergeRules = ['min', 'first', 'union'] as const;
-
-const formerContainer = z.object({
-  /** Its Compose project. Each container also has a note in which this is empty. */
-  project: z.string(),
-  /** With a project, that of its service. */
-  name: z.string(),
-  wasInProject: z.boolean(),
-  node: z.string(),
-  /** Inside of the container. */
-  hostname: z.string(),
-  /** The directories and devices of its host that it used. */
-  paths: z.array(z.string()),
-  volumes: z.array(z.string()),
-  /** Its labels that chose the host. */
-  placement: z.string(),
-  /** Milliseconds since 1970. */
-  at: z.number(),
-});
-
-/** A container that was stopped, renamed or removed. */
-export type FormerContainer = z.infer<typeof formerContainer>;
 
 /**
  * The data of a volume in one pool. Replicas are part of the volume's record, so each transaction that attaches a volume also checks
@@ -223,91 +183,8 @@ const { sizeBytes: wantedBytes, pool: _pool, ...fixedOptions } = recordedOptions
 
 /** The codec of each kind of record. keys.ts says where each is stored. */
 export const records = {
-  cluster: codec('cluster', {
-    id: z.string(),
-    createdAt: z.string(),
-    /** Each recovery adds one. If two etcds claim to be this cluster, the one with the higher number is valid. */
-    incarnation: z.int().nonnegative().optional(),
-  }),
-  formation: codec('formation', {
-    /** Number of voters, if there are enough hosts. */
-    voters: z.literal(voterCounts),
-  }),
-  peer: codec('peer', {
-    node: z.string(),
-    hostname: z.string(),
-    peerUrl: etcdUrl,
-    clientUrl: etcdUrl,
-    /** ID of this host's etcd member, even if its data is lost; null: none. */
-    member: number64.nullable(),
-    /** The data of that member is lost or unusable. */
-    lost: z.boolean(),
-    /** Why that member cannot run; null or missing if the host knows no reason. */
-    failure: z.object({ cause: z.string(), isDamaged: z.boolean() }).nullish(),
-    /** The host is leaving the cluster: its member is removed first. */
-    leaving: z.boolean(),
-    /** Other hosts can use its Docker engine. */
-    sharesEngine: z.boolean(),
-  }),
-  duty: codec('duty', {
-    node: z.string(),
-    member: number64,
-    /** Name of the member in etcd. */
-    name: z.string().regex(/^[a-z0-9-]{1,64}$/),
-    /** All members at the time when this one was added: `name=URL,...` */
-    initialCluster: z.string().max(4000),
-    /** ID of the cluster in etcd. */
-    clusterId: number64,
-  }),
-  manager: codec('manager', {
-    node: z.string(),
-    /** What this host is changing, or what it waits for; empty: nothing to change. */
-    doing: z.string(),
-  }),
-  memberRestart: codec('member restart', { node: z.string(), hostname: z.string() }),
-  joinToken: codec('join token', {
-    id: z.string(),
-    /** SHA-256 of the secret, hexadecimal. */
-    secretSum: z.string(),
-    /** RFC 3339. */
-    createdAt: z.string(),
-    expiresAt: z.string(),
-    /** Number of hosts that have joined with this token. */
-    joined: z.int().nonnegative(),
-    /** Maximum for `joined`. */
-    hosts: z.int().positive(),
-    /** SHA-256 of the `attempt` of each counted join, so that a retry is not counted again (cluster/join/client.ts). */
-    attempts: z.array(z.string()).optional(),
-  }),
-  teardown: codec('teardown', {
-    id: z.string().min(1),
-    cluster: z.string().min(1),
-    /** Also delete the data. */
-    purge: z.boolean(),
-    /** Hosts that take part. */
-    nodes: z.array(z.string()),
-    /** While this is false, no host acts on the record: the teardown can be canceled, and ends if the record's lease expires. */
-    decided: z.boolean(),
-  }),
-  finishedTeardown: codec('finished teardown', { node: z.string(), teardown: z.string() }),
-  rotation: codec('rotation', {
-    id: z.string().min(1),
-    /** The step that all hosts take now. */
-    step: rotationStep,
-    /** Certificate of the new authority, PEM. */
-    authority: z.string().min(1).max(20_000),
-    privateKey: z.string().min(1).max(20_000),
-    /** Host on which the rotation was started. */
-    node: z.string(),
-    /** RFC 3339. */
-    startedAt: z.string(),
-  }),
-  rotationProgress: codec('rotation progress', {
-    node: z.string(),
-    /** The last step that this host has completed, and the ID of its rotation; null: none. */
-    taken: z.object({ rotation: z.string(), step: rotationStep }).nullable(),
-  }),
-  arrival: codec('arrival', { node: z.string(), hostname: z.string() }),
+  ...clusterRecords,
+  ...containerRecords,
   volume: codec('volume', {
     name: z.string().regex(/^[a-zA-Z0-9][a-zA-Z0-9_.-]{0,254}$/),
     /** Short, lower case, unique: part of the names of containers, files and IQNs. */
@@ -500,30 +377,6 @@ export const records = {
     /** The host runs no member of etcd and gets no new volumes. */
     drained: z.boolean(),
   }),
-  inventory: codec('inventory', {
-    /** Revision of shared state before the host listed its containers. */
-    listedAt: z.int().nonnegative(),
-    containers: z
-      .array(
-        z.object({
-          id: z.string(),
-          name: z.string(),
-          image: z.string(),
-          /** Names of its volumes that belong to this plugin. */
-          volumes: z.array(z.string()).readonly(),
-          /** Its Compose project. */
-          project: z.string().optional(),
-        }),
-      )
-      .readonly(),
-    /** The named volumes of Docker's own driver. */
-    localVolumes: z.array(z.object({ name: z.string(), project: z.string().optional() })).readonly(),
-    /** The plugin has stopped: until it runs again, the host gets no container with one of its volumes. */
-    isFinal: z.boolean(),
-  }),
-  inventoryRequest: codec('inventory request', {}),
-  containerName: codec('container name', { node: z.string() }),
-  formerContainers: codec('former containers', { containers: z.array(formerContainer) }),
   placement: codec('placement', {
     /** In the syntax of the setting PLACEMENT. */
     options: z.string().max(2000),
@@ -545,28 +398,6 @@ export const records = {
     /** Missing once a call has succeeded again. */
     failure: failedRun.optional(),
   }),
-  event: codec('event', {
-    node: z.string(),
-    type: z.string(),
-    action: z.string(),
-    actor: z.string(),
-    attributes: z.record(z.string(), z.string()),
-    scope: z.string(),
-    /** Nanoseconds since 1970, by the engine's clock: too long for a number. */
-    timeNano: z.string(),
-  }),
-  claim: codec('claim', {
-    key: z.string().min(1),
-    owner: z.string().min(1),
-    value: z.string(),
-    /** How to merge different values: the smallest, the one that was claimed first, or a list of all. */
-    merge: z.enum(mergeRules),
-    /** True: overwrite the key even if somebody else has written it without a claim. */
-    overwrite: z.boolean(),
-    /** Where the claim comes from: policy and object. */
-    source: z.string(),
-  }),
-  sharedKey: codec('shared key', { key: z.string().min(1) }),
 } as const;
 
 /** The type of the records of one kind. */

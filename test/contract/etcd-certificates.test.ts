@@ -11,7 +11,7 @@ import { installAuthority, saveRotationStep } from '../../src/cluster/certificat
 import { type Certificates, ensureCertificates } from '../../src/cluster/certificates/certificates.js';
 import { createLog } from '../../src/log.js';
 import { createEtcdState, type EtcdState } from '../../src/state/etcd/etcd-state.js';
-import { rotationSteps } from '../../src/state/records.js';
+import { rotationSteps } from '../../src/state/cluster-records.js';
 import { filesIn, startMembers, type TestEtcd } from '../support/etcd.js';
 import { waitFor } from '../support/exec.js';
 import { context, createMirror, until } from './state-contract.js';

@@ -3,12 +3,11 @@ import type { Ctx } from '../../context.js';
 import type { Codec } from '../../state/codec.js';
 import { namesOfHosts } from '../../lib/host-names.js';
 import { keys } from '../../state/keys.js';
+import { type RotationStep, rotationSteps } from '../../state/cluster-records.js';
 import {
   records,
   type RotationProgressRecord,
   type RotationRecord,
-  type RotationStep,
-  rotationSteps,
   type ArrivalRecord,
 } from '../../state/records.js';
 import type { State, Comparison } from '../../state/state.js';
