@@ -52,7 +52,7 @@ async function targetWith(env: Record<string, string>): Promise<RoleContainer | 
     node: 'node-a',
     engine: { answers: () => Promise.resolve(true) },
     image: { reference: 'image' },
-    link: { serveRequest: () => undefined },
+    link: { serveRequest: () => undefined, serveTunnel: () => undefined },
     cache,
     records: new VolumeRecords(state, cache),
     // To create a volume takes no other part. A missing one would throw.
