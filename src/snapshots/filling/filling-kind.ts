@@ -116,7 +116,11 @@ function isRepeatedBy(operation: OperationRecord, kind: string, request: Filling
   return isAdvancing && operation.kind === kind && isDeepStrictEqual(operation.parameters, stored);
 }
 
-async function chooseHost(ctx: Ctx, deps: FillingKindDeps, request: FillingRequest<unknown>): Promise<string> {
+async function chooseHost(
+  ctx: Ctx,
+  deps: FillingKindDeps,
+  request: FillingRequest<unknown>,
+): Promise<string> {
   const { volume: name, target } = request;
   if (target.isNew) return deps.fillings.chooseHost(ctx, name, target.options);
   const volume = await deps.records.fetch(ctx, name);
