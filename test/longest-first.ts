@@ -15,8 +15,7 @@ const LONGEST = [
   'contract/etcd-faults.test.ts',
   'unit/volumes/service/creation.test.ts',
   'unit/volumes/crash-model.test.ts',
-  // Only one of the first four needs the engine data with the plugin (support/lab-seed.ts), so none waits while it is made.
-  'bench/cluster.bench.ts',
+  // The first ones do not need the engine data with the plugin (support/lab-seed.ts), so few wait while it is made.
   'quick/install.test.ts',
   'quick/cluster-api.test.ts',
   'quick/access.test.ts',
@@ -24,6 +23,7 @@ const LONGEST = [
   'quick/volumes.test.ts',
   'bench/idle.bench.ts',
   'quick/snapshots.test.ts',
+  'quick/data.test.ts',
   'quick/cli.test.ts',
   'bench/registrator.bench.ts',
   'bench/main.bench.ts',

@@ -59,13 +59,13 @@ const likeDocker29 = { DOCKER_MIN_API_VERSION: '1.44', DOCKER_API_VERSION: '1.44
 
 const newEngine = engine('28.5', '--feature=containerd-snapshotter=true', likeDocker29);
 
-/** `make test` has the short form of all other benches. This one first builds an image with PostgreSQL, which takes a minute. */
-const shortPostgresBench: Step = {
-  name: 'short bench',
+/** The short form of a bench that takes too long for `make test`, which has all others. */
+const shortBench = (name: string): Step => ({
+  name: `short bench of ${name}`,
   projects: ['bench'],
-  files: ['postgres.bench'],
+  files: [`${name}.bench`],
   env: { BENCH: 'short' },
-};
+});
 
 /** Many runs of the random tests. The output names the seed that repeats a run. */
 const longRuns = {
@@ -103,10 +103,10 @@ export const parts: readonly Part[] = [
   { name: 'cluster', steps: [folder('cluster')] },
   { name: 'damage', steps: [folder('damage')] },
   { name: 'hosts', steps: [{ ...folder('hosts'), previous: 'feb00f28' }] },
-  { name: 'members', steps: [folder('members')] },
+  { name: 'members', steps: [folder('members'), shortBench('cluster')] },
   { name: 'moves', steps: [folder('moves')] },
   { name: 'sleep', steps: [folder('sleep')] },
-  { name: 'undo', steps: [folder('undo'), shortPostgresBench] },
+  { name: 'undo', steps: [folder('undo'), shortBench('postgres')] },
   { name: 'volumes', steps: [folder('volumes')] },
   { name: 'waiting', steps: [folder('waiting')] },
   { name: 'registrator', steps: [folder('registrator', { REGISTRATOR_KILLS: '60' })] },
