@@ -36,8 +36,7 @@ export async function beginMove(
   const volume = await records.fetch(ctx, name);
   if (volume === null) throw new AppError('not_found', `volume ${name} does not exist`);
   const from = placeOf(volume);
-  const node = wish.node ?? (wish.pool === undefined ? undefined : from.node);
-  const pool = wish.pool ?? from.pool;
+  const { node, pool } = completeWish(wish, from);
   if (node !== undefined && isAt(from, { node, pool })) return null;
   rejectIfUnavailable(deps, name, from.node);
   if (node === from.node) rejectUnlessPoolExists(deps, name, { node, pool });
@@ -50,6 +49,11 @@ export async function beginMove(
     node: from.node,
     parameters,
   });
+}
+
+/** Leaves the host open only if the user has named neither a host nor a pool. */
+function completeWish({ node, pool }: Wish, from: Place): Wish & Pick<Place, 'pool'> {
+  return { node: node ?? (pool === undefined ? undefined : from.node), pool: pool ?? from.pool };
 }
 
 function placeOf(volume: VolumeRecord): Place {

@@ -9,7 +9,7 @@
 import { type Ctx, withDeadline } from '../context.js';
 import type { Progress } from '../dataplane/store/snapshots.js';
 import { LostDataError } from '../dataplane/store/store.js';
-import { AppError } from '../errors.js';
+import { AppError, hasCode } from '../errors.js';
 import { failPoint } from '../lib/fail-points.js';
 import type { VolumeRecord } from '../state/records.js';
 import { isUnavailable } from '../volumes/records/liveness.js';
@@ -20,6 +20,7 @@ import { planTargetRecord } from '../volumes/service/creation.js';
 import { rejectIfDuplicateNode, volumeInUseError } from '../volumes/volume-errors.js';
 import type { MoveDeps } from './deps.js';
 import { runPass } from './receiver.js';
+import { Stalls } from './stalls.js';
 
 /** A move, as its old host sees it. */
 export interface Departure {
@@ -29,7 +30,7 @@ export interface Departure {
   readonly from: Place;
   readonly to: Place;
   readonly progress: Progress;
-  /** A pass gives up when the new host has been unavailable for so long. */
+  /** A pass gives up when the new host has been unavailable for so long, or when all its attempts have failed for so long. */
   readonly patienceMs: number;
 }
 
@@ -41,6 +42,7 @@ export class Departures {
   readonly #deps: MoveDeps;
   /** Operation ID -> the generation of the new replica, once this process has seen the last pass. */
   readonly #complete = new Map<string, number>();
+  readonly #stalls = new Stalls();
 
   constructor(deps: MoveDeps) {
     this.#deps = deps;
@@ -55,7 +57,7 @@ export class Departures {
     const volume = await this.#deps.records.fetch(ctx, name);
     if (volume?.reservation?.operation === operation) {
       // Older records can have ended the exclusive hold.
-      if (!isHeldExclusively(volume)) this.forget(operation);
+      if (!isHeldExclusively(volume)) this.#complete.delete(operation);
       if (isAt(activeReplica(volume), to)) return null;
       if (isAt(activeReplica(volume), from)) return volume;
     }
@@ -104,19 +106,38 @@ export class Departures {
   /** Call it when the operation leaves this host, or ends. */
   forget(operation: string): void {
     this.#complete.delete(operation);
+    this.#stalls.forget(operation);
   }
 
   async #pass(ctx: Ctx, departure: Departure, volume: VolumeRecord, isLast: boolean): Promise<number> {
     const { link, records, targets } = this.#deps;
-    const { operation, to, progress } = departure;
+    const { operation, to } = departure;
     if (!records.isOfCluster(to.node)) throw this.#removedHostError(departure);
-    await this.#requireData(volume);
-    await targets.startKeeper(ctx);
-    const request = { ...to, operation, volume: departure.volume, isLast };
-    return runPass(ctx, link, request, progress).catch((cause: unknown) => {
-      if (!ctx.signal.aborted) this.#rejectIfLost(departure, cause);
+    const progress: Progress = (doneBytes, totalBytes) => {
+      this.#stalls.noteProgress(operation, doneBytes);
+      departure.progress(doneBytes, totalBytes);
+    };
+    try {
+      await this.#requireData(volume);
+      await targets.startKeeper(ctx);
+      const request = { ...to, operation, volume: departure.volume, isLast };
+      const generation = await runPass(ctx, link, request, progress);
+      this.#stalls.forget(operation);
+      return generation;
+    } catch (cause) {
+      ctx.signal.throwIfAborted();
+      this.#rejectIfLost(departure, cause);
+      this.#rejectIfStalled(departure, cause);
       throw cause;
-    });
+    }
+  }
+
+  /** The runner would retry for ever if a disk has a bad sector, or a firewall is between two hosts that both have a heartbeat. */
+  #rejectIfStalled({ operation, volume, patienceMs }: Departure, cause: unknown): void {
+    if (!hasCode(cause, 'unavailable', 'deadline_exceeded')) return;
+    if (this.#stalls.noteFailure(operation) < patienceMs) return;
+    const text = `the move keeps failing, so volume ${volume.name} stays where it is: ${cause.message}`;
+    throw new AppError('conflict', text, { cause });
   }
 
   /** The volume and its stopped containers do not wait for a new host that is lost. */

@@ -11,7 +11,7 @@ import type { VolumeDeps } from '../volumes/deps.js';
 export interface MoveDeps extends VolumeDeps, Pick<VolumeUsersDeps, 'releaseFromUnavailableHost'> {
   readonly link: Link;
   readonly work: Pick<VolumeWork, 'locks' | 'converge' | 'convergeInTurn'>;
-  readonly operations: Pick<Operations, 'begin' | 'list' | 'awaitStep'>;
+  readonly operations: Pick<Operations, 'begin' | 'list' | 'awaitStep' | 'cancel'>;
   readonly summaries: Pick<Summaries, 'refresh'>;
   readonly events: Pick<OwnEvents, 'note'>;
 }

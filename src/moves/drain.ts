@@ -17,9 +17,11 @@ import type { Operations } from '../operations/operations.js';
 import { keys } from '../state/keys.js';
 import { type OperationRecord, records as codecs, type VolumeRecord } from '../state/records.js';
 import type { State } from '../state/state.js';
+import { isUnavailable, type Liveness } from '../volumes/records/liveness.js';
 import { dependsOn } from '../volumes/records/moving.js';
 import type { VolumeRecords } from '../volumes/records/volume-records.js';
 import { isStoredOn, replicaOf } from '../volumes/records/volume.js';
+import { describeStall, follow, unlessOver } from './following.js';
 import { MOVE, type Moves } from './moves.js';
 
 /** What a drain works with. */
@@ -28,7 +30,9 @@ export interface DrainDeps {
   readonly node: string;
   readonly state: Pick<State, 'get' | 'range'>;
   readonly records: VolumeRecords;
-  readonly operations: Pick<Operations, 'begin' | 'list' | 'awaitEnd' | 'cancel'>;
+  readonly operations: Pick<Operations, 'begin' | 'list' | 'awaitEnd' | 'awaitStep' | 'cancel'>;
+  readonly liveness: Pick<Liveness, 'unavailableMs'>;
+  readonly failoverAfterMs: number;
   readonly inventory: Pick<Inventory, 'read'>;
   readonly store: Pick<Store, 'allocatedBytes'>;
   readonly moves: Moves;
@@ -80,8 +84,9 @@ function drainKind(deps: DrainDeps): OperationKind<Parameters> {
       const { volumeId = '' } = checkpointShape.parse(drain.checkpoint() ?? {});
       const move = (await runningOn(ctx, deps, volumeId)).find(({ kind }) => kind === MOVE);
       if (move === undefined) return;
-      await deps.operations.cancel(ctx, move.id).catch(unlessOver);
-      await deps.operations.awaitEnd(ctx, move.id).catch(unlessOver);
+      // A move that can no longer be canceled may be waiting for a host that is lost.
+      if (await deps.operations.cancel(ctx, move.id).catch(unlessOver))
+        await deps.operations.awaitEnd(ctx, move.id).catch(unlessOver);
     },
   };
 }
@@ -120,11 +125,6 @@ async function rejectUnlessDrained(ctx: Ctx, { records, state }: DrainDeps, node
 async function runningOn(ctx: Ctx, { operations }: DrainDeps, volumeId: string): Promise<OperationRecord[]> {
   const all = await operations.list(ctx);
   return all.filter(({ state, volumes }) => state === 'running' && volumes.some(({ id }) => id === volumeId));
-}
-
-function unlessOver(reason: unknown): undefined {
-  if (hasCode(reason, 'not_found', 'conflict')) return undefined;
-  throw reason;
 }
 
 /** Why a volume is still on the host. */
@@ -172,25 +172,44 @@ class Emptying {
   }
 
   async #move(ctx: Ctx, volume: VolumeRecord): Promise<void> {
-    const { node, operations, records } = this.#deps;
-    await rejectUnlessDrained(ctx, this.#deps, node);
+    await rejectUnlessDrained(ctx, this.#deps, this.#deps.node);
     await this.#drain.saveCheckpoint(ctx, { volumeId: volume.id });
     const move = await this.#begin(ctx, volume);
     if (move === null) return;
+    const reason = await this.#follow(ctx, volume, move.id).catch((cause: unknown) => {
+      if (hasCode(cause, 'conflict')) return cause.message;
+      throw cause;
+    });
+    this.#doneBytes += this.#bytes.get(volume.id) ?? 0;
+    if (reason !== null) this.#obstacles.set(volume.id, { reason, isRefusal: false });
+  }
+
+  /**
+   * Waits for the end of a move, and returns why it has failed, or null.
+   * @throws `conflict` if the move is on a host that is lost
+   */
+  async #follow(ctx: Ctx, volume: VolumeRecord, id: string): Promise<string | null> {
     const totalBytes = Array.from(this.#bytes.values()).reduce((sum, bytes) => sum + bytes, 0);
     const bytes = this.#bytes.get(volume.id) ?? 0;
     // Each pass of a move counts from zero.
     let share = 0;
-    const { state, error } = await operations.awaitEnd(ctx, move.id, ({ node: host, progress }) => {
-      // A move whose host was removed never ends by itself. If this fails, the next call tries again.
-      if (!records.isOfCluster(host)) operations.cancel(ctx, move.id).catch(() => undefined);
-      if (progress === null || progress.totalBytes === 0) return;
-      share = Math.max(share, progress.doneBytes / progress.totalBytes);
-      this.#drain.reportProgress(this.#doneBytes + Math.round(share * bytes), totalBytes);
+    const { state, error } = await follow(ctx, this.#deps, { id }, (move) => {
+      this.#rejectIfLost(move.node);
+      const { progress } = move;
+      if (progress !== null && progress.totalBytes > 0)
+        share = Math.max(share, progress.doneBytes / progress.totalBytes);
+      const activity = describeStall(move) ?? `moving volume ${volume.name}`;
+      this.#drain.reportProgress(this.#doneBytes + Math.round(share * bytes), totalBytes, activity);
     });
-    this.#doneBytes += bytes;
-    if (state !== 'succeeded')
-      this.#obstacles.set(volume.id, { reason: error || 'its move was canceled', isRefusal: false });
+    return state === 'succeeded' ? null : error || 'its move was canceled';
+  }
+
+  #rejectIfLost(other: string): void {
+    const { failoverAfterMs, liveness, node, records } = this.#deps;
+    if (other === node || !isUnavailable(liveness, other, failoverAfterMs)) return;
+    const host = records.nodeName(other);
+    const text = `its move waits for host ${host}, which is unavailable: bring it back, or run "docker openebs node rm ${host}"`;
+    throw new AppError('conflict', text);
   }
 
   /** Returns the running move of the volume, which an earlier process may have begun; null if it needs none, or gets none. */

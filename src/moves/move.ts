@@ -18,6 +18,7 @@ import type { VolumeKey } from '../volumes/records/volume-records.js';
 import { activeReplica, isHeldExclusively } from '../volumes/records/volume.js';
 import type { Departure, Departures } from './departures.js';
 import type { MoveDeps } from './deps.js';
+import { follow } from './following.js';
 import { COPIED, MOVE } from './moves.js';
 import { settleRoute } from './remains.js';
 
@@ -116,10 +117,10 @@ async function copy(ctx: Ctx, deps: MoveKindDeps, move: Move): Promise<void> {
 }
 
 async function takeVolume(ctx: Ctx, deps: MoveKindDeps, move: Move): Promise<void> {
-  const { departures, operations, users } = deps;
+  const { departures, users } = deps;
   const { after, restart } = move.parameters;
   if ((await departures.read(ctx, departureOf(deps, move))) === null) return;
-  if (after !== undefined && (await operations.awaitStep(ctx, after)).state !== 'running')
+  if (after !== undefined && (await follow(ctx, deps, after)).state !== 'running')
     throw new AppError(
       'conflict',
       `operation ${after.id}, which has begun this move, has ended: repeat the command`,

@@ -147,6 +147,18 @@ it('ends if the new host of a volume was removed before it had accepted the data
   expect((await cluster.drain(false)).error).toContain('db: its move was canceled');
 });
 
+it('does not wait for a new host that is lost after the switch', async () => {
+  const cluster = await RealMovesCluster.start();
+  await cluster.create('one', 'db', 'data');
+  cluster.hosts.two.atPoint = (point) => point === 'before acceptReplica';
+  await cluster.beginMove({}, 'one');
+  await cluster.plugin('two').died;
+  cluster.away.add('two');
+  expect((await cluster.drain(false)).error).toContain(
+    'db: its move waits for host two, which is unavailable',
+  );
+});
+
 it('moves all volumes of the host, and names what else it has', async () => {
   const cluster = await DrainCluster.start();
   await cluster.on('one', ({ service }) => service.remove(ctx, 'mail'));

@@ -150,6 +150,22 @@ it.each<[FailPoint, boolean]>([
   await cluster.run('one', 'app', 'db');
 });
 
+it('gives up and starts the containers if the last pass keeps failing while both hosts are alive', async () => {
+  const host = cluster.hosts.one;
+  host.changed = { ...host.changed, failoverAfterMs: 1 };
+  cluster.plugin('one').die();
+  await restart('one');
+  await cluster.run('one', 'app', 'db');
+  cluster.beforeCall = (route) => {
+    if (route === 'replica-offer' && cluster.running().length === 0)
+      throw new AppError('unavailable', 'a bad sector');
+  };
+  const { error } = await cluster.move({ restart: true });
+  expect(error).toMatch(/^the move keeps failing, so volume db stays where it is: .*a bad sector/);
+  expect(cluster.running()).toEqual(['app']);
+  await untilOnlyOn('one');
+});
+
 it('returns with its containers if the new host has lost what it had received', async () => {
   await cluster.run('one', 'app', 'db');
   const move = await moveUntil('two', 'before acceptReplica', true);

@@ -177,6 +177,8 @@ it('waits after its first pass for an operation that stops the containers itself
     node: 'three',
     parameters: {},
   });
+  const host = (await cluster.memory.get(ctx, keys.node('two')))!.value.replaceAll('"two"', '"three"');
+  await cluster.memory.transact(ctx, { if: [], then: [{ put: keys.node('three'), value: host }] });
   const put = (step: string) =>
     cluster.memory.transact(ctx, {
       if: [],
