@@ -1,16 +1,13 @@
 /** The command `volume move`. */
 import type { BegunMoveMessage, VolumeMoveRequest } from '../admin/messages.js';
 import type { Run } from './command.js';
-import { followOperation } from './operations.js';
+import { followMove } from './operations.js';
 
 /** The options of `volume move`. */
 export interface MoveOptions {
   readonly pool: string | undefined;
   readonly restart: boolean;
 }
-
-/** A large volume on a slow network takes days. */
-const TIMEOUT_MS = 7 * 24 * 3_600_000;
 
 /** Begins a move, and prints its progress until it has ended. The move does not need this command to go on. */
 export const moveVolume: Run<MoveOptions> = async ({ names: [volume = '', node], options }, context) => {
@@ -20,6 +17,6 @@ export const moveVolume: Run<MoveOptions> = async ({ names: [volume = '', node],
   context.printError(
     `The move goes on without this command. To cancel it: docker openebs operation cancel ${id}\n`,
   );
-  const move = await followOperation(context, id, TIMEOUT_MS);
+  const move = await followMove(context, id);
   return { document: move, text: `${volume}\n`, notes: [move.remark] };
 };

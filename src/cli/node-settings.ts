@@ -10,7 +10,7 @@ import type {
 import { quote } from '../lib/text.js';
 import { type CommandContext, exitCodes, Failure, type Output, type Run } from './command.js';
 import { askNodes, findNode, namesOfNodes } from './nodes.js';
-import { followOperation } from './operations.js';
+import { followMove } from './operations.js';
 import { count } from './output/table.js';
 import { votersFor } from './status/etcd-findings.js';
 import { waitFor } from './wait.js';
@@ -70,7 +70,7 @@ async function drainAndMove(context: CommandContext, found: FoundNode, restart: 
   }
   const request: DrainRequest = { node: node.id, restart };
   const { id } = await context.admin.post<BegunMessage>('/v1/drains', request);
-  const drain = await followOperation(context, id, Infinity);
+  const drain = await followMove(context, id);
   return {
     document: drain,
     text: `host ${shown} is drained, and stores no volumes\n`,

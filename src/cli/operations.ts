@@ -25,11 +25,44 @@ export const cancelOperations: Run = (call, context) => removeEach(call, context
  * @param lastStep a step in which the caller's part is done: the function then returns earlier
  * @throws Failure if it has ended in another way, or not in time
  */
-export async function followOperation(
+export function followOperation(
   context: CommandContext,
   id: string,
   timeoutMs: number,
   lastStep?: string,
+): Promise<OperationMessage> {
+  return follow(context, id, { timeoutMs, lastStep });
+}
+
+/**
+ * Follows an operation that moves data, which can take days. So it has no time limit, and prints why the plugin retries a step.
+ * @throws Failure with the remark, which says where the data and the containers are now
+ */
+export async function followMove(context: CommandContext, id: string): Promise<OperationMessage> {
+  let [printed, remark] = ['', ''];
+  const onSeen = (seen: OperationMessage) => {
+    const { state, ending, error } = seen;
+    remark = seen.remark;
+    if (state !== 'running' || ending !== null || error === '' || error === printed) return;
+    context.printError(`retrying: ${error}\n`);
+    printed = error;
+  };
+  return follow(context, id, { timeoutMs: Infinity, onSeen }).catch((cause: unknown) => {
+    if (remark === '' || !(cause instanceof Failure)) throw cause;
+    throw new Failure(cause.exitCode, `${cause.message}\n${remark}`, { cause });
+  });
+}
+
+interface Following {
+  readonly timeoutMs: number;
+  readonly lastStep?: string | undefined;
+  readonly onSeen?: (operation: OperationMessage) => void;
+}
+
+async function follow(
+  context: CommandContext,
+  id: string,
+  { timeoutMs, lastStep, onSeen }: Following,
 ): Promise<OperationMessage> {
   const printProgress = progressPrinter(context);
   const operation = await waitFor(context, {
@@ -38,6 +71,7 @@ export async function followOperation(
       const { operations } = await context.admin.get<OperationsMessage>(PATH, {}, limitMs);
       const seen = operations.find((one) => one.id === id);
       if (seen) printProgress(seen);
+      if (seen) onSeen?.(seen);
       return seen;
     },
     missing: (seen) => (seen?.state === 'running' && seen.step !== lastStep ? stepOf(seen) : null),

@@ -1,9 +1,9 @@
 /** The command that moves a Compose project to another host. */
-import type { BegunMove, OperationsMessage, ProjectMoveRequest, ProjectView } from '../../admin/messages.js';
-import { type CommandContext, Failure, type Run } from '../command.js';
+import type { BegunMove, ProjectMoveRequest, ProjectView } from '../../admin/messages.js';
+import { Failure, type Run } from '../command.js';
 import { askNodes, findNode, namesOfNodes } from '../nodes.js';
-import { followOperation } from '../operations.js';
-import { CHANGE_TIMEOUT_MS, composeProjectOf, OPERATION_TIMEOUT_MS } from './commands.js';
+import { followMove } from '../operations.js';
+import { CHANGE_TIMEOUT_MS, composeProjectOf } from './commands.js';
 import { readConfiguration } from './configuration.js';
 
 /** The options of `project move`. */
@@ -34,19 +34,9 @@ export const moveProject: Run<ProjectMoveOptions> = async (
   if (operation === null) return { ...output, notes };
   const start = `moving ${project} to host ${host}; Ctrl-C does not end that, but "docker openebs operation cancel ${operation}" does`;
   context.printError([...notes, start].map((line) => `${line}\n`).join(''));
-  await followOperation(context, operation, OPERATION_TIMEOUT_MS).catch(async (reason: unknown) => {
-    throw await withRemark(context, operation, reason);
-  });
+  await followMove(context, operation);
   return {
     ...output,
     notes: [`from now on, run Compose for ${project} on host ${host}, or with "docker --context openebs"`],
   };
 };
-
-/** The remark says where the project is now. */
-async function withRemark({ admin }: CommandContext, id: string, reason: unknown): Promise<unknown> {
-  const message = await admin.get<OperationsMessage>('/v1/operations').catch(() => null);
-  const remark = message?.operations.find((one) => one.id === id)?.remark ?? '';
-  if (remark === '' || !(reason instanceof Failure)) return reason;
-  return new Failure(reason.exitCode, `${reason.message}\n${remark}`, { cause: reason });
-}
