@@ -69,7 +69,7 @@ export function startLongWork(ctx: Ctx, parts: ProjectParts, volumes: Volumes): 
   const restoring = { ...deps, ...filling, ...backups, operations, reports };
   const restores = new Restores({ ...restoring, jobs: host.jobs, service: volumes.service });
   const backupKinds = [...backupRuns.kinds, ...restores.kinds, watch.verifications.kind];
-  const higherKinds = [imports.kind, ...projects.kinds, projectMoves.kind, ...backupKinds];
+  const higherKinds = [imports.kind, ...projects.kinds, ...projectMoves.kinds, ...backupKinds];
   void host.jobs.removeLeftovers(ctx);
   startRunner(ctx, {
     node,

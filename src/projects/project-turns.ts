@@ -5,7 +5,7 @@ import { KeyedMutex } from '../lib/keyed-mutex.js';
 import type { OperationRecord } from '../state/records.js';
 import type { ProjectDeps } from './deps.js';
 import { parseProjectName } from './manifest.js';
-import { PROJECT_MOVE } from './move/plan.js';
+import { PROJECT_GATHERING, PROJECT_MOVE } from './move/plan.js';
 import { settleUnfinished } from './removal.js';
 import { PROJECT_ROLLBACK } from './rollback-kind.js';
 import { PROJECT_SNAPSHOT } from './snapshot-kind.js';
@@ -33,7 +33,7 @@ export class ProjectTurns {
     const all = await this.#deps.operations.list(ctx);
     return all.findLast(
       ({ kind, node, subject }) =>
-        [PROJECT_SNAPSHOT, PROJECT_ROLLBACK, PROJECT_MOVE].includes(kind) &&
+        [PROJECT_SNAPSHOT, PROJECT_ROLLBACK, PROJECT_MOVE, PROJECT_GATHERING].includes(kind) &&
         subject === project &&
         node === this.#deps.node,
     );

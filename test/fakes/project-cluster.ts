@@ -146,7 +146,7 @@ export class ProjectCluster {
     service.serve(ctx, routes);
     this.#routes.set(node, routes);
     this.#moves.set(node, service);
-    return [kind, service.kind];
+    return [kind, ...service.kinds];
   }
 
   #moveKind(operations: Operations): OperationKind<z.infer<typeof moveShape>> {

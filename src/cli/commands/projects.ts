@@ -41,6 +41,7 @@ export const projectCommands: readonly Command[] = [
     details:
       'Copies its images and volumes while it runs, and stops it only for the last changes. Its snapshots, its Compose files and\n' +
       'small files that it mounts read-only go along. If it does not start there, it runs on its old host again.\n' +
+      'If you name the host on which it runs, only its volumes move there.\n' +
       `Both hosts need CLUSTER_API=on. ${ABOUT_NODE}`,
     arguments: [{ type: project }, { type: nodeName }],
     options: { force: flag('Move it although local volumes or files stay behind') },

@@ -4,7 +4,8 @@
  * INVARIANTS
  * - The containers of the old host are stopped, and have no restart policy, before the new host gets any.
  * - They start again only after the engine of the new host has confirmed that it has none, or after that host has left the cluster.
- * - They are removed only after the project has run on the new host. Until then they keep their logs and their own files.
+ * - A project that somebody has updated on the new host stays there: the old containers may not understand its data any more.
+ * - The old containers are removed only after the project has run on the new host. Until then they keep their logs and their own files.
  */
 import { z } from 'zod';
 import type { Ctx } from '../../context.js';
@@ -25,8 +26,17 @@ import {
   unpackProject,
 } from '../sending/parcel.js';
 import { sendHistory, volumesRoute } from '../sending/routes.js';
-import { findPlan, makePlan, type MoveDeps, type Plan, PROJECT_MOVE, savePlan } from './plan.js';
-import { undoMove } from './undo.js';
+import { isUpdatedThere } from './changes.js';
+import {
+  findPlan,
+  makePlan,
+  type MoveDeps,
+  type Plan,
+  PROJECT_GATHERING,
+  PROJECT_MOVE,
+  savePlan,
+} from './plan.js';
+import { runHere, undoMove } from './undo.js';
 import { checkVolumeMoves, copyVolumes, finishVolumes, LAST_PASS } from './volume-moves.js';
 
 /** Checks the parameters. */
@@ -37,9 +47,9 @@ export type MoveParameters = z.infer<typeof moveParameters>;
 type Running = RunningOperation<MoveParameters>;
 type Work = (ctx: Ctx, deps: MoveDeps, plan: Plan, operation: Running) => Promise<void>;
 
-/** Creates the kind. */
-export function projectMoveKind(deps: MoveDeps): OperationKind<MoveParameters> {
-  const step = (name: string, work: Work): OperationStep<MoveParameters> => ({
+/** Returns a function that makes steps. Each gets the plan, and has nothing to do when the project has arrived. */
+function stepMaker(deps: MoveDeps): (name: string, work: Work) => OperationStep<MoveParameters> {
+  return (name, work) => ({
     name,
     async run(ctx, operation) {
       const { project, node } = operation.parameters;
@@ -53,6 +63,11 @@ export function projectMoveKind(deps: MoveDeps): OperationKind<MoveParameters> {
       if (plan.phase !== 'arrived') await work(ctx, deps, plan, operation);
     },
   });
+}
+
+/** Creates the kind that moves a project to another host. */
+export function projectMoveKind(deps: MoveDeps): OperationKind<MoveParameters> {
+  const step = stepMaker(deps);
   return {
     name: PROJECT_MOVE,
     parameters: moveParameters,
@@ -67,6 +82,23 @@ export function projectMoveKind(deps: MoveDeps): OperationKind<MoveParameters> {
         isPointOfNoReturn: true,
         run: (ctx, { parameters }) => leave(ctx, deps, parameters),
       },
+    ],
+    undo: (ctx, operation) => undoMove(ctx, deps, operation.parameters.project, operation),
+  };
+}
+
+/** Creates the kind that moves the volumes of a project to this host, on which it runs, with one stop for all of them. */
+export function projectGatheringKind(deps: MoveDeps): OperationKind<MoveParameters> {
+  const step = stepMaker(deps);
+  return {
+    name: PROJECT_GATHERING,
+    parameters: moveParameters,
+    steps: [
+      step('copying the volumes', copyVolumes),
+      step('stopping the containers', stop),
+      step(LAST_PASS, finishVolumes),
+      { ...step('starting the containers', runHere), isPointOfNoReturn: true },
+      { name: 'finishing', run: (_ctx, { parameters }) => deps.files.deleteMove(parameters.project) },
     ],
     undo: (ctx, operation) => undoMove(ctx, deps, operation.parameters.project, operation),
   };
@@ -97,7 +129,8 @@ async function stop(ctx: Ctx, deps: MoveDeps, earlier: Plan, operation: Running)
   let plan = earlier;
   if (plan.phase === 'copying') {
     const parcel = await packProject(ctx, deps, plan.parcel.project, plan.parcel.deployment);
-    rejectOtherContainers(plan, parcel.containers);
+    const before = plan.parcel.containers;
+    rejectChanges([...notAmong(before, parcel.containers), ...notAmong(parcel.containers, before)]);
     const checked = await makePlan(ctx, deps, { ...parcel, deployment: plan.parcel.deployment }, plan);
     await checkVolumeMoves(ctx, deps, operation);
     plan = await savePlan(deps, { ...checked, imageIds: plan.imageIds, phase: 'stopping' });
@@ -105,17 +138,19 @@ async function stop(ctx: Ctx, deps: MoveDeps, earlier: Plan, operation: Running)
   await stopHere(ctx, deps, plan);
 }
 
+/** A removed container is no obstacle any more: `docker system prune` removes each one that the move has stopped. */
 async function stopHere(ctx: Ctx, deps: MoveDeps, plan: Plan): Promise<void> {
   const { project, containers } = plan.parcel;
-  rejectOtherContainers(plan, (await observeContainers(ctx, deps, project)).containers);
+  rejectChanges(notAmong(containers, (await observeContainers(ctx, deps, project)).containers));
   await switchRestartPolicies(ctx, deps.engine, containers, 'off');
   await stopContainers(ctx, deps.engine, containers);
 }
 
-function rejectOtherContainers({ parcel }: Plan, now: readonly SavedContainer[]): void {
-  const notIn = (some: readonly SavedContainer[]) => (one: SavedContainer) =>
-    !some.some(({ id }) => id === one.id);
-  const changed = [...now.filter(notIn(parcel.containers)), ...parcel.containers.filter(notIn(now))];
+function notAmong(known: readonly SavedContainer[], containers: readonly SavedContainer[]): SavedContainer[] {
+  return containers.filter(({ id }) => !known.some((one) => one.id === id));
+}
+
+function rejectChanges(changed: readonly SavedContainer[]): void {
   if (changed.length === 0) return;
   const names = few([...new Set(changed.map(({ name }) => name))]);
   throw new AppError(
@@ -127,6 +162,7 @@ function rejectOtherContainers({ parcel }: Plan, now: readonly SavedContainer[])
 async function start(ctx: Ctx, deps: MoveDeps, plan: Plan): Promise<void> {
   const { node, parcel, imageIds, mountedCopies, troubled } = plan;
   const engine = deps.hosts.engineOf(node);
+  if (plan.phase === 'starting' && (await isUpdatedThere(ctx, deps, plan))) return;
   // Somebody may have started a container since the stop.
   await stopHere(ctx, deps, plan);
   await savePlan(deps, { ...plan, phase: 'starting' });
@@ -164,12 +200,21 @@ async function leave(ctx: Ctx, deps: MoveDeps, { project, node }: MoveParameters
   await removeProject(ctx, deps.engine, plan.parcel);
   await failPoint('after project has left its host');
   rejectIfRemoved(deps, plan);
-  for (const path of plan.composeCopies) await deps.hosts.copyPath(ctx, node, path);
+  await copyComposeFiles(ctx, deps, plan);
   await handOverHistory(ctx, deps, plan);
   await releaseSentImages(ctx, { engine: deps.hosts.engineOf(node) }, project);
   const attributes = { to: deps.records.nodeName(node) };
   deps.events.note({ type: 'project', action: 'move', actorId: project, attributes });
   await deps.files.deleteMove(project);
+}
+
+/** This host may have been down for days since the survey. So it spares files that users have put there, and skips those removed here. */
+async function copyComposeFiles(ctx: Ctx, deps: MoveDeps, { composeCopies, node }: Plan): Promise<void> {
+  const isMissing = async (host: string, path: string) =>
+    (await deps.hosts.kindOf(ctx, host, path)) === 'missing';
+  for (const path of composeCopies)
+    if ((await isMissing(node, path)) && !(await isMissing(deps.node, path)))
+      await deps.hosts.copyPath(ctx, node, path);
 }
 
 /** The snapshots of the volumes have moved with them. This sends the rest of the project's snapshots, one at a time. */

@@ -7,17 +7,22 @@ import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
 import type { Moves } from '../../moves/moves.js';
 import type { Liveness } from '../../volumes/records/liveness.js';
+import type { VolumeRecords } from '../../volumes/records/volume-records.js';
 import { troubledContainers } from '../lifecycle.js';
 import type { SendingDeps } from '../sending/deps.js';
 import type { Finding } from '../sending/findings.js';
 import { type Parcel, parcelShape } from '../sending/parcel.js';
-import { surveyHost } from '../sending/survey.js';
+import { surveyHost, surveyOwnHost } from '../sending/survey.js';
 
 /** The name of the kind of operation. */
 export const PROJECT_MOVE = 'project move';
 
+/** The name of the kind that only moves the volumes of a project to the host on which it runs. */
+export const PROJECT_GATHERING = 'volume gathering';
+
 /** What the moves of projects need. */
 export interface MoveDeps extends SendingDeps {
+  readonly records: SendingDeps['records'] & Pick<VolumeRecords, 'current'>;
   readonly moves: Moves;
   readonly liveness: Pick<Liveness, 'unavailableMs'>;
   /** How long all containers must keep running on the new host. */
@@ -33,7 +38,7 @@ const planShape = z.object({
    * - `arrived`: it runs there, and never starts here again.
    */
   phase: z.enum(['copying', 'stopping', 'starting', 'arrived']),
-  /** The new host. */
+  /** The new host. It is this one if only the volumes move. */
   node: z.string(),
   force: z.boolean(),
   parcel: parcelShape,
@@ -58,7 +63,8 @@ export async function makePlan(
   parcel: Parcel,
   { node, force }: Pick<Plan, 'node' | 'force'>,
 ): Promise<Plan> {
-  const { findings, ...copies } = await surveyHost(ctx, deps, parcel, node);
+  const survey = node === deps.node ? surveyOwnHost(ctx, deps, parcel) : surveyHost(ctx, deps, parcel, node);
+  const { findings, ...copies } = await survey;
   const textsOf = (kind: Finding['kind']) =>
     findings.filter((one) => one.kind === kind).map(({ text }) => text);
   const losses = textsOf('loss');

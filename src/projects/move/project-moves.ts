@@ -13,8 +13,16 @@ import type { BegunMove, ProjectMoveRequest, ProjectMoveRequests } from '../proj
 import type { ProjectTurns } from '../project-turns.js';
 import { packProject } from '../sending/parcel.js';
 import { requireSharedEngine, serveReceiving } from '../sending/routes.js';
-import { moveParameters, type MoveParameters, projectMoveKind } from './move-kind.js';
-import { findPlan, makePlan, type MoveDeps, type Plan, PROJECT_MOVE, savePlan } from './plan.js';
+import { moveParameters, type MoveParameters, projectGatheringKind, projectMoveKind } from './move-kind.js';
+import {
+  findPlan,
+  makePlan,
+  type MoveDeps,
+  type Plan,
+  PROJECT_GATHERING,
+  PROJECT_MOVE,
+  savePlan,
+} from './plan.js';
 import { volumesNotOn } from './volume-moves.js';
 
 const beginRoute: RequestRoute<ProjectMoveRequest, BegunMove> = {
@@ -29,8 +37,8 @@ const NEEDS_COMPOSE = /\b(env_file|secrets|configs)["']?\s*:/;
 
 /** Implements `ProjectMoveRequests`. */
 export class ProjectMoves implements ProjectMoveRequests {
-  /** The kind of operation that the runner of this host needs. */
-  readonly kind: OperationKind<MoveParameters>;
+  /** The kinds of operations that the runner of this host needs. */
+  readonly kinds: readonly OperationKind[];
   readonly #deps: MoveDeps;
   readonly #turns: ProjectTurns;
   /** Of two equal requests, the second one must find the operation of the first. */
@@ -39,7 +47,7 @@ export class ProjectMoves implements ProjectMoveRequests {
   constructor(deps: MoveDeps, turns: ProjectTurns) {
     this.#deps = deps;
     this.#turns = turns;
-    this.kind = projectMoveKind(deps);
+    this.kinds = [projectMoveKind(deps), projectGatheringKind(deps)];
   }
 
   /** Lets other hosts move the projects of this host, and send theirs. */
@@ -59,7 +67,8 @@ export class ProjectMoves implements ProjectMoveRequests {
 
   async #findRunning(ctx: Ctx, { project, node }: MoveParameters): Promise<BegunMove | null> {
     const running = (await this.#deps.operations.list(ctx)).find(
-      ({ kind, state, subject }) => kind === PROJECT_MOVE && state === 'running' && subject === project,
+      ({ kind, state, subject }) =>
+        [PROJECT_MOVE, PROJECT_GATHERING].includes(kind) && state === 'running' && subject === project,
     );
     if (running === undefined) return null;
     const to = moveParameters.parse(running.parameters).node;
@@ -96,11 +105,16 @@ export class ProjectMoves implements ProjectMoveRequests {
       if (running) return running;
       return this.#turns.run(ctx, project, async () => {
         const unfinished = await this.#findUnfinished(ctx, request);
-        if (!unfinished && node === deps.node) return this.#stay(ctx, project);
+        if (!unfinished && (await this.#hasArrived(ctx, request)))
+          return {
+            operation: null,
+            notes: [`project ${project} is on host ${deps.records.nodeName(node)} already`],
+          };
         const { notes } = unfinished ?? (await this.#plan(ctx, request));
         await failPoint('before project operation');
         const parameters = { project, node };
-        const { id } = await deps.operations.begin(ctx, this.kind, {
+        const kind = node === deps.node ? projectGatheringKind(deps) : projectMoveKind(deps);
+        const { id } = await deps.operations.begin(ctx, kind, {
           subject: project,
           volumes: [],
           node: deps.node,
@@ -125,15 +139,11 @@ export class ProjectMoves implements ProjectMoveRequests {
     );
   }
 
-  async #stay(ctx: Ctx, project: string): Promise<BegunMove> {
+  /** True if this host is the wanted one, and has the containers of the project and its volumes. */
+  async #hasArrived(ctx: Ctx, { project, node }: ProjectMoveRequest): Promise<boolean> {
     const deps = this.#deps;
-    const host = deps.records.nodeName(deps.node);
-    const elsewhere = await volumesNotOn(ctx, deps, await observeProject(ctx, deps, project), deps.node);
-    const notes = elsewhere.map(
-      (name) =>
-        `another host stores its volume ${name}; to change that: docker openebs volume move ${name} ${host} --restart`,
-    );
-    return { operation: null, notes: [`project ${project} is on host ${host} already`, ...notes] };
+    if (node !== deps.node) return false;
+    return (await volumesNotOn(ctx, deps, await observeProject(ctx, deps, project), node)).length === 0;
   }
 
   async #plan(ctx: Ctx, request: ProjectMoveRequest): Promise<Plan> {

@@ -3,6 +3,7 @@ import { z } from 'zod';
 import type { Ctx } from '../../context.js';
 import { AppError, hasCode } from '../../errors.js';
 import { failPoint } from '../../lib/fail-points.js';
+import { describeStall, follow, unlessOver } from '../../moves/following.js';
 import { COPIED } from '../../moves/moves.js';
 import type { RunningOperation } from '../../operations/operation.js';
 import type { OperationRecord } from '../../state/records.js';
@@ -45,7 +46,7 @@ export async function copyVolumes(
     await failPoint('after project has begun an operation');
     if (move) await parent.saveCheckpoint(ctx, { ...begun, [volume]: move.id });
   }
-  await follow(ctx, deps, parent, COPIED);
+  await followAll(ctx, deps, parent, COPIED);
 }
 
 /** A move is also refused as `unavailable` if the new host is drained or full. The runner would retry that for ever. */
@@ -63,16 +64,13 @@ export async function checkVolumeMoves(ctx: Ctx, { operations }: MoveDeps, paren
 
 /** Waits for the end of the moves. */
 export function finishVolumes(ctx: Ctx, deps: MoveDeps, _plan: Plan, parent: Parent): Promise<void> {
-  return follow(ctx, deps, parent);
+  return followAll(ctx, deps, parent);
 }
 
 /** Cancels the moves where that is still possible, and waits until none keeps containers from its volume. */
-export async function endVolumeMoves(ctx: Ctx, { operations }: MoveDeps, parent: Parent): Promise<void> {
-  const unlessEnded = (reason: unknown) => {
-    if (!hasCode(reason, 'conflict', 'not_found')) throw reason;
-  };
-  for (const id of idsOf(parent)) await operations.cancel(ctx, id).catch(unlessEnded);
-  for (const id of idsOf(parent)) await operations.awaitEnd(ctx, id).catch(unlessEnded);
+export async function endVolumeMoves(ctx: Ctx, deps: MoveDeps, parent: Parent): Promise<void> {
+  for (const id of idsOf(parent)) await deps.operations.cancel(ctx, id).catch(unlessOver);
+  for (const id of idsOf(parent)) await follow(ctx, deps, { id }).catch(unlessOver);
 }
 
 function idsOf(parent: Parent): string[] {
@@ -80,19 +78,20 @@ function idsOf(parent: Parent): string[] {
 }
 
 /** Waits until each move is in this step or has succeeded, and reports the sum of their progress. */
-async function follow(ctx: Ctx, { operations }: MoveDeps, parent: Parent, step?: string): Promise<void> {
+async function followAll(ctx: Ctx, deps: MoveDeps, parent: Parent, step?: string): Promise<void> {
   const reported = new Map<string, NonNullable<OperationRecord['progress']>>();
   const sum = (field: 'doneBytes' | 'totalBytes') =>
     [...reported.values()].reduce((all, one) => all + one[field], 0);
   const onChange = (move: OperationRecord) => {
-    if (move.progress === null) return;
-    reported.set(move.id, move.progress);
-    parent.reportProgress(sum('doneBytes'), sum('totalBytes'));
+    if (move.progress !== null) reported.set(move.id, move.progress);
+    const stall = describeStall(move);
+    if (reported.size > 0 || stall !== undefined)
+      parent.reportProgress(sum('doneBytes'), sum('totalBytes'), stall);
   };
   const ended = new AbortController();
   const following = { ...ctx, signal: AbortSignal.any([ctx.signal, ended.signal]) };
   const followOne = async (id: string) => {
-    const move = await operations.awaitStep(following, { id, step }, onChange);
+    const move = await follow(following, deps, { id, step }, onChange);
     rejectIfFailed(move);
     const totalBytes = reported.get(id)?.totalBytes ?? 0;
     reported.set(id, { doneBytes: totalBytes, totalBytes });

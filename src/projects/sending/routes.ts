@@ -9,6 +9,7 @@ import { parseJson } from '../../lib/json.js';
 import { sleep } from '../../lib/sleep.js';
 import { parseSnapshotName } from '../../lib/snapshot-names.js';
 import type { LinkRoutes, RequestRoute, Route } from '../../link/link.js';
+import { isArriving } from '../../volumes/records/moving.js';
 import { keepImages, recordDeployment } from '../kept-images.js';
 import { deploymentShape, manifestShape, parseProjectName } from '../manifest.js';
 import type { SendingDeps } from './deps.js';
@@ -126,7 +127,7 @@ async function addHistory(ctx: Ctx, deps: SendingDeps, project: string, json: st
 }
 
 /**
- * Waits until no other host uses these volumes, and this host has their newest records. It gives up silently: the start of a
+ * Waits until no other host uses these volumes, none is between two places, and this host has their newest records. It gives up silently: the start of a
  * container then says what is wrong.
  */
 export async function untilMountable(
@@ -138,7 +139,8 @@ export async function untilMountable(
   for (const name of names)
     for (;;) {
       const volume = await records.fetch(ctx, name);
-      if (volume === null || (records.usedBy(volume) ?? node) === node || performance.now() > end) break;
+      if (volume === null || performance.now() > end) break;
+      if ((records.usedBy(volume) ?? node) === node && !isArriving(volume)) break;
       await sleep(POLL_MS, ctx.signal);
       ctx.signal.throwIfAborted();
     }

@@ -55,7 +55,10 @@ export async function surveyHost(ctx: Ctx, deps: SendingDeps, parcel: Parcel, no
   const newVolumes: string[] = [];
   for (const volume of parcel.volumes) {
     if (volume.id !== null || (await isOurs(ctx, deps, volume))) {
-      findings.push(...(await surveyUsers(ctx, subject, volume)));
+      findings.push(
+        ...(await surveyUsers(ctx, subject, volume)),
+        ...(await surveyBorrowed(ctx, subject, volume)),
+      );
       continue;
     }
     const isThere = (await subject.engine.inspect(ctx, 'volumes', volume.name)) !== null;
@@ -64,6 +67,14 @@ export async function surveyHost(ctx: Ctx, deps: SendingDeps, parcel: Parcel, no
   }
   const paths = await surveyPaths(ctx, deps, parcel, node);
   return { ...paths, newVolumes, findings: [...findings, ...paths.findings] };
+}
+
+/** Finds what would keep the volumes of a project from moving to this host, on which it stays. */
+export async function surveyOwnHost(ctx: Ctx, deps: SendingDeps, parcel: Parcel): Promise<Survey> {
+  const findings: Finding[] = [];
+  for (const volume of parcel.volumes.filter(({ id }) => id !== null))
+    findings.push(...(await surveyUsers(ctx, { deps, parcel }, volume)));
+  return { findings, newVolumes: [], mountedCopies: [], composeCopies: [] };
 }
 
 async function askPlugin(ctx: Ctx, deps: SendingDeps, parcel: Parcel, node: string): Promise<Finding[]> {
@@ -151,8 +162,8 @@ async function isOurs(ctx: Ctx, { records }: SendingDeps, { name, spec }: SavedV
 /** Only one host at a time can use a volume. */
 async function surveyUsers(
   ctx: Ctx,
-  { deps, parcel, node }: Subject,
-  { name, id }: SavedVolume,
+  { deps, parcel }: Pick<Subject, 'deps' | 'parcel'>,
+  { name }: SavedVolume,
 ): Promise<Finding[]> {
   const { records } = deps;
   const users = await deps.containers.volumeUsers(ctx, name);
@@ -165,12 +176,19 @@ async function surveyUsers(
     return [
       obstacle(`host ${records.nodeName(user)} uses its volume ${name}: stop the containers there first`),
     ];
+  return [];
+}
+
+/** Checks an openebs volume of another project. `introduceVolumes` checks the others, because an engine must not see them before. */
+async function surveyBorrowed(
+  ctx: Ctx,
+  { engine, host }: Subject,
+  { name, id }: SavedVolume,
+): Promise<Finding[]> {
   if (id !== null) return [];
-  return [
-    note(
-      `volume ${name} is not its own, and does not move: host ${records.nodeName(node)} uses it where it is`,
-    ),
-  ];
+  if ((await engine.inspect(ctx, 'volumes', name))?.['Driver'] === 'local')
+    return [obstacle(`host ${host} has a local volume with the name ${name}: remove that one`)];
+  return [note(`volume ${name} is not its own, and does not move: host ${host} uses it where it is`)];
 }
 
 function surveyForeignVolume(

@@ -4,7 +4,7 @@ import { openebs, openebsOk, withCli } from '../../support/cli.js';
 import { clusterSocket } from '../../support/cluster-api.js';
 import { installCompose } from '../../support/compose-project.js';
 import { whyNoConda } from '../../support/conda.js';
-import { arm, disarm, killAt, startCrashHost } from '../../support/crash.js';
+import { arm, disarm, hasFired, killAt, startCrashHost } from '../../support/crash.js';
 import { LONG_WAIT_MS, waitFor } from '../../support/exec.js';
 import { closeAll, initCluster, joinCluster } from '../../support/forming.js';
 import type { LabHost } from '../../support/lab.js';
@@ -144,6 +144,24 @@ withCompose('a project that does not start there runs here again, in the same co
     /does not start on host one: container shop-web-1 has exited with code 1\n.*runs on host two again/,
   );
   expect([code, await containersOn(two)]).toEqual([1, before]);
+  await expectOnlyOn(two);
+  await inside(two, 'shop-db-1', 'rm /data/refused');
+  expect(stderr).toContain('bring the data back with "docker openebs project move shop two"');
+  await openebsOk(two, 'project move shop two');
+  expect(await statusOf(two, 'shop_data')).toMatchObject({ host: 'two', access: 'direct' });
+  expect(await containersOn(two)).toBe(before);
+  await expectOnlyOn(two);
+});
+
+withCompose('it also runs here again if a prune has removed its stopped containers', async () => {
+  await inside(two, 'shop-db-1', 'echo one > /data/refused');
+  arm(two, { action: 'wait', point: 'after project move: stopping the containers' });
+  const moving = move(two, one);
+  await waitFor('the containers are stopped', () => hasFired(two));
+  await two.ok('system', 'prune', '-f');
+  expect(await containersOn(two, '-a')).toBe('');
+  disarm(two);
+  expect((await moving).stderr).toMatch(/does not start on host one: .*\n.*runs on host two again/);
   await expectOnlyOn(two);
   await inside(two, 'shop-db-1', 'rm /data/refused');
 });

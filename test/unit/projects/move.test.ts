@@ -102,6 +102,17 @@ function holdPass(held: 'first' | 'last'): Promise<() => void> {
   return reached.promise;
 }
 
+function untilSaid({ operation }: BegunMove, field: 'error' | 'remark', text: string): Promise<boolean> {
+  const { operations } = cluster.one.process;
+  return vi.waitUntil(async () => (await operations.get(ctx, operation!))[field].includes(text), PATIENCE);
+}
+
+/** Does what `docker system prune` does to a stopped project. */
+function pruneOldHost(): void {
+  cluster.one.engine.containers.clear();
+  cluster.one.engine.networks.clear();
+}
+
 async function takeSnapshot(name: string): Promise<void> {
   await cluster.one.service.snapshot(ctx, { project: 'shop', name, configuration: configurationOf(file) });
   expect(await cluster.one.settled()).toMatchObject({ state: 'succeeded' });
@@ -251,6 +262,13 @@ describe('before anything stops, a move', () => {
       await outsider('one', 'report', { HostConfig: { Binds: ['data:/data'] } });
       await cluster.one.engine.start(ctx, 'report');
     },
+    'host two has a local volume with the name assets': async () => {
+      await cluster.one.createVolume('assets', '');
+      const Labels = { 'com.docker.compose.project': 'blog' };
+      await cluster.one.engine.create(ctx, 'volumes', 'assets', { Driver: 'openebs', Labels });
+      await cluster.two.engine.create(ctx, 'volumes', 'assets', { Driver: 'local' });
+      mount('assets:/assets:ro');
+    },
     'shop-web uses the container vpn': () => {
       changeHostConfig('shop-web', { NetworkMode: 'container:vpn' });
     },
@@ -366,7 +384,7 @@ describe('a project runs on its old host again', () => {
     const { state, error, remark } = await ended(begin());
     expect([state, error]).toEqual(['failed', `project shop does not start on host two: ${text}`]);
     expect(remark).toMatch(
-      /^project shop runs on host one again\. Host two now stores data, files: .*NAME one --restart/,
+      /^project shop runs on host one again\. Host two now stores data, files, .*project move shop one/,
     );
     expect([ids(), cluster.files.two.has(COMPOSE_FILE)]).toEqual([before, false]);
     await expectOnlyOn('one');
@@ -374,6 +392,61 @@ describe('a project runs on its old host again', () => {
     cluster.two.engine.troubles.clear();
     await moved();
     await expectOnlyOn('two');
+  });
+
+  it('and gets its volumes back with one more stop', async () => {
+    cluster.two.engine.troubles.set('shop-web', EXITED);
+    await ended(begin());
+    cluster.history.length = 0;
+    await moved({ node: 'one' });
+    expect(cluster.history.filter((one) => /pass of data|shop-db$/.test(one))).toEqual([
+      'first pass of data',
+      'one: stop shop-db',
+      'last pass of data',
+      'one: start shop-db',
+    ]);
+    expect([await cluster.storedOn('data'), await cluster.storedOn('files')]).toEqual(['one', 'one']);
+    await expectOnlyOn('one');
+  });
+
+  it('also if a prune has removed its stopped containers and its network', async () => {
+    cluster.inPass = (pass) => {
+      if (pass === 'last') pruneOldHost();
+    };
+    cluster.two.engine.troubles.set('shop-web', EXITED);
+    expect((await ended(begin())).error).toContain('does not start on host two');
+    await expectOnlyOn('one');
+  });
+
+  it('when the new host has removed it, even if it refuses that at first', async () => {
+    const { engine } = cluster.two;
+    engine.troubles.set('shop-web', EXITED);
+    engine.failing = 'remove shop-db';
+    const begun = await begin();
+    await untilSaid(begun, 'remark', 'may run on host two');
+    engine.failing = '';
+    await ended(begun);
+    await expectOnlyOn('one');
+  });
+
+  it('and the new host keeps a volume of another driver, whose data both hosts may share', async () => {
+    changeHostConfig('shop-db', { Binds: [...db.binds, 'logs:/logs', 'cloud:/cloud'] });
+    await cluster.one.engine.create(ctx, 'volumes', 'logs', { Driver: 'local' });
+    await cluster.one.engine.create(ctx, 'volumes', 'cloud', { Driver: 'other' });
+    cluster.two.engine.troubles.set('shop-web', EXITED);
+    await ended(begin({ force: true }));
+    expect([...cluster.two.engine.volumes.keys()]).toEqual(['data', 'files', 'cloud']);
+  });
+
+  it('if the host on which the move of a volume waits is removed', async () => {
+    const held = holdPass('last');
+    const begun = await begin();
+    await held;
+    const { operations } = cluster.one.process;
+    const { id } = (await operations.list(ctx)).find(({ subject }) => subject === 'data')!;
+    await operations.change(ctx, id, (now) => ({ ...now, node: 'removed', canCancel: false }));
+    expect((await ended(begun)).error).toBe('the move of volume data was canceled');
+    await expectOnlyOn('one');
   });
 
   it('with the restart policy that it had', async () => {
@@ -425,14 +498,9 @@ describe('a project runs on its old host again', () => {
       cluster.onEvent = (event) => event === 'two: start shop-db' && cluster.away.add('two');
       const begun = await begin();
       const { operations } = cluster.one.process;
-      const untilSaid = (field: 'error' | 'remark', text: string) =>
-        vi.waitUntil(
-          async () => (await operations.get(ctx, begun.operation!))[field].includes(text),
-          PATIENCE,
-        );
-      await untilSaid('error', 'cannot reach host two');
+      await untilSaid(begun, 'error', 'cannot reach host two');
       await operations.cancel(ctx, begun.operation!);
-      await untilSaid('remark', 'may run on host two, so it stays stopped here');
+      await untilSaid(begun, 'remark', 'may run on host two, so it stays stopped here');
       expect([cluster.running('one'), cluster.running('two')]).toEqual([[], ['shop-db']]);
       if (how === 'answers again') cluster.away.clear();
       else {
@@ -480,6 +548,25 @@ describe('a plugin that is killed', () => {
       cluster.two.engine.troubles.set('shop-web', EXITED);
       await killAt(point);
       await expectOnlyOn('one');
+    },
+  );
+
+  it.each(['succeeded', 'canceled'])(
+    'keeps an update and files that the new host has got meanwhile, in a move that has %s',
+    async (state) => {
+      const { one, two, files } = cluster;
+      one.host.atPoint = (point) => point === 'after project move: starting the containers';
+      const { operation } = await one.process.call(begin);
+      await one.process.died;
+      one.host.atPoint = null;
+      await two.up({ db: { ...db, password: 'new' }, web });
+      two.engine.troubles.set('shop-web', { RestartCount: 8 });
+      files.two.set(COMPOSE_FILE, 'updated');
+      if (state === 'canceled') await two.process.operations.cancel(ctx, operation!);
+      await one.start();
+      expect(await one.settled()).toMatchObject({ state });
+      expect([cluster.running('one'), cluster.running('two')]).toEqual([[], BOTH]);
+      expect(files.two.get(COMPOSE_FILE)).toBe('updated');
     },
   );
 
