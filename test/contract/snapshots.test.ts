@@ -1,9 +1,8 @@
 /** The snapshots and transfers of the file store on each file system, and those of the fake, pass the same suites. */
-import { rmSync, statfsSync } from 'node:fs';
-import { join } from 'node:path';
 import { beforeAll } from 'vitest';
 import { createFakeDataPlane } from '../fakes/data-plane.js';
-import { PoolHost, run } from '../support/real-pools.js';
+import { PoolHost } from '../support/real-pools.js';
+import { startFiles } from './file-pools.js';
 import { describeSnapshots, type SnapshotsUnderTest } from './snapshots-contract.js';
 import { describeTransfers } from './transfers-contract.js';
 
@@ -15,41 +14,12 @@ beforeAll(() => {
   for (const fs of FILE_SYSTEMS) host.addPool(fs, fs);
 });
 
-/** Leaves half of the pool's reserve. */
-function fillPool(pool: string): Disposable {
-  const filler = join(host.directoryOf(pool), 'filler');
-  const { bavail, bsize } = statfsSync(host.directoryOf(pool));
-  run('fallocate', '--length', String(bavail * bsize - 2 ** 26), filler);
-  return {
-    [Symbol.dispose]() {
-      run('truncate', '-s', '0', filler);
-      rmSync(filler);
-      // btrfs counts the space as free only after a sync.
-      run('sync', '--file-system', host.directoryOf(pool));
-    },
-  };
-}
-
-function startFiles(pool: string): SnapshotsUnderTest {
-  return {
-    store: host.startStore(),
-    pool,
-    sharesBlocks: pool !== 'ext4',
-    write: (replica, text) => {
-      host.write(replica, text);
-    },
-    read: (replica) => host.read(replica),
-    use: (replica) => host.mounter.lockFile(ctx, host.fileOf(replica)),
-    fillPool: () => fillPool(pool),
-    restart: () => host.startStore(),
-  };
-}
-
-for (const [index, pool] of FILE_SYSTEMS.entries()) {
-  describeSnapshots(`of files on ${pool}`, ctx, () => startFiles(pool));
-  const from = FILE_SYSTEMS.at(index - 1)!;
-  describeTransfers(`of files from ${from} to ${pool}`, ctx, () => [startFiles(from), startFiles(pool)]);
-}
+for (const pool of FILE_SYSTEMS) describeSnapshots(`of files on ${pool}`, ctx, () => startFiles(host, pool));
+// The campaign has the other file systems.
+describeTransfers('of files from ext4 to xfs', ctx, () => [
+  startFiles(host, 'ext4'),
+  startFiles(host, 'xfs'),
+]);
 
 function startFake(sharesBlocks: boolean): SnapshotsUnderTest {
   const { store, world } = createFakeDataPlane();
