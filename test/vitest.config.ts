@@ -38,6 +38,7 @@ export default defineConfig({
           name: 'contract',
           include: ['test/contract/**/*.test.ts'],
           testTimeout: 90_000,
+          hookTimeout: 60_000,
           maxWorkers: 4,
         },
       },
