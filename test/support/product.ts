@@ -83,6 +83,7 @@ export interface Status {
   /** What a resize still waits for. */
   readonly resize?: string;
   readonly fs: string;
+  readonly pool: string;
   readonly state: string;
   readonly node: string;
   /** `address:port` */

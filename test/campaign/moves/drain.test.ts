@@ -1,11 +1,14 @@
 /** "Retire a host" of docs/cluster.md, on two hosts. The one that goes is the only one that runs etcd at first. */
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { openebs, openebsOk, withCli } from '../../support/cli.js';
-import { arm, killAtFailPoint, startCrashHost } from '../../support/crash.js';
+import { arm, hasFired, killAtFailPoint, startCrashHost } from '../../support/crash.js';
+import { LONG_WAIT_MS, waitFor } from '../../support/exec.js';
 import { closeAll, GRACE, initCluster, joinCluster } from '../../support/forming.js';
 import type { LabHost } from '../../support/lab.js';
+import { repository } from '../../support/lab-seed.js';
 import { createVolume, inside, runOn, startIdle, startProductHost, statusOf } from '../../support/product.js';
-import { snapshotsOf } from '../../support/snapshots.js';
+import { checkedMib, seed } from '../../support/resize.js';
+import { POOLS, snapshotsOf } from '../../support/snapshots.js';
 
 let old: LabHost;
 let stays: LabHost;
@@ -18,13 +21,13 @@ beforeAll(async () => {
 
 afterAll(() => closeAll([old, stays]));
 
-test('a drain moves what is free, says what is left, goes on after a kill, and lets the host leave', async () => {
+test('a drain moves what is free, says what is left, goes on after a kill and a reboot, and lets the host leave', async () => {
   for (const name of ['db', 'wiki']) {
     await createVolume(old, name, { size: '100M' });
     await runOn(old, name, `echo ${name} > /data/file`);
   }
   await openebsOk(old, 'snapshot create wiki monday');
-  await startIdle(old, 'app', 'db');
+  await startIdle(old, 'app', 'db', '--stop-timeout', '0');
 
   const first = await openebs(stays, 'node drain old --move');
   expect([first.code, first.stderr]).toEqual([
@@ -43,7 +46,24 @@ test('a drain moves what is free, says what is left, goes on after a kill, and l
   expect(await inside(old, 'app', 'cat /data/file')).toBe('db\nmore');
 
   await old.ok('rm', '-f', 'app');
+  await openebsOk(stays, 'node drain old --undo');
+  for (const name of ['mail', 'photos']) {
+    await createVolume(old, name, { size: '64M' });
+    await seed(old, name);
+  }
+  arm(old, { action: 'wait', point: 'after move mark' });
+  const third = openebs(stays, 'node drain old --move --restart');
+  await waitFor('the first volume is marked', () => hasFired(old));
+  await old.reboot();
+  expect(await third).toMatchObject({ code: 0, stdout: 'host old is drained, and stores no volumes\n' });
+
   await openebsOk(old, 'cluster leave');
+  await old.shellOk(`OPENEBS_CLI_DIR=/run/no-command ${repository}/plugin/release/uninstall.sh`, {
+    timeoutMs: LONG_WAIT_MS,
+  });
+  expect(await old.shellOk(`find ${POOLS} -name disk.img 2>/dev/null || true`)).toBe('');
+  await old.powerOff();
+  for (const name of ['mail', 'photos']) await checkedMib(stays, name);
   expect(await runOn(stays, 'db', 'cat /data/file')).toBe('db\nmore');
   expect(await runOn(stays, 'wiki', 'cat /data/file')).toBe('wiki');
 }, 600_000);
