@@ -32,6 +32,8 @@ export const volumeDescriptionShape = z.object({
   labels: z.record(z.string(), z.string()),
   /** The options as Docker has kept them from the create. Compose 1 rejects a volume if they differ from its file. */
   dockerOptions: z.record(z.string(), z.string()).optional(),
+  /** What the volume took from its pool. Unlike the size of the backup, it leaves holes out. */
+  allocatedBytes: z.number().optional(),
 });
 /** What is needed to create a volume again. */
 export type VolumeDescription = z.infer<typeof volumeDescriptionShape>;

@@ -20,9 +20,29 @@ export interface DirectoryUsage {
 
 /** What is at a path. */
 export interface FoundDirectory {
-  /** Stays the same after a rename or a restart of the host. A bare mountpoint has another, and so has a directory that was made again. */
+  /**
+   * Stays the same after a rename or a restart of the host. A bare mountpoint has another, and so has a directory that was made again,
+   * or that has other mounts below it.
+   */
   readonly identity: string;
   readonly isEmpty: boolean;
+  /** The mountpoints below it, as relative paths. */
+  readonly mounts: readonly string[];
+}
+
+/** The directory that a copy or a comparison reads. */
+export interface Origin {
+  readonly directory: string;
+  /** What `look` has found. */
+  readonly identity: string;
+  /** The local volume that has the directory. Docker cannot remove it while the job runs. */
+  readonly volume: string | undefined;
+}
+
+/** An original, and the path of its copy on the host. */
+export interface Copying {
+  readonly from: Origin;
+  readonly to: string;
 }
 
 /** Two paths on the host. */
@@ -34,18 +54,21 @@ export interface DirectoryPair {
 /** How to tell that two files are equal: by their sizes and times, or by all their bytes. Owners and attributes always count. */
 export type Equality = 'times' | 'contents';
 
-/** Works on the directories of one import. Each call can be repeated, and throws `not_found` if a directory does not exist. */
+/**
+ * Works on the directories of one import. Each call can be repeated, and throws `not_found` if a directory does not exist, or if an
+ * origin has another identity.
+ */
 export interface Directories {
   /** Returns null if the directory does not exist. */
   look(ctx: Ctx, directory: string): Promise<FoundDirectory | null>;
   measure(ctx: Ctx, directory: string): Promise<DirectoryUsage>;
   /**
-   * Makes `to` equal to `from`, with owners, links, ACLs, extended attributes and holes. Files may change meanwhile.
+   * Makes `to` equal to `from`, with owners, links, ACLs, extended attributes, holes, and the files of mounts below it. Files may change meanwhile.
    * @throws `no_space`
    */
-  copy(ctx: Ctx, pair: DirectoryPair, equality: Equality, progress: (share: number) => void): Promise<void>;
+  copy(ctx: Ctx, pair: Copying, equality: Equality, progress: (share: number) => void): Promise<void>;
   /** Returns the name of a file that differs, or null if none does. */
-  compare(ctx: Ctx, pair: DirectoryPair, equality: Equality): Promise<string | null>;
+  compare(ctx: Ctx, pair: Copying, equality: Equality): Promise<string | null>;
   /** Renames the directory of one local volume to that of another, empty one. Does nothing if `from` does not exist. */
   setAside(ctx: Ctx, pair: DirectoryPair): Promise<void>;
   /** Undoes `setAside`, if that has happened. Afterwards `to` does not exist. Returns false if neither does. Replaces an empty `from`. */
@@ -96,8 +119,14 @@ const PUT_BACK = `${EXISTS}
     rmdir "$2" || mv --no-copy -T "$2" "$1"
   fi
   ${SYNC}`;
+const MOUNTS = `cut -d' ' -f5 /proc/self/mountinfo | sed -n 's,^/from/,,p' | sort -u`;
 /** The number of a device can change with each boot, so the type of the file system stands in for it. */
-const LOOK = 'stat -f -c %t /from; stat -c %i-%.9W /from; ls -AU /from | head -c 1 | wc -c';
+const IDENTITY = `"$(stat -f -c %t /from) $(stat -c %i-%.9W /from) $(${MOUNTS} | cksum)"`;
+const LOOK = `echo ${IDENTITY}; ls -AU /from | head -c 1 | wc -c; ${MOUNTS}`;
+/** No exit code of rsync. */
+const OTHER_DIRECTORY = 90;
+/** A copy deletes what its origin does not have. The same job checks the origin, so that nothing can replace it in between. */
+const IF_SAME = `[ ${IDENTITY} = "$1" ] || exit ${String(OTHER_DIRECTORY)}; shift; exec "$@" /from/ /to/`;
 
 /** Implements `Directories` with rsync and coreutils. */
 export class JobDirectories implements Directories {
@@ -124,7 +153,8 @@ export class JobDirectories implements Directories {
       if (reason instanceof MissingSourceError) return null;
       throw reason;
     }
-    return { identity: lines.slice(0, 2).join('-'), isEmpty: lines[2] === '0' };
+    const [identity = '', firstBytes, ...mounts] = lines;
+    return { identity, isEmpty: firstBytes === '0', mounts };
   }
 
   async measure(ctx: Ctx, directory: string): Promise<DirectoryUsage> {
@@ -141,16 +171,12 @@ export class JobDirectories implements Directories {
     return { bytes, files };
   }
 
-  async copy(
-    ctx: Ctx,
-    pair: DirectoryPair,
-    equality: Equality,
-    progress: (share: number) => void,
-  ): Promise<void> {
-    if (pair.to.startsWith(path.join(pair.from, '/')))
-      throw new AppError('conflict', `${pair.from} contains the new volume: import a directory below it`);
-    const end = await this.#run(ctx, {
-      command: [...RSYNC, BY[equality], '--info=progress2', '--no-inc-recursive', '/from/', '/to/'],
+  async copy(ctx: Ctx, pair: Copying, equality: Equality, progress: (share: number) => void): Promise<void> {
+    const { directory } = pair.from;
+    if (pair.to.startsWith(path.join(directory, '/')))
+      throw new AppError('conflict', `${directory} contains the new volume: import a directory below it`);
+    const end = await this.#runIfSame(ctx, pair.from, {
+      command: [...RSYNC, BY[equality], '--info=progress2', '--no-inc-recursive'],
       mounts: mountsOf(pair, false),
       capabilities: WRITING,
       onLine(line) {
@@ -160,22 +186,22 @@ export class JobDirectories implements Directories {
     });
     if (end.code === 0 || end.code === VANISHED) return;
     if (end.errors.some((line) => line.includes('No space left on device')))
-      throw new AppError('no_space', `the files of ${pair.from} do not fit`);
-    throw failure(`cannot copy ${pair.from}`, end);
+      throw new AppError('no_space', `the files of ${directory} do not fit`);
+    throw failure(`cannot copy ${directory}`, end);
   }
 
-  async compare(ctx: Ctx, pair: DirectoryPair, equality: Equality): Promise<string | null> {
+  async compare(ctx: Ctx, pair: Copying, equality: Equality): Promise<string | null> {
     const differing: string[] = [];
-    const end = await this.#run(ctx, {
+    const end = await this.#runIfSame(ctx, pair.from, {
       // With %i, rsync also names files of which only an attribute differs.
-      command: [...RSYNC, BY[equality], '--dry-run', '--out-format=%i %n', '/from/', '/to/'],
+      command: [...RSYNC, BY[equality], '--dry-run', '--out-format=%i %n'],
       mounts: mountsOf(pair, true),
       capabilities: READING,
       onLine(line) {
         if (differing.length === 0) differing.push(line.replace(/^\S+\s+/, ''));
       },
     });
-    if (end.code !== 0 && end.code !== VANISHED) throw failure(`cannot compare ${pair.from}`, end);
+    if (end.code !== 0 && end.code !== VANISHED) throw failure(`cannot compare ${pair.from.directory}`, end);
     return differing[0] ?? (end.code === VANISHED ? '.' : null);
   }
 
@@ -206,16 +232,26 @@ export class JobDirectories implements Directories {
     });
   }
 
+  async #runIfSame(ctx: Ctx, { directory, identity }: Origin, job: Omit<Job, 'name'>): Promise<JobEnd> {
+    const command = ['sh', '-c', IF_SAME, 'import', identity, ...job.command];
+    const end = await this.#run(ctx, { ...job, command });
+    if (end.code === OTHER_DIRECTORY)
+      throw new AppError('not_found', `${directory} is another directory now`);
+    return end;
+  }
+
   #run(ctx: Ctx, job: Omit<Job, 'name'>): Promise<JobEnd> {
     return this.#jobs.run(ctx, { ...job, name: this.#name });
   }
 }
 
-function mountsOf({ from, to }: DirectoryPair, isReadOnly: boolean): JobMount[] {
-  return [
-    { source: from, target: '/from', isReadOnly: true },
+function mountsOf({ from, to }: Copying, isReadOnly: boolean): JobMount[] {
+  const mounts: JobMount[] = [
+    { source: from.directory, target: '/from', isReadOnly: true },
     { source: to, target: '/to', isReadOnly },
   ];
+  if (from.volume === undefined) return mounts;
+  return [...mounts, { source: from.volume, target: '/held', isReadOnly: true, isVolume: true }];
 }
 
 function failure(what: string, { code, errors }: JobEnd): AppError {

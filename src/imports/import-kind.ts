@@ -9,7 +9,7 @@
  * - The name is never free, so Docker never creates an empty volume for it.
  * - Without its directory, no container can start with the local volume. The last comparison comes after that, so no write is lost.
  * - Containers are removed only after the point of no return. Before it, a failure leaves everything as it was.
- * - Only the original is ever copied: never an empty mountpoint, or what a prune has left.
+ * - Only the original is ever copied: never an empty mountpoint, or what a prune has left. No prune takes it while a job reads it.
  * - If somebody has removed the original meanwhile, a failure keeps the copy.
  */
 import { z } from 'zod';
@@ -19,11 +19,11 @@ import { formatSize, parseSize } from '../lib/size.js';
 import { few, quote } from '../lib/text.js';
 import type { OperationKind, RunningOperation } from '../operations/operation.js';
 import type { Filling } from '../snapshots/filling/fillings.js';
+import { rejectUnlessRoom } from '../snapshots/filling/space.js';
 import type { ImportDeps } from './deps.js';
-import type { Directories, Equality } from './directories.js';
+import type { Copying, Directories, Equality } from './directories.js';
 import { keptDirectoryOf, type Original, Originals } from './originals.js';
 import { chooseSize, type ImportPlan, planShape, type Source } from './plan.js';
-import { rejectUnlessRoom } from './space.js';
 import { finalErrorOf, findUsers, ImportUsers } from './users.js';
 
 /** The name of this kind of operation. */
@@ -112,7 +112,7 @@ class Import {
       await this.#deps.fillings.create(ctx, this.#fillingOf(source), { options });
     }
     const needs = this.#sources.map((source) => ({ name: source.name, bytes: this.#sizeOf(source).bytes }));
-    await rejectUnlessRoom(ctx, this.#deps, needs);
+    await rejectUnlessRoom(ctx, this.#deps, needs, 'choose another pool with -o pool');
   }
 
   /** Containers still run. So they stop only for what changes meanwhile, and not at all if the files do not fit. */
@@ -199,9 +199,15 @@ class Import {
 
   async #identify(ctx: Ctx): Promise<void> {
     const identities: string[] = [];
-    for (const { directory } of this.#sources) {
+    for (const { directory, local, name } of this.#sources) {
       const found = await this.#directories.look(ctx, directory);
       if (found === null) throw new AppError('not_found', `the directory ${directory} does not exist`);
+      // The removal of the original would delete their files, and a plain bind hides them from containers.
+      if (local !== undefined && found.mounts.length > 0) {
+        const mounts = few(found.mounts.map((one) => quote(`${directory}/${one}`, 200)));
+        const text = `the local volume ${name} has other file systems in it: unmount ${mounts}, or import the directory under a new name with --from`;
+        throw new AppError('conflict', text);
+      }
       identities.push(found.identity);
     }
     await this.#save(ctx, { identities });
@@ -218,11 +224,8 @@ class Import {
     const progress = (share: number) => {
       this.#operation.reportProgress(Math.round(share * bytes), bytes);
     };
-    const copy = async (to: string) => {
-      await this.#originals.require(ctx, this.#originalOf(source), from);
-      await this.#directories.copy(ctx, { from, to }, equality, progress);
-    };
-    await this.#deps.fillings.write(ctx, this.#fillingOf(source), copy).catch((cause: unknown) => {
+    const copy = (pair: Copying) => this.#directories.copy(ctx, pair, equality, progress);
+    await this.#withBoth(ctx, source, from, copy).catch((cause: unknown) => {
       if (!hasCode(cause, 'no_space')) throw cause;
       const text =
         `${cause.message} into volume ${source.name} (${formatSize(parseSize(option) ?? 0)}): choose a larger -o size, ` +
@@ -232,8 +235,19 @@ class Import {
   }
 
   #findDifference(ctx: Ctx, source: Source, from: string, equality: Equality): Promise<string | null> {
-    const compare = (to: string) => this.#directories.compare(ctx, { from, to }, equality);
-    return this.#deps.fillings.write(ctx, this.#fillingOf(source), compare);
+    return this.#withBoth(ctx, source, from, (pair) => this.#directories.compare(ctx, pair, equality));
+  }
+
+  /** Gives `work` the original, which is in `directory` now, and the mounted copy. */
+  #withBoth<Result>(
+    ctx: Ctx,
+    source: Source,
+    directory: string,
+    work: (pair: Copying) => Promise<Result>,
+  ): Promise<Result> {
+    return this.#deps.fillings.write(ctx, this.#fillingOf(source), (to) =>
+      this.#originals.read(ctx, this.#originalOf(source), directory, (from) => work({ from, to })),
+    );
   }
 
   /** A file can differ although its size and time are right: after a power failure, or if a program has written through a mapping. */

@@ -1,23 +1,25 @@
 /**
  * Moves the directories of local volumes aside and back, and removes the empty rest.
  *
- * No container has the volume that keeps an original, so a prune can take it at any time. Nothing here takes another directory for
- * the original, and none of its files is ever deleted.
+ * Between two jobs, somebody can remove the volume with an original. Nothing here takes another directory for the original, and none
+ * of its files is ever deleted.
  */
 import path from 'node:path';
 import type { Ctx } from '../context.js';
 import type { ListedVolume } from '../docker/docker-volumes.js';
-import { AppError } from '../errors.js';
+import { AppError, hasCode } from '../errors.js';
 import { labelsOf } from '../lib/container-labels.js';
 import { failPoint } from '../lib/fail-points.js';
 import type { ImportDeps } from './deps.js';
-import type { Directories } from './directories.js';
+import type { Directories, Origin } from './directories.js';
 import { freeName, type Source } from './plan.js';
 
 /** A volume that keeps an original has the ID of its import in this label. */
 const KEPT_LABEL = 'openebs.import';
 /** The same for one that keeps the files of a namesake, which Docker has created while the plugin did not answer. */
 const NAMESAKE_LABEL = 'openebs.import.namesake';
+/** No prune removes a local volume that has options. This one means "no quota", so it changes nothing else. */
+const NEVER_PRUNED = { size: '0' };
 
 /** A source, and which directory it was when its import began. */
 export interface Original extends Source {
@@ -48,17 +50,26 @@ export class Originals {
   }
 
   /**
-   * Checks that a directory still is the original. Call it before each copy, which deletes what the directory does not have.
-   * @throws `not_found`
+   * Lets `work` copy or compare the original, which is in `directory` now.
+   * @throws `not_found` if it is gone
    */
-  async require(ctx: Ctx, original: Original, directory: string): Promise<void> {
-    const isThere = await this.#isAt(ctx, original, directory);
-    if (isThere && (directory === original.directory || (await this.isKept(ctx, original)))) return;
-    const text =
-      original.keptAs === undefined
-        ? `${directory} is no longer the directory that the import began with: mount its file system again, and repeat the command`
-        : `the files of the local volume ${original.name} were removed during the import, for example by a prune`;
-    throw new AppError('not_found', text);
+  async read<Result>(
+    ctx: Ctx,
+    original: Original,
+    directory: string,
+    work: (from: Origin) => Promise<Result>,
+  ): Promise<Result> {
+    const { identity, keptAs, name } = original;
+    const volume = keptAs === undefined || directory !== original.directory ? keptAs : name;
+    // For a job, Docker would create a volume that is missing.
+    if (
+      volume !== undefined &&
+      (await this.#deps.engine.inspect(ctx, 'volumes', volume))?.['Driver'] !== 'local'
+    )
+      throw goneError(original);
+    return work({ directory, identity, volume }).catch((reason: unknown) => {
+      throw hasCode(reason, 'not_found') ? goneError(original) : reason;
+    });
   }
 
   /** True if the volume for the original exists. Unlike the list of volumes, an inspection waits for a removal that has begun. */
@@ -71,7 +82,7 @@ export class Originals {
   async prepare(ctx: Ctx, original: Original): Promise<void> {
     const { keptAs, directory } = original;
     if (keptAs === undefined || (await this.#find(ctx, keptAs)) !== undefined) return;
-    await this.require(ctx, original, directory);
+    if (!(await this.#isAt(ctx, original, directory))) throw goneError(original);
     await this.#create(ctx, keptAs, KEPT_LABEL);
     await failPoint('after import has created a volume for the original');
   }
@@ -140,7 +151,11 @@ export class Originals {
 
   #create(ctx: Ctx, name: string, label: string): Promise<void> {
     const Labels = { [label]: this.#operation };
-    return this.#deps.engine.create(ctx, 'volumes', name, { Driver: 'local', Labels });
+    return this.#deps.engine.create(ctx, 'volumes', name, {
+      Driver: 'local',
+      DriverOpts: NEVER_PRUNED,
+      Labels,
+    });
   }
 
   async #isAt(ctx: Ctx, { identity }: Original, directory: string): Promise<boolean> {
@@ -154,4 +169,12 @@ export class Originals {
   async #find(ctx: Ctx, name: string): Promise<ListedVolume | undefined> {
     return (await this.#deps.dockerVolumes.list(ctx)).find((one) => one.name === name);
   }
+}
+
+function goneError({ directory, keptAs, name }: Source): AppError {
+  const text =
+    keptAs === undefined
+      ? `${directory} is no longer the directory that the import began with: mount its file system again, also those below it, and repeat the command`
+      : `the files of the local volume ${name} were removed during the import, for example by a prune`;
+  return new AppError('not_found', text);
 }

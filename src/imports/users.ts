@@ -63,7 +63,8 @@ async function inspectAll(ctx: Ctx, { containers, engine }: Deps, plan: ImportPl
   const all: JsonObject[] = [];
   for (const { id } of await containers.containers(ctx)) {
     const inspected = await engine.inspect(ctx, 'containers', id);
-    if (inspected !== null) all.push(inspected);
+    // A job of an earlier process may still have a local volume.
+    if (inspected !== null && !isOwnContainer(inspected)) all.push(inspected);
   }
   const users = withDependants(
     all.filter((one) => hasLocalVolume(one, plan)),
@@ -115,7 +116,7 @@ async function rejectWriters(
     const volume = volumes.find(({ name, driver }) => name === Name && driver === 'local');
     return (volume && boundDirectoryOf(volume)) ?? asText(Source);
   };
-  const running = containers.filter((one) => isRunning(one) && !isOwnContainer(one));
+  const running = containers.filter((one) => isRunning(one));
   for (const source of sources) {
     const { directory } = source;
     const canWrite = (mount: JsonObject) => mount['RW'] === true && reaches(pathOf(mount), source);

@@ -5,7 +5,7 @@ import type { ListedContainer } from '../../src/docker/containers.js';
 import type { DockerVolumes, ListedVolume, VolumeMetadata } from '../../src/docker/docker-volumes.js';
 import type { ObjectKind } from '../../src/docker/project-engine.js';
 import { AppError } from '../../src/errors.js';
-import type { Directories, DirectoryPair } from '../../src/imports/directories.js';
+import type { Copying, Directories } from '../../src/imports/directories.js';
 import { Imports } from '../../src/imports/imports.js';
 import { asList, asObject, asText, type JsonObject } from '../../src/lib/json.js';
 import type { OperationKind } from '../../src/operations/operation.js';
@@ -23,6 +23,8 @@ export class LocalVolumesEngine extends FakeProjectEngine {
   readonly directories = new Map<string, string>();
   /** Path on the host -> what tells its directory from others, if that is not the path. */
   readonly identities = new Map<string, string>();
+  /** Path on the host -> the mountpoints below it. */
+  readonly mounts = new Map<string, string[]>();
   #made = 0;
   /** Container ID -> the local volumes that it has. */
   readonly #locals = new Map<string, readonly string[]>();
@@ -140,14 +142,14 @@ export class ImportHost extends UndoCluster {
   }
 
   #directories(): Directories {
-    const { directories, identities } = this.engine;
+    const { directories, identities, mounts } = this.engine;
     const { contents } = this.world;
     const read = (directory: string) => {
       const content = directories.get(directory);
       if (content === undefined) throw new AppError('not_found', `the directory ${directory} does not exist`);
       return content;
     };
-    const idOf = ({ to }: DirectoryPair) => basename(dirname(to));
+    const idOf = ({ to }: Copying) => basename(dirname(to));
     const rename = (from: string, to: string) => {
       if ((directories.get(to) ?? '') !== '') throw new AppError('conflict', `${to} is not empty`);
       directories.set(to, read(from)).delete(from);
@@ -159,16 +161,23 @@ export class ImportHost extends UndoCluster {
       await this.afterJob(name, ctx);
       return result;
     };
-    const look = (directory: string) =>
-      directories.has(directory)
-        ? { identity: identities.get(directory) ?? directory, isEmpty: read(directory) === '' }
-        : null;
+    const look = (directory: string) => {
+      if (!directories.has(directory)) return null;
+      const below = mounts.get(directory) ?? [];
+      const identity = [identities.get(directory) ?? directory, ...below].join();
+      return { identity, isEmpty: read(directory) === '', mounts: below };
+    };
+    const readOrigin = ({ from }: Copying) => {
+      if (look(from.directory)?.identity !== from.identity)
+        throw new AppError('not_found', 'another directory');
+      return read(from.directory);
+    };
     return {
       look: (ctx, directory) => job('look', ctx, () => look(directory)),
       measure: (ctx, directory) => job('measure', ctx, () => ({ bytes: read(directory).length, files: 1 })),
-      copy: (ctx, pair) => job('copy', ctx, () => void contents.set(idOf(pair), read(pair.from))),
+      copy: (ctx, pair) => job('copy', ctx, () => void contents.set(idOf(pair), readOrigin(pair))),
       compare: (ctx, pair) =>
-        job('compare', ctx, () => (contents.get(idOf(pair)) === read(pair.from) ? null : 'file')),
+        job('compare', ctx, () => (contents.get(idOf(pair)) === readOrigin(pair) ? null : 'file')),
       setAside: (ctx, { from, to }) =>
         job('setAside', ctx, () => {
           if (directories.has(from)) rename(from, to);

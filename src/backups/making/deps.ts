@@ -18,7 +18,7 @@ import type { BackupReports } from '../watch/backup-reports.js';
 /** The parts of this host. */
 export interface MakingDeps extends Pick<
   VolumeDeps,
-  'node' | 'records' | 'liveness' | 'duplicate' | 'paths'
+  'node' | 'records' | 'liveness' | 'duplicate' | 'paths' | 'store'
 > {
   readonly state: Pick<State, 'get' | 'transact'>;
   readonly link: Link;

@@ -11,7 +11,7 @@ import { type AttemptKey, attemptKey } from '../../snapshots/routes.js';
 import type { VolumeRecord } from '../../state/records.js';
 import { formatOptions } from '../../volume-options/options.js';
 import { isUnavailable } from '../../volumes/records/liveness.js';
-import { controllerOf, optionsOf } from '../../volumes/records/volume.js';
+import { controllerOf, optionsOf, replicaOf } from '../../volumes/records/volume.js';
 import {
   type Backup,
   type BackupIdentity,
@@ -81,7 +81,7 @@ export function serveUploads(life: Ctx, deps: MakingDeps): void {
   );
   link.serveRequest(life, labelsRoute, async (ctx, { input }) => {
     const { Labels, Options } = asObject(await engine.inspect(ctx, 'volumes', input));
-    return dockerShape.parse({ labels: Labels ?? {}, dockerOptions: Options ?? undefined });
+    return dockerShape.parse({ labels: Labels ?? {}, dockerOptions: Options ?? {} });
   });
 }
 
@@ -132,13 +132,14 @@ async function uploadHere(
 ): Promise<Backup> {
   const { docker, identity } = upload;
   const repository = await deps.repositories.get(caller, upload.repository);
-  return deps.privateSnapshots.read(caller, upload, (ctx, file, volume) => {
+  return deps.privateSnapshots.read(caller, upload, async (ctx, file, volume) => {
     const { formatted, fs, gid, mode, name, sectorBytes, uid } = volume;
     const description: VolumeDescription = {
       schema: 1,
       name,
       options: formatOptions(optionsOf(volume)),
       ...docker,
+      allocatedBytes: (await deps.store.allocatedBytes(replicaOf(volume))) ?? undefined,
     };
     const image = { file, fs, sectorBytes, isFormatted: formatted, owner: { uid, gid, mode } };
     return deps.restic.backup(ctx, repository, {

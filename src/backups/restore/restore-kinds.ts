@@ -14,6 +14,7 @@ import {
   type FillingKindDeps,
   type RunningFilling,
 } from '../../snapshots/filling/filling-kind.js';
+import { rejectUnlessRoom, type RoomDeps } from '../../snapshots/filling/space.js';
 import type { OperationRecord } from '../../state/records.js';
 import { backupShape, DATA_PATH } from '../format.js';
 import type { Repositories } from '../repositories/repositories.js';
@@ -21,7 +22,7 @@ import { type Restic, twiceIfDamaged } from '../restic/restic.js';
 import type { BackupReports } from '../watch/backup-reports.js';
 
 /** What these operations work with. */
-export interface RestoreKindDeps extends FillingKindDeps {
+export interface RestoreKindDeps extends FillingKindDeps, RoomDeps {
   readonly jobs: Jobs;
   readonly restic: Pick<Restic, 'restore'>;
   readonly repositories: Pick<Repositories, 'get'>;
@@ -34,6 +35,8 @@ export const restoreSourceShape = z.object({
   backup: backupShape,
   /** Empty: all files. */
   paths: z.array(z.string()).readonly(),
+  /** About what the files will take in the pool. Missing: unknown. */
+  neededBytes: z.number().optional(),
   /** A host runs one job at a time for each value: `--all` must not start a hundred at once. */
   queue: z.string(),
 });
@@ -60,10 +63,13 @@ export function restoreKind(deps: RestoreKindDeps): FillingKind<RestoreSource> {
     name: 'restore',
     source: restoreSourceShape,
     step: 'restoring the files',
+    check: (ctx, operation) => checkRoom(ctx, deps, operation),
     fill(ctx, operation, directory) {
       const { source } = operation.parameters;
       return queues.run(source.queue, ctx.signal, () =>
         twiceIfDamaged(async () => {
+          // The snapshot, and the volumes before this one in the queue, have taken space.
+          await checkRoom(ctx, deps, operation);
           if (source.paths.length === 0) await empty(ctx, deps, operation, directory);
           await failPoint('before restore downloads');
           await download(ctx, deps, operation, directory);
@@ -92,6 +98,12 @@ export function extractionKind(deps: RestoreKindDeps): OperationKind<Extraction>
     undo: (ctx, operation) =>
       operation.remark(ctx, `${operation.parameters.directory} may have a part of the files`),
   };
+}
+
+function checkRoom(ctx: Ctx, deps: RoomDeps, { parameters }: RunningFilling<RestoreSource>): Promise<void> {
+  const { source, target, volume } = parameters;
+  const otherwise = `choose another place with ${target.isNew ? '' : '--as and '}--pool or --node`;
+  return rejectUnlessRoom(ctx, deps, [{ name: volume, bytes: source.neededBytes ?? 0 }], otherwise);
 }
 
 /**

@@ -16,7 +16,7 @@ import { lineageOf } from '../../volumes/records/backup-plan.js';
 import { parseVolumeName, storingNode } from '../../volumes/records/volume.js';
 import type { VolumeService } from '../../volumes/service/volume-service.js';
 import { takenNameError } from '../../volumes/volume-errors.js';
-import type { Backup } from '../format.js';
+import type { Backup, VolumeDescription } from '../format.js';
 import type { Repositories } from '../repositories/repositories.js';
 import type { Repository, Restic } from '../restic/restic.js';
 import { chooseBackups, wantsAll } from './choice.js';
@@ -108,11 +108,18 @@ export class Restores implements RestoreRequests {
       const request = { subject: target, volumes: [], node, parameters: { directory: target, source } };
       return { operation: (await operations.begin(ctx, this.#extraction, request)).id, notes: [] };
     }
+    const reading = readVolumeDescription(ctx, { restic, repository, backup });
     if (action === 'replace') {
-      const request = { volume: target, source, target: { isNew: false, restart: wish.restart } } as const;
+      // An existing volume can do without a description.
+      const sized = withNeededBytes(source, await reading.catch(() => undefined));
+      const request = {
+        volume: target,
+        source: sized,
+        target: { isNew: false, restart: wish.restart },
+      } as const;
       return { operation: (await this.#restore.begin(ctx, request)).id, notes: [] };
     }
-    const description = await readVolumeDescription(ctx, { restic, repository, backup });
+    const description = await reading;
     const { notes, ...creation } = recreationOf(backup, description, {
       name: target,
       node: wish.node,
@@ -123,7 +130,7 @@ export class Restores implements RestoreRequests {
     });
     const { id } = await this.#restore.begin(ctx, {
       volume: target,
-      source,
+      source: withNeededBytes(source, description),
       target: { isNew: true, ...creation },
     });
     return { operation: id, notes };
@@ -252,6 +259,13 @@ export class Restores implements RestoreRequests {
     const pools = [...Object.keys(found?.pools ?? {}), ...(found?.unmountedPools ?? [])];
     return pool === defaults.pool || isSharedPool(pool) || pools.includes(pool);
   }
+}
+
+/** The size of a backup includes holes, and what its volume took includes deleted files. So the smaller one is nearer to the truth. */
+function withNeededBytes(source: RestoreSource, description: VolumeDescription | undefined): RestoreSource {
+  const allocatedBytes = description?.allocatedBytes;
+  if (allocatedBytes === undefined || source.paths.length > 0) return source;
+  return { ...source, neededBytes: Math.min(source.backup.sizeBytes, allocatedBytes) };
 }
 
 function isBeingCreated({ filling }: VolumeRecord): boolean {

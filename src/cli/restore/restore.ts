@@ -97,6 +97,7 @@ class Restore {
     for (const project of projects) if (await this.#write(project)) written.push(project);
     await following;
     for (const project of written) await this.#advise(project);
+    this.#warnOfMixedData();
     const text = this.#restored.map((name) => `${name}\n`).join('');
     return this.#output(
       { restored: this.#restored, projects: written.map(({ backup }) => backup.name) },
@@ -145,6 +146,19 @@ class Restore {
     const warning = `project ${name} has volumes that are not restored, and Compose would create them empty: ${few(missing)}`;
     this.#notes.push(...backup.notes, ...files.notes, ...(missing.length > 0 ? [warning] : []));
     if (this.#problems.length === 0) this.#notes.push(plain(`to start project ${name}: ${files.start}`));
+  }
+
+  /** Each volume has its own operation, so one can fail after another has changed. */
+  #warnOfMixedData(): void {
+    const { project } = this.#wish;
+    const failed = this.#plan.restores
+      .map(({ target }) => target)
+      .filter((one) => !this.#restored.includes(one));
+    if (project === undefined || failed.length === 0 || this.#restored.length === 0) return;
+    this.#problems.push(
+      `do not start project ${project} yet: it has the data of the backup in ${few(this.#restored)}, but not in ${few(failed)}. ` +
+        'Remove the cause, and repeat the command',
+    );
   }
 
   async #attempt<Result>({ target }: PlannedRestore, work: () => Promise<Result>): Promise<Result | null> {

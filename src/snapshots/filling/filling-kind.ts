@@ -57,6 +57,8 @@ export interface FillingDefinition<Source> {
   readonly step: string;
   /** Writes the files into `directory`, a path on the host. After a crash it runs again, and finds a part of them. */
   fill(ctx: Ctx, operation: RunningFilling<Source>, directory: string): Promise<void>;
+  /** Finds a reason for a failure before the containers of an existing volume stop. */
+  check?(ctx: Ctx, operation: RunningFilling<Source>): Promise<void>;
   /** Changes the record of a new volume before that is written. */
   adapt?(volume: VolumeRecord, source: Source): VolumeRecord;
   /** Runs when the files are complete, and can be repeated. */
@@ -146,6 +148,7 @@ class FillingSteps<Source> {
       return fillings.create(ctx, this.#fillingOf(operation), { options: target.options, adapt });
     }
     await this.#requireStoredHere(ctx, operation);
+    await this.#definition.check?.(ctx, operation);
     await users.takeVolumes(ctx, operation, {
       restart: target.restart,
       async beforeStop(node) {

@@ -1,7 +1,9 @@
 /** `backup restore` with real restic and real volumes: what comes back, and what crashes and hostile files cannot do. */
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { addRepository, makeDirectoryPlace } from '../../support/backup-servers.js';
-import { openebs, openebsOk, withCli } from '../../support/cli.js';
+import { cliFolder, openebs, openebsOk, withCli } from '../../support/cli.js';
+import { ComposeProject, installCompose } from '../../support/compose-project.js';
+import { whyNoConda } from '../../support/conda.js';
 import { arm, disarm, killAt, startCrashHost } from '../../support/crash.js';
 import { waitFor } from '../../support/exec.js';
 import type { LabHost } from '../../support/lab.js';
@@ -16,7 +18,7 @@ const FILL = `
   chown 70:71 . random; chmod 4750 random; chmod 0710 .; setcap cap_net_raw+ep conf/app.ini
   python3 -c "import os; [os.setxattr(f, k, b'value') for f in ['.', 'random'] for k in ['user.one', 'trusted.two']]"`;
 const DESCRIBE = `
-  find . -printf '%p %y %m %U:%G %n %l %T@\\n' | sort; cksum random sparse; du -m sparse | awk '{ print ($1 < 20) }'
+  find . -printf '%p %y %m %U:%G %n %l %T@\\n' | sort; cksum random sparse; echo $(($(du -m sparse | cut -f1) < 20))
   python3 -c "import os; print([sorted(os.listxattr(f)) for f in ['.', 'random', 'conf/app.ini']])"`;
 
 let host: LabHost;
@@ -98,6 +100,62 @@ test('keeps containers away until the files are complete, and goes on after a po
   expect(await inVolume('reborn', DESCRIBE)).toBe(saved);
 });
 
+test('gives a volume its data and its container back if the user cancels the download', async () => {
+  await startIdle(host, 'app', 'db');
+  await inside(host, 'app', 'echo newer > /data/note');
+  const snapshots = await openebsOk(host, 'snapshot ls db -q');
+  // The download would take ten minutes.
+  await openebsOk(host, 'backup repo update main --limit-download 5K');
+  const restoring = openebs(host, 'backup restore db --restart');
+  await waitFor(
+    'restic downloads',
+    async () =>
+      (await host.ok('ps', '-q', '--filter', 'name=^app$')) === '' &&
+      (await host.ok('ps', '-q', '--filter', 'name=openebs-job-restic')) !== '',
+  );
+  const id = (await openebsOk(host, 'operation ls -q')).trim().split('\n').at(-1)!;
+  await openebsOk(host, `operation cancel ${id}`);
+  expect(await restoring).toMatchObject({ code: 1, stderr: expect.stringContaining('canceled') as string });
+  expect(await inside(host, 'app', 'cat /data/note')).toBe('newer');
+  expect(await openebsOk(host, 'snapshot ls db -q')).toBe(snapshots);
+  await host.ok('rm', '-f', 'app');
+  await openebsOk(host, 'backup repo update main --limit-download 0');
+});
+
+test.for(['1', '2.40.1'])('Compose %s takes a restored project as it is', async (version, { skip }) => {
+  if (version !== '1' && whyNoConda !== null) skip(whyNoConda);
+  await (version === '1' ? host.shellOk(`rm -f ${cliFolder}/docker-compose`) : installCompose(host, version));
+  const compose = version === '1' ? 'docker-compose' : 'docker compose';
+  const shop = new ComposeProject(host, `compose-${version}`);
+  const app = {
+    image: 'lab',
+    network_mode: 'none',
+    volumes: ['sized:/sized', 'plain:/plain', 'imported:/imported'],
+  };
+  const sized = { driver: 'openebs', driver_opts: { size: '32M' } };
+  shop.write('docker-compose.yml', {
+    services: { app },
+    volumes: { sized, plain: { driver: 'openebs' }, imported: {} },
+  });
+  const project = `v${version.slice(0, 1)}`;
+  shop.write('.env', `COMPOSE_PROJECT_NAME=${project}\n`);
+  const files = '/sized/file /plain/file /imported/file';
+  await shop.run(
+    `${compose} up -d; ${compose} exec -T app sh -c 'for f in ${files}; do echo kept > $f; done'`,
+  );
+  await openebsOk(host, `project import ${project} -o size=32M`);
+  await openebsOk(host, `backup create --project ${project} --yes`);
+  await shop.run(`${compose} down -v; rm docker-compose.yml .env`);
+  expect(await host.ok('volume', 'ls', '-q', '--filter', `name=${project}_`)).toBe(
+    `${project}_imported-original`,
+  );
+
+  await openebsOk(host, `backup restore --project ${project}`);
+  expect(await shop.run(`${compose} up -d`)).not.toMatch(/recreat|match|already exists|not created by/i);
+  expect(await shop.run(`${compose} exec -T app cat ${files}`)).toBe('kept\nkept\nkept');
+  await shop.run(`${compose} down -v`);
+});
+
 test('leaves the volume as it was, and no new one, if the repository is damaged', async () => {
   await runOn(host, 'db', 'echo newer > /data/hard');
   await host.shellOk(`pack=$(ls -S /var/lib/backups/data/*/* | head -1)
@@ -114,10 +172,33 @@ test('gives a volume its data back if its pool has room for only two copies', as
   await host.shellOk(`truncate -s 1G /var/lib/small.img; mkfs.ext4 -q -m 0 /var/lib/small.img
     mkdir -p ${POOLS}/small; mount -o loop /var/lib/small.img ${POOLS}/small`);
   await createVolume(host, 'large', { size: '400M', pool: 'small' });
-  await runOn(host, 'large', 'yes | head -c 290000000 > /data/big');
+  await runOn(host, 'large', 'head -c 290000000 /dev/urandom > /data/big');
   await openebsOk(host, 'backup create large --yes');
   await runOn(host, 'large', 'echo newer > /data/note');
   arm(host, { action: 'error', point: 'after restore: restoring the files' });
   expect((await openebs(host, 'backup restore large')).stderr).toContain('failed on purpose');
   expect(await runOn(host, 'large', 'cat /data/note')).toBe('newer');
+});
+
+test('downloads nothing into a pool that has no room for the files', async () => {
+  await host.shellOk(`fallocate -l 350M ${POOLS}/small/other`);
+  expect((await openebs(host, 'backup restore large --as second')).stderr).toContain(
+    'but pool small has room for',
+  );
+  expect(await host.ok('volume', 'ls', '-q')).not.toContain('second');
+  await openebsOk(host, 'backup restore large --as second --pool default');
+  expect(await runOn(host, 'second', 'wc -c < /data/big')).toBe('290000000');
+});
+
+test('restores a volume that was full', async () => {
+  await createVolume(host, 'full', { size: '32M' });
+  const sums = 'cd /data; sha256sum *';
+  const before = await runOn(
+    host,
+    'full',
+    `for n in 1 2 3; do cat /dev/urandom > /data/$n || sync /data/$n; done; ${sums}`,
+  );
+  await openebsOk(host, 'backup create full --yes');
+  for (const words of ['full', 'full --as refilled']) await openebsOk(host, `backup restore ${words}`);
+  expect([await runOn(host, 'full', sums), await runOn(host, 'refilled', sums)]).toEqual([before, before]);
 });

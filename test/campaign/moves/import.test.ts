@@ -10,7 +10,8 @@ import { arm, disarm, hasFired, killAt, startCrashHost } from '../../support/cra
 import { LONG_WAIT_MS, waitFor } from '../../support/exec.js';
 import type { LabHost } from '../../support/lab.js';
 import { blockOf } from '../../support/pages.js';
-import { inside, NO_TRASH, runOn, statusOf } from '../../support/product.js';
+import { createVolume, inside, NO_TRASH, runOn, statusOf } from '../../support/product.js';
+import { POOLS } from '../../support/snapshots.js';
 
 let host: LabHost;
 
@@ -96,6 +97,58 @@ it('leaves the original and its container alone if the files do not fit', async 
   expect([code, stderr]).toEqual([1, expect.stringContaining('do not fit into volume db (16 MiB)')]);
   expect([await volumes(), await openebsOk(host, 'volume ls -q')]).toEqual(['db local', '']);
   expect(await host.ok('inspect', '-f', '{{.Id}} {{.State.Running}}', 'app')).toBe(`${id} true`);
+});
+
+it('copies nothing into a pool that has no room, and survives one that fills meanwhile', async () => {
+  await host.shellOk(`truncate -s 400M /var/lib/small.img; mkfs.ext4 -q -m 0 /var/lib/small.img
+    mkdir -p ${POOLS}/small; mount -o loop /var/lib/small.img ${POOLS}/small`);
+  const fillPool = (size: string) => host.shellOk(`fallocate -l ${size} ${POOLS}/small/other || true`);
+  await createVolume(host, 'neighbour', { size: '32M', pool: 'small' });
+  await runOn(host, 'neighbour', 'echo mine > /data/file');
+  const id = await host.ok('run', '-d', '--name', 'app', '-v', 'db:/data', 'lab');
+  await inside(host, 'app', 'head -c 100M /dev/urandom > /data/file');
+  const words = 'volume import db --recreate -o pool=small -o size=200M';
+  await fillPool('160M');
+  expect((await openebs(host, words)).stderr).toContain('but pool small has room for');
+
+  await host.shellOk(`rm ${POOLS}/small/other`);
+  arm(host, { action: 'wait', point: 'before import: copying the files' });
+  const importing = openebs(host, words);
+  await waitFor('the import has its volume', () => hasFired(host));
+  await fillPool('330M');
+  disarm(host);
+  expect(await importing).toMatchObject({ code: 1, stderr: expect.stringContaining('pool') as string });
+  expect(await volumes()).toBe('db local\nneighbour openebs:latest');
+  expect(await host.ok('inspect', '-f', '{{.Id}} {{.State.Running}}', 'app')).toBe(`${id} true`);
+
+  await host.shellOk(`rm ${POOLS}/small/other`);
+  await openebsOk(host, words);
+  expect(await inside(host, 'app', 'wc -c < /data/file')).toBe(String(100 * 2 ** 20));
+  expect(await runOn(host, 'neighbour', 'cat /data/file')).toBe('mine');
+});
+
+it('copies the mounts below a directory, and fails if one of them is gone', async () => {
+  const mount = (directory: string) =>
+    host.shellOk(
+      `mkdir -p '${directory}'; mount -t tmpfs nas '${directory}'; echo photo > '${directory}/file'`,
+    );
+  await mount('/var/lib/media/my nas');
+  await openebsOk(host, 'volume import whole --from /var/lib/media -o size=32M');
+  expect(await runOn(host, 'whole', 'cat /data/my*/file')).toBe('photo');
+
+  arm(host, { action: 'wait', point: 'after import: copying the files' });
+  const importing = openebs(host, 'volume import half --from /var/lib/media -o size=32M');
+  await waitFor('the import has copied', () => hasFired(host));
+  await host.shellOk("umount '/var/lib/media/my nas'");
+  disarm(host);
+  expect((await importing).stderr).toContain('mount its file system again, also those below it');
+
+  await host.ok('volume', 'create', 'db');
+  const inVolume = `${await host.ok('volume', 'inspect', '-f', '{{.Mountpoint}}', 'db')}/nas`;
+  await mount(inVolume);
+  expect((await openebs(host, 'volume import db')).stderr).toContain(`unmount "${inVolume}"`);
+  await host.shellOk(`umount ${inVolume}`);
+  expect(await volumes()).toBe('db local\nwhole openebs:latest');
 });
 
 it.for(['1', '2.40.1', '5.5.1'])(
@@ -242,6 +295,43 @@ it('keeps the copy if the original is removed, and the plugin restarts', async (
   expect(await lastImport()).toContain('were removed during the import');
   await host.shellOk('docker rm -f app; docker volume ls -qf driver=local | xargs -r docker volume rm');
   expect(await runOn(host, 'db', 'cat /data/file')).toBe('orders');
+});
+
+/** Removes all local volumes that no container has. Since API 1.42, a prune spares those with a name unless it is told otherwise. */
+const pruneVolumes = () => host.shellOk('DOCKER_API_VERSION=1.41 docker volume prune -f');
+
+/** Lets the import go on until its next job has started. */
+async function untilNextJob(): Promise<void> {
+  arm(host, { action: 'wait', point: 'before job program' });
+  await waitFor('a job has started', () => hasFired(host));
+}
+
+it('lets no prune take the original, during the import or after it', async () => {
+  await startCounting();
+  await importUntil('before import: comparing the files');
+  await untilNextJob();
+  await host.ok('container', 'prune', '-f');
+  await host.ok('volume', 'create', 'unused');
+  expect(await pruneVolumes()).toContain('unused');
+  arm(host, { action: 'wait', point: 'after import has set the original aside' });
+  await waitFor('the original is aside', () => hasFired(host));
+  await untilNextJob();
+  expect((await host.docker('volume', 'rm', 'db-original')).stderr).toContain('in use');
+  disarm(host);
+  await expectImported();
+  await host.stopEngine();
+  await host.startEngine();
+  await pruneVolumes();
+  expect(await runOn(host, 'db-original', 'cat /data/file')).toBe('orders');
+});
+
+it('finishes if the power fails while a job has the local volume', async () => {
+  await startCounting();
+  await importUntil('before import: comparing the files');
+  await untilNextJob();
+  await host.powerOff();
+  await host.powerOn();
+  await expectImported();
 });
 
 it('brings back a container that a prune takes while it is stopped', async () => {

@@ -344,6 +344,13 @@ it.each<FailPoint>(['after import: measuring the files', 'after import: copying 
   },
 );
 
+it('refuses a local volume with another file system in it', async () => {
+  const host = await start();
+  host.engine.mounts.set(directoryOf('shop_files'), ['nas']);
+  expect((await end(host, importShop(host))).error).toContain(`unmount "${directoryOf('shop_files')}/nas"`);
+  await expectUnchanged(host);
+});
+
 it.each(['succeeded', 'failed'])(
   'brings back running containers and networks that a prune took, when it has %s',
   async (state) => {

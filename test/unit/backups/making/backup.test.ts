@@ -59,6 +59,8 @@ it('backs up a volume in use with its options and labels, and stops nothing', as
     name: 'db',
     options: { size: '1 GiB', fs: 'ext4', pool: 'default', uid: '0', mount: 'noatime' },
     labels: { host: 'two' },
+    dockerOptions: {},
+    allocatedBytes: 0,
   });
   expect([cluster.contents(), cluster.actions, cluster.reported]).toEqual([['db: first'], [], ['ok db']]);
   await expectNothingLeft(cluster);

@@ -5,9 +5,11 @@ import { join } from 'node:path';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { type BackupIdentity, PROJECT_FILE, VOLUME_FILE } from '../../../../src/backups/format.js';
 import { RepositoryError } from '../../../../src/backups/restic/restic.js';
+import { reserveOf } from '../../../../src/dataplane/store/pool-space.js';
 import type { FailPoint } from '../../../../src/lib/fail-points.js';
 import { sleep } from '../../../../src/lib/sleep.js';
 import { LINEAGE, RestoreCluster } from '../../../fakes/restore-cluster.js';
+import { DISK_BYTES } from '../../../fakes/store.js';
 
 const PATIENCE = { timeout: 20_000, interval: 5 };
 
@@ -214,6 +216,32 @@ describe('a volume that exists', () => {
   });
 });
 
+describe('a pool with room for 1 GiB', () => {
+  /** The files of the backup have 5 GiB with their holes. */
+  async function startWithLarge(allocatedBytes: number): Promise<RestoreCluster> {
+    const cluster = await start({ allocatedBytes });
+    await cluster.create('one', 'db', 'newer', { size: '6G' });
+    await cluster.run('one', 'app', 'db');
+    const [stored] = cluster.restic.stored;
+    cluster.restic.stored = [{ ...stored!, backup: { ...stored!.backup, sizeBytes: 5 * 2 ** 30 } }];
+    cluster.hosts.one.plane.world.otherBytes = DISK_BYTES - reserveOf({ sizeBytes: DISK_BYTES }) - 2 ** 30;
+    return cluster;
+  }
+
+  it.each(['--restart', '--as copy'])('gets no download that cannot fit, with %s', async (words) => {
+    const cluster = await startWithLarge(4 * 2 ** 30);
+    expect((await cluster.restore(`db ${words}`)).notes).toEqual([
+      expect.stringContaining('but pool default has room for'),
+    ]);
+    expect([downloads(cluster), cluster.actions, await cluster.read('copy')]).toEqual([0, [], null]);
+  });
+
+  it('takes files that are mostly holes', async () => {
+    const cluster = await startWithLarge(2 ** 20);
+    expect((await cluster.restore('db --as copy')).exitCode).toBe(0);
+  });
+});
+
 it('restores into a new directory that only its user can enter', async () => {
   const cluster = await start();
   const root = temporaryDirectory();
@@ -294,6 +322,16 @@ describe('a project', () => {
     expect([text, exitCode, await cluster.contentOf('db')]).toEqual(['uploads\n', 1, 'empty']);
     expect(notes?.at(-1)).toContain('volume db is not restored');
     expect(notes?.join()).not.toContain('to start project');
+  });
+
+  it('warns if only some of its volumes have gone back', async () => {
+    const [cluster] = await startWithShop();
+    cluster.restic.before = (method) => {
+      if (method === 'restore' && downloads(cluster) === 2)
+        throw new RepositoryError('unreachable', 'no answer');
+    };
+    const { notes, exitCode } = await cluster.restore('--project shop');
+    expect([exitCode, notes?.at(-1)]).toEqual([1, expect.stringContaining('do not start project shop yet')]);
   });
 
   it('changes no volume while a container runs, or while a file differs', async () => {

@@ -1,0 +1,47 @@
+/** Ends a filling that cannot fit before it writes. It would empty the trash, and take the last space of other volumes. */
+import type { Ctx } from '../../context.js';
+import { reserveOf } from '../../dataplane/store/pool-space.js';
+import { AppError } from '../../errors.js';
+import { formatSize } from '../../lib/size.js';
+import type { VolumeDeps } from '../../volumes/deps.js';
+import { replicaOf } from '../../volumes/records/volume.js';
+
+/** What it takes to measure the room of a pool. */
+export type RoomDeps = Pick<VolumeDeps, 'records' | 'store' | 'trash'>;
+
+/** A volume of this host, and what its new files will take. They replace those that it has. */
+export interface SpaceNeed {
+  readonly name: string;
+  readonly bytes: number;
+}
+
+/**
+ * Checks that the pools have room for the files of all volumes together. The trash counts as free, as it does for every write.
+ * @param otherwise what the user can do in place of freeing space
+ * @throws `no_space`
+ */
+export async function rejectUnlessRoom(
+  ctx: Ctx,
+  { records, store, trash }: RoomDeps,
+  needs: readonly SpaceNeed[],
+  otherwise: string,
+): Promise<void> {
+  const neededByDisk = new Map<string, number>();
+  for (const { name, bytes } of needs) {
+    const volume = await records.fetch(ctx, name);
+    // A thick volume has its space already.
+    if (volume === null || replicaOf(volume).isThick) continue;
+    const replica = replicaOf(volume);
+    const { pool } = replica;
+    const disk = await store.diskOf(pool);
+    const needed =
+      (neededByDisk.get(disk.id) ?? 0) + Math.max(0, bytes - ((await store.allocatedBytes(replica)) ?? 0));
+    neededByDisk.set(disk.id, needed);
+    const room = Math.max(0, disk.freeBytes + (await trash.bytesOnDiskOf(pool)) - reserveOf(disk));
+    if (needed > room)
+      throw new AppError(
+        'no_space',
+        `the files need about ${formatSize(needed)} more, but pool ${pool} has room for ${formatSize(room)}: free space on its disk, or ${otherwise}`,
+      );
+  }
+}
