@@ -2,7 +2,7 @@
  * Writes the files of a Compose project from a backup. Root does that, and the repository is untrusted input.
  *
  * INVARIANTS
- * - It writes only below the directory of the project, through no link in it, and into no hidden subdirectory.
+ * - It writes only below the directory of the project, through no link in it, into no hidden subdirectory, and nothing that a login runs.
  * - The backup chooses that directory only if it is no place of the system, and if it is missing, empty, or has the project already.
  * - It replaces a different file only if the user has asked for that, and then keeps the former one.
  */
@@ -44,6 +44,10 @@ export interface FilesPlan {
 
 /** The system runs or trusts what it finds in these directories. */
 const SYSTEM = /^\/(bin|boot|dev|efi|etc|lib\w*|proc|run|sbin|sys|usr|var\/(lib|run|spool))(\/|$)/;
+/** Shells and daemons search such directories for programs, for example /root/bin and /opt/containerd/bin. */
+const PROGRAMS = /^\/(snap|nix)(\/|$)|\/(s?bin|lib)(\/|$)/;
+/** A project may be in a home directory itself. A login runs its hidden files, such as `.profile`, and finds programs in its `bin`. */
+const LOGIN = /\/(root|home\/[^/]+)\/(bin\/|\.(?!env))/;
 /** Gets the files that were outside of the project's directory. */
 const ELSEWHERE = 'restored-from-elsewhere';
 
@@ -63,7 +67,7 @@ export async function planProjectFiles(project: RestoredProject, choices: FileCh
     files.push({ target, content, state, rights: limited(copy), directoryRights: limited(copy.directory) });
     if (!isInside(project, former) && (await compare(former, content)) !== 'same')
       notes.push(
-        `${quote(former, 200)} is outside of the project's directory, or in a hidden one: if you trust the path, copy the file there from ${target}`,
+        `${quote(former, 200)} is outside of the project's directory, or in a place that other programs trust: if you trust the path, copy the file there from ${target}`,
       );
   }
   const different = files.filter(({ state }) => state === 'different').map(({ target }) => target);
@@ -116,10 +120,14 @@ async function chooseDirectory(project: RestoredProject, to: string | undefined)
       `the files of project ${project.name} were in ${quote(former, 200)}, ${why}. ` +
         `Choose the place yourself: "--files-in /srv" writes them to /srv/${project.name}`,
     );
-  if ([former, directory].some((one) => SYSTEM.test(one) || isHidden(one)))
+  if ([former, directory].some((one) => SYSTEM.test(one) || PROGRAMS.test(one) || isHidden(one)))
     throw refuse('but a backup may not write to a directory of the system, or to a hidden one');
   const found = (await unlessMissing(readdir(directory))) ?? [];
-  const own = project.source.files.filter((file) => /\.(ya?ml|json)$/.test(file));
+  // Without a copy to compare, the name of any file would open the directory of another project.
+  const own = project.files
+    .filter(({ copy, path: file }) => copy !== null && project.source.files.includes(file))
+    .map((file) => file.path)
+    .filter((file) => /\.(ya?ml|json)$/.test(file));
   if (found.length > 0 && !own.some((file) => found.includes(placeOf(project, file))))
     throw refuse('which now has other files, and no Compose file of the project');
   return directory;
@@ -135,6 +143,7 @@ function relativePath({ source }: RestoredProject, file: string): string {
 
 /** A hidden directory such as `.ssh` or `.git` makes other programs trust or run its files. `..` is hidden, too. */
 function isInside(project: RestoredProject, file: string): boolean {
+  if (LOGIN.test(path.resolve('/', file))) return false;
   const names = relativePath(project, file).split('/');
   return !isHidden(names.slice(0, -1).join('/')) && !['', '..'].includes(names.at(-1) ?? '');
 }

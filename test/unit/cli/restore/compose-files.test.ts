@@ -92,10 +92,30 @@ it('lets no backup choose a directory of the system, a hidden one, or one with o
   fs.symlinkSync('/etc', at('link'));
   const plan = (directory: string, name = 'compose.yaml') =>
     planProjectFiles(shop([name], directory), { filesIn: undefined, files: 'replace' });
-  for (const directory of ['/etc/new.d', '/srv/../usr/lib/new', 'etc/new', at('link/new'), at('.ssh')])
+  const ofPrograms = ['/root/bin', '/opt/containerd/bin', '/snap'];
+  for (const directory of [
+    '/etc/new.d',
+    '/srv/../usr/lib/new',
+    'etc/new',
+    at('link/new'),
+    at('.ssh'),
+    ...ofPrograms,
+  ])
     await expect(plan(directory)).rejects.toThrow('a backup may not write');
   for (const directory of ['/', at('home')]) await expect(plan(directory)).rejects.toThrow('has other files');
   await expect(plan(at('home'), 'notes')).rejects.toThrow('has other files');
+});
+
+it('adds no file to another project whose Compose file the backup only names', async () => {
+  write('shop/compose.yaml', 'of another project');
+  const { source } = shop(['compose.yaml']);
+  await expect(restore({ ...shop(['compose.override.yaml']), source })).rejects.toThrow('has other files');
+});
+
+it('gives a home directory nothing that a login runs', async () => {
+  write('home/ann/compose.yaml', 'saved');
+  await restore(shop(['compose.yaml', '.env', '.bash_aliases', 'bin/ls'], at('home/ann')));
+  expect(fs.readdirSync(at('home/ann'))).toEqual(['.env', 'compose.yaml', 'restored-from-elsewhere']);
 });
 
 it('writes to the place that the user names, and prints a command that is safe to paste', async () => {
