@@ -132,10 +132,10 @@ test.for(['1', '2.40.1'])('Compose %s takes a restored project as it is', async 
     network_mode: 'none',
     volumes: ['sized:/sized', 'plain:/plain', 'imported:/imported'],
   };
-  const sized = { driver: 'openebs', driver_opts: { size: '32M' } };
+  const sized = { driver: 'openebs:latest', driver_opts: { size: '32M' } };
   shop.write('docker-compose.yml', {
     services: { app },
-    volumes: { sized, plain: { driver: 'openebs' }, imported: {} },
+    volumes: { sized, plain: { driver: 'openebs:latest' }, imported: {} },
   });
   const project = `v${version.slice(0, 1)}`;
   shop.write('.env', `COMPOSE_PROJECT_NAME=${project}\n`);
