@@ -10,6 +10,7 @@
  *                                                              openebs-mounter copy|cover ... (see host-mount.c)
  *                                                              openebs-mounter pool ... (see pool.c)
  *                                                              openebs-mounter read ... (see read.c)
+ *                                                              openebs-mounter confine ... (see confine.c)
  *
  * Node needs about 15 ms to start a program, because the kernel first copies the page tables of the large process. This program
  * is small. It serves each connection in its own process, so a disk that does not answer does not delay other requests. It ends
@@ -85,6 +86,7 @@
 #include <sys/vfs.h>
 #include <sys/wait.h>
 #include <unistd.h>
+#include "confine.h"
 #include "copy.h"
 #include "freeze.h"
 #include "grow.h"
@@ -865,8 +867,10 @@ int main(int count, char **arguments)
         return run_pool_command(count - 2, arguments + 2);
     if (count >= 3 && strcmp(arguments[1], "read") == 0)
         return run_on_image(count - 2, arguments + 2);
+    if (count >= 3 && strcmp(arguments[1], "confine") == 0)
+        return run_confined(arguments + 2);
     if (count != 2) {
-        fprintf(stderr, "usage: openebs-mounter SOCKET | hold [DEVICE TYPE OPTIONS [BYTES]] | write | sync | freeze | grow ... | copy ... | cover ... | pool ... | read ...\n");
+        fprintf(stderr, "usage: openebs-mounter SOCKET | hold [DEVICE TYPE OPTIONS [BYTES]] | write | sync | freeze | grow ... | copy ... | cover ... | pool ... | read ... | confine ...\n");
         return 2;
     }
     const int listener = start_listening(arguments[1]);

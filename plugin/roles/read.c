@@ -4,15 +4,18 @@
  * Usage: openebs-mounter read FILE SECTOR-BYTES TYPE formatted|unformatted OWNER PROGRAM [ARGUMENT...]
  *
  * It is for a container of its own. The mount exists only there, and the kernel removes the loop device after its last user. So both
- * end with the container, however that ends.
+ * end with the container, however that ends. The container may open all loop devices of the host, but the program cannot: it gets no
+ * file of a device, and not the capability to make one.
  *
  * The file system is mounted read-only, but its device is writable: the kernel must replay the journal of a volume that has crashed.
  * A volume that no container has used yet has no directory `data`, and perhaps no file system. Then /data is an empty directory with
  * OWNER, which has the form uid=0,gid=0,mode=755.
  */
 #define _GNU_SOURCE
+#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <linux/capability.h>
 #include <linux/loop.h>
 #include <linux/major.h>
 #include <stdio.h>
@@ -23,6 +26,7 @@
 #include <sys/stat.h>
 #include <sys/sysmacros.h>
 #include <unistd.h>
+#include "confine.h"
 #include "pool.h"
 #include "read.h"
 
@@ -124,11 +128,21 @@ static int mount_image(char **words)
     return expose_data(words[OWNER_WORD]);
 }
 
+static int give_up_devices(void)
+{
+    DIR *devices = opendir("/dev");
+    int result = devices ? drop_capability(CAP_MKNOD) : -1;
+    for (const struct dirent *entry; result == 0 && (entry = readdir(devices));)
+        if (strncmp(entry->d_name, "loop", strlen("loop")) == 0)
+            result = unlinkat(dirfd(devices), entry->d_name, 0);
+    return result < 0 ? fail("give up the loop devices") : 0;
+}
+
 int run_on_image(int count, char **words)
 {
     if (count <= PROGRAM_WORD)
         return 2;
-    if (mount_image(words) < 0)
+    if (mount_image(words) < 0 || give_up_devices() < 0)
         return CANNOT_MOUNT;
     execvp(words[PROGRAM_WORD], words + PROGRAM_WORD);
     fail("start the program");

@@ -321,6 +321,8 @@ function withJobSettings({ HostConfig, ...options }: CreateOptions, spec: JobCon
       NetworkMode: spec.hasNetwork ? 'host' : 'none',
       // A quarter of the default, so that applications come first on a busy host.
       CpuShares: 256,
+      // The memory of restic grows with its repository. If the host has none left, the kernel must not kill a database instead.
+      OomScoreAdj: 1000,
       Tmpfs: Object.fromEntries(inMemory),
       // dockerode's type asks for volume options that the engine does not need.
       Mounts: Mounts as Docker.MountSettings[],

@@ -64,6 +64,7 @@ const sourcesOf = {
     'freeze.c',
     'pool.c',
     'read.c',
+    'confine.c',
     'windows.c',
     'chunks.c',
     'send.c',

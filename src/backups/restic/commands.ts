@@ -6,7 +6,7 @@ import { AppError } from '../../errors.js';
 import { accessOf, type RepositoryAccess } from './access.js';
 import { type Attempt, failureOf, repositoryError } from './failures.js';
 import { Retries } from './retries.js';
-import { CANNOT_MOUNT, unreadableImageError } from './image.js';
+import { CANNOT_MOUNT, MOUNTER, unreadableImageError } from './image.js';
 
 type Passed =
   | 'files'
@@ -25,6 +25,8 @@ export interface ResticCommand extends Pick<Job, Passed> {
   readonly words: readonly string[];
   /** The words before `restic`: a program that prepares the job (image.ts). */
   readonly prefix?: readonly string[];
+  /** Lets it read and write the extended attributes `trusted.*`, which the kernel hides otherwise. */
+  readonly keepsAttributes?: boolean;
   /** Without it, the command takes no lock. */
   readonly writes?: boolean;
   /** A cache would hide that a file in the repository is damaged. */
@@ -57,6 +59,9 @@ export interface CommandDeps {
 const PATIENCE: Patience = { retryMs: 120_000, probeRetryMs: 5000, probeMs: 120_000 };
 const CACHE_MOUNT = '/cache';
 const EXIT_INTERRUPTED = 130;
+/** The attributes need SYS_ADMIN. plugin/roles/confine.c takes away all else that it allows, and needs SETPCAP for that. */
+const CONFINED = { prefix: [MOUNTER, 'confine'], capabilities: ['SYS_ADMIN', 'SETPCAP'] };
+const PLAIN = { prefix: [], capabilities: [] };
 const ENVIRONMENT = {
   // Each snapshot of a volume is mounted from another device. restic would store its number, and so find every directory changed.
   RESTIC_FEATURES: 'device-id-for-hardlinks=true',
@@ -129,19 +134,21 @@ export class ResticCommands {
   }
 
   async #jobOf(repository: RepositoryAccess, command: ResticCommand): Promise<Omit<Job, 'name'>> {
-    const { prefix = [], words, writes = false, avoidsCache, isProbe, ...passed } = command;
+    const { prefix = [], words, writes = false, avoidsCache, isProbe, keepsAttributes, ...passed } = command;
     const { capabilities = [], files = [], mounts = [] } = passed;
     const access = accessOf(repository, writes);
-    const cache = avoidsCache === true || isProbe === true ? null : await this.#deps.cacheDirectory();
+    const cache = [avoidsCache, isProbe].includes(true) ? null : await this.#deps.cacheDirectory();
+    const rights = keepsAttributes ? CONFINED : PLAIN;
+    const options = [...access.options, ...modeOptions(writes, cache !== null)];
     return {
       ...passed,
-      command: [...prefix, 'restic', ...access.options, ...modeOptions(writes, cache !== null), ...words],
+      command: [...prefix, ...rights.prefix, 'restic', ...options, ...words],
       environment: { ...ENVIRONMENT, ...access.environment },
       files: [...access.files, ...files],
       mounts: [...access.mounts, ...mounts].concat(
         cache === null ? [] : { source: cache, target: CACHE_MOUNT, isReadOnly: false },
       ),
-      capabilities: [...new Set([...access.capabilities, ...capabilities])],
+      capabilities: [...new Set([...access.capabilities, ...rights.capabilities, ...capabilities])],
       hasNetwork: access.hasNetwork,
     };
   }

@@ -26,7 +26,9 @@ export interface ImageAccess extends Required<Pick<Job, 'mounts' | 'mountsImages
 /** The exit code if the image cannot be mounted. */
 export const CANNOT_MOUNT = 120;
 
-const MOUNTER = '/usr/local/lib/openebs/openebs-mounter';
+/** The path of openebs-mounter in a job. */
+export const MOUNTER = '/usr/local/lib/openebs/openebs-mounter';
+
 const IMAGE_MOUNT = '/snapshot';
 
 /** Returns the settings of the job for an image. */

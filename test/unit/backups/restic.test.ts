@@ -42,7 +42,7 @@ let runsThere: boolean | null;
 
 const wordsOf = ({ command }: Job) =>
   command
-    .slice(1)
+    .slice(command.indexOf('restic') + 1)
     .filter((word) => !word.startsWith('-'))
     .join(' ');
 const jobsOf = (word: string) => jobs.filter((job) => wordsOf(job).startsWith(word));
