@@ -38,6 +38,6 @@ export function buildBackups(ctx: Ctx, { cluster, host }: BackupParts, events: O
   });
   const repositories = createRepositories(state, cache);
   const catalog = createCatalog(ctx, { node, link, restic, repositories });
-  const service = new RepositoryService({ node, state, cache, repositories, setup, events });
+  const service = new RepositoryService({ node, state, cache, records, repositories, setup, events });
   return { restic, repositories, catalog, repositoryRoutes: { ctx, service, repositories, catalog } };
 }

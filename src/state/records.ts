@@ -172,6 +172,8 @@ const backupSummary = z.object({
   verifiedAt: z.string().optional(),
   /** Missing once a verification has succeeded again. A new backup does not end it, because it can share the damaged data. */
   verifyFailure: failedRun.optional(),
+  /** Why its schedule could not remove old backups, and in how many runs in a row. */
+  retentionFailure: failedRun.extend({ count: z.int() }).optional(),
   /** When the user has last changed the volume's schedules, RFC 3339. Nothing is overdue right after that. */
   plannedAt: z.string().optional(),
 });

@@ -16,6 +16,7 @@ import type { Host, Verdict, Workload } from '../scheduler/scheduler.js';
 import type { FillingMark, NodeRecord, VolumeRecord } from '../state/records.js';
 import { parseOptions, type VolumeSpec } from '../volume-options/options.js';
 import type { VolumeDeps } from './deps.js';
+import { checkRepositoryOption } from './records/backup-plan.js';
 import type { DeletedVolume } from './records/trash-records.js';
 import { activeReplica, isStoredOn } from './records/volume.js';
 import { drainedNodeError } from './volume-errors.js';
@@ -61,6 +62,9 @@ export function readNewVolume(
 ): NewVolume {
   const joined = joinConditions(options);
   const spec = parseOptions(joined, defaults);
+  // Compose repeats the create of a volume that exists, also after its repository was removed.
+  if (spec.backupRepository !== '' && records.volume(name) === null)
+    checkRepositoryOption(records, spec.backupRepository);
   let ofCluster: Readonly<Record<string, string>> = {};
   try {
     ofCluster = parsePlacementDefaults(records.defaultPlacement());

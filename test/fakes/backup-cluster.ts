@@ -35,6 +35,8 @@ export class BackupCluster extends UndoCluster {
   readonly files = new Map<string, string>();
   /** What the runs have reported, such as `ok db` and `failed db: REASON`. */
   readonly reported: string[] = [];
+  /** The same for each removal of old backups: null, or why it has failed. */
+  readonly retentions: (string | null)[] = [];
   readonly #making = new Map<string, Making>();
 
   static override start(): Promise<BackupCluster> {
@@ -73,6 +75,7 @@ export class BackupCluster extends UndoCluster {
         list: (caller, repository) => this.restic.list(caller, repository),
         backup: (caller, repository, request) => this.restic.backup(caller, repository, this.#mount(request)),
         forget: (caller, repository, ids) => this.restic.forget(caller, repository, ids),
+        disown: (caller, repository, id) => this.restic.disown(caller, repository, id),
         prune: (caller) => this.restic.prune(caller),
       }),
       repositories: fakeRepositories(this.repositories),
@@ -108,6 +111,7 @@ export class BackupCluster extends UndoCluster {
     const note = (lines: readonly string[]) => Promise.resolve(void this.reported.push(...lines));
     return stub<BackupReports>({
       backedUp: (_ctx, _subject, backups) => note(backups.map(({ volume }) => `ok ${volume.name}`)),
+      retentionEnded: (_ctx, _volumes, failure) => Promise.resolve(void this.retentions.push(failure)),
       backupFailed: (_ctx, { reason, volumes }) =>
         note(volumes.map(({ name }) => `failed ${name}: ${reason}`)),
     });

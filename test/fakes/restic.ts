@@ -1,10 +1,12 @@
 /** restic and its repositories in memory. Several hosts of a test can share one. */
 import { createHash } from 'node:crypto';
+import { expect } from 'vitest';
 import type { Backup } from '../../src/backups/format.js';
 import { chooseRepository, type Repositories } from '../../src/backups/repositories/repositories.js';
 import {
   type BackupEntry,
   type BackupRequest,
+  type CheckRequest,
   type FileRequest,
   type Repository,
   RepositoryError,
@@ -13,6 +15,11 @@ import {
   type RestoreRequest,
 } from '../../src/backups/restic/restic.js';
 import type { Ctx } from '../../src/context.js';
+import { keys } from '../../src/state/keys.js';
+import { repositoryRecord } from '../../src/state/repository-record.js';
+import type { State } from '../../src/state/state.js';
+import type { KnownVolumes } from '../../src/volumes/records/known-volumes.js';
+import { eventually } from '../support/eventually.js';
 
 /** The files of a volume: contents by paths that begin with `/`. */
 export type FakeFiles = Readonly<Record<string, string>>;
@@ -55,6 +62,20 @@ export function fakeRepositories(all: readonly Repository[] = [fakeRepository()]
   };
 }
 
+/** Writes the record of a repository, so that the option `backup-repo` may name it. Resolves when the cache of a host has it. */
+export async function recordRepository(
+  ctx: Ctx,
+  state: State,
+  records: KnownVolumes,
+  name: string,
+): Promise<void> {
+  const value = repositoryRecord.encode(fakeRepository(name));
+  await state.transact(ctx, { if: [], then: [{ put: keys.repository(name), value }] });
+  await eventually(() => {
+    expect(records.repositoryNames()).toContain(name);
+  });
+}
+
 /** Keeps backups in a list. */
 export class FakeRestic implements Restic {
   stored: StoredBackup[] = [];
@@ -64,6 +85,8 @@ export class FakeRestic implements Restic {
   readonly directories = new Map<string, FakeFiles>();
   /** Runs at the start of each call. It can wait, or throw a RepositoryError. */
   before: (method: keyof Restic, ctx: Ctx) => Promise<void> | void = () => undefined;
+  /** Whether the last check has asked for a lock. */
+  isLocked = false;
   now: () => Date = () => new Date();
   #count = 0;
 
@@ -125,8 +148,15 @@ export class FakeRestic implements Restic {
     );
   }
 
-  check(ctx: Ctx): Promise<void> {
+  check(ctx: Ctx, _repository: Repository, { locks }: CheckRequest): Promise<void> {
+    this.isLocked = locks;
     return this.#begin('check', ctx);
+  }
+
+  async disown(ctx: Ctx, _repository: Repository, id: string): Promise<boolean> {
+    await this.#begin('disown', ctx);
+    this.stored = this.stored.filter(({ backup }) => backup.id !== id);
+    return true;
   }
 
   async forget(ctx: Ctx, _repository: Repository, ids: readonly string[]): Promise<void> {

@@ -262,7 +262,14 @@ export function createVolumeHost(accessMode: AccessMode = 'iscsi', cluster?: Sha
       const cache = await openRecordCache({
         state,
         prefixes: [
-          ...[keys.volumes, keys.targets, keys.attachments, keys.trash, keys.backupDefault],
+          ...[
+            keys.volumes,
+            keys.targets,
+            keys.attachments,
+            keys.trash,
+            keys.backupDefault,
+            keys.repositories,
+          ],
           ...(cluster ? [keys.nodes, keys.formerNodes, keys.allNodeSettings] : []),
         ],
         file: join(directory, 'cache/records.json'),

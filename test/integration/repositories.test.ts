@@ -18,6 +18,7 @@ import { createUnixServer } from '../../src/lib/unix-server.js';
 import type { Link } from '../../src/link/link.js';
 import { createLog } from '../../src/log.js';
 import { keys } from '../../src/state/keys.js';
+import type { BackupDefaultRecord, VolumeRecord } from '../../src/state/records.js';
 import type { State } from '../../src/state/state.js';
 import { createMemoryState } from '../fakes/memory-state.js';
 import { fakeRepositories, fakeRepository, FakeRestic } from '../fakes/restic.js';
@@ -34,6 +35,8 @@ let places: Map<string, { readonly id: string; readonly password: string }>;
 /** All that the running command has printed, and what of it had been printed when a repository was created. */
 let printed: string;
 let printedBeforeCreate: string;
+let volumes: VolumeRecord[];
+let defaults: BackupDefaultRecord | null;
 let close: () => Promise<void>;
 
 const setup: RepositorySetup = {
@@ -61,7 +64,10 @@ beforeEach(async () => {
   const cache = { list: () => [], record: () => Promise.resolve() };
   repositories = createRepositories(state, cache);
   const events = { note: () => undefined };
-  const service = new RepositoryService({ node: 'n1', state, cache, repositories, setup, events });
+  volumes = [];
+  defaults = null;
+  const records = { volumes: () => volumes, backupDefault: () => defaults };
+  const service = new RepositoryService({ node: 'n1', state, cache, records, repositories, setup, events });
   const repositoryRoutes = { ctx, service, repositories, catalog: restic };
   const server = createUnixServer(createRouter(stub<AdminDeps>({ log: ctx.log, repositoryRoutes })));
   await server.listen(path.join(folder, 'admin.sock'));
@@ -170,6 +176,27 @@ it('saves a new login or URL only if it leads to the same repository', async () 
   });
   expect(await backup('repo rm s3')).toEqual([0, 's3\n']);
   expect(await backup('repo rm s3')).toEqual(ends(1, 'no backup repository "s3": use nas'));
+});
+
+it('removes a repository to which backups go only with --force', async () => {
+  for (const name of ['first', 'named', 'cluster', 'free']) await backup(`repo add ${name} /mnt/${name}`);
+  const volume = (name: string, backupSchedule: string, backupRepository: string) =>
+    stub<VolumeRecord>({ name, backupSchedule, backupRepository, status: 'ready', createdAt: '' });
+  volumes = [volume('db', 'daily:7', ''), volume('logs', '', 'named'), volume('cache', '', '')];
+  expect(await backup('repo rm first')).toEqual(ends(1, 'first is in use by volume db: '));
+  expect(await backup('repo rm named')).toEqual(ends(1, 'named is in use by volume logs: '));
+  volumes = [];
+  defaults = {
+    schema: 1,
+    backupSchedule: '',
+    backupRepository: 'cluster',
+    backupVerification: '',
+    since: '',
+  };
+  expect(await backup('repo rm cluster')).toEqual(ends(1, 'in use by "docker openebs backup default"'));
+  expect(await backup('repo rm free first')).toEqual([0, 'free\nfirst\n']);
+  expect(await backup('repo rm --force cluster')).toEqual([0, 'cluster\n']);
+  expect(await backup('repo ls -q')).toEqual([0, 'named\n']);
 });
 
 it('lists the backups of all repositories that answer, by volume and by project', async () => {

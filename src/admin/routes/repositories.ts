@@ -49,8 +49,8 @@ export function addRepositoryRoutes(app: Express, deps: RepositoryRouteDeps): vo
     await service.update(ctx, chosen, changes, makesDefault);
     return {};
   });
-  post(app, '/v1/repositories/remove', z.strictObject({ name }), async (body) => {
-    await service.remove(ctx, body.name);
+  post(app, '/v1/repositories/remove', z.strictObject({ name, isForced: z.boolean() }), async (body) => {
+    await service.remove(ctx, body.name, body.isForced);
     return {};
   });
   get(app, '/v1/repositories/backups', ({ query }) =>

@@ -8,7 +8,7 @@ import { records as codecs } from '../../state/records.js';
 import { unchanged } from '../../state/transaction.js';
 import { backupPlanOf } from '../../volumes/records/backup-plan.js';
 import type { Backup } from '../format.js';
-import type { Repository } from '../restic/restic.js';
+import { hasProblem, type Repository } from '../restic/restic.js';
 import { isRestoringFrom } from '../restore/restore-kinds.js';
 import type { MakingDeps } from './deps.js';
 import { dueBackup, expiredBackups, type ScheduledVolume } from './retention.js';
@@ -67,34 +67,51 @@ async function backUpDue(ctx: Ctx, deps: MakingDeps, running: Running): Promise<
       });
 }
 
-/** The backup is safe by now, so a failure here is only a remark. The next run tries again. */
+/** The backup is safe by now, so the operation succeeds anyway. The next run tries again. */
 async function removeOld(ctx: Ctx, deps: MakingDeps, running: Running): Promise<void> {
-  const { operations, repositories, restic } = deps;
   const run = new BackupRun(deps, running, 'schedule');
+  let failure: string | null = null;
   try {
-    const repository = await repositories.get(ctx, running.parameters.repository);
-    const all = await restic.list(ctx, repository);
-    // Only a new backup makes an old one expire.
-    if (!all.some((backup) => backup.run === run.id)) return;
-    const isReplaced = (backup: Backup) => isOf(running, backup) && backup.run !== run.id;
-    const expired = expiredBackups(all, await scheduledVolumes(ctx, deps, running), isReplaced);
-    if (expired.length === 0) return;
-    // A restore takes no lock, and may be reading the oldest backup.
-    if ((await operations.list(ctx)).some((one) => isRestoringFrom(one, repository.name))) {
-      await run.note(ctx, ['old backups stay until the next run, because a restore is running']);
-      return;
-    }
-    await restic.forget(
-      ctx,
-      repository,
-      expired.map(({ id }) => id),
-    );
-    if (await takeTurnToPrune(ctx, deps, repository)) await restic.prune(ctx, repository);
+    if (!(await removeExpired(ctx, deps, running, run))) return;
   } catch (err) {
     ctx.signal.throwIfAborted();
     ctx.log.warn({ operation: running.id, err }, 'cannot remove old backups');
-    await run.note(ctx, [`old backups stay: ${AppError.from(err).message}`]);
+    const { message } = AppError.from(err);
+    await run.note(ctx, [`old backups stay: ${message}`]);
+    // The owner of an append-only repository wants that.
+    if (!hasProblem(err, 'append-only')) failure = message;
   }
+  await deps.reports.retentionEnded(ctx, running.volumes, failure);
+}
+
+/** Returns false if it is not the time for that. */
+async function removeExpired(ctx: Ctx, deps: MakingDeps, running: Running, run: BackupRun): Promise<boolean> {
+  const { operations, repositories, restic } = deps;
+  const repository = await repositories.get(ctx, running.parameters.repository);
+  const all = await restic.list(ctx, repository);
+  // Only a new backup makes an old one expire.
+  if (!all.some((backup) => backup.run === run.id)) return false;
+  const isReplaced = (backup: Backup) => isOf(running, backup) && backup.run !== run.id;
+  const expired = expiredBackups(all, await scheduledVolumes(ctx, deps, running), isReplaced);
+  if (expired.length === 0) return true;
+  // A restore takes no lock, and may be reading the oldest backup.
+  if ((await operations.list(ctx)).some((one) => isRestoringFrom(one, repository.name))) {
+    await run.note(ctx, ['old backups stay until the next run, because a restore is running']);
+    return false;
+  }
+  await restic.forget(
+    ctx,
+    repository,
+    expired.map(({ id }) => id),
+  );
+  if (!(await takeTurnToPrune(ctx, deps, repository))) return true;
+  await restic.prune(ctx, repository).catch(async (reason: unknown) => {
+    // Otherwise the next runs would skip the prune, and take that for a success.
+    if (!hasProblem(reason, 'append-only'))
+      await deps.state.transact(ctx, { if: [], then: [{ delete: keys.prune(repository.id) }] });
+    throw reason;
+  });
+  return true;
 }
 
 function isOf({ id }: Running, { run }: Backup): boolean {
@@ -128,7 +145,15 @@ async function takeTurnToPrune(ctx: Ctx, { state }: MakingDeps, repository: Repo
 }
 
 async function undo(ctx: Ctx, deps: MakingDeps, running: Running): Promise<void> {
-  await new BackupRun(deps, running, 'manual').cleanUp(ctx);
+  const run = new BackupRun(deps, running, 'manual');
+  await run.cleanUp(ctx);
+  // A repository that does not answer must not keep the operation from its end.
+  await run.disownOpenUpload(ctx).catch(async (reason: unknown) => {
+    ctx.signal.throwIfAborted();
+    await run.note(ctx, [
+      `the interrupted upload may have left a backup that lacks files: ${AppError.from(reason).message}`,
+    ]);
+  });
   const { ending, error, subject } = await deps.operations.get(ctx, running.id);
   if (ending === 'failed')
     await deps.reports.backupFailed(ctx, { subject, volumes: running.volumes, reason: error });

@@ -5,6 +5,7 @@
  * INVARIANTS
  * - The volumes are reserved only from the first command of a container to the last one, not during the upload.
  * - The checkpoint names the hosts of containers before any command or stop, so that a later run or the cleanup resumes them.
+ * - The checkpoint names an upload until restic has said how it has ended. What it has saved otherwise may lack files, and is disowned.
  */
 import { z } from 'zod';
 import type { Ctx } from '../../context.js';
@@ -46,6 +47,8 @@ const checkpointShape = z.object({
   runs: z.int().default(0),
   /** The hosts whose containers wait for `resumeContainers`. */
   hosts: z.array(usingHostShape).default([]),
+  /** The upload whose end is unknown. */
+  openUpload: z.object({ run: z.string(), volume: z.string() }).nullable().default(null),
   /** What users should know. */
   notes: z.array(z.string()).default([]),
   /** Why the present run will fail, but only after it has saved the volumes. */
@@ -113,6 +116,7 @@ export class BackupRun {
       );
     await this.#save(ctx, { runs, flaws: [] });
     try {
+      await this.disownOpenUpload(ctx);
       const volumes = await choose();
       if (volumes.length > 0) await this.#run(ctx, volumes);
     } catch (cause) {
@@ -131,6 +135,24 @@ export class BackupRun {
       await this.#save(ctx, { hosts: [] });
     }
     await this.#operation.release(ctx);
+  }
+
+  /** Keeps restores from the backup that an interrupted upload may have saved. */
+  async disownOpenUpload(ctx: Ctx): Promise<void> {
+    const { openUpload } = this.#saved;
+    if (openUpload === null) return;
+    const { repositories, restic } = this.#deps;
+    const repository = await repositories.get(ctx, this.#operation.parameters.repository);
+    const saved = (await restic.list(ctx, repository)).find(
+      ({ name, run, type }) => type === 'volume' && run === openUpload.run && name === openUpload.volume,
+    );
+    if (saved && !(await restic.disown(ctx, repository, saved.id))) {
+      ctx.signal.throwIfAborted();
+      await this.note(ctx, [
+        `backup ${saved.id.slice(0, 8)} was interrupted, and may lack files: do not restore it`,
+      ]);
+    }
+    await this.#save(ctx, { openUpload: null });
   }
 
   /** Adds lines to the remark of the operation. */
@@ -245,12 +267,16 @@ export class BackupRun {
         ...place,
       } as const;
       const upload = { ...copy, repository: parameters.repository, identity, docker };
-      return await uploadCopy(ctx, this.#deps, upload, (doneBytes, totalBytes) => {
+      await this.#save(ctx, { openUpload: { run: this.id, volume: name } });
+      const backup = await uploadCopy(ctx, this.#deps, upload, (doneBytes, totalBytes) => {
         if (totalBytes > 0) this.#operation.reportProgress(doneBytes, totalBytes, `uploading ${name}`);
       });
+      await this.#save(ctx, { openUpload: null });
+      return backup;
     } catch (reason) {
       // The signal says why the copy was lost.
       ctx.signal.throwIfAborted();
+      if (!hasCode(reason, 'canceled', ...TEMPORARY)) await this.#save(ctx, { openUpload: null });
       throw reason;
     }
   }

@@ -1,11 +1,10 @@
 /** Finds the repositories of the cluster. */
 import type { Ctx } from '../../context.js';
-import { AppError } from '../../errors.js';
-import { few, quote } from '../../lib/text.js';
 import { keys } from '../../state/keys.js';
 import type { RecordCache } from '../../state/record-cache.js';
 import { repositoryRecord } from '../../state/repository-record.js';
 import type { Entry, State } from '../../state/state.js';
+import { missingRepositoryError } from '../../volumes/records/backup-plan.js';
 import type { Repository } from '../restic/restic.js';
 
 /** Reads the records of repositories. In each list, the default one comes first. */
@@ -47,10 +46,8 @@ function decodeInOrder(entries: readonly Entry[]): Repository[] {
 export function chooseRepository(all: readonly Repository[], name = ''): Repository {
   const found = name === '' ? all[0] : all.find((one) => one.name === name);
   if (found) return found;
-  const which = name === '' ? '' : ` ${quote(name)}`;
-  const remedy =
-    all.length === 0
-      ? 'add one with "docker openebs backup repo add NAME URL"'
-      : `use ${few(all.map((one) => one.name))}, or add it with "docker openebs backup repo add"`;
-  throw new AppError('not_found', `there is no backup repository${which}: ${remedy}`);
+  throw missingRepositoryError(
+    name,
+    all.map((one) => one.name),
+  );
 }

@@ -4,12 +4,14 @@ import type { Ctx } from '../../context.js';
 import type { OwnEvents } from '../../docker/own-events.js';
 import { AppError } from '../../errors.js';
 import { failPoint } from '../../lib/fail-points.js';
-import { quote } from '../../lib/text.js';
+import { few, quote } from '../../lib/text.js';
 import { keys } from '../../state/keys.js';
 import type { RecordCache, RecordedChange } from '../../state/record-cache.js';
 import { repositoryNamePattern, repositoryRecord } from '../../state/repository-record.js';
 import type { Comparison, State } from '../../state/state.js';
 import { unchanged } from '../../state/transaction.js';
+import { backupPlanOf } from '../../volumes/records/backup-plan.js';
+import type { KnownVolumes } from '../../volumes/records/known-volumes.js';
 import type { RepositoryAccess } from '../restic/access.js';
 import { type Location, parseLocation } from '../restic/location.js';
 import { hasProblem, type Repository } from '../restic/restic.js';
@@ -41,6 +43,7 @@ export interface RepositoryServiceDeps {
   readonly node: string;
   readonly state: Pick<State, 'get' | 'transact'>;
   readonly cache: Pick<RecordCache, 'record'>;
+  readonly records: Pick<KnownVolumes, 'volumes' | 'backupDefault'>;
   readonly repositories: Repositories;
   readonly setup: RepositorySetup;
   readonly events: Pick<OwnEvents, 'note'>;
@@ -113,17 +116,15 @@ export class RepositoryService {
 
   /**
    * Deletes the record, and with it the password.
-   * @throws `not_found`
+   * @param isForced also if the backups of volumes go there
+   * @throws `not_found`; `conflict`
    */
-  async remove(ctx: Ctx, name: string): Promise<void> {
-    const { repositories, state } = this.#deps;
+  async remove(ctx: Ctx, name: string, isForced: boolean): Promise<void> {
+    const { records, repositories, state } = this.#deps;
     const entry = await state.get(ctx, keys.repository(name));
-    await this.#write(
-      ctx,
-      'destroy',
-      await repositories.get(ctx, name),
-      unchanged(keys.repository(name), entry),
-    );
+    const repository = await repositories.get(ctx, name);
+    if (!isForced) rejectIfUsed(records, name, (await repositories.get(ctx)).name === name);
+    await this.#write(ctx, 'destroy', repository, unchanged(keys.repository(name), entry));
   }
 
   /** Returns the ID of the repository at the URL, or null if there is none. */
@@ -167,6 +168,23 @@ function rejectTakenName(all: readonly Repository[], name: string): void {
   if (!all.some((one) => one.name === name)) return;
   const remedy = `use another name, or change it with "docker openebs backup repo update ${name}"`;
   throw new AppError('conflict', `repository ${name} already exists: ${remedy}`);
+}
+
+/** Their backups would fail, or would silently go to the next repository. */
+function rejectIfUsed(records: RepositoryServiceDeps['records'], name: string, isDefault: boolean): void {
+  const defaults = records.backupDefault();
+  const isUsedBy = (repository: string, hasSchedule: boolean) =>
+    repository === '' ? isDefault && hasSchedule : repository === name;
+  const volumes = records.volumes().filter((volume) => {
+    const { repository, schedule } = backupPlanOf(volume, defaults);
+    return volume.status !== 'removing' && isUsedBy(repository, schedule.size > 0);
+  });
+  const users = volumes.map((volume) => `volume ${volume.name}`);
+  if (defaults && isUsedBy(defaults.backupRepository, !['', 'none'].includes(defaults.backupSchedule)))
+    users.unshift('"docker openebs backup default"');
+  if (users.length === 0) return;
+  const remedy = 'give them another backup-repo or end their schedules, or use --force';
+  throw new AppError('conflict', `repository ${name} is in use by ${few(users)}: ${remedy}`);
 }
 
 function withoutUndefined(changes: RepositoryChanges): Partial<RepositoryAccess> {

@@ -2,6 +2,7 @@
 import path from 'node:path';
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
+import { failPoint } from '../../lib/fail-points.js';
 import { parseJson } from '../../lib/json.js';
 import { type Backup, DATA_PATH, INCOMPLETE_TAG, OWN_TAG, resticHostOf, tagsOf } from '../format.js';
 import type { ResticCommand, ResticCommands } from './commands.js';
@@ -20,6 +21,7 @@ import {
 import {
   type BackupEntry,
   type BackupRequest,
+  type CheckRequest,
   type FileRequest,
   type Repository,
   RepositoryError,
@@ -36,8 +38,7 @@ export interface ResticParts {
   readonly setup: RepositorySetup;
 }
 
-/** Without SYS_ADMIN, the kernel hides the extended attributes `trusted.*`, and refuses to set them. */
-const READING = ['DAC_OVERRIDE', 'SYS_ADMIN'];
+const READING = ['DAC_OVERRIDE'];
 const WRITING = [...READING, 'CHOWN', 'FOWNER', 'FSETID', 'MKNOD', 'SETFCAP'];
 /** A backup outlasts the lock of a host that has died, which expires after 30 minutes. */
 const BACKUP_WAIT_MINUTES = 45;
@@ -88,7 +89,12 @@ export class JobRestic implements Restic {
     } catch (reason) {
       const [saved] = summaries;
       if (!saved || !(reason instanceof RepositoryError)) throw reason;
-      throw await this.#dropIncomplete(ctx, repository, saved.snapshot_id, reason);
+      // restic saves a snapshot even if it cannot read some files.
+      await failPoint('after incomplete backup');
+      if (await this.disown(ctx, repository, saved.snapshot_id)) throw reason;
+      ctx.signal.throwIfAborted();
+      const warning = `The incomplete backup ${saved.snapshot_id.slice(0, 8)} could not be removed: do not restore it`;
+      throw new RepositoryError(reason.problem, `${reason.message}. ${warning}`);
     }
     const [summary] = summaries;
     if (!summary) throw this.#error(repository, 'restic has not named the backup that it made');
@@ -130,38 +136,19 @@ export class JobRestic implements Restic {
     return parseEntries(await this.#parts.commands.read(ctx, repository, command, MAX_LIST_BYTES));
   }
 
-  async check(ctx: Ctx, repository: Repository, options: { readonly readsData: boolean }): Promise<void> {
+  async check(ctx: Ctx, repository: Repository, { locks, readsData }: CheckRequest): Promise<void> {
     await this.#rejectOther(ctx, repository);
-    const words = ['check', `--read-data=${String(options.readsData)}`];
-    await this.#parts.commands.run(ctx, repository, { words, avoidsCache: true });
+    const command = { words: ['check', `--read-data=${String(readsData)}`], avoidsCache: true };
+    if (locks) await this.#parts.locks.run(ctx, repository, command, BACKUP_WAIT_MINUTES);
+    else await this.#parts.commands.run(ctx, repository, command);
   }
 
   async forget(ctx: Ctx, repository: Repository, ids: readonly string[]): Promise<void> {
     if (ids.length > 0) await this.#remove(ctx, repository, ['forget', '--', ...ids]);
   }
 
-  prune(ctx: Ctx, repository: Repository): Promise<void> {
-    return this.#remove(ctx, repository, ['prune']);
-  }
-
-  async #remove(ctx: Ctx, repository: Repository, words: readonly string[]): Promise<void> {
-    const { commands, locks } = this.#parts;
-    await this.#rejectOther(ctx, repository);
-    const errors = await locks.run(ctx, repository, { words }, REMOVAL_WAIT_MINUTES);
-    if (errors.some((line) => line.includes(NOT_REMOVED)))
-      throw failureOf(commands.attemptOn(repository), 0, errors);
-  }
-
-  /**
-   * restic saves a snapshot even if it cannot read some files. A restore would take that for the newest backup. The mark comes first,
-   * because a removal waits for all other backups, and the repository may refuse it.
-   */
-  async #dropIncomplete(
-    ctx: Ctx,
-    repository: Repository,
-    id: string,
-    failure: RepositoryError,
-  ): Promise<RepositoryError> {
+  /** The mark comes first, because a removal waits for all other backups, and the repository may refuse it. */
+  async disown(ctx: Ctx, repository: Repository, id: string): Promise<boolean> {
     const hasWorked = (work: Promise<unknown>) =>
       work.then(
         () => true,
@@ -174,9 +161,19 @@ export class JobRestic implements Restic {
       this.#parts.locks.run(ctx, repository, markCommand(id), REMOVAL_WAIT_MINUTES),
     );
     const isRemoved = await hasWorked(this.forget(ctx, repository, [id]));
-    if (isMarked || isRemoved) return failure;
-    const warning = `The incomplete backup ${id.slice(0, 8)} could not be removed: do not restore it`;
-    return new RepositoryError(failure.problem, `${failure.message}. ${warning}`);
+    return isMarked || isRemoved;
+  }
+
+  prune(ctx: Ctx, repository: Repository): Promise<void> {
+    return this.#remove(ctx, repository, ['prune']);
+  }
+
+  async #remove(ctx: Ctx, repository: Repository, words: readonly string[]): Promise<void> {
+    const { commands, locks } = this.#parts;
+    await this.#rejectOther(ctx, repository);
+    const errors = await locks.run(ctx, repository, { words }, REMOVAL_WAIT_MINUTES);
+    if (errors.some((line) => line.includes(NOT_REMOVED)))
+      throw failureOf(commands.attemptOn(repository), 0, errors);
   }
 
   async #rejectOther(ctx: Ctx, repository: Repository): Promise<void> {
@@ -215,6 +212,7 @@ function backupCommand({ dataDirectory, files, identity, image }: BackupRequest)
     files,
     mounts,
     ...(image && imageAccessOf(image)),
+    keepsAttributes: tops.includes(DATA_PATH),
     capabilities: READING.concat(hasOwners ? 'CHOWN' : [], image ? 'MKNOD' : []),
   };
 }
@@ -241,6 +239,7 @@ function restoreCommand(request: RestoreRequest): ResticCommand {
   return {
     words: ['restore', '--json', '--sparse', '--overwrite=always', ...options, ...includes, '--', id],
     mounts: [{ source: dataDirectory, target: `${RESTORE_ROOT}${DATA_PATH}`, isReadOnly: false }],
+    keepsAttributes: true,
     capabilities: WRITING,
     avoidsCache: verifies,
   };

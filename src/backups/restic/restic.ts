@@ -4,7 +4,7 @@
  *
  * GUARANTEES
  * - Nothing is written to another repository than the one whose ID the record has.
- * - Calls that only read take no lock, so they also work with a repository that is full, read-only or locked.
+ * - Calls that only read take no lock unless they ask for one, so they also work with a repository that is full, read-only or locked.
  * - Calls that write wait for the locks of others, and remove those of dead jobs.
  * - A repository that does not answer fails a call after a minute or a few.
  *
@@ -119,6 +119,14 @@ export interface FileRequest {
   readonly maxBytes: number;
 }
 
+/** How to check a repository. */
+export interface CheckRequest {
+  /** Also downloads all data, and compares it with its checksums. */
+  readonly readsData: boolean;
+  /** Waits for all that write, and makes them wait. Otherwise the repository can look damaged while old backups are removed. */
+  readonly locks: boolean;
+}
+
 /** Runs restic on this host. */
 export interface Restic {
   /** Lists the backups of the plugin, the oldest first. */
@@ -131,11 +139,10 @@ export interface Restic {
   readFile(ctx: Ctx, repository: Repository, request: FileRequest): Promise<string>;
   /** Returns those of these paths in the volume that its backup has, and for a directory also what is directly in it. */
   listFiles(ctx: Ctx, repository: Repository, id: string, paths: readonly string[]): Promise<BackupEntry[]>;
-  /**
-   * Checks, without a cache, that the repository has everything that any of its backups needs. It also fails while a prune runs.
-   * @param options with `readsData`, it also downloads all data, and compares it with its checksums
-   */
-  check(ctx: Ctx, repository: Repository, options: { readonly readsData: boolean }): Promise<void>;
+  /** Checks, without a cache, that the repository has everything that any of its backups needs. */
+  check(ctx: Ctx, repository: Repository, request: CheckRequest): Promise<void>;
+  /** Takes a backup that may lack files out of `list`, also in an append-only repository. Returns false if that fails. */
+  disown(ctx: Ctx, repository: Repository, id: string): Promise<boolean>;
   /** Removes these backups. Their data stays until `prune`. Waits up to 10 minutes for running backups. */
   forget(ctx: Ctx, repository: Repository, ids: readonly string[]): Promise<void>;
   /** Deletes the data that no backup needs. Backups wait meanwhile, and it can take long: call it once a day at most. */

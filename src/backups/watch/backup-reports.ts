@@ -12,6 +12,8 @@ export interface BackupReports {
   backedUp(ctx: Ctx, subject: string, backups: readonly VolumeBackup[]): Promise<void>;
   /** Call it also if a schedule cannot begin the backup, but not for a cancellation. */
   backupFailed(ctx: Ctx, run: FailedRun): Promise<void>;
+  /** Call it when a schedule has removed the old backups of these volumes, or has failed to for this reason. It calls no URL. */
+  retentionEnded(ctx: Ctx, volumes: readonly VolumeKey[], failure: string | null): Promise<void>;
   /** Call it when a volume has the files of a backup of its own lineage. It then counts as its last one, unless it has a newer one. */
   restored(ctx: Ctx, restored: VolumeBackup): Promise<void>;
 }

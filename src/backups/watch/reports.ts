@@ -43,6 +43,15 @@ export class Reports implements BackupReports {
     await this.#announce(ctx, 'failure', `The backup of ${subject} has failed: ${failure.reason}`);
   }
 
+  async retentionEnded(ctx: Ctx, volumes: readonly VolumeKey[], failure: string | null): Promise<void> {
+    for (const volume of volumes)
+      await this.#change(ctx, volume, (now) => {
+        if (failure === null) return { ...now, retentionFailure: undefined };
+        const count = (now.retentionFailure?.count ?? 0) + 1;
+        return { ...now, retentionFailure: { ...failureOf(failure), count } };
+      });
+  }
+
   async restored(ctx: Ctx, { volume, backup }: VolumeBackup): Promise<void> {
     await this.#change(ctx, volume, (now) =>
       now.last && Date.parse(now.last.at) > Date.parse(backup.at) ? now : { ...now, last: backup },

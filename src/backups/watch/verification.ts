@@ -3,7 +3,7 @@
  * compares each file there with the checksums that the backup has taken from the original.
  *
  * INVARIANTS
- * - It neither reserves nor reads the volume, and writes nothing to the repository.
+ * - It neither reserves nor reads the volume, and writes nothing to the repository, except a lock to confirm damage.
  * - No container can mount the temporary volume, and it is deleted however the operation ends.
  * - It leaves the other volumes of the pool half of their space (verification-space.ts).
  */
@@ -22,7 +22,7 @@ import type { VolumeRecords } from '../../volumes/records/volume-records.js';
 import { activeReplica, isReachableFrom, replicaOf, storingNode } from '../../volumes/records/volume.js';
 import { type Backup, backupShape, VOLUME_FILE, volumeDescriptionShape } from '../format.js';
 import type { Repositories } from '../repositories/repositories.js';
-import { type Repository, type Restic, twiceIfDamaged } from '../restic/restic.js';
+import { hasProblem, type Repository, type Restic } from '../restic/restic.js';
 import type { Reports } from './reports.js';
 import { withinHalfOfPool } from './verification-space.js';
 
@@ -83,8 +83,8 @@ export class Verifications {
     name: VERIFICATION,
     parameters: parametersShape,
     steps: [
-      { name: 'checking the repository', run: (ctx, one) => twiceIfDamaged(() => this.#check(ctx, one)) },
-      { name: 'restoring and comparing', run: (ctx, one) => twiceIfDamaged(() => this.#restore(ctx, one)) },
+      { name: 'checking the repository', run: (ctx, one) => this.#check(ctx, one) },
+      { name: 'restoring and comparing', run: (ctx, one) => this.#restoreDespitePrune(ctx, one) },
       { name: 'finishing', isPointOfNoReturn: true, run: (ctx, one) => this.#finish(ctx, one) },
     ],
     undo: (ctx, one) => this.#undo(ctx, one),
@@ -126,9 +126,33 @@ export class Verifications {
     return this.#deps.fillings.chooseHost(ctx, `verify-${volume.id}`, options);
   }
 
-  async #check(ctx: Ctx, { parameters: { repository, readsAll } }: Verification): Promise<void> {
+  async #check(ctx: Ctx, { parameters }: Verification): Promise<void> {
     const { repositories, restic } = this.#deps;
-    await restic.check(ctx, await repositories.get(ctx, repository), { readsData: readsAll });
+    const repository = await repositories.get(ctx, parameters.repository);
+    await restic
+      .check(ctx, repository, { readsData: parameters.readsAll, locks: false })
+      .catch((reason: unknown) => this.#throwUnlessIntact(ctx, reason, parameters));
+  }
+
+  async #restoreDespitePrune(ctx: Ctx, verification: Verification): Promise<void> {
+    try {
+      await this.#restore(ctx, verification);
+    } catch (reason) {
+      await this.#throwUnlessIntact(ctx, reason, { ...verification.parameters, readsAll: false });
+      await this.#restore(ctx, verification);
+    }
+  }
+
+  /** A repository also looks damaged while old backups are removed. So a second check waits for that, and keeps it away. */
+  async #throwUnlessIntact(ctx: Ctx, failure: unknown, { repository, readsAll }: Parameters): Promise<void> {
+    if (!hasProblem(failure, 'damaged')) throw failure;
+    const { repositories, restic } = this.#deps;
+    try {
+      await restic.check(ctx, await repositories.get(ctx, repository), { readsData: readsAll, locks: true });
+    } catch (reason) {
+      // A repository that takes no lock must not hide its damage.
+      throw hasProblem(reason, 'full', 'failed', 'unreachable') ? failure : reason;
+    }
   }
 
   async #restore(ctx: Ctx, verification: Verification): Promise<void> {

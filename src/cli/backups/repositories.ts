@@ -30,6 +30,10 @@ interface UpdateOptions extends AccessOptions {
   readonly default: boolean;
 }
 
+interface RemoveOptions {
+  readonly force: boolean;
+}
+
 /** The fields of a request that come from `AccessOptions`. */
 interface Access extends Readonly<Record<string, unknown>> {
   readonly password: string | undefined;
@@ -100,9 +104,9 @@ export const listRepositories: Run<QuietOption> = async ({ options: { quiet } },
 };
 
 /** The command `backup repo rm`. */
-export const removeRepositories: Run = ({ names }, { admin }) =>
+export const removeRepositories: Run<RemoveOptions> = ({ names, options }, { admin }) =>
   forEachName(names, 'removed', async (name) => {
-    await admin.post('/v1/repositories/remove', { name });
+    await admin.post('/v1/repositories/remove', { name, isForced: options.force });
   });
 
 async function readAccess(options: AccessOptions, context: CommandContext): Promise<Access> {

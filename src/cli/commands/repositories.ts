@@ -63,13 +63,14 @@ export const repositoryCommands: readonly Command[] = [
     },
     load: async () => (await import('../backups/repositories.js')).updateRepository,
   }),
-  {
+  withOptions({
     name: 'backup repo rm',
     alias: 'backup repo remove',
     summary: 'Stop using repositories',
     details:
       'Their backups stay. The cluster forgets the password, which you need to add a repository again.',
     arguments: [{ type: repositoryName, isRepeated: true }],
+    options: { force: flag('Also if the backups of volumes go there', 'f') },
     load: async () => (await import('../backups/repositories.js')).removeRepositories,
-  },
+  }),
 ];

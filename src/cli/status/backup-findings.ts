@@ -13,6 +13,8 @@ const remedies: Readonly<Record<Problem['kind'], (volume: string) => string>> = 
     `check the host with its data, and "docker openebs operation ls". To see why it fails: docker openebs backup create ${volume}`,
   'verification failed': (volume) => `remove the cause, then: docker openebs backup verify ${volume}`,
   'verification overdue': (volume) => `to see why it fails: docker openebs backup verify ${volume}`,
+  'retention failed': () =>
+    'remove the cause before the repository is full. The next scheduled backup tries again',
 };
 
 /** Reports backups and verifications that have failed or are overdue, and URLs that the plugin cannot call. */

@@ -12,7 +12,7 @@ import type { KnownVolumes } from './known-volumes.js';
 
 /** Something that is wrong with the backups of a volume. */
 export interface BackupProblem {
-  readonly kind: 'failed' | 'overdue' | 'verification failed' | 'verification overdue';
+  readonly kind: 'failed' | 'overdue' | 'verification failed' | 'verification overdue' | 'retention failed';
   /** Continues "volume db: ". */
   readonly text: string;
 }
@@ -84,12 +84,20 @@ function problemsOf(volume: VolumeRecord, plan: BackupPlan, nowMs: number): Back
     ['failed', failure && `its backup failed ${describe(failure)}`],
     ['overdue', describeLateBackup(volume, plan, nowMs)],
     ['verification overdue', describeLateVerification(volume, plan, nowMs)],
+    ['retention failed', describeFailedRetention(volume, plan)],
   ];
   return texts.flatMap(([kind, text]) => (text === undefined ? [] : [{ kind, text }]));
 }
 
 function describe({ at, reason }: { readonly at: string; readonly reason: string }): string {
   return `at ${at}: ${reason}`;
+}
+
+/** One failure is no problem: the long backup of another host can hold the lock of the repository. */
+function describeFailedRetention({ backups }: VolumeRecord, plan: BackupPlan): string | undefined {
+  const failure = backups?.retentionFailure;
+  if (failure === undefined || failure.count < 2 || plan.schedule.size === 0) return undefined;
+  return `the removal of its old backups has failed ${String(failure.count)} times, last ${describe(failure)}`;
 }
 
 function describeLateBackup(volume: VolumeRecord, plan: BackupPlan, nowMs: number): string | undefined {

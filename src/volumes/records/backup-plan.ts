@@ -1,6 +1,9 @@
 /** What the options of a volume and the cluster's default say about its backups. */
+import { AppError } from '../../errors.js';
+import { few, quote } from '../../lib/text.js';
 import { parseSchedule, type Period, periods, type Schedule } from '../../lib/time-schedule.js';
 import type { BackupDefaultRecord, VolumeRecord } from '../../state/records.js';
+import type { KnownVolumes } from './known-volumes.js';
 
 /** When and where a volume is backed up. */
 export interface BackupPlan {
@@ -32,6 +35,30 @@ export function backupPlanOf(volume: VolumeRecord, defaults: BackupDefaultRecord
 function lastChangeOf({ createdAt, backups }: VolumeRecord, defaults: BackupDefaultRecord | null): string {
   const changes = [createdAt, backups?.plannedAt ?? '', defaults?.since ?? ''];
   return changes.reduce((one, other) => (one > other ? one : other));
+}
+
+/** Returns the error for a repository that is not among those of the cluster. An empty name stands for the default one. */
+export function missingRepositoryError(name: string, existing: readonly string[]): AppError {
+  const which = name === '' ? '' : ` ${quote(name)}`;
+  const remedy =
+    existing.length === 0
+      ? 'add one with "docker openebs backup repo add NAME URL"'
+      : `use ${few(existing)}, or add it with "docker openebs backup repo add"`;
+  return new AppError('not_found', `there is no backup repository${which}: ${remedy}`);
+}
+
+/**
+ * Checks the value of the option `backup-repo`, so that a typing error does not wait for the first backup.
+ * @throws `invalid_argument`
+ */
+export function checkRepositoryOption(records: Pick<KnownVolumes, 'repositoryNames'>, name = ''): void {
+  if (name === '') return;
+  const existing = records.repositoryNames();
+  if (existing.includes(name)) return;
+  throw new AppError(
+    'invalid_argument',
+    `option backup-repo: ${missingRepositoryError(name, existing).message}`,
+  );
 }
 
 /** Returns the ID of the series to which the backups of the volume belong. */

@@ -182,6 +182,11 @@ export class KnownVolumes {
     return this.#readIfValid(records.backupDefault, keys.backupDefault);
   }
 
+  /** Names of the repositories for backups. */
+  repositoryNames(): string[] {
+    return this.cache.list(keys.repositories).map(({ key }) => key.slice(keys.repositories.length));
+  }
+
   /** Ids of all nodes in the cluster. */
   nodes(): string[] {
     return this.cache.list(keys.nodes).map(({ key }) => key.slice(keys.nodes.length));

@@ -16,6 +16,7 @@ import { isUnavailable } from '../records/liveness.js';
 import type { VolumeKey } from '../records/volume-records.js';
 import { controllerOf, optionsOf, storingNode } from '../records/volume.js';
 import { drainedNodeError } from '../volume-errors.js';
+import { checkRepositoryOption } from '../records/backup-plan.js';
 
 /** The name of the kind of operation. Its parameters are the `VolumeKey` of the clone. */
 export const CLONE_OPERATION = 'clone';
@@ -52,6 +53,8 @@ export async function readNewClone(
     (await deps.records.fetch(ctx, name)) ??
     (await requireOrigin(ctx, deps, parseOrigin(joined['from'] ?? '')));
   const spec = parseCloneOptions(joined, { ...optionsOf(model), sizeBytes: model.wantedBytes });
+  if (spec.backupRepository !== model.backupRepository)
+    checkRepositoryOption(deps.records, spec.backupRepository);
   return { name, spec, placement: parsePlacement(joined, []), isShared: deps.isSharedPool(spec.pool) };
 }
 

@@ -3,6 +3,7 @@ import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { parseChanges } from '../../volume-options/options.js';
 import { withChangedPlan } from '../records/backup-health.js';
+import { checkRepositoryOption } from '../records/backup-plan.js';
 import type { VolumeRecords } from '../records/volume-records.js';
 import { optionsOf } from '../records/volume.js';
 import { beingRemovedError } from '../volume-errors.js';
@@ -13,7 +14,7 @@ import { beingRemovedError } from '../volume-errors.js';
  */
 export async function updateVolume(
   ctx: Ctx,
-  records: Pick<VolumeRecords, 'fetch' | 'change'>,
+  records: Pick<VolumeRecords, 'fetch' | 'change' | 'repositoryNames'>,
   name: string,
   options: Readonly<Record<string, string>>,
 ): Promise<void> {
@@ -22,6 +23,7 @@ export async function updateVolume(
   await records.change(ctx, volume, (now) => {
     if (now.status === 'removing') throw beingRemovedError(name);
     const changes = parseChanges(options, { ...optionsOf(now), sizeBytes: now.wantedBytes });
+    checkRepositoryOption(records, changes.backupRepository);
     const updated = [...new Set([...(now.updated ?? []), ...Object.keys(changes)])];
     const snapshotSkip = changes.snapshotSchedule === undefined ? now.snapshotSkip : undefined;
     return { ...now, ...changes, updated, snapshotSkip, backups: withChangedPlan(now.backups, changes) };

@@ -1,12 +1,15 @@
 /** Backups by hand, on two hosts in memory. Host one stores the volume `db`, and host two uses it. */
-import { expect, it } from 'vitest';
+import { expect, it, vi } from 'vitest';
 import { projectDescriptionShape, volumeDescriptionShape } from '../../../../src/backups/format.js';
 import { RepositoryError } from '../../../../src/backups/restic/restic.js';
+import type { Ctx } from '../../../../src/context.js';
+import { AppError } from '../../../../src/errors.js';
 import { PROJECT_LABEL } from '../../../../src/lib/container-labels.js';
 import type { FailPoint } from '../../../../src/lib/fail-points.js';
 import { sleep } from '../../../../src/lib/sleep.js';
+import { updateVolume } from '../../../../src/volumes/service/update.js';
 import { BackupCluster } from '../../../fakes/backup-cluster.js';
-import { fakeRepository } from '../../../fakes/restic.js';
+import { fakeRepository, recordRepository } from '../../../fakes/restic.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { eventually } from '../../../support/eventually.js';
 
@@ -38,9 +41,10 @@ async function expectNothingLeft(cluster: BackupCluster): Promise<void> {
 /** Makes the uploads wait until `goOn`, or until they are canceled. */
 function holdUploads({ restic }: BackupCluster) {
   const [reached, held] = [Promise.withResolvers<undefined>(), new AbortController()];
-  restic.before = (_method, { signal }) => {
+  restic.before = async (method, { signal }) => {
+    if (method !== 'backup') return;
     reached.resolve(undefined);
-    return sleep(60_000, AbortSignal.any([signal, held.signal]));
+    await sleep(60_000, AbortSignal.any([signal, held.signal]));
   };
   return { reached: reached.promise, goOn: held.abort.bind(held) };
 }
@@ -106,11 +110,56 @@ it('reports a repository that fails, and does not try again', async () => {
 it('uses the repository of the volume unless the request names one, and rejects a missing one at once', async () => {
   const cluster = await start();
   cluster.repositories.push(fakeRepository('far'));
+  await recordRepository(ctx, cluster.memory, cluster.plugin('one').deps.records, 'far');
   await cluster.create('one', 'logs', '', { 'backup-repo': 'far' });
   expect(await cluster.backUp('logs')).toMatchObject({ repository: 'far' });
   expect(await cluster.backUp('logs', { repository: 'main' })).toMatchObject({ repository: 'main' });
   await expect(cluster.begin('db', { repository: 'other' })).rejects.toThrow('no backup repository "other"');
   expect(await cluster.operations()).toHaveLength(2);
+});
+
+it('rejects a mistyped repository in the options of a new volume, of a clone and of an update', async () => {
+  const cluster = await start();
+  const { records } = cluster.plugin('one').deps;
+  await recordRepository(ctx, cluster.memory, records, 'main');
+  const [typo, text] = [{ 'backup-repo': 'mian' }, 'there is no backup repository "mian": use main'];
+  await expect(cluster.create('one', 'logs', '', typo)).rejects.toThrow(text);
+  await expect(cluster.create('one', 'logs', '', { ...typo, from: 'db' })).rejects.toThrow(text);
+  await expect(updateVolume(ctx, records, 'db', typo)).rejects.toThrow(text);
+  expect([await cluster.read('logs'), (await cluster.read('db'))?.backupRepository]).toEqual([null, '']);
+});
+
+/** Lets the first upload save its backup, and then lose its answer. */
+function loseAnswer({ restic }: BackupCluster, lose: (caller: Ctx) => Promise<unknown>): void {
+  const backUp = restic.backup.bind(restic);
+  vi.spyOn(restic, 'backup').mockImplementationOnce(async (caller, repository, request) => {
+    await backUp(caller, repository, request);
+    await lose(caller);
+    throw new AppError('unavailable', 'the job was killed');
+  });
+}
+
+it('disowns what a killed upload has saved, because it may lack files', async () => {
+  const cluster = await start();
+  loseAnswer(cluster, () => cluster.write('db', 'second'));
+  await cluster.backUp('db');
+  expect(cluster.contents()).toEqual(['db: second']);
+});
+
+it('disowns what a canceled upload has saved, and no other backup', async () => {
+  const cluster = await start();
+  await cluster.backUp('db');
+  await cluster.write('db', 'second');
+  const saved = Promise.withResolvers<undefined>();
+  loseAnswer(cluster, ({ signal }) => {
+    saved.resolve(undefined);
+    return sleep(60_000, signal);
+  });
+  const begun = await cluster.begin('db');
+  await saved.promise;
+  await cluster.on('two', ({ operations }) => operations.cancel(ctx, begun.id));
+  expect(await cluster.ended(begun)).toMatchObject({ state: 'canceled' });
+  expect(cluster.contents()).toEqual(['db: first']);
 });
 
 it('dumps, stops only labeled containers, and resumes them before the upload', async () => {

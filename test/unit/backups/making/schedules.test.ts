@@ -259,6 +259,22 @@ it('backs up to an append-only repository, and remarks that old backups stay', a
     state: 'succeeded',
     remark: 'old backups stay: it is append-only',
   });
+  expect(cluster.retentions).toEqual([null, null]);
+});
+
+it('reports a prune that fails, and tries it again on the same day', async () => {
+  const cluster = await start('hourly:1');
+  const checkAt = (hour: string) => {
+    vi.setSystemTime(`2026-03-01T${hour}:00:00Z`);
+    return cluster.on('one', () => cluster.making('one').schedules.check(ctx));
+  };
+  cluster.restic.before = (method) => {
+    if (method === 'prune') throw new RepositoryError('damaged', 'it is damaged');
+  };
+  for (const hour of ['01', '02', '03']) await checkAt(hour);
+  cluster.restic.before = () => undefined;
+  await checkAt('04');
+  expect(cluster.retentions).toEqual([null, 'it is damaged', 'it is damaged', null]);
 });
 
 it('backs up the volumes of a project together, with its files, and removes them together', async () => {

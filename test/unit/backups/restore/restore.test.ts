@@ -8,8 +8,10 @@ import { RepositoryError } from '../../../../src/backups/restic/restic.js';
 import { reserveOf } from '../../../../src/dataplane/store/pool-space.js';
 import type { FailPoint } from '../../../../src/lib/fail-points.js';
 import { sleep } from '../../../../src/lib/sleep.js';
+import { recordRepository } from '../../../fakes/restic.js';
 import { LINEAGE, RestoreCluster } from '../../../fakes/restore-cluster.js';
 import { DISK_BYTES } from '../../../fakes/store.js';
+import { ctx } from '../../../fakes/volume-host.js';
 
 const PATIENCE = { timeout: 20_000, interval: 5 };
 
@@ -73,6 +75,7 @@ describe('a volume that is missing', () => {
   it('does without what this cluster does not have, and without what a backup may not choose', async () => {
     const options = { pool: 'fast', 'backup-repo': 'old', from: 'secret', node: 'two', future: '1' };
     const cluster = await start({ options }, { lineage: '../no id' });
+    await recordRepository(ctx, cluster.memory, cluster.plugin('one').deps.records, 'main');
     const { notes, exitCode } = await cluster.restore('db');
     expect([notes?.length, exitCode]).toEqual([5, 0]);
     const volume = await cluster.read('db');

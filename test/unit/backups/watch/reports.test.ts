@@ -115,6 +115,21 @@ it('reports a failure until a backup succeeds, or the user ends the schedule', a
   expect(cluster.events.map(({ action }) => action)).toEqual(['create', 'fail', 'create', 'fail']);
 });
 
+it('reports old backups that stay from the second failure in a row, until a removal succeeds', async () => {
+  const cluster = await WatchCluster.withVolume({ backup: 'daily:7' });
+  const volumes = [(await cluster.read('db'))!];
+  const findingsAfter = async (failure: string | null) => {
+    await cluster.backUp();
+    await cluster.on('one', () => cluster.watch('one').reports.retentionEnded(ctx, volumes, failure));
+    return cluster.findings();
+  };
+  expect(await findingsAfter('locked')).toEqual([]);
+  expect(await findingsAfter('locked')).toEqual([
+    expect.stringMatching(/^volume db: the removal of its old backups has failed 2 times, .*: locked$/),
+  ]);
+  expect([await findingsAfter(null), await findingsAfter('locked')]).toEqual([[], []]);
+});
+
 it('counts a restored backup as the last one unless there is a newer one, and gives a clone none', async () => {
   const cluster = await WatchCluster.withVolume();
   const volume = (await cluster.read('db'))!;

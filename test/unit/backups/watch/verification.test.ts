@@ -111,6 +111,29 @@ it('passes if retention has removed the backup during the restore', async () => 
   await expectNothingLeft(cluster);
 });
 
+it.each(['check', 'restore'])(
+  'waits for a prune that disturbs the %s, and then passes',
+  async (disturbed) => {
+    const cluster = await start();
+    const { restic } = cluster;
+    restic.before = (method) => {
+      if (method === disturbed && !restic.isLocked) throw new RepositoryError('damaged', 'a pack is missing');
+    };
+    expect((await cluster.verify()).state).toBe('succeeded');
+  },
+);
+
+it('reports the damage of a repository that is too full for a lock', async () => {
+  const cluster = await start();
+  const { restic } = cluster;
+  restic.before = () => {
+    throw restic.isLocked
+      ? new RepositoryError('full', 'it is full')
+      : new RepositoryError('damaged', 'it is damaged');
+  };
+  expect((await cluster.verify()).error).toBe('it is damaged');
+});
+
 it('takes no older backup for the last one if that is lost', async () => {
   const cluster = await start();
   await cluster.backUp();
