@@ -1,10 +1,11 @@
 /** Makes backups on lab hosts, and reads them without the plugin. */
 import { expect } from 'vitest';
-import type { BackupResultMessage } from '../../src/admin/messages.js';
+import type { BackupResultMessage, OperationMessage, OperationsMessage } from '../../src/admin/messages.js';
 import { addRepository, makeDirectoryPlace, plainRestic } from './backup-servers.js';
 import { openebs } from './cli.js';
 import { failure, LONG_WAIT_MS, waitFor } from './exec.js';
 import type { LabHost } from './lab.js';
+import { askAdmin } from './product.js';
 import { POOLS } from './snapshots.js';
 
 /** A repository in a directory of a lab host. */
@@ -26,6 +27,23 @@ export async function backUp(host: LabHost, words: string): Promise<BackupResult
   const result = await openebs(host, `backup create ${words} --yes --format json`);
   if (result.code !== 0) throw new Error(failure(`docker openebs backup create ${words}`, result));
   return JSON.parse(result.stdout) as BackupResultMessage;
+}
+
+/** Waits for the end of the operation that has begun last, also while the plugin restarts. */
+export function lastOperationEnded(host: LabHost): Promise<OperationMessage> {
+  const ended = async () => {
+    const last = (JSON.parse(await askAdmin(host, '/v1/operations')) as OperationsMessage).operations.at(-1);
+    return last !== undefined && last.state !== 'running' && last;
+  };
+  return waitFor('the backup has ended', ended, { ignoreErrors: true, everyMs: 500 });
+}
+
+/** Waits until restic reads the snapshot of a volume on this host, and returns its process ID. */
+export function untilUploading(host: LabHost): Promise<string> {
+  const script = `for pid in $(pgrep -x restic); do grep -qs '^/dev/loop[0-9]* /data ' /proc/$pid/mounts && echo $pid; done; true`;
+  return waitFor('restic reads a snapshot', async () => (await host.shellOk(script)) || false, {
+    everyMs: 500,
+  });
 }
 
 /** Waits until the host has no private snapshot and no job. */

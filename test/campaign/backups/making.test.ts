@@ -1,20 +1,22 @@
 /** Backups on one real host: each file system, crashes, labels, projects and schedules. */
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
-import type { OperationsMessage } from '../../../src/admin/messages.js';
 import type { FailPoint } from '../../../src/lib/fail-points.js';
+import { addRepository, startRestServer } from '../../support/backup-servers.js';
 import {
   addLocalRepository,
   backUp,
   expectNoBackupRemains,
+  lastOperationEnded,
   type LocalRepository,
+  untilUploading,
 } from '../../support/backups.js';
 import { openebs, openebsOk, withCli } from '../../support/cli.js';
 import { ComposeProject } from '../../support/compose-project.js';
+import { whyNoConda } from '../../support/conda.js';
 import { killAndWait, killAt, startCrashHost } from '../../support/crash.js';
 import { LONG_WAIT_MS, waitFor } from '../../support/exec.js';
 import type { LabHost } from '../../support/lab.js';
 import {
-  askAdmin,
   cleanUp,
   createVolume,
   inside,
@@ -46,13 +48,8 @@ afterAll(() => host.close());
 const fileIn = (volume: string, file: string) =>
   repository.run(`restic dump --host ${volume} latest /data/${file}`);
 
-function lastOperationEnded() {
-  const ended = async () => {
-    const last = (JSON.parse(await askAdmin(host, '/v1/operations')) as OperationsMessage).operations.at(-1);
-    return last?.state !== 'running' && last;
-  };
-  return waitFor('the backup has ended', ended, { ignoreErrors: true });
-}
+const idOf = (volume: string) => host.ok('volume', 'inspect', '--format', '{{.Status.id}}', volume);
+const backingFileOf = async (volume: string) => `${POOLS}/default/${await idOf(volume)}/disk.img`;
 
 test.each(FILE_SYSTEMS)(
   '%s is backed up beside its mounted origin, and then only its changes',
@@ -72,6 +69,41 @@ test.each(FILE_SYSTEMS)(
   },
 );
 
+test('a restored volume adds almost nothing to the repository', async () => {
+  await createVolume(host, 'lost', { size: '64M' });
+  await runOn(host, 'lost', 'head -c 5000000 /dev/urandom > /data/big');
+  await backUp(host, 'lost');
+  await host.ok('volume', 'rm', 'lost');
+  await openebsOk(host, 'backup restore lost');
+  expect((await backUp(host, 'lost')).backups[0]?.addedBytes).toBeLessThan(10_000);
+});
+
+test.skipIf(whyNoConda !== null)(
+  'a backup that lacks a file is not listed, also after a kill and in an append-only repository',
+  async () => {
+    const server = await startRestServer(host);
+    await server.stop();
+    await server.start('--append-only');
+    await addRepository(host, 'vault', server);
+    await createVolume(host, 'rotten', { fs: 'btrfs', size: '300M' });
+    await runOn(host, 'rotten', '{ echo rotting-bytes; head -c 100000 /dev/urandom; } > /data/file');
+    const file = await backingFileOf('rotten');
+    await host.shellOk(`flock ${file} true
+      at=$(grep -abo rotting-bytes ${file} | head -1 | cut -d: -f1)
+      printf X | dd of=${file} bs=1 seek=$at conv=notrunc,fsync`);
+    await killAt(host, 'after incomplete backup', () =>
+      openebs(host, 'backup create rotten --repo vault --yes'),
+    );
+    const { error, state } = await lastOperationEnded(host);
+    expect([state, error]).toEqual(['failed', expect.stringContaining('/data/file: input/output error')]);
+    // Each of the two runs has left a backup and its mark.
+    expect(await host.shellOk(`ls ${server.directory}/cluster/snapshots | wc -l`)).toBe('4');
+    expect(await openebsOk(host, 'backup ls -q --repo vault')).toBe('');
+    await openebsOk(host, 'backup repo rm vault');
+    await server.stop();
+  },
+);
+
 test('a volume that was never mounted has an empty backup, with its owner', async () => {
   await createVolume(host, 'unused', { size: '64M', uid: '7', mode: '0750' });
   await backUp(host, 'unused');
@@ -83,10 +115,8 @@ test('a volume that was never mounted has an empty backup, with its owner', asyn
 test('a volume whose file system is damaged has no backup', async () => {
   await createVolume(host, 'damaged', { size: '64M' });
   await runOn(host, 'damaged', 'true');
-  const id = await host.ok('volume', 'inspect', '--format', '{{.Status.id}}', 'damaged');
-  await host.shellOk(
-    `flock ${POOLS}/default/${id}/disk.img dd if=/dev/zero of=${POOLS}/default/${id}/disk.img bs=1M count=1 conv=notrunc`,
-  );
+  const file = await backingFileOf('damaged');
+  await host.shellOk(`flock ${file} dd if=/dev/zero of=${file} bs=1M count=1 conv=notrunc`);
   expect((await openebs(host, 'backup create damaged')).stderr).toContain('cannot mount its file system');
   expect(await repository.run('restic snapshots --json --host damaged')).toBe('[]');
 });
@@ -124,7 +154,7 @@ test.each<FailPoint>(['after snapshot freeze', 'after private snapshot'])(
     await startIdle(host, 'app', 'killed');
     await inside(host, 'app', `echo ${point} > /data/note`);
     await killAt(host, point, () => openebs(host, 'backup create killed'));
-    expect(await lastOperationEnded()).toMatchObject({ state: 'succeeded' });
+    expect(await lastOperationEnded(host)).toMatchObject({ state: 'succeeded' });
     expect(await fileIn('killed', 'note')).toBe(point);
   },
 );
@@ -132,28 +162,25 @@ test.each<FailPoint>(['after snapshot freeze', 'after private snapshot'])(
 test('a kill of the job and of the plugin during the upload leaves no device', async () => {
   await createVolume(host, 'slow', { fs: 'btrfs', size: '300M' });
   await runOn(host, 'slow', 'head -c 20000000 /dev/urandom > /data/big');
-  await openebsOk(host, 'backup repo update main --limit-upload 100K');
-  // Other lab hosts share the loop devices of this machine.
-  const reading = `for job in $(docker ps -q --filter name=openebs-job-); do
-    device=$(docker exec $job sed -n 's/ \\/data .*//p' /proc/mounts)
-    [ -z "$device" ] || echo $job $(basename $device) $(cat /sys/block/$(basename $device)/diskseq); done 2>/dev/null; true`;
-  const killWhileReading = async (kill: (job: string) => Promise<unknown>) => {
-    const isReading = async () => /^(\w+) (loop\d+) (\d+)$/.exec(await host.shellOk(reading)) ?? false;
-    const [, job = '', device = '', use = ''] = await waitFor('a job reads the snapshot', isReading);
-    await kill(job);
-    await waitFor(
-      'the device is free',
-      async () => (await host.shellOk(`cat /sys/block/${device}/diskseq`)) !== use,
-    );
+  await openebsOk(host, 'backup repo update main --limit-upload 10K');
+  const killWhileReading = async (kill: () => Promise<unknown>) => {
+    const pid = await untilUploading(host);
+    expect(await host.shellOk(`ls /proc/${pid}/root/dev`)).not.toContain('loop');
+    const device = await host.shellOk(`sed -n 's|^/dev/\\(loop[0-9]*\\) /data .*|\\1|p' /proc/${pid}/mounts`);
+    // Other lab hosts share the loop devices of this machine, so the device may have its next user already.
+    const use = () => host.shellOk(`cat /sys/block/${device}/diskseq 2>/dev/null || true`);
+    const before = await use();
+    await kill();
+    await waitFor('the device is free', async () => (await use()) !== before);
   };
-  const command = openebs(host, 'backup create slow');
-  await killWhileReading((job) => host.ok('kill', job));
+  const command = openebs(host, 'backup create slow --yes');
+  await killWhileReading(async () => host.ok('kill', await host.ok('ps', '-qf', 'name=openebs-job-')));
   await killWhileReading(async () => {
     await openebsOk(host, 'backup repo update main --limit-upload 0');
     await killAndWait(host);
   });
   await command;
-  expect(await lastOperationEnded()).toMatchObject({ state: 'succeeded' });
+  expect(await lastOperationEnded(host)).toMatchObject({ state: 'succeeded' });
   expect(await repository.run('restic dump --host slow latest /data/big | wc -c')).toBe('20000000');
 });
 
@@ -175,7 +202,7 @@ test('a schedule backs up a project with its files, and so does the command', as
     (await repository.run('restic snapshots --json --host project-shop')) !== '[]';
   await waitFor('the schedule has made a backup', hasBackup, { timeoutMs: LONG_WAIT_MS, everyMs: 5000 });
   await openebsOk(host, 'backup default backup=none');
-  expect(await lastOperationEnded()).toMatchObject({ kind: 'scheduled backup', state: 'succeeded' });
+  expect(await lastOperationEnded(host)).toMatchObject({ kind: 'scheduled backup', state: 'succeeded' });
   const files = await repository.run('restic ls -l --host project-shop latest');
   expect(files).toMatch(/^-rw-r----- +5 +6 .*shop\/db\.env$/m);
   expect(files).toMatch(/ 6 \S+ \S+ \S+shop\/db\.conf$/m);
@@ -190,6 +217,35 @@ test('a schedule backs up a project with its files, and so does the command', as
   expect(await repository.run(`restic dump --host project-shop latest /files${shop.directory}/db.env`)).toBe(
     'PASSWORD=secret',
   );
+
+  // Not even root can read this file.
+  await shop.run('ln -sf /sys/class/net/lo/speed db.env');
+  expect((await openebs(host, 'backup create --project shop --yes')).stderr).toMatch(
+    /the files of the volumes are saved, but .*cannot read \S+\/db\.env/,
+  );
+});
+
+test('a schedule removes its own old backups with their data, and none of another cluster', async () => {
+  await createVolume(host, 'kept', { size: '64M' });
+  const id = await idOf('kept');
+  for (const [day, source] of [id, 'elsewhere', id].entries()) {
+    const place = `periods=daily,sequence=${String(day)},due=2020-01-0${String(day + 1)}T00:00:00Z`;
+    const tags = `openebs,type=volume,kind=schedule,lineage=${id},source=${source},run=old-${String(day)},${place}`;
+    await repository.run(`head -c 1M /dev/urandom | restic backup --stdin --host kept --tag ${tags}`);
+  }
+  const packs = async () => (await repository.run('find $RESTIC_REPOSITORY/data -type f')).split('\n');
+  const before = await packs();
+  await openebsOk(host, 'volume update kept -o backup=daily:2');
+  expect((await openebs(host, 'backup repo rm main')).stderr).toContain('in use by volume kept');
+  await waitFor(
+    'the schedule has made a backup',
+    async () => (await host.ok('volume', 'inspect', 'kept')).includes('lastBackupAt'),
+    { everyMs: 2000 },
+  );
+  expect(await lastOperationEnded(host)).toMatchObject({ state: 'succeeded', remark: '' });
+  const left = await repository.run('restic snapshots --json --host kept');
+  expect(left.match(/run=old-\d/g)).toEqual(['run=old-1', 'run=old-2']);
+  expect(await packs()).not.toEqual(expect.arrayContaining(before));
 });
 
 // It comes last, because the pool `instant` does not come back.

@@ -9,6 +9,7 @@ import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest';
 import type { RepositoryMessage } from '../../../src/admin/messages.js';
 import { type BackupIdentity, VOLUME_FILE } from '../../../src/backups/format.js';
 import { buildRestic } from '../../../src/backups/restic/build.js';
+import { MOUNTER } from '../../../src/backups/restic/image.js';
 import type { BackupRequest, Repository, Restic } from '../../../src/backups/restic/restic.js';
 import type { Ctx } from '../../../src/context.js';
 import { createHostPaths } from '../../../src/dataplane/host-paths.js';
@@ -35,7 +36,7 @@ import { killAndWait } from '../../support/crash.js';
 import { waitFor } from '../../support/exec.js';
 import type { LabHost } from '../../support/lab.js';
 import { repository as top } from '../../support/lab-seed.js';
-import { askAdmin, processesNamed, startProductHost } from '../../support/product.js';
+import { askAdmin, createVolume, processesNamed, runOn, startProductHost } from '../../support/product.js';
 import { stub } from '../../support/stub.js';
 
 const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
@@ -136,6 +137,35 @@ async function expectRoundTrip(repository: Repository): Promise<void> {
   expect(await differences(dataDirectory)).toEqual([]);
 }
 
+async function expectVerified(name: string): Promise<void> {
+  await createVolume(host, name, { size: '32M', 'backup-repo': name });
+  await runOn(host, name, 'head -c 1000000 /dev/urandom > /data/file');
+  await openebsOk(host, `backup create ${name} --yes`);
+  expect(await openebsOk(host, `backup verify ${name} --read-all`)).toContain('matches its checksums');
+}
+
+test('a confined program keeps SYS_ADMIN, but can neither mount, nor control a file system, nor take over its job', async () => {
+  const script = `
+    mkdir -p /tmp/mount; mount -t tmpfs none /tmp/mount && echo mounts
+    perl -e 'open my $file, "<", "/source/random"; my $flags = "\\0" x 8; exit !ioctl $file, 0x80086601, $flags' && echo ioctl
+    perl -e 'exit !open my $memory, "+<", "/proc/1/mem"' && echo traces
+    echo ends`;
+  const abilities = async (...prefix: string[]) => {
+    const lines: string[] = [];
+    await jobs.run(ctx, {
+      name: 'confined',
+      command: [...prefix, 'sh', '-c', script],
+      mounts: [{ source: SOURCE, target: '/source', isReadOnly: true }],
+      capabilities: ['DAC_OVERRIDE', 'SYS_ADMIN', 'SETPCAP'],
+      mountsImages: true,
+      onLine: (line) => lines.push(line),
+    });
+    return lines;
+  };
+  expect(await abilities()).toEqual(['mounts', 'ioctl', 'traces', 'ends']);
+  expect(await abilities(MOUNTER, 'confine')).toEqual(['ends']);
+});
+
 describe('a directory', () => {
   test('gives back owners, links, attributes and holes, also to plain restic, and a second backup adds little', async () => {
     const repository = await addDirectory('plain');
@@ -174,6 +204,21 @@ describe('a directory', () => {
     expect(await restic.list(ctx, repository)).toEqual([second]);
     const byHand = `${plainRestic} --no-cache -r ${repository.url} dump --host db latest /data/sub/file`;
     expect(await host.shellOk(byHand, { input: repository.password })).toBe('three');
+  });
+
+  test('with limits holds an upload and a download, while the same ones without limits end', async () => {
+    const [free, other] = [await addDirectory('free'), await addDirectory('bounded')];
+    const { id } = await restic.backup(ctx, free, request);
+    const cancel = new AbortController();
+    const bounded = { ...ctx, signal: cancel.signal };
+    const held = Promise.allSettled([
+      restic.backup(bounded, { ...other, uploadLimit: 2000 }, request),
+      restic.restore(bounded, { ...free, downloadLimit: 2000 }, { id, dataDirectory: await newDirectory() }),
+    ]);
+    await expectRoundTrip(await addDirectory('later'));
+    cancel.abort();
+    const canceled = { reason: { code: 'canceled' } };
+    expect(await held).toMatchObject([canceled, canceled]);
   });
 
   test('that is missing, has another password, is full or is damaged gives the matching error', async () => {
@@ -249,6 +294,7 @@ describe.skipIf(whyNoConda !== null)('a server', () => {
     const server = await startS3Server(host);
     const repository = await add('s3', server);
     await expectRoundTrip(repository);
+    await expectVerified('s3');
     await expectRejectedLogin('s3', server);
     await server.stop();
     const { code, stderr } = await openebs(host, 'backup ls --repo s3');
@@ -265,6 +311,7 @@ describe.skipIf(whyNoConda !== null)('a server', () => {
   test('SFTP keeps backups, and is refused with another host key', async () => {
     const server = await startSftpServer(host);
     await expectRoundTrip(await add('sftp', server));
+    await expectVerified('sftp');
     const [, fingerprint] = (await host.shellOk(`ssh-keygen -lf ${server.directory}/host`)).split(' ');
     expect(await openebsOk(host, 'backup repo ls --format json')).toContain(fingerprint);
     await server.stop();
