@@ -5,6 +5,7 @@ import { VolumeUsers } from '../operations/volume-users.js';
 import { beginMove } from './begin.js';
 import { Departures } from './departures.js';
 import type { MoveDeps } from './deps.js';
+import { serveFlushes } from './flush.js';
 import { moveKind } from './move.js';
 import type { Moves } from './moves.js';
 import { servePasses } from './receiver.js';
@@ -22,6 +23,7 @@ export function startMoves(life: Ctx, deps: MoveDeps): StartedMoves {
   const remains = new MoveRemains(deps);
   remains.follow(life);
   servePasses(life, deps, remains);
+  serveFlushes(life, deps);
   const moving = { ...deps, users: new VolumeUsers(deps), departures: new Departures(deps) };
   return { begin: (ctx, request) => beginMove(ctx, moving, request), kind: moveKind(moving), remains };
 }

@@ -19,6 +19,7 @@ import { activeReplica, isHeldExclusively, replicaOf } from '../volumes/records/
 import { planTargetRecord } from '../volumes/service/creation.js';
 import { rejectIfDuplicateNode, volumeInUseError } from '../volumes/volume-errors.js';
 import type { MoveDeps } from './deps.js';
+import { flushVolume } from './flush.js';
 import { runPass } from './receiver.js';
 import { Stalls } from './stalls.js';
 
@@ -67,7 +68,9 @@ export class Departures {
   /** Copies the data while containers may write to it. */
   async copyLive(ctx: Ctx, departure: Departure): Promise<void> {
     const volume = await this.read(ctx, departure);
-    if (volume !== null) await this.#pass(ctx, departure, volume, false);
+    if (volume === null) return;
+    await flushVolume(ctx, this.#deps, volume);
+    await this.#pass(ctx, departure, volume, false);
   }
 
   /** Copies all that the new replica lacks. The operation must hold the volume exclusively. */
