@@ -127,7 +127,11 @@ async function startServing(ctx: Ctx, opened: Opened): Promise<Running> {
   // In a cluster, the other members may answer before this host's etcd has started.
   if (cluster.isAlone && host.shared.location.own) service.waitsForEtcd(maintenance.etcdStart);
   ctx.log.info({ node, cluster: host.identity.cluster }, 'started');
-  const nodeRequests = createNodeRequests(ctx, { node, state: cluster.state });
+  const nodeRequests = createNodeRequests(ctx, {
+    node,
+    state: cluster.state,
+    operations: cluster.operations,
+  });
   const serving = { clustering, nodeRequests, trashRequests, longWork };
   return { maintenance, admin: openAdminSocket(ctx, { host, cluster, volumes, maintenance }, serving) };
 }

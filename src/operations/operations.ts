@@ -131,6 +131,13 @@ export class Operations {
     });
   }
 
+  /** Ends the operations of a lost host that has just been removed from the cluster. Nobody else would end them. */
+  async endAllOf(ctx: Ctx, node: string): Promise<void> {
+    for (const operation of await this.list(ctx))
+      if (operation.state === 'running' && operation.node === node)
+        await this.end(ctx, operation, 'canceled');
+  }
+
   /** Ends all reservations of an operation whose record is missing. */
   async freeVolumes(ctx: Ctx, id: string): Promise<void> {
     const { entries } = await this.#deps.state.range(ctx, keys.volumes);

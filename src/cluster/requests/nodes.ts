@@ -22,13 +22,21 @@ export interface NodeRequests {
   setNode(node: string, options: NodeChange): Promise<NodeSettingsRecord>;
 }
 
+/** What the requests about a node work with. */
+export interface NodeRequestsDeps {
+  /** This host. */
+  readonly node: string;
+  readonly state: State;
+  readonly operations: { endAllOf(ctx: Ctx, node: string): Promise<void> };
+}
+
 /**
  * Creates the requests about one node.
  * @param ctx of the plugin, because a request continues after its caller has disconnected
  */
 export function createNodeRequests(
   ctx: Ctx,
-  { node: self, state }: { readonly node: string; readonly state: State },
+  { node: self, state, operations }: NodeRequestsDeps,
 ): NodeRequests {
   return {
     async removeNode(node: string, { force }: { force: boolean }): Promise<void> {
@@ -48,6 +56,8 @@ export function createNodeRequests(
         );
       if (!force) await rejectIfNodeInUse(ctx, state, { node, isLost: true });
       await forgetNode(ctx, state, node);
+      // A host that is alive registers again, and goes on with its operations.
+      if (!alive) await operations.endAllOf(ctx, node);
     },
     async setNode(node: string, options: NodeChange): Promise<NodeSettingsRecord> {
       const key = keys.nodeSettings(node);

@@ -67,9 +67,10 @@ test('a move shows its progress, and goes on after Ctrl-C and after a cut of the
   await note('cut');
   await one.shellOk('tc qdisc add dev eth0 root tbf rate 8mbit burst 32k latency 100ms');
   const first = one.spawn('sh', ['-c', `DOCKER_CONFIG=/run/docker-config exec docker openebs ${MOVE} 2>&1`]);
-  await waitFor('the command shows progress', () =>
-    /copying the data: [\d.]+ MiB of [\d.]+ MiB/.test(first.output()),
-  );
+  await waitFor('the command shows progress', () => {
+    expect(first.output()).toMatch(/copying the data: [\d.]+ MiB of [\d.]+ MiB/);
+    return true;
+  });
   await first.stop();
   await two.cut();
   const second = openebs(three, MOVE);

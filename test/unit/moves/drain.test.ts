@@ -35,7 +35,11 @@ class DrainCluster extends UndoCluster {
   }
 
   async setDrained(drained: boolean): Promise<void> {
-    await createNodeRequests(ctx, { node: 'two', state: this.memory }).setNode('one', { drained });
+    await createNodeRequests(ctx, {
+      node: 'two',
+      state: this.memory,
+      operations: this.plugin('two').operations,
+    }).setNode('one', { drained });
   }
 
   drain(restart = false): Promise<OperationRecord> {
@@ -105,7 +109,11 @@ class RealMovesCluster extends MoveCluster {
   }
 
   async drain(restart: boolean): Promise<OperationRecord> {
-    await createNodeRequests(ctx, { node: 'two', state: this.memory }).setNode('one', { drained: true });
+    await createNodeRequests(ctx, {
+      node: 'two',
+      state: this.memory,
+      operations: this.plugin('two').operations,
+    }).setNode('one', { drained: true });
     return this.ended(
       await this.on('one', () => this.drains.get('one')!.begin(ctx, { node: 'one', restart })),
     );

@@ -38,7 +38,9 @@ async function createVolume(storedOn: string, status: VolumeRecord['status'] = '
   await put(keys.target(id), target);
 }
 
-const remove = (force = false) => createNodeRequests(ctx, { node: 'a', state }).removeNode('old', { force });
+const operations = { endAllOf: () => Promise.resolve() };
+const remove = (force = false) =>
+  createNodeRequests(ctx, { node: 'a', state, operations }).removeNode('old', { force });
 const isKnown = async () => (await state.get(ctx, keys.peer('old'))) !== null;
 
 it('a lost host that stores the data of a volume can be removed only with force', async () => {
