@@ -8,6 +8,8 @@ export interface Affected {
   readonly kind: ObjectKind;
   /** Null: the event names no object, so all objects of the kind are listed again. */
   readonly id: string | null;
+  /** The event says all that there is to know, and the object must not be inspected. */
+  readonly isGone?: boolean;
 }
 
 /** Frequent actions that never change what an inspection returns. */
@@ -40,7 +42,15 @@ export function affectedBy(event: DockerEvent): Affected[] {
   const container = kind === 'network' || kind === 'volume' ? (event.attributes['container'] ?? '') : '';
   const involved: Affected[] = container === '' ? [] : [{ kind: 'container', id: container }];
   const id = namesOneObject(event, kind) ? event.actorId : null;
-  return [{ kind, id }, ...involved];
+  return [{ kind, id, ...goneBy(event) }, ...involved];
+}
+
+/**
+ * A removed local volume can have hidden one of the plugin, as in an import. After an inspection, the engine would never take the
+ * labels of that one (docker/docker-volumes.ts).
+ */
+function goneBy({ type, action }: DockerEvent): Pick<Affected, 'isGone'> {
+  return type === 'volume' && action === 'destroy' ? { isGone: true } : {};
 }
 
 /** True if the inspection can be delayed. These events happen while a container waits for its volumes, and an inspection would slow that down. */

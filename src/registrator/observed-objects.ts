@@ -96,6 +96,8 @@ interface Query extends Affected {
   related?: readonly (string | null)[];
   /** Events since the running inspection began, which its result may lack. */
   heard?: DockerEvent[];
+  /** As in the last request. */
+  isGone?: boolean;
   /** The last report to the listener. Never rejects. */
   reporting?: Promise<void>;
   /** Begins the query after a pause, or requests it again. */
@@ -161,6 +163,7 @@ export class ObservedObjects {
   /** Queries the engine soon. Also for changes that cause no event. */
   request(affected: Affected, canWait = false): void {
     const query = this.#queryOf(affected);
+    query.isGone = affected.isGone === true;
     if (this.#closing.signal.aborted) return;
     if (query.isDue && (canWait || query.canWait !== true)) {
       const place = this.#ready.indexOf(query);
@@ -358,7 +361,9 @@ export class ObservedObjects {
     this.#counts.inspections += 1;
     const heard = (query.heard = []);
     const listedAt = this.#dormantListedAt;
-    const inspected = await this.#answerTo(query, this.#options.objects.inspect(ctx, query.kind, id));
+    const inspected = query.isGone
+      ? null
+      : await this.#answerTo(query, this.#options.objects.inspect(ctx, query.kind, id));
     const isDormant = query.kind === 'volume' || asText(inspected?.['Name']).endsWith(ASLEEP);
     // If a gap was reported meanwhile, this answer may be outdated, and the list that follows must not skip the object.
     query.isDormant = isDormant && listedAt === this.#dormantListedAt;

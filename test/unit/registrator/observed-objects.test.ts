@@ -334,9 +334,18 @@ describe('the observed objects of an engine', () => {
     await begin();
     engine.set('volume again', { Name: 'again' });
     for (const id of ['brief', 'again']) emit(event('volume', 'create', id), event('volume', 'destroy', id));
+    emit(event('volume', 'create', 'again'));
     await settled();
     expect(reports).toEqual(['volume again {"Name":"again"}']);
     expect(observed.stats().failures).toBe(0);
+  });
+
+  it('are not inspected after the removal of a volume, which may have hidden another one', async () => {
+    await begin();
+    engine.set('volume db', { Name: 'db', Driver: 'openebs' });
+    emit(event('volume', 'destroy', 'db'), event('volume', 'create', 'other'));
+    await settled();
+    expect(inspections).toEqual(['volume other']);
   });
 
   it('are reported as removed if they are removed during their inspection', async () => {
