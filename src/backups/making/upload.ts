@@ -91,13 +91,15 @@ export async function findDockerFacts(
   { link, liveness, records }: MakingDeps,
   volume: VolumeRecord,
 ): Promise<DockerFacts> {
+  const unlabeled: DockerFacts[] = [];
   for (const node of new Set([volume.lastUse?.node, controllerOf(volume)])) {
     if (!node || !records.isOfCluster(node) || isUnavailable(liveness, node) || liveness.isStopped(node))
       continue;
     const facts = await link.request(ctx, node, labelsRoute, volume.name);
     if (Object.keys(facts.labels).length > 0) return facts;
+    unlabeled.push(facts);
   }
-  return { labels: {} };
+  return unlabeled[0] ?? { labels: {} };
 }
 
 /** Lets the host with a copy upload it. */
