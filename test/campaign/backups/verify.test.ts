@@ -1,5 +1,6 @@
 /** What docs/backup-checks.md promises, with a real repository in a directory, which the tests damage. */
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
+import { addLocalRepository, type LocalRepository } from '../../support/backups.js';
 import { openebs, openebsOk, withCli } from '../../support/cli.js';
 import { arm, killAtFailPoint, startCrashHost } from '../../support/crash.js';
 import { waitFor } from '../../support/exec.js';
@@ -16,6 +17,7 @@ const NTFY = `require('http').createServer((request, response) => request.on('da
 })).listen(8099, '127.0.0.1', () => console.log('listening'))`;
 
 let host: LabHost;
+let repository: LocalRepository;
 /** The file of the repository with the data that only the first backup has, and that of the last backup. */
 let oldPack: string;
 let newPack: string;
@@ -43,8 +45,7 @@ async function expectNothingLeft(): Promise<void> {
 
 beforeAll(async () => {
   host = await startCrashHost({ name: 'verify', bootScript: withCli() });
-  await host.shellOk(`mkdir ${REPOSITORY}`);
-  await openebsOk(host, `backup repo add main ${REPOSITORY}`);
+  repository = await addLocalRepository(host, REPOSITORY);
   await createVolume(host, 'db', { size: '1G' });
   await runOn(host, 'db', 'head -c 4M /dev/urandom > /data/file; truncate -s 300M /data/holes');
   await openebsOk(host, 'backup create db');
@@ -91,6 +92,20 @@ test('missing data of an older backup fails it', async () => {
 test('changed data of an older backup fails it with --read-all', async () => {
   await overwrite(oldPack, 100_000);
   expect((await verify('--read-all')).stderr).toContain('repository main is damaged');
+});
+
+test('data that is missing only while another program has locked the repository does not fail it', async () => {
+  // The slow check stands for a prune: both take the exclusive lock.
+  const locking = repository.run('restic check --read-data --limit-download 5 || true');
+  await waitFor('the lock is there', async () => (await host.shellOk(`ls ${REPOSITORY}/locks`)) !== '');
+  await host.shellOk(`mv ${newPack} /var/lib/moved`);
+  const verifying = verify();
+  await waitFor('it waits', async () => (await host.shell(`pgrep -f '[-]-retry-lock'`)).code === 0, {
+    everyMs: 500,
+  });
+  await host.shellOk(`mv /var/lib/moved ${newPack}; kill -INT $(pgrep -f '^[^ ]*/restic .*--limit-download')`);
+  await locking;
+  expect(await verifying).toMatchObject({ code: 0 });
 });
 
 test('it takes no more than half of a pool', async () => {
