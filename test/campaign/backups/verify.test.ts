@@ -103,9 +103,12 @@ test('data that is missing only while another program has locked the repository 
   await waitFor('it waits', async () => (await host.shell(`pgrep -f '[-]-retry-lock'`)).code === 0, {
     everyMs: 500,
   });
-  await host.shellOk(`mv /var/lib/moved ${newPack}; kill -INT $(pgrep -f '^[^ ]*/restic .*--limit-download')`);
-  await locking;
+  const pid = await host.shellOk(`pgrep -f '^[^ ]*/restic .*--limit-download'`);
+  await host.shellOk(`mv /var/lib/moved ${newPack}; kill -INT ${pid}`);
   expect(await verifying).toMatchObject({ code: 0 });
+  // The interrupted restic has removed its lock, but still waits for its slow download.
+  await host.shellOk(`kill -KILL ${pid}`);
+  await locking;
 });
 
 test('it takes no more than half of a pool', async () => {
