@@ -157,10 +157,13 @@ test(`volumes move between hosts for ${String(minutes)} minutes without data los
   for (const [index, fs] of (['ext4', 'xfs', 'btrfs'] as const).entries()) {
     const host = hosts[index % hosts.length]!;
     await createVolume(host, `moving-${fs}`, { fs, size: '400M' });
-    volumes.push({ name: `moving-${fs}`, home: host, host, acked: 0 });
+    volumes.push({ name: `moving-${fs}`, home: host, host: hosts[0]!, acked: 0 });
   }
   const kinds = new Set<string>();
-  for (const volume of volumes) await move(volume, volume.host);
+  for (const volume of volumes) {
+    await move(volume, volume.host);
+    kinds.add((await statusOf(volume.host, volume.name)).access);
+  }
   for (const untilMs = Date.now() + minutes * 60_000; Date.now() < untilMs;) {
     const volume = oneOf(volumes);
     const [fault, strike] = oneOf(chosen);
