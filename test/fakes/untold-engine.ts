@@ -22,7 +22,6 @@ export class UnreliableEngine implements EngineObjects {
   /** How many of ten calls fail. */
   failuresOfTen = 0;
   readonly #random: () => number;
-  readonly #failed = new Set<string>();
   #calls = 0;
   #listener: EventListener = () => undefined;
   #events: DockerEvent[] = [];
@@ -36,14 +35,13 @@ export class UnreliableEngine implements EngineObjects {
     subscribe: (listener) => {
       this.#listener = listener;
       this.#isMissing = true;
-      this.#failed.clear();
       return { close: () => (this.#listener = () => undefined) };
     },
   };
 
-  /** True while a call waits for its answer, or will be retried after a failure. */
+  /** True while a call waits for its answer. */
   get isAsked(): boolean {
-    return this.#calls + this.#failed.size > 0;
+    return this.#calls > 0;
   }
 
   /** Changes an object and queues events for it. Null removes the object. */
@@ -64,7 +62,12 @@ export class UnreliableEngine implements EngineObjects {
         if (luck < 0.15) this.#isMissing = true;
         return luck < 0.15 ? [] : luck < 0.3 ? [event, event] : [event];
       });
-    if (this.#random() < 0.3) delivered.reverse();
+    if (this.#random() < 0.3) {
+      delivered.reverse();
+      // The registrator believes the removal of a volume (affected-objects.ts). If a later event overtakes it, only the next of the
+      // regular lists finds the new volume with that name. The gap stands for that list.
+      this.#isMissing ||= delivered.some(({ type, action }) => type === 'volume' && action === 'destroy');
+    }
     for (const event of delivered) this.#listener({ kind: 'event', event });
     if (this.#random() < 0.5) this.#reportGap();
   }
@@ -84,25 +87,23 @@ export class UnreliableEngine implements EngineObjects {
   list(_ctx: unknown, kind: ObjectKind): Promise<string[]> {
     const ids = () =>
       [...this.things.keys()].filter((key) => split(key)[0] === kind).map((key) => split(key)[1]);
-    return this.#answer(`list ${kind}`, ids);
+    return this.#answer(ids);
   }
 
   inspect(_ctx: unknown, kind: ObjectKind, id: string): Promise<Inspected | null> {
-    return this.#answer(`${kind} ${id}`, () => {
+    return this.#answer(() => {
       const thing = this.things.get(`${kind} ${id}`);
       return thing ? { Name: thing.name, State: { Running: thing.running } } : null;
     });
   }
 
-  async #answer<T>(what: string, read: () => T): Promise<T> {
+  async #answer<T>(read: () => T): Promise<T> {
     this.#calls += 1;
     if (this.#random() < 0.5) await turn();
     const [answer, fails] = [read(), this.#random() * 10 < this.failuresOfTen];
     for (let late = this.#random() * 3; late > 1; late -= 1) await turn();
     this.#calls -= 1;
-    this.#failed.delete(what);
     if (!fails) return answer;
-    this.#failed.add(what);
     throw new AppError(this.#random() < 0.5 ? 'unavailable' : 'internal', 'simulated failure of the engine');
   }
 }

@@ -153,6 +153,7 @@ class Host {
     if (!this.registrator) return false;
     const { observed, backend } = this.registrator;
     if (this.engine.isAsked || observed.stats().pending > 0 || backend.stats().pending > 0) return true;
+    if (observed.failing().length > 0) return true;
     return objects.some((key) => observed.isUnknown(...split(key)));
   }
 }
