@@ -16,6 +16,8 @@ export type Ensured = 'running' | 'woken' | 'created' | 'replaced';
 /** How one of the plugin's own containers is created. */
 export interface ContainerSpec {
   readonly name: string;
+  /** `ceph`: the optional image with Ceph's client. By default, the data-plane image. */
+  readonly image?: 'ceph';
   readonly command: readonly string[];
   readonly labels: Readonly<Record<string, string>>;
   /** Sources must exist: the engine does not create them. */
@@ -33,7 +35,7 @@ export interface ContainerSpec {
 /** How the container of a job is created (dataplane/jobs/). */
 export interface JobContainerSpec extends Pick<
   ContainerSpec,
-  'name' | 'labels' | 'capabilities' | 'stopTimeoutSeconds'
+  'name' | 'image' | 'labels' | 'capabilities' | 'stopTimeoutSeconds'
 > {
   readonly mounts: readonly JobContainerMount[];
   /** Directories that it can write to, in memory. */

@@ -112,6 +112,7 @@ export class ContainerJobs implements Jobs {
     const topDirectories = files.map((file) => file.path.split('/', 2).join('/'));
     return {
       name,
+      ...(job.image && { image: job.image }),
       labels: { [ROLE_LABEL]: 'job', 'openebs.cluster': cluster },
       mounts: [{ source: path.join(paths.jobs, name), target: SPEC_DIRECTORY, isReadOnly: true }, ...mounts],
       memoryDirectories: [...new Set(['/tmp', ...topDirectories])],

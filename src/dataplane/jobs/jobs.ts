@@ -31,6 +31,8 @@ export interface JobFile {
 export interface Job {
   /** Up to 50 letters, digits and dashes, such as `import-OPERATION`. The container is `openebs-job-NAME`. */
   readonly name: string;
+  /** `ceph`: runs a program of the Ceph client image instead. */
+  readonly image?: 'ceph';
   /** The program and its arguments. Users of the host can see them, as they see the environment: secrets belong into `files`. */
   readonly command: readonly string[];
   readonly environment?: Readonly<Record<string, string>>;
