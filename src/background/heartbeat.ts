@@ -4,6 +4,7 @@
  * disappears when the lease expires. Keeping the lease alive costs no writes; a lost lease is replaced by a new one.
  */
 import { isDeepStrictEqual } from 'node:util';
+import { HEARTBEAT_MS } from '../config/config.js';
 import { type Ctx, withDeadline } from '../context.js';
 import { isNearlyFull, isShortOfSpace } from '../dataplane/store/pool-space.js';
 import { AppError } from '../errors.js';
@@ -33,6 +34,8 @@ export interface HeartbeatOptions {
   containerProblems: () => readonly ContainerProblem[];
   log: Log;
   intervalMs: number;
+  /** How long the heartbeat outlives this process if that is killed. */
+  leaseMs?: number;
   /** True if containers use volumes on this host. These containers outlive this process, so the heartbeat stays for a while. */
   isInUse: () => boolean;
   duplicate: DuplicateNode;
@@ -58,7 +61,6 @@ export type NodeDescription = Pick<
   | 'link'
 >;
 
-const LEASE_MS = 15_000;
 const callTimeoutMs = 5_000;
 const DESCRIBE_MS = 10_000;
 /** While the engine starts, the first mount leads to a heartbeat after this time. */
@@ -266,7 +268,7 @@ export class Heartbeat {
     }
     await this.#rejectIfDuplicate(ctx, entry);
     if (this.#aliveRevision !== 0 && lease !== null) this.#rejectIfOverwritten(entry);
-    await this.#writeAlive(ctx, entry, LEASE_MS);
+    await this.#writeAlive(ctx, entry, this.#options.leaseMs ?? HEARTBEAT_MS);
   }
 
   /** Another process on this host, for example of a second plugin. For other hosts see `CloneDetection`. */
@@ -299,7 +301,7 @@ export class Heartbeat {
   async #reportClone(ctx: Ctx, node: string, hostname: string): Promise<void> {
     const { state } = this.#options;
     if (this.#cloneLease?.lost.aborted === false) return;
-    const lease = await state.lease(ctx, LEASE_MS);
+    const lease = await state.lease(ctx, HEARTBEAT_MS);
     const value = records.duplicateNode.encode({ schema: 1, hostname, address: readAddresses().join(', ') });
     await state.transact(ctx, { if: [], then: [{ put: keys.duplicateNode(node), value, lease }] });
     this.#cloneLease = lease;

@@ -196,6 +196,7 @@ function keepNodeRecord(ctx: Ctx, deps: ReporterDeps): Heartbeat {
     isAlone: deps.isAlone,
     log: ctx.log,
     intervalMs: NODE_INTERVAL_MS,
+    leaseMs: config.heartbeatMs,
     spaces: deps.spaces,
     problems: deps.problems,
     lostVolumes: deps.lostVolumes,

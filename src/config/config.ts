@@ -51,6 +51,8 @@ export interface Config extends VolumeConfig {
   readonly etcd: EtcdConfig;
   /** Whether hosts of the cluster can use each other's Docker engine. */
   readonly clusterApi: boolean;
+  /** How long the projects of this host do not fail over after its plugin has stopped. 0: no longer than after a failure. */
+  readonly failoverPauseMs: number;
   readonly syslog: { readonly to: Syslog; readonly caFile: string | undefined };
   readonly memberGraceMs: number;
   readonly discovery: 'multicast' | 'none';
@@ -109,8 +111,14 @@ interface VolumeConfig {
   readonly trashKeepMs: number;
   /** For how long a scheduled backup may hold the writers of a volume. */
   readonly backupMaxHoldMs: number;
+  /** How long the heartbeat outlives a host that fails. */
+  readonly heartbeatMs: number;
+  /** How long the heartbeat of a host must have been gone before others take over. With `heartbeatMs`, it adds up to FAILOVER_AFTER. */
   readonly failoverAfterMs: number;
 }
+
+/** How long the heartbeat outlives a host, unless FAILOVER_AFTER is shorter than 20 s. */
+export const HEARTBEAT_MS = 15_000;
 
 type Read = <T>(name: string, type: z.ZodType<T>) => T;
 
@@ -130,6 +138,7 @@ function readSettings(read: Read): Config {
     cluster: read('CLUSTER', z.enum(['etcd', 'none'])),
     etcd: readEtcd(read),
     clusterApi: read('CLUSTER_API', z.enum(['off', 'on'])) === 'on',
+    failoverPauseMs: read('FAILOVER_PAUSE', duration('5s', '365d', '0')),
     syslog: { to: read('SYSLOG', text(syslog)), caFile: read('SYSLOG_CA_FILE', file) },
     memberGraceMs: read('MEMBER_GRACE', duration('5s', '30d')),
     discovery: read('DISCOVERY', z.enum(['multicast', 'none'])),
@@ -195,8 +204,14 @@ function readVolumeSettings(read: Read): VolumeConfig {
     vsmIdleMs: read('VSM_IDLE', duration('1s', '365d', 'never')),
     trashKeepMs: read('TRASH_KEEP', duration('1s', '365d', '0')),
     backupMaxHoldMs: read('BACKUP_MAX_HOLD', duration('1s', '1d')),
-    failoverAfterMs: read('FAILOVER_AFTER', duration('1s', '365d')),
+    ...splitFailoverTime(read('FAILOVER_AFTER', duration('5s', '365d'))),
   };
+}
+
+/** etcd counts a lease in whole seconds. The rest lets a host that has lost its lease write a new heartbeat. */
+function splitFailoverTime(totalMs: number): Pick<VolumeConfig, 'heartbeatMs' | 'failoverAfterMs'> {
+  const heartbeatMs = Math.min(HEARTBEAT_MS, Math.ceil((totalMs * 0.75) / 1000) * 1000);
+  return { heartbeatMs, failoverAfterMs: totalMs - heartbeatMs };
 }
 
 /** Settings that contradict each other, each with the reason. */

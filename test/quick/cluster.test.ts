@@ -33,7 +33,7 @@ let c: LabHost;
 beforeAll(async () => {
   hosts = [];
   // Which volumes can be removed must not depend on what the registrator does.
-  const settings = { ...GRACE, FAILOVER_AFTER: '5s', POLICIES: 'services' };
+  const settings = { ...GRACE, FAILOVER_AFTER: '20s', POLICIES: 'services' };
   const sleepy = { CLUSTER_API: 'off', VSM_IDLE: '1s', POLICIES: 'services,vsm' };
   for (const name of ['one', 'two', 'three'])
     hosts.push(

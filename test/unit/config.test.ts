@@ -67,7 +67,9 @@ describe('settings', () => {
       mountTimeoutMs: 25_000,
       drainTimeoutMs: 90_000,
       backupMaxHoldMs: 30_000,
+      heartbeatMs: 15_000,
       failoverAfterMs: 30_000,
+      failoverPauseMs: 900_000,
       vsmIdleMs: 60_000,
       trashKeepMs: 259_200_000,
       memberGraceMs: 300_000,
@@ -83,6 +85,15 @@ describe('settings', () => {
 
   it('accept every file system that a volume record can contain', () => {
     for (const fs of fileSystems) expect(parseConfig({ DEFAULT_FS: fs }).defaults.fs).toBe(fs);
+  });
+
+  it.each([
+    ['5s', 4000, 1000],
+    ['10s', 8000, 2000],
+    ['20s', 15_000, 5000],
+    ['1m', 15_000, 45_000],
+  ])('count the heartbeat as a part of FAILOVER_AFTER=%s', (FAILOVER_AFTER, heartbeatMs, failoverAfterMs) => {
+    expect(parseConfig({ FAILOVER_AFTER })).toMatchObject({ heartbeatMs, failoverAfterMs });
   });
 
   it('are frozen, including nested objects', () => {

@@ -98,7 +98,7 @@ function unavailableNode(
   const data = stored.length > 0 ? `; it stores ${count(stored.length, 'volume')}: ${names(stored)}` : '';
   const takeover =
     held.length > 0
-      ? `other hosts can mount ${names(held)} when that host has been unavailable for FAILOVER_AFTER (a setting, default 30 s)`
+      ? `other hosts can mount ${names(held)} when that host has been unavailable for FAILOVER_AFTER (a setting, default 45 s)`
       : '';
   return wrong(
     host,

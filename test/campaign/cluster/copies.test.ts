@@ -25,7 +25,7 @@ let store: LabHost;
 let writer: Writer;
 
 beforeAll(async () => {
-  cluster = await startCluster(['copy', 'original', 'store'], () => ({ FAILOVER_AFTER: '5s' }));
+  cluster = await startCluster(['copy', 'original', 'store'], () => ({ FAILOVER_AFTER: '20s' }));
   [copy, original, store] = cluster.hosts as [LabHost, LabHost, LabHost];
   await createVolume(store, 'db');
   writer = await startWriter(original, 'writer', 'db');

@@ -25,7 +25,7 @@ let stores: LabHost;
 let proxy: EngineProxy;
 
 beforeAll(async () => {
-  cluster = await startCluster(['uses', 'stores'], () => ({ ...NO_TRASH, FAILOVER_AFTER: '5s' }));
+  cluster = await startCluster(['uses', 'stores'], () => ({ ...NO_TRASH, FAILOVER_AFTER: '20s' }));
   [uses, stores] = cluster.hosts as [LabHost, LabHost];
   proxy = createEngineProxy(uses);
   await proxy.listen();

@@ -24,7 +24,7 @@ let b: LabHost;
 let c: LabHost;
 
 beforeAll(async () => {
-  cluster = await startCluster(['a', 'b', 'c'], () => ({ FAILOVER_AFTER: '5s' }));
+  cluster = await startCluster(['a', 'b', 'c'], () => ({ FAILOVER_AFTER: '20s' }));
   [a, b, c] = cluster.hosts as [LabHost, LabHost, LabHost];
 }, 240_000);
 
