@@ -192,6 +192,12 @@ async function createSwitch(): Promise<Switch> {
   return { pid };
 }
 
+/** What a server needs to run beside the hosts: the network namespace of the bridge `br0`, and a directory that ends with the run. */
+export async function labPlace(): Promise<{ readonly network: string; readonly dir: string }> {
+  prepared ??= createSwitch();
+  return { network: `/proc/${String((await prepared).pid)}/ns/net`, dir: runDir };
+}
+
 export function startLabHost(options: LabOptions = {}): Promise<LabHost> {
   return counted('hosts', () => startHost(options));
 }
