@@ -102,7 +102,13 @@ function servingRoutesOf(ctx: Ctx, parts: AdminParts, mode: Serving): Partial<Ad
 }
 
 function poolRoutesOf(ctx: Ctx, { volumes, maintenance }: AdminParts, { longWork }: Serving): PoolRouteDeps {
-  return { ctx, events: longWork.events, pools: volumes.pools, publish: () => maintenance.publishNode() };
+  return {
+    ctx,
+    events: longWork.events,
+    pools: volumes.pools,
+    cephPools: volumes.deps.records.cephPools,
+    publish: () => maintenance.publishNode(),
+  };
 }
 
 async function listVolumes(volumes: readonly VolumeView[], store: Store): Promise<VolumesMessage> {

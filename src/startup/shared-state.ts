@@ -173,6 +173,7 @@ export async function openRecords(
       keys.placement,
       keys.backupDefault,
       keys.repositories,
+      keys.cephPools,
     ],
     file: paths.view(paths.recordCache),
     log: ctx.log,

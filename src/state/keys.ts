@@ -83,6 +83,9 @@ export const keys = {
   /** A place for backups, with its secrets. */
   repository: (name: string) => `${root}/repositories/${name}`,
   repositories: `${root}/repositories/`,
+  /** A pool in a Ceph, with its key. */
+  cephPool: (name: string) => `${root}/ceph-pools/${name}`,
+  cephPools: `${root}/ceph-pools/`,
   /** The URLs that are called after each backup. */
   notification: (kind: string) => `${root}/notifications/${kind}`,
   notifications: `${root}/notifications/`,

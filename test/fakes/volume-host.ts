@@ -269,6 +269,7 @@ export function createVolumeHost(accessMode: AccessMode = 'iscsi', cluster?: Sha
             keys.trash,
             keys.backupDefault,
             keys.repositories,
+            keys.cephPools,
           ],
           ...(cluster ? [keys.nodes, keys.formerNodes, keys.allNodeSettings] : []),
         ],

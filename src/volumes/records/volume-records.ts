@@ -9,6 +9,7 @@ import { keys } from '../../state/keys.js';
 import type { RecordedChange, RecordCache } from '../../state/record-cache.js';
 import type { Comparison, State, Entry } from '../../state/state.js';
 import { unchanged } from '../../state/transaction.js';
+import { CephPoolRecords } from './ceph-pool-records.js';
 import { deleteIdKey, idKeys, putIdKey } from './id-keys.js';
 import { KnownVolumes, decode, decodeAll } from './known-volumes.js';
 import { type Decision, TrashRecords } from './trash-records.js';
@@ -58,12 +59,14 @@ export interface ReportedProblem {
 /** Reads the records of volumes from the cache, and writes them to shared state. */
 export class VolumeRecords extends KnownVolumes {
   readonly trash: TrashRecords;
+  readonly cephPools: CephPoolRecords;
   readonly #state: State;
 
   constructor(state: State, cache: RecordCache) {
     super(cache);
     this.#state = state;
     this.trash = new TrashRecords(cache, (ctx, decision) => this.#transact(ctx, decision));
+    this.cephPools = new CephPoolRecords(cache, (ctx, decision) => this.#transact(ctx, decision));
   }
 
   /** Reads the volume, its target and its attachment from shared state into the cache. */
