@@ -11,6 +11,7 @@ const layers = [
   ['background'],
   ['startup'],
   ['volume-driver', 'admin', 'registrator', 'cluster-api'],
+  ['failover'],
   ['backups'],
   ['imports'],
   ['projects'],

@@ -6,6 +6,7 @@ import { type BackupWatch, startBackupWatch } from '../backups/watch/build.js';
 import type { Ctx } from '../context.js';
 import { createDockerVolumes } from '../docker/docker-volumes.js';
 import { OwnEvents } from '../docker/own-events.js';
+import type { FailoverDeps } from '../failover/deps.js';
 import { type StartedMoves, startMoves } from '../moves/build.js';
 import { createDrains, type Drains } from '../moves/drain.js';
 import type { Imports } from '../imports/imports.js';
@@ -19,6 +20,7 @@ import { startUndo } from '../snapshots/undo.js';
 import type { Volumes } from '../volumes/build.js';
 import { type BackupRuns, startBackupRuns } from './backup-runs.js';
 import { type Backups, buildBackups } from './backups.js';
+import { buildFailoverDeps } from './failover.js';
 import { buildImports } from './imports.js';
 import { buildProjectMoves, buildProjects, type ProjectParts } from './projects.js';
 
@@ -33,6 +35,7 @@ export interface LongWork {
   readonly imports: Imports;
   readonly projects: ProjectRequests;
   readonly projectMoves: ProjectMoveRequests;
+  readonly failover: FailoverDeps;
   readonly backups: Backups;
   readonly backupRuns: BackupRuns;
   readonly watch: BackupWatch;
@@ -82,6 +85,6 @@ export function startLongWork(ctx: Ctx, parts: ProjectParts, volumes: Volumes): 
   });
   const resizes: ResizeRequests = { begin: ({ volume, size }) => beginResize(ctx, resizing, volume, size) };
   const ofBackups = { backups, backupRuns, restores, watch };
-  const ofMoves = { moves, drains, projectMoves };
+  const ofMoves = { moves, drains, projectMoves, failover: buildFailoverDeps(parts, projectMoves.deps) };
   return { resizes, snapshots, rollbacks, filling, imports, projects, events, ...ofMoves, ...ofBackups };
 }

@@ -86,8 +86,6 @@ export class HostFiles {
    * those of this host too, because they may be all that protects a password.
    */
   async copy(ctx: Ctx, file: string, to: EngineHost): Promise<void> {
-    const own = this.#client.own();
-    const named = (one: string) => ({ host: own, file: one, inside: path.join(INSIDE, path.basename(one)) });
     const missing: string[] = [];
     for (
       let one = path.dirname(file);
@@ -95,14 +93,30 @@ export class HostFiles {
       one = path.dirname(one)
     )
       missing.unshift(one);
-    for (const one of missing)
-      await this.#unpack(
-        ctx,
-        to,
-        path.dirname(one),
-        withoutContent(await this.#pack(ctx, named(one), HEADER_BYTES)),
-      );
-    await this.#unpack(ctx, to, path.dirname(file), await this.#packWhole(ctx, named(file)));
+    for (const one of missing) await this.unpack(ctx, one, await this.packEmpty(ctx, one), to);
+    await this.unpack(ctx, file, await this.pack(ctx, file), to);
+  }
+
+  /**
+   * Returns a tar archive of a small file or directory of this host.
+   * @throws if it is missing; `invalid_argument` if it is too large
+   */
+  pack(ctx: Ctx, file: string): Promise<Buffer> {
+    return this.#packWhole(ctx, this.#underItsName(file));
+  }
+
+  /** Returns a tar archive of a directory of this host, without its content. */
+  async packEmpty(ctx: Ctx, directory: string): Promise<Buffer> {
+    return withoutContent(await this.#pack(ctx, this.#underItsName(directory), HEADER_BYTES));
+  }
+
+  /** Writes what was packed at this path. */
+  unpack(ctx: Ctx, file: string, archive: Buffer, host = this.#client.own()): Promise<void> {
+    return this.#unpack(ctx, host, path.dirname(file), archive);
+  }
+
+  #underItsName(file: string): Mounted {
+    return { host: this.#client.own(), file, inside: path.join(INSIDE, path.basename(file)) };
   }
 
   async #packWhole(ctx: Ctx, mounted: Mounted): Promise<Buffer> {

@@ -55,6 +55,20 @@ export class TunneledProjectHosts implements ProjectHosts {
     return this.#files.copy(ctx, path, this.#hostOf(node)).catch(asUnavailable);
   }
 
+  pack(ctx: Ctx, path: string): Promise<Buffer | null> {
+    return this.#files
+      .pack(ctx, path)
+      .catch((reason: unknown) => (hasCode(reason, 'invalid_argument') ? null : asUnavailable(reason)));
+  }
+
+  packEmpty(ctx: Ctx, directory: string): Promise<Buffer> {
+    return this.#files.packEmpty(ctx, directory).catch(asUnavailable);
+  }
+
+  unpack(ctx: Ctx, path: string, archive: Buffer): Promise<void> {
+    return this.#files.unpack(ctx, path, archive).catch(asUnavailable);
+  }
+
   #hostOf(node: string): EngineHost {
     const host = this.#client.hosts().find((one) => one.node === node);
     if (host) return host;

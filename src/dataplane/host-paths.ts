@@ -46,6 +46,8 @@ export interface HostPaths {
   readonly stateBackups: string;
   /** Has a directory for each Compose project, with the manifests of its snapshots. */
   readonly projects: string;
+  /** Has a file for each project of which this host is the standby, with its configuration. */
+  readonly standby: string;
   /** Has a file for each volume that an operation of this host is filling. */
   readonly fillings: string;
   /** Has a file for each import that has stopped containers, with their configuration. */
@@ -109,6 +111,7 @@ export function createHostPaths(
     identity: path.join(state, 'node.json'),
     stateBackups: path.join(state, 'state-backups'),
     projects: path.join(state, 'projects'),
+    standby: path.join(state, 'standby'),
     fillings: path.join(state, 'fillings'),
     imports: path.join(state, 'imports'),
     localState: path.join(state, 'local'),

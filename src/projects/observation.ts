@@ -36,10 +36,19 @@ export async function observeProject(
   ctx: Ctx,
   deps: Deps,
   project: string,
+  more: MoreVolumes = {},
+): Promise<ProjectObjects> {
+  return observeObjects(ctx, deps, { project, members: await inspectMembers(ctx, deps, project) }, more);
+}
+
+/** Like `observeProject`, for containers that the caller has inspected. */
+export async function observeObjects(
+  ctx: Ctx,
+  deps: Deps,
+  { project, members }: { readonly project: string; readonly members: readonly JsonObject[] },
   { declared = [], required = [] }: MoreVolumes = {},
 ): Promise<ProjectObjects> {
   const { engine } = deps;
-  const members = await inspectMembers(ctx, deps, project);
   const containers = inDependencyOrder(members.map(saveContainer));
   const networkNames = new Set(containers.flatMap(({ spec }) => networksOf(spec)));
   const networks = await Promise.all([...networkNames].map((name) => observeNetwork(ctx, deps, name)));
@@ -76,7 +85,7 @@ function isBorrowed(project: string, { name, spec }: SavedVolume, mounts: readon
 }
 
 /** Inspects the containers of a project, the oldest first. */
-async function inspectMembers(ctx: Ctx, { engine }: Deps, project: string): Promise<JsonObject[]> {
+export async function inspectMembers(ctx: Ctx, { engine }: Deps, project: string): Promise<JsonObject[]> {
   const inspectImage: InspectImage = (id) => engine.inspect(ctx, 'images', id);
   const members: JsonObject[] = [];
   for (const id of await engine.labeledContainers(ctx, project)) {

@@ -172,6 +172,7 @@ export async function openRecords(
       keys.allNodeSettings,
       keys.placement,
       keys.backupDefault,
+      keys.failovers,
       keys.repositories,
       keys.cephPools,
     ],

@@ -86,6 +86,9 @@ export const keys = {
   /** A pool in a Ceph, with its key. */
   cephPool: (name: string) => `${root}/ceph-pools/${name}`,
   cephPools: `${root}/ceph-pools/`,
+  /** Where a project with the label `openebs.failover` runs, and which host takes over. */
+  failover: (name: string) => `${root}/failovers/${name}`,
+  failovers: `${root}/failovers/`,
   /** The URLs that are called after each backup. */
   notification: (kind: string) => `${root}/notifications/${kind}`,
   notifications: `${root}/notifications/`,

@@ -228,6 +228,9 @@ export class ProjectCluster {
         const content = filesOf(node).get(path)!;
         return Promise.resolve(content === LARGE ? null : [{ name: '', content }]);
       },
+      pack: () => Promise.reject(new Error('a move packs nothing')),
+      packEmpty: () => Promise.reject(new Error('a move packs nothing')),
+      unpack: () => Promise.reject(new Error('a move unpacks nothing')),
       copyPath: (_ctx, node, path) => Promise.resolve(void filesOf(node).set(path, filesOf(own).get(path)!)),
     };
   }

@@ -50,6 +50,11 @@ export class ProjectMoves implements ProjectMoveRequests {
     this.kinds = [projectMoveKind(deps), projectGatheringKind(deps)];
   }
 
+  /** The parts with which this host reaches the engines of the others. */
+  get deps(): MoveDeps {
+    return this.#deps;
+  }
+
   /** Lets other hosts move the projects of this host, and send theirs. */
   serve(ctx: Ctx, link: LinkRoutes): void {
     link.serveRequest(ctx, beginRoute, (caller, { input }) => this.#beginHere(caller, input));

@@ -17,6 +17,12 @@ export interface ProjectHosts {
   read(ctx: Ctx, node: string, path: string): Promise<readonly TarFile[] | null>;
   /** Copies what `read` can return from this host to the same path of another one, with owners, modes and missing parents. */
   copyPath(ctx: Ctx, node: string, path: string): Promise<void>;
+  /** Returns a tar archive of a file or directory of this host, with owners and modes. Null if it has more than 1 MiB. */
+  pack(ctx: Ctx, path: string): Promise<Buffer | null>;
+  /** Like `pack`, for a directory without its content. */
+  packEmpty(ctx: Ctx, directory: string): Promise<Buffer>;
+  /** Writes what another host has packed at this path. Its parent must exist. */
+  unpack(ctx: Ctx, path: string, archive: Buffer): Promise<void>;
 }
 
 /** Where a project is. */

@@ -1,0 +1,46 @@
+/** The format of the record of a project that has asked for failover. It contains no secret: those are in the parcel. */
+import { z } from 'zod';
+import { type Codec, codec } from './codec.js';
+
+/** Begins the name of a single container. The name of a Compose project has no dot. */
+export const SINGLE_CONTAINER = 'container.';
+
+/** Checks the name of a Compose project, or `container.NAME`. It becomes a part of a path. */
+export const failoverName = z
+  .string()
+  .regex(/^([a-z0-9][a-z0-9_-]{0,99}|container\.[a-zA-Z0-9][\w.-]{0,179})$/);
+
+/** Checks the version of a parcel. It is random, because a hash would let readers of etcd guess passwords. */
+export const parcelVersion = z.string().regex(/^[0-9a-f]{16}$/);
+
+const texts = z.array(z.string()).readonly();
+
+/** The codec of the record. */
+export const failoverRecord = codec('failover', {
+  name: failoverName,
+  /** The host that runs the project. */
+  node: z.string(),
+  /** The host that takes over. Null: none can, and `problems` says why. */
+  standby: z.string().nullable(),
+  /** The parcel that the standby has, or that a takeover starts. Null while none is complete: then nothing may fail over. */
+  version: parcelVersion.nullable(),
+  /** Why it cannot fail over now, with the remedies. */
+  problems: texts,
+  /** The names of the containers that should run. A shutdown of the host does not change them. */
+  running: texts,
+  /** The names of the openebs volumes that its containers mount. */
+  volumes: texts,
+  /** The IDs that its images have on its host. */
+  images: texts,
+  /** Counts its failovers. */
+  number: z.int().nonnegative(),
+  /** The hosts that run another project with this name, which therefore cannot fail over. */
+  namesakes: texts,
+  /** Set from the decision until the containers run on `node`. In that time, only the takeover writes the record. */
+  arrival: z
+    .looseObject({ from: z.string(), state: z.enum(['starting', 'failed']), problem: z.string().optional() })
+    .optional(),
+});
+
+/** A project or a single container with the label `openebs.failover`. */
+export type FailoverRecord = typeof failoverRecord extends Codec<infer Value> ? Value : never;
