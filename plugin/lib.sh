@@ -164,7 +164,7 @@ made_in_debian() {
 compiled() {
     made_in_debian plugin/build/base/compile.sh plugin/roles/freeze.c plugin/roles/freeze.h plugin/roles/read.c plugin/roles/read.h \
         plugin/roles/preload.h plugin/roles/trim.c plugin/roles/space.c plugin/roles/reconnect.c plugin/roles/confine.c plugin/roles/confine.h \
-        plugin/roles/login.c plugin/roles/login.h plugin/roles/writer.c plugin/roles/mounter.c plugin/roles/watcher.c \
+        plugin/roles/lock.c plugin/roles/login.c plugin/roles/login.h plugin/roles/writer.c plugin/roles/mounter.c plugin/roles/watcher.c \
         plugin/roles/host-mount.c plugin/roles/grow.c plugin/roles/grow.h plugin/roles/sharing.c plugin/roles/sharing.h plugin/roles/pool.c plugin/roles/pool.h \
         plugin/roles/windows.c plugin/roles/windows.h plugin/roles/chunks.c plugin/roles/chunks.h plugin/roles/send.c plugin/roles/receive.c plugin/roles/transfer.h \
         plugin/roles/copy.c plugin/roles/copy.h plugin/roles/waiting-room.c plugin/roles/waiting-room.h plugin/roles/portal.c plugin/roles/gate.c

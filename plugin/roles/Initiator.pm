@@ -18,6 +18,8 @@ my $DEVICE_FILE = '/spec/device';    # records the loop device that was attached
 # Built from trim.c, reconnect.c and login.c.
 my $LIBRARIES = join ':', map { "/usr/local/lib/openebs/libopenebs-$_.so" } qw(trim reconnect login);
 my $MONITOR = '/run/qmp';    # the socket on which QEMU takes commands
+my $FUSE_CONTROL = '/run/fusectl';
+my $QUEUE_DEPTH = 64;
 my $LOOP_SET_CAPACITY = 0x4C07;
 # The kernel remembers the size of the exported file for a second.
 my $SIZE_SECONDS = 10;
@@ -97,19 +99,42 @@ sub export_file { my ($self) = @_; return "/run/lun-$self->{spec}{volume}" }
 sub start_qemu {
     my ($self) = @_;
     my $spec = $self->{spec};
-    my $export = $self->export_file;
-    open my $file, '>>', $export or die "cannot create $export: $!\n";
-    close $file;
     my $lun = join ',', 'driver=iscsi', 'node-name=lun', 'transport=tcp', "portal=$spec->{portal}",
         "target=$spec->{iqn}", 'lun=1', "initiator-name=$spec->{initiator}", "user=$spec->{user}",
         'password-secret=chap', 'timeout=0', 'discard=unmap';
     local $ENV{LD_PRELOAD} = $LIBRARIES;
+    $self->spawn_qemu('--object', 'secret,id=chap,file=' . $self->secret_path($spec->{secret}), '--blockdev', $lun);
+    return;
+}
+
+# @source are the arguments that define the node "lun".
+sub spawn_qemu {
+    my ($self, @source) = @_;
+    my $export = $self->export_file;
+    open my $file, '>>', $export or die "cannot create $export: $!\n";
+    close $file;
     $self->{qemu} = $self->spawn('qemu-storage-daemon',
-        '--object', 'secret,id=chap,file=' . $self->secret_path($spec->{secret}),
         '--chardev', "socket,id=monitor,path=$MONITOR,server=on,wait=off",
         '--monitor', 'chardev=monitor',
-        '--blockdev', $lun,
+        @source,
         '--export', "type=fuse,id=export,node-name=lun,mountpoint=$export,writable=on,growable=off,allow-other=off");
+    return;
+}
+
+# By default, the kernel gives a FUSE export only 12 requests at a time, which limits a volume on a slow network or disk.
+sub deepen_queue {
+    my ($self, $device_number) = @_;
+    mkdir $FUSE_CONTROL;
+    system 'mount', '-t', 'fusectl', 'fusectl', $FUSE_CONTROL if !mounted($FUSE_CONTROL);
+    # The name of a connection is the minor number of its file system.
+    my $connection = "$FUSE_CONTROL/" . (($device_number & 0xff) | ($device_number >> 12 & 0xfff00));
+    for my $limit ([max_background => $QUEUE_DEPTH], [congestion_threshold => $QUEUE_DEPTH * 3 / 4]) {
+        my ($name, $value) = @{$limit};
+        next if (line_of("$connection/$name") || 0) >= $value;
+        open my $file, '>', "$connection/$name" or return $self->say_log("cannot raise $name of FUSE: $!");
+        print {$file} "$value\n";
+        close $file;
+    }
     return;
 }
 
@@ -235,22 +260,28 @@ sub tick {
         $self->{device} = $self->{sys} = undef;
         $self->set_state('starting', 'another program has detached the loop device: attaching a new one');
     }
-    my $size = (stat $self->export_file)[7] // 0;
+    my ($device_number, $size) = (stat $self->export_file)[0, 7];
     # Checks often while QEMU starts, because every mount waits for it. If that takes long, the host is busy, and checks only delay it.
     $self->{tick_seconds} = now() - $self->{started_at} < $QUICK_SECONDS ? 0.005 : 0.025;
-    return if $size == 0;
+    return if !$size;
     if ($size < $self->{spec}{size}) {
-        $self->set_state('error', "the target serves $size bytes, but the volume's record says $self->{spec}{size} bytes");
+        $self->set_state('error', $self->too_small($size));
         # The target may be about to grow, and QEMU reads the size at its start.
         $self->end_child($self->{qemu}, $QUIT_SECONDS);
         @{$self}{qw(qemu retry_at tick_seconds)} = (undef, now() + $MAX_RETRY_SECONDS, undef);
         return;
     }
+    $self->deepen_queue($device_number);
     $self->attach_loop;
     $self->{tick_seconds} = undef;
     $self->{failures} = 0;
     $self->set_state('ready');
     return;
+}
+
+sub too_small {
+    my ($self, $bytes) = @_;
+    return "the target serves $bytes bytes, but the volume's record says $self->{spec}{size} bytes";
 }
 
 # Another host has taken over the volume. Programs that still use the device get I/O errors, instead of waiting for ever for a
@@ -282,11 +313,17 @@ sub handle_qemu_exit {
     # A killed daemon leaves a dead mount behind, with which the next daemon could not start.
     my $export = $self->export_file;
     system 'umount', '-l', $export if mounted($export);
-    return if $self->is_refused;
     my $failures = $self->{failures} = ($self->{failures} // 0) + 1;
     my $wait = $RETRY_SECONDS * 2**($failures > 6 ? 6 : $failures - 1);
     $self->{retry_at} = now() + ($wait > $MAX_RETRY_SECONDS ? $MAX_RETRY_SECONDS : $wait);
     $self->{tick_seconds} = undef;
+    $self->report_qemu_exit($had_device);
+    return;
+}
+
+sub report_qemu_exit {
+    my ($self, $had_device) = @_;
+    return if $self->is_refused;
     my $code = $had_device && $self->{exit_text} eq $REPLACED ? 'same_node_id' : undef;
     $self->set_state($had_device ? 'error' : 'starting', $self->why_qemu_ended($had_device), $code);
     return;

@@ -51,7 +51,7 @@ my %ALLOWED = (
     drain => qr/\d+(?:\.\d+)?/, file => qr/[a-z][a-z0-9]*\.img/, user => $ACCOUNT, secret => $SECRET_FILE,
     admit => qr/$NAME $ACCOUNT $SECRET_FILE/, from => qr/[0-9a-fA-F.:]+/, direct => qr/yes/, local => qr/yes/, thick => qr/yes/,
     link => qr/used-\d+\.img/, refused => qr/yes/, mingeneration => qr/\d+/,
-    formed => qr/yes|no/, after => qr/\d+-\d+/, gate => qr/[0-9a-fA-F.:]+/, arg => qr/--[a-z-]+=\S+/,
+    epoch => qr/\d+/, formed => qr/yes|no/, after => qr/\d+-\d+/, gate => qr/[0-9a-fA-F.:]+/, arg => qr/--[a-z-]+=\S+/,
 );
 
 # Seconds of a monotonic clock, in steps of 10 ms. perl-base has no Time::HiRes.

@@ -245,6 +245,8 @@ export const records = {
         since: z.string(),
       })
       .optional(),
+    /** A host has lost the volume in a takeover, and can still write to the shared pool. Unset once that host is fenced. */
+    needsFence: z.boolean().optional(),
     /** RFC 3339. */
     createdAt: z.string(),
     /** Why the volume's host cannot create or restore it, for the host that waits for that. Unset once the replica is ready. */

@@ -69,7 +69,7 @@ async function makeLater(app: string, scratch: string): Promise<void> {
   replaceIn(join(app, 'package.json'), /"version": "[^"]*"/, `"version": "${laterVersion}"`);
   // A line that a later version could write into a role's spec. Today's role containers must ignore it.
   replaceIn(
-    join(app, 'dist/dataplane/access/iscsi-access.js'),
+    join(app, 'dist/dataplane/access/initiators.js'),
     "['drain',",
     "['later', 'initiator'], ['drain',",
   );

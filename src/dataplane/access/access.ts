@@ -67,16 +67,27 @@ export interface DetachOptions {
   readonly force?: boolean;
 }
 
+/** The data in a shared pool has had a user of a later epoch, who does not use it any more. */
+export class LaterEpochError extends AppError {
+  readonly epoch: number;
+
+  constructor(message: string, epoch: number) {
+    super('unavailable', message);
+    this.epoch = epoch;
+  }
+}
+
 /** One way to give this host the device of a volume. */
 export interface Access {
   /**
    * Returns the path of a block device. A new one has at least `sizeBytes` bytes. Idempotent.
-   * @throws `in_use` if the device of an earlier attachment is still mounted
+   * @throws `in_use` if the device of an earlier attachment is still mounted; a LaterEpochError
    */
   attach(ctx: Ctx, spec: DeviceSpec): Promise<string>;
   /**
    * Cuts every device of an earlier epoch than `spec.account.epoch` off from the data, for good, also one whose host does not answer.
    * Never touches a device of that epoch or a later one. Idempotent. Only a shared pool has this: elsewhere the target does it.
+   * It may leave the device of `spec` attached.
    */
   readonly fence?: (ctx: Ctx, spec: DeviceSpec) => Promise<void>;
   /** Returns the state of the volume's device on this host. */

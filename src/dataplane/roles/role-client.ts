@@ -16,7 +16,7 @@ const reportedStatus = z.looseObject({
   state: z.enum(['starting', 'ready', 'draining', 'error']),
   error: z.string(),
   /**
-   * Tells the errors apart on which the plugin acts: `port_taken`, `same_node_id`, `file_missing`, or `file_changed` if a target's file is not as it
+   * Tells the errors apart on which the plugin acts: `port_taken`, `same_node_id`, `later_epoch`, `file_missing`, or `file_changed` if a target's file is not as it
    * was when its initiator last used it.
    */
   code: z.string().nullish(),
@@ -47,6 +47,8 @@ const reportedStatus = z.looseObject({
     .string()
     .regex(/^\/dev\/loop\d+$/)
     .nullish(),
+  /** Initiator: with `later_epoch`, the epoch that the RBD image has. */
+  epoch: z.int().nonnegative().nullish(),
   /** Initiator: `yes` while it mounts or unmounts the file system. */
   holding: z.string().optional(),
   /** etcd: how often in a row it has stopped soon after its start. */

@@ -148,7 +148,10 @@ export class Converger {
   async #observe(ctx: Ctx, name: string, options: ConvergeOptions): Promise<ConvergeSituation | null> {
     const volume = await this.#readVolume(ctx, name);
     if (!volume) return null;
-    const [stored, used] = await Promise.all([this.storing.look(ctx, volume), this.using.look(ctx, volume)]);
+    const [stored, used] = await Promise.all([
+      this.storing.look(ctx, volume, options),
+      this.using.look(ctx, volume),
+    ]);
     const { device, mount } = used;
     const wanted = wantedOf(this.#deps, name, chooseAccess(this.#deps, volume, device));
     if (!wanted) return null;

@@ -37,6 +37,7 @@ import {
   activeReplica,
   attachmentWith,
   controllerOf,
+  isShared,
   newAttachmentRecord,
   storingNode,
   withAttachment,
@@ -339,6 +340,7 @@ export class VolumeRecords extends KnownVolumes {
     const key = keys.attachment(volume.id);
     if (this.attachment(volume.id)?.epoch !== from.epoch || volume.status !== 'ready') return false;
     const attachment = newAttachmentRecord(volume, node);
+    const taken = isShared(volume) ? { ...volume, needsFence: true } : volume;
     return this.#transact(ctx, {
       if: [
         this.#unchanged(keys.volume(name)),
@@ -346,7 +348,7 @@ export class VolumeRecords extends KnownVolumes {
         isAbsent(keys.alive(from.node)),
         noTeardown,
       ],
-      then: [...putAttachment(volume, attachment), evictFrom(from.node, from)],
+      then: [...putAttachment(taken, attachment), evictFrom(from.node, from)],
     });
   }
 

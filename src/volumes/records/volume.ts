@@ -70,7 +70,7 @@ export function isReachableFrom(volume: VolumeRecord, node: string): boolean {
   return isShared(volume) || isStoredOn(volume, node);
 }
 
-/** The node that runs the storing plan: the one with the data, or in a shared pool the last one that has asked for a change. */
+/** The node that runs the storing plan: the one with the data, or in a shared pool the last one that has attached it or asked for a change. */
 export function controllerOf(volume: VolumeRecord): string | null {
   const { node, controller = null } = activeReplica(volume);
   return node ?? controller;
@@ -148,7 +148,7 @@ export function newAttachmentRecord(volume: VolumeRecord, node: string): Attachm
   };
 }
 
-/** The volume's record with this attachment as its newest. */
+/** The volume's record with this attachment as its newest. Its host becomes the controller, so schedules run where the volume is used. */
 export function withAttachment(
   volume: VolumeRecord,
   { node, epoch, attachedAt }: AttachmentRecord,
@@ -156,7 +156,7 @@ export function withAttachment(
   const last = volume.lastUse;
   const before = last?.number ?? 0;
   const { after, since } = last?.node === node ? last : { after: before, since: attachedAt };
-  return { ...volume, epoch, lastUse: { node, number: before + 1, after, since } };
+  return { ...withController(volume, node), epoch, lastUse: { node, number: before + 1, after, since } };
 }
 
 /**

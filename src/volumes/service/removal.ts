@@ -9,7 +9,9 @@ import { AppError } from '../../errors.js';
 import { isAnonymousVolume } from '../../lib/anonymous-volumes.js';
 import { sleep } from '../../lib/sleep.js';
 import type { VolumeRecord } from '../../state/records.js';
+import { wantedOf } from '../converge/wanted.js';
 import { acquireAttachment } from '../using/attach.js';
+import { fencePreviousUser } from '../using/fencing.js';
 import { checkRemovable } from '../storing/data-problems.js';
 import { isUnavailable } from '../records/liveness.js';
 import { storingNode, isReachableFrom } from '../records/volume.js';
@@ -18,6 +20,7 @@ import type { ServiceDeps } from '../service-deps.js';
 import { rejectIfOwned } from './ownership.js';
 
 const POLL_MS = 25;
+const UNDO_MS = 5000;
 const CHECKS = 3;
 const SNAPSHOT_MS = 10_000;
 
@@ -90,19 +93,32 @@ async function abandonIfHostUnavailable(
 }
 
 /**
- * Takes the attachment over from a node that is unavailable, as a mount does, and releases it. Returns false if there is none. The
- * caller holds the volume's lock.
+ * Takes the attachment over from a node that is unavailable, as a mount does, fences that node, and releases the attachment. Returns
+ * false if there is no such node. The caller holds the volume's lock.
  */
 export async function releaseFromUnavailableNode(
   ctx: Ctx,
   deps: ServiceDeps,
   volume: VolumeRecord,
 ): Promise<boolean> {
-  const { records, liveness, failoverAfterMs, work } = deps;
-  const holder = records.usedBy(volume);
-  if (holder === undefined || !isUnavailable(liveness, holder, failoverAfterMs)) return false;
-  await acquireAttachment(ctx, deps, volume.name);
-  await work.converge(ctx, volume.name, { detachNow: true });
+  const { records, liveness, failoverAfterMs, node, work } = deps;
+  const { name } = volume;
+  const holder = records.usedBy(volume) ?? node;
+  // An earlier takeover may have failed before its fence.
+  const isDue =
+    holder === node
+      ? records.volume(name)?.needsFence === true
+      : isUnavailable(liveness, holder, failoverAfterMs);
+  if (!isDue) return false;
+  await acquireAttachment(ctx, deps, name);
+  const wanted = wantedOf(deps, name, 'shared');
+  try {
+    if (wanted?.volume.needsFence === true) await fencePreviousUser(ctx, deps, wanted);
+  } catch (reason) {
+    await work.tryConverge(name, UNDO_MS, { detachNow: true });
+    throw reason;
+  }
+  await work.converge(ctx, name, { detachNow: true });
   return true;
 }
 

@@ -14,6 +14,7 @@ import {
   wantedOf,
 } from '../converge/wanted.js';
 import type { VolumeDeps } from '../deps.js';
+import { isArriving } from '../records/moving.js';
 import {
   activeReplica,
   isControlledBy,
@@ -86,10 +87,10 @@ export class Storing {
   }
 
   /** Asks the store and the target. On a host that does not run the storing plan, there is nothing to ask. */
-  async look(ctx: Ctx, volume: VolumeRecord): Promise<StorageFacts> {
+  async look(ctx: Ctx, volume: VolumeRecord, options: ConvergeOptions): Promise<StorageFacts> {
     const { node, records, store, targets } = this.#deps;
     if (!isControlledBy(volume, node)) return { storedBytes: null, isInTrash: false, target: NO_TARGET };
-    if (isShared(volume)) return this.#lookAtSharedPool(ctx, volume);
+    if (isShared(volume)) return this.#lookAtSharedPool(ctx, volume, options);
     // The record of the target can arrive later than that of the volume, because they have separate watches.
     if ((volume.status === 'creating' || isRestoring(volume)) && records.target(volume.id) === null)
       await records.fetch(ctx, volume.name);
@@ -100,9 +101,13 @@ export class Storing {
   }
 
   /** Reads the records again before data is created, moved or deleted: another host may have become the controller. */
-  async #lookAtSharedPool(ctx: Ctx, volume: VolumeRecord): Promise<StorageFacts> {
+  async #lookAtSharedPool(ctx: Ctx, volume: VolumeRecord, options: ConvergeOptions): Promise<StorageFacts> {
     const { records, store } = this.#deps;
     const replica = replicaOf(volume);
+    const isInPlace = volume.status === 'ready' && !isRestoring(volume) && !isArriving(volume);
+    // The steps of using must not wait for the pool: each question takes long, and a pool that is away must not keep a device here.
+    if (isInPlace && (options.inBackground !== true || records.usedBy(volume) !== undefined))
+      return { storedBytes: replica.sizeBytes, isInTrash: false, target: NO_TARGET };
     const storedBytes = await store.sizeOf(replica);
     const isInTrash = storedBytes === null && (await store.findInTrash(replica))?.hasData === true;
     if (volume.status !== 'ready' || isRestoring(volume) || isInTrash) await records.fetch(ctx, volume.name);

@@ -8,7 +8,15 @@ import { attempt } from '../../lib/attempt.js';
 import { forEachConcurrently } from '../../lib/concurrently.js';
 import { sleep, unlessAborted } from '../../lib/sleep.js';
 import type { VolumeRecord } from '../../state/records.js';
-import { isControlledBy, isHeldByOperation, isRestoring, isStoredOn, replicaOn } from '../records/volume.js';
+import {
+  activeReplica,
+  isControlledBy,
+  isHeldByOperation,
+  isRestoring,
+  isShared,
+  isStoredOn,
+  replicaOn,
+} from '../records/volume.js';
 import type { ServiceDeps } from '../service-deps.js';
 import { BackingFileWatch } from '../storing/backing-file-watch.js';
 import { SleepTimers } from '../storing/sleep-timers.js';
@@ -31,6 +39,8 @@ const UNMOUNT_MS = 2000;
 const SOON_MS = 1000;
 /** A stuck volume blocks only one of these slots until its timeout. */
 const RECONCILED_AT_ONCE = 4;
+/** How long the regular check waits for the volumes of a shared pool. */
+const SHARED_POOL_MS = 2000;
 
 /** While the engine starts, only urgent volumes are handled (urgency.ts). */
 type Which = 'all' | 'urgent';
@@ -47,6 +57,8 @@ export class Upkeep {
   #turn = 0;
   /** Names of the volumes whose check waits for their lock. */
   readonly #waiting = new Set<string>();
+  /** Names of the shared pools whose regular check is in progress. */
+  readonly #busyPools = new Set<string>();
 
   constructor(deps: ServiceDeps) {
     this.#deps = deps;
@@ -73,16 +85,42 @@ export class Upkeep {
     work.changes.keepOnly(new Set(volumes.map(({ name }) => name)));
     const settled = ordered.filter(({ name }) => work.changes.isSettled(name));
     const inTurn = settled[this.#turn++ % settled.length];
-    await forEachConcurrently(ordered, RECONCILED_AT_ONCE, async (volume) => {
+    const check = async (volume: VolumeRecord) => {
       if (
         ctx.signal.aborted ||
         (which === 'changed' && volume !== inTurn && (await this.#isSettled(ctx, volume)))
       )
         return;
       await this.#reconcileNamed(ctx, volume.name, devices, which === 'urgent' ? which : 'all');
-    });
+    };
+    const shared = Map.groupBy(ordered.filter(isShared), (volume) => activeReplica(volume).pool);
+    await Promise.all([
+      forEachConcurrently(
+        ordered.filter((volume) => !isShared(volume)),
+        RECONCILED_AT_ONCE,
+        check,
+      ),
+      ...[...shared].map(([pool, ofPool]) => this.#checkSharedPool(ctx, pool, ofPool, check)),
+    ]);
     // This comes last, because it waits for etcd.
     if (which !== 'urgent') await removeLeftovers(ctx, this.#deps, devices);
+  }
+
+  /** A shared pool that does not answer must delay no other volumes. So its checks have their own slots, and continue in the background. */
+  async #checkSharedPool(
+    ctx: Ctx,
+    pool: string,
+    volumes: readonly VolumeRecord[],
+    check: (volume: VolumeRecord) => Promise<void>,
+  ): Promise<void> {
+    if (this.#busyPools.has(pool)) return;
+    this.#busyPools.add(pool);
+    const checks = forEachConcurrently(volumes, RECONCILED_AT_ONCE, check).finally(() =>
+      this.#busyPools.delete(pool),
+    );
+    await unlessAborted(checks, withDeadline(ctx, SHARED_POOL_MS).signal).catch((err: unknown) => {
+      ctx.log.debug({ pool, err }, 'the check of the volumes in the pool has not finished');
+    });
   }
 
   /** Returns true if nothing has happened to the volume. It asks the volume's running roles, because they can fail without an event. */

@@ -1,26 +1,64 @@
 /** Takes the data away from a host that has lost its attachment: from another host, or from the containers of this one. */
 import type { Ctx } from '../../context.js';
+import { LaterEpochError } from '../../dataplane/access/access.js';
 import type { DeadFileSystem } from '../../dataplane/file-systems/file-systems.js';
+import type { VolumeRecord } from '../../state/records.js';
 import { deviceSpec, requirePlanned, type WantedVolume } from '../converge/wanted.js';
 import type { VolumeDeps } from '../deps.js';
+import { newAttachmentRecord } from '../records/volume.js';
 import { recordsChangedError } from '../volume-errors.js';
+
+type FencingDeps = Pick<VolumeDeps, 'access' | 'node' | 'records'>;
 
 /**
  * Cuts all earlier users off from a volume in a shared pool. Asks shared state first, because this host may be an earlier user itself.
- * @throws `unavailable` if the attachment has changed, or if shared state does not answer
+ * @throws `unavailable` if the attachment has changed, or if shared state or the pool does not answer
  */
-export async function fencePreviousUser(
-  ctx: Ctx,
-  { access, node, records }: Pick<VolumeDeps, 'access' | 'node' | 'records'>,
-  wanted: WantedVolume,
-): Promise<void> {
-  const { id, name } = wanted.volume;
-  await records.fetch(ctx, name);
-  const attachment = records.attachment(id);
-  if (attachment?.node !== node || attachment.epoch !== wanted.attachment?.epoch)
-    throw recordsChangedError(name);
+export async function fencePreviousUser(ctx: Ctx, deps: FencingDeps, wanted: WantedVolume): Promise<void> {
+  const { access, records } = deps;
   const fence = requirePlanned(access.fence ?? null, 'fence');
-  await fence(ctx, deviceSpec(wanted));
+  const volume = await confirmAttachment(ctx, deps, wanted);
+  try {
+    await fence(ctx, deviceSpec(wanted));
+  } catch (reason) {
+    if (!(reason instanceof LaterEpochError)) throw reason;
+    await fence(ctx, deviceSpec(await overtakeEpoch(ctx, deps, wanted, reason.epoch)));
+  }
+  if (volume.needsFence !== true) return;
+  await records.change(ctx, volume, (now) =>
+    records.usedBy(now) === deps.node ? { ...now, needsFence: undefined } : now,
+  );
+}
+
+/** Returns the current record of the volume if the attachment is still valid. */
+async function confirmAttachment(
+  ctx: Ctx,
+  { node, records }: FencingDeps,
+  wanted: WantedVolume,
+): Promise<VolumeRecord> {
+  const { id, name } = wanted.volume;
+  const volume = await records.fetch(ctx, name);
+  const attachment = records.attachment(id);
+  if (volume?.id !== id || attachment?.node !== node || attachment.epoch !== wanted.attachment?.epoch)
+    throw recordsChangedError(name);
+  return volume;
+}
+
+/** If the pool knows a later epoch than a valid attachment, somebody has restored older records. They must not lock everybody out. */
+async function overtakeEpoch(
+  ctx: Ctx,
+  deps: FencingDeps,
+  wanted: WantedVolume,
+  epoch: number,
+): Promise<WantedVolume> {
+  const volume = await confirmAttachment(ctx, deps, wanted);
+  const attachment = newAttachmentRecord({ ...volume, epoch }, deps.node);
+  if (!(await deps.records.reattach(ctx, volume, attachment))) throw recordsChangedError(volume.name);
+  ctx.log.warn(
+    { volume: volume.name, epoch },
+    'raised the epoch of the volume: its records were older than its data',
+  );
+  return { ...wanted, attachment };
 }
 
 /** Detaches the device of a volume that this host has lost to another one. Containers that have it mounted get I/O errors. */

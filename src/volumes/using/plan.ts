@@ -4,7 +4,7 @@
  *
  * INVARIANTS
  * - Order to mount: attachment, device, file system, mount. To unmount: the reverse.
- * - In a shared pool no target rejects the previous user, so a fence precedes each new device. Nothing has to remember a takeover.
+ * - In a shared pool no target rejects the previous user, so a fence precedes each new device.
  * - If another node took an attachment over, this host removes its device at once, even while containers have it mounted: that
  *   node writes now, so the data seen here is stale. The file system is unmounted afterwards, when it can no longer write. The
  *   same happens after the host that stores the data lost power, because the attachment is then replaced.

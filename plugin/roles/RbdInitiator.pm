@@ -1,0 +1,94 @@
+package RbdInitiator;
+
+# Makes an RBD image of Ceph available as a block device of the host. It is an initiator whose QEMU uses librbd instead of libiscsi.
+#
+# INVARIANTS
+# - QEMU exports the image only after it has cut off the previous user, and has the exclusive lock (lock.c).
+# - librbd waits for ever. So a Ceph that is unreachable, slow or full delays I/O, but causes no errors.
+# - After the image has shown a later epoch, this role stops trying: the epoch of an image never falls.
+use strict;
+use warnings;
+use parent 'Initiator';
+use Role qw(now);
+
+my $LIBRARY = '/usr/local/lib/openebs/libopenebs-lock.so';
+# Exit codes of QEMU (lock.c), and what the plugin gets for them (role-client.ts).
+my %CODES = ('exit 72' => 'later_epoch', 'exit 73' => 'file_missing');
+my $SILENT_SECONDS = 3;
+
+sub new {
+    my ($class) = @_;
+    my $self = $class->SUPER::new;
+    $self->{role} = 'initiator';
+    return $self;
+}
+
+sub waits_for_target { return 0 }
+
+sub start_qemu {
+    my ($self) = @_;
+    my $spec = $self->{spec};
+    $self->{log} or pipe $self->{log}, $self->{child_errors} or die "cannot start qemu-storage-daemon: $!\n";
+    $self->{last_words} = undef;
+    local @ENV{qw(LD_PRELOAD OPENEBS_VOLUME OPENEBS_EPOCH)} = ($LIBRARY, @{$spec}{qw(volume epoch)});
+    # As JSON, because names in Ceph may contain commas. cache.direct turns librbd's cache off.
+    $self->spawn_qemu('--blockdev', Role::json({
+        driver => 'rbd', 'node-name' => 'lun', discard => 'unmap', cache => { direct => \'true' },
+        pool => $spec->{rbdpool}, image => $spec->{rbdimage}, user => $spec->{cephuser}, conf => $self->secret_path($spec->{secret}),
+        defined $spec->{namespace} ? (namespace => $spec->{namespace}) : (),
+    }) =~ s/\\u00([89a-f][0-9a-f])/chr hex $1/ger);    # the names are UTF-8 already
+    return;
+}
+
+sub inputs { my ($self) = @_; return $self->{log} // () }
+
+# Copies the messages of QEMU to the log, and keeps the last one that explains a failure.
+sub read_log {
+    my ($self) = @_;
+    while ($self->{log} && Role::can_read(0, $self->{log}) && sysread $self->{log}, my $text, 65_536) {
+        print {*STDERR} $text;
+        $self->{last_words} = $1 while $text =~ /^(?:openebs|qemu-storage-daemon(?:: --blockdev \{.*\})?): (.+)$/mg;
+    }
+    return;
+}
+
+sub tick {
+    my ($self) = @_;
+    $self->read_log;
+    $self->SUPER::tick;
+    return if !$self->{qemu} || $self->{state} ne 'starting' || now() - $self->{started_at} < $SILENT_SECONDS;
+    $self->{tick_seconds} = undef;
+    $self->set_state('starting', 'Ceph does not answer, or accepts no writes: see "docker openebs status"') if !$self->{terminating};
+    return;
+}
+
+sub report_qemu_exit {
+    my ($self, $had_device) = @_;
+    $self->read_log;
+    my $why = $self->{last_words} // "qemu-storage-daemon has stopped ($self->{exit_text})";
+    my $code = $CODES{ $self->{exit_text} };
+    ($self->{refused}) = $why =~ /(\d+)\z/ if ($code // '') eq 'later_epoch';
+    $why .= ': containers that use the volume get I/O errors. Stop all of them, then start them again' if $had_device;
+    # A Ceph that is away may return while the caller waits.
+    $self->set_state($why =~ /timed out/ ? 'starting' : 'error', $why, $code);
+    return;
+}
+
+sub too_small {
+    my ($self, $bytes) = @_;
+    return "the RBD image has $bytes bytes, but the volume's record says $self->{spec}{size} bytes";
+}
+
+# QEMU ignores SIGTERM while it waits for Ceph at its start. Without a device it has nothing to write.
+sub shut_down {
+    my ($self) = @_;
+    kill 'KILL', $self->{qemu} if $self->{qemu} && !$self->{device};
+    return $self->SUPER::shut_down;
+}
+
+sub status {
+    my ($self) = @_;
+    return ($self->SUPER::status, epoch => $self->{refused} && \$self->{refused});
+}
+
+1;

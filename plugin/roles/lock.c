@@ -1,0 +1,305 @@
+/*
+ * Preloaded into qemu-storage-daemon so that an RBD image has one writer, whatever any host believes.
+ *
+ * By default, clients of Ceph hand the exclusive lock to each other, and a client whose lock was broken may write again after an hour.
+ * Both lose data. So each QEMU takes the lock when it opens the image, and never hands it over. Before that, it writes a CLAIM into an
+ * extended attribute of the image's header: the epoch of its attachment (OPENEBS_EPOCH), and its own address.
+ *
+ * INVARIANTS
+ * - A claim replaces the previous one with an atomic comparison, and never one of a later epoch.
+ * - The previous claimant has closed the image, or is on the blocklist for ten years. Who has the lock meanwhile does not matter.
+ * - A claimant of the same epoch is cut off only if it does not answer: it is a killed QEMU, or this host before it lost power.
+ * - Each step names a client that was read before the claim. So a host that is suspended between two steps cannot hit its successor.
+ * - QEMU never changes the size of the image. It would shrink it without a question.
+ */
+#define _GNU_SOURCE
+#include <endian.h>
+#include <errno.h>
+#include <inttypes.h>
+#include <pthread.h>
+#include <signal.h>
+#include <stdlib.h>
+#include <string.h>
+#include "preload.h"
+
+/* RbdInitiator.pm knows these exit codes. */
+enum { FENCED = 70, IN_USE = 71, LATER_EPOCH = 72, MISSING = 73, FAILED = 74 };
+enum { BLOCKLIST_SECONDS = 315360000, PING_MS = 3000, WATCH_SECONDS = 5, TEXT_BYTES = 256 };
+/* From librados.h and librbd.h. */
+enum { CMPXATTR_OP_EQ = 1, LOCK_MODE_EXCLUSIVE = 0, EBLOCKLISTED = ESHUTDOWN };
+#define LOCK_NAME "rbd_lock"
+
+/* The functions of Ceph's C interface. All its handles are pointers. */
+#define RADOS_FUNCTIONS(F) \
+    F(void *, rados_ioctx_get_cluster, void *) \
+    F(uint64_t, rados_get_instance_id, void *) \
+    F(int, rados_getaddrs, void *, char **) \
+    F(int, rados_blocklist_add, void *, char *, uint32_t) \
+    F(int, rados_wait_for_latest_osdmap, void *) \
+    F(int, rados_getxattr, void *, const char *, const char *, char *, size_t) \
+    F(void *, rados_create_write_op, void) \
+    F(void, rados_write_op_assert_exists, void *) \
+    F(void, rados_write_op_cmpxattr, void *, const char *, uint8_t, const char *, size_t) \
+    F(void, rados_write_op_setxattr, void *, const char *, const char *, size_t) \
+    F(int, rados_write_op_operate, void *, void *, const char *, time_t *, int) \
+    F(void, rados_release_write_op, void *) \
+    F(int, rados_notify2, void *, const char *, const char *, int, uint64_t, char **, size_t *) \
+    F(void, rados_buffer_free, char *) \
+    F(ssize_t, rados_list_lockers, void *, const char *, const char *, int *, char *, size_t *, char *, size_t *, char *, size_t *, char *, size_t *) \
+    F(int, rados_break_lock, void *, const char *, const char *, const char *, const char *)
+#define RBD_FUNCTIONS(F) \
+    F(int, rbd_open, void *, const char *, void **, const char *) \
+    F(int, rbd_close, void *) \
+    F(int, rbd_get_id, void *, char *, size_t) \
+    F(int, rbd_get_size, void *, uint64_t *) \
+    F(int, rbd_lock_acquire, void *, int)
+#define DECLARE(result, name, ...) result (*name)(__VA_ARGS__);
+#define FIND(result, name, ...) ceph.name = symbol(library, #name);
+
+static struct { RADOS_FUNCTIONS(DECLARE) RBD_FUNCTIONS(DECLARE) } ceph;
+
+struct client {
+    uint64_t id; /* 0: there is none */
+    char address[TEXT_BYTES / 2];
+};
+
+/* As text: "EPOCH ID ADDRESS", or only "EPOCH" after the claimant has closed the image. */
+struct claim {
+    uint64_t epoch;
+    struct client client;
+    char text[TEXT_BYTES];
+};
+
+static void *pool, *cluster;
+static char header[TEXT_BYTES], attribute[TEXT_BYTES];
+static struct claim own;
+/* Keeps `watch_claim` from a pool that QEMU has closed. */
+static pthread_mutex_t closing = PTHREAD_MUTEX_INITIALIZER;
+static int has_claim;
+
+/* QEMU loads librbd together with a module, where RTLD_NEXT does not find it. */
+static void find_real_functions(void)
+{
+    void *library = dlopen("librados.so.2", RTLD_NOW);
+    RADOS_FUNCTIONS(FIND)
+    library = dlopen("librbd.so.1", RTLD_NOW);
+    RBD_FUNCTIONS(FIND)
+}
+
+static int replace_claim(const char *before, const char *after)
+{
+    void *operation = ceph.rados_create_write_op();
+    ceph.rados_write_op_assert_exists(operation);
+    ceph.rados_write_op_cmpxattr(operation, attribute, CMPXATTR_OP_EQ, before, strlen(before));
+    ceph.rados_write_op_setxattr(operation, attribute, after, strlen(after));
+    const int result = ceph.rados_write_op_operate(operation, pool, header, NULL, 0);
+    ceph.rados_release_write_op(operation);
+    return result;
+}
+
+/* Spares this client the blocklist, whose entries all daemons of Ceph keep. Call it only when no write is in progress. */
+static void release_claim(void)
+{
+    char text[TEXT_BYTES];
+    snprintf(text, sizeof text, "%" PRIu64, own.epoch);
+    if (has_claim)
+        replace_claim(own.text, text);
+    has_claim = 0;
+}
+
+/* The role shows this line to the user. */
+#define END(code, format, ...) (fprintf(stderr, "openebs: " format "\n", ##__VA_ARGS__), release_claim(), _exit(code))
+
+static void require(int result, const char *action)
+{
+    if (result < 0)
+        END(FAILED, "cannot %s: %s", action, strerror(-result));
+}
+
+static int read_claim(struct claim *claim)
+{
+    memset(claim, 0, sizeof *claim);
+    const int result = ceph.rados_getxattr(pool, header, attribute, claim->text, sizeof claim->text - 1);
+    sscanf(claim->text, "%" SCNu64 " %" SCNu64 " %127s", &claim->epoch, &claim->client.id, claim->client.address);
+    return result == -ENODATA ? 0 : result;
+}
+
+static uint64_t take_number(const char **at, size_t bytes)
+{
+    uint64_t number = 0;
+    memcpy(&number, *at, bytes);
+    *at += bytes;
+    return le64toh(number);
+}
+
+/* Each client that has the image open acknowledges an empty notification. The reply lists them: ID, cookie, and a text. */
+static int answers(const struct client *client)
+{
+    enum { ENTRY_BYTES = 8 + 8 + 4 };
+    char *reply = NULL;
+    size_t length = 0;
+    int found = 0;
+    const int result = ceph.rados_notify2(pool, header, NULL, 0, PING_MS, &reply, &length);
+    require(result == -ETIMEDOUT ? 0 : result, "ask the other clients of the image");
+    const char *at = reply;
+    for (uint64_t count = length < 4 ? 0 : take_number(&at, 4); count > 0 && (size_t)(at - reply) + ENTRY_BYTES <= length; count--) {
+        found |= take_number(&at, 8) == client->id;
+        take_number(&at, 8);
+        const uint64_t text_bytes = take_number(&at, 4);
+        at += text_bytes;
+    }
+    ceph.rados_buffer_free(reply);
+    return found;
+}
+
+/* Later requests of this client carry the new map, so no OSD serves them before it knows the entry. */
+static void blocklist(struct client *client)
+{
+    require(ceph.rados_blocklist_add(cluster, client->address, BLOCKLIST_SECONDS),
+            "blocklist the previous user of the image (the Ceph key needs mon 'profile rbd')");
+    require(ceph.rados_wait_for_latest_osdmap(cluster), "get the new blocklist");
+    fprintf(stderr, "blocklisted %s, the previous user of the image\n", client->address);
+}
+
+/* Returns the client that this has cut off; 0: none. */
+static uint64_t take_claim(void)
+{
+    for (;;) {
+        struct claim last;
+        require(read_claim(&last), "read the header of the image");
+        if (last.epoch >= own.epoch && last.client.id != 0 && answers(&last.client))
+            END(IN_USE, "the Ceph client at %s is using the volume: stop its containers on that host", last.client.address);
+        if (last.epoch > own.epoch)
+            END(LATER_EPOCH, "another host has taken over the volume, with epoch %" PRIu64, last.epoch);
+        if (last.client.id != 0)
+            blocklist(&last.client);
+        const int result = replace_claim(last.text, own.text);
+        if (result == -ECANCELED)
+            continue;
+        require(result, "write to the header of the image");
+        has_claim = 1;
+        return last.client.id;
+    }
+}
+
+struct lock {
+    struct client owner;
+    char name[TEXT_BYTES], cookie[TEXT_BYTES];
+};
+
+static void read_lock(struct lock *lock)
+{
+    char tag[TEXT_BYTES];
+    size_t sizes[] = {sizeof tag, sizeof lock->name, sizeof lock->cookie, sizeof lock->owner.address};
+    int is_exclusive;
+    memset(lock, 0, sizeof *lock);
+    const ssize_t count = ceph.rados_list_lockers(pool, header, LOCK_NAME, &is_exclusive, tag, &sizes[0], lock->name, &sizes[1],
+                                                  lock->cookie, &sizes[2], lock->owner.address, &sizes[3]);
+    require((int)count, "read the lock of the image");
+    if (count > 0)
+        sscanf(lock->name, "client.%" SCNu64, &lock->owner.id);
+}
+
+/* librbd would break a dead lock only after 30 s, and blocklist its owner only for an hour. An owner that answers is asked for the lock. */
+static void break_dead_lock(struct lock *lock, uint64_t cut_off)
+{
+    if (lock->owner.id == 0)
+        return;
+    if (lock->owner.id != cut_off) {
+        struct lock now;
+        if (answers(&lock->owner))
+            return;
+        /* A program such as rbd may simply have ended. */
+        read_lock(&now);
+        if (now.owner.id != lock->owner.id)
+            return;
+        blocklist(&lock->owner);
+    }
+    const int result = ceph.rados_break_lock(pool, header, LOCK_NAME, lock->name, lock->cookie);
+    require(result == -ENOENT ? 0 : result, "break the lock of the previous user of the image");
+}
+
+/* A blocklisted QEMU would keep its device, on which nothing works. After its end, the plugin replaces the device or removes it. */
+static void *watch_claim(void *unused)
+{
+    for (int is_open = 1; is_open;) {
+        struct claim now;
+        sleep(WATCH_SECONDS);
+        pthread_mutex_lock(&closing);
+        is_open = has_claim;
+        if (is_open && read_claim(&now) == -EBLOCKLISTED) {
+            fprintf(stderr, "openebs: Ceph has blocklisted this client, because another one has taken the image over\n");
+            _exit(FENCED);
+        }
+        pthread_mutex_unlock(&closing);
+    }
+    return unused;
+}
+
+static void start_watch(void)
+{
+    pthread_t thread;
+    sigset_t all, before;
+    sigfillset(&all);
+    pthread_sigmask(SIG_SETMASK, &all, &before);
+    require(-pthread_create(&thread, NULL, watch_claim, NULL), "start a thread");
+    pthread_sigmask(SIG_SETMASK, &before, NULL);
+}
+
+/* The attribute has the volume's ID in its name, because epochs begin again when another volume imports the image. */
+static void describe_own_claim(void *image)
+{
+    const char *volume = getenv("OPENEBS_VOLUME"), *epoch = getenv("OPENEBS_EPOCH");
+    char id[TEXT_BYTES / 2], *address;
+    if (!volume || !epoch)
+        END(FAILED, "the volume or its epoch is not set");
+    require(ceph.rbd_get_id(image, id, sizeof id), "use an image of format 1");
+    require(ceph.rados_getaddrs(cluster, &address), "find the address of this client");
+    snprintf(header, sizeof header, "rbd_header.%s", id);
+    snprintf(attribute, sizeof attribute, "openebs.claim.%s", volume);
+    own.epoch = strtoull(epoch, NULL, 10);
+    snprintf(own.text, sizeof own.text, "%" PRIu64 " %" PRIu64 " %s", own.epoch, ceph.rados_get_instance_id(cluster), address);
+    free(address);
+}
+
+int rbd_open(void *io, const char *name, void **image, const char *snapshot)
+{
+    struct lock lock;
+    find_real_functions();
+    int result = ceph.rbd_open(io, name, image, snapshot);
+    if (result == -ENOENT)
+        END(MISSING, "the RBD image %s does not exist: restore it (see rbd trash ls), or remove the volume", name);
+    require(result, "open the RBD image");
+    pool = io;
+    cluster = ceph.rados_ioctx_get_cluster(io);
+    describe_own_claim(*image);
+    read_lock(&lock);
+    break_dead_lock(&lock, take_claim());
+    result = ceph.rbd_lock_acquire(*image, LOCK_MODE_EXCLUSIVE);
+    if (result == -EROFS)
+        END(IN_USE, "the Ceph client at %s keeps the lock of the RBD image %s: stop that client", lock.owner.address, name);
+    if (result == -EINVAL)
+        END(FAILED, "the RBD image %s cannot be locked: enable its feature exclusive-lock (rbd feature enable)", name);
+    require(result, "lock the RBD image");
+    start_watch();
+    return 0;
+}
+
+int rbd_close(void *image)
+{
+    const int result = ceph.rbd_close(image);
+    pthread_mutex_lock(&closing);
+    if (result == 0)
+        release_claim();
+    has_claim = 0;
+    pthread_mutex_unlock(&closing);
+    return result;
+}
+
+/* The store extends the image. QEMU only learns the new size here. */
+int rbd_resize(void *image, uint64_t bytes)
+{
+    uint64_t actual;
+    const int result = ceph.rbd_get_size(image, &actual);
+    return result < 0 ? result : bytes > actual ? -ENOSPC : 0;
+}

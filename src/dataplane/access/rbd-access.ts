@@ -1,0 +1,96 @@
+/**
+ * Attaches a volume in a Ceph pool, on any host. Its initiator cuts off the previous user of the RBD image, and takes the exclusive lock,
+ * before it has a device (plugin/roles/lock.c). So this also holds when the Docker engine starts an initiator without the plugin.
+ */
+import type { Ctx } from '../../context.js';
+import { AppError } from '../../errors.js';
+import { type Ceph, type CephPool, cephConfig } from '../ceph/ceph.js';
+import { initiatorName, type RoleContainers } from '../roles/role-container.js';
+import { imageOf } from '../store/rbd/names.js';
+import { LostDataError } from '../store/store.js';
+import { type Access, type Device, type DeviceSpec, LaterEpochError } from './access.js';
+import { createInitiatorAccess, type InitiatorOptions, type Protocol } from './initiators.js';
+
+/** What is needed to attach RBD images. */
+export interface RbdAccessOptions extends InitiatorOptions {
+  readonly ceph: Pick<Ceph, 'find'>;
+}
+
+const SETTINGS = {
+  // Ten years, in case librbd itself ever breaks a lock.
+  rbd_blocklist_expire_seconds: '315360000',
+  // A new QEMU tries again. By default, one waits for five minutes.
+  client_mount_timeout: '10',
+  // A timeout would become an I/O error. These replace what the monitors may have for all clients.
+  rados_osd_op_timeout: '0',
+  rados_mon_op_timeout: '0',
+};
+
+const ABSENT: Device = { kind: 'shared', state: 'absent', path: null, epoch: null, isFor: () => false };
+
+/** Creates the access to the volumes of all Ceph pools. */
+export function createRbdAccess(options: RbdAccessOptions): Required<Access> {
+  const { roles } = options;
+  const initiators = createInitiatorAccess(options, rbdProtocol(options.ceph));
+  const attach = (ctx: Ctx, spec: DeviceSpec) =>
+    initiators.attach(ctx, spec).catch((reason: unknown) => explain(ctx, roles, spec, reason));
+  return {
+    ...initiators,
+    attach,
+    async fence(ctx, spec) {
+      await attach(ctx, spec).catch((reason: unknown) => {
+        // Nobody can write to an image that does not exist, and its volume must be removable.
+        if (!(reason instanceof LostDataError)) throw reason;
+      });
+    },
+    observe: async (ctx, volumeId) =>
+      (await isRbdInitiator(roles, volumeId)) ? initiators.observe(ctx, volumeId) : ABSENT,
+    async list() {
+      const all = await initiators.list();
+      const isOwn = await Promise.all(all.map((volumeId) => isRbdInitiator(roles, volumeId)));
+      return all.filter((_, index) => isOwn[index]);
+    },
+  };
+}
+
+/** Initiators have the same names for both protocols. The iSCSI access reports and removes one whose spec is unreadable. */
+async function isRbdInitiator(roles: RoleContainers, volumeId: string): Promise<boolean> {
+  const spec = await roles.readRoleFile(initiatorName(volumeId), 'spec').catch(() => null);
+  return spec?.includes('\nrbdimage ') === true;
+}
+
+function rbdProtocol(ceph: Pick<Ceph, 'find'>): Protocol {
+  const poolOf = ({ pool, volume }: DeviceSpec): CephPool => {
+    const found = ceph.find(pool);
+    if (found) return found;
+    const text = `volume ${volume} is in Ceph pool ${pool}, which this host does not know: see "docker openebs pool ls"`;
+    throw new AppError('unavailable', text);
+  };
+  return {
+    kind: 'shared',
+    program: { command: ['rbd-initiator'], image: 'ceph' },
+    peer: 'Ceph: check it (docker openebs status)',
+    sessionOf(spec) {
+      const { rbdPool, namespace, user } = poolOf(spec);
+      return [
+        ['rbdpool', rbdPool],
+        ...(namespace === '' ? [] : [['namespace', namespace] as const]),
+        ['rbdimage', imageOf(spec.volumeId)],
+        ['cephuser', user],
+        ['epoch', String(spec.account.epoch)],
+      ];
+    },
+    secretOf: (spec) => cephConfig(poolOf(spec), SETTINGS),
+    epochOf: ({ settings }) => (settings.has('epoch') ? Number(settings.get('epoch')) : null),
+  };
+}
+
+/** Throws the error of the initiator, in the class that callers act on. */
+async function explain(ctx: Ctx, roles: RoleContainers, spec: DeviceSpec, reason: unknown): Promise<never> {
+  const { status } = await roles.observe(ctx, initiatorName(spec.volumeId)).catch(() => ({ status: null }));
+  if (status?.state !== 'error') throw AppError.from(reason);
+  const text = `volume ${spec.volume} cannot be attached from Ceph pool ${spec.pool}: ${status.error}`;
+  if (status.code === 'file_missing') throw new LostDataError(text);
+  if (typeof status.epoch === 'number') throw new LaterEpochError(text, status.epoch);
+  throw new AppError('unavailable', text, { cause: reason });
+}
