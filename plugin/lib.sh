@@ -167,7 +167,15 @@ compiled() {
         plugin/roles/lock.c plugin/roles/login.c plugin/roles/login.h plugin/roles/writer.c plugin/roles/mounter.c plugin/roles/watcher.c \
         plugin/roles/host-mount.c plugin/roles/grow.c plugin/roles/grow.h plugin/roles/sharing.c plugin/roles/sharing.h plugin/roles/pool.c plugin/roles/pool.h \
         plugin/roles/windows.c plugin/roles/windows.h plugin/roles/chunks.c plugin/roles/chunks.h plugin/roles/send.c plugin/roles/receive.c plugin/roles/transfer.h \
-        plugin/roles/copy.c plugin/roles/copy.h plugin/roles/waiting-room.c plugin/roles/waiting-room.h plugin/roles/portal.c plugin/roles/gate.c
+        plugin/roles/copy.c plugin/roles/copy.h plugin/roles/waiting-room.c plugin/roles/waiting-room.h plugin/roles/portal.c plugin/roles/gate.c \
+        plugin/roles/mon.c
+}
+
+# ceph_reference: prints the name of the Ceph client image. It is a hash of the inputs, so the plugin knows it without the image.
+ceph_reference() {
+    # shellcheck disable=SC2046 # one word per file: no name contains a space
+    printf 'openebs/ceph:%.12s\n' "$(hash_of plugin/build/base/common.sh plugin/build/base/ceph.sh plugin/build/base/compile.sh \
+        plugin/build/ceph.sh $(cd "$top" && find plugin/roles -type f ! -name README.md))"
 }
 
 # tar_of TREE: writes a tar of the tree to the output. It is reproducible: without times and user names, in a fixed order.

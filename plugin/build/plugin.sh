@@ -14,7 +14,7 @@ rootfs=$build/plugin/rootfs
 # Excludes src/cli, the command `docker openebs`, which is not part of the plugin.
 plugin_sources=$(cd "$top" && find src -mindepth 1 -maxdepth 1 ! -name cli | LC_ALL=C sort)
 # shellcheck disable=SC2086 # one word per file: no name contains a space
-plugin_hash=$(hash_text "$(cat "$build/image.hash") $node_version $(hash_of $plugin_sources config.json package.json package-lock.json \
+plugin_hash=$(hash_text "$(cat "$build/image.hash") $(ceph_reference) $node_version $(hash_of $plugin_sources config.json package.json package-lock.json \
     tsconfig.json plugin/build/base/common.sh plugin/build/base/plugin.sh plugin/build/plugin.sh)")
 
 if [ "$(cat "$build/plugin.hash" 2>/dev/null)" = "$plugin_hash" ] && [ -d "$rootfs" ]; then
@@ -77,6 +77,7 @@ chmod 755 "$build/plugin.new/rootfs/usr/bin/node" "$build/plugin.new/rootfs/usr/
 cp "$top/package.json" "$top/config.json" "$app/"
 cp -a "$modules" "$app/node_modules"
 cp "$build/image.tar.gz" "$build/image.json" "$app/"
+ceph_reference >"$app/ceph-image"
 
 if is_root && [ "$(uname -s)" = Linux ]; then
     new=$build/plugin.new/rootfs

@@ -17,6 +17,7 @@ package Role;
 #   write    keeper: write to a pool, in a process of its own (Keeper.pm)
 #   sync     like write, but wait until the disk has the change
 #   duplicate, erase  keeper: copy or delete files of a pool, in a process of its own (Keeper.pm)
+#   run      Ceph client: run one of Ceph's programs, in a process of its own (CephClient.pm)
 #   end      stop as on SIGTERM, but within a second, even if the role is in use: for a container that the engine cannot stop
 #
 # INVARIANT: a role reports `"state":"ready"` only while its service is usable, with the spec of the reported generation.
@@ -291,6 +292,10 @@ sub answer {
     }
     if ($command =~ /\Agrow (\d+)\z/ && $self->can('grow')) {
         $self->grow($client, $1);
+        return;
+    }
+    if ($command eq 'run' && $self->can('run_program')) {
+        $self->run_program($client);
         return;
     }
     if ($command eq 'wait') {

@@ -8,6 +8,7 @@ import { ContainerJobs } from '../dataplane/jobs/container-jobs.js';
 import type { HostView } from '../dataplane/mounts/host-view.js';
 import type { PoolMounts } from '../dataplane/pools/pool-mounts.js';
 import { createRoleContainers, type RoleContainers } from '../dataplane/roles/role-container.js';
+import { locateCephImage } from '../docker/ceph-image.js';
 import { createEngine, disablePlugin, type Engine } from '../docker/engine.js';
 import { readPackedImage } from '../docker/own-image.js';
 import { AppError } from '../errors.js';
@@ -59,7 +60,8 @@ export async function openHost(ctx: Ctx, plugin: PluginProcess): Promise<Host> {
   const { appDirectory, config, hostView, paths, service } = plugin;
   const packed = await readPackedImage(appDirectory);
   const image = packed.reference;
-  const engine = createEngine(paths.view(config.dockerSocket), packed);
+  const cephImage = await locateCephImage(appDirectory, paths.view);
+  const engine = createEngine(paths.view(config.dockerSocket), packed, cephImage);
   await hostView.start().catch(async (reason: unknown) => {
     await stopWritesBelowState(ctx, { paths, hostMounts: hostView, engine });
     explain(service, 'its state directory')(reason);

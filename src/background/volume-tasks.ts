@@ -31,7 +31,7 @@ import type { Task, TaskResults } from './task-results.js';
 export interface VolumeTasksDeps {
   /** The image of this version of the plugin. */
   readonly image: string;
-  readonly engine: Pick<Engine, 'answers' | 'ownContainers' | 'removeOrphanedContainers'>;
+  readonly engine: Pick<Engine, 'answers' | 'cephImage' | 'ownContainers' | 'removeOrphanedContainers'>;
   readonly paths: HostPaths;
   readonly cache: Pick<RecordCache, 'current' | 'synced'>;
   readonly roles: Pick<RoleContainers, 'list' | 'observe' | 'noteForgotten'>;
@@ -176,7 +176,8 @@ export class VolumeTasks {
   }
 
   async #findOlderRoles(ctx: Ctx): Promise<void> {
-    this.olderRoles = await findOlderRoles(ctx, this.#deps.roles, this.#deps.image);
+    const { engine, image, roles } = this.#deps;
+    this.olderRoles = await findOlderRoles(ctx, roles, image, engine.cephImage.reference);
   }
 
   /** Runs the tasks one after the other, now and whenever they are due. */

@@ -5,6 +5,7 @@ import { AppError } from '../errors.js';
 import { composeProjectOf, isOwnContainer, NAME_LABEL, PROJECT_LABEL } from '../lib/container-labels.js';
 import { asObject, asText } from '../lib/json.js';
 import { type EngineInfo, readInfo } from './about-engine.js';
+import { CephImage, type CephImageLocation } from './ceph-image.js';
 import {
   type IsOrphaned,
   type ListedContainer,
@@ -41,8 +42,12 @@ const statuses = {
 };
 
 /** Creates the client for the engine at this socket. `packed` is the image of the plugin's own containers. */
-export function createEngine(socketPath: string, packed: PackedImage): Engine {
-  return new DockerEngine(openEngine(socketPath), packed);
+export function createEngine(
+  socketPath: string,
+  packed: PackedImage,
+  ceph: CephImageLocation | null = null,
+): Engine {
+  return new DockerEngine(openEngine(socketPath), packed, ceph);
 }
 
 /** The engine's API as the plugin uses it: the plugin's own containers, and queries about everything else. */
@@ -50,9 +55,9 @@ export class DockerEngine extends OwnContainers {
   readonly #docker: Docker;
   readonly #image: OwnImage;
 
-  constructor(docker: Docker, packed: PackedImage) {
+  constructor(docker: Docker, packed: PackedImage, ceph: CephImageLocation | null = null) {
     const image = new OwnImage(docker, packed);
-    super(docker, image);
+    super(docker, image, new CephImage(docker, ceph));
     this.#docker = docker;
     this.#image = image;
   }
@@ -82,8 +87,9 @@ export class DockerEngine extends OwnContainers {
   }
 
   /** Removes the images of other versions of the plugin that no container uses any more. */
-  removeOlderImages(ctx: Ctx): Promise<void> {
-    return this.#image.removeOlder(ctx);
+  async removeOlderImages(ctx: Ctx): Promise<void> {
+    await this.#image.removeOlder(ctx);
+    if (await this.cephImage.isInstalled()) await (await this.cephImage.require()).removeOlder(ctx);
   }
 
   /** All containers, also those that were never started. Leaves out the plugin's own: a host can have hundreds. */

@@ -7,6 +7,7 @@ import { failPoint } from '../lib/fail-points.js';
 import { KeyedMutex } from '../lib/keyed-mutex.js';
 import { sleep, unlessAborted } from '../lib/sleep.js';
 import { checkEngineVersion, readInfo } from './about-engine.js';
+import type { CephImage } from './ceph-image.js';
 import { call, CALL_TIMEOUT_MS, orAbsent, statusOf } from './engine-call.js';
 import type { OwnImage } from './own-image.js';
 
@@ -72,13 +73,15 @@ const LOOP_DEVICE_RULES = ['c 10:237 rwm', 'b 7:* rwm'];
 
 /** The operations on the plugin's own containers, which run the image of own-image.ts. */
 export class OwnContainers {
+  readonly cephImage: Pick<CephImage, keyof CephImage>;
   readonly #docker: Docker;
   readonly #image: OwnImage;
   /** Locks the names of the containers that the engine is creating now. */
   readonly #creating = new KeyedMutex();
   #isVersionChecked = false;
 
-  constructor(docker: Docker, image: OwnImage) {
+  constructor(docker: Docker, image: OwnImage, cephImage: CephImage) {
+    this.cephImage = cephImage;
     this.#docker = docker;
     this.#image = image;
   }
@@ -186,7 +189,8 @@ export class OwnContainers {
   async #optionsOf(ctx: Ctx, spec: ContainerSpec): Promise<CreateOptions> {
     if (!this.#isVersionChecked) checkEngineVersion((await readInfo(ctx, this.#docker)).version);
     this.#isVersionChecked = true;
-    const image = { id: await this.#image.ensure(ctx), name: this.#image.reference };
+    const own = spec.image === 'ceph' ? await this.cephImage.require() : this.#image;
+    const image = { id: await own.ensure(ctx), name: own.reference };
     return createOptions(spec, image, Math.min(OPEN_FILES, await openFilesLimit()));
   }
 

@@ -60,6 +60,11 @@ export class OwnImage {
     return this.#packed.reference;
   }
 
+  /** SHA-256 of its content. */
+  get layer(): string {
+    return this.#packed.layer;
+  }
+
   /** `unknown`: the engine has not answered yet, or the last import has failed. */
   get state(): ImageState {
     if (this.#importing !== null) return 'importing';

@@ -28,4 +28,7 @@ cp "$sources/mounter.c" "$sources/watcher.c" "$sources/host-mount.c" "$sources/g
 chroot "$tree" gcc -O2 -Wall -Wextra -Werror -static -s -o /tmp/openebs-mounter /tmp/mounter.c /tmp/watcher.c /tmp/host-mount.c /tmp/grow.c /tmp/sharing.c /tmp/copy.c /tmp/freeze.c /tmp/pool.c \
     /tmp/windows.c /tmp/chunks.c /tmp/send.c /tmp/receive.c /tmp/read.c /tmp/confine.c
 mv "$tree/tmp/openebs-mounter" "$output/"
+cp "$sources/mon.c" "$tree/tmp/"
+chroot "$tree" gcc -O2 -Wall -Wextra -Werror -s -o /tmp/openebs-ceph-mon /tmp/mon.c
+mv "$tree/tmp/openebs-ceph-mon" "$output/"
 rm -rf "$tree"

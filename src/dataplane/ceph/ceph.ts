@@ -143,6 +143,8 @@ export function cephConfig(pool: CephPool, settings: Readonly<Record<string, str
     keyring: '/dev/null',
     // By default, a client also accepts a monitor that proves nothing.
     auth_client_required: 'cephx',
+    // A client that breaks a lock blocklists its owner, by default only for an hour.
+    rbd_blocklist_expire_seconds: String(10 * 365 * 86_400),
     admin_socket: '""',
     log_file: '/dev/null',
     ...settings,

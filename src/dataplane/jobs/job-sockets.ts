@@ -68,7 +68,13 @@ export class JobSockets {
   }
 }
 
-function fieldsOf({ abovePid = 0, command, environment = {}, files = [] }: Job): Buffer[] {
+/** Returns what Job.pm reads before it starts a program. */
+export function fieldsOf({
+  abovePid = 0,
+  command,
+  environment = {},
+  files = [],
+}: Pick<Job, 'abovePid' | 'command' | 'environment' | 'files'>): Buffer[] {
   const field = (kind: string, value: string | Buffer) =>
     Buffer.concat([Buffer.from(`${kind} ${String(Buffer.byteLength(value))}\n`), Buffer.from(value)]);
   return [

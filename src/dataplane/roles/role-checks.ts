@@ -106,16 +106,16 @@ export interface OlderRole {
 
 const PARALLEL_QUERIES = 8;
 
-/** Returns the role containers that answer but do not run the current image. */
+/** Returns the role containers that answer but run none of the current images. */
 export async function findOlderRoles(
   ctx: Ctx,
   roles: Pick<RoleContainers, 'list' | 'observe'>,
-  current: string,
+  ...current: readonly string[]
 ): Promise<OlderRole[]> {
   const found: OlderRole[] = [];
   await forEachConcurrently(await roles.list(), PARALLEL_QUERIES, async (container) => {
     const { status } = await roles.observe(ctx, container);
-    if (status && status.image !== current) found.push({ container, image: status.image });
+    if (status && !current.includes(status.image)) found.push({ container, image: status.image });
   });
   return found.toSorted((one, other) => one.container.localeCompare(other.container));
 }

@@ -43,6 +43,9 @@ import {
 /** The name of the one container that waits for the disks of this host (targets/keeper.ts). */
 export const KEEPER_NAME = 'openebs-keeper';
 
+/** The name of the one container that runs Ceph's programs for this host (ceph/client-container.ts). */
+export const CEPH_CLIENT_NAME = 'openebs-ceph';
+
 /** The start of the names of the containers that grow a file system (file-systems/grower.ts). */
 export const GROWER_PREFIX = 'openebs-grower-';
 

@@ -101,6 +101,7 @@ function fakeEngine(given: Partial<Engine>): Engine {
     startJob: refuse('startJob'),
     ensureImage: refuse('ensureImage'),
     imageState: () => 'ready',
+    cephImage: { reference: '', isInstalled: refuse('isInstalled'), require: refuse('require') },
     findsDirectory: refuse('findsDirectory'),
     ownContainers: refuse('ownContainers'),
     removeOrphanedContainers: refuse('removeEnded'),

@@ -1,0 +1,86 @@
+/** The optional Ceph client: on a lab host, or as a process of this machine. The first use builds it. */
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import type { CephPool } from '../../src/dataplane/ceph/ceph.js';
+import { type CephClient, createCeph } from '../../src/dataplane/ceph/client.js';
+import { createHostPaths } from '../../src/dataplane/host-paths.js';
+import { CEPH_CLIENT_NAME } from '../../src/dataplane/roles/role-container.js';
+import { createRoleObserver } from '../../src/dataplane/roles/role-directory.js';
+import { readPackedImage } from '../../src/docker/own-image.js';
+import { cephClientDirectory } from '../../src/lib/ceph-client.js';
+import { execOk } from './exec.js';
+import type { LabHost } from './lab.js';
+import { repository } from './lab-seed.js';
+
+/** The root file system of the client image, after `buildCephClient`. */
+export const cephClientTree = join(repository, 'build/ceph-tree');
+const packed = join(repository, 'build/ceph');
+let built: Promise<unknown> | undefined;
+
+/** Builds the client unless it is up to date, and returns the name of its image. */
+export async function buildCephClient(): Promise<string> {
+  await (built ??= execOk(join(repository, 'plugin/build/ceph.sh'), [], { timeoutMs: 900_000 }));
+  return (await readPackedImage(packed)).reference;
+}
+
+/** Gives the host the client, as install.sh does. The plugin imports the image on first need. */
+export async function installCephClient(host: LabHost): Promise<void> {
+  const directory = cephClientDirectory(await buildCephClient());
+  await host.shellOk(
+    `umask 077; mkdir -p ${directory}; cd ${directory}; cp ${packed}/image.tar.gz ${packed}/image.json .; sync . *`,
+  );
+}
+
+export interface LocalCephClient extends CephClient {
+  /** The pid of the process that holds the role's namespaces. */
+  readonly pid: number;
+  close(): Promise<void>;
+}
+
+/**
+ * Starts the real role from the client's files, without Docker.
+ * @param network the network namespace in which Ceph is reachable, such as `LabCeph.network`
+ */
+export async function startLocalCeph(
+  network: string,
+  pools: () => readonly CephPool[],
+): Promise<LocalCephClient> {
+  const reference = await buildCephClient();
+  const root = mkdtempSync(join(tmpdir(), 'ceph-client-'));
+  const paths = createHostPaths(root, root);
+  const directory = paths.view(paths.container(CEPH_CLIENT_NAME));
+  mkdirSync(directory, { recursive: true });
+  writeFileSync(join(directory, 'spec'), '');
+  const script = `
+    mount --bind ${cephClientTree} ${cephClientTree}; cd ${cephClientTree}
+    mount -t proc proc proc; mount --bind /dev dev; mount -t tmpfs -o size=4m run run; mount --bind ${directory} mnt
+    mkdir run/old; pivot_root . run/old; umount --lazy /run/old
+    exec env -i OPENEBS_IMAGE=${reference} perl -I/usr/local/lib/openebs -MCephClient -e 'umask 077; Role::set_spec_dir("/mnt"); CephClient->new->run'`;
+  const unshare = ['unshare', '--fork', '--kill-child', '--mount', '--pid', 'sh', '-ec', script];
+  const role = spawn('setpriv', ['--pdeathsig', 'KILL', 'nsenter', `--net=${network}`, ...unshare], {
+    stdio: ['ignore', 'pipe', 'inherit'],
+  });
+  const ended = once(role, 'exit');
+  // It logs its first line when it listens.
+  await Promise.race([once(role.stdout, 'data'), ended]);
+  const nothing = () => Promise.resolve(undefined as never);
+  const client = createCeph({
+    roles: { ...createRoleObserver(paths, new Set()), ensure: nothing, recreate: nothing, remove: nothing },
+    paths,
+    engine: { cephImage: { reference, require: nothing } },
+    cluster: 'test',
+    pools,
+  });
+  return {
+    ...client,
+    pid: role.pid!,
+    async close() {
+      role.kill('SIGKILL');
+      await ended;
+      rmSync(root, { recursive: true, force: true });
+    },
+  };
+}
