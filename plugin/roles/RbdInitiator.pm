@@ -14,7 +14,7 @@ use Role qw(now);
 my $LIBRARY = '/usr/local/lib/openebs/libopenebs-lock.so';
 # Exit codes of QEMU (lock.c), and what the plugin gets for them (role-client.ts).
 my %CODES = ('exit 72' => 'later_epoch', 'exit 73' => 'file_missing');
-my $SILENT_SECONDS = 3;
+my $SILENT_SECONDS = 5;
 
 sub new {
     my ($class) = @_;

@@ -1,5 +1,5 @@
 /** A volume in a pool without a host, through the real services of three hosts. */
-import { beforeEach, expect, it } from 'vitest';
+import { beforeEach, expect, it, vi } from 'vitest';
 import { beginResize } from '../../../src/operations/resize.js';
 import { keys } from '../../../src/state/keys.js';
 import { Autogrow } from '../../../src/volumes/space/autogrow.js';
@@ -106,6 +106,36 @@ it('gets no second writer if the fence of a takeover fails, and the next mount f
   pool.canFence = true;
   await mount('one');
   expect(writers()).toEqual(['one']);
+});
+
+it('is not removed before its unavailable user is fenced, even if the attachment is free by then', async () => {
+  await mount('two');
+  cluster.lose('two');
+  pool.canFence = false;
+  for (const node of ['three', 'one'] as const)
+    await expect(remove(node)).rejects.toThrow('the pool cannot fence');
+  expect(writers()).toEqual(['two']);
+  pool.canFence = true;
+  await remove('three');
+  expect(pool.effects.slice(-2)).toEqual(['three: fence', 'three: deleteReplica']);
+  expect(writers()).toEqual([]);
+});
+
+it('is mounted and released without a question to its store', async () => {
+  const asked = vi.spyOn(cluster.plugin('two').deps.store, 'sizeOf');
+  await mount('two');
+  await unmount('two');
+  expect(asked).not.toHaveBeenCalled();
+  expect((await cluster.read())?.replicas).toMatchObject([{ controller: 'two' }]);
+});
+
+it('does not keep the regular check waiting while its pool does not answer', async () => {
+  const answer = Promise.withResolvers<undefined>();
+  const asked = vi.spyOn(cluster.plugin('one').deps.store, 'maintain').mockReturnValue(answer.promise);
+  await check('one');
+  await check('one');
+  expect(asked).toHaveBeenCalledOnce();
+  answer.resolve(undefined);
 });
 
 it('is not attached by a former user that starts with an outdated cache', async () => {

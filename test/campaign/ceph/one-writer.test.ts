@@ -1,0 +1,355 @@
+/** An RBD image has one writer, whatever a host believes, and a Ceph that does not answer delays only its own volumes. */
+import { readFileSync } from 'node:fs';
+import { afterAll, afterEach, beforeAll, expect, it } from 'vitest';
+import { installCephClient } from '../../support/ceph-client.js';
+import { addCephPool, type LabCeph, RBD_POOL, startCeph } from '../../support/ceph.js';
+import { openebsOk, withCli } from '../../support/cli.js';
+import { type Cluster, startCluster, untilAlive } from '../../support/cluster.js';
+import { execOk, waitFor } from '../../support/exec.js';
+import type { LabHost } from '../../support/lab.js';
+import {
+  cleanUp,
+  createVolume,
+  inside,
+  NO_TRASH,
+  runOn,
+  runOnceReleased,
+  startIdle,
+  startWriter,
+  statusOf,
+  tryOn,
+  untilUsable,
+  verifyWritten,
+} from '../../support/product.js';
+import { mibIn, resize, untilGrown } from '../../support/resize.js';
+
+const NINE_YEARS_MS = 9 * 365 * 86_400_000;
+
+let ceph: LabCeph;
+let cluster: Cluster;
+let one: LabHost;
+/** Runs etcd. */
+let two: LabHost;
+let suspended: number[] = [];
+
+beforeAll(async () => {
+  ceph = await startCeph();
+  const settings = { FAILOVER_AFTER: '10s', ...NO_TRASH };
+  cluster = await startCluster(['one', 'two'], () => settings, { bootScript: withCli() });
+  [one, two] = cluster.hosts as [LabHost, LabHost];
+  for (const host of cluster.hosts) await installCephClient(host);
+  await addCephPool(ceph, cluster.hosts);
+});
+
+afterEach(async () => {
+  resume();
+  ceph.resumeOsd();
+  await ceph.setQuota(0);
+  await Promise.all([ceph.mend(one), ceph.mend(two), one.mend()]);
+  await untilAlive(two, 2);
+  for (const host of cluster.hosts) await cleanUp(host);
+});
+
+afterAll(async () => {
+  await cluster.close();
+  await ceph.close();
+});
+
+interface Volume {
+  readonly image: string;
+  readonly initiator: string;
+  readonly id: string;
+}
+
+/** Creates a volume with the file /data/file, and leaves it in the container `app` on host one. */
+async function startApp(name: string, options: Record<string, string> = {}): Promise<Volume> {
+  await createVolume(one, name, { pool: 'ceph', ...options });
+  await startIdle(one, 'app', name);
+  await inside(one, 'app', write('first'));
+  const { id } = await statusOf(one, name);
+  return { id, image: `openebs-${id}`, initiator: `openebs-initiator-${id}` };
+}
+
+/** Overwrites the same block each time, without a cache. */
+function write(text: string): string {
+  return `echo ${text} | dd of=/data/file bs=4k conv=sync,notrunc,fsync oflag=direct status=none`;
+}
+const READ = 'head -n 1 /data/file';
+
+function signal(pids: readonly number[], name: NodeJS.Signals): void {
+  for (const pid of pids) {
+    try {
+      process.kill(pid, name);
+    } catch {
+      // It has ended meanwhile.
+    }
+  }
+}
+
+function qemusOf(host: LabHost): number[] {
+  return host.processes().filter((pid) => {
+    try {
+      return readFileSync(`/proc/${String(pid)}/comm`, 'utf8').startsWith('qemu-storage');
+    } catch {
+      return false;
+    }
+  });
+}
+
+/** Stops all processes of host one in the middle of a write, which has left QEMU but has not reached Ceph. */
+async function suspendDuringWrite(): Promise<void> {
+  await ceph.cut(one);
+  await one.ok('exec', '-d', 'app', 'sh', '-c', `${write('stale')}; echo $? >/tmp/result`);
+  const waiting = 'read _ writes </sys/dev/block/$(stat -c %Hd:%Ld /data)/inflight; echo $writes';
+  await waitFor('the write waits', async () => Number(await inside(one, 'app', waiting)) > 0);
+  suspended = one.processes();
+  signal(suspended, 'SIGSTOP');
+  await untilAlive(two, 1);
+}
+
+/** QEMU continues alone until it has ended, so that only Ceph can stop the write, and not the plugin. Returns the exit code of the write. */
+async function wakeUp(): Promise<string> {
+  await ceph.mend(one);
+  signal(qemusOf(one), 'SIGCONT');
+  const hasEnded = (pid: number) => /^State:\s+Z/m.test(readFileSync(`/proc/${String(pid)}/status`, 'utf8'));
+  await waitFor('the old QEMU has ended', () => qemusOf(one).every(hasEnded));
+  resume();
+  return waitFor('the write has ended', () => inside(one, 'app', 'cat /tmp/result'), { ignoreErrors: true });
+}
+
+function resume(): void {
+  signal(suspended, 'SIGCONT');
+  suspended = [];
+}
+
+async function lockOf({ image }: Volume): Promise<{ id: string; locker: string; address: string }> {
+  const [lock] = JSON.parse(await ceph.rbd('lock', 'ls', '--format', 'json', image)) as Awaited<
+    ReturnType<typeof lockOf>
+  >[];
+  return lock ?? expect.fail(`${image} is not locked`);
+}
+
+/** Maps each blocklisted address to the end of its entry. */
+async function blocklist(): Promise<Map<string, number>> {
+  const lines = (await ceph.ceph('osd', 'blocklist', 'ls')).split('\n').filter((line) => line.includes('/'));
+  return new Map(lines.map((line) => [line.split(' ')[0]!, Date.parse(line.split(' ')[1]!)]));
+}
+
+async function expectBlockedForGood(address: string): Promise<void> {
+  expect((await blocklist()).get(address)).toBeGreaterThan(Date.now() + NINE_YEARS_MS);
+}
+
+async function untilNoInitiator(host: LabHost): Promise<void> {
+  await waitFor(`${host.name} has no initiator`, async () => {
+    expect(await host.ok('ps', '-aq', '--filter', 'name=openebs-initiator')).toBe('');
+    expect(await host.loops()).toEqual([]);
+    return true;
+  });
+}
+
+it('mounts a volume on each host in turn, blocklists nobody for that, and shows no key', async () => {
+  const before = await blocklist();
+  const volume = await startApp('turns');
+  const shown = await one.ok('inspect', volume.initiator);
+  const running = await one.shellOk('cat /proc/[0-9]*/cmdline /proc/[0-9]*/environ 2>/dev/null || true');
+  const logs = await one.docker('logs', volume.initiator);
+  expect(shown + running + logs.stdout + logs.stderr + one.log()).not.toContain(ceph.login.secret);
+  expect((await tryOn(two, 'turns', READ)).stderr).toContain('is in use on host');
+  await one.ok('rm', '-f', 'app');
+  expect(await runOnceReleased(two, 'turns', `${READ}; ${write('second')}`)).toBe('first');
+  expect(await runOnceReleased(one, 'turns', READ)).toBe('second');
+  expect(await blocklist()).toEqual(before);
+  await untilNoInitiator(one);
+  await two.ok('volume', 'rm', 'turns');
+  expect(await ceph.rbd('ls')).not.toContain(volume.image);
+});
+
+it('never hands the lock over to another client', async () => {
+  const volume = await startApp('locked');
+  const lock = await lockOf(volume);
+  const bench = ['bench', '--io-type', 'write', '--io-total', '1M', '--io-pattern', 'seq', volume.image];
+  await ceph.run('timeout', '10', 'rbd', ...bench);
+  expect((await ceph.run('rbd', 'trash', 'mv', volume.image)).code).not.toBe(0);
+  expect(await lockOf(volume)).toEqual(lock);
+  await inside(one, 'app', write('second'));
+  await one.ok('rm', '-f', 'app');
+  // The other client would have overwritten the superblock.
+  expect(await runOn(one, 'locked', READ)).toBe('second');
+});
+
+it('refuses a copy of the host while the original answers', async () => {
+  const volume = await startApp('copied');
+  const lock = await lockOf(volume);
+  const directory = `openebs/containers/${volume.initiator}`;
+  await execOk('mkdir', [`${two.lib}/copy`]);
+  await execOk('cp', [`${one.lib}/${directory}/spec`, `${one.lib}/${directory}/secret`, `${two.lib}/copy/`]);
+  await createVolume(two, 'other', { pool: 'ceph' });
+  const image = await one.ok('inspect', '--format', '{{.Image}}', volume.initiator);
+  const rights = ['--privileged', '--network', 'host', '-v', '/dev:/dev', '-v', '/var/lib/copy:/spec'];
+  const name = await one.ok('image', 'inspect', '--format', '{{index .RepoTags 0}}', image);
+  await two.ok('run', '-d', '--name', 'copy', ...rights, name, 'rbd-initiator');
+  await waitFor('the copy is refused', async () =>
+    (await two.ok('logs', 'copy')).includes(`${lock.address} is using the volume`),
+  );
+  expect(await lockOf(volume)).toEqual(lock);
+  await inside(one, 'app', write('second'));
+});
+
+it('lets a suspended host write nothing after a takeover, for ten years', async () => {
+  const { address } = await lockOf(await startApp('asleep'));
+  await suspendDuringWrite();
+  await startIdle(two, 'new', 'asleep');
+  await inside(two, 'new', write('second'));
+  await expectBlockedForGood(address);
+  expect(await wakeUp()).not.toBe('0');
+  await untilAlive(two, 2);
+  await one.ok('rm', '-f', 'app');
+  await untilNoInitiator(one);
+  await inside(two, 'new', 'touch /data/more; sync /data/more');
+  await two.ok('rm', '-f', 'new');
+  expect(await runOnceReleased(one, 'asleep', READ)).toBe('second');
+});
+
+it('also fences a suspended host whose lock somebody has broken, and whose entry in the blocklist has expired', async () => {
+  const volume = await startApp('expired');
+  const { address, id, locker } = await lockOf(volume);
+  await suspendDuringWrite();
+  await ceph.rbd('lock', 'rm', volume.image, id, locker);
+  await ceph.ceph('osd', 'blocklist', 'rm', address);
+  await runOn(two, 'expired', write('second'));
+  await expectBlockedForGood(address);
+  expect(await wakeUp()).not.toBe('0');
+  expect(await runOn(two, 'expired', READ)).toBe('second');
+});
+
+it('fences a suspended host before its volume is rolled back without a mount', async () => {
+  const volume = await startApp('rolled');
+  const { address } = await lockOf(volume);
+  await openebsOk(one, 'snapshot create rolled before --yes');
+  await inside(one, 'app', write('second'));
+  await suspendDuringWrite();
+  await openebsOk(two, 'snapshot rollback rolled@before');
+  await expectBlockedForGood(address);
+  expect(await wakeUp()).not.toBe('0');
+  expect(await runOn(two, 'rolled', READ)).toBe('first');
+});
+
+it('refuses the initiator of a former user, which Docker starts at boot without etcd', async () => {
+  const volume = await startApp('booted');
+  await one.powerOff();
+  await untilAlive(two, 1);
+  await runOn(two, 'booted', write('second'));
+  await cluster.stopEtcd();
+  try {
+    await one.powerOn();
+    await waitFor('the old initiator is refused', async () =>
+      (await one.docker('logs', volume.initiator)).stdout.includes('another host has taken over the volume'),
+    );
+    expect(await one.loops()).toEqual([]);
+  } finally {
+    await cluster.startEtcd();
+  }
+  await untilUsable(one);
+  await untilNoInitiator(one);
+  expect(await runOn(one, 'booted', READ)).toBe('second');
+});
+
+it('gives a host its volume back after its QEMU was killed, and after a power failure', async () => {
+  const volume = await startApp('killed');
+  const { address } = await lockOf(volume);
+  signal(qemusOf(one), 'SIGKILL');
+  await one.ok('rm', '-f', 'app');
+  await startIdle(one, 'app', 'killed', '--restart', 'always');
+  await inside(one, 'app', `[ $(${READ}) = first ]; ${write('second')}`);
+  await expectBlockedForGood(address);
+  await one.reboot();
+  expect(await waitFor('the container runs', () => inside(one, 'app', READ), { ignoreErrors: true })).toBe(
+    'second',
+  );
+});
+
+it('mounts a volume whose records are older than its image', async () => {
+  const volume = await startApp('restored');
+  await one.ok('rm', '-f', 'app');
+  await untilNoInitiator(one);
+  const { id } = JSON.parse(await ceph.rbd('info', '--format', 'json', volume.image)) as { id: string };
+  const claim = ['setxattr', `rbd_header.${id}`, `openebs.claim.${volume.id}`, '40'];
+  expect((await ceph.run('rados', '--pool', RBD_POOL, ...claim)).code).toBe(0);
+  expect(await runOnceReleased(two, 'restored', READ)).toBe('first');
+  expect(await runOnceReleased(one, 'restored', READ)).toBe('first');
+});
+
+it('grows a mounted volume, and never shrinks its image', async () => {
+  const volume = await startApp('grown', { fs: 'xfs' });
+  await resize(two, 'grown', '2G');
+  await untilGrown(one, 'grown', 2048);
+  expect(await mibIn(one, 'app')).toBeGreaterThan(1900);
+  await one.docker('exec', volume.initiator, 'truncate', '-s', '1G', `/run/lun-${volume.id}`);
+  expect(JSON.parse(await ceph.rbd('info', '--format', 'json', volume.image))).toMatchObject({
+    size: 2 ** 31,
+  });
+});
+
+it('says that an image is missing, and removes its volume', async () => {
+  const volume = await startApp('missing');
+  await one.ok('rm', '-f', 'app');
+  await untilNoInitiator(one);
+  await ceph.rbd('rm', volume.image);
+  expect((await tryOn(one, 'missing', READ)).stderr).toContain(`${volume.image} does not exist`);
+  await one.ok('volume', 'rm', 'missing');
+});
+
+it('lets an initiator send 64 requests at a time, also over iSCSI', async () => {
+  for (const options of [{ pool: 'ceph' }, { access: 'iscsi' }]) {
+    const { initiator } = await startApp('deep', options);
+    const limit = await inside(one, initiator, 'cat /run/fusectl/$(stat -c %Ld /run/lun-*)/max_background');
+    expect(Number(limit)).toBeGreaterThanOrEqual(64);
+    await cleanUp(one);
+  }
+});
+
+const faults: Record<string, { begin: () => Promise<unknown>; end: () => Promise<unknown> }> = {
+  unreachable: { begin: () => ceph.cut(one), end: () => ceph.mend(one) },
+  slow: {
+    begin: () =>
+      Promise.resolve().then(() => {
+        ceph.pauseOsd();
+      }),
+    end: () =>
+      Promise.resolve().then(() => {
+        ceph.resumeOsd();
+      }),
+  },
+  full: {
+    begin: () =>
+      ceph.setQuota(1).then(() => waitFor('the pool is full', () => ceph.isFull(), { everyMs: 1000 })),
+    end: () => ceph.setQuota(0),
+  },
+};
+
+it.each(Object.entries(faults))(
+  'delays only its own volumes while Ceph is %s',
+  async (name, { begin, end }) => {
+    const [busy, idle, local] = [`${name}-busy`, `${name}-idle`, `${name}-local`];
+    for (const volume of [busy, idle]) await createVolume(one, volume, { pool: 'ceph' });
+    await runOn(one, idle, write('first'));
+    const writer = await startWriter(one, 'writer', busy);
+    await writer.waitForPasses(1);
+    await begin();
+    const waiting = tryOn(one, idle, READ);
+    await createVolume(one, local);
+    expect(await runOn(one, local, `${write('local')}; ${READ}`)).toBe('local');
+    expect(await one.ok('volume', 'ls', '-q')).toContain(busy);
+    await statusOf(one, busy);
+    expect((await waiting).stderr).toContain('Ceph');
+    await one.killPlugin();
+    await untilUsable(one);
+    expect(await runOn(one, local, READ)).toBe('local');
+    await one.ok('volume', 'rm', local);
+    await end();
+    await writer.waitForPasses();
+    await writer.finish();
+    await verifyWritten(one, busy);
+    expect(await runOnceReleased(two, idle, READ)).toBe('first');
+  },
+);
