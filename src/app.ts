@@ -24,6 +24,7 @@ import { pruneMounts } from './dataplane/mounts/foreign-mounts.js';
 import { HostView } from './dataplane/mounts/host-view.js';
 import { PoolMounts } from './dataplane/pools/pool-mounts.js';
 import type { AppError } from './errors.js';
+import { rejectIfFailedOver } from './failover/takeover/evictions.js';
 import { retryUntilDone } from './lib/retry.js';
 import type { Log } from './log.js';
 import { applyRename } from './startup/node-identity.js';
@@ -181,6 +182,9 @@ function buildHostVolumes(
     hostMounts: plugin.hostView,
     duplicate: cluster.duplicate,
     isBeingTakenDown: () => background()?.clustering.isBeingTakenDown() ?? false,
+    rejectIfFailedOver: (volume) => {
+      rejectIfFailedOver({ node: host.identity.node, cache: cluster.cache }, volume);
+    },
     isCutOff: () => background()?.maintenance.isCutOff() ?? false,
   });
 }

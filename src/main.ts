@@ -5,8 +5,11 @@
  * and disables a plugin that is late. On a busy host, loading all packages takes longer.
  */
 import { parseConfig } from './config/config.js';
+import { identifyEngineRun } from './docker/engine-run.js';
 import { AppError } from './errors.js';
+import { BootHold } from './failover/takeover/boot-hold.js';
 import { armFailPoints } from './lib/fail-points.js';
+import { sleep } from './lib/sleep.js';
 import { createLog } from './log.js';
 import { createVolumeDriver } from './volume-driver/server.js';
 import { StartingService } from './volumes/service/starting-service.js';
@@ -16,6 +19,10 @@ import { StartingService } from './volumes/service/starting-service.js';
  * extend the heartbeat: otherwise other hosts would treat this node as unavailable although its containers still run.
  */
 const EXIT_MS = 8500;
+
+/** The engine tries the socket for about 10 s in all. */
+const HOLD_MS = 3000;
+const HOST_ROOT = '/host';
 
 function readConfig() {
   try {
@@ -45,13 +52,22 @@ process.on('unhandledRejection', (err) => {
   process.exit(70);
 });
 
+// The engine loads its containers as soon as the socket listens.
+const view = (hostPath: string) => HOST_ROOT + hostPath;
+const holding = new BootHold(view)
+  .hold(identifyEngineRun(view, config.dockerSocket))
+  .catch((err: unknown) => {
+    log.warn({ err }, 'cannot keep Docker from starting containers that may have failed over');
+  });
+await Promise.race([holding, sleep(HOLD_MS)]);
+
 await driver.listen(socketPath);
 log.info({ socket: socketPath, startMs: Math.round(performance.now()) }, 'listening');
 
 const { startApp } = await import('./app.js');
 const app = startApp(config, service, {
   log,
-  hostRoot: '/host',
+  hostRoot: HOST_ROOT,
   mountRoot: '/mnt/openebs',
   appDirectory: '/app',
   restart(why) {

@@ -86,6 +86,7 @@ function maintainHost(ctx: Ctx, parts: BackgroundParts, clustering: Clustering):
     problems: () => ({ ...volumes.service.problems(), ...hostProblem(parts) }),
     lostVolumes: () => volumes.service.lostVolumes(),
     clustering,
+    takeovers: parts.longWork.takeovers,
     syslog: startSyslog(ctx, { config, engine, paths }),
     seenMounts: createMountCheck({
       engine,

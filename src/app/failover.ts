@@ -1,12 +1,42 @@
 /** Connects the failover of projects with the engines and the records. */
+import type { Ctx } from '../context.js';
+import { identifyEngineRun } from '../docker/engine-run.js';
 import type { FailoverDeps } from '../failover/deps.js';
 import { ReceivedParcels } from '../failover/parcels.js';
 import { FailoverRecords } from '../failover/records.js';
+import { BootHold } from '../failover/takeover/boot-hold.js';
+import { Takeovers } from '../failover/takeover/takeovers.js';
 import type { SendingDeps } from '../projects/sending/deps.js';
 import type { ProjectParts } from './projects.js';
 
+/** Starts this host's part in failovers, which runs until the signal aborts. */
+export function startFailover(
+  ctx: Ctx,
+  parts: ProjectParts,
+  sending: SendingDeps,
+): { readonly failover: FailoverDeps; readonly takeovers: Takeovers } {
+  const failover = buildFailoverDeps(parts, sending);
+  const takeovers = startTakeovers(ctx, parts, failover);
+  return { failover, takeovers };
+}
+
+function startTakeovers(ctx: Ctx, { host, cluster }: ProjectParts, failover: FailoverDeps): Takeovers {
+  const { config, engine, paths } = host;
+  return new Takeovers(ctx, {
+    ...failover,
+    state: cluster.state,
+    cache: cluster.cache,
+    duplicate: cluster.duplicate,
+    failoverAfterMs: config.failoverAfterMs,
+    failoverPauseMs: config.failoverPauseMs,
+    bootHold: new BootHold(paths.view),
+    engineInfo: (caller) => engine.info(caller),
+    engineRun: () => identifyEngineRun(paths.view, config.dockerSocket),
+  });
+}
+
 /** Builds what the protection and the takeover share. */
-export function buildFailoverDeps({ host, cluster }: ProjectParts, sending: SendingDeps): FailoverDeps {
+function buildFailoverDeps({ host, cluster }: ProjectParts, sending: SendingDeps): FailoverDeps {
   const { cache, liveness, records, state } = cluster;
   const parcels = new ReceivedParcels(host.paths.view(host.paths.standby));
   return { ...sending, records, liveness, parcels, failovers: new FailoverRecords(state, cache) };

@@ -4,6 +4,7 @@ import type { Ctx } from '../context.js';
 import type { MountCheck } from '../dataplane/mounts/mount-check.js';
 import type { RoleContainers } from '../dataplane/roles/role-container.js';
 import type { Engine } from '../docker/engine.js';
+import type { Takeovers } from '../failover/takeover/takeovers.js';
 import { sleep } from '../lib/sleep.js';
 import type { Summaries } from '../snapshots/summaries.js';
 import type { SharedState } from '../startup/shared-state.js';
@@ -39,6 +40,7 @@ export interface MaintenanceDeps extends ReporterDeps, VolumeTasksDeps {
   readonly seenMounts: MountCheck;
   readonly clustering: { close(): Promise<void> };
   readonly syslog: SyslogTask;
+  readonly takeovers: Pick<Takeovers, 'close' | 'problems'>;
   readonly pace?: Pace;
 }
 
@@ -84,7 +86,7 @@ export function startMaintenance(ctx: Ctx, deps: MaintenanceDeps): StartedMainte
     metrics: () => reporter.metrics(),
     publishNode: () => reporter.publishNode(),
     async close(): Promise<void> {
-      await reporter.close();
+      await Promise.all([reporter.close(), deps.takeovers.close()]);
       await Promise.all([loops, deps.clustering.close(), deps.syslog.closed]);
       deps.liveness.close();
       await cache.close();
@@ -148,6 +150,7 @@ function problemsOf(deps: MaintenanceDeps, results: TaskResults): Record<string,
     ...(lost !== null && { address: lost }),
     ...results.problems(),
     ...deps.syslog.problems(),
+    ...deps.takeovers.problems(),
     ...(host !== null && { clone: duplicateNodeText(host, deps.identity.node) }),
   };
 }

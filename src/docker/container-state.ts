@@ -107,6 +107,11 @@ function stateOf({ Running, Restarting }: Docker.ContainerInspectInfo['State']):
   return Running ? 'running' : 'stopped';
 }
 
+/** True for the engine's error about a container that could not be created or started because of a volume. */
+export function isFailedMount(error: string): boolean {
+  return FAILED_MOUNT.test(error);
+}
+
 function failureOf(error: string): StartFailure | null {
   if (FAILED_MOUNT.test(error)) return 'mount';
   return FAILED_DEPENDENCY.test(error) ? 'dependency' : null;

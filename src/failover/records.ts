@@ -3,7 +3,7 @@ import type { Ctx } from '../context.js';
 import { type FailoverRecord, failoverRecord, SINGLE_CONTAINER } from '../state/failover-record.js';
 import { keys } from '../state/keys.js';
 import type { RecordCache } from '../state/record-cache.js';
-import type { Comparison, State } from '../state/state.js';
+import type { State, Transaction } from '../state/state.js';
 import { unchanged } from '../state/transaction.js';
 import { decodeAll } from '../volumes/records/known-volumes.js';
 
@@ -25,6 +25,7 @@ export function titleOf(name: string): string {
 export class FailoverRecords {
   readonly #state: Pick<State, 'transact'>;
   readonly #cache: RecordCache;
+  readonly #listeners: ((name: string) => void)[] = [];
 
   constructor(state: Pick<State, 'transact'>, cache: RecordCache) {
     this.#state = state;
@@ -49,13 +50,13 @@ export class FailoverRecords {
 
   /**
    * Changes the newest record in one transaction, and returns the result. Repeats that if another host has written the record first.
-   * @param conditions more comparisons for the transaction. If one fails, it changes nothing and returns the record as it is
+   * @param more comparisons and operations for the transaction. If a comparison fails, it changes nothing and returns the record as it is
    */
   async change(
     ctx: Ctx,
     name: string,
     change: RecordChange,
-    conditions: readonly Comparison[] = [],
+    more: Transaction = { if: [], then: [] },
   ): Promise<FailoverRecord | null> {
     const key = keys.failover(name);
     let triedRevision: number | undefined;
@@ -66,15 +67,22 @@ export class FailoverRecords {
       if (revision === triedRevision) return before;
       const after = change(before);
       if (after === before) return before;
-      const then = [after === null ? { delete: key } : { put: key, value: failoverRecord.encode(after) }];
-      const result = await this.#state.transact(ctx, { if: [unchanged(key, entry), ...conditions], then });
-      if (result.ok) return this.#cache.record(result.revision, then).then(() => after);
+      const then = [
+        after === null ? { delete: key } : { put: key, value: failoverRecord.encode(after) },
+        ...more.then,
+      ];
+      const result = await this.#state.transact(ctx, { if: [unchanged(key, entry), ...more.if], then });
       triedRevision = revision;
+      if (!result.ok) continue;
+      await this.#cache.record(result.revision, then);
+      for (const listener of this.#listeners) listener(name);
+      return after;
     }
   }
 
-  /** Calls the listener with the name of each record that has changed. It may miss this process's own writes. */
+  /** Calls the listener with the name of each record that has changed. */
   onChange(listener: (name: string) => void): void {
+    this.#listeners.push(listener);
     this.#cache.onChange((changed) => {
       for (const key of changed)
         if (key.startsWith(keys.failovers)) listener(key.slice(keys.failovers.length));

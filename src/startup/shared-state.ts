@@ -173,6 +173,8 @@ export async function openRecords(
       keys.placement,
       keys.backupDefault,
       keys.failovers,
+      keys.failoverPauses,
+      keys.projectEvictions,
       keys.repositories,
       keys.cephPools,
     ],

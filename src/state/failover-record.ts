@@ -44,3 +44,14 @@ export const failoverRecord = codec('failover', {
 
 /** A project or a single container with the label `openebs.failover`. */
 export type FailoverRecord = typeof failoverRecord extends Codec<infer Value> ? Value : never;
+
+/** The codec of the record that tells a host which project it has lost. That host deletes it when it has removed the containers. */
+export const projectEviction = codec('project eviction', {
+  name: failoverName,
+  /** The name of the host that has taken over. */
+  to: z.string(),
+  volumes: texts,
+});
+
+/** A project that has failed over from a host. */
+export type ProjectEviction = typeof projectEviction extends Codec<infer Value> ? Value : never;

@@ -89,6 +89,11 @@ export const keys = {
   /** Where a project with the label `openebs.failover` runs, and which host takes over. */
   failover: (name: string) => `${root}/failovers/${name}`,
   failovers: `${root}/failovers/`,
+  /** Exists for FAILOVER_PAUSE after the plugin of a host has stopped on purpose. Its projects do not fail over meanwhile. */
+  failoverPause: (node: string) => `${root}/failover-pauses/${node}`,
+  failoverPauses: `${root}/failover-pauses/`,
+  projectEviction: (node: string, name: string) => `${root}/project-evictions/${node}/${name}`,
+  projectEvictions: `${root}/project-evictions/`,
   /** The URLs that are called after each backup. */
   notification: (kind: string) => `${root}/notifications/${kind}`,
   notifications: `${root}/notifications/`,

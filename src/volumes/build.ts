@@ -62,7 +62,15 @@ import { StoppingContainers } from './using/stopping-containers.js';
 import { WritePauses } from './using/write-pauses.js';
 import { releaseFromUnavailableNode } from './service/removal.js';
 
-type Given = 'node' | 'paths' | 'records' | 'inventory' | 'isBeingTakenDown' | 'isCutOff' | 'duplicate';
+type Given =
+  | 'node'
+  | 'paths'
+  | 'records'
+  | 'inventory'
+  | 'isBeingTakenDown'
+  | 'isCutOff'
+  | 'rejectIfFailedOver'
+  | 'duplicate';
 
 /** What the volumes get from the rest of the plugin. */
 export interface VolumesParts extends Required<Pick<VolumeDeps, Given>> {
@@ -300,6 +308,7 @@ function collectDeps(ctx: Ctx, parts: VolumesParts, plane: DataPlane, helpers: H
     duplicate: parts.duplicate,
     isBeingTakenDown: parts.isBeingTakenDown,
     isCutOff: parts.isCutOff,
+    rejectIfFailedOver: parts.rejectIfFailedOver,
     engine,
     isImportingImage: () => engine.imageState() === 'importing',
     store: plane.store,

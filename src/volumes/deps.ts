@@ -90,6 +90,8 @@ export interface VolumeDeps extends Pick<Config, Settings> {
   readonly isBeingTakenDown?: () => boolean;
   /** True while this host has lost its heartbeat: what it knows about other hosts may then be outdated. */
   readonly isCutOff?: () => boolean;
+  /** Throws for a volume of a project that has failed over from this host. */
+  readonly rejectIfFailedOver?: (volume: string) => void;
   /** True while Docker imports the image of the plugin's containers. */
   readonly isImportingImage?: () => boolean;
   /** For work that continues after its call was answered. */

@@ -56,4 +56,5 @@ export const taskNames: Readonly<Record<string, string>> = {
   older: 'search for containers with an older image',
   node: 'setting NODE_ID',
   clone: 'node ID',
+  failover: 'projects that wait since the start of Docker',
 };

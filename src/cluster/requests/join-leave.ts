@@ -3,8 +3,10 @@ import { hash, randomUUID } from 'node:crypto';
 import { type Ctx, withDeadline } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { sleep } from '../../lib/sleep.js';
+import { failoverRecord } from '../../state/failover-record.js';
 import { keys } from '../../state/keys.js';
 import { type PeerRecord, records } from '../../state/records.js';
+import { unchanged } from '../../state/transaction.js';
 import { fingerprintOf } from '../certificates/authority.js';
 import { askToJoin } from '../join/client.js';
 import { parseToken } from '../join/token-text.js';
@@ -105,6 +107,13 @@ export async function leave(
   return whilePaused(tolerated, () => leaveNow(ctx, deps, options));
 }
 
+/** The containers of this host keep running, so their standbys must not take it for lost. */
+async function endFailovers(ctx: Ctx, { node, state }: RequestDeps): Promise<void> {
+  for (const entry of (await state.range(ctx, keys.failovers)).entries)
+    if (failoverRecord.decodeOrNull(entry)?.node === node)
+      await state.transact(ctx, { if: [unchanged(entry.key, entry)], then: [{ delete: entry.key }] });
+}
+
 async function leaveNow(ctx: Ctx, deps: RequestDeps, { force }: { force: boolean }): Promise<ClusterChange> {
   const { formation, node, own, paths, restart, state } = deps;
   let hasLeftEtcd = false;
@@ -113,6 +122,7 @@ async function leaveNow(ctx: Ctx, deps: RequestDeps, { force }: { force: boolean
     await removeMember(ctx, deps);
     hasLeftEtcd = true;
     await formation?.stop();
+    await endFailovers(ctx, deps);
     await forgetNode(ctx, state, node);
   } catch (reason) {
     own.isLeaving = false;

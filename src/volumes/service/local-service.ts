@@ -109,7 +109,7 @@ export class LocalVolumeService implements VolumeService {
     const answerBy = performance.now() + this.#deps.mountTimeoutMs + UNDO_MS;
     const mounting = this.#work.locks.run(ctx, name, async () => {
       const volume = await this.#waitForVolume(ctx, name);
-      this.#rejectIfIncomplete(name);
+      this.#rejectIfUnusable(name);
       await this.#deps.pauses.giveWay(name);
       this.#work.noteMount(name);
       await counts.add(volume.id, mountId);
@@ -119,7 +119,7 @@ export class LocalVolumeService implements VolumeService {
         // The convergence can end without a mount, because the volume was removed at the same time.
         if (!this.#deps.records.isReady(volume)) throw beingRemovedError(name);
         // The records may have been outdated before the attachment.
-        this.#rejectIfIncomplete(name);
+        this.#rejectIfUnusable(name);
         await this.#owners.mounted(ctx, volume, mountId);
         ctx.signal.throwIfAborted();
       } catch (reason) {
@@ -138,7 +138,8 @@ export class LocalVolumeService implements VolumeService {
     return mounting.catch((reason: unknown) => this.#failStart(name, reason));
   }
 
-  #rejectIfIncomplete(name: string): void {
+  #rejectIfUnusable(name: string): void {
+    this.#deps.rejectIfFailedOver?.(name);
     const filling = this.#deps.records.volume(name)?.filling;
     if (filling !== undefined) throw fillingError(name, filling, 'unavailable');
   }

@@ -157,6 +157,7 @@ function start(duplicate: DuplicateNode = { host: null, isChecked: true }): Main
         return done('look');
       },
     },
+    takeovers: { close: () => Promise.resolve(), problems: () => ({}) },
     version: '1.2.3',
     pace: { ...PACE, checks: OFTEN, repairs: OFTEN, searches: OFTEN, engineStartMs: 200, mountCheckMs: 5 },
   };

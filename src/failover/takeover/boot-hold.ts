@@ -1,0 +1,105 @@
+/**
+ * Keeps a starting engine from starting the containers of protected projects, which may run on another host by now.
+ *
+ * The engine waits for the plugin's socket before it loads its containers, and it restarts only containers that it has started before.
+ * So the plugin clears that flag in the engine's files before it listens. The engine sets it again at the next start of the container,
+ * and the restart policy stays as it is. This file imports little, because the engine does not wait long.
+ */
+import { mkdir, open, readdir, rm } from 'node:fs/promises';
+import path from 'node:path';
+import { z } from 'zod';
+import { readJsonFile, unlessMissing, writeFileAtomic } from '../../lib/files.js';
+import { labelsOf, PROJECT_LABEL } from '../../lib/container-labels.js';
+import { asObject, asText, type JsonObject, parseJson } from '../../lib/json.js';
+import { SINGLE_CONTAINER } from '../../state/failover-record.js';
+
+const listShape = z.object({
+  /** Docker's data directory on the host. */
+  dataRoot: z.string(),
+  /** The run of the engine in which no container is held any more (docker/engine-run.ts). */
+  engineRun: z.string(),
+  /** The names of their records. */
+  projects: z.array(z.string()),
+});
+/** What to hold when the engine starts again. */
+export type HoldList = z.infer<typeof listShape>;
+
+/** A container that the engine has not started because of the hold. */
+export interface HeldContainer {
+  readonly id: string;
+  readonly isManuallyStopped: boolean;
+}
+
+const FILE = '/var/lib/openebs/boot-hold.json';
+const FLAG = '"HasBeenStartedBefore":';
+/** The engine reads this as false. It is as long as `true`, so the change is one small write, which also works on a full disk. */
+const CLEARED = 'null';
+
+/** Reads and changes the list, and the files of the engine. */
+export class BootHold {
+  readonly #view: (hostPath: string) => string;
+
+  /** @param view converts a path on the host to the path in this process */
+  constructor(view: (hostPath: string) => string) {
+    this.#view = view;
+  }
+
+  /**
+   * Returns null if this host has nothing to hold.
+   * @throws `internal` if the file is damaged
+   */
+  read(): Promise<HoldList | null> {
+    return readJsonFile(this.#view(FILE), listShape, `${FILE} is damaged: the plugin replaces it`);
+  }
+
+  /** Replaces the list. Null removes it. */
+  async save(list: HoldList | null): Promise<void> {
+    const file = this.#view(FILE);
+    if (list === null) return rm(file, { force: true });
+    await mkdir(path.dirname(file), { recursive: true });
+    await writeFileAtomic(file, JSON.stringify(list));
+  }
+
+  /** Holds the containers of the listed projects, unless only the plugin has restarted. */
+  async hold(engineRun: string): Promise<void> {
+    const list = await this.read();
+    if (list === null || list.engineRun === engineRun) return;
+    for await (const { handle, content, config } of this.#containers(list, 'r+')) {
+      const at = content.indexOf(`${FLAG}true`);
+      if (at >= 0 && list.projects.some((project) => belongsTo(config, project)))
+        await handle.write(CLEARED, at + FLAG.length);
+    }
+  }
+
+  /** Returns the containers that were held at this or an earlier boot, and have not started since. */
+  async held(list: HoldList, project: string): Promise<HeldContainer[]> {
+    const found: HeldContainer[] = [];
+    for await (const { config } of this.#containers(list, 'r')) {
+      const hasRun = Date.parse(asText(asObject(config['State'])['StartedAt'])) > 0;
+      if (hasRun && config['HasBeenStartedBefore'] !== true && belongsTo(config, project))
+        found.push({
+          id: asText(config['ID']),
+          isManuallyStopped: config['HasBeenManuallyStopped'] === true,
+        });
+    }
+    return found;
+  }
+
+  /** Finds nothing if Docker's data directory is outside of /var/lib, where the plugin cannot see it. */
+  async *#containers({ dataRoot }: HoldList, flags: 'r' | 'r+') {
+    const directory = this.#view(path.join(dataRoot, 'containers'));
+    for (const id of (await unlessMissing(readdir(directory))) ?? []) {
+      await using handle = await unlessMissing(open(path.join(directory, id, 'config.v2.json'), flags));
+      if (handle === null) continue;
+      const content = await handle.readFile();
+      yield { handle, content, config: asObject(parseJson(content.toString())) };
+    }
+  }
+}
+
+/** An image may have set the label. That only delays the start of its container. */
+function belongsTo(config: JsonObject, project: string): boolean {
+  return [labelsOf(config)[PROJECT_LABEL], asText(config['Name']).replace('/', SINGLE_CONTAINER)].includes(
+    project,
+  );
+}

@@ -1,0 +1,94 @@
+/**
+ * Decides that a project belongs to this host from now on.
+ *
+ * INVARIANTS
+ * - One transaction decides. It compares the record, and that the lost host has neither a heartbeat nor a pause. So nothing fails over
+ *   while etcd has no majority, and a host that has written its heartbeat and then reads the record knows whether it has the project.
+ * - No project moves back, except to a host whose successor was lost before the project ran there. Nobody else could start it.
+ */
+import type { Ctx } from '../../context.js';
+import { failPoint } from '../../lib/fail-points.js';
+import { asText } from '../../lib/json.js';
+import { type FailoverRecord, projectEviction } from '../../state/failover-record.js';
+import { keys } from '../../state/keys.js';
+import { isUnavailable } from '../../volumes/records/liveness.js';
+import { isHeldExclusively, storingNode } from '../../volumes/records/volume.js';
+import { membersOf } from '../members.js';
+import { titleOf } from '../records.js';
+import type { TakeoverDeps } from './deps.js';
+
+/** True if this host is next, and the host of the project has been unavailable for long enough. It answers from memory. */
+export function isTakeoverDue(deps: TakeoverDeps, record: FailoverRecord): boolean {
+  const { cache, failoverAfterMs, liveness, node } = deps;
+  if (successorOf(record) !== node || liveness.unavailableMs(node) !== 0) return false;
+  if (!isUnavailable(liveness, record.node, failoverAfterMs)) return false;
+  if (cache.get(keys.failoverPause(record.node)) !== null) return false;
+  return record.volumes.every((name) => isMountable(deps, name));
+}
+
+function successorOf({ arrival, running, standby, version }: FailoverRecord): string | null {
+  return version === null || running.length === 0 ? null : (arrival?.from ?? standby);
+}
+
+/** Without its volumes, the project cannot run here either. Its host may return before they do. */
+function isMountable({ liveness, records }: TakeoverDeps, name: string): boolean {
+  const volume = records.readableVolume(name);
+  // The start reports a volume that was removed.
+  if (volume === null) return true;
+  const host = storingNode(volume);
+  return !isHeldExclusively(volume) && (host === null || !isUnavailable(liveness, host));
+}
+
+/** Takes the project, unless its record has changed or its host is back. */
+export async function decide(ctx: Ctx, deps: TakeoverDeps, known: FailoverRecord): Promise<void> {
+  const { events, failovers, node, records } = deps;
+  const { name, node: from } = known;
+  if (known.arrival && !(await canRunAgain(ctx, deps, known))) return;
+  const isSame = (now: FailoverRecord) => now.node === from && now.version === known.version;
+  const take = (now: FailoverRecord | null) =>
+    now && isSame(now) && isTakeoverDue(deps, now) ? takenBy(node, now) : now;
+  const eviction = projectEviction.encode({
+    schema: 1,
+    name,
+    to: records.nodeName(node),
+    volumes: known.volumes,
+  });
+  const after = await failovers.change(ctx, name, take, {
+    if: [keys.alive(from), keys.failoverPause(from), keys.teardown].map((key) => ({ key, absent: true })),
+    then: [
+      { put: keys.projectEviction(from, name), value: eviction },
+      { delete: keys.projectEviction(node, name) },
+    ],
+  });
+  if (after?.node !== node) return;
+  const attributes = { from: records.nodeName(from) };
+  ctx.log.warn({ project: titleOf(name), ...attributes }, 'taking over from a host that is unavailable');
+  events.note({ type: 'project', action: 'failover', actorId: name, attributes });
+  await failPoint('after failover is decided');
+}
+
+function takenBy(node: string, record: FailoverRecord): FailoverRecord {
+  return {
+    ...record,
+    node,
+    standby: null,
+    problems: [],
+    number: record.number + 1,
+    arrival: { from: record.node, state: 'starting' },
+  };
+}
+
+/** True if a host that has lost the project still has its parcel, or the containers that should run. */
+async function canRunAgain(ctx: Ctx, deps: TakeoverDeps, record: FailoverRecord): Promise<boolean> {
+  if (await hasParcel(deps, record)) return true;
+  const names = (await membersOf(ctx, deps, record.name)).map(({ Name }) => asText(Name).slice(1));
+  return record.running.every((name) => names.includes(name));
+}
+
+/** True if this host has received the version of the project that its record names. */
+export async function hasParcel(
+  { parcels }: TakeoverDeps,
+  { name, version }: FailoverRecord,
+): Promise<boolean> {
+  return version !== null && (await parcels.find({ name, version })) !== null;
+}

@@ -1,0 +1,48 @@
+/** What a host does about a project that has failed over to another one while it was unavailable. */
+import type { Ctx } from '../../context.js';
+import { networksOf } from '../../docker/container-spec.js';
+import { failPoint } from '../../lib/fail-points.js';
+import { stopContainers } from '../../projects/lifecycle.js';
+import type { SavedContainer } from '../../projects/manifest.js';
+import { observeNetwork } from '../../projects/observation.js';
+import { isOwnNetwork, removeIfUnused } from '../../projects/replacement.js';
+import { inDependencyOrder, saveContainer } from '../../projects/saved-container.js';
+import type { ProjectEviction } from '../../state/failover-record.js';
+import { keys } from '../../state/keys.js';
+import type { FailoverDeps } from '../deps.js';
+import { membersOf } from '../members.js';
+import { titleOf } from '../records.js';
+import type { TakeoverDeps } from './deps.js';
+import { isEvicted } from './evictions.js';
+
+/** Returns the containers that a project has on this host, each after those that it depends on. */
+export async function containersOf(ctx: Ctx, deps: FailoverDeps, name: string): Promise<SavedContainer[]> {
+  return inDependencyOrder((await membersOf(ctx, deps, name)).map(saveContainer));
+}
+
+/**
+ * Stops the containers of a project that this host has lost. It removes them with their networks when the project has started on its
+ * new host. Until then, they may be the only description of it.
+ */
+export async function giveUp(ctx: Ctx, deps: TakeoverDeps, { name, to }: ProjectEviction): Promise<void> {
+  const { cache, engine, events, failovers, node, state } = deps;
+  if (!(await isEvicted(ctx, deps, name))) return;
+  const record = await failovers.fetch(ctx, name);
+  const containers = await containersOf(ctx, deps, name);
+  if (containers.some(({ wasRunning }) => wasRunning)) await stopContainers(ctx, engine, containers);
+  if (record?.arrival?.from === node) return;
+  for (const { id } of containers.toReversed()) await engine.remove(ctx, 'containers', id);
+  await failPoint('after failover has removed old containers');
+  for (const key of new Set(containers.flatMap(({ spec }) => networksOf(spec))))
+    for (const network of await observeNetwork(ctx, deps, key))
+      if (isOwnNetwork(name, network)) await removeIfUnused(ctx, deps, network.id);
+  const then = [{ delete: keys.projectEviction(node, name) }];
+  const result = await state.transact(ctx, { if: [], then });
+  if (result.ok) await cache.record(result.revision, then);
+  const attributes = { to };
+  ctx.log.warn(
+    { project: titleOf(name), ...attributes },
+    'removed the containers of a project that has failed over',
+  );
+  events.note({ type: 'project', action: 'failover-cleanup', actorId: name, attributes });
+}

@@ -1,0 +1,193 @@
+/**
+ * Runs this host's part in failovers: as the standby, as the new host and as the old host. Each project has at most one task at a time,
+ * and no task waits for another host. A host that has no part sleeps.
+ */
+import { type Ctx, withDeadline } from '../../context.js';
+import { AppError } from '../../errors.js';
+import { InterruptiblePause, msToBeat } from '../../lib/sleep.js';
+import { keys } from '../../state/keys.js';
+import { titleOf } from '../records.js';
+import { Arrivals } from './arrivals.js';
+import { decide, isTakeoverDue } from './decision.js';
+import type { TakeoverDeps } from './deps.js';
+import { evictionsOf } from './evictions.js';
+import { canFailOverFrom, HeldProjects } from './held-projects.js';
+import { giveUp } from './old-host.js';
+
+/** So many projects start at the same time. More would overload a host that has its own work. */
+export const MOST_STARTS = 4;
+const POLL_MS = 1000;
+const IDLE_MS = 3_600_000;
+/** The pause before the same work for the same project doubles up to this. */
+const MAX_PAUSE_MS = 8000;
+/** The plugin has 8.5 s for its whole shutdown. */
+const PAUSE_WRITE_MS = 4000;
+
+interface Task {
+  readonly kind: 'release' | 'decide' | 'start' | 'give up' | 'save the list' | 'end the pause';
+  /** The name of the record. The tasks of the host have keys that no record can have. */
+  readonly key: string;
+  /** Tells this work from earlier work of the same kind. */
+  readonly stage?: string;
+  run(ctx: Ctx): Promise<void>;
+}
+
+/** The last run of a task that is still needed. */
+interface Run {
+  readonly what: string;
+  readonly pauseMs: number;
+  readonly dueMs: number;
+  readonly error: string;
+}
+
+/** Runs until the signal aborts. */
+export class Takeovers {
+  readonly #ctx: Ctx;
+  readonly #deps: TakeoverDeps;
+  readonly #held: HeldProjects;
+  readonly #arrivals: Arrivals;
+  readonly #pause = new InterruptiblePause();
+  /** By key. */
+  readonly #running = new Map<string, Task>();
+  readonly #lastRuns = new Map<string, Run>();
+  #onSettled: (name: string) => void = () => undefined;
+
+  constructor(ctx: Ctx, deps: TakeoverDeps) {
+    this.#ctx = { ...ctx, requestId: 'failover' };
+    this.#deps = deps;
+    this.#held = new HeldProjects(deps);
+    this.#arrivals = new Arrivals(deps);
+    deps.failovers.onChange(() => {
+      this.#pause.request();
+    });
+    deps.cache.onChange((changed) => {
+      const own = [keys.failoverPause(deps.node), keys.projectEviction(deps.node, '')];
+      if (changed.some((key) => own.some((prefix) => key.startsWith(prefix)))) this.#pause.request();
+    });
+    void this.#loop();
+  }
+
+  /** False while the containers of a project are held at boot, or belong to a project that has failed over. They must not be protected then. */
+  isSettled(name: string): boolean {
+    const { cache, node } = this.#deps;
+    return !this.#held.has(name) && cache.get(keys.projectEviction(node, name)) === null;
+  }
+
+  /** Calls the listener when a project may have become settled. */
+  onSettled(listener: (name: string) => void): void {
+    this.#onSettled = listener;
+  }
+
+  /** Returns the problem for `status`, if projects do not start after a boot. */
+  problems(): Record<string, string> {
+    const names = this.#held.names().filter((name) => this.#lastRuns.has(name));
+    const error = this.#lastRuns.get(names[0] ?? '')?.error;
+    if (error === undefined) return {};
+    const text = `the plugin does not start ${names.map(titleOf).join(', ')} until it knows that no other host has taken over: ${error}. If you know that, use "docker start"`;
+    return { failover: text };
+  }
+
+  /** Tells the standbys that this host stops on purpose. Call it after the signal has aborted. Never rejects. */
+  async close(): Promise<void> {
+    const { duplicate, failoverPauseMs, failovers, node, state } = this.#deps;
+    if (failoverPauseMs === 0 || duplicate.host !== null) return;
+    if (!failovers.all().some((record) => canFailOverFrom(node, record))) return;
+    const ctx = withDeadline({ ...this.#ctx, signal: new AbortController().signal }, PAUSE_WRITE_MS);
+    try {
+      const lease = await state.lease(ctx, failoverPauseMs);
+      const value = JSON.stringify({ since: new Date().toISOString() });
+      await state.transact(ctx, { if: [], then: [{ put: keys.failoverPause(node), value, lease }] });
+    } catch (err) {
+      ctx.log.warn(
+        { err },
+        'cannot pause the failover: the projects of this host may start on their standbys',
+      );
+    }
+  }
+
+  async #loop(): Promise<void> {
+    const { signal } = this.#ctx;
+    await this.#held.load(this.#ctx);
+    while (!signal.aborted) {
+      const tasks = this.#deps.duplicate.host === null ? this.#plan() : [];
+      for (const key of this.#lastRuns.keys())
+        if (!tasks.some((task) => task.key === key)) this.#lastRuns.delete(key);
+      for (const task of tasks) if (this.#mayBegin(task)) void this.#run(task);
+      const { failovers, node } = this.#deps;
+      const hasPart =
+        tasks.length > 0 || failovers.all().some((one) => [one.node, one.standby].includes(node));
+      await this.#pause.sleep(hasPart ? msToBeat(POLL_MS) : IDLE_MS, signal);
+    }
+  }
+
+  #plan(): Task[] {
+    const known = [...this.#deps.failovers.all(), ...evictionsOf(this.#deps)].map(({ name }) => name);
+    const names = [...new Set([...this.#held.names(), ...known])];
+    return [...this.#planForHost(), ...names.flatMap((name) => this.#planFor(name) ?? [])];
+  }
+
+  *#planForHost(): Generator<Task> {
+    const { cache, liveness, node, state } = this.#deps;
+    if (this.#held.isOutdated())
+      yield { kind: 'save the list', key: '/list', run: (ctx) => this.#held.save(ctx) };
+    const key = keys.failoverPause(node);
+    const pause = cache.get(key);
+    if (pause === null || liveness.unavailableMs(node) !== 0) return;
+    const run = async (ctx: Ctx) => {
+      // The heartbeat may be the one that the last process has left.
+      await this.#deps.engineInfo(ctx);
+      await state.transact(ctx, { if: [{ key, modRevision: pause.modRevision }], then: [{ delete: key }] });
+    };
+    yield { kind: 'end the pause', key, run };
+  }
+
+  #planFor(key: string): Task | null {
+    const deps = this.#deps;
+    if (this.#held.has(key)) return { key, kind: 'release', run: (ctx) => this.#held.release(ctx, key) };
+    const record = deps.failovers.get(key);
+    const eviction = evictionsOf(deps).find(({ name }) => name === key);
+    const task = { key, stage: JSON.stringify([record?.number, record?.arrival?.from]) };
+    if (record && isTakeoverDue(deps, record)) {
+      const run = async (ctx: Ctx) => {
+        if (eviction && record.arrival) await giveUp(ctx, deps, eviction);
+        await decide(ctx, deps, record);
+      };
+      return { ...task, kind: 'decide', run };
+    }
+    if (eviction) return { ...task, kind: 'give up', run: (ctx) => giveUp(ctx, deps, eviction) };
+    if (record?.node !== deps.node || !record.arrival) return null;
+    return { ...task, kind: 'start', run: (ctx) => this.#arrivals.advance(ctx, key) };
+  }
+
+  #mayBegin(task: Task): boolean {
+    const last = this.#lastRuns.get(task.key);
+    if (this.#running.has(task.key) || (last?.what === whatOf(task) && performance.now() < last.dueMs))
+      return false;
+    const starts = [...this.#running.values()].filter(({ kind }) => kind === 'start');
+    return task.kind !== 'start' || starts.length < MOST_STARTS;
+  }
+
+  async #run(task: Task): Promise<void> {
+    const { key, kind } = task;
+    const ctx = this.#ctx;
+    const known = this.#lastRuns.get(key);
+    const last = known?.what === whatOf(task) ? known : undefined;
+    this.#running.set(key, task);
+    const error = await task.run(ctx).then(
+      () => '',
+      (err: unknown) => AppError.from(err).message,
+    );
+    if (error !== '' && error !== last?.error && !ctx.signal.aborted)
+      ctx.log.warn({ project: key, step: kind, error }, 'a step of a failover has failed');
+    // A boot must not take longer than necessary.
+    const pauseMs = Math.min(2 * (last?.pauseMs ?? POLL_MS / 4), kind === 'release' ? POLL_MS : MAX_PAUSE_MS);
+    this.#lastRuns.set(key, { what: whatOf(task), pauseMs, dueMs: performance.now() + pauseMs, error });
+    this.#running.delete(key);
+    if (['release', 'give up'].includes(kind) && this.isSettled(key)) this.#onSettled(key);
+    this.#pause.request();
+  }
+}
+
+function whatOf({ kind, stage = '' }: Task): string {
+  return `${kind} ${stage}`;
+}
