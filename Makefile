@@ -5,7 +5,7 @@ export PATH := $(CURDIR)/node_modules/.bin:$(PATH)
 VITEST = node_modules/.bin/node node_modules/vitest/vitest.mjs run --config test/vitest.config.ts --project
 
 .DEFAULT_GOAL := help
-.PHONY: help up down test hosts campaign check unit integration contract quick coverage bench image plugin registrator cli release push clean
+.PHONY: help up down test hosts campaign check unit integration contract quick coverage bench image ceph plugin registrator cli release push clean
 
 help: ## list the targets
 	@echo 'usage: make TARGET'
@@ -66,6 +66,10 @@ image: ## build the data-plane image: build/image.tar.gz
 	@plugin/dev/setup.sh build
 	@plugin/build/image.sh
 
+ceph: ## build the optional image with Ceph's client: build/ceph/image.tar.gz
+	@plugin/dev/setup.sh build
+	@plugin/build/ceph.sh
+
 plugin: ## build the plugin, which contains the data-plane image: build/plugin
 	@plugin/dev/setup.sh build
 	@plugin/build/plugin.sh
@@ -78,7 +82,7 @@ cli: ## build the command `docker openebs`: build/docker-openebs, and build/dock
 	@plugin/dev/setup.sh npm
 	@plugin/build/cli.sh
 
-release: ## build the release archive; ARCH=arm64 or ARCH=amd64 selects the architecture
+release: ## build the release archive and the Ceph client; ARCH=arm64 or ARCH=amd64 selects the architecture
 	@ARCH='$(ARCH)' plugin/dev/setup.sh build
 	@ARCH='$(ARCH)' plugin/release/archive.sh
 

@@ -38,7 +38,7 @@ jobs:
         env: { GH_TOKEN: '${{ github.token }}' }
         run: |
           gh release view "$GITHUB_REF_NAME" || gh release create "$GITHUB_REF_NAME" --notes-file CHANGELOG.md || true
-          gh release upload --clobber "$GITHUB_REF_NAME" build/openebs-*.tar.gz build/openebs-*.sha256
+          gh release upload --clobber "$GITHUB_REF_NAME" build/openebs-*.tar.gz build/openebs-*.sha256 build/openebs-ceph-*.image
       - name: Publish the plugin and the registrator's image
         run: |
           echo '${{ github.token }}' | docker login ghcr.io -u '${{ github.actor }}' --password-stdin

@@ -1,8 +1,10 @@
 #!/bin/sh
 # Builds the release archive, which contains everything that a host with Docker needs: build/openebs-VERSION-linux-ARCH.tar.gz
-# usage: archive.sh [--folder]     --folder: builds only the folder build/release/, not the archive
+# The optional Ceph client is a second file: build/openebs-ceph-VERSION-linux-ARCH.image
+# usage: archive.sh [--folder]     --folder: builds only the folder build/release/, without the archive and the Ceph client
 . "$(dirname "$0")/../lib.sh"
 
+[ "${1:-}" = --folder ] || "$top/plugin/build/ceph.sh"
 "$top/plugin/release/pack.sh"
 "$top/plugin/build/registrator.sh"
 "$top/plugin/build/cli.sh" static
@@ -11,7 +13,7 @@ name=openebs-$version-linux-$architecture
 release=$build/release
 folder=$release/$name
 hash=$(hash_text "$(cat "$build/packed.hash" "$build/registrator.hash" "$build/cli/docker-openebs-static.hash")" \
-    "$(hash_of README.md CHANGELOG.md LICENSE docs plugin/release)")
+    "$(cat "$build/packed/ceph-image.json" 2>/dev/null)" "$(hash_of README.md CHANGELOG.md LICENSE docs plugin/release)")
 
 make_folder() {
     rm -rf "$release" "$release.hash"
@@ -47,3 +49,5 @@ say "release: build/release/$name is ready"
 tar -C "$release" -czf "$build/$name.tar.gz" "$name"
 (cd "$build" && sha256sum "$name.tar.gz" >"$name.tar.gz.sha256")
 say "release: build/$name.tar.gz, $(du -m "$build/$name.tar.gz" | cut -f1) MB"
+cp "$build/ceph/image.tar.gz" "$build/$ceph_file"
+say "release: build/$ceph_file, $(du -m "$build/$ceph_file" | cut -f1) MB"

@@ -1,6 +1,6 @@
 #!/bin/sh
 # Installs or upgrades the Docker plugin openebs and the command `docker openebs`.
-# usage: sudo ./install.sh [SETTING=VALUE...]     docs/settings.md lists the settings
+# usage: sudo ./install.sh [--ceph-client FILE] [SETTING=VALUE...]     docs/settings.md lists the settings
 set -eu
 here=$(cd "$(dirname "$0")" && pwd)
 

@@ -6,11 +6,18 @@
 
 folder=${1:-$build/plugin}
 packed=${2:-$build/packed}
+
+# describe_ceph_client: if the Ceph client of this plugin is built, notes its name and checksum, by which the installer accepts it.
+describe_ceph_client() {
+    grep -qsF "\"$(cat "$folder/rootfs/app/ceph-image" 2>/dev/null)\"" "$build/ceph/image.json" || return 0
+    sed "s/^{/{\"file\":\"$ceph_file\",/" "$build/ceph/image.json" >"$packed/ceph-image.json"
+}
+
 if [ $# = 0 ]; then
     lock_build
     "$top/plugin/build/plugin.sh"
     hash=$(hash_text "$(cat "$build/plugin.hash") $(hash_of plugin/release/pack.sh)")
-    if [ "$(cat "$packed.hash" 2>/dev/null)" = "$hash" ]; then exit 0; fi
+    if [ "$(cat "$packed.hash" 2>/dev/null)" = "$hash" ]; then describe_ceph_client; exit 0; fi
     say 'plugin: packing build/packed'
 fi
 rm -rf "$packed" "$packed.hash" "$packed.new"
@@ -42,4 +49,5 @@ cat >manifest.json <<END
 "layers":[{"mediaType":"application/vnd.docker.image.rootfs.diff.tar.gzip",$layer}]}
 END
 mv "$packed.new" "$packed"
+describe_ceph_client
 [ $# != 0 ] || printf '%s\n' "$hash" >"$packed.hash"

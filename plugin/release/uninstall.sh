@@ -8,8 +8,9 @@ set -eu
 # Mounts are listed by their real paths.
 state_dir=$(readlink -f /var/lib/openebs)
 run_dir=/run/openebs
-# The installer keeps a copy of the plugin here.
+# The installer keeps a copy of the plugin here, and the Ceph client there.
 kept_dir=$state_dir/plugin
+ceph_dir=$state_dir/ceph-client
 command=${OPENEBS_CLI_DIR:-/usr/local/lib/docker/cli-plugins}/docker-openebs
 purge=
 force=
@@ -149,7 +150,7 @@ remove_data_plane() {
     # The containers end by themselves when their writes are complete, or after DRAIN_TIMEOUT. With --purge nobody needs the writes.
     limit=3700
     [ -z "$purge" ] || limit=20
-    for role in job initiator target keeper etcd; do
+    for role in job initiator target keeper ceph etcd; do
         ids=$(own_containers "$role")
         [ -n "$ids" ] || continue
         say "removing the $role containers"
@@ -210,7 +211,7 @@ unmount_pools() {
 
 remove_images() {
     images=$(
-        docker images --format '{{.Repository}}:{{.Tag}}' | grep '^openebs/dataplane:' | grep -v ':<none>$'
+        docker images --format '{{.Repository}}:{{.Tag}}' | grep -E '^openebs/(dataplane|ceph):' | grep -v ':<none>$'
     ) || true
     # shellcheck disable=SC2086 # one word per ID
     [ -z "$images" ] || docker rmi --force $images >/dev/null
@@ -267,5 +268,5 @@ if [ -n "$purge" ] && [ -e "$state_dir" ]; then
     unmount_pools
     remove_state 2>/dev/null || say "not removed, usually because a disk or folder is mounted there: $(find "$state_dir" -maxdepth 3 2>/dev/null | tr '\n' ' ')"
 fi
-[ -n "$keep_command" ] || rm -rf "$command" "$kept_dir"
+[ -n "$keep_command" ] || rm -rf "$command" "$kept_dir" "$ceph_dir"
 [ -n "$purge" ] || [ ! -e "$state_dir" ] || say "volumes and data stay in $state_dir; uninstall.sh --purge removes them"

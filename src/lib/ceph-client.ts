@@ -10,4 +10,4 @@ export function cephClientDirectory(reference: string): string {
 
 /** What to do on a host without the client. */
 export const INSTALL_CEPH_CLIENT =
-  'put the file openebs-ceph-VERSION-linux-ARCH.tar of this release beside the unpacked folder, and run install.sh again on that host';
+  'put the file openebs-ceph-VERSION-linux-ARCH.image of this release beside the unpacked folder, and run install.sh again on that host';

@@ -70,7 +70,7 @@ export async function startLocalCeph(
   const client = createCeph({
     roles: { ...createRoleObserver(paths, new Set()), ensure: nothing, recreate: nothing, remove: nothing },
     paths,
-    engine: { cephImage: { reference, require: nothing } },
+    engine: { cephImage: { reference, isInstalled: () => Promise.resolve(true), require: nothing } },
     cluster: 'test',
     pools,
   });

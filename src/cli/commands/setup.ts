@@ -1,10 +1,10 @@
 /** Declares the commands that set up the plugin and this program. */
-import { type Command } from '../command-line/declaration.js';
+import { type Command, optional, withOptions } from '../command-line/declaration.js';
 import { oneOf, text } from '../command-line/values.js';
 
 /** The commands `install`, `version` and `completion`. */
 export const setupCommands: readonly Command[] = [
-  {
+  withOptions({
     name: 'install',
     summary: 'Install or upgrade the plugin from an unpacked release archive',
     details:
@@ -12,8 +12,14 @@ export const setupCommands: readonly Command[] = [
       'setting of the plugin. During an upgrade containers keep their volumes, and the plugin keeps its other settings. If the\n' +
       'new plugin does not start, the command restores the previous one.',
     arguments: [{ type: text('FOLDER') }, { type: text('NAME=VALUE'), isOptional: true, isRepeated: true }],
+    options: {
+      cephClient: optional(
+        text('FILE'),
+        'Install this Ceph client (default: the one beside the unpacked archive)',
+      ),
+    },
     load: async () => (await import('../install/install.js')).installPlugin,
-  },
+  }),
   {
     name: 'version',
     summary: 'Show the versions of this command and of the plugin',

@@ -9,6 +9,7 @@ import { socketFolder } from '../cluster-engine.js';
 import { followContexts, writeContexts } from '../contexts.js';
 import { waitFor } from '../wait.js';
 import { type Archive, readArchive } from './archive.js';
+import { installCephClient, removeOtherCephClients } from './ceph-client.js';
 import { createPlugins } from './plugins.js';
 import { PLUGIN_COPY, replacePlugin } from './replace.js';
 
@@ -16,8 +17,12 @@ const COMMANDS = '/usr/local/lib/docker/cli-plugins';
 /** This is long enough for the plugin to import its image on a slow disk. */
 const USABLE_MS = 180_000;
 
+interface InstallOptions {
+  readonly cephClient: string | undefined;
+}
+
 /** Runs `install`. */
-export const installPlugin: Run = async (call, context) => {
+export const installPlugin: Run<InstallOptions> = async (call, context) => {
   const [folder = '', ...settings] = call.names;
   const { socketPath } = context.engine;
   if (!context.isRoot)
@@ -31,6 +36,12 @@ export const installPlugin: Run = async (call, context) => {
   checkSettings(archive, settings);
   const plugins = createPlugins(socketPath);
   const before = await plugins.find();
+  const client = await installCephClient({
+    folder: archive.folder,
+    named: call.options.cephClient,
+    root: '/',
+  });
+  if (client !== null) context.printError('the Ceph client is installed\n');
   warnBeforeInterruption(context);
   await replacePlugin({ context, plugins, archive, settings }, before);
   await keepArchive(archive).catch(async (reason: unknown) => {
@@ -40,6 +51,7 @@ export const installPlugin: Run = async (call, context) => {
         'Without this copy, a failed upgrade cannot return to this version: fix the error, then run the command again\n',
     );
   });
+  if (client !== null) await removeOtherCephClients(client);
   await installCommand();
   const { health } = await untilUsable(context);
   // Contexts exist only with CLUSTER_API=on, so a failure is normal.

@@ -5,7 +5,7 @@
  * - A key is never in arguments, the environment, logs or `docker inspect`.
  * - A Ceph that does not answer delays only the calls for its own pool.
  * - A program is killed when its time is over, its signal aborts or the plugin's process ends. Ceph may still apply what it has sent.
- * - Nothing runs on a host before its first call.
+ * - Nothing runs on a host before the first call, or the first Ceph pool of its cluster.
  */
 import type { Ctx } from '../../context.js';
 import { AppError, type ErrorCode } from '../../errors.js';

@@ -11,7 +11,7 @@ import { CEPH_CLIENT_NAME, type RoleContainer, type RoleContainers } from '../ro
 export interface ClientContainerOptions {
   readonly roles: Pick<RoleContainers, 'observe' | 'ensure' | 'recreate' | 'remove'>;
   readonly paths: Pick<HostPaths, 'view' | 'container'>;
-  readonly engine: { readonly cephImage: Pick<Engine['cephImage'], 'reference' | 'require'> };
+  readonly engine: Pick<Engine, 'cephImage'>;
   /** ID of the cluster. */
   readonly cluster: string;
 }

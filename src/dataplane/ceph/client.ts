@@ -21,8 +21,11 @@ export interface CephClientOptions extends ClientContainerOptions {
 
 /** The client, as its host sees it. */
 export interface CephClient extends Ceph {
-  /** Removes the container if the cluster has no Ceph pool any more. Call it regularly. */
-  readonly tidy: (ctx: Ctx) => Promise<void>;
+  /**
+   * Keeps the container running while the cluster has a Ceph pool, so that a failover does not wait for the import of the image. Removes
+   * it after the last pool. Call it regularly.
+   */
+  readonly maintain: (ctx: Ctx) => Promise<void>;
 }
 
 const TIMEOUT_MS = 20_000;
@@ -41,7 +44,9 @@ const SETTINGS = { ms_async_op_threads: '1', rbd_cache: 'false' };
 
 /** Creates the client. It starts nothing before its first call. */
 export function createCeph(options: CephClientOptions): CephClient {
-  const runner = new Runner(new ClientContainer(options));
+  const container = new ClientContainer(options);
+  const runner = new Runner(container);
+  const hasPools = () => options.pools().length > 0;
   const mustRun = async (ctx: Ctx, pool: CephPool, command: readonly string[], how?: CephOptions) => {
     const result = await runner.run(ctx, pool, command, how);
     if (result.code !== 0) throw new CephError(pool, result);
@@ -57,7 +62,10 @@ export function createCeph(options: CephClientOptions): CephClient {
       const answer = await mustRun(ctx, pool, [MONITOR_PROGRAM, request], how);
       return answer.trim() === '' ? null : (JSON.parse(answer) as unknown);
     },
-    tidy: (ctx) => runner.removeUnless(ctx, () => options.pools().length > 0),
+    async maintain(ctx) {
+      if (!hasPools()) await container.removeUnless(ctx, () => hasPools() || runner.isBusy);
+      else if (await options.engine.cephImage.isInstalled()) await container.start(ctx);
+    },
   };
 }
 
@@ -88,9 +96,8 @@ class Runner {
     }
   }
 
-  async removeUnless(ctx: Ctx, hasPools: () => boolean): Promise<void> {
-    const isNeeded = () => hasPools() || this.#calls > 0;
-    if (!isNeeded()) await this.#container.removeUnless(ctx, isNeeded);
+  get isBusy(): boolean {
+    return this.#calls > 0;
   }
 
   async #runInTime(
