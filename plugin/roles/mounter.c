@@ -517,6 +517,23 @@ static int transfer(char **arguments, int connection, int directory, int file)
                                               .reports = connection});
 }
 
+/* `stream DIRECTORY send|receive ...`: a transfer of DIRECTORY/disk.img in a job, whose standard output is a connection to the plugin. */
+static int stream(const char *path, char **arguments)
+{
+    const int directory = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    const int is_sender = strcmp(arguments[0], "send") == 0;
+    const int file = is_sender ? openat(directory, "disk.img", O_RDONLY | O_CLOEXEC) : directory;
+    if (file < 0) {
+        perror("cannot open the image");
+        return FAILED;
+    }
+    const int result = transfer(arguments, STDOUT_FILENO, directory, file);
+    /* As in the keeper. A sender that has succeeded has read all its input. */
+    if (!is_sender || result < 0)
+        wait_until_closed(STDOUT_FILENO);
+    return result < 0 ? FAILED : 0;
+}
+
 /* Does in the keeper what `delegate` has asked for. The connection of the plugin ends with this process. */
 static int do_job(char **arguments)
 {
@@ -857,6 +874,10 @@ int main(int count, char **arguments)
         return do_job(arguments + 1);
     if ((count == 4 && strcmp(arguments[1], "send") == 0) || (count == 5 && strcmp(arguments[1], "receive") == 0))
         return do_job(arguments + 1);
+    if (count >= 6 && strcmp(arguments[1], "stream") == 0 && count == (strcmp(arguments[3], "send") == 0 ? 6 : 7))
+        return stream(arguments[2], arguments + 3);
+    if (count == 4 && strcmp(arguments[1], "expose") == 0)
+        return expose_file(arguments[2], arguments[3]);
     if (count == 5 && strcmp(arguments[1], "grow") == 0)
         return grow(arguments[2], arguments[3], arguments[4]);
     if (count >= 5 && strcmp(arguments[1], "copy") == 0)

@@ -3,6 +3,8 @@
  *
  * Usage: openebs-mounter read FILE SECTOR-BYTES TYPE formatted|unformatted OWNER PROGRAM [ARGUMENT...]
  *
+ * FILE is a path, or loop:NUMBER:NAME for the device that `openebs-mounter expose FILE NAME` has made in another job.
+ *
  * It is for a container of its own. The mount exists only there, and the kernel removes the loop device after its last user. So both
  * end with the container, however that ends. The container may open all loop devices of the host, but the program cannot: it gets no
  * file of a device, and not the capability to make one.
@@ -33,7 +35,7 @@
 enum { FILE_WORD, SECTOR_WORD, TYPE_WORD, STATE_WORD, OWNER_WORD, PROGRAM_WORD };
 /* restic has no such exit code. */
 enum { CANNOT_MOUNT = 120 };
-enum { LOOP_CONTROL_MINOR = 237, TRIES = 100, PATH_BYTES = 64 };
+enum { LOOP_CONTROL_MINOR = 237, TRIES = 100, PATH_BYTES = 64, LEAST_SECTOR_BYTES = 512 };
 /* Covers the superblocks of ext4, xfs and btrfs. */
 enum { HEAD_BYTES = 128 * 1024 };
 static const unsigned long MOUNT_FLAGS = MS_RDONLY | MS_NOSUID | MS_NODEV | MS_NOEXEC;
@@ -67,7 +69,7 @@ static int open_loop(int number, char *path)
 }
 
 /* Writes the path of the new device. It stays open until the program starts. */
-static int attach(int file, int sector_bytes, char *path)
+static int attach(int file, int sector_bytes, const char *name, char *path)
 {
     const int control = open_device("/dev/loop-control", S_IFCHR, makedev(MISC_MAJOR, LOOP_CONTROL_MINOR));
     for (int attempt = 0; control >= 0 && attempt < TRIES; attempt++) {
@@ -75,7 +77,7 @@ static int attach(int file, int sector_bytes, char *path)
         if (number < 0)
             break;
         const int device = open_loop(number, path);
-        if (device >= 0 && configure(device, file, 0, sector_bytes, "openebs-backup") == 0)
+        if (device >= 0 && configure(device, file, 0, sector_bytes, name) == 0)
             return 0;
         /* Another program has taken the device: try the next one. */
         if (errno != EBUSY && errno != ENXIO && errno != ENOENT)
@@ -85,6 +87,34 @@ static int attach(int file, int sector_bytes, char *path)
         usleep(1000);
     }
     return fail("attach a loop device");
+}
+
+int expose_file(const char *path, const char *name)
+{
+    char device[PATH_BYTES];
+    const int file = open(path, O_RDWR | O_CLOEXEC);
+    if (file < 0)
+        fail("open the image");
+    if (file < 0 || attach(file, LEAST_SECTOR_BYTES, name, device) < 0)
+        return 1;
+    dprintf(STDOUT_FILENO, "%s\n", device + strlen("/dev/loop"));
+    for (;;)
+        pause();
+}
+
+/* If the job of an exposed device has died, its number may belong to another volume now. Only the name proves that it does not. */
+static int open_copy(const char *word)
+{
+    char path[PATH_BYTES];
+    struct loop_info64 info;
+    int number, name_at = 0;
+    if (sscanf(word, "loop:%d:%n", &number, &name_at) != 1 || name_at == 0)
+        return open(word, O_RDWR | O_NOFOLLOW | O_CLOEXEC);
+    const int device = open_loop(number, path);
+    if (device < 0 || ioctl(device, LOOP_GET_STATUS64, &info) < 0)
+        return -1;
+    errno = ENXIO;
+    return strncmp((const char *)info.lo_file_name, word + name_at, sizeof info.lo_file_name) == 0 ? device : -1;
 }
 
 static int is_blank(int file)
@@ -115,12 +145,12 @@ static int mount_image(char **words)
 {
     char device[PATH_BYTES];
     const char *type = words[TYPE_WORD];
-    const int file = open(words[FILE_WORD], O_RDWR | O_NOFOLLOW | O_CLOEXEC);
+    const int file = open_copy(words[FILE_WORD]);
     if (file < 0)
         return fail("open its file");
     if (strcmp(words[STATE_WORD], "unformatted") == 0 && is_blank(file))
         return mount_empty(words[OWNER_WORD]);
-    if (attach(file, atoi(words[SECTOR_WORD]), device) < 0)
+    if (attach(file, atoi(words[SECTOR_WORD]), "openebs-backup", device) < 0)
         return -1;
     /* The origin may be mounted on this host, with the same UUID. */
     if (mount(device, "/mnt", type, MOUNT_FLAGS, strcmp(type, "xfs") == 0 ? "nouuid" : "") < 0)

@@ -42,6 +42,7 @@ export interface JobContainerSpec extends Pick<
   /** Directories that it can write to, in memory. */
   readonly memoryDirectories: readonly string[];
   readonly mountsImages: boolean;
+  readonly hasFuse?: boolean;
   readonly hasNetwork: boolean;
   readonly hostname: string | undefined;
 }
@@ -143,7 +144,8 @@ export class OwnContainers {
       spec.mountsImages ? 'apparmor=unconfined' : [],
     );
     const deviceRules = spec.mountsImages ? LOOP_DEVICE_RULES : [];
-    const role = { ...spec, command: ['job'], binds: [], devices: [], deviceRules, securityOptions };
+    const devices = spec.hasFuse === true ? ['/dev/fuse'] : [];
+    const role = { ...spec, command: ['job'], binds: [], devices, deviceRules, securityOptions };
     const options = withJobSettings(await this.#optionsOf(ctx, role), spec);
     const start = async (abortSignal: AbortSignal) => {
       const container = this.#docker.getContainer(spec.name);

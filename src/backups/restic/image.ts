@@ -7,7 +7,7 @@ import type { DirectoryOption } from '../../volume-options/options.js';
 
 /** A file with the blocks of a volume. The job changes it, because it replays the journal. */
 export interface VolumeImage {
-  /** A path on the host. */
+  /** As in `PrivateCopy`. */
   readonly file: string;
   readonly fs: FileSystem;
   readonly sectorBytes: number;
@@ -35,10 +35,11 @@ const IMAGE_MOUNT = '/snapshot';
 export function imageAccessOf({ file, fs, isFormatted, owner, sectorBytes }: VolumeImage): ImageAccess {
   const state = isFormatted ? 'formatted' : 'unformatted';
   const rights = `uid=${String(owner.uid)},gid=${String(owner.gid)},mode=${owner.mode.toString(8)}`;
-  const inJob = path.join(IMAGE_MOUNT, path.basename(file));
+  const isPath = path.isAbsolute(file);
+  const inJob = isPath ? path.join(IMAGE_MOUNT, path.basename(file)) : file;
   return {
     prefix: [MOUNTER, 'read', inJob, String(sectorBytes), fs, state, rights],
-    mounts: [{ source: path.dirname(file), target: IMAGE_MOUNT, isReadOnly: false }],
+    mounts: isPath ? [{ source: path.dirname(file), target: IMAGE_MOUNT, isReadOnly: false }] : [],
     mountsImages: true,
   };
 }

@@ -118,6 +118,7 @@ export class ContainerJobs implements Jobs {
       memoryDirectories: [...new Set(['/tmp', ...topDirectories])],
       capabilities,
       mountsImages: job.mountsImages === true,
+      ...(job.hasFuse === true && { hasFuse: true }),
       hasNetwork: job.hasNetwork === true,
       hostname: job.hostname,
       stopTimeoutSeconds: STOP_SECONDS,

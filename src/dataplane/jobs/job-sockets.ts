@@ -55,10 +55,18 @@ export class JobSockets {
     control.write(Buffer.concat(fieldsOf(job)));
     await Promise.all([
       readLines(control, (line) => (code = /^\d+$/.test(line) ? Number(line) : null)),
-      job.onOutput ? read(output, job.onOutput) : readLines(output, job.onLine ?? (() => undefined)),
+      this.#passOutput(job, output),
       readLines(errorOutput, onErrorLine),
     ]);
     return { code, errors };
+  }
+
+  async #passOutput({ onLine = () => undefined, onOutput, onSocket }: Job, output: Socket): Promise<void> {
+    if (onSocket === undefined) return onOutput ? read(output, onOutput) : readLines(output, onLine);
+    // Its reader may be slower than the program, and must still get the last bytes.
+    const closed = output.closed ? null : new Promise((resolve) => output.once('close', resolve));
+    onSocket(output);
+    await closed;
   }
 
   /** Closes all sockets. A program that still runs gets SIGINT. */

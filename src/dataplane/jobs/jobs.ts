@@ -8,6 +8,7 @@
  * - Two jobs with the same name never run at once on one host, also across a restart of the plugin.
  * - When `run` settles, the container is gone and its mounts are free, unless the Docker engine does not answer.
  */
+import type { Socket } from 'node:net';
 import type { Ctx } from '../../context.js';
 import type { JobContainerMount } from '../../docker/own-containers.js';
 import { AppError } from '../../errors.js';
@@ -42,12 +43,16 @@ export interface Job {
   readonly capabilities?: readonly string[];
   /** Lets it attach loop devices and mount them, for itself alone. It also needs SYS_ADMIN and MKNOD for that. */
   readonly mountsImages?: boolean;
+  /** Gives it /dev/fuse. It also needs `mountsImages` to mount. */
+  readonly hasFuse?: boolean;
   /** Gives it the network of the host. By default it has none. */
   readonly hasNetwork?: boolean;
   /** The host name that the program sees. */
   readonly hostname?: string;
   /** The program and its threads get higher process IDs than this one. */
   readonly abovePid?: number;
+  /** Gets the other end of standard output, which also carries bytes to the program. In place of `onOutput` and `onLine`. */
+  readonly onSocket?: (socket: Socket) => void;
   /** Gets standard output as it comes, in place of `onLine`. */
   readonly onOutput?: (chunk: Buffer) => void;
   /** Gets each line of standard output that is not empty. A carriage return also ends a line. If a listener throws, the job ends with that error. */

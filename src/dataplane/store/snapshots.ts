@@ -90,8 +90,13 @@ export interface Snapshots {
 
 /** The data of a replica at one time, which its owner may also change. Disposing of it deletes it. */
 export interface PrivateCopy extends AsyncDisposable {
-  /** A path on the host. Whoever has the file open can still read it after it was deleted. */
+  /** A path on the host, or a `loopFile`. Whoever has the file open can still read it after the volume was deleted. */
   readonly file: string;
+}
+
+/** Names a private copy that is a loop device with this name, as plugin/roles/read.c expects it. */
+export function loopFile(number: number, name: string): string {
+  return `loop:${String(number)}:${name}`;
 }
 
 /** Why a snapshot was taken. */
@@ -156,7 +161,8 @@ export interface CloneSource {
   /** The snapshot of `origin`. */
   readonly name: string;
   readonly progress: Progress;
-  /** Changes the new data before the replica gets it, for example the UUID of its file system. `file` is a path of the plugin. */
+  /** Changes the new data before the replica gets it, for example the UUID of its file system. `file` is a path of the plugin,
+   * and has at least the first 68 KiB of the data. */
   readonly prepare?: ((file: string) => Promise<void>) | undefined;
 }
 

@@ -54,24 +54,33 @@ export async function sendFile(ctx: Ctx, paths: Pools, request: Sending): Promis
  * @throws `no_space` before the file takes the reserve of the pool; `unavailable` if the sender, the keeper or a disk fails
  */
 export async function receiveFile(ctx: Ctx, paths: Pools, request: Receiving): Promise<number> {
-  const { pool, directory, sizeBytes, isThick, sender } = request;
+  const { pool, directory, sizeBytes, isThick } = request;
   const reserveBytes = reserveOf(await requireDirectory(paths, pool));
   const command = `receive ${isThick ? 'thick' : 'thin'} ${String(sizeBytes)} ${String(reserveBytes)}`;
   const socket = await paths.letKeeperWork?.(command, directory);
   if (socket === undefined) throw noKeeper();
-  // The keeper notices an early end, and reports it.
-  const endInput = () => socket.end();
-  if (sender.destroyed) endInput();
-  else sender.once('close', endInput).pipe(socket);
   try {
-    return await whileDiskAnswers(ctx, { paths, pool, socket }, follow(socket, request, reserveBytes));
+    return await whileDiskAnswers(
+      ctx,
+      { paths, pool, socket },
+      followReceiver(socket, request, reserveBytes),
+    );
   } finally {
     socket.destroy();
   }
 }
 
-async function follow(socket: Socket, request: Receiving, reserveBytes: number): Promise<number> {
+/** Relays between a sender and the receiver on this socket. Resolves and rejects like `receiveFile`. */
+export async function followReceiver(
+  socket: Socket,
+  request: Pick<Receiving, 'pool' | 'sender' | 'progress'>,
+  reserveBytes: number,
+): Promise<number> {
   const { pool, sender, progress } = request;
+  // The receiver notices an early end, and reports it.
+  const endInput = () => socket.end();
+  if (sender.destroyed) endInput();
+  else sender.once('close', endInput).pipe(socket);
   try {
     for await (const line of createInterface({ input: socket })) {
       const [word, first = '', ...rest] = line.split(' ');

@@ -1,0 +1,99 @@
+/** Makes images from snapshots. A clone shares its blocks with its origin, and Ceph keeps these for as long as the clone exists. */
+import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import path from 'node:path';
+import { AppError } from '../../../errors.js';
+import { failPoint } from '../../../lib/fail-points.js';
+import { formatSize } from '../../../lib/size.js';
+import { type CloneSource, missingSnapshot } from '../snapshots.js';
+import type { Replica, ReplicaKey } from '../store.js';
+import { imageOf, type RbdSnapshot } from './names.js';
+import { type RbdPool, unlessAbsent } from './rbd-pool.js';
+import { type RbdPools, rejectThick } from './rbd-pools.js';
+import { deletedAmong } from './trash.js';
+
+/** Covers the superblocks of ext4, xfs and btrfs. */
+const HEAD_BYTES = 68 * 1024;
+
+/** The snapshots of a replica, and the image that has them. */
+export interface FoundSnapshots {
+  readonly image: string;
+  readonly snapshots: readonly RbdSnapshot[];
+}
+
+/** Reads the snapshots of a replica, also while it is in the trash. */
+export async function findSnapshots(pool: RbdPool, { volumeId }: ReplicaKey): Promise<FoundSnapshots> {
+  const live = imageOf(volumeId);
+  const snapshots = await unlessAbsent(pool.snapshots(live));
+  if (snapshots !== null) return { image: live, snapshots };
+  const image = deletedAmong(await pool.images(volumeId)).at(-1)?.name ?? live;
+  return { image, snapshots: (await unlessAbsent(pool.snapshots(image))) ?? [] };
+}
+
+/** @throws `not_found` */
+export function requireSnapshot(snapshots: readonly RbdSnapshot[], name: string): RbdSnapshot {
+  const found = snapshots.find(({ snapshot }) => snapshot.name === name);
+  if (found === undefined) throw missingSnapshot(name);
+  return found;
+}
+
+/** Implements `Snapshots.clone`. The image gets its name when it is complete. */
+export async function clone(
+  pools: RbdPools,
+  pool: RbdPool,
+  replica: Replica,
+  { name, origin, prepare, progress }: CloneSource,
+): Promise<void> {
+  const [image, draft] = [imageOf(replica.volumeId), imageOf(replica.volumeId, 'draft')];
+  const present = (await pool.images(replica.volumeId)).map((one) => one.name);
+  if (present.includes(image)) return;
+  rejectThick(replica);
+  if (origin.pool !== pool.name) {
+    const text = `snapshot ${name} is in pool ${origin.pool}, so its clone cannot be in pool ${pool.name}: leave out the option pool`;
+    throw new AppError('invalid_argument', text);
+  }
+  const parent = await findSnapshots(pool, origin);
+  const { rbdName, snapshot } = requireSnapshot(parent.snapshots, name);
+  if (snapshot.sizeBytes > replica.sizeBytes) {
+    const text = `snapshot ${name} has ${formatSize(snapshot.sizeBytes)}, so its clone cannot have ${formatSize(replica.sizeBytes)}: choose a larger size`;
+    throw new AppError('invalid_argument', text);
+  }
+  await pools.requireSpace(pool.name);
+  if (present.includes(draft)) await pool.remove(draft);
+  try {
+    await pool.clone(parent.image, rbdName, draft);
+    if (snapshot.sizeBytes < replica.sizeBytes) await pool.resize(draft, replica.sizeBytes);
+    await prepareImage(pool, draft, prepare);
+    await failPoint('before clone rename');
+    await pool.rename(draft, image);
+  } catch (reason) {
+    // The caller's signal may have aborted. What stays ends with the volume.
+    await pools
+      .open(pool.name)
+      .remove(draft)
+      .catch(() => undefined);
+    throw reason;
+  }
+  await failPoint('after clone rename');
+  progress(snapshot.allocatedBytes, snapshot.allocatedBytes);
+}
+
+/** Lets `prepare` change the superblocks of an image. It gets a copy of them, so that no thread of the plugin ever waits for Ceph. */
+export async function prepareImage(
+  pool: RbdPool,
+  image: string,
+  prepare: CloneSource['prepare'],
+): Promise<void> {
+  if (prepare === undefined) return;
+  const head = await pool.readHead(image, HEAD_BYTES);
+  const directory = await mkdtemp(path.join(tmpdir(), 'head-'));
+  try {
+    const file = path.join(directory, 'head.img');
+    await writeFile(file, head);
+    await prepare(file);
+    const changed = await readFile(file);
+    if (!changed.equals(head)) await pool.writeHead(image, changed);
+  } finally {
+    await rm(directory, { recursive: true, force: true });
+  }
+}

@@ -1,0 +1,249 @@
+/** The commands of `rbd` that the store needs, for one pool and one caller. */
+import { z } from 'zod';
+import type { Ctx } from '../../../context.js';
+import { AppError } from '../../../errors.js';
+import { parseJson } from '../../../lib/json.js';
+import {
+  type Ceph,
+  CEPH_ERRNO,
+  CephError,
+  type CephOptions,
+  type CephPool,
+  imageSpec,
+  poolArguments,
+} from '../../ceph/ceph.js';
+import { LostDataError } from '../store.js';
+import { parseImageName, parseSnapshot, type RbdSnapshot, type VolumeImage } from './names.js';
+
+/** Whatever the cluster's defaults are. One writer needs the lock, clones need layering, and a move finds the holes with fast-diff. */
+const FEATURES = ['--image-feature', 'layering,exclusive-lock,object-map,fast-diff,deep-flatten'];
+const STATE_KEY = 'openebs.state';
+/** Ten years. With Ceph's default of one hour, a suspended host could write again when it wakes. */
+const FENCE = '--rbd-blocklist-expire-seconds=315360000';
+/** For work that grows with the image. A short call comes first, and notices a Ceph that does not answer. */
+const LONG = { timeoutMs: Infinity };
+
+const arrivalShape = z.object({ node: z.string(), generation: z.int() });
+
+const stateShape = z.object({
+  generation: z.int().default(1),
+  /** The data is a mixture of two times. */
+  isRollingBack: z.boolean().optional(),
+  /** An incoming image has had its last pass. */
+  isComplete: z.boolean().optional(),
+  /** These count only while the name of the image says that it is deleted, or has moved. */
+  label: z.string().optional(),
+  successor: arrivalShape.extend({ pool: z.string() }).optional(),
+  arrival: arrivalShape.optional(),
+});
+
+/** What the plugin keeps in the metadata of an image. */
+export type ImageState = z.infer<typeof stateShape>;
+
+const locksShape = z.array(z.object({ id: z.string(), locker: z.string(), address: z.string() }));
+const statusShape = z.object({ watchers: z.array(z.object({ client: z.number() })) });
+const usageShape = z.object({
+  images: z.array(z.object({ provisioned_size: z.number(), used_size: z.number() })),
+});
+
+/** Resolves with null if the image or snapshot does not exist. `rbd` says the same of a missing pool. */
+export function unlessAbsent<T>(call: Promise<T>): Promise<T | null> {
+  return call.catch((reason: unknown) => {
+    if (reason instanceof CephError && reason.errno === CEPH_ERRNO.ENOENT) return null;
+    throw reason;
+  });
+}
+
+/** One Ceph pool. Each method throws what `Ceph.rbd` throws. */
+export class RbdPool {
+  readonly ctx: Ctx;
+  readonly record: CephPool;
+  readonly #ceph: Ceph;
+
+  /** @throws `unavailable` if there is no such pool */
+  constructor(ctx: Ctx, ceph: Ceph, name: string) {
+    const record = ceph.find(name);
+    if (record === undefined)
+      throw new AppError('unavailable', `there is no Ceph pool ${name}: see "docker openebs pool ls"`);
+    this.ctx = ctx;
+    this.record = record;
+    this.#ceph = ceph;
+  }
+
+  get name(): string {
+    return this.record.name;
+  }
+
+  /** Returns the name under which `rbd` knows an image. */
+  spec(image: string): string {
+    return imageSpec(this.record, image);
+  }
+
+  /**
+   * Lists the images of all volumes, or of one.
+   * @throws LostDataError if Ceph lacks the pool or the namespace
+   */
+  async images(volumeId?: string): Promise<VolumeImage[]> {
+    const names = await unlessAbsent(this.#read(z.array(z.string()), ['ls', ...poolArguments(this.record)]));
+    if (names === null)
+      throw new LostDataError(
+        `Ceph has no pool or namespace ${this.spec('').slice(0, -1)}, which pool ${this.name} uses: somebody has deleted or renamed it`,
+      );
+    const all = names.flatMap((name) => parseImageName(name) ?? []);
+    return all.filter((image) => volumeId === undefined || image.volumeId === volumeId);
+  }
+
+  /** In bytes; null if there is no such image. */
+  async sizeOf(image: string): Promise<number | null> {
+    const info = await unlessAbsent(this.#read(z.object({ size: z.number() }), ['info', this.spec(image)]));
+    return info?.size ?? null;
+  }
+
+  /** Counts whole objects of 4 MiB, and not those that a clone shares with its origin. Null if there is no such image. */
+  async usageOf(image: string): Promise<{ dataBytes: number; withSnapshotsBytes: number } | null> {
+    const usage = await unlessAbsent(this.#read(usageShape, ['du', this.spec(image)]));
+    if (usage === null) return null;
+    // Ceph counts what has changed from each snapshot to the next one, so the sum is the most that the data can have.
+    const withSnapshotsBytes = usage.images.reduce((sum, one) => sum + one.used_size, 0);
+    const sizeBytes = usage.images.at(-1)?.provisioned_size ?? 0;
+    return { dataBytes: Math.min(sizeBytes, withSnapshotsBytes), withSnapshotsBytes };
+  }
+
+  async stateOf(image: string): Promise<ImageState> {
+    const text = (await this.#metadataOf(image))[STATE_KEY] ?? '{}';
+    const { data } = stateShape.safeParse(parseJson(text));
+    if (data !== undefined) return data;
+    const remedy = `see "rbd image-meta list ${this.spec(image)}"`;
+    throw new AppError('conflict', `the metadata ${STATE_KEY} of the volume's image is damaged: ${remedy}`);
+  }
+
+  async setState(image: string, state: ImageState): Promise<void> {
+    await this.#run(['image-meta', 'set', this.spec(image), STATE_KEY, JSON.stringify(state)]);
+  }
+
+  /** Returns the names and sizes of all snapshots of an image. */
+  allSnapshots(image: string): Promise<{ name: string; size: number }[]> {
+    const shape = z.array(z.object({ name: z.string(), size: z.number() }));
+    return this.#read(shape, ['snap', 'ls', this.spec(image)]);
+  }
+
+  /** Returns the complete snapshots of the plugin, the oldest first. */
+  async snapshots(image: string): Promise<RbdSnapshot[]> {
+    const all = (await this.allSnapshots(image)).flatMap(({ name, size }) => parseSnapshot(name, size) ?? []);
+    return all.sort((one, other) => one.snapshot.sequence - other.snapshot.sequence);
+  }
+
+  /** Runs `rbd snap VERB`. A snapshot that has clones disappears from all lists when it is removed, and ends with the last clone. */
+  async snap(verb: 'create' | 'rm' | 'rollback', image: string, snapshot: string): Promise<void> {
+    const args = ['snap', verb, '--no-progress', this.spec(`${image}@${snapshot}`)];
+    await this.#run(args, verb === 'create' ? {} : LONG);
+  }
+
+  async renameSnapshot(image: string, from: string, to: string): Promise<void> {
+    await this.#run(['snap', 'rename', this.spec(`${image}@${from}`), this.spec(`${image}@${to}`)]);
+  }
+
+  /** Call it only for an image that `sizeOf` does not find. */
+  async create(image: string, sizeBytes: number): Promise<void> {
+    const create = () => this.#run(['create', ...FEATURES, `--size=${String(sizeBytes)}B`, this.spec(image)]);
+    await create().catch(async (reason: unknown) => {
+      if (!(reason instanceof CephError) || reason.errno !== CEPH_ERRNO.EEXIST) throw reason;
+      if ((await this.sizeOf(image)) !== null) return;
+      // A creation that was killed has left the name without a header.
+      await unlessAbsent(this.#run(['rm', '--no-progress', this.spec(image)]));
+      await create();
+    });
+  }
+
+  /** The clone shares its blocks with the snapshot. It has none of the plugin's metadata. */
+  async clone(origin: string, snapshot: string, image: string): Promise<void> {
+    const specs = [this.spec(`${origin}@${snapshot}`), this.spec(image)];
+    await this.#run(['clone', '--rbd-default-clone-format=2', ...FEATURES, ...specs]);
+    for (const key of Object.keys(await this.#metadataOf(image)))
+      if (key.startsWith('openebs.')) await this.#run(['image-meta', 'remove', this.spec(image), key]);
+  }
+
+  /** Fails if the image is larger, unless it may shrink. */
+  async resize(image: string, sizeBytes: number, mayShrink = false): Promise<void> {
+    if ((await this.sizeOf(image)) === sizeBytes) return;
+    const args = ['resize', '--no-progress', `--size=${String(sizeBytes)}B`, this.spec(image)];
+    await (mayShrink ? this.#run([...args, '--allow-shrink'], LONG) : this.#run(args));
+  }
+
+  /** Never replaces an image. */
+  async rename(from: string, to: string): Promise<void> {
+    await this.#run(['rename', this.spec(from), this.spec(to)]);
+  }
+
+  /**
+   * Deletes an image with its snapshots, also in a full pool. Ceph keeps the blocks that its clones need until the last one is deleted.
+   * @throws `in_use` while it has a writer
+   */
+  async remove(image: string): Promise<void> {
+    await unlessAbsent(this.requireUnused(image));
+    await unlessAbsent(this.#run(['snap', 'purge', '--no-progress', this.spec(image)], LONG));
+    const args = ['rm', '--no-progress', '--rbd-move-parent-to-trash-on-remove=true', this.spec(image)];
+    await unlessAbsent(this.#run(args, LONG));
+  }
+
+  /**
+   * Call it before any change of an image: the owner of its lock carries out the change, and a dead one never answers. So this
+   * blocklists an owner that Ceph has not heard of for 30 s, and removes its lock.
+   * @returns the address of the owner if it is alive, otherwise null
+   */
+  async dropDeadWriter(image: string): Promise<string | null> {
+    const spec = this.spec(image);
+    const [lock] = await this.#read(locksShape, ['lock', 'ls', spec]);
+    if (lock === undefined) return null;
+    const { watchers } = await this.#read(statusShape, ['status', spec]);
+    if (watchers.some(({ client }) => `client.${String(client)}` === lock.locker)) return lock.address;
+    await unlessAbsent(this.#run(['lock', 'rm', spec, lock.id, lock.locker]));
+    return null;
+  }
+
+  /** @throws `in_use` while the image has a writer */
+  async requireUnused(image: string): Promise<void> {
+    const writer = await this.dropDeadWriter(image);
+    if (writer === null) return;
+    const text = `the Ceph client at ${writer} still has the image ${this.spec(image)} open for writing: stop it. If it has just died, try again in 30 s`;
+    throw new AppError('in_use', text);
+  }
+
+  /** Returns the first bytes of an image; `length` is a multiple of 16. `rbd` can only export all of them. */
+  async readHead(image: string, length: number): Promise<Buffer> {
+    const file = `rbd:${this.spec(image)}:id=${this.record.user}`;
+    const command = ['qemu-io', '-r', '-f', 'raw', '-c', `read -q -v 0 ${String(length)}`, file];
+    const result = await this.#ceph.run(this.ctx, this.record, command);
+    const lines = result.stdout.toString('latin1').matchAll(/^[\da-f]{8}: {2}((?:[\da-f]{2} ){16})/gm);
+    const head = Buffer.from(Array.from(lines, ([, hex = '']) => hex.replaceAll(' ', '')).join(''), 'hex');
+    if (result.code === 0 && head.length === length) return head;
+    throw new AppError('unavailable', `cannot read the image ${this.spec(image)}: ${result.stderr.trim()}`);
+  }
+
+  /** Replaces the first bytes of an image, in the format of `rbd export-diff`. */
+  async writeHead(image: string, head: Buffer): Promise<void> {
+    const range = Buffer.alloc(16);
+    range.writeBigUInt64LE(BigInt(head.length), 8);
+    const input = Buffer.concat([Buffer.from('rbd diff v1\nw'), range, head, Buffer.from('e')]);
+    await this.#run(['import-diff', '--no-progress', '-', this.spec(image)], { input });
+  }
+
+  #metadataOf(image: string): Promise<Record<string, string>> {
+    return this.#read(z.record(z.string(), z.string()), ['image-meta', 'list', this.spec(image)]);
+  }
+
+  #run(args: readonly string[], options?: CephOptions): Promise<string> {
+    return this.#ceph.rbd(this.ctx, this.record, [...args, FENCE], options);
+  }
+
+  async #read<T>(shape: z.ZodType<T>, args: readonly string[]): Promise<T> {
+    const output = await this.#run([...args, '--format=json']);
+    // For an image without metadata, `rbd` prints nothing.
+    const { data } = shape.safeParse(parseJson(output.trim() || '{}'));
+    if (data !== undefined) return data;
+    throw new AppError(
+      'internal',
+      `Ceph pool ${this.name}: cannot understand the answer to "rbd ${args.join(' ')}"`,
+    );
+  }
+}

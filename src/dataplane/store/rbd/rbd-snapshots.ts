@@ -1,0 +1,189 @@
+/** The snapshots of the RBD store are Ceph's. A capture is one with a temporary name, and its commit renames it. */
+import type { Ctx } from '../../../context.js';
+import { KeyedMutex } from '../../../lib/keyed-mutex.js';
+import {
+  type CloneSource,
+  missingCapture,
+  type PrivateCopy,
+  type Progress,
+  type Rollback,
+  type Snapshot,
+  type SnapshotCost,
+  type SnapshotLabel,
+  type Snapshots,
+} from '../snapshots.js';
+import type { Replica, ReplicaKey } from '../store.js';
+import { clone, findSnapshots, prepareImage, requireSnapshot } from './clone.js';
+import type { ImageExports } from './exports.js';
+import { formatSnapshotName, imageOf } from './names.js';
+import { unlessAbsent } from './rbd-pool.js';
+import type { RbdPools } from './rbd-pools.js';
+import { findOwn, nextSequence, rollBack, wipe } from './rollback.js';
+import { CAPTURE_PREFIX, type Temporaries } from './temporaries.js';
+import { explainMissing, verify } from './verification.js';
+
+/** What snapshots work with. */
+export interface SnapshotParts {
+  readonly pools: RbdPools;
+  readonly exports: ImageExports;
+  readonly temporaries: Temporaries;
+}
+
+/** `rbd` has to start and log in, and the monitors have to agree on the ID of the snapshot. The size does not matter. */
+const HOLD_MS = 1500;
+
+/** The snapshots in all Ceph pools. */
+export class RbdSnapshots implements Snapshots {
+  readonly #parts: SnapshotParts;
+  /** The tags of the captures, by `keyOf`. */
+  readonly #captures = new Map<string, string>();
+  /** By volume ID. Between hosts, the reservation of the volume does the same. */
+  readonly #turns = new KeyedMutex();
+
+  constructor(parts: SnapshotParts) {
+    this.#parts = parts;
+  }
+
+  sharesBlocks(): Promise<boolean> {
+    return Promise.resolve(true);
+  }
+
+  async estimate(ctx: Ctx, replica: Replica): Promise<SnapshotCost> {
+    const pool = this.#parts.pools.open(replica.pool, ctx);
+    await verify(pool, replica);
+    // Here, because writers wait for `capture`.
+    await pool.dropDeadWriter(imageOf(replica.volumeId));
+    return { isInstant: true, copyBytes: 0, holdMs: HOLD_MS };
+  }
+
+  /** Leaves the checks of the image to `commit`, because writers wait. */
+  async capture(ctx: Ctx, replica: Replica, name: string, progress: Progress): Promise<void> {
+    const { pools, temporaries } = this.#parts;
+    const pool = pools.open(replica.pool, ctx);
+    await this.discard(replica, name);
+    await pools.requireSpace(pool.name);
+    const tag = temporaries.newTag();
+    // Ceph may take the snapshot although the call fails.
+    this.#captures.set(keyOf(replica, name), tag);
+    try {
+      const taken = await unlessAbsent(pool.snap('create', imageOf(replica.volumeId), CAPTURE_PREFIX + tag));
+      if (taken === null) throw await explainMissing(pool, replica);
+    } catch (reason) {
+      void this.discard(replica, name).catch(() => undefined);
+      throw reason;
+    }
+    progress(0, 0);
+  }
+
+  commit(ctx: Ctx, replica: Replica, label: SnapshotLabel): Promise<Snapshot> {
+    return this.#turns.run(replica.volumeId, ctx.signal, async () => {
+      const pool = this.#parts.pools.open(replica.pool, ctx);
+      const image = imageOf(replica.volumeId);
+      await verify(pool, replica);
+      const [snapshots, usage] = await Promise.all([pool.snapshots(image), pool.usageOf(image)]);
+      const own = findOwn(snapshots, label);
+      if (own !== undefined) return own.snapshot;
+      const tag = this.#tagOf(replica, label.name);
+      const described = {
+        ...label,
+        sequence: nextSequence(snapshots),
+        allocatedBytes: usage?.dataBytes ?? 0,
+      };
+      const renaming = pool.renameSnapshot(image, CAPTURE_PREFIX + tag, formatSnapshotName(described));
+      if ((await unlessAbsent(renaming)) === null) throw missingCapture(label.name);
+      this.#forget(replica, label.name);
+      return requireSnapshot(await pool.snapshots(image), label.name).snapshot;
+    });
+  }
+
+  /** The copy is a clone, because the mount of a backup replays the journal. */
+  async keepPrivate(
+    ctx: Ctx,
+    replica: Replica,
+    name: string,
+    prepare: CloneSource['prepare'],
+  ): Promise<PrivateCopy> {
+    const { exports, pools, temporaries } = this.#parts;
+    const pool = pools.open(replica.pool, ctx);
+    const capture = CAPTURE_PREFIX + this.#tagOf(replica, name);
+    await verify(pool, replica);
+    const tag = temporaries.newTag();
+    const image = imageOf(replica.volumeId, 'private', tag);
+    await using cleanUp = new AsyncDisposableStack();
+    cleanUp.defer(() => {
+      temporaries.release(tag);
+      return pools.open(pool.name).remove(image);
+    });
+    await pool.clone(imageOf(replica.volumeId), capture, image);
+    await this.discard(replica, name);
+    await prepareImage(pool, image, prepare);
+    const { file } = cleanUp.use(await exports.asDevice(pool, image));
+    const kept = cleanUp.move();
+    return { file, [Symbol.asyncDispose]: () => kept.disposeAsync() };
+  }
+
+  async discard(replica: ReplicaKey, name: string): Promise<void> {
+    const tag = this.#forget(replica, name);
+    if (tag === undefined) return;
+    const pool = this.#parts.pools.open(replica.pool);
+    await unlessAbsent(pool.snap('rm', imageOf(replica.volumeId), CAPTURE_PREFIX + tag));
+  }
+
+  async list(replica: ReplicaKey): Promise<Snapshot[]> {
+    const { snapshots } = await findSnapshots(this.#parts.pools.open(replica.pool), replica);
+    return snapshots.map(({ snapshot }) => snapshot);
+  }
+
+  async delete(ctx: Ctx, replica: ReplicaKey, name: string): Promise<void> {
+    const pool = this.#parts.pools.open(replica.pool, ctx);
+    const { image, snapshots } = await findSnapshots(pool, replica);
+    const found = snapshots.find(({ snapshot }) => snapshot.name === name);
+    if (found === undefined) return;
+    await pool.dropDeadWriter(image);
+    await unlessAbsent(pool.snap('rm', image, found.rbdName));
+  }
+
+  /** Ceph rolls back in place, so there is nothing to build. */
+  async prepareRollBack(ctx: Ctx, replica: Replica, name: string): Promise<void> {
+    const { pools } = this.#parts;
+    requireSnapshot((await findSnapshots(pools.open(replica.pool, ctx), replica)).snapshots, name);
+    await pools.requireSpace(replica.pool);
+  }
+
+  discardRollBack(): Promise<void> {
+    return Promise.resolve();
+  }
+
+  async wipe(ctx: Ctx, replica: Replica): Promise<void> {
+    await wipe(this.#parts.pools.open(replica.pool, ctx), replica);
+  }
+
+  rollBack(ctx: Ctx, replica: Replica, rollback: Rollback): Promise<number> {
+    return this.#turns.run(replica.volumeId, ctx.signal, () =>
+      rollBack(this.#parts.pools.open(replica.pool, ctx), replica, rollback),
+    );
+  }
+
+  async clone(ctx: Ctx, replica: Replica, source: CloneSource): Promise<void> {
+    const { pools } = this.#parts;
+    await clone(pools, pools.open(replica.pool, ctx), replica, source);
+  }
+
+  #tagOf(replica: ReplicaKey, name: string): string {
+    const tag = this.#captures.get(keyOf(replica, name));
+    if (tag === undefined) throw missingCapture(name);
+    return tag;
+  }
+
+  /** From now on a sweep deletes the capture, if it is still there. */
+  #forget(replica: ReplicaKey, name: string): string | undefined {
+    const tag = this.#captures.get(keyOf(replica, name));
+    this.#captures.delete(keyOf(replica, name));
+    if (tag !== undefined) this.#parts.temporaries.release(tag);
+    return tag;
+  }
+}
+
+function keyOf({ pool, volumeId }: ReplicaKey, name: string): string {
+  return `${pool}/${volumeId}@${name}`;
+}
