@@ -172,6 +172,7 @@ function buildHostVolumes(
     engine: host.engine,
     poolMounts: plugin.poolMounts,
     roles: host.roles,
+    jobs: host.jobs,
     repairs: host.repairs,
     image: host.image,
     cache: cluster.cache,

@@ -7,10 +7,13 @@ import { type Access, createCombinedAccess, isDeviceInUse } from '../dataplane/a
 import { readActivities } from '../dataplane/access/activity.js';
 import { createDirectAccess } from '../dataplane/access/direct-access.js';
 import { createIscsiAccess } from '../dataplane/access/iscsi-access.js';
+import { createRbdAccess } from '../dataplane/access/rbd-access.js';
+import { type CephClient, createCeph } from '../dataplane/ceph/client.js';
 import { followUserRemap } from '../dataplane/file-systems/data-directory.js';
 import { createFileSystems, type FileSystems } from '../dataplane/file-systems/file-systems.js';
 import { createFreezer, type Freezer } from '../dataplane/file-systems/freezer.js';
 import { createGrower } from '../dataplane/file-systems/grower.js';
+import type { Jobs } from '../dataplane/jobs/jobs.js';
 import { followHostMounts } from '../dataplane/mounts/host-mounts.js';
 import type { HostMounts } from '../dataplane/mounts/host-view.js';
 import { createMounter, type Mounter } from '../dataplane/mounts/mounter.js';
@@ -23,6 +26,7 @@ import { createFileStore } from '../dataplane/store/file/file-store.js';
 import { HiddenFiles } from '../dataplane/store/file/hidden-files.js';
 import type { Pools } from '../dataplane/store/file/pool-probe.js';
 import { readPools } from '../dataplane/store/file/pools.js';
+import { createRbdStore } from '../dataplane/store/rbd/rbd-store.js';
 import type { Store } from '../dataplane/store/store.js';
 import { createTargets } from '../dataplane/targets/container-targets.js';
 import { findServedFile } from '../dataplane/targets/observation.js';
@@ -77,6 +81,7 @@ export interface VolumesParts extends Required<Pick<VolumeDeps, Given>> {
   readonly config: Config;
   readonly poolMounts: PoolMounts;
   readonly roles: RoleContainers;
+  readonly jobs: Jobs;
   /** ID of the cluster. */
   readonly cluster: string;
   readonly engine: Engine;
@@ -106,6 +111,7 @@ export interface Volumes extends ConnectedVolumes {
   /** For the layers that build on volumes. */
   readonly deps: VolumeDeps;
   readonly store: Store;
+  readonly ceph: CephClient;
   readonly fileSystems: FileSystems;
   readonly pools: PoolService;
   readonly trash: Trash;
@@ -132,7 +138,7 @@ type DataPlane = Pick<
   | 'fileSystems'
   | 'grower'
   | 'hostPathOf'
-> & { readonly freezer: Freezer };
+> & { readonly freezer: Freezer; readonly ceph: CephClient };
 
 /** The parts that work on the data plane, and converge no volume. */
 interface Helpers extends Pick<
@@ -162,6 +168,7 @@ export async function buildVolumes(ctx: Ctx, parts: VolumesParts): Promise<Volum
     ...connectVolumes(deps),
     deps,
     store,
+    ceph: plane.ceph,
     fileSystems,
     pools: new PoolService(ctx, { node, paths, mounts: parts.poolMounts, store, records, link: parts.link }),
     trash,
@@ -185,21 +192,21 @@ function buildDataPlane(ctx: Ctx, parts: VolumesParts, bootId: string): DataPlan
   const fileSystems = createFileSystems(mounter, followUserRemap(ctx, engine));
   const hostPathOf = followHostMounts(ctx, engine, path.dirname(paths.mountpoint('any')));
   const recordsAreCurrent = () => cache.current;
+  const initiators = { roles, mounter, cluster, drainSeconds, isBusy: fileSystems.isBusy };
+  const { ceph, rbd } = buildCeph(ctx, parts, initiators);
   const local: PoolAdapters = {
     store: createFileStore({ paths: pools, mounter }),
-    access: createCombinedAccess({
-      direct,
-      iscsi: createIscsiAccess({ roles, mounter, cluster, drainSeconds, isBusy: fileSystems.isBusy }),
-    }),
+    access: createCombinedAccess({ direct, iscsi: createIscsiAccess(initiators) }),
     isSharedPool: () => false,
   };
   // Each kind of shared pool is one entry of this list.
-  const shared: SharedPools[] = [];
+  const shared = [rbd];
   const { store, access, isSharedPool } = shared.reduce(addSharedPools, local);
   return {
     store,
     access,
     isSharedPool,
+    ceph,
     protection: createFileProtection(pools, mounter),
     hiddenFiles,
     targets: createTargets({
@@ -218,6 +225,17 @@ function buildDataPlane(ctx: Ctx, parts: VolumesParts, bootId: string): DataPlan
     hostPathOf,
     freezer: createFreezer(ctx, { paths, mounter }),
   };
+}
+
+function buildCeph(
+  ctx: Ctx,
+  { cluster, engine, jobs, node, paths, records, roles }: VolumesParts,
+  initiators: Parameters<typeof createIscsiAccess>[0],
+): { ceph: CephClient; rbd: SharedPools } {
+  const ceph = createCeph({ roles, paths, engine, cluster, pools: () => records.cephPools.pools() });
+  const store = createRbdStore(ctx, { ceph, jobs, node });
+  const access = createRbdAccess({ ...initiators, ceph });
+  return { ceph, rbd: { has: (pool) => records.cephPools.has(pool), store, access } };
 }
 
 /** These parts need each other: a pool is refused if a mount hides the file of one of its devices. */
