@@ -18,8 +18,8 @@ import { giveUp } from './old-host.js';
 export const MOST_STARTS = 4;
 const POLL_MS = 1000;
 const IDLE_MS = 3_600_000;
-/** The pause before the same work for the same project doubles up to this. */
-const MAX_PAUSE_MS = 8000;
+/** The pause before the same work for the same project doubles up to this many polls. */
+const MOST_POLLS = 8;
 /** The plugin has 8.5 s for its whole shutdown. */
 const PAUSE_WRITE_MS = 4000;
 
@@ -44,6 +44,7 @@ interface Run {
 export class Takeovers {
   readonly #ctx: Ctx;
   readonly #deps: TakeoverDeps;
+  readonly #pollMs: number;
   readonly #held: HeldProjects;
   readonly #arrivals: Arrivals;
   readonly #pause = new InterruptiblePause();
@@ -52,7 +53,8 @@ export class Takeovers {
   readonly #lastRuns = new Map<string, Run>();
   #onSettled: (name: string) => void = () => undefined;
 
-  constructor(ctx: Ctx, deps: TakeoverDeps) {
+  constructor(ctx: Ctx, deps: TakeoverDeps, pollMs = POLL_MS) {
+    this.#pollMs = pollMs;
     this.#ctx = { ...ctx, requestId: 'failover' };
     this.#deps = deps;
     this.#held = new HeldProjects(deps);
@@ -116,7 +118,7 @@ export class Takeovers {
       const { failovers, node } = this.#deps;
       const hasPart =
         tasks.length > 0 || failovers.all().some((one) => [one.node, one.standby].includes(node));
-      await this.#pause.sleep(hasPart ? msToBeat(POLL_MS) : IDLE_MS, signal);
+      await this.#pause.sleep(hasPart ? msToBeat(this.#pollMs) : IDLE_MS, signal);
     }
   }
 
@@ -180,7 +182,10 @@ export class Takeovers {
     if (error !== '' && error !== last?.error && !ctx.signal.aborted)
       ctx.log.warn({ project: key, step: kind, error }, 'a step of a failover has failed');
     // A boot must not take longer than necessary.
-    const pauseMs = Math.min(2 * (last?.pauseMs ?? POLL_MS / 4), kind === 'release' ? POLL_MS : MAX_PAUSE_MS);
+    const pauseMs = Math.min(
+      2 * (last?.pauseMs ?? this.#pollMs / 4),
+      this.#pollMs * (kind === 'release' ? 1 : MOST_POLLS),
+    );
     this.#lastRuns.set(key, { what: whatOf(task), pauseMs, dueMs: performance.now() + pauseMs, error });
     this.#running.delete(key);
     if (['release', 'give up'].includes(kind) && this.isSettled(key)) this.#onSettled(key);
