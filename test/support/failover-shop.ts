@@ -99,17 +99,17 @@ export class Shop {
     const directory = join(host.lib, 'shop');
     mkdirSync(directory, { recursive: true });
     writeFileSync(join(directory, 'shop.sh'), script);
-    writeFileSync(join(directory, 'docker-compose.yml'), JSON.stringify(this.#composeFile()));
+    writeFileSync(join(directory, 'docker-compose.yml'), this.composeFile());
     await host.shellOk(`cd ${SHOP_DIRECTORY}; docker-compose up -d; sync -f .`, { timeoutMs: LONG_WAIT_MS });
   }
 
-  #composeFile(): object {
+  composeFile(): string {
     const ports = [`${String(SHOP_PORT)}:5432`];
     const database = {
       db: service('db', 'soak', { user: '1234', volumes: ['orders:/data'], ports, stop_signal: 'SIGINT' }),
       bench: service('bench', 'soak', { user: '1234', restart: 'unless-stopped' }),
     };
-    return {
+    return JSON.stringify({
       version: '3.7',
       services: {
         cron: service('cron', 'lab'),
@@ -117,7 +117,7 @@ export class Shop {
         ...(this.#hasDatabase && database),
       },
       volumes: { log: { external: true }, ...(this.#hasDatabase && { orders: { external: true } }) },
-    };
+    });
   }
 
   /** Returns the words of each line. */
