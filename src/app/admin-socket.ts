@@ -12,6 +12,7 @@ import type { NodeRequests } from '../cluster/requests/nodes.js';
 import type { Ctx } from '../context.js';
 import type { Store } from '../dataplane/store/store.js';
 import type { AppError } from '../errors.js';
+import { listFailovers } from '../failover/view.js';
 import { readJournal } from '../registrator/journal-records.js';
 import { keys } from '../state/keys.js';
 import type { Volumes } from '../volumes/build.js';
@@ -91,7 +92,12 @@ function servingRoutesOf(ctx: Ctx, parts: AdminParts, mode: Serving): Partial<Ad
       rollbacks: mode.longWork.rollbacks,
     },
     moveRoutes: { ctx, moves: mode.longWork.moves, drains: mode.longWork.drains },
-    projectRoutes: { ctx, projects: mode.longWork.projects, projectMoves: mode.longWork.projectMoves },
+    projectRoutes: {
+      ctx,
+      projects: mode.longWork.projects,
+      projectMoves: mode.longWork.projectMoves,
+      failovers: () => listFailovers(mode.longWork.failover),
+    },
     backupRunRoutes: mode.longWork.backupRuns.routes,
     repositoryRoutes: mode.longWork.backups.repositoryRoutes,
     backupWatchRoutes: { ctx, ...mode.longWork.watch },

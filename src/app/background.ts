@@ -79,6 +79,7 @@ function maintainHost(ctx: Ctx, parts: BackgroundParts, clustering: Clustering):
     summaries: parts.longWork.snapshots.summaries,
     moveRemains: parts.longWork.moves.remains,
     backups: () => backupHealthOfAll(cluster.records),
+    protection: parts.longWork.protection,
     ownEvents: parts.longWork.events,
     hidden: volumes.hidden,
     scheduler: volumes.scheduler,

@@ -3,21 +3,37 @@ import type { Ctx } from '../context.js';
 import { identifyEngineRun } from '../docker/engine-run.js';
 import type { FailoverDeps } from '../failover/deps.js';
 import { ReceivedParcels } from '../failover/parcels.js';
+import type { Protection } from '../failover/protection/protection.js';
 import { FailoverRecords } from '../failover/records.js';
 import { BootHold } from '../failover/takeover/boot-hold.js';
 import { Takeovers } from '../failover/takeover/takeovers.js';
 import type { SendingDeps } from '../projects/sending/deps.js';
+import type { Scheduling } from '../volumes/scheduling.js';
 import type { ProjectParts } from './projects.js';
+import { startProtection } from './protection.js';
+
+/** This host's part in failovers. */
+export interface StartedFailover {
+  readonly failover: FailoverDeps;
+  readonly takeovers: Takeovers;
+  readonly protection: Protection;
+}
 
 /** Starts this host's part in failovers, which runs until the signal aborts. */
 export function startFailover(
   ctx: Ctx,
   parts: ProjectParts,
   sending: SendingDeps,
-): { readonly failover: FailoverDeps; readonly takeovers: Takeovers } {
+  scheduling: Scheduling,
+): StartedFailover {
   const failover = buildFailoverDeps(parts, sending);
   const takeovers = startTakeovers(ctx, parts, failover);
-  return { failover, takeovers };
+  const isSettled = (name: string) => takeovers.isSettled(name);
+  const protection = startProtection(ctx, parts, { ...failover, isSettled, scheduling });
+  takeovers.onSettled((name) => {
+    protection.check(name);
+  });
+  return { failover, takeovers, protection };
 }
 
 function startTakeovers(ctx: Ctx, { host, cluster }: ProjectParts, failover: FailoverDeps): Takeovers {

@@ -6,8 +6,6 @@ import { type BackupWatch, startBackupWatch } from '../backups/watch/build.js';
 import type { Ctx } from '../context.js';
 import { createDockerVolumes } from '../docker/docker-volumes.js';
 import { OwnEvents } from '../docker/own-events.js';
-import type { FailoverDeps } from '../failover/deps.js';
-import type { Takeovers } from '../failover/takeover/takeovers.js';
 import { type StartedMoves, startMoves } from '../moves/build.js';
 import { createDrains, type Drains } from '../moves/drain.js';
 import type { Imports } from '../imports/imports.js';
@@ -21,12 +19,12 @@ import { startUndo } from '../snapshots/undo.js';
 import type { Volumes } from '../volumes/build.js';
 import { type BackupRuns, startBackupRuns } from './backup-runs.js';
 import { type Backups, buildBackups } from './backups.js';
-import { startFailover } from './failover.js';
+import { type StartedFailover, startFailover } from './failover.js';
 import { buildImports } from './imports.js';
 import { buildProjectMoves, buildProjects, type ProjectParts } from './projects.js';
 
 /** What begins operations, and what they report. */
-export interface LongWork {
+export interface LongWork extends StartedFailover {
   readonly resizes: ResizeRequests;
   readonly snapshots: BuiltSnapshots;
   readonly rollbacks: Rollbacks;
@@ -36,8 +34,6 @@ export interface LongWork {
   readonly imports: Imports;
   readonly projects: ProjectRequests;
   readonly projectMoves: ProjectMoveRequests;
-  readonly failover: FailoverDeps;
-  readonly takeovers: Takeovers;
   readonly backups: Backups;
   readonly backupRuns: BackupRuns;
   readonly watch: BackupWatch;
@@ -87,6 +83,11 @@ export function startLongWork(ctx: Ctx, parts: ProjectParts, volumes: Volumes): 
   });
   const resizes: ResizeRequests = { begin: ({ volume, size }) => beginResize(ctx, resizing, volume, size) };
   const ofBackups = { backups, backupRuns, restores, watch };
-  const ofMoves = { moves, drains, projectMoves, ...startFailover(ctx, parts, projectMoves.deps) };
+  const ofMoves = {
+    moves,
+    drains,
+    projectMoves,
+    ...startFailover(ctx, parts, projectMoves.deps, volumes.scheduling),
+  };
   return { resizes, snapshots, rollbacks, filling, imports, projects, events, ...ofMoves, ...ofBackups };
 }

@@ -6,6 +6,7 @@ import type { Engine } from '../docker/engine.js';
 import type { DockerEvent } from '../docker/docker-event.js';
 import { EventStream } from '../docker/event-stream.js';
 import type { OwnEvents } from '../docker/own-events.js';
+import type { Protection } from '../failover/protection/protection.js';
 import { InventoryReporter } from '../inventory/reporter.js';
 import { attempt } from '../lib/attempt.js';
 import { sleep } from '../lib/sleep.js';
@@ -60,6 +61,7 @@ export interface ReporterDeps {
   readonly ownEvents: Pick<OwnEvents, 'subscribe'>;
   readonly upkeep: Pick<Upkeep, 'hear' | 'hasMounts'>;
   readonly waiting: Pick<WaitingContainers, 'hear' | 'problems'>;
+  readonly protection: Pick<Protection, 'hear'>;
   /** Returns the problems of volumes on this host, by volume name. */
   readonly problems: () => Readonly<Record<string, string>>;
   /** Returns the names of the volumes whose data is missing on this host. */
@@ -123,6 +125,7 @@ export function startReporter(ctx: Ctx, deps: ReporterDeps, callbacks: ReporterC
     metrics.event(item, Date.now());
     deps.upkeep.hear(item);
     deps.waiting.hear(item);
+    deps.protection.hear(item);
     if (item.kind === 'event' && isEtcdRemoved(item.event)) callbacks.onEtcdRemoved();
   });
   deps.ownEvents.subscribe((item) => {

@@ -40,7 +40,9 @@ export function isRoutineEvent(event: DockerEvent): boolean {
   if (event.type !== 'container') return false;
   const name = actionName(event);
   if (name === 'health_status') return roleInEvent(event.attributes) === '';
-  return routineActions.includes(name);
+  // The plugin reads files through a container that has no image, and so cannot run. For a protected project it does so every minute.
+  const { image, name: container = '' } = event.attributes;
+  return routineActions.includes(name) || (image === '' && container.startsWith('openebs-files-'));
 }
 
 /**

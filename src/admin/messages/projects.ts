@@ -1,6 +1,8 @@
 /** Messages about the snapshots of Compose projects. */
+import type { FailoverView } from '../../failover/view.js';
 import type { ProjectView } from '../../projects/project-requests.js';
 
+export type { FailoverView };
 export type { Configuration, SavedFile, Service } from '../../projects/manifest.js';
 export type {
   BegunMove,
@@ -19,4 +21,10 @@ export type {
 /** GET /v1/projects */
 export interface ProjectsMessage {
   readonly projects: readonly ProjectView[];
+}
+
+/** GET /v1/failovers */
+export interface FailoversMessage {
+  /** Of all hosts. */
+  readonly failovers: readonly FailoverView[];
 }

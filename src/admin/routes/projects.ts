@@ -5,13 +5,14 @@ import type { Ctx } from '../../context.js';
 import { configurationShape as configuration } from '../../projects/manifest.js';
 import type { ProjectMoveRequests, ProjectRequests } from '../../projects/project-requests.js';
 import { get, post, postFiles } from '../endpoints.js';
-import type { ProjectsMessage } from '../messages.js';
+import type { FailoversMessage, FailoverView, ProjectsMessage } from '../messages.js';
 
 /** What the routes for projects need. */
 export interface ProjectRouteDeps {
   readonly ctx: Ctx;
   readonly projects: ProjectRequests;
   readonly projectMoves: ProjectMoveRequests;
+  readonly failovers: () => readonly FailoverView[];
 }
 
 const project = z.string();
@@ -37,8 +38,12 @@ const moveShape = z.strictObject({
   configuration: configuration.optional(),
 });
 
-/** Adds `/v1/projects`. */
-export function addProjectRoutes(app: Express, { ctx, projects, projectMoves }: ProjectRouteDeps): void {
+/** Adds `/v1/projects` and `/v1/failovers`. */
+export function addProjectRoutes(
+  app: Express,
+  { ctx, failovers, projects, projectMoves }: ProjectRouteDeps,
+): void {
+  get(app, '/v1/failovers', (): FailoversMessage => ({ failovers: failovers() }));
   get(app, '/v1/projects', async (): Promise<ProjectsMessage> => ({ projects: await projects.list(ctx) }));
   get(app, '/v1/projects/:name', ({ params }) => projects.describe(ctx, String(params['name'])));
   get(app, '/v1/projects/:name/cost', ({ params }) => projects.estimate(ctx, String(params['name'])));

@@ -17,7 +17,7 @@ import {
 } from '../../projects/manifest.js';
 import { observeProject } from '../../projects/observation.js';
 import type { ProjectDescription } from '../format.js';
-import { referencesOf } from './compose-references.js';
+import { referencesOf } from '../../projects/compose-references.js';
 import type { MakingDeps } from './deps.js';
 import { readHostFiles } from './host-files.js';
 

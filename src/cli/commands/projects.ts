@@ -49,8 +49,9 @@ export const projectCommands: readonly Command[] = [
   }),
   withOptions({
     name: 'project ls',
-    summary: 'List the Compose projects of this host, or the snapshots of one',
+    summary: 'List Compose projects with their standbys, or the snapshots of one',
     details:
+      'Lists the projects of this host, and all projects and containers of the cluster with the label openebs.failover=true.\n' +
       'KIND is manual, update (taken by "docker compose up") or rollback (the state that a rollback has replaced).',
     arguments: [{ type: project, isOptional: true }],
     options: { quiet: flag('Only display names', 'q') },

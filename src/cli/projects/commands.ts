@@ -3,6 +3,7 @@ import { existsSync } from 'node:fs';
 import type {
   BegunRollback,
   BegunSnapshot,
+  FailoversMessage,
   ProjectRollbackRequest,
   ProjectsMessage,
   ProjectSnapshotRequest,
@@ -27,6 +28,7 @@ import { span, table } from '../output/table.js';
 import { confirmSnapshotCost, type YesOption } from '../snapshot-cost.js';
 import { type ComposeProject, readConfiguration } from './configuration.js';
 import { restoreFiles } from './project-files.js';
+import { standbyTable } from './standbys.js';
 
 const PATH = '/v1/projects';
 /** Longer than the plugin waits for an earlier operation, for a volume from the trash, or for the deletion of snapshots. */
@@ -158,12 +160,16 @@ export const listProjects: Run<QuietOption> = async ({ names: [project], options
     if (!view) throw notFound('project', project, names);
     return listSnapshots(view, options);
   }
+  if (options.quiet) return { document: { projects }, items: projects, text: lines(names) };
+  const { failovers } = await context.admin.get<FailoversMessage>('/v1/failovers');
   const rows = projects.map(({ name, containers, snapshots }) => {
     const newest = snapshots.at(-1);
     return [name, String(containers.length), String(snapshots.length), newest ? ageOf(newest) : ''];
   });
-  const text = options.quiet ? lines(names) : table(['PROJECT', 'CONTAINERS', 'SNAPSHOTS', 'NEWEST'], rows);
-  return { document: { projects }, items: projects, text };
+  const text = table(['PROJECT', 'CONTAINERS', 'SNAPSHOTS', 'NEWEST'], rows);
+  const tables =
+    failovers.length === 0 ? [text] : [...(rows.length > 0 ? [text] : []), standbyTable(failovers)];
+  return { document: { projects, failovers }, items: projects, text: tables.join('\n') };
 };
 
 function listSnapshots({ name, snapshots, damaged }: ProjectView, { quiet }: QuietOption): Output {

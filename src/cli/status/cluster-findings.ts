@@ -6,6 +6,7 @@ import { LOG_COMMAND } from '../unreachable.js';
 import { backupFindings } from './backup-findings.js';
 import { waitingContainerFindings } from './container-findings.js';
 import { formationFindings, majorityLost } from './etcd-findings.js';
+import { failoverFindings } from './failover-findings.js';
 import { type Documents, type Finding, note, taskNames, wrong } from './finding.js';
 import { isOnlyVoter, ownMemberFailure } from './member-failure.js';
 import { nodeFindings, removedHostFindings } from './host-findings.js';
@@ -25,6 +26,7 @@ export function findingsOf(documents: Documents): Finding[] {
     ...backupFindings(documents),
     ...waitingContainerFindings(documents),
     ...projectFindings(documents),
+    ...failoverFindings(documents),
     ...remoteUseFindings(documents),
     ...recordFindings(documents.health),
     ...observationFindings(documents.health),

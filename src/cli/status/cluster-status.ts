@@ -1,6 +1,7 @@
 /** Shows the state of the cluster for people and for programs. */
 import type {
   ClusterMessage,
+  FailoversMessage,
   NodeMessage,
   NotificationsMessage,
   OperationsMessage,
@@ -31,11 +32,12 @@ export const showStatus: Run<StatusOptions> = async (call, { admin }) => {
   ]);
   const fromEtcd = async <Message>(path: string) =>
     cluster.etcd.usable ? admin.get<Message>(path).catch(() => undefined) : undefined;
-  const [operations, notifications] = await Promise.all([
+  const [failovers, operations, notifications] = await Promise.all([
+    admin.get<FailoversMessage>('/v1/failovers').catch(() => undefined),
     fromEtcd<OperationsMessage>('/v1/operations'),
     fromEtcd<NotificationsMessage>('/v1/notifications'),
   ]);
-  const documents = { health, cluster, nodes, volumes, operations, notifications };
+  const documents = { health, cluster, nodes, volumes, failovers, operations, notifications };
   const findings = findingsOf(documents);
   const healthy = !findings.some(({ level }) => level === 'wrong');
   return {

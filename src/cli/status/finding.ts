@@ -1,6 +1,7 @@
 /** What `status` reads, and what it finds there. */
 import type {
   ClusterMessage,
+  FailoversMessage,
   HealthMessage,
   NodesMessage,
   NotificationsMessage,
@@ -14,6 +15,8 @@ export interface Documents {
   readonly cluster: ClusterMessage;
   readonly nodes: NodesMessage;
   readonly volumes: VolumesMessage;
+  /** Missing if the plugin only lists volumes. */
+  readonly failovers?: FailoversMessage | undefined;
   /** This and the next are missing if etcd does not answer. */
   readonly operations?: OperationsMessage | undefined;
   readonly notifications?: NotificationsMessage | undefined;

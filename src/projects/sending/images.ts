@@ -17,14 +17,16 @@ export interface ImageDelivery extends Pick<RunningOperation<unknown>, 'reportPr
   readonly project: string;
   readonly node: string;
   readonly images: readonly SavedImage[];
+  /** The tag that keeps a copy there. By default, one that `releaseSentImages` removes. */
+  readonly tagOf?: (image: SavedImage) => string;
 }
 
 /** Something that names images. */
 type WithImages = Pick<Manifest, 'containers' | 'deployment'>;
 
-/** Copies the images that the other host lacks, and skips those that this host has lost. `releaseSentImages` removes their tags there. */
+/** Copies the images that the other host lacks, and skips those that this host has lost. */
 export async function sendImages(ctx: Ctx, deps: SendingDeps, delivery: ImageDelivery): Promise<ImageIds> {
-  const { project, node } = delivery;
+  const { project, node, tagOf = (image) => sentTagOf(project, image) } = delivery;
   const engine = deps.hosts.engineOf(node);
   const ids: Record<string, string> = {};
   const lacking: SavedImage[] = [];
@@ -32,7 +34,7 @@ export async function sendImages(ctx: Ctx, deps: SendingDeps, delivery: ImageDel
   for (const image of new Map(delivery.images.map((one) => [one.id, one])).values()) {
     const here = await deps.engine.inspect(ctx, 'images', image.id);
     if (here === null) continue;
-    const there = await findImage(ctx, engine, [image.id, sentTagOf(project, image), image.reference], here);
+    const there = await findImage(ctx, engine, [image.id, tagOf(image), image.reference], here);
     if (there !== null) ids[image.id] = there;
     else {
       lacking.push(image);
@@ -46,7 +48,7 @@ export async function sendImages(ctx: Ctx, deps: SendingDeps, delivery: ImageDel
   for (const image of lacking) {
     const id = await deps.hosts.copyImage(ctx, { id: image.id, node, onBytes });
     // Without a tag, `docker image prune` would delete the image before its container exists.
-    await engine.tag(ctx, id, sentTagOf(project, image));
+    await engine.tag(ctx, id, tagOf(image));
     ids[image.id] = id;
     await failPoint('after project has sent an image');
   }

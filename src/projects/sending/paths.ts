@@ -9,7 +9,7 @@ import { type Finding, loss, note, obstacle } from './findings.js';
 import type { Parcel } from './parcel.js';
 
 /** Paths that describe or reach the host itself, such as Docker's socket. On another host, a container wants those of that host. */
-const OF_EACH_HOST =
+export const OF_EACH_HOST =
   /^\/($|(dev|run|var\/run|var\/log|var\/lib\/docker|lib\/modules|etc\/(hostname|machine-id|os-release))(\/|$))/;
 
 /** What a survey has found out about paths. */

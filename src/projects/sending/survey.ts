@@ -191,15 +191,19 @@ async function surveyBorrowed(
   return [note(`volume ${name} is not its own, and does not move: host ${host} uses it where it is`)];
 }
 
-function surveyForeignVolume(
-  { parcel, host }: Subject,
-  { name, spec }: SavedVolume,
-  isThere: boolean,
-): Finding[] {
-  const { Driver, DriverOpts } = spec;
+/** True for a volume of Docker's own driver that keeps no data on its host. */
+export function isOnEveryHost({ spec: { Driver, DriverOpts } }: SavedVolume): boolean {
   const { device, type } = asObject(DriverOpts);
   // The device of NFS or CIFS names a server: `:/path`, `//server/share`.
-  if (Driver === 'local' && (type === 'tmpfs' || /^(\/\/|[^/]*:)/.test(asText(device)))) return [];
+  return Driver === 'local' && (type === 'tmpfs' || /^(\/\/|[^/]*:)/.test(asText(device)));
+}
+
+function surveyForeignVolume({ parcel, host }: Subject, volume: SavedVolume, isThere: boolean): Finding[] {
+  if (isOnEveryHost(volume)) return [];
+  const {
+    name,
+    spec: { Driver },
+  } = volume;
   const shown = isAnonymousVolume(name) ? `${name.slice(0, 12)} (anonymous)` : name;
   const instead = isThere ? `that of host ${host}` : 'a new one';
   const remedy =

@@ -1,7 +1,7 @@
 /** Finds the other files that a Compose file names. The plugin has no Compose to ask. */
 import path from 'node:path';
 import { parseDocument } from 'yaml';
-import { asList, asObject, asText, type JsonObject } from '../../lib/json.js';
+import { asList, asObject, asText, type JsonObject } from '../lib/json.js';
 
 /** Absolute paths, which can still contain variables. */
 export interface References {
@@ -42,4 +42,21 @@ function parseModel(text: string): JsonObject {
   } catch {
     return {};
   }
+}
+
+/** Returns where Compose copies secrets and configs into the containers of a service, because they come from no file that it could mount. */
+export function copiedPathsOf(texts: readonly string[], service: string): string[] {
+  const models = texts.map(parseModel);
+  const pathsOf = (key: 'secrets' | 'configs', directory: string) => {
+    const isCopied = (name: string) =>
+      models.some((model) =>
+        ['environment', 'content'].some((one) => one in asObject(asObject(model[key])[name])),
+      );
+    return models
+      .flatMap((model) => asList(asObject(asObject(model['services'])[service])[key]))
+      .map((use) => (typeof use === 'string' ? { source: use } : asObject(use)))
+      .filter(({ source }) => isCopied(asText(source)))
+      .map(({ source, target }: JsonObject) => path.resolve(directory, asText(target ?? source)));
+  };
+  return [...new Set([...pathsOf('secrets', '/run/secrets'), ...pathsOf('configs', '/')])];
 }

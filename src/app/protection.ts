@@ -1,0 +1,33 @@
+/** Connects the protection of projects, on their hosts and on their standbys. */
+import { freemem } from 'node:os';
+import type { Ctx } from '../context.js';
+import { createStandbyEngine } from '../docker/standby-engine.js';
+import type { FailoverDeps } from '../failover/deps.js';
+import type { ProtectionDeps } from '../failover/protection/deps.js';
+import { Protection } from '../failover/protection/protection.js';
+import { Standby } from '../failover/protection/standby.js';
+import { keys } from '../state/keys.js';
+import { records } from '../state/records.js';
+import { decodeAll } from '../volumes/records/known-volumes.js';
+import type { ProjectParts } from './projects.js';
+
+/** Protects the projects of this host, and stands by for those of the others, until the signal aborts. */
+export function startProtection(
+  ctx: Ctx,
+  { cluster: { cache, link }, host }: ProjectParts,
+  given: FailoverDeps & Pick<ProtectionDeps, 'isSettled' | 'scheduling'>,
+): Protection {
+  const deps: ProtectionDeps = {
+    ...given,
+    link,
+    standbyEngine: createStandbyEngine(host.paths.view(host.config.dockerSocket)),
+    hasCephClient: () => host.engine.cephImage.isInstalled(),
+    etcdHosts: () =>
+      decodeAll(records.peer, cache.list(keys.peers)).flatMap(({ member, node }) =>
+        member === null ? [] : node,
+      ),
+    freeMemoryBytes: freemem,
+  };
+  new Standby(deps).serve(ctx);
+  return new Protection(ctx, deps);
+}

@@ -1,0 +1,118 @@
+/** Collects the files of this host that go to the standby: small ones that a project mounts read-only, and those of Compose. */
+import { createHash } from 'node:crypto';
+import { posix } from 'node:path';
+import type { Ctx } from '../../context.js';
+import { GRAPHICS_CARD, pathsOf, writablePathsOf } from '../../docker/container-spec.js';
+import { readTar } from '../../lib/tar.js';
+import { copiedPathsOf, referencesOf } from '../../projects/compose-references.js';
+import type { Deployment, SavedContainer } from '../../projects/manifest.js';
+import { observeContainers } from '../../projects/observation.js';
+import { OF_EACH_HOST } from '../../projects/sending/paths.js';
+import type { FailoverDeps } from '../deps.js';
+import type { Observed } from './observation.js';
+import type { PathNeed } from './routes.js';
+
+/** Path -> its tar archive. */
+export type Archives = ReadonlyMap<string, Buffer>;
+
+/** What a project mounts of its host. */
+export interface MountedFiles {
+  readonly archives: Archives;
+  readonly needs: readonly PathNeed[];
+  /** What keeps it from running on any other host. */
+  readonly problems: readonly string[];
+}
+
+/** What Compose has used to create the containers. */
+export interface ComposeFiles {
+  readonly source: Deployment['source'];
+  readonly archives: Archives;
+  /** Container ID -> the secrets and configs that Compose has copied into it. */
+  readonly copied: ReadonlyMap<string, SavedContainer['copiedFiles']>;
+}
+
+/** Limits what a chain of `include` adds. */
+const MOST_COMPOSE_FILES = 50;
+
+/** Returns a hash of the names and contents in an archive. Times differ between hosts, so they do not count. */
+export function digestOf(archive: Buffer): string {
+  return createHash('sha256')
+    .update(JSON.stringify(readTar(archive, 'latin1')))
+    .digest('hex');
+}
+
+/** Reads what the containers mount. */
+export async function readMountedFiles(
+  ctx: Ctx,
+  deps: FailoverDeps,
+  { containers }: Observed,
+): Promise<MountedFiles> {
+  const specs = containers.map(({ spec }) => spec);
+  const written = specs.flatMap(writablePathsOf);
+  const archives = new Map<string, Buffer>();
+  const needs: PathNeed[] = [];
+  const problems: string[] = [];
+  for (const path of new Set(specs.flatMap(pathsOf).filter((one) => one !== GRAPHICS_CARD))) {
+    const kind = await deps.hosts.kindOf(ctx, deps.node, path);
+    if (OF_EACH_HOST.test(path)) needs.push({ path, kind, digest: null });
+    else if (written.includes(path))
+      problems.push(
+        `it can write to ${path}, which only its host has: mount it read-only, or put its data into an openebs volume`,
+      );
+    else if (kind === 'missing') problems.push(`it mounts ${path}, which no longer exists: put it back`);
+    else {
+      const archive = await deps.hosts.pack(ctx, path);
+      if (archive) archives.set(path, archive);
+      needs.push({ path, kind, digest: archive && digestOf(archive) });
+    }
+  }
+  return { archives, needs, problems };
+}
+
+/** Reads the files that the labels of the containers name, and those that these name. A single container has none. */
+export async function readComposeFiles(
+  ctx: Ctx,
+  deps: FailoverDeps,
+  observed: Observed,
+): Promise<ComposeFiles> {
+  const { source } = await observeContainers(ctx, deps, observed.name);
+  const archives = new Map<string, Buffer>();
+  const read = async (path: string) => {
+    if (archives.size >= MOST_COMPOSE_FILES || OF_EACH_HOST.test(path)) return '';
+    const isFile = (await deps.hosts.kindOf(ctx, deps.node, path)) === 'file';
+    const archive = isFile ? await deps.hosts.pack(ctx, path) : null;
+    if (archive) archives.set(path, archive);
+    return (archive && readTar(archive)[0]?.content) ?? '';
+  };
+  const composeFiles = new Set(source.files);
+  const otherFiles = new Set(source.envFiles);
+  const texts: string[] = [];
+  for (const file of composeFiles) {
+    const text = await read(file);
+    const directory = source.files.includes(file) ? source.directory : posix.dirname(file);
+    const references = referencesOf(text, directory);
+    for (const path of references.composeFiles) composeFiles.add(path);
+    for (const path of [posix.resolve(directory, '.env'), ...references.otherFiles]) otherFiles.add(path);
+    texts.push(text);
+  }
+  for (const file of otherFiles) await read(file);
+  return { source, archives, copied: await readCopiedFiles(ctx, deps, observed, texts) };
+}
+
+async function readCopiedFiles(
+  ctx: Ctx,
+  { engine }: FailoverDeps,
+  { containers }: Observed,
+  texts: readonly string[],
+): Promise<ComposeFiles['copied']> {
+  const copied = new Map<string, SavedContainer['copiedFiles']>();
+  for (const { id, service } of containers) {
+    const files: SavedContainer['copiedFiles'] = [];
+    for (const path of copiedPathsOf(texts, service)) {
+      const archive = await engine.readFile(ctx, id, path);
+      if (archive) files.push({ path, base64: archive.toString('base64') });
+    }
+    copied.set(id, files);
+  }
+  return copied;
+}

@@ -1,0 +1,149 @@
+/** Finds out whether this host could run a project of another one. It changes nothing, and calls no other host. */
+import { BlockList, isIPv6 } from 'node:net';
+import { posix } from 'node:path';
+import type { Ctx } from '../../context.js';
+import { runsOn } from '../../docker/images.js';
+import { INSTALL_CEPH_CLIENT } from '../../lib/ceph-client.js';
+import { labelsOf, PROJECT_LABEL } from '../../lib/container-labels.js';
+import { asObject, asText, type JsonObject } from '../../lib/json.js';
+import { OF_EACH_HOST } from '../../projects/sending/paths.js';
+import { problemOfPort } from '../../projects/sending/ports.js';
+import { membersOf } from '../members.js';
+import { titleOf } from '../records.js';
+import type { ProtectionDeps } from './deps.js';
+import { digestOf } from './files.js';
+import { subnetsOf } from './needs.js';
+import type { Needs, NetworkNeed, PathNeed } from './routes.js';
+
+const GIB = 2 ** 30;
+
+/** Returns why this host cannot be the standby. Each text follows "host NAME ". */
+export async function obstaclesTo(ctx: Ctx, deps: ProtectionDeps, needs: Needs): Promise<string[]> {
+  const { name } = needs;
+  if (!deps.sharesEngine)
+    return ['has the setting CLUSTER_API off: run "sudo ./install.sh CLUSTER_API=on" there'];
+  if (!deps.isSettled(name)) return ['has not removed the containers from before the last failover yet'];
+  if ((await membersOf(ctx, deps, name)).length > 0)
+    return [`has a ${titleOf(name)} too: remove one of them`];
+  const obstacles = [...(await takenNames(ctx, deps, needs)), ...(await lackingResources(ctx, deps, needs))];
+  for (const network of needs.networks) obstacles.push(...(await networkObstacles(ctx, deps, name, network)));
+  for (const path of needs.paths) obstacles.push(...(await pathObstacles(ctx, deps, path)));
+  return obstacles;
+}
+
+async function takenNames(ctx: Ctx, deps: ProtectionDeps, { containers, volumes }: Needs): Promise<string[]> {
+  const obstacles: string[] = [];
+  for (const name of containers)
+    if (await deps.engine.inspect(ctx, 'containers', name))
+      obstacles.push(`has a container with the name ${name}: rename or remove it`);
+  // An inspection would make the engine remember an openebs volume without its labels.
+  for (const name of volumes.length === 0 ? [] : await deps.standbyEngine.localVolumes(ctx))
+    if (volumes.includes(name)) obstacles.push(`has a local volume with the name ${name}: remove that one`);
+  return obstacles;
+}
+
+async function lackingResources(ctx: Ctx, deps: ProtectionDeps, needs: Needs): Promise<string[]> {
+  const own = await deps.hosts.architectureOf(ctx, deps.node);
+  const obstacles = needs.images
+    .filter(({ architecture }) => !runsOn({ Architecture: architecture }, own))
+    .map(({ reference, architecture }) => `cannot run the image ${reference}, which is for ${architecture}`);
+  for (const port of needs.ports) {
+    const problem = await problemOfPort(port);
+    if (problem !== null) obstacles.push(`cannot publish its ports: ${problem}`);
+  }
+  if (needs.usesCeph && !(await deps.hasCephClient()))
+    obstacles.push(`has no Ceph client: ${INSTALL_CEPH_CLIENT}`);
+  if (needs.memoryBytes > deps.freeMemoryBytes()) {
+    const needed = (needs.memoryBytes / GIB).toFixed(1);
+    obstacles.push(`has less free memory than the ${needed} GiB that it would have to take over`);
+  }
+  return obstacles;
+}
+
+async function networkObstacles(
+  ctx: Ctx,
+  deps: ProtectionDeps,
+  project: string,
+  need: NetworkNeed,
+): Promise<string[]> {
+  const { name, isOwn, driver, addresses } = need;
+  const here = await deps.engine.inspect(ctx, 'networks', name);
+  if (here && isOwn && labelsOf(here)[PROJECT_LABEL] !== project)
+    return [`has another network with the name ${name}: remove it`];
+  if (here) return addresses.flatMap((address) => addressObstacles(here, address));
+  // Other drivers depend on the interfaces of a host, or on a swarm.
+  if (!isOwn && driver !== 'bridge') return [`lacks the ${driver} network ${name}: create it there`];
+  // Without fixed addresses, the network can have any subnet.
+  if (addresses.length === 0) return [];
+  const overlaps = (other: string) =>
+    need.subnets.some((own) => contains(own, other) || contains(other, own));
+  return (await deps.standbyEngine.networks(ctx))
+    .filter((other) => subnetsOf(other).some(overlaps))
+    .map(
+      ({ Name }) =>
+        `uses the fixed addresses of network ${name} for its network ${asText(Name)}: change one subnet`,
+    );
+}
+
+function addressObstacles(network: JsonObject, address: string): string[] {
+  const name = asText(network['Name']);
+  if (!subnetsOf(network).some((subnet) => contains(subnet, address)))
+    return [`has a network ${name} without the address ${address}: give it the same subnet`];
+  return Object.values(asObject(network['Containers']))
+    .map(asObject)
+    .filter(({ IPv4Address, IPv6Address }) =>
+      [IPv4Address, IPv6Address].some((one) => asText(one).startsWith(`${address}/`)),
+    )
+    .map(
+      ({ Name }) =>
+        `has given the address ${address} in network ${name} to ${asText(Name)}: change one of them`,
+    );
+}
+
+/** @param inner an address, or a subnet of which the first address counts */
+function contains(subnet: string, inner: string): boolean {
+  const [[first = '', bits], [address = '']] = [subnet.split('/'), inner.split('/')];
+  const familyOf = (one: string) => (isIPv6(one) ? 'ipv6' : 'ipv4');
+  if (bits === undefined) return false;
+  const list = new BlockList();
+  list.addSubnet(first, Number(bits), familyOf(first));
+  return list.check(address, familyOf(address));
+}
+
+/** A takeover never overwrites what this host has, so that must be what the project expects. */
+async function pathObstacles(
+  ctx: Ctx,
+  { hosts, node }: ProtectionDeps,
+  { path, kind, digest }: PathNeed,
+): Promise<string[]> {
+  const here = await hosts.kindOf(ctx, node, path);
+  if (here === 'missing') {
+    if (digest !== null) return [];
+    return [
+      OF_EACH_HOST.test(path) ? `lacks ${path}` : `lacks ${path}, which has more than 1 MiB: copy it there`,
+    ];
+  }
+  if (here === 'directory' && kind === 'file')
+    return [`has a directory in place of the file ${path}: remove it`];
+  if (digest === null) return [];
+  const archive = await hosts.pack(ctx, path);
+  return archive && digestOf(archive) === digest
+    ? []
+    : [`has a different ${path}: remove it there, or make both equal`];
+}
+
+/** Returns the directories above these paths that this host lacks, parents first. */
+export async function missingParents(
+  ctx: Ctx,
+  { hosts, node }: ProtectionDeps,
+  paths: readonly string[],
+): Promise<string[]> {
+  const parents = new Set(paths.map((path) => posix.dirname(path)));
+  const missing: string[] = [];
+  for (const parent of parents) {
+    if ((await hosts.kindOf(ctx, node, parent)) !== 'missing') continue;
+    missing.push(parent);
+    parents.add(posix.dirname(parent));
+  }
+  return missing.toSorted();
+}

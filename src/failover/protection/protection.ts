@@ -1,0 +1,212 @@
+/**
+ * Keeps the projects of this host ready for a failover. Each has two kinds of rounds, so that a long copy of an image does not delay
+ * the record of a stop: one records what runs, the other chooses and supplies the standby.
+ *
+ * INVARIANTS
+ * - A record names a version only after the standby has that parcel and its images.
+ * - Only the chosen standby gets the parcel.
+ * - A record with an arrival belongs to the takeover.
+ */
+import { isDeepStrictEqual } from 'node:util';
+import type { Ctx } from '../../context.js';
+import type { StreamItem } from '../../docker/docker-event.js';
+import { AppError, hasCode } from '../../errors.js';
+import { labelsOf, PROJECT_LABEL } from '../../lib/container-labels.js';
+import { asList, asText } from '../../lib/json.js';
+import { failoverName, type FailoverRecord, SINGLE_CONTAINER } from '../../state/failover-record.js';
+import { isUnavailable } from '../../volumes/records/liveness.js';
+import { storingNode } from '../../volumes/records/volume.js';
+import { titleOf } from '../records.js';
+import { chooseStandby } from './choice.js';
+import type { Delivered } from './delivery.js';
+import type { ProtectionDeps } from './deps.js';
+import { type ComposeFiles, readComposeFiles } from './files.js';
+import { assess } from './needs.js';
+import { FAILOVER_LABEL, observe, type Observed } from './observation.js';
+import { type Cover, presenceOf, withCover, withPresence } from './record-changes.js';
+import { Rounds } from './rounds.js';
+
+/** Files, ports and images change without an event on this host. */
+const RECHECK_MS = 60_000;
+const UNPROTECTED_MS = 15_000;
+/** This check reads only memory. */
+const SURROUNDINGS_MS = 1000;
+/** `kill` is how users tell a container that its files have changed. */
+const ACTIONS = new Set(['start', 'die', 'destroy', 'rename', 'update', 'kill']);
+
+/** What this process remembers about a project of this host. */
+interface Project {
+  observed: Observed;
+  compose?: { readonly containers: string; readonly files: ComposeFiles };
+  delivered?: Delivered | null;
+  memoryBytes?: number;
+}
+
+/** Protects the projects of this host until the signal aborts. A host without any has no timer. */
+export class Protection {
+  readonly #ctx: Ctx;
+  readonly #deps: ProtectionDeps;
+  readonly #projects = new Map<string, Project>();
+  readonly #searches: Rounds;
+  readonly #recordings: Rounds;
+  readonly #supplies: Rounds;
+  readonly #watch: Rounds;
+  #surroundings = '';
+
+  constructor(ctx: Ctx, deps: ProtectionDeps) {
+    this.#ctx = ctx;
+    this.#deps = deps;
+    this.#searches = new Rounds(ctx, 'list the containers that ask for failover', () => this.#search());
+    this.#recordings = new Rounds(ctx, 'record a project for its failover', (name) => this.#record(name));
+    this.#supplies = new Rounds(ctx, 'find a standby', (name) => this.#supply(name));
+    this.#watch = new Rounds(ctx, 'watch the standbys', () => Promise.resolve(this.#followSurroundings()));
+    deps.failovers.onChange((name) => {
+      if (this.#recordings.names().includes(name) || this.#isAboutThisHost(deps.failovers.get(name)))
+        this.check(name);
+    });
+  }
+
+  /** Looks at a project again soon. */
+  check(name: string): void {
+    if (failoverName.safeParse(name).success) this.#recordings.request(name);
+  }
+
+  /** Follows Docker's events. The stream begins with a gap. */
+  hear(item: StreamItem): void {
+    if (item.kind === 'gap') {
+      if (item.gap.reason !== 'renewed') this.#searches.request('');
+      return;
+    }
+    const { type, action, attributes } = item.event;
+    if (type !== 'container' || !ACTIONS.has(action)) return;
+    const followed = this.#recordings.names();
+    for (const name of namesOf(attributes[PROJECT_LABEL], [attributes['name'], attributes['oldName']]))
+      if (FAILOVER_LABEL in attributes || followed.includes(name)) this.check(name);
+  }
+
+  #isAboutThisHost(record: FailoverRecord | null): boolean {
+    const { node } = this.#deps;
+    return record !== null && (record.node === node || record.namesakes.includes(node));
+  }
+
+  async #search(): Promise<null> {
+    const { failovers, standbyEngine } = this.#deps;
+    for (const record of failovers.all()) if (this.#isAboutThisHost(record)) this.check(record.name);
+    for (const container of await standbyEngine.containersWith(this.#ctx, FAILOVER_LABEL))
+      for (const name of namesOf(labelsOf(container)[PROJECT_LABEL], asList(container['Names'])))
+        this.check(name);
+    return null;
+  }
+
+  async #record(name: string): Promise<number | null> {
+    const [ctx, deps] = [this.#ctx, this.#deps];
+    const { failovers, node, records } = deps;
+    if (!deps.isSettled(name)) return SURROUNDINGS_MS;
+    // A takeover that ends during the observation has started containers that the observation lacks.
+    const before = failovers.get(name);
+    const observed = await observe(ctx, deps, name);
+    const writer = { node, isOfCluster: (other: string) => records.isOfCluster(other) };
+    const change = (record: FailoverRecord | null) =>
+      before?.arrival || !deps.isSettled(name)
+        ? record
+        : withPresence(record, observed && presenceOf(observed), writer);
+    const record =
+      observed || this.#isAboutThisHost(before) ? await failovers.change(ctx, name, change) : null;
+    this.#follow(name, isProtectable(record, node) ? observed : null);
+    if (record?.namesakes.includes(node) && !before?.namesakes.includes(node))
+      this.#report(name, {
+        standby: null,
+        version: null,
+        problems: [`host ${records.nodeName(record.node)} runs one with the same name`],
+      });
+    if (before?.arrival && before.node === node)
+      return before.arrival.state === 'starting' ? SURROUNDINGS_MS : RECHECK_MS;
+    return observed && RECHECK_MS;
+  }
+
+  /** @param observed null if the project needs no standby from this host */
+  #follow(name: string, observed: Observed | null): void {
+    if (observed === null) {
+      this.#projects.delete(name);
+      return;
+    }
+    this.#projects.set(name, Object.assign(this.#projects.get(name) ?? {}, { observed }));
+    this.#supplies.request(name);
+    this.#watch.request('');
+  }
+
+  async #supply(name: string): Promise<number | null> {
+    const { failovers, node } = this.#deps;
+    const [project, record] = [this.#projects.get(name), failovers.get(name)];
+    if (!project || !record || !isProtectable(record, node)) return null;
+    const presence = presenceOf(project.observed);
+    const cover = await this.#findCover(project, record).catch((reason: unknown) => {
+      // An engine that stops or restarts changes nothing about the standby.
+      if (hasCode(reason, 'unavailable', 'canceled')) throw reason;
+      return { standby: record.standby, version: record.version, problems: [AppError.from(reason).message] };
+    });
+    const after = await failovers.change(this.#ctx, name, (now) =>
+      now?.number === record.number ? withCover(now, presence, cover, node) : now,
+    );
+    const isNews = !isDeepStrictEqual([cover.standby, cover.problems], [record.standby, record.problems]);
+    if (isNews && isDeepStrictEqual(after?.problems, cover.problems)) this.#report(name, cover);
+    return cover.problems.length > 0 ? UNPROTECTED_MS : null;
+  }
+
+  async #findCover(project: Project, record: FailoverRecord): Promise<Cover> {
+    const [ctx, deps, { observed }] = [this.#ctx, this.#deps, project];
+    const containers = observed.containers.map(({ id, wasRunning }) => [id, wasRunning]).join();
+    // Files that are edited later do not describe these containers.
+    if (project.compose?.containers !== containers)
+      project.compose = { containers, files: await readComposeFiles(ctx, deps, observed) };
+    const assessment = await assess(ctx, deps, observed, project.compose.files);
+    project.memoryBytes = assessment.needs.memoryBytes;
+    const promisedBytes = (standby: string) =>
+      [...this.#projects]
+        .filter(([name]) => name !== record.name && deps.failovers.get(name)?.standby === standby)
+        .reduce((sum, [, { memoryBytes = 0 }]) => sum + memoryBytes, 0);
+    const search = { record, assessment, last: project.delivered ?? null, promisedBytes };
+    const { cover, delivered } = await chooseStandby(ctx, deps, search);
+    project.delivered = delivered;
+    return cover;
+  }
+
+  #report(name: string, { standby, problems }: Cover): void {
+    const { events, records } = this.#deps;
+    const [log, reason] = [this.#ctx.log, problems.join('; ')];
+    const attributes = reason === '' ? { standby: records.nodeName(standby ?? '') } : { reason };
+    if (reason === '') log.info(attributes, `${titleOf(name)} can fail over`);
+    else log.warn(attributes, `${titleOf(name)} cannot fail over`);
+    events.note({
+      type: 'project',
+      action: reason === '' ? 'protected' : 'unprotected',
+      actorId: name,
+      attributes,
+    });
+  }
+
+  /** Chooses all standbys again when a host comes or goes, or a volume has moved. */
+  #followSurroundings(): number | null {
+    const { etcdHosts, failovers, liveness, records } = this.#deps;
+    const names = [...this.#projects.keys()];
+    const volumes = names.flatMap((name) => failovers.get(name)?.volumes ?? []);
+    const now = JSON.stringify([
+      records.nodes().map((node) => [node, isUnavailable(liveness, node), records.isDrained(node)]),
+      volumes.flatMap((name) => records.readableVolume(name) ?? []).map(storingNode),
+      etcdHosts(),
+    ]);
+    if (now !== this.#surroundings) for (const name of names) this.#supplies.request(name);
+    this.#surroundings = now;
+    return names.length > 0 ? SURROUNDINGS_MS : null;
+  }
+}
+
+function isProtectable(record: FailoverRecord | null, node: string): boolean {
+  return record?.node === node && !record.arrival && record.running.length > 0;
+}
+
+/** Returns the names of the records to which a container may belong: its label of Compose can come from its image. */
+function namesOf(project: unknown, names: readonly unknown[]): string[] {
+  const singles = names.map(asText).filter((name) => name !== '');
+  return [asText(project), ...singles.map((name) => SINGLE_CONTAINER + name.replace(/^\//, ''))];
+}

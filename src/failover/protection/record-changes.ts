@@ -1,0 +1,87 @@
+/** Decides how the host of a project changes its record. The functions here only compute. */
+import { isDeepStrictEqual } from 'node:util';
+import { ownVolumeNames } from '../../projects/manifest.js';
+import type { FailoverRecord } from '../../state/failover-record.js';
+import type { Observed } from './observation.js';
+
+/** What a host has of a project. */
+export interface Presence extends Pick<FailoverRecord, 'name' | 'running' | 'volumes' | 'images'> {
+  readonly unstarted: readonly string[];
+}
+
+/** The result of the search for a standby. */
+export type Cover = Pick<FailoverRecord, 'standby' | 'version' | 'problems'>;
+
+/** The host that writes. */
+export interface Writer {
+  readonly node: string;
+  readonly isOfCluster: (node: string) => boolean;
+}
+
+/** Leaves out the secrets. */
+export function presenceOf(observed: Observed): Presence {
+  const { name, containers, unstarted } = observed;
+  return {
+    name,
+    running: containers.flatMap((one) => (one.wasRunning ? one.name : [])).toSorted(),
+    volumes: ownVolumeNames(observed),
+    images: [...new Set(containers.map(({ image }) => image.id))].toSorted(),
+    unstarted,
+  };
+}
+
+/**
+ * Returns the record after a host has looked at its containers; the same object if nothing changes.
+ * @param presence null if the host has no such project
+ */
+export function withPresence(
+  record: FailoverRecord | null,
+  presence: Presence | null,
+  writer: Writer,
+): FailoverRecord | null {
+  const { node } = writer;
+  if (record?.arrival) return record;
+  if (record?.node === node) return presence && updated(record, presence);
+  const isRunning = presence !== null && presence.running.length > 0;
+  if (record && !isAbandoned(record, writer)) return withNamesake(record, node, isRunning);
+  if (!isRunning) return record && withNamesake(record, node, false);
+  const { unstarted: _unstarted, ...facts } = presence;
+  const number = record?.number ?? 0;
+  return { schema: 1, ...facts, node, standby: null, version: null, problems: [], number, namesakes: [] };
+}
+
+/** A stopped project yields its name, as the old containers of a move must. */
+function isAbandoned({ node, running, version }: FailoverRecord, { isOfCluster }: Writer): boolean {
+  return running.length === 0 || (version === null && !isOfCluster(node));
+}
+
+function updated(record: FailoverRecord, { volumes, images, unstarted, ...now }: Presence): FailoverRecord {
+  const waiting = record.running.filter((name) => unstarted.includes(name));
+  const running = [...new Set([...now.running, ...waiting])].toSorted();
+  // An older image may not understand the data any more, and another volume has older data.
+  const isOutdated = !isDeepStrictEqual([volumes, images], [record.volumes, record.images]);
+  const version = isOutdated ? null : record.version;
+  const problems = running.length === 0 ? [] : record.problems;
+  return unlessEqual(record, { ...record, running, volumes, images, version, problems });
+}
+
+function withNamesake(record: FailoverRecord, node: string, isNamesake: boolean): FailoverRecord {
+  const others = record.namesakes.filter((one) => one !== node);
+  return unlessEqual(record, { ...record, namesakes: isNamesake ? [...others, node].toSorted() : others });
+}
+
+/** Returns the record with a standby. It returns the same object if the project has changed or left since the search began. */
+export function withCover(
+  record: FailoverRecord | null,
+  { volumes, images }: Presence,
+  cover: Cover,
+  node: string,
+): FailoverRecord | null {
+  if (record?.node !== node || record.arrival) return record;
+  if (!isDeepStrictEqual([volumes, images], [record.volumes, record.images])) return record;
+  return unlessEqual(record, { ...record, ...cover });
+}
+
+function unlessEqual(before: FailoverRecord, after: FailoverRecord): FailoverRecord {
+  return isDeepStrictEqual(before, after) ? before : after;
+}
