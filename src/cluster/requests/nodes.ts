@@ -91,6 +91,7 @@ export async function forgetNode(ctx: Ctx, state: State, node: string): Promise<
     keys.node(node),
     keys.nodeSettings(node),
     keys.alive(node),
+    keys.failoverPause(node),
     keys.rotationProgress(node),
     keys.arrival(node),
     keys.inventory(node),

@@ -17,6 +17,7 @@ import { containersOf } from './old-host.js';
 export const MOST_TRIES = 5;
 /** Keeps the record small. */
 const MOST_CHARACTERS = 400;
+const TAKEN_BY_USER = { arrival: undefined, version: null };
 
 /** The failed tries of one failover. They are in memory, so that a restart of the plugin tries again. */
 interface Failures {
@@ -49,7 +50,7 @@ export class Arrivals {
       await this.#start(ctx, record).catch((reason: unknown) => this.#fail(ctx, record, failures, reason));
     else if (!(await this.#hasUserActed(ctx, record, failures))) return;
     await failPoint('after failover has started a project');
-    await this.#update(ctx, record, () => ({ arrival: undefined, version: null }));
+    await this.#update(ctx, record, failures.tries < MOST_TRIES ? arrived : () => TAKEN_BY_USER);
     this.#failures.delete(name);
     ctx.log.info({ project: titleOf(name) }, 'the failover has ended');
   }
@@ -118,7 +119,7 @@ export class Arrivals {
   async #update(
     ctx: Ctx,
     { name, number }: FailoverRecord,
-    fields: (now: FailoverRecord) => Partial<Pick<FailoverRecord, 'arrival' | 'version'>>,
+    fields: (now: FailoverRecord) => Partial<FailoverRecord>,
   ): Promise<void> {
     await this.#deps.failovers.change(ctx, name, (now) => {
       if (now?.number !== number) return now;
@@ -126,6 +127,12 @@ export class Arrivals {
       return JSON.stringify(after) === JSON.stringify(now) ? now : after;
     });
   }
+}
+
+/** The old host stays the standby until this host has supplied another one, which can take minutes. It still has its containers. */
+function arrived({ arrival }: FailoverRecord): Partial<FailoverRecord> {
+  const problems = ['it has just failed over, and its host is looking for a new standby'];
+  return { arrival: undefined, standby: arrival?.from ?? null, problems };
 }
 
 function idsOf(containers: readonly SavedContainer[]): string {

@@ -4,9 +4,10 @@
  * INVARIANTS
  * - One transaction decides. It compares the record, and that the lost host has neither a heartbeat nor a pause. So nothing fails over
  *   while etcd has no majority, and a host that has written its heartbeat and then reads the record knows whether it has the project.
- * - No project moves back, except to a host whose successor was lost before the project ran there. Nobody else could start it.
+ * - No project moves back, except to a host whose successor was lost before it had a new standby. Nobody else could start it.
  */
 import type { Ctx } from '../../context.js';
+import { AppError } from '../../errors.js';
 import { failPoint } from '../../lib/fail-points.js';
 import { asText } from '../../lib/json.js';
 import { type FailoverRecord, projectEviction } from '../../state/failover-record.js';
@@ -26,7 +27,8 @@ export function isTakeoverDue(deps: TakeoverDeps, record: FailoverRecord): boole
   return record.volumes.every((name) => isMountable(deps, name));
 }
 
-function successorOf({ arrival, running, standby, version }: FailoverRecord): string | null {
+/** Returns the host that takes over if the host of the project is lost. */
+export function successorOf({ arrival, running, standby, version }: FailoverRecord): string | null {
   return version === null || running.length === 0 ? null : (arrival?.from ?? standby);
 }
 
@@ -43,7 +45,9 @@ function isMountable({ liveness, records }: TakeoverDeps, name: string): boolean
 export async function decide(ctx: Ctx, deps: TakeoverDeps, known: FailoverRecord): Promise<void> {
   const { events, failovers, node, records } = deps;
   const { name, node: from } = known;
-  if (known.arrival && !(await canRunAgain(ctx, deps, known))) return;
+  // Otherwise the project would not run on its own host either, when that returns.
+  if (!(await canRun(ctx, deps, known)))
+    throw new AppError('not_found', `this host has lost the configuration of ${titleOf(name)}, so it cannot take over`);
   const isSame = (now: FailoverRecord) => now.node === from && now.version === known.version;
   const take = (now: FailoverRecord | null) =>
     now && isSame(now) && isTakeoverDue(deps, now) ? takenBy(node, now) : now;
@@ -78,8 +82,8 @@ function takenBy(node: string, record: FailoverRecord): FailoverRecord {
   };
 }
 
-/** True if a host that has lost the project still has its parcel, or the containers that should run. */
-async function canRunAgain(ctx: Ctx, deps: TakeoverDeps, record: FailoverRecord): Promise<boolean> {
+/** True if this host has the parcel, or still has the containers that should run. */
+async function canRun(ctx: Ctx, deps: TakeoverDeps, record: FailoverRecord): Promise<boolean> {
   if (await hasParcel(deps, record)) return true;
   const names = (await membersOf(ctx, deps, record.name)).map(({ Name }) => asText(Name).slice(1));
   return record.running.every((name) => names.includes(name));

@@ -12,6 +12,7 @@ import { keys } from '../../state/keys.js';
 import type { FailoverDeps } from '../deps.js';
 import { membersOf } from '../members.js';
 import { titleOf } from '../records.js';
+import { successorOf } from './decision.js';
 import type { TakeoverDeps } from './deps.js';
 import { isEvicted } from './evictions.js';
 
@@ -21,8 +22,8 @@ export async function containersOf(ctx: Ctx, deps: FailoverDeps, name: string): 
 }
 
 /**
- * Stops the containers of a project that this host has lost. It removes them with their networks when the project has started on its
- * new host. Until then, they may be the only description of it.
+ * Stops the containers of a project that this host has lost. It removes them with their networks when the new host has started the
+ * project and has looked for a standby. Until then, they may be the only description of it.
  */
 export async function giveUp(ctx: Ctx, deps: TakeoverDeps, { name, to }: ProjectEviction): Promise<void> {
   const { cache, engine, events, failovers, node, state } = deps;
@@ -30,7 +31,7 @@ export async function giveUp(ctx: Ctx, deps: TakeoverDeps, { name, to }: Project
   const record = await failovers.fetch(ctx, name);
   const containers = await containersOf(ctx, deps, name);
   if (containers.some(({ wasRunning }) => wasRunning)) await stopContainers(ctx, engine, containers);
-  if (record?.arrival?.from === node) return;
+  if (record && successorOf(record) === node) return;
   for (const { id } of containers.toReversed()) await engine.remove(ctx, 'containers', id);
   await failPoint('after failover has removed old containers');
   for (const key of new Set(containers.flatMap(({ spec }) => networksOf(spec))))

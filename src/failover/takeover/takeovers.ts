@@ -8,7 +8,7 @@ import { InterruptiblePause, msToBeat } from '../../lib/sleep.js';
 import { keys } from '../../state/keys.js';
 import { titleOf } from '../records.js';
 import { Arrivals } from './arrivals.js';
-import { decide, isTakeoverDue } from './decision.js';
+import { decide, isTakeoverDue, successorOf } from './decision.js';
 import type { TakeoverDeps } from './deps.js';
 import { evictionsOf } from './evictions.js';
 import { canFailOverFrom, HeldProjects } from './held-projects.js';
@@ -148,10 +148,10 @@ export class Takeovers {
     if (this.#held.has(key)) return { key, kind: 'release', run: (ctx) => this.#held.release(ctx, key) };
     const record = deps.failovers.get(key);
     const eviction = evictionsOf(deps).find(({ name }) => name === key);
-    const task = { key, stage: JSON.stringify([record?.number, record?.arrival?.from]) };
+    const task = { key, stage: JSON.stringify(record && [record.number, successorOf(record)]) };
     if (record && isTakeoverDue(deps, record)) {
       const run = async (ctx: Ctx) => {
-        if (eviction && record.arrival) await giveUp(ctx, deps, eviction);
+        if (eviction) await giveUp(ctx, deps, eviction);
         await decide(ctx, deps, record);
       };
       return { ...task, kind: 'decide', run };

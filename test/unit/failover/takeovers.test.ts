@@ -1,0 +1,320 @@
+/** Three hosts with engines in memory. The container `web` runs on `one`, and `two` is its standby. */
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
+import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import type { EngineInfo } from '../../../src/docker/about-engine.js';
+import { OwnEvents } from '../../../src/docker/own-events.js';
+import { AppError } from '../../../src/errors.js';
+import { ReceivedParcels } from '../../../src/failover/parcels.js';
+import { FailoverRecords } from '../../../src/failover/records.js';
+import { MOST_TRIES } from '../../../src/failover/takeover/arrivals.js';
+import type { HoldList } from '../../../src/failover/takeover/boot-hold.js';
+import type { TakeoverDeps } from '../../../src/failover/takeover/deps.js';
+import { rejectIfFailedOver } from '../../../src/failover/takeover/evictions.js';
+import { MOST_STARTS, Takeovers } from '../../../src/failover/takeover/takeovers.js';
+import { saveContainer } from '../../../src/projects/saved-container.js';
+import { type FailoverRecord, failoverRecord } from '../../../src/state/failover-record.js';
+import { keys } from '../../../src/state/keys.js';
+import { openRecordCache } from '../../../src/state/record-cache.js';
+import type { State } from '../../../src/state/state.js';
+import { Liveness } from '../../../src/volumes/records/liveness.js';
+import { createMemoryState } from '../../fakes/memory-state.js';
+import { FakeProjectEngine } from '../../fakes/project-engine.js';
+import { ctx } from '../../fakes/volume-host.js';
+import { eventually } from '../../support/eventually.js';
+import { stub } from '../../support/stub.js';
+
+const VERSION = '0123456789abcdef';
+const POLL_MS = 4;
+/** Many polls: time enough for what must not happen. */
+const quiet = () => delay(150);
+
+let state: State;
+let directory: string;
+let one: Host;
+let two: Host;
+let three: Host;
+
+const put = (key: string, value: string) => state.transact(ctx, { if: [], then: [{ put: key, value }] });
+const drop = (key: string) => state.transact(ctx, { if: [], then: [{ delete: key }] });
+
+class Host {
+  readonly engine = new FakeProjectEngine();
+  readonly parcels: ReceivedParcels;
+  list: HoldList | null = null;
+  deps!: TakeoverDeps;
+  takeovers!: Takeovers;
+  #boots = 0;
+  #stop = () => Promise.resolve();
+
+  constructor(readonly node: string) {
+    this.parcels = new ReceivedParcels(join(directory, node));
+    this.engine.images.set('image', {});
+  }
+
+  async boot(more: Partial<TakeoverDeps> = {}): Promise<void> {
+    const { engine, node, parcels } = this;
+    const run = String(++this.#boots);
+    const prefixes = [keys.failovers, keys.failoverPauses, keys.projectEvictions];
+    const cache = await openRecordCache({
+      state,
+      prefixes,
+      file: join(directory, `${node}.json`),
+      log: ctx.log,
+    });
+    const liveness = new Liveness(state);
+    const stopping = new AbortController();
+    const held = () => [...engine.containers.values()].map(({ id }) => ({ id, isManuallyStopped: false }));
+    this.deps = stub<TakeoverDeps>({
+      ...{
+        cache,
+        engine,
+        liveness,
+        node,
+        parcels,
+        state,
+        events: new OwnEvents(),
+        duplicate: { host: null },
+      },
+      ...{ failoverAfterMs: 1, failoverPauseMs: 60_000, failovers: new FailoverRecords(state, cache) },
+      records: stub<TakeoverDeps['records']>({ nodeName: (id) => id, readableVolume: () => null }),
+      bootHold: {
+        read: () => Promise.resolve(this.list),
+        save: (list) => Promise.resolve(void (this.list = list)),
+        held: () => Promise.resolve(held()),
+      },
+      engineInfo: () => Promise.resolve(stub<EngineInfo>({ dataRoot: '/var/lib/docker' })),
+      engineRun: () => run,
+      ...more,
+    });
+    this.takeovers = new Takeovers({ ...ctx, signal: stopping.signal }, this.deps, POLL_MS);
+    this.#stop = async () => {
+      stopping.abort();
+      liveness.close();
+      await cache.close();
+    };
+  }
+
+  async start(more: Partial<TakeoverDeps> = {}): Promise<void> {
+    await put(keys.alive(this.node), '{}');
+    await this.boot(more);
+  }
+
+  async fail(): Promise<void> {
+    await this.#stop();
+    for (const container of this.engine.containers.values()) container.isRunning = false;
+    await drop(keys.alive(this.node));
+  }
+
+  runs(name = 'web'): boolean {
+    return this.engine.containers.get(name)?.isRunning === true;
+  }
+}
+
+async function protect(container: string, more: Partial<FailoverRecord> = {}): Promise<void> {
+  const name = `container.${container}`;
+  await one.engine.create(ctx, 'containers', container, { Image: 'image' });
+  await one.engine.start(ctx, container);
+  const containers = [saveContainer((await one.engine.inspect(ctx, 'containers', container))!)];
+  const source = { directory: '', files: [], envFiles: [] };
+  const deployment = { source, files: [], services: null, volumes: [], images: [] };
+  const parcel = { project: name, containers, networks: [], volumes: [], deployment };
+  await two.parcels.save({ name, version: VERSION, parcel, tags: [], files: [] });
+  const place = { name, node: 'one', standby: 'two', version: VERSION, number: 0, running: [container] };
+  const lists = { problems: [], volumes: ['data'], images: [], namesakes: [] };
+  await put(keys.failover(name), failoverRecord.encode({ schema: 1, ...place, ...lists, ...more }));
+  await eventually(() => {
+    expect(one.list?.projects).toContain(name);
+  });
+}
+
+const record = async () => (await three.deps.failovers.fetch(ctx, 'container.web'))!;
+
+const untilRunsOn = (host: Host) =>
+  eventually(async () => {
+    const { arrival, node } = await record();
+    expect([host.runs(), node, arrival]).toEqual([true, host.node, undefined]);
+  });
+
+const untilArrival = (fields: object) =>
+  eventually(async () => {
+    expect((await record()).arrival).toMatchObject(fields);
+  });
+
+/** Makes each start on a host fail, until the returned spy is restored. */
+const failStarts = (host: Host, message: string) =>
+  vi.spyOn(host.engine, 'start').mockRejectedValue(new AppError('internal', message));
+
+beforeEach(async () => {
+  state = createMemoryState();
+  directory = mkdtempSync(join(tmpdir(), 'takeovers-'));
+  [one, two, three] = [new Host('one'), new Host('two'), new Host('three')];
+  for (const host of [one, two, three]) await host.start();
+});
+
+afterEach(async () => {
+  for (const host of [one, two, three]) await host.fail();
+  await state.close();
+  rmSync(directory, { recursive: true, maxRetries: 3 });
+});
+
+describe('the decision', () => {
+  it('trap 4: is made once, also by two processes of the standby, and no other host starts anything', async () => {
+    await protect('web');
+    const twin = new Host('two');
+    await twin.boot({ engine: two.engine });
+    await one.fail();
+    await untilRunsOn(two);
+    await twin.fail();
+    expect([(await record()).number, three.engine.changes]).toEqual([1, []]);
+  });
+
+  it('trap 5: waits for FAILOVER_AFTER', async () => {
+    await two.fail();
+    await two.start({ failoverAfterMs: 3_600_000 });
+    await protect('web');
+    await one.fail();
+    await quiet();
+    expect((await record()).node).toBe('one');
+  });
+
+  it('is not made on an outdated view of the heartbeats', async () => {
+    await two.fail();
+    await two.start({ liveness: stub<Liveness>({ unavailableMs: (node) => (node === 'one' ? 1e9 : 0) }) });
+    await protect('web');
+    await quiet();
+    expect((await record()).node).toBe('one');
+  });
+
+  it.each([{ version: null }, { running: [] }])('is not made with %j', async (fields) => {
+    await protect('web', fields);
+    await one.fail();
+    await quiet();
+    expect((await record()).node).toBe('one');
+  });
+
+  it('is not made by a standby that has lost the parcel', async () => {
+    await protect('web');
+    await two.parcels.delete({ name: 'container.web', version: VERSION });
+    await one.fail();
+    await quiet();
+    expect((await record()).node).toBe('one');
+  });
+
+  it('waits for the end of a pause', async () => {
+    await protect('web');
+    await one.takeovers.close();
+    await one.fail();
+    await quiet();
+    await one.takeovers.close();
+    expect((await record()).node).toBe('one');
+    await drop(keys.failoverPause('one'));
+    await untilRunsOn(two);
+  });
+});
+
+describe('the new host', () => {
+  it('trap 7: gives up after limited tries, says why, and ends the failover when a user starts the container', async () => {
+    await protect('web');
+    const starts = failStarts(two, 'port is already allocated');
+    await one.fail();
+    await untilArrival({ state: 'failed', problem: expect.stringContaining('already allocated') as string });
+    await quiet();
+    expect(starts).toHaveBeenCalledTimes(MOST_TRIES);
+    starts.mockRestore();
+    await two.engine.start(ctx, 'web');
+    await untilRunsOn(two);
+  });
+
+  it('waits for a volume without a limit', async () => {
+    await protect('web');
+    const starts = failStarts(two, "error while mounting volume 'data'");
+    await one.fail();
+    await eventually(() => {
+      expect(starts.mock.calls.length).toBeGreaterThan(MOST_TRIES);
+    });
+    starts.mockRestore();
+    await untilRunsOn(two);
+  });
+
+  it('trap 13: starts only a few projects at the same time', async () => {
+    const names = ['a', 'b', 'c', 'd', 'e', 'web'];
+    for (const name of names) await protect(name);
+    const gate = Promise.withResolvers<undefined>();
+    const starts = vi.spyOn(two.engine, 'start').mockReturnValue(gate.promise);
+    await one.fail();
+    await eventually(() => {
+      expect(starts).toHaveBeenCalledTimes(MOST_STARTS);
+    });
+    await quiet();
+    expect(starts).toHaveBeenCalledTimes(MOST_STARTS);
+    gate.resolve(undefined);
+    await eventually(() => {
+      expect(starts).toHaveBeenCalledTimes(names.length);
+    });
+  });
+});
+
+describe('the old host', () => {
+  it('starts its containers after a boot only when it has a heartbeat, and ends its pause', async () => {
+    await protect('web');
+    await two.fail();
+    await one.fail();
+    await one.takeovers.close();
+    await one.boot();
+    await eventually(() => {
+      expect(one.takeovers.problems()['failover']).toContain('does not start container web');
+    });
+    expect([one.runs(), one.takeovers.isSettled('container.web')]).toEqual([false, false]);
+    await put(keys.alive('one'), '{}');
+    await untilRunsOn(one);
+    await eventually(async () => {
+      expect(await state.get(ctx, keys.failoverPause('one'))).toBeNull();
+    });
+  });
+
+  it('removes its containers without a start, even if the project has ended meanwhile', async () => {
+    await protect('web');
+    await one.fail();
+    await untilRunsOn(two);
+    await drop(keys.failover('container.web'));
+    one.engine.changes.length = 0;
+    await one.start();
+    await eventually(() => {
+      expect([one.engine.changes, one.list]).toEqual([['remove web'], null]);
+    });
+    expect((await state.range(ctx, keys.projectEvictions)).entries).toEqual([]);
+  });
+
+  it('takes over again if the new host is lost before it has a standby', async () => {
+    await protect('web');
+    await one.fail();
+    await untilRunsOn(two);
+    await two.fail();
+    await one.start();
+    await untilRunsOn(one);
+    expect((await record()).number).toBe(2);
+  });
+
+  it('keeps its containers while the new host has not started them, and takes over if that one is lost', async () => {
+    await protect('web');
+    failStarts(two, "error while mounting volume 'data'");
+    await one.fail();
+    await untilArrival({ from: 'one' });
+    await one.start();
+    await quiet();
+    expect(() => {
+      rejectIfFailedOver(one.deps, 'data');
+    }).toThrow('has failed over to host two');
+    expect(one.engine.containers.get('web')?.isRunning).toBe(false);
+    await two.fail();
+    await untilRunsOn(one);
+    await two.start();
+    await one.deps.failovers.change(ctx, 'container.web', (now) => now && { ...now, standby: 'three' });
+    await eventually(() => {
+      expect(two.engine.containers.size).toBe(0);
+    });
+  });
+});
