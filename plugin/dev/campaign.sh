@@ -7,6 +7,7 @@ cd "$top"
 if [ -z "${REPORT:-}" ]; then
     "$top/plugin/dev/setup.sh" campaign
     "$top/plugin/build/cli.sh"
+    "$top/plugin/build/ceph.sh"
     "$top/plugin/release/archive.sh" --folder
 fi
 [ -x node_modules/.bin/node ] || die 'the npm packages are not installed' 'run make campaign without REPORT=1, which installs them'

@@ -30,11 +30,16 @@ host_has_node() {
         env node -e 'require("node:sea")' >/dev/null 2>&1
 }
 
+# The Ceph client is optional: `make ceph` has asked for it, or this host has one already.
+wants_ceph() { [ -e "$build/ceph" ] || [ -e "$state_dir/ceph-client" ]; }
+
 # Installs the plugin in the same way as the release archive.
 install_plugin() {
     if host_has_node; then built=docker-openebs kind=script; else built=docker-openebs-static kind=static; fi
     "$top/plugin/build/cli.sh" "$kind"
-    try "$engine_log" "$build/$built" install "$build/packed"
+    set --
+    ! wants_ceph || set -- --ceph-client "$build/ceph/image.tar.gz"
+    try "$engine_log" "$build/$built" install "$build/packed" "$@"
 }
 
 # The demonstration uses the shell of the data-plane image, so it needs no image from a registry.
@@ -103,6 +108,7 @@ step 'Set-up'
 check_kernel
 ensure_engine
 step 'Build'
+! wants_ceph || "$top/plugin/build/ceph.sh"
 "$top/plugin/release/pack.sh"
 step 'Install'
 install_plugin

@@ -75,6 +75,7 @@ function maintainHost(ctx: Ctx, parts: BackgroundParts, clustering: Clustering):
     use: volumes.use,
     spaces: volumes.spaces,
     pools: volumes.pools,
+    ceph: volumes.ceph,
     trash: volumes.trash,
     summaries: parts.longWork.snapshots.summaries,
     moveRemains: parts.longWork.moves.remains,

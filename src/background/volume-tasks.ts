@@ -1,5 +1,6 @@
 /** The regular tasks for the volumes of this host. They work from the record cache, so they continue while etcd is unavailable. */
 import type { Ctx } from '../context.js';
+import type { CephClient } from '../dataplane/ceph/client.js';
 import { keepOwnedByRoot } from '../dataplane/directories.js';
 import type { HostPaths } from '../dataplane/host-paths.js';
 import {
@@ -40,6 +41,7 @@ export interface VolumeTasksDeps {
   readonly autogrow: Pick<Autogrow, 'check'>;
   readonly use: Pick<VolumeUse, 'measure'>;
   readonly pools: Pick<PoolService, 'maintain'>;
+  readonly ceph: Pick<CephClient, 'maintain'>;
   readonly trash: Pick<Trash, 'tidy'>;
   readonly summaries: Pick<Summaries, 'check'>;
   readonly moveRemains: Pick<MoveRemains, 'tidy'>;
@@ -133,10 +135,11 @@ export class VolumeTasks {
   }
 
   #repairs(): Task[] {
-    const { pools, summaries, trash, upkeep } = this.#deps;
+    const { ceph, pools, summaries, trash, upkeep } = this.#deps;
     return [
       { name: 'pools', run: (ctx) => pools.maintain(ctx) },
       { name: 'keeper', run: (ctx) => upkeep.maintainKeeper(ctx) },
+      { name: 'ceph', run: (ctx) => ceph.maintain(ctx) },
       { name: 'trash', run: (ctx) => trash.tidy(ctx) },
       { name: 'snapshots', run: (ctx) => summaries.check(ctx) },
     ];

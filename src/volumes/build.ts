@@ -229,10 +229,11 @@ function buildDataPlane(ctx: Ctx, parts: VolumesParts, bootId: string): DataPlan
 
 function buildCeph(
   ctx: Ctx,
-  { cluster, engine, jobs, node, paths, records, roles }: VolumesParts,
+  { cluster, engine, isBeingTakenDown, jobs, node, paths, records, roles }: VolumesParts,
   initiators: Parameters<typeof createIscsiAccess>[0],
 ): { ceph: CephClient; rbd: SharedPools } {
-  const ceph = createCeph({ roles, paths, engine, cluster, pools: () => records.cephPools.pools() });
+  const pools = () => records.cephPools.pools();
+  const ceph = createCeph({ roles, paths, engine, cluster, pools, isBeingTakenDown });
   const store = createRbdStore(ctx, { ceph, jobs, node });
   const access = createRbdAccess({ ...initiators, ceph });
   return { ceph, rbd: { has: (pool) => records.cephPools.has(pool), store, access } };

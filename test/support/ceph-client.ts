@@ -67,10 +67,11 @@ export async function startLocalCeph(
   // It logs its first line when it listens.
   await Promise.race([once(role.stdout, 'data'), ended]);
   const nothing = () => Promise.resolve(undefined as never);
+  const yes = () => Promise.resolve(true);
   const client = createCeph({
     roles: { ...createRoleObserver(paths, new Set()), ensure: nothing, recreate: nothing, remove: nothing },
     paths,
-    engine: { cephImage: { reference, isInstalled: () => Promise.resolve(true), require: nothing } },
+    engine: { answers: yes, cephImage: { reference, isInstalled: yes, require: nothing } },
     cluster: 'test',
     pools,
   });

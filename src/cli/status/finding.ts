@@ -51,6 +51,7 @@ export const taskNames: Readonly<Record<string, string>> = {
   address: 'address of this host',
   containers: 'containers of volumes',
   image: 'image for the containers of the plugin',
+  ceph: 'Ceph client',
   cluster: 'cluster record',
   moves: 'clean-up after moves',
   hidden: 'search for hidden volumes',

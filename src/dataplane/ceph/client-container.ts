@@ -11,7 +11,7 @@ import { CEPH_CLIENT_NAME, type RoleContainer, type RoleContainers } from '../ro
 export interface ClientContainerOptions {
   readonly roles: Pick<RoleContainers, 'observe' | 'ensure' | 'recreate' | 'remove'>;
   readonly paths: Pick<HostPaths, 'view' | 'container'>;
-  readonly engine: Pick<Engine, 'cephImage'>;
+  readonly engine: Pick<Engine, 'answers' | 'cephImage'>;
   /** ID of the cluster. */
   readonly cluster: string;
 }
@@ -40,15 +40,23 @@ export class ClientContainer {
   start(ctx: Ctx): Promise<void> {
     const { cluster, engine, roles } = this.#options;
     return this.#turns.run(CEPH_CLIENT_NAME, ctx.signal, async () => {
-      const { status } = await roles.observe(ctx, CEPH_CLIENT_NAME);
+      const { forgotten, status } = await roles.observe(ctx, CEPH_CLIENT_NAME);
       // First, so that a host without the client gets no directory for it.
       if (status?.image !== engine.cephImage.reference) await engine.cephImage.require();
-      const isOutdated = status !== null && status.image !== engine.cephImage.reference;
+      const isIdleAndForgotten = forgotten === true && status?.holding === 'no';
+      const isOutdated =
+        status !== null && (status.image !== engine.cephImage.reference || isIdleAndForgotten);
       await (isOutdated
         ? roles.recreate(ctx, containerOf(cluster))
         : roles.ensure(ctx, containerOf(cluster)));
       this.#isCurrent = true;
     });
+  }
+
+  /** Like `start`, but does nothing on a host without the client, or while the engine does not answer. */
+  async repair(ctx: Ctx): Promise<void> {
+    const { engine } = this.#options;
+    if ((await engine.cephImage.isInstalled()) && (await engine.answers(ctx))) await this.start(ctx);
   }
 
   /** Removes the container if there is one, and `isNeeded` is false in its turn. */

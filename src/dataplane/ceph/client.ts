@@ -17,6 +17,7 @@ import { converse, type Program } from './conversation.js';
 export interface CephClientOptions extends ClientContainerOptions {
   /** The Ceph pools of the cluster, from memory. */
   readonly pools: () => readonly CephPool[];
+  readonly isBeingTakenDown?: (() => boolean) | undefined;
 }
 
 /** The client, as its host sees it. */
@@ -63,8 +64,9 @@ export function createCeph(options: CephClientOptions): CephClient {
       return answer.trim() === '' ? null : (JSON.parse(answer) as unknown);
     },
     async maintain(ctx) {
-      if (!hasPools()) await container.removeUnless(ctx, () => hasPools() || runner.isBusy);
-      else if (await options.engine.cephImage.isInstalled()) await container.start(ctx);
+      if (options.isBeingTakenDown?.() === true) return;
+      if (hasPools()) await container.repair(ctx);
+      else await container.removeUnless(ctx, () => hasPools() || runner.isBusy);
     },
   };
 }

@@ -148,6 +148,7 @@ function start(duplicate: DuplicateNode = { host: null, isChecked: true }): Main
       },
     },
     pools: { maintain: () => Promise.resolve(), unmounted: () => [] },
+    ceph: { maintain: () => Promise.resolve() },
     trash: { tidy: () => Promise.resolve() },
     hidden: { find: () => Promise.resolve() },
     findOrphanedItems: () => done('orphanedItems').then(() => orphanedItems),
