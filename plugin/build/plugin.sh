@@ -66,7 +66,8 @@ cp "$top/config.json" "$build/plugin.new/config.json"
 cp -a "$base" "$build/plugin.new/rootfs"
 app=$build/plugin.new/rootfs/app
 mkdir -p "$app"
-(cd "$top" && node_modules/.bin/node node_modules/typescript/bin/tsc -p tsconfig.json --sourceMap false --outDir "$app/dist") ||
+# `make check` checks the types, which takes several times as long as the translation.
+(cd "$top" && node_modules/.bin/node node_modules/typescript/bin/tsc -p tsconfig.json --noCheck --sourceMap false --outDir "$app/dist") ||
     die 'src/ does not compile' 'see the messages above, or run: make check'
 rm -rf "$app/dist/cli"
 [ -e "$app/dist/main.js" ] || die 'src/main.ts, the entry point of the plugin, is missing'
