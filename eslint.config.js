@@ -198,11 +198,14 @@ export default tseslint.config(
   {
     languageOptions: {
       parserOptions: {
-        project: ['./tsconfig.json', './test/tsconfig.json'],
+        // It includes src/. With a second project, the types of src/ would be computed twice.
+        project: './test/tsconfig.json',
         tsconfigRootDir: import.meta.dirname,
       },
     },
     rules: {
+      // It takes a tenth of the time, and `erasableSyntaxOnly` forbids enums.
+      '@typescript-eslint/no-unsafe-enum-assignment': 'off',
       '@typescript-eslint/switch-exhaustiveness-check': 'error',
       '@typescript-eslint/consistent-type-imports': 'error',
       '@typescript-eslint/no-unused-vars': [
