@@ -113,7 +113,7 @@ export async function explainMissingData(
     return failure;
   // The data of a move is not in its place until it is accepted, and the failure says why it is not.
   if (isArriving(volume)) return failure;
-  // A shared pool may not answer, and the initiator reports missing data itself.
+  // A shared pool may not answer, and each new device has had this check.
   if (isShared(volume)) return failure;
   try {
     await deps.store.verify(replicaOf(volume));

@@ -3,7 +3,7 @@ import { type Ctx, withDeadline } from '../../context.js';
 import type { Device, AccessKind } from '../../dataplane/access/access.js';
 import type { MountObservation } from '../../dataplane/file-systems/file-systems.js';
 import { AppError } from '../../errors.js';
-import { sleep } from '../../lib/sleep.js';
+import { sleep, unlessAborted } from '../../lib/sleep.js';
 import type { VolumeRecord } from '../../state/records.js';
 import type { Executor, ConvergeOptions, ConvergeSituation } from '../converge/situation.js';
 import { type WantedVolume, requirePlanned, deviceSpec } from '../converge/wanted.js';
@@ -54,7 +54,11 @@ export class Using {
       wanted.access === 'direct'
         ? acquireDirectAttachment(ctx, this.#deps, wanted, observed.target.released)
         : acquireAttachment(ctx, this.#deps, wanted.volume.name),
-    fencePreviousUser: (ctx, { wanted }) => fencePreviousUser(ctx, this.#deps, wanted),
+    fencePreviousUser: async (ctx, { wanted }) => {
+      // The data may be an old copy, or in the middle of a rollback.
+      await unlessAborted(this.#deps.store.verify(replicaOf(wanted.volume)), ctx.signal);
+      await fencePreviousUser(ctx, this.#deps, wanted);
+    },
     attachDevice: (ctx, { wanted }) => attachDevice(ctx, this.#deps, wanted),
     fenceDevice: (ctx, situation) => this.#fence(ctx, situation),
     formatIfBlank: (ctx, situation) => this.#formatIfBlank(ctx, situation),

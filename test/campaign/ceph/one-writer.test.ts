@@ -295,7 +295,7 @@ it('says that an image is missing, and removes its volume', async () => {
   await one.ok('rm', '-f', 'app');
   await untilNoInitiator(one);
   await ceph.rbd('rm', volume.image);
-  expect((await tryOn(one, 'missing', READ)).stderr).toContain(`${volume.image} does not exist`);
+  expect((await tryOn(one, 'missing', READ)).stderr).toContain(`${volume.image} is missing in Ceph`);
   await one.ok('volume', 'rm', 'missing');
 });
 

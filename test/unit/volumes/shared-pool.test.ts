@@ -121,7 +121,7 @@ it('is not removed before its unavailable user is fenced, even if the attachment
   expect(writers()).toEqual([]);
 });
 
-it('is mounted and released without a question to its store', async () => {
+it('is mounted and released without asking its store in each round', async () => {
   const asked = vi.spyOn(cluster.plugin('two').deps.store, 'sizeOf');
   await mount('two');
   await unmount('two');
