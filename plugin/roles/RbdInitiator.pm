@@ -5,7 +5,8 @@ package RbdInitiator;
 # INVARIANTS
 # - QEMU exports the image only after it has cut off the previous user, and has the exclusive lock (lock.c).
 # - librbd waits for ever. So a Ceph that is unreachable, slow or full delays I/O, but causes no errors.
-# - After the image has shown a later epoch, this role stops trying: the epoch of an image never falls.
+# - This role stops trying after the image has shown a later epoch, or a live user of the same one. Otherwise a copy of a host would
+#   get the volume as soon as the original is silent for a moment.
 use strict;
 use warnings;
 use parent 'Initiator';
@@ -14,6 +15,7 @@ use Role qw(now);
 my $LIBRARY = '/usr/local/lib/openebs/libopenebs-lock.so';
 # Exit codes of QEMU (lock.c), and what the plugin gets for them (role-client.ts).
 my %CODES = ('exit 72' => 'later_epoch', 'exit 73' => 'file_missing');
+my $IN_USE = 'exit 71';
 my $SILENT_SECONDS = 5;
 
 sub new {
@@ -67,7 +69,8 @@ sub report_qemu_exit {
     $self->read_log;
     my $why = $self->{last_words} // "qemu-storage-daemon has stopped ($self->{exit_text})";
     my $code = $CODES{ $self->{exit_text} };
-    ($self->{refused}) = $why =~ /(\d+)\z/ if ($code // '') eq 'later_epoch';
+    ($self->{later_epoch}) = $why =~ /(\d+)\z/ if ($code // '') eq 'later_epoch';
+    $self->{refused} = $self->{later_epoch} || $self->{exit_text} eq $IN_USE;
     $why .= ': containers that use the volume get I/O errors. Stop all of them, then start them again' if $had_device;
     # A Ceph that is away may return while the caller waits.
     $self->set_state($why =~ /timed out/ ? 'starting' : 'error', $why, $code);
@@ -88,7 +91,7 @@ sub shut_down {
 
 sub status {
     my ($self) = @_;
-    return ($self->SUPER::status, epoch => $self->{refused} && \$self->{refused});
+    return ($self->SUPER::status, epoch => $self->{later_epoch} && \$self->{later_epoch});
 }
 
 1;

@@ -16,15 +16,18 @@
 #include <endian.h>
 #include <errno.h>
 #include <inttypes.h>
+#include <netinet/in.h>
+#include <netinet/tcp.h>
 #include <pthread.h>
 #include <signal.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/socket.h>
 #include "preload.h"
 
 /* RbdInitiator.pm knows these exit codes. */
-enum { FENCED = 70, IN_USE = 71, LATER_EPOCH = 72, MISSING = 73, FAILED = 74 };
-enum { BLOCKLIST_SECONDS = 315360000, PING_MS = 3000, WATCH_SECONDS = 5, TEXT_BYTES = 256 };
+enum { FENCED = 70, IN_USE = 71, LATER_EPOCH = 72, MISSING = 73, FAILED = 74, LOCKED = 75 };
+enum { BLOCKLIST_SECONDS = 315360000, PING_MS = 3000, WATCH_SECONDS = 5, SILENCE_MS = 15000, TEXT_BYTES = 256 };
 /* From librados.h and librbd.h. */
 enum { CMPXATTR_OP_EQ = 1, LOCK_MODE_EXCLUSIVE = 0, EBLOCKLISTED = ESHUTDOWN };
 #define LOCK_NAME "rbd_lock"
@@ -70,7 +73,7 @@ struct claim {
     char text[TEXT_BYTES];
 };
 
-static void *pool, *cluster;
+static void *pool, *cluster, *opening;
 static char header[TEXT_BYTES], attribute[TEXT_BYTES];
 static struct claim own;
 /* Keeps `watch_claim` from a pool that QEMU has closed. */
@@ -107,8 +110,16 @@ static void release_claim(void)
     has_claim = 0;
 }
 
+/* For 30 s, each snapshot and removal would wait for a client that has ended without closing the image. */
+static void give_up(int code)
+{
+    if (opening && ceph.rbd_close(opening) == 0)
+        release_claim();
+    _exit(code);
+}
+
 /* The role shows this line to the user. */
-#define END(code, format, ...) (fprintf(stderr, "openebs: " format "\n", ##__VA_ARGS__), release_claim(), _exit(code))
+#define END(code, format, ...) (fprintf(stderr, "openebs: " format "\n", ##__VA_ARGS__), give_up(code))
 
 static void require(int result, const char *action)
 {
@@ -227,8 +238,10 @@ static void *watch_claim(void *unused)
         sleep(WATCH_SECONDS);
         pthread_mutex_lock(&closing);
         is_open = has_claim;
-        if (is_open && read_claim(&now) == -EBLOCKLISTED) {
-            fprintf(stderr, "openebs: Ceph has blocklisted this client, because another one has taken the image over\n");
+        const int result = is_open ? read_claim(&now) : -ENOENT;
+        /* The claim also tells it if somebody has cleared the blocklist. */
+        if (result == -EBLOCKLISTED || (result > 0 && strcmp(now.text, own.text) != 0)) {
+            fprintf(stderr, "openebs: another Ceph client has taken the image over, or has blocklisted this one\n");
             _exit(FENCED);
         }
         pthread_mutex_unlock(&closing);
@@ -270,6 +283,7 @@ int rbd_open(void *io, const char *name, void **image, const char *snapshot)
     if (result == -ENOENT)
         END(MISSING, "the RBD image %s does not exist: restore it (see rbd trash ls), or remove the volume", name);
     require(result, "open the RBD image");
+    opening = *image;
     pool = io;
     cluster = ceph.rados_ioctx_get_cluster(io);
     describe_own_claim(*image);
@@ -277,7 +291,7 @@ int rbd_open(void *io, const char *name, void **image, const char *snapshot)
     break_dead_lock(&lock, take_claim());
     result = ceph.rbd_lock_acquire(*image, LOCK_MODE_EXCLUSIVE);
     if (result == -EROFS)
-        END(IN_USE, "the Ceph client at %s keeps the lock of the RBD image %s: stop that client", lock.owner.address, name);
+        END(LOCKED, "the Ceph client at %s keeps the lock of the RBD image %s: stop that client", lock.owner.address, name);
     if (result == -EINVAL)
         END(FAILED, "the RBD image %s cannot be locked: enable its feature exclusive-lock (rbd feature enable)", name);
     require(result, "lock the RBD image");
@@ -302,4 +316,14 @@ int rbd_resize(void *image, uint64_t bytes)
     uint64_t actual;
     const int result = ceph.rbd_get_size(image, &actual);
     return result < 0 ? result : bytes > actual ? -ENOSPC : 0;
+}
+
+/* The kernel's pauses between two attempts grow to two minutes. A new connection finds Ceph within seconds after the network is back. */
+int connect(int fd, const struct sockaddr *address, socklen_t length)
+{
+    int (*real_connect)(int, const struct sockaddr *, socklen_t) = symbol(RTLD_NEXT, "connect");
+    const int ms = SILENCE_MS;
+    if (address->sa_family == AF_INET || address->sa_family == AF_INET6)
+        setsockopt(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &ms, sizeof ms);
+    return real_connect(fd, address, length);
 }
