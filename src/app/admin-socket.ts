@@ -112,7 +112,8 @@ function poolRoutesOf(ctx: Ctx, { volumes, maintenance }: AdminParts, { longWork
     ctx,
     events: longWork.events,
     pools: volumes.pools,
-    cephPools: volumes.deps.records.cephPools,
+    cephPools: volumes.cephPools,
+    importImage: volumes.importImage,
     publish: () => maintenance.publishNode(),
   };
 }

@@ -3,11 +3,12 @@ import { realpath, stat } from 'node:fs/promises';
 import type {
   BegunImport,
   BegunProjectImport,
+  ImageImportRequest,
   ProjectImportRequest,
   VolumeImportRequest,
 } from '../admin/messages.js';
 import { plain } from '../lib/text.js';
-import { type CommandContext, exitCodes, Failure, type Run } from './command.js';
+import { type CommandContext, exitCodes, Failure, type Output, type Run } from './command.js';
 import { followOperation } from './operations.js';
 import {
   CHANGE_TIMEOUT_MS,
@@ -25,10 +26,12 @@ interface ImportOptions {
 
 interface VolumeImportOptions extends ImportOptions {
   readonly from: string | undefined;
+  readonly rbdImage: string | undefined;
 }
 
 /** Runs `volume import`. */
 export const importVolume: Run<VolumeImportOptions> = async ({ names: [volume = ''], options }, context) => {
+  if (options.rbdImage !== undefined) return importImage(context, volume, options.rbdImage, options);
   const request: VolumeImportRequest = {
     volume,
     from: options.from === undefined ? undefined : await findDirectory(options.from),
@@ -38,6 +41,22 @@ export const importVolume: Run<VolumeImportOptions> = async ({ names: [volume = 
   const begun = await context.admin.post<BegunImport>('/v1/imports/volumes', request, CHANGE_TIMEOUT_MS);
   return { document: { volume, ...begun }, text: `${volume}\n`, notes: await follow(context, begun) };
 };
+
+async function importImage(
+  { admin }: CommandContext,
+  volume: string,
+  image: string,
+  { from, opt, recreate }: VolumeImportOptions,
+): Promise<Output> {
+  if (from !== undefined || recreate)
+    throw new Failure(
+      exitCodes.usage,
+      '--rbd-image makes a new volume of an image: leave --from and --recreate out',
+    );
+  const request: ImageImportRequest = { volume, image, options: optionsOf(opt) };
+  await admin.post('/v1/imports/images', request, CHANGE_TIMEOUT_MS);
+  return { document: { volume }, text: `${volume}\n` };
+}
 
 /** Runs `project import`. Standard output has only the lines for the Compose file. */
 export const importProject: Run<ImportOptions> = async ({ names: [project = ''], options }, context) => {

@@ -1,6 +1,14 @@
 /** The commands `pool ...`. */
-import type { PoolMessage, PoolRemovalMessage, PoolsMessage } from '../admin/messages.js';
-import type { Run } from './command.js';
+import type {
+  CephPoolCreationMessage,
+  CephPoolRequest,
+  DefaultPoolMessage,
+  PoolMessage,
+  PoolRemovalMessage,
+  PoolsMessage,
+} from '../admin/messages.js';
+import { readCephFiles } from './ceph-files.js';
+import { type Call, type CommandContext, exitCodes, Failure, type Output, type Run } from './command.js';
 import { forEachName } from './inspect.js';
 import { size, table } from './output/table.js';
 
@@ -12,6 +20,13 @@ const CHANGE_MS = 20 * 60_000;
 interface CreateOptions {
   readonly size: string | undefined;
   readonly device: string | undefined;
+  readonly rbdPool: string | undefined;
+  readonly namespace: string | undefined;
+  readonly cephConf: string | undefined;
+  readonly keyring: string | undefined;
+  readonly user: string | undefined;
+  readonly default: boolean;
+  readonly force: boolean;
 }
 
 /** The command `pool ls`. */
@@ -24,7 +39,9 @@ export const listPools: Run<{ readonly quiet: boolean }> = async ({ options: { q
     document: pools,
     items: pools,
     text: quiet ? names.join('') : table(heads, pools.map(row)),
-    notes: problems.map(({ name, host, problem }) => `${name} on ${host}: ${problem}`),
+    notes: problems.map(({ name, host, problem }) =>
+      host === '' ? `${name} is ${problem}` : `${name} on ${host}: ${problem}`,
+    ),
   };
 };
 
@@ -32,13 +49,49 @@ function row(pool: PoolMessage): readonly string[] {
   const { name, host, kind, sizeBytes, freeBytes, claimedBytes, volumes, hasInstantSnapshots } = pool;
   const space = [sizeBytes, freeBytes, claimedBytes].map((bytes) => (sizeBytes === 0 ? '-' : size(bytes)));
   const snapshots = hasInstantSnapshots === null ? '-' : hasInstantSnapshots ? 'instant' : 'copy';
-  return [name, host, kind || '-', ...space, String(volumes), snapshots];
+  return [name, host || '(all)', kind || '-', ...space, String(volumes), snapshots];
 }
 
 /** The command `pool create`. */
-export const createPool: Run<CreateOptions> = async ({ names: [name = ''], options }, { admin }) => {
-  await admin.post('/v1/pools', { name, size: options.size, device: options.device }, CHANGE_MS);
+export const createPool: Run<CreateOptions> = async (call, context) => {
+  const [name = ''] = call.names;
+  const { cephConf, device, force, keyring, namespace, rbdPool, size: wanted, user } = call.options;
+  const isLocal = wanted !== undefined || device !== undefined;
+  const namesCeph = [cephConf, keyring, namespace, rbdPool, user].some((value) => value !== undefined);
+  if (isLocal && (namesCeph || force || call.options.default))
+    throw new Failure(
+      exitCodes.usage,
+      '--size and --device make a pool of this host: the other options are for a Ceph pool',
+    );
+  if (!isLocal && (namesCeph || name === 'ceph')) return createCephPool(call, context);
+  await context.admin.post('/v1/pools', { name, size: wanted, device }, CHANGE_MS);
   return { document: { name }, text: `${name}\n` };
+};
+
+async function createCephPool(
+  { names: [name = ''], options }: Call<CreateOptions>,
+  context: CommandContext,
+): Promise<Output> {
+  const { cephConf: conf, force, keyring, namespace = '', rbdPool, user } = options;
+  if (rbdPool === undefined)
+    throw new Failure(
+      exitCodes.usage,
+      `pool ${name} needs --rbd-pool: "ceph osd pool ls" lists the pools of Ceph`,
+    );
+  const { files, ...login } = await readCephFiles({ conf, keyring, user });
+  if (conf === undefined || keyring === undefined) context.printError(`Using ${files.join(' and ')}\n`);
+  const request: CephPoolRequest = { name, ...login, rbdPool, namespace, force, isDefault: options.default };
+  const { remarks } = await context.admin.post<CephPoolCreationMessage>('/v1/pools/ceph', request, CHANGE_MS);
+  return { document: { name }, text: `${name}\n`, notes: remarks };
+}
+
+/** The command `pool default`. */
+export const defaultPool: Run = async ({ names: [name] }, { admin }) => {
+  const path = '/v1/pools/default';
+  const document = await (name === undefined
+    ? admin.get<DefaultPoolMessage>(path)
+    : admin.post<DefaultPoolMessage>(path, { name }));
+  return { document, text: `${document.name}\n` };
 };
 
 /** The command `pool resize`. */

@@ -208,6 +208,8 @@ export const records = {
     sectorBytes: z.literal(sectorSizes).default(512),
     /** Which of these the user gave. */
     given: z.array(z.enum(directoryOptions)).readonly().optional(),
+    /** The former name of the RBD image with which the volume, or the origin of this clone, has begun. */
+    importedImage: z.string().optional(),
     /** creating: the target does not run yet. removing: cannot be canceled. */
     status: z.enum(['creating', 'ready', 'removing']),
     reservation: reservation.optional(),

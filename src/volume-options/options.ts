@@ -187,6 +187,8 @@ export interface VolumeSpec extends VolumeOptions {
   readonly sectorBytes: SectorBytes;
   /** Which of `directoryOptions` the user gave. */
   readonly given?: readonly DirectoryOption[] | undefined;
+  /** Another program has made its file system, in the RBD image of this name. */
+  readonly importedImage?: string | undefined;
 }
 
 const entries = Object.entries(volumeOptions) as [keyof VolumeOptions, VolumeOption<unknown>][];
@@ -362,8 +364,9 @@ export function parseCloneOptions(options: Readonly<Record<string, string>>, ori
   const inherited = entries
     .filter(([, { name, inClone }]) => inClone !== undefined && !Object.hasOwn(options, name))
     .map(([field]) => [field, origin[field]] as const);
-  const { sectorBytes, given } = origin;
-  return { ...parseOptions(options, origin), ...Object.fromEntries(inherited), sectorBytes, given };
+  const { sectorBytes, given, importedImage } = origin;
+  const fixed = { sectorBytes, given, ...(importedImage !== undefined && { importedImage }) };
+  return { ...parseOptions(options, origin), ...Object.fromEntries(inherited), ...fixed };
 }
 
 /** Like `describeDifference`, but only for the options that a clone must share with its origin. */

@@ -43,6 +43,8 @@ import { loadMountCounts, type MountCounts } from './using/mount-counts.js';
 import { serveMountCounts } from './using/remote-release.js';
 import { VolumeWork } from './converge/volume-work.js';
 import type { VolumeDeps } from './deps.js';
+import { CephPools } from './pools/ceph-pools.js';
+import { type ImageImport, importImage } from './pools/image-import.js';
 import { PoolService } from './pools/pool-service.js';
 import { createScheduling, type Scheduling } from './scheduling.js';
 import type { Liveness } from './records/liveness.js';
@@ -111,9 +113,11 @@ export interface Volumes extends ConnectedVolumes {
   /** For the layers that build on volumes. */
   readonly deps: VolumeDeps;
   readonly store: Store;
-  readonly ceph: CephClient;
   readonly fileSystems: FileSystems;
   readonly pools: PoolService;
+  readonly ceph: CephClient;
+  readonly cephPools: CephPools;
+  readonly importImage: (ctx: Ctx, request: ImageImport) => Promise<void>;
   readonly trash: Trash;
   readonly balloons: Balloons;
   readonly snapshotSpace: SnapshotSpace;
@@ -161,16 +165,21 @@ export async function buildVolumes(ctx: Ctx, parts: VolumesParts): Promise<Volum
   serveReplicas(ctx, parts.link, plane.store);
   servePoolSpace(ctx, parts.link, { node, records, store: plane.store });
   const deps = collectDeps(ctx, parts, plane, helpers);
-  const { access, fileSystems, hostPathOf, store, targets } = plane;
+  const { access, ceph, fileSystems, hostPathOf, store, targets } = plane;
   const { balloons, hidden, scheduler, snapshotSpace, trash, use } = helpers;
   const searched = { node, paths, hostPathOf, roles, records, liveness, access, store, targets, engine };
+  const connected = connectVolumes(deps);
+  const { cluster, link } = parts;
+  const cephPools = new CephPools(ctx, { node, cluster, ceph, records, liveness, link });
   return {
-    ...connectVolumes(deps),
+    ...connected,
     deps,
     store,
-    ceph: plane.ceph,
     fileSystems,
-    pools: new PoolService(ctx, { node, paths, mounts: parts.poolMounts, store, records, link: parts.link }),
+    pools: new PoolService(ctx, { node, paths, mounts: parts.poolMounts, store, records, link, cephPools }),
+    ceph,
+    cephPools,
+    importImage: (caller, request) => importImage(caller, { ...deps, ...connected, ceph }, request),
     trash,
     balloons,
     snapshotSpace,

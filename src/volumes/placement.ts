@@ -18,7 +18,7 @@ import { parseOptions, type VolumeSpec } from '../volume-options/options.js';
 import type { VolumeDeps } from './deps.js';
 import { checkRepositoryOption } from './records/backup-plan.js';
 import type { DeletedVolume } from './records/trash-records.js';
-import { activeReplica, isStoredOn } from './records/volume.js';
+import { activeReplica, isShared, isStoredOn } from './records/volume.js';
 import { drainedNodeError } from './volume-errors.js';
 
 /** What it takes to choose a host. */
@@ -61,7 +61,7 @@ export function readNewVolume(
   options: Readonly<Record<string, string>>,
 ): NewVolume {
   const joined = joinConditions(options);
-  const spec = parseOptions(joined, defaults);
+  const spec = parseOptions(joined, { ...defaults, pool: defaultPoolFor(name, defaults.pool, records) });
   // Compose repeats the create of a volume that exists, also after its repository was removed.
   if (spec.backupRepository !== '' && records.volume(name) === null)
     checkRepositoryOption(records, spec.backupRepository);
@@ -76,13 +76,21 @@ export function readNewVolume(
   return { name, spec, placement, isShared: isSharedPool(spec.pool) };
 }
 
+/** DEFAULT_POOL overrides the cluster's default. A volume that exists matches a repeated create, even if that default has changed since. */
+function defaultPoolFor(name: string, ofHost: string, records: OptionDeps['records']): string {
+  const ofCluster = ofHost === 'default' ? records.cephPools.defaultPool() : undefined;
+  const existing = records.readableVolume(name);
+  const mayHaveChanged = existing !== null && (ofCluster !== undefined || isShared(existing));
+  return mayHaveChanged ? activeReplica(existing).pool : (ofCluster ?? ofHost);
+}
+
 /** True if the scheduler chooses the host. The built-in one only does so for volumes with placement options, and none for a clone. */
 export function isPlaced(
   { scheduler }: PlaceDeps,
-  { placement, isShared, spec, filling }: NewVolume,
+  { placement, isShared: hasNoHost, spec, filling }: NewVolume,
 ): boolean {
-  const hasHost = isShared === true || spec.from !== '' || filling !== undefined;
-  return !hasHost && (placement !== null || scheduler.decidesAll);
+  const isDecided = hasNoHost === true || spec.from !== '' || filling !== undefined;
+  return !isDecided && (placement !== null || scheduler.decidesAll);
 }
 
 /**

@@ -64,6 +64,11 @@ async function explain(
   const volume = readNewVolume(ctx, deps, name, options);
   if (volume.spec.from !== '')
     throw new AppError('invalid_argument', 'option from: a clone is always stored on the host of its origin');
+  if (volume.isShared === true)
+    throw new AppError(
+      'invalid_argument',
+      `pool ${volume.spec.pool} is in Ceph, so no host stores the volume, and each can mount it. To rank the hosts, name a pool of theirs with -o pool=`,
+    );
   const ranked = await rankHosts(ctx, deps, volume);
   if (isPlaced(deps, volume)) return ranked;
   const isDrained = records.isDrained(node);

@@ -2,11 +2,17 @@
 import type { Express } from 'express';
 import { z } from 'zod';
 import type { Ctx } from '../../context.js';
-import { cephPoolShape } from '../../state/ceph-pool-record.js';
-import type { CephPoolRecords } from '../../volumes/records/ceph-pool-records.js';
+import { cephPoolRequestShape, type CephPools } from '../../volumes/pools/ceph-pools.js';
+import { type ImageImport, imageImportShape } from '../../volumes/pools/image-import.js';
 import type { PoolRequest, PoolService } from '../../volumes/pools/pool-service.js';
 import { get, post } from '../endpoints.js';
-import type { PoolRemovalMessage, PoolsMessage } from '../messages.js';
+import type {
+  CephPoolCreationMessage,
+  CephPoolsMessage,
+  DefaultPoolMessage,
+  PoolRemovalMessage,
+  PoolsMessage,
+} from '../messages.js';
 import type { OwnEvents } from '../../docker/own-events.js';
 
 /** What the routes of pools work with. */
@@ -14,14 +20,17 @@ export interface PoolRouteDeps {
   /** Lives as long as the process, so a change goes on after its caller has disconnected. */
   readonly ctx: Ctx;
   readonly pools: Pick<PoolService, 'list' | 'create' | 'resize' | 'remove'>;
-  readonly cephPools: CephPoolRecords;
+  readonly cephPools: Pick<CephPools, 'create' | 'defaultPool' | 'list' | 'setDefault'>;
+  readonly importImage: (ctx: Ctx, request: ImageImport) => Promise<void>;
   readonly events: Pick<OwnEvents, 'note'>;
   /** Tells the other hosts which pools this one has now. Never rejects, and waits only briefly. */
   readonly publish: () => Promise<void>;
 }
 
 /** Adds `/v1/pools` and the routes below it. */
-export function addPoolRoutes(app: Express, { cephPools, ctx, events, pools, publish }: PoolRouteDeps): void {
+export function addPoolRoutes(app: Express, deps: PoolRouteDeps): void {
+  const { ctx, events, pools, publish } = deps;
+  addCephRoutes(app, deps);
   const report = (action: 'create' | 'resize' | 'destroy', { name: pool, size, device }: PoolRequest) => {
     const attributes = device === undefined ? {} : { device };
     events.note({
@@ -40,9 +49,6 @@ export function addPoolRoutes(app: Express, { cephPools, ctx, events, pools, pub
     await report('create', body);
     return {};
   });
-  post(app, '/v1/pools/ceph', cephPoolShape, async (body) => ({
-    isWritten: await cephPools.write(ctx, { schema: 1, ...body }),
-  }));
   post(app, '/v1/pools/resize', z.strictObject({ name, size: text }), async (body) => {
     await pools.resize(ctx, body.name, body.size);
     await report('resize', body);
@@ -52,5 +58,28 @@ export function addPoolRoutes(app: Express, { cephPools, ctx, events, pools, pub
     const remark = await pools.remove(ctx, body.name);
     await report('destroy', body);
     return { remark };
+  });
+}
+
+function addCephRoutes(app: Express, { cephPools, ctx, events, importImage }: PoolRouteDeps): void {
+  get(app, '/v1/pools/ceph', async (): Promise<CephPoolsMessage> => ({ pools: await cephPools.list(ctx) }));
+  post(app, '/v1/pools/ceph', cephPoolRequestShape, async (body): Promise<CephPoolCreationMessage> => {
+    const remarks = await cephPools.create(ctx, body);
+    events.note({
+      type: 'pool',
+      action: 'create',
+      actorId: body.name,
+      attributes: { rbdPool: body.rbdPool },
+    });
+    return { remarks };
+  });
+  get(app, '/v1/pools/default', (): DefaultPoolMessage => ({ name: cephPools.defaultPool() }));
+  post(app, '/v1/pools/default', z.strictObject({ name: z.string().max(255) }), async (body) => {
+    await cephPools.setDefault(ctx, body.name);
+    return body satisfies DefaultPoolMessage;
+  });
+  post(app, '/v1/imports/images', imageImportShape, async (body) => {
+    await importImage(ctx, body);
+    return {};
   });
 }

@@ -7,13 +7,15 @@ const opt = repeated(text('KEY=VALUE'), 'Set an option of each new volume, such 
 /** The command `volume import`. */
 export const volumeImport: Command = withOptions({
   name: 'volume import',
-  summary: 'Turn a local volume or a directory into an openebs volume',
+  summary: 'Turn a local volume, a directory or an RBD image into an openebs volume',
   details:
     'Chooses a size, copies the files with their owners, links, attributes and holes, and compares them. A local volume keeps\n' +
-    'its name, and its original stays as NAME-original until you remove it. Run it on the host that has the files.',
+    'its name, and its original stays as NAME-original until you remove it. Run it on the host that has the files.\n' +
+    'An RBD image is neither copied nor formatted: it gets a new name, and its files move into its directory "data".',
   arguments: [{ type: text('NAME') }],
   options: {
     from: optional(text('DIRECTORY'), 'Copy this directory into a new volume'),
+    rbdImage: optional(text('IMAGE'), 'Take over this image of a Ceph pool'),
     opt,
     recreate: flag('Stop the containers that have the volume, and create them again'),
   },

@@ -12,7 +12,7 @@ const poolName = text('NAME', async (admin) => {
 export const poolCommands: readonly Command[] = [
   withOptions({
     name: 'pool ls',
-    summary: 'List the pools of all hosts',
+    summary: 'List the pools of all hosts, and the Ceph pools',
     details:
       'SNAPSHOTS is instant if the pool shares blocks, and otherwise copy. RESERVED is the space that volumes need to overwrite\n' +
       'data which they share with snapshots and clones. FREE does not include it.',
@@ -21,9 +21,11 @@ export const poolCommands: readonly Command[] = [
   }),
   withOptions({
     name: 'pool create',
-    summary: 'Create a pool with instant snapshots on this host',
+    summary: 'Create a pool on this host, or add a Ceph pool to the cluster',
     details:
-      'The plugin formats it with XFS, and mounts it at each start. Use it with: docker volume create -o pool=NAME',
+      'With --size or --device, the plugin formats it with XFS, which has instant snapshots, and mounts it at each start.\n' +
+      'With --rbd-pool, it tries each right that it needs in Ceph, and all hosts get the key. It finds the files of Proxmox and\n' +
+      'MicroCeph. Repeat the command for a new key or new monitors. Use the pool with: docker volume create -o pool=NAME',
     arguments: [{ type: text('NAME') }],
     options: {
       size: optional(
@@ -31,9 +33,24 @@ export const poolCommands: readonly Command[] = [
         'Create an image of this size, such as 100G, which takes its space at once',
       ),
       device: optional(text('DEVICE'), 'Use this empty disk or partition, such as /dev/sdb'),
+      rbdPool: optional(text('POOL'), 'Use this pool of Ceph'),
+      namespace: optional(text('NAMESPACE'), 'Use only this namespace of the RBD pool'),
+      cephConf: optional(text('FILE'), "Read Ceph's monitors from this ceph.conf"),
+      keyring: optional(text('FILE'), "Read Ceph's key from this keyring"),
+      user: optional(text('USER'), 'Log in to Ceph as this user, if there are keys for several'),
+      default: flag('Make the Ceph pool the default of the cluster'),
+      force: flag('Take the RBD pool although another cluster of this plugin has used it'),
     },
     load: async () => (await import('../pools.js')).createPool,
   }),
+  {
+    name: 'pool default',
+    summary: 'Show or set the pool of new volumes for the cluster',
+    details:
+      'NAME is a Ceph pool, or "default" for the pool of each host. The option pool and the setting DEFAULT_POOL override it.',
+    arguments: [{ type: poolName, isOptional: true }],
+    load: async () => (await import('../pools.js')).defaultPool,
+  },
   {
     name: 'pool resize',
     summary: 'Make a pool of this host larger',
@@ -46,9 +63,10 @@ export const poolCommands: readonly Command[] = [
   {
     name: 'pool rm',
     alias: 'pool remove',
-    summary: 'Remove empty pools of this host',
+    summary: 'Remove empty pools of this host, or of Ceph',
     details:
-      'Deletes the image, or leaves the device empty. Refuses a pool that has volumes, also in its trash, or other files.',
+      'Deletes the image, or leaves the device empty. Refuses a pool that has volumes, also in its trash, or other files.\n' +
+      'The RBD pool of a Ceph pool stays.',
     arguments: [{ type: poolName, isRepeated: true }],
     load: async () => (await import('../pools.js')).removePools,
   },

@@ -4,6 +4,7 @@ import { few } from '../../lib/text.js';
 import { count } from '../output/table.js';
 import { LOG_COMMAND } from '../unreachable.js';
 import { backupFindings } from './backup-findings.js';
+import { cephFindings } from './ceph-findings.js';
 import { waitingContainerFindings } from './container-findings.js';
 import { formationFindings, majorityLost } from './etcd-findings.js';
 import { failoverFindings } from './failover-findings.js';
@@ -22,6 +23,7 @@ export function findingsOf(documents: Documents): Finding[] {
     ...taskFindings(documents),
     ...nodeFindings(documents),
     ...removedHostFindings(documents),
+    ...cephFindings(documents),
     ...volumeFindings(documents),
     ...backupFindings(documents),
     ...waitingContainerFindings(documents),

@@ -14,6 +14,7 @@ import { exitCodes, type Run } from '../command.js';
 import { namesOfNodes, shownState } from '../nodes.js';
 import { count, facts, size, span, table } from '../output/table.js';
 import { backupsLine } from './backup-findings.js';
+import { spaceOf } from './ceph-findings.js';
 import { findingsOf } from './cluster-findings.js';
 import { etcdDetails, etcdLine, hasUnsettledMembers } from './etcd-status.js';
 import type { Documents, Finding } from './finding.js';
@@ -24,11 +25,12 @@ interface StatusOptions {
 
 /** Runs `cluster status`. */
 export const showStatus: Run<StatusOptions> = async (call, { admin }) => {
-  const [health, cluster, nodes, volumes] = await Promise.all([
+  const [health, cluster, nodes, volumes, ceph] = await Promise.all([
     admin.get<Documents['health']>('/v1/health'),
     admin.get<Documents['cluster']>('/v1/cluster'),
     admin.get<Documents['nodes']>('/v1/nodes'),
     admin.get<Documents['volumes']>('/v1/volumes'),
+    admin.get<Documents['ceph']>('/v1/pools/ceph').catch(() => undefined),
   ]);
   const fromEtcd = async <Message>(path: string) =>
     cluster.etcd.usable ? admin.get<Message>(path).catch(() => undefined) : undefined;
@@ -37,7 +39,7 @@ export const showStatus: Run<StatusOptions> = async (call, { admin }) => {
     fromEtcd<OperationsMessage>('/v1/operations'),
     fromEtcd<NotificationsMessage>('/v1/notifications'),
   ]);
-  const documents = { health, cluster, nodes, volumes, failovers, operations, notifications };
+  const documents = { health, cluster, nodes, volumes, ceph, failovers, operations, notifications };
   const findings = findingsOf(documents);
   const healthy = !findings.some(({ level }) => level === 'wrong');
   return {
@@ -48,7 +50,7 @@ export const showStatus: Run<StatusOptions> = async (call, { admin }) => {
 };
 
 /** Collects the facts for `--format json`. */
-function summaryOf({ health, cluster, nodes, volumes: { volumes } }: Documents) {
+function summaryOf({ health, cluster, nodes, volumes: { volumes }, ceph }: Documents) {
   return {
     cluster: { id: cluster.id, createdAt: cluster.createdAt },
     node: { id: cluster.node, version: health.version },
@@ -62,6 +64,7 @@ function summaryOf({ health, cluster, nodes, volumes: { volumes } }: Documents) 
       unavailableSeconds,
       pools,
     })),
+    cephPools: ceph?.pools ?? [],
     volumes: {
       total: volumes.length,
       byState: Object.fromEntries(tally(volumes.map(stateOf))),
@@ -104,7 +107,7 @@ export function textOf(
       ['records', recordsLine(cluster, now)],
       ['plugin', health.version],
     ]),
-    poolTable(nodes, volumes, nameOf),
+    poolTable(documents, nameOf),
     isVerbose || hasUnsettledMembers(cluster) ? etcdDetails(documents, nameOf) : '',
     notes.length === 0 ? '' : `Notes:\n${blocks(notes)}`,
   ]
@@ -206,14 +209,17 @@ function listed(texts: readonly string[]): string {
 }
 
 /** Formats a row for each pool, or nothing if no host has reported its pools. */
-function poolTable(nodes: readonly NodeMessage[], volumes: readonly VolumeMessage[], nameOf: NameOf): string {
-  const rows = nodes.flatMap(({ id, pools }) =>
-    Object.entries(pools).map(([pool, { sizeBytes, freeBytes }]) => {
-      const stored = volumes.filter(({ status }) => status.node === id && status.pool === pool);
-      const totalSize = stored.reduce((sum, { status }) => sum + (status.sizeBytes ?? 0), 0);
-      const used = sizeBytes === 0 ? 0 : Math.round((100 * (sizeBytes - freeBytes)) / sizeBytes);
-      return [nameOf(id), pool, `${String(used)} %`, size(freeBytes), String(stored.length), size(totalSize)];
-    }),
-  );
+function poolTable({ ceph, nodes: { nodes }, volumes: { volumes } }: Documents, nameOf: NameOf): string {
+  const row = (node: string, pool: string, { sizeBytes, freeBytes }: ReturnType<typeof spaceOf>) => {
+    const stored = volumes.filter(({ status }) => status.node === node && status.pool === pool);
+    const totalSize = stored.reduce((sum, { status }) => sum + (status.sizeBytes ?? 0), 0);
+    const used = sizeBytes === 0 ? 0 : Math.round((100 * (sizeBytes - freeBytes)) / sizeBytes);
+    const space = node === '' && sizeBytes === 0 ? ['-', '-'] : [`${String(used)} %`, size(freeBytes)];
+    return [node === '' ? '(Ceph)' : nameOf(node), pool, ...space, String(stored.length), size(totalSize)];
+  };
+  const rows = [
+    ...(ceph?.pools ?? []).map((pool) => row('', pool.name, spaceOf(pool))),
+    ...nodes.flatMap(({ id, pools }) => Object.entries(pools).map(([pool, space]) => row(id, pool, space))),
+  ];
   return rows.length === 0 ? '' : table(['HOST', 'POOL', 'FULL', 'FREE', 'VOLUMES', 'THEIR SIZE'], rows);
 }

@@ -1,5 +1,6 @@
 /** What `status` reads, and what it finds there. */
 import type {
+  CephPoolsMessage,
   ClusterMessage,
   FailoversMessage,
   HealthMessage,
@@ -17,6 +18,8 @@ export interface Documents {
   readonly volumes: VolumesMessage;
   /** Missing if the plugin only lists volumes. */
   readonly failovers?: FailoversMessage | undefined;
+  /** Missing if the plugin is older, or only lists volumes. */
+  readonly ceph?: CephPoolsMessage | undefined;
   /** This and the next are missing if etcd does not answer. */
   readonly operations?: OperationsMessage | undefined;
   readonly notifications?: NotificationsMessage | undefined;

@@ -35,7 +35,8 @@ export interface Files {
   readonly free: number;
 }
 
-const BALLOON = '.balloon';
+/** Name of the file, in the root of each volume's file system. */
+export const BALLOON = '.balloon';
 /** Does not follow links, because the backing file may come from an untrusted source. */
 const OPEN = constants.O_RDWR | constants.O_CREAT | constants.O_NOFOLLOW | constants.O_NONBLOCK;
 const MIN_STEP_BYTES = 2 ** 20;

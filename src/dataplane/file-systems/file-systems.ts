@@ -25,6 +25,7 @@ import {
   makeData,
 } from './data-directory.js';
 import { type Ext4Tools, createExt4Tools, type BeforeRepair } from './ext4.js';
+import { gatherImportedFiles } from './imported-files.js';
 import { type Formatter, makeBeforeFirstMount, createFormatter } from './mkfs.js';
 
 type Mounter = Omit<
@@ -269,6 +270,7 @@ async function mount(
   await mounter.mount(ctx, { device, directory: mountpoint, type: volume.fs, options });
   const data = path.join(mountpoint, DATA_DIRECTORY);
   await failPoint('before data directory');
+  if (volume.importedImage !== undefined) await gatherImportedFiles(mountpoint);
   // Later changes of the owner, by users of the volume, stay.
   if (!(await hasData(data))) await makeData(data, { ...volume, ...(await onHost(volume)) });
   const hasBalloon = await makeBalloon(mountpoint).catch((err: unknown) => {

@@ -17,6 +17,8 @@ import type { Link, RequestRoute } from '../../link/link.js';
 import type { NodeRecord, VolumeRecord } from '../../state/records.js';
 import { volumeOptions } from '../../volume-options/options.js';
 import type { VolumeRecords } from '../records/volume-records.js';
+import type { CephPools, CephPoolView } from './ceph-pools.js';
+import { rejectIfUsed } from './pool-usage.js';
 
 /** What the pools work with. */
 export interface PoolServiceDeps {
@@ -26,13 +28,14 @@ export interface PoolServiceDeps {
   readonly store: Pick<Store, 'claims' | 'diskOf' | 'requireDisk' | 'snapshots'>;
   readonly records: Pick<VolumeRecords, 'nodeName' | 'nodeRecords' | 'trash' | 'volumes'>;
   readonly link: Pick<Link, 'request' | 'serveRequest'>;
+  readonly cephPools: Pick<CephPools, 'has' | 'list' | 'remove'>;
 }
 
 const poolFacts = z.object({
   name: z.string(),
-  /** `image`, `device` or `directory`; empty if its host does not answer. */
+  /** `image`, `device`, `directory` or `ceph`; empty if its host does not answer. */
   kind: z.string(),
-  /** The path of the image, the device or the directory. */
+  /** The path of the image, the device or the directory, or the RBD pool. */
   source: z.string(),
   sizeBytes: z.number(),
   /** Without `claimedBytes`. */
@@ -47,7 +50,7 @@ const poolFacts = z.object({
 
 type PoolFacts = z.infer<typeof poolFacts>;
 
-/** A pool of a host. */
+/** A pool of a host, or a Ceph pool: then `node` and `host` are empty. */
 export interface PoolView extends PoolFacts {
   readonly node: string;
   readonly host: string;
@@ -94,11 +97,12 @@ export class PoolService {
     deps.link.serveRequest(life, poolsRoute, () => this.#describeAll());
   }
 
-  /** Lists the pools of all hosts. For a host that does not answer, it shows what that host has last recorded. */
+  /** Lists the Ceph pools and the pools of all hosts. For a host that does not answer, it shows what that host has last recorded. */
   async list(ctx: Ctx): Promise<PoolView[]> {
-    const { node, records } = this.#deps;
+    const { cephPools, node, records } = this.#deps;
     const others = records.nodeRecords().filter(({ id }) => id !== node);
     const lists = await Promise.all([
+      cephPools.list(ctx).then((pools) => pools.map(viewOfCephPool)),
       this.#describeAll().then((pools) => this.#viewsOf(node, pools)),
       ...others.map(async (record) => this.#viewsOf(record.id, await this.#ask(ctx, record))),
     ]);
@@ -142,8 +146,9 @@ export class PoolService {
   }
 
   async #describe(name: string): Promise<PoolFacts> {
-    const { store } = this.#deps;
+    const { cephPools, store } = this.#deps;
     try {
+      if (cephPools.has(name)) throw new AppError('conflict', 'the Ceph pool of the same name hides it');
       await store.requireDisk(name);
       await store.claims.recount(name);
       const { sizeBytes, freeBytes, claimedBytes = 0 } = await store.diskOf(name);
@@ -180,6 +185,8 @@ export class PoolService {
         'invalid_argument',
         `pool name ${quote(name)} is not allowed: use ${volumeOptions.pool.allowed}`,
       );
+    if (this.#deps.cephPools.has(name))
+      throw new AppError('conflict', `pool ${name} exists, and is in Ceph: choose another name`);
     if ((size === undefined) === (device === undefined))
       throw new AppError('invalid_argument', `pool ${name} needs either --size, for an image, or --device`);
     const medium = device === undefined ? { sizeBytes: parsePoolSize(size ?? '') } : { device };
@@ -191,8 +198,10 @@ export class PoolService {
    * @throws `not_found`, `invalid_argument`, `no_space`
    */
   resize(ctx: Ctx, name: string, size: string | undefined): Promise<void> {
-    const { mounts, paths } = this.#deps;
+    const { cephPools, mounts, paths } = this.#deps;
     return this.#inTurn(ctx, async () => {
+      if (cephPools.has(name))
+        throw new AppError('invalid_argument', `pool ${name} is in Ceph: raise its quota there, or add OSDs`);
       await this.#requireExisting(name);
       const source = mounts.sourceOf(name);
       const reject = (why: string) => new AppError('invalid_argument', `pool ${name} is ${why}`);
@@ -206,10 +215,11 @@ export class PoolService {
   }
 
   /**
-   * Removes an empty pool of this host, and returns what the user should know, or ''.
+   * Removes an empty pool of this host or of Ceph, and returns what the user should know, or ''.
    * @throws `not_found`; `in_use` if it has volumes; what `ManagedPools.remove` throws
    */
   remove(ctx: Ctx, name: string): Promise<string> {
+    if (this.#deps.cephPools.has(name)) return this.#deps.cephPools.remove(ctx, name);
     return this.#inTurn(ctx, async () => {
       await this.#requireExisting(name);
       if (name === 'default' && this.#deps.mounts.sourceOf(name) === undefined)
@@ -252,21 +262,26 @@ export class PoolService {
   #usageCheck(name: string): () => void {
     const { node, records } = this.#deps;
     return () => {
-      const volumes = records.volumes().filter((volume) => isIn(volume, node, name));
-      if (volumes.length > 0)
-        throw new AppError(
-          'in_use',
-          `pool ${name} has volumes: ${few(volumes.map((one) => one.name))}. Remove them first`,
-        );
-      const deleted = records.trash.all().filter(({ volume }) => isIn(volume, node, name));
-      if (deleted.length === 0) return;
-      throw new AppError(
-        'in_use',
-        `pool ${name} has volumes in its trash: ${few(deleted.map(({ volume }) => volume.name))}. To delete them for good, run: ` +
-          `docker openebs volume rm --now ${deleted.map(({ volume }) => volume.id).join(' ')}`,
+      const volumes = [...records.volumes(), ...records.trash.all().map(({ volume }) => volume)];
+      rejectIfUsed(
+        name,
+        volumes.filter((volume) => isIn(volume, node, name)),
       );
     };
   }
+}
+
+function viewOfCephPool({ hosts, name, source, volumes }: CephPoolView): PoolView {
+  const { sizeBytes = 0, freeBytes = 0 } = hosts.find((one) => one.sizeBytes > 0) ?? {};
+  const troubled = Map.groupBy(
+    hosts.filter(({ state }) => state !== 'ok'),
+    ({ state }) => state,
+  );
+  const problem = [...troubled]
+    .map(([state, found]) => `${state} on ${few(found.map(({ host }) => host))}: ${found[0]?.problem ?? ''}`)
+    .join('; ');
+  const facts = { ...UNKNOWN, name, kind: 'ceph', source, sizeBytes, freeBytes, hasInstantSnapshots: true };
+  return { ...facts, problem, node: '', host: '', volumes };
 }
 
 function isIn({ replicas }: VolumeRecord, node: string, pool: string): boolean {

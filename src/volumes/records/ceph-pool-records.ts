@@ -1,9 +1,12 @@
 /** The records of Ceph pools. */
 import type { Ctx } from '../../context.js';
 import type { CephPool } from '../../dataplane/ceph/ceph.js';
+import { AppError } from '../../errors.js';
 import { type CephPoolRecord, cephPoolRecord } from '../../state/ceph-pool-record.js';
 import { keys } from '../../state/keys.js';
 import type { RecordCache } from '../../state/record-cache.js';
+import { records, type VolumeRecord } from '../../state/records.js';
+import type { Comparison, State } from '../../state/state.js';
 import { unchanged } from '../../state/transaction.js';
 import { decodeAll } from './known-volumes.js';
 import type { Decision } from './trash-records.js';
@@ -13,10 +16,12 @@ type Transact = (ctx: Ctx, decision: Decision) => Promise<boolean>;
 
 /** Reads from the cache. Each write returns false if another host has changed the records first. */
 export class CephPoolRecords {
+  readonly #state: State;
   readonly #cache: RecordCache;
   readonly #transact: Transact;
 
-  constructor(cache: RecordCache, transact: Transact) {
+  constructor(state: State, cache: RecordCache, transact: Transact) {
+    this.#state = state;
     this.#cache = cache;
     this.#transact = transact;
   }
@@ -36,18 +41,58 @@ export class CephPoolRecords {
     return this.all().map(cephPoolOf);
   }
 
-  /** Adds or replaces the record. */
-  write(ctx: Ctx, record: CephPoolRecord): Promise<boolean> {
-    const key = keys.cephPool(record.name);
-    return this.#transact(ctx, {
-      if: [unchanged(key, this.#cache.get(key))],
-      then: [{ put: key, value: cephPoolRecord.encode(record) }],
+  /** Reads one record from shared state into the cache. Null also if it is damaged. */
+  async fetch(ctx: Ctx, name: string): Promise<CephPoolRecord | null> {
+    return cephPoolRecord.decodeToReplace(await this.#cache.refresh(ctx, keys.cephPool(name)));
+  }
+
+  /** The name of the cluster's default pool; undefined if each host has its own. */
+  defaultPool(): string | undefined {
+    return this.all().find(({ isDefault }) => isDefault === true)?.name;
+  }
+
+  /** Conditions under which the volume may get its replicas: nobody has removed their Ceph pools meanwhile. */
+  stillExistFor({ replicas }: VolumeRecord): Comparison[] {
+    return replicas.flatMap(({ pool }) => {
+      const entry = this.#cache.get(keys.cephPool(pool));
+      return entry ? [unchanged(entry.key, entry)] : [];
     });
+  }
+
+  /**
+   * Checks in shared state that a pool which the cache has still exists.
+   * @throws `not_found`
+   */
+  async rejectIfRemoved(ctx: Ctx, name: string): Promise<void> {
+    if (!this.has(name) || (await this.#cache.refresh(ctx, keys.cephPool(name))) !== null) return;
+    throw new AppError('not_found', `pool ${name} was removed a moment ago: choose another one`);
+  }
+
+  /** Adds or replaces records. */
+  write(ctx: Ctx, changed: readonly CephPoolRecord[]): Promise<boolean> {
+    const then = changed.map((one) => ({ put: keys.cephPool(one.name), value: cephPoolRecord.encode(one) }));
+    return this.#transact(ctx, { if: then.map(({ put }) => unchanged(put, this.#cache.get(put))), then });
+  }
+
+  /**
+   * Deletes the record, unless a volume has changed since `check` has seen all of them.
+   * @param check gets the volumes in shared state, with those in the trash, and prevents the removal by throwing
+   */
+  async delete(ctx: Ctx, name: string, check: (volumes: readonly VolumeRecord[]) => void): Promise<boolean> {
+    const conditions: Comparison[] = [];
+    const volumes: VolumeRecord[] = [];
+    for (const prefix of [keys.volumes, keys.trash]) {
+      const { entries, revision } = await this.#state.range(ctx, prefix);
+      conditions.push({ prefix, noPutAfter: revision });
+      volumes.push(...entries.map(({ key, value }) => records.volume.decode(key, value)));
+    }
+    check(volumes);
+    return this.#transact(ctx, { if: conditions, then: [{ delete: keys.cephPool(name) }] });
   }
 }
 
 /** Returns what the Ceph client needs of a record. */
-export function cephPoolOf(record: CephPoolRecord): CephPool {
+export function cephPoolOf(record: Omit<CephPool, 'key'> & { readonly secret: string }): CephPool {
   const { name, fsid, monitors, user, secret, rbdPool, namespace } = record;
   return { name, fsid, monitors, user, key: secret, rbdPool, namespace };
 }

@@ -67,7 +67,7 @@ export class VolumeRecords extends KnownVolumes {
     super(cache);
     this.#state = state;
     this.trash = new TrashRecords(cache, (ctx, decision) => this.#transact(ctx, decision));
-    this.cephPools = new CephPoolRecords(cache, (ctx, decision) => this.#transact(ctx, decision));
+    this.cephPools = new CephPoolRecords(state, cache, (ctx, decision) => this.#transact(ctx, decision));
   }
 
   /** Reads the volume, its target and its attachment from shared state into the cache. */
@@ -131,7 +131,7 @@ export class VolumeRecords extends KnownVolumes {
     operation?: OperationRecord,
   ): Promise<boolean> {
     const done = await this.#transact(ctx, {
-      if: [isAbsent(keys.volume(volume.name)), noTeardown],
+      if: [isAbsent(keys.volume(volume.name)), noTeardown, ...this.cephPools.stillExistFor(volume)],
       then: [
         { put: keys.volume(volume.name), value: records.volume.encode(volume) },
         putIdKey(volume, target),
@@ -140,8 +140,10 @@ export class VolumeRecords extends KnownVolumes {
           : []),
       ],
     });
-    if (!done) await this.rejectDuringTeardown(ctx, volume.name);
-    return done;
+    if (done) return true;
+    await this.rejectDuringTeardown(ctx, volume.name);
+    if (isShared(volume)) await this.cephPools.rejectIfRemoved(ctx, activeReplica(volume).pool);
+    return false;
   }
 
   /**

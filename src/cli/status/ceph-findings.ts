@@ -1,0 +1,55 @@
+/** Finds the problems of Ceph pools. */
+import type { CephPoolMessage } from '../../admin/messages.js';
+import { few } from '../../lib/text.js';
+import { size } from '../output/table.js';
+import { type Documents, type Finding, wrong } from './finding.js';
+
+/** A full pool stops its writers, so the warning must come early. */
+const NEARLY_FULL = 0.85;
+
+const MORE_SPACE =
+  'raise the quota ("ceph osd pool set-quota"), add OSDs, or delete snapshots and the volumes in the trash';
+
+/** By state: the remedy and the consequence. */
+const ADVICE: Readonly<Record<string, readonly [todo: string, meanwhile: string]>> = {
+  unreachable: [
+    'run "ceph status" on a host of Ceph, and check the network to its monitors (TCP ports 3300 and 6789)',
+    'its volumes cannot be mounted or changed there, and their reads and writes may wait',
+  ],
+  slow: [
+    'run "ceph health detail" on a host of Ceph, and check the network to its OSDs (TCP ports 6800 to 7568)',
+    'reads and writes of its volumes wait, and go on when Ceph answers',
+  ],
+  full: [MORE_SPACE, 'writes to its volumes wait, and go on when there is space'],
+};
+
+/** Reports each problem of a pool once, with the hosts that have it. */
+export function* cephFindings({ ceph }: Documents): Generator<Finding> {
+  for (const pool of ceph?.pools ?? []) {
+    const troubled = pool.hosts.filter(({ state }) => state !== 'ok');
+    for (const [problem, state] of new Map(troubled.map((one) => [one.problem, one.state]))) {
+      const hosts = troubled.filter((one) => one.problem === problem).map(({ host }) => host);
+      const where = state === 'full' ? '' : ` on ${few(hosts)}`;
+      const [todo, meanwhile] = ADVICE[state] ?? ['fix the cause that is named above', ''];
+      yield wrong(`Ceph pool ${pool.name}`, `is ${state}${where}: ${problem}`, todo, meanwhile);
+    }
+    if (!troubled.some(({ state }) => state === 'full')) yield* spaceFindings(pool);
+  }
+}
+
+/** Returns the size and the free space of a pool, as the first host that knows them has seen them; both 0 if none does. */
+export function spaceOf({ hosts }: CephPoolMessage): { sizeBytes: number; freeBytes: number } {
+  const { sizeBytes = 0, freeBytes = 0 } = hosts.find((one) => one.sizeBytes > 0) ?? {};
+  return { sizeBytes, freeBytes };
+}
+
+function* spaceFindings(pool: CephPoolMessage): Generator<Finding> {
+  const { sizeBytes, freeBytes } = spaceOf(pool);
+  if (sizeBytes - freeBytes <= NEARLY_FULL * sizeBytes) return;
+  yield wrong(
+    `Ceph pool ${pool.name}`,
+    `is nearly full: ${size(freeBytes)} of ${size(sizeBytes)} are free`,
+    MORE_SPACE,
+    'when it is full, all writes to its volumes wait',
+  );
+}

@@ -1,0 +1,68 @@
+/**
+ * Gives an imported file system the layout of a volume: its files move from its root into the directory that containers get
+ * (data-directory.ts). Only names change. A mark in the file system says that this is done, so it also holds for snapshots and clones.
+ */
+import { chmod, chown, lstat, mkdir, open, readdir, rename } from 'node:fs/promises';
+import path from 'node:path';
+import { AppError } from '../../errors.js';
+import { failPoint } from '../../lib/fail-points.js';
+import { DATA_DIRECTORY } from '../mounts/mountpoints.js';
+import { BALLOON } from './balloon.js';
+
+const UNFINISHED = '.openebs-importing';
+const MARK = '.openebs-imported';
+const STAYING = new Set(['lost+found', UNFINISHED]);
+
+/**
+ * Moves the files, or finishes an interrupted attempt. Leaves an empty file system alone, and one that was a volume before.
+ * @throws `unavailable`
+ */
+export async function gatherImportedFiles(root: string): Promise<void> {
+  try {
+    // latin1 keeps names that are not UTF-8.
+    const names = await readdir(root, 'latin1');
+    const wasVolume = names.includes(BALLOON) && names.includes(DATA_DIRECTORY);
+    const isBegun = names.includes(UNFINISHED);
+    const files = names.filter((name) => !STAYING.has(name));
+    const mustGather = !names.includes(MARK) && (isBegun || (!wasVolume && files.length > 0));
+    if (mustGather) await gather(root, files);
+    if (!mustGather && !isBegun) return;
+    await rename(path.join(root, UNFINISHED), path.join(root, DATA_DIRECTORY));
+    await sync(root);
+  } catch (reason) {
+    throw AppError.from(
+      reason,
+      'unavailable',
+      `cannot move the files of the imported image into its directory "${DATA_DIRECTORY}"`,
+    );
+  }
+}
+
+async function gather(root: string, names: readonly string[]): Promise<void> {
+  const unfinished = path.join(root, UNFINISHED);
+  const { uid, gid, mode } = await lstat(root);
+  await mkdir(unfinished, { recursive: true });
+  // A link would lead the files out of the volume.
+  if (!(await lstat(unfinished)).isDirectory()) throw new Error(`${UNFINISHED} is not a directory`);
+  await chown(unfinished, uid, gid);
+  await chmod(unfinished, mode & 0o7777);
+  const inside = (directory: string, name: string) =>
+    Buffer.concat([Buffer.from(`${directory}/`), Buffer.from(name, 'latin1')]);
+  for (const name of names) {
+    await rename(inside(root, name), inside(unfinished, name));
+    await failPoint('after imported file was moved');
+  }
+  await sync(unfinished);
+  await sync(root);
+  await (await open(path.join(root, MARK), 'wx', 0o600)).close();
+  await sync(root);
+}
+
+async function sync(directory: string): Promise<void> {
+  const handle = await open(directory, 'r');
+  try {
+    await handle.sync();
+  } finally {
+    await handle.close();
+  }
+}

@@ -1,0 +1,275 @@
+/** Answers the commands `pool ...` for Ceph pools, which belong to the cluster and not to a host. */
+import { z } from 'zod';
+import { type Ctx, withDeadline } from '../../context.js';
+import type { Ceph, CephPool } from '../../dataplane/ceph/ceph.js';
+import { type CephHealth, cephHealthShape, CHECK_MS, checkHealth } from '../../dataplane/ceph/health.js';
+import { Ownership } from '../../dataplane/ceph/ownership.js';
+import { leastRights, listImages, logIn, tryRights } from '../../dataplane/ceph/trial.js';
+import { AppError } from '../../errors.js';
+import { KeyedMutex } from '../../lib/keyed-mutex.js';
+import { few, quote } from '../../lib/text.js';
+import type { Link, RequestRoute } from '../../link/link.js';
+import { type CephPoolRecord, cephPoolShape } from '../../state/ceph-pool-record.js';
+import type { VolumeRecord } from '../../state/records.js';
+import { cephPoolOf } from '../records/ceph-pool-records.js';
+import type { Liveness } from '../records/liveness.js';
+import type { VolumeRecords } from '../records/volume-records.js';
+import { rejectIfUsed } from './pool-usage.js';
+
+/** What the Ceph pools work with. */
+export interface CephPoolsDeps {
+  readonly node: string;
+  /** ID of the cluster. */
+  readonly cluster: string;
+  readonly ceph: Ceph;
+  readonly records: Pick<VolumeRecords, 'cephPools' | 'nodeName' | 'nodeRecords' | 'volumes'>;
+  readonly liveness: Pick<Liveness, 'isStopped' | 'unavailableMs'>;
+  readonly link: Pick<Link, 'request' | 'serveRequest'>;
+}
+
+/** Checks `CephPoolRequest`. */
+export const cephPoolRequestShape = cephPoolShape.extend({
+  isDefault: z.boolean().optional(),
+  /** Takes the pool although another cluster has marked it. */
+  force: z.boolean().optional(),
+});
+/** What `pool create` has found in Ceph's files. */
+export type CephPoolRequest = z.infer<typeof cephPoolRequestShape>;
+
+/** A Ceph pool, and how each host finds it now. Contains no secret. */
+export interface CephPoolView {
+  readonly name: string;
+  /** The RBD pool, followed by `/NAMESPACE` if it has one. */
+  readonly source: string;
+  readonly isDefault: boolean;
+  /** Without those in the trash. */
+  readonly volumes: number;
+  /** This host first. Leaves out hosts that do not answer. */
+  readonly hosts: readonly (CephHealth & { readonly node: string; readonly host: string })[];
+}
+
+const healthRoute: RequestRoute<string, CephHealth> = {
+  name: 'ceph-health',
+  action: 'check a Ceph pool on',
+  input: cephPoolShape.shape.name,
+  output: cephHealthShape,
+  timeoutMs: CHECK_MS + 3000,
+};
+
+const ATTEMPTS = 8;
+const RELEASE_MS = 10_000;
+
+/** The Ceph pools as users see and change them. */
+export class CephPools {
+  readonly #life: Ctx;
+  readonly #deps: CephPoolsDeps;
+  /** One trial at a time, because all trials of this host use the same images. */
+  readonly #turns = new KeyedMutex();
+  /** By pool. Callers share a check that is in progress, so that they do not wait for each other. */
+  readonly #checks = new Map<string, Promise<CephHealth>>();
+
+  /** @param life other hosts can ask this one until its signal aborts */
+  constructor(life: Ctx, deps: CephPoolsDeps) {
+    this.#life = life;
+    this.#deps = deps;
+    deps.link.serveRequest(life, healthRoute, async (ctx, { input: name }) => {
+      const record = this.#known(name) ?? (await deps.records.cephPools.fetch(ctx, name));
+      if (record === null) throw missingPoolError(name);
+      return this.#checkHere(record);
+    });
+  }
+
+  has(name: string): boolean {
+    return this.#deps.records.cephPools.has(name);
+  }
+
+  /** Lets each host that runs check each pool. Costs nothing without a Ceph pool. */
+  list(ctx: Ctx): Promise<CephPoolView[]> {
+    const pools = this.#deps.records.cephPools.all().sort((one, other) => one.name.localeCompare(other.name));
+    return Promise.all(pools.map((pool) => this.#view(ctx, pool)));
+  }
+
+  /**
+   * Tries the pool, and adds it to the cluster. If it exists, it gets the new key and monitors. Returns what the user should know.
+   * @throws `invalid_argument` if Ceph refuses something; `conflict` if the name or the RBD pool is taken; `unavailable`
+   */
+  create(ctx: Ctx, { force = false, isDefault = false, ...given }: CephPoolRequest): Promise<string[]> {
+    const { ceph, cluster, node, records } = this.#deps;
+    return this.#turns.run('trial', ctx.signal, async () => {
+      this.#rejectIfLocal(given.name);
+      const pool = await logIn(ctx, ceph, cephPoolOf(given));
+      await records.cephPools.fetch(ctx, pool.name);
+      this.#rejectIfTaken(pool);
+      await listImages(ctx, ceph, pool);
+      if (!force) await this.#rejectIfForeign(ctx, pool);
+      await tryRights(ctx, ceph, pool, node);
+      await new Ownership(ceph, pool).claim(ctx, cluster);
+      const record = await this.#record(ctx, { ...given, fsid: pool.fsid, monitors: pool.monitors });
+      if (isDefault) await this.setDefault(ctx, pool.name);
+      return remarksOn(pool, await this.#view(ctx, record));
+    });
+  }
+
+  /**
+   * Makes a Ceph pool the default of the cluster. With `default`, each host uses its own pool again.
+   * @throws `not_found`
+   */
+  async setDefault(ctx: Ctx, name: string): Promise<void> {
+    const { cephPools } = this.#deps.records;
+    await repeat(name, async () => {
+      for (const one of new Set([name, ...cephPools.all().map((pool) => pool.name)]))
+        await cephPools.fetch(ctx, one);
+      if (name !== 'default' && !this.#known(name)) throw missingPoolError(name);
+      // All records, so that two calls at once cannot leave two defaults.
+      return cephPools.write(
+        ctx,
+        cephPools.all().map((pool) => ({ ...pool, isDefault: pool.name === name })),
+      );
+    });
+  }
+
+  /** The pool of new volumes on hosts that do not set DEFAULT_POOL. */
+  defaultPool(): string {
+    return this.#deps.records.cephPools.defaultPool() ?? 'default';
+  }
+
+  /**
+   * Removes an empty pool from the cluster, also if its Ceph does not answer. Returns what the user should know.
+   * @throws `in_use` if it has volumes
+   */
+  async remove(ctx: Ctx, name: string): Promise<string> {
+    const { ceph, cluster, records } = this.#deps;
+    const record = this.#known(name);
+    const check = (volumes: readonly VolumeRecord[]) => {
+      rejectIfUsed(
+        name,
+        volumes.filter((volume) => isIn(volume, name)),
+      );
+    };
+    await repeat(name, () => records.cephPools.delete(ctx, name, check));
+    if (!record) return '';
+    const mark = new Ownership(ceph, cephPoolOf(record));
+    await mark.release(withDeadline(ctx, RELEASE_MS), cluster).catch((err: unknown) => {
+      ctx.log.warn({ pool: name, err }, "cannot remove this cluster's mark from the RBD pool");
+    });
+    return `RBD pool ${sourceOf(record)} and user client.${record.user} stay in Ceph`;
+  }
+
+  #known(name: string): CephPoolRecord | undefined {
+    return this.#deps.records.cephPools.all().find((pool) => pool.name === name);
+  }
+
+  async #record(ctx: Ctx, fields: z.infer<typeof cephPoolShape>): Promise<CephPoolRecord> {
+    const { cephPools } = this.#deps.records;
+    const record = { schema: 1, ...cephPoolShape.parse(fields) } as const;
+    await repeat(record.name, async () => {
+      const former = await cephPools.fetch(ctx, record.name);
+      this.#rejectIfLocal(record.name);
+      this.#rejectIfTaken(cephPoolOf(record));
+      return cephPools.write(ctx, [{ ...former, ...record }]);
+    });
+    return record;
+  }
+
+  /** The name alone decides which store a volume has. */
+  #rejectIfLocal(name: string): void {
+    const { node, records } = this.#deps;
+    const owners = [
+      ...(name === 'default' ? [node] : []),
+      ...records
+        .nodeRecords()
+        .filter(({ pools, unmountedPools = [] }) => [...Object.keys(pools), ...unmountedPools].includes(name))
+        .map(({ id }) => id),
+      ...records
+        .volumes()
+        .flatMap(({ replicas }) => replicas.flatMap((one) => (one.pool === name ? (one.node ?? []) : []))),
+    ];
+    if (owners[0] === undefined || this.has(name)) return;
+    throw new AppError(
+      'conflict',
+      `host ${records.nodeName(owners[0])} has a pool ${name} of its own: choose another name for the Ceph pool`,
+    );
+  }
+
+  #rejectIfTaken(pool: CephPool): void {
+    for (const other of this.#deps.records.cephPools.all()) {
+      const isSamePlace = other.fsid === pool.fsid && sourceOf(other) === sourceOf(pool);
+      if (isSamePlace === (other.name === pool.name)) continue;
+      const text = isSamePlace
+        ? `RBD pool ${sourceOf(pool)} is already pool ${other.name} of this cluster: use that one, or another namespace`
+        : `pool ${pool.name} exists, and is RBD pool ${sourceOf(other)} of the Ceph ${other.fsid}: choose another name`;
+      throw new AppError('conflict', text);
+    }
+  }
+
+  async #rejectIfForeign(ctx: Ctx, pool: CephPool): Promise<void> {
+    const owner = await new Ownership(this.#deps.ceph, pool).read(ctx);
+    if (owner === '' || owner === this.#deps.cluster) return;
+    throw new AppError(
+      'conflict',
+      `RBD pool ${sourceOf(pool)} belongs to another cluster of this plugin, ${quote(owner)}: give each cluster its own --namespace. ` +
+        'If that cluster does not exist any more, add --force',
+    );
+  }
+
+  async #view(ctx: Ctx, pool: CephPoolRecord): Promise<CephPoolView> {
+    const { link, liveness, node, records } = this.#deps;
+    const { name, isDefault = false } = pool;
+    const runs = (id: string) => id !== node && liveness.unavailableMs(id) === 0 && !liveness.isStopped(id);
+    const others = records.nodeRecords().map(({ id }) => id);
+    const answers = [node, ...others.filter(runs)].map(async (id) => {
+      const asked = id === node ? this.#checkHere(pool) : link.request(ctx, id, healthRoute, name);
+      const health = await asked.catch(() => null);
+      return health === null ? [] : [{ ...health, node: id, host: records.nodeName(id) }];
+    });
+    const volumes = records.volumes().filter((volume) => isIn(volume, name)).length;
+    return { name, source: sourceOf(pool), isDefault, volumes, hosts: (await Promise.all(answers)).flat() };
+  }
+
+  #checkHere(pool: CephPoolRecord): Promise<CephHealth> {
+    const { ceph, cluster } = this.#deps;
+    const check =
+      this.#checks.get(pool.name) ??
+      checkHealth(this.#life, ceph, cephPoolOf(pool), cluster).finally(() => this.#checks.delete(pool.name));
+    this.#checks.set(pool.name, check);
+    return check;
+  }
+}
+
+function isIn({ replicas }: VolumeRecord, pool: string): boolean {
+  return replicas.some((replica) => replica.node === null && replica.pool === pool);
+}
+
+function sourceOf({ namespace, rbdPool }: Pick<CephPool, 'namespace' | 'rbdPool'>): string {
+  return namespace === '' ? rbdPool : `${rbdPool}/${namespace}`;
+}
+
+/** The error for a name that is no Ceph pool. */
+export function missingPoolError(name: string): AppError {
+  return new AppError(
+    'not_found',
+    `this cluster has no Ceph pool ${quote(name)}: "docker openebs pool ls" lists all pools`,
+  );
+}
+
+/** Repeats a write while other hosts change the same records. */
+async function repeat(name: string, write: () => Promise<boolean>): Promise<void> {
+  for (let attempt = 0; attempt < ATTEMPTS; attempt++) if (await write()) return;
+  throw new AppError('conflict', `cannot change pool ${name}: other hosts keep changing records. Try again`);
+}
+
+function remarksOn(pool: CephPool, { hosts }: CephPoolView): string[] {
+  const troubled = Map.groupBy(
+    hosts.filter(({ state }) => state !== 'ok'),
+    ({ problem }) => problem,
+  );
+  const remarks = [...troubled].map(
+    ([problem, found]) => `${few(found.map(({ host }) => host))} cannot use the pool yet: ${problem}`,
+  );
+  if (pool.user !== 'admin') return remarks;
+  return [
+    ...remarks,
+    'each host now has the key of client.admin, which can destroy all of Ceph. A key with fewer rights is enough: create one with ' +
+      `"ceph auth get-or-create client.openebs ${leastRights(pool)} -o FILE", and repeat this command with --keyring FILE`,
+  ];
+}

@@ -1,0 +1,147 @@
+/**
+ * Turns an RBD image that exists into a volume, without a copy.
+ *
+ * INVARIANTS
+ * - The record says `ready` and `formatted` from its start. So no plan creates, formats or deletes the data, whatever fails here.
+ * - The record comes before the image gets its new name. After a crash in between, the same command finishes the import.
+ */
+import { randomUUID } from 'node:crypto';
+import { z } from 'zod';
+import { sizeLimits } from '../../config/values.js';
+import type { Ctx } from '../../context.js';
+import type { Ceph, CephPool } from '../../dataplane/ceph/ceph.js';
+import { ForeignImage, type ImageFacts } from '../../dataplane/store/rbd/foreign-image.js';
+import { imageOf } from '../../dataplane/store/rbd/names.js';
+import { AppError, hasCode } from '../../errors.js';
+import { failPoint } from '../../lib/fail-points.js';
+import { formatSize } from '../../lib/size.js';
+import { few, quote } from '../../lib/text.js';
+import type { VolumeRecord } from '../../state/records.js';
+import type { VolumeWork } from '../converge/volume-work.js';
+import { type OptionDeps, readNewVolume } from '../placement.js';
+import { activeReplica, parseVolumeName, withActiveReplica } from '../records/volume.js';
+import { newVolumeRecord } from '../service/creation.js';
+import type { VolumeService } from '../service/volume-service.js';
+import { takenNameError } from '../volume-errors.js';
+import { missingPoolError } from './ceph-pools.js';
+
+/** What an import works with. */
+export interface ImageImportDeps extends OptionDeps {
+  readonly node: string;
+  readonly ceph: Ceph;
+  readonly work: Pick<VolumeWork, 'locks'>;
+  readonly service: Pick<VolumeService, 'mount' | 'unmount'>;
+}
+
+/** Checks `ImageImport`. */
+export const imageImportShape = z.strictObject({
+  volume: z.string(),
+  image: z
+    .string()
+    .regex(/^[^\p{Cc}/@-][^\p{Cc}/@]{0,254}$/u, 'give only the name of the image, without its pool'),
+  options: z.record(z.string(), z.string()),
+});
+/** What `volume import --rbd-image` asks for. */
+export type ImageImport = z.infer<typeof imageImportShape>;
+
+/** The image has decided these. */
+const FIXED_OPTIONS = ['size', 'fs', 'mkfs', 'uid', 'gid', 'mode', 'provision', 'from'];
+
+/**
+ * Imports the image, and mounts it once. Succeeds if it is that volume already.
+ * @throws `invalid_argument`, `not_found`, `in_use`, `conflict`: then nothing has changed; `unavailable`
+ */
+export async function importImage(ctx: Ctx, deps: ImageImportDeps, request: ImageImport): Promise<void> {
+  const { service, work } = deps;
+  const name = parseVolumeName(request.volume);
+  const fixed = FIXED_OPTIONS.find((option) => Object.hasOwn(request.options, option));
+  if (fixed !== undefined)
+    throw new AppError(
+      'invalid_argument',
+      `option ${fixed}: an imported image stays as it is. Leave that option out`,
+    );
+  const volume = await work.locks.run(ctx, name, () => adopt(ctx, deps, request));
+  if (deps.records.usedBy(volume) !== undefined) return;
+  // The first mount moves the files to where containers and backups look for them.
+  const mountId = `import-${randomUUID()}`;
+  await service.mount(ctx, name, mountId).catch((cause: unknown) => {
+    const { code, message } = AppError.from(cause);
+    const text = `the image is now volume ${name}, with the name ${imageOf(volume.id)} in Ceph, but its first mount has failed: ${message}`;
+    throw new AppError(code, text, { cause });
+  });
+  await service.unmount(ctx, name, mountId);
+}
+
+async function adopt(ctx: Ctx, deps: ImageImportDeps, request: ImageImport): Promise<VolumeRecord> {
+  const { ceph, records } = deps;
+  const pool = choosePool(deps, request);
+  const image = new ForeignImage(ceph, pool, request.image);
+  const isAdopted = ({ id }: VolumeRecord) => new ForeignImage(ceph, pool, imageOf(id)).exists(ctx);
+  const known = await records.fetch(ctx, request.volume);
+  if (known && !isImportOf(known, pool, request)) throw takenNameError(request.volume);
+  if (known && (await isAdopted(known))) return known;
+  rejectIfOwn(deps, request.image);
+  const facts = await image.examine(ctx);
+  const volume =
+    known ?? recordOf(ctx, deps, { ...request, options: { ...request.options, pool: pool.name } }, facts);
+  if (!known && !(await records.insert(ctx, volume, null))) throw takenNameError(request.volume);
+  await failPoint('before imported image is renamed');
+  await image.adopt(ctx, volume.id).catch(async (cause: unknown) => {
+    if (await isAdopted(volume).catch(() => Promise.reject(unfinishedError(volume, cause)))) return;
+    // Only a refusal is final: Ceph may still carry out a request that it has not answered.
+    if (!hasCode(cause, 'not_found', 'in_use', 'conflict')) throw unfinishedError(volume, cause);
+    await records.delete(ctx, volume);
+    throw cause;
+  });
+  return volume;
+}
+
+function unfinishedError({ name }: VolumeRecord, cause: unknown): AppError {
+  const text = `the import of volume ${name} is not finished: ${AppError.from(cause).message}. Then repeat this command`;
+  return new AppError('unavailable', text, { cause });
+}
+
+function isImportOf(volume: VolumeRecord, pool: CephPool, { image }: ImageImport): boolean {
+  const isInPool = activeReplica(volume).pool === pool.name;
+  return isInPool && volume.importedImage === image && volume.from === '' && volume.status === 'ready';
+}
+
+function choosePool({ ceph, records }: ImageImportDeps, { options }: ImageImport): CephPool {
+  const names = ceph.pools().map(({ name }) => name);
+  const name = options['pool'] ?? (names.length > 1 ? records.cephPools.defaultPool() : (names[0] ?? 'ceph'));
+  if (name === undefined)
+    throw new AppError('invalid_argument', `name the pool of the image with -o pool=NAME: ${few(names)}`);
+  const pool = ceph.find(name);
+  if (pool) return pool;
+  throw missingPoolError(name);
+}
+
+/** Images of a cluster that was lost have no record, so they can be imported. */
+function rejectIfOwn({ records }: ImageImportDeps, image: string): void {
+  const volumes = [...records.volumes(), ...records.trash.all().map(({ volume }) => volume)];
+  const owner = volumes.find(({ id }) => image.split('.')[0] === imageOf(id));
+  if (owner)
+    throw new AppError(
+      'conflict',
+      `RBD image ${quote(image)} belongs to volume ${owner.name}: for a copy, create a volume with -o from=${owner.name}`,
+    );
+}
+
+function recordOf(ctx: Ctx, deps: ImageImportDeps, request: ImageImport, facts: ImageFacts): VolumeRecord {
+  const { fs, sectorBytes, sizeBytes } = facts;
+  if (sizeBytes % sizeLimits.multipleBytes !== 0 || sizeBytes > sizeLimits.maxBytes)
+    throw new AppError(
+      'invalid_argument',
+      `RBD image ${quote(request.image)} has ${String(sizeBytes)} bytes, but a volume has a multiple of ${formatSize(sizeLimits.multipleBytes)}, ` +
+        `up to ${formatSize(sizeLimits.maxBytes)}: round its size up with "rbd resize"`,
+    );
+  const defaults = { ...deps.defaults, fs, sizeBytes };
+  const { spec } = readNewVolume(ctx, { ...deps, defaults }, request.volume, request.options);
+  const volume = newVolumeRecord(
+    request.volume,
+    { ...spec, sectorBytes, importedImage: request.image },
+    deps.node,
+  );
+  const shared = withActiveReplica(volume, { node: null, controller: deps.node, state: 'ready' });
+  return { ...shared, status: 'ready', formatted: true };
+}
