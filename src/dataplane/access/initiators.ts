@@ -56,6 +56,8 @@ export interface Protocol {
   readonly peer: string;
   /** The settings that a running initiator cannot change. */
   readonly sessionOf: (spec: DeviceSpec) => RoleSpec['lines'];
+  /** The settings that belong to the secret. An initiator keeps its login until it ends, so new ones do not make it outdated. */
+  readonly loginOf?: (spec: DeviceSpec) => RoleSpec['lines'];
   /** The content of the file `secret`. */
   readonly secretOf: (spec: DeviceSpec) => string;
   readonly epochOf: (observed: RoleObservation) => number | null;
@@ -255,6 +257,7 @@ function initiatorContainer(options: InitiatorOptions, protocol: Protocol, spec:
       lines: [
         ['volume', spec.volumeId],
         ...protocol.sessionOf(spec),
+        ...(protocol.loginOf?.(spec) ?? []),
         ['size', String(spec.sizeBytes)],
         ['sector', String(spec.sectorBytes)],
         ['secret', 'secret'],

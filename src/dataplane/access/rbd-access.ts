@@ -71,15 +71,15 @@ function rbdProtocol(ceph: Pick<Ceph, 'find'>): Protocol {
     program: { command: ['rbd-initiator'], image: 'ceph' },
     peer: 'Ceph: check it (docker openebs status)',
     sessionOf(spec) {
-      const { rbdPool, namespace, user } = poolOf(spec);
+      const { rbdPool, namespace } = poolOf(spec);
       return [
         ['rbdpool', rbdPool],
         ...(namespace === '' ? [] : [['namespace', namespace] as const]),
         ['rbdimage', imageOf(spec.volumeId)],
-        ['cephuser', user],
         ['epoch', String(spec.account.epoch)],
       ];
     },
+    loginOf: (spec) => [['cephuser', poolOf(spec).user]],
     secretOf: (spec) => cephConfig(poolOf(spec), SETTINGS),
     epochOf: ({ settings }) => (settings.has('epoch') ? Number(settings.get('epoch')) : null),
   };
