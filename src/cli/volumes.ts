@@ -103,9 +103,14 @@ const MAX_ERROR_LENGTH = 60;
 
 function row({ name, status }: Volume): readonly string[] {
   const { state = '', sizeBytes, usedBytes, fs = '', error = '' } = status;
-  const { host = status.node ?? '', attachedHost = status.attachedTo ?? '' } = status;
+  const { attachedHost = status.attachedTo ?? '' } = status;
   const sizes = [shownSize(sizeBytes), shownSize(usedBytes)];
-  return [name, state, ...sizes, fs, host, attachedHost, describeBackup(status), shorten(error)];
+  return [name, state, ...sizes, fs, placeOf(status), attachedHost, describeBackup(status), shorten(error)];
+}
+
+/** No host stores a volume in a Ceph pool. */
+function placeOf({ node, host = node, pool }: Volume['status']): string {
+  return host === '' && pool !== undefined ? `pool ${pool}` : (host ?? '');
 }
 
 /** For example `3 h ago`, `none`, or `2 d ago (overdue)`. */

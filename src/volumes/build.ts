@@ -167,7 +167,20 @@ export async function buildVolumes(ctx: Ctx, parts: VolumesParts): Promise<Volum
   const deps = collectDeps(ctx, parts, plane, helpers);
   const { access, ceph, fileSystems, hostPathOf, store, targets } = plane;
   const { balloons, hidden, scheduler, snapshotSpace, trash, use } = helpers;
-  const searched = { node, paths, hostPathOf, roles, records, liveness, access, store, targets, engine };
+  const { isSharedPool } = deps;
+  const searched = {
+    node,
+    paths,
+    hostPathOf,
+    roles,
+    records,
+    liveness,
+    isSharedPool,
+    access,
+    store,
+    targets,
+    engine,
+  };
   const connected = connectVolumes(deps);
   const { cluster, link } = parts;
   const cephPools = new CephPools(ctx, { node, cluster, ceph, records, liveness, link });

@@ -61,11 +61,11 @@ function* problemsOfOtherHosts(nodes: readonly NodeMessage[], nameOf: NameOf): G
   }
 }
 
-/** Reports the volumes that containers use over the network. */
+/** Reports the volumes that containers use over the network, although a host stores them. */
 export function* remoteUseFindings({ nodes, volumes }: Documents): Generator<Finding> {
   const nameOf = namesOfNodes(nodes.nodes, volumes.volumes);
   const remote = volumes.volumes.flatMap(({ name, status: { node = '', attachedTo = '' } }) =>
-    attachedTo === '' || node === attachedTo
+    attachedTo === '' || node === '' || node === attachedTo
       ? []
       : [`${name} (data on ${nameOf(node)}, containers on ${nameOf(attachedTo)})`],
   );

@@ -46,6 +46,7 @@ export interface OrphanedItemDeps {
     readonly trash: Pick<TrashRecords, 'get'>;
   };
   readonly liveness: Pick<Liveness, 'unavailableMs'>;
+  readonly isSharedPool: (pool: string) => boolean;
   readonly access: Pick<Access, 'list'>;
   readonly store: Pick<Store, 'list' | 'moveMarks'>;
   readonly targets: Pick<Targets, 'observe'>;
@@ -101,7 +102,10 @@ async function orphanedData(ctx: Ctx, deps: OrphanedItemDeps): Promise<OrphanedI
         ...ofFormerNode(target, records.nodeName(target.node), !isUnavailable(liveness, target.node)),
       });
     if (!records.hasRecordOf(id))
-      orphanedItems.push({ what, hint: await hintFor(ctx, deps, { pool, id, isUsedHere: used.has(id) }) });
+      orphanedItems.push({
+        what,
+        hint: await hintFor(ctx, deps, { pool, id, what, isUsedHere: used.has(id) }),
+      });
   }
   return orphanedItems;
 }
@@ -115,11 +119,18 @@ function isOtherReplica(
   return others.some((replica) => replica.pool === pool && (replica.node ?? node) === node);
 }
 
+interface OrphanedData {
+  readonly pool: string;
+  readonly id: string;
+  readonly what: string;
+  readonly isUsedHere: boolean;
+}
+
 /** Returns the advice for data without a record. It never advises to delete what containers still use, here or on another host. */
 async function hintFor(
   ctx: Ctx,
   deps: OrphanedItemDeps,
-  { pool, id, isUsedHere }: { readonly pool: string; readonly id: string; readonly isUsedHere: boolean },
+  { pool, id, what, isUsedHere }: OrphanedData,
 ): Promise<string> {
   const target = targetName(id);
   const deleted = deps.records.trash.get(id)?.volume;
@@ -128,6 +139,11 @@ async function hintFor(
   if (deleted)
     return `data of volume ${deleted.name}, which the records call deleted, because they are older than its restore. Restore it again: docker openebs volume restore ${id}`;
   if (isUsedHere) return hintForUsed(ctx, deps, target, 'on this host');
+  if (deps.isSharedPool(pool))
+    return (
+      `RBD image of a volume without a record. To use it again: docker openebs volume import NAME --rbd-image ${path.basename(what)} ` +
+      `-o pool=${pool}. To delete it, import it, and remove that volume`
+    );
   const status = await deps.targets.observe(ctx, { pool, volumeId: id }).then(
     (observed) => observed.status,
     // A target that does not answer, for example because it is paused, tells nothing about its users.

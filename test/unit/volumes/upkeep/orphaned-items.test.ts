@@ -53,6 +53,7 @@ const look = (containers: string[], isAlive = false, { here = [], elsewhere = []
     hostPathOf: (directory) => directory.replace(root, '/docker'),
     roles: { list: () => Promise.resolve(containers) },
     node: 'NOW',
+    isSharedPool: (pool) => pool === 'ceph',
     records: {
       hasRecordOf: (id) => id.startsWith('vknown'),
       isOfCluster: () => true,
