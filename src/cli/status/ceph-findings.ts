@@ -37,8 +37,14 @@ export function* cephFindings({ ceph }: Documents): Generator<Finding> {
   }
 }
 
+/** The space of a pool. */
+export interface Space {
+  readonly sizeBytes: number;
+  readonly freeBytes: number;
+}
+
 /** Returns the size and the free space of a pool, as the first host that knows them has seen them; both 0 if none does. */
-export function spaceOf({ hosts }: CephPoolMessage): { sizeBytes: number; freeBytes: number } {
+export function spaceOf({ hosts }: CephPoolMessage): Space {
   const { sizeBytes = 0, freeBytes = 0 } = hosts.find((one) => one.sizeBytes > 0) ?? {};
   return { sizeBytes, freeBytes };
 }

@@ -14,7 +14,7 @@ import { exitCodes, type Run } from '../command.js';
 import { namesOfNodes, shownState } from '../nodes.js';
 import { count, facts, size, span, table } from '../output/table.js';
 import { backupsLine } from './backup-findings.js';
-import { spaceOf } from './ceph-findings.js';
+import { type Space, spaceOf } from './ceph-findings.js';
 import { findingsOf } from './cluster-findings.js';
 import { etcdDetails, etcdLine, hasUnsettledMembers } from './etcd-status.js';
 import type { Documents, Finding } from './finding.js';
@@ -210,7 +210,7 @@ function listed(texts: readonly string[]): string {
 
 /** Formats a row for each pool, or nothing if no host has reported its pools. */
 function poolTable({ ceph, nodes: { nodes }, volumes: { volumes } }: Documents, nameOf: NameOf): string {
-  const row = (node: string, pool: string, { sizeBytes, freeBytes }: ReturnType<typeof spaceOf>) => {
+  const row = (node: string, pool: string, { sizeBytes, freeBytes }: Space) => {
     const stored = volumes.filter(({ status }) => status.node === node && status.pool === pool);
     const totalSize = stored.reduce((sum, { status }) => sum + (status.sizeBytes ?? 0), 0);
     const used = sizeBytes === 0 ? 0 : Math.round((100 * (sizeBytes - freeBytes)) / sizeBytes);

@@ -23,6 +23,11 @@ export interface CephClientOptions extends ClientContainerOptions {
 /** The client, as its host sees it. */
 export interface CephClient extends Ceph {
   /**
+   * Starts the container unless it runs. Does not wait for programs that hang.
+   * @throws `unavailable` if this host has no client
+   */
+  readonly start: (ctx: Ctx) => Promise<void>;
+  /**
    * Keeps the container running while the cluster has a Ceph pool, so that a failover does not wait for the import of the image. Removes
    * it after the last pool. Call it regularly.
    */
@@ -63,6 +68,7 @@ export function createCeph(options: CephClientOptions): CephClient {
       const answer = await mustRun(ctx, pool, [MONITOR_PROGRAM, request], how);
       return answer.trim() === '' ? null : (JSON.parse(answer) as unknown);
     },
+    start: (ctx) => container.start(withDeadline(ctx, START_MS)),
     async maintain(ctx) {
       if (options.isBeingTakenDown?.() === true) return;
       if (hasPools()) await container.repair(ctx);

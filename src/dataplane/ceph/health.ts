@@ -3,7 +3,8 @@ import { z } from 'zod';
 import { type Ctx, withDeadline } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { unlessAborted } from '../../lib/sleep.js';
-import { type Ceph, CephError, type CephPool } from './ceph.js';
+import { CephError, type CephPool } from './ceph.js';
+import type { CephClient } from './client.js';
 import { Ownership } from './ownership.js';
 import { isDenied } from './trial.js';
 
@@ -52,7 +53,7 @@ export interface CephAnswers {
 /** Asks monitors and OSDs. Takes at most `CHECK_MS`, and never rejects. */
 export async function checkHealth(
   caller: Ctx,
-  ceph: Ceph,
+  ceph: Pick<CephClient, 'ask' | 'run' | 'start'>,
   pool: CephPool,
   cluster: string,
 ): Promise<CephHealth> {
@@ -61,7 +62,7 @@ export async function checkHealth(
   const ask = (command: Readonly<Record<string, string>>) => ceph.ask(ctx, pool, command, limit);
   try {
     // Needs no Ceph, so it tells a missing client from a Ceph that does not answer.
-    await unlessAborted(ceph.run(caller, pool, ['true']), ctx.signal);
+    await unlessAborted(ceph.start(caller), ctx.signal);
   } catch (reason) {
     const isStarting = ctx.signal.aborted;
     return unknownSpace(
@@ -70,9 +71,9 @@ export async function checkHealth(
     );
   }
   const failure = (reason: unknown) => AppError.from(reason);
-  const [usage, flags, checks, owner] = await Promise.all([
-    ask({ prefix: 'df', detail: 'detail' }).catch(failure),
+  const [flags, usage, checks, owner] = await Promise.all([
     ask({ prefix: 'osd pool ls', detail: 'detail' }).catch(failure),
+    ask({ prefix: 'df', detail: 'detail' }).catch(failure),
     ask({ prefix: 'health' }).catch(failure),
     new Ownership(ceph, pool).read(ctx, limit).catch(failure),
   ]);

@@ -26,6 +26,12 @@ export class Ownership {
     await this.#rados(ctx, ['put', OBJECT, '-'], { input: cluster });
   }
 
+  /** Needs the same rights as `claim`, but leaves the mark as it is. */
+  async tryWrite(ctx: Ctx): Promise<void> {
+    await this.#rados(ctx, ['put', `${OBJECT}.trial`, '-'], { input: 'trial' });
+    await this.#rados(ctx, ['rm', `${OBJECT}.trial`]);
+  }
+
   /** Leaves the mark of another cluster. */
   async release(ctx: Ctx, cluster: string): Promise<void> {
     if ((await this.read(ctx)) === cluster) await this.#rados(ctx, ['rm', OBJECT]);

@@ -3,6 +3,7 @@ import { z } from 'zod';
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { type Ceph, CEPH_ERRNO, CephError, type CephPool, imageSpec, poolArguments } from './ceph.js';
+import { Ownership } from './ownership.js';
 
 const LOGIN_MS = 10_000;
 /** An address that is reserved for documentation (RFC 5737), so no client has it. */
@@ -94,6 +95,7 @@ export async function tryRights(ctx: Ctx, ceph: Ceph, pool: CephPool, node: stri
     await rbd('delete images', 'rm', first);
   };
   await cleanUp();
+  await step('write objects of any name', new Ownership(ceph, pool).tryWrite(ctx));
   const fence = { prefix: 'osd blocklist', blocklistop: 'add', addr: NOBODY, expire: 1 };
   await step('blocklist the client of a lost host', ceph.ask(ctx, pool, fence));
   await rbd('create images', 'create', '--size=4M', '--image-feature=layering,exclusive-lock', first);
@@ -101,6 +103,7 @@ export async function tryRights(ctx: Ctx, ceph: Ceph, pool: CephPool, node: stri
     await rbd('lock and write images', 'bench', '--io-type=write', '--io-total=4K', '--io-threads=1', first);
     await rbd('resize images', 'resize', '--size=8M', first);
     await rbd('take snapshots', 'snap', 'create', `${first}@trial`);
+    await rbd('describe images', 'image-meta', 'set', first, 'openebs.trial', 'yes');
     await rbd('clone images', 'clone', '--rbd-default-clone-format=2', `${first}@trial`, second);
   } catch (reason) {
     await cleanUp().catch(() => undefined);

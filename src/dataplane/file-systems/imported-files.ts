@@ -14,7 +14,7 @@ const MARK = '.openebs-imported';
 const STAYING = new Set(['lost+found', UNFINISHED]);
 
 /**
- * Moves the files, or finishes an interrupted attempt. Leaves an empty file system alone, and one that was a volume before.
+ * Moves the files, or finishes an interrupted attempt. Leaves a file system alone that was a volume before.
  * @throws `unavailable`
  */
 export async function gatherImportedFiles(root: string): Promise<void> {
@@ -24,7 +24,7 @@ export async function gatherImportedFiles(root: string): Promise<void> {
     const wasVolume = names.includes(BALLOON) && names.includes(DATA_DIRECTORY);
     const isBegun = names.includes(UNFINISHED);
     const files = names.filter((name) => !STAYING.has(name));
-    const mustGather = !names.includes(MARK) && (isBegun || (!wasVolume && files.length > 0));
+    const mustGather = !names.includes(MARK) && (isBegun || !wasVolume);
     if (mustGather) await gather(root, files);
     if (!mustGather && !isBegun) return;
     await rename(path.join(root, UNFINISHED), path.join(root, DATA_DIRECTORY));

@@ -1,7 +1,8 @@
 /** Answers the commands `pool ...` for Ceph pools, which belong to the cluster and not to a host. */
 import { z } from 'zod';
 import { type Ctx, withDeadline } from '../../context.js';
-import type { Ceph, CephPool } from '../../dataplane/ceph/ceph.js';
+import type { CephPool } from '../../dataplane/ceph/ceph.js';
+import type { CephClient } from '../../dataplane/ceph/client.js';
 import { type CephHealth, cephHealthShape, CHECK_MS, checkHealth } from '../../dataplane/ceph/health.js';
 import { Ownership } from '../../dataplane/ceph/ownership.js';
 import { leastRights, listImages, logIn, tryRights } from '../../dataplane/ceph/trial.js';
@@ -21,7 +22,7 @@ export interface CephPoolsDeps {
   readonly node: string;
   /** ID of the cluster. */
   readonly cluster: string;
-  readonly ceph: Ceph;
+  readonly ceph: CephClient;
   readonly records: Pick<VolumeRecords, 'cephPools' | 'nodeName' | 'nodeRecords' | 'volumes'>;
   readonly liveness: Pick<Liveness, 'isStopped' | 'unavailableMs'>;
   readonly link: Pick<Link, 'request' | 'serveRequest'>;
@@ -207,7 +208,7 @@ export class CephPools {
     if (owner === '' || owner === this.#deps.cluster) return;
     throw new AppError(
       'conflict',
-      `RBD pool ${sourceOf(pool)} belongs to another cluster of this plugin, ${quote(owner)}: give each cluster its own --namespace. ` +
+      `RBD pool ${sourceOf(pool)} belongs to another cluster of this plugin, ${quote(owner)}: let this host join that cluster, or give each cluster its own --namespace. ` +
         'If that cluster does not exist any more, add --force',
     );
   }

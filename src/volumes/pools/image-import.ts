@@ -128,7 +128,7 @@ function rejectIfOwn({ records }: ImageImportDeps, image: string): void {
 }
 
 function recordOf(ctx: Ctx, deps: ImageImportDeps, request: ImageImport, facts: ImageFacts): VolumeRecord {
-  const { fs, sectorBytes, sizeBytes } = facts;
+  const { fs, generation, sectorBytes, sizeBytes } = facts;
   if (sizeBytes % sizeLimits.multipleBytes !== 0 || sizeBytes > sizeLimits.maxBytes)
     throw new AppError(
       'invalid_argument',
@@ -142,6 +142,6 @@ function recordOf(ctx: Ctx, deps: ImageImportDeps, request: ImageImport, facts: 
     { ...spec, sectorBytes, importedImage: request.image },
     deps.node,
   );
-  const shared = withActiveReplica(volume, { node: null, controller: deps.node, state: 'ready' });
+  const shared = withActiveReplica(volume, { node: null, controller: deps.node, state: 'ready', generation });
   return { ...shared, status: 'ready', formatted: true };
 }

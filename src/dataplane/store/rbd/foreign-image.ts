@@ -6,6 +6,7 @@ import { few } from '../../../lib/text.js';
 import { type Ceph, CephError, type CephPool, imageSpec } from '../../ceph/ceph.js';
 import { type FoundFileSystem, IDENTIFYING_BYTES, identifyFileSystem } from '../../file-systems/identify.js';
 import { imageOf } from './names.js';
+import { RbdPool } from './rbd-pool.js';
 
 const infoShape = z.object({ size: z.number(), features: z.array(z.string()).default([]) });
 const statusShape = z.object({ watchers: z.array(z.object({ address: z.string() })) });
@@ -13,17 +14,21 @@ const statusShape = z.object({ watchers: z.array(z.object({ address: z.string() 
 /** What the record of the volume takes from the image. */
 export interface ImageFacts extends FoundFileSystem {
   readonly sizeBytes: number;
+  /** More than 1 only if the image has been a volume before. */
+  readonly generation: number;
 }
 
 /** One image in a Ceph pool. Each method also throws like `Ceph.rbd`. */
 export class ForeignImage {
   readonly #ceph: Ceph;
   readonly #pool: CephPool;
+  readonly #image: string;
   readonly #spec: string;
 
   constructor(ceph: Ceph, pool: CephPool, image: string) {
     this.#ceph = ceph;
     this.#pool = pool;
+    this.#image = image;
     this.#spec = imageSpec(pool, image);
   }
 
@@ -52,7 +57,8 @@ export class ForeignImage {
         `${what} is in use by ${few(watchers.map(({ address }) => address))}: unmount and unmap it there. Ceph forgets a dead client after 30 s`,
       );
     const found = identifyFileSystem(await this.#readHead(ctx));
-    if (found) return { ...found, sizeBytes: info.size };
+    const { generation } = await new RbdPool(ctx, this.#ceph, this.#pool.name).stateOf(this.#image);
+    if (found) return { ...found, sizeBytes: info.size, generation };
     throw new AppError(
       'invalid_argument',
       `${what} does not begin with an ext4, xfs or btrfs, and the plugin never formats an imported image. If it has partitions or ` +
