@@ -77,6 +77,15 @@ export async function listImages(ctx: Ctx, ceph: Ceph, pool: CephPool): Promise<
 }
 
 /**
+ * Returns the ID of the cluster that has marked the pool; empty if none has.
+ * @throws `invalid_argument` if the user may not read the mark; `unavailable`
+ */
+export function readOwner(ctx: Ctx, ceph: Ceph, pool: CephPool): Promise<string> {
+  const reading = new Ownership(ceph, pool).read(ctx);
+  return reading.catch((cause: unknown) => Promise.reject(explain(pool, 'read objects of any name', cause)));
+}
+
+/**
  * Does with a small image all that volumes need, and deletes it. Also deletes what an interrupted trial of this host has left.
  * @param node makes the names of the images unique
  * @throws `invalid_argument` if the user lacks a right; `unavailable`
@@ -96,7 +105,8 @@ export async function tryRights(ctx: Ctx, ceph: Ceph, pool: CephPool, node: stri
   };
   await cleanUp();
   await step('write objects of any name', new Ownership(ceph, pool).tryWrite(ctx));
-  const fence = { prefix: 'osd blocklist', blocklistop: 'add', addr: NOBODY, expire: 1 };
+  // Ceph refuses a whole number of seconds.
+  const fence = { prefix: 'osd blocklist', blocklistop: 'add', addr: NOBODY, expire: 1.5 };
   await step('blocklist the client of a lost host', ceph.ask(ctx, pool, fence));
   await rbd('create images', 'create', '--size=4M', '--image-feature=layering,exclusive-lock', first);
   try {

@@ -5,7 +5,7 @@ import type { CephPool } from '../../dataplane/ceph/ceph.js';
 import type { CephClient } from '../../dataplane/ceph/client.js';
 import { type CephHealth, cephHealthShape, CHECK_MS, checkHealth } from '../../dataplane/ceph/health.js';
 import { Ownership } from '../../dataplane/ceph/ownership.js';
-import { leastRights, listImages, logIn, tryRights } from '../../dataplane/ceph/trial.js';
+import { leastRights, listImages, logIn, readOwner, tryRights } from '../../dataplane/ceph/trial.js';
 import { AppError } from '../../errors.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import { few, quote } from '../../lib/text.js';
@@ -204,7 +204,7 @@ export class CephPools {
   }
 
   async #rejectIfForeign(ctx: Ctx, pool: CephPool): Promise<void> {
-    const owner = await new Ownership(this.#deps.ceph, pool).read(ctx);
+    const owner = await readOwner(ctx, this.#deps.ceph, pool);
     if (owner === '' || owner === this.#deps.cluster) return;
     throw new AppError(
       'conflict',
