@@ -55,6 +55,7 @@ enum { CMPXATTR_OP_EQ = 1, LOCK_MODE_EXCLUSIVE = 0, EBLOCKLISTED = ESHUTDOWN };
     F(int, rbd_close, void *) \
     F(int, rbd_get_id, void *, char *, size_t) \
     F(int, rbd_get_size, void *, uint64_t *) \
+    F(int, rbd_metadata_get, void *, const char *, char *, size_t *) \
     F(int, rbd_lock_acquire, void *, int)
 #define DECLARE(result, name, ...) result (*name)(__VA_ARGS__);
 #define FIND(result, name, ...) ceph.name = symbol(library, #name);
@@ -275,6 +276,17 @@ static void describe_own_claim(void *image)
     free(address);
 }
 
+/* Such an image is a mixture of two times (src/dataplane/store/rbd/rollback.ts). No record says so after the loss of that host. */
+static void reject_unfinished_rollback(void *image)
+{
+    char value[TEXT_BYTES];
+    const int result = ceph.rbd_metadata_get(image, "openebs.rollback", value, &(size_t){sizeof value});
+    if (result == -ENOENT)
+        return;
+    require(result, "read the metadata of the image");
+    END(FAILED, "the volume is in the middle of a rollback: wait for its end, or repeat it (docker openebs snapshot rollback)");
+}
+
 int rbd_open(void *io, const char *name, void **image, const char *snapshot)
 {
     struct lock lock;
@@ -286,6 +298,7 @@ int rbd_open(void *io, const char *name, void **image, const char *snapshot)
     opening = *image;
     pool = io;
     cluster = ceph.rados_ioctx_get_cluster(io);
+    reject_unfinished_rollback(*image);
     describe_own_claim(*image);
     read_lock(&lock);
     break_dead_lock(&lock, take_claim());

@@ -18,6 +18,8 @@ import { parseImageName, parseSnapshot, type RbdSnapshot, type VolumeImage } fro
 /** Whatever the cluster's defaults are. One writer needs the lock, clones need layering, and a move finds the holes with fast-diff. */
 const FEATURES = ['--image-feature', 'layering,exclusive-lock,object-map,fast-diff,deep-flatten'];
 const STATE_KEY = 'openebs.state';
+/** plugin/roles/lock.c opens no image with this key. */
+const ROLLBACK_KEY = 'openebs.rollback';
 /** Ten years. With Ceph's default of one hour, a suspended host could write again when it wakes. */
 const FENCE = '--rbd-blocklist-expire-seconds=315360000';
 /** For work that grows with the image. A short call comes first, and notices a Ceph that does not answer. */
@@ -27,8 +29,6 @@ const arrivalShape = z.object({ node: z.string(), generation: z.int() });
 
 const stateShape = z.object({
   generation: z.int().default(1),
-  /** The data is a mixture of two times. */
-  isRollingBack: z.boolean().optional(),
   /** An incoming image has had its last pass. */
   isComplete: z.boolean().optional(),
   /** These count only while the name of the image says that it is deleted, or has moved. */
@@ -38,7 +38,10 @@ const stateShape = z.object({
 });
 
 /** What the plugin keeps in the metadata of an image. */
-export type ImageState = z.infer<typeof stateShape>;
+export interface ImageState extends z.infer<typeof stateShape> {
+  /** The data is a mixture of two times. Only `setRollingBack` changes this. */
+  readonly isRollingBack?: boolean;
+}
 
 const locksShape = z.array(z.object({ id: z.string(), locker: z.string(), address: z.string() }));
 const statusShape = z.object({ watchers: z.array(z.object({ client: z.number() })) });
@@ -101,7 +104,13 @@ export class RbdPool {
 
   /** Counts whole objects of 4 MiB, and not those that a clone shares with its origin. Null if there is no such image. */
   async usageOf(image: string): Promise<{ dataBytes: number; withSnapshotsBytes: number } | null> {
-    const usage = await unlessAbsent(this.#read(usageShape, ['du', this.spec(image)]));
+    const counting = this.#read(usageShape, ['du', this.spec(image)]).catch(async (reason: unknown) => {
+      // An imported image may lack fast-diff. Then `rbd` asks for each object, which takes too long for a large one.
+      const size = reason instanceof CephError ? null : await this.sizeOf(image);
+      if (size === null) throw reason;
+      return { images: [{ provisioned_size: size, used_size: size }] };
+    });
+    const usage = await unlessAbsent(counting);
     if (usage === null) return null;
     // Ceph counts what has changed from each snapshot to the next one, so the sum is the most that the data can have.
     const withSnapshotsBytes = usage.images.reduce((sum, one) => sum + one.used_size, 0);
@@ -110,15 +119,26 @@ export class RbdPool {
   }
 
   async stateOf(image: string): Promise<ImageState> {
-    const text = (await this.#metadataOf(image))[STATE_KEY] ?? '{}';
-    const { data } = stateShape.safeParse(parseJson(text));
-    if (data !== undefined) return data;
+    const metadata = await this.#metadataOf(image);
+    const { data } = stateShape.safeParse(parseJson(metadata[STATE_KEY] ?? '{}'));
+    if (data !== undefined) return { ...data, isRollingBack: ROLLBACK_KEY in metadata };
     const remedy = `see "rbd image-meta list ${this.spec(image)}"`;
     throw new AppError('conflict', `the metadata ${STATE_KEY} of the volume's image is damaged: ${remedy}`);
   }
 
   async setState(image: string, state: ImageState): Promise<void> {
-    await this.#run(['image-meta', 'set', this.spec(image), STATE_KEY, JSON.stringify(state)]);
+    await this.#run([
+      'image-meta',
+      'set',
+      this.spec(image),
+      STATE_KEY,
+      JSON.stringify(stateShape.parse(state)),
+    ]);
+  }
+
+  async setRollingBack(image: string, isRollingBack: boolean): Promise<void> {
+    if (isRollingBack) await this.#run(['image-meta', 'set', this.spec(image), ROLLBACK_KEY, 'yes']);
+    else await this.#run(['image-meta', 'remove', this.spec(image), ROLLBACK_KEY]);
   }
 
   /** Returns the names and sizes of all snapshots of an image. */

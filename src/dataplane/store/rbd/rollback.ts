@@ -1,6 +1,6 @@
 /**
  * Returns an image to one of its snapshots. Ceph does that in place, object by object. So the replaced data becomes a snapshot first,
- * and `verify` refuses the image from then until the end.
+ * and the image gets no writer from then until the end.
  */
 import { failPoint } from '../../../lib/fail-points.js';
 import { type Rollback, type SnapshotLabel, takenName } from '../snapshots.js';
@@ -31,7 +31,8 @@ export async function rollBack(pool: RbdPool, replica: Replica, { kept, name }: 
   const { sizeBytes, state } = await findImage(pool, replica);
   const snapshots = await pool.snapshots(image);
   const begun = findOwn(snapshots, kept);
-  if (begun !== undefined && state.generation > (begun.replaces ?? 0)) return state.generation;
+  if (begun !== undefined && state.isRollingBack !== true && state.generation > (begun.replaces ?? 0))
+    return state.generation;
   const source = requireSnapshot(snapshots, name);
   await pool.requireUnused(image);
   const replaces = begun?.replaces ?? Math.max(state.generation, replica.generation);
@@ -40,14 +41,15 @@ export async function rollBack(pool: RbdPool, replica: Replica, { kept, name }: 
     const snapshot = { ...kept, sequence: nextSequence(snapshots), allocatedBytes };
     await pool.snap('create', image, formatSnapshotName(snapshot, replaces));
   }
-  await pool.setState(image, { ...state, isRollingBack: true });
+  await pool.setRollingBack(image, true);
   await failPoint('before image rollback');
   await pool.snap('rollback', image, source.rbdName);
   await failPoint('after image rollback');
   // Ceph has also returned to the size of the snapshot.
   const keptBytes = begun?.snapshot.sizeBytes ?? sizeBytes;
   await pool.resize(image, Math.max(keptBytes, replica.sizeBytes, source.snapshot.sizeBytes));
-  await pool.setState(image, { ...state, isRollingBack: undefined, generation: replaces + 1 });
+  await pool.setState(image, { ...state, generation: replaces + 1 });
+  await pool.setRollingBack(image, false);
   return replaces + 1;
 }
 
