@@ -21,13 +21,13 @@ export function describeMoveMarks(
       store = world.store;
       await store.create(ctx, one, () => Promise.resolve(false));
     });
-    afterEach(() => {
-      world.close();
+    afterEach(async () => {
+      await world.close();
     });
 
     it('hides marked data, also in a full pool, and keeps the first mark', async () => {
       expect(await store.moveMarks.find(one)).toBeNull();
-      world.fillPool();
+      await world.fillPool();
       await store.moveMarks.mark(one, successor);
       await store.moveMarks.mark(one, { ...successor, generation: 3 });
       expect([await store.moveMarks.find(one), await store.moveMarks.list()]).toEqual([marked, [marked]]);

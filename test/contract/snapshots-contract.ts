@@ -4,18 +4,18 @@ import type { Ctx } from '../../src/context.js';
 import type { SnapshotLabel } from '../../src/dataplane/store/snapshots.js';
 import type { Replica, ReplicaKey, Store } from '../../src/dataplane/store/store.js';
 
-/** A store with a pool, and what can happen to its data. */
+/** A store with a pool, and what can happen to its data. `write` may return a promise. */
 export interface SnapshotsUnderTest {
   readonly store: Store;
   readonly pool: string;
   readonly sharesBlocks: boolean;
   /** Writes a short text into the data, as a container would. */
-  write(replica: ReplicaKey, text: string): void;
-  read(replica: ReplicaKey): string;
+  write(replica: ReplicaKey, text: string): unknown;
+  read(replica: ReplicaKey): string | Promise<string>;
   /** Gives the data a writer, until the result is disposed of. */
   use(replica: ReplicaKey): Promise<AsyncDisposable>;
   /** Takes all space of the pool, until the result is disposed of. */
-  fillPool(): Disposable;
+  fillPool(): Disposable | Promise<AsyncDisposable>;
   /** Returns the store after a restart of the plugin. */
   restart(): Store;
 }
@@ -50,7 +50,7 @@ export function describeSnapshots(title: string, ctx: Ctx, start: () => Snapshot
 
     /** The snapshot has its name as its content. */
     async function take(name: string, more?: Partial<SnapshotLabel>) {
-      world.write(one, name);
+      await world.write(one, name);
       await store.snapshots.capture(ctx, one, name, ignore);
       return store.snapshots.commit(ctx, one, labelOf(name, more));
     }
@@ -65,7 +65,7 @@ export function describeSnapshots(title: string, ctx: Ctx, start: () => Snapshot
       store.snapshots.clone(ctx, replica, { origin: one, name, progress: ignore });
     async function contentOf(name: string, sizeBytes = one.sizeBytes) {
       await clone(name, { ...other, sizeBytes });
-      const text = world.read(other);
+      const text = await world.read(other);
       await store.delete(other);
       return text;
     }
@@ -83,7 +83,7 @@ export function describeSnapshots(title: string, ctx: Ctx, start: () => Snapshot
     });
 
     it('say what a snapshot costs', async () => {
-      world.write(one, 'data');
+      await world.write(one, 'data');
       expect(await store.snapshots.sharesBlocks(one.pool)).toBe(world.sharesBlocks);
       const cost = await store.snapshots.estimate(ctx, one);
       expect([cost.isInstant, cost.copyBytes === 0]).toEqual([world.sharesBlocks, world.sharesBlocks]);
@@ -92,10 +92,10 @@ export function describeSnapshots(title: string, ctx: Ctx, start: () => Snapshot
     });
 
     it('keep the data as it was at the capture, and show it only after the commit', async () => {
-      world.write(one, 'at the capture');
+      await world.write(one, 'at the capture');
       const reports: number[][] = [];
       await store.snapshots.capture(ctx, one, 'a', (done, total) => reports.push([done, total]));
-      world.write(one, 'later');
+      await world.write(one, 'later');
       expect(await names()).toEqual([]);
       const label = labelOf('a', {
         kind: 'schedule',
@@ -106,7 +106,7 @@ export function describeSnapshots(title: string, ctx: Ctx, start: () => Snapshot
       const snapshot = await store.snapshots.commit(ctx, one, label);
       expect(snapshot).toMatchObject({ ...label, sizeBytes: one.sizeBytes, isCopy: !world.sharesBlocks });
       expect(await world.restart().snapshots.list(one)).toEqual([snapshot]);
-      expect([await contentOf('a'), world.read(one)]).toEqual(['at the capture', 'later']);
+      expect([await contentOf('a'), await world.read(one)]).toEqual(['at the capture', 'later']);
       expect(reports.at(-1)![0]).toBe(reports.at(-1)![1]);
     });
 
@@ -126,7 +126,7 @@ export function describeSnapshots(title: string, ctx: Ctx, start: () => Snapshot
     it('accept a repeated commit, but never give a name to a second snapshot', async () => {
       const snapshot = await take('a');
       expect(await store.snapshots.commit(ctx, one, labelOf('a'))).toEqual(snapshot);
-      world.write(one, 'other');
+      await world.write(one, 'other');
       await store.snapshots.capture(ctx, one, 'a', ignore);
       const second = store.snapshots.commit(ctx, one, labelOf('a', { operation: 'another' }));
       await expect(second).rejects.toMatchObject({ code: 'conflict' });
@@ -135,7 +135,7 @@ export function describeSnapshots(title: string, ctx: Ctx, start: () => Snapshot
     });
 
     it('commit only the last capture, and none that was discarded or is from before a restart', async () => {
-      world.write(one, 'first');
+      await world.write(one, 'first');
       await store.snapshots.capture(ctx, one, 'a', ignore);
       await take('a');
       expect(await contentOf('a')).toBe('a');
@@ -154,12 +154,12 @@ export function describeSnapshots(title: string, ctx: Ctx, start: () => Snapshot
       for (const name of ['a', 'b']) await take(name);
       await store.snapshots.delete(ctx, one, 'a');
       await store.snapshots.delete(ctx, one, 'a');
-      expect([await names(), await contentOf('b'), world.read(one)]).toEqual([['b'], 'b', 'b']);
+      expect([await names(), await contentOf('b'), await world.read(one)]).toEqual([['b'], 'b', 'b']);
     });
 
     it('take nothing in a full pool, but can be deleted there', async () => {
       await take('a');
-      using _ = world.fillPool();
+      await using _ = await world.fillPool();
       await expect(take('b')).rejects.toMatchObject({ code: 'no_space' });
       await expect(clone('a')).rejects.toMatchObject({ code: 'no_space' });
       expect(await store.sizeOf(other)).toBeNull();
@@ -185,23 +185,23 @@ export function describeSnapshots(title: string, ctx: Ctx, start: () => Snapshot
 
     it('roll back, keep the replaced data as the newest snapshot, and raise the generation', async () => {
       for (const name of ['a', 'b']) await take(name);
-      world.write(one, 'newest');
+      await world.write(one, 'newest');
       expect(await rollBack('a')).toBe(2);
       await store.verify({ ...one, generation: 2 });
-      expect([world.read(one), await names()]).toEqual(['a', ['a', 'b', 'kept']]);
-      world.write(one, 'after the rollback');
+      expect([await world.read(one), await names()]).toEqual(['a', ['a', 'b', 'kept']]);
+      await world.write(one, 'after the rollback');
       expect([await contentOf('a'), await contentOf('kept')]).toEqual(['a', 'newest']);
       expect(await rollBack('kept', 'again', { ...one, generation: 2 })).toBe(3);
-      expect([world.read(one), await contentOf('again')]).toEqual(['newest', 'after the rollback']);
+      expect([await world.read(one), await contentOf('again')]).toEqual(['newest', 'after the rollback']);
     });
 
     it('change nothing if a rollback is repeated, whichever generation the records have', async () => {
       await take('a');
       await rollBack('a');
-      world.write(one, 'after the rollback');
+      await world.write(one, 'after the rollback');
       store = world.restart();
       expect([await rollBack('a'), await rollBack('a', 'kept', { ...one, generation: 2 })]).toEqual([2, 2]);
-      expect([world.read(one), await names()]).toEqual(['after the rollback', ['a', 'kept']]);
+      expect([await world.read(one), await names()]).toEqual(['after the rollback', ['a', 'kept']]);
     });
 
     it('refuse a rollback with a writer, without the snapshot, or with a name that is taken', async () => {
@@ -214,7 +214,7 @@ export function describeSnapshots(title: string, ctx: Ctx, start: () => Snapshot
       const kept = labelOf('b', { operation: 'another' });
       const taken = store.snapshots.rollBack(ctx, one, { name: 'a', kept, progress: ignore });
       await expect(taken).rejects.toMatchObject({ code: 'conflict' });
-      expect([world.read(one), await names()]).toEqual(['b', ['a', 'b']]);
+      expect([await world.read(one), await names()]).toEqual(['b', ['a', 'b']]);
     });
 
     it('prepare a rollback while a writer goes on, and then copy nothing more', async () => {
@@ -222,13 +222,13 @@ export function describeSnapshots(title: string, ctx: Ctx, start: () => Snapshot
       {
         await using _ = await world.use(one);
         await store.snapshots.prepareRollBack(ctx, one, 'a', ignore);
-        world.write(one, 'the last write');
+        await world.write(one, 'the last write');
         await expect(rollBack('a')).rejects.toMatchObject({ code: 'in_use' });
       }
       expect(await names()).toEqual(['a']);
       const progress = () => expect.unreachable('the data is copied again');
       await store.snapshots.rollBack(ctx, one, { name: 'a', kept: labelOf('kept'), progress });
-      expect([world.read(one), await contentOf('kept')]).toEqual(['a', 'the last write']);
+      expect([await world.read(one), await contentOf('kept')]).toEqual(['a', 'the last write']);
     });
 
     it('wipe only data that nobody uses, and can still roll it back', async () => {
@@ -239,21 +239,21 @@ export function describeSnapshots(title: string, ctx: Ctx, start: () => Snapshot
       }
       await store.snapshots.wipe(ctx, one);
       await store.verify(one);
-      expect(world.read(one)).not.toBe('a');
+      expect(await world.read(one)).not.toBe('a');
       await rollBack('a');
-      expect(world.read(one)).toBe('a');
+      expect(await world.read(one)).toBe('a');
     });
 
     it('do not use prepared data of another snapshot, even if that had the same name', async () => {
       await take('a');
       await store.snapshots.prepareRollBack(ctx, one, 'a', ignore);
       await store.snapshots.delete(ctx, one, 'a');
-      world.write(one, 'the second a');
+      await world.write(one, 'the second a');
       await store.snapshots.capture(ctx, one, 'a', ignore);
       await store.snapshots.commit(ctx, one, labelOf('a', { operation: 'another' }));
       await take('b');
       await rollBack('a');
-      expect(world.read(one)).toBe('the second a');
+      expect(await world.read(one)).toBe('the second a');
     });
 
     it('keep the present size in a rollback across a resize', async () => {
@@ -262,7 +262,7 @@ export function describeSnapshots(title: string, ctx: Ctx, start: () => Snapshot
       const larger = { ...one, sizeBytes: 16 * MIB, generation: await store.grow(ctx, one, 16 * MIB) };
       await store.verify({ ...larger, generation: await rollBack('a', 'kept', larger) });
       const sizes = (await store.snapshots.list(one)).map(({ sizeBytes }) => sizeBytes / MIB);
-      expect([await store.sizeOf(one), sizes, world.read(one)]).toEqual([16 * MIB, [8, 16], 'a']);
+      expect([await store.sizeOf(one), sizes, await world.read(one)]).toEqual([16 * MIB, [8, 16], 'a']);
     });
 
     it('make a clone that is independent of its origin, and is never made twice', async () => {
@@ -270,14 +270,14 @@ export function describeSnapshots(title: string, ctx: Ctx, start: () => Snapshot
       const larger = { ...other, sizeBytes: 16 * MIB };
       await clone('a', larger);
       await store.verify(larger);
-      world.write(one, 'origin');
-      expect([world.read(other), await names(other)]).toEqual(['a', []]);
-      world.write(other, 'clone');
+      await world.write(one, 'origin');
+      expect([await world.read(other), await names(other)]).toEqual(['a', []]);
+      await world.write(other, 'clone');
       await clone('a', larger);
-      expect(world.read(one)).toBe('origin');
+      expect(await world.read(one)).toBe('origin');
       await store.delete(one);
       await clone('a', larger);
-      expect(world.read(other)).toBe('clone');
+      expect(await world.read(other)).toBe('clone');
     });
 
     it('make no clone of a snapshot that is missing or too large', async () => {

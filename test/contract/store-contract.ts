@@ -4,17 +4,19 @@ import type { Ctx } from '../../src/context.js';
 import { isNearlyFull } from '../../src/dataplane/store/pool-space.js';
 import { type Store, type ReplicaKey, type Replica, LostDataError } from '../../src/dataplane/store/store.js';
 
-/** A store with one empty pool, and the faults that can happen to it. */
+/** A store with one empty pool, and the faults that can happen to it. The methods may return promises. */
 export interface StoreUnderTest {
   readonly store: Store;
+  /** Only for a store that refuses thick replicas: makes a replica take all its space, and waits until the pool counts that. */
+  occupy?(replica: Replica): Promise<void>;
   /** Deletes the data of a replica behind the back of the store. */
-  lose(replica: ReplicaKey): void;
+  lose(replica: ReplicaKey): unknown;
   /** Changes the size of the data behind the back of the store. */
-  truncate(replica: ReplicaKey, sizeBytes: number): void;
+  truncate(replica: ReplicaKey, sizeBytes: number): unknown;
   /** Hides the whole pool, as if its disk were not mounted. */
-  hidePool(): void;
-  fillPool(): void;
-  close(): void;
+  hidePool(): unknown;
+  fillPool(): unknown;
+  close(): unknown;
 }
 
 const MIB = 2 ** 20;
@@ -36,9 +38,9 @@ export function describeStore(name: string, ctx: Ctx, start: () => StoreUnderTes
       world = start();
       store = world.store;
     });
-    afterEach(() => {
+    afterEach(async () => {
       vi.restoreAllMocks();
-      world.close();
+      await world.close();
     });
 
     it('creates data of the requested size that takes almost no space, also if it is asked twice', async () => {
@@ -67,7 +69,7 @@ export function describeStore(name: string, ctx: Ctx, start: () => StoreUnderTes
 
     it('completes a replica whose creation was interrupted', async () => {
       await store.create(ctx, one, leaveBlank);
-      world.truncate(one, 0);
+      await world.truncate(one, 0);
       await store.create(ctx, one, leaveBlank);
       await store.verify(one);
     });
@@ -82,9 +84,9 @@ export function describeStore(name: string, ctx: Ctx, start: () => StoreUnderTes
     });
 
     it('reports lost data, and never replaces it with blank data', async () => {
-      const thick = { ...one, isThick: true };
+      const thick = { ...one, isThick: world.occupy === undefined };
       for (const replica of [thick, other]) await store.create(ctx, replica, leaveBlank);
-      world.lose(thick);
+      await world.lose(thick);
       await expect(store.verify(thick)).rejects.toBeInstanceOf(LostDataError);
       await expect(store.maintain(ctx, thick)).rejects.toBeInstanceOf(LostDataError);
       expect(await store.sizeOf(thick)).toBeNull();
@@ -93,7 +95,7 @@ export function describeStore(name: string, ctx: Ctx, start: () => StoreUnderTes
 
     it('rejects data that is too small', async () => {
       await store.create(ctx, one, leaveBlank);
-      world.truncate(one, one.sizeBytes - MIB);
+      await world.truncate(one, one.sizeBytes - MIB);
       await expect(store.verify(one)).rejects.toMatchObject({ code: 'conflict' });
     });
 
@@ -124,7 +126,7 @@ export function describeStore(name: string, ctx: Ctx, start: () => StoreUnderTes
 
     it('raises the generation after a growth that was interrupted before that', async () => {
       await store.create(ctx, one, leaveBlank);
-      world.truncate(one, 128 * MIB);
+      await world.truncate(one, 128 * MIB);
       expect(await store.grow(ctx, one, 128 * MIB)).toBe(2);
     });
 
@@ -138,22 +140,31 @@ export function describeStore(name: string, ctx: Ctx, start: () => StoreUnderTes
 
     it('grows neither lost data nor data that has lost its end', async () => {
       for (const replica of [one, other]) await store.create(ctx, replica, leaveBlank);
-      world.lose(one);
-      world.truncate(other, MIB);
+      await world.lose(one);
+      await world.truncate(other, MIB);
       await expect(store.grow(ctx, one, 128 * MIB)).rejects.toBeInstanceOf(LostDataError);
       await expect(store.grow(ctx, other, 128 * MIB)).rejects.toMatchObject({ code: 'conflict' });
       expect([await store.sizeOf(one), await store.sizeOf(other)]).toEqual([null, MIB]);
     });
 
-    it('keeps the size if the pool is full, or too small for a thick replica', async () => {
+    it('refuses a thick replica, or keeps its size if the pool is too small for it', async () => {
       const thick = { ...one, isThick: true };
+      if (world.occupy !== undefined) {
+        await expect(store.create(ctx, thick, leaveBlank)).rejects.toMatchObject({
+          code: 'invalid_argument',
+        });
+        expect(await store.list()).toEqual([]);
+        return;
+      }
       await store.create(ctx, thick, leaveBlank);
       await store.grow(ctx, thick, 96 * MIB);
       await expect(store.grow(ctx, thick, 2 ** 42)).rejects.toMatchObject({ code: 'no_space' });
       expect(await store.sizeOf(thick)).toBe(96 * MIB);
-      await store.delete(thick);
+    });
+
+    it('keeps the size if the pool is full', async () => {
       await store.create(ctx, other, leaveBlank);
-      world.fillPool();
+      await world.fillPool();
       await expect(store.grow(ctx, other, 128 * MIB)).rejects.toMatchObject({ code: 'no_space' });
       expect(await store.sizeOf(other)).toBe(other.sizeBytes);
     });
@@ -161,7 +172,7 @@ export function describeStore(name: string, ctx: Ctx, start: () => StoreUnderTes
     it('tells a pool whose disk is missing from one that has its data', async () => {
       await store.create(ctx, one, leaveBlank);
       await store.requirePool(one.pool);
-      world.hidePool();
+      await world.hidePool();
       await expect(store.requirePool(one.pool)).rejects.toBeInstanceOf(LostDataError);
       await expect(store.verify(one)).rejects.toBeInstanceOf(LostDataError);
     });
@@ -189,7 +200,7 @@ export function describeStore(name: string, ctx: Ctx, start: () => StoreUnderTes
       await store.trash(one, '');
       await store.create(ctx, one, leaveBlank);
       await expect(store.restore(one)).rejects.toMatchObject({ code: 'conflict' });
-      world.lose(one);
+      await world.lose(one);
       await store.restore(one);
       await store.verify(one);
     });
@@ -204,7 +215,8 @@ export function describeStore(name: string, ctx: Ctx, start: () => StoreUnderTes
     });
 
     it('gives the space of purged data back to its disk', async () => {
-      await store.create(ctx, { ...one, isThick: true }, leaveBlank);
+      await store.create(ctx, { ...one, isThick: world.occupy === undefined }, leaveBlank);
+      await world.occupy?.(one);
       await store.trash(one, '');
       const before = await store.diskOf(one.pool);
       const purgedBytes = (await store.findInTrash(one))!.allocatedBytes;
@@ -227,8 +239,8 @@ export function describeStore(name: string, ctx: Ctx, start: () => StoreUnderTes
       await store.maintain(ctx, one);
       await store.delete(one);
       await store.requireDisk(one.pool);
-      world.hidePool();
-      await expect(store.requireDisk(one.pool)).rejects.toThrow('is not mounted');
+      await world.hidePool();
+      await expect(store.requireDisk(one.pool)).rejects.toThrow(/is not mounted|has no pool/);
     });
 
     it('deletes data also from the trash', async () => {
@@ -240,7 +252,7 @@ export function describeStore(name: string, ctx: Ctx, start: () => StoreUnderTes
 
     it('moves data to the trash of a full pool, and back', async () => {
       await store.create(ctx, one, leaveBlank);
-      world.fillPool();
+      await world.fillPool();
       await store.trash(one, '');
       await store.restore(one);
       await store.verify(one);
@@ -249,7 +261,7 @@ export function describeStore(name: string, ctx: Ctx, start: () => StoreUnderTes
     it('creates nothing in a full pool, but still opens and deletes what is there', async () => {
       await store.create(ctx, one, leaveBlank);
       expect(isNearlyFull(await store.diskOf(one.pool))).toBe(false);
-      world.fillPool();
+      await world.fillPool();
       expect(isNearlyFull(await store.diskOf(one.pool))).toBe(true);
       await expect(store.create(ctx, other, leaveBlank)).rejects.toMatchObject({ code: 'no_space' });
       await expect(store.maintain(ctx, one)).rejects.toMatchObject({ code: 'no_space' });

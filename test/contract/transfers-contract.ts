@@ -23,7 +23,7 @@ export function describeTransfers(
       source = { pool: from.pool, volumeId: 'v333333333', sizeBytes: 4 * MIB, generation: 1, isThick: false };
       moved = { ...source, pool: to.pool, generation: 2 };
       await from.store.create(ctx, source, () => Promise.resolve(false));
-      from.write(source, 'first');
+      await from.write(source, 'first');
     });
     afterEach(async () => {
       await from.store.delete(source);
@@ -43,14 +43,14 @@ export function describeTransfers(
     const incoming = async () => (await to.store.transfers.list()).filter(({ pool }) => pool === to.pool);
     /** The snapshot has its content as its name, unless it gets another one. */
     async function take(content: string, name = content) {
-      from.write(source, content);
+      await from.write(source, content);
       await from.store.snapshots.capture(ctx, source, name, ignore);
       return from.store.snapshots.commit(ctx, source, labelOf(name, { operation: content, project: 'shop' }));
     }
     async function contentOf(name: string) {
       const clone = { ...moved, volumeId: 'v444444444' };
       await to.store.snapshots.clone(ctx, clone, { origin: moved, name, progress: ignore });
-      const text = to.read(clone);
+      const text = await to.read(clone);
       await to.store.delete(clone);
       return text;
     }
@@ -66,7 +66,7 @@ export function describeTransfers(
       await writer[Symbol.asyncDispose]();
       expect((await pass(false, {}, to.restart())).sentBytes).toBe(0);
 
-      from.write(source, 'last');
+      await from.write(source, 'last');
       expect(await pass(true)).toMatchObject({ sizeBytes: source.sizeBytes, generation: 2 });
       expect(await to.store.sizeOf(moved)).toBeNull();
       expect((await to.store.list()).filter(({ pool }) => pool === to.pool)).toEqual([]);
@@ -76,7 +76,7 @@ export function describeTransfers(
       await adopt();
       await to.store.transfers.discard(moved);
       await to.store.verify(moved);
-      expect([from.read(source), to.read(moved), await incoming()]).toEqual(['last', 'last', []]);
+      expect([await from.read(source), await to.read(moved), await incoming()]).toEqual(['last', 'last', []]);
       await expect(pass(false)).rejects.toMatchObject({ code: 'conflict' });
     });
 
@@ -88,7 +88,7 @@ export function describeTransfers(
       for (const name of ['deleted', 'again']) await from.store.snapshots.delete(ctx, source, name);
       const generation = await from.store.grow(ctx, source, 6 * MIB);
       await take('again');
-      from.write(source, 'live');
+      await from.write(source, 'live');
       expect(await pass(true)).toMatchObject({ sizeBytes: 6 * MIB, generation: generation + 1 });
       expect(await to.store.snapshots.list(moved)).toEqual([]);
       await adopt();
@@ -101,7 +101,7 @@ export function describeTransfers(
         isCopy: !to.sharesBlocks,
       }));
       expect(await to.store.snapshots.list(moved)).toEqual(wanted);
-      expect([await contentOf('kept'), await contentOf('again'), to.read(moved)]).toEqual([
+      expect([await contentOf('kept'), await contentOf('again'), await to.read(moved)]).toEqual([
         'kept',
         'again',
         'live',
@@ -122,7 +122,7 @@ export function describeTransfers(
       expect(await needed()).toBe(offer.dataBytes);
       await pass(false);
       expect(await needed()).toBe(0);
-      using _ = to.fillPool();
+      await using _ = await to.fillPool();
       await expect(pass(true)).rejects.toMatchObject({ code: 'no_space' });
       await to.store.transfers.discard(moved);
       expect(await incoming()).toEqual([]);
@@ -131,9 +131,9 @@ export function describeTransfers(
     it('never replace or delete data that has appeared in the pool meanwhile', async () => {
       await pass(true);
       await to.store.create(ctx, moved, () => Promise.resolve(false));
-      to.write(moved, 'other');
+      await to.write(moved, 'other');
       await expect(adopt()).rejects.toMatchObject({ code: 'conflict' });
-      expect([to.read(moved), (await incoming()).length]).toEqual(['other', 1]);
+      expect([await to.read(moved), (await incoming()).length]).toEqual(['other', 1]);
       await to.store.delete(moved);
       expect(await incoming()).toEqual([]);
     });
