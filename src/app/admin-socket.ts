@@ -10,7 +10,6 @@ import type { Clustering } from '../background/clustering.js';
 import type { Maintenance } from '../background/maintenance.js';
 import type { NodeRequests } from '../cluster/requests/nodes.js';
 import type { Ctx } from '../context.js';
-import type { Store } from '../dataplane/store/store.js';
 import type { AppError } from '../errors.js';
 import { listFailovers } from '../failover/view.js';
 import { readJournal } from '../registrator/journal-records.js';
@@ -64,7 +63,7 @@ export function openAdminSocket(ctx: Ctx, parts: AdminParts, mode: Serving | Ref
     cluster: () => view.cluster(ctx),
     nodes: () => view.nodes(ctx),
     records: async (prefix) => (await shared.state.range(ctx, prefix === '' ? keys.root : prefix)).entries,
-    volumes: () => listVolumes(volumes.service.list(), volumes.store),
+    volumes: () => listVolumes(volumes.service.list(), volumes.deps),
     forget: (volume) => forgetVolume(ctx, records, volume),
     update: ({ volume, options }) => updateVolume(ctx, records, volume, options),
     events: (query) => readJournal(ctx, shared.state, query),
@@ -118,11 +117,17 @@ function poolRoutesOf(ctx: Ctx, { volumes, maintenance }: AdminParts, { longWork
   };
 }
 
-async function listVolumes(volumes: readonly VolumeView[], store: Store): Promise<VolumesMessage> {
+/** Does not measure in a shared pool: that takes long for each volume, and the pool may be away. */
+async function listVolumes(
+  volumes: readonly VolumeView[],
+  { isSharedPool, store }: Volumes['deps'],
+): Promise<VolumesMessage> {
   const found = volumes.map(async (volume) => {
     const { id, pool } = volume.status;
     const used =
-      id === undefined || pool === undefined ? null : await store.allocatedBytes({ pool, volumeId: id });
+      id === undefined || pool === undefined || isSharedPool(pool)
+        ? null
+        : await store.allocatedBytes({ pool, volumeId: id });
     return { ...volume, usedBytes: used };
   });
   return { volumes: await Promise.all(found) };

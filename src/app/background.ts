@@ -78,6 +78,8 @@ function maintainHost(ctx: Ctx, parts: BackgroundParts, clustering: Clustering):
     ceph: volumes.ceph,
     trash: volumes.trash,
     summaries: parts.longWork.snapshots.summaries,
+    relieveLostHosts: parts.longWork.relieveLostHosts,
+    hasSharedPools: () => cluster.records.cephPools.all().length > 0,
     moveRemains: parts.longWork.moves.remains,
     backups: () => backupHealthOfAll(cluster.records),
     protection: parts.longWork.protection,

@@ -9,6 +9,7 @@ import { OwnEvents } from '../docker/own-events.js';
 import { type StartedMoves, startMoves } from '../moves/build.js';
 import { createDrains, type Drains } from '../moves/drain.js';
 import type { Imports } from '../imports/imports.js';
+import { relieveLostHosts } from '../operations/lost-hosts.js';
 import { beginResize, resizeKind } from '../operations/resize.js';
 import { startRunner } from '../operations/runner.js';
 import type { ProjectMoveRequests, ProjectRequests } from '../projects/project-requests.js';
@@ -39,6 +40,8 @@ export interface LongWork extends StartedFailover {
   readonly watch: BackupWatch;
   readonly restores: RestoreRequests;
   readonly events: OwnEvents;
+  /** Returns the names of the volumes whose controller this host has become. */
+  readonly relieveLostHosts: (ctx: Ctx) => Promise<string[]>;
 }
 
 /** Runs the operations of this host until the signal aborts. */
@@ -72,15 +75,10 @@ export function startLongWork(ctx: Ctx, parts: ProjectParts, volumes: Volumes): 
   const backupKinds = [...backupRuns.kinds, ...restores.kinds, watch.verifications.kind];
   const higherKinds = [imports.kind, ...projects.kinds, ...projectMoves.kinds, ...backupKinds];
   void host.jobs.removeLeftovers(ctx);
-  startRunner(ctx, {
-    node,
-    state,
-    records,
-    operations,
-    events,
-    kinds: [resizeKind(resizing), snapshots.kind, ...kinds, moves.kind, drains.kind, ...higherKinds],
-    converge: (caller, name) => work.convergeInTurn(caller, name),
-  });
+  const allKinds = [resizeKind(resizing), snapshots.kind, ...kinds, moves.kind, drains.kind, ...higherKinds];
+  const running = { ...deps, state, operations, events, kinds: allKinds };
+  startRunner(ctx, { ...running, converge: (caller, name) => work.convergeInTurn(caller, name) });
+  const ofRunner = { events, relieveLostHosts: (caller: Ctx) => relieveLostHosts(caller, running) };
   const resizes: ResizeRequests = { begin: ({ volume, size }) => beginResize(ctx, resizing, volume, size) };
   const ofBackups = { backups, backupRuns, restores, watch };
   const ofMoves = {
@@ -89,5 +87,5 @@ export function startLongWork(ctx: Ctx, parts: ProjectParts, volumes: Volumes): 
     projectMoves,
     ...startFailover(ctx, parts, projectMoves.deps, volumes.scheduling),
   };
-  return { resizes, snapshots, rollbacks, filling, imports, projects, events, ...ofMoves, ...ofBackups };
+  return { resizes, snapshots, rollbacks, filling, imports, projects, ...ofRunner, ...ofMoves, ...ofBackups };
 }

@@ -45,6 +45,8 @@ export interface VolumeTasksDeps {
   readonly trash: Pick<Trash, 'tidy'>;
   readonly summaries: Pick<Summaries, 'check'>;
   readonly moveRemains: Pick<MoveRemains, 'tidy'>;
+  readonly hasSharedPools: () => boolean;
+  readonly relieveLostHosts: (ctx: Ctx) => Promise<string[]>;
   readonly hidden: Pick<HiddenVolumes, 'find'>;
   readonly scheduler: Pick<Scheduler, 'check'>;
   readonly findOrphanedItems: (ctx: Ctx) => Promise<OrphanedItem[]>;
@@ -91,6 +93,7 @@ export class VolumeTasks {
     await Promise.all([
       this.#repeat(pace.repairs, never, this.#retries()),
       this.#repeat(pace.repairs, isIdle, this.#repairs()),
+      this.#repeat(pace.repairs, isIdle, this.#sharedRepairs()),
       this.#repeat(pace.searches, isIdle, this.#searches()),
     ]);
   }
@@ -130,8 +133,20 @@ export class VolumeTasks {
     return [
       // Each volume has a time limit of its own.
       { name: 'volumes', run: () => upkeep.reconcile(this.#ctx, 'changed') },
+      { name: 'lostHosts', run: (ctx) => this.#relieveLostHosts(ctx) },
       { name: 'scheduler', run: (ctx) => scheduler.check(ctx) },
     ];
+  }
+
+  async #relieveLostHosts(ctx: Ctx): Promise<void> {
+    const { relieveLostHosts, upkeep } = this.#deps;
+    for (const name of await relieveLostHosts(ctx)) upkeep.changes.note(name);
+  }
+
+  /** These have a loop of their own, because they wait for a shared pool that is away. */
+  #sharedRepairs(): Task[] {
+    const { hasSharedPools, trash } = this.#deps;
+    return [{ name: 'trash', run: (ctx) => (hasSharedPools() ? trash.tidy(ctx) : Promise.resolve()) }];
   }
 
   #repairs(): Task[] {
@@ -140,7 +155,7 @@ export class VolumeTasks {
       { name: 'pools', run: (ctx) => pools.maintain(ctx) },
       { name: 'keeper', run: (ctx) => upkeep.maintainKeeper(ctx) },
       { name: 'ceph', run: (ctx) => ceph.maintain(ctx) },
-      { name: 'trash', run: (ctx) => trash.tidy(ctx) },
+      { name: 'trash', run: (ctx) => trash.tidy(ctx, 'host') },
       { name: 'snapshots', run: (ctx) => summaries.check(ctx) },
     ];
   }

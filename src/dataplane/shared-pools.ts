@@ -3,7 +3,7 @@ import type { Ctx } from '../context.js';
 import type { Access, DeviceSpec } from './access/access.js';
 import type { MoveMarks } from './store/move-marks.js';
 import type { Snapshots } from './store/snapshots.js';
-import type { Store } from './store/store.js';
+import type { PoolScope, Store } from './store/store.js';
 import type { Transfers } from './store/transfers.js';
 
 /** The adapters of one kind of shared pool. Its replicas have no host and no target. */
@@ -33,13 +33,18 @@ export function addSharedPools(others: PoolAdapters, shared: SharedPools): PoolA
 
 function combineStores(others: Store, { has, store }: SharedPools): Store {
   const of = (pool: string) => (has(pool) ? store : others);
+  const listAll = async <T>(scope: PoolScope | undefined, list: (one: Store) => Promise<T[]>) =>
+    (await Promise.all((scope === 'host' ? [others] : [others, store]).map(list))).flat();
   return {
     snapshots: combineSnapshots((pool) => of(pool).snapshots),
     transfers: {
       ...combineTransfers((pool) => of(pool).transfers),
-      list: async () => (await Promise.all([others.transfers.list(), store.transfers.list()])).flat(),
+      list: (scope) => listAll(scope, (one) => one.transfers.list(scope)),
     },
-    moveMarks: combineMoveMarks((pool) => of(pool).moveMarks, [others.moveMarks, store.moveMarks]),
+    moveMarks: {
+      ...combineMoveMarks((pool) => of(pool).moveMarks),
+      list: (scope) => listAll(scope, (one) => one.moveMarks.list(scope)),
+    },
     claims: {
       recount: (pool) => of(pool).claims.recount(pool),
       count: (replica) => of(replica.pool).claims.count(replica),
@@ -59,11 +64,11 @@ function combineStores(others: Store, { has, store }: SharedPools): Store {
     purge: (replica) => of(replica.pool).purge(replica),
     awaitRelease: (ctx, pool, release) => of(pool).awaitRelease(ctx, pool, release),
     findInTrash: (replica) => of(replica.pool).findInTrash(replica),
-    async listTrash() {
-      const lists = await Promise.all([others.listTrash(), store.listTrash()]);
-      return lists.flat().sort((one, other) => one.deletedAtMs - other.deletedAtMs);
+    async listTrash(scope) {
+      const all = await listAll(scope, (one) => one.listTrash(scope));
+      return all.sort((one, other) => one.deletedAtMs - other.deletedAtMs);
     },
-    list: async () => (await Promise.all([others.list(), store.list()])).flat(),
+    list: (scope) => listAll(scope, (one) => one.list(scope)),
     diskOf: (pool) => of(pool).diskOf(pool),
     requirePool: (pool) => of(pool).requirePool(pool),
     requireDisk: (pool) => of(pool).requireDisk(pool),
@@ -101,11 +106,10 @@ function combineTransfers(of: (pool: string) => Transfers): Omit<Transfers, 'lis
   };
 }
 
-function combineMoveMarks(of: (pool: string) => MoveMarks, all: readonly MoveMarks[]): MoveMarks {
+function combineMoveMarks(of: (pool: string) => MoveMarks): Omit<MoveMarks, 'list'> {
   return {
     mark: (replica, successor) => of(replica.pool).mark(replica, successor),
     find: (replica) => of(replica.pool).find(replica),
-    list: async () => (await Promise.all(all.map((marks) => marks.list()))).flat(),
     unmark: (replica) => of(replica.pool).unmark(replica),
     delete: (replica) => of(replica.pool).delete(replica),
     noteArrival: (replica, arrival) => of(replica.pool).noteArrival(replica, arrival),

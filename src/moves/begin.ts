@@ -1,5 +1,6 @@
 /** Begins a move: chooses its destination, and finds most reasons for a failure before it records an operation. */
 import type { Ctx } from '../context.js';
+import { rejectThick } from '../dataplane/store/rbd/rbd-pools.js';
 import { AppError } from '../errors.js';
 import { anywhere } from '../lib/placement.js';
 import { quote } from '../lib/text.js';
@@ -7,16 +8,23 @@ import type { OperationRecord, VolumeRecord } from '../state/records.js';
 import { rankFor } from '../volumes/placement.js';
 import { isUnavailable } from '../volumes/records/liveness.js';
 import { isAt, type Place } from '../volumes/records/moving.js';
-import { activeReplica } from '../volumes/records/volume.js';
+import { activeReplica, isShared, replicaOf, storingNode } from '../volumes/records/volume.js';
 import { reservedError } from '../volumes/volume-errors.js';
 import { moveKind, type MoveKindDeps, moveShape } from './move.js';
 import { MOVE, type MoveRequest } from './moves.js';
+import { settleRoute } from './remains.js';
 
 /** What the user has said about the new place. */
 interface Wish {
   /** A node ID. */
   readonly node: string | undefined;
   readonly pool: string | undefined;
+}
+
+/** The two sides of a move. */
+interface Way {
+  readonly from: Place;
+  readonly to: Place;
 }
 
 /** Implements `Moves.begin`. */
@@ -31,16 +39,14 @@ export async function beginMove(
     node: request.node === undefined ? undefined : findNode(deps, request.node),
     pool: request.pool,
   };
+  rejectHostOfSharedPool(deps, wish);
   const running = await findRunning(ctx, deps, name, wish);
   if (running !== undefined) return running;
   const volume = await records.fetch(ctx, name);
   if (volume === null) throw new AppError('not_found', `volume ${name} does not exist`);
-  const from = placeOf(volume);
-  const { node, pool } = completeWish(wish, from);
-  if (node !== undefined && isAt(from, { node, pool })) return null;
-  rejectIfUnavailable(deps, name, from.node);
-  if (node === from.node) rejectUnlessPoolExists(deps, name, { node, pool });
-  const to = { node: node === from.node ? node : await chooseHost(ctx, deps, volume, { node, pool }), pool };
+  const way = await chooseWay(ctx, deps, volume, wish);
+  if (way === null) return null;
+  const { from, to } = way;
   if (after === undefined) await users.check(ctx, [volume], restart);
   const parameters = { from, to, restart, after };
   return operations.begin(ctx, moveKind(deps), {
@@ -51,17 +57,69 @@ export async function beginMove(
   });
 }
 
+/** Returns null if the volume is there already. */
+async function chooseWay(
+  ctx: Ctx,
+  deps: MoveKindDeps,
+  volume: VolumeRecord,
+  wish: Wish,
+): Promise<Way | null> {
+  const { node: host, pool: present } = activeReplica(volume);
+  if (host === null || deps.isSharedPool(wish.pool ?? present))
+    return chooseSharedWay(ctx, deps, volume, wish);
+  const from = { node: host, pool: present };
+  const { node, pool } = completeWish(wish, from);
+  if (node !== undefined && isAt(from, { node, pool })) return null;
+  rejectIfUnavailable(deps, volume.name, host);
+  if (node !== host) return { from, to: { node: await chooseHost(ctx, deps, volume, { node, pool }), pool } };
+  rejectUnlessPoolExists(deps, volume.name, { node, pool });
+  return { from, to: { node, pool } };
+}
+
 /** Leaves the host open only if the user has named neither a host nor a pool. */
 function completeWish({ node, pool }: Wish, from: Place): Wish & Pick<Place, 'pool'> {
   return { node: node ?? (pool === undefined ? undefined : from.node), pool: pool ?? from.pool };
 }
 
-function placeOf(volume: VolumeRecord): Place {
-  const { node, pool } = activeReplica(volume);
-  if (node !== null) return { node, pool };
+/** One host does all the work: the one that has or gets the data, or between two shared pools this one. */
+async function chooseSharedWay(
+  ctx: Ctx,
+  deps: MoveKindDeps,
+  volume: VolumeRecord,
+  wish: Wish,
+): Promise<Way | null> {
+  const { id, name } = volume;
+  const { pool: present } = activeReplica(volume);
+  const { pool } = wish;
+  if (pool === present) return null;
+  if (pool === undefined) {
+    const text = `volume ${name} is in pool ${present}, which all hosts share: it needs no move. To take it out of that pool, name another one with --pool`;
+    throw new AppError('invalid_argument', text);
+  }
+  const isEntering = deps.isSharedPool(pool);
+  if (isEntering) rejectThick({ ...replicaOf(volume), pool });
+  const node = isEntering
+    ? (storingNode(volume) ?? deps.node)
+    : await chooseHost(ctx, deps, volume, {
+        node: wish.node ?? deps.records.usedBy(volume) ?? deps.node,
+        pool,
+      });
+  rejectIfUnavailable(deps, name, node);
+  const way = {
+    from: { node, pool: present, isShared: isShared(volume) },
+    to: { node, pool, isShared: isEntering },
+  };
+  // The move itself would wait for a pool that the host cannot reach, and keep containers from the volume meanwhile.
+  for (const place of [way.from, way.to].filter((one) => one.isShared))
+    await deps.link.request(ctx, node, settleRoute, { id, name, pool: place.pool });
+  return way;
+}
+
+function rejectHostOfSharedPool({ isSharedPool }: MoveKindDeps, { node, pool }: Wish): void {
+  if (node === undefined || pool === undefined || !isSharedPool(pool)) return;
   throw new AppError(
     'invalid_argument',
-    `volume ${volume.name} is in pool ${pool}, which all hosts share: it needs no move`,
+    `all hosts share pool ${pool}, so no host stores its volumes: leave the host out`,
   );
 }
 
@@ -124,10 +182,11 @@ async function chooseHost(
   { node, pool }: Wish & Pick<Place, 'pool'>,
 ): Promise<string> {
   const { name, provision } = volume;
-  const from = placeOf(volume).node;
+  const former = storingNode(volume);
+  const from = former ?? deps.node;
   const disk = { pool, bytes: neededBytes(deps, volume), atOnce: provision === 'thick' };
   const workload = { ...anywhere, kind: 'volume', name, from, node: node ?? null, needs: { disk } } as const;
-  const others = (await rankFor(ctx, deps, workload)).filter(({ host }) => host !== from);
+  const others = (await rankFor(ctx, deps, workload)).filter(({ host }) => host !== former);
   const best = others.find(({ isPossible }) => isPossible);
   if (best) return best.host;
   const reasons = others.map(({ hostname, reason }) => `host ${hostname} ${reason}`);

@@ -123,7 +123,7 @@ export class Departures {
     try {
       await this.#requireData(volume);
       await targets.startKeeper(ctx);
-      const request = { ...to, operation, volume: departure.volume, isLast };
+      const request = { node: to.node, pool: to.pool, operation, volume: departure.volume, isLast };
       const generation = await runPass(ctx, link, request, progress);
       this.#stalls.forget(operation);
       return generation;
@@ -165,15 +165,15 @@ export class Departures {
   }
 
   /** Returns the generation of the new replica. */
-  async #mark(ctx: Ctx, { operation, to }: Departure, volume: VolumeRecord): Promise<number> {
+  async #mark(ctx: Ctx, { operation, from, to }: Departure, volume: VolumeRecord): Promise<number> {
     const { store, targets } = this.#deps;
     const replica = replicaOf(volume);
     const marked = await store.moveMarks.find(replica);
     if (marked !== null) return marked.successor.generation;
     const generation = this.#complete.get(operation);
     if (generation === undefined) throw new AppError('unavailable', 'the move has to repeat its last pass');
-    await targets.remove(withDeadline(ctx, TARGET_MS), volume.id, replica.pool);
-    await store.moveMarks.mark(replica, { ...to, generation });
+    if (from.isShared !== true) await targets.remove(withDeadline(ctx, TARGET_MS), volume.id, replica.pool);
+    await store.moveMarks.mark(replica, { node: to.node, pool: to.pool, generation });
     this.forget(operation);
     return generation;
   }

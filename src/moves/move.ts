@@ -1,6 +1,7 @@
 /**
  * The operation that moves a volume. It runs on the old host until the switch, so the loss of the new host cannot keep the volume or
- * its containers. It ends on the new host, so the old one is not needed after the switch.
+ * its containers. It ends on the new host, so the old one is not needed after the switch. For a shared pool, the host on the other
+ * side of the move does the work of both.
  *
  * INVARIANTS
  * - Until the switch, a failure or a cancellation leaves the volume as it was.
@@ -13,9 +14,9 @@ import { AppError, hasCode } from '../errors.js';
 import type { OperationKind, RunningOperation } from '../operations/operation.js';
 import type { VolumeUsers } from '../operations/volume-users.js';
 import { isUnavailable } from '../volumes/records/liveness.js';
-import { isArriving, isAt, withDestination, withoutReplicas } from '../volumes/records/moving.js';
+import { isArriving, isAt, type Place, withDestination, withoutReplicas } from '../volumes/records/moving.js';
 import type { VolumeKey } from '../volumes/records/volume-records.js';
-import { activeReplica, isHeldExclusively } from '../volumes/records/volume.js';
+import { activeReplica, isHeldExclusively, withController } from '../volumes/records/volume.js';
 import type { Departure, Departures } from './departures.js';
 import type { MoveDeps } from './deps.js';
 import { follow } from './following.js';
@@ -28,7 +29,7 @@ export interface MoveKindDeps extends MoveDeps {
   readonly departures: Departures;
 }
 
-const placeShape = z.object({ node: z.string(), pool: z.string() });
+const placeShape = z.object({ node: z.string(), pool: z.string(), isShared: z.boolean().optional() });
 
 /** The parameters of a move. */
 export const moveShape = z.object({
@@ -109,7 +110,7 @@ async function copy(ctx: Ctx, deps: MoveKindDeps, move: Move): Promise<void> {
   const volume = await departures.read(ctx, departure);
   if (volume === null) return;
   await records.change(ctx, volume, (now) =>
-    isAt(activeReplica(now), from) ? withDestination(now, to) : now,
+    isAt(activeReplica(now), from) ? withDestination(withController(now, from.node), to) : now,
   );
   if (restart || after !== undefined) return departures.copyLive(ctx, departure);
   await takeVolume(ctx, deps, move);
@@ -139,20 +140,16 @@ async function finish(ctx: Ctx, deps: MoveKindDeps, move: Move): Promise<void> {
   const { from, to } = move.parameters;
   const { name } = volumeOf(move);
   const problems = await users.start(ctx, move.id, checkpointShape.parse(move.checkpoint()));
-  const [oldHost, host] = [records.nodeName(from.node), records.nodeName(to.node)];
-  const moved = `volume ${name} is in pool ${to.pool} of host ${host} now`;
-  const isClean = await settleOn(ctx, deps, from.node, move);
+  const oldHost = records.nodeName(from.node);
+  const moved = `volume ${name} is in ${describePlace(deps, to)} now`;
+  const isClean = await settleOn(ctx, deps, from, move);
   await move.remark(
     ctx,
     isClean ? moved : `${moved}. Host ${oldHost} deletes the old data as soon as it can`,
   );
-  ctx.log.info({ volume: name, from: oldHost, pool: to.pool }, 'the volume has moved to this host');
-  events.note({
-    type: 'volume',
-    action: 'move',
-    actorId: name,
-    attributes: { from: oldHost, pool: to.pool },
-  });
+  const attributes = { from: from.isShared === true ? `pool ${from.pool}` : oldHost, pool: to.pool };
+  ctx.log.info({ volume: name, ...attributes }, 'the volume has moved');
+  events.note({ type: 'volume', action: 'move', actorId: name, attributes });
   if (problems.length > 0) throw new AppError('conflict', `${moved}. But ${problems.join('. Also, ')}`);
 }
 
@@ -178,7 +175,7 @@ async function awaitArrival(ctx: Ctx, deps: MoveKindDeps, move: Move, failures: 
   const text = `cannot put the data of volume ${name} in its place: ${failure?.message ?? 'try again'}`;
   const isOverdue = performance.now() - since >= failoverAfterMs && !isUnavailable(liveness, from.node);
   if (isOverdue || hasCode(failure, 'not_found')) {
-    const outcome = `The volume returns to pool ${from.pool} of host ${records.nodeName(from.node)}`;
+    const outcome = `The volume returns to ${describePlace(deps, from)}`;
     throw new AppError('conflict', `${text}. ${outcome}`, { cause: failure });
   }
   failures.set(move.id, since);
@@ -197,17 +194,27 @@ async function undo(ctx: Ctx, deps: MoveKindDeps, move: Move): Promise<void> {
     if (isHeldExclusively(records.volume(key.name) ?? volume)) throw reason;
   });
   // Without the hold, the old host takes the volume back. The containers need it.
-  if (isArriving(volume)) await settleOn(ctx, deps, move.parameters.from.node, move);
+  if (isArriving(volume)) await settleOn(ctx, deps, move.parameters.from, move);
   const problems = await users.start(ctx, move.id, checkpointShape.parse(move.checkpoint()));
   if (problems.length > 0) await move.remark(ctx, problems.join('. Also, '));
-  await settleOn(ctx, deps, move.parameters.to.node, move);
+  await settleOn(ctx, deps, move.parameters.to, move);
+}
+
+function describePlace({ records }: MoveDeps, { node, pool, isShared }: Place): string {
+  return isShared === true ? `pool ${pool}` : `pool ${pool} of host ${records.nodeName(node)}`;
 }
 
 /** Lets a host delete what it no longer needs of the volume. Returns false if that host has to do it later. */
-async function settleOn(ctx: Ctx, deps: MoveKindDeps, node: string, move: Move): Promise<boolean> {
+async function settleOn(
+  ctx: Ctx,
+  deps: MoveKindDeps,
+  { node, pool, isShared }: Place,
+  move: Move,
+): Promise<boolean> {
   if (node !== deps.node && isUnavailable(deps.liveness, node)) return false;
+  const request = { ...volumeOf(move), pool: isShared === true ? pool : undefined };
   try {
-    await deps.link.request(withDeadline(ctx, CLEAN_UP_MS), node, settleRoute, volumeOf(move));
+    await deps.link.request(withDeadline(ctx, CLEAN_UP_MS), node, settleRoute, request);
     return true;
   } catch (err) {
     ctx.signal.throwIfAborted();

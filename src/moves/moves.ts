@@ -25,7 +25,8 @@ export interface Moves {
 export interface MoveRequest {
   /** The name of the volume. */
   readonly volume: string;
-  /** The name or ID of the new host. Without it, the volume stays on its host if `pool` is given; otherwise the scheduler chooses. */
+  /** The name or ID of the new host. Without it, the volume stays on its host if `pool` is given; otherwise the scheduler chooses.
+   * Out of a shared pool it goes to the host that uses it, or else to this one. */
   readonly node?: string | undefined;
   /** The new pool. Without it, the pool has the same name as the present one. */
   readonly pool?: string | undefined;

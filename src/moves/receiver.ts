@@ -5,8 +5,9 @@ import type { Progress } from '../dataplane/store/snapshots.js';
 import { AppError } from '../errors.js';
 import { isAborted, sleep } from '../lib/sleep.js';
 import type { LinkCalls, RequestRoute } from '../link/link.js';
-import { isAt } from '../volumes/records/moving.js';
+import { isAt, withArrivingReplica } from '../volumes/records/moving.js';
 import { replicaOf, storingNode } from '../volumes/records/volume.js';
+import { ownPlace } from '../volumes/storing/arrivals.js';
 import { pullReplica } from '../volumes/storing/replica-transfers.js';
 import { rejectIfTooManyVolumes } from '../volumes/storing/storing.js';
 import type { MoveDeps } from './deps.js';
@@ -52,7 +53,7 @@ export function servePasses(ctx: Ctx, deps: MoveDeps, remains: MoveRemains): voi
   );
   deps.link.serveRequest(ctx, passRoute, async (caller, { input }) => {
     // The pool may still have the old data of an earlier move.
-    await remains.settle(caller, input.volume);
+    await remains.settle(caller, input.volume, deps.isSharedPool(input.pool) ? input.pool : undefined);
     return remains.duringPass(caller, input.volume.id, () =>
       receive(caller, deps, input, (...now) => counts.set(input.operation, now)).finally(() => {
         counts.delete(input.operation);
@@ -95,11 +96,10 @@ async function receive(ctx: Ctx, deps: MoveDeps, request: PassRequest, progress:
   const { operation, pool, isLast } = request;
   const { name } = request.volume;
   const volume = await records.fetch(ctx, name);
-  const from = volume && storingNode(volume);
   const isAwaited = volume?.replicas.some((one) => one.state === 'creating' && isAt(one, { node, pool }));
-  if (volume?.reservation?.operation !== operation || from === null || isAwaited !== true)
+  if (volume?.reservation?.operation !== operation || isAwaited !== true)
     throw new AppError('conflict', `the move no longer has volume ${name}: repeat the command`);
-  rejectIfTooManyVolumes(deps, volume, 'moved');
+  rejectIfTooManyVolumes(deps, withArrivingReplica(volume, ownPlace(deps, pool), 1), 'moved');
   if (records.isPoolUsed(node, pool)) await store.requirePool(pool);
   if ((await store.moveMarks.find({ pool, volumeId: volume.id })) !== null)
     throw new AppError(
@@ -107,6 +107,7 @@ async function receive(ctx: Ctx, deps: MoveDeps, request: PassRequest, progress:
       `pool ${pool} still has old data of the volume: see "docker openebs status"`,
     );
   await targets.startKeeper(ctx);
+  const from = storingNode(volume) ?? node;
   const pull = { volume: name, from, source: replicaOf(volume), pool, isLast, progress };
   return (await pullReplica(ctx, deps, pull)).generation;
 }

@@ -7,11 +7,12 @@
  * - It deletes only data that has a mark, or that was never accepted. So no record, however wrong, makes it delete what is in use.
  * - Marked data is deleted only after the records say that its successor was accepted, and only while the host of the volume is alive.
  * - It removes a mark only if nobody can have written to the successor.
+ * - All hosts see what a move has left in a shared pool. Unless a move asks another one, the controller of the volume takes care of it.
  */
 import { z } from 'zod';
 import { type Ctx, withDeadline } from '../context.js';
 import type { MovedReplica } from '../dataplane/store/move-marks.js';
-import type { ReplicaKey } from '../dataplane/store/replica.js';
+import type { PoolScope, ReplicaKey } from '../dataplane/store/replica.js';
 import { AppError } from '../errors.js';
 import { KeyedMutex } from '../lib/keyed-mutex.js';
 import type { RequestRoute } from '../link/link.js';
@@ -20,12 +21,14 @@ import { isArriving, isAt, withArrivingReplica, withoutReplicas } from '../volum
 import type { VolumeKey } from '../volumes/records/volume-records.js';
 import {
   activeReplica,
+  controllerOf,
   isHeldExclusively,
+  isShared,
   isStoredOn,
   replicaOf,
   replicaOn,
 } from '../volumes/records/volume.js';
-import { ownTarget, reclaimVolume } from '../volumes/storing/arrivals.js';
+import { ownPlace, ownTarget, reclaimVolume } from '../volumes/storing/arrivals.js';
 import { isDuplicateNode, rejectIfDuplicateNode } from '../volumes/volume-errors.js';
 import type { MoveDeps } from './deps.js';
 import { MOVE } from './moves.js';
@@ -62,17 +65,16 @@ export class MoveRemains {
 
   /** Answers other hosts, and follows the changes of the records, until the signal aborts. */
   follow(ctx: Ctx): void {
-    const { link, node, records, store } = this.#deps;
+    const { link, node, records } = this.#deps;
     link.serveRequest(ctx, settleRoute, async (caller, { input }) => {
-      if (input.pool !== undefined) await store.requireDisk(input.pool);
-      await this.settle(caller, input);
+      await this.settle(caller, input, input.pool);
       return null;
     });
     records.onChange((names) => {
       if (ctx.signal.aborted || !this.#mayAct()) return;
       for (const volume of names.flatMap((name) => records.readableVolume(name) ?? [])) {
         const isElsewhere = this.#seen.has(volume.id) && !isStoredOn(volume, node);
-        if (!isElsewhere && formerReplicasOn(node, volume).length === 0) continue;
+        if (!isElsewhere && this.#formerReplicas(volume, 'host').length === 0) continue;
         this.settle(ctx, volume).catch((err: unknown) => {
           ctx.log.debug({ volume: volume.name, err }, 'cannot clean up after a move yet: retrying');
         });
@@ -91,38 +93,50 @@ export class MoveRemains {
    * @throws the first failure, after it has tried all volumes
    */
   async tidy(ctx: Ctx): Promise<void> {
-    const { node, records, store } = this.#deps;
+    const { isSharedPool, node, records, store } = this.#deps;
     if (!this.#mayAct()) return;
     const [stored, marked, received] = await Promise.all([
       store.list(),
       store.moveMarks.list(),
       store.transfers.list(),
     ]);
-    const left = new Set([...marked, ...received].map(({ volumeId }) => volumeId));
+    const left = Map.groupBy([...marked, ...received], ({ volumeId }) => volumeId);
     const pools = Map.groupBy(stored, ({ volumeId }) => volumeId);
-    for (const id of [...left, ...pools.keys()]) this.#seen.add(id);
-    const isUnsettled = (volume: VolumeRecord) =>
-      left.has(volume.id) ||
-      formerReplicasOn(node, volume).length > 0 ||
-      (pools.get(volume.id) ?? []).some(({ pool }) => !isAt(activeReplica(volume), { node, pool }));
+    for (const { pool, volumeId } of [...stored, ...marked, ...received])
+      if (!isSharedPool(pool)) this.#seen.add(volumeId);
+    const settle = async (volume: VolumeRecord) => {
+      const inactive = (pools.get(volume.id) ?? []).filter(
+        ({ pool }) => !isAt(activeReplica(volume), { node, pool }),
+      );
+      const unsettled = [...(left.get(volume.id) ?? []), ...inactive, ...this.#formerReplicas(volume)]
+        .map(({ pool }) => pool)
+        .filter((pool) => !isSharedPool(pool) || this.#isInCharge(volume));
+      if (unsettled.length > 0) await this.settle(ctx, volume, unsettled.find(isSharedPool));
+    };
     const results = await Promise.allSettled([
-      ...records.volumes().flatMap((volume) => (isUnsettled(volume) ? this.settle(ctx, volume) : [])),
+      ...records.volumes().map(settle),
       this.#tidyRemoved(ctx, marked, received),
     ]);
     for (const result of results) if (result.status === 'rejected') throw AppError.from(result.reason);
   }
 
-  /** Does all that is due for one volume on this host, according to the newest records. */
-  async settle(ctx: Ctx, { id, name }: VolumeKey): Promise<void> {
-    const { node, records, work } = this.#deps;
+  /**
+   * Does all that is due for one volume on this host, according to the newest records.
+   * @param pool must answer. If it is a shared one, the shared pools count too
+   */
+  async settle(ctx: Ctx, { id, name }: VolumeKey, pool?: string): Promise<void> {
+    const { isSharedPool, node, records, store, work } = this.#deps;
+    const scope = pool !== undefined && isSharedPool(pool) ? 'all' : 'host';
     rejectIfDuplicateNode(this.#deps, name);
+    // Before the lock, because mounts of the volume must not wait for a pool that is away.
+    if (pool !== undefined) await store.requireDisk(pool);
     await work.locks.run(ctx, name, async () => {
       const found = await records.fetch(ctx, name);
       if (found?.id !== id) return;
-      const isReclaimed = await reclaimVolume(ctx, this.#deps, found);
+      const isReclaimed = await reclaimVolume(ctx, this.#deps, found, scope);
       const volume = records.volume(name) ?? found;
-      const hasReturned = await this.#settleData(ctx, volume);
-      await this.#forgetDeleted(ctx, volume);
+      const hasReturned = await this.#settleData(ctx, volume, scope);
+      await this.#forgetDeleted(ctx, volume, scope);
       if (replicaOn(volume, node) === undefined) this.#seen.delete(id);
       // A host does not hear of its own changes of the records.
       if (isReclaimed || hasReturned) await work.converge(withDeadline(ctx, this.#deps.mountTimeoutMs), name);
@@ -130,13 +144,13 @@ export class MoveRemains {
   }
 
   /** Returns true if marked data has become the volume again. */
-  async #settleData(ctx: Ctx, volume: VolumeRecord): Promise<boolean> {
+  async #settleData(ctx: Ctx, volume: VolumeRecord, scope: PoolScope): Promise<boolean> {
     const { moveMarks, transfers } = this.#deps.store;
     const isOwn = ({ volumeId }: ReplicaKey) => volumeId === volume.id;
-    for (const received of (await transfers.list()).filter(isOwn))
+    for (const received of (await transfers.list(scope)).filter(isOwn))
       if (!this.#isAwaited(volume, received)) await this.#discard(ctx, received);
     let hasReturned = false;
-    for (const moved of (await moveMarks.list()).filter(isOwn))
+    for (const moved of (await moveMarks.list(scope)).filter(isOwn))
       if (await this.#settleMarked(ctx, volume, moved)) hasReturned = true;
     return hasReturned;
   }
@@ -144,6 +158,19 @@ export class MoveRemains {
   #mayAct(): boolean {
     const { isBeingTakenDown, records } = this.#deps;
     return records.current && !isDuplicateNode(this.#deps) && isBeingTakenDown?.() !== true;
+  }
+
+  /** A host that was removed during its move leaves the volume to all others. */
+  #isInCharge(volume: VolumeRecord): boolean {
+    const { node, records } = this.#deps;
+    const controller = controllerOf(volume) ?? node;
+    return controller === node || !records.isOfCluster(controller);
+  }
+
+  /** Returns the inactive replicas that this host can delete. */
+  #formerReplicas({ replicas }: VolumeRecord, scope: PoolScope = 'all'): ReplicaRecord[] {
+    const isOwn = ({ node }: ReplicaRecord) => (node === null ? scope === 'all' : node === this.#deps.node);
+    return replicas.slice(1).filter((replica) => isOwn(replica) && replica.state === 'deleting');
   }
 
   #isAwaited({ replicas, reservation }: VolumeRecord, { pool }: ReplicaKey): boolean {
@@ -157,7 +184,8 @@ export class MoveRemains {
 
   async #settleMarked(ctx: Ctx, volume: VolumeRecord, moved: MovedReplica): Promise<boolean> {
     const { node } = this.#deps;
-    if (isArriving(volume)) return this.#isStranded(volume, moved) && this.#takeBack(ctx, volume, moved);
+    if (this.#isStranded(volume, moved)) return this.#takeBack(ctx, volume, moved);
+    if (isArriving(volume)) return false;
     if (isAt(activeReplica(volume), { node, pool: moved.pool }))
       return volume.reservation?.kind !== MOVE && this.#unmarkUnlessArrived(ctx, volume, moved);
     await this.#deleteIfReplaced(ctx, volume, moved);
@@ -165,9 +193,12 @@ export class MoveRemains {
   }
 
   /** True if the successor is not accepted, and its move has given up, or has lost its host. */
-  #isStranded(volume: VolumeRecord, { successor }: MovedReplica): boolean {
-    if (!isArriving(volume) || !isAt(activeReplica(volume), successor)) return false;
-    return !isHeldExclusively(volume) || !this.#deps.records.isOfCluster(successor.node);
+  #isStranded(volume: VolumeRecord, { pool, successor }: MovedReplica): boolean {
+    const isRemoved = !this.#deps.records.isOfCluster(successor.node);
+    const active = activeReplica(volume);
+    // Out of a shared pool, the new host also makes the mark. It may have been lost before the switch.
+    if (!isArriving(volume)) return isRemoved && isShared(volume) && active.pool === pool;
+    return isAt(active, successor) && (!isHeldExclusively(volume) || isRemoved);
   }
 
   #isAlive(node: string | null): boolean {
@@ -198,9 +229,14 @@ export class MoveRemains {
     volume: VolumeRecord,
     { successor, pool }: MovedReplica,
   ): Promise<boolean> {
-    const { link, node, records, store } = this.#deps;
+    const { isSharedPool, link, node, records, store } = this.#deps;
     const { id, name } = volume;
     if (successor.node === node) await store.requireDisk(successor.pool);
+    // A list leaves out a shared pool that is slow, so only this question proves that the volume has not arrived there.
+    if (isSharedPool(successor.pool)) {
+      const arrival = await store.moveMarks.readArrival({ pool: successor.pool, volumeId: id });
+      if (arrival !== null && arrival.generation >= successor.generation) return false;
+    }
     const others = [...new Set([successor.node, ...records.nodes()])].filter((other) => other !== node);
     const ask = (other: string) =>
       link.request(withDeadline(ctx, ASK_MS), other, settleRoute, {
@@ -218,13 +254,16 @@ export class MoveRemains {
 
   /** An operation cannot go on without its host, so it loses the volume. The containers that it has stopped then start. */
   async #takeBack(ctx: Ctx, volume: VolumeRecord, moved: MovedReplica): Promise<boolean> {
-    const { node, records } = this.#deps;
+    const { records } = this.#deps;
     const { pool, successor } = moved;
     const target = await ownTarget(ctx, this.#deps, volume, pool);
     const isRecorded = await records.relocate(ctx, volume, target, (now) => {
       if (!this.#isStranded(now, moved)) return null;
       const reservation = records.isOfCluster(successor.node) ? now.reservation : undefined;
-      return { ...withArrivingReplica(now, { node, pool }, successor.generation + 1), reservation };
+      return {
+        ...withArrivingReplica(now, ownPlace(this.#deps, pool), successor.generation + 1),
+        reservation,
+      };
     });
     if (isRecorded)
       ctx.log.warn(
@@ -234,9 +273,9 @@ export class MoveRemains {
     return isRecorded;
   }
 
-  async #forgetDeleted(ctx: Ctx, volume: VolumeRecord): Promise<void> {
+  async #forgetDeleted(ctx: Ctx, volume: VolumeRecord, scope: PoolScope): Promise<void> {
     const { node, records, store } = this.#deps;
-    for (const { pool } of formerReplicasOn(node, volume)) {
+    for (const { pool } of this.#formerReplicas(volume, scope)) {
       await store.requireDisk(pool);
       if (isArriving(volume) || (await store.moveMarks.find({ pool, volumeId: volume.id })) !== null)
         continue;
@@ -260,9 +299,4 @@ export class MoveRemains {
       if (deleted) await this.#deleteIfReplaced(ctx, deleted, moved);
     }
   }
-}
-
-/** Returns the inactive replicas that this node has to delete. */
-function formerReplicasOn(node: string, { replicas }: VolumeRecord): ReplicaRecord[] {
-  return replicas.slice(1).filter((replica) => replica.node === node && replica.state === 'deleting');
 }

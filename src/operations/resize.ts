@@ -38,6 +38,7 @@ const PATIENCE_MS = 120_000;
 export function resizeKind(deps: ResizeDeps): OperationKind<ResizeParameters> {
   return {
     name: 'resize',
+    endsWithItsHost: true,
     parameters: z.object({ sizeBytes: z.int().positive().max(sizeLimits.maxBytes) }),
     steps: [
       { name: 'checking the data', run: (_ctx, resize) => check(deps, resize) },

@@ -5,7 +5,7 @@ import { AppError } from '../errors.js';
 import type { VolumeRecord } from '../state/records.js';
 import { isUnavailable } from '../volumes/records/liveness.js';
 import type { VolumeKey } from '../volumes/records/volume-records.js';
-import { controllerOf } from '../volumes/records/volume.js';
+import { controllerOf, isShared } from '../volumes/records/volume.js';
 import type { SnapshotDeps } from './deps.js';
 import { listRoute, PAGE_LENGTH } from './routes.js';
 
@@ -32,12 +32,13 @@ export function keyOf({ name, id }: VolumeKey): VolumeKey {
 }
 
 /**
- * Returns the node whose store has the snapshots of the volume.
+ * Returns the node whose store has the snapshots of the volume. For a shared pool, this host stands in for one that is down.
  * @throws `unavailable` if its plugin is known not to run
  */
 export function runningController(hosts: Hosts, volume: VolumeRecord): string {
   const node = controllerOf(volume) ?? hosts.node;
   if (!isDown(hosts, node)) return node;
+  if (isShared(volume)) return hosts.node;
   const text = `the snapshots of volume ${volume.name} are unavailable, because the plugin on host ${hosts.records.nodeName(node)}, which has its data, does not run: bring it back`;
   throw new AppError('unavailable', text);
 }

@@ -41,6 +41,7 @@ export function snapshotKind(
   return {
     name: 'snapshot',
     waitsItsTurn: true,
+    endsWithItsHost: true,
     parameters: z.object({
       name: z.string().regex(SNAPSHOT_NAME).optional(),
       kind: z.enum(SNAPSHOT_KINDS),

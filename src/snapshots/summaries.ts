@@ -4,7 +4,7 @@ import type { Ctx } from '../context.js';
 import type { Snapshot } from '../dataplane/store/snapshots.js';
 import { KeyedMutex } from '../lib/keyed-mutex.js';
 import type { SnapshotSummary, VolumeRecord } from '../state/records.js';
-import { isControlledBy, replicaOf } from '../volumes/records/volume.js';
+import { isControlledBy, isShared, replicaOf } from '../volumes/records/volume.js';
 import type { SnapshotDeps } from './deps.js';
 
 type SummariesDeps = Pick<SnapshotDeps, 'node' | 'records' | 'store'>;
@@ -15,6 +15,8 @@ export class Summaries {
   readonly #turns = new KeyedMutex();
   /** By volume ID. Undefined: the volume has no snapshot. */
   readonly #known = new Map<string, SnapshotSummary | undefined>();
+  /** IDs of the volumes in shared pools whose correction has not ended. */
+  readonly #pending = new Set<string>();
 
   constructor(deps: SummariesDeps) {
     this.#deps = deps;
@@ -58,8 +60,19 @@ export class Summaries {
   }
 
   async #correct(ctx: Ctx, volumes: readonly VolumeRecord[]): Promise<void> {
-    for (const volume of volumes.filter((one) => !this.#isTrue(one)))
+    const doubtful = volumes.filter((one) => !this.#isTrue(one) && !this.#pending.has(one.id));
+    void this.#correctShared(ctx, doubtful.filter(isShared));
+    for (const volume of doubtful.filter((one) => !isShared(one)))
       await this.#update(ctx, volume, false).catch(() => undefined);
+  }
+
+  /** Asks the store again, because any host can have changed the snapshots. Nobody waits for this, since the pool may be away. */
+  async #correctShared(ctx: Ctx, volumes: readonly VolumeRecord[]): Promise<void> {
+    for (const { id } of volumes) this.#pending.add(id);
+    for (const volume of volumes) {
+      await this.#update(ctx, volume, true).catch(() => undefined);
+      this.#pending.delete(volume.id);
+    }
   }
 
   #isTrue({ id, snapshots }: VolumeRecord): boolean {

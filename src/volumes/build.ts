@@ -293,7 +293,7 @@ function buildPools(ctx: Ctx, parts: VolumesParts, mounter: Mounter): LocalPools
 async function buildHelpers(
   ctx: Ctx,
   parts: VolumesParts,
-  { access, fileSystems, freezer, store, targets }: DataPlane,
+  { access, fileSystems, freezer, isSharedPool, store, targets }: DataPlane,
   bootId: string,
 ): Promise<Helpers> {
   const { config, duplicate, engine, isBeingTakenDown, liveness, node, paths, records } = parts;
@@ -301,7 +301,16 @@ async function buildHelpers(
   const counts = await loadMountCounts(paths.view(path.join(paths.run, 'mounts.json')), bootId, ctx.log, () =>
     identifyEngineRun(paths.view, config.dockerSocket),
   );
-  const trash = new Trash({ node, paths, records, store, trashKeepMs, duplicate, isBeingTakenDown });
+  const trash = new Trash({
+    node,
+    paths,
+    records,
+    store,
+    isSharedPool,
+    trashKeepMs,
+    duplicate,
+    isBeingTakenDown,
+  });
   const balloons = new Balloons({ node, records, liveness, paths, store, trash, fileSystems });
   const stopping = new StoppingContainers(engine);
   return {

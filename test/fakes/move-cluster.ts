@@ -122,7 +122,7 @@ export class MoveCluster extends UndoCluster {
 
   /** Saves the records of volumes and operations. Returns the function that restores them. */
   async saveRecords(): Promise<() => Promise<void>> {
-    const prefixes = [keys.volumes, keys.targets, keys.attachments, keys.operations];
+    const prefixes = [keys.volumes, keys.sharedVolume(''), keys.targets, keys.attachments, keys.operations];
     const read = async () =>
       (await this.memory.range(ctx, keys.root)).entries.filter(({ key }) =>
         prefixes.some((prefix) => key.startsWith(prefix)),

@@ -4,6 +4,7 @@
  */
 import type { Access } from '../../src/dataplane/access/access.js';
 import { addSharedPools, type PoolAdapters } from '../../src/dataplane/shared-pools.js';
+import type { Store } from '../../src/dataplane/store/store.js';
 import { AppError } from '../../src/errors.js';
 import { createFakeDataPlane, type FakeDataPlane, fakeDevice, type World } from './data-plane.js';
 import type { Effect } from './snapshots.js';
@@ -22,6 +23,8 @@ export class FakeSharedPool {
   readonly world = createFakeDataPlane().world;
   /** What the hosts have done to the pool, in order, for example `one: createReplica`. */
   readonly effects: string[] = [];
+  /** The store that each host has for it. */
+  readonly stores: Store[] = [];
   writers: Writer[] = [];
   /** False: the pool refuses to fence. */
   canFence = true;
@@ -37,11 +40,13 @@ export class FakeSharedPool {
     // A file system is part of the data, so each host finds what another one has made.
     const { formatted, fileSystemBytes } = this.world;
     Object.assign(world, { formatted, fileSystemBytes });
+    const shared = createFakeStore(this.world, effect, SHARED_POOL);
+    this.stores.push(shared);
     return addSharedPools(
       { store, access, isSharedPool: () => false },
       {
         has: (pool) => pool === SHARED_POOL,
-        store: createFakeStore(this.world, effect, SHARED_POOL),
+        store: shared,
         access: this.#createAccess(host, world, effect),
       },
     );

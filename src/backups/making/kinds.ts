@@ -16,7 +16,12 @@ import { type BackupParameters, backupParameters, BackupRun, type RunVolume } fr
 
 type Running = RunningOperation<BackupParameters>;
 
-const common = { parameters: backupParameters, waitsItsTurn: true, reservesItself: true };
+const common = {
+  parameters: backupParameters,
+  waitsItsTurn: true,
+  reservesItself: true,
+  endsWithItsHost: true,
+};
 
 /** Returns the kind of operation for a backup that a user has asked for. */
 export function manualBackupKind(deps: MakingDeps): OperationKind<BackupParameters> {

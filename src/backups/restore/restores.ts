@@ -13,7 +13,7 @@ import type { FillingKind } from '../../snapshots/filling/filling-kind.js';
 import type { OperationRecord, VolumeRecord } from '../../state/records.js';
 import type { VolumeDeps } from '../../volumes/deps.js';
 import { lineageOf } from '../../volumes/records/backup-plan.js';
-import { parseVolumeName, storingNode } from '../../volumes/records/volume.js';
+import { isShared, parseVolumeName, replicaOf, storingNode } from '../../volumes/records/volume.js';
 import type { VolumeService } from '../../volumes/service/volume-service.js';
 import { takenNameError } from '../../volumes/volume-errors.js';
 import type { Backup, VolumeDescription } from '../format.js';
@@ -208,13 +208,14 @@ export class Restores implements RestoreRequests {
     const { name } = volume;
     const { state } = (await service.get(ctx, name)).status;
     if (state !== 'lost' && state !== 'unavailable') return;
-    const node = storingNode(volume) ?? '';
+    const node = storingNode(volume) ?? this.#deps.node;
     const host = records.nodeName(node);
+    const place = isShared(volume) ? `in pool ${replicaOf(volume).pool}` : `on host ${host}`;
     const remove = `remove its containers, run "docker volume rm ${name}"`;
     const remedy =
       state === 'unavailable'
         ? `host ${host} is unavailable. If it is lost for good, run "docker openebs node rm --force ${host}", ${remove}`
-        : `its data on host ${host} is lost. First ${records.isOfCluster(node) ? `run "docker openebs volume forget ${name}"` : remove}`;
+        : `its data ${place} is lost. First ${records.isOfCluster(node) ? `run "docker openebs volume forget ${name}"` : remove}`;
     throw new AppError(
       'conflict',
       `cannot restore into volume ${name}: ${remedy}, and repeat the command. Or restore it under another name with --as`,

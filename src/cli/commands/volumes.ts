@@ -69,7 +69,8 @@ export const volumeCommands: readonly Command[] = [
     details:
       'Works on any host, and takes the snapshots along. Without NODE and --pool, the scheduler chooses a host. While containers\n' +
       'use the volume, the command names them and changes nothing. With --restart they run during a first pass, and stop only\n' +
-      `for the changes since then. They stay on their host. ${ABOUT_NODE}`,
+      `for the changes since then. They stay on their host. Into a Ceph pool, name no NODE. Out of it, the default is the host\n` +
+      `that uses the volume, or else this one. ${ABOUT_NODE}`,
     arguments: [{ type: volumeName }, { type: nodeName, isOptional: true }],
     options: {
       pool: optional(text('POOL'), 'The new pool, if it has another name than the present one'),

@@ -57,6 +57,7 @@ export const taskNames: Readonly<Record<string, string>> = {
   ceph: 'Ceph client',
   cluster: 'cluster record',
   moves: 'clean-up after moves',
+  lostHosts: 'Ceph volumes of a lost host',
   hidden: 'search for hidden volumes',
   orphanedItems: 'search for orphaned items',
   leftovers: 'leftover containers',

@@ -7,7 +7,7 @@
  * - Each change survives a power failure when its method resolves. A mark needs no space, because full pools are a reason to move.
  */
 import { AppError } from '../../errors.js';
-import type { Replica, ReplicaKey } from './replica.js';
+import type { PoolScope, Replica, ReplicaKey } from './replica.js';
 
 /** Marks the replicas that have left the pools of one kind, and those that have arrived. */
 export interface MoveMarks {
@@ -19,7 +19,7 @@ export interface MoveMarks {
    */
   find(replica: ReplicaKey): Promise<MovedReplica | null>;
   /** Lists the marked replicas of all pools that answer. */
-  list(): Promise<MovedReplica[]>;
+  list(scope?: PoolScope): Promise<MovedReplica[]>;
   /** Makes a marked replica usable again, with at least the generation of `replica`. Does nothing without a mark. */
   unmark(replica: Replica): Promise<void>;
   /** Deletes a marked replica with its snapshots. Never deletes one without a mark. */

@@ -14,11 +14,11 @@ import { AppError } from '../../errors.js';
 import type { Claims } from './claims.js';
 import type { MoveMarks } from './move-marks.js';
 import type { PoolDisk } from './pool-space.js';
-import type { Replica, ReplicaKey } from './replica.js';
+import type { PoolScope, Replica, ReplicaKey } from './replica.js';
 import type { Snapshots } from './snapshots.js';
 import type { Transfers } from './transfers.js';
 
-export type { Replica, ReplicaKey };
+export type { PoolScope, Replica, ReplicaKey };
 
 /** Keeps the data of volumes in the pools of one kind. */
 export interface Store {
@@ -91,9 +91,9 @@ export interface Store {
    */
   findInTrash(replica: ReplicaKey): Promise<TrashedReplica | null>;
   /** Lists the trash of all pools that answer, the oldest first. */
-  listTrash(): Promise<TrashedReplica[]>;
+  listTrash(scope?: PoolScope): Promise<TrashedReplica[]>;
   /** Lists the data in all pools that answer, with or without a record. Leaves out the trash. */
-  list(): Promise<StoredReplica[]>;
+  list(scope?: PoolScope): Promise<StoredReplica[]>;
   /**
    * Measures the disk of a pool.
    * @throws if the pool cannot be read

@@ -15,7 +15,7 @@ import type { Duplex } from 'node:stream';
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
 import type { ClaimedBytes } from './claims.js';
-import type { Replica, ReplicaKey } from './replica.js';
+import type { PoolScope, Replica, ReplicaKey } from './replica.js';
 import type { Progress, Snapshot } from './snapshots.js';
 
 /** Sends replicas from the pools of one kind, and receives replicas into them. */
@@ -51,7 +51,7 @@ export interface Transfers {
   /** Deletes what the pool has received, if anything. Never deletes what `adopt` has made visible. End the pass first. */
   discard(destination: ReplicaKey): Promise<void>;
   /** Lists what the pools have received and not adopted. Skips pools that do not answer. */
-  list(): Promise<ReplicaKey[]>;
+  list(scope?: PoolScope): Promise<ReplicaKey[]>;
 }
 
 /** The replica that a transfer is to make. */

@@ -61,8 +61,7 @@ export class Converger {
    */
   async #repairOrReject(ctx: Ctx, situation: ConvergeSituation): Promise<boolean> {
     const { options, observed, wanted, openFile } = situation;
-    if (this.#mayBeInOtherPool(situation) && (await reclaimVolume(ctx, this.#deps, wanted.volume)))
-      return true;
+    if (await this.#reclaimFromOtherPool(ctx, situation)) return true;
     if (!observed.target.upToDate && (await restoreAttachment(ctx, this.#deps, wanted))) return true;
     await this.using.rejectIfCutOff(situation);
     this.using.rejectIfReadOnly(situation);
@@ -72,8 +71,11 @@ export class Converger {
   }
 
   /** Records from before a move between two pools of this host would make the target give up its file. */
-  #mayBeInOtherPool({ wanted, observed }: ConvergeSituation): boolean {
-    return wanted.isStoredHere && !observed.hasData && this.#deps.records.current;
+  async #reclaimFromOtherPool(ctx: Ctx, { wanted, observed }: ConvergeSituation): Promise<boolean> {
+    const { volume, isStoredHere } = wanted;
+    if (!isStoredHere || observed.hasData || !this.#deps.records.current) return false;
+    // In the other states, missing data is normal.
+    return reclaimVolume(ctx, this.#deps, volume, activeReplica(volume).state === 'ready' ? 'all' : 'host');
   }
 
   /** Returns false if the caller wants no more steps, or if an optional step has failed: the volume works all the same. */

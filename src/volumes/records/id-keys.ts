@@ -18,6 +18,12 @@ export function putIdKey({ id, name }: VolumeRecord, target: TargetRecord | null
   return { put: keys.sharedVolume(id), value: records.sharedVolume.encode({ schema: 1, volume: name }) };
 }
 
+/** Like `putIdKey`, for a volume that may have had the other key before its move. */
+export function replaceIdKey(volume: VolumeRecord, target: TargetRecord | null): RecordedChange[] {
+  const other = target === null ? keys.target(volume.id) : keys.sharedVolume(volume.id);
+  return [putIdKey(volume, target), { delete: other }];
+}
+
 /** Deletes what `putIdKey` has written. */
 export function deleteIdKey(volume: VolumeRecord): RecordedChange {
   return { delete: isShared(volume) ? keys.sharedVolume(volume.id) : keys.target(volume.id) };

@@ -7,18 +7,20 @@
 import type { ReplicaRecord, VolumeRecord } from '../../state/records.js';
 import { activeReplica, withActiveReplica } from './volume.js';
 
-/** A pool of a host. */
+/** A pool, and the host that works on it. */
 export interface Place {
   readonly node: string;
   readonly pool: string;
+  /** All hosts reach the pool, so `node` is only the controller. */
+  readonly isShared?: boolean | undefined;
 }
 
-/** True if both are the same pool of the same host. */
+/** True if the replica is in this pool of this host. One in a shared pool is there for each host. */
 export function isAt(
   replica: Pick<ReplicaRecord, 'node' | 'pool'>,
   { node, pool }: Pick<ReplicaRecord, 'node' | 'pool'>,
 ): boolean {
-  return replica.node === node && replica.pool === pool;
+  return (replica.node ?? node) === node && replica.pool === pool;
 }
 
 /** True from the switch of a move until the new host has accepted the data. Nobody has written to the volume in that time. */
@@ -35,7 +37,11 @@ export function dependsOn(volume: VolumeRecord, node: string): boolean {
 /** Returns the volume with a second replica, which a move is about to fill. */
 export function withDestination(volume: VolumeRecord, place: Place): VolumeRecord {
   const active = activeReplica(volume);
-  return { ...volume, replicas: [active, { ...active, ...place, state: 'creating' }] };
+  return { ...volume, replicas: [active, { ...active, ...recordOf(place), state: 'creating' }] };
+}
+
+function recordOf({ node, pool, isShared }: Place): Pick<ReplicaRecord, 'node' | 'controller' | 'pool'> {
+  return isShared === true ? { node: null, controller: node, pool } : { node, controller: undefined, pool };
 }
 
 /** Returns the volume without the inactive replicas that match. */
@@ -48,15 +54,12 @@ export function withoutReplicas(
 }
 
 /** Returns the volume with one replica in this place, whose host has yet to accept it. */
-export function withArrivingReplica(
-  volume: VolumeRecord,
-  { node, pool }: Place,
-  generation: number,
-): VolumeRecord {
+export function withArrivingReplica(volume: VolumeRecord, place: Place, generation: number): VolumeRecord {
   const before = activeReplica(volume);
   // A Compose file still names the first pool.
-  const updated = pool === before.pool ? volume.updated : [...new Set([...(volume.updated ?? []), 'pool'])];
-  return { ...volume, updated, replicas: [{ ...before, node, pool, generation, state: 'arriving' }] };
+  const updated =
+    place.pool === before.pool ? volume.updated : [...new Set([...(volume.updated ?? []), 'pool'])];
+  return { ...volume, updated, replicas: [{ ...before, ...recordOf(place), generation, state: 'arriving' }] };
 }
 
 /** Returns the volume after the switch of its move. */

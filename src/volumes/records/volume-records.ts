@@ -10,7 +10,7 @@ import type { RecordedChange, RecordCache } from '../../state/record-cache.js';
 import type { Comparison, State, Entry } from '../../state/state.js';
 import { unchanged } from '../../state/transaction.js';
 import { CephPoolRecords } from './ceph-pool-records.js';
-import { deleteIdKey, idKeys, putIdKey } from './id-keys.js';
+import { deleteIdKey, idKeys, putIdKey, replaceIdKey } from './id-keys.js';
 import { KnownVolumes, decode, decodeAll } from './known-volumes.js';
 import { type Decision, TrashRecords } from './trash-records.js';
 import type { Admission } from '../../dataplane/targets/targets.js';
@@ -201,7 +201,7 @@ export class VolumeRecords extends KnownVolumes {
       return (
         volume && {
           if: [this.#unchanged(key)],
-          then: [{ put: key, value: records.volume.encode(volume) }, putIdKey(volume, target)],
+          then: [{ put: key, value: records.volume.encode(volume) }, ...replaceIdKey(volume, target)],
         }
       );
     });

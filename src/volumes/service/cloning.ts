@@ -14,7 +14,7 @@ import type { VolumeDeps } from '../deps.js';
 import type { NewVolume } from '../placement.js';
 import { isUnavailable } from '../records/liveness.js';
 import type { VolumeKey } from '../records/volume-records.js';
-import { controllerOf, optionsOf, storingNode } from '../records/volume.js';
+import { controllerOf, isShared, optionsOf, storingNode } from '../records/volume.js';
 import { drainedNodeError } from '../volume-errors.js';
 import { checkRepositoryOption } from '../records/backup-plan.js';
 
@@ -69,7 +69,8 @@ export async function checkOrigin(ctx: Ctx, deps: Deps, request: NewVolume): Pro
   const misfit = describeMisfit(deps, origin, request);
   const what = `volume ${request.name} cannot be a clone of ${origin.name}`;
   if (misfit !== undefined) throw new AppError('invalid_argument', `${what}: ${misfit}`);
-  if (records.isDrained(host)) throw drainedNodeError(request.name, records.nodeName(host));
+  if (!isShared(origin) && records.isDrained(host))
+    throw drainedNodeError(request.name, records.nodeName(host));
   if (host === node || !(isUnavailable(liveness, host) || liveness.isStopped(host))) return origin;
   const text = `${what} now, because the plugin on host ${records.nodeName(host)}, which has the data, does not run: bring it back`;
   throw new AppError('unavailable', text);

@@ -8,17 +8,18 @@
  *   volume, whatever the records say.
  */
 import type { Ctx } from '../../context.js';
+import type { PoolScope } from '../../dataplane/store/store.js';
 import { findFreePort } from '../../dataplane/targets/ports.js';
 import { failPoint } from '../../lib/fail-points.js';
 import type { TargetRecord, VolumeRecord } from '../../state/records.js';
 import type { VolumeDeps } from '../deps.js';
-import { isArriving, isAt, withAcceptedReplica, withArrivingReplica } from '../records/moving.js';
-import { activeReplica, isStoredOn, replicaOf, targetIqn } from '../records/volume.js';
+import { isArriving, isAt, type Place, withAcceptedReplica, withArrivingReplica } from '../records/moving.js';
+import { activeReplica, isControlledBy, replicaOf, targetIqn } from '../records/volume.js';
 
 /** What the new host of a volume works with. */
 export type ArrivalDeps = Pick<
   VolumeDeps,
-  'node' | 'records' | 'store' | 'targets' | 'targetAddress' | 'targetPorts'
+  'node' | 'isSharedPool' | 'records' | 'store' | 'targets' | 'targetAddress' | 'targetPorts'
 >;
 
 /** Puts the data of an arriving replica in its place, and records that containers can use it. */
@@ -26,7 +27,7 @@ export async function acceptReplica(ctx: Ctx, deps: ArrivalDeps, { id, name }: V
   const { node, records, store } = deps;
   // Cached records may be from before the old host has taken the volume back.
   const volume = await records.fetch(ctx, name);
-  if (volume?.id !== id || !isArriving(volume) || !isStoredOn(volume, node)) return;
+  if (volume?.id !== id || !isArriving(volume) || !isControlledBy(volume, node)) return;
   const replica = replicaOf(volume);
   const { generation, pool } = replica;
   // This host is the old one, if the new one was lost before it had accepted the data.
@@ -42,16 +43,21 @@ export async function acceptReplica(ctx: Ctx, deps: ArrivalDeps, { id, name }: V
 }
 
 /**
- * Records this host as the one that stores the volume, if a move has brought it here after the time of the records. The records must
- * be current. Returns true if it has changed them.
+ * Records a pool that this host reaches as that of the volume, if a move has brought it there after the time of the records. The
+ * records must be current. Returns true if it has changed them.
  */
-export async function reclaimVolume(ctx: Ctx, deps: ArrivalDeps, volume: VolumeRecord): Promise<boolean> {
+export async function reclaimVolume(
+  ctx: Ctx,
+  deps: ArrivalDeps,
+  volume: VolumeRecord,
+  scope: PoolScope,
+): Promise<boolean> {
   const { node, records, store } = deps;
-  for (const { pool, volumeId } of await store.list()) {
-    const place = { node, pool };
+  for (const { pool, volumeId } of await store.list(scope)) {
+    const place = ownPlace(deps, pool);
     if (volumeId !== volume.id || isAt(activeReplica(volume), place)) continue;
     const arrival = await store.moveMarks.readArrival({ pool, volumeId });
-    if (arrival?.node !== node) continue;
+    if (arrival === null || (arrival.node !== node && place.isShared !== true)) continue;
     const { generation } = arrival;
     const isOutdated = (now: VolumeRecord) =>
       now.status === 'ready' && activeReplica(now).generation < generation;
@@ -63,20 +69,32 @@ export async function reclaimVolume(ctx: Ctx, deps: ArrivalDeps, volume: VolumeR
     if (isRecorded)
       ctx.log.warn(
         { volume: volume.name, pool },
-        'recorded this host as that of the volume: the records were older than its move',
+        'corrected the place of the volume: the records were older than its move',
       );
     return isRecorded;
   }
   return false;
 }
 
-/** Returns the record of the volume's target on this host. One that exists keeps its address, because an initiator may use it. */
+/** Returns the pool with this name, as this host reaches it. */
+export function ownPlace(
+  { isSharedPool, node }: Pick<ArrivalDeps, 'isSharedPool' | 'node'>,
+  pool: string,
+): Place {
+  return { node, pool, isShared: isSharedPool(pool) };
+}
+
+/**
+ * Returns the record of the volume's target on this host; null in a shared pool. One that exists keeps its address, because an initiator
+ * may use it.
+ */
 export async function ownTarget(
   ctx: Ctx,
-  { node, records, targetAddress, targetPorts, targets }: ArrivalDeps,
+  { isSharedPool, node, records, targetAddress, targetPorts, targets }: ArrivalDeps,
   { id, name }: VolumeRecord,
   pool: string,
-): Promise<TargetRecord> {
+): Promise<TargetRecord | null> {
+  if (isSharedPool(pool)) return null;
   const { settings } = await targets.observe(ctx, { pool, volumeId: id });
   const address = settings.get('address') ?? targetAddress;
   const others = records.targetsOn(node).filter(({ volumeId }) => volumeId !== id);

@@ -3,7 +3,7 @@
  * of older records, and the move of its host to another cluster.
  */
 import type { Ctx } from '../../context.js';
-import type { ReplicaKey, TrashedReplica } from '../../dataplane/store/store.js';
+import type { PoolScope, ReplicaKey, TrashedReplica } from '../../dataplane/store/store.js';
 import { unlessAborted } from '../../lib/sleep.js';
 import { type Deletion, records as codecs } from '../../state/records.js';
 import type { DeletedVolume } from '../records/trash-records.js';
@@ -39,7 +39,7 @@ export class Tidying {
   }
 
   /** Checks all that the pools have, the oldest first, and all records. Never throws: the next call retries. */
-  async run(ctx: Ctx, stored: readonly TrashedReplica[]): Promise<void> {
+  async run(ctx: Ctx, stored: readonly TrashedReplica[], scope: PoolScope): Promise<void> {
     const { expiry, records } = this.#deps;
     const recorded = records.trash.all();
     const own = recorded.filter((known) => this.#isOwn(known));
@@ -49,7 +49,8 @@ export class Tidying {
     for (const data of newest.values())
       if (this.#isDue(data) || this.#needsRecord(data))
         await this.#attempt(ctx, () => this.#tidyData(ctx, data));
-    for (const known of recorded.filter(({ volume }) => !newest.has(placeOf(replicaOf(volume)))))
+    const listed = recorded.filter(({ volume }) => scope === 'all' || !isShared(volume));
+    for (const known of listed.filter(({ volume }) => !newest.has(placeOf(replicaOf(volume)))))
       await this.#attempt(ctx, () => this.#tidyRecord(ctx, known));
   }
 

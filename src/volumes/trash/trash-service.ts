@@ -15,6 +15,7 @@ import type { DeletedVolume } from '../records/trash-records.js';
 import {
   activeReplica,
   isRestoring,
+  isShared,
   parseVolumeName,
   storingNode,
   withActiveReplica,
@@ -132,7 +133,7 @@ export class TrashService {
     const host = storingNode(deleted.volume) ?? node;
     if (host === node) await store.requireDisk(activeReplica(deleted.volume).pool);
     await this.#markPurging(ctx, deleted);
-    if (host === node) await trash.tidy(ctx);
+    if (host === node) await trash.tidy(ctx, isShared(deleted.volume) ? 'all' : 'host');
     while (records.trash.get(volumeId) !== null && !isUnavailable(liveness, host)) {
       if (ctx.signal.aborted) {
         const text = `host ${records.nodeName(host)} has not deleted the data of volume ${name} yet: it keeps trying`;

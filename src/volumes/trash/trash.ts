@@ -7,13 +7,13 @@
 import { type Ctx, withDeadline } from '../../context.js';
 import type { HostPaths } from '../../dataplane/host-paths.js';
 import { type PoolDisk, reserveOf, shortfallOf } from '../../dataplane/store/pool-space.js';
-import type { Replica, ReplicaKey, TrashedReplica } from '../../dataplane/store/store.js';
+import type { PoolScope, Replica, ReplicaKey, TrashedReplica } from '../../dataplane/store/store.js';
 import { AppError, hasCode } from '../../errors.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import { unlessAborted } from '../../lib/sleep.js';
 import { records as codecs, type VolumeRecord } from '../../state/records.js';
 import type { DeletedVolume } from '../records/trash-records.js';
-import { isStoredOn, replicaOf } from '../records/volume.js';
+import { isShared, isStoredOn, replicaOf } from '../records/volume.js';
 import { isDuplicateNode } from '../volume-errors.js';
 import { Expiry } from './expiry.js';
 import { Purges, type PurgesDeps, type UrgentPurge } from './purges.js';
@@ -24,6 +24,7 @@ export interface TrashDeps extends PurgesDeps {
   readonly paths: Pick<HostPaths, 'view' | 'trashAges'>;
   /** TRASH_KEEP. */
   readonly trashKeepMs: number;
+  readonly isSharedPool: (pool: string) => boolean;
   readonly duplicate?: { readonly host: string | null };
   readonly isBeingTakenDown?: () => boolean;
 }
@@ -59,7 +60,7 @@ export class Trash {
     this.#tidying = new Tidying({ node, records, store, purges: this.#purges, expiry: this.#expiry });
   }
 
-  /** Returns the pools that have something in their trash, from memory. */
+  /** Returns the pools of this host that have something in their trash, from memory. */
   pools(): ReadonlySet<string> {
     return this.#pools;
   }
@@ -77,7 +78,7 @@ export class Trash {
   async put(ctx: Ctx, volume: VolumeRecord): Promise<void> {
     const replica = replicaOf(volume);
     const { pool } = replica;
-    this.#pools.add(pool);
+    if (!isShared(volume)) this.#pools.add(pool);
     if (await this.#tryPut(volume)) return;
     const { store } = this.#deps;
     const purge = this.#purges.urgently(ctx);
@@ -227,9 +228,9 @@ export class Trash {
 
   /** The oldest comes first. Several pools can share one disk. */
   async #trashOnDiskOf(pool: string): Promise<TrashedReplica[]> {
-    const { store } = this.#deps;
+    const { isSharedPool, store } = this.#deps;
     const { id } = await store.diskOf(pool);
-    const all = await store.listTrash();
+    const all = await store.listTrash(isSharedPool(pool) ? 'all' : 'host');
     const sharing = new Set<string>();
     for (const other of new Set(all.map((data) => data.pool)))
       if ((await store.diskOf(other).catch(() => null))?.id === id) sharing.add(other);
@@ -243,18 +244,19 @@ export class Trash {
     const isRequested = ({ volume, deletion }: DeletedVolume) =>
       deletion.isPurging && isStoredOn(volume, node);
     records.trash.onChange(() => {
-      if (records.trash.all().some(isRequested)) void this.tidy(withDeadline(ctx, TIDY_MS));
+      if (records.trash.all().some(isRequested)) void this.tidy(withDeadline(ctx, TIDY_MS), 'host');
     });
   }
 
   /** Purges what is due, and corrects the records. A timer calls it. Never throws: the next call retries. */
-  async tidy(ctx: Ctx): Promise<void> {
-    const { isBeingTakenDown, records, store } = this.#deps;
+  async tidy(ctx: Ctx, scope: PoolScope = 'all'): Promise<void> {
+    const { isBeingTakenDown, isSharedPool, records, store } = this.#deps;
     if (isBeingTakenDown?.() === true || isDuplicateNode(this.#deps)) return;
-    const stored = await store.listTrash();
-    this.#pools = new Set(stored.map(({ pool }) => pool));
-    for (const pool of this.#pools) await this.reclaim(ctx, pool, shortfallOf);
-    if (records.current) await this.#tidying.run(ctx, stored);
+    const stored = await store.listTrash(scope);
+    const pools = new Set(stored.map(({ pool }) => pool));
+    this.#pools = new Set([...pools].filter((pool) => !isSharedPool(pool)));
+    for (const pool of pools) await this.reclaim(ctx, pool, shortfallOf);
+    if (records.current) await this.#tidying.run(ctx, stored, scope);
   }
 }
 

@@ -41,7 +41,7 @@ export interface OrphanedItemDeps {
   readonly roles: Pick<RoleContainers, 'list'>;
   readonly records: Pick<
     VolumeRecords,
-    'hasRecordOf' | 'isOfCluster' | 'nodeName' | 'readableTarget' | 'readableVolume' | 'volume'
+    'hasRecordOf' | 'isOfCluster' | 'nodeName' | 'readableTarget' | 'readableVolume' | 'volume' | 'volumes'
   > & {
     readonly trash: Pick<TrashRecords, 'get'>;
   };
@@ -66,10 +66,12 @@ export async function findOrphanedItems(ctx: Ctx, deps: OrphanedItemDeps): Promi
 
 /** Finds the old data of moved volumes that this host does not delete by itself (moves/remains.ts). */
 async function lastCopies({ paths, records, store }: OrphanedItemDeps): Promise<OrphanedItem[]> {
-  return (await store.moveMarks.list()).flatMap((moved) => {
-    const deleted = records.trash.get(moved.volumeId)?.volume;
-    const host = deleted ? storingNode(deleted) : (records.readableTarget(moved.volumeId)?.node ?? null);
-    if (host !== null && records.isOfCluster(host)) return [];
+  // The old data in a shared pool becomes the volume again, or `orphanedData` reports it.
+  return (await store.moveMarks.list('host')).flatMap((moved) => {
+    const { volumeId } = moved;
+    const volume = records.trash.get(volumeId)?.volume ?? records.volumes().find(({ id }) => id === volumeId);
+    const host = volume ? storingNode(volume) : records.readableTarget(volumeId)?.node;
+    if (host === null || (host !== undefined && records.isOfCluster(host))) return [];
     return {
       what: movedDirectory(paths, moved),
       why: 'is the data of a volume from before its move, and may be the last copy: the volume or its new host was removed',
@@ -87,20 +89,12 @@ async function orphanedFiles({ hostPathOf, paths }: OrphanedItemDeps): Promise<O
 }
 
 async function orphanedData(ctx: Ctx, deps: OrphanedItemDeps): Promise<OrphanedItem[]> {
-  const { access, node, store, records, liveness } = deps;
+  const { access, store, records } = deps;
   const orphanedItems: OrphanedItem[] = [];
   const used = new Set(await access.list());
   for (const { pool, volumeId: id, location: what } of await store.list()) {
-    const target = records.readableTarget(id);
-    if (
-      target !== null &&
-      target.node !== node &&
-      !isOtherReplica(records.readableVolume(target.volume), { node, pool, id })
-    )
-      orphanedItems.push({
-        what,
-        ...ofFormerNode(target, records.nodeName(target.node), !isUnavailable(liveness, target.node)),
-      });
+    const misplaced = explainMisplaced(deps, pool, id);
+    if (misplaced !== null) orphanedItems.push({ what, ...misplaced });
     if (!records.hasRecordOf(id))
       orphanedItems.push({
         what,
@@ -108,6 +102,25 @@ async function orphanedData(ctx: Ctx, deps: OrphanedItemDeps): Promise<OrphanedI
       });
   }
   return orphanedItems;
+}
+
+/** Explains data of a volume that a host stores elsewhere according to the records. Null for any other data. */
+function explainMisplaced(
+  deps: OrphanedItemDeps,
+  pool: string,
+  id: string,
+): Omit<OrphanedItem, 'what'> | null {
+  const { isSharedPool, liveness, node, records } = deps;
+  const target = records.readableTarget(id);
+  if (target === null || isOtherReplica(records.readableVolume(target.volume), { node, pool, id }))
+    return null;
+  const host = records.nodeName(target.node);
+  if (!isSharedPool(pool))
+    return target.node === node ? null : ofFormerNode(target, host, !isUnavailable(liveness, target.node));
+  return {
+    why: `is what a move has left of volume ${target.volume}, which host ${host} stores`,
+    hint: 'if the volume works, delete the image with "rbd snap purge" and "rbd rm"',
+  };
 }
 
 /** True if the volume has a replica besides the active one, and this data is that replica. */

@@ -80,6 +80,8 @@ function start(duplicate: DuplicateNode = { host: null, isChecked: true }): Main
   // The casts: the fakes only have what maintenance calls; any other call would throw.
   const deps: MaintenanceDeps = {
     linkRecord: null,
+    hasSharedPools: () => false,
+    relieveLostHosts: () => Promise.resolve([]),
     config: parseConfig({}),
     engine: stub<Engine>({
       info: refuse,

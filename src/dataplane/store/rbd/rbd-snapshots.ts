@@ -30,7 +30,7 @@ export interface SnapshotParts {
 }
 
 /** `rbd` has to start and log in, and the monitors have to agree on the ID of the snapshot. The size does not matter. */
-const HOLD_MS = 1500;
+const HOLD_MS = 500;
 
 /** The snapshots in all Ceph pools. */
 export class RbdSnapshots implements Snapshots {

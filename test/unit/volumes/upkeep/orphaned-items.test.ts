@@ -60,6 +60,7 @@ const look = (containers: string[], isAlive = false, { here = [], elsewhere = []
       trash: { get: () => null },
       nodeName: (id) => id,
       volume: () => null,
+      volumes: () => [],
       readableVolume: () => null,
       readableTarget: (id) =>
         id === 'vknown1111' ? ({ volume: 'db', node: 'FORMER' } as TargetRecord) : null,

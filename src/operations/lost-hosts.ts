@@ -1,0 +1,66 @@
+/** Keeps the volumes of shared pools independent of a host that is lost: their data is still there, so their services must go on. */
+import type { Ctx } from '../context.js';
+import type { VolumeRecord } from '../state/records.js';
+import type { VolumeDeps } from '../volumes/deps.js';
+import { isUnavailable } from '../volumes/records/liveness.js';
+import { controllerOf, isShared, withController } from '../volumes/records/volume.js';
+import { isDuplicateNode } from '../volumes/volume-errors.js';
+import type { OperationKind } from './operation.js';
+import type { Operations } from './operations.js';
+
+/** What it takes to stand in for a lost host. */
+export interface LostHostsDeps extends Pick<
+  VolumeDeps,
+  'node' | 'records' | 'liveness' | 'failoverAfterMs' | 'duplicate'
+> {
+  readonly operations: Pick<Operations, 'list' | 'end'>;
+  readonly kinds: readonly Pick<OperationKind, 'name' | 'endsWithItsHost'>[];
+}
+
+/**
+ * Makes this host the controller where that is its turn, and ends the operations that a lost host has left. Answers from memory if
+ * there is nothing to do. Call it regularly.
+ * @returns the names of the volumes that this host controls now
+ */
+export async function relieveLostHosts(ctx: Ctx, deps: LostHostsDeps): Promise<string[]> {
+  const { node, records } = deps;
+  if (!records.current || !records.isOfCluster(node) || isDuplicateNode(deps)) return [];
+  const own = records.volumes().filter((volume) => isShared(volume) && nextController(deps, volume) === node);
+  const taken = own.filter((volume) => controllerOf(volume) !== node);
+  for (const volume of taken) {
+    await records.change(ctx, volume, (now) =>
+      nextController(deps, now) === node ? withController(now, node) : now,
+    );
+    ctx.log.info({ volume: volume.name }, 'took over the schedules and checks of a volume from a lost host');
+  }
+  await endAbandoned(ctx, deps, own);
+  return taken.map(({ name }) => name);
+}
+
+/** All hosts choose the same one. A clone stays with the host that copies it. */
+function nextController(deps: LostHostsDeps, volume: VolumeRecord): string | undefined {
+  const { liveness, records } = deps;
+  const controller = controllerOf(volume);
+  if (controller !== null && (!isLost(deps, controller) || volume.cloning !== undefined)) return controller;
+  const running = records.nodes().filter((one) => !isUnavailable(liveness, one) && !liveness.isStopped(one));
+  return running.find((one) => one === records.holder(volume.id)) ?? running.toSorted()[0];
+}
+
+/** Otherwise a snapshot that was in progress would keep all later ones away, and the removal of the volume too. */
+async function endAbandoned(ctx: Ctx, deps: LostHostsDeps, volumes: readonly VolumeRecord[]): Promise<void> {
+  const { kinds, operations } = deps;
+  const mayEnd = (kind: string) => kinds.some((one) => one.name === kind && one.endsWithItsHost === true);
+  const abandoned = volumes.flatMap(({ reservation }) =>
+    reservation && mayEnd(reservation.kind) && isLost(deps, reservation.node) ? reservation.operation : [],
+  );
+  if (abandoned.length === 0) return;
+  for (const operation of await operations.list(ctx)) {
+    if (!abandoned.includes(operation.id)) continue;
+    await operations.end(ctx, operation, 'canceled');
+    ctx.log.warn({ operation: operation.id, kind: operation.kind }, 'canceled an operation of a lost host');
+  }
+}
+
+function isLost({ failoverAfterMs, liveness, node, records }: LostHostsDeps, other: string): boolean {
+  return other !== node && (!records.isOfCluster(other) || isUnavailable(liveness, other, failoverAfterMs));
+}
