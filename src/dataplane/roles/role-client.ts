@@ -241,7 +241,7 @@ async function askHolder({ signal }: Ctx, socketPath: string, device: string, re
 
 /** Returns the error for a mount or unmount that waits for its device in vain. */
 export function silentDeviceError(device: string, cause: unknown): AppError {
-  const text = `${device} does not answer: check the host that stores the data of the volume, its disk, and the network to it`;
+  const text = `${device} does not answer: check the host or the Ceph pool that stores the data of the volume, its disks, and the network to it`;
   return new AppError('unavailable', text, { cause });
 }
 

@@ -15,7 +15,7 @@ import type { SpaceReport, VolumeRecord, ReplicaRecord } from '../../state/recor
 import type { MountCounts } from '../using/mount-counts.js';
 import { fileSystemBytesOf } from '../records/growth.js';
 import type { VolumeRecords } from '../records/volume-records.js';
-import { activeReplica, isStoredOn } from '../records/volume.js';
+import { activeReplica, isShared, isStoredOn } from '../records/volume.js';
 
 /** What is needed to measure the mounted volumes. */
 export interface VolumeUseDeps {
@@ -38,6 +38,8 @@ export interface Use extends Omit<Measured, 'device'> {
   /** The volume cannot store more, because its pool cannot. */
   readonly isPoolFull: boolean;
   readonly isStoredHere: boolean;
+  /** Its pool has no host. */
+  readonly isShared?: boolean;
   /** It was read or written since the measurement before this one. */
   readonly isBusy: boolean;
 }
@@ -147,7 +149,8 @@ export class VolumeUse {
     const isStoredHere = isStoredOn(volume, this.#deps.node);
     const isPoolFull = balloon > FULL_BYTES && (!isStoredHere || this.#isPoolFull(pool));
     const space = { sizeBytes, free, balloon, used, files };
-    return { volume: volume.name, pool, ...space, stalledMs, isPoolFull, isStoredHere, isBusy };
+    const place = { pool, isStoredHere, isShared: isShared(volume) };
+    return { volume: volume.name, ...place, ...space, stalledMs, isPoolFull, isBusy };
   }
 
   /**
@@ -206,12 +209,17 @@ export class VolumeUse {
  * Describes that reads and writes of a volume get no answer; null if they complete. The text must not change while the problem
  * lasts, because each change is written into shared state.
  */
-export function stalledProblemOf({ volume, pool, isStoredHere, stalledMs }: Use): string | null {
-  if (stalledMs < STALLED_MS) return null;
-  const remedy = isStoredHere
-    ? `check the disk of pool ${pool} (see dmesg). If its file system is frozen, thaw it (fsfreeze -u). When it works again`
+export function stalledProblemOf(use: Use): string | null {
+  if (use.stalledMs < STALLED_MS) return null;
+  return `reads and writes of volume ${use.volume} get no answer: ${remedyForStall(use)}, the reads and writes continue automatically`;
+}
+
+function remedyForStall(use: Use): string {
+  if (use.isShared === true)
+    return `Ceph pool ${use.pool} is unreachable, slow or full ("docker openebs status" says which). When it works again`;
+  return use.isStoredHere
+    ? `check the disk of pool ${use.pool} (see dmesg). If its file system is frozen, thaw it (fsfreeze -u). When it works again`
     : 'check the host that stores its data, and the network to it. When both work again';
-  return `reads and writes of volume ${volume} get no answer: ${remedy}, the reads and writes continue automatically`;
 }
 
 /** Returns what the volume has run out of, or null. */

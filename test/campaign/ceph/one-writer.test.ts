@@ -6,6 +6,7 @@ import { addCephPool, type LabCeph, RBD_POOL, startCeph } from '../../support/ce
 import { openebsOk, withCli } from '../../support/cli.js';
 import { type Cluster, startCluster, untilAlive } from '../../support/cluster.js';
 import { execOk, waitFor } from '../../support/exec.js';
+import { dropOutgoing } from '../../support/failover-lab.js';
 import type { LabHost } from '../../support/lab.js';
 import {
   cleanUp,
@@ -34,7 +35,7 @@ let suspended: number[] = [];
 
 beforeAll(async () => {
   ceph = await startCeph();
-  const settings = { FAILOVER_AFTER: '10s', ...NO_TRASH };
+  const settings = { FAILOVER_AFTER: '15s', ...NO_TRASH };
   cluster = await startCluster(['one', 'two'], () => settings, { bootScript: withCli() });
   [one, two] = cluster.hosts as [LabHost, LabHost];
   for (const host of cluster.hosts) await installCephClient(host);
@@ -45,7 +46,7 @@ afterEach(async () => {
   resume();
   ceph.resumeOsd();
   await ceph.setQuota(0);
-  await Promise.all([ceph.mend(one), ceph.mend(two), one.mend()]);
+  await Promise.all([ceph.mend(one), ceph.mend(two), one.shellOk('iptables -w -F OUTPUT')]);
   await untilAlive(two, 2);
   for (const host of cluster.hosts) await cleanUp(host);
 });
@@ -114,7 +115,13 @@ async function wakeUp(): Promise<string> {
   const hasEnded = (pid: number) => /^State:\s+Z/m.test(readFileSync(`/proc/${String(pid)}/status`, 'utf8'));
   await waitFor('the old QEMU has ended', () => qemusOf(one).every(hasEnded));
   resume();
-  return waitFor('the write has ended', () => inside(one, 'app', 'cat /tmp/result'), { ignoreErrors: true });
+  return resultOfWrite();
+}
+
+function resultOfWrite(): Promise<string> {
+  return waitFor('the write has ended', () => inside(one, 'app', 'grep . /tmp/result'), {
+    ignoreErrors: true,
+  });
 }
 
 function resume(): void {
@@ -210,6 +217,35 @@ it('lets a suspended host write nothing after a takeover, for ten years', async 
   expect(await runOnceReleased(one, 'asleep', READ)).toBe('second');
 });
 
+it('cuts off a host that has only lost etcd and keeps writing, and keeps each write that it has acknowledged', async () => {
+  await createVolume(one, 'busy', { pool: 'ceph' });
+  const script =
+    'n=0; while :; do n=$((n + 1)); echo $n >>/data/log; sync /data/log; echo $n; sleep 0.05; done';
+  await one.ok(
+    'run',
+    '-d',
+    '--name',
+    'app',
+    '--network',
+    'none',
+    '-v',
+    'busy:/data',
+    'lab',
+    'sh',
+    '-ec',
+    script,
+  );
+  await dropOutgoing(one, `-d ${two.address}`);
+  await untilAlive(two, 1);
+  expect(await one.ok('inspect', '--format', '{{.State.Running}}', 'app')).toBe('true');
+  const found = Number(await runOn(two, 'busy', 'tail -n 1 /data/log'));
+  expect(await one.ok('wait', 'app')).not.toBe('0');
+  const acknowledged = Number((await one.ok('logs', 'app')).split('\n').at(-1));
+  expect(acknowledged).toBeGreaterThan(0);
+  expect(found).toBeGreaterThanOrEqual(acknowledged);
+  expect((await tryOn(one, 'busy', 'true')).code).not.toBe(0);
+});
+
 it('also fences a suspended host whose lock somebody has broken, and whose entry in the blocklist has expired', async () => {
   const volume = await startApp('expired');
   const { address, id, locker } = await lockOf(volume);
@@ -266,6 +302,42 @@ it('gives a host its volume back after its QEMU was killed, and after a power fa
   expect(await waitFor('the container runs', () => inside(one, 'app', READ), { ignoreErrors: true })).toBe(
     'second',
   );
+});
+
+it('keeps the client of a container through a restart of the plugin, and ends it cleanly with the engine', async () => {
+  const before = await blocklist();
+  await createVolume(one, 'restarted', { pool: 'ceph' });
+  const atStop = `trap '${write('last')}; exit' TERM; ${READ}; while :; do sleep 0.2; done`;
+  const always = ['--restart', 'always', '--network', 'none', '-v', 'restarted:/data'];
+  await one.ok('run', '-d', '--name', 'app', ...always, 'lab', 'sh', '-c', atStop);
+  await one.killPlugin();
+  await inside(one, 'app', write('first'));
+  await untilUsable(one);
+  await inside(one, 'app', write('second'));
+  await one.stopEngine();
+  await one.startEngine();
+  expect(await waitFor('the container runs', () => inside(one, 'app', READ), { ignoreErrors: true })).toBe(
+    'last',
+  );
+  expect(await blocklist()).toEqual(before);
+});
+
+it('keeps its lock while it is cut off from Ceph for longer than Ceph watches a client', async () => {
+  const volume = await startApp('away');
+  const { address } = await lockOf(volume);
+  await ceph.cut(one);
+  await one.ok('exec', '-d', 'app', 'sh', '-c', `${write('second')}; echo $? >/tmp/result`);
+  const isForgotten = async () => (await ceph.rbd('status', volume.image)).includes('Watchers: none');
+  await waitFor('Ceph has dropped the watch', isForgotten, { everyMs: 3000 });
+  await waitFor('the volume reports it', async () =>
+    (await statusOf(one, 'away')).error.includes('Ceph pool ceph'),
+  );
+  expect((await tryOn(two, 'away', READ)).stderr).toContain('is in use on host');
+  await ceph.mend(one);
+  expect(await resultOfWrite()).toBe('0');
+  await waitFor('the client watches again', async () => !(await isForgotten()), { everyMs: 1000 });
+  await inside(one, 'app', write('third'));
+  expect(await lockOf(volume)).toMatchObject({ address });
 });
 
 it('mounts a volume whose records are older than its image', async () => {
