@@ -15,6 +15,7 @@ import { activeReplica, storingNode } from '../records/volume.js';
 import { restoreAttachment } from '../storing/admissions.js';
 import { reclaimVolume } from '../storing/arrivals.js';
 import { Storing } from '../storing/storing.js';
+import { recordLaterDevice } from '../using/fencing.js';
 import { Using, chooseAccess } from '../using/using.js';
 import { type ConvergeStep, OPTIONAL_STEPS, planSteps } from './plan.js';
 import { rejectReplacedFile, rethrowWithPoolProblem } from '../storing/data-problems.js';
@@ -63,6 +64,7 @@ export class Converger {
     const { options, observed, wanted, openFile } = situation;
     if (await this.#reclaimFromOtherPool(ctx, situation)) return true;
     if (!observed.target.upToDate && (await restoreAttachment(ctx, this.#deps, wanted))) return true;
+    if (await recordLaterDevice(ctx, this.#deps, situation)) return true;
     await this.using.rejectIfCutOff(situation);
     this.using.rejectIfReadOnly(situation);
     if (options.newMount !== undefined && observed.device.present)

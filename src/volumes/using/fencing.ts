@@ -3,6 +3,7 @@ import type { Ctx } from '../../context.js';
 import { LaterEpochError } from '../../dataplane/access/access.js';
 import type { DeadFileSystem } from '../../dataplane/file-systems/file-systems.js';
 import type { VolumeRecord } from '../../state/records.js';
+import type { ConvergeSituation } from '../converge/situation.js';
 import { deviceSpec, requirePlanned, type WantedVolume } from '../converge/wanted.js';
 import type { VolumeDeps } from '../deps.js';
 import { newAttachmentRecord } from '../records/volume.js';
@@ -59,6 +60,26 @@ async function overtakeEpoch(
     'raised the epoch of the volume: its records were older than its data',
   );
   return { ...wanted, attachment };
+}
+
+/**
+ * Records the attachment of a working device in a shared pool again, after somebody has restored older records. No target remembers it.
+ * Returns true if it has changed the records.
+ */
+export async function recordLaterDevice(
+  ctx: Ctx,
+  { node, records }: FencingDeps,
+  { wanted, observed }: Pick<ConvergeSituation, 'wanted' | 'observed'>,
+): Promise<boolean> {
+  const { id, name } = wanted.volume;
+  const epoch = observed.device.laterEpoch;
+  if (epoch === undefined || !records.current) return false;
+  const volume = await records.fetch(ctx, name);
+  if (volume?.id !== id || volume.status !== 'ready' || volume.epoch >= epoch) return false;
+  const attachment = newAttachmentRecord({ ...volume, epoch: epoch - 1 }, node);
+  if (!(await records.reattach(ctx, volume, attachment))) throw recordsChangedError(name);
+  ctx.log.warn({ volume: name }, 'restored the attachment that was missing in etcd');
+  return true;
 }
 
 /** Detaches the device of a volume that this host has lost to another one. Containers that have it mounted get I/O errors. */

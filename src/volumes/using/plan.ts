@@ -26,6 +26,8 @@ export interface ObservedUse {
     readonly draining: boolean;
     /** Belongs to an earlier attachment than the current one, so the target rejects it. */
     readonly superseded: boolean;
+    /** The epoch of a working device in a shared pool, if the records know only earlier ones. */
+    readonly laterEpoch?: number;
     /** A direct device that no longer reaches its file. It stays until its last container has stopped. */
     readonly isCutOff?: boolean;
   };

@@ -280,7 +280,13 @@ function observedDevice(wanted: WantedVolume, device: Device): ObservedUse['devi
     draining: device.state === 'draining',
     superseded: device.epoch !== null && device.epoch < volume.epoch,
     isCutOff: device.kind === 'direct' && device.state === 'failed',
+    ...laterEpochOf(volume, device),
   };
+}
+
+function laterEpochOf(volume: VolumeRecord, { kind, state, epoch }: Device): { laterEpoch?: number } {
+  const isLater = kind === 'shared' && state === 'ready' && epoch !== null && epoch > volume.epoch;
+  return isLater ? { laterEpoch: epoch } : {};
 }
 
 /**

@@ -150,6 +150,29 @@ it('is not attached by a former user that starts with an outdated cache', async 
   expect(writers()).toEqual(['three']);
 });
 
+it.each(['two', 'three'] as const)(
+  'keeps its working device after a restore of records in which host %s had it',
+  async (former) => {
+    await mount(former);
+    const { id } = (await cluster.read())!;
+    const saved = await Promise.all(
+      [keys.volume('db'), keys.attachment(id)].map(async (key) => ({
+        put: key,
+        value: (await cluster.memory.get(ctx, key))!.value,
+      })),
+    );
+    await unmount(former);
+    await mount('two');
+    const { epoch } = (await cluster.read())!;
+    const { length } = pool.effects;
+    await cluster.memory.transact(ctx, { if: [], then: saved });
+    await check('two');
+    expect(await cluster.read()).toMatchObject({ epoch, lastUse: { node: 'two' } });
+    await cluster.on('two', ({ service }) => service.mount(ctx, 'db', 'second'));
+    expect(pool.effects.slice(length)).toEqual([]);
+  },
+);
+
 it('is grown by its user for autogrow', async () => {
   cluster.lose('one');
   await mount('two');
