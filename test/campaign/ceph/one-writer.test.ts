@@ -1,8 +1,7 @@
 /** An RBD image has one writer, whatever a host believes, and a Ceph that does not answer delays only its own volumes. */
-import { readFileSync } from 'node:fs';
 import { afterAll, afterEach, beforeAll, expect, it } from 'vitest';
 import { installCephClient } from '../../support/ceph-client.js';
-import { addCephPool, type LabCeph, RBD_POOL, startCeph } from '../../support/ceph.js';
+import { addCephPool, type LabCeph, startCeph } from '../../support/ceph.js';
 import { openebsOk, withCli } from '../../support/cli.js';
 import { type Cluster, startCluster, untilAlive } from '../../support/cluster.js';
 import { execOk, waitFor } from '../../support/exec.js';
@@ -23,6 +22,7 @@ import {
   verifyWritten,
 } from '../../support/product.js';
 import { mibIn, resize, untilGrown } from '../../support/resize.js';
+import { allProcessesOf, signalAll, statusOfProcess, suspendProcesses } from '../../support/suspension.js';
 
 const NINE_YEARS_MS = 9 * 365 * 86_400_000;
 
@@ -31,7 +31,7 @@ let cluster: Cluster;
 let one: LabHost;
 /** Runs etcd. */
 let two: LabHost;
-let suspended: number[] = [];
+let resume = (): void => undefined;
 
 beforeAll(async () => {
   ceph = await startCeph();
@@ -40,6 +40,9 @@ beforeAll(async () => {
   [one, two] = cluster.hosts as [LabHost, LabHost];
   for (const host of cluster.hosts) await installCephClient(host);
   await addCephPool(ceph, cluster.hosts);
+  await waitFor('the other host has imported the client', async () =>
+    (await two.ok('ps', '--format', '{{.Names}}')).includes('openebs-ceph'),
+  );
 });
 
 afterEach(async () => {
@@ -77,24 +80,17 @@ function write(text: string): string {
 }
 const READ = 'head -n 1 /data/file';
 
-function signal(pids: readonly number[], name: NodeJS.Signals): void {
-  for (const pid of pids) {
-    try {
-      process.kill(pid, name);
-    } catch {
-      // It has ended meanwhile.
-    }
-  }
+function qemusOf(host: LabHost): number[] {
+  const isAlive = (pid: number) => /^[^Z]/.test(statusOfProcess(pid, 'State'));
+  return allProcessesOf(host).filter(
+    (pid) => statusOfProcess(pid, 'Name').startsWith('qemu-storage') && isAlive(pid),
+  );
 }
 
-function qemusOf(host: LabHost): number[] {
-  return host.processes().filter((pid) => {
-    try {
-      return readFileSync(`/proc/${String(pid)}/comm`, 'utf8').startsWith('qemu-storage');
-    } catch {
-      return false;
-    }
-  });
+function signalQemu(signal: NodeJS.Signals): void {
+  const qemus = qemusOf(one);
+  expect(qemus).toHaveLength(1);
+  signalAll(qemus, signal);
 }
 
 /** Stops all processes of host one in the middle of a write, which has left QEMU but has not reached Ceph. */
@@ -103,17 +99,15 @@ async function suspendDuringWrite(): Promise<void> {
   await one.ok('exec', '-d', 'app', 'sh', '-c', `${write('stale')}; echo $? >/tmp/result`);
   const waiting = 'read _ writes </sys/dev/block/$(stat -c %Hd:%Ld /data)/inflight; echo $writes';
   await waitFor('the write waits', async () => Number(await inside(one, 'app', waiting)) > 0);
-  suspended = one.processes();
-  signal(suspended, 'SIGSTOP');
+  resume = suspendProcesses(one);
   await untilAlive(two, 1);
 }
 
 /** QEMU continues alone until it has ended, so that only Ceph can stop the write, and not the plugin. Returns the exit code of the write. */
 async function wakeUp(): Promise<string> {
   await ceph.mend(one);
-  signal(qemusOf(one), 'SIGCONT');
-  const hasEnded = (pid: number) => /^State:\s+Z/m.test(readFileSync(`/proc/${String(pid)}/status`, 'utf8'));
-  await waitFor('the old QEMU has ended', () => qemusOf(one).every(hasEnded));
+  signalQemu('SIGCONT');
+  await waitFor('the old QEMU has ended', () => qemusOf(one).length === 0);
   resume();
   return resultOfWrite();
 }
@@ -122,11 +116,6 @@ function resultOfWrite(): Promise<string> {
   return waitFor('the write has ended', () => inside(one, 'app', 'grep . /tmp/result'), {
     ignoreErrors: true,
   });
-}
-
-function resume(): void {
-  signal(suspended, 'SIGCONT');
-  suspended = [];
 }
 
 async function lockOf({ image }: Volume): Promise<{ id: string; locker: string; address: string }> {
@@ -190,9 +179,9 @@ it('refuses a copy of the host while the original answers', async () => {
   const directory = `openebs/containers/${volume.initiator}`;
   await execOk('mkdir', [`${two.lib}/copy`]);
   await execOk('cp', [`${one.lib}/${directory}/spec`, `${one.lib}/${directory}/secret`, `${two.lib}/copy/`]);
-  await createVolume(two, 'other', { pool: 'ceph' });
   const image = await one.ok('inspect', '--format', '{{.Image}}', volume.initiator);
-  const rights = ['--privileged', '--network', 'host', '-v', '/dev:/dev', '-v', '/var/lib/copy:/spec'];
+  const devices = ['--device', '/dev/fuse', '--device', '/dev/loop-control'];
+  const rights = [...devices, '--network', 'host', '-v', '/var/lib/copy:/spec'];
   const name = await one.ok('image', 'inspect', '--format', '{{index .RepoTags 0}}', image);
   await two.ok('run', '-d', '--name', 'copy', ...rights, name, 'rbd-initiator');
   await waitFor('the copy is refused', async () =>
@@ -293,7 +282,7 @@ it('refuses the initiator of a former user, which Docker starts at boot without 
 it('gives a host its volume back after its QEMU was killed, and after a power failure', async () => {
   const volume = await startApp('killed');
   const { address } = await lockOf(volume);
-  signal(qemusOf(one), 'SIGKILL');
+  signalQemu('SIGKILL');
   await one.ok('rm', '-f', 'app');
   await startIdle(one, 'app', 'killed', '--restart', 'always');
   await inside(one, 'app', `[ $(${READ}) = first ]; ${write('second')}`);
@@ -340,15 +329,27 @@ it('keeps its lock while it is cut off from Ceph for longer than Ceph watches a 
   expect(await lockOf(volume)).toMatchObject({ address });
 });
 
-it('mounts a volume whose records are older than its image', async () => {
+it('keeps a mounted volume, and mounts an unused one, after a restore of older records', async () => {
+  const withoutEtcd = async (script: string) => {
+    await cluster.stopEtcd();
+    await two.shellOk(`cd /var/lib; ${script}`);
+    await cluster.startEtcd();
+    for (const host of cluster.hosts) await untilUsable(host);
+  };
   const volume = await startApp('restored');
-  await one.ok('rm', '-f', 'app');
+  await createVolume(one, 'unused', { pool: 'ceph' });
+  await runOn(one, 'unused', write('first'));
+  await withoutEtcd('cp -a shared-etcd older-etcd');
+  await one.ok('stop', '-t', '0', 'app');
   await untilNoInitiator(one);
-  const { id } = JSON.parse(await ceph.rbd('info', '--format', 'json', volume.image)) as { id: string };
-  const claim = ['setxattr', `rbd_header.${id}`, `openebs.claim.${volume.id}`, '40'];
-  expect((await ceph.run('rados', '--pool', RBD_POOL, ...claim)).code).toBe(0);
-  expect(await runOnceReleased(two, 'restored', READ)).toBe('first');
-  expect(await runOnceReleased(one, 'restored', READ)).toBe('first');
+  for (const text of ['second', 'third']) await runOn(one, 'unused', write(text));
+  await one.ok('start', 'app');
+  const lock = await lockOf(volume);
+  await withoutEtcd('rm -r shared-etcd; mv older-etcd shared-etcd');
+  await waitFor('the attachment is recorded again', () => one.log().includes('restored the attachment'));
+  expect(await runOn(one, 'restored', READ)).toBe('first');
+  expect(await lockOf(volume)).toEqual(lock);
+  expect(await runOnceReleased(two, 'unused', READ)).toBe('third');
 });
 
 it('grows a mounted volume, and never shrinks its image', async () => {
