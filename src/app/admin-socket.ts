@@ -11,7 +11,6 @@ import type { Maintenance } from '../background/maintenance.js';
 import type { NodeRequests } from '../cluster/requests/nodes.js';
 import type { Ctx } from '../context.js';
 import type { AppError } from '../errors.js';
-import { listFailovers } from '../failover/view.js';
 import { readJournal } from '../registrator/journal-records.js';
 import { keys } from '../state/keys.js';
 import type { Volumes } from '../volumes/build.js';
@@ -77,6 +76,7 @@ export function openAdminSocket(ctx: Ctx, parts: AdminParts, mode: Serving | Ref
 }
 
 function servingRoutesOf(ctx: Ctx, parts: AdminParts, mode: Serving): Partial<AdminDeps> {
+  const { node, records } = mode.longWork.failover;
   return {
     requests: mode.clustering.requests,
     neighbours: mode.clustering.neighbours,
@@ -95,7 +95,7 @@ function servingRoutesOf(ctx: Ctx, parts: AdminParts, mode: Serving): Partial<Ad
       ctx,
       projects: mode.longWork.projects,
       projectMoves: mode.longWork.projectMoves,
-      failovers: () => listFailovers(mode.longWork.failover),
+      failovers: () => ({ host: records.nodeName(node), failovers: mode.longWork.protection.views() }),
     },
     backupRunRoutes: mode.longWork.backupRuns.routes,
     repositoryRoutes: mode.longWork.backups.repositoryRoutes,

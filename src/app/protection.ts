@@ -5,7 +5,6 @@ import { createStandbyEngine } from '../docker/standby-engine.js';
 import type { FailoverDeps } from '../failover/deps.js';
 import type { ProtectionDeps } from '../failover/protection/deps.js';
 import { Protection } from '../failover/protection/protection.js';
-import { Standby } from '../failover/protection/standby.js';
 import { keys } from '../state/keys.js';
 import { records } from '../state/records.js';
 import { decodeAll } from '../volumes/records/known-volumes.js';
@@ -28,6 +27,5 @@ export function startProtection(
       ),
     freeMemoryBytes: freemem,
   };
-  new Standby(deps).serve(ctx);
   return new Protection(ctx, deps);
 }

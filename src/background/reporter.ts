@@ -61,7 +61,7 @@ export interface ReporterDeps {
   readonly ownEvents: Pick<OwnEvents, 'subscribe'>;
   readonly upkeep: Pick<Upkeep, 'hear' | 'hasMounts'>;
   readonly waiting: Pick<WaitingContainers, 'hear' | 'problems'>;
-  readonly protection: Pick<Protection, 'hear'>;
+  readonly protection: Pick<Protection, 'hear' | 'views'>;
   /** Returns the problems of volumes on this host, by volume name. */
   readonly problems: () => Readonly<Record<string, string>>;
   /** Returns the names of the volumes whose data is missing on this host. */
@@ -118,6 +118,7 @@ export function startReporter(ctx: Ctx, deps: ReporterDeps, callbacks: ReporterC
       unmountedPools: deps.pools.unmounted(),
       snapshots: deps.summaries.all(),
       backups: deps.backups(),
+      failovers: deps.protection.views(),
       ...(found && { registrator: found }),
     };
   });

@@ -8,6 +8,10 @@ export interface StandbyEngine {
   /** Lists all containers that have this label, with any value. */
   containersWith(ctx: Ctx, label: string): Promise<JsonObject[]>;
   networks(ctx: Ctx): Promise<JsonObject[]>;
+  /** Returns what `docker info` shows. */
+  info(ctx: Ctx): Promise<JsonObject>;
+  /** Returns the names of the plugins that are enabled. */
+  plugins(ctx: Ctx): Promise<string[]>;
   /** Returns the names of the volumes of Docker's own driver. */
   localVolumes(ctx: Ctx): Promise<string[]>;
   /** Returns the memory that the processes of a container use, without the page cache; 0 if the engine does not measure it. */
@@ -25,6 +29,11 @@ export function createStandbyEngine(socket: string): StandbyEngine {
       return asList(await get(ctx, 'list the containers', '/containers/json', options)).map(asObject);
     },
     networks: async (ctx) => asList(await get(ctx, 'list the networks', '/networks', {})).map(asObject),
+    info: async (ctx) => asObject(await get(ctx, 'describe the engine', '/info', {})),
+    async plugins(ctx) {
+      const found = asList(await get(ctx, 'list the plugins', '/plugins', {})).map(asObject);
+      return found.filter(({ Enabled }) => Enabled === true).map(({ Name }) => asText(Name));
+    },
     async localVolumes(ctx) {
       const found = await get(ctx, 'list the volumes', '/volumes', { filters: { driver: ['local'] } });
       return asList(asObject(found)['Volumes']).map((volume) => asText(asObject(volume)['Name']));

@@ -28,7 +28,13 @@ type Deps = Pick<FailoverDeps, 'failovers' | 'liveness' | 'records'>;
 /** Answers from the cache, also without etcd. */
 export function listFailovers(deps: Deps): FailoverView[] {
   const nameOf = deps.records.nodeNames();
-  const all = deps.failovers.all().toSorted((one, other) => one.name.localeCompare(other.name));
+  // Nothing will ever change the record of a removed host that had no standby.
+  const isCurrent = ({ node, running, version }: FailoverRecord) =>
+    deps.records.isOfCluster(node) || (version !== null && running.length > 0);
+  const all = deps.failovers
+    .all()
+    .filter(isCurrent)
+    .toSorted((one, other) => one.name.localeCompare(other.name));
   return all.flatMap((record) => {
     const container = containerNameOf(record.name);
     const view: FailoverView = {

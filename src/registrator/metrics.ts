@@ -128,6 +128,8 @@ export interface MetricsSource {
   readonly snapshots?: Readonly<Record<string, Pick<VolumeRecord, 'snapshots' | 'snapshotSkip'>>>;
   /** By the names of the volumes of all hosts, so that a host that is down does not take its alerts with it. */
   readonly backups?: Readonly<Record<string, BackupHealth>>;
+  /** The projects of all hosts that have asked for failover. */
+  readonly failovers?: readonly { readonly state: string }[];
 }
 
 interface Scrape extends MetricsSource {
@@ -262,6 +264,18 @@ const groups: readonly MetricGroup[] = [
         'Pools of this host whose image or device is not mounted. `docker openebs pool ls` says why.',
     },
     read: ({ unmountedPools }) => ({ all: { unmounted: unmountedPools?.length } }),
+  },
+  {
+    prefix: 'openebs_projects_',
+    metrics: {
+      unprotected:
+        'Projects and containers of all hosts that have asked for failover, and cannot have it now. `docker openebs project ls` says why.',
+    },
+    read: ({ failovers }) => ({
+      all: {
+        unprotected: failovers?.filter(({ state }) => !['protected', 'stopped'].includes(state)).length,
+      },
+    }),
   },
   {
     prefix: 'openebs_event_stream_',

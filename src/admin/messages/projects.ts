@@ -25,6 +25,8 @@ export interface ProjectsMessage {
 
 /** GET /v1/failovers */
 export interface FailoversMessage {
+  /** The name of this host. */
+  readonly host: string;
   /** Of all hosts. */
   readonly failovers: readonly FailoverView[];
 }

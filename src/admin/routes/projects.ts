@@ -5,14 +5,14 @@ import type { Ctx } from '../../context.js';
 import { configurationShape as configuration } from '../../projects/manifest.js';
 import type { ProjectMoveRequests, ProjectRequests } from '../../projects/project-requests.js';
 import { get, post, postFiles } from '../endpoints.js';
-import type { FailoversMessage, FailoverView, ProjectsMessage } from '../messages.js';
+import type { FailoversMessage, ProjectsMessage } from '../messages.js';
 
 /** What the routes for projects need. */
 export interface ProjectRouteDeps {
   readonly ctx: Ctx;
   readonly projects: ProjectRequests;
   readonly projectMoves: ProjectMoveRequests;
-  readonly failovers: () => readonly FailoverView[];
+  readonly failovers: () => FailoversMessage;
 }
 
 const project = z.string();
@@ -43,7 +43,7 @@ export function addProjectRoutes(
   app: Express,
   { ctx, failovers, projects, projectMoves }: ProjectRouteDeps,
 ): void {
-  get(app, '/v1/failovers', (): FailoversMessage => ({ failovers: failovers() }));
+  get(app, '/v1/failovers', failovers);
   get(app, '/v1/projects', async (): Promise<ProjectsMessage> => ({ projects: await projects.list(ctx) }));
   get(app, '/v1/projects/:name', ({ params }) => projects.describe(ctx, String(params['name'])));
   get(app, '/v1/projects/:name/cost', ({ params }) => projects.estimate(ctx, String(params['name'])));

@@ -28,7 +28,7 @@ import { span, table } from '../output/table.js';
 import { confirmSnapshotCost, type YesOption } from '../snapshot-cost.js';
 import { type ComposeProject, readConfiguration } from './configuration.js';
 import { restoreFiles } from './project-files.js';
-import { standbyTable } from './standbys.js';
+import { withStandbys } from './standbys.js';
 
 const PATH = '/v1/projects';
 /** Longer than the plugin waits for an earlier operation, for a volume from the trash, or for the deletion of snapshots. */
@@ -161,15 +161,16 @@ export const listProjects: Run<QuietOption> = async ({ names: [project], options
     return listSnapshots(view, options);
   }
   if (options.quiet) return { document: { projects }, items: projects, text: lines(names) };
-  const { failovers } = await context.admin.get<FailoversMessage>('/v1/failovers');
+  const standbys = await context.admin.get<FailoversMessage>('/v1/failovers');
   const rows = projects.map(({ name, containers, snapshots }) => {
     const newest = snapshots.at(-1);
     return [name, String(containers.length), String(snapshots.length), newest ? ageOf(newest) : ''];
   });
-  const text = table(['PROJECT', 'CONTAINERS', 'SNAPSHOTS', 'NEWEST'], rows);
-  const tables =
-    failovers.length === 0 ? [text] : [...(rows.length > 0 ? [text] : []), standbyTable(failovers)];
-  return { document: { projects, failovers }, items: projects, text: tables.join('\n') };
+  const text = table(
+    ['PROJECT', 'CONTAINERS', 'SNAPSHOTS', 'NEWEST', 'HOST', 'STANDBY'],
+    withStandbys(rows, standbys),
+  );
+  return { document: { projects, failovers: standbys.failovers }, items: projects, text };
 };
 
 function listSnapshots({ name, snapshots, damaged }: ProjectView, { quiet }: QuietOption): Output {

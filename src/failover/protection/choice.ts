@@ -1,6 +1,6 @@
 /** Chooses the standby of a project, and supplies it. */
 import type { Ctx } from '../../context.js';
-import { AppError } from '../../errors.js';
+import { AppError, hasCode } from '../../errors.js';
 import { anywhere } from '../../lib/placement.js';
 import type { FailoverRecord } from '../../state/failover-record.js';
 import { isUnavailable } from '../../volumes/records/liveness.js';
@@ -17,6 +17,14 @@ export interface Search {
   readonly last: Delivered | null;
   /** Returns the memory of the other projects of this host that have that standby. */
   readonly promisedBytes: (node: string) => number;
+  /** Node -> the last copy that its engine has refused. The search adds to it. */
+  readonly failedCopies: Map<string, FailedCopy>;
+}
+
+/** A copy that would fail again, for example on a full disk, after it has sent gigabytes. */
+export interface FailedCopy {
+  readonly reason: string;
+  readonly untilMs: number;
 }
 
 /** The standby, or the reasons for none. */
@@ -40,6 +48,7 @@ interface Candidate {
 }
 
 const HOST_POLL_MS = 1000;
+const FAILED_COPY_MS = 300_000;
 const MOST_PROBLEMS = 20;
 
 /** Tries one host after the other, and sends the parcel only to the one that it chooses. */
@@ -104,13 +113,14 @@ async function tryHost(
   search: Search,
   candidate: Candidate,
 ): Promise<Delivered | Refusal> {
-  const { assessment, last } = search;
   const { host: node } = candidate;
   const host = `host ${deps.records.nodeName(node)}`;
   const unavailable = { reasons: [`${host} is unavailable`], isInDoubt: true };
   if (isUnavailable(deps.liveness, node)) return unavailable;
   if (!candidate.isPossible)
     return { reasons: [`${host} is ruled out (${candidate.reason})`], isInDoubt: false };
+  const failed = search.failedCopies.get(node);
+  if (failed && failed.untilMs > performance.now()) return { reasons: [failed.reason], isInDoubt: true };
   // A connection to a host without power fails only after minutes.
   const lost = new AbortController();
   const timer = setInterval(() => {
@@ -118,11 +128,7 @@ async function tryHost(
   }, HOST_POLL_MS).unref();
   const limited = { ...ctx, signal: AbortSignal.any([ctx.signal, lost.signal]) };
   try {
-    const memoryBytes = assessment.needs.memoryBytes + search.promisedBytes(node);
-    const verdict = await deps.link.request(limited, node, checkRoute, { ...assessment.needs, memoryBytes });
-    if (verdict.obstacles.length === 0)
-      return await deliver(limited, deps, assessment, { node, verdict, last });
-    return { reasons: verdict.obstacles.map((text) => `${host} ${text}`), isInDoubt: false };
+    return await checkAndDeliver(limited, deps, search, node);
   } catch (reason) {
     ctx.signal.throwIfAborted();
     return lost.signal.aborted ? unavailable : { reasons: [AppError.from(reason).message], isInDoubt: true };
@@ -131,11 +137,35 @@ async function tryHost(
   }
 }
 
-/** A failover needs a transaction. */
-function quorumProblems({ etcdHosts, node, records }: ProtectionDeps): string[] {
+async function checkAndDeliver(
+  ctx: Ctx,
+  deps: ProtectionDeps,
+  search: Search,
+  node: string,
+): Promise<Delivered | Refusal> {
+  const { assessment, failedCopies, last } = search;
+  const memoryBytes = assessment.needs.memoryBytes + search.promisedBytes(node);
+  const verdict = await deps.link.request(ctx, node, checkRoute, { ...assessment.needs, memoryBytes });
+  const reasons = verdict.obstacles.map((text) => `host ${deps.records.nodeName(node)} ${text}`);
+  if (reasons.length > 0) return { reasons, isInDoubt: false };
+  return deliver(ctx, deps, assessment, { node, verdict, last }).catch((reason: unknown) => {
+    if (hasCode(reason, 'conflict'))
+      failedCopies.set(node, {
+        reason: AppError.from(reason).message,
+        untilMs: performance.now() + FAILED_COPY_MS,
+      });
+    throw reason;
+  });
+}
+
+/** A failover needs a transaction, and so a majority of etcd without this host. */
+function quorumProblems({ etcdHosts, liveness, node, records }: ProtectionDeps): string[] {
   const hosts = etcdHosts();
-  if (hosts.length >= 3 || !hosts.includes(node)) return [];
-  return [
-    `etcd would stop together with host ${records.nodeName(node)}: the cluster needs three hosts that run a member of etcd`,
-  ];
+  const down = hosts.filter((one) => one !== node && isUnavailable(liveness, one));
+  if (!hosts.includes(node) || hosts.length - down.length - 1 > hosts.length / 2) return [];
+  const remedy =
+    hosts.length < 3
+      ? 'the cluster needs three hosts that run a member of etcd'
+      : `bring host ${down.map((one) => records.nodeName(one)).join(' or ')} back`;
+  return [`etcd would stop together with host ${records.nodeName(node)}: ${remedy}`];
 }

@@ -8,6 +8,7 @@ import { copiedPathsOf, referencesOf } from '../../projects/compose-references.j
 import type { Deployment, SavedContainer } from '../../projects/manifest.js';
 import { observeContainers } from '../../projects/observation.js';
 import { OF_EACH_HOST } from '../../projects/sending/paths.js';
+import type { PathKind } from '../../projects/sending/project-hosts.js';
 import type { FailoverDeps } from '../deps.js';
 import type { Observed } from './observation.js';
 import type { PathNeed } from './routes.js';
@@ -31,6 +32,13 @@ export interface ComposeFiles {
   readonly copied: ReadonlyMap<string, SavedContainer['copiedFiles']>;
 }
 
+/** Each host has its own version of these, and nobody must make them equal. */
+const SYSTEM_FILES = /^\/etc\/(passwd|group|shadow|hosts|resolv\.conf|nsswitch\.conf)$/;
+/** Disks, and local volumes. Another host can have the same path, with the data of something else. */
+const HOST_DATA =
+  /^\/(dev\/([shv]d[a-z]|xvd|nvme|mmcblk|md|dm-|zd|zvol\/|rbd|loop\d|mapper\/|disk\/)|var\/lib\/docker\/volumes\/.)/;
+/** A host that can serve `--gpus` has it. */
+const NVIDIA_DEVICE = '/dev/nvidiactl';
 /** Limits what a chain of `include` adds. */
 const MOST_COMPOSE_FILES = 50;
 
@@ -52,21 +60,35 @@ export async function readMountedFiles(
   const archives = new Map<string, Buffer>();
   const needs: PathNeed[] = [];
   const problems: string[] = [];
-  for (const path of new Set(specs.flatMap(pathsOf).filter((one) => one !== GRAPHICS_CARD))) {
+  for (const mounted of new Set(specs.flatMap(pathsOf))) {
+    const path = mounted === GRAPHICS_CARD ? NVIDIA_DEVICE : mounted;
     const kind = await deps.hosts.kindOf(ctx, deps.node, path);
-    if (OF_EACH_HOST.test(path)) needs.push({ path, kind, digest: null });
-    else if (written.includes(path))
-      problems.push(
-        `it can write to ${path}, which only its host has: mount it read-only, or put its data into an openebs volume`,
-      );
-    else if (kind === 'missing') problems.push(`it mounts ${path}, which no longer exists: put it back`);
-    else {
+    const problem = problemOfPath(path, kind, written.includes(path));
+    if (problem !== null) problems.push(problem);
+    else if (!isOfEachHost(path)) {
       const archive = await deps.hosts.pack(ctx, path);
       if (archive) archives.set(path, archive);
-      needs.push({ path, kind, digest: archive && digestOf(archive) });
-    }
+      needs.push({ path, kind, digest: archive && digestOf(archive), isLarge: archive === null });
+      if (archive && kind === 'file' && readTar(archive).length === 0)
+        problems.push(
+          `it mounts ${path}, which is a socket or a pipe of its host: put it below /run on each host`,
+        );
+    } else if (kind !== 'missing') needs.push({ path, kind, digest: null, isLarge: false });
   }
   return { archives, needs, problems };
+}
+
+function isOfEachHost(path: string): boolean {
+  return OF_EACH_HOST.test(path) || SYSTEM_FILES.test(path);
+}
+
+function problemOfPath(path: string, kind: PathKind, isWritable: boolean): string | null {
+  if (HOST_DATA.test(path))
+    return `it uses ${path}, which has other data on another host: put its data into an openebs volume`;
+  if (isOfEachHost(path)) return null;
+  if (isWritable)
+    return `it can write to ${path}, which only its host has: mount it read-only, or put its data into an openebs volume`;
+  return kind === 'missing' ? `it mounts ${path}, which no longer exists: put it back` : null;
 }
 
 /** Reads the files that the labels of the containers name, and those that these name. A single container has none. */

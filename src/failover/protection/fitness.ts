@@ -5,8 +5,7 @@ import type { Ctx } from '../../context.js';
 import { runsOn } from '../../docker/images.js';
 import { INSTALL_CEPH_CLIENT } from '../../lib/ceph-client.js';
 import { labelsOf, PROJECT_LABEL } from '../../lib/container-labels.js';
-import { asObject, asText, type JsonObject } from '../../lib/json.js';
-import { OF_EACH_HOST } from '../../projects/sending/paths.js';
+import { asList, asObject, asText, type JsonObject } from '../../lib/json.js';
 import { problemOfPort } from '../../projects/sending/ports.js';
 import { membersOf } from '../members.js';
 import { titleOf } from '../records.js';
@@ -25,7 +24,11 @@ export async function obstaclesTo(ctx: Ctx, deps: ProtectionDeps, needs: Needs):
   if (!deps.isSettled(name)) return ['has not removed the containers from before the last failover yet'];
   if ((await membersOf(ctx, deps, name)).length > 0)
     return [`has a ${titleOf(name)} too: remove one of them`];
-  const obstacles = [...(await takenNames(ctx, deps, needs)), ...(await lackingResources(ctx, deps, needs))];
+  const obstacles = [
+    ...(await takenNames(ctx, deps, needs)),
+    ...(await lackingResources(ctx, deps, needs)),
+    ...(await lackingFeatures(ctx, deps, needs)),
+  ];
   for (const network of needs.networks) obstacles.push(...(await networkObstacles(ctx, deps, name, network)));
   for (const path of needs.paths) obstacles.push(...(await pathObstacles(ctx, deps, path)));
   return obstacles;
@@ -60,6 +63,27 @@ async function lackingResources(ctx: Ctx, deps: ProtectionDeps, needs: Needs): P
   return obstacles;
 }
 
+async function lackingFeatures(ctx: Ctx, { standbyEngine }: ProtectionDeps, needs: Needs): Promise<string[]> {
+  const { NCPU, Plugins, Runtimes } = await standbyEngine.info(ctx);
+  const logDrivers = ['none', ...asList(asObject(Plugins)['Log']), ...(await standbyEngine.plugins(ctx))];
+  const hasDriver = (name: string) => logDrivers.includes(name) || logDrivers.includes(`${name}:latest`);
+  // The engine finds a runtime such as io.containerd.runsc.v1 by itself, and does not list it.
+  const hasRuntime = (name: string) => name in asObject(Runtimes) || name.includes('.');
+  return [
+    ...needs.runtimes
+      .filter((name) => !hasRuntime(name))
+      .map((name) => `lacks the runtime ${name}: install it there`),
+    ...needs.logDrivers
+      .filter((name) => !hasDriver(name))
+      .map((name) => `lacks the log driver ${name}: install it there`),
+    ...(needs.processors > Number(NCPU)
+      ? [
+          `has fewer processors than the limit of ${String(needs.processors)} of a container: lower that limit`,
+        ]
+      : []),
+  ];
+}
+
 async function networkObstacles(
   ctx: Ctx,
   deps: ProtectionDeps,
@@ -72,7 +96,8 @@ async function networkObstacles(
     return [`has another network with the name ${name}: remove it`];
   if (here) return addresses.flatMap((address) => addressObstacles(here, address));
   // Other drivers depend on the interfaces of a host, or on a swarm.
-  if (!isOwn && driver !== 'bridge') return [`lacks the ${driver} network ${name}: create it there`];
+  if (driver === 'overlay' || (!isOwn && driver !== 'bridge'))
+    return [`lacks the ${driver} network ${name}: create it there`];
   // Without fixed addresses, the network can have any subnet.
   if (addresses.length === 0) return [];
   const overlaps = (other: string) =>
@@ -114,22 +139,18 @@ function contains(subnet: string, inner: string): boolean {
 async function pathObstacles(
   ctx: Ctx,
   { hosts, node }: ProtectionDeps,
-  { path, kind, digest }: PathNeed,
+  { path, kind, digest, isLarge }: PathNeed,
 ): Promise<string[]> {
   const here = await hosts.kindOf(ctx, node, path);
-  if (here === 'missing') {
-    if (digest !== null) return [];
-    return [
-      OF_EACH_HOST.test(path) ? `lacks ${path}` : `lacks ${path}, which has more than 1 MiB: copy it there`,
-    ];
-  }
+  if (here === 'missing' && digest !== null) return [];
+  if (here === 'missing')
+    return [isLarge ? `lacks ${path}, which has more than 1 MiB: copy it there` : `lacks ${path}`];
   if (here === 'directory' && kind === 'file')
     return [`has a directory in place of the file ${path}: remove it`];
-  if (digest === null) return [];
+  if (digest === null && !isLarge) return [];
+  // Of a large one, the plugin only knows that it is large on both hosts.
   const archive = await hosts.pack(ctx, path);
-  return archive && digestOf(archive) === digest
-    ? []
-    : [`has a different ${path}: remove it there, or make both equal`];
+  return (archive && digestOf(archive)) === digest ? [] : [`has a different ${path}: make both equal`];
 }
 
 /** Returns the directories above these paths that this host lacks, parents first. */

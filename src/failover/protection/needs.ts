@@ -1,11 +1,10 @@
 /** Finds out what a project of this host needs of a standby, and what keeps it from running on any other host. */
 import type { Ctx } from '../../context.js';
-import { containersOf, placementOf, portsOf } from '../../docker/container-spec.js';
+import { containersOf, placementOf, portsOf, resourcesOf } from '../../docker/container-spec.js';
 import { AppError } from '../../errors.js';
 import { isAnonymousVolume } from '../../lib/anonymous-volumes.js';
 import { asList, asObject, asText, type JsonObject } from '../../lib/json.js';
 import type { Placement } from '../../lib/placement.js';
-import { quote } from '../../lib/text.js';
 import {
   ownVolumeNames,
   type SavedImage,
@@ -18,7 +17,7 @@ import { storingNode } from '../../volumes/records/volume.js';
 import { titleOf } from '../records.js';
 import type { ProtectionDeps } from './deps.js';
 import { type Archives, type ComposeFiles, readMountedFiles } from './files.js';
-import { FAILOVER_LABEL, type Observed } from './observation.js';
+import type { Observed } from './observation.js';
 import type { Needs, NetworkNeed } from './routes.js';
 
 /** The repository of the tags that keep images on a standby. */
@@ -72,6 +71,7 @@ export async function assess(
     ports: containers.filter(({ wasRunning }) => wasRunning).flatMap(({ spec }) => portsOf(spec)),
     networks: networks.map((network) => networkNeedOf(observed, network)),
     volumes,
+    ...engineNeedsOf(observed),
     usesCeph: stored.includes(null),
     paths: mounted.needs,
     copies: [...archives.keys()],
@@ -83,15 +83,13 @@ export async function assess(
 }
 
 /** Returns the problems that need no call to find. */
-export function ownProblemsOf(deps: ProtectionDeps, observed: Observed): string[] {
-  const { containers, labelValues, volumes } = observed;
+function ownProblemsOf(deps: ProtectionDeps, observed: Observed): string[] {
+  const { containers, labelProblems, volumes } = observed;
   const isMember = (key: string) => containers.some(({ id, name }) => [id, name, `/${name}`].includes(key));
   const host = deps.records.nodeName(deps.node);
   const off = `the setting CLUSTER_API of host ${host} is off: run "sudo ./install.sh CLUSTER_API=on" there`;
   return [
-    ...labelValues
-      .filter((value) => value !== 'true')
-      .map((value) => `its label ${FAILOVER_LABEL} has the value ${quote(value)}: use true or false`),
+    ...labelProblems,
     ...(deps.sharesEngine ? [] : [off]),
     ...volumes.flatMap((volume) => volumeProblemOf(deps, observed, volume) ?? []),
     ...containers.flatMap(({ name, spec }) =>
@@ -131,6 +129,18 @@ function foreignVolumeProblemOf({ members }: Observed, { name, spec }: SavedVolu
   const member = members.find(mountOf) ?? {};
   const place = `${asText(mountOf(member)?.['Destination'])} of ${asText(member['Name']).slice(1)}`;
   return `${place} is an anonymous local volume: mount an openebs volume there, or a tmpfs if its data may be lost`;
+}
+
+/** An engine refuses a container that asks for more than it has. */
+function engineNeedsOf({ containers }: Observed): Pick<Needs, 'runtimes' | 'logDrivers' | 'processors'> {
+  const settings = containers.map(({ spec }) => asObject(spec['HostConfig']));
+  const distinct = (values: readonly unknown[]) =>
+    [...new Set(values.map(asText))].filter((one) => one !== '');
+  return {
+    runtimes: distinct(settings.map(({ Runtime }) => Runtime)),
+    logDrivers: distinct(settings.map(({ LogConfig }) => asObject(LogConfig)['Type'])),
+    processors: Math.max(0, ...containers.map(({ spec }) => resourcesOf(spec).processors ?? 0)),
+  };
 }
 
 function networkNeedOf({ name: project, containers }: Observed, network: SavedNetwork): NetworkNeed {

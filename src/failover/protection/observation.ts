@@ -2,6 +2,7 @@
 import type { Ctx } from '../../context.js';
 import { labelsOf } from '../../lib/container-labels.js';
 import { asList, asObject, asText, type JsonObject } from '../../lib/json.js';
+import { quote } from '../../lib/text.js';
 import type { ProjectObjects } from '../../projects/manifest.js';
 import { observeObjects } from '../../projects/observation.js';
 import type { FailoverDeps } from '../deps.js';
@@ -15,8 +16,8 @@ export interface Observed extends ProjectObjects {
   readonly name: string;
   /** The inspections of its containers, the oldest first. */
   readonly members: readonly JsonObject[];
-  /** The values that its containers give the label, except `false`. */
-  readonly labelValues: readonly string[];
+  /** Why a label of its containers does not count. */
+  readonly labelProblems: readonly string[];
   /** The names of the containers whose last start has failed, for example because they wait for a volume. */
   readonly unstarted: readonly string[];
 }
@@ -26,10 +27,9 @@ type Deps = Pick<FailoverDeps, 'engine' | 'records'>;
 /** Returns null if this host has no container of that name or project that asks for failover. */
 export async function observe(ctx: Ctx, deps: Deps, name: string): Promise<Observed | null> {
   const members = await membersOf(ctx, deps, name);
-  const values = new Set<string>();
-  for (const member of members) values.add(await ownLabelOf(ctx, deps, member));
-  values.delete('false');
-  if (values.size === 0) return null;
+  const asking = members.filter((member) => (labelsOf(member)[FAILOVER_LABEL] ?? 'false') !== 'false');
+  if (asking.length === 0) return null;
+  const labelProblems = await labelProblemsOf(ctx, deps, asking);
   // It needs all volumes that it mounts, also those of other projects.
   const required = members.flatMap(({ Mounts }) =>
     asList(Mounts).map((one) => asText(asObject(one)['Name'])),
@@ -39,13 +39,27 @@ export async function observe(ctx: Ctx, deps: Deps, name: string): Promise<Obser
     .filter(({ State }) => asText(asObject(State)['Error']) !== '')
     .map(({ Name }) => asText(Name).slice(1));
   const volumes = objects.volumes.filter(({ isMounted }) => isMounted);
-  return { ...objects, volumes, name, members, labelValues: [...values], unstarted };
+  return { ...objects, volumes, name, members, labelProblems, unstarted };
 }
 
 /** The author of an image must not decide that a container and its secrets go to another host. */
-async function ownLabelOf(ctx: Ctx, { engine }: Deps, member: JsonObject): Promise<string> {
-  const value = labelsOf(member)[FAILOVER_LABEL];
-  if (value === undefined) return 'false';
-  const image = await engine.inspect(ctx, 'images', asText(member['Image']));
-  return labelsOf(image)[FAILOVER_LABEL] === value ? 'false' : asText(value);
+async function labelProblemsOf(ctx: Ctx, { engine }: Deps, asking: readonly JsonObject[]): Promise<string[]> {
+  const [invalid, inherited] = [new Set<string>(), new Set<string>()];
+  let hasOwnLabel = false;
+  for (const member of asking) {
+    const value = asText(labelsOf(member)[FAILOVER_LABEL]);
+    const image = await engine.inspect(ctx, 'images', asText(member['Image']));
+    if (labelsOf(image)[FAILOVER_LABEL] === value) inherited.add(asText(asObject(member['Config'])['Image']));
+    else if (value === 'true') hasOwnLabel = true;
+    else invalid.add(value);
+  }
+  return [
+    ...[...invalid].map(
+      (value) => `its label ${FAILOVER_LABEL} has the value ${quote(value)}: use true or false`,
+    ),
+    ...(hasOwnLabel ? [] : [...inherited]).map(
+      (image) =>
+        `the label ${FAILOVER_LABEL} does not count, because the image ${image} has it too: build the image without it, or give the container the value false`,
+    ),
+  ];
 }

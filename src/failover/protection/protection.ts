@@ -14,10 +14,12 @@ import { AppError, hasCode } from '../../errors.js';
 import { labelsOf, PROJECT_LABEL } from '../../lib/container-labels.js';
 import { asList, asText } from '../../lib/json.js';
 import { failoverName, type FailoverRecord, SINGLE_CONTAINER } from '../../state/failover-record.js';
+import { keys } from '../../state/keys.js';
 import { isUnavailable } from '../../volumes/records/liveness.js';
 import { storingNode } from '../../volumes/records/volume.js';
 import { titleOf } from '../records.js';
-import { chooseStandby } from './choice.js';
+import { type FailoverView, listFailovers } from '../view.js';
+import { chooseStandby, type FailedCopy } from './choice.js';
 import type { Delivered } from './delivery.js';
 import type { ProtectionDeps } from './deps.js';
 import { type ComposeFiles, readComposeFiles } from './files.js';
@@ -25,6 +27,7 @@ import { assess } from './needs.js';
 import { FAILOVER_LABEL, observe, type Observed } from './observation.js';
 import { type Cover, presenceOf, withCover, withPresence } from './record-changes.js';
 import { Rounds } from './rounds.js';
+import { Standby } from './standby.js';
 
 /** Files, ports and images change without an event on this host. */
 const RECHECK_MS = 60_000;
@@ -40,9 +43,10 @@ interface Project {
   compose?: { readonly containers: string; readonly files: ComposeFiles };
   delivered?: Delivered | null;
   memoryBytes?: number;
+  failedCopies?: Map<string, FailedCopy>;
 }
 
-/** Protects the projects of this host until the signal aborts. A host without any has no timer. */
+/** Protects the projects of this host, and stands by for others, until the signal aborts. A host without any has no timer. */
 export class Protection {
   readonly #ctx: Ctx;
   readonly #deps: ProtectionDeps;
@@ -51,11 +55,14 @@ export class Protection {
   readonly #recordings: Rounds;
   readonly #supplies: Rounds;
   readonly #watch: Rounds;
+  readonly #standby: Standby;
   #surroundings = '';
 
   constructor(ctx: Ctx, deps: ProtectionDeps) {
     this.#ctx = ctx;
     this.#deps = deps;
+    this.#standby = new Standby(deps);
+    this.#standby.serve(ctx);
     this.#searches = new Rounds(ctx, 'list the containers that ask for failover', () => this.#search());
     this.#recordings = new Rounds(ctx, 'record a project for its failover', (name) => this.#record(name));
     this.#supplies = new Rounds(ctx, 'find a standby', (name) => this.#supply(name));
@@ -71,13 +78,22 @@ export class Protection {
     if (failoverName.safeParse(name).success) this.#recordings.request(name);
   }
 
+  /** Returns the projects of all hosts that have asked for failover. */
+  views(): FailoverView[] {
+    return listFailovers(this.#deps);
+  }
+
   /** Follows Docker's events. The stream begins with a gap. */
   hear(item: StreamItem): void {
+    this.#standby.hear(item);
     if (item.kind === 'gap') {
       if (item.gap.reason !== 'renewed') this.#searches.request('');
       return;
     }
     const { type, action, attributes } = item.event;
+    if (type === 'network')
+      for (const [name, { observed }] of this.#projects)
+        if (observed.containers.some(({ id }) => id === attributes['container'])) this.check(name);
     if (type !== 'container' || !ACTIONS.has(action)) return;
     const followed = this.#recordings.names();
     for (const name of namesOf(attributes[PROJECT_LABEL], [attributes['name'], attributes['oldName']]))
@@ -110,8 +126,15 @@ export class Protection {
       before?.arrival || !deps.isSettled(name)
         ? record
         : withPresence(record, observed && presenceOf(observed), writer);
+    // The cache of a host that was cut off does not show yet that it has lost the project.
+    const unlessEvicted = {
+      if: [{ key: keys.projectEviction(node, name), absent: true as const }],
+      then: [],
+    };
     const record =
-      observed || this.#isAboutThisHost(before) ? await failovers.change(ctx, name, change) : null;
+      observed || this.#isAboutThisHost(before)
+        ? await failovers.change(ctx, name, change, unlessEvicted)
+        : null;
     this.#follow(name, isProtectable(record, node) ? observed : null);
     if (record?.namesakes.includes(node) && !before?.namesakes.includes(node))
       this.#report(name, {
@@ -157,15 +180,18 @@ export class Protection {
     const [ctx, deps, { observed }] = [this.#ctx, this.#deps, project];
     const containers = observed.containers.map(({ id, wasRunning }) => [id, wasRunning]).join();
     // Files that are edited later do not describe these containers.
-    if (project.compose?.containers !== containers)
+    if (project.compose?.containers !== containers) {
       project.compose = { containers, files: await readComposeFiles(ctx, deps, observed) };
+      project.failedCopies?.clear();
+    }
+    const failedCopies = (project.failedCopies ??= new Map<string, FailedCopy>());
     const assessment = await assess(ctx, deps, observed, project.compose.files);
     project.memoryBytes = assessment.needs.memoryBytes;
     const promisedBytes = (standby: string) =>
       [...this.#projects]
         .filter(([name]) => name !== record.name && deps.failovers.get(name)?.standby === standby)
         .reduce((sum, [, { memoryBytes = 0 }]) => sum + memoryBytes, 0);
-    const search = { record, assessment, last: project.delivered ?? null, promisedBytes };
+    const search = { record, assessment, last: project.delivered ?? null, promisedBytes, failedCopies };
     const { cover, delivered } = await chooseStandby(ctx, deps, search);
     project.delivered = delivered;
     return cover;

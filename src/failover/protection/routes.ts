@@ -11,6 +11,8 @@ const pathNeed = z.object({
   kind: z.enum(['directory', 'file', 'missing', 'unknown']),
   /** Of its content. Null: the parcel has no copy, so the standby needs its own. */
   digest: z.string().nullable(),
+  /** True if that is because of its size. */
+  isLarge: z.boolean(),
 });
 /** A path that a project mounts. */
 export type PathNeed = z.infer<typeof pathNeed>;
@@ -37,6 +39,10 @@ const needsShape = z.object({
     .readonly(),
   networks: z.array(networkNeed).readonly(),
   volumes: texts,
+  runtimes: texts,
+  logDrivers: texts,
+  /** The highest limit of one container. */
+  processors: z.number(),
   usesCeph: z.boolean(),
   paths: z.array(pathNeed).readonly(),
   /** The paths of all files in the parcel. */

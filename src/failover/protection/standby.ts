@@ -2,6 +2,7 @@
 import { Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import type { Ctx } from '../../context.js';
+import type { StreamItem } from '../../docker/docker-event.js';
 import { AppError, hasCode } from '../../errors.js';
 import { parseJson } from '../../lib/json.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
@@ -64,6 +65,12 @@ export class Standby {
       .then(() => this.#tidying?.request(''));
   }
 
+  /** Follows Docker's events, because `docker image prune --all` also deletes the images of a standby. */
+  hear(item: StreamItem): void {
+    if (item.kind === 'event' && item.event.type === 'image' && item.event.action === 'delete')
+      this.#tidying?.request('');
+  }
+
   async #check(ctx: Ctx, needs: Needs): Promise<Verdict> {
     const { name, images, copies } = needs;
     const obstacles = await obstaclesTo(ctx, this.#deps, needs);
@@ -95,8 +102,7 @@ export class Standby {
     const kept = await parcels.list();
     if (!sharesEngine && kept.length === 0) return null;
     for (const key of kept) {
-      if (await this.#isNeeded(ctx, key))
-        for (const tag of (await parcels.find(key))?.tags ?? []) needed.add(tag);
+      if (await this.#isNeeded(ctx, key)) for (const tag of await this.#verify(ctx, key)) needed.add(tag);
       else await parcels.delete(key);
     }
     const present = await engine.tagsOf(ctx, STANDBY_IMAGES);
@@ -107,6 +113,22 @@ export class Standby {
         if (!hasCode(reason, 'conflict')) throw reason;
       });
     return needed.size > 0 ? TIDY_MS : null;
+  }
+
+  /** Returns the tags of a parcel. If it could not start, the record loses its version, so that its host sends all again at once. */
+  async #verify(ctx: Ctx, key: ParcelKey): Promise<readonly string[]> {
+    const { engine, failovers, node, parcels } = this.#deps;
+    const received = await parcels.find(key);
+    let isComplete = received !== null;
+    for (const { image } of received?.parcel.containers ?? [])
+      isComplete &&= (await engine.inspect(ctx, 'images', image.id)) !== null;
+    if (!isComplete)
+      await failovers.change(ctx, key.name, (now) =>
+        now?.standby === node && now.version === key.version && !now.arrival
+          ? { ...now, version: null }
+          : now,
+      );
+    return received?.tags ?? [];
   }
 
   #expectedTags(): string[] {

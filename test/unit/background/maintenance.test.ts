@@ -125,7 +125,7 @@ function start(duplicate: DuplicateNode = { host: null, isChecked: true }): Main
     moveRemains: { tidy: () => Promise.resolve() },
     summaries: { check: () => Promise.resolve(), all: () => ({}) },
     backups: () => ({}),
-    protection: { hear: () => undefined },
+    protection: { hear: () => undefined, views: () => [] },
     ownEvents: { subscribe: () => undefined },
     autogrow: { check: () => Promise.resolve([]) },
     use: { measure: () => Promise.resolve([]), all: () => [], pools: () => ({}) },
