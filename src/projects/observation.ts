@@ -98,7 +98,7 @@ export async function inspectMembers(ctx: Ctx, { engine }: Deps, project: string
 }
 
 /** Root reads and writes the files that labels name. So a label that the image may have set does not count. */
-async function ownLabelsOf(
+export async function ownLabelsOf(
   container: JsonObject | undefined,
   inspectImage: InspectImage,
 ): Promise<JsonObject> {

@@ -120,7 +120,7 @@ export function waitForVoters(host: LabHost, count: number): Promise<FormationMe
 }
 
 /** Returns the last lines of the plugin's log, without stack traces. */
-function endOfLog(host: LabHost): string {
+export function endOfLog(host: LabHost): string {
   const lines = [
     ...host
       .log()

@@ -3,6 +3,7 @@ import type { Ctx } from '../../context.js';
 import { containersOf, placementOf, portsOf, resourcesOf } from '../../docker/container-spec.js';
 import { AppError } from '../../errors.js';
 import { isAnonymousVolume } from '../../lib/anonymous-volumes.js';
+import { labelsOf } from '../../lib/container-labels.js';
 import { asList, asObject, asText, type JsonObject } from '../../lib/json.js';
 import type { Placement } from '../../lib/placement.js';
 import {
@@ -11,6 +12,7 @@ import {
   type SavedNetwork,
   type SavedVolume,
 } from '../../projects/manifest.js';
+import { ownLabelsOf } from '../../projects/observation.js';
 import { isOwnNetwork } from '../../projects/replacement.js';
 import { isOnEveryHost } from '../../projects/sending/survey.js';
 import { storingNode } from '../../volumes/records/volume.js';
@@ -22,6 +24,7 @@ import type { Needs, NetworkNeed } from './routes.js';
 
 /** The repository of the tags that keep images on a standby. */
 export const STANDBY_IMAGES = 'openebs-standby';
+const CONSTRAINT_LABEL = 'openebs.constraint';
 
 /** A project that is ready to be sent, unless it has problems. */
 export interface Assessment {
@@ -77,7 +80,7 @@ export async function assess(
     copies: [...archives.keys()],
     memoryBytes: await memoryOf(ctx, deps, observed),
   };
-  const constraints = constraintsOf(observed, problems);
+  const constraints = await constraintsOf(ctx, deps, observed, problems);
   const storingNodes = stored.filter((node) => node !== null);
   return { observed, compose, archives, needs, constraints, storingNodes, problems };
 }
@@ -174,13 +177,22 @@ async function memoryOf(
 }
 
 /** @param problems gets one for each invalid label */
-function constraintsOf({ containers }: Observed, problems: string[]): Placement['constraints'] {
-  return containers.flatMap(({ name, spec }) => {
+async function constraintsOf(
+  ctx: Ctx,
+  { engine }: ProtectionDeps,
+  { members }: Observed,
+  problems: string[],
+): Promise<Placement['constraints']> {
+  const constraints: Placement['constraints'][number][] = [];
+  for (const member of members.filter((one) => CONSTRAINT_LABEL in labelsOf(one))) {
+    const Labels = await ownLabelsOf(member, (id) => engine.inspect(ctx, 'images', id));
     try {
-      return placementOf(spec)?.constraints ?? [];
+      constraints.push(...(placementOf({ Labels })?.constraints ?? []));
     } catch (reason) {
-      problems.push(`a label of ${name} is invalid: ${AppError.from(reason).message}`);
-      return [];
+      problems.push(
+        `a label of ${asText(member['Name']).slice(1)} is invalid: ${AppError.from(reason).message}`,
+      );
     }
-  });
+  }
+  return constraints;
 }

@@ -2,14 +2,14 @@
  * What the plugin prepares and reports before a host is lost, and what arrives on the standby. Traps 8 to 13 are those of
  * docs/decisions/failover.md. The tests build on each other.
  */
-import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest';
 import type { FailoversMessage, FailoverView } from '../../../src/admin/messages.js';
 import { openebs, openebsOk, untilStatus, withCli } from '../../support/cli.js';
 import { installCompose } from '../../support/compose-project.js';
 import { whyNoConda } from '../../support/conda.js';
 import { killAt, startCrashHost } from '../../support/crash.js';
 import { LONG_WAIT_MS, waitFor } from '../../support/exec.js';
-import { closeAll, initCluster, joinCluster, waitForVoters } from '../../support/forming.js';
+import { closeAll, endOfLog, initCluster, joinCluster, waitForVoters } from '../../support/forming.js';
 import type { LabHost } from '../../support/lab.js';
 import { askAdmin, createVolume, inside, recordsOf, untilUsable } from '../../support/product.js';
 
@@ -114,6 +114,12 @@ END
       chmod 600 .env; chmod 750 .; chown -R 1234:5678 .; docker network create proxy`);
     await inProject(one, 'docker compose up -d');
   }, 1_200_000);
+
+  beforeEach(({ onTestFailed }) => {
+    onTestFailed(() => {
+      for (const host of hosts) console.log(`${host.name}:\n${endOfLog(host)}`);
+    });
+  });
 
   afterAll(() => closeAll(hosts));
 
