@@ -200,7 +200,7 @@ END
     );
     expect(one.log()).toContain('container writable cannot fail over');
     for (const host of [two, three]) expect(await parcelsOn(host)).not.toContain('container.');
-    await openebsOk(one, 'volume move near three');
+    await openebsOk(one, 'volume move --restart near three');
     await untilStandby('near', 'two');
     await remove(one, 'inherited', 'lender', ...Object.keys(cases));
   });
