@@ -8,7 +8,7 @@ import { FailoverRecords } from '../failover/records.js';
 import { BootHold } from '../failover/takeover/boot-hold.js';
 import { Takeovers } from '../failover/takeover/takeovers.js';
 import type { SendingDeps } from '../projects/sending/deps.js';
-import type { Scheduling } from '../volumes/scheduling.js';
+import type { Volumes } from '../volumes/build.js';
 import type { ProjectParts } from './projects.js';
 import { startProtection } from './protection.js';
 
@@ -24,12 +24,17 @@ export function startFailover(
   ctx: Ctx,
   parts: ProjectParts,
   sending: SendingDeps,
-  scheduling: Scheduling,
+  { cephPools, scheduling }: Pick<Volumes, 'cephPools' | 'scheduling'>,
 ): StartedFailover {
   const failover = buildFailoverDeps(parts, sending);
   const takeovers = startTakeovers(ctx, parts, failover);
   const isSettled = (name: string) => takeovers.isSettled(name);
-  const protection = startProtection(ctx, parts, { ...failover, isSettled, scheduling });
+  const protection = startProtection(ctx, parts, {
+    ...failover,
+    isSettled,
+    reachesPool: (caller, pool) => cephPools.isReadable(caller, pool),
+    scheduling,
+  });
   takeovers.onSettled((name) => {
     protection.check(name);
   });

@@ -85,7 +85,7 @@ export function startLongWork(ctx: Ctx, parts: ProjectParts, volumes: Volumes): 
     moves,
     drains,
     projectMoves,
-    ...startFailover(ctx, parts, projectMoves.deps, volumes.scheduling),
+    ...startFailover(ctx, parts, projectMoves.deps, volumes),
   };
   return { resizes, snapshots, rollbacks, filling, imports, projects, ...ofRunner, ...ofMoves, ...ofBackups };
 }

@@ -14,7 +14,7 @@ import type { ProjectParts } from './projects.js';
 export function startProtection(
   ctx: Ctx,
   { cluster: { cache, link }, host }: ProjectParts,
-  given: FailoverDeps & Pick<ProtectionDeps, 'isSettled' | 'scheduling'>,
+  given: FailoverDeps & Pick<ProtectionDeps, 'isSettled' | 'reachesPool' | 'scheduling'>,
 ): Protection {
   const deps: ProtectionDeps = {
     ...given,

@@ -12,8 +12,10 @@ export interface StandbyEngine {
   info(ctx: Ctx): Promise<JsonObject>;
   /** Returns the names of the plugins that are enabled. */
   plugins(ctx: Ctx): Promise<string[]>;
-  /** Returns the names of the volumes of Docker's own driver. */
-  localVolumes(ctx: Ctx): Promise<string[]>;
+  /** Lists the volumes of Docker's own driver. */
+  localVolumes(ctx: Ctx): Promise<JsonObject[]>;
+  /** Returns the paths of this host that running containers mount. */
+  mountedPaths(ctx: Ctx): Promise<string[]>;
   /** Returns the memory that the processes of a container use, without the page cache; 0 if the engine does not measure it. */
   usedMemoryBytes(ctx: Ctx, container: string): Promise<number>;
 }
@@ -36,7 +38,11 @@ export function createStandbyEngine(socket: string): StandbyEngine {
     },
     async localVolumes(ctx) {
       const found = await get(ctx, 'list the volumes', '/volumes', { filters: { driver: ['local'] } });
-      return asList(asObject(found)['Volumes']).map((volume) => asText(asObject(volume)['Name']));
+      return asList(asObject(found)['Volumes']).map(asObject);
+    },
+    async mountedPaths(ctx) {
+      const running = asList(await get(ctx, 'list the containers', '/containers/json', {})).map(asObject);
+      return running.flatMap(({ Mounts }) => asList(Mounts).map((one) => asText(asObject(one)['Source'])));
     },
     async usedMemoryBytes(ctx, container) {
       const options = { stream: false, 'one-shot': true };

@@ -1,6 +1,7 @@
 /** Keeps what other hosts have sent to this standby, in files that only root can read. */
 import { mkdir, readdir, readFile, rm } from 'node:fs/promises';
 import path from 'node:path';
+import { isDeepStrictEqual } from 'node:util';
 import { z } from 'zod';
 import { AppError } from '../errors.js';
 import { removeUnfinished, unlessMissing, writeFileAtomic } from '../lib/files.js';
@@ -24,6 +25,8 @@ export const standbyParcelShape = z.object({
 });
 /** All that a standby needs to start a project. It contains secrets: it never goes into shared state or a log. */
 export type StandbyParcel = z.infer<typeof standbyParcelShape>;
+
+const digestsShape = z.record(z.string(), z.string());
 
 /** Names one parcel. */
 export type ParcelKey = Pick<StandbyParcel, 'name' | 'version'>;
@@ -71,9 +74,26 @@ export class ReceivedParcels {
     return rm(this.#fileOf(key), { force: true });
   }
 
+  /** Returns path -> digest of the files that a project had when it last ran on this host. */
+  async formerFiles(name: string): Promise<Readonly<Record<string, string>>> {
+    const text = await unlessMissing(readFile(this.#digestsOf(name), 'utf8'));
+    return digestsShape.safeParse(parseJson(text ?? '')).data ?? {};
+  }
+
+  /** Notes the files of a project of this host, so that it may bring newer ones when it returns. */
+  async noteFiles(name: string, digests: Readonly<Record<string, string>>): Promise<void> {
+    if (isDeepStrictEqual(digests, await this.formerFiles(name))) return;
+    await mkdir(this.#directory, { recursive: true, mode: 0o700 });
+    await writeFileAtomic(this.#digestsOf(name), JSON.stringify(digests));
+  }
+
   /** Removes what a crash has left. Call it before the first `save`. */
   removeUnfinished(): Promise<void> {
     return removeUnfinished(this.#directory);
+  }
+
+  #digestsOf(name: string): string {
+    return path.join(this.#directory, `${name}.files.json`);
   }
 
   #fileOf({ name, version }: ParcelKey): string {

@@ -1,13 +1,15 @@
 /** Creates a project on this host from the parcel that it has received as a standby. No step calls another host. */
 import type { Ctx } from '../context.js';
-import { AppError } from '../errors.js';
+import { AppError, hasCode } from '../errors.js';
 import type { SavedContainer } from '../projects/manifest.js';
 import { createContainers, createNetworks } from '../projects/replacement.js';
 import { sparingNewerTags } from '../projects/sending/images.js';
 import { introduceVolumes, type Parcel } from '../projects/sending/parcel.js';
 import type { FailoverRecord } from '../state/failover-record.js';
+import { digestOf, isReplaceable, namesIn } from './archives.js';
 import type { FailoverDeps } from './deps.js';
 import type { StandbyParcel } from './parcels.js';
+import { titleOf } from './records.js';
 
 /**
  * Creates what is missing of the files, networks and containers, and leaves the containers stopped. It can be repeated. Returns the
@@ -37,13 +39,36 @@ async function requireVolumes(ctx: Ctx, { records }: FailoverDeps, { volumes }: 
       throw new AppError('not_found', `volume ${name} was removed: check "docker openebs trash ls"`);
 }
 
-/** Never overwrites what this host had before: it may belong to something else. */
+/** Overwrites only what the project itself has left on this host: anything else may belong to something else. */
 async function placeFiles(ctx: Ctx, deps: FailoverDeps, received: StandbyParcel): Promise<void> {
   const placed = new Set(received.placed);
-  for (const { path } of received.files)
-    if ((await deps.hosts.kindOf(ctx, deps.node, path)) === 'missing') placed.add(path);
+  for (const file of received.files.filter(({ path }) => !placed.has(path)))
+    if (await mustPlace(ctx, deps, received.name, file)) placed.add(file.path);
   if (placed.size > (received.placed?.length ?? 0))
     await deps.parcels.save({ ...received, placed: [...placed] });
   for (const { path, base64 } of received.files.filter((one) => placed.has(one.path)))
     await deps.hosts.unpack(ctx, path, Buffer.from(base64, 'base64'));
+}
+
+async function mustPlace(
+  ctx: Ctx,
+  { hosts, node, parcels }: FailoverDeps,
+  name: string,
+  { path, base64 }: StandbyParcel['files'][number],
+): Promise<boolean> {
+  if ((await hosts.kindOf(ctx, node, path)) === 'missing') return true;
+  const archive = Buffer.from(base64, 'base64');
+  const names = namesIn(archive);
+  if (names.length === 0) return false;
+  const present = await hosts.pack(ctx, path).catch((reason: unknown) => {
+    if (hasCode(reason, 'conflict')) return null;
+    throw reason;
+  });
+  if (present && digestOf(present) === digestOf(archive)) return false;
+  if (present && isReplaceable(present, (await parcels.formerFiles(name))[path], names)) return true;
+  ctx.log.warn(
+    { project: titleOf(name), path },
+    'this host keeps its own version of a file of the project: check it before you run Compose',
+  );
+  return false;
 }

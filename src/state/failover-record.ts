@@ -32,6 +32,8 @@ export const failoverRecord = codec('failover', {
   volumes: texts,
   /** The IDs that its images have on its host. */
   images: texts,
+  /** The IDs of its containers, and the host that has recorded them. New containers need a new parcel. */
+  observed: z.looseObject({ node: z.string(), containers: texts }).optional(),
   /** Counts its failovers. */
   number: z.int().nonnegative(),
   /** The hosts that run another project with this name, which therefore cannot fail over. */

@@ -147,7 +147,7 @@ async function checkAndDeliver(
   const memoryBytes = assessment.needs.memoryBytes + search.promisedBytes(node);
   const verdict = await deps.link.request(ctx, node, checkRoute, { ...assessment.needs, memoryBytes });
   const reasons = verdict.obstacles.map((text) => `host ${deps.records.nodeName(node)} ${text}`);
-  if (reasons.length > 0) return { reasons, isInDoubt: false };
+  if (reasons.length > 0) return { reasons, isInDoubt: verdict.isInDoubt };
   return deliver(ctx, deps, assessment, { node, verdict, last }).catch((reason: unknown) => {
     if (hasCode(reason, 'conflict'))
       failedCopies.set(node, {

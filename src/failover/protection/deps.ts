@@ -1,4 +1,5 @@
 /** What the protection of projects needs from the rest of the plugin. */
+import type { Ctx } from '../../context.js';
 import type { StandbyEngine } from '../../docker/standby-engine.js';
 import type { Link } from '../../link/link.js';
 import type { Scheduling } from '../../volumes/scheduling.js';
@@ -13,6 +14,8 @@ export interface ProtectionDeps extends FailoverDeps {
   readonly isSettled: (name: string) => boolean;
   /** Resolves with true if this host can mount volumes of Ceph pools. */
   readonly hasCephClient: () => Promise<boolean>;
+  /** Resolves with true if the Ceph of a pool answers this host. */
+  readonly reachesPool: (ctx: Ctx, pool: string) => Promise<boolean>;
   /** Returns the hosts that run a member of the plugin's own etcd. */
   readonly etcdHosts: () => readonly string[];
   readonly freeMemoryBytes: () => number;

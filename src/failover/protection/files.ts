@@ -1,14 +1,16 @@
 /** Collects the files of this host that go to the standby: small ones that a project mounts read-only, and those of Compose. */
-import { createHash } from 'node:crypto';
 import { posix } from 'node:path';
 import type { Ctx } from '../../context.js';
 import { GRAPHICS_CARD, pathsOf, writablePathsOf } from '../../docker/container-spec.js';
+import type { ProjectEngine } from '../../docker/project-engine.js';
+import { asList, asObject, asText } from '../../lib/json.js';
 import { readTar } from '../../lib/tar.js';
 import { copiedPathsOf, referencesOf } from '../../projects/compose-references.js';
 import type { Deployment, SavedContainer } from '../../projects/manifest.js';
 import { observeContainers } from '../../projects/observation.js';
 import { OF_EACH_HOST } from '../../projects/sending/paths.js';
 import type { PathKind } from '../../projects/sending/project-hosts.js';
+import { digestOf, namesIn } from '../archives.js';
 import type { FailoverDeps } from '../deps.js';
 import type { Observed } from './observation.js';
 import type { PathNeed } from './routes.js';
@@ -39,15 +41,10 @@ const HOST_DATA =
   /^\/(dev\/([shv]d[a-z]|xvd|nvme|mmcblk|md|dm-|zd|zvol\/|rbd|loop\d|mapper\/|disk\/)|var\/lib\/docker\/volumes\/.)/;
 /** A host that can serve `--gpus` has it. */
 const NVIDIA_DEVICE = '/dev/nvidiactl';
+/** Where Compose puts secrets, unless they have a target. */
+const SECRETS = '/run/secrets';
 /** Limits what a chain of `include` adds. */
 const MOST_COMPOSE_FILES = 50;
-
-/** Returns a hash of the names and contents in an archive. Times differ between hosts, so they do not count. */
-export function digestOf(archive: Buffer): string {
-  return createHash('sha256')
-    .update(JSON.stringify(readTar(archive, 'latin1')))
-    .digest('hex');
-}
 
 /** Reads what the containers mount. */
 export async function readMountedFiles(
@@ -67,13 +64,14 @@ export async function readMountedFiles(
     if (problem !== null) problems.push(problem);
     else if (!isOfEachHost(path)) {
       const archive = await deps.hosts.pack(ctx, path);
+      const names = archive ? namesIn(archive) : [];
       if (archive) archives.set(path, archive);
-      needs.push({ path, kind, digest: archive && digestOf(archive), isLarge: archive === null });
-      if (archive && kind === 'file' && readTar(archive).length === 0)
+      needs.push({ path, kind, digest: archive && digestOf(archive), isLarge: archive === null, names });
+      if (archive && kind === 'file' && names.length === 0)
         problems.push(
           `it mounts ${path}, which is a socket or a pipe of its host: put it below /run on each host`,
         );
-    } else if (kind !== 'missing') needs.push({ path, kind, digest: null, isLarge: false });
+    } else if (kind !== 'missing') needs.push({ path, kind, digest: null, isLarge: false, names: [] });
   }
   return { archives, needs, problems };
 }
@@ -128,13 +126,29 @@ async function readCopiedFiles(
   texts: readonly string[],
 ): Promise<ComposeFiles['copied']> {
   const copied = new Map<string, SavedContainer['copiedFiles']>();
-  for (const { id, service } of containers) {
+  for (const container of containers) {
+    const { id, service } = container;
     const files: SavedContainer['copiedFiles'] = [];
-    for (const path of copiedPathsOf(texts, service)) {
+    // Compose may have run on another machine, or its files were deleted since.
+    const secrets = texts.includes('') ? await unmountedSecretsOf(ctx, engine, container) : [];
+    for (const path of new Set([...copiedPathsOf(texts, service), ...secrets])) {
       const archive = await engine.readFile(ctx, id, path);
       if (archive) files.push({ path, base64: archive.toString('base64') });
     }
     copied.set(id, files);
   }
   return copied;
+}
+
+async function unmountedSecretsOf(
+  ctx: Ctx,
+  engine: ProjectEngine,
+  { id }: SavedContainer,
+): Promise<string[]> {
+  const { Mounts } = (await engine.inspect(ctx, 'containers', id)) ?? {};
+  const mounted = asList(Mounts).map((one) => asText(asObject(one)['Destination']));
+  const isMounted = (path: string) => mounted.some((one) => `${path}/`.startsWith(`${one}/`));
+  const archive = isMounted(SECRETS) ? null : await engine.readFile(ctx, id, SECRETS);
+  const paths = (archive ? namesIn(archive) : []).map((name) => posix.join(posix.dirname(SECRETS), name));
+  return paths.filter((path) => !isMounted(path));
 }

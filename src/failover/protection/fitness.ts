@@ -7,11 +7,11 @@ import { INSTALL_CEPH_CLIENT } from '../../lib/ceph-client.js';
 import { labelsOf, PROJECT_LABEL } from '../../lib/container-labels.js';
 import { asList, asObject, asText, type JsonObject } from '../../lib/json.js';
 import { problemOfPort } from '../../projects/sending/ports.js';
+import { digestOf, isReplaceable } from '../archives.js';
 import { membersOf } from '../members.js';
 import { titleOf } from '../records.js';
 import type { ProtectionDeps } from './deps.js';
-import { digestOf } from './files.js';
-import { subnetsOf } from './needs.js';
+import { originOf, subnetsOf } from './needs.js';
 import type { Needs, NetworkNeed, PathNeed } from './routes.js';
 
 const GIB = 2 ** 30;
@@ -30,7 +30,7 @@ export async function obstaclesTo(ctx: Ctx, deps: ProtectionDeps, needs: Needs):
     ...(await lackingFeatures(ctx, deps, needs)),
   ];
   for (const network of needs.networks) obstacles.push(...(await networkObstacles(ctx, deps, name, network)));
-  for (const path of needs.paths) obstacles.push(...(await pathObstacles(ctx, deps, path)));
+  for (const path of needs.paths) obstacles.push(...(await pathObstacles(ctx, deps, name, path)));
   return obstacles;
 }
 
@@ -40,8 +40,9 @@ async function takenNames(ctx: Ctx, deps: ProtectionDeps, { containers, volumes 
     if (await deps.engine.inspect(ctx, 'containers', name))
       obstacles.push(`has a container with the name ${name}: rename or remove it`);
   // An inspection would make the engine remember an openebs volume without its labels.
-  for (const name of volumes.length === 0 ? [] : await deps.standbyEngine.localVolumes(ctx))
-    if (volumes.includes(name)) obstacles.push(`has a local volume with the name ${name}: remove that one`);
+  for (const { Name, Options } of volumes.length === 0 ? [] : await deps.standbyEngine.localVolumes(ctx))
+    if (volumes.some(({ name, origin }) => name === Name && origin !== originOf(Options)))
+      obstacles.push(`has a local volume with the name ${asText(Name)}: remove that one`);
   return obstacles;
 }
 
@@ -54,7 +55,7 @@ async function lackingResources(ctx: Ctx, deps: ProtectionDeps, needs: Needs): P
     const problem = await problemOfPort(port);
     if (problem !== null) obstacles.push(`cannot publish its ports: ${problem}`);
   }
-  if (needs.usesCeph && !(await deps.hasCephClient()))
+  if (needs.cephPools.length > 0 && !(await deps.hasCephClient()))
     obstacles.push(`has no Ceph client: ${INSTALL_CEPH_CLIENT}`);
   if (needs.memoryBytes > deps.freeMemoryBytes()) {
     const needed = (needs.memoryBytes / GIB).toFixed(1);
@@ -135,12 +136,15 @@ function contains(subnet: string, inner: string): boolean {
   return list.check(address, familyOf(address));
 }
 
-/** A takeover never overwrites what this host has, so that must be what the project expects. */
+/** What this host has at the path must be what the project expects, or an older version of that. */
 async function pathObstacles(
   ctx: Ctx,
-  { hosts, node }: ProtectionDeps,
-  { path, kind, digest, isLarge }: PathNeed,
+  deps: ProtectionDeps,
+  name: string,
+  need: PathNeed,
 ): Promise<string[]> {
+  const { hosts, node } = deps;
+  const { path, kind, digest, isLarge } = need;
   const here = await hosts.kindOf(ctx, node, path);
   if (here === 'missing' && digest !== null) return [];
   if (here === 'missing')
@@ -148,9 +152,23 @@ async function pathObstacles(
   if (here === 'directory' && kind === 'file')
     return [`has a directory in place of the file ${path}: remove it`];
   if (digest === null && !isLarge) return [];
+  return (await isContentUsable(ctx, deps, name, need)) ? [] : [`has a different ${path}: make both equal`];
+}
+
+async function isContentUsable(
+  ctx: Ctx,
+  deps: ProtectionDeps,
+  name: string,
+  { path, digest, names }: PathNeed,
+): Promise<boolean> {
+  const archive = await deps.hosts.pack(ctx, path);
   // Of a large one, the plugin only knows that it is large on both hosts.
-  const archive = await hosts.pack(ctx, path);
-  return (archive && digestOf(archive)) === digest ? [] : [`has a different ${path}: make both equal`];
+  if (archive === null || digest === null) return archive === null && digest === null;
+  if (digestOf(archive) === digest) return true;
+  const isInUse = (await deps.standbyEngine.mountedPaths(ctx)).some((one) =>
+    `${one}/`.startsWith(`${path}/`),
+  );
+  return !isInUse && isReplaceable(archive, (await deps.parcels.formerFiles(name))[path], names);
 }
 
 /** Returns the directories above these paths that this host lacks, parents first. */

@@ -15,7 +15,7 @@ import {
 import { ownLabelsOf } from '../../projects/observation.js';
 import { isOwnNetwork } from '../../projects/replacement.js';
 import { isOnEveryHost } from '../../projects/sending/survey.js';
-import { storingNode } from '../../volumes/records/volume.js';
+import { activeReplica, isShared, storingNode } from '../../volumes/records/volume.js';
 import { titleOf } from '../records.js';
 import type { ProtectionDeps } from './deps.js';
 import { type Archives, type ComposeFiles, readMountedFiles } from './files.js';
@@ -57,6 +57,35 @@ export async function assess(
   const mounted = await readMountedFiles(ctx, deps, observed);
   const archives = new Map([...compose.archives, ...mounted.archives]);
   const problems = [...ownProblemsOf(deps, observed), ...mounted.problems];
+  const records = ownVolumeNames(observed).flatMap((one) => deps.records.volume(one) ?? []);
+  const needs = {
+    name,
+    containers: containers.map((one) => one.name),
+    images: await imagesOf(ctx, deps, observed, problems),
+    ports: containers.filter(({ wasRunning }) => wasRunning).flatMap(({ spec }) => portsOf(spec)),
+    networks: networks.map((network) => networkNeedOf(observed, network)),
+    volumes: observed.volumes.map(({ name: volume, id, spec }) => ({
+      name: volume,
+      origin: id === null ? originOf(spec['DriverOpts']) : null,
+    })),
+    ...engineNeedsOf(observed),
+    cephPools: [...new Set(records.filter(isShared).map((one) => activeReplica(one).pool))],
+    paths: mounted.needs,
+    copies: [...archives.keys()],
+    memoryBytes: await memoryOf(ctx, deps, observed),
+  };
+  const constraints = await constraintsOf(ctx, deps, observed, problems);
+  const storingNodes = records.flatMap((one) => storingNode(one) ?? []);
+  return { observed, compose, archives, needs, constraints, storingNodes, problems };
+}
+
+/** @param problems gets one for each image that this host has lost */
+async function imagesOf(
+  ctx: Ctx,
+  deps: ProtectionDeps,
+  { containers }: Observed,
+  problems: string[],
+): Promise<Needs['images']> {
   const images: Needs['images'][number][] = [];
   for (const { image } of new Map(containers.map((one) => [one.image.id, one])).values()) {
     const { id, reference } = image;
@@ -65,24 +94,7 @@ export async function assess(
       images.push({ reference, architecture: asText(found['Architecture']), tag: standbyTagOf(image) });
     else problems.push(`its image ${reference} was removed or replaced: create its containers again`);
   }
-  const volumes = ownVolumeNames(observed);
-  const stored = volumes.flatMap((one) => deps.records.volume(one) ?? []).map(storingNode);
-  const needs = {
-    name,
-    containers: containers.map((one) => one.name),
-    images,
-    ports: containers.filter(({ wasRunning }) => wasRunning).flatMap(({ spec }) => portsOf(spec)),
-    networks: networks.map((network) => networkNeedOf(observed, network)),
-    volumes,
-    ...engineNeedsOf(observed),
-    usesCeph: stored.includes(null),
-    paths: mounted.needs,
-    copies: [...archives.keys()],
-    memoryBytes: await memoryOf(ctx, deps, observed),
-  };
-  const constraints = await constraintsOf(ctx, deps, observed, problems);
-  const storingNodes = stored.filter((node) => node !== null);
-  return { observed, compose, archives, needs, constraints, storingNodes, problems };
+  return images;
 }
 
 /** Returns the problems that need no call to find. */
@@ -108,15 +120,33 @@ function ownProblemsOf(deps: ProtectionDeps, observed: Observed): string[] {
 
 function volumeProblemOf(deps: ProtectionDeps, observed: Observed, volume: SavedVolume): string | null {
   const { name, id } = volume;
-  if (id === null) return isOnEveryHost(volume) ? null : foreignVolumeProblemOf(observed, volume);
+  if (id === null)
+    return isOnEveryHost(volume)
+      ? shareProblemOf(observed, volume)
+      : foreignVolumeProblemOf(observed, volume);
   const record = deps.records.volume(name);
   if (record && storingNode(record) === deps.node)
-    return `the data of volume ${name} is only on its own host: move it to a Ceph pool or to another host with "docker openebs volume move"`;
+    return `the data of volume ${name} is only on its own host: move it to a Ceph pool or to another host with "docker openebs volume move --restart"`;
   // They could get different standbys, and only one host at a time can use a volume.
   const other = deps.failovers
     .all()
     .find((one) => one.name !== observed.name && one.running.length > 0 && one.volumes.includes(name));
   return other ? `${titleOf(other.name)} also uses volume ${name}: put both into one Compose project` : null;
+}
+
+/** A host that is only cut off would go on writing. */
+function shareProblemOf({ members }: Observed, { name, spec }: SavedVolume): string | null {
+  const mounts = members.flatMap(({ Mounts }) => asList(Mounts).map(asObject));
+  const isWritten = mounts.some(({ Name, RW }) => Name === name && RW !== false);
+  return isWritten && asObject(spec['DriverOpts'])['type'] !== 'tmpfs'
+    ? `volume ${name} is a network share, so the plugin cannot keep a lost host from writing to it: mount it read-only, or use an openebs volume`
+    : null;
+}
+
+/** Tells volumes of Docker's own driver apart. It leaves out the option `o`, which can have a password. */
+export function originOf(options: unknown): string {
+  const { device, type } = asObject(options);
+  return `${asText(type)} ${asText(device)}`;
 }
 
 function foreignVolumeProblemOf({ members }: Observed, { name, spec }: SavedVolume): string {

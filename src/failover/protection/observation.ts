@@ -4,7 +4,9 @@ import { labelsOf } from '../../lib/container-labels.js';
 import { asList, asObject, asText, type JsonObject } from '../../lib/json.js';
 import { quote } from '../../lib/text.js';
 import type { ProjectObjects } from '../../projects/manifest.js';
+import { PROJECT_MOVE } from '../../projects/move/plan.js';
 import { observeObjects } from '../../projects/observation.js';
+import { PROJECT_ROLLBACK } from '../../projects/rollback-kind.js';
 import type { FailoverDeps } from '../deps.js';
 import { membersOf } from '../members.js';
 
@@ -62,4 +64,20 @@ async function labelProblemsOf(ctx: Ctx, { engine }: Deps, asking: readonly Json
         `the label ${FAILOVER_LABEL} does not count, because the image ${image} has it too: build the image without it, or give the container the value false`,
     ),
   ];
+}
+
+/**
+ * True while an operation, such as a backup, may have stopped containers of the project in order to start them again. Not during a
+ * move or a rollback of the project: these replace the containers, so the standby has the wrong ones.
+ */
+export async function isInterrupted(
+  ctx: Ctx,
+  { operations }: Pick<FailoverDeps, 'operations'>,
+  { name, volumes }: Observed,
+): Promise<boolean> {
+  const running = (await operations.list(ctx)).filter(({ state }) => state === 'running');
+  const kinds = running.filter(({ subject }) => subject === name).map(({ kind }) => kind);
+  if (kinds.includes(PROJECT_MOVE) || kinds.includes(PROJECT_ROLLBACK)) return false;
+  const reserved = running.flatMap((operation) => operation.volumes.map(({ id }) => id));
+  return kinds.length > 0 || volumes.some(({ id }) => id !== null && reserved.includes(id));
 }

@@ -17,6 +17,7 @@ import { failoverName, type FailoverRecord, SINGLE_CONTAINER } from '../../state
 import { keys } from '../../state/keys.js';
 import { isUnavailable } from '../../volumes/records/liveness.js';
 import { storingNode } from '../../volumes/records/volume.js';
+import { digestOf } from '../archives.js';
 import { titleOf } from '../records.js';
 import { type FailoverView, listFailovers } from '../view.js';
 import { chooseStandby, type FailedCopy } from './choice.js';
@@ -24,14 +25,16 @@ import type { Delivered } from './delivery.js';
 import type { ProtectionDeps } from './deps.js';
 import { type ComposeFiles, readComposeFiles } from './files.js';
 import { assess } from './needs.js';
-import { FAILOVER_LABEL, observe, type Observed } from './observation.js';
-import { type Cover, presenceOf, withCover, withPresence } from './record-changes.js';
+import { FAILOVER_LABEL, isInterrupted, observe, type Observed } from './observation.js';
+import { type Cover, type Presence, presenceOf, withCover, withPresence } from './record-changes.js';
 import { Rounds } from './rounds.js';
 import { Standby } from './standby.js';
 
 /** Files, ports and images change without an event on this host. */
 const RECHECK_MS = 60_000;
 const UNPROTECTED_MS = 15_000;
+/** The end of an operation causes no event of Docker. */
+const INTERRUPTED_MS = 10_000;
 /** This check reads only memory. */
 const SURROUNDINGS_MS = 1000;
 /** `kill` is how users tell a container that its files have changed. */
@@ -121,11 +124,10 @@ export class Protection {
     // A takeover that ends during the observation has started containers that the observation lacks.
     const before = failovers.get(name);
     const observed = await observe(ctx, deps, name);
+    const presence = observed && (await presenceNow(ctx, deps, observed, before));
     const writer = { node, isOfCluster: (other: string) => records.isOfCluster(other) };
     const change = (record: FailoverRecord | null) =>
-      before?.arrival || !deps.isSettled(name)
-        ? record
-        : withPresence(record, observed && presenceOf(observed), writer);
+      before?.arrival || !deps.isSettled(name) ? record : withPresence(record, presence, writer);
     // The cache of a host that was cut off does not show yet that it has lost the project.
     const unlessEvicted = {
       if: [{ key: keys.projectEviction(node, name), absent: true as const }],
@@ -144,7 +146,7 @@ export class Protection {
       });
     if (before?.arrival && before.node === node)
       return before.arrival.state === 'starting' ? SURROUNDINGS_MS : RECHECK_MS;
-    return observed && RECHECK_MS;
+    return presence && (presence.isInterrupted ? INTERRUPTED_MS : RECHECK_MS);
   }
 
   /** @param observed null if the project needs no standby from this host */
@@ -186,6 +188,8 @@ export class Protection {
     }
     const failedCopies = (project.failedCopies ??= new Map<string, FailedCopy>());
     const assessment = await assess(ctx, deps, observed, project.compose.files);
+    const digests = [...assessment.archives].map(([path, archive]) => [path, digestOf(archive)] as const);
+    await deps.parcels.noteFiles(record.name, Object.fromEntries(digests));
     project.memoryBytes = assessment.needs.memoryBytes;
     const promisedBytes = (standby: string) =>
       [...this.#projects]
@@ -225,6 +229,19 @@ export class Protection {
     this.#surroundings = now;
     return names.length > 0 ? SURROUNDINGS_MS : null;
   }
+}
+
+/** Asks for the operations only if a container has stopped. */
+async function presenceNow(
+  ctx: Ctx,
+  deps: ProtectionDeps,
+  observed: Observed,
+  before: FailoverRecord | null,
+): Promise<Presence> {
+  const presence = presenceOf(observed);
+  const hasStopped =
+    before?.node === deps.node && before.running.some((name) => !presence.running.includes(name));
+  return { ...presence, isInterrupted: hasStopped && (await isInterrupted(ctx, deps, observed)) };
 }
 
 function isProtectable(record: FailoverRecord | null, node: string): boolean {

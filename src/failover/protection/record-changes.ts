@@ -6,7 +6,11 @@ import type { Observed } from './observation.js';
 
 /** What a host has of a project. */
 export interface Presence extends Pick<FailoverRecord, 'name' | 'running' | 'volumes' | 'images'> {
+  /** The IDs of its containers. */
+  readonly containers: readonly string[];
   readonly unstarted: readonly string[];
+  /** True if containers that have stopped should still run. */
+  readonly isInterrupted: boolean;
 }
 
 /** The result of the search for a standby. */
@@ -26,7 +30,9 @@ export function presenceOf(observed: Observed): Presence {
     running: containers.flatMap((one) => (one.wasRunning ? one.name : [])).toSorted(),
     volumes: ownVolumeNames(observed),
     images: [...new Set(containers.map(({ image }) => image.id))].toSorted(),
+    containers: containers.map(({ id }) => id).toSorted(),
     unstarted,
+    isInterrupted: false,
   };
 }
 
@@ -45,7 +51,8 @@ export function withPresence(
   const isRunning = presence !== null && presence.running.length > 0;
   if (record && !isAbandoned(record, writer)) return withNamesake(record, node, isRunning);
   if (!isRunning) return record && withNamesake(record, node, false);
-  const { unstarted: _unstarted, ...facts } = presence;
+  const { name, running, volumes, images, containers } = presence;
+  const facts = { name, running, volumes, images, observed: { node, containers } };
   const number = record?.number ?? 0;
   return { schema: 1, ...facts, node, standby: null, version: null, problems: [], number, namesakes: [] };
 }
@@ -55,14 +62,20 @@ function isAbandoned({ node, running, version }: FailoverRecord, { isOfCluster }
   return running.length === 0 || (version === null && !isOfCluster(node));
 }
 
-function updated(record: FailoverRecord, { volumes, images, unstarted, ...now }: Presence): FailoverRecord {
-  const waiting = record.running.filter((name) => unstarted.includes(name));
+function updated(record: FailoverRecord, now: Presence): FailoverRecord {
+  const { containers, images, isInterrupted, unstarted, volumes } = now;
+  const waiting = record.running.filter((name) => isInterrupted || unstarted.includes(name));
   const running = [...new Set([...now.running, ...waiting])].toSorted();
-  // An older image may not understand the data any more, and another volume has older data.
-  const isOutdated = !isDeepStrictEqual([volumes, images], [record.volumes, record.images]);
+  // Older containers may not understand the data any more, or have another volume. Those of a takeover are equal to the parcel.
+  const isOutdated = record.observed?.node === record.node && !describes(record, now);
   const version = isOutdated ? null : record.version;
   const problems = running.length === 0 ? [] : record.problems;
-  return unlessEqual(record, { ...record, running, volumes, images, version, problems });
+  const observed = { node: record.node, containers };
+  return unlessEqual(record, { ...record, running, volumes, images, observed, version, problems });
+}
+
+function describes({ observed }: FailoverRecord, { containers }: Presence): boolean {
+  return isDeepStrictEqual(observed?.containers, containers);
 }
 
 function withNamesake(record: FailoverRecord, node: string, isNamesake: boolean): FailoverRecord {
@@ -73,12 +86,12 @@ function withNamesake(record: FailoverRecord, node: string, isNamesake: boolean)
 /** Returns the record with a standby. It returns the same object if the project has changed or left since the search began. */
 export function withCover(
   record: FailoverRecord | null,
-  { volumes, images }: Presence,
+  presence: Presence,
   cover: Cover,
   node: string,
 ): FailoverRecord | null {
   if (record?.node !== node || record.arrival) return record;
-  if (!isDeepStrictEqual([volumes, images], [record.volumes, record.images])) return record;
+  if (!describes(record, presence)) return record;
   return unlessEqual(record, { ...record, ...cover });
 }
 

@@ -13,6 +13,8 @@ const pathNeed = z.object({
   digest: z.string().nullable(),
   /** True if that is because of its size. */
   isLarge: z.boolean(),
+  /** The files in its copy. */
+  names: texts,
 });
 /** A path that a project mounts. */
 export type PathNeed = z.infer<typeof pathNeed>;
@@ -38,12 +40,13 @@ const needsShape = z.object({
     .array(z.object({ address: z.string(), port: z.int().min(1).max(65_535), protocol: z.string() }))
     .readonly(),
   networks: z.array(networkNeed).readonly(),
-  volumes: texts,
+  /** `origin` is null for an openebs volume. */
+  volumes: z.array(z.object({ name: z.string(), origin: z.string().nullable() })).readonly(),
   runtimes: texts,
   logDrivers: texts,
   /** The highest limit of one container. */
   processors: z.number(),
-  usesCeph: z.boolean(),
+  cephPools: texts,
   paths: z.array(pathNeed).readonly(),
   /** The paths of all files in the parcel. */
   copies: texts,
@@ -56,6 +59,8 @@ export type Needs = z.infer<typeof needsShape>;
 const verdictShape = z.object({
   /** Why the host cannot be the standby. Each follows "host NAME ". */
   obstacles: texts,
+  /** True if the only obstacle is a Ceph that does not answer, which may be the same for all hosts. */
+  isInDoubt: z.boolean(),
   /** The parents of the copies that it lacks. */
   missingDirectories: texts,
   /** The parcels of the project that it has. */

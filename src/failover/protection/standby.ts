@@ -47,9 +47,7 @@ export class Standby {
     this.#tidying = new Rounds(ctx, 'delete what this host has kept as a standby', () =>
       this.#turns.run('parcels', ctx.signal, () => this.#tidy(ctx)),
     );
-    deps.link.serveRequest(ctx, checkRoute, (caller, { input }) =>
-      this.#turns.run('checks', caller.signal, () => this.#check(caller, input)),
-    );
+    deps.link.serveRequest(ctx, checkRoute, (caller, { input }) => this.#check(caller, input));
     deps.link.serveStream(ctx, parcelRoute, async (caller, { body }) => {
       requireSharedEngine(deps);
       const json = await text(body);
@@ -73,8 +71,12 @@ export class Standby {
 
   async #check(ctx: Ctx, needs: Needs): Promise<Verdict> {
     const { name, images, copies } = needs;
-    const obstacles = await obstaclesTo(ctx, this.#deps, needs);
-    if (obstacles.length > 0) return { obstacles, missingDirectories: [], versions: [] };
+    const obstacles = await this.#turns.run('checks', ctx.signal, () => obstaclesTo(ctx, this.#deps, needs));
+    const isInDoubt = obstacles.length === 0;
+    for (const pool of isInDoubt ? needs.cephPools : [])
+      if (!(await this.#deps.reachesPool(ctx, pool)))
+        obstacles.push(`cannot read pool ${pool}: run "docker openebs status" there`);
+    if (obstacles.length > 0) return { obstacles, isInDoubt, missingDirectories: [], versions: [] };
     if (!this.#expected.has(name)) this.#tidying?.request('');
     this.#expected.set(name, {
       tags: images.map(({ tag }) => tag),
@@ -83,7 +85,12 @@ export class Standby {
     const versions: string[] = [];
     for (const key of await this.#deps.parcels.list())
       if (key.name === name && (await this.#deps.parcels.find(key))) versions.push(key.version);
-    return { obstacles, versions, missingDirectories: await missingParents(ctx, this.#deps, copies) };
+    return {
+      obstacles,
+      isInDoubt: false,
+      versions,
+      missingDirectories: await missingParents(ctx, this.#deps, copies),
+    };
   }
 
   async #receive(ctx: Ctx, json: string): Promise<void> {

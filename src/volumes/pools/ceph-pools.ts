@@ -57,6 +57,9 @@ const healthRoute: RequestRoute<string, CephHealth> = {
   timeoutMs: CHECK_MS + 3000,
 };
 
+/** A client that has just started needs some seconds. */
+const READABLE_MS = 20_000;
+
 const ATTEMPTS = 8;
 const RELEASE_MS = 10_000;
 
@@ -109,6 +112,14 @@ export class CephPools {
       if (isDefault) await this.setDefault(ctx, pool.name);
       return remarksOn(pool, await this.#view(ctx, record));
     });
+  }
+
+  /** True if this host can read from a pool. It costs one call, much less than the health. */
+  async isReadable(ctx: Ctx, name: string): Promise<boolean> {
+    const pool = this.#known(name);
+    if (!pool) return false;
+    const reading = new Ownership(this.#deps.ceph, cephPoolOf(pool)).read(withDeadline(ctx, READABLE_MS));
+    return (await reading.catch(() => null)) !== null;
   }
 
   /**

@@ -4,10 +4,11 @@
  */
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest';
 import type { FailoversMessage, FailoverView } from '../../../src/admin/messages.js';
+import type { FailoverRecord } from '../../../src/state/failover-record.js';
 import { openebs, openebsOk, untilStatus, withCli } from '../../support/cli.js';
 import { installCompose } from '../../support/compose-project.js';
 import { whyNoConda } from '../../support/conda.js';
-import { killAt, startCrashHost } from '../../support/crash.js';
+import { arm, killAt, startCrashHost } from '../../support/crash.js';
 import { LONG_WAIT_MS, waitFor } from '../../support/exec.js';
 import { closeAll, endOfLog, initCluster, joinCluster, waitForVoters } from '../../support/forming.js';
 import type { LabHost } from '../../support/lab.js';
@@ -24,7 +25,7 @@ const composeFile = {
     db: {
       ...idle,
       image: 'site-db:1',
-      labels: { 'openebs.failover': 'true' },
+      labels: { 'openebs.failover': 'true', 'docker-volume-backup.stop-during-backup': 'true' },
       env_file: ['db.env'],
       secrets: ['token', 'key'],
       volumes: ['data:/data'],
@@ -63,7 +64,7 @@ const build = (image: string, version: string, label = 'built=here') =>
   );
 const run = (host: LabHost, name: string, options: string, image = 'lab') =>
   host.shellOk(`docker run -d --name ${name} ${options} ${image}`);
-const parcelsOn = (host: LabHost) => host.shellOk(`ls ${PARCELS} 2>/dev/null || true`);
+const parcelsOn = (host: LabHost) => host.shellOk(`ls ${PARCELS}/*@* 2>/dev/null || true`);
 const keptImagesOn = (host: LabHost) => host.ok('images', '-q', '--no-trunc', 'openebs-standby');
 
 async function viewsOf(name: string): Promise<FailoverView[]> {
@@ -86,6 +87,17 @@ const untilNone = (name: string, ...problems: RegExp[]) =>
     standby: null,
     problems: problems.map((problem): unknown => expect.stringMatching(problem)),
   });
+
+/** Runs a script, and waits until the standby has a new parcel. */
+async function changeSite(host: LabHost, script: string): Promise<void> {
+  const versionNow = async () =>
+    ((await recordsOf(three, '/openebs/failovers/site'))[0]!.value as FailoverRecord).version;
+  const before = await versionNow();
+  await inProject(host, script);
+  await waitFor('the standby has the change', async () => ![null, before].includes(await versionNow()), {
+    everyMs: 500,
+  });
+}
 
 async function remove(host: LabHost, ...names: string[]): Promise<void> {
   await host.ok('rm', '-fv', ...names);
@@ -168,7 +180,9 @@ END
     await build('asks:1', 'third', 'openebs.failover=true');
     await one.shellOk(`mkdir /var/lib/uploads; head -c 2000000 /dev/zero > /var/lib/large
       docker create --name lender lab; echo mine > /var/lib/clash`);
-    for (const host of [two, three]) await host.shellOk('echo other > /var/lib/clash');
+    await one.ok('volume', 'create', '-o', 'type=tmpfs', '-o', 'device=tmpfs', 'scratch');
+    for (const host of [two, three])
+      await host.shellOk('echo other > /var/lib/clash; docker volume create scratch');
     const onBoth = (problem: RegExp) => [problem, problem];
     const cases: Record<string, [options: string, ...problems: RegExp[]]> = {
       local: ['-v plain:/data', /volume plain is a local volume: .*volume import plain/],
@@ -179,6 +193,7 @@ END
       disguised: ['-v /var/lib/docker/volumes/plain/_data:/data:ro', /has other data on another host/],
       large: ['-v /var/lib/large:/large:ro', ...onBoth(/lacks \/var\/lib\/large, which has more than 1 MiB/)],
       clash: ['-v /var/lib/clash:/clash:ro', ...onBoth(/has a different \/var\/lib\/clash/)],
+      scratch: ['-v scratch:/data', ...onBoth(/has a local volume with the name scratch/)],
       typo: ['-l openebs.failover=yes', /has the value "yes"/],
     };
     for (const [name, [options]] of Object.entries(cases))
@@ -194,7 +209,7 @@ END
       1,
       expect.stringMatching(/container near.*cannot fail over/),
     ]);
-    expect(await askAdmin(two, '/metrics')).toMatch(/^openebs_projects_unprotected 10$/m);
+    expect(await askAdmin(two, '/metrics')).toMatch(/^openebs_projects_unprotected 11$/m);
     expect(await openebsOk(two, 'events --type project --action unprotected')).toContain(
       'container.writable',
     );
@@ -294,13 +309,26 @@ END
     await untilStandby('solo', 'three');
   });
 
+  test('trap 12: a secret that Compose has copied goes along, also if its files are on another machine', async () => {
+    const services = {
+      app: {
+        ...idle,
+        image: 'lab',
+        network_mode: 'none',
+        secrets: ['pin'],
+        labels: { 'openebs.failover': 'true', 'openebs.constraint': 'node==two' },
+      },
+    };
+    const file = JSON.stringify({ services, secrets: { pin: { environment: 'PIN' } } });
+    await inProject(
+      one,
+      `echo '${file}' > /run/far.yaml; PIN=4711 docker compose -f /run/far.yaml -p far create; rm /run/far.yaml; docker start far-app-1`,
+    );
+    await untilStandby('far', 'two');
+  });
+
   test('traps 8 to 11: the project arrives with its images, files, networks and ports', async () => {
-    const before = await parcelsOn(two);
-    await inProject(one, 'echo new > conf/app');
-    await until('the standby has the changed file', async () => {
-      const [record] = await recordsOf(three, '/openebs/failovers/site');
-      expect(before).not.toContain((record!.value as { version: string }).version);
-    });
+    await changeSite(one, 'echo new > conf/app');
     await inside(one, 'site-db-1', 'echo order > /data/orders; sync /data/orders');
     await one.shellOk('sync -f /var/lib');
     await one.powerOff();
@@ -327,17 +355,45 @@ END
     );
     expect(networks).toMatch(/"orders".*\n.*"proxy".*"site_back"/);
     expect(await two.ok('port', 'site-web-1')).toMatch(/(?=.*:8080)(?=.*udp -> \S+:5353)/s);
+    await untilView('far', { host: 'two', state: 'unprotected' });
+    expect(await inside(two, 'far-app-1', 'cat /run/secrets/pin')).toBe('4711');
     expect(await three.ok('port', 'solo')).toContain(':7070');
     expect(await inside(three, 'solo', 'echo $WORD')).toBe('word');
     expect(await inProject(two, "stat -c '%a %u:%g' . .env")).toBe('750 1234:5678\n600 1234:5678');
     expect(await inProject(two, 'docker compose up -d')).not.toMatch(/creat/i);
   });
 
-  test('the old host becomes the standby, and nothing stays there after `compose down`', async () => {
+  test('the old host becomes the standby, although the files of the project have changed since', async () => {
+    await remove(three, 'solo');
+    await two.ok('rm', '-f', 'far-app-1');
     await one.powerOn();
     await untilStandby('site', 'one');
-    await remove(three, 'solo');
-    await inProject(two, 'docker compose down');
+    await changeSite(two, 'echo newer > conf/app; echo MORE=more >> db.env; docker compose up -d');
+    await untilStandby('site', 'one');
+  });
+
+  test('a project whose host is lost while a backup has stopped its database arrives whole, with its newest files', async () => {
+    await three.shellOk('mkdir /var/lib/repository');
+    await openebsOk(three, 'backup repo add near /var/lib/repository');
+    arm(two, { action: 'wait', point: 'before container start', hit: 1 });
+    const backup = three.spawn('docker', ['openebs', 'backup', 'create', 'site_data']);
+    await waitFor(
+      'the database is stopped',
+      async () => (await two.ok('ps', '-q', '-f', 'name=site-db')) === '',
+    );
+    await changeSite(two, 'echo newest > conf/app; docker kill -s CONT site-web-1');
+    await backup.stop();
+    await two.powerOff();
+    await untilView('site', { host: 'one', standby: 'three', failovers: 2 });
+    expect(await inside(one, 'site-db-1', 'cat /data/orders; echo $MORE')).toBe('order\nmore');
+    expect(await inside(one, 'site-web-1', 'cat /conf/app')).toBe('newest');
+    expect(await inProject(one, 'docker compose up -d')).not.toMatch(/creat/i);
+  });
+
+  test('nothing stays on any host after `compose down`', async () => {
+    await two.powerOn();
+    await untilStandby('site', 'two');
+    await inProject(one, 'docker compose down');
     await until('nothing is left', async () => {
       expect(await recordsOf(three, '/openebs/failovers/')).toEqual([]);
       for (const host of hosts) expect([await parcelsOn(host), await keptImagesOn(host)]).toEqual(['', '']);

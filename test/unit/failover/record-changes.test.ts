@@ -3,9 +3,17 @@ import { type Presence, withCover, withPresence } from '../../../src/failover/pr
 import type { FailoverRecord } from '../../../src/state/failover-record.js';
 
 const facts = { name: 'shop', running: ['db', 'web'], volumes: ['data'], images: ['first'] };
-const presence: Presence = { ...facts, unstarted: [] };
+const presence: Presence = { ...facts, containers: ['1', '2'], unstarted: [], isInterrupted: false };
 const cover = { standby: 'two', version: '0123456789abcdef', problems: [] };
-const record: FailoverRecord = { schema: 1, ...facts, ...cover, node: 'one', number: 3, namesakes: [] };
+const record: FailoverRecord = {
+  schema: 1,
+  ...facts,
+  ...cover,
+  node: 'one',
+  observed: { node: 'one', containers: ['1', '2'] },
+  number: 3,
+  namesakes: [],
+};
 const writer = (node: string) => ({ node, isOfCluster: (other: string) => other !== 'removed' });
 const seenBy = (node: string, change: Partial<Presence>, before: FailoverRecord | null = record) =>
   withPresence(before, { ...presence, ...change }, writer(node));
@@ -21,19 +29,21 @@ describe('what the host of a project records', () => {
     expect(seenBy('one', { running: [] }, null)).toBeNull();
   });
 
-  it('follows a stop, but not a start that has failed', () => {
+  it('follows a stop, but not one by an operation, nor a start that has failed', () => {
     expect(seenBy('one', { running: ['db'] })).toMatchObject({ ...cover, running: ['db'] });
     expect(seenBy('one', { running: ['db'], unstarted: ['web', 'never-ran'] })).toBe(record);
+    expect(seenBy('one', { running: [], isInterrupted: true })).toBe(record);
   });
 
-  it.each([{ images: ['second'] }, { volumes: ['other'] }])(
-    'lets no older parcel start after %o',
-    (change) => {
-      const after = seenBy('one', change);
-      expect(after).toMatchObject({ ...change, version: null });
-      expect(withCover(after, presence, cover, 'one')).toBe(after);
-    },
-  );
+  it('lets no older parcel start after a container was replaced', () => {
+    const after = seenBy('one', { containers: ['1', '3'] });
+    expect(after).toMatchObject({ standby: 'two', version: null });
+    expect(withCover(after, presence, cover, 'one')).toBe(after);
+  });
+
+  it('keeps the parcel valid for the containers that a takeover has made of it', () => {
+    expect(seenBy('three', { containers: ['3', '4'] }, { ...record, node: 'three' })).toMatchObject(cover);
+  });
 
   it('deletes only its own record', () => {
     expect(withPresence(record, null, writer('one'))).toBeNull();

@@ -3,6 +3,7 @@ import { Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { beforeEach, describe, expect, it } from 'vitest';
 import { AppError } from '../../../src/errors.js';
+import { digestOf, isReplaceable } from '../../../src/failover/archives.js';
 import { chooseStandby, type FailedCopy } from '../../../src/failover/protection/choice.js';
 import type { ProtectionDeps } from '../../../src/failover/protection/deps.js';
 import { readComposeFiles } from '../../../src/failover/protection/files.js';
@@ -29,6 +30,8 @@ class Host {
   readonly files = new Map<string, string>();
   readonly parcels: string[] = [];
   info: JsonObject = { NCPU: 4, Runtimes: { runc: {} }, Plugins: { Log: ['local'] } };
+  former: Record<string, string> = {};
+  mounted: string[] = [];
   isAway = false;
   isFull = false;
   copies = 0;
@@ -64,7 +67,7 @@ function filesOf(own: string): ProtectionDeps['hosts'] {
 const link = stub<ProtectionDeps['link']>({
   request: async (caller, node, route, input) => {
     const obstacles = await obstaclesTo(caller, depsOf(node), checkRoute.input.parse(input));
-    return route.output.parse({ obstacles, missingDirectories: [], versions: [] });
+    return route.output.parse({ obstacles, isInDoubt: false, missingDirectories: [], versions: [] });
   },
   stream: async (_ctx, node, _route, { body }) => {
     hosts[node]!.parcels.push(await text(body));
@@ -83,6 +86,7 @@ function depsOf(node: string): ProtectionDeps {
     etcdHosts: () => etcdHosts,
     freeMemoryBytes: () => 2 ** 30,
     scheduling: stub<ProtectionDeps['scheduling']>({}),
+    parcels: stub<ProtectionDeps['parcels']>({ formerFiles: () => Promise.resolve(hosts[node]!.former) }),
     failovers: stub<ProtectionDeps['failovers']>({ all: () => [] }),
     liveness: stub<ProtectionDeps['liveness']>({ unavailableMs: (other) => Number(hosts[other]!.isAway) }),
     records: stub<ProtectionDeps['records']>({
@@ -92,6 +96,7 @@ function depsOf(node: string): ProtectionDeps {
     }),
     standbyEngine: stub<ProtectionDeps['standbyEngine']>({
       info: () => Promise.resolve(hosts[node]!.info),
+      mountedPaths: () => Promise.resolve(hosts[node]!.mounted),
       plugins: () => Promise.resolve([]),
       usedMemoryBytes: () => Promise.resolve(0),
     }),
@@ -182,6 +187,17 @@ describe('the choice of a standby', () => {
       [],
       [],
     ]);
+  });
+
+  it('accepts an older file only if the project has left it there, and no container uses it', async () => {
+    const Binds = ['/srv/conf:/conf:ro'];
+    const older = writeTar([{ name: 'file', content: 'older' }]);
+    for (const host of [one, two, three]) host.files.set('/srv/conf', host === one ? 'newer' : 'older');
+    two.former = { '/srv/conf': digestOf(older) };
+    expect(await coverOf({ Binds })).toMatchObject({ standby: 'two' });
+    two.mounted = ['/srv/conf'];
+    expect(await coverOf({ Binds })).toMatchObject({ standby: null });
+    expect(isReplaceable(older, digestOf(older), ['renamed'])).toBe(false);
   });
 
   it('leaves each host its own system files, socket of Docker and large files', async () => {

@@ -1,0 +1,29 @@
+/** Compares the tar archives of the files that go to a standby. */
+import { createHash } from 'node:crypto';
+import { readTar } from '../lib/tar.js';
+
+/** Returns a hash of the names and contents in an archive. Times differ between hosts, so they do not count. */
+export function digestOf(archive: Buffer): string {
+  return createHash('sha256')
+    .update(JSON.stringify(readTar(archive, 'latin1')))
+    .digest('hex');
+}
+
+/** Lists the regular files in an archive. */
+export function namesIn(archive: Buffer): string[] {
+  return readTar(archive).map(({ name }) => name);
+}
+
+/**
+ * True if a takeover may write over what this host has: the project has left it here, nobody has changed it since, and no file of it
+ * would remain. The engine can write files, but not delete them.
+ * @param former the digest from the time when the project ran here
+ * @param names the files of the newer version
+ */
+export function isReplaceable(
+  present: Buffer,
+  former: string | undefined,
+  names: readonly string[],
+): boolean {
+  return digestOf(present) === former && namesIn(present).every((name) => names.includes(name));
+}
