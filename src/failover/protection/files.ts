@@ -130,7 +130,10 @@ async function readCopiedFiles(
     const { id, service } = container;
     const files: SavedContainer['copiedFiles'] = [];
     // Compose may have run on another machine, or its files were deleted since.
-    const secrets = texts.includes('') ? await unmountedSecretsOf(ctx, engine, container) : [];
+    const secrets =
+      service !== '' && (texts.length === 0 || texts.includes(''))
+        ? await unmountedSecretsOf(ctx, engine, container)
+        : [];
     for (const path of new Set([...copiedPathsOf(texts, service), ...secrets])) {
       const archive = await engine.readFile(ctx, id, path);
       if (archive) files.push({ path, base64: archive.toString('base64') });

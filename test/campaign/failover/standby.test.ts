@@ -18,6 +18,7 @@ import { askAdmin, createVolume, inside, recordsOf, untilUsable } from '../../su
 const DIRECTORY = '/var/lib/sites/site';
 const PARCELS = '/var/lib/openebs/standby';
 const PASSWORD = 'correct-horse-battery';
+const COMPOSE = '5.5.1';
 const LABEL = '-l openebs.failover=true';
 const idle = { stop_signal: 'SIGKILL', restart: 'always' };
 const composeFile = {
@@ -110,9 +111,9 @@ async function remove(host: LabHost, ...names: string[]): Promise<void> {
 describe.skipIf(whyNoConda !== null)('three hosts', () => {
   beforeAll(async () => {
     for (const name of ['one', 'two', 'three']) {
-      const settings = { NODE_ID: name, CLUSTER_API: 'on', FAILOVER_AFTER: '20s' };
+      const settings = { NODE_ID: name, CLUSTER_API: 'on' };
       hosts.push(await startCrashHost({ name, bootScript: withCli() }, settings));
-      await installCompose(hosts.at(-1)!, '5.5.1');
+      await installCompose(hosts.at(-1)!, COMPOSE);
     }
     [one, two, three] = hosts as [LabHost, LabHost, LabHost];
     const token = await initCluster(one);
@@ -128,8 +129,10 @@ END
   }, 1_200_000);
 
   beforeEach(({ onTestFailed }) => {
-    onTestFailed(() => {
+    onTestFailed(async () => {
       for (const host of hosts) console.log(`${host.name}:\n${endOfLog(host)}`);
+      const others = "docker ps -a --format '{{.Names}}' | grep -Ev '^(openebs|site|far|solo)'";
+      await Promise.allSettled(hosts.map((host) => host.shell(`${others} | xargs -r docker rm -f`)));
     });
   });
 
@@ -265,16 +268,13 @@ END
     await remove(one, 'big-1', 'big-2', 'big-3');
   });
 
-  test('the standby follows placement labels and a drain', async () => {
-    for (const host of ['one', 'two']) await openebsOk(one, `node label ${host} zone=a`);
-    await run(one, 'zoned', `${LABEL} --network none -l openebs.constraint=zone==a`);
-    await untilStandby('zoned', 'two');
-    await openebsOk(one, 'node drain two');
-    await untilNone('zoned', /is ruled out/, /is ruled out/);
-    await untilStandby('site', 'three');
-    await openebsOk(one, 'node drain --undo two');
-    await untilStandby('site', 'two');
-    await remove(one, 'zoned');
+  test('the standby fulfills the constraints of a container', async () => {
+    await openebsOk(one, 'node label two zone=a');
+    for (const zone of ['a', 'b'])
+      await run(one, `zone-${zone}`, `${LABEL} --network none -l openebs.constraint=zone==${zone}`);
+    await untilStandby('zone-a', 'two');
+    await untilNone('zone-b', /is ruled out/, /is ruled out/);
+    await remove(one, 'zone-a', 'zone-b');
   });
 
   test('the record follows a stop, a rename and a second host with the same name', async () => {
@@ -322,7 +322,7 @@ END
     const file = JSON.stringify({ services, secrets: { pin: { environment: 'PIN' } } });
     await inProject(
       one,
-      `echo '${file}' > /run/far.yaml; PIN=4711 docker compose -f /run/far.yaml -p far create; rm /run/far.yaml; docker start far-app-1`,
+      `echo '${file}' > /run/far.yaml; PIN=4711 docker compose -f /run/far.yaml -p far up -d; rm /run/far.yaml`,
     );
     await untilStandby('far', 'two');
   });
@@ -367,6 +367,7 @@ END
     await remove(three, 'solo');
     await two.ok('rm', '-f', 'far-app-1');
     await one.powerOn();
+    await installCompose(one, COMPOSE);
     await untilStandby('site', 'one');
     await changeSite(two, 'echo newer > conf/app; echo MORE=more >> db.env; docker compose up -d');
     await untilStandby('site', 'one');

@@ -33,6 +33,7 @@ class Host {
   former: Record<string, string> = {};
   mounted: string[] = [];
   isAway = false;
+  isDrained = false;
   isFull = false;
   copies = 0;
 }
@@ -92,11 +93,12 @@ function depsOf(node: string): ProtectionDeps {
     records: stub<ProtectionDeps['records']>({
       nodeName: (id) => id,
       nodes: () => [...NODES],
-      isDrained: () => false,
+      isDrained: (other) => hosts[other]!.isDrained,
     }),
     standbyEngine: stub<ProtectionDeps['standbyEngine']>({
       info: () => Promise.resolve(hosts[node]!.info),
       mountedPaths: () => Promise.resolve(hosts[node]!.mounted),
+      localVolumes: () => Promise.resolve([]),
       plugins: () => Promise.resolve([]),
       usedMemoryBytes: () => Promise.resolve(0),
     }),
@@ -147,6 +149,11 @@ describe('the choice of a standby', () => {
     });
   });
 
+  it('replaces a standby that is drained', async () => {
+    two.isDrained = true;
+    expect(await coverOf({}, { standby: 'two', version: VERSION })).toMatchObject({ standby: 'three' });
+  });
+
   it('does not repeat a copy at once that an engine has refused', async () => {
     two.isFull = three.isFull = true;
     const problems = ['three has no space left', 'two has no space left'];
@@ -175,10 +182,12 @@ describe('the choice of a standby', () => {
     ['uses /dev/sdb, which has other data on another host', { Devices: [{ PathOnHost: '/dev/sdb' }] }],
     ['/srv/socket, which is a socket', { Binds: ['/srv/socket:/socket:ro'] }],
     ['/srv/gone, which no longer exists', { Binds: ['/srv/gone:/gone:ro'] }],
+    ['volume share is a network share', { Binds: ['share:/share'] }],
     ['has a different /srv/media', { Binds: ['/srv/media:/media:ro'] }],
   ])('finds none, and says: %s', async (problem, settings) => {
     for (const device of ['/dev/nvidiactl', '/dev/ttyUSB0']) one.files.set(device, '');
     for (const { files } of [one, two, three]) files.set('/dev/sdb', '').set('/srv/media', '');
+    one.engine.volumes.set('share', { Driver: 'local', Options: { type: 'nfs', device: ':/export' } });
     one.files.set('/srv/media', LARGE).set('/srv/socket', SOCKET);
     const { standby, problems } = await coverOf(settings);
     expect([standby, problems[0], two.parcels, three.parcels]).toEqual([
