@@ -5,6 +5,7 @@ import type {
   BegunProjectImport,
   ImageImportRequest,
   ProjectImportRequest,
+  RemarksMessage,
   VolumeImportRequest,
 } from '../admin/messages.js';
 import { plain } from '../lib/text.js';
@@ -54,8 +55,8 @@ async function importImage(
       '--rbd-image makes a new volume of an image: leave --from and --recreate out',
     );
   const request: ImageImportRequest = { volume, image, options: optionsOf(opt) };
-  await admin.post('/v1/imports/images', request, CHANGE_TIMEOUT_MS);
-  return { document: { volume }, text: `${volume}\n` };
+  const { remarks } = await admin.post<RemarksMessage>('/v1/imports/images', request, CHANGE_TIMEOUT_MS);
+  return { document: { volume }, text: `${volume}\n`, notes: remarks };
 }
 
 /** Runs `project import`. Standard output has only the lines for the Compose file. */

@@ -1,6 +1,6 @@
 /** The commands `pool ...`. */
 import type {
-  CephPoolCreationMessage,
+  RemarksMessage,
   CephPoolRequest,
   DefaultPoolMessage,
   PoolMessage,
@@ -81,7 +81,7 @@ async function createCephPool(
   const { files, ...login } = await readCephFiles({ conf, keyring, user });
   if (conf === undefined || keyring === undefined) context.printError(`Using ${files.join(' and ')}\n`);
   const request: CephPoolRequest = { name, ...login, rbdPool, namespace, force, isDefault: options.default };
-  const { remarks } = await context.admin.post<CephPoolCreationMessage>('/v1/pools/ceph', request, CHANGE_MS);
+  const { remarks } = await context.admin.post<RemarksMessage>('/v1/pools/ceph', request, CHANGE_MS);
   return { document: { name }, text: `${name}\n`, notes: remarks };
 }
 
@@ -101,10 +101,11 @@ export const resizePool: Run = async ({ names: [name = '', newSize] }, { admin }
 };
 
 /** The command `pool rm`. */
-export const removePools: Run = async ({ names }, { admin }) => {
+export const removePools: Run<{ readonly force: boolean }> = async ({ names, options }, { admin }) => {
   const remarks: string[] = [];
   const output = await forEachName(names, 'removed', async (name) => {
-    const { remark } = await admin.post<PoolRemovalMessage>('/v1/pools/remove', { name }, CHANGE_MS);
+    const body = options.force ? { name, force: true } : { name };
+    const { remark } = await admin.post<PoolRemovalMessage>('/v1/pools/remove', body, CHANGE_MS);
     if (remark !== '') remarks.push(remark);
   });
   return { ...output, notes: [...remarks, ...(output.notes ?? [])] };

@@ -117,7 +117,7 @@ export interface Volumes extends ConnectedVolumes {
   readonly pools: PoolService;
   readonly ceph: CephClient;
   readonly cephPools: CephPools;
-  readonly importImage: (ctx: Ctx, request: ImageImport) => Promise<void>;
+  readonly importImage: (ctx: Ctx, request: ImageImport) => Promise<string[]>;
   readonly trash: Trash;
   readonly balloons: Balloons;
   readonly snapshotSpace: SnapshotSpace;
@@ -182,8 +182,8 @@ export async function buildVolumes(ctx: Ctx, parts: VolumesParts): Promise<Volum
     engine,
   };
   const connected = connectVolumes(deps);
-  const { cluster, link } = parts;
-  const cephPools = new CephPools(ctx, { node, cluster, ceph, records, liveness, link });
+  const { link } = parts;
+  const cephPools = new CephPools(ctx, { node, ceph, records, liveness, link, use });
   return {
     ...connected,
     deps,

@@ -8,8 +8,7 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
 import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { exec, execOk, failure, type Result, waitFor } from './exec.js';
-import { admin } from './forming.js';
+import { exec, execOk, failure, LONG_WAIT_MS, type Result, waitFor } from './exec.js';
 import { type LabHost, labPlace } from './lab.js';
 import { repository } from './lab-seed.js';
 
@@ -57,6 +56,7 @@ export interface CephPoolOptions extends Partial<CephLogin> {
   /** Default `RBD_POOL`. */
   readonly rbdPool?: string;
   readonly namespace?: string;
+  readonly force?: boolean;
 }
 
 /** Adds a Ceph pool to the cluster of the hosts, and waits until each of them knows it. Each host needs the Ceph client. */
@@ -75,7 +75,13 @@ export async function addCephPool(
     namespace: '',
     ...options,
   };
-  await admin(hosts[0]!, 'POST', '/v1/pools/ceph', pool);
+  // The first call on a host imports the client, which can take minutes on a busy machine.
+  const post =
+    'curl -sS --fail-with-body --unix-socket /run/openebs/admin.sock -d @- http://plugin/v1/pools/ceph';
+  await hosts[0]!.shellOk(`${post} -H 'Content-Type: application/json'`, {
+    input: JSON.stringify(pool),
+    timeoutMs: LONG_WAIT_MS,
+  });
   for (const host of hosts) {
     const isCached = `grep -qs '"/openebs/ceph-pools/${pool.name}"' /var/lib/openebs/cache/records.json`;
     await waitFor(`${host.name} knows the pool`, async () => (await host.shell(isCached)).code === 0);

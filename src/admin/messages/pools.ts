@@ -10,14 +10,14 @@ export interface PoolsMessage {
 /** A pool of a host. */
 export type PoolMessage = PoolView;
 
-/** POST /v1/pools/ceph. Answer: CephPoolCreationMessage. */
+/** POST /v1/pools/ceph. Answer: RemarksMessage. */
 export type { CephPoolRequest } from '../../volumes/pools/ceph-pools.js';
 
-/** POST /v1/imports/images */
+/** POST /v1/imports/images. Answer: RemarksMessage. */
 export type { ImageImport as ImageImportRequest } from '../../volumes/pools/image-import.js';
 
-/** What the user should know about a new Ceph pool; usually nothing. */
-export interface CephPoolCreationMessage {
+/** What the user should know about a new Ceph pool or an imported image; usually nothing. */
+export interface RemarksMessage {
   readonly remarks: readonly string[];
 }
 

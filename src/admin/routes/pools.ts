@@ -7,7 +7,7 @@ import { type ImageImport, imageImportShape } from '../../volumes/pools/image-im
 import type { PoolRequest, PoolService } from '../../volumes/pools/pool-service.js';
 import { get, post } from '../endpoints.js';
 import type {
-  CephPoolCreationMessage,
+  RemarksMessage,
   CephPoolsMessage,
   DefaultPoolMessage,
   PoolRemovalMessage,
@@ -21,7 +21,7 @@ export interface PoolRouteDeps {
   readonly ctx: Ctx;
   readonly pools: Pick<PoolService, 'list' | 'create' | 'resize' | 'remove'>;
   readonly cephPools: Pick<CephPools, 'create' | 'defaultPool' | 'list' | 'setDefault'>;
-  readonly importImage: (ctx: Ctx, request: ImageImport) => Promise<void>;
+  readonly importImage: (ctx: Ctx, request: ImageImport) => Promise<string[]>;
   readonly events: Pick<OwnEvents, 'note'>;
   /** Tells the other hosts which pools this one has now. Never rejects, and waits only briefly. */
   readonly publish: () => Promise<void>;
@@ -54,8 +54,9 @@ export function addPoolRoutes(app: Express, deps: PoolRouteDeps): void {
     await report('resize', body);
     return {};
   });
-  post(app, '/v1/pools/remove', z.strictObject({ name }), async (body): Promise<PoolRemovalMessage> => {
-    const remark = await pools.remove(ctx, body.name);
+  const removal = z.strictObject({ name, force: z.boolean().optional() });
+  post(app, '/v1/pools/remove', removal, async (body): Promise<PoolRemovalMessage> => {
+    const remark = await pools.remove(ctx, body.name, body.force);
     await report('destroy', body);
     return { remark };
   });
@@ -63,7 +64,7 @@ export function addPoolRoutes(app: Express, deps: PoolRouteDeps): void {
 
 function addCephRoutes(app: Express, { cephPools, ctx, events, importImage }: PoolRouteDeps): void {
   get(app, '/v1/pools/ceph', async (): Promise<CephPoolsMessage> => ({ pools: await cephPools.list(ctx) }));
-  post(app, '/v1/pools/ceph', cephPoolRequestShape, async (body): Promise<CephPoolCreationMessage> => {
+  post(app, '/v1/pools/ceph', cephPoolRequestShape, async (body): Promise<RemarksMessage> => {
     const remarks = await cephPools.create(ctx, body);
     events.note({
       type: 'pool',
@@ -78,8 +79,7 @@ function addCephRoutes(app: Express, { cephPools, ctx, events, importImage }: Po
     await cephPools.setDefault(ctx, body.name);
     return body satisfies DefaultPoolMessage;
   });
-  post(app, '/v1/imports/images', imageImportShape, async (body) => {
-    await importImage(ctx, body);
-    return {};
-  });
+  post(app, '/v1/imports/images', imageImportShape, async (body): Promise<RemarksMessage> => ({
+    remarks: await importImage(ctx, body),
+  }));
 }

@@ -23,7 +23,8 @@ export const restoreStateBackup: Run<RecoverOptions> = async (call, context) => 
   const id = await clusterOfBackup(context, file);
   const what =
     `This starts a new etcd with the state backup ${quote(file, 200)}. All records that are newer than the backup are lost. The data of ` +
-    'volumes that are not in the backup stays on the hosts.';
+    'volumes that are not in the backup stays on the hosts. If the cluster has a Ceph pool, never restore it beside the running cluster: ' +
+    'both would use the same images.';
   return recover(call, context, { backup: file, confirm: await confirmClusterId(call, context, what, id) });
 };
 

@@ -60,7 +60,7 @@ export const poolCommands: readonly Command[] = [
     arguments: [{ type: poolName }, { type: text('SIZE'), isOptional: true }],
     load: async () => (await import('../pools.js')).resizePool,
   },
-  {
+  withOptions({
     name: 'pool rm',
     alias: 'pool remove',
     summary: 'Remove empty pools of this host, or of Ceph',
@@ -68,6 +68,7 @@ export const poolCommands: readonly Command[] = [
       'Deletes the image, or leaves the device empty. Refuses a pool that has volumes, also in its trash, or other files.\n' +
       'The RBD pool of a Ceph pool stays.',
     arguments: [{ type: poolName, isRepeated: true }],
+    options: { force: flag('For a Ceph that is lost: forget its volumes, and delete no data') },
     load: async () => (await import('../pools.js')).removePools,
-  },
+  }),
 ];

@@ -3,6 +3,7 @@ import { z } from 'zod';
 import { type Ctx, withDeadline } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { unlessAborted } from '../../lib/sleep.js';
+import { few } from '../../lib/text.js';
 import { CephError, type CephPool } from './ceph.js';
 import type { CephClient } from './client.js';
 import { Ownership } from './ownership.js';
@@ -50,12 +51,20 @@ export interface CephAnswers {
   readonly owner: string | AppError;
 }
 
+/** What a host knows without Ceph. */
+export interface HostFacts {
+  /** The ID of its cluster; null if it is not known yet. */
+  readonly cluster: string | null;
+  /** Its volumes in the pool whose reads or writes get no answer. They reach all OSDs, but the check reaches only one. */
+  readonly stalled: readonly string[];
+}
+
 /** Asks monitors and OSDs. Takes at most `CHECK_MS`, and never rejects. */
 export async function checkHealth(
   caller: Ctx,
   ceph: Pick<CephClient, 'ask' | 'run' | 'start'>,
   pool: CephPool,
-  cluster: string,
+  host: HostFacts,
 ): Promise<CephHealth> {
   const ctx = withDeadline(caller, CHECK_MS);
   const limit = { timeoutMs: ANSWER_MS };
@@ -77,7 +86,7 @@ export async function checkHealth(
     ask({ prefix: 'health' }).catch(failure),
     new Ownership(ceph, pool).read(ctx, limit).catch(failure),
   ]);
-  return judge(pool, cluster, { usage, flags, checks, owner });
+  return judge(pool, host, { usage, flags, checks, owner });
 }
 
 function unknownSpace(state: string, problem: string): CephHealth {
@@ -85,7 +94,7 @@ function unknownSpace(state: string, problem: string): CephHealth {
 }
 
 /** Draws the conclusion from the answers. A pure function. */
-export function judge(pool: CephPool, cluster: string, answers: CephAnswers): CephHealth {
+export function judge(pool: CephPool, host: HostFacts, answers: CephAnswers): CephHealth {
   const { name, rbdPool } = pool;
   if (answers.flags instanceof AppError) return judgeLogin(pool, answers.flags);
   const listed = flags.safeParse(answers.flags).data;
@@ -97,7 +106,7 @@ export function judge(pool: CephPool, cluster: string, answers: CephAnswers): Ce
     );
   const space = spaceOf(rbdPool, answers.usage);
   const set = own?.flags_names.split(',') ?? [];
-  if (!set.includes('full')) return { ...space, ...judgeReads(pool, cluster, answers) };
+  if (!set.includes('full')) return { ...space, ...judgeReads(pool, host, answers) };
   const problem = set.includes('full_quota')
     ? `RBD pool ${rbdPool} has reached its quota`
     : 'an OSD has no space left';
@@ -124,7 +133,7 @@ function spaceOf(rbdPool: string, answer: unknown): Pick<CephHealth, 'freeBytes'
 
 function judgeReads(
   { name }: CephPool,
-  cluster: string,
+  { cluster, stalled }: HostFacts,
   { checks: answer, owner }: CephAnswers,
 ): Pick<CephHealth, 'problem' | 'state'> {
   const again = `run "docker openebs pool create ${name}" again`;
@@ -135,12 +144,13 @@ function judgeReads(
     ...(owner instanceof AppError
       ? [`the monitors answer, but a read takes more than ${String(ANSWER_MS / 1000)} s`]
       : []),
+    ...(stalled.length > 0 ? [`an OSD does not answer the reads or writes of ${few(stalled)}`] : []),
     ...WAITING.flatMap((check) => reported[check]?.summary.message ?? []).map(
       (text) => `Ceph reports: ${text}`,
     ),
   ];
   if (causes.length > 0) return { state: 'slow', problem: causes.join('; ') };
-  if (owner === cluster || owner === '') return { state: 'ok', problem: '' };
+  if (owner === (cluster ?? owner) || owner === '') return { state: 'ok', problem: '' };
   return {
     state: 'unusable',
     problem: `another cluster of this plugin has taken the pool, and can delete its trash: remove the pool there, then ${again}`,

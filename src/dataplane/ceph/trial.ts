@@ -5,7 +5,6 @@ import { AppError } from '../../errors.js';
 import { type Ceph, CEPH_ERRNO, CephError, type CephPool, imageSpec, poolArguments } from './ceph.js';
 import { Ownership } from './ownership.js';
 
-const LOGIN_MS = 10_000;
 /** An address that is reserved for documentation (RFC 5737), so no client has it. */
 const NOBODY = '192.0.2.1:0/1';
 
@@ -34,7 +33,7 @@ export function leastRights({ namespace, rbdPool }: CephPool): string {
  * @throws `invalid_argument` if Ceph refuses the key, or is another one than `fsid` says; `unavailable`
  */
 export async function logIn(ctx: Ctx, ceph: Ceph, pool: CephPool): Promise<CephPool> {
-  const asked = ceph.ask(ctx, { ...pool, fsid: '' }, { prefix: 'mon dump' }, { timeoutMs: LOGIN_MS });
+  const asked = ceph.ask(ctx, { ...pool, fsid: '' }, { prefix: 'mon dump' });
   const answer = await asked.catch((cause: unknown) => {
     if (!isDenied(cause)) throw cause;
     const text =

@@ -38,6 +38,12 @@ export async function gatherImportedFiles(root: string): Promise<void> {
   }
 }
 
+/** Lists the files that `gatherImportedFiles` could not move. */
+export async function findUnmovedFiles(root: string): Promise<string[]> {
+  const own = [...STAYING, MARK, BALLOON, DATA_DIRECTORY];
+  return (await readdir(root)).filter((name) => !own.includes(name));
+}
+
 async function gather(root: string, names: readonly string[]): Promise<void> {
   const unfinished = path.join(root, UNFINISHED);
   const { uid, gid, mode } = await lstat(root);
@@ -49,7 +55,10 @@ async function gather(root: string, names: readonly string[]): Promise<void> {
   const inside = (directory: string, name: string) =>
     Buffer.concat([Buffer.from(`${directory}/`), Buffer.from(name, 'latin1')]);
   for (const name of names) {
-    await rename(inside(root, name), inside(unfinished, name));
+    await rename(inside(root, name), inside(unfinished, name)).catch((reason: unknown) => {
+      // An immutable file cannot move, and must not keep the volume from being mounted.
+      if ((reason as NodeJS.ErrnoException).code !== 'EPERM') throw reason;
+    });
     await failPoint('after imported file was moved');
   }
   await sync(unfinished);

@@ -14,16 +14,29 @@ import { type CephPoolRecord, cephPoolShape } from '../../state/ceph-pool-record
 import type { VolumeRecord } from '../../state/records.js';
 import { cephPoolOf } from '../records/ceph-pool-records.js';
 import type { Liveness } from '../records/liveness.js';
+import { activeReplica, isShared } from '../records/volume.js';
 import type { VolumeRecords } from '../records/volume-records.js';
+import { isStalled, type VolumeUse } from '../space/volume-use.js';
+import { volumeInUseError } from '../volume-errors.js';
 import { rejectIfUsed } from './pool-usage.js';
 
 /** What the Ceph pools work with. */
 export interface CephPoolsDeps {
   readonly node: string;
-  /** ID of the cluster. */
-  readonly cluster: string;
   readonly ceph: CephClient;
-  readonly records: Pick<VolumeRecords, 'cephPools' | 'nodeName' | 'nodeRecords' | 'volumes'>;
+  readonly records: Pick<
+    VolumeRecords,
+    | 'cephPools'
+    | 'clusterId'
+    | 'delete'
+    | 'fetch'
+    | 'nodeName'
+    | 'nodeRecords'
+    | 'trash'
+    | 'usedBy'
+    | 'volumes'
+  >;
+  readonly use: Pick<VolumeUse, 'all'>;
   readonly liveness: Pick<Liveness, 'isStopped' | 'unavailableMs'>;
   readonly link: Pick<Link, 'request' | 'serveRequest'>;
 }
@@ -98,7 +111,7 @@ export class CephPools {
    * @throws `invalid_argument` if Ceph refuses something; `conflict` if the name or the RBD pool is taken; `unavailable`
    */
   create(ctx: Ctx, { force = false, isDefault = false, ...given }: CephPoolRequest): Promise<string[]> {
-    const { ceph, cluster, node, records } = this.#deps;
+    const { ceph, node, records } = this.#deps;
     return this.#turns.run('trial', ctx.signal, async () => {
       this.#rejectIfLocal(given.name);
       const pool = await logIn(ctx, ceph, cephPoolOf(given));
@@ -107,7 +120,7 @@ export class CephPools {
       await listImages(ctx, ceph, pool);
       if (!force) await this.#rejectIfForeign(ctx, pool);
       await tryRights(ctx, ceph, pool, node);
-      await new Ownership(ceph, pool).claim(ctx, cluster);
+      await new Ownership(ceph, pool).claim(ctx, this.#cluster());
       const record = await this.#record(ctx, { ...given, fsid: pool.fsid, monitors: pool.monitors });
       if (isDefault) await this.setDefault(ctx, pool.name);
       return remarksOn(pool, await this.#view(ctx, record));
@@ -147,17 +160,21 @@ export class CephPools {
 
   /**
    * Removes an empty pool from the cluster, also if its Ceph does not answer. Returns what the user should know.
-   * @throws `in_use` if it has volumes
+   * @param force first removes the records of its volumes, for a Ceph that is lost
+   * @throws `in_use` if it has volumes; `conflict` for `force` while a host reaches the pool
    */
-  async remove(ctx: Ctx, name: string): Promise<string> {
-    const { ceph, cluster, records } = this.#deps;
-    const record = this.#known(name);
+  async remove(ctx: Ctx, name: string, force = false): Promise<string> {
+    const { ceph, records } = this.#deps;
+    const [record, cluster] = [this.#known(name), this.#cluster()];
     const check = (volumes: readonly VolumeRecord[]) => {
+      const own = volumes.filter((volume) => isIn(volume, name));
       rejectIfUsed(
         name,
-        volumes.filter((volume) => isIn(volume, name)),
+        own,
+        force ? '' : `. If its Ceph is lost for good: docker openebs pool rm --force ${name}`,
       );
     };
+    if (force && record) await this.#forgetVolumes(ctx, record);
     await repeat(name, () => records.cephPools.delete(ctx, name, check));
     if (!record) return '';
     const mark = new Ownership(ceph, cephPoolOf(record));
@@ -165,6 +182,43 @@ export class CephPools {
       ctx.log.warn({ pool: name, err }, "cannot remove this cluster's mark from the RBD pool");
     });
     return `RBD pool ${sourceOf(record)} and user client.${record.user} stay in Ceph`;
+  }
+
+  /** Touches no data: if the Ceph comes back, its images can be imported. */
+  async #forgetVolumes(ctx: Ctx, pool: CephPoolRecord): Promise<void> {
+    const { records } = this.#deps;
+    const isOwn = (volume: VolumeRecord) => isShared(volume) && activeReplica(volume).pool === pool.name;
+    const deleted = () => records.trash.all().filter(({ volume }) => isOwn(volume));
+    if (!records.volumes().some(isOwn) && deleted().length === 0) return;
+    const { hosts } = await this.#view(ctx, pool);
+    const reaching = hosts.find(({ state }) => !['unreachable', 'unusable'].includes(state));
+    if (reaching)
+      throw new AppError(
+        'conflict',
+        `--force is for a Ceph that is lost, but host ${reaching.host} reaches pool ${pool.name}: remove its volumes with "docker volume rm"`,
+      );
+    const volumes = records.volumes().filter(isOwn);
+    for (const volume of volumes) {
+      await records.fetch(ctx, volume.name);
+      const user = records.usedBy(volume);
+      if (user !== undefined) throw volumeInUseError(volume.name, records.nodeName(user));
+    }
+    for (const volume of volumes) await records.delete(ctx, volume);
+    for (const known of deleted()) await records.trash.drop(ctx, known.volume.id, known);
+    const forgotten = volumes.map(({ id, name }) => ({ id, name }));
+    ctx.log.warn(
+      { pool: pool.name, volumes: forgotten },
+      'removed the records of the volumes of a lost Ceph',
+    );
+  }
+
+  #cluster(): string {
+    const id = this.#deps.records.clusterId();
+    if (id !== null) return id;
+    throw new AppError(
+      'unavailable',
+      'this host has not read the ID of its cluster from etcd yet: try again',
+    );
   }
 
   #known(name: string): CephPoolRecord | undefined {
@@ -209,14 +263,14 @@ export class CephPools {
       if (isSamePlace === (other.name === pool.name)) continue;
       const text = isSamePlace
         ? `RBD pool ${sourceOf(pool)} is already pool ${other.name} of this cluster: use that one, or another namespace`
-        : `pool ${pool.name} exists, and is RBD pool ${sourceOf(other)} of the Ceph ${other.fsid}: choose another name`;
+        : `pool ${pool.name} exists, and is RBD pool ${sourceOf(other)} of the Ceph ${other.fsid}: choose another name, or remove that pool first`;
       throw new AppError('conflict', text);
     }
   }
 
   async #rejectIfForeign(ctx: Ctx, pool: CephPool): Promise<void> {
     const owner = await readOwner(ctx, this.#deps.ceph, pool);
-    if (owner === '' || owner === this.#deps.cluster) return;
+    if (owner === '' || owner === this.#cluster()) return;
     throw new AppError(
       'conflict',
       `RBD pool ${sourceOf(pool)} belongs to another cluster of this plugin, ${quote(owner)}: let this host join that cluster, or give each cluster its own --namespace. ` +
@@ -239,10 +293,12 @@ export class CephPools {
   }
 
   #checkHere(pool: CephPoolRecord): Promise<CephHealth> {
-    const { ceph, cluster } = this.#deps;
+    const { ceph, records, use } = this.#deps;
+    const stalled = use.all().flatMap((one) => (one.pool === pool.name && isStalled(one) ? one.volume : []));
+    const known = { cluster: records.clusterId(), stalled };
     const check =
       this.#checks.get(pool.name) ??
-      checkHealth(this.#life, ceph, cephPoolOf(pool), cluster).finally(() => this.#checks.delete(pool.name));
+      checkHealth(this.#life, ceph, cephPoolOf(pool), known).finally(() => this.#checks.delete(pool.name));
     this.#checks.set(pool.name, check);
     return check;
   }

@@ -10,6 +10,8 @@ import { z } from 'zod';
 import { sizeLimits } from '../../config/values.js';
 import type { Ctx } from '../../context.js';
 import type { Ceph, CephPool } from '../../dataplane/ceph/ceph.js';
+import { findUnmovedFiles } from '../../dataplane/file-systems/imported-files.js';
+import type { HostPaths } from '../../dataplane/host-paths.js';
 import { ForeignImage, type ImageFacts } from '../../dataplane/store/rbd/foreign-image.js';
 import { imageOf } from '../../dataplane/store/rbd/names.js';
 import { AppError, hasCode } from '../../errors.js';
@@ -29,6 +31,7 @@ import { missingPoolError } from './ceph-pools.js';
 export interface ImageImportDeps extends OptionDeps {
   readonly node: string;
   readonly ceph: Ceph;
+  readonly paths: Pick<HostPaths, 'mountpoint'>;
   readonly work: Pick<VolumeWork, 'locks'>;
   readonly service: Pick<VolumeService, 'mount' | 'unmount'>;
 }
@@ -48,10 +51,10 @@ export type ImageImport = z.infer<typeof imageImportShape>;
 const FIXED_OPTIONS = ['size', 'fs', 'mkfs', 'uid', 'gid', 'mode', 'provision', 'from'];
 
 /**
- * Imports the image, and mounts it once. Succeeds if it is that volume already.
+ * Imports the image, and mounts it once. Succeeds if it is that volume already. Returns what the user should know.
  * @throws `invalid_argument`, `not_found`, `in_use`, `conflict`: then nothing has changed; `unavailable`
  */
-export async function importImage(ctx: Ctx, deps: ImageImportDeps, request: ImageImport): Promise<void> {
+export async function importImage(ctx: Ctx, deps: ImageImportDeps, request: ImageImport): Promise<string[]> {
   const { service, work } = deps;
   const name = parseVolumeName(request.volume);
   const fixed = FIXED_OPTIONS.find((option) => Object.hasOwn(request.options, option));
@@ -61,7 +64,7 @@ export async function importImage(ctx: Ctx, deps: ImageImportDeps, request: Imag
       `option ${fixed}: an imported image stays as it is. Leave that option out`,
     );
   const volume = await work.locks.run(ctx, name, () => adopt(ctx, deps, request));
-  if (deps.records.usedBy(volume) !== undefined) return;
+  if (deps.records.usedBy(volume) !== undefined) return [];
   // The first mount moves the files to where containers and backups look for them.
   const mountId = `import-${randomUUID()}`;
   await service.mount(ctx, name, mountId).catch((cause: unknown) => {
@@ -69,7 +72,14 @@ export async function importImage(ctx: Ctx, deps: ImageImportDeps, request: Imag
     const text = `the image is now volume ${name}, with the name ${imageOf(volume.id)} in Ceph, but its first mount has failed: ${message}`;
     throw new AppError(code, text, { cause });
   });
-  await service.unmount(ctx, name, mountId);
+  const unmoved = await findUnmovedFiles(deps.paths.mountpoint(volume.id)).finally(() =>
+    service.unmount(ctx, name, mountId),
+  );
+  if (unmoved.length === 0) return [];
+  return [
+    `containers do not see these files, because they are immutable and cannot move: ${few(unmoved.map((file) => quote(file)))}. While ` +
+      'the volume is mounted, its host has them in the directory above its mountpoint',
+  ];
 }
 
 async function adopt(ctx: Ctx, deps: ImageImportDeps, request: ImageImport): Promise<VolumeRecord> {

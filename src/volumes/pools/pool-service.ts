@@ -216,10 +216,11 @@ export class PoolService {
 
   /**
    * Removes an empty pool of this host or of Ceph, and returns what the user should know, or ''.
+   * @param force see `CephPools.remove`; a pool of a host ignores it
    * @throws `not_found`; `in_use` if it has volumes; what `ManagedPools.remove` throws
    */
-  remove(ctx: Ctx, name: string): Promise<string> {
-    if (this.#deps.cephPools.has(name)) return this.#deps.cephPools.remove(ctx, name);
+  remove(ctx: Ctx, name: string, force = false): Promise<string> {
+    if (this.#deps.cephPools.has(name)) return this.#deps.cephPools.remove(ctx, name, force);
     return this.#inTurn(ctx, async () => {
       await this.#requireExisting(name);
       if (name === 'default' && this.#deps.mounts.sourceOf(name) === undefined)

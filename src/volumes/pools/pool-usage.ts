@@ -6,19 +6,20 @@ import type { VolumeRecord } from '../../state/records.js';
 /**
  * Checks that a pool is empty.
  * @param volumes those in the pool, with those in its trash
+ * @param hint ends the message
  * @throws `in_use`
  */
-export function rejectIfUsed(pool: string, volumes: readonly VolumeRecord[]): void {
+export function rejectIfUsed(pool: string, volumes: readonly VolumeRecord[], hint = ''): void {
   const existing = volumes.filter(({ deletion }) => deletion === undefined);
   if (existing.length > 0)
     throw new AppError(
       'in_use',
-      `pool ${pool} has volumes: ${few(existing.map(({ name }) => name))}. Remove them first`,
+      `pool ${pool} has volumes: ${few(existing.map(({ name }) => name))}. Remove them first${hint}`,
     );
   if (volumes.length === 0) return;
   throw new AppError(
     'in_use',
     `pool ${pool} has volumes in its trash: ${few(volumes.map(({ name }) => name))}. To delete them for good, run: ` +
-      `docker openebs volume rm --now ${volumes.map(({ id }) => id).join(' ')}`,
+      `docker openebs volume rm --now ${volumes.map(({ id }) => id).join(' ')}${hint}`,
   );
 }

@@ -134,6 +134,11 @@ export class KnownVolumes {
     this.#read(records.cluster, keys.cluster);
   }
 
+  /** The same on all hosts, also with an external etcd. Null until this host has read it. */
+  clusterId(): string | null {
+    return this.#read(records.cluster, keys.cluster)?.id ?? null;
+  }
+
   targetsOn(node: string): TargetRecord[] {
     return this.targets().filter((target) => target.node === node);
   }

@@ -205,12 +205,17 @@ export class VolumeUse {
   }
 }
 
+/** True if reads or writes of the volume get no answer. */
+export function isStalled({ stalledMs }: Use): boolean {
+  return stalledMs >= STALLED_MS;
+}
+
 /**
  * Describes that reads and writes of a volume get no answer; null if they complete. The text must not change while the problem
  * lasts, because each change is written into shared state.
  */
 export function stalledProblemOf(use: Use): string | null {
-  if (use.stalledMs < STALLED_MS) return null;
+  if (!isStalled(use)) return null;
   return `reads and writes of volume ${use.volume} get no answer: ${remedyForStall(use)}, the reads and writes continue automatically`;
 }
 

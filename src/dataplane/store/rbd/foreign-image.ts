@@ -2,13 +2,14 @@
 import { z } from 'zod';
 import type { Ctx } from '../../../context.js';
 import { AppError, hasCode } from '../../../errors.js';
-import { few } from '../../../lib/text.js';
+import { few, quote } from '../../../lib/text.js';
 import { type Ceph, CephError, type CephPool, imageSpec } from '../../ceph/ceph.js';
 import { type FoundFileSystem, IDENTIFYING_BYTES, identifyFileSystem } from '../../file-systems/identify.js';
 import { imageOf } from './names.js';
 import { RbdPool } from './rbd-pool.js';
 
 const infoShape = z.object({ size: z.number(), features: z.array(z.string()).default([]) });
+const snapshotsShape = z.array(z.object({ name: z.string(), protected: z.unknown() }));
 const statusShape = z.object({ watchers: z.array(z.object({ address: z.string() })) });
 
 /** What the record of the volume takes from the image. */
@@ -56,6 +57,7 @@ export class ForeignImage {
         'in_use',
         `${what} is in use by ${few(watchers.map(({ address }) => address))}: unmount and unmap it there. Ceph forgets a dead client after 30 s`,
       );
+    await this.#rejectIfProtected(ctx);
     const found = identifyFileSystem(await this.#readHead(ctx));
     const { generation } = await new RbdPool(ctx, this.#ceph, this.#pool.name).stateOf(this.#image);
     if (found) return { ...found, sizeBytes: info.size, generation };
@@ -73,6 +75,17 @@ export class ForeignImage {
     await this.#ceph.rbd(ctx, this.#pool, ['rename', this.#spec, imageSpec(this.#pool, imageOf(volumeId))]);
   }
 
+  /** Nobody could delete the volume. */
+  async #rejectIfProtected(ctx: Ctx): Promise<void> {
+    const snapshots = snapshotsShape.parse(await this.#json(ctx, 'snap', 'ls'));
+    const found = snapshots.find((snapshot) => String(snapshot.protected) === 'true');
+    if (found === undefined) return;
+    throw new AppError(
+      'in_use',
+      `RBD image ${this.#spec} has the protected snapshot ${quote(found.name)}, so other images may depend on it: run "rbd snap unprotect", or import a copy ("rbd cp")`,
+    );
+  }
+
   async #info(ctx: Ctx): Promise<z.infer<typeof infoShape> | null> {
     try {
       return infoShape.parse(await this.#json(ctx, 'info'));
@@ -82,8 +95,8 @@ export class ForeignImage {
     }
   }
 
-  async #json(ctx: Ctx, command: string): Promise<unknown> {
-    return JSON.parse(await this.#ceph.rbd(ctx, this.#pool, [command, '--format=json', this.#spec]));
+  async #json(ctx: Ctx, ...command: string[]): Promise<unknown> {
+    return JSON.parse(await this.#ceph.rbd(ctx, this.#pool, [...command, '--format=json', this.#spec]));
   }
 
   async #readHead(ctx: Ctx): Promise<Buffer> {

@@ -13,8 +13,12 @@ const usage = (quota: number) => ({
   pools: [{ name: 'docker', stats: { stored: 30, max_avail: 70, quota_bytes: quota } }],
 });
 const reports = (check: string) => ({ checks: { [check]: { summary: { message: 'its words' } } } });
-const healthOf = (answers: Partial<CephAnswers>) =>
-  judge(pool, 'ours', { usage: usage(0), flags: flags('hashpspool'), checks: {}, owner: 'ours', ...answers });
+const healthOf = (answers: Partial<CephAnswers>, stalled: string[] = []) =>
+  judge(
+    pool,
+    { cluster: 'ours', stalled },
+    { usage: usage(0), flags: flags('hashpspool'), checks: {}, owner: 'ours', ...answers },
+  );
 
 it.each<[Partial<CephAnswers>, string, string]>([
   [{ checks: reports('OSD_DOWN') }, 'ok', ''],
@@ -33,6 +37,13 @@ it.each<[Partial<CephAnswers>, string, string]>([
   const health = healthOf(answers);
   expect(health.state).toBe(state);
   expect(health.problem).toContain(problem);
+});
+
+it('is slow if a volume waits, although Ceph and its one read are fine', () => {
+  expect(healthOf({}, ['db'])).toMatchObject({
+    state: 'slow',
+    problem: 'an OSD does not answer the reads or writes of db',
+  });
 });
 
 it('counts the space within the quota', () => {
