@@ -121,6 +121,20 @@ remove_volumes() {
     done
 }
 
+# The trash of a Ceph pool is in Ceph, where only the plugin can delete it.
+remove_ceph_pools() {
+    [ -e "$ceph_dir" ] || return 0
+    left='may still have RBD images with the names openebs-*. Find them in Ceph: rbd ls, and rbd trash ls'
+    pools=$("$command" pool ls --format '{{.Kind}} {{.Name}}' 2>/dev/null) || say "the plugin does not answer, so its Ceph pools $left"
+    for pool in $(printf '%s\n' "$pools" | sed -n 's/^ceph //p'); do
+        say "removing Ceph pool $pool"
+        for id in $("$command" volume ls --deleted --quiet --filter "pool=$pool"); do
+            "$command" volume rm --now "$id" >/dev/null || break
+        done
+        "$command" pool rm "$pool" >/dev/null || say "Ceph pool $pool $left"
+    done
+}
+
 # When the Docker engine removes a plugin, it deletes all files in the plugin's folder. A volume that is still mounted there
 # would lose its data, so this unmounts everything first.
 remove_plugin() {
@@ -243,6 +257,7 @@ if docker version >/dev/null 2>&1; then
     refuse_in_cluster
     remove_users
     [ -z "$purge" ] || remove_volumes
+    [ -z "$purge" ] || remove_ceph_pools
     remove_plugin
     remove_data_plane
     remove_images

@@ -100,7 +100,9 @@ export const parts: readonly Part[] = [
   },
   { name: 'live-restore', steps: [engine('26.1', '--live-restore')] },
   { name: 'backups', steps: [folder('backups')] },
-  { name: 'ceph', steps: [folder('ceph')] },
+  { name: 'ceph', steps: [folder('ceph'), shortBench('ceph')] },
+  // The oldest Ceph that the client must work with. All other tests use version 20.
+  { name: 'old-ceph', steps: [{ ...folder('ceph', { LAB_CEPH: '16' }), name: 'Ceph 16' }] },
   { name: 'cluster', steps: [folder('cluster')] },
   { name: 'damage', steps: [folder('damage')] },
   { name: 'failover', steps: [folder('failover')] },

@@ -2,9 +2,11 @@
  * Creates a later version of the built plugin, to test upgrades. It has another version number, another data-plane image, and
  * an additional line in the specs of role containers. A cached registry contains both versions.
  */
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { readPackedImage } from '../../src/docker/own-image.js';
+import { buildCephClient } from './ceph-client.js';
 import { execOk } from './exec.js';
 import { startLabHost } from './lab.js';
 import {
@@ -20,6 +22,8 @@ import {
 
 export const laterVersion = '99.0.0';
 export const laterImage = 'openebs/dataplane:later';
+export const laterCephImage = 'openebs/ceph:later';
+export const laterCephFile = 'later.image';
 /** Name of the later version in the test registry, for `docker plugin upgrade`. */
 export const laterName = '127.0.0.1:5000/openebs:later';
 
@@ -49,16 +53,45 @@ export async function registryWithLater(): Promise<string> {
 }
 
 /** Returns the later version as packed in a release archive, for `docker openebs install`. */
-export async function laterArchive(): Promise<string> {
+export function laterArchive(): Promise<string> {
+  return packLater('lab-later-packed', () => Promise.resolve());
+}
+
+/** Like `laterArchive`, with a later Ceph client: the file `laterCephFile` in the parent of the returned folder. */
+export async function laterArchiveWithCeph(): Promise<string> {
+  await buildCephClient();
+  return packLater('lab-ceph-later', async (app, folder) => {
+    writeFileSync(join(app, 'ceph-image'), laterCephImage);
+    const script = `
+      gzip -dc ${repository}/build/ceph/image.tar.gz >client.tar
+      echo later >later; tar -rf client.tar ./later
+      sha256sum client.tar | cut -c1-64
+      gzip -1 <client.tar >${laterCephFile}; rm client.tar later`;
+    const layer = await execOk('sh', ['-ec', script], { cwd: folder, timeoutMs: 240_000 });
+    const { entrypoint } = await readPackedImage(join(repository, 'build/ceph'));
+    const description = { file: laterCephFile, reference: laterCephImage, layer, entrypoint };
+    writeFileSync(join(folder, 'ceph-image.json'), JSON.stringify(description));
+  });
+}
+
+/** @param change may leave the file ceph-image.json in `folder`, which becomes part of the result */
+async function packLater(
+  kind: string,
+  change: (app: string, folder: string) => Promise<void>,
+): Promise<string> {
   const inputs = [await pluginHash(), readFileSync(import.meta.filename, 'utf8')];
-  return cached('lab-later-packed', hashOf(...inputs), async (folder) => {
+  return cached(kind, hashOf(...inputs), async (folder) => {
     const scratch = mkdtempSync(join(tmpdir(), 'later-'));
     try {
       const plugin = join(scratch, 'plugin');
       await copyTree(pluginFolder, plugin);
       await makeLater(join(plugin, 'rootfs/app'), scratch);
+      mkdirSync(folder);
+      await change(join(plugin, 'rootfs/app'), folder);
       const script = join(repository, 'plugin/release/pack.sh');
       await execOk(script, [plugin, join(folder, 'plugin')], { env: { GZIP: '-1' }, timeoutMs: 240_000 });
+      const description = join(folder, 'ceph-image.json');
+      if (existsSync(description)) renameSync(description, join(folder, 'plugin/ceph-image.json'));
     } finally {
       rmSync(scratch, { recursive: true, force: true });
     }

@@ -1,0 +1,172 @@
+/** Compares a volume in a Ceph pool with `qemu-img bench` on the same RBD image, which uses no FUSE, loop device or file system. */
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { afterAll, beforeAll, test } from 'vitest';
+import { buildCephClient, installCephClient } from '../support/ceph-client.js';
+import { addCephPool, type LabCeph, RBD_POOL, startCeph } from '../support/ceph.js';
+import { waitFor } from '../support/exec.js';
+import type { LabHost } from '../support/lab.js';
+import {
+  createVolume,
+  driverCall,
+  NO_TRASH,
+  runOn,
+  startIdle,
+  startProductHost,
+  statusOf,
+} from '../support/product.js';
+import { FILE_MIB, fio, type Job, writeFile } from './fio.js';
+import { atLeast, atMost, median, report, sized, timedMs } from './table.js';
+
+const MIB = 2 ** 20;
+const SHARE = 0.6;
+const JOBS: readonly Job[] = [
+  { rw: 'randread', block: '4k', depth: 1 },
+  { rw: 'randread', block: '4k', depth: 32 },
+  { rw: 'read', block: '1M', depth: 4 },
+  { rw: 'randwrite', block: '4k', depth: 1 },
+  { rw: 'randwrite', block: '4k', depth: 32 },
+  { rw: 'write', block: '1M', depth: 4 },
+];
+let ceph: LabCeph;
+let host: LabHost;
+
+beforeAll(async () => {
+  ceph = await startCeph({ isDurable: true });
+  host = await startProductHost({ name: 'ceph' }, NO_TRASH);
+  await installCephClient(host);
+});
+
+afterAll(async () => {
+  await host.close();
+  await ceph.close();
+  report('ceph');
+});
+
+async function call(method: string, Name: string): Promise<void> {
+  const { Err } = await driverCall(host, method, { Name, ID: 'bench' });
+  if (typeof Err === 'string' && Err !== '') throw new Error(`${method}: ${Err}`);
+}
+
+const initiatorOf = async (volume: string) => `openebs-initiator-${(await statusOf(host, volume)).id}`;
+
+async function untilReleased(volume: string): Promise<void> {
+  const initiator = await initiatorOf(volume);
+  await waitFor('the initiator is gone', async () => (await host.docker('inspect', initiator)).code !== 0);
+}
+
+test('counts what a host without a Ceph pool runs', async () => {
+  await createVolume(host, 'local');
+  await runOn(host, 'local', 'true');
+  const names = [
+    await host.ok('ps', '-a', '--format', '{{.Names}}'),
+    await host.ok('images', '--format', '{{.Repository}}'),
+  ].flatMap((lines) => lines.split('\n'));
+  const found = names.filter((name) => name.includes('ceph')).length;
+  const expected = { bar: 0, unit: '', yardstick: 'fixed; the client is installed', of: names.length };
+  atMost('Ceph: containers and images of a host without a Ceph pool', found, expected);
+});
+
+test('measures mounts', async () => {
+  await addCephPool(ceph, [host]);
+  const times = { 'first mount, with mkfs': [] as number[], 'later mount': [] as number[] };
+  for (let round = 0; round < sized(7, 1); round += 1) {
+    const name = `mount-${String(round)}`;
+    await createVolume(host, name, { pool: 'ceph' });
+    for (const list of Object.values(times)) {
+      list.push(await timedMs(() => call('Mount', name)));
+      await call('Unmount', name);
+      await untilReleased(name);
+    }
+    await host.ok('volume', 'rm', name);
+  }
+  for (const [name, list] of Object.entries(times))
+    atMost(`Ceph: ${name}`, median(list), { bar: 1000, unit: 'ms', yardstick: 'fixed' });
+});
+
+/** The proportional memory of the processes of a container, in MB. */
+async function memoryOf(container: string): Promise<number> {
+  const pids = (await host.ok('top', container, '-o', 'pid')).match(/\d+/g) ?? [];
+  const rollups = await host.shellOk(`cat ${pids.map((pid) => `/proc/${pid}/smaps_rollup`).join(' ')}`);
+  return [...rollups.matchAll(/^Pss: +(\d+)/gm)].reduce((sum, [, kb]) => sum + Number(kb) / 1024, 0);
+}
+
+/** Returns requests per second. Writes destroy the file system of the image. */
+async function qemuBench(image: string, { rw, block, depth }: Job): Promise<number> {
+  const bytes = block === '4k' ? 4096 : MIB;
+  const requests = sized(1, 0.02) * (block === '1M' ? 1000 : depth === 1 ? 5000 : 20_000);
+  const output = await host.ok(
+    ...[
+      'run',
+      '--rm',
+      '--network',
+      'host',
+      '-v',
+      '/var/lib/ceph.conf:/ceph.conf',
+      '--entrypoint',
+      'qemu-img',
+    ],
+    // Without a cache, like the volume.
+    ...[await buildCephClient(), 'bench', '-f', 'raw', '-t', 'none'],
+    // With a step larger than an object, the requests spread like random ones.
+    ...(block === '4k' ? ['-S', String(1031 * bytes)] : []),
+    ...['-c', String(requests), '-d', String(depth), '-s', String(bytes)],
+    ...(rw.includes('write') ? ['-w', '--pattern=165'] : []),
+    `rbd:${RBD_POOL}/${image}:id=${ceph.login.user}:conf=/ceph.conf`,
+  );
+  return requests / Number(/completed in ([\d.]+) seconds/.exec(output)?.[1]);
+}
+
+/** Requests per second. */
+interface Figures {
+  readonly volume: number;
+  readonly direct: number;
+}
+
+/** Runs each job through a new volume and then directly on its image. */
+async function measureRound(name: string): Promise<Figures[]> {
+  await createVolume(host, name, { pool: 'ceph', size: `${String(FILE_MIB + 128)}M` });
+  await startIdle(host, 'fio', name);
+  await writeFile(host, 'fio');
+  const throughVolume: number[] = [];
+  for (const job of JOBS) throughVolume.push((await fio(host, 'fio', job)).iops);
+  await host.ok('rm', '-f', 'fio');
+  await untilReleased(name);
+  const image = `openebs-${(await statusOf(host, name)).id}`;
+  // Ceph answers reads of unwritten parts faster.
+  await ceph.rbd('bench', image, '--io-type=write', '--io-size=4M', `--io-total=${String(FILE_MIB + 128)}M`);
+  const figures: Figures[] = [];
+  for (const [index, job] of JOBS.entries())
+    figures.push({ volume: throughVolume[index] ?? NaN, direct: await qemuBench(image, job) });
+  await host.ok('volume', 'rm', name);
+  return figures;
+}
+
+test('measures the memory', async () => {
+  await createVolume(host, 'idle', { pool: 'ceph' });
+  await startIdle(host, 'idle', 'idle');
+  const [client, volume] = [await memoryOf('openebs-ceph'), await memoryOf(await initiatorOf('idle'))];
+  const yardstick = `fixed; the client alone ${client.toFixed(0)} MB`;
+  atMost('Ceph: memory of the client and of one mounted volume', client + volume, {
+    bar: 80,
+    unit: 'MB',
+    yardstick,
+  });
+  await host.ok('rm', '-f', 'idle');
+});
+
+test('measures reads and writes', async () => {
+  const settings = `[global]\nmon_host = ${ceph.monitors}\nkey = ${ceph.login.secret}\nkeyring = /dev/null\n`;
+  writeFileSync(join(host.lib, 'ceph.conf'), settings);
+  // Alternates between the two, because the speed of the disk changes over minutes.
+  const rounds: Figures[][] = [];
+  for (let round = 0; round < sized(3, 1); round += 1) rounds.push(await measureRound(`io-${String(round)}`));
+  for (const [index, { rw, block, depth }] of JOBS.entries()) {
+    const of = (side: 'volume' | 'direct') => median(rounds.map((round) => round[index]?.[side] ?? NaN));
+    atLeast(`Ceph: ${block} ${rw}, depth ${String(depth)}`, of('volume'), {
+      bar: SHARE * of('direct'),
+      unit: block === '4k' ? 'IOPS' : 'MiB/s',
+      yardstick: `60 % of qemu-img bench (${of('direct').toFixed(0)})`,
+    });
+  }
+});
