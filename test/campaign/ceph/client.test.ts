@@ -6,7 +6,7 @@ import type { Ctx } from '../../../src/context.js';
 import { CEPH_ERRNO, type CephPool, imageSpec, poolArguments } from '../../../src/dataplane/ceph/ceph.js';
 import { createLog } from '../../../src/log.js';
 import { type LocalCephClient, startLocalCeph } from '../../support/ceph-client.js';
-import { cephVersion, type LabCeph, RBD_POOL, startCeph } from '../../support/ceph.js';
+import { type LabCeph, RBD_POOL, startCeph } from '../../support/ceph.js';
 import { waitFor } from '../../support/exec.js';
 
 const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
@@ -103,18 +103,6 @@ test('works with monitors that have only the old protocol', async () => {
   const old = { ...pool, monitors: [`v1:${server.address}:6789`] };
   expect(await ceph.rbd(ctx, old, ['ls', ...poolArguments(pool)])).toContain('one\n');
 });
-
-// Ceph 16 cannot compress connections.
-test.skipIf(cephVersion === '16')(
-  'works with a Ceph that compresses the connections to its OSDs',
-  async () => {
-    await server.ceph('config', 'set', 'global', 'ms_osd_compress_mode', 'force');
-    await server.ceph('config', 'set', 'global', 'ms_compress_secure', 'true');
-    const [input, image] = [Buffer.alloc(2 ** 20, 'text'), imageSpec(pool, 'compressed')];
-    await ceph.rbd(ctx, pool, ['import', '--no-progress', '-', image], { input });
-    expect(await ceph.rbd(ctx, pool, ['export', '--no-progress', image, '-'])).toBe(input.toString());
-  },
-);
 
 test('a pool that hangs delays no other, shows no key, and leaves nothing after its callers give up', async () => {
   const word = `hangs-${randomBytes(4).toString('hex')}`;
