@@ -4,16 +4,18 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, test } from 'vitest';
 import { buildCephClient, installCephClient } from '../support/ceph-client.js';
 import { addCephPool, type LabCeph, RBD_POOL, startCeph } from '../support/ceph.js';
+import { openebsOk, withCli } from '../support/cli.js';
 import { waitFor } from '../support/exec.js';
 import type { LabHost } from '../support/lab.js';
 import {
   createVolume,
+  disablePlugin,
   driverCall,
-  NO_TRASH,
   runOn,
   startIdle,
   startProductHost,
   statusOf,
+  untilUsable,
 } from '../support/product.js';
 import { FILE_MIB, fio, type Job, writeFile } from './fio.js';
 import { atLeast, atMost, median, report, sized, timedMs } from './table.js';
@@ -33,7 +35,7 @@ let host: LabHost;
 
 beforeAll(async () => {
   ceph = await startCeph({ isDurable: true });
-  host = await startProductHost({ name: 'ceph' }, NO_TRASH);
+  host = await startProductHost({ name: 'ceph', bootScript: withCli() });
   await installCephClient(host);
 });
 
@@ -138,7 +140,7 @@ async function measureRound(name: string): Promise<Figures[]> {
   const figures: Figures[] = [];
   for (const [index, job] of JOBS.entries())
     figures.push({ volume: throughVolume[index] ?? NaN, direct: await qemuBench(image, job) });
-  await host.ok('volume', 'rm', name);
+  await openebsOk(host, `volume rm --now ${name}`);
   return figures;
 }
 
@@ -169,4 +171,64 @@ test('measures reads and writes', async () => {
       yardstick: `60 % of qemu-img bench (${of('direct').toFixed(0)})`,
     });
   }
+});
+
+/** Takes a volume in the pool of the host through the commands that its users have. */
+async function liveLocally(name: string): Promise<void> {
+  await createVolume(host, name, { size: '64M' });
+  await runOn(host, name, 'echo data >/data/file');
+  for (const words of [`snapshot create ${name} one`, `snapshot rollback ${name} one`, 'snapshot ls ' + name])
+    await openebsOk(host, words);
+  for (const words of [
+    `resize ${name} 128M`,
+    `rm ${name}`,
+    'ls',
+    'ls --deleted',
+    `restore ${name}`,
+    `rm --now ${name}`,
+  ])
+    await openebsOk(host, `volume ${words}`);
+}
+
+async function restartAndMount(): Promise<void> {
+  await disablePlugin(host);
+  await host.ok('plugin', 'enable', 'openebs');
+  await untilUsable(host);
+  await runOn(host, 'local', 'true');
+}
+
+async function timeOtherPool(): Promise<Record<string, number>> {
+  const [lives, starts]: [number[], number[]] = [[], []];
+  for (let round = 0; round < sized(3, 1); round += 1) lives.push(await timedMs(() => liveLocally('other')));
+  for (let round = 0; round < sized(3, 1); round += 1) starts.push(await timedMs(restartAndMount));
+  // The slowest, because the plugin may wait for Ceph only once.
+  return {
+    'life of a volume in another pool': Math.max(...lives),
+    'start of the plugin -> first mount in another pool': Math.max(...starts),
+  };
+}
+
+test('measures other volumes while Ceph is unreachable', async () => {
+  await startIdle(host, 'stuck', 'idle');
+  const before = await timeOtherPool();
+  await ceph.cut(host);
+  await host.ok(
+    'exec',
+    '-d',
+    'stuck',
+    'dd',
+    'if=/dev/zero',
+    'of=/data/file',
+    'bs=1M',
+    'count=8',
+    'conv=fsync',
+  );
+  const during = await timeOtherPool().finally(() => ceph.mend(host));
+  for (const [name, usualMs] of Object.entries(before))
+    atMost(`Ceph is unreachable: ${name}`, during[name] ?? NaN, {
+      bar: 1.5 * usualMs,
+      unit: 'ms',
+      yardstick: `1.5 x while Ceph answers (${usualMs.toFixed(0)} ms)`,
+    });
+  await host.ok('rm', '-f', 'stuck');
 });

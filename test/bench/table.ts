@@ -80,6 +80,8 @@ const rowsOf = {
     'Ceph: 1M write, depth 4',
     'Ceph: 1M read, depth 4',
     'Ceph: containers and images of a host without a Ceph pool',
+    'Ceph is unreachable: life of a volume in another pool',
+    'Ceph is unreachable: start of the plugin -> first mount in another pool',
     'Ceph: memory of the client and of one mounted volume',
   ],
   copy: ['sparse copy: until its source is free', 'sparse copy: until it is on the disk'],
