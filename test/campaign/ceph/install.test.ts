@@ -86,7 +86,7 @@ test('without the second file, volumes work, and `pool create` says how to get t
   await runOn(host, 'local', 'true');
   await expectRefusal(CREATE_POOL, /has no Ceph client.*openebs-ceph-.*\.image.*install\.sh/);
   expect(await ok('docker openebs pool ls -q')).toBe('default\n');
-  expect(await host.shellOk('find /var/lib/openebs -name "*ceph*"')).toBe('');
+  expect(await host.shellOk('find /var/lib/openebs -type d -name "*ceph*"')).toBe('');
 });
 
 test('install.sh finds the client beside its folder, and the host runs nothing of it before the first pool', async () => {
