@@ -1,7 +1,7 @@
 /** Installs, upgrades and removes a release with its Ceph client, on a host that uses a Ceph pool. */
 import { readdirSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { afterAll, beforeAll, expect, test } from 'vitest';
+import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
 import { buildCephClient } from '../../support/ceph-client.js';
 import { type LabCeph, RBD_POOL, startCeph } from '../../support/ceph.js';
 import { execOk, failure, LONG_WAIT_MS, type Result, waitFor } from '../../support/exec.js';
@@ -51,6 +51,10 @@ beforeAll(async () => {
   const { fsid, login, monitors } = ceph;
   writeFileSync(join(host.lib, 'ceph.conf'), `[global]\nfsid = ${fsid}\nmon_host = ${monitors}\n`);
   writeFileSync(join(host.lib, 'keyring'), `[client.${login.user}]\nkey = ${login.secret}\n`);
+});
+
+afterEach(({ task }) => {
+  if (task.result?.state === 'fail') console.log(host.log().split('\n').slice(-60).join('\n'));
 });
 
 afterAll(async () => {
