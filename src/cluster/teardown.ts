@@ -8,7 +8,7 @@ import { deleteFromTrash, listTrash } from '../dataplane/store/file/trash.js';
 import { deleteBacking } from '../dataplane/store/file/file-store.js';
 import { requireDirectory } from '../dataplane/store/file/pools.js';
 import type { Store } from '../dataplane/store/store.js';
-import { AppError } from '../errors.js';
+import { AppError, hasCode } from '../errors.js';
 import { failPoint } from '../lib/fail-points.js';
 import { readJsonFile } from '../lib/files.js';
 import { sleep } from '../lib/sleep.js';
@@ -124,7 +124,9 @@ export class HostTeardown {
     await this.#stopServing(ctx);
     if (found.purge) {
       await deleteVolumes(ctx, this.#deps);
-      await deleteSharedVolumes(ctx, this.#deps);
+      if (!this.#hasReported) await deleteSharedVolumes(ctx, this.#deps, found);
+      // That has started the Ceph client again.
+      await this.#stopServing(ctx);
     }
     if (!this.#hasReported) {
       await failPoint('before teardown report');
@@ -177,14 +179,31 @@ async function deleteVolumes(ctx: Ctx, { node, state, paths }: HostTeardownDeps)
   for (const deleted of await listTrash(paths)) await deleteFromTrash(paths, deleted);
 }
 
-/** Deletes the recorded data in shared pools, also from their trash. Each host does it, because any other one may be unavailable. */
-async function deleteSharedVolumes(ctx: Ctx, { state, store }: HostTeardownDeps): Promise<void> {
-  for (const prefix of [keys.volumes, keys.trash]) {
-    const { entries } = await state.range(ctx, prefix);
-    for (const { id, replicas } of records.volume.decodeAll(entries))
-      for (const { pool } of replicas.filter(({ node }) => node === null))
-        await store.delete({ pool, volumeId: id });
-  }
+/**
+ * Deletes the recorded data in shared pools, also from their trash. Each host tries it, because any other one may be unavailable. What
+ * fails stays in its pool: a teardown cannot be withdrawn, so it must end. A host that takes no part keeps the volumes that it uses.
+ */
+async function deleteSharedVolumes(
+  ctx: Ctx,
+  { state, store }: HostTeardownDeps,
+  { nodes }: TeardownRecord,
+): Promise<void> {
+  const read = async (prefix: string) => (await state.range(ctx, prefix)).entries;
+  const attachments = records.attachment.decodeAll(await read(keys.attachments));
+  const kept = new Set(
+    attachments.filter(({ node }) => !nodes.includes(node)).map(({ volumeId }) => volumeId),
+  );
+  const volumes = records.volume.decodeAll([...(await read(keys.volumes)), ...(await read(keys.trash))]);
+  const silentPools = new Set<string>();
+  for (const { id: volumeId, name, replicas } of volumes.filter(({ id }) => !kept.has(id)))
+    for (const { pool } of replicas.filter((one) => one.node === null && !silentPools.has(one.pool)))
+      await store.delete({ pool, volumeId }).catch((err: unknown) => {
+        if (hasCode(err, 'unavailable')) silentPools.add(pool);
+        ctx.log.warn(
+          { volume: name, volumeId, pool, err },
+          'cannot delete data from a Ceph pool: see "rbd ls"',
+        );
+      });
 }
 
 /** Deletes the decision from shared state. Only a host that has carried it out may do that. */

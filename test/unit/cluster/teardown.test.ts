@@ -8,11 +8,13 @@ import { decideTeardown } from '../../../src/cluster/teardown-decision.js';
 import { applyTransition, readTransition } from '../../../src/cluster/transition.js';
 import type { Ctx } from '../../../src/context.js';
 import { createHostPaths, type HostPaths } from '../../../src/dataplane/host-paths.js';
+import { AppError } from '../../../src/errors.js';
 import { hookFailPoints } from '../../../src/lib/fail-points.js';
 import { createLog } from '../../../src/log.js';
 import { keys } from '../../../src/state/keys.js';
 import { records } from '../../../src/state/records.js';
 import type { State } from '../../../src/state/state.js';
+import { newAttachmentRecord } from '../../../src/volumes/records/volume.js';
 import { createFakeDataPlane, type FakeDataPlane } from '../../fakes/data-plane.js';
 import { createMemoryState } from '../../fakes/memory-state.js';
 import { readyVolumeWith } from '../../fakes/volume.js';
@@ -277,6 +279,24 @@ describe("a host's part of the teardown", () => {
     await decideTeardown(ctx, state, purge);
     await Promise.all(hosts.map(({ done }) => done));
     expect([[...backing.keys()], trash.size]).toEqual([['unknown'], 0]);
+  });
+
+  it('ends although a shared pool is away, and spares what an unavailable host uses there', async () => {
+    await addNode('c', false);
+    const volume = readyVolumeWith({ node: null, controller: 'b' });
+    await put(keys.volume('db'), records.volume.encode({ ...volume, id: idA }));
+    await put(
+      keys.attachment(idA),
+      records.attachment.encode(newAttachmentRecord({ ...volume, id: idA }, 'c')),
+    );
+    await put(keys.volume('web'), records.volume.encode({ ...volume, id: idB }));
+    const deletions = vi
+      .spyOn(sharedPlane.store, 'delete')
+      .mockRejectedValue(new AppError('unavailable', 'away'));
+    const hosts = ['a', 'b'].map((node) => begin(node, dataPlane()));
+    await decideTeardown(ctx, state, { ...purge, force: true });
+    await Promise.all(hosts.map(({ done }) => done));
+    expect(deletions.mock.calls.map(([{ volumeId }]) => volumeId)).toEqual([idB, idB]);
   });
 
   it('deletes only the data of volumes that it stores', async () => {
