@@ -10,7 +10,7 @@ import type { VolumeRecord } from '../../state/records.js';
 import { fileSystemBytesOf } from '../records/growth.js';
 import type { Liveness } from '../records/liveness.js';
 import type { VolumeRecords } from '../records/volume-records.js';
-import { isStoredOn, replicaOf } from '../records/volume.js';
+import { isShared, isStoredOn, replicaOf } from '../records/volume.js';
 
 /** What the balloons of volumes with two hosts work with. */
 export interface RemoteBalloonsDeps {
@@ -58,7 +58,7 @@ export class RemoteBalloons {
       this.#resetReleased(ctx);
       for (const volume of records.volumes()) {
         if (names?.includes(volume.name) === false || records.holder(volume.id) !== node) continue;
-        if (!isStoredOn(volume, node)) void this.#apply(ctx, volume);
+        if (!isStoredOn(volume, node) && !isShared(volume)) void this.#apply(ctx, volume);
       }
     };
     update();
@@ -77,14 +77,21 @@ export class RemoteBalloons {
     await this.#apply(ctx, volume);
   }
 
+  /** Returns null if the balloon must stay as it is for now. */
+  #recordedBytes(volume: VolumeRecord): number | null {
+    const { records, liveness } = this.#deps;
+    // It needs none, but a move into the pool brings one along, also inside of snapshots.
+    if (isShared(volume)) return 0;
+    const target = records.readableTarget(volume.id);
+    // The kernel would block the resize, and then the plugin could not stop. After a start, etcd has not answered yet (null).
+    return target && liveness.unavailableMs(target.node) === 0 ? (target.balloonBytes ?? 0) : null;
+  }
+
   async #apply(ctx: Ctx, volume: VolumeRecord): Promise<void> {
     const { volumeId: id, sizeBytes } = replicaOf(volume);
-    const { records, paths, fileSystems, liveness } = this.#deps;
-    const target = records.readableTarget(id);
-    // The kernel would block the resize, and then the plugin could not stop. After a start, etcd has not answered yet (null).
-    if (!target || liveness.unavailableMs(target.node) !== 0) return;
-    const recorded = target.balloonBytes ?? 0;
-    if (this.#applied.get(id) === recorded || this.#resizing.has(id)) return;
+    const { paths, fileSystems } = this.#deps;
+    const recorded = this.#recordedBytes(volume);
+    if (recorded === null || this.#applied.get(id) === recorded || this.#resizing.has(id)) return;
     this.#resizing.add(id);
     const limited = withDeadline(ctx, STEP_MS);
     const mountpoint = paths.mountpoint(id);

@@ -195,6 +195,15 @@ test('a volume in use moves into Ceph with its snapshots, and out of it to anoth
   expect(await readClone('db@first')).toBe('old');
 });
 
+test('a volume that its small pool has limited has its whole size in Ceph', async () => {
+  const freeMib = async () => Number(await runOn(one, 'db', 'echo $(($(stat -f -c "%a * %S" /data) >> 20))'));
+  await openebsOk(one, 'pool create small --size 512M');
+  await createVolume(one, 'db', { pool: 'small', size: '2G' });
+  expect(await freeMib()).toBeLessThan(512);
+  await openebsOk(one, 'volume move db --pool ceph');
+  expect(await freeMib()).toBeGreaterThan(1700);
+});
+
 test('moves and a rollback go on after the plugin is killed in the middle of them', async () => {
   await startApp('old', { size: '64M' });
   await snapshotOk(one, 'create db first --yes');
