@@ -231,7 +231,13 @@ export class RollbackReplicas {
       operation,
       fileSystemBytes: volume.formatted ? fileSystemBytesOf(volume) : 0,
     } as const;
-    const generation = await store.snapshots.rollBack(ctx, replica, { name: source.name, kept, progress });
+    const confirm = () => this.#reserved(ctx, rollback);
+    const generation = await store.snapshots.rollBack(ctx, replica, {
+      name: source.name,
+      kept,
+      progress,
+      confirm,
+    });
     await failPoint('before rollback record');
     await records.change(ctx, volume, (now) => ({
       ...withActiveReplica(withReplacedData(now, source.fileSystemBytes ?? source.sizeBytes), { generation }),

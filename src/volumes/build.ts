@@ -256,7 +256,12 @@ function buildCeph(
 ): { ceph: CephClient; rbd: SharedPools } {
   const pools = () => records.cephPools.pools();
   const ceph = createCeph({ roles, paths, engine, cluster, pools, isBeingTakenDown });
-  const store = createRbdStore(ctx, { ceph, jobs, node });
+  const store = createRbdStore(ctx, {
+    ceph,
+    jobs,
+    node,
+    isAttached: (id) => records.holder(id) !== undefined,
+  });
   const access = createRbdAccess({ ...initiators, ceph });
   return { ceph, rbd: { has: (pool) => records.cephPools.has(pool), store, access } };
 }

@@ -37,6 +37,8 @@ export interface ImageWriter extends AsyncDisposable {
 export class RbdHost {
   readonly #life = new AbortController();
   readonly ctx: Ctx = { log: createLog('silent'), signal: this.#life.signal, requestId: 'test' };
+  /** IDs of the volumes that a host uses according to the records. */
+  readonly attached = new Set<string>();
   readonly #root = mkdtempSync(join(tmpdir(), 'rbd-'));
   readonly #writers = new Map<string, ImageWriter>();
   readonly #jobs = new ContainerJobs(this.#jobOptions());
@@ -62,7 +64,12 @@ export class RbdHost {
 
   /** Returns the store of a plugin that has just started. */
   startStore(node = 'host'): Store {
-    return createRbdStore(this.ctx, { ceph: this.#client, jobs: this.#jobs, node });
+    return createRbdStore(this.ctx, {
+      ceph: this.#client,
+      jobs: this.#jobs,
+      node,
+      isAttached: (id) => this.attached.has(id),
+    });
   }
 
   /** Returns the name under which `rbd` knows the image of a replica. */
@@ -175,10 +182,10 @@ export class RbdHost {
   /** Runs a command in the files of the client image, with this directory as /spec. */
   #spawn(directory: string, command: string): ChildProcessWithoutNullStreams {
     const script = `
-      mount -t tmpfs root /mnt; cd /mnt; mkdir dev etc old proc secrets spec tmp usr
+      mount -t tmpfs root /mnt; cd /mnt; mkdir dev etc old proc secrets spec sys tmp usr
       cp -a ${cephClientTree}/bin ${cephClientTree}/lib* .
       mount --bind ${cephClientTree}/usr usr; mount --bind ${cephClientTree}/etc etc
-      mount -t proc proc proc; mount --bind /dev dev; mount --bind ${directory} spec
+      mount -t proc proc proc; cp -a /dev/fuse /dev/null /dev/urandom dev; mount --bind /sys sys; mount --bind ${directory} spec
       pivot_root . old; umount --lazy /old
       exec env -i PATH=/usr/bin:/usr/sbin ${command}`;
     const unshare = ['unshare', '--fork', '--kill-child', '--mount', '--pid', 'sh', '-ec', script];

@@ -152,6 +152,8 @@ export interface Rollback {
   readonly name: string;
   /** The label for the data that is replaced. */
   readonly kept: SnapshotLabel;
+  /** Rejects unless the operation still has the volume. In a shared pool, other hosts may have gone on while this one was suspended. */
+  readonly confirm?: (() => Promise<unknown>) | undefined;
   readonly progress: Progress;
 }
 

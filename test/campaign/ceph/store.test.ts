@@ -1,7 +1,7 @@
 /** The RBD store on a real Ceph passes the same suites as the file store. */
 import { beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import type { Replica, Store } from '../../../src/dataplane/store/store.js';
-import { hookFailPoints } from '../../../src/lib/fail-points.js';
+import { type FailPoint, hookFailPoints } from '../../../src/lib/fail-points.js';
 import { startFiles } from '../../contract/file-pools.js';
 import { describeMoveMarks } from '../../contract/move-marks-contract.js';
 import {
@@ -137,6 +137,59 @@ describe('only in Ceph', () => {
     await expect(store.verify(one)).rejects.toThrow('in the middle of a rollback');
     expect(await host.startStore().snapshots.rollBack(ctx, one, rollback)).toBe(2);
     expect(await host.read(one)).toBe('a');
+  });
+
+  it.each<FailPoint>(['before image is closed for rollback', 'before image rollback'])(
+    'a host that is suspended %s changes nothing when it wakes after another host has repeated it',
+    async (point) => {
+      const store = await start();
+      const [suspended, woken] = [Promise.withResolvers<undefined>(), Promise.withResolvers<undefined>()];
+      hookFailPoints((reached) => {
+        if (reached !== point) return undefined;
+        hookFailPoints(null);
+        suspended.resolve(undefined);
+        return woken.promise;
+      });
+      let isRemoved = false;
+      const confirm = () => (isRemoved ? Promise.reject(new Error('removed')) : Promise.resolve());
+      const late = store.snapshots.rollBack(ctx, one, {
+        name: 'a',
+        kept: labelOf('late'),
+        progress: ignore,
+        confirm,
+      });
+      await Promise.race([suspended.promise, late]);
+      isRemoved = true;
+      await host
+        .startStore('other')
+        .snapshots.rollBack(ctx, one, { name: 'a', kept: labelOf('kept'), progress: ignore });
+      await host.write(one, 'a week of orders');
+      woken.resolve(undefined);
+      await expect(late).rejects.toThrow();
+      expect(await host.read(one)).toBe('a week of orders');
+    },
+  );
+
+  it('a silent writer is cut off for years, but only if no host has the volume attached', async () => {
+    const store = await start();
+    host.attached.add(one.volumeId);
+    onTestFinished(() => void host.attached.clear());
+    await (await host.use(one)).kill();
+    const isForgotten = async () =>
+      (await host.server.rbd('status', host.specOf(one))).includes('Watchers: none');
+    await waitFor('Ceph has forgotten the writer', isForgotten, { everyMs: 3000 });
+    await expect(store.grow(ctx, one, 16 * MIB)).rejects.toThrow('has lost its connection to Ceph');
+    await expect(store.snapshots.delete(ctx, one, 'a')).rejects.toThrow('has lost its connection to Ceph');
+    await expect(store.snapshots.estimate(ctx, one)).rejects.toThrow('has lost its connection to Ceph');
+    // This one does not look at the lock, and `rbd` must not break it by itself either.
+    await expect(store.snapshots.capture(ctx, one, 'b', ignore)).rejects.toMatchObject({
+      code: 'unavailable',
+    });
+    expect(await host.server.ceph('osd', 'blocklist', 'ls')).toBe('');
+    host.attached.clear();
+    await store.grow(ctx, one, 16 * MIB);
+    const [, year] = / (\d{4})-/.exec(await host.server.ceph('osd', 'blocklist', 'ls')) ?? [];
+    expect(Number(year)).toBeGreaterThan(new Date().getFullYear() + 8);
   });
 
   it('nothing stays in Ceph after the last clone of a deleted image', async () => {

@@ -59,7 +59,8 @@ export class ForeignImage {
       );
     await this.#rejectIfProtected(ctx);
     const found = identifyFileSystem(await this.#readHead(ctx));
-    const { generation } = await new RbdPool(ctx, this.#ceph, this.#pool.name).stateOf(this.#image);
+    const pool = new RbdPool(ctx, { ceph: this.#ceph, isAttached: () => false }, this.#pool.name);
+    const { generation } = await pool.stateOf(this.#image);
     if (found) return { ...found, sizeBytes: info.size, generation };
     throw new AppError(
       'invalid_argument',

@@ -24,6 +24,7 @@ const ROLLBACK_KEY = 'openebs.rollback';
 const FENCE = '--rbd-blocklist-expire-seconds=315360000';
 /** For work that grows with the image. A short call comes first, and notices a Ceph that does not answer. */
 const LONG = { timeoutMs: Infinity };
+const USAGE = { timeoutMs: 10_000 };
 
 const arrivalShape = z.object({ node: z.string(), generation: z.int() });
 
@@ -57,20 +58,29 @@ export function unlessAbsent<T>(call: Promise<T>): Promise<T | null> {
   });
 }
 
+/** What the pools of the store work with. */
+export interface RbdDeps {
+  readonly ceph: Ceph;
+  /** True if the records say that a host uses the volume. Answers from memory. */
+  readonly isAttached: (volumeId: string) => boolean;
+}
+
 /** One Ceph pool. Each method throws what `Ceph.rbd` throws. */
 export class RbdPool {
   readonly ctx: Ctx;
   readonly record: CephPool;
   readonly #ceph: Ceph;
+  readonly #isAttached: RbdDeps['isAttached'];
 
   /** @throws `unavailable` if there is no such pool */
-  constructor(ctx: Ctx, ceph: Ceph, name: string) {
+  constructor(ctx: Ctx, { ceph, isAttached }: RbdDeps, name: string) {
     const record = ceph.find(name);
     if (record === undefined)
       throw new AppError('unavailable', `there is no Ceph pool ${name}: see "docker openebs pool ls"`);
     this.ctx = ctx;
     this.record = record;
     this.#ceph = ceph;
+    this.#isAttached = isAttached;
   }
 
   get name(): string {
@@ -104,12 +114,14 @@ export class RbdPool {
 
   /** Counts whole objects of 4 MiB, and not those that a clone shares with its origin. Null if there is no such image. */
   async usageOf(image: string): Promise<{ dataBytes: number; withSnapshotsBytes: number } | null> {
-    const counting = this.#read(usageShape, ['du', this.spec(image)]).catch(async (reason: unknown) => {
-      // An imported image may lack fast-diff. Then `rbd` asks for each object, which takes too long for a large one.
-      const size = reason instanceof CephError ? null : await this.sizeOf(image);
-      if (size === null) throw reason;
-      return { images: [{ provisioned_size: size, used_size: size }] };
-    });
+    const counting = this.#read(usageShape, ['du', this.spec(image)], USAGE).catch(
+      async (reason: unknown) => {
+        // An imported image may lack fast-diff. Then `rbd` asks for each object, which takes too long for a large one.
+        const size = reason instanceof CephError ? null : await this.sizeOf(image);
+        if (size === null) throw reason;
+        return { images: [{ provisioned_size: size, used_size: size }] };
+      },
+    );
     const usage = await unlessAbsent(counting);
     if (usage === null) return null;
     // Ceph counts what has changed from each snapshot to the next one, so the sum is the most that the data can have.
@@ -210,6 +222,7 @@ export class RbdPool {
    * Call it before any change of an image: the owner of its lock carries out the change, and a dead one never answers. So this
    * blocklists an owner that Ceph has not heard of for 30 s, and removes its lock.
    * @returns the address of the owner if it is alive, otherwise null
+   * @throws `unavailable` instead if a host has the volume attached: its writes wait for Ceph, and only a takeover may cut them off
    */
   async dropDeadWriter(image: string): Promise<string | null> {
     const spec = this.spec(image);
@@ -217,6 +230,11 @@ export class RbdPool {
     if (lock === undefined) return null;
     const { watchers } = await this.#read(statusShape, ['status', spec]);
     if (watchers.some(({ client }) => `client.${String(client)}` === lock.locker)) return lock.address;
+    const parsed = parseImageName(image);
+    if (parsed?.kind === 'live' && this.#isAttached(parsed.volumeId)) {
+      const text = `the host that uses the volume has lost its connection to Ceph pool ${this.name}: try again when it is back. If that host is lost, start a container with the volume on another one`;
+      throw new AppError('unavailable', text);
+    }
     await unlessAbsent(this.#run(['lock', 'rm', spec, lock.id, lock.locker]));
     return null;
   }
@@ -232,7 +250,7 @@ export class RbdPool {
   /** Returns the first bytes of an image; `length` is a multiple of 16. `rbd` can only export all of them. */
   async readHead(image: string, length: number): Promise<Buffer> {
     const file = `rbd:${this.spec(image)}:id=${this.record.user}`;
-    const command = ['qemu-io', '-r', '-f', 'raw', '-c', `read -q -v 0 ${String(length)}`, file];
+    const command = ['qemu-io', '-r', '-f', 'raw', '-c', `read -v 0 ${String(length)}`, file];
     const result = await this.#ceph.run(this.ctx, this.record, command);
     const lines = result.stdout.toString('latin1').matchAll(/^[\da-f]{8}: {2}((?:[\da-f]{2} ){16})/gm);
     const head = Buffer.from(Array.from(lines, ([, hex = '']) => hex.replaceAll(' ', '')).join(''), 'hex');
@@ -256,8 +274,8 @@ export class RbdPool {
     return this.#ceph.rbd(this.ctx, this.record, [...args, FENCE], options);
   }
 
-  async #read<T>(shape: z.ZodType<T>, args: readonly string[]): Promise<T> {
-    const output = await this.#run([...args, '--format=json']);
+  async #read<T>(shape: z.ZodType<T>, args: readonly string[], options?: CephOptions): Promise<T> {
+    const output = await this.#run([...args, '--format=json'], options);
     // For an image without metadata, `rbd` prints nothing.
     const { data } = shape.safeParse(parseJson(output.trim() || '{}'));
     if (data !== undefined) return data;

@@ -4,11 +4,10 @@ import { type Ctx, withDeadline } from '../../../context.js';
 import { AppError } from '../../../errors.js';
 import { formatSize } from '../../../lib/size.js';
 import { sleep, unlessAborted } from '../../../lib/sleep.js';
-import type { Ceph } from '../../ceph/ceph.js';
 import { type PoolDisk, reserveOf } from '../pool-space.js';
 import type { Release, Replica } from '../store.js';
 import type { ImageKind, VolumeImage } from './names.js';
-import { RbdPool } from './rbd-pool.js';
+import { type RbdDeps, RbdPool } from './rbd-pool.js';
 
 /** Lists contain the pools of this host too, which must not wait longer for Ceph. */
 const LIST_MS = 10_000;
@@ -47,18 +46,18 @@ export function rejectThick({ pool, isThick }: Pick<Replica, 'pool' | 'isThick'>
 /** Opens the Ceph pools of the cluster. */
 export class RbdPools {
   readonly #life: Ctx;
-  readonly #ceph: Ceph;
+  readonly #deps: RbdDeps;
   /** The pools whose last list has failed, and whether another attempt is in progress. */
   readonly #silent = new Map<string, boolean>();
 
   /** `life` is the context of the calls that have none. */
-  constructor(life: Ctx, ceph: Ceph) {
+  constructor(life: Ctx, deps: RbdDeps) {
     this.#life = life;
-    this.#ceph = ceph;
+    this.#deps = deps;
   }
 
   open(name: string, ctx = this.#life): RbdPool {
-    return new RbdPool(ctx, this.#ceph, name);
+    return new RbdPool(ctx, this.#deps, name);
   }
 
   /** Reads the images of some kinds in all pools that answer. Leaves out an image for which `read` fails or returns null. */
@@ -75,7 +74,7 @@ export class RbdPools {
       }
       return found;
     };
-    return (await Promise.all(this.#ceph.pools().map(({ name }) => readPool(this.open(name))))).flat();
+    return (await Promise.all(this.#deps.ceph.pools().map(({ name }) => readPool(this.open(name))))).flat();
   }
 
   async #check(pool: RbdPool): Promise<null> {
@@ -104,7 +103,7 @@ export class RbdPools {
   /** Implements `Store.diskOf`. */
   async diskOf(name: string): Promise<PoolDisk> {
     const { record } = this.open(name);
-    const answer = await this.#ceph.ask(this.#life, record, { prefix: 'df', detail: 'detail' });
+    const answer = await this.#deps.ceph.ask(this.#life, record, { prefix: 'df', detail: 'detail' });
     const space = spaceOf(answer, record.rbdPool);
     return { ...space, id: `ceph ${record.fsid} ${record.rbdPool}`, rootFreeBytes: space.freeBytes };
   }

@@ -2,14 +2,13 @@
 import type { Ctx } from '../../../context.js';
 import { hasCode } from '../../../errors.js';
 import { failPoint } from '../../../lib/fail-points.js';
-import type { Ceph } from '../../ceph/ceph.js';
 import type { Jobs } from '../../jobs/jobs.js';
 import type { Claims } from '../claims.js';
 import type { Replica, ReplicaKey, Store } from '../store.js';
 import { ImageExports } from './exports.js';
 import { createMoveMarks } from './move-marks.js';
 import { imageOf } from './names.js';
-import type { RbdPool } from './rbd-pool.js';
+import type { RbdDeps, RbdPool } from './rbd-pool.js';
 import { RbdPools, rejectThick } from './rbd-pools.js';
 import { RbdSnapshots } from './rbd-snapshots.js';
 import { RbdTransfers } from './rbd-transfers.js';
@@ -18,8 +17,7 @@ import { RbdTrash } from './trash.js';
 import { verify } from './verification.js';
 
 /** What the RBD store needs from its host. */
-export interface RbdStoreOptions {
-  readonly ceph: Ceph;
+export interface RbdStoreOptions extends RbdDeps {
   readonly jobs: Jobs;
   /** ID of this host. */
   readonly node: string;
@@ -35,8 +33,8 @@ const NO_CLAIMS: Claims = {
 };
 
 /** Creates the store for all Ceph pools. `life` lasts as long as the process. */
-export function createRbdStore(life: Ctx, { ceph, jobs, node }: RbdStoreOptions): Store {
-  const pools = new RbdPools(life, ceph);
+export function createRbdStore(life: Ctx, { jobs, node, ...deps }: RbdStoreOptions): Store {
+  const pools = new RbdPools(life, deps);
   const exports = new ImageExports(life, jobs);
   const temporaries = new Temporaries(node);
   const trash = new RbdTrash(pools);

@@ -1,14 +1,20 @@
 /**
  * Returns an image to one of its snapshots. Ceph does that in place, object by object. So the replaced data becomes a snapshot first,
  * and the image gets no writer from then until the end.
+ *
+ * A host may be suspended at any point, and wake after another one has repeated the rollback. It must not overwrite what containers have
+ * written since. So the source has a name of its own during each rollback, and no such name is left when the image gets a writer again.
  */
 import { failPoint } from '../../../lib/fail-points.js';
-import { type Rollback, type SnapshotLabel, takenName } from '../snapshots.js';
+import { type Rollback, type Snapshot, type SnapshotLabel, takenName } from '../snapshots.js';
 import type { Replica } from '../store.js';
 import { requireSnapshot } from './clone.js';
 import { formatSnapshotName, imageOf, type RbdSnapshot } from './names.js';
-import type { RbdPool } from './rbd-pool.js';
+import type { ImageState, RbdPool } from './rbd-pool.js';
 import { findImage } from './verification.js';
+
+/** Ends the name of the source, followed by the ID of the operation. */
+const TAG = ',rollback=';
 
 /**
  * Returns the snapshot that the operation of the label has taken before, if any.
@@ -26,31 +32,69 @@ export function nextSequence(snapshots: readonly RbdSnapshot[]): number {
 }
 
 /** Implements `Snapshots.rollBack`. It accepts data that `verify` refuses, because a rollback is the remedy for that. */
-export async function rollBack(pool: RbdPool, replica: Replica, { kept, name }: Rollback): Promise<number> {
+export async function rollBack(pool: RbdPool, replica: Replica, rollback: Rollback): Promise<number> {
+  const { confirm, kept, name } = rollback;
   const image = imageOf(replica.volumeId);
   const { sizeBytes, state } = await findImage(pool, replica);
   const snapshots = await pool.snapshots(image);
   const begun = findOwn(snapshots, kept);
-  if (begun !== undefined && state.isRollingBack !== true && state.generation > (begun.replaces ?? 0))
-    return state.generation;
+  const replaces = begun?.replaces ?? Math.max(state.generation, replica.generation);
+  if (state.generation > replaces && state.isRollingBack !== true) return state.generation;
   const source = requireSnapshot(snapshots, name);
   await pool.requireUnused(image);
-  const replaces = begun?.replaces ?? Math.max(state.generation, replica.generation);
-  if (begun === undefined) {
-    const allocatedBytes = (await pool.usageOf(image))?.dataBytes ?? 0;
-    const snapshot = { ...kept, sequence: nextSequence(snapshots), allocatedBytes };
-    await pool.snap('create', image, formatSnapshotName(snapshot, replaces));
-  }
-  await pool.setRollingBack(image, true);
-  await failPoint('before image rollback');
-  await pool.snap('rollback', image, source.rbdName);
+  if (begun === undefined) await keep(pool, image, { ...kept, sequence: nextSequence(snapshots) }, replaces);
+  await pool.snap('rollback', image, await begin(pool, image, rollback, state));
   await failPoint('after image rollback');
+  await confirm?.();
   // Ceph has also returned to the size of the snapshot.
   const keptBytes = begun?.snapshot.sizeBytes ?? sizeBytes;
   await pool.resize(image, Math.max(keptBytes, replica.sizeBytes, source.snapshot.sizeBytes));
   await pool.setState(image, { ...state, generation: replaces + 1 });
-  await pool.setRollingBack(image, false);
+  await end(pool, image);
   return replaces + 1;
+}
+
+async function keep(
+  pool: RbdPool,
+  image: string,
+  label: SnapshotLabel & Pick<Snapshot, 'sequence'>,
+  replaces: number,
+): Promise<void> {
+  const allocatedBytes = (await pool.usageOf(image))?.dataBytes ?? 0;
+  await pool.snap('create', image, formatSnapshotName({ ...label, allocatedBytes }, replaces));
+}
+
+/** Keeps writers away, and returns the name that the source has for this rollback alone. */
+async function begin(
+  pool: RbdPool,
+  image: string,
+  { confirm, kept, name }: Rollback,
+  before: ImageState,
+): Promise<string> {
+  const { rbdName } = requireSnapshot(await pool.snapshots(image), name);
+  const tagged = `${withoutTag(rbdName)}${TAG}${encodeURIComponent(kept.operation)}`;
+  await failPoint('before image is closed for rollback');
+  await pool.setRollingBack(image, true);
+  try {
+    if (rbdName !== tagged) await pool.renameSnapshot(image, rbdName, tagged);
+    await confirm?.();
+  } catch (reason) {
+    if (before.isRollingBack !== true) await end(pool, image);
+    throw reason;
+  }
+  await failPoint('before image rollback');
+  return tagged;
+}
+
+/** Lets writers have the image again. */
+async function end(pool: RbdPool, image: string): Promise<void> {
+  for (const { rbdName } of await pool.snapshots(image))
+    if (rbdName.includes(TAG)) await pool.renameSnapshot(image, rbdName, withoutTag(rbdName));
+  await pool.setRollingBack(image, false);
+}
+
+function withoutTag(rbdName: string): string {
+  return rbdName.split(TAG)[0] ?? rbdName;
 }
 
 /** Implements `Snapshots.wipe`. */
