@@ -90,6 +90,7 @@ function start(duplicate: DuplicateNode = { host: null, isChecked: true }): Main
       removeOrphanedContainers: () => done('leftovers').then(() => []),
       ensureImage: () => done('image'),
       imageState: () => 'ready',
+      cephImage: stub<Engine['cephImage']>({ reference: 'ceph' }),
       removeOlderImages: () => done('old images'),
     }),
     image: 'image',
