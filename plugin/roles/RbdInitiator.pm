@@ -12,7 +12,7 @@ use warnings;
 use parent 'Initiator';
 use Role qw(now);
 
-my $LIBRARY = '/usr/local/lib/openebs/libopenebs-lock.so';
+my $LIBRARIES = join ':', map { "/usr/local/lib/openebs/libopenebs-$_.so" } qw(lock queue);
 # Exit codes of QEMU (lock.c), and what the plugin gets for them (role-client.ts).
 my %CODES = ('exit 72' => 'later_epoch', 'exit 73' => 'file_missing');
 my $IN_USE = 'exit 71';
@@ -32,7 +32,7 @@ sub start_qemu {
     my $spec = $self->{spec};
     $self->{log} or pipe $self->{log}, $self->{child_errors} or die "cannot start qemu-storage-daemon: $!\n";
     $self->{last_words} = undef;
-    local @ENV{qw(LD_PRELOAD OPENEBS_VOLUME OPENEBS_EPOCH)} = ($LIBRARY, @{$spec}{qw(volume epoch)});
+    local @ENV{qw(LD_PRELOAD OPENEBS_VOLUME OPENEBS_EPOCH)} = ($LIBRARIES, @{$spec}{qw(volume epoch)});
     # As JSON, because names in Ceph may contain commas. cache.direct turns librbd's cache off.
     $self->spawn_qemu('--blockdev', Role::json({
         driver => 'rbd', 'node-name' => 'lun', discard => 'unmap', cache => { direct => \'true' },

@@ -11,6 +11,7 @@ import { laterArchiveWithCeph, laterCephFile, laterCephImage } from '../../suppo
 import {
   createVolume,
   imageOf,
+  inside,
   runOn,
   startIdle,
   startWriter,
@@ -104,6 +105,23 @@ test('install.sh finds the client beside its folder, and the host runs nothing o
   await runOn(host, 'db', 'echo kept >/data/note');
   expect(await imageOf(host, 'openebs-ceph')).toBe(image);
   expect(await ok('docker openebs status')).toContain('All is well.');
+});
+
+test("the release's QEMU takes many requests of a volume at a time", async () => {
+  await startIdle(host, 'app', 'db');
+  await inside(host, 'app', 'dd if=/dev/zero of=/data/file bs=1M count=1 oflag=direct conv=fsync');
+  const initiator = await initiatorOf('db');
+  const waiting = `cat /run/fusectl/${await inside(host, initiator, 'stat -c %Ld /run/lun-*')}/waiting`;
+  const job = '--filename=/data/file --rw=randread --bs=4k --direct=1 --ioengine=libaio --iodepth=32';
+  ceph.pauseOsd();
+  const reading = inside(host, 'app', `fio --name=read ${job}`);
+  try {
+    await waitFor('the reads wait in QEMU', async () => Number(await inside(host, initiator, waiting)) > 16);
+  } finally {
+    ceph.resumeOsd();
+    await reading;
+    await host.ok('rm', '-f', 'app');
+  }
 });
 
 test('the key is in no log, argument, environment or description of a container', async () => {
