@@ -72,6 +72,11 @@ function service(name: string, image: string, more: { volumes?: string[] } & Rec
   };
 }
 
+/** Gives a host the image with PostgreSQL, unless it has got it as a standby. */
+export async function requireSoakImage(host: LabHost): Promise<void> {
+  if ((await host.ok('images', '-q', 'soak')) === '') await importSoakImage(host);
+}
+
 export class Shop {
   readonly #shared = mkdtempSync(join(tmpdir(), 'shop-'));
   readonly #hasDatabase: boolean;
@@ -105,8 +110,14 @@ export class Shop {
 
   composeFile(): string {
     const ports = [`${String(SHOP_PORT)}:5432`];
+    const labels = {
+      'openebs.failover': 'true',
+      'traefik.enable': 'true',
+      'traefik.http.routers.shop.rule': 'Host(`shop`)',
+      SERVICE_NAME: 'shop',
+    };
     const database = {
-      db: service('db', 'soak', { user: '1234', volumes: ['orders:/data'], ports, stop_signal: 'SIGINT' }),
+      db: service('db', 'soak', { user: '1234', volumes: ['orders:/data'], ports, labels, stop_signal: 'SIGINT' }),
       bench: service('bench', 'soak', { user: '1234', restart: 'unless-stopped' }),
     };
     return JSON.stringify({
@@ -146,6 +157,13 @@ export class Shop {
       return writes.length >= 2 && (commits || !this.#hasDatabase);
     };
     await waitFor(`the shop works on ${name}`, works, { timeoutMs: LONG_WAIT_MS, everyMs: 250 });
+  }
+
+  /** Waits until the database answers a query at its published port. The client needs `requireSoakImage`. */
+  async untilAnswers(host: LabHost, client: LabHost): Promise<void> {
+    const server = `-h ${host.address} -p ${String(SHOP_PORT)} -U user`;
+    const ask = `until ${bin}/psql ${server} -c 'select 1 from pgbench_history limit 1' postgres; do sleep 0.25; done`;
+    await client.ok('run', '--rm', '--network', 'host', 'soak', 'sh', '-c', ask);
   }
 
   /** Checks that the host has every acknowledged write and commit, and that no writer has written after its successor. */
