@@ -12,6 +12,7 @@ import { failPoint } from '../../lib/fail-points.js';
 import { asText } from '../../lib/json.js';
 import { type FailoverRecord, projectEviction } from '../../state/failover-record.js';
 import { keys } from '../../state/keys.js';
+import type { Comparison } from '../../state/state.js';
 import { isUnavailable } from '../../volumes/records/liveness.js';
 import { isHeldExclusively, storingNode } from '../../volumes/records/volume.js';
 import { membersOf } from '../members.js';
@@ -24,7 +25,7 @@ export function isTakeoverDue(deps: TakeoverDeps, record: FailoverRecord): boole
   if (successorOf(record) !== node || liveness.unavailableMs(node) !== 0) return false;
   if (!isUnavailable(liveness, record.node, failoverAfterMs)) return false;
   if (cache.get(keys.failoverPause(record.node)) !== null) return false;
-  return record.volumes.every((name) => isMountable(deps, name));
+  return areMountable(deps, record);
 }
 
 /** Returns the host that takes over if the host of the project is lost. */
@@ -32,7 +33,11 @@ export function successorOf({ arrival, running, standby, version }: FailoverReco
   return version === null || running.length === 0 ? null : (arrival?.from ?? standby);
 }
 
-/** Without its volumes, the project cannot run here either. Its host may return before they do. */
+/** Without its volumes, the project cannot run on the standby either. Its host may return before they do. */
+export function areMountable(deps: TakeoverDeps, { volumes }: FailoverRecord): boolean {
+  return volumes.every((name) => isMountable(deps, name));
+}
+
 function isMountable({ liveness, records }: TakeoverDeps, name: string): boolean {
   const volume = records.readableVolume(name);
   // The start reports a volume that was removed.
@@ -43,30 +48,43 @@ function isMountable({ liveness, records }: TakeoverDeps, name: string): boolean
 
 /** Takes the project, unless its record has changed or its host is back. */
 export async function decide(ctx: Ctx, deps: TakeoverDeps, known: FailoverRecord): Promise<void> {
-  const { events, failovers, node, records } = deps;
-  const { name, node: from } = known;
   // Otherwise the project would not run on its own host either, when that returns.
   if (!(await canRun(ctx, deps, known)))
-    throw new AppError('not_found', `this host has lost the configuration of ${titleOf(name)}, so it cannot take over`);
-  const isSame = (now: FailoverRecord) => now.node === from && now.version === known.version;
-  const take = (now: FailoverRecord | null) =>
-    now && isSame(now) && isTakeoverDue(deps, now) ? takenBy(node, now) : now;
-  const eviction = projectEviction.encode({
-    schema: 1,
-    name,
-    to: records.nodeName(node),
-    volumes: known.volumes,
+    throw new AppError('not_found', `this host has lost the configuration of ${titleOf(known.name)}, so it cannot take over`);
+  await transfer(ctx, deps, known, {
+    to: deps.node,
+    isDue: (now) => isTakeoverDue(deps, now),
+    if: [keys.alive(known.node), keys.failoverPause(known.node)].map((key) => ({ key, absent: true })),
+    cause: 'is unavailable',
   });
+}
+
+/** Where a project goes, and under which conditions. */
+export interface Transfer {
+  readonly to: string;
+  readonly isDue: (now: FailoverRecord) => boolean;
+  readonly if: readonly Comparison[];
+  /** Follows "its host". */
+  readonly cause: string;
+}
+
+/** Gives the project to another host, and tells the old one, in one transaction. Does nothing if a condition fails. */
+export async function transfer(ctx: Ctx, deps: TakeoverDeps, known: FailoverRecord, how: Transfer): Promise<void> {
+  const { events, failovers, records } = deps;
+  const { name, node: from, version, volumes } = known;
+  const take = (now: FailoverRecord | null) =>
+    now?.node === from && now.version === version && how.isDue(now) ? takenBy(how.to, now) : now;
+  const attributes = { from: records.nodeName(from), to: records.nodeName(how.to) };
+  const eviction = projectEviction.encode({ schema: 1, name, to: attributes.to, volumes });
   const after = await failovers.change(ctx, name, take, {
-    if: [keys.alive(from), keys.failoverPause(from), keys.teardown].map((key) => ({ key, absent: true })),
+    if: [...how.if, { key: keys.teardown, absent: true }],
     then: [
       { put: keys.projectEviction(from, name), value: eviction },
-      { delete: keys.projectEviction(node, name) },
+      { delete: keys.projectEviction(how.to, name) },
     ],
   });
-  if (after?.node !== node) return;
-  const attributes = { from: records.nodeName(from) };
-  ctx.log.warn({ project: titleOf(name), ...attributes }, 'taking over from a host that is unavailable');
+  if (after?.node !== how.to) return;
+  ctx.log.warn({ project: titleOf(name), ...attributes }, `a project fails over: its host ${how.cause}`);
   events.note({ type: 'project', action: 'failover', actorId: name, attributes });
   await failPoint('after failover is decided');
 }

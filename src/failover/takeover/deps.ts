@@ -1,5 +1,6 @@
 /** What the takeover needs beyond the parts that it shares with the protection. */
 import type { Config } from '../../config/config.js';
+import type { Ctx } from '../../context.js';
 import type { Engine } from '../../docker/engine.js';
 import type { RecordCache } from '../../state/record-cache.js';
 import type { State } from '../../state/state.js';
@@ -7,11 +8,13 @@ import type { FailoverDeps } from '../deps.js';
 import type { BootHold } from './boot-hold.js';
 
 /** The parts that all files of this folder use. */
-export interface TakeoverDeps extends FailoverDeps, Pick<Config, 'failoverAfterMs' | 'failoverPauseMs'> {
+export interface TakeoverDeps extends FailoverDeps, Pick<Config, 'failoverAfterMs' | 'failoverPauseMs' | 'heartbeatMs'> {
   readonly state: Pick<State, 'get' | 'lease' | 'transact'>;
   readonly cache: Pick<RecordCache, 'get' | 'list' | 'onChange' | 'record' | 'refresh'>;
   readonly bootHold: Pick<BootHold, 'held' | 'read' | 'save'>;
   readonly engineInfo: Engine['info'];
+  /** Resolves with true if a Ceph pool does not answer this host, but works for the other one. */
+  readonly isCutOffFromPool: (ctx: Ctx, pool: string, other: string) => Promise<boolean>;
   /** Returns a text that changes when the engine restarts. */
   readonly engineRun: () => string;
   /** Another host that has the same node ID: records of this node may belong to that host. */

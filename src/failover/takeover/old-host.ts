@@ -1,14 +1,16 @@
 /** What a host does about a project that has failed over to another one while it was unavailable. */
 import type { Ctx } from '../../context.js';
 import { networksOf } from '../../docker/container-spec.js';
+import { AppError } from '../../errors.js';
 import { failPoint } from '../../lib/fail-points.js';
 import { stopContainers } from '../../projects/lifecycle.js';
 import type { SavedContainer } from '../../projects/manifest.js';
 import { observeNetwork } from '../../projects/observation.js';
 import { isOwnNetwork, removeIfUnused } from '../../projects/replacement.js';
 import { inDependencyOrder, saveContainer } from '../../projects/saved-container.js';
-import type { ProjectEviction } from '../../state/failover-record.js';
+import type { FailoverRecord, ProjectEviction } from '../../state/failover-record.js';
 import { keys } from '../../state/keys.js';
+import { isShared } from '../../volumes/records/volume.js';
 import type { FailoverDeps } from '../deps.js';
 import { membersOf } from '../members.js';
 import { titleOf } from '../records.js';
@@ -29,6 +31,7 @@ export async function giveUp(ctx: Ctx, deps: TakeoverDeps, { name, to }: Project
   const { cache, engine, events, failovers, node, state } = deps;
   if (!(await isEvicted(ctx, deps, name))) return;
   const record = await failovers.fetch(ctx, name);
+  if (record?.arrival?.from === node) await handOverVolumes(ctx, deps, record);
   const containers = await containersOf(ctx, deps, name);
   if (containers.some(({ wasRunning }) => wasRunning)) await stopContainers(ctx, engine, containers);
   if (record && successorOf(record) === node) return;
@@ -46,4 +49,14 @@ export async function giveUp(ctx: Ctx, deps: TakeoverDeps, { name, to }: Project
     'removed the containers of a project that has failed over',
   );
   events.note({ type: 'project', action: 'failover-cleanup', actorId: name, attributes });
+}
+
+/** Without Ceph, this host could neither stop the containers nor release their volumes. The new host fences it instead. */
+async function handOverVolumes(ctx: Ctx, { node, records }: TakeoverDeps, record: FailoverRecord): Promise<void> {
+  for (const name of record.volumes) {
+    const volume = await records.fetch(ctx, name);
+    const attachment = volume && isShared(volume) ? records.attachment(volume.id) : null;
+    if (attachment?.node === node && !(await records.handOver(ctx, attachment, record.node)))
+      throw new AppError('unavailable', `the records of volume ${name} have changed`);
+  }
 }

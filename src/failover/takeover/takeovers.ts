@@ -11,6 +11,7 @@ import { Arrivals } from './arrivals.js';
 import { decide, isTakeoverDue, successorOf } from './decision.js';
 import type { TakeoverDeps } from './deps.js';
 import { evictionsOf } from './evictions.js';
+import { Handovers } from './handover.js';
 import { canFailOverFrom, HeldProjects } from './held-projects.js';
 import { giveUp } from './old-host.js';
 
@@ -20,11 +21,13 @@ const POLL_MS = 1000;
 const IDLE_MS = 3_600_000;
 /** The pause before the same work for the same project doubles up to this many polls. */
 const MOST_POLLS = 8;
+/** A boot must not take longer than necessary, and each check of Ceph starts a process. */
+const MOST_POLLS_OF: Partial<Record<Task['kind'], number>> = { release: 1, 'check Ceph': 15 };
 /** The plugin has 8.5 s for its whole shutdown. */
 const PAUSE_WRITE_MS = 4000;
 
 interface Task {
-  readonly kind: 'release' | 'decide' | 'start' | 'give up' | 'save the list' | 'end the pause';
+  readonly kind: 'release' | 'decide' | 'start' | 'give up' | 'save the list' | 'end the pause' | 'check Ceph';
   /** The name of the record. The tasks of the host have keys that no record can have. */
   readonly key: string;
   /** Tells this work from earlier work of the same kind. */
@@ -47,6 +50,7 @@ export class Takeovers {
   readonly #pollMs: number;
   readonly #held: HeldProjects;
   readonly #arrivals: Arrivals;
+  readonly #handovers: Handovers;
   readonly #pause = new InterruptiblePause();
   /** By key. */
   readonly #running = new Map<string, Task>();
@@ -59,6 +63,7 @@ export class Takeovers {
     this.#deps = deps;
     this.#held = new HeldProjects(deps);
     this.#arrivals = new Arrivals(deps);
+    this.#handovers = new Handovers(deps);
     deps.failovers.onChange(() => {
       this.#pause.request();
     });
@@ -132,6 +137,8 @@ export class Takeovers {
     const { cache, liveness, node, state } = this.#deps;
     if (this.#held.isOutdated())
       yield { kind: 'save the list', key: '/list', run: (ctx) => this.#held.save(ctx) };
+    if (this.#handovers.isNeeded())
+      yield { kind: 'check Ceph', key: '/ceph', run: (ctx) => this.#handovers.check(ctx) };
     const key = keys.failoverPause(node);
     const pause = cache.get(key);
     if (pause === null || liveness.unavailableMs(node) !== 0) return;
@@ -181,10 +188,9 @@ export class Takeovers {
     );
     if (error !== '' && error !== last?.error && !ctx.signal.aborted)
       ctx.log.warn({ project: key, step: kind, error }, 'a step of a failover has failed');
-    // A boot must not take longer than necessary.
     const pauseMs = Math.min(
       2 * (last?.pauseMs ?? this.#pollMs / 4),
-      this.#pollMs * (kind === 'release' ? 1 : MOST_POLLS),
+      this.#pollMs * (MOST_POLLS_OF[kind] ?? MOST_POLLS),
     );
     this.#lastRuns.set(key, { what: whatOf(task), pauseMs, dueMs: performance.now() + pauseMs, error });
     this.#running.delete(key);

@@ -338,18 +338,18 @@ export class VolumeRecords extends KnownVolumes {
    * alive, or if the attachment or the volume has changed. It works only while etcd has a majority.
    */
   async takeOver(ctx: Ctx, name: string, node: string, from: AttachmentRecord): Promise<boolean> {
-    const volume = this.#existing(name);
+    return this.handOver(ctx, { ...from, volume: name }, node, [isAbsent(keys.alive(from.node))]);
+  }
+
+  /** Like `takeOver`, for a holder that gives its own attachment away. */
+  async handOver(ctx: Ctx, from: AttachmentRecord, node: string, only: Comparison[] = []): Promise<boolean> {
+    const volume = this.#existing(from.volume);
     const key = keys.attachment(volume.id);
     if (this.attachment(volume.id)?.epoch !== from.epoch || volume.status !== 'ready') return false;
     const attachment = newAttachmentRecord(volume, node);
     const taken = isShared(volume) ? { ...volume, needsFence: true } : volume;
     return this.#transact(ctx, {
-      if: [
-        this.#unchanged(keys.volume(name)),
-        this.#unchanged(key),
-        isAbsent(keys.alive(from.node)),
-        noTeardown,
-      ],
+      if: [this.#unchanged(keys.volume(volume.name)), this.#unchanged(key), ...only, noTeardown],
       then: [...putAttachment(taken, attachment), evictFrom(from.node, from)],
     });
   }
