@@ -27,7 +27,7 @@ export function startFailover(
   { cephPools, scheduling }: Pick<Volumes, 'cephPools' | 'scheduling'>,
 ): StartedFailover {
   const failover = buildFailoverDeps(parts, sending);
-  const takeovers = startTakeovers(ctx, parts, failover);
+  const takeovers = startTakeovers(ctx, parts, failover, cephPools);
   const isSettled = (name: string) => takeovers.isSettled(name);
   const protection = startProtection(ctx, parts, {
     ...failover,
@@ -41,7 +41,12 @@ export function startFailover(
   return { failover, takeovers, protection };
 }
 
-function startTakeovers(ctx: Ctx, { host, cluster }: ProjectParts, failover: FailoverDeps): Takeovers {
+function startTakeovers(
+  ctx: Ctx,
+  { host, cluster }: ProjectParts,
+  failover: FailoverDeps,
+  cephPools: Volumes['cephPools'],
+): Takeovers {
   const { config, engine, paths } = host;
   return new Takeovers(ctx, {
     ...failover,
@@ -50,6 +55,8 @@ function startTakeovers(ctx: Ctx, { host, cluster }: ProjectParts, failover: Fai
     duplicate: cluster.duplicate,
     failoverAfterMs: config.failoverAfterMs,
     failoverPauseMs: config.failoverPauseMs,
+    heartbeatMs: config.heartbeatMs,
+    isCutOffFromPool: (caller, pool, other) => cephPools.isCutOff(caller, pool, other),
     bootHold: new BootHold(paths.view),
     engineInfo: (caller) => engine.info(caller),
     engineRun: () => identifyEngineRun(paths.view, config.dockerSocket),

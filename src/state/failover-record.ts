@@ -40,7 +40,15 @@ export const failoverRecord = codec('failover', {
   namesakes: texts,
   /** Set from the decision until the containers run on `node`. In that time, only the takeover writes the record. */
   arrival: z
-    .looseObject({ from: z.string(), state: z.enum(['starting', 'failed']), problem: z.string().optional() })
+    .looseObject({
+      from: z.string(),
+      state: z.enum(['starting', 'failed']),
+      problem: z.string().optional(),
+      /** `from` has failed to run it too, so it does not go back there while `node` is alive. */
+      isFinal: z.boolean().optional(),
+      /** It does not start on `node`, which therefore lets `from` take it back. */
+      mayReturn: z.boolean().optional(),
+    })
     .optional(),
 });
 

@@ -23,6 +23,8 @@ const TAKEN_BY_USER = { arrival: undefined, version: null };
 interface Failures {
   readonly number: number;
   readonly tries: number;
+  /** When the first try began, by the monotonic clock. */
+  readonly sinceMs: number;
   /** The IDs of its containers after the last try. */
   readonly containers: string;
 }
@@ -45,7 +47,9 @@ export class Arrivals {
     if (record === null) return;
     const known = this.#failures.get(name);
     const failures =
-      known?.number === record.number ? known : { number: record.number, tries: 0, containers: '' };
+      known?.number === record.number
+        ? known
+        : { number: record.number, tries: 0, sinceMs: performance.now(), containers: '' };
     if (failures.tries < MOST_TRIES)
       await this.#start(ctx, record).catch((reason: unknown) => this.#fail(ctx, record, failures, reason));
     else if (!(await this.#hasUserActed(ctx, record, failures))) return;
@@ -94,17 +98,17 @@ export class Arrivals {
   async #fail(ctx: Ctx, record: FailoverRecord, before: Failures, reason: unknown): Promise<never> {
     ctx.signal.throwIfAborted();
     const { message } = AppError.from(reason);
-    const isWaiting =
-      isFailedMount(message) || hasCode(reason, 'unavailable', 'no_leader', 'deadline_exceeded');
-    const tries = before.tries + (isWaiting ? 0 : 1);
+    const tries = before.tries + (isWaiting(reason) ? 0 : 1);
     const containers = idsOf(await containersOf(ctx, this.#deps, record.name));
     this.#failures.set(record.name, { ...before, tries, containers });
-    const host = this.#deps.records.nodeName(this.#deps.node);
+    const { failoverAfterMs, heartbeatMs, node, records } = this.#deps;
+    const host = records.nodeName(node);
     const state = tries < MOST_TRIES ? 'starting' : 'failed';
     const remedy = `. The plugin has given up after ${String(tries)} tries: fix the cause, then start the containers on host ${host}, or restart the plugin there`;
     const problem = message.trim().slice(0, MOST_CHARACTERS) + (state === 'failed' ? remedy : '');
+    const isStuck = state === 'failed' || performance.now() - before.sinceMs >= failoverAfterMs + heartbeatMs;
     await this.#update(ctx, record, ({ arrival }) => ({
-      arrival: arrival && { ...arrival, state, problem },
+      arrival: arrival && { ...arrival, state, problem, mayReturn: isStuck && arrival.isFinal !== true },
     }));
     throw reason;
   }
@@ -133,6 +137,14 @@ export class Arrivals {
 function arrived({ arrival }: FailoverRecord): Partial<FailoverRecord> {
   const problems = ['it has just failed over, and its host is looking for a new standby'];
   return { arrival: undefined, standby: arrival?.from ?? null, problems };
+}
+
+/** True if a start has failed because of a volume, etcd or the engine. */
+export function isWaiting(reason: unknown): boolean {
+  return (
+    isFailedMount(AppError.from(reason).message) ||
+    hasCode(reason, 'unavailable', 'no_leader', 'deadline_exceeded', 'canceled')
+  );
 }
 
 function idsOf(containers: readonly SavedContainer[]): string {

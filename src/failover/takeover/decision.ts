@@ -4,7 +4,7 @@
  * INVARIANTS
  * - One transaction decides. It compares the record, and that the lost host has neither a heartbeat nor a pause. So nothing fails over
  *   while etcd has no majority, and a host that has written its heartbeat and then reads the record knows whether it has the project.
- * - No project moves back, except to a host whose successor was lost before it had a new standby. Nobody else could start it.
+ * - No project moves back, except to a host whose successor cannot start it, or was lost before it had a new standby.
  */
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
@@ -19,13 +19,18 @@ import { membersOf } from '../members.js';
 import { titleOf } from '../records.js';
 import type { TakeoverDeps } from './deps.js';
 
-/** True if this host is next, and the host of the project has been unavailable for long enough. It answers from memory. */
+/** True if this host is next, and the host of the project has been unavailable for long enough, or cannot start it. It answers from memory. */
 export function isTakeoverDue(deps: TakeoverDeps, record: FailoverRecord): boolean {
   const { cache, failoverAfterMs, liveness, node } = deps;
   if (successorOf(record) !== node || liveness.unavailableMs(node) !== 0) return false;
-  if (!isUnavailable(liveness, record.node, failoverAfterMs)) return false;
-  if (cache.get(keys.failoverPause(record.node)) !== null) return false;
-  return areMountable(deps, record);
+  const isLost =
+    isUnavailable(liveness, record.node, failoverAfterMs) &&
+    cache.get(keys.failoverPause(record.node)) === null;
+  return (isLost || isOffered(record)) && areMountable(deps, record);
+}
+
+function isOffered({ arrival }: FailoverRecord): boolean {
+  return arrival?.mayReturn === true;
 }
 
 /** Returns the host that takes over if the host of the project is lost. */
@@ -50,12 +55,16 @@ function isMountable({ liveness, records }: TakeoverDeps, name: string): boolean
 export async function decide(ctx: Ctx, deps: TakeoverDeps, known: FailoverRecord): Promise<void> {
   // Otherwise the project would not run on its own host either, when that returns.
   if (!(await canRun(ctx, deps, known)))
-    throw new AppError('not_found', `this host has lost the configuration of ${titleOf(known.name)}, so it cannot take over`);
+    throw new AppError(
+      'not_found',
+      `this host has lost the configuration of ${titleOf(known.name)}, so it cannot take over`,
+    );
+  const absent = isOffered(known) ? [] : [keys.alive(known.node), keys.failoverPause(known.node)];
   await transfer(ctx, deps, known, {
     to: deps.node,
-    isDue: (now) => isTakeoverDue(deps, now),
-    if: [keys.alive(known.node), keys.failoverPause(known.node)].map((key) => ({ key, absent: true })),
-    cause: 'is unavailable',
+    isDue: (now) => isOffered(now) === isOffered(known) && isTakeoverDue(deps, now),
+    if: absent.map((key) => ({ key, absent: true })),
+    cause: isOffered(known) ? 'cannot start it' : 'is unavailable',
   });
 }
 
@@ -69,11 +78,18 @@ export interface Transfer {
 }
 
 /** Gives the project to another host, and tells the old one, in one transaction. Does nothing if a condition fails. */
-export async function transfer(ctx: Ctx, deps: TakeoverDeps, known: FailoverRecord, how: Transfer): Promise<void> {
+export async function transfer(
+  ctx: Ctx,
+  deps: TakeoverDeps,
+  known: FailoverRecord,
+  how: Transfer,
+): Promise<void> {
   const { events, failovers, records } = deps;
   const { name, node: from, version, volumes } = known;
   const take = (now: FailoverRecord | null) =>
-    now?.node === from && now.version === version && how.isDue(now) ? takenBy(how.to, now) : now;
+    now?.node === from && now.version === version && how.isDue(now)
+      ? takenBy(how.to, now, from === deps.node)
+      : now;
   const attributes = { from: records.nodeName(from), to: records.nodeName(how.to) };
   const eviction = projectEviction.encode({ schema: 1, name, to: attributes.to, volumes });
   const after = await failovers.change(ctx, name, take, {
@@ -89,14 +105,14 @@ export async function transfer(ctx: Ctx, deps: TakeoverDeps, known: FailoverReco
   await failPoint('after failover is decided');
 }
 
-function takenBy(node: string, record: FailoverRecord): FailoverRecord {
+function takenBy(node: string, record: FailoverRecord, isHandover: boolean): FailoverRecord {
   return {
     ...record,
     node,
     standby: null,
     problems: [],
     number: record.number + 1,
-    arrival: { from: record.node, state: 'starting' },
+    arrival: { from: record.node, state: 'starting', isFinal: isHandover || record.arrival !== undefined },
   };
 }
 

@@ -1,13 +1,15 @@
 /** Starts the containers that boot-hold.ts has held, if their project is still on this host. Also keeps the list for the next boot. */
 import { isDeepStrictEqual } from 'node:util';
 import type { Ctx } from '../../context.js';
-import { AppError, hasCode } from '../../errors.js';
+import { AppError } from '../../errors.js';
 import { asObject } from '../../lib/json.js';
 import { startContainers } from '../../projects/lifecycle.js';
 import type { SavedContainer } from '../../projects/manifest.js';
+import { saveContainer } from '../../projects/saved-container.js';
 import type { FailoverRecord } from '../../state/failover-record.js';
 import { keys } from '../../state/keys.js';
 import { titleOf } from '../records.js';
+import { isWaiting } from './arrivals.js';
 import type { HeldContainer, HoldList } from './boot-hold.js';
 import type { TakeoverDeps } from './deps.js';
 import { evictionsOf, isEvicted } from './evictions.js';
@@ -42,7 +44,7 @@ export class HeldProjects {
     return this.#waiting?.has(name) ?? true;
   }
 
-  /** @throws `unavailable` until this host has a heartbeat, and etcd and the engine answer */
+  /** @throws `unavailable` until this host has a heartbeat, and etcd and the engine answer; the engine's error while a volume is missing */
   async release(ctx: Ctx, name: string): Promise<void> {
     const { engineInfo, failovers, node, state } = this.#deps;
     await engineInfo(ctx);
@@ -52,20 +54,30 @@ export class HeldProjects {
     const record = await failovers.fetch(ctx, name);
     const isElsewhere = await isEvicted(ctx, this.#deps, name);
     const isArriving = record?.node === node && record.arrival !== undefined;
-    if (!isElsewhere && !isArriving) await this.#start(ctx, name, record?.running ?? []);
+    await this.#start(ctx, name, isElsewhere || isArriving ? null : (record?.running ?? []));
     this.#waiting?.delete(name);
   }
 
-  /** Like the engine, it tries once. A container that waits for a volume starts later (volumes/waiting/). */
-  async #start(ctx: Ctx, name: string, running: readonly string[]): Promise<void> {
+  /**
+   * Like the engine, it tries once, unless a volume is missing: after a power failure, Ceph may need longer than this host.
+   * @param running null if the project must not start
+   */
+  async #start(ctx: Ctx, name: string, running: readonly string[] | null): Promise<void> {
     const { bootHold, engine } = this.#deps;
     const held = this.#list ? await bootHold.held(this.#list, name) : [];
-    const containers = (await containersOf(ctx, this.#deps, name)).map((one) => ({
-      ...one,
-      wasRunning: held.some((state) => state.id === one.id && shouldRun(one, state, running)),
-    }));
-    await startContainers(ctx, engine, containers).catch((err: unknown) => {
-      if (hasCode(err, 'unavailable', 'canceled')) throw err;
+    const members = await containersOf(ctx, this.#deps, name);
+    const containers = running === null ? [] : [...members];
+    // Their images have the label of the project.
+    for (const { id } of held.filter((one) => !members.some((member) => member.id === one.id))) {
+      const stranger = await engine.inspect(ctx, 'containers', id);
+      if (stranger) containers.push(saveContainer(stranger));
+    }
+    const shouldRun = (one: SavedContainer) =>
+      running?.includes(one.name) === true ||
+      held.some((state) => state.id === one.id && restarts(one, state));
+    const wanted = containers.map((one) => ({ ...one, wasRunning: shouldRun(one) }));
+    await startContainers(ctx, engine, wanted).catch((err: unknown) => {
+      if (running !== null && isWaiting(err)) throw err;
       ctx.log.error(
         { project: titleOf(name), err },
         'cannot start a container after the start of the engine',
@@ -94,11 +106,9 @@ export class HeldProjects {
   }
 
   #wanted(): Omit<HoldList, 'dataRoot'> {
-    const { engineRun, failovers, node } = this.#deps;
-    const records = [
-      ...failovers.all().filter((one) => canFailOverFrom(node, one)),
-      ...evictionsOf(this.#deps),
-    ];
+    const { engineRun, failovers, node, sharesEngine } = this.#deps;
+    const own = failovers.all().filter((one) => canFailOverFrom(node, one));
+    const records = sharesEngine ? [...own, ...evictionsOf(this.#deps)] : [];
     const waiting = this.names();
     return {
       projects: [...new Set([...waiting, ...records.map(({ name }) => name)])].toSorted(),
@@ -112,9 +122,8 @@ export function canFailOverFrom(node: string, record: FailoverRecord): boolean {
   return record.node === node && (record.standby !== null || record.arrival !== undefined);
 }
 
-/** Follows the restart policy as the engine does. A container without one also starts if it ran before, as it would on the standby. */
-function shouldRun(container: SavedContainer, held: HeldContainer, running: readonly string[]): boolean {
-  const policy = asObject(asObject(container.spec['HostConfig'])['RestartPolicy'])['Name'];
-  if (policy === 'always') return true;
-  return !held.isManuallyStopped && (policy === 'unless-stopped' || running.includes(container.name));
+/** True if the engine would have started the container. */
+function restarts({ spec }: SavedContainer, held: HeldContainer): boolean {
+  const policy = asObject(asObject(spec['HostConfig'])['RestartPolicy'])['Name'];
+  return policy === 'always' || (policy === 'unless-stopped' && !held.isManuallyStopped);
 }

@@ -52,7 +52,11 @@ export async function giveUp(ctx: Ctx, deps: TakeoverDeps, { name, to }: Project
 }
 
 /** Without Ceph, this host could neither stop the containers nor release their volumes. The new host fences it instead. */
-async function handOverVolumes(ctx: Ctx, { node, records }: TakeoverDeps, record: FailoverRecord): Promise<void> {
+async function handOverVolumes(
+  ctx: Ctx,
+  { node, records }: TakeoverDeps,
+  record: FailoverRecord,
+): Promise<void> {
   for (const name of record.volumes) {
     const volume = await records.fetch(ctx, name);
     const attachment = volume && isShared(volume) ? records.attachment(volume.id) : null;

@@ -3,6 +3,7 @@
  * and no task waits for another host. A host that has no part sleeps.
  */
 import { type Ctx, withDeadline } from '../../context.js';
+import { isFailedMount } from '../../docker/container-state.js';
 import { AppError } from '../../errors.js';
 import { InterruptiblePause, msToBeat } from '../../lib/sleep.js';
 import { keys } from '../../state/keys.js';
@@ -17,17 +18,19 @@ import { giveUp } from './old-host.js';
 
 /** So many projects start at the same time. More would overload a host that has its own work. */
 export const MOST_STARTS = 4;
-const POLL_MS = 1000;
+/** A start that takes longer than `slotMs` waits for a volume or a health check, and lets the next one begin. */
+const PACE = { pollMs: 1000, slotMs: 4000 };
 const IDLE_MS = 3_600_000;
 /** The pause before the same work for the same project doubles up to this many polls. */
 const MOST_POLLS = 8;
 /** A boot must not take longer than necessary, and each check of Ceph starts a process. */
-const MOST_POLLS_OF: Partial<Record<Task['kind'], number>> = { release: 1, 'check Ceph': 15 };
+const MOST_POLLS_OF: Partial<Record<Task['kind'], number>> = { release: 3, 'check Ceph': 15 };
 /** The plugin has 8.5 s for its whole shutdown. */
 const PAUSE_WRITE_MS = 4000;
 
 interface Task {
-  readonly kind: 'release' | 'decide' | 'start' | 'give up' | 'save the list' | 'end the pause' | 'check Ceph';
+  readonly kind:
+    'release' | 'decide' | 'start' | 'give up' | 'save the list' | 'end the pause' | 'check Ceph';
   /** The name of the record. The tasks of the host have keys that no record can have. */
   readonly key: string;
   /** Tells this work from earlier work of the same kind. */
@@ -47,18 +50,18 @@ interface Run {
 export class Takeovers {
   readonly #ctx: Ctx;
   readonly #deps: TakeoverDeps;
-  readonly #pollMs: number;
+  readonly #pace: typeof PACE;
   readonly #held: HeldProjects;
   readonly #arrivals: Arrivals;
   readonly #handovers: Handovers;
   readonly #pause = new InterruptiblePause();
   /** By key. */
-  readonly #running = new Map<string, Task>();
+  readonly #running = new Map<string, { readonly kind: Task['kind']; readonly beganMs: number }>();
   readonly #lastRuns = new Map<string, Run>();
   #onSettled: (name: string) => void = () => undefined;
 
-  constructor(ctx: Ctx, deps: TakeoverDeps, pollMs = POLL_MS) {
-    this.#pollMs = pollMs;
+  constructor(ctx: Ctx, deps: TakeoverDeps, pace = PACE) {
+    this.#pace = pace;
     this.#ctx = { ...ctx, requestId: 'failover' };
     this.#deps = deps;
     this.#held = new HeldProjects(deps);
@@ -90,7 +93,10 @@ export class Takeovers {
     const names = this.#held.names().filter((name) => this.#lastRuns.has(name));
     const error = this.#lastRuns.get(names[0] ?? '')?.error;
     if (error === undefined) return {};
-    const text = `the plugin does not start ${names.map(titleOf).join(', ')} until it knows that no other host has taken over: ${error}. If you know that, use "docker start"`;
+    const titles = names.map(titleOf).join(', ');
+    if (isFailedMount(error))
+      return { failover: `the plugin starts ${titles} when the volumes are available: ${error}` };
+    const text = `the plugin does not start ${titles} until it knows that no other host has taken over: ${error}. If you know that, use "docker start"`;
     return { failover: text };
   }
 
@@ -123,7 +129,7 @@ export class Takeovers {
       const { failovers, node } = this.#deps;
       const hasPart =
         tasks.length > 0 || failovers.all().some((one) => [one.node, one.standby].includes(node));
-      await this.#pause.sleep(hasPart ? msToBeat(this.#pollMs) : IDLE_MS, signal);
+      await this.#pause.sleep(hasPart ? msToBeat(this.#pace.pollMs) : IDLE_MS, signal);
     }
   }
 
@@ -153,6 +159,12 @@ export class Takeovers {
   #planFor(key: string): Task | null {
     const deps = this.#deps;
     if (this.#held.has(key)) return { key, kind: 'release', run: (ctx) => this.#held.release(ctx, key) };
+    // Otherwise whoever can write to etcd could start and remove the containers of this host.
+    return deps.sharesEngine ? this.#planByRecords(key) : null;
+  }
+
+  #planByRecords(key: string): Task | null {
+    const deps = this.#deps;
     const record = deps.failovers.get(key);
     const eviction = evictionsOf(deps).find(({ name }) => name === key);
     const task = { key, stage: JSON.stringify(record && [record.number, successorOf(record)]) };
@@ -172,7 +184,9 @@ export class Takeovers {
     const last = this.#lastRuns.get(task.key);
     if (this.#running.has(task.key) || (last?.what === whatOf(task) && performance.now() < last.dueMs))
       return false;
-    const starts = [...this.#running.values()].filter(({ kind }) => kind === 'start');
+    const starts = [...this.#running.values()].filter(
+      ({ kind, beganMs }) => kind === 'start' && performance.now() - beganMs < this.#pace.slotMs,
+    );
     return task.kind !== 'start' || starts.length < MOST_STARTS;
   }
 
@@ -181,7 +195,7 @@ export class Takeovers {
     const ctx = this.#ctx;
     const known = this.#lastRuns.get(key);
     const last = known?.what === whatOf(task) ? known : undefined;
-    this.#running.set(key, task);
+    this.#running.set(key, { kind, beganMs: performance.now() });
     const error = await task.run(ctx).then(
       () => '',
       (err: unknown) => AppError.from(err).message,
@@ -189,8 +203,8 @@ export class Takeovers {
     if (error !== '' && error !== last?.error && !ctx.signal.aborted)
       ctx.log.warn({ project: key, step: kind, error }, 'a step of a failover has failed');
     const pauseMs = Math.min(
-      2 * (last?.pauseMs ?? this.#pollMs / 4),
-      this.#pollMs * (MOST_POLLS_OF[kind] ?? MOST_POLLS),
+      2 * (last?.pauseMs ?? this.#pace.pollMs / 4),
+      this.#pace.pollMs * (MOST_POLLS_OF[kind] ?? MOST_POLLS),
     );
     this.#lastRuns.set(key, { what: whatOf(task), pauseMs, dueMs: performance.now() + pauseMs, error });
     this.#running.delete(key);

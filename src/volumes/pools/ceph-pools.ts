@@ -74,6 +74,7 @@ const healthRoute: RequestRoute<string, CephHealth> = {
 const READABLE_MS = 20_000;
 
 const ATTEMPTS = 8;
+const READ_MS = 3000;
 const RELEASE_MS = 10_000;
 
 /** The Ceph pools as users see and change them. */
@@ -151,6 +152,20 @@ export class CephPools {
         cephPools.all().map((pool) => ({ ...pool, isDefault: pool.name === name })),
       );
     });
+  }
+
+  /** Resolves with true if the pool does not answer this host, but works for the other one. While it answers, this costs one read. */
+  async isCutOff(ctx: Ctx, name: string, other: string): Promise<boolean> {
+    const { ceph, link } = this.#deps;
+    const pool = this.#known(name);
+    if (!pool) return false;
+    const reading = new Ownership(ceph, cephPoolOf(pool)).read(withDeadline(ctx, READ_MS));
+    if ((await reading.catch(() => null)) !== null) return false;
+    const [here, there] = await Promise.all([
+      this.#checkHere(pool),
+      link.request(ctx, other, healthRoute, name).catch(() => null),
+    ]);
+    return ['unreachable', 'slow'].includes(here.state) && there?.state === 'ok';
   }
 
   /** The pool of new volumes on hosts that do not set DEFAULT_POOL. */

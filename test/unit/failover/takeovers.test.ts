@@ -18,6 +18,7 @@ import { saveContainer } from '../../../src/projects/saved-container.js';
 import { type FailoverRecord, failoverRecord } from '../../../src/state/failover-record.js';
 import { keys } from '../../../src/state/keys.js';
 import { openRecordCache } from '../../../src/state/record-cache.js';
+import type { AttachmentRecord, VolumeRecord } from '../../../src/state/records.js';
 import type { State } from '../../../src/state/state.js';
 import { Liveness } from '../../../src/volumes/records/liveness.js';
 import { createMemoryState } from '../../fakes/memory-state.js';
@@ -27,7 +28,6 @@ import { eventually } from '../../support/eventually.js';
 import { stub } from '../../support/stub.js';
 
 const VERSION = '0123456789abcdef';
-const POLL_MS = 4;
 /** Many polls: time enough for what must not happen. */
 const quiet = () => delay(150);
 
@@ -44,6 +44,7 @@ class Host {
   readonly engine = new FakeProjectEngine();
   readonly parcels: ReceivedParcels;
   list: HoldList | null = null;
+  readonly pace = { pollMs: 4, slotMs: Infinity };
   deps!: TakeoverDeps;
   takeovers!: Takeovers;
   #boots = 0;
@@ -79,7 +80,11 @@ class Host {
         duplicate: { host: null },
       },
       ...{ failoverAfterMs: 1, failoverPauseMs: 60_000, failovers: new FailoverRecords(state, cache) },
-      records: stub<TakeoverDeps['records']>({ nodeName: (id) => id, readableVolume: () => null }),
+      records: stub<TakeoverDeps['records']>({
+        nodeName: (id) => id,
+        readableVolume: () => null,
+        fetch: () => Promise.resolve(null),
+      }),
       bootHold: {
         read: () => Promise.resolve(this.list),
         save: (list) => Promise.resolve(void (this.list = list)),
@@ -87,9 +92,11 @@ class Host {
       },
       engineInfo: () => Promise.resolve(stub<EngineInfo>({ dataRoot: '/var/lib/docker' })),
       engineRun: () => run,
+      sharesEngine: true,
+      heartbeatMs: 3_600_000,
       ...more,
     });
-    this.takeovers = new Takeovers({ ...ctx, signal: stopping.signal }, this.deps, POLL_MS);
+    this.takeovers = new Takeovers({ ...ctx, signal: stopping.signal }, this.deps, this.pace);
     this.#stop = async () => {
       stopping.abort();
       liveness.close();
@@ -215,6 +222,46 @@ describe('the decision', () => {
   });
 });
 
+describe('a host with a project in Ceph', () => {
+  const volume = stub<VolumeRecord>({ id: 'id', replicas: [stub({ node: null, pool: 'ceph' })] });
+  const attachment = stub<AttachmentRecord>({ node: 'one' });
+
+  /** Returns the spy on the handover of its volume. */
+  async function useCeph(isCutOffFromPool: TakeoverDeps['isCutOffFromPool']) {
+    const handOver = vi.fn(() => Promise.resolve(true));
+    const records = stub<TakeoverDeps['records']>({
+      nodeName: (id) => id,
+      readableVolume: () => volume,
+      fetch: () => Promise.resolve(volume),
+      attachment: () => attachment,
+      handOver,
+    });
+    await one.fail();
+    await one.start({ records, isCutOffFromPool, heartbeatMs: 1 });
+    failStarts(two, "error while mounting volume 'data'");
+    await protect('web');
+    return handOver;
+  }
+
+  it('hands it over with its volumes if only the standby reaches Ceph', async () => {
+    const handOver = await useCeph((_, pool, other) => Promise.resolve(pool === 'ceph' && other === 'two'));
+    await untilArrival({ from: 'one' });
+    await eventually(() => {
+      expect(handOver).toHaveBeenCalledWith(expect.anything(), attachment, 'two');
+      expect(one.runs()).toBe(false);
+    });
+  });
+
+  it('keeps it if Ceph answers in between', async () => {
+    let checks = 0;
+    await useCeph(() => Promise.resolve(++checks % 2 === 0));
+    await eventually(() => {
+      expect(checks).toBeGreaterThan(6);
+    });
+    expect((await record()).node).toBe('one');
+  });
+});
+
 describe('the new host', () => {
   it('trap 7: gives up after limited tries, says why, and ends the failover when a user starts the container', async () => {
     await protect('web');
@@ -250,10 +297,12 @@ describe('the new host', () => {
     });
     await quiet();
     expect(starts).toHaveBeenCalledTimes(MOST_STARTS);
-    gate.resolve(undefined);
+    // Starts that only wait hold nobody up.
+    two.pace.slotMs = 1;
     await eventually(() => {
       expect(starts).toHaveBeenCalledTimes(names.length);
     });
+    gate.resolve(undefined);
   });
 });
 
@@ -286,6 +335,50 @@ describe('the old host', () => {
       expect([one.engine.changes, one.list]).toEqual([['remove web'], null]);
     });
     expect((await state.range(ctx, keys.projectEvictions)).entries).toEqual([]);
+  });
+
+  it.each(['port is already allocated', "error while mounting volume 'data'"])(
+    'takes the project back once if the new host says: %s',
+    async (message) => {
+      for (const host of [one, two]) {
+        await host.fail();
+        await host.start({ heartbeatMs: 1 });
+      }
+      await protect('web');
+      failStarts(two, message);
+      await one.fail();
+      await untilArrival({ mayReturn: true });
+      const starts = failStarts(one, "error while mounting volume 'data'");
+      await one.start({ heartbeatMs: 1 });
+      await untilArrival({ from: 'two', mayReturn: false });
+      await quiet();
+      starts.mockRestore();
+      await untilRunsOn(one);
+      expect((await record()).number).toBe(2);
+    },
+  );
+
+  it('tries again after a boot until the volumes are available, also without a restart policy', async () => {
+    await protect('web');
+    await two.fail();
+    await one.fail();
+    const starts = failStarts(one, "error while mounting volume 'data'");
+    await one.start();
+    await eventually(() => {
+      expect(one.takeovers.problems()['failover']).toContain('when the volumes are available');
+    });
+    starts.mockRestore();
+    await untilRunsOn(one);
+  });
+
+  it('obeys no record if it does not share its engine', async () => {
+    await one.fail();
+    await one.start({ sharesEngine: false });
+    await one.engine.create(ctx, 'containers', 'vault', { Image: 'image' });
+    const eviction = { schema: 1, name: 'container.vault', to: 'two', volumes: [] };
+    await put(keys.projectEviction('one', eviction.name), JSON.stringify(eviction));
+    await quiet();
+    expect([one.engine.containers.size, one.list]).toEqual([1, null]);
   });
 
   it('takes over again if the new host is lost before it has a standby', async () => {
