@@ -24,10 +24,11 @@ export function startFailover(
   ctx: Ctx,
   parts: ProjectParts,
   sending: SendingDeps,
-  { cephPools, scheduling }: Pick<Volumes, 'cephPools' | 'scheduling'>,
+  volumes: Volumes,
 ): StartedFailover {
   const failover = buildFailoverDeps(parts, sending);
-  const takeovers = startTakeovers(ctx, parts, failover, cephPools);
+  const takeovers = startTakeovers(ctx, parts, failover, volumes);
+  const { cephPools, scheduling } = volumes;
   const isSettled = (name: string) => takeovers.isSettled(name);
   const protection = startProtection(ctx, parts, {
     ...failover,
@@ -45,7 +46,7 @@ function startTakeovers(
   ctx: Ctx,
   { host, cluster }: ProjectParts,
   failover: FailoverDeps,
-  cephPools: Volumes['cephPools'],
+  { cephPools, service }: Volumes,
 ): Takeovers {
   const { config, engine, paths } = host;
   return new Takeovers(ctx, {
@@ -57,6 +58,7 @@ function startTakeovers(
     failoverPauseMs: config.failoverPauseMs,
     heartbeatMs: config.heartbeatMs,
     isCutOffFromPool: (caller, pool, other) => cephPools.isCutOff(caller, pool, other),
+    volumes: service,
     bootHold: new BootHold(paths.view),
     engineInfo: (caller) => engine.info(caller),
     engineRun: () => identifyEngineRun(paths.view, config.dockerSocket),

@@ -1,10 +1,8 @@
 /** Starts the projects that this host has taken over. Each try observes what is left to do, so it survives a crash. */
 import type { Ctx } from '../../context.js';
-import { isFailedMount } from '../../docker/container-state.js';
-import { AppError, hasCode } from '../../errors.js';
+import { AppError } from '../../errors.js';
 import { failPoint } from '../../lib/fail-points.js';
 import { asText } from '../../lib/json.js';
-import { startContainers } from '../../projects/lifecycle.js';
 import type { SavedContainer } from '../../projects/manifest.js';
 import type { FailoverRecord } from '../../state/failover-record.js';
 import { titleOf } from '../records.js';
@@ -12,6 +10,7 @@ import { unpackReceived } from '../unpacking.js';
 import { hasParcel } from './decision.js';
 import type { TakeoverDeps } from './deps.js';
 import { containersOf } from './old-host.js';
+import { isWaiting, startWithVolumes } from './starting.js';
 
 /** Only failures of the project itself count. It waits without a limit for its volumes, for etcd and for the engine. */
 export const MOST_TRIES = 5;
@@ -68,7 +67,7 @@ export class Arrivals {
   }
 
   async #start(ctx: Ctx, record: FailoverRecord): Promise<void> {
-    await startContainers(ctx, this.#deps.engine, await this.#create(ctx, record));
+    await startWithVolumes(ctx, this.#deps, await this.#create(ctx, record));
   }
 
   async #create(ctx: Ctx, record: FailoverRecord): Promise<SavedContainer[]> {
@@ -137,14 +136,6 @@ export class Arrivals {
 function arrived({ arrival }: FailoverRecord): Partial<FailoverRecord> {
   const problems = ['it has just failed over, and its host is looking for a new standby'];
   return { arrival: undefined, standby: arrival?.from ?? null, problems };
-}
-
-/** True if a start has failed because of a volume, etcd or the engine. */
-export function isWaiting(reason: unknown): boolean {
-  return (
-    isFailedMount(AppError.from(reason).message) ||
-    hasCode(reason, 'unavailable', 'no_leader', 'deadline_exceeded', 'canceled')
-  );
 }
 
 function idsOf(containers: readonly SavedContainer[]): string {

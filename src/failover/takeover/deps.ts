@@ -4,6 +4,7 @@ import type { Ctx } from '../../context.js';
 import type { Engine } from '../../docker/engine.js';
 import type { RecordCache } from '../../state/record-cache.js';
 import type { State } from '../../state/state.js';
+import type { LocalVolumeService } from '../../volumes/service/local-service.js';
 import type { FailoverDeps } from '../deps.js';
 import type { BootHold } from './boot-hold.js';
 
@@ -13,6 +14,7 @@ export interface TakeoverDeps
   readonly state: Pick<State, 'get' | 'lease' | 'transact'>;
   readonly cache: Pick<RecordCache, 'get' | 'list' | 'onChange' | 'record' | 'refresh'>;
   readonly bootHold: Pick<BootHold, 'held' | 'read' | 'save'>;
+  readonly volumes: Pick<LocalVolumeService, 'mount' | 'unmount'>;
   readonly engineInfo: Engine['info'];
   /** Resolves with true if a Ceph pool does not answer this host, but works for the other one. */
   readonly isCutOffFromPool: (ctx: Ctx, pool: string, other: string) => Promise<boolean>;

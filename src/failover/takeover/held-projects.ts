@@ -9,11 +9,11 @@ import { saveContainer } from '../../projects/saved-container.js';
 import type { FailoverRecord } from '../../state/failover-record.js';
 import { keys } from '../../state/keys.js';
 import { titleOf } from '../records.js';
-import { isWaiting } from './arrivals.js';
 import type { HeldContainer, HoldList } from './boot-hold.js';
 import type { TakeoverDeps } from './deps.js';
 import { evictionsOf, isEvicted } from './evictions.js';
 import { containersOf } from './old-host.js';
+import { isWaiting, startWithVolumes } from './starting.js';
 
 /** Knows which projects wait since the start of the engine. */
 export class HeldProjects {
@@ -44,45 +44,52 @@ export class HeldProjects {
     return this.#waiting?.has(name) ?? true;
   }
 
-  /** @throws `unavailable` until this host has a heartbeat, and etcd and the engine answer; the engine's error while a volume is missing */
+  /** @throws `unavailable` until this host has a heartbeat, etcd and the engine answer, and the volumes of the project can be mounted */
   async release(ctx: Ctx, name: string): Promise<void> {
+    const { bootHold, engine } = this.#deps;
+    const running = await this.#confirm(ctx, name).catch((cause: unknown) => {
+      const text = `it does not know whether another host has taken over (${AppError.from(cause).message}). If you know that none has, use "docker start"`;
+      throw new AppError('unavailable', text, { cause });
+    });
+    const held = this.#list ? await bootHold.held(this.#list, name) : [];
+    const members = await containersOf(ctx, this.#deps, name);
+    const asWanted = (one: SavedContainer) => ({
+      ...one,
+      wasRunning:
+        running?.includes(one.name) === true ||
+        held.some((state) => state.id === one.id && restarts(one, state)),
+    });
+    const warn = (err: unknown) => {
+      ctx.log.error(
+        { project: titleOf(name), err },
+        'cannot start a container after the start of the engine',
+      );
+    };
+    // These are no members: only their images have the label of the project.
+    for (const { id } of held.filter((one) => !members.some((member) => member.id === one.id))) {
+      const stranger = await engine.inspect(ctx, 'containers', id);
+      if (stranger) await startContainers(ctx, engine, [asWanted(saveContainer(stranger))]).catch(warn);
+    }
+    // Like the engine, it tries once, unless a volume is missing: after a power failure, Ceph may need longer than this host.
+    if (running !== null)
+      await startWithVolumes(ctx, this.#deps, members.map(asWanted)).catch((err: unknown) => {
+        if (isWaiting(err)) throw err;
+        warn(err);
+      });
+    this.#waiting?.delete(name);
+  }
+
+  /** Returns the containers that ran. Returns null if the project is on another host, or its takeover starts it. */
+  async #confirm(ctx: Ctx, name: string): Promise<readonly string[] | null> {
     const { engineInfo, failovers, node, state } = this.#deps;
     await engineInfo(ctx);
     // In this order: no standby can take the project from a host with a heartbeat.
     if ((await state.get(ctx, keys.alive(node))) === null)
       throw new AppError('unavailable', 'this host has no heartbeat yet');
     const record = await failovers.fetch(ctx, name);
-    const isElsewhere = await isEvicted(ctx, this.#deps, name);
-    const isArriving = record?.node === node && record.arrival !== undefined;
-    await this.#start(ctx, name, isElsewhere || isArriving ? null : (record?.running ?? []));
-    this.#waiting?.delete(name);
-  }
-
-  /**
-   * Like the engine, it tries once, unless a volume is missing: after a power failure, Ceph may need longer than this host.
-   * @param running null if the project must not start
-   */
-  async #start(ctx: Ctx, name: string, running: readonly string[] | null): Promise<void> {
-    const { bootHold, engine } = this.#deps;
-    const held = this.#list ? await bootHold.held(this.#list, name) : [];
-    const members = await containersOf(ctx, this.#deps, name);
-    const containers = running === null ? [] : [...members];
-    // Their images have the label of the project.
-    for (const { id } of held.filter((one) => !members.some((member) => member.id === one.id))) {
-      const stranger = await engine.inspect(ctx, 'containers', id);
-      if (stranger) containers.push(saveContainer(stranger));
-    }
-    const shouldRun = (one: SavedContainer) =>
-      running?.includes(one.name) === true ||
-      held.some((state) => state.id === one.id && restarts(one, state));
-    const wanted = containers.map((one) => ({ ...one, wasRunning: shouldRun(one) }));
-    await startContainers(ctx, engine, wanted).catch((err: unknown) => {
-      if (running !== null && isWaiting(err)) throw err;
-      ctx.log.error(
-        { project: titleOf(name), err },
-        'cannot start a container after the start of the engine',
-      );
-    });
+    if (await isEvicted(ctx, this.#deps, name)) return null;
+    if (record?.node !== node) return [];
+    return record.arrival ? null : record.running;
   }
 
   /** True if `save` has something to do. It answers from memory. */

@@ -3,7 +3,6 @@
  * and no task waits for another host. A host that has no part sleeps.
  */
 import { type Ctx, withDeadline } from '../../context.js';
-import { isFailedMount } from '../../docker/container-state.js';
 import { AppError } from '../../errors.js';
 import { InterruptiblePause, msToBeat } from '../../lib/sleep.js';
 import { keys } from '../../state/keys.js';
@@ -93,11 +92,7 @@ export class Takeovers {
     const names = this.#held.names().filter((name) => this.#lastRuns.has(name));
     const error = this.#lastRuns.get(names[0] ?? '')?.error;
     if (error === undefined) return {};
-    const titles = names.map(titleOf).join(', ');
-    if (isFailedMount(error))
-      return { failover: `the plugin starts ${titles} when the volumes are available: ${error}` };
-    const text = `the plugin does not start ${titles} until it knows that no other host has taken over: ${error}. If you know that, use "docker start"`;
-    return { failover: text };
+    return { failover: `the plugin does not start ${names.map(titleOf).join(', ')} yet: ${error}` };
   }
 
   /** Tells the standbys that this host stops on purpose. Call it after the signal has aborted. Never rejects. */

@@ -120,9 +120,9 @@ class Host {
   }
 }
 
-async function protect(container: string, more: Partial<FailoverRecord> = {}): Promise<void> {
+async function protect(container: string, more: Partial<FailoverRecord> = {}, spec: object = {}): Promise<void> {
   const name = `container.${container}`;
-  await one.engine.create(ctx, 'containers', container, { Image: 'image' });
+  await one.engine.create(ctx, 'containers', container, { Image: 'image', ...spec });
   await one.engine.start(ctx, container);
   const containers = [saveContainer((await one.engine.inspect(ctx, 'containers', container))!)];
   const source = { directory: '', files: [], envFiles: [] };
@@ -242,6 +242,23 @@ describe('a host with a project in Ceph', () => {
     await protect('web');
     return handOver;
   }
+
+  it('lets Docker start nothing on the new host until the volume is mounted', async () => {
+    const mount = vi.fn<() => Promise<string>>().mockRejectedValue(new AppError('in_use', 'it is in use'));
+    const unmount = vi.fn(() => Promise.resolve());
+    await two.fail();
+    const records = stub<TakeoverDeps['records']>({ nodeName: (id) => id, readableVolume: () => volume });
+    await two.start({ records, volumes: { mount, unmount } });
+    await protect('web', {}, { HostConfig: { Binds: ['data:/data'] } });
+    await one.fail();
+    await eventually(() => {
+      expect(mount.mock.calls.length).toBeGreaterThan(MOST_TRIES);
+    });
+    expect(two.runs()).toBe(false);
+    mount.mockResolvedValue('');
+    await untilRunsOn(two);
+    expect(unmount).toHaveBeenCalledOnce();
+  });
 
   it('hands it over with its volumes if only the standby reaches Ceph', async () => {
     const handOver = await useCeph((_, pool, other) => Promise.resolve(pool === 'ceph' && other === 'two'));
@@ -365,7 +382,7 @@ describe('the old host', () => {
     const starts = failStarts(one, "error while mounting volume 'data'");
     await one.start();
     await eventually(() => {
-      expect(one.takeovers.problems()['failover']).toContain('when the volumes are available');
+      expect(one.takeovers.problems()['failover']).toContain('error while mounting');
     });
     starts.mockRestore();
     await untilRunsOn(one);
