@@ -74,7 +74,8 @@ const healthRoute: RequestRoute<string, CephHealth> = {
 const READABLE_MS = 20_000;
 
 const ATTEMPTS = 8;
-const READ_MS = 3000;
+/** An overloaded host needs several seconds for a read, and must not count as cut off. */
+const CUT_OFF_MS = 20_000;
 const RELEASE_MS = 10_000;
 
 /** The Ceph pools as users see and change them. */
@@ -159,7 +160,7 @@ export class CephPools {
     const { ceph, link } = this.#deps;
     const pool = this.#known(name);
     if (!pool) return false;
-    const reading = new Ownership(ceph, cephPoolOf(pool)).read(withDeadline(ctx, READ_MS));
+    const reading = new Ownership(ceph, cephPoolOf(pool)).read(withDeadline(ctx, CUT_OFF_MS));
     if ((await reading.catch(() => null)) !== null) return false;
     const [here, there] = await Promise.all([
       this.#checkHere(pool),
