@@ -41,6 +41,7 @@ const put = (key: string, value: string) => state.transact(ctx, { if: [], then: 
 const drop = (key: string) => state.transact(ctx, { if: [], then: [{ delete: key }] });
 
 class Host {
+  readonly node: string;
   readonly engine = new FakeProjectEngine();
   readonly parcels: ReceivedParcels;
   list: HoldList | null = null;
@@ -50,7 +51,8 @@ class Host {
   #boots = 0;
   #stop = () => Promise.resolve();
 
-  constructor(readonly node: string) {
+  constructor(node: string) {
+    this.node = node;
     this.parcels = new ReceivedParcels(join(directory, node));
     this.engine.images.set('image', {});
   }
@@ -120,7 +122,11 @@ class Host {
   }
 }
 
-async function protect(container: string, more: Partial<FailoverRecord> = {}, spec: object = {}): Promise<void> {
+async function protect(
+  container: string,
+  more: Partial<FailoverRecord> = {},
+  spec: object = {},
+): Promise<void> {
   const name = `container.${container}`;
   await one.engine.create(ctx, 'containers', container, { Image: 'image', ...spec });
   await one.engine.start(ctx, container);
@@ -223,7 +229,10 @@ describe('the decision', () => {
 });
 
 describe('a host with a project in Ceph', () => {
-  const volume = stub<VolumeRecord>({ id: 'id', replicas: [stub({ node: null, pool: 'ceph' })] });
+  const volume = stub<VolumeRecord>({
+    id: 'id',
+    replicas: [stub<VolumeRecord['replicas'][0]>({ node: null, pool: 'ceph' })],
+  });
   const attachment = stub<AttachmentRecord>({ node: 'one' });
 
   /** Returns the spy on the handover of its volume. */
