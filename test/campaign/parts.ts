@@ -30,6 +30,11 @@ const folder = (name: string, env: Step['env'] = {}): Step => ({
   env,
 });
 
+const failover = (...names: string[]): Step => ({
+  ...folder('failover'),
+  files: names.map((name) => `failover/${name}.test`),
+});
+
 /**
  * Tests whose result can depend on the engine: how it installs, starts, stops and loses the plugin, its containers and images.
  */
@@ -105,7 +110,8 @@ export const parts: readonly Part[] = [
   { name: 'old-ceph', steps: [{ ...folder('ceph', { LAB_CEPH: '16' }), name: 'Ceph 16' }] },
   { name: 'cluster', steps: [folder('cluster')] },
   { name: 'damage', steps: [folder('damage')] },
-  { name: 'failover', steps: [folder('failover')] },
+  { name: 'failover', steps: [failover('ceph', 'standby', 'stored', 'traps')] },
+  { name: 'fifty', steps: [failover('fifty'), shortBench('failover')] },
   { name: 'hosts', steps: [{ ...folder('hosts'), previous: 'feb00f28' }] },
   { name: 'members', steps: [folder('members'), shortBench('cluster')] },
   { name: 'moves', steps: [folder('moves')] },

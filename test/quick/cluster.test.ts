@@ -294,6 +294,31 @@ test('a removed volume is restored with its data, on any host', async () => {
   expect(await runOk(a, 'volume ls --deleted -q -f name=fast')).toBe('');
 });
 
+test('a project with the label for failover gets a standby', async () => {
+  await createVolume(c, 'orders', { size: '32M' });
+  const project = new ComposeProject(b, 'failover');
+  const till = {
+    image: 'lab',
+    container_name: 'till',
+    restart: 'always',
+    stop_signal: 'SIGKILL',
+    ports: ['8080:80'],
+    volumes: ['orders:/data', './prices:/prices:ro'],
+    labels: ['openebs.failover=true', 'traefik.enable=true', 'traefik.http.routers.shop.rule=Host(`shop`)'],
+  };
+  project.write('prices', 'tea');
+  project.write('docker-compose.yml', {
+    version: '3',
+    services: { till },
+    volumes: { orders: { external: true } },
+  });
+  expect(await b.compose(project.directory, 'up', '-d')).toMatchObject({ code: 0 });
+  await inside(b, 'till', 'echo paid > /data/order; sync /data/order');
+  await waitFor('project ls shows the standby', async () =>
+    /^shop .* two +one$/m.test(await runOk(c, 'project ls')),
+  );
+});
+
 test('another host can mount a volume only after the host that uses it has lost its power', async () => {
   await startIdle(b, 'user', 'db');
   await inside(b, 'user', 'echo b > /data/user; sync /data/user');
@@ -315,6 +340,14 @@ test('another host can mount a volume only after the host that uses it has lost 
   // Two of three voters are a majority.
   await createVolume(a, 'later', { size: '200M' });
   expect((await openebs(a, 'cluster status')).stdout).toMatch(/two.*(unavailable|not answer)/s);
+});
+
+test('the project of the host without power runs on its standby, and Traefik follows', async () => {
+  const read = () => inside(a, 'till', 'cat /data/order /prices');
+  expect(await waitFor('it runs there', read, { ignoreErrors: true })).toBe('paid\ntea');
+  await waitFor('the file for Traefik names the standby', () =>
+    readFileSync(join(c.run, 'openebs/traefik/openebs.yml'), 'utf8').includes(`http://${a.address}:8080`),
+  );
 });
 
 test('a volume of a container on a host without power can be removed only after that host has left the cluster', async () => {

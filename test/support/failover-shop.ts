@@ -9,7 +9,7 @@ import { expect } from 'vitest';
 import { importSoakImage, postgresPrograms as bin } from '../soak/image.js';
 import { LONG_WAIT_MS, waitFor } from './exec.js';
 import type { LabHost } from './lab.js';
-import { checkedBalances, countTransactions, POSTGRES_VOLUME } from './pgbench.js';
+import { checkedBalances, POSTGRES_VOLUME, sql } from './pgbench.js';
 import { createVolume, inside } from './product.js';
 
 export const SHOP_DIRECTORY = '/var/lib/shop';
@@ -47,14 +47,22 @@ host all all all trust' > /tmp/hba
     -c shared_buffers=16MB -c max_wal_size=64MB -c min_wal_size=32MB -c restart_after_crash=off
 }
 
-orders() { ${bin}/psql -h db -d postgres -qAt -c 'select count(*) from pgbench_history'; }
+# Each line is one commit, and its answer says that it was acknowledged.
+order() {
+  while :; do echo "insert into orders values (gen_random_uuid()) returning 'committed ' || id || ' $host';"; sleep 0.3; done |
+    ${bin}/psql -h db -d postgres -qAt -v ON_ERROR_STOP=1 >> /run/lab/shared/journal
+}
 
 bench() {
-  until ${bin}/pg_isready -q -h db; do sleep 1; done
-  if [ ! -e /run/lab/shared/filled ]; then ${bin}/pgbench -h db -i -q postgres; touch /run/lab/shared/filled; fi
-  while :; do
-    ${bin}/pgbench -h db -n -c 2 -R 20 -T 1 postgres >/dev/null 2>&1 && count=$(orders) && note committed $count $host || sleep 1
-  done
+  until ${bin}/pg_isready -q -h db; do sleep 0.5; done
+  if [ ! -e /run/lab/shared/filled ]; then
+    ${bin}/pgbench -h db -i -q postgres
+    ${bin}/psql -h db -d postgres -c 'create table if not exists orders (id uuid)'
+    touch /run/lab/shared/filled
+  fi
+  while :; do order || :; sleep 1; done &
+  while :; do ${bin}/pgbench -h db -n -c 2 -R 20 -T 3600 postgres >/dev/null 2>&1 || sleep 1; done &
+  wait
 }
 
 $1`;
@@ -117,7 +125,13 @@ export class Shop {
       SERVICE_NAME: 'shop',
     };
     const database = {
-      db: service('db', 'soak', { user: '1234', volumes: ['orders:/data'], ports, labels, stop_signal: 'SIGINT' }),
+      db: service('db', 'soak', {
+        user: '1234',
+        volumes: ['orders:/data'],
+        ports,
+        labels,
+        stop_signal: 'SIGINT',
+      }),
       bench: service('bench', 'soak', { user: '1234', restart: 'unless-stopped' }),
     };
     return JSON.stringify({
@@ -167,17 +181,24 @@ export class Shop {
   }
 
   /** Checks that the host has every acknowledged write and commit, and that no writer has written after its successor. */
-  async verify(host: LabHost): Promise<void> {
+  async verifyWrites(host: LabHost): Promise<void> {
     const journal = this.journal();
     const stored = new Set((await inside(host, 'writer', 'cat /data/log')).split('\n'));
     const acknowledged = journal.flatMap(([what, ...write]) => (what === 'ack' ? write.join(' ') : []));
     expect(acknowledged.filter((write) => !stored.has(write))).toEqual([]);
     expect(lateWrites(journal)).toEqual([]);
     if (!this.#hasDatabase) return;
-    const counts = journal.flatMap(([what, count]) => (what === 'committed' ? Number(count) : []));
-    expect(counts).toEqual(counts.toSorted((one, other) => one - other));
-    expect(await countTransactions(host, 'db')).toBeGreaterThanOrEqual(counts.at(-1)!);
+    const orders = new Set((await sql(host, 'db', 'select id from orders')).split('\n'));
+    const committed = journal.flatMap(([what, id]) => (what === 'committed' ? id! : []));
+    expect(committed.filter((id) => !orders.has(id))).toEqual([]);
+  }
+
+  /** Like `verifyWrites`, and checks all tables and indexes. */
+  async verify(host: LabHost): Promise<void> {
+    await this.verifyWrites(host);
+    if (!this.#hasDatabase) return;
     const balances = await checkedBalances(host, 'db');
+    expect(balances[0]).toMatch(/\d/);
     expect(balances).toEqual(Array(4).fill(balances[0]));
   }
 

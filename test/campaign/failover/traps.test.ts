@@ -1,0 +1,158 @@
+/** What must not cause a failover, what the old host must not do, and a project that cannot start. */
+import { expect, test } from 'vitest';
+import { openebs } from '../../support/cli.js';
+import { sleep, waitFor } from '../../support/exec.js';
+import { FailoverLab } from '../../support/failover-lab.js';
+import { SHOP_DIRECTORY } from '../../support/failover-shop.js';
+import type { LabHost } from '../../support/lab.js';
+import { askAdmin, disablePlugin, recordsOf, untilUsable } from '../../support/product.js';
+import { BEYOND_FAILOVER_MS, expectShop, SETTINGS, useLab } from './faults.js';
+
+const lab = new FailoverLab({ hasDatabase: false, settings: { ...SETTINGS, FAILOVER_PAUSE: '100s' } });
+const places = useLab(lab);
+const { shop } = lab;
+
+const isRunning = async (host: LabHost, name: string) =>
+  (await host.docker('inspect', '-f', '{{.State.Running}}', name)).stdout.trim() === 'true';
+
+async function shutDown(host: LabHost): Promise<void> {
+  await host.stopEngine();
+  await host.shellOk('sync -f /var/lib');
+  await lab.powerOff(host);
+}
+
+test('trap 6: a planned reboot is no failure, and the containers keep their restart policy', async () => {
+  const { active, third, number } = places();
+  // Compose gives its label also to the images that it builds.
+  await active.ok('create', '--name', 'base', 'lab');
+  await active.ok('commit', '-c', 'LABEL com.docker.compose.project=shop', 'base', 'built');
+  await active.ok(
+    'run',
+    '-d',
+    '--name',
+    'stranger',
+    '--restart=always',
+    '--stop-timeout=0',
+    'built',
+    'sleep',
+    '9999',
+  );
+  await active.ok('update', '--restart=no', 'writer');
+  await shutDown(active);
+  const starts = shop.watchStarts();
+  expect(await recordsOf(third, '/openebs/failover-pauses/')).toHaveLength(1);
+  await sleep(BEYOND_FAILOVER_MS);
+  await lab.powerOn(active);
+  await expectShop(lab, active, number);
+  expect(starts()).toEqual([`cron@${active.name}`, `writer@${active.name}`]);
+  expect(await active.ok('inspect', '-f', '{{.HostConfig.RestartPolicy.Name}}', 'cron')).toBe('always');
+  expect(await isRunning(active, 'stranger')).toBe(true);
+  await active.ok('rm', '-f', 'stranger');
+  await active.ok('update', '--restart=always', 'writer');
+});
+
+test('trap 6: a stop of the plugin, as for an upgrade, is no failure, and starts no stopped container', async () => {
+  const { active, number } = places();
+  await active.ok('stop', 'cron');
+  const starts = shop.watchStarts();
+  await disablePlugin(active);
+  await sleep(BEYOND_FAILOVER_MS);
+  await active.ok('plugin', 'enable', 'openebs');
+  await untilUsable(active);
+  await expectShop(lab, active, number);
+  const started = starts();
+  await active.ok('start', 'cron');
+  expect(started).toEqual([]);
+});
+
+test('trap 6: a host that stays off after a clean shutdown loses its projects after FAILOVER_PAUSE, and they run', async () => {
+  const { active, standby, number } = places();
+  await shutDown(active);
+  await expectShop(lab, standby, number + 1);
+  expect(await isRunning(standby, 'cron')).toBe(true);
+});
+
+test('trap 3: a host that loses the majority of etcd stops nothing, and nothing moves when it is back', async () => {
+  const { active, standby, third, number } = places();
+  const starts = shop.watchStarts();
+  for (const host of [standby, third]) await host.shellOk('kill -STOP $(pgrep -x etcd)');
+  try {
+    await sleep(BEYOND_FAILOVER_MS);
+    await shop.untilWorksOn(active);
+  } finally {
+    for (const host of [standby, third]) await host.shellOk('kill -CONT $(pgrep -x etcd)');
+  }
+  await sleep(BEYOND_FAILOVER_MS);
+  await expectShop(lab, active, number);
+  expect(starts()).toEqual([]);
+});
+
+test('a container that was stopped stays stopped on the standby', async () => {
+  const { active, standby, third, number } = places();
+  await active.ok('stop', 'cron');
+  await lab.untilRecord(third, 'the record knows it', ({ running }) => !running.includes('cron'));
+  await lab.powerOff(active);
+  await expectShop(lab, standby, number + 1);
+  const state = await standby.ok('inspect', '-f', '{{.State.Status}}', 'cron');
+  await standby.ok('start', 'cron');
+  expect(state).toBe('created');
+});
+
+test('trap 1: the old host starts nothing if it returns without etcd, nor if the project was removed meanwhile', async () => {
+  const { active, standby, third, number } = places();
+  await lab.powerOff(active);
+  await expectShop(lab, standby, number + 1);
+  const compose = (words: string) => standby.shellOk(`cd ${SHOP_DIRECTORY}; docker-compose ${words}`);
+  await standby.shellOk(`cat > ${SHOP_DIRECTORY}/docker-compose.yml`, { input: shop.composeFile() });
+  await compose('down');
+  const starts = shop.watchStarts();
+  const wall = `INPUT -s ${active.address} -j DROP`;
+  for (const host of [standby, third]) await host.shellOk(`iptables -w -I ${wall}`);
+  try {
+    await lab.powerOn(active);
+    const says = async () => (await askAdmin(active, '/v1/health')).includes('does not start project shop');
+    await waitFor('its status says why', says, { ignoreErrors: true, everyMs: 1000 });
+    for (const host of [standby, third]) await host.shellOk(`iptables -w -D ${wall}`);
+    await lab.untilCleared(active);
+    expect(starts()).toEqual([]);
+  } finally {
+    await compose('up -d');
+  }
+});
+
+test('trap 7: a project that cannot start is tried five times and reported, and its old host takes it back', async () => {
+  const { active, standby, third, number } = places();
+  await lab.powerOff(active);
+  await standby.ok('create', '--name', 'cron', 'lab');
+  try {
+    await lab.untilRecord(third, 'the plugin gives up', ({ arrival }) => arrival?.state === 'failed');
+    expect((await openebs(third, 'status')).stdout).toMatch(/another container has the name cron. .*5 tries/);
+    await lab.powerOn(active);
+    await expectShop(lab, active, number + 2);
+  } finally {
+    await standby.ok('rm', 'cron');
+  }
+});
+
+test('trap 4: single containers fail over too, each to one host', async () => {
+  const { active, standby, third } = places();
+  const names = ['a', 'b', 'c', 'd', 'e', 'f'].map((letter) => `single-${letter}`);
+  const options = ['-l', 'openebs.failover=true', '--restart=always', '--network=none', 'lab'];
+  for (const name of names) await active.ok('run', '-d', '--name', name, ...options);
+  for (const name of names)
+    await lab.untilRecord(
+      third,
+      'it has a standby',
+      (one) => one.version !== null && one.standby !== null,
+      `container.${name}`,
+    );
+  await lab.powerOff(active);
+  for (const name of names) await waitFor(`${name} runs`, () => isRunning(standby, name), { everyMs: 1000 });
+  expect(await third.ok('ps', '-aq', '-f', 'name=single')).toBe('');
+  await lab.powerOn(active);
+  await waitFor(
+    'the old ones are gone',
+    async () => (await active.ok('ps', '-aq', '-f', 'name=single')) === '',
+  );
+  await standby.ok('rm', '-f', ...names);
+});
