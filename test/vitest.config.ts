@@ -62,6 +62,7 @@ export default defineConfig({
           exclude: [
             'test/bench/ceph.bench.ts',
             'test/bench/cluster.bench.ts',
+            'test/bench/failover.bench.ts',
             'test/bench/postgres.bench.ts',
           ],
           // The import of the plugin's image takes a tenth of the time. The test of the installation covers it, and so does the campaign.

@@ -111,6 +111,7 @@ const rowsOf = {
     'writes in doubt that were not resolved',
     'writes refused',
   ],
+  failover: ['power loss -> first answer from the standby, the worst', 'the same, beyond FAILOVER_AFTER'],
   clusterApi: [
     'docker ps, 1,000 containers on 10 hosts',
     'memory after 2,000 more calls and 20,000 events',
