@@ -69,7 +69,9 @@ export async function importImage(ctx: Ctx, deps: ImageImportDeps, request: Imag
   const mountId = `import-${randomUUID()}`;
   await service.mount(ctx, name, mountId).catch((cause: unknown) => {
     const { code, message } = AppError.from(cause);
-    const text = `the image is now volume ${name}, with the name ${imageOf(volume.id)} in Ceph, but its first mount has failed: ${message}`;
+    const text =
+      `the image is now volume ${name}, with the name ${imageOf(volume.id)} in Ceph, but its first mount has failed: ${message}. ` +
+      'Then repeat this command: until the volume has been mounted, its backups are empty';
     throw new AppError(code, text, { cause });
   });
   const unmoved = await findUnmovedFiles(deps.paths.mountpoint(volume.id)).finally(() =>

@@ -146,7 +146,11 @@ it('finds the files of Proxmox and of MicroCeph, and warns about the key of the 
     'snap/microceph/current/conf/ceph.keyring': admin,
   });
   expect(expectSuccess(microCeph)).toContain('microceph/current/conf/ceph.keyring');
-  expect(expectSuccess(await create(one))).toBe('');
+  const conf = put(one, 'minimal.conf', await ceph.ceph('config', 'generate-minimal-conf'));
+  const rights = Object.entries(LEAST).flat();
+  const keyring = put(one, 'least', await ceph.ceph('auth', 'get-or-create', 'client.openebs', ...rights));
+  const words = `pool create ceph --ceph-conf ${conf} --keyring ${keyring} --rbd-pool ${RBD_POOL}`;
+  expect(await openebsOk(one, words)).toBe('ceph\n');
   expect(await ceph.rbd('ls')).toBe('');
   expect(await openebsOk(one, 'pool ls')).toMatch(/^ceph +\(all\) +ceph +\d.* instant$/m);
 });
