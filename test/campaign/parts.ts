@@ -72,6 +72,14 @@ const shortBench = (name: string): Step => ({
   env: { BENCH: 'short' },
 });
 
+/** The oldest Ceph that the client must work with, for the tests that depend on its version. All others use version 20. */
+const oldCeph: Step = {
+  name: 'Ceph 16',
+  projects: ['campaign'],
+  files: ['ceph/client', 'ceph/one-writer', 'ceph/pools', 'ceph/store'],
+  env: { LAB_CEPH: '16' },
+};
+
 /** Many runs of the random tests. The output names the seed that repeats a run. */
 const longRuns = {
   HISTORY_RUNS: '3000',
@@ -106,8 +114,7 @@ export const parts: readonly Part[] = [
   { name: 'live-restore', steps: [engine('26.1', '--live-restore')] },
   { name: 'backups', steps: [folder('backups')] },
   { name: 'ceph', steps: [folder('ceph'), shortBench('ceph')] },
-  // The oldest Ceph that the client must work with. All other tests use version 20.
-  { name: 'old-ceph', steps: [{ ...folder('ceph', { LAB_CEPH: '16' }), name: 'Ceph 16' }] },
+  { name: 'old-ceph', steps: [oldCeph] },
   { name: 'cluster', steps: [folder('cluster')] },
   { name: 'damage', steps: [folder('damage')] },
   { name: 'failover', steps: [failover('ceph', 'standby', 'stored', 'traps')] },
