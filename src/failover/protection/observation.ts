@@ -7,6 +7,7 @@ import type { ProjectObjects } from '../../projects/manifest.js';
 import { PROJECT_MOVE } from '../../projects/move/plan.js';
 import { observeObjects } from '../../projects/observation.js';
 import { PROJECT_ROLLBACK } from '../../projects/rollback-kind.js';
+import { isUnavailable } from '../../volumes/records/liveness.js';
 import type { FailoverDeps } from '../deps.js';
 import { membersOf } from '../members.js';
 
@@ -72,10 +73,13 @@ async function labelProblemsOf(ctx: Ctx, { engine }: Deps, asking: readonly Json
  */
 export async function isInterrupted(
   ctx: Ctx,
-  { operations }: Pick<FailoverDeps, 'operations'>,
+  { liveness, operations }: Pick<FailoverDeps, 'liveness' | 'operations'>,
   { name, volumes }: Observed,
 ): Promise<boolean> {
-  const running = (await operations.list(ctx)).filter(({ state }) => state === 'running');
+  // The operation of a lost host may never end.
+  const running = (await operations.list(ctx)).filter(
+    ({ node, state }) => state === 'running' && !isUnavailable(liveness, node),
+  );
   const kinds = running.filter(({ subject }) => subject === name).map(({ kind }) => kind);
   if (kinds.includes(PROJECT_MOVE) || kinds.includes(PROJECT_ROLLBACK)) return false;
   const reserved = running.flatMap((operation) => operation.volumes.map(({ id }) => id));

@@ -9,12 +9,13 @@ import type { ProtectionDeps } from '../../../src/failover/protection/deps.js';
 import { readComposeFiles } from '../../../src/failover/protection/files.js';
 import { obstaclesTo } from '../../../src/failover/protection/fitness.js';
 import { assess } from '../../../src/failover/protection/needs.js';
-import { observe } from '../../../src/failover/protection/observation.js';
+import { isInterrupted, observe, type Observed } from '../../../src/failover/protection/observation.js';
 import type { Cover } from '../../../src/failover/protection/record-changes.js';
 import { checkRoute } from '../../../src/failover/protection/routes.js';
 import type { JsonObject } from '../../../src/lib/json.js';
 import { writeTar } from '../../../src/lib/tar.js';
 import type { FailoverRecord } from '../../../src/state/failover-record.js';
+import type { OperationRecord } from '../../../src/state/records.js';
 import { FakeProjectEngine } from '../../fakes/project-engine.js';
 import { ctx } from '../../fakes/volume-host.js';
 import { stub } from '../../support/stub.js';
@@ -215,5 +216,28 @@ describe('the choice of a standby', () => {
     const Binds = ['/etc/passwd:/etc/passwd:ro', '/run/docker.sock:/docker.sock', '/srv/media:/media:ro'];
     expect(await coverOf({ Binds, Runtime: 'runc' })).toMatchObject({ standby: 'three', problems: [] });
     expect(JSON.parse(three.parcels[0]!)).toMatchObject({ files: [] });
+  });
+});
+
+describe('a container that has stopped', () => {
+  const backup = { kind: 'backup', subject: 'data', volumes: [{ name: 'data', id: '1' }], node: 'two' };
+
+  it.each<[string, Partial<OperationRecord>[], boolean]>([
+    ['a backup of its volume', [backup], true],
+    ['a snapshot of its project', [{ kind: 'project snapshot', subject: 'shop' }], true],
+    ['a move of its project', [backup, { kind: 'project move', subject: 'shop' }], false],
+    ['the backup of a lost host', [{ ...backup, node: 'three' }], false],
+    ['a backup of another volume', [{ ...backup, volumes: [] }], false],
+  ])('during %s', async (_name, running, shouldRun) => {
+    three.isAway = true;
+    const all = running.map((fields) =>
+      stub<OperationRecord>({ state: 'running', node: 'one', volumes: [], ...fields }),
+    );
+    const operations = stub<ProtectionDeps['operations']>({ list: () => Promise.resolve(all) });
+    const observed = stub<Observed>({
+      name: 'shop',
+      volumes: [{ name: 'data', id: '1', isMounted: true, spec: {} }],
+    });
+    expect(await isInterrupted(ctx, { ...depsOf('one'), operations }, observed)).toBe(shouldRun);
   });
 });
