@@ -30,8 +30,6 @@ export const failoverRecord = codec('failover', {
   running: texts,
   /** The names of the openebs volumes that its containers mount. */
   volumes: texts,
-  /** The IDs that its images have on its host. */
-  images: texts,
   /** The IDs of its containers, and the host that has recorded them. New containers need a new parcel. */
   observed: z.looseObject({ node: z.string(), containers: texts }).optional(),
   /** Counts its failovers. */

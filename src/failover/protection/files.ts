@@ -64,16 +64,26 @@ export async function readMountedFiles(
     if (problem !== null) problems.push(problem);
     else if (!isOfEachHost(path)) {
       const archive = await deps.hosts.pack(ctx, path);
-      const names = archive ? namesIn(archive) : [];
+      const need = needOf(path, kind, archive);
       if (archive) archives.set(path, archive);
-      needs.push({ path, kind, digest: archive && digestOf(archive), isLarge: archive === null, names });
-      if (archive && kind === 'file' && names.length === 0)
+      needs.push(need);
+      if (isSpecialFile(need))
         problems.push(
           `it mounts ${path}, which is a socket or a pipe of its host: put it below /run on each host`,
         );
     } else if (kind !== 'missing') needs.push({ path, kind, digest: null, isLarge: false, names: [] });
   }
   return { archives, needs, problems };
+}
+
+/** @param archive null if the path is too large */
+function needOf(path: string, kind: PathKind, archive: Buffer | null): PathNeed {
+  if (archive === null) return { path, kind, digest: null, isLarge: true, names: [] };
+  return { path, kind, digest: digestOf(archive), isLarge: false, names: namesIn(archive) };
+}
+
+function isSpecialFile({ kind, isLarge, names }: PathNeed): boolean {
+  return kind === 'file' && !isLarge && names.length === 0;
 }
 
 function isOfEachHost(path: string): boolean {

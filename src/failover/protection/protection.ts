@@ -9,7 +9,7 @@
  */
 import { isDeepStrictEqual } from 'node:util';
 import type { Ctx } from '../../context.js';
-import type { StreamItem } from '../../docker/docker-event.js';
+import type { DockerEvent, StreamItem } from '../../docker/docker-event.js';
 import { AppError, hasCode } from '../../errors.js';
 import { labelsOf, PROJECT_LABEL } from '../../lib/container-labels.js';
 import { asList, asText } from '../../lib/json.js';
@@ -89,11 +89,11 @@ export class Protection {
   /** Follows Docker's events. The stream begins with a gap. */
   hear(item: StreamItem): void {
     this.#standby.hear(item);
-    if (item.kind === 'gap') {
-      if (item.gap.reason !== 'renewed') this.#searches.request('');
-      return;
-    }
-    const { type, action, attributes } = item.event;
+    if (item.kind === 'event') this.#hearEvent(item.event);
+    else if (item.gap.reason !== 'renewed') this.#searches.request('');
+  }
+
+  #hearEvent({ type, action, attributes }: DockerEvent): void {
     if (type === 'network')
       for (const [name, { observed }] of this.#projects)
         if (observed.containers.some(({ id }) => id === attributes['container'])) this.check(name);
@@ -119,34 +119,36 @@ export class Protection {
 
   async #record(name: string): Promise<number | null> {
     const [ctx, deps] = [this.#ctx, this.#deps];
-    const { failovers, node, records } = deps;
     if (!deps.isSettled(name)) return SURROUNDINGS_MS;
     // A takeover that ends during the observation has started containers that the observation lacks.
-    const before = failovers.get(name);
+    const before = deps.failovers.get(name);
     const observed = await observe(ctx, deps, name);
     const presence = observed && (await presenceNow(ctx, deps, observed, before));
+    const isConcerned = presence !== null || this.#isAboutThisHost(before);
+    const record = isConcerned ? await this.#write(name, presence, before) : null;
+    this.#follow(name, isProtectable(record, deps.node) ? observed : null);
+    return pauseAfter(before?.node === deps.node ? before.arrival : undefined, presence);
+  }
+
+  async #write(
+    name: string,
+    presence: Presence | null,
+    before: FailoverRecord | null,
+  ): Promise<FailoverRecord | null> {
+    const { failovers, isSettled, node, records } = this.#deps;
     const writer = { node, isOfCluster: (other: string) => records.isOfCluster(other) };
     const change = (record: FailoverRecord | null) =>
-      before?.arrival || !deps.isSettled(name) ? record : withPresence(record, presence, writer);
-    // The cache of a host that was cut off does not show yet that it has lost the project.
-    const unlessEvicted = {
-      if: [{ key: keys.projectEviction(node, name), absent: true as const }],
+      before?.arrival || !isSettled(name) ? record : withPresence(record, presence, writer);
+    const record = await failovers.change(this.#ctx, name, change, {
+      // The cache of a host that was cut off does not show yet that it has lost the project.
+      if: [{ key: keys.projectEviction(node, name), absent: true }],
       then: [],
-    };
-    const record =
-      observed || this.#isAboutThisHost(before)
-        ? await failovers.change(ctx, name, change, unlessEvicted)
-        : null;
-    this.#follow(name, isProtectable(record, node) ? observed : null);
-    if (record?.namesakes.includes(node) && !before?.namesakes.includes(node))
-      this.#report(name, {
-        standby: null,
-        version: null,
-        problems: [`host ${records.nodeName(record.node)} runs one with the same name`],
-      });
-    if (before?.arrival && before.node === node)
-      return before.arrival.state === 'starting' ? SURROUNDINGS_MS : RECHECK_MS;
-    return presence && (presence.isInterrupted ? INTERRUPTED_MS : RECHECK_MS);
+    });
+    if (record?.namesakes.includes(node) && !before?.namesakes.includes(node)) {
+      const problems = [`host ${records.nodeName(record.node)} runs one with the same name`];
+      this.#report(name, { standby: null, version: null, problems });
+    }
+    return record;
   }
 
   /** @param observed null if the project needs no standby from this host */
@@ -242,6 +244,12 @@ async function presenceNow(
   const hasStopped =
     before?.node === deps.node && before.running.some((name) => !presence.running.includes(name));
   return { ...presence, isInterrupted: hasStopped && (await isInterrupted(ctx, deps, observed)) };
+}
+
+/** @param arrival of a takeover on this host */
+function pauseAfter(arrival: FailoverRecord['arrival'], presence: Presence | null): number | null {
+  if (arrival) return arrival.state === 'starting' ? SURROUNDINGS_MS : RECHECK_MS;
+  return presence && (presence.isInterrupted ? INTERRUPTED_MS : RECHECK_MS);
 }
 
 function isProtectable(record: FailoverRecord | null, node: string): boolean {

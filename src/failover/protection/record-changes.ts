@@ -5,7 +5,7 @@ import type { FailoverRecord } from '../../state/failover-record.js';
 import type { Observed } from './observation.js';
 
 /** What a host has of a project. */
-export interface Presence extends Pick<FailoverRecord, 'name' | 'running' | 'volumes' | 'images'> {
+export interface Presence extends Pick<FailoverRecord, 'name' | 'running' | 'volumes'> {
   /** The IDs of its containers. */
   readonly containers: readonly string[];
   readonly unstarted: readonly string[];
@@ -29,7 +29,6 @@ export function presenceOf(observed: Observed): Presence {
     name,
     running: containers.flatMap((one) => (one.wasRunning ? one.name : [])).toSorted(),
     volumes: ownVolumeNames(observed),
-    images: [...new Set(containers.map(({ image }) => image.id))].toSorted(),
     containers: containers.map(({ id }) => id).toSorted(),
     unstarted,
     isInterrupted: false,
@@ -46,14 +45,17 @@ export function withPresence(
   writer: Writer,
 ): FailoverRecord | null {
   const { node } = writer;
-  if (record?.arrival) return record;
-  if (record?.node === node) return presence && updated(record, presence);
-  const isRunning = presence !== null && presence.running.length > 0;
-  if (record && !isAbandoned(record, writer)) return withNamesake(record, node, isRunning);
-  if (!isRunning) return record && withNamesake(record, node, false);
-  const { name, running, volumes, images, containers } = presence;
-  const facts = { name, running, volumes, images, observed: { node, containers } };
-  const number = record?.number ?? 0;
+  const running = presence && presence.running.length > 0 ? presence : null;
+  if (record === null) return running && begun(running, node, 0);
+  if (record.arrival) return record;
+  if (record.node === node) return presence && updated(record, presence);
+  if (running && isAbandoned(record, writer)) return begun(running, node, record.number);
+  return withNamesake(record, node, running !== null);
+}
+
+function begun(presence: Presence, node: string, number: number): FailoverRecord {
+  const { name, running, volumes, containers } = presence;
+  const facts = { name, running, volumes, observed: { node, containers } };
   return { schema: 1, ...facts, node, standby: null, version: null, problems: [], number, namesakes: [] };
 }
 
@@ -63,7 +65,7 @@ function isAbandoned({ node, running, version }: FailoverRecord, { isOfCluster }
 }
 
 function updated(record: FailoverRecord, now: Presence): FailoverRecord {
-  const { containers, images, isInterrupted, unstarted, volumes } = now;
+  const { containers, isInterrupted, unstarted, volumes } = now;
   const waiting = record.running.filter((name) => isInterrupted || unstarted.includes(name));
   const running = [...new Set([...now.running, ...waiting])].toSorted();
   // Older containers may not understand the data any more, or have another volume. Those of a takeover are equal to the parcel.
@@ -71,7 +73,7 @@ function updated(record: FailoverRecord, now: Presence): FailoverRecord {
   const version = isOutdated ? null : record.version;
   const problems = running.length === 0 ? [] : record.problems;
   const observed = { node: record.node, containers };
-  return unlessEqual(record, { ...record, running, volumes, images, observed, version, problems });
+  return unlessEqual(record, { ...record, running, volumes, observed, version, problems });
 }
 
 function describes({ observed }: FailoverRecord, { containers }: Presence): boolean {

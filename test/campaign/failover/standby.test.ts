@@ -126,6 +126,7 @@ END
       echo TOKEN=token- > .env; echo PASSWORD=${PASSWORD} > db.env; printf key > key; echo old > conf/app
       chmod 600 .env; chmod 750 .; chown -R 1234:5678 .; docker network create proxy`);
     await inProject(one, 'docker compose up -d');
+    await untilStandby('site', 'two');
   }, 1_200_000);
 
   beforeEach(({ onTestFailed }) => {
@@ -139,7 +140,6 @@ END
   afterAll(() => closeAll(hosts));
 
   test('`project ls` shows the standby of each project on all hosts, or why it has none', async () => {
-    await untilStandby('site', 'two');
     await run(one, 'blog-1', '--network none -l com.docker.compose.project=blog');
     const listed = await openebsOk(one, 'project ls');
     await one.ok('rm', '-f', 'blog-1');
@@ -329,7 +329,11 @@ END
 
   test('traps 8 to 11: the project arrives with its images, files, networks and ports', async () => {
     await changeSite(one, 'echo new > conf/app');
-    await inside(one, 'site-db-1', 'echo order > /data/orders; sync /data/orders');
+    const built = await inside(
+      one,
+      'site-db-1',
+      'echo order > /data/orders; sync /data/orders; cat /version',
+    );
     await one.shellOk('sync -f /var/lib');
     await one.powerOff();
     const problems = [expect.stringMatching(/^etcd would stop together with host/) as unknown];
@@ -341,7 +345,7 @@ END
         'site-db-1',
         'cat /version /data/orders /run/secrets/token /run/secrets/key; echo; echo $PASSWORD',
       ),
-    ).toBe(`second\norder\ntoken-key\n${PASSWORD}`);
+    ).toBe(`${built}\norder\ntoken-key\n${PASSWORD}`);
     expect(
       await inside(two, 'site-sidecar-1', 'cat /data/orders; grep 10.77.0.10 /proc/net/fib_trie'),
     ).toMatch(/^order\n/);

@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { type Presence, withCover, withPresence } from '../../../src/failover/protection/record-changes.js';
 import type { FailoverRecord } from '../../../src/state/failover-record.js';
 
-const facts = { name: 'shop', running: ['db', 'web'], volumes: ['data'], images: ['first'] };
+const facts = { name: 'shop', running: ['db', 'web'], volumes: ['data'] };
 const presence: Presence = { ...facts, containers: ['1', '2'], unstarted: [], isInterrupted: false };
 const cover = { standby: 'two', version: '0123456789abcdef', problems: [] };
 const record: FailoverRecord = {

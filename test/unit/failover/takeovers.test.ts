@@ -136,7 +136,7 @@ async function protect(
   const parcel = { project: name, containers, networks: [], volumes: [], deployment };
   await two.parcels.save({ name, version: VERSION, parcel, tags: [], files: [] });
   const place = { name, node: 'one', standby: 'two', version: VERSION, number: 0, running: [container] };
-  const lists = { problems: [], volumes: ['data'], images: [], namesakes: [] };
+  const lists = { problems: [], volumes: ['data'], namesakes: [] };
   await put(keys.failover(name), failoverRecord.encode({ schema: 1, ...place, ...lists, ...more }));
   await eventually(() => {
     expect(one.list?.projects).toContain(name);

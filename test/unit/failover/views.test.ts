@@ -17,7 +17,6 @@ const shop: FailoverRecord = {
   problems: [],
   running: ['db'],
   volumes: [],
-  images: [],
   number: 0,
   namesakes: [],
 };
