@@ -39,7 +39,7 @@ export async function confirmSnapshotCost(
 
 function describeCost(subject: string, { isInstant, copyBytes, holdMs }: SnapshotCostMessage): string {
   const work = isInstant
-    ? `The data of ${subject} is in many pieces.`
+    ? `The snapshot of ${subject} copies no data.`
     : `The snapshot of ${subject} is a copy of ${size(copyBytes)}.`;
   if (holdMs === 0) return `${work} No container has to wait.`;
   const time = holdMs < 1000 ? 'less than 1 s' : `about ${span(Math.ceil(holdMs / 1000))}`;
