@@ -15,6 +15,7 @@ import { fileSystemBytesOf, withReplacedData } from '../volumes/records/growth.j
 import {
   isHeldExclusively,
   isReachableFrom,
+  isShared,
   replicaOf,
   withActiveReplica,
 } from '../volumes/records/volume.js';
@@ -158,6 +159,8 @@ export class RollbackReplicas {
     const { store, work } = this.#deps;
     const volume = await this.#reserved(ctx, rollback);
     if (!isHeldExclusively(volume)) throw new AppError('conflict', `volume ${volume.name} may be in use`);
+    // If this host were suspended now, it could destroy what other hosts have written by the time it wakes.
+    if (isShared(volume)) return;
     await work.locks.run(ctx, volume.name, async () => {
       const replica = replicaOf(volume);
       chooseSnapshot(await store.snapshots.list(replica), rollback);

@@ -3,8 +3,9 @@ import type { Ctx } from '../../context.js';
 import { reserveOf } from '../../dataplane/store/pool-space.js';
 import { AppError } from '../../errors.js';
 import { formatSize } from '../../lib/size.js';
+import type { VolumeRecord } from '../../state/records.js';
 import type { VolumeDeps } from '../../volumes/deps.js';
-import { replicaOf } from '../../volumes/records/volume.js';
+import { isShared, replicaOf } from '../../volumes/records/volume.js';
 
 /** What it takes to measure the room of a pool. */
 export type RoomDeps = Pick<VolumeDeps, 'records' | 'store' | 'trash'>;
@@ -34,8 +35,8 @@ export async function rejectUnlessRoom(
     const replica = replicaOf(volume);
     const { pool } = replica;
     const disk = await store.diskOf(pool);
-    const needed =
-      (neededByDisk.get(disk.id) ?? 0) + Math.max(0, bytes - ((await store.allocatedBytes(replica)) ?? 0));
+    const replaced = keepsOldData(volume) ? 0 : ((await store.allocatedBytes(replica)) ?? 0);
+    const needed = (neededByDisk.get(disk.id) ?? 0) + Math.max(0, bytes - replaced);
     neededByDisk.set(disk.id, needed);
     const room = Math.max(0, disk.freeBytes + (await trash.bytesOnDiskOf(pool)) - reserveOf(disk));
     if (needed > room)
@@ -44,4 +45,9 @@ export async function rejectUnlessRoom(
         `the files need about ${formatSize(needed)} more, but pool ${pool} has room for ${formatSize(room)}: free space on its disk, or ${otherwise}`,
       );
   }
+}
+
+/** An existing volume gets a snapshot first. The pool of a host claims the space for that, but a shared pool claims nothing. */
+function keepsOldData(volume: VolumeRecord): boolean {
+  return isShared(volume) && (volume.filling === undefined || volume.filling.snapshot !== undefined);
 }
