@@ -1,6 +1,6 @@
 /** Keeps the volumes of shared pools independent of a host that is lost: their data is still there, so their services must go on. */
 import type { Ctx } from '../context.js';
-import type { VolumeRecord } from '../state/records.js';
+import type { OperationRecord, VolumeRecord } from '../state/records.js';
 import type { VolumeDeps } from '../volumes/deps.js';
 import { isUnavailable } from '../volumes/records/liveness.js';
 import { controllerOf, isShared, withController } from '../volumes/records/volume.js';
@@ -13,7 +13,7 @@ export interface LostHostsDeps extends Pick<
   VolumeDeps,
   'node' | 'records' | 'liveness' | 'failoverAfterMs' | 'duplicate'
 > {
-  readonly operations: Pick<Operations, 'list' | 'end'>;
+  readonly operations: Pick<Operations, 'list' | 'abandon'>;
   readonly kinds: readonly Pick<OperationKind, 'name' | 'endsWithItsHost'>[];
 }
 
@@ -31,32 +31,36 @@ export async function relieveLostHosts(ctx: Ctx, deps: LostHostsDeps): Promise<s
     await records.change(ctx, volume, (now) =>
       nextController(deps, now) === node ? withController(now, node) : now,
     );
-    ctx.log.info({ volume: volume.name }, 'took over the schedules and checks of a volume from a lost host');
+    ctx.log.info({ volume: volume.name }, 'took over the schedules and checks of a volume in a shared pool');
   }
   await endAbandoned(ctx, deps, own);
   return taken.map(({ name }) => name);
 }
 
-/** All hosts choose the same one. A clone stays with the host that copies it. */
+/** All hosts choose the same one. A clone stays with the host that copies it, and an operation keeps the one that it has chosen. */
 function nextController(deps: LostHostsDeps, volume: VolumeRecord): string | undefined {
   const { liveness, records } = deps;
-  const controller = controllerOf(volume);
-  if (controller !== null && (!isLost(deps, controller) || volume.cloning !== undefined)) return controller;
+  const controller = controllerOf(volume) ?? undefined;
+  if (volume.cloning !== undefined) return controller;
   const running = records.nodes().filter((one) => !isUnavailable(liveness, one) && !liveness.isStopped(one));
-  return running.find((one) => one === records.holder(volume.id)) ?? running.toSorted()[0];
+  const user = running.find((one) => one === records.holder(volume.id));
+  if (controller === undefined || isLost(deps, controller)) return user ?? running.toSorted()[0];
+  // The user is known to reach the pool.
+  return volume.reservation === undefined ? (user ?? controller) : controller;
 }
 
-/** Otherwise a snapshot that was in progress would keep all later ones away, and the removal of the volume too. */
+/** Otherwise a snapshot or a backup that was in progress would keep all later ones away, and the removal of the volume too. */
 async function endAbandoned(ctx: Ctx, deps: LostHostsDeps, volumes: readonly VolumeRecord[]): Promise<void> {
-  const { kinds, operations } = deps;
-  const mayEnd = (kind: string) => kinds.some((one) => one.name === kind && one.endsWithItsHost === true);
-  const abandoned = volumes.flatMap(({ reservation }) =>
-    reservation && mayEnd(reservation.kind) && isLost(deps, reservation.node) ? reservation.operation : [],
-  );
-  if (abandoned.length === 0) return;
-  for (const operation of await operations.list(ctx)) {
-    if (!abandoned.includes(operation.id)) continue;
-    await operations.end(ctx, operation, 'canceled');
+  const { kinds, operations, records } = deps;
+  if (volumes.length === 0 || !records.nodes().some((node) => isLost(deps, node))) return;
+  const names = new Set(volumes.map(({ name }) => name));
+  const isAbandoned = ({ kind, node, state }: OperationRecord) =>
+    state === 'running' &&
+    isLost(deps, node) &&
+    kinds.some((one) => one.name === kind && one.endsWithItsHost === true);
+  for (const operation of (await operations.list(ctx)).filter(isAbandoned)) {
+    if (!names.has(operation.subject) && !operation.volumes.some(({ name }) => names.has(name))) continue;
+    await operations.abandon(ctx, operation);
     ctx.log.warn({ operation: operation.id, kind: operation.kind }, 'canceled an operation of a lost host');
   }
 }

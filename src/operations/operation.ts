@@ -17,7 +17,7 @@ export interface OperationKind<Parameters = unknown> {
   readonly waitsItsTurn?: boolean;
   /** Its steps call `reserve` and `release`, because it needs its volumes only for a part of its time. */
   readonly reservesItself?: boolean;
-  /** It replaces no data. So if its host is lost, another one cancels it without `undo` for a volume of a shared pool. */
+  /** It replaces no data. So if its host is lost, another one cancels it for a volume of a shared pool. `undo` then runs late. */
   readonly endsWithItsHost?: boolean;
   readonly steps: readonly OperationStep<Parameters>[];
   /** Removes what the steps have left, after a failure or a cancellation. It can be repeated, and is retried like a step. */

@@ -138,6 +138,17 @@ export class Operations {
         await this.end(ctx, operation, 'canceled');
   }
 
+  /** Cancels an operation without its host, which is lost. `ending` stays set until that host has returned, and has cleaned up. */
+  async abandon(ctx: Ctx, { id, volumes }: OperationRecord): Promise<void> {
+    for (const { name } of volumes) await this.#deps.records.unreserve(ctx, name, id);
+    const endedAt = new Date().toISOString();
+    await this.change(ctx, id, (now) => {
+      if (now.state !== 'running') return now;
+      const state = now.ending ?? 'canceled';
+      return { ...now, state, ending: state, endedAt, error: state === 'failed' ? now.error : '' };
+    });
+  }
+
   /** Ends all reservations of an operation whose record is missing. */
   async freeVolumes(ctx: Ctx, id: string): Promise<void> {
     const { entries } = await this.#deps.state.range(ctx, keys.volumes);
@@ -157,7 +168,7 @@ export class Operations {
     await failPoint('before operation end');
     const endedAt = new Date().toISOString();
     const ended = await this.change(ctx, id, (now) => {
-      if (now.state !== 'running') return now;
+      if (now.state !== 'running') return { ...now, ending: null };
       return { ...now, state, ending: null, endedAt, error: state === 'failed' ? now.error : '' };
     });
     // The end of the next operation makes up for a failure.

@@ -52,7 +52,7 @@ export function startRunner(ctx: Ctx, deps: RunnerDeps): void {
       runs.get(id)?.noteChange();
       if (node !== deps.node) continue;
       if (state !== 'running' || ending === 'canceled') runs.get(id)?.interrupt();
-      if (state !== 'running' || runs.has(id)) continue;
+      if ((state !== 'running' && ending === null) || runs.has(id)) continue;
       const run = new Run(deps, operation);
       runs.set(id, run);
       void run.untilEnded(ctx).finally(() => runs.delete(id));
@@ -129,8 +129,8 @@ class Run {
     const { node, operations } = this.#deps;
     let operation = await operations.get(ctx, this.#begun.id);
     if (isAdvancing(operation) && operation.node === node) operation = await this.#advance(ctx, operation);
-    const { state, ending } = operation;
-    if (state !== 'running' || ending === null || operation.node !== node) return operation;
+    const { ending } = operation;
+    if (ending === null || operation.node !== node) return operation;
     if (ending !== 'succeeded') await this.#undo(ctx, operation);
     const ended = await operations.end(ctx, operation, ending);
     const { kind, subject, error } = ended;

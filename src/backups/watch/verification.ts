@@ -81,6 +81,7 @@ export class Verifications {
   /** The checkpoint of one that has succeeded is the backup that it has verified. */
   readonly kind: OperationKind<Parameters> = {
     name: VERIFICATION,
+    endsWithItsHost: true,
     parameters: parametersShape,
     steps: [
       { name: 'checking the repository', run: (ctx, one) => this.#check(ctx, one) },

@@ -3,6 +3,7 @@ import { beforeEach, describe, expect, it, vi } from 'vitest';
 import { AppError } from '../../../src/errors.js';
 import type { FailPoint } from '../../../src/lib/fail-points.js';
 import { relieveLostHosts } from '../../../src/operations/lost-hosts.js';
+import { rejectUnlessRoom } from '../../../src/snapshots/filling/space.js';
 import { keys } from '../../../src/state/keys.js';
 import { findOrphanedItems } from '../../../src/volumes/upkeep/orphaned-items.js';
 import { SharedMoveCluster } from '../../fakes/shared-move-cluster.js';
@@ -201,6 +202,34 @@ it('takes snapshots without the host that was lost in the middle of one', async 
   expect(await cluster.ended(lost)).toMatchObject({ state: 'canceled' });
   const { id: next } = await cluster.on('two', ({ snapshots }) => snapshots.service.begin(ctx, request));
   expect(await cluster.ended({ ...lost, id: next })).toMatchObject({ state: 'succeeded' });
+});
+
+it('lets a lost host clean up its canceled operation when it returns, and control the volume that it still uses', async () => {
+  await create(SHARED_POOL);
+  await cluster.run('one', 'app', 'db');
+  cluster.hosts.one.atPoint = (reached) => reached === 'after snapshot commit';
+  const request = { volumes: ['db'], subject: 'db', kind: 'manual', name: 'lost' } as const;
+  await cluster.on('one', ({ snapshots }) => snapshots.service.begin(ctx, request));
+  await cluster.plugin('one').died;
+  cluster.away.add('one');
+  expect(await relieve('two')).toEqual(['db']);
+  expect(cluster.partsOf(id)).toContain('shared: @lost');
+  cluster.away.clear();
+  await cluster.restart('one');
+  await expect.poll(() => cluster.operations()).toMatchObject([{ state: 'canceled', ending: null }]);
+  expect([cluster.partsOf(id), await relieve('two'), await relieve('one')]).toEqual([
+    ['shared: data'],
+    [],
+    ['db'],
+  ]);
+});
+
+it('refuses a filling whose files do not fit beside the snapshot of the former ones', async () => {
+  await create(SHARED_POOL);
+  const { deps } = cluster.plugin('one');
+  const store = { ...deps.store, allocatedBytes: () => Promise.resolve(2 ** 41) };
+  const checking = rejectUnlessRoom(ctx, { ...deps, store }, [{ name: 'db', bytes: 2 ** 41 }], 'give up');
+  await expect(checking).rejects.toMatchObject({ code: 'no_space' });
 });
 
 it('counts the snapshot of a rollback that another host than the controller has run', async () => {
