@@ -79,8 +79,16 @@ async function startApp(note: string, options: Record<string, string> = IN_CEPH)
 const write = (note: string) => inside(one, 'app', `echo ${note} > /data/note`);
 const snapshotNames = async () => (await snapshotsOf(two, 'db')).map(({ name }) => name);
 
+/** `docker volume create` returns after 20 s, also if the clone has no data yet. */
+function untilCopied(clone: string): Promise<unknown> {
+  return waitFor('the clone has its data', async () => (await statusOf(two, clone)).state === 'ready', {
+    everyMs: 1000,
+  });
+}
+
 async function readClone(from: string): Promise<string> {
   await two.ok('volume', 'create', '-d', 'openebs', '-o', `from=${from}`, 'clone');
+  await untilCopied('clone');
   const note = await runOn(two, 'clone', READ);
   await openebsOk(two, 'volume rm --now clone');
   return note;
@@ -105,6 +113,7 @@ test('a volume in use gets snapshots, clones and a rollback from another host', 
   // A clone outlives its snapshot and its origin.
   const [kept = ''] = /db@before-rollback-[\d-]+/.exec(printed) ?? [];
   await createVolume(two, 'newer', { from: kept, size: '256M' });
+  await untilCopied('newer');
   await snapshotOk(two, `rm ${kept}`);
   expect(await snapshotNames()).toEqual(['first']);
   await one.ok('rm', '-f', 'app', 'writer');
