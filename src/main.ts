@@ -20,8 +20,8 @@ import { StartingService } from './volumes/service/starting-service.js';
  */
 const EXIT_MS = 8500;
 
-/** The engine tries the socket for about 10 s in all. */
-const HOLD_MS = 3000;
+/** The hold delays the socket at most until the process has run this long. The engine tries it for about 10 s in all. */
+const HOLD_UNTIL_MS = 7000;
 const HOST_ROOT = '/host';
 
 function readConfig() {
@@ -59,7 +59,7 @@ const holding = new BootHold(view)
   .catch((err: unknown) => {
     log.warn({ err }, 'cannot keep Docker from starting containers that may have failed over');
   });
-await Promise.race([holding, sleep(HOLD_MS)]);
+await Promise.race([holding, sleep(Math.max(0, HOLD_UNTIL_MS - performance.now()))]);
 
 await driver.listen(socketPath);
 log.info({ socket: socketPath, startMs: Math.round(performance.now()) }, 'listening');
