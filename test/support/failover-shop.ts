@@ -138,7 +138,7 @@ export class Shop {
       version: '3.7',
       services: {
         cron: service('cron', 'lab'),
-        writer: service('writer', 'lab', { volumes: ['log:/data'] }),
+        writer: service('writer', 'lab', { volumes: ['log:/data'], ports: ['8089:80'] }),
         ...(this.#hasDatabase && database),
       },
       volumes: { log: { external: true }, ...(this.#hasDatabase && { orders: { external: true } }) },
