@@ -20,6 +20,8 @@ const PARCELS = '/var/lib/openebs/standby';
 const PASSWORD = 'correct-horse-battery';
 const COMPOSE = '5.5.1';
 const LABEL = '-l openebs.failover=true';
+/** Compose replaces only the sidecar, because the hash of its configuration contains the ID of the other container. */
+const CREATED = /(?<!sidecar-1) (Recreat|Creat)/;
 const idle = { stop_signal: 'SIGKILL', restart: 'always' };
 const composeFile = {
   services: {
@@ -364,7 +366,7 @@ END
     expect(await three.ok('port', 'solo')).toContain(':7070');
     expect(await inside(three, 'solo', 'echo $WORD')).toBe('word');
     expect(await inProject(two, "stat -c '%a %u:%g' . .env")).toBe('750 1234:5678\n600 1234:5678');
-    expect(await inProject(two, 'docker compose up -d')).not.toMatch(/creat/i);
+    expect(await inProject(two, 'docker compose up -d')).not.toMatch(CREATED);
   });
 
   test('the old host becomes the standby, although the files of the project have changed since', async () => {
@@ -392,7 +394,7 @@ END
     await untilView('site', { host: 'one', standby: 'three', failovers: 2 });
     expect(await inside(one, 'site-db-1', 'cat /data/orders; echo $MORE')).toBe('order\nmore');
     expect(await inside(one, 'site-web-1', 'cat /conf/app')).toBe('newest');
-    expect(await inProject(one, 'docker compose up -d')).not.toMatch(/creat/i);
+    expect(await inProject(one, 'docker compose up -d')).not.toMatch(CREATED);
   });
 
   test('nothing stays on any host after `compose down`', async () => {
