@@ -44,7 +44,7 @@ export interface FilesPlan {
 
 /** The system runs or trusts what it finds in these directories. */
 const SYSTEM = /^\/(bin|boot|dev|efi|etc|lib\w*|proc|run|sbin|sys|usr|var\/(lib|run|spool))(\/|$)/;
-/** Shells and daemons search such directories for programs, for example /root/bin and /opt/containerd/bin. */
+/** Shells and daemons search such directories for programs, for example ~/bin and /opt/containerd/bin. */
 const PROGRAMS = /^\/(snap|nix)(\/|$)|\/(s?bin|lib)(\/|$)/;
 /** A project may be in a home directory itself. A login runs its hidden files, such as `.profile`, and finds programs in its `bin`. */
 const LOGIN = /\/(root|home\/[^/]+)\/(bin\/|\.(?!env))/;

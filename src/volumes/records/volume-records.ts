@@ -6,9 +6,10 @@ import type { Ctx } from '../../context.js';
 import { AppError, type ErrorCode } from '../../errors.js';
 import { failPoint } from '../../lib/fail-points.js';
 import { keys } from '../../state/keys.js';
-import type { RecordedChange, RecordCache } from '../../state/record-cache.js';
+import type { RecordCache } from '../../state/record-cache.js';
 import type { Comparison, State, Entry } from '../../state/state.js';
 import { unchanged } from '../../state/transaction.js';
+import { evictFrom, putAttachment } from './attachment-changes.js';
 import { CephPoolRecords } from './ceph-pool-records.js';
 import { deleteIdKey, idKeys, putIdKey, replaceIdKey } from './id-keys.js';
 import { KnownVolumes, decode, decodeAll } from './known-volumes.js';
@@ -40,7 +41,6 @@ import {
   isShared,
   newAttachmentRecord,
   storingNode,
-  withAttachment,
 } from './volume.js';
 
 const ATTEMPTS = 8;
@@ -484,28 +484,6 @@ export class VolumeRecords extends KnownVolumes {
   #reservedError(name: string, reservation: Reservation, code: ErrorCode): AppError {
     return reservedError(name, reservation, this.nodeName(reservation.node), code);
   }
-}
-
-function putAttachment(volume: VolumeRecord, attachment: AttachmentRecord): RecordedChange[] {
-  return [
-    { put: keys.attachment(volume.id), value: records.attachment.encode(attachment) },
-    { put: keys.volume(volume.name), value: records.volume.encode(withAttachment(volume, attachment)) },
-  ];
-}
-
-/** Tells a host that it has lost the volume, or that it has to remove what it has of it. */
-function evictFrom(
-  node: string,
-  {
-    volume,
-    volumeId,
-    epoch,
-    unmadeIn,
-    isLost,
-  }: Pick<EvictionRecord, 'volume' | 'volumeId' | 'epoch' | 'unmadeIn' | 'isLost'>,
-): RecordedChange {
-  const eviction: EvictionRecord = { schema: 1, volume, volumeId, epoch, unmadeIn, isLost };
-  return { put: keys.eviction(node, volumeId), value: records.eviction.encode(eviction) };
 }
 
 /** Identifies a volume: its name can later belong to another volume. */
