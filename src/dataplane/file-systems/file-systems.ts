@@ -25,7 +25,7 @@ import {
   makeData,
 } from './data-directory.js';
 import { type Ext4Tools, createExt4Tools, type BeforeRepair } from './ext4.js';
-import { gatherImportedFiles } from './imported-files.js';
+import { awaitsGathering, gatherImportedFiles } from './imported-files.js';
 import { type Formatter, makeBeforeFirstMount, createFormatter } from './mkfs.js';
 
 type Mounter = Omit<
@@ -86,7 +86,7 @@ export interface FileSystems extends Formatter, Omit<Ext4Tools, 'check'> {
    */
   readonly shutDown: (ctx: Ctx, mountpoint: string, dead?: DeadFileSystem) => Promise<void>;
   /** Returns the state of the mount, or null if nothing is mounted there. */
-  readonly observe: (mountpoint: string) => Promise<MountObservation | null>;
+  readonly observe: (mountpoint: string, isImported?: boolean) => Promise<MountObservation | null>;
   readonly measure: typeof measure;
   /**
    * Sets the size of the balloon, a file that takes free space from the users of a mounted file system (balloon.ts).
@@ -132,12 +132,14 @@ export function createFileSystems(
         if (dead && !(await entryOf(mountpoint))) await mountDead(ctx, mounter, mountpoint, dead);
         await mounter.shutDown(ctx, mountpoint);
       }),
-    async observe(mountpoint: string): Promise<MountObservation | null> {
+    async observe(mountpoint: string, isImported = false): Promise<MountObservation | null> {
       const entry = await entryOf(mountpoint);
       if (!entry) return null;
       const data = await observeData(mountpoint);
       const readOnly = isReadOnly(entry) || data === 'shut down';
-      return { device: entry.source, readOnly, prepared: data !== 'missing' };
+      const isUnfinished =
+        isImported && (await onVolume(mountpoint, () => awaitsGathering(mountpoint)).catch(() => false));
+      return { device: entry.source, readOnly, prepared: data !== 'missing' && !isUnfinished };
     },
     measure,
     ...balloonRequests(mounter, locks),

@@ -27,6 +27,8 @@ export async function gatherImportedFiles(root: string): Promise<void> {
     const mustGather = !names.includes(MARK) && (isBegun || !wasVolume);
     if (mustGather) await gather(root, files);
     if (!mustGather && !isBegun) return;
+    // The container that extends a file system has no capability to open a private directory.
+    await chmod(root, 0o755);
     await rename(path.join(root, UNFINISHED), path.join(root, DATA_DIRECTORY));
     await sync(root);
   } catch (reason) {
@@ -36,6 +38,12 @@ export async function gatherImportedFiles(root: string): Promise<void> {
       `cannot move the files of the imported image into its directory "${DATA_DIRECTORY}"`,
     );
   }
+}
+
+/** True if the files have not moved yet. The directory `data` does not tell, because the image may have its own. */
+export async function awaitsGathering(root: string): Promise<boolean> {
+  const names = await readdir(root);
+  return !names.includes(MARK) && !names.includes(BALLOON);
 }
 
 /** Lists the files that `gatherImportedFiles` could not move. */

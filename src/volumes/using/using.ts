@@ -77,12 +77,12 @@ export class Using {
   }
 
   /** Asks for the device and the mount. A new volume has neither, because only ready volumes can be attached. */
-  async look(ctx: Ctx, { id, status }: VolumeRecord): Promise<UseFacts> {
+  async look(ctx: Ctx, { id, importedImage, status }: VolumeRecord): Promise<UseFacts> {
     const { access, fileSystems, paths } = this.#deps;
     if (status === 'creating') return { device: ABSENT, mount: null };
     const [device, mount] = await Promise.all([
       access.observe(ctx, id),
-      fileSystems.observe(paths.mountpoint(id)),
+      fileSystems.observe(paths.mountpoint(id), importedImage !== undefined),
     ]);
     return { device, mount };
   }

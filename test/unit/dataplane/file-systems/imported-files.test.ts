@@ -3,7 +3,10 @@ import { mkdirSync, mkdtempSync, readdirSync, rmSync, symlinkSync, writeFileSync
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
-import { gatherImportedFiles } from '../../../../src/dataplane/file-systems/imported-files.js';
+import {
+  awaitsGathering,
+  gatherImportedFiles,
+} from '../../../../src/dataplane/file-systems/imported-files.js';
 import { hookFailPoints } from '../../../../src/lib/fail-points.js';
 
 let root: string;
@@ -31,7 +34,9 @@ it.each([1, 2, 3])('finishes after an interruption at file %i', async (last) => 
   let moved = 0;
   hookFailPoints(() => (++moved === last ? Promise.reject(new Error('killed')) : undefined));
   await expect(gatherImportedFiles(root)).rejects.toThrow('killed');
+  expect(await awaitsGathering(root)).toBe(true);
   await gatherImportedFiles(root);
+  expect(await awaitsGathering(root)).toBe(false);
   await gatherImportedFiles(root);
   expect(inData()).toEqual(['.c', 'a', 'data', 'data/b']);
 });
