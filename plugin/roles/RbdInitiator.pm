@@ -16,6 +16,7 @@ my $LIBRARIES = join ':', map { "/usr/local/lib/openebs/libopenebs-$_.so" } qw(l
 # Exit codes of QEMU (lock.c), and what the plugin gets for them (role-client.ts).
 my %CODES = ('exit 72' => 'later_epoch', 'exit 73' => 'file_missing');
 my $IN_USE = 'exit 71';
+my $SPEAKER = qr/openebs|qemu-storage-daemon(?:: --blockdev \{.*\})?/;
 my $SILENT_SECONDS = 5;
 
 sub new {
@@ -49,7 +50,7 @@ sub read_log {
     my ($self) = @_;
     while ($self->{log} && Role::can_read(0, $self->{log}) && sysread $self->{log}, my $text, 65_536) {
         print {*STDERR} $text;
-        $self->{last_words} = $1 while $text =~ /^(?:openebs|qemu-storage-daemon(?:: --blockdev \{.*\})?): (.+)$/mg;
+        $self->{last_words} = $1 while $text =~ /^$SPEAKER: (.+)$/mg;
     }
     return;
 }
