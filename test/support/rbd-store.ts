@@ -23,7 +23,8 @@ const PLACES = {
   other: { rbdPool: 'second', namespace: 'inner' },
 };
 
-const [TEXT_AT, TEXT_BYTES] = [3 * 2 ** 20 - 16, 64];
+/** As in real-pools.ts, because a text moves between both kinds of pools. */
+const [TEXT_AT, TEXT_BYTES] = [3 * 2 ** 20 - 10, 64];
 const LOCK = 'LD_PRELOAD=/usr/local/lib/openebs/libopenebs-lock.so OPENEBS_EPOCH=1';
 
 /** A QEMU that has an image open for writing, as an initiator has. */
