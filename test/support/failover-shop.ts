@@ -215,8 +215,9 @@ function lateWrites(journal: readonly string[][]): string[] {
   for (const [what, run = '', number = ''] of journal) {
     const write = `${run} ${number}`;
     if (what === 'begin' && runs.includes(run) && runs.at(-1) !== run) begunLate.add(write);
-    if (what === 'ack' && !runs.includes(run)) runs.push(run);
-    if (what === 'ack' && begunLate.has(write)) late.push(write);
+    if (what !== 'ack') continue;
+    if (!runs.includes(run)) runs.push(run);
+    if (begunLate.has(write)) late.push(write);
   }
   return late;
 }

@@ -175,7 +175,9 @@ export class RbdHost {
           running.set(name, once(job, 'exit'));
           return Promise.resolve();
         },
-        removeContainer: async (_ctx, name) => void (await running.get(name)),
+        removeContainer: async (_ctx, name) => {
+          await running.get(name);
+        },
       },
     };
   }

@@ -57,7 +57,8 @@ async function gather(root: string, names: readonly string[]): Promise<void> {
   const { uid, gid, mode } = await lstat(root);
   await mkdir(unfinished, { recursive: true });
   // A link would lead the files out of the volume.
-  if (!(await lstat(unfinished)).isDirectory()) throw new Error(`${UNFINISHED} is not a directory`);
+  if (!(await lstat(unfinished)).isDirectory())
+    throw new AppError('unavailable', `${UNFINISHED} is not a directory`);
   await chown(unfinished, uid, gid);
   await chmod(unfinished, mode & 0o7777);
   const inside = (directory: string, name: string) =>

@@ -35,11 +35,7 @@ export async function giveUp(ctx: Ctx, deps: TakeoverDeps, { name, to }: Project
   const containers = await containersOf(ctx, deps, name);
   if (containers.some(({ wasRunning }) => wasRunning)) await stopContainers(ctx, engine, containers);
   if (record && successorOf(record) === node) return;
-  for (const { id } of containers.toReversed()) await engine.remove(ctx, 'containers', id);
-  await failPoint('after failover has removed old containers');
-  for (const key of new Set(containers.flatMap(({ spec }) => networksOf(spec))))
-    for (const network of await observeNetwork(ctx, deps, key))
-      if (isOwnNetwork(name, network)) await removeIfUnused(ctx, deps, network.id);
+  await removeWithNetworks(ctx, deps, name, containers);
   const then = [{ delete: keys.projectEviction(node, name) }];
   const result = await state.transact(ctx, { if: [], then });
   if (result.ok) await cache.record(result.revision, then);
@@ -49,6 +45,19 @@ export async function giveUp(ctx: Ctx, deps: TakeoverDeps, { name, to }: Project
     'removed the containers of a project that has failed over',
   );
   events.note({ type: 'project', action: 'failover-cleanup', actorId: name, attributes });
+}
+
+async function removeWithNetworks(
+  ctx: Ctx,
+  deps: TakeoverDeps,
+  name: string,
+  containers: readonly SavedContainer[],
+): Promise<void> {
+  for (const { id } of containers.toReversed()) await deps.engine.remove(ctx, 'containers', id);
+  await failPoint('after failover has removed old containers');
+  for (const key of new Set(containers.flatMap(({ spec }) => networksOf(spec))))
+    for (const network of await observeNetwork(ctx, deps, key))
+      if (isOwnNetwork(name, network)) await removeIfUnused(ctx, deps, network.id);
 }
 
 /** Without Ceph, this host could neither stop the containers nor release their volumes. The new host fences it instead. */

@@ -197,14 +197,17 @@ export class Takeovers {
     );
     if (error !== '' && error !== last?.error && !ctx.signal.aborted)
       ctx.log.warn({ project: key, step: kind, error }, 'a step of a failover has failed');
-    const pauseMs = Math.min(
-      2 * (last?.pauseMs ?? this.#pace.pollMs / 4),
-      this.#pace.pollMs * (MOST_POLLS_OF[kind] ?? MOST_POLLS),
-    );
+    const pauseMs = this.#nextPauseMs(task, last);
     this.#lastRuns.set(key, { what: whatOf(task), pauseMs, dueMs: performance.now() + pauseMs, error });
     this.#running.delete(key);
     if (['release', 'give up'].includes(kind) && this.isSettled(key)) this.#onSettled(key);
     this.#pause.request();
+  }
+
+  /** Doubles the pause before a task repeats, up to the limit of its kind. */
+  #nextPauseMs({ kind }: Task, last?: { readonly pauseMs: number }): number {
+    const { pollMs } = this.#pace;
+    return Math.min(2 * (last?.pauseMs ?? pollMs / 4), pollMs * (MOST_POLLS_OF[kind] ?? MOST_POLLS));
   }
 }
 

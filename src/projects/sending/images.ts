@@ -26,7 +26,7 @@ type WithImages = Pick<Manifest, 'containers' | 'deployment'>;
 
 /** Copies the images that the other host lacks, and skips those that this host has lost. */
 export async function sendImages(ctx: Ctx, deps: SendingDeps, delivery: ImageDelivery): Promise<ImageIds> {
-  const { project, node, tagOf = (image) => sentTagOf(project, image) } = delivery;
+  const { project, node, tagOf = (image: SavedImage) => sentTagOf(project, image) } = delivery;
   const engine = deps.hosts.engineOf(node);
   const ids: Record<string, string> = {};
   const lacking: SavedImage[] = [];

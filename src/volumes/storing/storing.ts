@@ -104,13 +104,14 @@ export class Storing {
   async #lookAtSharedPool(ctx: Ctx, volume: VolumeRecord, options: ConvergeOptions): Promise<StorageFacts> {
     const { records, store } = this.#deps;
     const replica = replicaOf(volume);
-    const isInPlace = volume.status === 'ready' && !isRestoring(volume) && !isArriving(volume);
+    const isSettled = volume.status === 'ready' && !isRestoring(volume);
+    const isInPlace = isSettled && !isArriving(volume);
     // The steps of using must not wait for the pool: each question takes long, and a pool that is away must not keep a device here.
     if (isInPlace && (options.inBackground !== true || records.usedBy(volume) !== undefined))
       return { storedBytes: replica.sizeBytes, isInTrash: false, target: NO_TARGET };
     const storedBytes = await store.sizeOf(replica);
     const isInTrash = storedBytes === null && (await store.findInTrash(replica))?.hasData === true;
-    if (volume.status !== 'ready' || isRestoring(volume) || isInTrash) await records.fetch(ctx, volume.name);
+    if (!isSettled || isInTrash) await records.fetch(ctx, volume.name);
     return { storedBytes, isInTrash, target: NO_TARGET };
   }
 

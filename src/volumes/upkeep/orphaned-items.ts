@@ -157,12 +157,12 @@ async function hintFor(
       `RBD image of a volume without a record. To use it again: docker openebs volume import NAME --rbd-image ${path.basename(what)} ` +
       `-o pool=${pool}. To delete it, import it, and remove that volume`
     );
-  const status = await deps.targets.observe(ctx, { pool, volumeId: id }).then(
-    (observed) => observed.status,
+  const initiators = await deps.targets.observe(ctx, { pool, volumeId: id }).then(
+    ({ status }) => status?.initiators ?? [],
     // A target that does not answer, for example because it is paused, tells nothing about its users.
-    () => null,
+    () => [],
   );
-  if ((status?.initiators?.length ?? 0) > 0) return hintForUsed(ctx, deps, target, 'on another host');
+  if (initiators.length > 0) return hintForUsed(ctx, deps, target, 'on another host');
   return (
     'data of a volume without a record. If containers on other hosts use it, which may be disconnected now, copy its files out of them and stop ' +
     `them. Otherwise copy the files you need from ${BACKING_FILE}. Then run "docker rm -f ${target}", and delete the directory and ` +

@@ -118,10 +118,14 @@ function resultOfWrite(): Promise<string> {
   });
 }
 
-async function lockOf({ image }: Volume): Promise<{ id: string; locker: string; address: string }> {
-  const [lock] = JSON.parse(await ceph.rbd('lock', 'ls', '--format', 'json', image)) as Awaited<
-    ReturnType<typeof lockOf>
-  >[];
+interface Lock {
+  id: string;
+  locker: string;
+  address: string;
+}
+
+async function lockOf({ image }: Volume): Promise<Lock> {
+  const [lock] = JSON.parse(await ceph.rbd('lock', 'ls', '--format', 'json', image)) as Lock[];
   return lock ?? expect.fail(`${image} is not locked`);
 }
 

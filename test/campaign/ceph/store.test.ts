@@ -56,7 +56,9 @@ function startStore(): StoreUnderTest {
     truncate: (replica, bytes) =>
       host.server.rbd('resize', '--allow-shrink', `--size=${String(bytes)}B`, host.specOf(replica)),
     hidePool() {
-      faults.defer(async () => void (await rename('hidden', RBD_POOL)));
+      faults.defer(async () => {
+        await rename('hidden', RBD_POOL);
+      });
       return rename(RBD_POOL, 'hidden');
     },
     fillPool: () => setQuota(FULL),
@@ -173,7 +175,9 @@ describe('only in Ceph', () => {
   it('a silent writer is cut off for years, but only if no host has the volume attached', async () => {
     const store = await start();
     host.attached.add(one.volumeId);
-    onTestFinished(() => void host.attached.clear());
+    onTestFinished(() => {
+      host.attached.clear();
+    });
     await (await host.use(one)).kill();
     const isForgotten = async () =>
       (await host.server.rbd('status', host.specOf(one))).includes('Watchers: none');

@@ -71,17 +71,17 @@ class Host {
     const stopping = new AbortController();
     const held = () => [...engine.containers.values()].map(({ id }) => ({ id, isManuallyStopped: false }));
     this.deps = stub<TakeoverDeps>({
-      ...{
-        cache,
-        engine,
-        liveness,
-        node,
-        parcels,
-        state,
-        events: new OwnEvents(),
-        duplicate: { host: null },
-      },
-      ...{ failoverAfterMs: 1, failoverPauseMs: 60_000, failovers: new FailoverRecords(state, cache) },
+      cache,
+      engine,
+      liveness,
+      node,
+      parcels,
+      state,
+      events: new OwnEvents(),
+      duplicate: { host: null },
+      failoverAfterMs: 1,
+      failoverPauseMs: 60_000,
+      failovers: new FailoverRecords(state, cache),
       records: stub<TakeoverDeps['records']>({
         nodeName: (id) => id,
         readableVolume: () => null,

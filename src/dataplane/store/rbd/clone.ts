@@ -30,7 +30,10 @@ export async function findSnapshots(pool: RbdPool, { volumeId }: ReplicaKey): Pr
   return { image, snapshots: (await unlessAbsent(pool.snapshots(image))) ?? [] };
 }
 
-/** @throws `not_found` */
+/**
+ * Returns the snapshot with this name.
+ * @throws `not_found`
+ */
 export function requireSnapshot(snapshots: readonly RbdSnapshot[], name: string): RbdSnapshot {
   const found = snapshots.find(({ snapshot }) => snapshot.name === name);
   if (found === undefined) throw missingSnapshot(name);

@@ -36,7 +36,10 @@ export function spaceOf(answer: unknown, rbdPool: string): Pick<PoolDisk, 'sizeB
   return { sizeBytes, freeBytes: Math.max(0, sizeBytes - found.stored) };
 }
 
-/** @throws `invalid_argument` for a thick replica */
+/**
+ * Checks that the replica is thin.
+ * @throws `invalid_argument`
+ */
 export function rejectThick({ pool, isThick }: Pick<Replica, 'pool' | 'isThick'>): void {
   if (!isThick) return;
   const text = `pool ${pool} is in Ceph, which cannot reserve space for a volume with provision=thick: use provision=thin, or a pool of a host`;

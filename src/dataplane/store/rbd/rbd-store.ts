@@ -38,14 +38,9 @@ export function createRbdStore(life: Ctx, { jobs, node, ...deps }: RbdStoreOptio
   const exports = new ImageExports(life, jobs);
   const temporaries = new Temporaries(node);
   const trash = new RbdTrash(pools);
-  const allocatedBytes = async ({ pool, volumeId }: ReplicaKey) => {
-    const usage = await pools
-      .open(pool)
-      .usageOf(imageOf(volumeId))
-      .catch(() => null);
-    return usage?.dataBytes ?? null;
+  const requirePool = async (pool: string) => {
+    await pools.open(pool).images();
   };
-  const requirePool = async (pool: string) => void (await pools.open(pool).images());
   return {
     claims: NO_CLAIMS,
     snapshots: new RbdSnapshots({ pools, exports, temporaries }),
@@ -54,7 +49,9 @@ export function createRbdStore(life: Ctx, { jobs, node, ...deps }: RbdStoreOptio
     create: (ctx, replica) => create(ctx, pools, replica),
     grow: (ctx, replica, sizeBytes) => grow(ctx, pools, replica, sizeBytes),
     sizeOf: async ({ pool, volumeId }) => pools.open(pool).sizeOf(imageOf(volumeId)),
-    verify: async (replica) => void (await verify(pools.open(replica.pool), replica)),
+    async verify(replica) {
+      await verify(pools.open(replica.pool), replica);
+    },
     async maintain(ctx, replica) {
       await verify(pools.open(replica.pool, ctx), replica);
       // In the background, because it can take long. Before the next check, because the remains may be what fills the pool.
@@ -63,11 +60,11 @@ export function createRbdStore(life: Ctx, { jobs, node, ...deps }: RbdStoreOptio
       });
       await pools.requireSpace(replica.pool);
     },
-    usage: (replica) =>
-      allocatedBytes(replica).then((bytes) =>
-        bytes === null ? null : { allocatedBytes: bytes, idleBytes: 0 },
-      ),
-    allocatedBytes,
+    async usage(replica) {
+      const bytes = await allocatedBytes(pools, replica);
+      return bytes === null ? null : { allocatedBytes: bytes, idleBytes: 0 };
+    },
+    allocatedBytes: (replica) => allocatedBytes(pools, replica),
     readHead: async ({ pool, volumeId }) => pools.open(pool).readHead(imageOf(volumeId), HEAD_BYTES),
     delete: async ({ pool, volumeId }) => deleteImages(pools.open(pool), volumeId),
     trash: (replica, label) => trash.put(replica, label),
@@ -76,17 +73,28 @@ export function createRbdStore(life: Ctx, { jobs, node, ...deps }: RbdStoreOptio
     findInTrash: (replica) => trash.find(replica),
     listTrash: () => trash.list(),
     awaitRelease: (ctx, pool, release) => pools.awaitRelease(ctx, pool, release),
-    list: () =>
-      pools.list(['live', 'moved'], (pool, { name, volumeId }) => ({
-        pool: pool.name,
-        volumeId,
-        location: pool.spec(name),
-      })),
+    list: () => listReplicas(pools),
     diskOf: (pool) => pools.diskOf(pool),
     requirePool,
     requireDisk: requirePool,
     requireSpace: (pool) => pools.requireSpace(pool),
   };
+}
+
+async function allocatedBytes(pools: RbdPools, { pool, volumeId }: ReplicaKey): Promise<number | null> {
+  const usage = await pools
+    .open(pool)
+    .usageOf(imageOf(volumeId))
+    .catch(() => null);
+  return usage?.dataBytes ?? null;
+}
+
+function listReplicas(pools: RbdPools) {
+  return pools.list(['live', 'moved'], (pool, { name, volumeId }) => ({
+    pool: pool.name,
+    volumeId,
+    location: pool.spec(name),
+  }));
 }
 
 /** The host that mounts the volume first makes its file system. */
