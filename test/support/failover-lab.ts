@@ -102,7 +102,11 @@ export class FailoverLab {
     );
     const { services } = this.shop;
     const isReady = ({ arrival, problems, running, standby, version }: FailoverRecord) =>
-      !arrival && problems.length === 0 && standby !== null && version !== null && running.length === services.length;
+      !arrival &&
+      problems.length === 0 &&
+      standby !== null &&
+      version !== null &&
+      running.length === services.length;
     const record = await this.untilRecord(first, 'the shop has a standby', isReady);
     const named = (name: string | null) => this.hosts.find((host) => host.name === name)!;
     const [active, standby] = [named(record.node), named(record.standby)];
