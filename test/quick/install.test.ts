@@ -99,6 +99,7 @@ test('an upgrade completes despite a termination signal, keeps settings and runn
     exit $code`);
   expect(code, stdout + stderr).toBe(0);
   expect(stderr).toContain('this command is replacing the plugin');
+  expect(await imageOf(host, 'openebs-etcd')).toBe(laterImage);
   expect(await runningVersion()).toBe(laterVersion);
   expect((await recordsOf(host)).map(({ key }) => key)).toContain('/openebs/nodes/rack-1');
   await writer.waitForPasses(1);

@@ -3,6 +3,7 @@ import { chmod, copyFile, cp, mkdir, rename, rm } from 'node:fs/promises';
 import path from 'node:path';
 import { isSea } from 'node:sea';
 import type { ClusterMessage, HealthMessage } from '../../admin/messages.js';
+import { asList, asObject, asText } from '../../lib/json.js';
 import { quote } from '../../lib/text.js';
 import { type CommandContext, exitCodes, Failure, type Run } from '../command.js';
 import { socketFolder } from '../cluster-engine.js';
@@ -16,6 +17,7 @@ import { PLUGIN_COPY, replacePlugin } from './replace.js';
 const COMMANDS = '/usr/local/lib/docker/cli-plugins';
 /** This is long enough for the plugin to import its image on a slow disk. */
 const USABLE_MS = 180_000;
+const IMAGE_VARIABLE = 'OPENEBS_IMAGE=';
 
 interface InstallOptions {
   readonly cephClient: string | undefined;
@@ -90,6 +92,8 @@ function checkSettings({ settings: known }: Archive, given: readonly string[]): 
 }
 
 interface PluginState {
+  /** The name of the image that etcd's container runs; null if the host has no such container. */
+  readonly etcdImage: string | null;
   readonly cluster: ClusterMessage;
   readonly health: HealthMessage;
 }
@@ -101,17 +105,32 @@ export function untilUsable(context: CommandContext): Promise<PluginState> {
   return waitFor(context, {
     timeoutMs: USABLE_MS,
     poll: async (pollMs) => ({
+      // First: if the old container is gone by now, only the new one can answer the next question.
+      etcdImage: await readEtcdImage(context),
       cluster: await context.admin.get<ClusterMessage>('/v1/cluster', {}, pollMs),
       health: await context.admin.get<HealthMessage>('/v1/health', {}, pollMs),
     }),
-    missing({ cluster, health }) {
+    missing(state) {
+      const { cluster, health } = state;
       // In a cluster, and after an upgrade, etcd answers long before the image is ready.
       if ((health.image?.state ?? 'ready') !== 'ready')
         return 'waiting for Docker to import the image of the plugin';
+      if (isEtcdAboutToRestart(state)) return 'waiting for etcd to restart with the new image';
       return cluster.etcd.usable ? null : 'waiting for etcd to start';
     },
     reason: ({ cluster, health }) => Object.values(health.problems)[0] ?? cluster.etcd.problem,
   });
+}
+
+async function readEtcdImage({ engine }: CommandContext): Promise<string | null> {
+  const container = await engine.ask('/containers/openebs-etcd/json').catch(() => null);
+  const variables = asList(asObject(asObject(container)['Config'])['Env']).map(asText);
+  return variables.find((text) => text.startsWith(IMAGE_VARIABLE))?.slice(IMAGE_VARIABLE.length) ?? null;
+}
+
+/** A host that runs alone replaces its etcd as soon as it has the new image. In a cluster, the other members answer meanwhile. */
+function isEtcdAboutToRestart({ etcdImage, cluster, health }: PluginState): boolean {
+  return cluster.formation?.role === 'alone' && etcdImage !== null && etcdImage !== health.image?.current;
 }
 
 async function keepArchive({ folder }: Archive): Promise<void> {

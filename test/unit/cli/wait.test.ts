@@ -4,11 +4,15 @@ import { type CommandContext, exitCodes, Failure } from '../../../src/cli/comman
 import { untilUsable } from '../../../src/cli/install/install.js';
 import { waitFor } from '../../../src/cli/wait.js';
 
-function contextWith(get: (path: string) => object = () => ({})): CommandContext {
+function contextWith(
+  get: (path: string) => object = () => ({}),
+  ask: () => object = () => ({}),
+): CommandContext {
   // The cast: a wait uses nothing else.
   return {
     printError: () => undefined,
     admin: { get: (path: string) => Promise.resolve(get(path)) },
+    engine: { ask: () => Promise.resolve(ask()) },
   } as unknown as CommandContext;
 }
 
@@ -31,4 +35,19 @@ it('an installation waits for the image, even if etcd answers', async () => {
     path === '/v1/cluster' ? { etcd: { usable: true } } : { problems: {}, image: { state: states.shift() } },
   );
   expect((await untilUsable(context)).health.image?.state).toBe('ready');
+});
+
+it.each([
+  ['alone', 'new'],
+  ['voter', 'old'],
+])('the upgrade of a host whose role is %s ends when its etcd runs the %s image', async (role, expected) => {
+  const images = ['old', 'new'];
+  const context = contextWith(
+    (path) =>
+      path === '/v1/cluster'
+        ? { etcd: { usable: true }, formation: { role } }
+        : { problems: {}, image: { state: 'ready', current: 'new' } },
+    () => ({ Config: { Env: ['PATH=/bin', `OPENEBS_IMAGE=${images.shift() ?? ''}`] } }),
+  );
+  expect((await untilUsable(context)).etcdImage).toBe(expected);
 });
