@@ -15,6 +15,7 @@ import type { Ctx } from '../context.js';
 import { AppError } from '../errors.js';
 import { unlessAborted } from '../lib/sleep.js';
 import { call, orAbsent, request, statusOf } from './engine-call.js';
+import { IMPORTING } from './importing.js';
 
 const shape = z.object({
   reference: z.string(),
@@ -36,10 +37,6 @@ export async function readPackedImage(directory: string): Promise<PackedImage> {
 }
 
 const IMPORT_TIMEOUT_MS = 180_000;
-
-/** Why containers of the plugin cannot start during the import. */
-export const IMPORTING =
-  'Docker is still importing the image for the containers of the plugin, as after an installation, an upgrade or a prune: try again in a minute';
 
 /** Whether the engine has the image. */
 export type ImageState = 'unknown' | 'importing' | 'ready';

@@ -1,6 +1,6 @@
 /** Answers Docker's calls while the plugin starts, and pauses them while the host joins or leaves a cluster. */
 import { type Ctx, withDeadline } from '../../context.js';
-import { IMPORTING } from '../../docker/own-image.js';
+import { IMPORTING } from '../../docker/importing.js';
 import { AppError, hasCode } from '../../errors.js';
 import { sleep, unlessAborted } from '../../lib/sleep.js';
 import type { VolumeService, VolumeView } from './volume-service.js';

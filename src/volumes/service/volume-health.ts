@@ -2,7 +2,7 @@
  * Says whether a volume works, so that all hosts give the same answer. Each host reports the problems that it sees itself, in its
  * record; the answer is made of these reports and of the heartbeats, all from memory.
  */
-import { IMPORTING } from '../../docker/own-image.js';
+import { IMPORTING } from '../../docker/importing.js';
 import { attempt } from '../../lib/attempt.js';
 import type { NameOf } from '../../lib/host-names.js';
 import type { NodeRecord, SpaceReport, VolumeRecord } from '../../state/records.js';

@@ -2,7 +2,7 @@
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { Heartbeat } from '../../../../src/background/heartbeat.js';
 import { forgetNode } from '../../../../src/cluster/requests/nodes.js';
-import { IMPORTING } from '../../../../src/docker/own-image.js';
+import { IMPORTING } from '../../../../src/docker/importing.js';
 import { keys } from '../../../../src/state/keys.js';
 import type { State } from '../../../../src/state/state.js';
 import type { VolumeDeps } from '../../../../src/volumes/deps.js';
