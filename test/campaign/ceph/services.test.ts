@@ -153,7 +153,7 @@ test('the rollback of a project restores a volume in Ceph together with one of i
   const deploy = async (word: string) => {
     shop.write('.env', `WORD=${word}`);
     expect(await one.compose(shop.directory, 'up', '-d', '-t', '0')).toMatchObject({ code: 0 });
-    await inside(one, await shop.containers(), `echo ${word} | tee /data/note /files/note`);
+    await inside(one, await shop.containers(), `echo ${word} >/data/note; echo ${word} >/files/note`);
   };
   await deploy('old');
   await openebsOk(one, 'project snapshot shop good --yes');
