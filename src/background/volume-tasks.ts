@@ -143,7 +143,7 @@ export class VolumeTasks {
     for (const name of await relieveLostHosts(ctx)) upkeep.changes.note(name);
   }
 
-  /** These have a loop of their own, because they wait for a shared pool that is away. */
+  /** These have a loop of their own, because they wait for a shared pool that is down. */
   #sharedRepairs(): Task[] {
     const { hasSharedPools, trash } = this.#deps;
     return [{ name: 'trash', run: (ctx) => (hasSharedPools() ? trash.tidy(ctx) : Promise.resolve()) }];

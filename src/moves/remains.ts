@@ -128,7 +128,7 @@ export class MoveRemains {
     const { isSharedPool, node, records, store, work } = this.#deps;
     const scope = pool !== undefined && isSharedPool(pool) ? 'all' : 'host';
     rejectIfDuplicateNode(this.#deps, name);
-    // Before the lock, because mounts of the volume must not wait for a pool that is away.
+    // Before the lock, because mounts of the volume must not wait for a pool that is down.
     if (pool !== undefined) await store.requireDisk(pool);
     await work.locks.run(ctx, name, async () => {
       const found = await records.fetch(ctx, name);

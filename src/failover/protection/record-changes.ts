@@ -36,7 +36,7 @@ export function presenceOf(observed: Observed): Presence {
 }
 
 /**
- * Returns the record after a host has looked at its containers; the same object if nothing changes.
+ * Returns the record after a host has inspected its containers; the same object if nothing changes.
  * @param presence null if the host has no such project
  */
 export function withPresence(

@@ -106,7 +106,7 @@ export class Storing {
     const replica = replicaOf(volume);
     const isSettled = volume.status === 'ready' && !isRestoring(volume);
     const isInPlace = isSettled && !isArriving(volume);
-    // The steps of using must not wait for the pool: each question takes long, and a pool that is away must not keep a device here.
+    // The steps of using must not wait for the pool: each question takes long, and a pool that is down must not keep a device here.
     if (isInPlace && (options.inBackground !== true || records.usedBy(volume) !== undefined))
       return { storedBytes: replica.sizeBytes, isInTrash: false, target: NO_TARGET };
     const storedBytes = await store.sizeOf(replica);
