@@ -205,15 +205,17 @@ it.each([
 ])('direct access finds no device after the kernel has given its name to %s', async (_user, other) => {
   const id = 'vreused01';
   const pool = createHostPaths(host.root, '/mnt').pool('default');
-  const attach = (device: string, file: string) =>
-    host.shellOk(
-      `cd ${pool} && mkdir -p $(dirname ${file}) && truncate -s 1M ${file} && losetup --sizelimit 1M ${device} ${file}`,
-    );
-  const device = (await attach('--find --show', `${id}/used-7.img`)).trim();
+  const own = `${id}/used-7.img`;
+  await host.shellOk(`cd ${pool} && mkdir -p $(dirname ${own} ${other}) && truncate -s 1M ${own} ${other}`);
   const access = worlds.direct.start();
-  expect(await access.observe(ctx, id)).toMatchObject({ state: 'ready', path: device });
-  await host.shellOk(`losetup --detach ${device}`);
-  await attach(device, other);
+  // All hosts of the lab share the loop devices. If another one takes or opens the name first, the scene is set with a new name.
+  const device = await waitFor('the other file has the name of the device', async () => {
+    const name = (await host.shellOk(`cd ${pool} && losetup --sizelimit 1M --find --show ${own}`)).trim();
+    const { state, path } = await access.observe(ctx, id);
+    if (state !== 'ready' || path !== name) throw new Error(`${name} is ${state}, at ${String(path)}`);
+    await host.shellOk(`losetup --detach ${name}`);
+    return (await host.shell(`cd ${pool} && losetup --sizelimit 1M ${name} ${other}`)).code === 0 && name;
+  });
   expect(await access.observe(ctx, id)).toMatchObject({ state: 'absent', path: null });
   expect(await access.list()).not.toContain(id);
   await host.shellOk(`losetup --detach ${device}`);
