@@ -117,7 +117,9 @@ async function makeLater(app: string, scratch: string): Promise<void> {
   const tar = join(app, 'image.tar.gz');
   await execOk('tar', ['-C', tree, '-xzf', tar]);
   writeFileSync(join(tree, 'etc/later'), 'a later image\n');
-  await execOk('sh', ['-ec', 'tar -C "$1" -cf - . | gzip -1 >"$2"', 'sh', tree, tar]);
+  const pack = 'tar -C image -cf image.tar .; gzip -1 <image.tar >"$1"; sha256sum image.tar | cut -c1-64';
+  const layer = await execOk('sh', ['-ec', pack, 'sh', tar], { cwd: scratch });
+  replaceIn(join(app, 'image.json'), /"layer":\s*"[^"]*"/, `"layer":"${layer.trim()}"`);
 }
 
 function replaceIn(file: string, what: string | RegExp, by: string): void {
