@@ -120,8 +120,9 @@ export function describeTransfers(
       const offer = await from.store.transfers.offer(ctx, source);
       const needed = async () => (await to.store.transfers.spaceFor(moved, offer)).copyBytes;
       expect(await needed()).toBe(offer.dataBytes);
-      await pass(false);
-      expect(await needed()).toBe(0);
+      const { sentBytes } = await pass(false);
+      expect(sentBytes).toBeGreaterThan(0);
+      expect(await needed()).toBe(Math.max(0, offer.dataBytes - sentBytes));
       await using _ = await to.fillPool();
       await expect(pass(true)).rejects.toMatchObject({ code: 'no_space' });
       await to.store.transfers.discard(moved);

@@ -61,7 +61,7 @@ export type Destination = Pick<Replica, 'pool' | 'volumeId' | 'isThick'>;
 export interface Offer {
   readonly sizeBytes: number;
   readonly generation: number;
-  /** The bytes of the live data that are no holes. */
+  /** The bytes of the live data that are no holes. Ceph counts whole objects, so fewer may arrive. */
   readonly dataBytes: number;
   /** The oldest first. */
   readonly snapshots: readonly Snapshot[];

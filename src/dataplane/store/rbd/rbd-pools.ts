@@ -124,7 +124,7 @@ export class RbdPools {
     // Only a pool that is short of space purges more because of old figures.
     if (before.freeBytes > 2 * reserveOf(before) || purgedBytes === 0) return;
     for (let poll = 0; poll < RELEASE.polls && !ctx.signal.aborted; poll++) {
-      if ((await this.diskOf(name)).freeBytes > before.freeBytes) return;
+      if ((await this.diskOf(name)).freeBytes >= before.freeBytes + purgedBytes) return;
       await sleep(RELEASE.pauseMs, ctx.signal);
     }
   }
