@@ -218,7 +218,9 @@ it('takes a new key while a volume is mounted, and shows no key anywhere', async
       host.log(),
       await askAdmin(host, '/v1/records?prefix=/openebs/'),
       (await openebs(host, 'status --format json')).stdout,
-      await host.shellOk('docker inspect $(docker ps -aq); cat /proc/[0-9]*/cmdline /proc/[0-9]*/environ; :'),
+      await host.shellOk('docker inspect $(docker ps -aq)'),
+      // It fails for a process that has just ended.
+      (await host.shell('cat /proc/[0-9]*/cmdline /proc/[0-9]*/environ')).stdout,
     ].join();
     expect([ceph.login.secret, next.secret].filter((secret) => shown.includes(secret))).toEqual([]);
     const modes = 'stat -c %a $(grep -lF -f - $(find /var/lib/openebs -type f -size -1000k)) | sort -u';
