@@ -5,6 +5,7 @@ import { TunneledProjectHosts } from '../cluster-api/project-hosts.js';
 import { Engines } from '../cluster/engines/engines.js';
 import type { Ctx } from '../context.js';
 import { createProjectEngine } from '../docker/project-engine.js';
+import { syncOnHost } from '../lib/host-root.js';
 import type { Moves } from '../moves/moves.js';
 import { ManifestFiles } from '../projects/manifest-files.js';
 import { ProjectMoves } from '../projects/move/project-moves.js';
@@ -68,6 +69,7 @@ export function buildProjectMoves(
     moves,
     records,
     settleMs: SETTLE_MS,
+    syncOnHost: (hostPath: string) => syncOnHost(paths.view, hostPath),
     sharesEngine: config.clusterApi,
   };
   const projectMoves = new ProjectMoves({ ...projects.deps, ...more }, projects.turns);

@@ -5,6 +5,7 @@ import type { SavedContainer } from '../projects/manifest.js';
 import { createContainers, createNetworks } from '../projects/replacement.js';
 import { sparingNewerTags } from '../projects/sending/images.js';
 import { introduceVolumes, type Parcel } from '../projects/sending/parcel.js';
+import { syncCopies } from '../projects/sending/routes.js';
 import type { FailoverRecord } from '../state/failover-record.js';
 import { digestOf, isReplaceable, namesIn } from './archives.js';
 import type { FailoverDeps } from './deps.js';
@@ -48,6 +49,7 @@ async function placeFiles(ctx: Ctx, deps: FailoverDeps, received: StandbyParcel)
     await deps.parcels.save({ ...received, placed: [...placed] });
   for (const { path, base64 } of received.files.filter((one) => placed.has(one.path)))
     await deps.hosts.unpack(ctx, path, Buffer.from(base64, 'base64'));
+  await syncCopies(ctx, deps, [...placed]);
 }
 
 async function mustPlace(

@@ -136,6 +136,7 @@ export class ProjectCluster {
     const given = {
       hosts: this.#hostsOf(node),
       link: this.#linkOf(node),
+      syncOnHost: () => Promise.resolve(),
       sharesEngine: !this.unshared.has(node),
     };
     const service = new ProjectMoves(

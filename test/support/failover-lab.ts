@@ -15,6 +15,8 @@ export interface FailoverLabOptions {
   readonly ceph?: CephOptions;
   readonly hasDatabase: boolean;
   readonly settings: Readonly<Record<string, string>>;
+  /** As in `LabOptions`. */
+  readonly dataRoot?: string;
 }
 
 /** The hosts by their parts in the next failover. */
@@ -39,13 +41,12 @@ export class FailoverLab {
   }
 
   async start(): Promise<void> {
-    const { ceph, settings } = this.#options;
+    const { ceph, dataRoot, settings } = this.#options;
     const bootScript = withCli() + this.shop.bootScript;
     for (const name of ['one', 'two', 'three']) {
       const CLUSTER_API = ceph || name !== 'three' ? 'on' : 'off';
-      this.hosts.push(
-        await startProductHost({ name, bootScript }, { NODE_ID: name, CLUSTER_API, ...settings }),
-      );
+      const options = { name, bootScript, ...(dataRoot !== undefined && { dataRoot }) };
+      this.hosts.push(await startProductHost(options, { NODE_ID: name, CLUSTER_API, ...settings }));
     }
     const [one, two, three] = this.hosts as [LabHost, LabHost, LabHost];
     const token = await initCluster(one);

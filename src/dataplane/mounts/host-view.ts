@@ -8,11 +8,12 @@
  * So the plugin makes its own copy of the state directory, which the kernel keeps up to date if the host shares its mounts, as
  * systemd does. It does not rely on that: before it uses a pool, it compares its mounts with the host's, and repeats what is missing.
  */
-import { readdir, readFile, readlink, realpath } from 'node:fs/promises';
+import { readdir, readFile, realpath } from 'node:fs/promises';
 import path from 'node:path';
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
-import { exists, unlessMissing } from '../../lib/files.js';
+import { exists } from '../../lib/files.js';
+import { findParentProcess, resolveLinks } from '../../lib/host-root.js';
 import { mustSucceed, runCommand } from '../command.js';
 import { makeDirectory } from '../directories.js';
 import type { HostPaths } from '../host-paths.js';
@@ -245,24 +246,14 @@ export class HostView implements HostMounts {
 
 /** Returns null if the host's /proc is not mounted. */
 async function findDirectories(paths: HostPaths): Promise<Directories | null> {
-  const status = await unlessMissing(readFile(paths.view('/proc/self/status'), 'utf8'));
-  if (status === null) return null;
+  const parent = await findParentProcess(paths.view);
+  if (parent === null) return null;
   await makeDirectory(paths, paths.state);
-  const parent = paths.view(`/proc/${/^PPid:\s*(\d+)/m.exec(status)?.[1] ?? '1'}`);
   return {
     parent,
     onHost: await resolveLinks(path.join(parent, 'root'), paths.state),
     inPlugin: await realpath(paths.view(paths.state)),
   };
-}
-
-/** Like realpath(3), in another root directory. The links have no loop, because the plugin has opened the directory. */
-async function resolveLinks(root: string, directory: string): Promise<string> {
-  if (directory === '/') return directory;
-  const parent = await resolveLinks(root, path.dirname(directory));
-  const here = path.join(parent, path.basename(directory));
-  const target = await readlink(path.join(root, here)).catch(() => null);
-  return target === null ? here : resolveLinks(root, path.resolve(parent, target));
 }
 
 /** If the parent has been killed, the plugin runs on, and init is its parent. */

@@ -11,6 +11,7 @@ import { z } from 'zod';
 import { readJsonFile, unlessMissing, writeFileAtomic } from '../../lib/files.js';
 import { labelsOf, PROJECT_LABEL } from '../../lib/container-labels.js';
 import { asObject, asText, type JsonObject, parseJson } from '../../lib/json.js';
+import { findHostRoot } from '../../lib/host-root.js';
 import { SINGLE_CONTAINER } from '../../state/failover-record.js';
 
 const listShape = z.object({
@@ -85,9 +86,9 @@ export class BootHold {
     return found;
   }
 
-  /** Finds nothing if Docker's data directory is outside of /var/lib, where the plugin cannot see it. */
   async *#containers({ dataRoot }: HoldList, flags: 'r' | 'r+') {
-    const directory = this.#view(path.join(dataRoot, 'containers'));
+    // Docker's data directory can be outside of what config.json mounts.
+    const directory = path.join(await findHostRoot(this.#view), dataRoot, 'containers');
     for (const id of (await unlessMissing(readdir(directory))) ?? []) {
       await using handle = await unlessMissing(open(path.join(directory, id, 'config.v2.json'), flags));
       if (handle === null) continue;

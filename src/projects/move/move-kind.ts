@@ -25,7 +25,7 @@ import {
   removeProject,
   unpackProject,
 } from '../sending/parcel.js';
-import { sendHistory, volumesRoute } from '../sending/routes.js';
+import { sendHistory, syncRoute, volumesRoute } from '../sending/routes.js';
 import { isUpdatedThere } from './changes.js';
 import {
   findPlan,
@@ -169,7 +169,7 @@ async function start(ctx: Ctx, deps: MoveDeps, plan: Plan): Promise<void> {
   try {
     // A repeated step must not replace a file that a container there has mounted.
     if ((await engine.labeledContainers(ctx, parcel.project)).length === 0)
-      for (const path of mountedCopies) await deps.hosts.copyPath(ctx, node, path);
+      for (const path of mountedCopies) await copyPath(ctx, deps, node, path);
     await deps.link.request(ctx, node, volumesRoute, mountedVolumesOf(parcel));
     await unpackProject(ctx, engine, await sparingNewerTags(ctx, engine, withImageIds(parcel, imageIds)));
     await startContainers(ctx, engine, parcel.containers);
@@ -214,7 +214,12 @@ async function copyComposeFiles(ctx: Ctx, deps: MoveDeps, { composeCopies, node 
     (await deps.hosts.kindOf(ctx, host, path)) === 'missing';
   for (const path of composeCopies)
     if ((await isMissing(node, path)) && !(await isMissing(deps.node, path)))
-      await deps.hosts.copyPath(ctx, node, path);
+      await copyPath(ctx, deps, node, path);
+}
+
+async function copyPath(ctx: Ctx, { hosts, link }: MoveDeps, node: string, path: string): Promise<void> {
+  await hosts.copyPath(ctx, node, path);
+  await link.request(ctx, node, syncRoute, [path]);
 }
 
 /** The snapshots of the volumes have moved with them. This sends the rest of the project's snapshots, one at a time. */

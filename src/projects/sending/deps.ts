@@ -9,6 +9,8 @@ export interface SendingDeps extends ProjectDeps {
   readonly hosts: ProjectHosts;
   readonly link: Pick<LinkCalls, 'request' | 'stream'>;
   readonly records: Pick<VolumeRecords, 'fetch' | 'nodeName' | 'usedBy' | 'isOfCluster'>;
+  /** Waits until the disk of this host has a file or a small directory. */
+  readonly syncOnHost: (hostPath: string) => Promise<void>;
   /** The setting CLUSTER_API of this host. */
   readonly sharesEngine: boolean;
 }

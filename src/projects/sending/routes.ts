@@ -48,6 +48,14 @@ export const volumesRoute: RequestRoute<readonly string[], null> = {
   output: z.null(),
 };
 
+/** Takes the paths that were copied to a host, and answers when its disk has them. */
+export const syncRoute: RequestRoute<readonly string[], null> = {
+  name: 'project-sync',
+  action: 'wait for the files on',
+  input: z.array(z.string().startsWith('/')),
+  output: z.null(),
+};
+
 /** Takes the name of a project, and a `History` as its body, which can be too large for a request. */
 const historyRoute: Route<string> = {
   name: 'project-history',
@@ -82,6 +90,11 @@ export function serveReceiving(ctx: Ctx, link: LinkRoutes, deps: SendingDeps): v
   link.serveRequest(ctx, volumesRoute, (caller, { input }) =>
     untilMountable(caller, deps, input).then(() => null),
   );
+  link.serveRequest(ctx, syncRoute, async (caller, { input }) => {
+    requireSharedEngine(deps);
+    await syncCopies(caller, deps, input);
+    return null;
+  });
   link.serveStream(ctx, historyRoute, async (caller, { input, body }) => {
     requireSharedEngine(deps);
     await addHistory(caller, deps, parseProjectName(input), await text(body));
@@ -99,6 +112,17 @@ export function requireSharedEngine({ node, records, sharesEngine }: SendingDeps
     'invalid_argument',
     `the setting CLUSTER_API of host ${records.nodeName(node)} is off: run "sudo ./install.sh CLUSTER_API=on" there`,
   );
+}
+
+/**
+ * Syncs files that the engine has written. It does not do that itself, so they would be empty after a power failure. Never rejects: some
+ * file systems cannot sync a directory.
+ */
+export async function syncCopies(ctx: Ctx, deps: SendingDeps, paths: readonly string[]): Promise<void> {
+  for (const path of paths)
+    await deps.syncOnHost(path).catch((err: unknown) => {
+      ctx.log.warn({ err, path }, 'cannot sync a file of a project');
+    });
 }
 
 /** Adds snapshots and deployments to those that another host has of a project, and keeps their images there. It can be repeated. */

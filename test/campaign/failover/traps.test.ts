@@ -8,7 +8,12 @@ import type { LabHost } from '../../support/lab.js';
 import { askAdmin, disablePlugin, recordsOf, untilUsable } from '../../support/product.js';
 import { BEYOND_FAILOVER_MS, expectShop, SETTINGS, useLab } from './faults.js';
 
-const lab = new FailoverLab({ hasDatabase: false, settings: { ...SETTINGS, FAILOVER_PAUSE: '100s' } });
+const lab = new FailoverLab({
+  hasDatabase: false,
+  settings: { ...SETTINGS, FAILOVER_PAUSE: '100s' },
+  // The other files have Docker's data in /var/lib.
+  dataRoot: 'disk',
+});
 const places = useLab(lab);
 const { shop } = lab;
 
@@ -20,6 +25,17 @@ async function shutDown(host: LabHost): Promise<void> {
   await host.shellOk('sync -f /var/lib');
   await lab.powerOff(host);
 }
+
+test('the files that a failover has written survive a power failure right after it', async () => {
+  const { active, standby, number } = places();
+  expect((await standby.shell(`ls ${SHOP_DIRECTORY}`)).code).not.toBe(0);
+  await lab.powerOff(active);
+  await expectShop(lab, standby, number + 1);
+  await lab.powerOff(standby);
+  await lab.powerOn(standby);
+  await expectShop(lab, standby, number + 1);
+  expect(await standby.shellOk(`cat ${SHOP_DIRECTORY}/docker-compose.yml`)).toBe(shop.composeFile());
+});
 
 test('trap 6: a planned reboot is no failure, and the containers keep their restart policy', async () => {
   const { active, third, number } = places();
