@@ -23,8 +23,7 @@ check_scripts() {
     ! have shellcheck || shellcheck -x -S warning plugin/*.sh plugin/*/*.sh plugin/build/base/*.sh
 }
 
-# It takes longer than all other checks together.
-check lint eslint . &
+check lint oxlint &
 lint=$!
 # This project includes src/.
 check types tsc -p test/tsconfig.json

@@ -57,7 +57,7 @@ const options = {
   help: { type: 'boolean' },
 } as const;
 
-// eslint-disable-next-line no-restricted-syntax -- Node derives this type from the options, and has no name for it
+// oxlint-disable-next-line openebs/no-dense-syntax -- Node derives this type from the options, and has no name for it
 type Values = ReturnType<typeof parseArgs<{ options: typeof options }>>['values'];
 
 function parse(argv: readonly string[]): Values {

@@ -232,7 +232,7 @@ export class EtcdClient {
         });
       };
       // gRPC only uses the interface of this object.
-      // eslint-disable-next-line @typescript-eslint/no-unsafe-class-instance-assignment -- etcd3 does not export its class
+      // oxlint-disable-next-line typescript/no-unsafe-class-instance-assignment -- etcd3 does not export its class
       return call as InterceptedCall;
     };
   }

@@ -25,7 +25,7 @@ async function watchFlushes(): Promise<string[]> {
   const prototype = Object.getPrototypeOf(handle) as FileHandle;
   await handle.close();
   const seen: string[] = [];
-  // eslint-disable-next-line @typescript-eslint/unbound-method -- called below with its own handle
+  // oxlint-disable-next-line typescript/unbound-method -- called below with its own handle
   const { sync } = prototype;
   vi.spyOn(prototype, 'sync').mockImplementation(function (this: FileHandle) {
     const unfinished = readdirSync(directory).find((name) => name.endsWith('.tmp'));

@@ -1,6 +1,6 @@
+/** The project's own lint rules. .oxlintrc.json says where each applies. */
 import { readFileSync, statSync } from 'node:fs';
 import path from 'node:path';
-import tseslint from 'typescript-eslint';
 
 /**
  * The layers of src/, from top to bottom. A folder imports only from lower layers; in the first and last layer, also from the
@@ -44,7 +44,7 @@ const owners = {
   'quickjs-emscripten-core': ['registrator'],
 };
 
-const source = path.join(import.meta.dirname, 'src');
+const source = path.join(import.meta.dirname, '../../src');
 const roomOf = (file) =>
   path
     .relative(source, file)
@@ -97,7 +97,7 @@ const imports = {
     return {
       Program(node) {
         if (layerOf(from) === -1)
-          context.report({ node, message: `${from} has no layer: give it one in eslint.config.js` });
+          context.report({ node, message: `${from} has no layer: give it one in plugin/dev/lint-rules.js` });
       },
       ...onEachImport(check),
     };
@@ -165,82 +165,36 @@ const docstrings = {
   }),
 };
 
-const restrictedSyntax = [
-  { selector: 'ExportDefaultDeclaration', message: 'named exports only' },
-  {
-    selector: "ThrowStatement > NewExpression[callee.name='Error']",
-    message: 'throw an AppError with a code',
-  },
-];
+/** Returns a rule that reports each node that matches one of the selectors, with the message of that selector. */
+const forbid = (messages) => ({
+  create: (context) =>
+    Object.fromEntries(
+      Object.entries(messages).map(([selector, message]) => [
+        selector,
+        (node) => context.report({ node, message }),
+      ]),
+    ),
+});
 
-/** These make code shorter, but harder to read. */
-const denseSyntax = [
-  {
-    selector: "TSTypeReference[typeName.name='ReturnType']",
-    message: 'declare a named interface, and let the function return it',
+export default {
+  meta: { name: 'openebs' },
+  rules: {
+    layers: imports,
+    'no-cycles': noCycles,
+    docstrings,
+    'named-exports': forbid({ ExportDefaultDeclaration: 'named exports only' }),
+    'app-errors': forbid({
+      "ThrowStatement > NewExpression[callee.name='Error']": 'throw an AppError with a code',
+    }),
+    // These make code shorter, but harder to read.
+    'no-dense-syntax': forbid({
+      "TSTypeReference[typeName.name='ReturnType']":
+        'declare a named interface, and let the function return it',
+      'SpreadElement > ObjectExpression': 'write the fields in place, without spreading a literal',
+    }),
+    // Tests may do this, to keep the words of a command on few lines.
+    'no-spread-list': forbid({
+      'SpreadElement > ArrayExpression': 'write the items in place, without spreading a literal',
+    }),
   },
-  {
-    selector: 'SpreadElement > ObjectExpression',
-    message: 'write the fields in place, without spreading a literal',
-  },
-];
-
-/** Tests may do this, to keep the words of a command on few lines. */
-const spreadList = {
-  selector: 'SpreadElement > ArrayExpression',
-  message: 'write the items in place, without spreading a literal',
 };
-
-export default tseslint.config(
-  { ignores: ['dist/', 'build/', 'node_modules/'] },
-  ...tseslint.configs.strictTypeChecked,
-  ...tseslint.configs.stylisticTypeChecked,
-  {
-    languageOptions: {
-      parserOptions: {
-        // It includes src/. With a second project, the types of src/ would be computed twice.
-        project: './test/tsconfig.json',
-        tsconfigRootDir: import.meta.dirname,
-      },
-    },
-    rules: {
-      // It takes a tenth of the time, and `erasableSyntaxOnly` forbids enums.
-      '@typescript-eslint/no-unsafe-enum-assignment': 'off',
-      '@typescript-eslint/switch-exhaustiveness-check': 'error',
-      '@typescript-eslint/consistent-type-imports': 'error',
-      '@typescript-eslint/no-unused-vars': [
-        'error',
-        { argsIgnorePattern: '^_', ignoreRestSiblings: true, ignoreUsingDeclarations: true },
-      ],
-      'max-lines': ['error', { max: 400, skipBlankLines: true, skipComments: true }],
-      'max-lines-per-function': ['error', { max: 50, skipBlankLines: true, skipComments: true }],
-      complexity: ['error', 10],
-      'max-params': ['error', 4],
-      'no-restricted-syntax': ['error', ...restrictedSyntax, ...denseSyntax, spreadList],
-      'no-restricted-properties': [
-        'error',
-        { object: 'process', property: 'env', message: 'settings come from config/' },
-      ],
-    },
-  },
-  {
-    files: ['src/**/*.ts'],
-    plugins: { layers: { rules: { imports, 'no-cycles': noCycles } }, readers: { rules: { docstrings } } },
-    rules: { 'layers/imports': 'error', 'layers/no-cycles': 'error', 'readers/docstrings': 'error' },
-  },
-  {
-    files: ['src/main.ts', 'src/standalone/main.ts', 'src/cli/main.ts'],
-    rules: { 'no-restricted-properties': 'off' },
-  },
-  {
-    files: ['test/**/*.ts', 'docs/**/*.ts', 'eslint.config.js'],
-    rules: {
-      'max-lines': 'off',
-      'max-lines-per-function': 'off',
-      'no-restricted-properties': 'off',
-      'no-restricted-syntax': ['error', ...denseSyntax],
-      '@typescript-eslint/no-non-null-assertion': 'off',
-    },
-  },
-  { files: ['eslint.config.js'], extends: [tseslint.configs.disableTypeChecked] },
-);
