@@ -6,7 +6,7 @@
  * device that has no direct I/O.
  *
  * Each line from the plugin is a letter and a directory. The letter says what to report besides new, removed and renamed files:
- *   o   files that are opened or written to
+ *   o   files that are written to, and each open of the backing file
  *   m   files that are written to
  * Each line to the plugin is a letter and the number of a directory:
  *   +   the answer to its line. The number is -1 if the kernel cannot watch the directory
@@ -50,19 +50,24 @@ static int add_directory(int connection, int events)
     return dprintf(connection, "+%d\n", inotify_add_watch(events, line + 1, mask)) > 0;
 }
 
-/* Returns 0 for what the plugin does itself: it lists directories, and its devices and targets write through the second name of disk.img. */
+/*
+ * Returns 0 for what the plugin does itself. Its devices and targets write through the second name of disk.img. And each check opens
+ * the directory and its small files: if that counted as a change, each check would cause the next one.
+ */
 static char letter_of(const struct inotify_event *event)
 {
     const char *name = event->len > 0 ? event->name : "";
-    if (event->mask & IN_OPEN && event->mask & IN_ISDIR)
+    const int is_first_name = strcmp(name, "disk.img") == 0;
+    const int is_second_name = strncmp(name, "used-", 5) == 0;
+    if (event->mask & IN_OPEN && !is_first_name && !is_second_name)
         return 0;
     if (event->mask & IN_IGNORED)
         return 'x';
     if (!(event->mask & IN_MODIFY))
         return 'c';
-    if (strncmp(name, "used-", 5) == 0)
+    if (is_second_name)
         return 0;
-    return strcmp(name, "disk.img") == 0 ? 'w' : 'c';
+    return is_first_name ? 'w' : 'c';
 }
 
 static void report(int connection, int events)
