@@ -263,10 +263,7 @@ function buildCeph(
     ceph,
     jobs,
     node,
-    async requireOwned(name) {
-      const pool = ceph.find(name);
-      if (pool) await new Ownership(ceph, pool).require(ctx, records.clusterId());
-    },
+    requireOwned: (caller, pool) => new Ownership(ceph, pool).require(caller, records.clusterId()),
     isAttached: (id) => records.holder(id) !== undefined,
   });
   const access = createRbdAccess({ ...initiators, ceph });

@@ -153,6 +153,6 @@ function judgeReads(
   if (owner === (cluster ?? owner) || owner === '') return { state: 'ok', problem: '' };
   return {
     state: 'unusable',
-    problem: `another cluster of this plugin has taken the pool, and can delete its trash: remove the pool there, then ${again}`,
+    problem: `another cluster of this plugin has taken the pool, and can delete its trash. If it has replaced this cluster, run "docker openebs pool rm --force ${name}" here. Otherwise ${again}, with --force`,
   };
 }

@@ -100,6 +100,7 @@ it('a host that leaves and is purged takes no volume along, and its trash stays 
 });
 
 it('an import fences the suspended writer of the former cluster, also if its lock is gone', async () => {
+  await openebsOk(old, 'snapshot create kept first');
   const image = await createFilled(old, 'db');
   await startIdle(old, 'app', 'db');
   next = await startHost('next');
@@ -119,10 +120,16 @@ it('an import fences the suspended writer of the former cluster, also if its loc
   expect(await runOn(next, 'db', 'cat /data/word')).toBe('db');
 });
 
-it('the former cluster deletes nothing when it returns', async () => {
+it.each([
+  'snapshot rollback kept@first',
+  'snapshot rm kept@first',
+  'volume move kept --pool default',
+  'volume rm --now kept',
+])('the former cluster returns, and "%s" changes nothing', async (command) => {
   await untilUsable(old);
-  const { id } = await statusOf(old, 'kept');
-  const { stderr } = await openebs(old, 'volume rm --now kept');
-  expect(await ceph.rbd('ls')).toContain(id);
+  const image = `openebs-${(await statusOf(old, 'kept')).id}`;
+  const snapshots = await ceph.rbd('snap', 'ls', image);
+  const { stderr } = await openebs(old, command);
+  expect(await ceph.rbd('snap', 'ls', image)).toBe(snapshots);
   expect(stderr).toContain('belongs to another cluster');
 });

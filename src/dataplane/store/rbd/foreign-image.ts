@@ -59,7 +59,8 @@ export class ForeignImage {
       );
     await this.#rejectIfProtected(ctx);
     const found = identifyFileSystem(await this.#readHead(ctx));
-    const pool = new RbdPool(ctx, { ceph: this.#ceph, isAttached: () => false }, this.#pool.name);
+    const reader = { ceph: this.#ceph, isAttached: () => false, requireOwned: () => Promise.resolve() };
+    const pool = new RbdPool(ctx, reader, this.#pool.name);
     const { generation } = await pool.stateOf(this.#image);
     if (found) return { ...found, sizeBytes: info.size, generation };
     throw new AppError(

@@ -63,6 +63,8 @@ export interface RbdDeps {
   readonly ceph: Ceph;
   /** True if the records say that a host uses the volume. Answers from memory. */
   readonly isAttached: (volumeId: string) => boolean;
+  /** Rejects if another cluster has taken the pool over. */
+  readonly requireOwned: (ctx: Ctx, pool: CephPool) => Promise<void>;
 }
 
 /** One Ceph pool. Each method throws what `Ceph.rbd` throws. */
@@ -71,9 +73,10 @@ export class RbdPool {
   readonly record: CephPool;
   readonly #ceph: Ceph;
   readonly #isAttached: RbdDeps['isAttached'];
+  readonly #requireOwned: RbdDeps['requireOwned'];
 
   /** @throws `unavailable` if there is no such pool */
-  constructor(ctx: Ctx, { ceph, isAttached }: RbdDeps, name: string) {
+  constructor(ctx: Ctx, { ceph, isAttached, requireOwned }: RbdDeps, name: string) {
     const record = ceph.find(name);
     if (record === undefined)
       throw new AppError('unavailable', `there is no Ceph pool ${name}: see "docker openebs pool ls"`);
@@ -81,6 +84,7 @@ export class RbdPool {
     this.record = record;
     this.#ceph = ceph;
     this.#isAttached = isAttached;
+    this.#requireOwned = requireOwned;
   }
 
   get name(): string {
@@ -90,6 +94,14 @@ export class RbdPool {
   /** Returns the name under which `rbd` knows an image. */
   spec(image: string): string {
     return imageSpec(this.record, image);
+  }
+
+  /**
+   * Each method that removes or renames calls it. An operation also calls it first, to fail before it has begun.
+   * @throws `conflict` if another cluster has taken the pool over
+   */
+  requireOwned(): Promise<void> {
+    return this.#requireOwned(this.ctx, this.record);
   }
 
   /**
@@ -167,6 +179,7 @@ export class RbdPool {
 
   /** Runs `rbd snap VERB`. A snapshot that has clones disappears from all lists when it is removed, and ends with the last clone. */
   async snap(verb: 'create' | 'rm' | 'rollback', image: string, snapshot: string): Promise<void> {
+    if (verb === 'rm') await this.requireOwned();
     const args = ['snap', verb, '--no-progress', this.spec(`${image}@${snapshot}`)];
     await this.#run(args, verb === 'create' ? {} : LONG);
   }
@@ -204,6 +217,7 @@ export class RbdPool {
 
   /** Never replaces an image. */
   async rename(from: string, to: string): Promise<void> {
+    await this.requireOwned();
     await this.#run(['rename', this.spec(from), this.spec(to)]);
   }
 
@@ -212,6 +226,7 @@ export class RbdPool {
    * @throws `in_use` while it has a writer
    */
   async remove(image: string): Promise<void> {
+    await this.requireOwned();
     await unlessAbsent(this.requireUnused(image));
     await unlessAbsent(this.#run(['snap', 'purge', '--no-progress', this.spec(image)], LONG));
     const args = ['rm', '--no-progress', '--rbd-move-parent-to-trash-on-remove=true', this.spec(image)];

@@ -50,7 +50,7 @@ export class RbdSnapshots implements Snapshots {
 
   async estimate(ctx: Ctx, replica: Replica): Promise<SnapshotCost> {
     const pool = this.#parts.pools.open(replica.pool, ctx);
-    await verify(pool, replica);
+    await Promise.all([verify(pool, replica), pool.requireOwned()]);
     // Here, because writers wait for `capture`.
     await pool.dropDeadWriter(imageOf(replica.volumeId));
     return { isInstant: true, copyBytes: 0, holdMs: HOLD_MS };

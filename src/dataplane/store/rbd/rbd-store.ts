@@ -21,8 +21,6 @@ export interface RbdStoreOptions extends RbdDeps {
   readonly jobs: Jobs;
   /** ID of this host. */
   readonly node: string;
-  /** Rejects if another cluster has taken the pool over. */
-  readonly requireOwned: (pool: string) => Promise<void>;
 }
 
 const HEAD_BYTES = 4096;
@@ -35,7 +33,7 @@ const NO_CLAIMS: Claims = {
 };
 
 /** Creates the store for all Ceph pools. `life` lasts as long as the process. */
-export function createRbdStore(life: Ctx, { jobs, node, requireOwned, ...deps }: RbdStoreOptions): Store {
+export function createRbdStore(life: Ctx, { jobs, node, ...deps }: RbdStoreOptions): Store {
   const pools = new RbdPools(life, deps);
   const exports = new ImageExports(life, jobs);
   const temporaries = new Temporaries(node);
@@ -68,10 +66,10 @@ export function createRbdStore(life: Ctx, { jobs, node, requireOwned, ...deps }:
     },
     allocatedBytes: (replica) => allocatedBytes(pools, replica),
     readHead: async ({ pool, volumeId }) => pools.open(pool).readHead(imageOf(volumeId), HEAD_BYTES),
-    delete: ({ pool, volumeId }) => requireOwned(pool).then(() => deleteImages(pools.open(pool), volumeId)),
-    trash: (replica, label) => requireOwned(replica.pool).then(() => trash.put(replica, label)),
-    restore: (replica) => requireOwned(replica.pool).then(() => trash.restore(replica)),
-    purge: (replica) => requireOwned(replica.pool).then(() => trash.purge(replica)),
+    delete: async ({ pool, volumeId }) => deleteImages(pools.open(pool), volumeId),
+    trash: (replica, label) => trash.put(replica, label),
+    restore: (replica) => trash.restore(replica),
+    purge: (replica) => trash.purge(replica),
     findInTrash: (replica) => trash.find(replica),
     listTrash: () => trash.list(),
     awaitRelease: (ctx, pool, release) => pools.awaitRelease(ctx, pool, release),

@@ -54,6 +54,7 @@ export class RbdTransfers implements Transfers {
     const pool = this.#parts.pools.open(replica.pool, ctx);
     const image = imageOf(replica.volumeId);
     const { sizeBytes, state } = await verify(pool, replica);
+    await pool.requireOwned();
     const [all, usage] = await Promise.all([pool.allSnapshots(image), pool.usageOf(image)]);
     const foreign = all.find(
       ({ name, size }) => !name.startsWith(CAPTURE_PREFIX) && !parseSnapshot(name, size),
@@ -171,6 +172,7 @@ class Reception {
     const pool = this.#pool;
     const { offer, isLast } = this.#pass;
     const { sizeBytes, dataBytes } = offer;
+    await pool.requireOwned();
     await this.#begin();
     const present = await this.#dropOtherSnapshots();
     for (const snapshot of offer.snapshots) {
@@ -180,7 +182,7 @@ class Reception {
     await this.#receivePart({ sizeBytes, finalGeneration: isLast ? offer.generation : undefined }, dataBytes);
     const generation = offer.generation + 1;
     await failPoint('before end of transfer pass');
-    if (isLast) await pool.setState(this.#image, { generation, isComplete: true });
+    if (isLast) await this.#complete(generation);
     return { sizeBytes, generation, sentBytes: this.#sentBytes };
   }
 
@@ -195,6 +197,17 @@ class Reception {
       throw hasCode(cause, 'in_use') ? new AppError('unavailable', cause.message, { cause }) : cause;
     });
     await pool.setState(this.#image, { generation: 1 });
+  }
+
+  /** Between the parts, no lock protects the image. A repeated pass brings what is missing. */
+  async #complete(generation: number): Promise<void> {
+    const pool = this.#pool;
+    if ((await pool.snapshots(this.#image)).length < this.#pass.offer.snapshots.length)
+      throw new AppError(
+        'unavailable',
+        `somebody has deleted snapshots of ${pool.spec(this.#image)} during the move`,
+      );
+    await pool.setState(this.#image, { generation, isComplete: true });
   }
 
   /** Returns the names of the snapshots that have arrived, and are still in the offer. */

@@ -41,6 +41,7 @@ export async function rollBack(pool: RbdPool, replica: Replica, rollback: Rollba
   const replaces = begun?.replaces ?? Math.max(state.generation, replica.generation);
   if (state.generation > replaces && state.isRollingBack !== true) return state.generation;
   const source = requireSnapshot(snapshots, name);
+  await pool.requireOwned();
   await pool.requireUnused(image);
   if (begun === undefined) await keep(pool, image, { ...kept, sequence: nextSequence(snapshots) }, replaces);
   await pool.snap('rollback', image, await begin(pool, image, rollback, state));

@@ -9,7 +9,15 @@ function poolWithCrashes(count: number): RbdPool {
   const crash = new CephError(record, { code: 139, stderr: '*** Caught signal (Segmentation fault) **' });
   const rbd = vi.fn<Ceph['rbd']>().mockResolvedValue('{"images":[{"provisioned_size":8,"used_size":4}]}');
   for (let left = count; left > 0; left -= 1) rbd.mockRejectedValueOnce(crash);
-  return new RbdPool(ctx, { ceph: stub<Ceph>({ find: () => record, rbd }), isAttached: () => false }, 'ceph');
+  return new RbdPool(
+    ctx,
+    {
+      ceph: stub<Ceph>({ find: () => record, rbd }),
+      isAttached: () => false,
+      requireOwned: () => Promise.resolve(),
+    },
+    'ceph',
+  );
 }
 
 it('repeats a query once after a crash of rbd, and never a change', async () => {
