@@ -39,9 +39,10 @@ const TIMEOUT_MS = 20_000;
 const START_MS = 180_000;
 /**
  * How many programs of one kind run at once for one pool. Each has up to 20 threads, and the container may have 1,024: so a pool that hangs
- * leaves room for the others. Queries have their own slots, because the monitors can say why the disks hang.
+ * leaves room for the others. Queries have their own slots, because the monitors can say why the disks hang. So have rollbacks,
+ * because they wait in a full pool until something is deleted, and removals of snapshots, because containers can wait for those.
  */
-const AT_ONCE = { query: 2, short: 6, long: 3 } as const;
+const AT_ONCE = { query: 2, short: 6, long: 3, rollback: 2, snapshotRemoval: 2 } as const;
 type Kind = keyof typeof AT_ONCE;
 
 const MONITOR_PROGRAM = 'openebs-ceph-mon';
@@ -132,8 +133,10 @@ class Runner {
   }
 }
 
-function kindOf([program]: readonly string[], timeoutMs: number): Kind {
+function kindOf([program, noun, verb]: readonly string[], timeoutMs: number): Kind {
   if (program === MONITOR_PROGRAM) return 'query';
+  if (noun === 'snap' && verb === 'rollback') return 'rollback';
+  if (noun === 'snap' && verb === 'rm') return 'snapshotRemoval';
   return timeoutMs === Infinity ? 'long' : 'short';
 }
 

@@ -35,19 +35,24 @@ export async function rejectUnlessRoom(
     const replica = replicaOf(volume);
     const { pool } = replica;
     const disk = await store.diskOf(pool);
-    const replaced = keepsOldData(volume) ? 0 : ((await store.allocatedBytes(replica)) ?? 0);
-    const needed = (neededByDisk.get(disk.id) ?? 0) + Math.max(0, bytes - replaced);
+    const oldBytes = (await store.allocatedBytes(replica)) ?? 0;
+    const addedBytes = needsRoomToUndo(volume) ? bytes + oldBytes : Math.max(0, bytes - oldBytes);
+    const what = needsRoomToUndo(volume) ? 'the files, and a rollback in case of a failure,' : 'the files';
+    const needed = (neededByDisk.get(disk.id) ?? 0) + addedBytes;
     neededByDisk.set(disk.id, needed);
     const room = Math.max(0, disk.freeBytes + (await trash.bytesOnDiskOf(pool)) - reserveOf(disk));
     if (needed > room)
       throw new AppError(
         'no_space',
-        `the files need about ${formatSize(needed)} more, but pool ${pool} has room for ${formatSize(room)}: free space on its disk, or ${otherwise}`,
+        `${what} need about ${formatSize(needed)} more, but pool ${pool} has room for ${formatSize(room)}: free space on its disk, or ${otherwise}`,
       );
   }
 }
 
-/** An existing volume gets a snapshot first. The pool of a host claims the space for that, but a shared pool claims nothing. */
-function keepsOldData(volume: VolumeRecord): boolean {
+/**
+ * An existing volume gets a snapshot first, and returns to it after a failure. The pool of a host claims the space for that. A shared
+ * pool claims nothing, and its rollback writes the old data once more.
+ */
+function needsRoomToUndo(volume: VolumeRecord): boolean {
   return isShared(volume) && (volume.filling === undefined || volume.filling.snapshot !== undefined);
 }

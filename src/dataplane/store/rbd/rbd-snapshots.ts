@@ -1,6 +1,9 @@
 /** The snapshots of the RBD store are Ceph's. A capture is one with a temporary name, and its commit renames it. */
 import type { Ctx } from '../../../context.js';
+import { AppError } from '../../../errors.js';
 import { KeyedMutex } from '../../../lib/keyed-mutex.js';
+import { formatSize } from '../../../lib/size.js';
+import { reserveOf } from '../pool-space.js';
 import {
   type CloneSource,
   missingCapture,
@@ -39,6 +42,8 @@ export class RbdSnapshots implements Snapshots {
   readonly #captures = new Map<string, string>();
   /** By volume ID. Between hosts, the reservation of the volume does the same. */
   readonly #turns = new KeyedMutex();
+  /** By volume ID: what the rollbacks that this host has prepared will write. */
+  readonly #prepared = new Map<string, { readonly disk: string; readonly bytes: number }>();
 
   constructor(parts: SnapshotParts) {
     this.#parts = parts;
@@ -143,14 +148,26 @@ export class RbdSnapshots implements Snapshots {
     await unlessAbsent(pool.snap('rm', image, found.rbdName));
   }
 
-  /** Ceph rolls back in place, so there is nothing to build. */
+  /** Ceph rolls back in place, so there is nothing to build. But if it becomes full meanwhile, all its writers wait. */
   async prepareRollBack(ctx: Ctx, replica: Replica, name: string): Promise<void> {
     const { pools } = this.#parts;
-    requireSnapshot((await findSnapshots(pools.open(replica.pool, ctx), replica)).snapshots, name);
-    await pools.requireSpace(replica.pool);
+    const pool = pools.open(replica.pool, ctx);
+    this.#prepared.delete(replica.volumeId);
+    const { snapshot } = requireSnapshot((await findSnapshots(pool, replica)).snapshots, name);
+    await Promise.all([pool.requireOwned(), pools.requireSpace(pool.name)]);
+    const disk = await pools.diskOf(pool.name);
+    const others = [...this.#prepared.values()].filter((one) => one.disk === disk.id);
+    const neededBytes = others.reduce((sum, { bytes }) => sum + bytes, snapshot.allocatedBytes);
+    const missingBytes = neededBytes + reserveOf(disk) - disk.freeBytes;
+    if (others.length > 0 && missingBytes > 0) {
+      const text = `Ceph pool ${pool.name} has room to roll back each volume, but needs at least ${formatSize(missingBytes)} more for all of them together: remove volumes or snapshots, raise its quota, or add disks to Ceph`;
+      throw new AppError('no_space', text);
+    }
+    this.#prepared.set(replica.volumeId, { disk: disk.id, bytes: snapshot.allocatedBytes });
   }
 
-  discardRollBack(): Promise<void> {
+  discardRollBack({ volumeId }: ReplicaKey): Promise<void> {
+    this.#prepared.delete(volumeId);
     return Promise.resolve();
   }
 
@@ -160,7 +177,9 @@ export class RbdSnapshots implements Snapshots {
 
   rollBack(ctx: Ctx, replica: Replica, rollback: Rollback): Promise<number> {
     return this.#turns.run(replica.volumeId, ctx.signal, () =>
-      rollBack(this.#parts.pools.open(replica.pool, ctx), replica, rollback),
+      rollBack(this.#parts.pools.open(replica.pool, ctx), replica, rollback).finally(() =>
+        this.#prepared.delete(replica.volumeId),
+      ),
     );
   }
 
