@@ -1,7 +1,7 @@
 #!/bin/sh
 # Removes the Docker plugin openebs, its containers and the command `docker openebs`. Volumes and data stay in
 # /var/lib/openebs; they are available again after the plugin is installed again.
-# usage: sudo ./uninstall.sh [--purge | --force]     --purge also removes all volumes and their data
+# usage: sudo ./uninstall.sh [--purge | --force]     --purge also removes all volumes and their data, except in Ceph
 # If this host is in a cluster, run `docker openebs cluster leave` first; --force removes the plugin anyway.
 set -eu
 
@@ -114,25 +114,19 @@ remove_users() {
     docker rm --force $(volume_users --all) >/dev/null 2>&1 || true
 }
 
+# Data in Ceph stays. This host may be a clone, or may have been replaced from its state backup: then another one uses that data.
 remove_volumes() {
     for name in $(docker volume ls --quiet --filter driver=openebs:latest); do
+        pool=$(docker volume inspect --format '{{.Status.pool}}' "$name" 2>/dev/null) || pool=
+        if [ -z "$pool" ] || [ ! -d "$state_dir/pools/$pool" ]; then
+            say "keeping volume $name: the plugin does not find it in a pool of this host"
+            continue
+        fi
         say "removing volume $name"
         docker volume rm --force "$name" >/dev/null || say "the plugin cannot remove volume $name: this script deletes its files later"
     done
-}
-
-# The trash of a Ceph pool is in Ceph, where only the plugin can delete it.
-remove_ceph_pools() {
-    [ -e "$ceph_dir" ] || return 0
-    left='may still have RBD images with the names openebs-*. Find them in Ceph: rbd ls, and rbd trash ls'
-    pools=$("$command" pool ls --format '{{.Kind}} {{.Name}}' 2>/dev/null) || say "the plugin does not answer, so its Ceph pools $left"
-    for pool in $(printf '%s\n' "$pools" | sed -n 's/^ceph //p'); do
-        say "removing Ceph pool $pool"
-        for id in $("$command" volume ls --deleted --quiet --filter "pool=$pool"); do
-            "$command" volume rm --now "$id" >/dev/null || break
-        done
-        "$command" pool rm "$pool" >/dev/null || say "Ceph pool $pool $left"
-    done
+    [ ! -e "$ceph_dir" ] ||
+        say 'the volumes of Ceph pools and their trash stay in Ceph, as RBD images with the names openebs-*. If no other host needs them, delete them there: rbd ls, rbd snap purge, rbd rm'
 }
 
 # When the Docker engine removes a plugin, it deletes all files in the plugin's folder. A volume that is still mounted there
@@ -257,7 +251,6 @@ if docker version >/dev/null 2>&1; then
     refuse_in_cluster
     remove_users
     [ -z "$purge" ] || remove_volumes
-    [ -z "$purge" ] || remove_ceph_pools
     remove_plugin
     remove_data_plane
     remove_images

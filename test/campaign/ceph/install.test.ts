@@ -199,14 +199,15 @@ test('the container of the client is removed after the last pool', async () => {
   await until('the container is gone', async () => (await clientContainers()) === '');
 });
 
-test('uninstall.sh --purge deletes mounted and removed volumes in Ceph, but no other image', async () => {
-  await ceph.rbd('create', '--size', '8M', 'vm-100-disk-0');
+test('uninstall.sh --purge deletes nothing in Ceph, which a copy of this host may use, and says so', async () => {
   await ok(CREATE_POOL);
   for (const name of ['mounted', 'removed']) await createVolume(host, name, { pool: 'ceph' });
   await startIdle(host, 'app', 'mounted');
   await ok('docker openebs snapshot create mounted; docker volume rm removed');
-  expect(await ok(`${RELEASE}/uninstall.sh --purge`)).not.toContain('may still have');
-  expect([await ceph.rbd('ls'), await ceph.rbd('trash', 'ls', '--all')]).toEqual(['vm-100-disk-0', '']);
+  const images = await ceph.rbd('ls');
+  expect(await ok(`${RELEASE}/uninstall.sh --purge`)).toMatch(/keeping volume mounted.*stay in Ceph/s);
+  expect(await ceph.rbd('ls')).toBe(images);
+  await host.ok('volume', 'create', 'mounted');
   expect([await clientImages(), await host.loops()]).toEqual(['', []]);
   expect((await sh('ls /var/lib/openebs')).code).not.toBe(0);
 });
