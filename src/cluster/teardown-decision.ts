@@ -71,7 +71,7 @@ async function decide(
     throw new AppError(
       'unavailable',
       `${away.join(', ')} ${away.length > 1 ? 'are' : 'is'} unavailable: start each unavailable host again, or remove it with "docker openebs cluster ` +
-        'remove-node". With --force, the other hosts are taken down, and hosts that are unavailable keep their data',
+        'remove-node". With --force, the other hosts are taken down, and hosts that are unavailable keep the data on their own disks',
     );
   // With `force`, ignores containers on hosts that are unavailable or were removed.
   const counts = force ? (node: string) => alive.includes(node) : () => true;

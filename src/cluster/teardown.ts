@@ -54,6 +54,8 @@ export class HostTeardown {
   readonly #deps: HostTeardownDeps;
   #current: TeardownRecord | null = null;
   #hasReported = false;
+  /** That can take longer than a step may, so a step that repeated it would never report. */
+  #hasPurgedShared = false;
   #isIdle = false;
   #lastProblem = '';
 
@@ -110,6 +112,7 @@ export class HostTeardown {
   /** If a teardown ended before this host had reported, the host serves its volumes again. */
   async #resume(): Promise<false> {
     if (!this.#hasReported) this.#current = null;
+    this.#hasPurgedShared = false;
     const { paths } = this.#deps;
     await rm(paths.view(paths.finishedTeardown), { force: true });
     this.#isIdle = !this.#hasReported;
@@ -124,7 +127,8 @@ export class HostTeardown {
     await this.#stopServing(ctx);
     if (found.purge) {
       await deleteVolumes(ctx, this.#deps);
-      if (!this.#hasReported) await deleteSharedVolumes(ctx, this.#deps, found);
+      if (!this.#hasPurgedShared) await deleteSharedVolumes(ctx, this.#deps, found);
+      this.#hasPurgedShared = true;
       // That has started the Ceph client again.
       await this.#stopServing(ctx);
     }

@@ -72,7 +72,7 @@ export const maintenanceCommands: readonly Command[] = [
       'With --purge the command also removes all volumes and data, and asks you to type the cluster ID.',
     options: {
       purge: flag('Also remove all volumes, their data and all records'),
-      force: flag('Continue even if hosts are unavailable; these hosts keep their data'),
+      force: flag('Continue even if hosts are unavailable; these hosts keep the data on their own disks'),
       confirm,
       timeout: timeout('5m'),
     },

@@ -114,11 +114,28 @@ async function endFailovers(ctx: Ctx, { node, state }: RequestDeps): Promise<voi
       await state.transact(ctx, { if: [unchanged(entry.key, entry)], then: [{ delete: entry.key }] });
 }
 
+/** A host that neither stores nor uses a volume of a shared pool can still be in the middle of changing it. */
+async function rejectDuringOperations(ctx: Ctx, { node, state }: RequestDeps): Promise<void> {
+  const { entries } = await state.range(ctx, keys.operations);
+  const running = records.operation
+    .decodeAll(entries)
+    .find((one) => one.node === node && one.state === 'running');
+  if (running === undefined) return;
+  const { id, kind, subject } = running;
+  throw new AppError(
+    'in_use',
+    `this host still runs an operation (${kind} of ${subject}): wait for its end, or run "docker openebs operation cancel ${id}"`,
+  );
+}
+
 async function leaveNow(ctx: Ctx, deps: RequestDeps, { force }: { force: boolean }): Promise<ClusterChange> {
   const { formation, node, own, paths, restart, state } = deps;
   let hasLeftEtcd = false;
   try {
-    if (!force) await rejectIfNodeInUse(ctx, state, { node, isLost: false });
+    if (!force) {
+      await rejectIfNodeInUse(ctx, state, { node, isLost: false });
+      await rejectDuringOperations(ctx, deps);
+    }
     await removeMember(ctx, deps);
     hasLeftEtcd = true;
     await formation?.stop();

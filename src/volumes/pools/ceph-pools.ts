@@ -30,6 +30,7 @@ export interface CephPoolsDeps {
     | 'clusterId'
     | 'delete'
     | 'fetch'
+    | 'isOfCluster'
     | 'nodeName'
     | 'nodeRecords'
     | 'trash'
@@ -224,7 +225,8 @@ export class CephPools {
     for (const volume of volumes) {
       await records.fetch(ctx, volume.name);
       const user = records.usedBy(volume);
-      if (user !== undefined) throw volumeInUseError(volume.name, records.nodeName(user));
+      if (user !== undefined && records.isOfCluster(user))
+        throw volumeInUseError(volume.name, records.nodeName(user));
     }
     for (const volume of volumes) await records.delete(ctx, volume);
     for (const known of deleted()) await records.trash.drop(ctx, known.volume.id, known);

@@ -113,9 +113,9 @@ export class Tidying {
     const volume =
       codecs.volume.decodeOrNull({ key: data.location, value: data.label ?? '' }) ?? known?.volume;
     if (volume?.id !== data.volumeId || records.hasRecordOf(volume.id)) return;
-    const here = isShared(volume)
-      ? withController(volume, node)
-      : withActiveReplica(volume, { node, pool: data.pool });
+    // The pool may have had another name when the label was written.
+    const inPool = withActiveReplica(volume, { pool: data.pool });
+    const here = isShared(volume) ? withController(inPool, node) : withActiveReplica(inPool, { node });
     await records.trash.write(ctx, known, here, deletionOf(data, expiry));
   }
 
