@@ -13,6 +13,7 @@ function contextWith(
     printError: () => undefined,
     admin: { get: (path: string) => Promise.resolve(get(path)) },
     engine: { ask: () => Promise.resolve(ask()) },
+    // The cast: the code under test uses only these members.
   } as unknown as CommandContext;
 }
 

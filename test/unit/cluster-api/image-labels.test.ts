@@ -50,6 +50,7 @@ it('an event names the real host, whatever the labels say', async () => {
     writeHead: () => ({ flushHeaders: () => undefined }),
     write: (text: string) => (sent += text),
     end: () => undefined,
+    // The cast: the code under test uses only these members.
   } as unknown as ServerResponse;
   const request = parseRequest('GET /events?until=1 HTTP/1.1');
   await sendEvents(cluster.ctx, { client, lookup: cluster.lookup }, request, response);

@@ -254,6 +254,7 @@ it('blames the data for an unknown crash only if the member has answered with it
     new MemberContainer({
       ...options(null),
       members: { status },
+      // The cast: the code under test uses only these members.
     } as unknown as MemberContainerDeps).findFailure(ctx);
   const isDamagedAfterCrash = async () => {
     [state, crash] = ['error', { crashes: 3, fatal: 'panic: unknown' }];
