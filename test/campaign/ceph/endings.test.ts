@@ -65,7 +65,7 @@ it('the rollback of a project is refused unless Ceph has room for all its volume
     volumes: { a: volume, b: volume },
   });
   expect(await main.compose(shop.directory, 'up', '-d')).toMatchObject({ code: 0 });
-  const fill = `head -c ${String(DATA_MIB)}M /dev/urandom | tee /a/file >/b/file`;
+  const fill = `head -c ${String(DATA_MIB)}M /dev/urandom >/a/file; cat /a/file >/b/file`;
   await inside(main, await shop.containers(), fill);
   await openebsOk(main, 'project snapshot shop good --yes');
   await inside(main, await shop.containers(), 'touch /a/later /b/later');
