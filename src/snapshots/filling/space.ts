@@ -1,6 +1,6 @@
 /** Ends a filling that cannot fit before it writes. It would empty the trash, and take the last space of other volumes. */
 import type { Ctx } from '../../context.js';
-import { reserveOf } from '../../dataplane/store/pool-space.js';
+import { reserveOf, shortfallOf } from '../../dataplane/store/pool-space.js';
 import { AppError } from '../../errors.js';
 import { formatSize } from '../../lib/size.js';
 import type { VolumeRecord } from '../../state/records.js';
@@ -40,7 +40,9 @@ export async function rejectUnlessRoom(
     const what = needsRoomToUndo(volume) ? 'the files, and a rollback in case of a failure,' : 'the files';
     const needed = (neededByDisk.get(disk.id) ?? 0) + addedBytes;
     neededByDisk.set(disk.id, needed);
-    const room = Math.max(0, disk.freeBytes + (await trash.bytesOnDiskOf(pool)) - reserveOf(disk));
+    // A rollback must stay clear of the reserve.
+    const usableBytes = needsRoomToUndo(volume) ? -shortfallOf(disk) : disk.freeBytes - reserveOf(disk);
+    const room = Math.max(0, usableBytes + (await trash.bytesOnDiskOf(pool)));
     if (needed > room)
       throw new AppError(
         'no_space',

@@ -13,7 +13,8 @@ import { createVolume, inside, runOn, startIdle, statusOf, untilUsable } from '.
 import { snapshotsOf } from '../../support/snapshots.js';
 
 const MIB = 2 ** 20;
-const RESERVE_MIB = 128;
+/** What a rollback leaves free in a small pool. */
+const RESERVE_MIB = 192;
 const DATA_MIB = 100;
 const hosts: LabHost[] = [];
 let ceph: LabCeph;
@@ -54,7 +55,7 @@ async function limitSpace(): Promise<void> {
     return storedBytes >= 2 * DATA_MIB * MIB;
   });
   onTestFinished(() => ceph.setQuota(0));
-  await ceph.setQuota(storedBytes + (RESERVE_MIB + 1.8 * DATA_MIB) * MIB);
+  await ceph.setQuota(storedBytes + (RESERVE_MIB + 1.6 * DATA_MIB) * MIB);
 }
 
 it('the rollback of a project is refused unless Ceph has room for all its volumes together', async () => {

@@ -3,7 +3,7 @@ import type { Ctx } from '../../../context.js';
 import { AppError } from '../../../errors.js';
 import { KeyedMutex } from '../../../lib/keyed-mutex.js';
 import { formatSize } from '../../../lib/size.js';
-import { reserveOf } from '../pool-space.js';
+import { shortfallOf } from '../pool-space.js';
 import {
   type CloneSource,
   missingCapture,
@@ -158,7 +158,7 @@ export class RbdSnapshots implements Snapshots {
     const disk = await pools.diskOf(pool.name);
     const others = [...this.#prepared.values()].filter((one) => one.disk === disk.id);
     const neededBytes = others.reduce((sum, { bytes }) => sum + bytes, snapshot.allocatedBytes);
-    const missingBytes = neededBytes + reserveOf(disk) - disk.freeBytes;
+    const missingBytes = neededBytes + shortfallOf(disk);
     if (others.length > 0 && missingBytes > 0) {
       const text = `Ceph pool ${pool.name} has room to roll back each volume, but needs at least ${formatSize(missingBytes)} more for all of them together: remove volumes or snapshots, raise its quota, or add disks to Ceph`;
       throw new AppError('no_space', text);
