@@ -71,6 +71,8 @@ export class Lookup {
   readonly #known = new RecentMap<string, string | null>(REMEMBERED);
 
   #created: readonly Created[] = [];
+  /** The nodes that were asked to create an exec, the latest first. */
+  #execNodes: readonly string[] = [];
 
   constructor(deps: LookupDeps) {
     this.#deps = deps;
@@ -142,14 +144,30 @@ export class Lookup {
     const lastSeen = missing.map(({ host }) => this.#matchLastSeen(ctx, host, search));
     matches.push(...(await Promise.all(lastSeen)).filter((match) => match !== null));
     if (collection === 'containers') return matches;
+    const guessed = collection === 'exec' ? this.#guessExec(missing) : [];
+    if (guessed.length > 0) return [...matches, ...guessed];
     const all = [own, ...matches].filter((match) => match !== null);
-    const isClear = all.some(({ rank }) => rank === FULL_ID) || (all.length > 0 && !isRemoval);
-    if (!isClear)
+    if (!isClear(all, search))
       rejectIfSilent(
         `${reference}@${(all[0] ?? missing[0])?.host.name ?? ''}`,
         missing.filter(({ host }) => isRemoval || !client.isUnavailable(host)),
       );
     return matches;
+  }
+
+  /** Call it before a host is asked to create an exec. */
+  noteExec({ node }: EngineHost): void {
+    this.#execNodes = [node, ...this.#execNodes.filter((other) => other !== node)];
+  }
+
+  /**
+   * No inventory lists execs, but `docker exec` must also work on a host that is too slow for a search. A wrong guess does no harm,
+   * because the ID is unique. Its rank lets each real match win.
+   */
+  #guessExec(missing: readonly { readonly host: EngineHost }[]): Match[] {
+    const slow = missing.map(({ host }) => host).filter((host) => !this.#deps.client.isUnavailable(host));
+    const [host] = this.#execNodes.flatMap((node) => slow.filter((one) => one.node === node));
+    return host ? [{ host, rank: BEGINNING }] : [];
   }
 
   /** Reads `web@node-2`. */
@@ -212,6 +230,11 @@ export class Lookup {
       { ...container, node: host.node, at },
     ];
   }
+}
+
+/** True if the answers of further hosts would not change the result. */
+function isClear(matches: readonly Match[], { isRemoval = false }: Search): boolean {
+  return matches.some(({ rank }) => rank === FULL_ID) || (matches.length > 0 && !isRemoval);
 }
 
 function pathOf({ collection, reference }: Search): string {

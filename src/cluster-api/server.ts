@@ -111,6 +111,7 @@ async function findObject(
 ): Promise<Place> {
   const { collection, method, name: reference, version } = request;
   const place = await lookup.find(ctx, { collection, reference, version, isRemoval: method === 'DELETE' });
+  if (request.action === '/exec') lookup.noteExec(place.host);
   if (mayEndContainer(request) && !client.isUnavailable(place.host)) await formers.note(ctx, place);
   return place;
 }

@@ -29,7 +29,7 @@ interface FakeObject {
   readonly [field: string]: unknown;
 }
 
-type Collection = 'containers' | 'images' | 'networks' | 'volumes';
+type Collection = 'containers' | 'exec' | 'images' | 'networks' | 'volumes';
 
 export interface FakeHost extends EngineHost {
   readonly objects: Record<Collection, FakeObject[]>;
@@ -72,7 +72,7 @@ export async function startEngineCluster(...names: string[]): Promise<EngineClus
     name,
     // The cast: the code only asks whether a host has a peer.
     peer: index === 0 ? null : ({} as never),
-    objects: { containers: [], images: [], networks: [], volumes: [] },
+    objects: { containers: [], exec: [], images: [], networks: [], volumes: [] },
     calls: [],
     state: 'available',
     lastSeen: [],

@@ -99,3 +99,14 @@ it('each host has the volumes of the plugin, so this one answers', async () => {
   for (const host of [one, two]) host.objects.volumes.push({ Id: '', Name: 'db', Scope: 'global' });
   expect(await find('db', 'volumes', true)).toBe('db on one');
 });
+
+it('an exec that no host reports is on the slow host that has last created one', async () => {
+  cluster.lookup.noteExec(two);
+  two.state = 'slow';
+  three.objects.exec.push({ Id: 'older', Name: '' });
+  expect(await find('older', 'exec')).toBe('older on three');
+  expect(await find('new', 'exec')).toBe('new on two');
+  three.state = 'slow';
+  cluster.lookup.noteExec(three);
+  expect(await find('new', 'exec')).toBe('new on three');
+});
