@@ -205,12 +205,18 @@ export class EventStream {
     const { stallMs, stallSettleMs } = this.#limits;
     const checkMs = stallMs / 2;
     let checkedAt = performance.now();
+    let checkedEvents = 0;
     return setInterval(() => {
       const lateMs = performance.now() - checkedAt - checkMs;
       checkedAt = performance.now();
+      const eventsBefore = checkedEvents;
+      checkedEvents = this.#counts.events;
       if (lateMs < stallMs) return;
       this.#stalled ??= setTimeout(() => {
         this.#stalled = undefined;
+        // dockerd drops events only behind a full queue, so some would have arrived. On an overloaded host, the work for a needless gap
+        // would cause the next stall.
+        if (this.#counts.events === eventsBefore) return;
         const detail = `the plugin read Docker's events ${String(Math.round(lateMs))} ms late: some events are possibly missing`;
         if (this.#connected) this.#publish(gap('stalled', detail, nowNano() - 60_000_000_000n));
       }, stallSettleMs).unref();

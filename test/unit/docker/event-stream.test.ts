@@ -239,13 +239,20 @@ test('a listener that throws or unsubscribes does not affect the others', async 
   expect(lines.some(({ level }) => level === 'error')).toBe(true);
 });
 
-test('a listener gets a gap if this process was stalled', async () => {
+test('a listener gets a gap if this process was stalled, unless no event was waiting', async () => {
   const fake = await engine();
   const { reasons } = follow(fake, { stallMs: 200, stallSettleMs: 50 });
   await connected(fake);
   await delay(100);
-  const until = performance.now() + 600;
-  while (performance.now() < until); // this process reads nothing meanwhile
+  const stall = () => {
+    const until = performance.now() + 600;
+    while (performance.now() < until); // this process reads nothing meanwhile
+  };
+  stall();
+  await delay(300);
+  expect(reasons()).toEqual(['connected']);
+  fake.emit(containerEvent('start', 'a'));
+  stall();
   await waitFor('the listener has got the gap', () => reasons().includes('stalled'), soon);
   await delay(200);
   expect(reasons()).toEqual(['connected', 'stalled']);
