@@ -119,7 +119,7 @@ remove_volumes() {
     for name in $(docker volume ls --quiet --filter driver=openebs:latest); do
         pool=$(docker volume inspect --format '{{.Status.pool}}' "$name" 2>/dev/null) || pool=
         if [ -z "$pool" ] || [ ! -d "$state_dir/pools/$pool" ]; then
-            say "keeping volume $name: the plugin does not find it in a pool of this host"
+            say "keeping volume $name: the plugin does not find it in a pool of this host. Docker frees its name at its next restart"
             continue
         fi
         say "removing volume $name"

@@ -207,6 +207,8 @@ test('uninstall.sh --purge deletes nothing in Ceph, which a copy of this host ma
   const images = await ceph.rbd('ls');
   expect(await ok(`${RELEASE}/uninstall.sh --purge`)).toMatch(/keeping volume mounted.*stay in Ceph/s);
   expect(await ceph.rbd('ls')).toBe(images);
+  await host.stopEngine();
+  await host.startEngine();
   await host.ok('volume', 'create', 'mounted');
   expect([await clientImages(), await host.loops()]).toEqual(['', []]);
   expect((await sh('ls /var/lib/openebs')).code).not.toBe(0);
