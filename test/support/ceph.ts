@@ -179,6 +179,14 @@ export class LabCeph {
     await this.ceph('osd', 'pool', 'set-quota', pool, 'max_bytes', String(bytes));
   }
 
+  /** Of `RBD_POOL`. The figure is some seconds old. */
+  async storedBytes(): Promise<number> {
+    const { pools } = JSON.parse(await this.ceph('df', '--format=json')) as {
+      pools: { name: string; stats: { stored: number } }[];
+    };
+    return pools.find(({ name }) => name === RBD_POOL)?.stats.stored ?? 0;
+  }
+
   async isFull(pool = RBD_POOL): Promise<boolean> {
     const pools = await this.ceph('osd', 'pool', 'ls', 'detail');
     return new RegExp(`'${pool}' .* flags \\S*full`).test(pools);

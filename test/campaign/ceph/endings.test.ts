@@ -48,10 +48,7 @@ afterAll(async () => {
 async function limitSpace(): Promise<void> {
   let storedBytes = 0;
   await waitFor('Ceph has counted the data', async () => {
-    const { pools } = JSON.parse(await ceph.ceph('df', '--format=json')) as {
-      pools: { name: string; stats: { stored: number } }[];
-    };
-    storedBytes = pools.find(({ name }) => name === RBD_POOL)?.stats.stored ?? 0;
+    storedBytes = await ceph.storedBytes();
     return storedBytes >= 2 * DATA_MIB * MIB;
   });
   onTestFinished(() => ceph.setQuota(0));

@@ -260,13 +260,12 @@ it('status says that Ceph is slow, also while many commands wait for it', async 
 });
 
 it('status warns before Ceph is full, and says when it is', async () => {
+  const before = await ceph.storedBytes();
   await inside(two, 'app', 'dd if=/dev/urandom of=/data/big bs=1M count=32 conv=fsync status=none');
   const stored = await waitFor('Ceph has counted the data', async () => {
-    const { pools } = JSON.parse(await ceph.ceph('df', '--format=json')) as {
-      pools: { name: string; stats: { stored: number } }[];
-    };
-    const bytes = pools.find(({ name }) => name === RBD_POOL)?.stats.stored ?? 0;
-    return bytes >= 32 * 2 ** 20 && bytes;
+    const bytes = await ceph.storedBytes();
+    // The file may begin in an object that Ceph has counted before.
+    return bytes >= before + 28 * 2 ** 20 && bytes;
   });
   try {
     await ceph.setQuota(Math.round(stored * 1.1));
