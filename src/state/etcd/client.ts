@@ -23,6 +23,7 @@ import { createBudget, type Budget } from '../budget.js';
 import { EtcdError } from '../etcd-error.js';
 import { classify, expiredToken, type Failure, nameOf } from './errors.js';
 import { MemberSelector, type HostPolicy, plainPolicy } from './member-selector.js';
+import { RetryQueue } from './retry-queue.js';
 
 /** Where etcd is, and how to authenticate with it. */
 export interface EtcdOptions {
@@ -72,6 +73,7 @@ export class EtcdClient {
   #login: Promise<string> | undefined;
   #closed = false;
   readonly #hosts = new MemberSelector();
+  readonly #retries = new RetryQueue();
 
   constructor(options: EtcdOptions, timeoutMs: number) {
     this.#options = options;
@@ -89,7 +91,9 @@ export class EtcdClient {
       const etcd = await this.#ready();
       return send(etcd, { deadline: Date.now() + Math.min(ms, budget.remainingMs()) });
     };
-    return budget.race(sent(), ms + LATE_MS);
+    const answer = await budget.race(sent(), ms + LATE_MS);
+    this.#retries.passAll();
+    return answer;
   }
 
   /** For calls that must not be repeated. */
@@ -118,6 +122,7 @@ export class EtcdClient {
         if (verdict === 'final' || verdict === 'no_space') throw error;
         last = moreTelling(last, error);
         await budget.pause(backoff.nextMs());
+        if (verdict === 'refused') await this.#retries.wait(budget);
       }
     }
     throw budget.failure(doing, last);
@@ -160,6 +165,7 @@ export class EtcdClient {
   close(): void {
     this.#closed = true;
     this.#etcd?.close();
+    this.#retries.passAll();
   }
 
   async #ready(): Promise<Etcd3> {
