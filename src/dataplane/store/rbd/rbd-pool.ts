@@ -250,6 +250,7 @@ export class RbdPool {
       const text = `the host that uses the volume has lost its connection to Ceph pool ${this.name}: try again when it is back. If that host is lost, start a container with the volume on another one`;
       throw new AppError('unavailable', text);
     }
+    await this.requireOwned();
     await unlessAbsent(this.#run(['lock', 'rm', spec, lock.id, lock.locker]));
     return null;
   }

@@ -27,6 +27,7 @@ export class RbdTrash {
     const image = imageOf(replica.volumeId);
     const images = await pool.images();
     if (!images.some(({ name }) => name === image)) return;
+    await pool.requireOwned();
     // The new name needs a new object, for which a full Ceph would wait.
     if ((await this.#pools.diskOf(pool.name)).freeBytes === 0) await this.#pools.requireSpace(pool.name);
     await pool.requireUnused(image);
