@@ -102,7 +102,9 @@ export function extractionKind(deps: RestoreKindDeps): OperationKind<Extraction>
 
 function checkRoom(ctx: Ctx, deps: RoomDeps, { parameters }: RunningFilling<RestoreSource>): Promise<void> {
   const { source, target, volume } = parameters;
-  const otherwise = `choose another place with ${target.isNew ? '' : '--as and '}--pool or --node`;
+  const otherwise = target.isNew
+    ? 'choose another place with --pool or --node'
+    : 'choose another place with --as and --pool or --node, or a directory with --to';
   return rejectUnlessRoom(ctx, deps, [{ name: volume, bytes: source.neededBytes ?? 0 }], otherwise);
 }
 

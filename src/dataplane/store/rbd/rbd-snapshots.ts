@@ -160,7 +160,7 @@ export class RbdSnapshots implements Snapshots {
     const neededBytes = others.reduce((sum, { bytes }) => sum + bytes, snapshot.allocatedBytes);
     const missingBytes = neededBytes + shortfallOf(disk);
     if (others.length > 0 && missingBytes > 0) {
-      const text = `Ceph pool ${pool.name} has room to roll back each volume, but needs at least ${formatSize(missingBytes)} more for all of them together: remove volumes or snapshots, raise its quota, or add disks to Ceph`;
+      const text = `Ceph pool ${pool.name} has room to roll back each volume, but needs at least ${formatSize(missingBytes)} more for all of them together: raise its quota, add disks to Ceph, remove snapshots, or delete volumes for good, also in the trash (docker openebs volume rm --now)`;
       throw new AppError('no_space', text);
     }
     this.#prepared.set(replica.volumeId, { disk: disk.id, bytes: snapshot.allocatedBytes });
