@@ -140,6 +140,24 @@ test('a pool that hangs delays no other, shows no key, and leaves nothing after 
   );
 });
 
+test('rollbacks that wait in a full pool leave room for the deletions that end the wait', async () => {
+  const word = `waits-${randomBytes(4).toString('hex')}`;
+  const caller = new AbortController();
+  const commands = [['snap', 'rollback'], ['rm'], ['snap', 'rm']].flatMap((verb, index) =>
+    Array.from({ length: 4 }, () => [...verb, `${word}-${String(index)}${verb.length > 1 ? '@one' : ''}`]),
+  );
+  const calls = Promise.allSettled(
+    commands.map((args) =>
+      ceph.rbd({ ...ctx, signal: caller.signal }, silent, args, { timeoutMs: Infinity }),
+    ),
+  );
+  await waitFor('each kind of program runs', () =>
+    ['0', '1', '2'].every((index) => ofProcesses(`${word}-${index}`, 'cmdline').length > 0),
+  );
+  caller.abort();
+  for (const call of await calls) expect(call).toMatchObject({ reason: { code: 'canceled' } });
+});
+
 test('a call that takes too long names the pool and its monitors', async () => {
   const late = ceph.rbd(ctx, silent, ['ls'], { timeoutMs: 500 });
   await expect(late).rejects.toThrow(/Ceph pool silent does not answer in time: .*:9\)/);

@@ -1,8 +1,10 @@
 /** Who may delete in a Ceph pool: not a full Ceph, not a host that leaves, not a former cluster. The cases build on each other. */
+import { cpSync } from 'node:fs';
+import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
 import type { TrashMessage } from '../../../src/admin/messages.js';
 import { installCephClient } from '../../support/ceph-client.js';
-import { addCephPool, type LabCeph, startCeph } from '../../support/ceph.js';
+import { addCephPool, type LabCeph, RBD_POOL, startCeph } from '../../support/ceph.js';
 import { openebs, openebsOk, untilStatus, withCli } from '../../support/cli.js';
 import { LONG_WAIT_MS, waitFor } from '../../support/exec.js';
 import { admin, closeAll, clusterOf, initCluster, joinCluster } from '../../support/forming.js';
@@ -28,6 +30,8 @@ let old: LabHost;
 let guest: LabHost;
 /** A cluster of its own. */
 let next: LabHost;
+/** Replaces `next`. */
+let heir: LabHost;
 
 async function startHost(name: string, settings = {}): Promise<LabHost> {
   const host = await startProductHost({ name, bootScript: withCli() }, settings);
@@ -132,4 +136,36 @@ it.each([
   const { stderr } = await openebs(old, command);
   expect(await ceph.rbd('snap', 'ls', image)).toBe(snapshots);
   expect(stderr).toContain('belongs to another cluster');
+});
+
+it('after a state backup is restored elsewhere, a new key locks the former host out', async () => {
+  await Promise.all([old.powerOff(), guest.powerOff()]);
+  await openebsOk(next, 'snapshot create db first');
+  await openebsOk(next, 'cluster state-backup');
+  heir = await startHost('heir');
+  const file = await next.shellOk('cd /var/lib; ls -t openebs/state-backups/* | head -1');
+  cpSync(join(next.lib, file), join(heir.lib, 'state-backup'));
+  const { id } = await clusterOf(next);
+  await next.powerOff();
+  await openebsOk(heir, `cluster state-backup restore /var/lib/state-backup --confirm ${String(id)}`);
+  await untilUsable(heir);
+  const login = await ceph.addUser('heir', { mon: 'profile rbd', osd: `profile rbd pool=${RBD_POOL}` });
+  await addCephPool(ceph, [heir], login);
+  await ceph.ceph('auth', 'rm', `client.${ceph.login.user}`);
+  await next.powerOn();
+  await untilUsable(next);
+  expect((await openebs(next, 'snapshot rm db@first')).stderr).toContain('Ceph refuses user');
+  await next.powerOff();
+  expect(await runOn(heir, 'db', 'cat /data/word')).toBe('db');
+  expect(await openebsOk(heir, 'snapshot ls db')).toContain('first');
+});
+
+it('"cluster down --purge" deletes the volumes and the trash of its cluster, and then the plugin can be uninstalled', async () => {
+  const own = [await createFilled(heir, 'last'), `openebs-${(await statusOf(heir, 'db')).id}`];
+  await heir.ok('volume', 'rm', 'last');
+  const images = async () => (await ceph.rbd('ls')).trim().split('\n');
+  const others = (await images()).filter((image) => !own.some((name) => image.startsWith(name)));
+  await openebsOk(heir, `cluster down --purge --force --confirm ${String((await clusterOf(heir)).id)}`);
+  expect(await images()).toEqual(others);
+  await heir.shellOk(`sh ${repository}/plugin/release/uninstall.sh --purge`, { timeoutMs: LONG_WAIT_MS });
 });
