@@ -150,8 +150,10 @@ test('trap 1: the old host starts nothing if it returns without etcd, nor if the
 
 test('trap 7: a project that cannot start is tried five times and reported, and its old host takes it back', async () => {
   const { active, standby, third, number } = places();
-  await lab.powerOff(active);
+  // The lab can need longer to remove the host than the failover waits.
+  await active.cut();
   await standby.ok('create', '--name', 'cron', 'lab');
+  await lab.powerOff(active);
   try {
     await lab.untilRecord(third, 'the plugin gives up', ({ arrival }) => arrival?.state === 'failed');
     expect((await openebs(third, 'status')).stdout).toMatch(/another container has the name cron. .*5 tries/);
