@@ -22,12 +22,15 @@ export interface Part {
   readonly isLight?: boolean;
 }
 
+/** Each host saves the seconds of the import. The parts with other engines, and all tests that install the plugin, still do it. */
+const withImage = { LAB_OWN_IMAGE: 'imported' };
+
 /** Runs all tests in a subfolder of this folder. */
 const folder = (name: string, env: Step['env'] = {}): Step => ({
   name,
   projects: ['campaign'],
   files: [`test/campaign/${name}/`],
-  env,
+  env: { ...withImage, ...env },
 });
 
 const failover = (...names: string[]): Step => ({
@@ -77,7 +80,7 @@ const oldCeph: Step = {
   name: 'Ceph 16',
   projects: ['campaign'],
   files: ['ceph/client', 'ceph/one-writer', 'ceph/pools', 'ceph/store'],
-  env: { LAB_CEPH: '16' },
+  env: { ...withImage, LAB_CEPH: '16' },
 };
 
 /** Many runs of the random tests. The output names the seed that repeats a run. */

@@ -43,6 +43,8 @@ import { engineFolder, repository, seedEngineData } from './lab-seed.js';
 // Commands on a lab host use its own engine, whatever the machine uses.
 delete process.env['DOCKER_HOST'];
 process.env['DOCKER_CONTEXT'] = 'default';
+// Lab hosts call no server of the internet, and Node would parse these certificates at each start.
+delete process.env['NODE_EXTRA_CA_CERTS'];
 
 export interface LabOptions {
   readonly name?: string;
