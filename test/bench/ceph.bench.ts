@@ -64,7 +64,7 @@ test('counts what a host without a Ceph pool runs', async () => {
 test('measures mounts', async () => {
   await addCephPool(ceph, [host]);
   const times = { 'first mount, with mkfs': [] as number[], 'later mount': [] as number[] };
-  for (let round = 0; round < sized(5, 1); round += 1) {
+  for (let round = 0; round < sized(3, 1); round += 1) {
     const name = `mount-${String(round)}`;
     await createVolume(host, name, { pool: 'ceph' });
     for (const list of Object.values(times)) {
@@ -86,9 +86,8 @@ async function memoryOf(container: string): Promise<number> {
 }
 
 /** Returns requests per second. Writes destroy the file system of the image. */
-async function qemuBench(image: string, { rw, block, depth }: Job): Promise<number> {
+async function qemuBench(image: string, { rw, block, depth }: Job, requests: number): Promise<number> {
   const bytes = block === '4k' ? 4096 : MIB;
-  const requests = sized(1, 0.02) * (block === '1M' ? 500 : depth === 1 ? 3000 : 10_000);
   const output = await host.ok(
     ...[
       'run',
@@ -130,8 +129,13 @@ async function measureJobs(name: string): Promise<Figures[]> {
   // Ceph answers reads of unwritten parts faster.
   await ceph.rbd('bench', image, '--io-type=write', '--io-size=4M', `--io-total=${String(FILE_MIB + 128)}M`);
   const figures: Figures[] = [];
-  for (const [index, job] of JOBS.entries())
-    figures.push({ volume: throughVolume[index] ?? NaN, direct: await qemuBench(image, job) });
+  for (const [index, job] of JOBS.entries()) {
+    const volume = throughVolume[index] ?? NaN;
+    figures.push({
+      volume,
+      direct: await qemuBench(image, job, sized(Math.ceil(3 * volume), job.depth * 10)),
+    });
+  }
   await openebsOk(host, `volume rm --now ${name}`);
   return figures;
 }

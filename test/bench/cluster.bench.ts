@@ -27,7 +27,7 @@ const WRITES = sized(100, 20);
 let hosts: LabHost[];
 
 beforeAll(async () => {
-  hosts = await startHosts(['cb-a', 'cb-b', 'cb-c', 'cb-d']);
+  hosts = await startHosts(['cb-a', 'cb-b', 'cb-c', ...(hasLongFigures ? ['cb-d'] : [])]);
 });
 
 afterAll(async () => {
@@ -265,6 +265,7 @@ test('measures how fast a cluster forms', async () => {
   const began = nowMs();
   await waitForVoters(a, 3);
   row('end of the second join -> three healthy voters', nowMs() - began, 30);
+  if (!hasLongFigures) return;
   await joinCluster(d, token);
   await waitForFormation(d, 'the host is a spare', ({ role }) => role === 'spare');
 });

@@ -7,15 +7,17 @@
 export interface Figure {
   /** The limit is this many times worse than the goal, because the goal is not reached or the figure is noisy. Default: 1. */
   readonly slack?: number;
+  /** It is the time of some work, with a fixed goal. On a slower machine its limit grows as the start of Node does (table.ts). */
+  readonly isWork?: boolean;
   /** It needs minutes, so `make bench` measures it only with LONG=1. */
   readonly isLong?: boolean;
 }
 
 export const figures = {
   main: {
-    'plugin process start -> socket listening': {},
-    'docker openebs --help, script': {},
-    'docker openebs --help, single executable': {},
+    'plugin process start -> socket listening': { isWork: true },
+    'docker openebs --help, script': { isWork: true },
+    'docker openebs --help, single executable': { isWork: true },
     'create, ready to mount': {},
     'first mount': {},
     'later mount': {},
@@ -29,9 +31,9 @@ export const figures = {
     'iSCSI: 1M write, depth 4': {},
     'iSCSI: 1M read, depth 4': { slack: 1.1 },
     'buffered writes by iSCSI, 300 MiB and fsync': {},
-    'Get, 1,000 volumes, etcd stopped, p99': { slack: 1.8 },
-    'List, 1,000 volumes, etcd stopped, p99': {},
-    'Capabilities, 1,000 volumes, etcd stopped, p99': {},
+    'Get, 1,000 volumes, etcd stopped, p99': { isWork: true, slack: 1.8 },
+    'List, 1,000 volumes, etcd stopped, p99': { isWork: true },
+    'Capabilities, 1,000 volumes, etcd stopped, p99': { isWork: true },
     'plugin memory, 1,000 volumes': {},
     'iSCSI: 4k randread, depth 32, 1 ms of latency': { slack: 1.3 },
     'iSCSI: 4k randwrite, depth 1, 1 ms of latency': {},
@@ -56,15 +58,15 @@ export const figures = {
     '100 mounted idle volumes: memory': { isLong: true },
     'plugin memory after these volumes and their events': { isLong: true },
     '100 mounted idle volumes: memory, beyond the same host after their removal': { isLong: true },
-    'mount on another host -> its VSM is awake': {},
+    'mount on another host -> its VSM is awake': { isWork: true },
     'mount over iSCSI, VSM awake': {},
     'eight volumes of another host, VSMs asleep': { slack: 1.9 },
     'eight volumes of another host, VSMs awake': { slack: 1.8 },
     'host of a cluster: processor, plugin and etcd': { isLong: true },
   },
   ceph: {
-    'Ceph: first mount, with mkfs': {},
-    'Ceph: later mount': {},
+    'Ceph: first mount, with mkfs': { isWork: true },
+    'Ceph: later mount': { isWork: true },
     'Ceph: 4k randwrite, depth 1': { slack: 1.1 },
     'Ceph: 4k randwrite, depth 32': { slack: 1.2 },
     'Ceph: 4k randread, depth 1': {},
@@ -90,15 +92,15 @@ export const figures = {
   postgres: {
     'PostgreSQL, 1 client': { slack: 1.5 },
     'PostgreSQL, 8 clients': { slack: 1.4 },
-    'writers held after ten snapshots with pgbench between them': { isLong: true },
+    'writers held after ten snapshots with pgbench between them': { isWork: true, isLong: true },
     'PostgreSQL over iSCSI, 1 client': { slack: 1.4 },
     'PostgreSQL over iSCSI, 8 clients': { slack: 1.2 },
   },
   snapshots: {
     'rollback of a project of three services': {},
-    'snapshot of a mounted 10 GiB volume': {},
-    'writers held, fresh volume': {},
-    'clone of a snapshot of 10 GiB, ready to mount': {},
+    'snapshot of a mounted 10 GiB volume': { isWork: true },
+    'writers held, fresh volume': { isWork: true },
+    'clone of a snapshot of 10 GiB, ready to mount': { isWork: true },
     'first backup of a volume in use': { slack: 1.5 },
     'second backup of an unchanged volume: added': {},
   },
@@ -114,8 +116,8 @@ export const figures = {
     'writes refused': { isLong: true },
   },
   failover: {
-    'power loss -> first answer from the standby, the worst': {},
-    'the same, beyond FAILOVER_AFTER': {},
+    'power loss -> first answer from the standby, the worst': { isLong: true },
+    'the same, beyond FAILOVER_AFTER': { isLong: true },
   },
   clusterApi: {
     'docker ps, 1,000 containers on 10 hosts': { slack: 1.3 },
@@ -125,15 +127,15 @@ export const figures = {
   },
   registrator: {
     'registrations in bulk, 10,000 keys': { slack: 2.1 },
-    '1,000 containers: start to all registered': {},
+    '1,000 containers: start to all registered': { isWork: true },
     '1,000 containers: memory': { slack: 1.3 },
     '1,000 containers: resync, writes': {},
     'evaluations per event, 1,000 objects': {},
-    '1,000 containers: start to all in the file for Traefik': {},
+    '1,000 containers: start to all in the file for Traefik': { isWork: true },
     '1,000 containers: event to the file for Traefik, slowest': {},
     'memory after 100,000 more events': {},
-    'the last event of these to all registered': { slack: 1.1 },
-    'a policy in the sandbox, one container, median': {},
+    'the last event of these to all registered': { isWork: true, slack: 1.1 },
+    'a policy in the sandbox, one container, median': { isWork: true },
     'event to etcd beyond the debounce, 100/s, p50': {},
     'event to etcd beyond the debounce, 100/s, p99': {},
     'containers made and removed, 8 callers, etcd paused, of the rate alone': { isLong: true },

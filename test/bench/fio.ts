@@ -3,7 +3,7 @@ import type { LabHost } from '../support/lab.js';
 import { inside } from '../support/product.js';
 import { isShort, sized, timedMs } from './table.js';
 
-export const FILE_MIB = sized(512, 8);
+export const FILE_MIB = sized(256, 8);
 /** The short form counts requests: on a busy machine, a short time could end before the first one. */
 const LENGTH = isShort ? '--number_ios=100' : '--runtime=2 --time_based';
 

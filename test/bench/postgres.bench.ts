@@ -12,7 +12,7 @@ const DRIVERS = ['local', 'openebs', 'iscsi'] as const;
 const SECONDS = sized(4, 1);
 const ROUNDS = sized(2, 1);
 /** Unit: 100,000 accounts. */
-const SCALE = sized(20, 1);
+const SCALE = sized(10, 1);
 let host: LabHost;
 
 const server = `

@@ -1,7 +1,7 @@
 /** Prints the figures of the last `make bench`, the worst verdicts last, where the reader's eye is. */
 import { readdirSync, readFileSync } from 'node:fs';
 import { table } from '../../src/cli/output/table.js';
-import { FOLDER, hasLongFigures, type Row } from './table.js';
+import { FOLDER, hasLongFigures, median, type Row } from './table.js';
 
 const rows = readdirSync(FOLDER)
   .filter((file) => file.endsWith('.json'))
@@ -25,8 +25,13 @@ for (const verdict of ['ok', 'goal missed', 'EMPTY', 'LIMIT BROKEN'] as const) {
   console.log(`== ${verdict}: ${String(cells.length)} of ${String(rows.length)}`);
   console.log(table(['FIGURE', 'MEASURED', 'GOAL', 'LIMIT', 'THE GOAL IS'], cells));
 }
+const slowness = median(rows.map((row) => row.slowness));
+if (slowness >= 1.1)
+  console.log(
+    `This machine is about ${slowness.toFixed(1)} times slower than the one of the limits. The limits of fixed times are that much wider.`,
+  );
 if (!hasLongFigures)
   console.log(
-    'Skipped, because they take long: idle hosts, outages and an aged database. Add LONG=1 for them.',
+    'Skipped, because they take long: idle hosts, failover, other outages and an aged database. Add LONG=1 for them.',
   );
 console.log(`The figures and the plot for docs/costs.md are in ${FOLDER}.`);

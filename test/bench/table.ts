@@ -1,4 +1,5 @@
 /** Collects the figures of one bench, and compares them with their goals and limits (figures.ts). */
+import { execFileSync } from 'node:child_process';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { type Figure, figures } from './figures.js';
 
@@ -19,6 +20,8 @@ interface Measured extends Expected {
 
 export interface Row extends Measured {
   readonly limit: number;
+  /** See `measureSlowness`. */
+  readonly slowness: number;
   readonly verdict: 'ok' | 'goal missed' | 'LIMIT BROKEN' | 'EMPTY';
 }
 
@@ -48,12 +51,26 @@ export function atLeast(name: string, value: number, expected: Expected): void {
   measured.push({ name, value, ...expected, isMoreBetter: true });
 }
 
-export function judge(figure: Measured, { slack = 1 }: Figure = {}): Row {
+/** How long Node takes to start and end on the machine on which the limits were chosen. */
+const REFERENCE_NODE_MS = 30;
+
+/** How many times slower this machine is just now. A faster one counts as 1. */
+function measureSlowness(): number {
+  const times = Array.from({ length: 9 }, () => {
+    const start = performance.now();
+    execFileSync(process.execPath, ['--eval', '0'], { env: {} });
+    return performance.now() - start;
+  });
+  return Math.max(1, median(times) / REFERENCE_NODE_MS);
+}
+
+export function judge(figure: Measured, { slack = 1, isWork }: Figure = {}, slowness = 1): Row {
   const { goal, isMoreBetter, value } = figure;
-  const limit = isMoreBetter ? goal / slack : goal * slack;
+  const factor = isWork ? slack * slowness : slack;
+  const limit = isMoreBetter ? goal / factor : goal * factor;
   const reaches = (bound: number) => (isMoreBetter ? value >= bound : value <= bound);
   const verdict = reaches(goal) ? 'ok' : reaches(limit) ? 'goal missed' : 'LIMIT BROKEN';
-  return { ...figure, limit, verdict: isEmpty(figure) ? 'EMPTY' : verdict };
+  return { ...figure, limit, slowness, verdict: isEmpty(figure) ? 'EMPTY' : verdict };
 }
 
 /** Any value would reach a minimum of 0. */
@@ -72,7 +89,8 @@ export function save(file: string, content: string): void {
  */
 export function report(bench: keyof typeof figures): void {
   const known: Record<string, Figure> = figures[bench];
-  const rows = measured.map((figure) => judge(figure, known[figure.name]));
+  const slowness = isShort ? 1 : measureSlowness();
+  const rows = measured.map((figure) => judge(figure, known[figure.name], slowness));
   save(`${bench}.json`, `${JSON.stringify(rows, null, 2)}\n`);
   const wanted = Object.keys(known).filter((name) => hasLongFigures || !known[name]?.isLong);
   const names = rows.map(({ name }) => name);

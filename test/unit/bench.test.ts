@@ -16,3 +16,9 @@ it.each([
     expect(judge(figure, { slack: 2 }).verdict).toBe(verdict);
   },
 );
+
+it('a slower machine widens only the limit of work with a fixed goal', () => {
+  const figure = { name: '', unit: '', yardstick: '', goal: 100, value: 250, isMoreBetter: false };
+  expect(judge(figure, { isWork: true }, 3)).toMatchObject({ goal: 100, limit: 300, verdict: 'goal missed' });
+  expect(judge(figure, {}, 3)).toMatchObject({ limit: 100, verdict: 'LIMIT BROKEN' });
+});
