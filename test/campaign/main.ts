@@ -71,7 +71,7 @@ function runStep(
     [
       ...['node_modules/vitest/vitest.mjs', 'run', '--config', 'test/vitest.config.ts', ...files],
       ...projects.map((project) => `--project=${project}`),
-      ...['--reporter=default', '--reporter=json', `--outputFile.json=${report}`],
+      ...['--reporter=verbose', '--reporter=json', `--outputFile.json=${report}`],
     ],
     {
       stdio: 'inherit',
