@@ -58,6 +58,10 @@ function inTurn(...bodies: readonly unknown[]): Route {
   return () => ({ body: bodies[Math.min(at++, bodies.length - 1)] });
 }
 
+const backupOfC1 = (file: string) => ({
+  [`GET /v1/cluster/state-backups/cluster?file=${encodeURIComponent(file)}`]: answer({ id: 'c1' }),
+});
+
 /** The fake plugin answers this request and one more poll, then restarts. After the restart it has the routes `then`. */
 function restarts(body: unknown, then: AdminSocket['routes'], unavailableMs = 600): Route {
   return () => {
@@ -641,7 +645,7 @@ describe('docker openebs cluster recover, restore', () => {
     // Standard input may be a pipe with other data.
     [typing('c1', false), [], /Confirm this/],
   ])('recover and restore change nothing without the cluster ID: %j %j', async (input, options, message) => {
-    plugin.routes = { 'GET /v1/cluster': answer(clusterWith({})), 'GET /v1/cluster/state-backups': backups };
+    plugin.routes = { 'GET /v1/cluster': answer(clusterWith({})), ...backupOfC1('/x') };
     for (const words of [['recover'], ['state-backup', 'restore', '/x']]) {
       const ran = await runWith(input, 'cluster', ...words, ...options);
       expect(ran).toEqual({ code: 2, out: '', err: like(message) });
@@ -651,6 +655,7 @@ describe('docker openebs cluster recover, restore', () => {
 
   it('restore sends the absolute path of the backup', async () => {
     plugin.routes = {
+      ...backupOfC1(path.resolve('1.json')),
       'GET /v1/cluster': answer(clusterWith({ formation: { ...formation, change: 'x' } })),
       'POST /v1/cluster/recover': answer({ cluster: 'c1', advertise: ADDRESS, change: 'x' }),
     };
@@ -660,19 +665,15 @@ describe('docker openebs cluster recover, restore', () => {
     expect(changes()).toEqual([['POST /v1/cluster/recover', { backup: file, confirm: 'c1' }]]);
   });
 
-  it('restore finds the cluster ID in the backup if the host has lost its data', async () => {
-    plugin.routes = {
-      'GET /v1/cluster': answer(clusterWith({ id: null })),
-      'GET /v1/cluster/state-backups': backups,
-    };
-    expect((await run('cluster', 'state-backup', 'restore', backup.file)).err).toMatch(/add --confirm c1\n$/);
-    plugin.routes = { ...plugin.routes, 'GET /v1/cluster': answer(clusterWith({ id: 'new' })) };
-    expect((await run('cluster', 'state-backup', 'restore', backup.file)).err).toMatch(/add --confirm c1\n$/);
-    plugin.routes = { ...plugin.routes, 'GET /v1/cluster': answer(clusterWith({ id: null })) };
-    expect((await run('cluster', 'state-backup', 'restore', '/other')).err).toMatch(/add --confirm ID\n$/);
-    plugin.routes = { 'GET /v1/cluster': answer(clusterWith({ id: null })) };
-    expect((await run('cluster', 'state-backup', 'restore', '/other')).err).toMatch(/add --confirm ID\n$/);
-  });
+  it.each([null, 'new', 'c1'])(
+    'restore asks for the cluster ID of the backup, on a host of cluster %s',
+    async (id) => {
+      plugin.routes = { 'GET /v1/cluster': answer(clusterWith({ id })), ...backupOfC1('/x') };
+      const { err } = await run('cluster', 'state-backup', 'restore', '/x');
+      expect(err).toMatch(/add --confirm c1\n$/);
+      expect(err.includes('from another cluster')).toBe(id === 'new');
+    },
+  );
 
   it('state-backup prints the path of the new file, or lists all files', async () => {
     plugin.routes = { 'POST /v1/cluster/state-backups': backups, 'GET /v1/cluster/state-backups': backups };

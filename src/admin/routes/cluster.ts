@@ -3,7 +3,7 @@ import type { Express } from 'express';
 import { z } from 'zod';
 import { AppError } from '../../errors.js';
 import { type VoterCount, voterCounts } from '../../state/cluster-records.js';
-import { get, post } from '../endpoints.js';
+import { get, parametersOf, post } from '../endpoints.js';
 import type {
   AuthorityMessage,
   StateBackupsMessage,
@@ -30,6 +30,7 @@ export interface ClusterRequests {
   setVoters(voters: VoterCount): Promise<void>;
   makeStateBackup(): Promise<void>;
   stateBackups(): Promise<StateBackupsMessage['backups']>;
+  clusterOfStateBackup(file: string): Promise<string>;
   createToken(request: TokenRequest): Promise<NewTokenMessage>;
   tokens(): Promise<TokensMessage['tokens']>;
   revokeToken(id: string): Promise<void>;
@@ -64,6 +65,10 @@ export function addClusterRoutes(app: Express, requests: ClusterRequests): void 
   post(app, '/v1/cluster/ca', z.strictObject({ confirm }), (body) => requests.rotateAuthority(body));
   const backups = async () => ({ backups: await requests.stateBackups() }) satisfies StateBackupsMessage;
   get(app, '/v1/cluster/state-backups', backups);
+  get(app, '/v1/cluster/state-backups/cluster', async ({ query }) => {
+    const { file = '' } = parametersOf(query, ['file']);
+    return { id: await requests.clusterOfStateBackup(file) };
+  });
   post(app, '/v1/cluster/state-backups', z.unknown(), async () => {
     await requests.makeStateBackup();
     return backups();

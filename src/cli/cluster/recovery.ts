@@ -1,8 +1,8 @@
 /** Starts a new etcd with one member, on this host. The other hosts then switch to it. */
 import path from 'node:path';
-import type { StateBackupsMessage, ClusterMessage, RecoverRequest } from '../../admin/messages.js';
+import type { ClusterMessage, RecoverRequest } from '../../admin/messages.js';
 import { quote } from '../../lib/text.js';
-import { type Call, type CommandContext, Failure, type Output, type Run } from '../command.js';
+import { type Call, type CommandContext, type Output, type Run } from '../command.js';
 import { changeCluster, showMembership, type TimeoutOption } from './change.js';
 import { confirmClusterId, type ConfirmOption } from './confirm.js';
 
@@ -20,29 +20,21 @@ export const recoverCluster: Run<RecoverOptions> = async (call, context) => {
 /** Runs `cluster state-backup restore`, which uses a state backup. */
 export const restoreStateBackup: Run<RecoverOptions> = async (call, context) => {
   const file = path.resolve(call.names[0] ?? '');
-  const id = await clusterOfBackup(context, file);
+  // A new host has a cluster of its own, or none.
+  const { id } = await context.admin.get<{ id: string }>(
+    `/v1/cluster/state-backups/cluster?file=${encodeURIComponent(file)}`,
+  );
+  const { id: present } = await context.admin.get<ClusterMessage>('/v1/cluster');
+  const isForeign = present !== null && present !== id;
   const what =
+    (isForeign
+      ? `The backup is from another cluster: this host loses all records of its present one, ${present}. `
+      : '') +
     `This starts a new etcd with the state backup ${quote(file, 200)}. All records that are newer than the backup are lost. The data of ` +
     'volumes that are not in the backup stays on the hosts. If the cluster has a Ceph pool, never restore it beside the running cluster: ' +
     'both would use the same images.';
   return recover(call, context, { backup: file, confirm: await confirmClusterId(call, context, what, id) });
 };
-
-/**
- * Takes the cluster ID from the list of backups, because a host that has lost its data does not know its former cluster. If the
- * file is not in the list, resolves to the ID of this host's cluster. Null if that is unknown too: the plugin then checks the
- * typed ID.
- */
-async function clusterOfBackup({ admin }: CommandContext, file: string): Promise<string | null> {
-  const { backups } = await admin
-    .get<StateBackupsMessage>('/v1/cluster/state-backups')
-    .catch((reason: unknown): StateBackupsMessage => {
-      if (reason instanceof Failure) return { backups: [] };
-      throw reason;
-    });
-  const known = backups.find((backup) => backup.file === file)?.cluster;
-  return known ?? (await admin.get<ClusterMessage>('/v1/cluster')).id;
-}
 
 async function recover(
   call: Call<RecoverOptions>,

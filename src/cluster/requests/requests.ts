@@ -6,7 +6,7 @@ import { keys } from '../../state/keys.js';
 import type { VoterCount } from '../../state/cluster-records.js';
 import { records } from '../../state/records.js';
 import { unchanged } from '../../state/transaction.js';
-import type { StateBackupFile } from '../state-backup/state-backups.js';
+import { readStateBackup, type StateBackupFile } from '../state-backup/state-backups.js';
 import type { TokenOptions } from '../join/tokens.js';
 import { createToken, viewToken, type NewToken, type TokenView } from './tokens.js';
 import { checkAdvertised, isLoopbackUrl, urlOf, writeMembership } from '../members/membership.js';
@@ -25,6 +25,8 @@ export interface ClusterRequests {
   teardown(options: TeardownOptions): Promise<Teardown>;
   makeStateBackup(): Promise<void>;
   stateBackups(): Promise<StateBackupFile[]>;
+  /** Checks a file of this host, and returns the ID of the cluster whose records it has. */
+  clusterOfStateBackup(file: string): Promise<string>;
   setVoters(voters: VoterCount): Promise<void>;
   createToken(options: TokenOptions): Promise<NewToken>;
   tokens(): Promise<TokenView[]>;
@@ -50,6 +52,7 @@ export function createClusterRequests(ctx: Ctx, deps: RequestDeps): ClusterReque
       await own.stateBackups.make(ctx);
     },
     stateBackups: () => own.stateBackups.list(),
+    clusterOfStateBackup: async (file) => (await readStateBackup(deps.paths, file)).head.cluster,
     setVoters: (voters: VoterCount) => setVoters(ctx, deps, voters),
     createToken: (options: TokenOptions) => createToken(ctx, own, options),
     tokens: async () => (await own.tokens.list(ctx)).map(viewToken),

@@ -59,7 +59,7 @@ test('repeated commands change nothing, and wrong commands fail with the reason'
     ['cluster join openebs-join-1-nonsense', 'invalid join token'],
     ['cluster leave', 'still needed: it stores the data of 1 volume(s): db'],
     ['cluster recover --confirm x', 'is not the cluster ID'],
-    ['cluster state-backup restore /etc/passwd --confirm x', 'is not the cluster ID'],
+    ['cluster state-backup restore /etc/passwd --confirm x', 'only read files below /var/lib'],
     ['node drain nobody', 'nobody'],
   ] as const) {
     const { code, stderr } = await openebs(a, words);
