@@ -58,9 +58,7 @@ function inTurn(...bodies: readonly unknown[]): Route {
   return () => ({ body: bodies[Math.min(at++, bodies.length - 1)] });
 }
 
-const backupOfC1 = (file: string) => ({
-  [`GET /v1/cluster/state-backups/cluster?file=${encodeURIComponent(file)}`]: answer({ id: 'c1' }),
-});
+const backupOfC1 = { 'GET /v1/cluster/state-backups/cluster': answer({ id: 'c1' }) };
 
 /** The fake plugin answers this request and one more poll, then restarts. After the restart it has the routes `then`. */
 function restarts(body: unknown, then: AdminSocket['routes'], unavailableMs = 600): Route {
@@ -645,7 +643,7 @@ describe('docker openebs cluster recover, restore', () => {
     // Standard input may be a pipe with other data.
     [typing('c1', false), [], /Confirm this/],
   ])('recover and restore change nothing without the cluster ID: %j %j', async (input, options, message) => {
-    plugin.routes = { 'GET /v1/cluster': answer(clusterWith({})), ...backupOfC1('/x') };
+    plugin.routes = { 'GET /v1/cluster': answer(clusterWith({})), ...backupOfC1 };
     for (const words of [['recover'], ['state-backup', 'restore', '/x']]) {
       const ran = await runWith(input, 'cluster', ...words, ...options);
       expect(ran).toEqual({ code: 2, out: '', err: like(message) });
@@ -655,7 +653,7 @@ describe('docker openebs cluster recover, restore', () => {
 
   it('restore sends the absolute path of the backup', async () => {
     plugin.routes = {
-      ...backupOfC1(path.resolve('1.json')),
+      ...backupOfC1,
       'GET /v1/cluster': answer(clusterWith({ formation: { ...formation, change: 'x' } })),
       'POST /v1/cluster/recover': answer({ cluster: 'c1', advertise: ADDRESS, change: 'x' }),
     };
@@ -668,7 +666,7 @@ describe('docker openebs cluster recover, restore', () => {
   it.each([null, 'new', 'c1'])(
     'restore asks for the cluster ID of the backup, on a host of cluster %s',
     async (id) => {
-      plugin.routes = { 'GET /v1/cluster': answer(clusterWith({ id })), ...backupOfC1('/x') };
+      plugin.routes = { 'GET /v1/cluster': answer(clusterWith({ id })), ...backupOfC1 };
       const { err } = await run('cluster', 'state-backup', 'restore', '/x');
       expect(err).toMatch(/add --confirm c1\n$/);
       expect(err.includes('from another cluster')).toBe(id === 'new');
