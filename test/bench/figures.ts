@@ -2,7 +2,8 @@
  * All figures of `make bench`. Each bench names the **goal** of a figure: what we want, usually relative to a yardstick of the same run.
  * This table says how far the **limit** is from that: what today's code keeps, and what a regression breaks.
  *
- * A slack leaves about a third beyond what was measured on two processors: figures of I/O vary that much on a virtual machine.
+ * A slack leaves about a fifth beyond the worst of three runs on two processors. Between these runs, some figures of I/O changed
+ * by half although their code did not, so their limits catch only large regressions.
  */
 export interface Figure {
   /** The limit is this many times worse than the goal, because the goal is not reached or the figure is noisy. Default: 1. */
@@ -26,16 +27,16 @@ export const figures = {
     'plugin memory, right after these calls': { slack: 1.4 },
     'iSCSI: 4k randwrite, depth 1': { slack: 1.6 },
     'iSCSI: 4k randwrite, depth 32': { slack: 1.4 },
-    'iSCSI: 4k randread, depth 1': { slack: 1.4 },
-    'iSCSI: 4k randread, depth 32': { slack: 1.3 },
-    'iSCSI: 1M write, depth 4': {},
-    'iSCSI: 1M read, depth 4': { slack: 1.1 },
+    'iSCSI: 4k randread, depth 1': { slack: 2.1 },
+    'iSCSI: 4k randread, depth 32': { slack: 1.5 },
+    'iSCSI: 1M write, depth 4': { slack: 1.2 },
+    'iSCSI: 1M read, depth 4': { slack: 1.9 },
     'buffered writes by iSCSI, 300 MiB and fsync': {},
     'Get, 1,000 volumes, etcd stopped, p99': { isWork: true, slack: 1.8 },
     'List, 1,000 volumes, etcd stopped, p99': { isWork: true },
     'Capabilities, 1,000 volumes, etcd stopped, p99': { isWork: true },
     'plugin memory, 1,000 volumes': {},
-    'iSCSI: 4k randread, depth 32, 1 ms of latency': { slack: 1.3 },
+    'iSCSI: 4k randread, depth 32, 1 ms of latency': { slack: 1.6 },
     'iSCSI: 4k randwrite, depth 1, 1 ms of latency': {},
     'iSCSI: 4k randread, depth 32, 10 ms of latency': { slack: 1.1 },
     'iSCSI: 4k randwrite, depth 1, 10 ms of latency': {},
@@ -43,12 +44,12 @@ export const figures = {
   disk: {
     'own host: 4k randwrite, depth 1': { slack: 1.2 },
     'own host: 4k randwrite, depth 32': { slack: 1.7 },
-    'own host: 4k randread, depth 1': {},
+    'own host: 4k randread, depth 1': { slack: 1.2 },
     'own host: 4k randread, depth 32': { slack: 1.7 },
     'own host: 1M write, depth 4': { slack: 1.7 },
-    'own host: 1M read, depth 4': {},
-    'eight volumes: start of the container': { slack: 2.8 },
-    'eight volumes: restart of the container': { slack: 2.6 },
+    'own host: 1M read, depth 4': { slack: 1.1 },
+    'eight volumes: start of the container': { slack: 3.3 },
+    'eight volumes: restart of the container': { slack: 3.1 },
   },
   idle: {
     'no volumes: processor, plugin and etcd': { isLong: true },
@@ -61,15 +62,15 @@ export const figures = {
     'mount on another host -> its VSM is awake': { isWork: true },
     'mount over iSCSI, VSM awake': {},
     'eight volumes of another host, VSMs asleep': { slack: 1.9 },
-    'eight volumes of another host, VSMs awake': { slack: 1.8 },
+    'eight volumes of another host, VSMs awake': { slack: 2 },
     'host of a cluster: processor, plugin and etcd': { isLong: true },
   },
   ceph: {
     'Ceph: first mount, with mkfs': { isWork: true },
     'Ceph: later mount': { isWork: true },
-    'Ceph: 4k randwrite, depth 1': { slack: 1.1 },
-    'Ceph: 4k randwrite, depth 32': { slack: 1.2 },
-    'Ceph: 4k randread, depth 1': {},
+    'Ceph: 4k randwrite, depth 1': { slack: 1.3 },
+    'Ceph: 4k randwrite, depth 32': { slack: 1.3 },
+    'Ceph: 4k randread, depth 1': { slack: 1.1 },
     'Ceph: 4k randread, depth 32': { slack: 1.2 },
     'Ceph: 1M write, depth 4': { slack: 1.8 },
     'Ceph: 1M read, depth 4': { slack: 1.1 },
@@ -90,14 +91,14 @@ export const figures = {
     'choice of a host, 1,000 volumes on 30 hosts': {},
   },
   postgres: {
-    'PostgreSQL, 1 client': { slack: 1.5 },
+    'PostgreSQL, 1 client': { slack: 1.6 },
     'PostgreSQL, 8 clients': { slack: 1.4 },
     'writers held after ten snapshots with pgbench between them': { isWork: true, isLong: true },
     'PostgreSQL over iSCSI, 1 client': { slack: 1.4 },
     'PostgreSQL over iSCSI, 8 clients': { slack: 1.2 },
   },
   snapshots: {
-    'rollback of a project of three services': {},
+    'rollback of a project of three services': { slack: 1.1 },
     'snapshot of a mounted 10 GiB volume': { isWork: true },
     'writers held, fresh volume': { isWork: true },
     'clone of a snapshot of 10 GiB, ready to mount': { isWork: true },
@@ -126,7 +127,7 @@ export const figures = {
     'docker cp, 200 MB from another host': {},
   },
   registrator: {
-    'registrations in bulk, 10,000 keys': { slack: 2.1 },
+    'registrations in bulk, 10,000 keys': { slack: 2.3 },
     '1,000 containers: start to all registered': { isWork: true },
     '1,000 containers: memory': { slack: 1.3 },
     '1,000 containers: resync, writes': {},
