@@ -172,7 +172,8 @@ async function createSwitch(): Promise<Switch> {
   mkdirSync(runDir, { recursive: true });
   mkdirSync('/etc/docker', { recursive: true }); // mount point for the folder of each host
   const script =
-    'ip link set lo up && ip link add br0 type bridge && ip addr add 10.99.0.254/24 dev br0 && ' +
+    // Without a MAC address of its own, a bridge takes that of a port. Its servers would then be unreachable when that host goes.
+    'ip link set lo up && ip link add br0 address 02:00:0a:63:00:fe type bridge && ip addr add 10.99.0.254/24 dev br0 && ' +
     'ip link set br0 up && exec sleep infinity';
   const child = spawn('setpriv', ['--pdeathsig', 'KILL', 'unshare', '--net', 'sh', '-c', script], {
     stdio: 'ignore',
