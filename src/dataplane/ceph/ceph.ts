@@ -115,7 +115,7 @@ export class CephError extends AppError {
   constructor(pool: CephPool, { code, stderr }: Pick<CephResult, 'code' | 'stderr'>) {
     super(
       CODES[code] ?? 'unavailable',
-      `Ceph pool ${pool.name}: ${causeIn(stderr) || `error ${String(code)}`}`,
+      `Ceph pool ${pool.name}: ${causeIn(pool, stderr) || `error ${String(code)}`}`,
     );
     this.errno = code;
     this.hasCrashed = CRASH.test(stderr);
@@ -123,9 +123,12 @@ export class CephError extends AppError {
 }
 
 /** The cause is in the last lines, except after a crash: then a long dump follows it. */
-function causeIn(stderr: string): string {
+function causeIn({ name, user }: CephPool, stderr: string): string {
   const crash = CRASH.exec(stderr);
   if (crash) return `a program of the Ceph client has crashed (${crash[0]}): try again`;
+  // Only `rbd` and `rados` say "connect". Those who ask the monitors explain a refusal themselves.
+  if (/handle_auth_bad_method.*couldn't connect/s.test(stderr))
+    return `Ceph refuses user client.${user}: run "docker openebs pool create ${name}" again, with a valid keyring`;
   return stderr
     .trim()
     .split(/[\r\n]+/)
