@@ -10,7 +10,7 @@ import type { HostPaths } from '../dataplane/host-paths.js';
 import type { RoleContainers } from '../dataplane/roles/role-container.js';
 import { poolMarker } from '../dataplane/store/file/layout.js';
 import type { Engine } from '../docker/engine.js';
-import { readJsonFile, writeFileAtomic } from '../lib/files.js';
+import { readJsonFile, removeDurably, writeFileAtomic } from '../lib/files.js';
 import { failPoint } from '../lib/fail-points.js';
 import { retryUntilDone } from '../lib/retry.js';
 import { unlessAborted } from '../lib/sleep.js';
@@ -95,7 +95,7 @@ export async function applyRecovery(
   // Only a recovery needs the engine at this point.
   await engine.ensureImage(ctx);
   await cluster.recover(ctx, transition);
-  await rm(paths.view(paths.transition), { force: true });
+  await removeDurably(paths.view(paths.transition));
 }
 
 async function switchCluster(
@@ -118,7 +118,7 @@ async function switchCluster(
     await writeMembership(paths, { schema: 1, advertise, endpoints, incarnation });
   } else await rm(paths.view(paths.membership), { force: true });
   await failPoint('after transition files');
-  await rm(paths.view(paths.transition), { force: true });
+  await removeDurably(paths.view(paths.transition));
 }
 
 /** Gives etcd time to write its data to disk. */
@@ -138,7 +138,7 @@ async function carryOutTeardown(
   if (purge) await removeState(paths);
   else await writeFileAtomic(paths.view(paths.finishedTeardown), JSON.stringify({ id }));
   await failPoint('after teardown files');
-  await rm(paths.view(paths.transition), { force: true });
+  await removeDurably(paths.view(paths.transition));
   ctx.log.warn({ cluster, purge }, 'teardown complete on this host: disabling the plugin');
   await retryUntilDone(ctx, 'disable the plugin', () => disable(ctx));
   return unlessAborted(new Promise<never>(() => undefined), ctx.signal);

@@ -41,6 +41,12 @@ export async function syncPath(file: string): Promise<void> {
   await handle.sync();
 }
 
+/** Removes a file or a directory, if it exists, so that it does not return after a power failure. */
+export async function removeDurably(file: string): Promise<void> {
+  await rm(file, { recursive: true, force: true });
+  await unlessMissing(syncPath(path.dirname(file)));
+}
+
 async function writeAndSync(file: string, content: string | Buffer | Iterable<Buffer>, rights?: FileRights) {
   await using handle = await open(file, 'wx', 0o600);
   await handle.writeFile(content);

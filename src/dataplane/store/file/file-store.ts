@@ -1,8 +1,9 @@
 /** The store whose pools are directories of this host. The data of each replica is one sparse file, its backing file. */
 import { constants } from 'node:fs';
-import { rm, readdir } from 'node:fs/promises';
+import { readdir } from 'node:fs/promises';
 import type { Ctx } from '../../../context.js';
 import { AppError, hasCode } from '../../../errors.js';
+import { removeDurably } from '../../../lib/files.js';
 import { failPoint } from '../../../lib/fail-points.js';
 import { formatSize } from '../../../lib/size.js';
 import { openUntrusted, pathOfOpenFile } from '../../../lib/untrusted-files.js';
@@ -264,14 +265,12 @@ async function allocateBacking(
 
 /** Deletes the data of a replica for good (`Store.delete`), for callers that have no store. */
 export async function deleteBacking(paths: Pools, { pool, volumeId }: ReplicaKey): Promise<void> {
-  await probePool(paths, pool);
+  await probePool(paths, pool, 'sync');
   await new IncomingFiles(paths, { pool, volumeId }).erase();
   await eraseSnapshots(paths, { pool, volumeId });
-  await rm(paths.view(backingDirectory(paths, { pool, volumeId })), { recursive: true, force: true }).catch(
-    (reason: unknown) => {
-      throw poolError(reason, pool);
-    },
-  );
+  await removeDurably(paths.view(backingDirectory(paths, { pool, volumeId }))).catch((reason: unknown) => {
+    throw poolError(reason, pool);
+  });
   await deleteFromTrash(paths, { pool, volumeId });
   await deleteMoved(paths, { pool, volumeId });
 }

@@ -7,7 +7,7 @@ import path from 'node:path';
 import type { Ctx } from '../../../context.js';
 import { AppError } from '../../../errors.js';
 import { failPoint } from '../../../lib/fail-points.js';
-import { syncPath, unlessMissing, writeFileAtomic } from '../../../lib/files.js';
+import { removeDurably, syncPath, unlessMissing, writeFileAtomic } from '../../../lib/files.js';
 import { sleep } from '../../../lib/sleep.js';
 import { readUntrusted } from '../../../lib/untrusted-files.js';
 import { runCommand } from '../../command.js';
@@ -115,8 +115,8 @@ export async function deleteFromTrash(paths: Pools, { pool, volumeId }: ReplicaK
   if (entries.length > 0 && (await readFromPool(pool, () => unlessMissing(lstat(live)))) === null)
     await eraseSnapshots(paths, { pool, volumeId });
   for (const { location } of entries) {
-    await probePool(paths, pool);
-    await inPool(pool, () => rm(paths.view(location), { recursive: true, force: true }));
+    await probePool(paths, pool, 'sync');
+    await inPool(pool, () => removeDurably(paths.view(location)));
   }
 }
 
