@@ -46,6 +46,8 @@ test('the original keeps its volume if the network of its copy comes up late', a
   await sleep(5000);
   await copy.mend();
   const { code, stderr } = await attempt;
+  // If the plugin starts too slowly, Docker creates a local volume. That would look like a mount by the copy.
+  expect(await copy.ok('volume', 'ls', '-q', '-f', 'driver=local'), 'local volumes').toBe('');
   expect(code).not.toBe(0);
   expect(stderr).toContain('the same node ID');
   await writer.waitForPasses();
