@@ -232,7 +232,10 @@ export class FormerContainers {
   async #withoutName(ctx: Ctx, name: string, found: readonly Predecessor[]): Promise<Predecessor[]> {
     const request = { path: `/containers/${encodeURIComponent(name)}/json`, version: '' };
     const answers = await this.#deps.client.askAll(ctx, request);
-    const taken = answers.found.filter(({ status }) => status === 200).map(({ host }) => host.node);
+    // For a name such as "db", the engine also finds a container whose ID begins like that.
+    const taken = answers.found
+      .filter(({ text }) => asObject(parseJson(text))['Name'] === `/${name}`)
+      .map(({ host }) => host.node);
     return found.filter(({ host }) => !taken.includes(host.node));
   }
 

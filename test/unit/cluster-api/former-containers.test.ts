@@ -132,6 +132,14 @@ it('containers that have the same name on several hosts all return to their own'
   expect([await create(copy), await create(copy)].sort()).toEqual(['one', 'two']);
 });
 
+it('such a container also returns if the ID of another one begins with its name', async () => {
+  for (const { name, objects } of [one, two])
+    objects.containers.push({ Id: `of-${name}`, Name: 'db', Hostname: name, ...notes });
+  two.objects.containers.push({ Id: 'db07', Name: 'other' });
+  for (const { name } of [one, two]) await ask('DELETE', `/containers/of-${name}`);
+  expect(await create({ ...notes, Hostname: 'two' }, ask, 'db')).toBe('two');
+});
+
 it('a container gets its name back although another host has it too, but no other container does', async () => {
   for (const { name, objects } of [one, two])
     objects.containers.push({ Id: `of-${name}`, Name: 'notes', Hostname: name });
