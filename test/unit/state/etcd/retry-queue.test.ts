@@ -1,6 +1,7 @@
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { createLog } from '../../../../src/log.js';
 import { createBudget } from '../../../../src/state/budget.js';
+import { EtcdClient } from '../../../../src/state/etcd/client.js';
 import { RetryQueue } from '../../../../src/state/etcd/retry-queue.js';
 
 const log = createLog('fatal');
@@ -44,4 +45,21 @@ it('ends a wait with its budget, and gives that turn to the next', async () => {
   expect(await passedAfter(50)).toBe('ac');
   caller.abort();
   expect([await passedAfter(0), await passedAfter(100)]).toEqual(['acb', 'acbd']);
+});
+
+it('paces the readers of a client together, and frees all of them with the first answer', async () => {
+  const client = new EtcdClient({ endpoints: ['http://127.0.0.1:1'] }, 60_000);
+  const ctx = { log, signal: new AbortController().signal, requestId: 'reader' };
+  // The pause of a real budget ignores the fake timers.
+  const pause = (ms: number) => new Promise<void>((resolve) => setTimeout(resolve, ms));
+  const send = vi.fn<() => Promise<string>>().mockRejectedValue(new Error('etcdserver: no leader'));
+  for (let reader = 0; reader < 30; reader += 1)
+    void client
+      .retry({ ...client.budget(ctx), pause }, 'reading', send)
+      .then((answer) => passed.push(answer));
+  await passedAfter(3000);
+  expect(send.mock.calls.length).toBeLessThanOrEqual(30 + 3000 / 150 + 1);
+  send.mockResolvedValue('x');
+  expect(await passedAfter(1000)).toHaveLength(30);
+  client.close();
 });
