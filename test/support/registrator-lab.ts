@@ -124,8 +124,9 @@ function startChurn(host: LabHost, random: Random): Churn {
   let carriedOut = 0;
   const over = new AbortController();
   const change = async () => {
-    const name = `c${String(random.below(6))}`;
-    const other = `c${String(random.below(6))}`;
+    // Not hexadecimal: Docker takes an unknown name for the start of an ID.
+    const name = `churn${String(random.below(6))}`;
+    const other = `churn${String(random.below(6))}`;
     const choices: string[][] = [
       ['run', '-d', '--name', name, ...published(name), 'lab'],
       ['run', '-d', '--name', name, ...published(name), 'lab'],
