@@ -97,7 +97,8 @@ test('etcd accepts writes again even if the manager is powered off while the spa
   await armNoSpace(first);
   await gone.powerOff();
   await waitFor('the alarm is cleared', isDisarmed(first), { timeoutMs: LONG_WAIT_MS, ignoreErrors: true });
-  expect(count(steps(others), 'compact')).toBe(count(before, 'compact') + 1);
+  // A repair that finds the member gone only after its compaction stops, and begins again later.
+  expect(count(steps(others), 'compact')).toBeGreaterThan(count(before, 'compact'));
   expect(count(steps(others), 'disarm')).toBe(count(before, 'disarm') + 1);
   await createVolume(first, 'after', { size: '200M' });
   await gone.powerOn();
