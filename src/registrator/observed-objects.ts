@@ -192,11 +192,11 @@ export class ObservedObjects {
     if (!this.#running.has(query)) this.#beginSoon(query);
   }
 
-  /** True until the object is inspected, and while its inspection fails. If `id` is null: true if any object is unknown. */
+  /** True until the object is inspected, and while its inspection fails. If `id` is null: true if any object of the kind is unknown. */
   isUnknown(kind: ObjectKind, id: string | null): boolean {
     if (this.#queries.get(nameOf({ kind, id: null }))?.digest === null) return true;
     const isOpen = (query: Query) => this.#isPending(query) || query.failures > 0;
-    if (id === null) return [...this.#queries.values()].some(isOpen);
+    if (id === null) return [...this.#queries.values()].some((query) => query.kind === kind && isOpen(query));
     const query = this.#queries.get(nameOf({ kind, id }));
     return query !== undefined && (isOpen(query) || query.digest === '');
   }
