@@ -213,6 +213,16 @@ export class Registrator {
     return this.#observed.isUnknown('container', null) || this.#evaluation.isRunning(container);
   }
 
+  /**
+   * Removes now the earlier registrations that `ready` has left for later, because their objects were being inspected again.
+   * @param patience ends the wait for the inspections, which may never stop on a busy engine
+   */
+  async settle(patience: AbortSignal): Promise<void> {
+    while (this.#observed.stats().pending > 0 && !patience.aborted) await sleep(SETTLE_POLL_MS, patience);
+    this.#withdrawUnwanted();
+    await this.#options.backends.settled();
+  }
+
   /** Registers all services again, at the new address of this host. */
   changeAddress(address: string): void {
     this.#evaluation.changeAddress(address);
@@ -304,5 +314,6 @@ export class Registrator {
 }
 
 const WITHDRAW_EVERY_MS = 60_000;
+const SETTLE_POLL_MS = 50;
 /** The files for Traefik wait no longer for the initial registration. */
 const START_MS = 10_000;

@@ -33,6 +33,8 @@ export interface Difference {
 type Changes = Map<string, string | null>;
 type Agent = NonNullable<Stores['agent']>;
 
+const SETTLE_MS = 5_000;
+
 /**
  * Returns what `run` would change in etcd and at Consul.
  * @throws AppError if one of them does not answer
@@ -53,8 +55,10 @@ export async function dryRun(ctx: Ctx, settings: StandaloneSettings): Promise<Dr
     { ...stores, isDryRun: true },
   );
   try {
-    await Promise.race([running.registrator.ready, failAtDeadline(ctx)]);
-    const { backends, problems } = running.registrator.stats();
+    const { registrator } = running;
+    const settled = registrator.ready.then(() => registrator.settle(AbortSignal.timeout(SETTLE_MS)));
+    await Promise.race([settled, failAtDeadline(ctx)]);
+    const { backends, problems } = registrator.stats();
     const services = await agent?.services(ctx);
     const read = async (key: string) => {
       if (!key.startsWith(CONSUL_SCHEME)) return (await state?.get(ctx, key))?.value ?? null;

@@ -6,7 +6,7 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { ensureCertificates } from '../../src/cluster/certificates/certificates.js';
 import { createLog } from '../../src/log.js';
 import { createEtcdState } from '../../src/state/etcd/etcd-state.js';
-import { type FakeEngine, startFakeEngine } from '../fakes/engine-server.js';
+import { type FakeEngine, startFakeEngine, uniqueNano } from '../fakes/engine-server.js';
 import { startConsul, whyNoConsul } from '../support/consul.js';
 import { startFakeContainers } from '../bench/fake-containers.js';
 import { filesIn, startEtcd, type TestEtcd } from '../support/etcd.js';
@@ -302,6 +302,33 @@ describe.skipIf(whyNoConsul !== null)('a stand-alone registrator that uses a Con
     const away = await dryRun();
     expect(away).toMatchObject({ code: 1, stderr: expect.stringContaining('Consul at http') as string });
     await host.close();
+  });
+
+  it('shows a removal in a dry run also if a container changes during its start', async () => {
+    await using consul = await startConsul();
+    await consul.api('PUT', '/v1/agent/service/register', { ID: 'host:gone:80', Name: 'old', Port: 1 });
+    const container = { Id: 'one', Name: '/web', Config: {}, State: { Running: true } };
+    const events = ['update'];
+    engine.handle('GET', '/containers/json', (_request, response) =>
+      response.end(JSON.stringify([container])),
+    );
+    engine.handle('GET', '/containers/one/json', (_request, response) => {
+      for (const Action of events.splice(0))
+        engine.emit({
+          Type: 'container',
+          Action,
+          Actor: { ID: 'one', Attributes: {} },
+          timeNano: uniqueNano(),
+        });
+      setTimeout(() => response.end(JSON.stringify(container)), 500);
+    });
+    registrator = createRegistrator({
+      DOCKER_SOCKET: engine.socketPath,
+      CONSUL_ADDRESS: consul.address,
+      CONSUL_TAKE_OVER: 'yes',
+      HOST_NAME: 'host',
+    });
+    expect((await registrator.run(['--dry-run'])).stdout).toContain('- consul:/host:gone:80');
   });
 
   it('registers services with the right token, and reports a wrong one', async () => {
