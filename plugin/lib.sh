@@ -15,6 +15,8 @@ amd64 | arm64) build=$build/$architecture ;;
 *) echo "error: ARCH=$architecture is not supported: use amd64 or arm64" >&2; exit 2 ;;
 esac
 export ARCH="$architecture"
+# For messages.
+shown_build=${build#"$top"/}
 cache=$build/cache
 state_dir=/var/lib/openebs
 run_dir=/run/openebs

@@ -45,4 +45,4 @@ layer=$(sha256sum "$result.new/image.tar" | cut -c1-64)
 gzip -n -6 "$result.new/image.tar"
 printf '{"reference":"%s","layer":"%s","entrypoint":["%s"]}\n' "$reference" "$layer" "$scripts/openebs-role" >"$result.new/image.json"
 mv "$result.new" "$result"
-say "ceph: build/ceph/image.tar.gz, $(du -m "$result/image.tar.gz" | cut -f1) MB packed"
+say "ceph: $shown_build/ceph/image.tar.gz, $(du -m "$result/image.tar.gz" | cut -f1) MB packed"

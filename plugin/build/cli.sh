@@ -79,4 +79,4 @@ script) ;;
 both | static) is_built "$static" || build_static ;;
 *) die "cli.sh does not support '$kind'" 'usage: cli.sh [script | static]' ;;
 esac
-say "cli: ready in build/ (version $version)"
+say "cli: ready in $shown_build/ (version $version)"

@@ -58,4 +58,4 @@ tar_of "$tree" | gzip -n -6 >"$build/image.tar.gz"
 layer=$(gzip -dc "$build/image.tar.gz" | sha256sum | cut -c1-64)
 printf '{"reference":"%s","layer":"%s","entrypoint":["%s"]}\n' "$reference" "$layer" "$entry_point" >"$build/image.json"
 printf '%s\n' "$image_hash" >"$build/image.hash"
-say "image: build/image.tar.gz, $(du -m "$build/image.tar.gz" | cut -f1) MB packed"
+say "image: $shown_build/image.tar.gz, $(du -m "$build/image.tar.gz" | cut -f1) MB packed"

@@ -18,7 +18,7 @@ plugin_hash=$(hash_text "$(cat "$build/image.hash") $(ceph_reference) $node_vers
     tsconfig.json plugin/build/base/common.sh plugin/build/base/plugin.sh plugin/build/plugin.sh)")
 
 if [ "$(cat "$build/plugin.hash" 2>/dev/null)" = "$plugin_hash" ] && [ -d "$rootfs" ]; then
-    say 'plugin: build/plugin is up to date'
+    say "plugin: $shown_build/plugin is up to date"
     check_size plugin "$rootfs" "$plugin_limit_mb"
     exit 0
 fi
@@ -96,4 +96,4 @@ rm -rf "$build/plugin"
 mv "$build/plugin.new" "$build/plugin"
 check_size plugin "$rootfs" "$plugin_limit_mb"
 printf '%s\n' "$plugin_hash" >"$build/plugin.hash"
-say "plugin: build/plugin is ready (build $(printf %.12s "$plugin_hash"))"
+say "plugin: $shown_build/plugin is ready (build $(printf %.12s "$plugin_hash"))"

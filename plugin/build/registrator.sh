@@ -11,7 +11,7 @@ hash=$(hash_text "$(cat "$build/plugin.hash") $(hash_of plugin/build/base/common
 
 if [ "$(cat "$build/registrator.hash" 2>/dev/null)" != "$hash" ] || [ ! -e "$build/registrator.tar.gz" ]; then
     base=$(made_in_debian plugin/build/base/registrator.sh)
-    say 'registrator: building build/registrator.tar.gz'
+    say "registrator: building $shown_build/registrator.tar.gz"
     rm -rf "$build/registrator.hash" "$tree"
     cp -a "$base" "$tree"
     mkdir -p "$tree/app"

@@ -22,7 +22,7 @@ refresh_lists() {
     refreshed=1
     mkdir -p "$build"
     apt-get -q update >"$build/setup.log" 2>&1 </dev/null ||
-        say 'apt-get update reported errors (see build/setup.log); continuing'
+        say "apt-get update reported errors (see $shown_build/setup.log); continuing"
 }
 
 want_check() {
@@ -165,7 +165,7 @@ fetch_consul() {
     fi
     rm -rf "$new"
     tail -n 3 "$build/consul.log" >&2
-    say 'cannot unpack a Consul agent (see build/consul.log): the tests that need it are skipped'
+    say "cannot unpack a Consul agent (see $shown_build/consul.log): the tests that need it are skipped"
 }
 
 case $kind in

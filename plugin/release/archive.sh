@@ -44,11 +44,11 @@ make_folder() {
 }
 
 [ "$(cat "$release.hash" 2>/dev/null)" = "$hash" ] || make_folder
-say "release: build/release/$name is ready"
+say "release: $shown_build/release/$name is ready"
 [ "${1:-}" != --folder ] || exit 0
 tar -C "$release" -czf "$build/$name.tar.gz" "$name"
 (cd "$build" && sha256sum "$name.tar.gz" >"$name.tar.gz.sha256")
-say "release: build/$name.tar.gz, $(du -m "$build/$name.tar.gz" | cut -f1) MB"
+say "release: $shown_build/$name.tar.gz, $(du -m "$build/$name.tar.gz" | cut -f1) MB"
 cp "$build/ceph/image.tar.gz" "$build/$ceph_file"
 (cd "$build" && sha256sum "$ceph_file" >"$ceph_file.sha256")
-say "release: build/$ceph_file, $(du -m "$build/$ceph_file" | cut -f1) MB"
+say "release: $shown_build/$ceph_file, $(du -m "$build/$ceph_file" | cut -f1) MB"

@@ -18,7 +18,7 @@ if [ $# = 0 ]; then
     "$top/plugin/build/plugin.sh"
     hash=$(hash_text "$(cat "$build/plugin.hash") $(hash_of plugin/release/pack.sh)")
     if [ "$(cat "$packed.hash" 2>/dev/null)" = "$hash" ]; then describe_ceph_client; exit 0; fi
-    say 'plugin: packing build/packed'
+    say "plugin: packing $shown_build/packed"
 fi
 rm -rf "$packed" "$packed.hash" "$packed.new"
 mkdir -p "$packed.new"
