@@ -300,9 +300,12 @@ export function askEngine(
 type Json = Record<string, unknown>;
 
 async function listed<T>(socketPath: string, path: string): Promise<T> {
-  const { status, body } = await askEngine(socketPath, 'GET', path);
+  return bodyOf(path, await askEngine(socketPath, 'GET', path)) as T;
+}
+
+function bodyOf(path: string, { status, body }: EngineAnswer): unknown {
   if (status !== 200) throw new Error(`GET ${path}: ${String(status)} ${body}`);
-  return JSON.parse(body) as T;
+  return JSON.parse(body);
 }
 
 interface InspectedContainer {
@@ -344,7 +347,11 @@ export async function expectedRecords(
 
   inventory('daemon', info.ID, info.Name, { version: info.ServerVersion });
   for (const { Id } of await listed<{ Id: string }[]>(socketPath, '/containers/json?all=1')) {
-    const container = await listed<InspectedContainer>(socketPath, `/containers/${Id}/json`);
+    const path = `/containers/${Id}/json`;
+    const answer = await askEngine(socketPath, 'GET', path);
+    // After it was killed, Docker 20.10 can keep listing a container that no longer exists.
+    if (answer.status === 404) continue;
+    const container = bodyOf(path, answer) as InspectedContainer;
     inventory('container', Id, container.Name.slice(1), containerDetails(container));
     for (const service of servicesOf(container, info.Name, address))
       truth.set(`/openebs/services/${String(service['name'])}/${String(service['id'])}`, service);

@@ -9,7 +9,7 @@ import { join } from 'node:path';
 import { afterEach, beforeAll, describe, expect, it } from 'vitest';
 import { type FakeEngine, startFakeEngine, uniqueNano } from '../../fakes/engine-server.js';
 import { createRandom } from '../../support/random.js';
-import { leaderOf } from '../../support/etcd.js';
+import { leaderOf, type TestEtcd } from '../../support/etcd.js';
 import { sleep, waitFor } from '../../support/exec.js';
 import type { LabHost } from '../../support/lab.js';
 import {
@@ -52,6 +52,11 @@ async function changeContainers(): Promise<void> {
 async function prepareChanges(): Promise<void> {
   await up('goes', ...published('goes'));
   await up('again', ...published('again'));
+}
+
+async function renewLeases(etcd: TestEtcd): Promise<void> {
+  const { leases } = await etcd.admin('lease/leases', {});
+  for (const { ID } of leases as { ID: string }[]) await etcd.admin('lease/keepalive', { ID });
 }
 
 afterEach(async () => {
@@ -102,7 +107,7 @@ describe('the registrator', () => {
     });
     await prepareChanges();
     await up('goes-unseen', ...published('goes-unseen'));
-    // Short enough to expire during the test if it was not renewed, but longer than a start on a busy machine.
+    // Short enough to expire during the test if it was not renewed.
     const instance = registrator({ LEASE: '30s' });
     const before = await instance.start();
     await before.ready();
@@ -128,8 +133,13 @@ describe('the registrator', () => {
     // A new process cannot get a new lease, so it uses the existing ones.
     await before.kill();
     const [process] = await Promise.all([instance.start(), host.ok('rm', '-f', 'goes-unseen')]);
-    await waitFor('the keys of the container that was removed without a registrator are deleted', () =>
-      isGone(goingUnseen),
+    await waitFor(
+      'the keys of the container that was removed without a registrator are deleted',
+      async () => {
+        // The new process must delete them. Otherwise they could simply expire during a slow start, with all other keys.
+        await renewLeases(etcd);
+        return isGone(goingUnseen);
+      },
     );
     await sleep(33_000);
     await expectNeverDeleted(etcd, staying);
@@ -228,7 +238,7 @@ describe('the registrator', () => {
 interface FakeVolumes {
   readonly engine: FakeEngine;
   readonly events: number;
-  /** Creates `count` volumes and removes the previous ones. Returns when the registrator has inspected each of them. */
+  /** Creates `count` volumes and removes the previous ones. Returns when the registrator has inspected the new ones. */
   replace(count: number): Promise<void>;
 }
 
@@ -249,7 +259,8 @@ async function startFakeVolumes(): Promise<FakeVolumes> {
     );
   const emitEvents = async (action: 'create' | 'destroy', names: readonly string[]) => {
     for (const name of names) {
-      uninspected.add(name);
+      // The registrator inspects no volume after its removal.
+      if (action === 'create') uninspected.add(name);
       const Actor = { ID: name, Attributes: { driver: 'local' } };
       engine.emit({ Type: 'volume', Action: action, Actor, timeNano: uniqueNano() });
       events += 1;
