@@ -70,7 +70,7 @@ export class Formation {
     const observation = new Observation(parts);
     this.#members = members;
     this.#connection = new EtcdConnection(parts);
-    this.#manager = { members, lock, observation, graceMs, stallMs: STALL_MS };
+    this.#manager = { members, lock, observation, graceMs, stallMs: STALL_MS, noticeMs: 3 * FAST_MS };
     this.#databaseUpkeep = new DatabaseUpkeep({
       members,
       graceMs,

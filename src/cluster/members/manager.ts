@@ -2,6 +2,7 @@
 import type { Ctx } from '../../context.js';
 import { AppError, hasCode } from '../../errors.js';
 import { failPoint } from '../../lib/fail-points.js';
+import { sleep } from '../../lib/sleep.js';
 import { keys } from '../../state/keys.js';
 import type { EtcdMaintenance, MemberList, Members } from '../../state/members.js';
 import { records } from '../../state/records.js';
@@ -14,6 +15,8 @@ export interface ManagerDeps extends PlanLimits {
   readonly members: Members & EtcdMaintenance;
   readonly lock: ManagerLock;
   readonly observation: Observation;
+  /** Within this time, each host reads a new list of the members. */
+  readonly noticeMs: number;
 }
 
 /**
@@ -33,6 +36,12 @@ export async function manage(ctx: Ctx, deps: ManagerDeps, observed: ObservedClus
   ctx.log.info({ step: step.kind, why: step.why }, 'changing the etcd members');
   try {
     await carryOut(ctx, deps, step);
+    // Hosts learn of the new voter only from the former ones. Without these, they would search for etcd for 20 s.
+    if (
+      step.kind === 'promote' &&
+      observed.members.every(({ learner, host }) => learner || (host?.unwanted ?? true))
+    )
+      await sleep(deps.noticeMs, ctx.signal);
     return true;
   } catch (reason) {
     // etcd refuses changes for some seconds after each one, and another host may have changed the members first. The next round
