@@ -346,13 +346,8 @@ export async function expectedRecords(
     });
 
   inventory('daemon', info.ID, info.Name, { version: info.ServerVersion });
-  for (const { Id } of await listed<{ Id: string }[]>(socketPath, '/containers/json?all=1')) {
-    const path = `/containers/${Id}/json`;
-    const answer = await askEngine(socketPath, 'GET', path);
-    // After it was killed, Docker 20.10 can keep listing a container that no longer exists.
-    if (answer.status === 404) continue;
-    const container = bodyOf(path, answer) as InspectedContainer;
-    inventory('container', Id, container.Name.slice(1), containerDetails(container));
+  for await (const container of inspectContainers(socketPath)) {
+    inventory('container', container.Id, container.Name.slice(1), containerDetails(container));
     for (const service of servicesOf(container, info.Name, address))
       truth.set(`/openebs/services/${String(service['name'])}/${String(service['id'])}`, service);
   }
@@ -372,6 +367,15 @@ export async function expectedRecords(
   for (const { Id, Name, Enabled } of await listed<Plugin[]>(socketPath, '/plugins'))
     inventory('plugin', Id, Name, { enabled: Enabled });
   return truth;
+}
+
+async function* inspectContainers(socketPath: string): AsyncGenerator<InspectedContainer> {
+  for (const { Id } of await listed<{ Id: string }[]>(socketPath, '/containers/json?all=1')) {
+    const path = `/containers/${Id}/json`;
+    const answer = await askEngine(socketPath, 'GET', path);
+    // After it was killed, Docker 20.10 can keep listing a container that no longer exists.
+    if (answer.status !== 404) yield bodyOf(path, answer) as InspectedContainer;
+  }
 }
 
 function containerDetails({ Config, State, NetworkSettings }: InspectedContainer): Json {
