@@ -3,7 +3,7 @@
  * This table says how far the **limit** is from that: what today's code keeps, and what a regression breaks.
  *
  * A slack leaves about a fifth beyond the worst of three runs on two processors. Between these runs, some figures of I/O changed
- * by half although their code did not, so their limits catch only large regressions.
+ * by half although their code did not, so their limits catch only large regressions. The slacks of idle volumes are from one run.
  */
 export interface Figure {
   /** The limit is this many times worse than the goal, because the goal is not reached or the figure is noisy. Default: 1. */
@@ -53,10 +53,10 @@ export const figures = {
   },
   idle: {
     'no volumes: processor, plugin and etcd': { isLong: true },
-    '100 idle volumes: processor': { isLong: true },
+    '100 idle volumes: processor': { slack: 1.5, isLong: true },
     '100 idle volumes: memory': { isLong: true },
-    '100 mounted idle volumes: processor': { isLong: true },
-    '100 mounted idle volumes: memory': { isLong: true },
+    '100 mounted idle volumes: processor': { slack: 1.8, isLong: true },
+    '100 mounted idle volumes: memory': { slack: 1.4, isLong: true },
     'plugin memory after these volumes and their events': { isLong: true },
     '100 mounted idle volumes: memory, beyond the same host after their removal': { isLong: true },
     'mount on another host -> its VSM is awake': { isWork: true },
