@@ -1,5 +1,5 @@
 # Shared variables and functions of the scripts in build/, release/ and dev/, which source it. POSIX sh.
-# shellcheck shell=sh disable=SC2034
+# shellcheck shell=sh disable=SC2034 # the scripts that source this file use its variables
 set -eu
 umask 022
 

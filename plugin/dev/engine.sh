@@ -1,5 +1,5 @@
 # Starts a Docker engine for `make up` if none answers, and stops it for `make down`. Sourced after lib.sh. POSIX sh.
-# shellcheck shell=sh disable=SC2154
+# shellcheck shell=sh disable=SC2154 # lib.sh sets the variables
 
 # remove_demo: removes the containers and the image of the demonstration, but not its volumes. Uses labels, because Compose may
 # not be installed any more.

@@ -1,5 +1,5 @@
 # Functions to build a small root file system from Debian packages. Sourced by the recipes (image.sh, plugin.sh, ...). POSIX sh.
-# shellcheck shell=sh disable=SC2034
+# shellcheck shell=sh disable=SC2034 # the scripts that source this file use its variables
 #
 # The packages are unpacked, not installed: no maintainer script runs, and nothing is mounted. So the recipes work as root on a
 # Debian host and in an ordinary container without capabilities, and the result depends only on the packages. This file creates
