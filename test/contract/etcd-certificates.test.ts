@@ -102,7 +102,16 @@ async function restartOneByOne(): Promise<void> {
   for (const etcd of etcds) await restart(etcd);
 }
 
+/**
+ * Like the plugin, makes another member the leader first. Otherwise up to three elections follow each other, which can take
+ * longer than a call or a lease lasts, with any certificates.
+ */
 async function restart(etcd: TestEtcd): Promise<void> {
+  const { id, leader } = await state.members.status(ctx, etcd.endpoint);
+  if (id === leader) {
+    const other = await state.members.status(ctx, etcds.find((one) => one !== etcd)!.endpoint);
+    await state.members.moveLeader(ctx, etcd.endpoint, other.id);
+  }
   await etcd.stop();
   await etcd.start();
   await waitFor('the member follows a leader', async () => {
