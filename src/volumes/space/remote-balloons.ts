@@ -46,6 +46,8 @@ export class RemoteBalloons {
   readonly #applied = new Map<string, number>();
   /** Volumes whose balloon is being resized: this can hang while the host with the data is unavailable. */
   readonly #resizing = new Set<string>();
+  /** The context of `start`. That of a mount ends with the mount. */
+  #life: Ctx | null = null;
 
   constructor(deps: RemoteBalloonsDeps) {
     this.#deps = deps;
@@ -53,22 +55,29 @@ export class RemoteBalloons {
 
   /** Runs until ctx.signal aborts. */
   start(ctx: Ctx): void {
-    const { records, node } = this.#deps;
-    const update = (names?: readonly string[]) => {
-      this.#resetReleased(ctx);
-      for (const volume of records.volumes()) {
-        if (names?.includes(volume.name) === false || records.holder(volume.id) !== node) continue;
-        if (!isStoredOn(volume, node) && !isShared(volume)) void this.#apply(ctx, volume);
-      }
-    };
-    update();
-    records.onChange(update);
+    this.#life = ctx;
+    this.#update();
+    this.#deps.records.onChange((names) => {
+      this.#update(names);
+    });
     const timer = setInterval(() => {
-      update();
+      this.#update();
     }, RETRY_MS).unref();
     ctx.signal.addEventListener('abort', () => {
       clearInterval(timer);
     });
+  }
+
+  /** Applies the recorded sizes of the volumes with these names, or of all. */
+  #update(names?: readonly string[]): void {
+    const { records, node } = this.#deps;
+    const ctx = this.#life;
+    if (ctx === null) return;
+    this.#resetReleased(ctx);
+    for (const volume of records.volumes()) {
+      if (names?.includes(volume.name) === false || records.holder(volume.id) !== node) continue;
+      if (!isStoredOn(volume, node) && !isShared(volume)) void this.#apply(ctx, volume);
+    }
   }
 
   /** Called before a mount is answered. Another host may have resized the balloon since the last mount here. */
@@ -105,7 +114,11 @@ export class RemoteBalloons {
       if (Math.abs(wanted - balloon) >= LEAST_CHANGE_BYTES)
         await fileSystems.resizeBalloon(limited, mountpoint, wanted);
       this.#applied.set(id, recorded);
-    })().finally(() => this.#resizing.delete(id));
+    })().finally(() => {
+      this.#resizing.delete(id);
+      // A size that was recorded meanwhile has been skipped.
+      if (this.#recordedBytes(volume) !== recorded) this.#update([volume.name]);
+    });
     await unlessAborted(resizing, limited.signal).catch((err: unknown) => {
       ctx.log.debug(
         { volumeId: id, recorded, err },

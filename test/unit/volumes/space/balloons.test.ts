@@ -310,6 +310,18 @@ it.each([
   expect(there.balloon).toBe(5 * GIB);
 });
 
+it('a size that is recorded during a resize is applied right after it', async () => {
+  const there = put('there', 'other');
+  there.busyMs = 1000;
+  requested.set('there', 5 * GIB);
+  start('other').start({ ...ctx, signal: stopping.signal });
+  await vi.advanceTimersByTimeAsync(500);
+  requested.set('there', 8 * GIB);
+  await vi.advanceTimersByTimeAsync(2000);
+  expect(there.balloon).toBe(8 * GIB);
+  expect(order).toEqual(['take there', 'take there']);
+});
+
 it('a plugin that starts leaves a balloon alone that has the recorded size', async () => {
   put('there', 'other').balloon = 5 * GIB + 4096;
   requested.set('there', 5 * GIB);
