@@ -7,6 +7,7 @@
  *                                                              openebs-mounter receive thick|thin BYTES RESERVE
  *                                                              openebs-mounter freeze (see freeze.c)
  *                                                              openebs-mounter grow DIRECTORY ST_DEV BYTES (see grow.h)
+ *                                                              openebs-mounter balloon FILE BYTES
  *                                                              openebs-mounter copy|cover ... (see host-mount.c)
  *                                                              openebs-mounter pool ... (see pool.c)
  *                                                              openebs-mounter read ... (see read.c)
@@ -724,18 +725,32 @@ static int write_to_directory(int syncs)
     return futimens(directory, NULL) < 0 || (syncs && fsync(directory) < 0) ? FAILED : 0;
 }
 
-/* Like resizeBalloon in balloon.ts. */
+/* btrfs shows allocated blocks in `df` only after its next commit, so a new container would see the whole size for 30 s. */
+static int show_first_balloon(int file)
+{
+    struct statfs system;
+    return fstatfs(file, &system) == 0 && system.f_type == BTRFS_SUPER_MAGIC ? fsync(file) : 0;
+}
+
+/*
+ * Sets the size of a balloon (balloon.ts). If the space is not sufficient, it keeps all that was free, and fails with ENOSPC.
+ * It does not sync a change: on a busy disk that takes many seconds, in which the balloon could not follow the pool.
+ */
 static int resize_balloon(const char *name, off_t wanted)
 {
     struct stat found;
     const int file = open(name, O_RDWR | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
-    if (file < 0 || fstat(file, &found) < 0)
+    /* An earlier resize that was killed may still be in its last system call. */
+    if (file < 0 || flock(file, LOCK_EX) < 0 || fstat(file, &found) < 0)
         return -1;
+    /* Starts again if the file has holes, because somebody has changed it. */
     off_t end = found.st_blocks * SECTOR_BYTES < found.st_size ? 0 : found.st_size;
     if (end > wanted)
         end = wanted;
+    /* Also frees blocks behind the end of the file, which an interrupted call has left. */
     if (ftruncate(file, end) < 0)
         return -1;
+    /* xfs allocates nothing at all if the space is not sufficient. So it is asked for less and less. */
     for (off_t step = wanted - end; end < wanted;) {
         if (step > wanted - end)
             step = wanted - end;
@@ -744,7 +759,9 @@ static int resize_balloon(const char *name, off_t wanted)
         else if (errno != ENOSPC || (step /= 2) < LEAST_STEP_BYTES)
             return -1;
     }
-    return 0;
+    if (flock(file, LOCK_UN) < 0 || (found.st_size == 0 && wanted > 0 && show_first_balloon(file) < 0))
+        return -1;
+    return close(file);
 }
 
 /* In a mount namespace of its own, so that the mount also ends if this process is killed. */
@@ -859,6 +876,15 @@ static int grow(const char *directory, const char *device, const char *bytes)
     return FAILED;
 }
 
+/* Prints only the reason for a failure. */
+static int balloon(const char *name, const char *bytes)
+{
+    if (resize_balloon(name, atoll(bytes)) == 0)
+        return 0;
+    puts(strerror(errno));
+    return FAILED;
+}
+
 int main(int count, char **arguments)
 {
     if (count == 2 && strcmp(arguments[1], "hold") == 0)
@@ -880,6 +906,8 @@ int main(int count, char **arguments)
         return expose_file(arguments[2], arguments[3]);
     if (count == 5 && strcmp(arguments[1], "grow") == 0)
         return grow(arguments[2], arguments[3], arguments[4]);
+    if (count == 4 && strcmp(arguments[1], "balloon") == 0)
+        return balloon(arguments[2], arguments[3]);
     if (count >= 5 && strcmp(arguments[1], "copy") == 0)
         return copy_host_mount(arguments[2], arguments[3], arguments[4], arguments + 5);
     if (count == 5 && strcmp(arguments[1], "cover") == 0)
@@ -891,7 +919,7 @@ int main(int count, char **arguments)
     if (count >= 3 && strcmp(arguments[1], "confine") == 0)
         return run_confined(arguments + 2);
     if (count != 2) {
-        fprintf(stderr, "usage: openebs-mounter SOCKET | hold [DEVICE TYPE OPTIONS [BYTES]] | write | sync | freeze | grow ... | copy ... | cover ... | pool ... | read ... | confine ...\n");
+        fprintf(stderr, "usage: openebs-mounter SOCKET | hold [DEVICE TYPE OPTIONS [BYTES]] | write | sync | freeze | grow ... | balloon ... | copy ... | cover ... | pool ... | read ... | confine ...\n");
         return 2;
     }
     const int listener = start_listening(arguments[1]);

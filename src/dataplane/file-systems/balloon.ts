@@ -8,7 +8,7 @@ import { type FileHandle, lstat, open, readdir, readFile, rename, statfs } from 
 import path from 'node:path';
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
-import { mustRun, reportsErrno } from '../command.js';
+import { mustRun } from '../command.js';
 import type { MountEntry } from '../mounts/mount-info.js';
 import { ext4BlocksForRoot, writeSetting } from '../sysfs.js';
 
@@ -39,7 +39,6 @@ export interface Files {
 export const BALLOON = '.balloon';
 /** Does not follow links, because the backing file may come from an untrusted source. */
 const OPEN = constants.O_RDWR | constants.O_CREAT | constants.O_NOFOLLOW | constants.O_NONBLOCK;
-const MIN_STEP_BYTES = 2 ** 20;
 const BTRFS = '/sys/fs/btrfs';
 /**
  * btrfs writes changed metadata to other blocks before it frees the old ones, so it may need as much space again. It allocates
@@ -99,44 +98,15 @@ export async function limitUnwritten(
 }
 
 /**
- * Sets the size of the balloon. Its blocks count, not the size of the file: xfs and btrfs set the size only after they have allocated all blocks.
+ * Sets the size of the balloon. One program does all of it, and is killed when ctx.signal aborts. So a resize that was given up
+ * cannot undo a later one.
  * @throws `internal` if the file system does not have that much space: the balloon then has all that was free
  */
 export async function resizeBalloon(ctx: Ctx, mountpoint: string, bytes: number): Promise<void> {
-  const handle = await openBalloon(mountpoint);
-  try {
-    const { size, blocks } = await handle.stat();
-    // Starts again if the file has holes, because somebody has changed it.
-    const kept = blocks * 512 < size ? 0 : Math.min(size, bytes);
-    // Also frees blocks behind the end of the file, which an interrupted call has left.
-    await handle.truncate(kept);
-    if (bytes > kept) await grow(ctx, handle, kept, bytes);
-  } finally {
-    await handle.close();
-  }
-}
-
-/**
- * If the space is not sufficient, xfs allocates nothing at all. So it is asked for less and less, because somebody may be
- * writing. Keeps what it got, also after a timeout: ext4 needs seconds for a terabyte.
- */
-async function grow(ctx: Ctx, handle: FileHandle, from: number, to: number): Promise<void> {
-  // Node.js cannot allocate blocks, but fallocate(1) can. This path names the open file, even if somebody has replaced it.
-  const openFile = `/proc/${String(process.pid)}/fd/${String(handle.fd)}`;
-  let end = from;
-  for (let step = to - from; end < to;) {
-    const length = Math.min(step, to - end);
-    try {
-      await mustRun(ctx, 'fallocate', ['--offset', String(end), '--length', String(length), openFile]);
-      end += length;
-    } catch (reason) {
-      const { blocks } = await handle.stat();
-      end = Math.max(end, Math.min(to, blocks * 512));
-      await handle.truncate(end);
-      step = Math.floor(length / 2);
-      if (step < MIN_STEP_BYTES || !reportsErrno(reason, 'ENOSPC')) throw reason;
-    }
-  }
+  await makeBalloon(mountpoint);
+  // That can take long in a frozen file system.
+  ctx.signal.throwIfAborted();
+  await mustRun(ctx, 'openebs-mounter', ['balloon', path.join(mountpoint, BALLOON), String(bytes)]);
 }
 
 /** Measures the free and used space of a mounted file system, and its balloon. */

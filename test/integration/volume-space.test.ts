@@ -1,17 +1,23 @@
 /** What volumes can take from their disk, and their balloons: measured on real file systems. */
 import { execFile } from 'node:child_process';
-import { mkdir, mkdtemp, rename, rm, stat, truncate, writeFile } from 'node:fs/promises';
+import { mkdir, mkdtemp, readFile, rename, rm, stat, statfs, truncate, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { promisify } from 'node:util';
-import { expect, it, onTestFinished } from 'vitest';
-import { createFileSystems } from '../../../../src/dataplane/file-systems/file-systems.js';
-import { createHostPaths } from '../../../../src/dataplane/host-paths.js';
-import { backingFile } from '../../../../src/dataplane/store/file/layout.js';
-import { readUsage } from '../../../../src/dataplane/store/file/usage.js';
-import { volumeSpace } from '../../../../src/volumes/space/balloon-plan.js';
-import { defaultOptions } from '../../../fakes/volume.js';
-import { ctx } from '../../../fakes/volume-host.js';
+import { afterAll, expect, it, onTestFinished, vi } from 'vitest';
+import { createFileSystems } from '../../src/dataplane/file-systems/file-systems.js';
+import { createHostPaths } from '../../src/dataplane/host-paths.js';
+import { backingFile } from '../../src/dataplane/store/file/layout.js';
+import { readUsage } from '../../src/dataplane/store/file/usage.js';
+import { volumeSpace } from '../../src/volumes/space/balloon-plan.js';
+import { defaultOptions } from '../fakes/volume.js';
+import { ctx } from '../fakes/volume-host.js';
+import { provideProgram } from '../support/sanitizers.js';
+
+const programs = await mkdtemp(path.join(tmpdir(), 'programs-'));
+await provideProgram('openebs-mounter', programs);
+vi.stubEnv('PATH', `${programs}:${process.env['PATH'] ?? ''}`);
+afterAll(() => rm(programs, { recursive: true }));
 
 const MIB = 2 ** 20;
 const GIB = 2 ** 30;
@@ -149,6 +155,28 @@ it.each<[type: Type, sizeBytes: number, mkfs: string[], keptBlocks?: number]>([
   await write('file', 40 * MIB);
   await sync();
   await expect(write('more', 20 * MIB)).rejects.toThrow('no space left on device');
+});
+
+it('a balloon grows without a flush, which would wait for a busy disk', async () => {
+  const { resize, sync, mountpoint } = await mountNew('ext4', 512 * MIB);
+  await run('mount', '-o', 'remount,commit=600,noinit_itable', mountpoint);
+  const device = path.basename(await run('findmnt', '--noheadings', '--output', 'SOURCE', mountpoint));
+  const flushes = async () =>
+    Number((await readFile(`/sys/block/${device}/stat`, 'utf8')).trim().split(/ +/)[15]);
+  await resize(100 * MIB);
+  await sync();
+  const before = await flushes();
+  await resize(200 * MIB);
+  expect(await flushes()).toBe(before);
+  await sync();
+  expect(await flushes()).toBeGreaterThan(before);
+});
+
+it.each(types)('df shows the first balloon in %s at once', async (type) => {
+  const { resize, mountpoint } = await mountNew(type, 10 * GIB);
+  await resize(8 * GIB);
+  const { bavail, bsize } = await statfs(mountpoint);
+  expect(bavail * bsize).toBeLessThan(2 * GIB);
 });
 
 it.each(types)('a balloon in %s works again after somebody has changed its file', async (type) => {
