@@ -39,8 +39,9 @@ test('writers on another host get "no space" when the pool is full, and continue
   const fill = 'dd if=/dev/zero of=/data/big bs=1M conv=fsync';
   const filled = await Promise.all(kinds.map((fs) => using.docker('exec', `on-${fs}`, 'sh', '-c', fill)));
   for (const { stderr } of filled) expect(stderr).toMatch(/No space left on device/);
+  // The shell's own echo reports each failure as "I/O error". cat names the cause.
   for (const fs of kinds)
-    await inside(using, `on-${fs}`, 'rm /data/big; echo more > /data/more; sync /data/more');
+    await inside(using, `on-${fs}`, 'rm /data/big; echo more | cat > /data/more; sync /data/more');
   for (const fs of kinds) {
     await using.ok('rm', '-f', `on-${fs}`);
     expect(await runOn(storing, fs, 'cat /data/note /data/more')).toBe('kept\nmore');
