@@ -732,6 +732,18 @@ static int show_first_balloon(int file)
     return fstatfs(file, &system) == 0 && system.f_type == BTRFS_SUPER_MAGIC ? fsync(file) : 0;
 }
 
+/* After a failed allocation, xfs has its blocks behind the end of the file, where the next resize would free them. */
+static int keep_allocated(int file, off_t *end, off_t wanted)
+{
+    struct stat found;
+    if (fstat(file, &found) < 0)
+        return -1;
+    const off_t allocated = found.st_blocks * SECTOR_BYTES;
+    if (allocated > *end)
+        *end = allocated < wanted ? allocated : wanted;
+    return ftruncate(file, *end);
+}
+
 /*
  * Sets the size of a balloon (balloon.ts). If the space is not sufficient, it keeps all that was free, and fails with ENOSPC.
  * It does not sync a change: on a busy disk that takes many seconds, in which the balloon could not follow the pool.
@@ -756,7 +768,7 @@ static int resize_balloon(const char *name, off_t wanted)
             step = wanted - end;
         if (fallocate(file, 0, end, step) == 0)
             end += step;
-        else if (errno != ENOSPC || (step /= 2) < LEAST_STEP_BYTES)
+        else if (errno != ENOSPC || keep_allocated(file, &end, wanted) < 0 || (step /= 2) < LEAST_STEP_BYTES)
             return -1;
     }
     if (flock(file, LOCK_UN) < 0 || (found.st_size == 0 && wanted > 0 && show_first_balloon(file) < 0))
