@@ -72,7 +72,7 @@ export class RemoteBalloons {
   #update(names?: readonly string[]): void {
     const { records, node } = this.#deps;
     const ctx = this.#life;
-    if (ctx === null) return;
+    if (ctx === null || ctx.signal.aborted) return;
     this.#resetReleased(ctx);
     for (const volume of records.volumes()) {
       if (names?.includes(volume.name) === false || records.holder(volume.id) !== node) continue;
