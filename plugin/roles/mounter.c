@@ -745,6 +745,16 @@ static int keep_allocated(int file, off_t *end, off_t wanted)
 }
 
 /*
+ * Half of what is missing, until that is little. A request for all free space loses against a writer, and btrfs refuses it only
+ * after a commit. On a busy disk the resize is given up by then, so it must have got most of its blocks before.
+ */
+static off_t next_step(off_t missing)
+{
+    const off_t half = missing / 2 / LEAST_STEP_BYTES * LEAST_STEP_BYTES;
+    return half > 0 ? half : missing;
+}
+
+/*
  * Sets the size of a balloon (balloon.ts). If the space is not sufficient, it keeps all that was free, and fails with ENOSPC.
  * It does not sync a change: on a busy disk that takes many seconds, in which the balloon could not follow the pool.
  */
@@ -764,8 +774,8 @@ static int resize_balloon(const char *name, off_t wanted)
         return -1;
     /* xfs allocates nothing at all if the space is not sufficient. So it is asked for less and less. */
     for (off_t step = wanted - end; end < wanted;) {
-        if (step > wanted - end)
-            step = wanted - end;
+        if (step > next_step(wanted - end))
+            step = next_step(wanted - end);
         if (fallocate(file, 0, end, step) == 0)
             end += step;
         else if (errno != ENOSPC || keep_allocated(file, &end, wanted) < 0 || (step /= 2) < LEAST_STEP_BYTES)
