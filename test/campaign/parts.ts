@@ -130,7 +130,8 @@ export const parts: readonly Part[] = [
   { name: 'release', isLight: true, steps: [folder('release')] },
   { name: 'sleep', steps: [folder('sleep')] },
   { name: 'undo', steps: [folder('undo'), shortBench('postgres')] },
-  { name: 'volumes', steps: [folder('volumes')] },
+  // User-Mode Linux is slow and has one processor: beside other tests, its etcd did not answer in time.
+  { name: 'volumes', steps: [folder('volumes'), folder('own-kernel')] },
   { name: 'waiting', steps: [folder('waiting')] },
   { name: 'registrator', steps: [folder('registrator', { REGISTRATOR_KILLS: '60' })] },
   // Needs both processors, so it comes last.
