@@ -27,7 +27,7 @@ import {
   type IsDeviceInUse,
   waitUntilUnused,
 } from './access.js';
-import { missingDeviceError, type NeededDevice } from '../missing-device.js';
+import { MissingDeviceError, type NeededDevice } from '../missing-device.js';
 
 const DEVICES: readonly NeededDevice[] = ['/dev/fuse', '/dev/loop-control'];
 const BOOT_ID = '/proc/sys/kernel/random/boot_id';
@@ -119,7 +119,7 @@ function explainMissingDevice(reason: unknown): AppError {
   const failure = AppError.from(reason);
   const isFromEngine = statusOf(failure.cause) !== undefined;
   const missing = DEVICES.find((device) => isFromEngine && String(failure.cause).includes(device));
-  return missing === undefined ? failure : missingDeviceError(missing, reason);
+  return missing === undefined ? failure : new MissingDeviceError(missing, reason);
 }
 
 function busyError(device: string): AppError {

@@ -16,7 +16,7 @@ import { AppError } from '../../errors.js';
 import { sleep, unlessAborted } from '../../lib/sleep.js';
 import { runCommand } from '../command.js';
 import type { HostPaths } from '../host-paths.js';
-import { missingDeviceError } from '../missing-device.js';
+import { MissingDeviceError } from '../missing-device.js';
 import { readLine, hold, silentDeviceError, growInitiator, isHolding } from '../roles/role-client.js';
 import { initiatorName, KEEPER_NAME } from '../roles/role-container.js';
 
@@ -375,7 +375,7 @@ function parseAnswer(line: string): string {
   if (code === '0') return text;
   if (code === LOCKED) throw new AppError('in_use', text);
   if (code === CANNOT_OPEN) throw new CannotOpenError(text);
-  if (code === NO_LOOP_DRIVER) throw missingDeviceError('/dev/loop-control', text);
+  if (code === NO_LOOP_DRIVER) throw new MissingDeviceError('/dev/loop-control', text);
   throw new AppError(
     'internal',
     text || `${PROGRAM}, the plugin's program that mounts volumes, ended without an answer: try again`,

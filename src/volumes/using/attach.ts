@@ -9,6 +9,7 @@
  *   attachment before it admits the new one (Target.pm).
  */
 import { type Ctx, withDeadline } from '../../context.js';
+import { MissingDeviceError } from '../../dataplane/missing-device.js';
 import { SameNodeIdError } from '../../dataplane/roles/role-client.js';
 import type { Admission } from '../../dataplane/targets/targets.js';
 import { AppError, hasCode } from '../../errors.js';
@@ -186,6 +187,8 @@ async function attachOverNetwork(ctx: Ctx, deps: VolumeDeps, wanted: WantedVolum
   await attachUnlessMoved(ctx, deps, wanted).catch((reason: unknown) => {
     const failure = AppError.from(reason);
     if (failure instanceof SameNodeIdError) throw usedByCloneError(wanted.volume.name, deps.node);
+    // A recorded problem cannot be its cause, and may name a device that the user has just added.
+    if (failure instanceof MissingDeviceError) throw failure;
     const { target, volume } = wanted;
     const problem = target && (unavailableHostProblem(deps, target) ?? problemOfHost(deps, target));
     if (!problem) throw failure;
