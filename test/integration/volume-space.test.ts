@@ -5,6 +5,7 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { promisify } from 'node:util';
 import { afterAll, expect, it, onTestFinished, vi } from 'vitest';
+import { resizeBalloon } from '../../src/dataplane/file-systems/balloon.js';
 import { createFileSystems } from '../../src/dataplane/file-systems/file-systems.js';
 import { createHostPaths } from '../../src/dataplane/host-paths.js';
 import { backingFile } from '../../src/dataplane/store/file/layout.js';
@@ -170,6 +171,20 @@ it('a balloon grows without a flush, which would wait for a busy disk', async ()
   expect(await flushes()).toBe(before);
   await sync();
   expect(await flushes()).toBeGreaterThan(before);
+});
+
+it('a resize that was given up in a frozen file system changes nothing after the thaw', async () => {
+  const { measure, resize, mountpoint } = await mountNew('ext4', 512 * MIB);
+  await resize(200 * MIB);
+  await run('fsfreeze', '--freeze', mountpoint);
+  const caller = new AbortController();
+  const givenUp = resizeBalloon({ ...ctx, signal: caller.signal }, mountpoint, 100 * MIB).catch(
+    (reason: unknown) => reason,
+  );
+  caller.abort();
+  await run('fsfreeze', '--unfreeze', mountpoint);
+  expect(await givenUp).toBeInstanceOf(Error);
+  expect((await measure()).balloon / MIB).toBeCloseTo(200, 0);
 });
 
 it.each(types)('df shows the first balloon in %s at once', async (type) => {
