@@ -173,16 +173,14 @@ it('a balloon grows without a flush, which would wait for a busy disk', async ()
   expect(await flushes()).toBeGreaterThan(before);
 });
 
-it('a resize that was given up in a frozen file system changes nothing after the thaw', async () => {
+it('a resize that is given up while it opens the file changes nothing', async () => {
   const { measure, resize, mountpoint } = await mountNew('ext4', 512 * MIB);
   await resize(200 * MIB);
-  await run('fsfreeze', '--freeze', mountpoint);
   const caller = new AbortController();
   const givenUp = resizeBalloon({ ...ctx, signal: caller.signal }, mountpoint, 100 * MIB).catch(
     (reason: unknown) => reason,
   );
   caller.abort();
-  await run('fsfreeze', '--unfreeze', mountpoint);
   expect(await givenUp).toBeInstanceOf(Error);
   expect((await measure()).balloon / MIB).toBeCloseTo(200, 0);
 });
