@@ -46,9 +46,11 @@ export interface EtcdOptions {
   /** The certificates of each member: one for connections with clients, one for connections with other members. */
   tlsOf?: (index: number) => { readonly client: TestEtcdTls; readonly peer: TestEtcdTls };
   flags?: string[];
+  /** Path of the executable. Default: the etcd that is installed on this machine. */
+  program?: string;
 }
 
-const program = '/usr/bin/etcd';
+const INSTALLED = '/usr/bin/etcd';
 
 export async function startEtcd(options: EtcdOptions = {}): Promise<TestEtcd> {
   const [member] = await startMembers(1, options);
@@ -57,7 +59,7 @@ export async function startEtcd(options: EtcdOptions = {}): Promise<TestEtcd> {
 
 /** Starts the members of one cluster. */
 export async function startMembers(count: number, options: EtcdOptions = {}): Promise<TestEtcd[]> {
-  if (!existsSync(program)) throw new Error(`${program} is missing: run apt-get install etcd-server`);
+  if (!existsSync(INSTALLED)) throw new Error(`${INSTALLED} is missing: run apt-get install etcd-server`);
   const ports = await freePorts(2 * count);
   const scheme = options.tlsOf ? 'https' : 'http';
   const peers = Array.from(
@@ -114,7 +116,7 @@ async function createMember(port: number, options: EtcdOptions, flags: string[])
     endpoint,
     port,
     async start() {
-      child = spawn(program, [
+      child = spawn(options.program ?? INSTALLED, [
         ...['--data-dir', directory, '--listen-client-urls', endpoint, '--advertise-client-urls', endpoint],
         ...flags,
         ...(options.tls ? tlsFlags(options.tls) : []),
@@ -157,7 +159,7 @@ function tlsFlags({ ca, certificate, key }: TestEtcdTls): string[] {
 async function untilServing(child: ChildProcess, output: () => string): Promise<void> {
   for (let waited = 0; waited < 30_000; waited += 50) {
     if (child.exitCode !== null) throw new Error(`etcd exited during its start:\n${output()}`);
-    if (/serving (insecure )?client requests/.test(output())) return;
+    if (/serving (insecure )?client (requests|traffic)/.test(output())) return;
     await delay(50);
   }
   throw new Error(`etcd does not serve after 30 s:\n${output()}`);

@@ -12,6 +12,7 @@ import { createRandom } from '../../support/random.js';
 import { leaderOf, type TestEtcd } from '../../support/etcd.js';
 import { sleep, waitFor } from '../../support/exec.js';
 import type { LabHost } from '../../support/lab.js';
+import { repository } from '../../support/lab-seed.js';
 import {
   claimOf,
   deleteKey,
@@ -156,7 +157,9 @@ describe('the registrator', () => {
   });
 
   it('registers all changes after it was suspended while the history of etcd was compacted', async (context) => {
-    const { etcd, registrator } = await begin(context);
+    // The plugin's own etcd: one from before April 2024, as in Debian 12, can skip the notice of the compaction (docs/cluster.md).
+    const program = join(repository, 'build/image/usr/bin/etcd');
+    const { etcd, registrator } = await begin(context, { program });
     await prepareChanges();
     const process = await registrator({ LEASE: '2m' }).start();
     await process.ready();
@@ -164,7 +167,6 @@ describe('the registrator', () => {
     const staying = await findPermanentKeys(etcd, 'stays');
     const taken = await findPermanentKeys(etcd, 'net1');
 
-    // With an etcd from before April 2024 this can fail on a busy machine: it may skip the notice of the compaction (docs/cluster.md).
     process.signal('SIGSTOP');
     // More data than fits into the buffers of etcd and the network while the watch does not read. So etcd must read the changes
     // from its history.
