@@ -158,9 +158,8 @@ async function wakeMs(other: LabHost, Name: string): Promise<number> {
   return ms;
 }
 
-async function startMs(on: LabHost, areAsleep: boolean): Promise<number> {
+async function startMs(on: LabHost): Promise<number> {
   const binds = EIGHT.flatMap((volume) => ['-v', `${volume}:/${volume}`]);
-  if (areAsleep) await untilAsleep(host, ...EIGHT);
   const ms = await timedMs(() => on.ok('run', '-d', '--name', 'eight', ...binds, 'lab'));
   await on.ok('rm', '-f', 'eight');
   await waitFor('the volumes are free', async () => {
@@ -224,7 +223,11 @@ test('measures mounts on another host', { timeout: 1_800_000 }, async () => {
     yardstick: `1.5 x docker run -d (${runMs.toFixed(0)} ms)`,
   });
   for (const areAsleep of [true, false]) {
-    const ms = await medianOf(() => startMs(other, areAsleep));
+    const ms = await medianOf(async () => {
+      // A first start wakes the VSMs, which can fall asleep while the yardstick is measured.
+      await (areAsleep ? untilAsleep(host, ...EIGHT) : startMs(other));
+      return startMs(other);
+    });
     const docker = await medianOf(() => plainStartMs(other, areAsleep));
     atMost(`eight volumes of another host, VSMs ${areAsleep ? 'asleep' : 'awake'}`, ms, {
       goal: 1.5 * docker,
