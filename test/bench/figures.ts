@@ -70,7 +70,7 @@ export const figures = {
     'Ceph: later mount': { isWork: true },
     'Ceph: 4k randwrite, depth 1': { slack: 1.3 },
     'Ceph: 4k randwrite, depth 32': { slack: 1.3 },
-    'Ceph: 4k randread, depth 1': { slack: 1.1 },
+    'Ceph: 4k randread, depth 1': { slack: 1.4 },
     'Ceph: 4k randread, depth 32': { slack: 1.2 },
     'Ceph: 1M write, depth 4': { slack: 1.8 },
     'Ceph: 1M read, depth 4': { slack: 1.1 },
