@@ -46,7 +46,7 @@ export interface EtcdOptions {
   /** The certificates of each member: one for connections with clients, one for connections with other members. */
   tlsOf?: (index: number) => { readonly client: TestEtcdTls; readonly peer: TestEtcdTls };
   flags?: string[];
-  /** Path of the executable. Default: the etcd that is installed on this machine. */
+  /** Path of the executable in build/image. Default: the etcd that is installed on this machine. */
   program?: string;
 }
 
@@ -59,7 +59,9 @@ export async function startEtcd(options: EtcdOptions = {}): Promise<TestEtcd> {
 
 /** Starts the members of one cluster. */
 export async function startMembers(count: number, options: EtcdOptions = {}): Promise<TestEtcd[]> {
-  if (!existsSync(INSTALLED)) throw new Error(`${INSTALLED} is missing: run apt-get install etcd-server`);
+  const { program = INSTALLED } = options;
+  const remedy = program === INSTALLED ? 'apt-get install etcd-server' : 'make image';
+  if (!existsSync(program)) throw new Error(`${program} is missing: run ${remedy}`);
   const ports = await freePorts(2 * count);
   const scheme = options.tlsOf ? 'https' : 'http';
   const peers = Array.from(
