@@ -27,6 +27,9 @@
 
 enum { THREADS = 4 };
 
+/* The page cache allocates and clears as much at once as a write has. That is slow for a whole window. */
+enum { WRITE_BYTES = 128 * 1024 };
+
 /* The headers of Linux lack these (struct xfs_fsop_geom_v1 in fs/xfs/libxfs/xfs_fs.h). */
 struct xfs_features {
     uint64_t before[11];
@@ -163,7 +166,7 @@ static ssize_t write_window(struct copy *copy, const char *window, size_t length
     ssize_t written = 0;
     for (size_t end = 0; end < length;) {
         const size_t at = end_of_run(window, end, length, 1);
-        end = end_of_run(window, at, length, 0);
+        end = end_of_run(window, at, length - at < WRITE_BYTES ? length : at + WRITE_BYTES, 0);
         if (write_all(copy->file, window + at, end - at, start + at) < 0)
             return -1;
         written += end - at;
