@@ -195,7 +195,9 @@ export class LocalVolumeService implements VolumeService {
   }
 
   async get(caller: Ctx, name: string): Promise<VolumeView> {
-    if (!this.#viewFromCache(name)) await this.#lookUp(caller, name);
+    const cached = this.#viewFromCache(name);
+    if (cached && !isChanging(cached)) return cached;
+    if (!cached) await this.#lookUp(caller, name);
     await this.#waitUntilSettled(caller, name);
     const found = this.#viewFromCache(name);
     if (found) return found;
@@ -220,11 +222,8 @@ export class LocalVolumeService implements VolumeService {
    */
   async #waitUntilSettled({ signal }: Ctx, name: string): Promise<void> {
     const endsAt = performance.now() + SETTLE_MS;
-    const isChanging = () => {
-      const { state, clone } = this.#viewFromCache(name)?.status ?? {};
-      return state === 'removing' || (state === 'creating' && clone === undefined);
-    };
-    while (isChanging() && !signal.aborted && performance.now() < endsAt) await sleep(POLL_MS, signal);
+    while (isChanging(this.#viewFromCache(name)) && !signal.aborted && performance.now() < endsAt)
+      await sleep(POLL_MS, signal);
   }
 
   list(): readonly ListedVolume[] {
@@ -269,4 +268,9 @@ export class LocalVolumeService implements VolumeService {
       return unreadable ? viewUnreadable(unreadable) : null;
     }
   }
+}
+
+function isChanging(view: VolumeView | null): boolean {
+  const { state, clone } = view?.status ?? {};
+  return state === 'removing' || (state === 'creating' && clone === undefined);
 }
