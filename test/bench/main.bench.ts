@@ -222,7 +222,8 @@ test('measures lookups of a thousand volumes while etcd is stopped', async () =>
   );
   await host.ok('kill', 'openebs-etcd');
   const calls: [method: string, rounds: number, body: (round: number) => unknown][] = [
-    ['Get', sized(500, 20), (round) => ({ Name: `many-${String(round)}` })],
+    // Enough calls for a few seconds, so that one busy moment does not decide their p99.
+    ['Get', sized(2000, 20), (round) => ({ Name: `many-${String(round % MANY)}` })],
     ['List', sized(200, 20), () => ({})],
     ['Capabilities', sized(500, 20), () => ({})],
   ];
