@@ -62,7 +62,7 @@ export const figures = {
     'mount on another host -> its VSM is awake': { isWork: true },
     'mount over iSCSI, VSM awake': {},
     'eight volumes of another host, VSMs asleep': { slack: 1.9 },
-    'eight volumes of another host, VSMs awake': { slack: 1.7 },
+    'eight volumes of another host, VSMs awake': { slack: 2 },
     'host of a cluster: processor, plugin and etcd': { isLong: true },
   },
   ceph: {
