@@ -43,6 +43,8 @@ import { engineFolder, repository, seedEngineData } from './lab-seed.js';
 // Commands on a lab host use its own engine, whatever the machine uses.
 delete process.env['DOCKER_HOST'];
 process.env['DOCKER_CONTEXT'] = 'default';
+/** The environment for a Node program that downloads something. A proxy can have its own certificate authority. */
+export const DOWNLOAD_ENV = { NODE_EXTRA_CA_CERTS: process.env['NODE_EXTRA_CA_CERTS'] ?? '' };
 // Lab hosts call no server of the internet, and Node would parse these certificates at each start.
 delete process.env['NODE_EXTRA_CA_CERTS'];
 

@@ -2,6 +2,7 @@
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { execOk } from './exec.js';
+import { DOWNLOAD_ENV } from './lab.js';
 import { cached, hashOf } from './lab-seed.js';
 
 /** Returns a folder in which a program can import the package. It is no dependency, because it brings 170 others. */
@@ -12,6 +13,7 @@ export function withTestcontainers(): Promise<string> {
     writeFileSync(join(cwd, 'package.json'), '{}');
     await execOk('npm', ['install', '--ignore-scripts', '--no-audit', '--no-fund', wanted], {
       timeoutMs: 600_000,
+      env: DOWNLOAD_ENV,
       cwd,
     });
   });
