@@ -62,6 +62,8 @@ afterAll(async () => {
   life.abort();
   stopContainer();
   run('losetup', '--detach', device);
+  // The kernel detaches a loop device only at its last close.
+  await waitFor('the device is detached', () => run('losetup', '-j', join(pool, 'disk.img')) === '');
   run('umount', pool);
   rmSync(root, { recursive: true });
 });
