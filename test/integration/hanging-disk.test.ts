@@ -52,6 +52,8 @@ afterAll(async () => {
   life.abort();
   await keeper?.kill();
   run('losetup', '--detach', device);
+  // The kernel detaches a loop device only at its last close.
+  await waitFor('the device is detached', () => run('losetup', '-j', join(pool, 'disk.img')) === '');
   run('umount', pool);
   rmSync(root, { recursive: true });
 });
