@@ -112,7 +112,7 @@ export function testLostHost(lab: FailoverLab, places: () => Places): void {
   );
 
   test('trap 5: the host flaps: short outages move nothing, and long ones move the shop once', async () => {
-    const { active, standby, number } = places();
+    const { active, third, number } = places();
     const flap = async (downMs: number, upMs: number) => {
       await active.cut();
       await sleep(downMs);
@@ -121,7 +121,14 @@ export function testLostHost(lab: FailoverLab, places: () => Places): void {
     };
     for (let round = 0; round < 4; round += 1) await flap(3000, 6000);
     await expectShop(lab, active, number);
-    for (let round = 0; round < 2; round += 1) await flap(BEYOND_FAILOVER_MS, 10_000);
+    // If an outage interrupts its check of the standby, the host chooses another one. While it is cut off, the choice is fixed.
+    await active.cut();
+    const [record] = await Promise.all([
+      lab.untilRecord(third, 'the shop has not moved yet', ({ node }) => node === active.name),
+      flap(BEYOND_FAILOVER_MS, 10_000),
+    ]);
+    const standby = lab.hosts.find(({ name }) => name === record.standby) ?? expect.fail('no standby');
+    await flap(BEYOND_FAILOVER_MS, 10_000);
     await lab.untilCleared(active);
     await expectShop(lab, standby, number + 1);
   });
