@@ -1,4 +1,4 @@
-import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest';
 import { LONG_WAIT_MS, exec, failure, waitFor } from '../../support/exec.js';
 import { liveRestore, type LabHost } from '../../support/lab.js';
 import {
@@ -104,6 +104,15 @@ describe('while a container writes', () => {
     await createVolume(host, 'loaded', { access: 'iscsi' });
     const { id } = await statusOf(host, 'loaded');
     [target, initiator] = [`openebs-target-${id}`, `openebs-initiator-${id}`];
+  });
+
+  beforeEach(({ onTestFailed }) => {
+    const start = host.log().length;
+    onTestFailed(async () => {
+      console.log(host.log().slice(start));
+      // The next tests need its name and its volume.
+      await host.docker('rm', '-f', 'writer');
+    });
   });
 
   test('"docker stop" of a target drains it first, and the plugin restarts it and reports the repair', async () => {
