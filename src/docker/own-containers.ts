@@ -11,8 +11,8 @@ import type { CephImage } from './ceph-image.js';
 import { call, CALL_TIMEOUT_MS, orAbsent, statusOf } from './engine-call.js';
 import type { OwnImage } from './own-image.js';
 
-/** running: the container was running. woken: it was asleep. created: there was none. replaced: a stopped one was replaced. */
-export type Ensured = 'running' | 'woken' | 'created' | 'replaced';
+/** Called with `created` if there was no container, and with `replaced` if the new one replaces a stopped one. */
+export type OnCreate = (how: 'created' | 'replaced') => void;
 
 /** How one of the plugin's own containers is created. */
 export interface ContainerSpec {
@@ -90,24 +90,25 @@ export class OwnContainers {
   /**
    * Makes sure that a container of the plugin's image runs under this name. Creates a missing container, and recreates one that
    * does not run. Idempotent.
+   * @param onCreate is called before a new container starts, because the engine finishes a start even if this call times out
    */
-  async ensureContainer(ctx: Ctx, spec: ContainerSpec): Promise<Ensured> {
+  async ensureContainer(ctx: Ctx, spec: ContainerSpec, onCreate?: OnCreate): Promise<void> {
     const options = await this.#optionsOf(ctx, spec);
     return call(ctx, `run container ${spec.name}`, async (abortSignal) => {
-      if (spec.canSleep === true && (await this.#wake(spec, options, abortSignal))) return 'woken';
+      if (spec.canSleep === true && (await this.#wake(spec, options, abortSignal))) return;
       const container = this.#docker.getContainer(spec.name);
       const found = await this.#create(options, abortSignal);
       if (found) {
         const isRunning = found.State.Running && !found.State.Restarting && isCreatedByPlugin(found, spec);
-        if (isRunning && (await hasProcesses(container, abortSignal))) return 'running';
+        if (isRunning && (await hasProcesses(container, abortSignal))) return;
         // The container does not run, or the plugin did not create it. Replaces it instead of starting it, because an older
         // version of the plugin may have created it with another configuration.
         await stopAndRemove(container, 0, abortSignal);
         await this.#create(options, abortSignal);
       }
+      onCreate?.(found ? 'replaced' : 'created');
       await failPoint('after container create');
       await container.start({ abortSignal });
-      return found ? 'replaced' : 'created';
     });
   }
 

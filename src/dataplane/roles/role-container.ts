@@ -15,7 +15,7 @@ import { rm } from 'node:fs/promises';
 import path from 'node:path';
 import type { Ctx } from '../../context.js';
 import type { Engine } from '../../docker/engine.js';
-import type { ContainerSpec, Ensured } from '../../docker/own-containers.js';
+import type { ContainerSpec, OnCreate } from '../../docker/own-containers.js';
 import { AppError, type ErrorCode } from '../../errors.js';
 import { SPEC_DIRECTORY } from '../../lib/container-labels.js';
 import { failPoint } from '../../lib/fail-points.js';
@@ -74,7 +74,7 @@ export interface RoleContainer {
 
 type Work = () => Promise<void>;
 
-/** Called after the plugin has repaired a container that should have been running. */
+/** Called after the plugin has recreated a container that should have been running. Its start can still fail. */
 export type OnRepair = (container: ContainerSpec, what: string) => void;
 
 const REPAIRS = {
@@ -252,8 +252,10 @@ async function ensure(
     const wasAsleep = await hasEntry(marker);
     if (!status) {
       const full = withSpecDirectory(wanted, paths);
-      const done = await startContainer(ctx, engine, full, directory);
-      if (existed && !wasAsleep && done !== 'running' && done !== 'woken') onRepair(full, REPAIRS[done]);
+      const onCreate: OnCreate = (how) => {
+        if (existed && !wasAsleep) onRepair(full, REPAIRS[how]);
+      };
+      await startContainer(ctx, full, { engine, directory, onCreate });
     }
     if (wasAsleep) await rm(marker, { force: true });
     starting += 1;
@@ -267,21 +269,20 @@ async function ensure(
  */
 async function startContainer(
   ctx: Ctx,
-  engine: Engine,
   spec: ContainerSpec,
-  directory: string,
-): Promise<Ensured> {
+  { engine, directory, onCreate }: { engine: Engine; directory: string; onCreate: OnCreate },
+): Promise<void> {
   let ping = engine.answers(ctx);
   for (;;) {
     // An engine that is starting accepts a call but delays the answer, so this keeps checking the role meanwhile.
     const isUp = await Promise.race([ping, sleep(ENGINE_RETRY_MS, ctx.signal).then(() => null)]);
     if (isUp === true) {
       await failPoint('before container run');
-      const done = await engine.ensureContainer(ctx, spec);
+      await engine.ensureContainer(ctx, spec, onCreate);
       await failPoint('after container run');
-      return done;
+      return;
     }
-    if (await askRole(ctx, directory, 'status').catch(ignoreAfterAbort(ctx))) return 'running';
+    if (await askRole(ctx, directory, 'status').catch(ignoreAfterAbort(ctx))) return;
     if (ctx.signal.aborted) {
       throw new AppError(
         'unavailable',

@@ -70,6 +70,13 @@ const begins = (count: number) =>
     expect(begun).toHaveLength(count);
   });
 
+/** Returns how the container was created, or `running` if none was. */
+async function ensureWith(engine: Engine): Promise<string> {
+  let result = 'running';
+  await engine.ensureContainer(ctx, spec, (how) => (result = how));
+  return result;
+}
+
 /** Starts to create a container, and cancels the call before the engine has finished. */
 async function abandonCreation(): Promise<Engine> {
   const engine = createEngine(fake.socketPath, packedImage);
@@ -94,7 +101,7 @@ it('after a canceled creation, waits until the engine has created the container,
 
 it('a second request for a container that is being created does not create another one', async () => {
   const engine = await abandonCreation();
-  const second = engine.ensureContainer(ctx, spec);
+  const second = ensureWith(engine);
   begun[0]?.();
   await begins(2);
   begun[1]?.();
@@ -110,11 +117,25 @@ it('waits while an earlier process is creating a container with the same name', 
     else answer(response, 201, { Id: 'x' });
     begun.push(() => undefined);
   });
-  const made = engine.ensureContainer(ctx, spec);
+  const made = ensureWith(engine);
   await begins(2);
   taken = false;
   expect(await made).toBe('created');
   expect(did).toEqual(['started']);
+});
+
+it('reports a new container even if the call is canceled while the engine starts it', async () => {
+  const leaving = new AbortController();
+  fake.handle('POST', '/containers/role/start', () => {
+    leaving.abort();
+  });
+  const reported: string[] = [];
+  const engine = createEngine(fake.socketPath, packedImage);
+  const made = engine.ensureContainer({ ...ctx, signal: leaving.signal }, spec, (how) => reported.push(how));
+  await begins(1);
+  begun[0]?.();
+  await expect(made).rejects.toMatchObject({ code: 'canceled' });
+  expect(reported).toEqual(['created']);
 });
 
 it('a removal that times out while the container is being created is canceled and removes nothing', async () => {
@@ -138,7 +159,7 @@ it.each([
     fake.handle('GET', '/containers/role/top', (_request, response) => {
       answer(response, 500, { message });
     });
-    const made = createEngine(fake.socketPath, packedImage).ensureContainer(ctx, spec);
+    const made = ensureWith(createEngine(fake.socketPath, packedImage));
     await begins(1);
     begun[0]?.();
     if (expected === 'replaced') {

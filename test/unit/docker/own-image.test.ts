@@ -148,7 +148,7 @@ describe("the image of the plugin's containers", () => {
     answerCreations(404, 201);
     // Not `not_found`, which would mean that the volume does not exist.
     await expect(engine.ensureContainer(ctx, spec)).rejects.toMatchObject({ code: 'unavailable' });
-    expect(await engine.ensureContainer(ctx, spec)).toBe('created');
+    await engine.ensureContainer(ctx, spec);
     expect(used).toEqual([OURS, idOf(1)]);
   });
 });

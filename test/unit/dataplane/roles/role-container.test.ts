@@ -157,10 +157,10 @@ function runningEngine() {
   const started: { name: string; binds: unknown; environment: string }[] = [];
   const engine: Partial<Engine> = {
     answers: () => Promise.resolve(true),
-    ensureContainer: async (_ctx, spec) => {
+    ensureContainer: async (_ctx, spec, onCreate) => {
       started.push({ name: spec.name, binds: spec.binds, environment: JSON.stringify(spec) });
+      onCreate?.('created');
       await role.start();
-      return 'created' as const;
     },
   };
   return { engine, role, started };
@@ -270,7 +270,10 @@ describe('a role', () => {
     let starts = 0;
     const failing: Partial<Engine> = {
       answers: () => Promise.resolve(true),
-      ensureContainer: () => Promise.resolve(++starts === 1 ? 'created' : 'replaced'),
+      ensureContainer: () => {
+        starts += 1;
+        return Promise.resolve();
+      },
     };
     await expect(over(failing).ensure(within(10_000), wanted(1))).rejects.toMatchObject({
       code: 'deadline_exceeded',
@@ -328,7 +331,13 @@ describe('a role', () => {
     await role.stop();
     await over(engine).ensure(ctx, wanted(2));
     await role.stop();
-    const stopped = { ...engine, ensureContainer: () => role.start().then(() => 'replaced' as const) };
+    const stopped: Partial<Engine> = {
+      ...engine,
+      ensureContainer: async (_ctx, _spec, onCreate) => {
+        onCreate?.('replaced');
+        await role.start();
+      },
+    };
     await over(stopped).ensure(ctx, wanted(2));
     expect(repairs).toEqual([
       `${NAME} container was missing: recreated`,
