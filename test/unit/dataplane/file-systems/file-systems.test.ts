@@ -54,9 +54,8 @@ const fileSystems = createFileSystems({
   shutDown: () => Promise.reject(new Error('not used')),
   resizeBalloon: () => Promise.resolve(false),
   readHead: async (_ctx, device) => {
-    const handle = await open(device);
+    await using handle = await open(device);
     const { buffer } = await handle.read(Buffer.alloc(4096), 0, 4096, 0);
-    await handle.close();
     return buffer;
   },
 });
