@@ -56,39 +56,31 @@ function until(what: string, host: LabHost, ...args: string[]): Promise<unknown>
       const { code, stderr } = await host.docker(...args);
       if (code === 0) return true;
       if (/acknowledged|block \d+/.test(stderr)) throw new Error(`LOST ${stderr}`);
-      return false;
+      // A failed expectation means "not yet", and the timeout shows its message.
+      return expect.fail(stderr);
     },
     { timeoutMs: LONG_WAIT_MS, everyMs: 500 },
   );
 }
 
 async function move(volume: Moving, to: LabHost): Promise<void> {
-  const { name } = volume;
+  const { name, host: from } = volume;
   volume.acked = await ackedOf(volume);
   // Reads the log before and after the container stops: the writer acknowledges blocks until then, but `rm` also deletes the
   // log.
-  await volume.host.docker(...(random.below(2) === 0 ? ['rm', '-f', name] : ['stop', '-t', '1', name]));
+  await from.docker(...(random.below(2) === 0 ? ['rm', '-f', name] : ['stop', '-t', '1', name]));
   volume.acked = await ackedOf(volume);
-  await volume.host.docker('rm', '-f', name);
+  await from.docker('rm', '-f', name);
   volume.host = to;
   const check = ['check', '/data/blocks', String(volume.acked)];
   if (volume.acked > 0)
     await until(`${name} is complete on ${to.name}`, to, 'run', '--rm', ...whereBlocks(name), ...check);
-  await until(
-    `a container writes to ${name} on ${to.name}`,
-    ...([
-      to,
-      'run',
-      '-d',
-      '--name',
-      name,
-      '--restart',
-      'always',
-      ...whereBlocks(name),
-      'write',
-      '/data/blocks',
-    ] as const),
-  );
+  // The removals above fail while the host is cut off: a process whose writes wait cannot be killed.
+  await until(`${name} is removed on ${from.name}`, from, 'rm', '-f', name);
+  // Not `docker run`: after a failed mount, its container would keep the name from the next attempt.
+  const writer = ['--name', name, '--restart', 'always', ...whereBlocks(name), 'write', '/data/blocks'];
+  await until(`${name} is created on ${to.name}`, to, 'create', ...writer);
+  await until(`a container writes to ${name} on ${to.name}`, to, 'start', name);
 }
 
 /** A host that is unavailable must not disturb the volumes that another host has on its own disk. */
