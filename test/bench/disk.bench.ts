@@ -2,7 +2,7 @@
 import { afterAll, beforeAll, test } from 'vitest';
 import type { LabHost } from '../support/lab.js';
 import { createVolume, NO_TRASH, startIdle, startProductHost } from '../support/product.js';
-import { fio, JOBS, nameOf, unitOf, writeFile } from './fio.js';
+import { fio, type Job, JOBS, nameOf, unitOf, writeFile } from './fio.js';
 import { atLeast, atMost, median, report, sized, timedMs } from './table.js';
 
 const ROUNDS = sized(3, 1);
@@ -25,6 +25,17 @@ const MOUNT_LOOP = `
   mount -o loop,noinit_itable loop.img loop
   losetup --direct-io=on "$(findmnt -no SOURCE loop)"`;
 
+/** Returns the medians of the volume and of another container. They take turns, because the speed of a disk changes within seconds. */
+async function compareWith(other: string, job: Job): Promise<[number, number]> {
+  const ours: number[] = [];
+  const theirs: number[] = [];
+  for (let round = 0; round < ROUNDS; round += 1) {
+    ours.push(await fio(host, 'openebs', job));
+    theirs.push(await fio(host, other, job));
+  }
+  return [median(ours), median(theirs)];
+}
+
 test('measures reads and writes', async () => {
   await host.ok('volume', 'create', 'on-local');
   await createVolume(host, 'on-openebs', { size: '2G' });
@@ -39,7 +50,7 @@ test('measures reads and writes', async () => {
   }
   for (const job of JOBS) {
     const other = job.depth === 1 ? 'loop' : 'local';
-    const [ours, theirs] = [await fio(host, 'openebs', job), await fio(host, other, job)];
+    const [ours, theirs] = await compareWith(other, job);
     const directory = other === 'local' ? theirs : await fio(host, 'local', job);
     const loop = other === 'loop' ? `a loop device made by hand (${theirs.toFixed(0)}); ` : '';
     atLeast(`own host: ${nameOf(job)}`, ours, {
