@@ -152,8 +152,8 @@ test('case 4: a host does not start etcd with data that was copied from another 
   expect((await currentRoles()).ids).toEqual(ids);
 });
 
-test('case 4: a host that has the data of another member gets a new member', async () => {
-  const { voters } = await currentRoles();
+test('case 4: a member is replaced if its host has the data of another member', async () => {
+  const { voters, ids } = await currentRoles();
   const [victim, other] = voters as [LabHost, LabHost];
   const member = join(victim.lib, 'openebs/etcd/member');
   await disablePlugin(victim);
@@ -166,11 +166,15 @@ test('case 4: a host that has the data of another member gets a new member', asy
     () => existsSync(join(victim.lib, 'openebs/etcd/former')),
     { timeoutMs: LONG_WAIT_MS },
   );
-  await waitForVoters(other, 3);
+  const { members } = await waitForVoters(other, 3);
+  const kept = members.filter(({ id, peerUrl }) => ids.includes(`${id} ${peerUrl}`));
+  expect(voters.filter((host) => !runsOneOf(host, kept)).map(({ name }) => name)).toEqual([victim.name]);
 });
 
 test('case 19: the number of voters changes from three to five and back, one member at a time, while the leader stays and writes continue', async () => {
   const [a] = hosts as [LabHost];
+  // A host reports the members as of its last check, so this one may still show the learner of the previous test.
+  await waitForVoters(a, 3);
   const register = createRegister(
     '/cases-test/',
     hosts.map(({ address }) => `https://${address}:23790`),
