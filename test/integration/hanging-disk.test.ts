@@ -20,6 +20,7 @@ import { waitFor } from '../support/exec.js';
 import { provideKeeperPrograms, type RunningKeeper, startKeeper } from '../support/keeper.js';
 import { defaultOptions } from '../fakes/volume.js';
 import { storeMounter } from '../fakes/mounter.js';
+import { signalAll } from '../support/suspension.js';
 
 const root = mkdtempSync(join(tmpdir(), 'hanging-'));
 const paths = createHostPaths(root, join(root, 'mnt'));
@@ -92,7 +93,7 @@ it('an unmount that waits for a frozen disk blocks no process of the plugin, and
     await expect(mount(within(1000))).rejects.toThrow(/earlier mount or unmount .* still waits/);
     expect(await isDeviceInUse(device)).toBe(true);
     // The kernel does this when the plugin stops, and then waits until all of them have ended.
-    for (const pid of mounters()) process.kill(Number(pid), 'SIGKILL');
+    signalAll(mounters().map(Number), 'SIGKILL');
     await waitFor('all processes of the plugin have ended', () => mounters().length === 0);
   } finally {
     run('fsfreeze', '-u', pool);

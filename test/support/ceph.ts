@@ -11,6 +11,7 @@ import { join } from 'node:path';
 import { exec, execOk, failure, LONG_WAIT_MS, type Result, waitFor } from './exec.js';
 import { type LabHost, labPlace } from './lab.js';
 import { repository } from './lab-seed.js';
+import { signalAll } from './suspension.js';
 
 export const cephVersion = process.env['LAB_CEPH'] ?? '20';
 
@@ -320,7 +321,7 @@ export class LabCeph {
     const entered = this.#daemons.get(name);
     if (entered?.exitCode !== null || entered.signalCode !== null) return;
     const pid = childOf(entered);
-    if (pid > 0) process.kill(pid, signal);
+    if (pid > 0) signalAll([pid], signal);
     // nsenter stops itself when its child is stopped.
     if (signal !== 'SIGSTOP') entered.kill('SIGCONT');
   }

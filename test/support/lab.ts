@@ -39,6 +39,7 @@ import {
   sweepDeadRuns,
 } from './lab-leftovers.js';
 import { engineFolder, repository, seedEngineData } from './lab-seed.js';
+import { signalAll } from './suspension.js';
 
 // Commands on a lab host use its own engine, whatever the machine uses.
 delete process.env['DOCKER_HOST'];
@@ -504,7 +505,7 @@ class Host implements LabHost {
       // nsenter does not forward signals, so the signal goes to its child.
       const pid = String(child.pid ?? 0);
       const inner = readText(`/proc/${pid}/task/${pid}/children`)?.trim();
-      if (inner !== undefined && inner !== '') process.kill(Number(inner), 'SIGTERM');
+      if (inner !== undefined && inner !== '') signalAll([Number(inner)], 'SIGTERM');
       // nsenter stops itself when its child is stopped by a signal. Without SIGCONT it would never exit.
       child.kill('SIGCONT');
       await ended;
