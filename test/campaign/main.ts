@@ -25,6 +25,8 @@ interface Report {
   readonly testResults: readonly {
     readonly name: string;
     readonly status: string;
+    /** Why the file could not be loaded, or why its setup or teardown failed. */
+    readonly message: string;
     readonly assertionResults: readonly { readonly fullName: string; readonly status: string }[];
   }[];
 }
@@ -87,7 +89,7 @@ function runStep(
       (suite) =>
         suite.status === 'failed' && suite.assertionResults.every((test) => test.status !== 'failed'),
     )
-    .map((suite) => `${name}: ${suite.name} could not be loaded`);
+    .map((suite) => `${name}: ${suite.name} failed outside its tests: ${suite.message.split('\n')[0]!}`);
   const failures = [...failed, ...broken];
   const passed = all.filter((test) => test.status === 'passed').length;
   // A step without a passed test proves nothing, so it counts as failed.
