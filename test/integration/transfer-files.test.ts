@@ -28,7 +28,8 @@ it('only changes travel, and holes stay holes', async () => {
   writeAt(file, Buffer.alloc(MIB), 150 * MIB);
   expect((await pull(move, false)).sentBytes).toBe(71 * CHUNK);
 
-  write(move, 2, 4 * MIB - 1);
+  // One byte in each of two chunks. A random byte could be zero, which does not change a hole.
+  writeAt(file, Buffer.of(1, 2), 4 * MIB - 1);
   writeAt(file, Buffer.alloc(4 * KIB), 138 * MIB + CHUNK);
   run('fallocate', '--punch-hole', '--offset', String(10 * MIB), '--length', String(100 * MIB), file);
   expect((await pull(move, true)).sentBytes).toBe(2 * CHUNK);
