@@ -59,8 +59,10 @@ export function buildProjectMoves(
   const { cache, link, liveness, records } = parts.cluster;
   const { node } = projects.deps;
   const engineSocket = paths.view(config.dockerSocket);
-  const engines = new Engines({ cache, link, node, hostname: records.nodeName(node), engineSocket });
-  const client = new EngineClient({ engines, unavailableMs: (other) => liveness.unavailableMs(other) });
+  const hostname = records.nodeName(node);
+  const unavailableMs = (other: string) => liveness.unavailableMs(other);
+  const engines = new Engines({ cache, link, node, hostname, engineSocket, unavailableMs });
+  const client = new EngineClient({ engines, unavailableMs });
   const hosts = new TunneledProjectHosts(ctx, client, node);
   const more = {
     hosts,

@@ -49,8 +49,9 @@ export async function shareEngines(ctx: Ctx, parts: SharedEngines): Promise<void
 async function serveEngines(ctx: Ctx, parts: SharedEngines, hostname: string): Promise<void> {
   const { cache, config, identity, inventory, link, liveness, paths, records, scheduling, state } = parts;
   const { node } = identity;
-  const engines = new Engines({ cache, link, node, hostname, engineSocket: paths.view(config.dockerSocket) });
+  const engineSocket = paths.view(config.dockerSocket);
   const unavailableMs = (other: string) => liveness.unavailableMs(other);
+  const engines = new Engines({ cache, link, node, hostname, engineSocket, unavailableMs });
   const onHosts = createContextFollower(ctx, {
     files: new HostFiles(new EngineClient({ engines, unavailableMs }), 'openebs-contexts'),
     list: paths.view(FOLLOWED_FOLDERS),

@@ -16,6 +16,8 @@ export const ACCEPTS_PER_SECOND = 1000;
 const PAUSE_MS = 50;
 /** The most that Linux allows by default. While the backlog is full, the kernel drops new connections, also those of hosts. */
 const BACKLOG = 4096;
+/** How long a caller should wait for such a server. A full backlog takes 4 s, and longer on a busy host. */
+export const BACKLOG_WAIT_MS = 10_000;
 
 /** Node's own object for a TCP socket. Its functions return 0, or a negative error number. */
 interface TcpHandle {

@@ -132,7 +132,7 @@ export class Client {
     const sent = request(options).once('socket', (socket) => {
       connections.add({ node, socket });
     });
-    const timer = limitTime(sent, route);
+    const cancelLimits = limitTime(sent, route);
     try {
       return await exchange.run(sent);
     } catch (reason) {
@@ -147,7 +147,7 @@ export class Client {
         { cause: reason },
       );
     } finally {
-      clearTimeout(timer);
+      cancelLimits();
     }
   }
 
@@ -172,12 +172,23 @@ export function unknownHost(node: string, { action }: Route<unknown>): AppError 
   );
 }
 
-function limitTime(sent: ClientRequest, { timeoutMs }: Route<unknown>): NodeJS.Timeout | undefined {
-  if (timeoutMs === undefined) return undefined;
-  return setTimeout(
-    () => sent.destroy(new Error(`no answer within ${String(timeoutMs / 1000)} s`)),
-    timeoutMs,
+/** Ends a call that exceeds a limit of its route. Returns the function that cancels the limits. */
+function limitTime(sent: ClientRequest, { timeoutMs, connectTimeoutMs }: Route<unknown>): () => void {
+  const endAfter = (ms: number | undefined) =>
+    ms === undefined
+      ? undefined
+      : setTimeout(() => sent.destroy(new Error(`no answer within ${String(ms / 1000)} s`)), ms);
+  const connecting = endAfter(connectTimeoutMs);
+  const answering = endAfter(timeoutMs);
+  sent.once('socket', (socket) =>
+    socket.once('connect', () => {
+      clearTimeout(connecting);
+    }),
   );
+  return () => {
+    clearTimeout(connecting);
+    clearTimeout(answering);
+  };
 }
 
 function headerOf(input: unknown): string {

@@ -42,6 +42,8 @@ export interface Route<Input> {
   readonly input: z.ZodType<Input>;
   /** How long a caller waits for another host to begin its answer. Without it, only the caller's signal limits that. */
   readonly timeoutMs?: number;
+  /** How long a caller waits for the TCP connection. The other host's kernel answers that, however busy its plugin is. */
+  readonly connectTimeoutMs?: number;
 }
 
 /** A route whose answer is one JSON value of up to 1 MiB. */

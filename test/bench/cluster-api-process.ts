@@ -45,6 +45,7 @@ const engines = new Engines({
   engineSocket: settings.engineSocket,
   cache: { list: () => entries },
   link,
+  unavailableMs: () => 0,
 });
 void serveHostSockets(ctx, { directory: settings.hostSockets, engines });
 await serveClusterApi(ctx, {

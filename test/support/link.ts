@@ -2,10 +2,10 @@
 import type { Certificates } from '../../src/cluster/certificates/certificates.js';
 import { AuthorityTrust } from '../../src/cluster/trust/authority-trust.js';
 import type { Ctx } from '../../src/context.js';
-import { HostLink } from '../../src/link/host-link.js';
+import { HostLink, type HostLinkOptions } from '../../src/link/host-link.js';
 import type { PeerRecord } from '../../src/state/records.js';
 
-export interface AuthorityLinkOptions {
+export interface AuthorityLinkOptions extends Pick<HostLinkOptions, 'checkMs'> {
   readonly node: string;
   /** Without it, the host does not listen. */
   readonly port?: number;
@@ -15,11 +15,12 @@ export interface AuthorityLinkOptions {
 
 /** Starts the link of a host in a cluster with the plugin's own etcd. It ends with the signal. */
 export async function startAuthorityLink(ctx: Ctx, options: AuthorityLinkOptions): Promise<HostLink> {
-  const { node, port, certificates, peers = () => [] } = options;
+  const { node, port, certificates, peers = () => [], ...timing } = options;
   const trust = new AuthorityTrust({ node, certificates, peers });
   const link = new HostLink(ctx, {
     node,
     trust,
+    ...timing,
     address: port === undefined ? null : { host: '127.0.0.1', port },
   });
   await link.listen();

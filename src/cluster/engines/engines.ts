@@ -2,13 +2,14 @@
 import type { Duplex } from 'node:stream';
 import { type Ctx, withDeadline } from '../../context.js';
 import { AppError } from '../../errors.js';
+import { BACKLOG_WAIT_MS } from '../../lib/bounded-listener.js';
 import { namesOfHosts } from '../../lib/host-names.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import type { PeerRecord } from '../../state/records.js';
 import type { RecordCache } from '../../state/record-cache.js';
 import type { Link } from '../../link/link.js';
 import { knownPeers } from '../members/peers.js';
-import { connectEngine, engineRoute, OPEN_MS } from './own-engine.js';
+import { connectEngine, engineRoute, liveEngineRoute, OPEN_MS } from './own-engine.js';
 
 /** What `Engines` needs. */
 export interface EnginesDeps {
@@ -19,6 +20,8 @@ export interface EnginesDeps {
   readonly engineSocket: string;
   readonly cache: Pick<RecordCache, 'list'>;
   readonly link: Pick<Link, 'tunnel'>;
+  /** How long a host has been unavailable, in milliseconds; 0: it is available; null: unknown. */
+  readonly unavailableMs: (node: string) => number | null;
 }
 
 /** A host with a Docker engine. */
@@ -77,9 +80,19 @@ export class Engines {
   async open(ctx: Ctx, { peer }: Pick<EngineHost, 'peer'>): Promise<Duplex> {
     if (peer === null) return this.#openOwn(withDeadline(ctx, OPEN_MS));
     this.#turn = (this.#turn + 1) % AT_ONCE;
-    return this.#turns.run(`${peer.node} ${String(this.#turn)}`, ctx.signal, () =>
-      this.#deps.link.tunnel(ctx, peer.node, engineRoute, undefined),
-    );
+    // Without this limit, clients that retry would make the queue for a slow host longer and longer.
+    const { signal } = withDeadline(ctx, BACKLOG_WAIT_MS);
+    const opened = this.#turns.run(`${peer.node} ${String(this.#turn)}`, signal, () => {
+      const route = this.#deps.unavailableMs(peer.node) === 0 ? liveEngineRoute : engineRoute;
+      return this.#deps.link.tunnel(ctx, peer.node, route, undefined);
+    });
+    return opened.catch((reason: unknown) => {
+      if (reason !== signal.reason) throw reason;
+      throw new AppError(
+        'unavailable',
+        `cannot reach host ${peer.hostname} in time, because earlier connections still wait for it: check whether it is overloaded`,
+      );
+    });
   }
 
   #openOwn(ctx: Ctx): Promise<Duplex> {

@@ -7,6 +7,7 @@ import { connect, type Socket } from 'node:net';
 import { z } from 'zod';
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
+import { BACKLOG_WAIT_MS } from '../../lib/bounded-listener.js';
 import type { LinkRoutes, Route } from '../../link/link.js';
 
 /** The command `docker` waits 2 s for its first answer. Afterwards it would connect again, and wait once more. */
@@ -18,6 +19,13 @@ export const engineRoute: Route<undefined> = {
   action: 'use the Docker engine of',
   input: z.undefined(),
   timeoutMs: OPEN_MS,
+};
+
+/** The same tunnel, for a host with a heartbeat. If its kernel answers too, it is only busy: strangers may fill its backlog. */
+export const liveEngineRoute: Route<undefined> = {
+  ...engineRoute,
+  connectTimeoutMs: OPEN_MS,
+  timeoutMs: BACKLOG_WAIT_MS,
 };
 
 /** Whether and where this host shares its engine. */

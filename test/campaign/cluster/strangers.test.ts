@@ -3,7 +3,7 @@
  * prints what that costs: see the table in docs/security.md. Then an image with the labels of the plugin and of Compose runs.
  */
 import { join } from 'node:path';
-import { afterAll, beforeAll, expect, test } from 'vitest';
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { sleep, waitFor } from '../../support/exec.js';
 import {
   closeAll,
@@ -54,6 +54,11 @@ async function measure(host: LabHost, target: string) {
     etcd: { ...(await costOf(host, '^(etcd|[^ ]*/openebs-gate) ')), lines: await linesOf('openebs-etcd') },
     target: { ...(await costOf(host, '^tgtd ')), lines: await linesOf(target) },
   };
+}
+
+/** Returns the number of connections that wait for the plugin to accept them. */
+async function backlogOf(host: LabHost): Promise<number> {
+  return Number(await host.shellOk("ss -Hltn sport = :23792 | awk '{ print $2 }'"));
 }
 
 test('strangers cost little, and hosts still join, mount and use the engine', async () => {
@@ -108,6 +113,23 @@ test('strangers cost little, and hosts still join, mount and use the engine', as
     },
     { ignoreErrors: true },
   );
+});
+
+test('a host uses the engine of another one, although a stranger keeps its backlog long', async () => {
+  const [victim, peer] = hosts as [LabHost, LabHost];
+  // Each connection ends when it is accepted, and is replaced at once. So about 3,000 wait at all times.
+  const program = `const { flood, silent } = require(${JSON.stringify(FLOOD)});
+    flood(() => silent({ host: '${victim.address}', port: 23792 }).end(), 3000, AbortSignal.timeout(90_000));`;
+  const stranger = peer.spawn(process.execPath, ['--eval', program]);
+  onTestFinished(async () => {
+    await stranger.stop();
+    await waitFor('the backlog is empty', async () => (await backlogOf(victim)) === 0);
+  });
+  await waitFor('the backlog is long', async () => (await backlogOf(victim)) > 2500);
+
+  const docker = 'docker -H unix:///run/openebs/hosts/victim.sock';
+  expect(await peer.shellOk(`${docker} ps`)).toContain('openebs-etcd');
+  expect(await peer.shellOk(`${docker} run --rm lab echo through`)).toBe('through');
 });
 
 test('the labels of an image decide nothing and hide nothing', async () => {

@@ -1,4 +1,5 @@
 /** Tests the sockets for the Docker engines of other hosts: real sockets and TLS, and a program that stands for the engine. */
+import { spawn } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import {
@@ -17,7 +18,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { buffer, text } from 'node:stream/consumers';
 import { connect as connectTls } from 'node:tls';
-import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it, vi } from 'vitest';
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { type Certificates, ensureCertificates } from '../../../../src/cluster/certificates/certificates.js';
 import { Engines } from '../../../../src/cluster/engines/engines.js';
 import { serveHostSockets } from '../../../../src/cluster/engines/host-sockets.js';
@@ -27,7 +28,7 @@ import { keys } from '../../../../src/state/keys.js';
 import { type PeerRecord, records } from '../../../../src/state/records.js';
 import { freePort } from '../../../support/free-ports.js';
 import { peerAt, startAuthorityLink } from '../../../support/link.js';
-import { serveEngine } from '../../../../src/cluster/engines/own-engine.js';
+import { OPEN_MS, serveEngine } from '../../../../src/cluster/engines/own-engine.js';
 
 const directory = mkdtempSync(join(tmpdir(), 'engines-'));
 const sockets = join(directory, 'hosts');
@@ -38,6 +39,8 @@ let certificates: Certificates;
 let port: number;
 let serving: Promise<void>;
 let peers: PeerRecord[];
+/** For how long the other host has had no heartbeat. */
+let unavailableMs: number | null = 0;
 /** What the engine does with a connection. */
 let serve: (socket: Socket) => void;
 const engine = createServer({ allowHalfOpen: true }, (socket) => {
@@ -80,8 +83,17 @@ beforeAll(async () => {
     node: 'n1',
     certificates: () => certificates,
     peers: () => peers,
+    // The checks for lost hosts would add up the faults of different tests. test/unit/link/link.test.ts covers them.
+    checkMs: 3_600_000,
   });
-  const engines = new Engines({ node: 'n1', hostname: 'one', engineSocket, cache, link });
+  const engines = new Engines({
+    node: 'n1',
+    hostname: 'one',
+    engineSocket,
+    cache,
+    link,
+    unavailableMs: () => unavailableMs,
+  });
   serving = serveHostSockets(ctx, { directory: sockets, engines });
   // The socket that the killed process left refuses connections.
   await vi.waitFor(async () => {
@@ -94,6 +106,7 @@ beforeAll(async () => {
 
 beforeEach(() => {
   asked.engineSocket = engineSocket;
+  unavailableMs = 0;
   peers = [peer('n1', 'one'), peer('n2', 'two')];
   serve = (socket) => socket.pipe(socket);
 });
@@ -152,6 +165,26 @@ async function listen(accept: (socket: Socket) => void): Promise<number> {
   return at;
 }
 
+/** Returns a port where not even the kernel answers, like one of a host that is switched off: its backlog is full. */
+async function deadPort(): Promise<number> {
+  const at = await freePort();
+  const program = `net.createServer().listen(${String(at)}, '127.0.0.1', 1, () => {
+    fs.writeSync(1, 'listening');
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 30_000);
+    process.exit();
+  })`;
+  const listener = spawn(process.execPath, ['--eval', program]);
+  onTestFinished(() => void listener.kill());
+  await once(listener.stdout, 'data');
+  // Linux queues one connection more than the backlog says.
+  for (let left = 2; left > 0; left--) {
+    const queued = connect(at, '127.0.0.1');
+    clients.push(queued);
+    await once(queued, 'connect');
+  }
+  return at;
+}
+
 /** Passes connections on to the other host, after a delay. */
 async function startNetwork(delayMs = 0) {
   const ends: Socket[] = [];
@@ -172,6 +205,14 @@ async function startNetwork(delayMs = 0) {
 }
 
 describe('a connection to the engine of another host', () => {
+  it('waits for a busy host that has a heartbeat', async () => {
+    // The handshake and the request each cross the network twice.
+    peers = [peer('n2', 'two', (await startNetwork(OPEN_MS / 3)).port)];
+    const client = open();
+    client.write('echo');
+    expect(String(await once(client, 'data'))).toBe('echo');
+  });
+
   it('carries output that comes after the end of the input', async () => {
     serve = (socket) =>
       void text(socket).then((input) => setTimeout(() => socket.end(`output of ${input}`), 50));
@@ -315,8 +356,13 @@ describe('a client gets an answer with the cause and the remedy', () => {
     expect(message).toMatch(/host two: its setting CLUSTER_API is off.*CLUSTER_API=on/);
   });
 
-  it('if the host does not answer, within the 2 s that `docker` waits for it', async () => {
-    peers = [peer('n2', 'two', await listen(() => undefined))];
+  it.each([
+    ['has just been switched off', 0, deadPort],
+    ['hangs, and has no heartbeat', 1, () => listen(() => undefined)],
+    ['hangs, and etcd has not answered yet', null, () => listen(() => undefined)],
+  ])('if the host %s, within the 2 s that `docker` waits for it', async (_name, ms, start) => {
+    unavailableMs = ms;
+    peers = [peer('n2', 'two', await start())];
     const agent = new Agent({ keepAlive: true, maxSockets: 1 });
     const before = performance.now();
     // These are the requests of `docker ps` (20.10 and 28.2).
@@ -327,6 +373,17 @@ describe('a client gets an answer with the cause and the remedy', () => {
     expect(message).toMatch(/cannot reach host two at 127.0.0.1:\d+ \(no answer within 1.5 s\): check/);
     // The next request may reach the host.
     expect(connection).toBe('close');
+  });
+
+  it('if a host with a heartbeat hangs, however many clients wait for it', async () => {
+    const accepted: Socket[] = [];
+    peers = [peer('n2', 'two', await listen((socket) => accepted.push(socket)))];
+    const answers = Array.from({ length: 100 }, () => ask());
+    expect((await answers[0])?.message).toMatch(/host two .*no answer within 10 s/);
+    expect((await answers.at(-1))?.message).toMatch(/host two in time.*overloaded/);
+    others.at(-1)?.close();
+    for (const socket of accepted) socket.destroy();
+    for (const { status } of await Promise.all(answers)) expect(status).toBe(503);
   });
 
   it('if the plugin does not run there', async () => {
