@@ -2,9 +2,10 @@
 import { hash, X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
 import { request } from 'node:https';
-import { connect } from 'node:tls';
+import { connect, type TLSSocket } from 'node:tls';
 import { type Ctx, withDeadline } from '../../context.js';
 import { AppError } from '../../errors.js';
+import { BACKLOG_WAIT_MS } from '../../lib/bounded-listener.js';
 import { callHttp, type HttpAnswer } from '../../lib/http-call.js';
 import { hostPort, isLoopback } from '../../lib/addresses.js';
 import type { Address } from '../../link/link.js';
@@ -85,10 +86,11 @@ async function checkAuthority(
   { host, port }: Address,
   token: JoinToken,
 ): Promise<{ authority: string; localAddress: string }> {
-  const { signal } = withDeadline(ctx, CONNECT_MS);
   const socket = connect({ host, port, ...tlsFor(token), rejectUnauthorized: false });
   try {
-    await once(socket, 'secureConnect', { signal });
+    await reach(ctx, socket, 'connect', CONNECT_MS);
+    // The host is there, but the connections of strangers may be ahead of this one.
+    await reach(ctx, socket, 'secureConnect', BACKLOG_WAIT_MS);
     const { issuerCertificate } = socket.getPeerCertificate(true) as {
       issuerCertificate?: { raw?: Buffer };
     };
@@ -98,12 +100,25 @@ async function checkAuthority(
       authority: new X509Certificate(raw).toString(),
       localAddress: socket.localAddress?.replace(/^::ffff:/, '') ?? '',
     };
-  } catch (reason) {
-    if (ctx.signal.aborted) throw new AppError('unavailable', 'the request was canceled');
-    if (signal.aborted) throw new AppError('unavailable', `no answer within ${String(CONNECT_MS / 1000)} s`);
-    throw AppError.from(reason, 'unavailable');
   } finally {
     socket.destroy();
+  }
+}
+
+/** Waits until a new connection has reached a stage. */
+async function reach(
+  ctx: Ctx,
+  socket: TLSSocket,
+  stage: 'connect' | 'secureConnect',
+  ms: number,
+): Promise<void> {
+  const { signal } = withDeadline(ctx, ms);
+  try {
+    await once(socket, stage, { signal });
+  } catch (reason) {
+    if (ctx.signal.aborted) throw new AppError('unavailable', 'the request was canceled');
+    if (signal.aborted) throw new AppError('unavailable', `no answer within ${String(ms / 1000)} s`);
+    throw AppError.from(reason, 'unavailable');
   }
 }
 

@@ -1,9 +1,10 @@
 import { hash, X509Certificate } from 'node:crypto';
+import { once } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';
-import { connect } from 'node:net';
+import { connect, createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterAll, afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { afterAll, afterEach, beforeEach, describe, expect, it, onTestFinished } from 'vitest';
 import { type Certificates, ensureCertificates } from '../../../../src/cluster/certificates/certificates.js';
 import type { Address } from '../../../../src/link/link.js';
 import { askToJoin, type Joining } from '../../../../src/cluster/join/client.js';
@@ -12,6 +13,7 @@ import { Tokens } from '../../../../src/cluster/join/tokens.js';
 import type { JoinToken } from '../../../../src/cluster/join/token-text.js';
 import type { Ctx } from '../../../../src/context.js';
 import type { AppError } from '../../../../src/errors.js';
+import { connectStreams } from '../../../../src/lib/connect-streams.js';
 import { createLog } from '../../../../src/log.js';
 import { keys } from '../../../../src/state/keys.js';
 import { createMemoryState } from '../../../fakes/memory-state.js';
@@ -124,6 +126,19 @@ describe('a host that asks to join', () => {
     await expect(ask(token, { node: 'n4', advertise: '10.0.0.4' })).rejects.toThrow(
       /is valid for 2 hosts, which have joined/,
     );
+  });
+
+  it('waits as long as a full backlog of the other host takes', async () => {
+    const delaysMs = [4500];
+    const busy = { host: '127.0.0.1', port: await freePort() };
+    const backlog = createServer({ pauseOnConnect: true }, (socket) => {
+      setTimeout(() => {
+        connectStreams(socket, connect(here()));
+      }, delaysMs.shift() ?? 0);
+    });
+    onTestFinished(() => void backlog.close());
+    await once(backlog.listen(busy), 'listening');
+    expect(await ask(await newToken(), {}, [busy])).toMatchObject({ cluster: 'c1' });
   });
 
   it('is the only one that can join with a token for one host', async () => {
