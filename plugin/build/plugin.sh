@@ -34,9 +34,16 @@ production_modules() {
         (cd "$dir.new" && npm ci --omit=dev --omit=optional --ignore-scripts --no-audit --no-fund --silent >&2) ||
             die 'npm ci --omit=dev has failed' 'see the messages above; npm must reach its registry'
         prune_modules "$dir.new/node_modules" >&2
+        bundle_zod "$dir.new/node_modules/zod/index.js" >&2
         mv "$dir.new" "$dir"
     fi
     printf '%s\n' "$dir/node_modules"
+}
+
+# The plugin needs zod before its socket listens, and the engine does not wait long (src/main.ts). One file loads faster than a hundred.
+bundle_zod() {
+    PATH=$top/node_modules/.bin:$PATH esbuild "$1" --bundle --format=esm --minify-whitespace --log-level=warning --allow-overwrite "--outfile=$1" ||
+        die 'esbuild cannot bundle zod' 'see the messages above'
 }
 
 # Removes files that are not needed at run time, among them the native part of ssh2 (*.c, *.gyp), which only connections to

@@ -1,8 +1,11 @@
 import { once } from 'node:events';
-import { createServer, type RequestListener, type Server } from 'node:http';
+import type { RequestListener, Server } from 'node:http';
 import { lstat, unlink } from 'node:fs/promises';
 import { connect, type Server as NetServer } from 'node:net';
 import { AppError } from '../errors.js';
+
+// An import would also load Node's WebSocket client. That took a quarter of the time until the plugin's socket listens (main.ts).
+const { createServer } = process.getBuiltinModule('node:http');
 
 /**
  * HTTP on a unix socket (mode 0600) that never closes idle connections. Docker's client keeps connections open without limit.
