@@ -142,7 +142,7 @@ export class Client {
       const cause = ctx.signal.aborted ? 'no answer in time' : AppError.from(reason).message;
       throw new AppError(
         'unavailable',
-        `cannot reach host ${hostname} at ${hostPort(address.host, address.port)} (${cause}): check that the host runs and that the plugin ` +
+        `cannot reach host ${hostname} at ${hostPort(address.host, address.port)} (${cause}): check that the host runs, that it is not overloaded, and that the plugin ` +
           'is enabled there; "docker openebs doctor" tests the connection',
         { cause: reason },
       );
