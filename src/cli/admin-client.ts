@@ -1,15 +1,19 @@
 /** Client of the plugin's admin socket. It reports every error as a Failure. */
+import { setTimeout as delay } from 'node:timers/promises';
 import type { ErrorMessage } from '../admin/messages.js';
 import { parseJson } from '../lib/json.js';
 import { askSocket, notListening, type SocketRequest } from './socket-request.js';
 import { exitCodes, Failure } from './command.js';
-import { explainUnreachable, type SocketSituation } from './unreachable.js';
+import { explainUnreachable, PluginStarting, type SocketSituation } from './unreachable.js';
 import type { AdminClient, Query } from './clients.js';
 
 /** Where the plugin listens, unless `--socket` names another path. */
 export const DEFAULT_SOCKET = '/run/openebs/admin.sock';
 /** This is enough for most requests. Slower ones, such as state backups, set their own `timeoutMs`. */
 const TIMEOUT_MS = 30_000;
+/** `docker plugin enable` returns before the admin socket listens. A command waits for it until it has run this long. */
+const START_WAIT_MS = 10_000;
+const POLL_MS = 200;
 /** The system's error codes that mean that the plugin has not received the request. */
 const notSent = new Set([...notListening, 'EACCES', 'EPERM']);
 
@@ -19,7 +23,21 @@ const notSent = new Set([...notListening, 'EACCES', 'EPERM']);
  */
 export function createAdminClient(situation: SocketSituation, usualMs = TIMEOUT_MS): AdminClient {
   const { socketPath } = situation;
+  const waitsUntilMs = performance.now() + START_WAIT_MS;
+
   async function ask(request: SocketRequest, timeoutMs = usualMs): Promise<unknown> {
+    const untilMs = Math.min(waitsUntilMs, performance.now() + timeoutMs);
+    for (;;) {
+      try {
+        return await askOnce(request, timeoutMs);
+      } catch (reason) {
+        if (!(reason instanceof PluginStarting) || performance.now() >= untilMs) throw reason;
+      }
+      await delay(POLL_MS);
+    }
+  }
+
+  async function askOnce(request: SocketRequest, timeoutMs: number): Promise<unknown> {
     const { status, text } = await askSocket(socketPath, request, timeoutMs).catch(
       async (reason: unknown) => {
         const { code = '', message } = reason as NodeJS.ErrnoException;

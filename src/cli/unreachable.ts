@@ -28,6 +28,11 @@ export const STUCK_PLUGIN_HINT =
   'shows what waits; bring that disk or host back';
 const HOW_TO_READ_LOG = `see its log: ${LOG_COMMAND} (or the same lines in /var/log/dockerd.log)`;
 
+/** The plugin is enabled, but does not listen yet. It has not received the request. */
+export class PluginStarting extends Failure {}
+
+const unreachable = (text: string) => new Failure(exitCodes.unreachable, text);
+
 /**
  * Returns the failure for a request that got no answer, with its cause and remedy.
  * @param code the system's error code
@@ -38,29 +43,32 @@ export async function explainUnreachable(
   code: string,
   detail: string,
 ): Promise<Failure> {
-  const explain = (): string | Promise<string> => {
-    if (code === 'EACCES' || code === 'EPERM')
-      return `only root can use ${socketPath}: run the command as root (sudo docker openebs ...)`;
-    if (!notListening.has(code))
-      return `the plugin does not answer at ${socketPath} (${detail}): try again in a few seconds. If it still fails, ${HOW_TO_READ_LOG}`;
-    if (isGiven) return `no plugin listens at ${socketPath}: correct --socket, or start the plugin`;
-    return findReason(engine, socketPath);
-  };
-  return new Failure(exitCodes.unreachable, await explain());
+  if (code === 'EACCES' || code === 'EPERM')
+    return unreachable(`only root can use ${socketPath}: run the command as root (sudo docker openebs ...)`);
+  if (!notListening.has(code))
+    return unreachable(
+      `the plugin does not answer at ${socketPath} (${detail}): try again in a few seconds. If it still fails, ${HOW_TO_READ_LOG}`,
+    );
+  if (isGiven)
+    return unreachable(`no plugin listens at ${socketPath}: correct --socket, or start the plugin`);
+  return findReason(engine, socketPath);
 }
 
-async function findReason(engine: Engine, socketPath: string): Promise<string> {
+async function findReason(engine: Engine, socketPath: string): Promise<Failure> {
   try {
     const plugin = await findPlugin(engine);
-    if (plugin === null) return `the plugin openebs is not installed on this host: ${HOW_TO_INSTALL}`;
+    if (plugin === null)
+      return unreachable(`the plugin openebs is not installed on this host: ${HOW_TO_INSTALL}`);
     const name = plugin.Name.replace(/:latest$/, '');
-    if (!plugin.Enabled) return `the plugin ${name} is disabled: run docker plugin enable ${name}`;
-    return (
+    if (!plugin.Enabled)
+      return unreachable(`the plugin ${name} is disabled: run docker plugin enable ${name}`);
+    return new PluginStarting(
+      exitCodes.unreachable,
       `the plugin ${name} is enabled, but does not listen at ${socketPath} yet: it is starting or restarting. ` +
-      `Try again in a few seconds. If it still does not listen, ${HOW_TO_READ_LOG}`
+        `Try again in a few seconds. If it still does not listen, ${HOW_TO_READ_LOG}`,
     );
   } catch (reason) {
     const { found, todo } = explainEngine(engine, reason as NodeJS.ErrnoException);
-    return `the plugin does not answer. ${found}: ${todo}`;
+    return unreachable(`the plugin does not answer. ${found}: ${todo}`);
   }
 }
