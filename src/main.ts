@@ -1,18 +1,17 @@
 /**
- * Entry point of the plugin: settings, socket, application, signals.
+ * Entry point of the plugin: socket, settings, application, signals.
  *
- * The socket must listen before the application is loaded. The engine checks it half a second after the start of the process
- * and disables a plugin that is late. On a busy host, loading all packages takes longer.
+ * The engine tries the socket for 10 s. If the plugin is late, the engine disables it, and it stays disabled. A host that boots may
+ * be very busy, so no static import of this file may lead to a package.
  */
-import { parseConfig } from './config/config.js';
+import { setTimeout as delay } from 'node:timers/promises';
+import { readAcceptedSettings, saveAcceptedSettings } from './config/accepted-settings.js';
 import { identifyEngineRun } from './docker/engine-run.js';
 import { AppError } from './errors.js';
 import { BootHold } from './failover/takeover/boot-hold.js';
 import { armFailPoints } from './lib/fail-points.js';
 import { sleep } from './lib/sleep.js';
-import { createLog } from './log.js';
 import { createVolumeDriver } from './volume-driver/server.js';
-import { StartingService } from './volumes/service/starting-service.js';
 
 /**
  * dockerd kills a plugin 10 s after SIGTERM. Running calls get the first 3 s (volume-driver/server.ts). The rest is needed to
@@ -20,51 +19,89 @@ import { StartingService } from './volumes/service/starting-service.js';
  */
 const EXIT_MS = 8500;
 
-/** The hold delays the socket at most until the process has run this long. The engine tries it for about 10 s in all. */
+/** The engine tries the socket after 0.5, 3.5, 6.5 and 9.5 s. If all tries fail, it sends SIGTERM 3 s later. */
+const LAST_TRY_MS = 9500;
+const SIGTERM_WAIT_MS = 30_000;
+/** The hold delays the socket at most until the process has run this long. */
 const HOLD_UNTIL_MS = 7000;
+/** How long the first calls wait for the list of volumes. Without it, `docker volume ls` shows none and still succeeds. */
+const FIRST_CALLS_WAIT_MS = 5000;
 const HOST_ROOT = '/host';
+const SOCKET = '/run/docker/plugins/openebs.sock';
+const ACCEPTED_SETTINGS = '/app/accepted-settings.json';
 
-function readConfig() {
+/** A copy, because packages may change `process.env`. */
+const env = { ...process.env };
+
+/** Exits if a setting is invalid. */
+async function readSettings() {
+  const { parseConfig } = await import('./config/config.js');
+  const { createLog } = await import('./log.js');
   try {
-    return parseConfig(process.env);
+    const config = parseConfig(env);
+    return { config, log: createLog(config.logLevel) };
   } catch (reason) {
     createLog('info').fatal(AppError.from(reason).message);
+    // The engine would restart a plugin that exits now, and that second start would make the next `docker plugin enable` fail.
+    await delay(SIGTERM_WAIT_MS);
     process.exit(78);
   }
 }
 
 // By default, only root can access new files.
 process.umask(0o077);
-const config = readConfig();
 // For tests only: config.json does not offer this setting.
-armFailPoints(process.env['OPENEBS_FAIL_POINTS']);
-const log = createLog(config.logLevel);
-const service = new StartingService();
-const driver = createVolumeDriver({
-  service,
-  log,
-  waitsFor: () => service.waitingFor,
-});
-const socketPath = '/run/docker/plugins/openebs.sock';
+armFailPoints(env['OPENEBS_FAIL_POINTS']);
 
+// The first process of a container gets no signals without a handler. Until the application runs, there is nothing to close.
+let onSignal: (signal: string) => void = () => process.exit(0);
+for (const signal of ['SIGTERM', 'SIGINT'] as const) {
+  process.once(signal, () => {
+    onSignal(signal);
+  });
+}
+
+// New settings are checked before the socket listens, so that an invalid one makes `docker plugin enable` fail.
+const accepted = readAcceptedSettings(ACCEPTED_SETTINGS, env);
+const { dockerSocket } = accepted ?? (await readSettings()).config;
+
+// The engine loads its containers as soon as the socket listens.
+const view = (hostPath: string) => HOST_ROOT + hostPath;
+const holding = new BootHold(view).hold(identifyEngineRun(view, dockerSocket));
+const holdEndsBy = (uptimeMs: number) =>
+  Promise.race([
+    Promise.allSettled([holding]).then(() => true),
+    sleep(Math.max(0, uptimeMs - performance.now())).then(() => false),
+  ]);
+await holdEndsBy(HOLD_UNTIL_MS);
+
+const driver = createVolumeDriver();
+await driver.listen(SOCKET);
+const startMs = Math.round(performance.now());
+// Loading the packages would take the remaining time away from a slow hold.
+const isHoldLate = !(await holdEndsBy(LAST_TRY_MS));
+
+const { config, log } = await readSettings();
+log.info({ socket: SOCKET, startMs }, 'listening');
 process.on('unhandledRejection', (err) => {
   log.fatal({ err }, 'unexpected error: the plugin stops, and the Docker engine restarts it');
   process.exit(70);
 });
-
-// The engine loads its containers as soon as the socket listens.
-const view = (hostPath: string) => HOST_ROOT + hostPath;
-const holding = new BootHold(view)
-  .hold(identifyEngineRun(view, config.dockerSocket))
-  .catch((err: unknown) => {
-    log.warn({ err }, 'cannot keep Docker from starting containers that may have failed over');
+if (isHoldLate)
+  log.warn('this host is too slow to keep Docker from starting containers that may have failed over');
+holding.catch((err: unknown) => {
+  log.warn({ err }, 'cannot keep Docker from starting containers that may have failed over');
+});
+if (accepted === null)
+  saveAcceptedSettings(ACCEPTED_SETTINGS, env, config).catch((err: unknown) => {
+    log.warn({ err }, 'cannot note that the settings are valid: the next start takes longer');
   });
-await Promise.race([holding, sleep(Math.max(0, HOLD_UNTIL_MS - performance.now()))]);
 
-await driver.listen(socketPath);
-log.info({ socket: socketPath, startMs: Math.round(performance.now()) }, 'listening');
-
+const { StartingService } = await import('./volumes/service/starting-service.js');
+const { createRouter } = await import('./volume-driver/router.js');
 const { startApp } = await import('./app.js');
+
+const service = new StartingService();
 const app = startApp(config, service, {
   log,
   hostRoot: HOST_ROOT,
@@ -90,9 +127,10 @@ function stop(): void {
     .then(() => process.exit(0));
 }
 
-for (const signal of ['SIGTERM', 'SIGINT'] as const) {
-  process.once(signal, () => {
-    log.info({ signal }, 'stopping');
-    stop();
-  });
-}
+onSignal = (signal) => {
+  log.info({ signal }, 'stopping');
+  stop();
+};
+
+await Promise.race([service.untilReady(), sleep(FIRST_CALLS_WAIT_MS)]);
+driver.serve(createRouter({ service, log, waitsFor: () => service.waitingFor }));

@@ -40,7 +40,8 @@ production_modules() {
     printf '%s\n' "$dir/node_modules"
 }
 
-# The plugin needs zod before its socket listens, and the engine does not wait long (src/main.ts). One file loads faster than a hundred.
+# With new settings, the plugin needs zod before its socket listens, and the engine does not wait long (src/main.ts).
+# One file loads faster than a hundred.
 bundle_zod() {
     PATH=$top/node_modules/.bin:$PATH esbuild "$1" --bundle --format=esm --minify-whitespace --log-level=warning --allow-overwrite "--outfile=$1" ||
         die 'esbuild cannot bundle zod' 'see the messages above'

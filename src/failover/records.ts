@@ -1,6 +1,7 @@
 /** Reads and writes the records of the projects that have asked for failover. */
 import type { Ctx } from '../context.js';
-import { type FailoverRecord, failoverRecord, SINGLE_CONTAINER } from '../state/failover-record.js';
+import { SINGLE_CONTAINER } from '../lib/container-labels.js';
+import { type FailoverRecord, failoverRecord } from '../state/failover-record.js';
 import { keys } from '../state/keys.js';
 import type { RecordCache } from '../state/record-cache.js';
 import type { State, Transaction } from '../state/state.js';

@@ -19,6 +19,9 @@ export const SPEC_DIRECTORY = '/spec';
 /** Compose sets it on containers, and also on the images that it builds. Use `composeProjectOf` for a container. */
 export const PROJECT_LABEL = 'com.docker.compose.project';
 
+/** Begins the name of a single container that counts as a project. The name of a Compose project has no dot. */
+export const SINGLE_CONTAINER = 'container.';
+
 const COMPOSE_PREFIX = 'com.docker.compose.';
 
 /** True for a label of Compose. */

@@ -1,7 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import { open, readdir, readFile, rename, rm, stat, unlink } from 'node:fs/promises';
 import path from 'node:path';
-import type { z } from 'zod';
 import { AppError } from '../errors.js';
 import { failPoint } from './fail-points.js';
 
@@ -77,10 +76,15 @@ export async function removeUnlessDirectory(file: string): Promise<void> {
 
 /**
  * Reads a JSON file of the plugin. Null if it does not exist.
+ * @param shape throws if the content is invalid, as a schema of zod does
  * @param damaged message for a file that is unreadable or invalid, with the remedy
  * @throws AppError `internal`
  */
-export async function readJsonFile<T>(file: string, shape: z.ZodType<T>, damaged: string): Promise<T | null> {
+export async function readJsonFile<T>(
+  file: string,
+  shape: { parse(value: unknown): T },
+  damaged: string,
+): Promise<T | null> {
   try {
     return shape.parse(JSON.parse(await readFile(file, 'utf8')));
   } catch (cause) {

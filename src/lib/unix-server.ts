@@ -4,7 +4,7 @@ import { lstat, unlink } from 'node:fs/promises';
 import { connect, type Server as NetServer } from 'node:net';
 import { AppError } from '../errors.js';
 
-// An import would also load Node's WebSocket client. That took a quarter of the time until the plugin's socket listens (main.ts).
+// An import would also load Node's WebSocket client. That would delay the plugin's socket (main.ts).
 const { createServer } = process.getBuiltinModule('node:http');
 
 /**

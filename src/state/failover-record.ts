@@ -2,9 +2,6 @@
 import { z } from 'zod';
 import { type Codec, codec } from './codec.js';
 
-/** Begins the name of a single container. The name of a Compose project has no dot. */
-export const SINGLE_CONTAINER = 'container.';
-
 /** Checks the name of a Compose project, or `container.NAME`. It becomes a part of a path. */
 export const failoverName = z
   .string()

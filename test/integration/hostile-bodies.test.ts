@@ -7,6 +7,7 @@ import fc from 'fast-check';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { AppError } from '../../src/errors.js';
 import { createLog } from '../../src/log.js';
+import { createRouter } from '../../src/volume-driver/router.js';
 import { createVolumeDriver, type VolumeDriver } from '../../src/volume-driver/server.js';
 import { parseOptions } from '../../src/volume-options/options.js';
 import { parseVolumeName } from '../../src/volumes/records/volume.js';
@@ -55,10 +56,13 @@ const service: VolumeService = {
 beforeAll(async () => {
   folder = mkdtempSync(join(tmpdir(), 'bodies-'));
   socketPath = join(folder, 'openebs.sock');
-  driver = createVolumeDriver({
-    service,
-    log: createLog('debug', { write: (line: string) => void logged.push(line) }),
-  });
+  driver = createVolumeDriver();
+  driver.serve(
+    createRouter({
+      service,
+      log: createLog('debug', { write: (line: string) => void logged.push(line) }),
+    }),
+  );
   await driver.listen(socketPath);
 });
 
@@ -168,7 +172,7 @@ describe('a hostile request', () => {
 describe('the socket', () => {
   it('is never accessible to other users, whatever umask the process has', async () => {
     const before = process.umask(0);
-    const other = createVolumeDriver({ service, log: createLog('silent') });
+    const other = createVolumeDriver();
     try {
       const listening = other.listen(join(folder, 'other.sock'));
       const modes = new Set<number>();

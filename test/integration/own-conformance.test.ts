@@ -10,6 +10,7 @@ import { type EtcdState, createEtcdState } from '../../src/state/etcd/etcd-state
 import { keys } from '../../src/state/keys.js';
 import { records } from '../../src/state/records.js';
 import { openRecordCache } from '../../src/state/record-cache.js';
+import { createRouter } from '../../src/volume-driver/router.js';
 import { createVolumeDriver } from '../../src/volume-driver/server.js';
 import { connectVolumes } from '../../src/volumes/build.js';
 import { loadMountCounts } from '../../src/volumes/using/mount-counts.js';
@@ -75,7 +76,8 @@ describe('the driver of the plugin', () => {
         background: ctx,
       }),
     );
-    const driver = createVolumeDriver({ service, log });
+    const driver = createVolumeDriver();
+    driver.serve(createRouter({ service, log }));
     await driver.listen(socketPath);
     closing.push(
       () => state.close(),

@@ -8,6 +8,7 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import type { Ctx } from '../../src/context.js';
 import { AppError, type ErrorCode } from '../../src/errors.js';
 import { createLog } from '../../src/log.js';
+import { createRouter } from '../../src/volume-driver/router.js';
 import { createVolumeDriver, type VolumeDriver } from '../../src/volume-driver/server.js';
 import type { VolumeService, VolumeView } from '../../src/volumes/service/volume-service.js';
 
@@ -137,7 +138,8 @@ beforeEach(async () => {
   [calls, signals, logged, overrides, wires] = [[], [], [], {}, []];
   folder = await mkdtemp(path.join(tmpdir(), 'driver-'));
   socketPath = path.join(folder, 'openebs.sock');
-  driver = createVolumeDriver({ service, log });
+  driver = createVolumeDriver();
+  driver.serve(createRouter({ service, log }));
   await driver.listen(socketPath);
 });
 
@@ -342,7 +344,8 @@ describe('a call that fails', () => {
 
   it('is aborted and answered after its time limit', async () => {
     await driver.close();
-    driver = createVolumeDriver({ service, log, requestTimeoutMs: 50 });
+    driver = createVolumeDriver();
+    driver.serve(createRouter({ service, log, requestTimeoutMs: 50 }));
     await driver.listen(socketPath);
     overrides = { mount: () => new Promise(() => undefined) };
     expect(await ask('VolumeDriver.Mount', '{"Name":"db","ID":"i"}')).toEqual({
@@ -465,13 +468,13 @@ describe('the socket', () => {
     await rename(stale, `${stale}.kept`);
     dead.close();
     await rename(`${stale}.kept`, stale);
-    const second = createVolumeDriver({ service, log });
+    const second = createVolumeDriver();
     await second.listen(stale);
     await second.close();
   });
 
   it('is not taken from a running process', async () => {
-    const second = createVolumeDriver({ service, log });
+    const second = createVolumeDriver();
     await expect(second.listen(socketPath)).rejects.toMatchObject({ code: 'conflict' });
     expect(await ask('VolumeDriver.List', '{}')).toHaveProperty('Volumes');
   });
@@ -479,6 +482,6 @@ describe('the socket', () => {
   it('does not replace a file that is not a socket', async () => {
     const file = path.join(folder, 'precious');
     await writeFile(file, 'data');
-    await expect(createVolumeDriver({ service, log }).listen(file)).rejects.toThrow(/is not a socket/);
+    await expect(createVolumeDriver().listen(file)).rejects.toThrow(/is not a socket/);
   });
 });

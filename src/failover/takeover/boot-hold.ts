@@ -3,27 +3,35 @@
  *
  * The engine waits for the plugin's socket before it loads its containers, and it restarts only containers that it has started before.
  * So the plugin clears that flag in the engine's files before it listens. The engine sets it again at the next start of the container,
- * and the restart policy stays as it is. This file imports little, because the engine does not wait long.
+ * and the restart policy stays as it is. This file imports no package, because the engine does not wait long.
  */
 import { mkdir, open, readdir, rm } from 'node:fs/promises';
 import path from 'node:path';
-import { z } from 'zod';
 import { readJsonFile, unlessMissing, writeFileAtomic } from '../../lib/files.js';
-import { labelsOf, PROJECT_LABEL } from '../../lib/container-labels.js';
+import { labelsOf, PROJECT_LABEL, SINGLE_CONTAINER } from '../../lib/container-labels.js';
 import { asObject, asText, type JsonObject, parseJson } from '../../lib/json.js';
 import { findHostRoot } from '../../lib/host-root.js';
-import { SINGLE_CONTAINER } from '../../state/failover-record.js';
 
-const listShape = z.object({
-  /** Docker's data directory on the host. */
-  dataRoot: z.string(),
-  /** The run of the engine in which no container is held any more (docker/engine-run.ts). */
-  engineRun: z.string(),
-  /** The names of their records. */
-  projects: z.array(z.string()),
-});
 /** What to hold when the engine starts again. */
-export type HoldList = z.infer<typeof listShape>;
+export interface HoldList {
+  /** Docker's data directory on the host. */
+  readonly dataRoot: string;
+  /** The run of the engine in which no container is held any more (docker/engine-run.ts). */
+  readonly engineRun: string;
+  /** The names of their records. */
+  readonly projects: readonly string[];
+}
+
+const isText = (value: unknown) => typeof value === 'string';
+
+const listShape = {
+  parse(value: unknown): HoldList {
+    const { dataRoot, engineRun, projects } = asObject(value);
+    if (isText(dataRoot) && isText(engineRun) && Array.isArray(projects) && projects.every(isText))
+      return { dataRoot, engineRun, projects };
+    throw new TypeError('a field is missing or has the wrong type');
+  },
+};
 
 /** A container that the engine has not started because of the hold. */
 export interface HeldContainer {

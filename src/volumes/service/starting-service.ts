@@ -43,6 +43,11 @@ export class StartingService implements VolumeService {
     this.#real.resolve(service);
   }
 
+  /** Resolves after `ready`. */
+  async untilReady(): Promise<void> {
+    await this.#real.promise;
+  }
+
   /**
    * Creates wait for this too: on a slow host, the first start of its etcd takes longer than a call to etcd may. Volumes that
    * exist can be mounted without etcd.

@@ -53,3 +53,11 @@ it('skips a container whose file is damaged or missing', async () => {
   await hold.hold('second');
   expect(read('c')).toMatchObject({ HasBeenStartedBefore: null });
 });
+
+it.for([{ dataRoot: 1 }, { engineRun: null }, { projects: 'shop' }, { projects: [1] }])(
+  'reports a list with %j as damaged',
+  async (damage) => {
+    writeFileSync(join(root, '/var/lib/openebs/boot-hold.json'), JSON.stringify({ ...list, ...damage }));
+    await expect(hold.read()).rejects.toThrow('is damaged');
+  },
+);
