@@ -1,4 +1,4 @@
-/** Collects the state of all members and hosts, and how long it has lasted by the clock of this process. */
+/** Collects the state of all members and hosts, and how long it has lasted while this process could observe it. */
 import type { Ctx } from '../../context.js';
 import type { Codec } from '../../state/codec.js';
 import { keys } from '../../state/keys.js';
@@ -82,6 +82,10 @@ export interface HostView {
 const DEFAULT_VOTERS = 3;
 /** How long the manager waits after a new member has failed on a host, before it adds another one there. */
 const REST_MS = 60_000;
+/** While a member has a problem, the next observation comes within this time, unless etcd has no majority or this host is cut off or paused. */
+const LONGEST_ROUND_MS = 15_000;
+/** What a longer gap counts for. Not 0, so that a very slow host still replaces a dead member. */
+const GAP_MS = 2000;
 
 /** Observes members and hosts, and remembers between two observations when each state began. */
 export class Observation {
@@ -90,6 +94,8 @@ export class Observation {
   readonly #seen = new Set<string>();
   readonly #learnerSince = new Map<string, number>();
   readonly #restingUntil = new Map<string, number>();
+  #observedAt = -Infinity;
+  #observedMs = 0;
 
   constructor(deps: ObservationDeps) {
     this.#deps = { now: () => performance.now(), ...deps };
@@ -132,12 +138,24 @@ export class Observation {
     return url === undefined ? null : this.#deps.members.status(ctx, url).catch(() => null);
   }
 
+  /**
+   * Returns for how long this host has observed the members. A gap says nothing about a member, and the first check after an
+   * outage often fails even for a healthy one.
+   */
+  #advanceClock(): number {
+    const now = this.#deps.now();
+    const passedMs = now - this.#observedAt;
+    this.#observedAt = now;
+    this.#observedMs += passedMs > LONGEST_ROUND_MS ? GAP_MS : passedMs;
+    return this.#observedMs;
+  }
+
   viewMembers(
     members: readonly Member[],
     answers: readonly (MemberStatus | null)[],
     hosts: readonly HostView[],
   ): MemberView[] {
-    const now = this.#deps.now();
+    const now = this.#advanceClock();
     // The address may belong to another member now.
     const statuses = members.map(({ id }, index) => (answers[index]?.id === id ? answers[index] : null));
     const leader = statuses.find((status) => status !== null && status.id === status.leader);

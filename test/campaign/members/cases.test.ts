@@ -5,7 +5,7 @@
 import { cpSync, existsSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import type { NewTokenMessage } from '../../../src/admin/messages/cluster.js';
+import type { FormationMessage, NewTokenMessage } from '../../../src/admin/messages/cluster.js';
 import { LONG_WAIT_MS, sleep, waitFor } from '../../support/exec.js';
 import {
   admin,
@@ -100,6 +100,27 @@ test('case 15: while two of three voters are unavailable for longer than MEMBER_
   await stays.ok('rm', '-f', 'writer');
   await verifyWritten(stays, 'in-use');
   await createVolume(gone[0], 'later', { size: '200M' });
+});
+
+test('case 15: the time without a majority does not count against a voter that was silent just before and after it', async () => {
+  const { voters, ids } = await currentRoles();
+  const [stays, early, late] = voters as [LabHost, LabHost, LabHost];
+  const signal = (host: LabHost, name: string) => host.shellOk(`pkill -${name} -x etcd`);
+  const lateIn = ({ members }: FormationMessage) => members.find((member) => runsOneOf(late, [member]));
+  const untilSilent = () =>
+    waitForFormation(stays, 'a majority misses the voter', (seen) => lateIn(seen)?.healthy === false);
+  try {
+    await signal(late, 'STOP');
+    await untilSilent();
+    await signal(early, 'STOP');
+    await waitForFormation(stays, 'etcd has no majority', ({ members }) => members.length === 0);
+    await sleep(GRACE_MS);
+    await signal(early, 'CONT');
+    expect(lateIn(await untilSilent())?.unreachableSeconds).toBeLessThan(GRACE_MS / 1000);
+  } finally {
+    await Promise.all([signal(early, 'CONT'), signal(late, 'CONT')]);
+  }
+  expect((await currentRoles()).ids).toEqual(ids);
 });
 
 test('case 4: a host does not start etcd with data that was copied from another host, and cannot join with the address of another host', async () => {

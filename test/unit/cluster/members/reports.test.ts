@@ -21,7 +21,9 @@ const learner = { learner: true } as const;
 const added = { ...learner, name: '', clientUrls: [] } as const;
 
 /** Checks the member once for each entry: how etcd lists it, and whether it answers and follows a leader. */
-async function report(checks: readonly { as?: Partial<Member>; healthy: boolean }[]): Promise<unknown[]> {
+async function report(
+  checks: readonly { as?: Partial<Member>; healthy: boolean; nextInMs?: number }[],
+): Promise<unknown[]> {
   let now = 1000;
   let isHealthy = false;
   const members = stub<ObservationDeps['members']>({
@@ -34,12 +36,12 @@ async function report(checks: readonly { as?: Partial<Member>; healthy: boolean 
   const state = createMemoryState();
   const observation = new Observation({ state, members, unavailableMs: () => 0, now: () => now });
   const answers: unknown[] = [];
-  for (const { as = {}, healthy } of checks) {
+  for (const { as = {}, healthy, nextInMs = PACE_MS } of checks) {
     isHealthy = healthy;
     const list = { clusterId: '1', members: [member('1'), member('2', as)] };
     const [, second] = (await observation.observe(ctx, list)).members.map(reportOf);
     answers.push(second?.healthy === true ? 'healthy' : (second?.coming ?? second?.unreachableSeconds));
-    now += PACE_MS;
+    now += nextInMs;
   }
   await state.close();
   return answers;
@@ -71,6 +73,17 @@ describe('the report of a member', () => {
       0,
       2,
     ]);
+  });
+
+  it('counts a slow round in full, but an hour without any check only as one round', async () => {
+    expect(
+      await report([
+        { healthy: true },
+        { healthy: false, nextInMs: 9000 },
+        { healthy: false, nextInMs: 3_600_000 },
+        { healthy: false },
+      ]),
+    ).toEqual(['healthy', 0, 9, 11]);
   });
 
   it('forgets a removed member', async () => {
