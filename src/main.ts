@@ -24,7 +24,7 @@ const LAST_TRY_MS = 9500;
 const SIGTERM_WAIT_MS = 30_000;
 /** The hold delays the socket at most until the process has run this long. */
 const HOLD_UNTIL_MS = 7000;
-/** How long the first calls wait for the list of volumes. Without it, `docker volume ls` shows none and still succeeds. */
+/** How long the first calls wait for the list of volumes. Without it, `docker volume ls` shows only what Docker remembers. */
 const FIRST_CALLS_WAIT_MS = 5000;
 const HOST_ROOT = '/host';
 const SOCKET = '/run/docker/plugins/openebs.sock';
