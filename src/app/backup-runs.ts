@@ -1,6 +1,6 @@
 /** Connects the making of backups with the engine, the snapshots and the repositories. */
 import type { BackupRunRouteDeps } from '../admin/routes/backup-runs.js';
-import { startMaking } from '../backups/making/build.js';
+import { type Making, startMaking } from '../backups/making/build.js';
 import type { MakingDeps } from '../backups/making/deps.js';
 import type { Ctx } from '../context.js';
 import { createRunInContainer } from '../docker/container-commands.js';
@@ -12,13 +12,13 @@ type OfHost =
   'state' | 'link' | 'operations' | 'containers' | 'engine' | 'runInContainer' | 'jobs' | 'maxHoldMs';
 
 /** What makes backups. */
-export interface BackupRuns {
+export interface BackupRuns extends Pick<Making, 'schedules'> {
   readonly routes: BackupRunRouteDeps;
   /** For the runner. */
   readonly kinds: readonly OperationKind[];
 }
 
-/** Builds it, and follows the schedules until the signal aborts. */
+/** Builds it, and serves other hosts until the signal aborts. */
 export function startBackupRuns(
   ctx: Ctx,
   { cluster, host }: BackupParts,
@@ -27,7 +27,7 @@ export function startBackupRuns(
   const { link, operations, state } = cluster;
   const { config, engine, jobs, paths } = host;
   const socket = paths.view(config.dockerSocket);
-  const { kinds, service } = startMaking(ctx, {
+  const { kinds, schedules, service } = startMaking(ctx, {
     ...given,
     state,
     link,
@@ -38,5 +38,5 @@ export function startBackupRuns(
     runInContainer: createRunInContainer(socket),
     maxHoldMs: config.backupMaxHoldMs,
   });
-  return { kinds, routes: { ctx, service, state, repositories: given.repositories } };
+  return { kinds, schedules, routes: { ctx, service, state, repositories: given.repositories } };
 }

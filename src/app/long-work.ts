@@ -2,10 +2,11 @@
 import type { ResizeRequests } from '../admin/routes/resize.js';
 import type { RestoreRequests } from '../backups/restore/restore-requests.js';
 import { Restores } from '../backups/restore/restores.js';
-import { type BackupWatch, startBackupWatch } from '../backups/watch/build.js';
+import { type BackupWatch, buildBackupWatch } from '../backups/watch/build.js';
 import type { Ctx } from '../context.js';
 import { createDockerVolumes } from '../docker/docker-volumes.js';
 import { OwnEvents } from '../docker/own-events.js';
+import { isAborted, sleepToBeat } from '../lib/sleep.js';
 import { type StartedMoves, startMoves } from '../moves/build.js';
 import { createDrains, type Drains } from '../moves/drain.js';
 import type { Imports } from '../imports/imports.js';
@@ -44,7 +45,10 @@ export interface LongWork extends StartedFailover {
   readonly relieveLostHosts: (ctx: Ctx) => Promise<string[]>;
 }
 
-/** Runs the operations of this host until the signal aborts. */
+/** Other regular tasks wake the process at the same beat. */
+const SCHEDULES_MS = 60_000;
+
+/** Runs the operations of this host, and follows its schedules, until the signal aborts. */
 export function startLongWork(ctx: Ctx, parts: ProjectParts, volumes: Volumes): LongWork {
   const { cluster, host } = parts;
   const { engine } = host;
@@ -66,7 +70,7 @@ export function startLongWork(ctx: Ctx, parts: ProjectParts, volumes: Volumes): 
   const projects = buildProjects(parts, snapshots.service, rollbacks, events);
   const projectMoves = buildProjectMoves(ctx, parts, projects, moves);
   const backups = buildBackups(ctx, parts, events);
-  const watch = startBackupWatch(ctx, { ...deps, ...backups, events, fillings, operations, state });
+  const watch = buildBackupWatch({ ...deps, ...backups, events, fillings, operations, state });
   const { reports } = watch;
   const making = { ...deps, ...backups, privateSnapshots, projects, reports, snapshots: service, users };
   const backupRuns = startBackupRuns(ctx, parts, making);
@@ -78,6 +82,7 @@ export function startLongWork(ctx: Ctx, parts: ProjectParts, volumes: Volumes): 
   const allKinds = [resizeKind(resizing), snapshots.kind, ...kinds, moves.kind, drains.kind, ...higherKinds];
   const running = { ...deps, state, operations, events, kinds: allKinds };
   startRunner(ctx, { ...running, converge: (caller, name) => work.convergeInTurn(caller, name) });
+  for (const { schedules } of [undo, watch, backupRuns]) void followSchedules(ctx, schedules);
   const ofRunner = { events, relieveLostHosts: (caller: Ctx) => relieveLostHosts(caller, running) };
   const resizes: ResizeRequests = { begin: ({ volume, size }) => beginResize(ctx, resizing, volume, size) };
   const ofBackups = { backups, backupRuns, restores, watch };
@@ -88,4 +93,12 @@ export function startLongWork(ctx: Ctx, parts: ProjectParts, volumes: Volumes): 
     ...startFailover(ctx, parts, projectMoves.deps, volumes),
   };
   return { resizes, snapshots, rollbacks, filling, imports, projects, ...ofRunner, ...ofMoves, ...ofBackups };
+}
+
+/** `check` must never reject. */
+async function followSchedules(ctx: Ctx, schedules: { check(ctx: Ctx): Promise<void> }): Promise<void> {
+  while (!ctx.signal.aborted) {
+    await sleepToBeat(SCHEDULES_MS, ctx.signal);
+    if (!isAborted(ctx.signal)) await schedules.check(ctx);
+  }
 }

@@ -11,7 +11,7 @@ import type { Snapshot } from '../dataplane/store/snapshots.js';
 import type { OwnEvents } from '../docker/own-events.js';
 import { AppError } from '../errors.js';
 import { formatDuration } from '../lib/duration.js';
-import { isAborted, sleep, sleepToBeat } from '../lib/sleep.js';
+import { sleep } from '../lib/sleep.js';
 import {
   duePeriods,
   expiredCopies,
@@ -43,8 +43,6 @@ interface Check {
   readonly repeatAtMs: number;
 }
 
-/** Other regular tasks wake the process at the same beat. */
-const CHECK_MS = 60_000;
 const RETRY_MS = 600_000;
 /** One volume after the other keeps the holds short. But one that takes longer than this must not delay the others. */
 const TURN_MS = 300_000;
@@ -59,14 +57,6 @@ export class SnapshotSchedules {
 
   constructor(deps: SchedulesDeps) {
     this.#deps = deps;
-  }
-
-  /** Checks the schedules until the signal aborts. Never rejects. */
-  async run(ctx: Ctx): Promise<void> {
-    while (!ctx.signal.aborted) {
-      await sleepToBeat(CHECK_MS, ctx.signal);
-      if (!isAborted(ctx.signal)) await this.check(ctx);
-    }
   }
 
   /** Does what is due now. Never rejects. */

@@ -50,7 +50,6 @@ export function startUndo(life: Ctx, parts: UndoParts): Undo {
   const replicas = new RollbackReplicas(parts);
   replicas.serve(life, link);
   const schedules = new SnapshotSchedules(parts);
-  void schedules.run(life);
   const rollingBack = { ...parts, replicas, users: new VolumeUsers(parts) };
   return {
     rollbacks: { begin: (ctx, request) => beginRollback(ctx, rollingBack, request) },

@@ -1,6 +1,6 @@
 /** Two hosts in memory that report and verify backups. Host one stores the volume `db`. */
 import { type Backup, VOLUME_FILE } from '../../src/backups/format.js';
-import { type BackupWatch, startBackupWatch } from '../../src/backups/watch/build.js';
+import { type BackupWatch, buildBackupWatch } from '../../src/backups/watch/build.js';
 import { Notifications } from '../../src/backups/watch/notifications.js';
 import type { VerificationRequest } from '../../src/backups/watch/verification.js';
 import { backupFindings } from '../../src/cli/status/backup-findings.js';
@@ -91,7 +91,7 @@ export class WatchCluster extends UndoCluster {
     const { fillings } = this.undo(parts.node === 'one' ? 'one' : 'two');
     const repositories = fakeRepositories(this.repositories);
     const { memory: state, restic } = this;
-    const watch = startBackupWatch(life, { ...parts, fillings, repositories, restic, state });
+    const watch = buildBackupWatch({ ...parts, fillings, repositories, restic, state });
     this.#watches.set(parts.node, watch);
     return [...kinds, watch.verifications.kind];
   }

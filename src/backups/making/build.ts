@@ -16,12 +16,12 @@ export interface Making {
   readonly kinds: readonly OperationKind[];
 }
 
-/** Builds the parts, serves other hosts, and follows the schedules, until the signal aborts. */
+/** Builds the parts, and serves other hosts until the signal aborts. */
 export function startMaking(life: Ctx, deps: MakingDeps): Making {
   const [manual, scheduled] = [manualBackupKind(deps), scheduledBackupKind(deps)];
   serveLabeledContainers(life, deps);
   serveUploads(life, deps);
   const schedules = new BackupSchedules(deps, scheduled);
-  void schedules.run(life);
+  schedules.serve(life);
   return { service: new BackupService(life, deps, manual), schedules, kinds: [manual, scheduled] };
 }

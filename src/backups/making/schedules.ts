@@ -11,7 +11,7 @@ import { z } from 'zod';
 import type { Ctx } from '../../context.js';
 import { AppError, hasCode } from '../../errors.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
-import { isAborted, sleep, sleepToBeat } from '../../lib/sleep.js';
+import { sleep } from '../../lib/sleep.js';
 import { duePeriods, formatSchedule, periods } from '../../lib/time-schedule.js';
 import type { RequestRoute } from '../../link/link.js';
 import type { OperationKind } from '../../operations/operation.js';
@@ -59,8 +59,6 @@ const beginRoute: RequestRoute<DueBackup, string> = {
   timeoutMs: 120_000,
 };
 
-/** Other regular tasks wake the process at the same beat. */
-const CHECK_MS = 60_000;
 /** Each run may stop containers or hold their writes, so the pauses grow. */
 const RETRY = { minMs: 15 * 60_000, maxMs: 4 * 3_600_000 };
 /** A long upload must not delay all other volumes. */
@@ -81,15 +79,11 @@ export class BackupSchedules {
     this.#kind = kind;
   }
 
-  /** Serves other hosts, and checks the schedules until the signal aborts. Never rejects. */
-  async run(life: Ctx): Promise<void> {
+  /** Begins the backups that hosts find due, until the signal aborts. */
+  serve(life: Ctx): void {
     this.#deps.link.serveRequest(life, beginRoute, (ctx, { input }) =>
       this.#turns.run('', ctx.signal, async () => (await this.#begin(ctx, input)).id),
     );
-    while (!life.signal.aborted) {
-      await sleepToBeat(CHECK_MS, life.signal);
-      if (!isAborted(life.signal)) await this.check(life);
-    }
   }
 
   /** Does what is due now. Never rejects. */

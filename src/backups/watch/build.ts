@@ -1,5 +1,4 @@
 /** Puts the parts together that report on backups and verify them. */
-import type { Ctx } from '../../context.js';
 import type { Operations } from '../../operations/operations.js';
 import type { State } from '../../state/state.js';
 import type { VolumeDeps } from '../../volumes/deps.js';
@@ -23,12 +22,11 @@ export interface BackupWatch {
   readonly schedules: VerificationSchedules;
 }
 
-/** Builds the parts, and follows the schedules of verifications until the signal aborts. */
-export function startBackupWatch(life: Ctx, parts: WatchParts): BackupWatch {
+/** Builds the parts. */
+export function buildBackupWatch(parts: WatchParts): BackupWatch {
   const notifications = new Notifications(parts.state);
   const reports = new Reports({ ...parts, notifications });
   const verifications = new Verifications({ ...parts, reports });
   const schedules = new VerificationSchedules({ ...parts, reports, verifications });
-  void schedules.run(life);
   return { notifications, reports, verifications, schedules };
 }

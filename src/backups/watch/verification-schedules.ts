@@ -5,7 +5,6 @@
  */
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
-import { isAborted, sleepToBeat } from '../../lib/sleep.js';
 import { type Period, periodNumber } from '../../lib/time-schedule.js';
 import type { Operations } from '../../operations/operations.js';
 import type { VolumeRecord } from '../../state/records.js';
@@ -23,9 +22,6 @@ export interface VerificationSchedulesDeps extends Pick<VolumeDeps, 'node' | 're
   readonly reports: Pick<Reports, 'verificationFailed'>;
 }
 
-/** Other regular tasks wake the process at the same beat. */
-const CHECK_MS = 60_000;
-
 /** Follows the schedules of the volumes that this host controls. */
 export class VerificationSchedules {
   readonly #deps: VerificationSchedulesDeps;
@@ -34,14 +30,6 @@ export class VerificationSchedules {
 
   constructor(deps: VerificationSchedulesDeps) {
     this.#deps = deps;
-  }
-
-  /** Checks the schedules until the signal aborts. Never rejects. */
-  async run(ctx: Ctx): Promise<void> {
-    while (!ctx.signal.aborted) {
-      await sleepToBeat(CHECK_MS, ctx.signal);
-      if (!isAborted(ctx.signal)) await this.check(ctx);
-    }
   }
 
   /** Runs the verifications that are due now. Never rejects. */
