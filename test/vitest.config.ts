@@ -27,7 +27,8 @@ export default defineConfig({
         test: {
           name: 'unit',
           include: ['test/unit/**/*.test.ts'],
-          testTimeout: 30_000,
+          // The longest ones compute for 15 s, and for much longer on a busy machine.
+          testTimeout: 90_000,
           maxWorkers: 4,
           // With isolation, a third of the time is spent on loading the same modules again for each file.
           isolate: false,

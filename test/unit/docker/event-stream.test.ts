@@ -241,11 +241,11 @@ test('a listener that throws or unsubscribes does not affect the others', async 
 
 test('a listener gets a gap if this process was stalled, unless no event was waiting', async () => {
   const fake = await engine();
-  const { reasons } = follow(fake, { stallMs: 200, stallSettleMs: 50 });
+  const { reasons } = follow(fake, { stallSettleMs: 50 });
   await connected(fake);
   await delay(100);
   const stall = () => {
-    const until = performance.now() + 600;
+    const until = performance.now() + 1600;
     while (performance.now() < until); // this process reads nothing meanwhile
   };
   stall();

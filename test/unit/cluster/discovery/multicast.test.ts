@@ -141,9 +141,9 @@ describe('discovery by multicast', () => {
     await announce();
     const { heard, send } = await stranger();
     for (let count = 0; count < 500; count += 1) await send(query());
+    await expect.poll(() => heard.length).toBeGreaterThan(0);
     await delay(200);
     // The host sends up to 64 replies per second, and the test may take longer than a second.
-    expect(heard.length).toBeGreaterThan(0);
     expect(heard.length).toBeLessThan(100);
   });
 

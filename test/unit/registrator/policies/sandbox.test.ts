@@ -115,11 +115,13 @@ describe('the sandbox of policies', () => {
   });
 
   it('does not block the calling thread while a policy is stuck', async () => {
-    let turns = 0;
-    const timer = setInterval(() => (turns += 1), 5);
-    await run('export function container() { for (;;); }').catch(() => undefined);
-    clearInterval(timer);
-    expect(turns).toBeGreaterThan(3);
+    const patient = new Sandbox({ runMs: 20_000 });
+    const module = { file: 'p', source: 'export function container() { for (;;); }' };
+    await patient.load(module);
+    const stuck = patient.run(module, 'container', input);
+    // In a blocked thread, this timer would run only after the policy has reached its limit.
+    setTimeout(() => void patient.close(), 100);
+    await expect(stuck).rejects.toThrow('the registrator is stopping');
   });
 
   it('loads all policies again after it had to stop its thread', async () => {
