@@ -88,7 +88,9 @@ process.on('unhandledRejection', (err) => {
   process.exit(70);
 });
 if (isHoldLate)
-  log.warn('this host is too slow to keep Docker from starting containers that may have failed over');
+  log.warn(
+    'this host is too slow to keep Docker from starting containers that may have failed over: reduce its load during a boot',
+  );
 holding.catch((err: unknown) => {
   log.warn({ err }, 'cannot keep Docker from starting containers that may have failed over');
 });
