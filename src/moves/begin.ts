@@ -9,6 +9,7 @@ import { rankFor } from '../volumes/placement.js';
 import { isUnavailable } from '../volumes/records/liveness.js';
 import { isAt, type Place } from '../volumes/records/moving.js';
 import { activeReplica, isShared, replicaOf, storingNode } from '../volumes/records/volume.js';
+import { queryHostPools } from '../volumes/space/pool-query.js';
 import { reservedError } from '../volumes/volume-errors.js';
 import { moveKind, type MoveKindDeps, moveShape } from './move.js';
 import { MOVE, type MoveRequest } from './moves.js';
@@ -72,7 +73,7 @@ async function chooseWay(
   if (node !== undefined && isAt(from, { node, pool })) return null;
   rejectIfUnavailable(deps, volume.name, host);
   if (node !== host) return { from, to: { node: await chooseHost(ctx, deps, volume, { node, pool }), pool } };
-  rejectUnlessPoolExists(deps, volume.name, { node, pool });
+  await rejectUnlessPoolExists(ctx, deps, volume.name, { node, pool });
   return { from, to: { node, pool } };
 }
 
@@ -165,8 +166,15 @@ function rejectIfUnavailable(
   throw new AppError('unavailable', text);
 }
 
-function rejectUnlessPoolExists({ records }: MoveKindDeps, name: string, { node, pool }: Place): void {
-  const pools = records.nodeRecords().find(({ id }) => id === node)?.pools ?? {};
+async function rejectUnlessPoolExists(
+  ctx: Ctx,
+  deps: MoveKindDeps,
+  name: string,
+  { node, pool }: Place,
+): Promise<void> {
+  const { records } = deps;
+  const record = records.nodeRecords().find(({ id }) => id === node);
+  const pools = record ? await queryHostPools(ctx, deps, record) : {};
   if (Object.hasOwn(pools, pool)) return;
   const text =
     `cannot move volume ${name}: host ${records.nodeName(node)} has no pool ${quote(pool)}. Its pools are: ` +
@@ -186,7 +194,8 @@ async function chooseHost(
   const from = former ?? deps.node;
   const disk = { pool, bytes: neededBytes(deps, volume), atOnce: provision === 'thick' };
   const workload = { ...anywhere, kind: 'volume', name, from, node: node ?? null, needs: { disk } } as const;
-  const others = (await rankFor(ctx, deps, workload)).filter(({ host }) => host !== former);
+  const ranked = await rankFor(ctx, deps, workload, { ruledOut: former === null ? [] : [former] });
+  const others = ranked.filter(({ host }) => host !== former);
   const best = others.find(({ isPossible }) => isPossible);
   if (best) return best.host;
   const reasons = others.map(({ hostname, reason }) => `host ${hostname} ${reason}`);

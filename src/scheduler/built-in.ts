@@ -105,7 +105,7 @@ const filters: readonly Filter[] = [
   },
   ({ constraints }, host) => firstUnmet(constraints, (key) => factsOf(host, key)),
   ({ affinities }, host) => firstUnmet(affinities, (key) => contentsOf(host, key)),
-  hasRoom,
+  findLackOfRoom,
   ({ needs }, { ports }) => {
     const taken = needs.ports?.find((port) => ports.includes(port));
     return taken === undefined ? null : `port ${String(taken)} is in use`;
@@ -177,7 +177,8 @@ function contentsOf({ volumes, containers }: Host, key: string): readonly string
   return containers.map(({ image }) => image);
 }
 
-function hasRoom({ needs: { disk }, node }: Workload, { pools }: Host): string | null {
+/** Returns why the pools of the host cannot take the workload, or null if they can. */
+export function findLackOfRoom({ needs: { disk }, node }: Workload, { pools }: Host): string | null {
   if (!disk) return null;
   const pool = Object.hasOwn(pools, disk.pool) ? pools[disk.pool] : undefined;
   if (!pool) return `has no pool ${disk.pool}`;

@@ -25,6 +25,12 @@ const account = z.string().regex(/^[A-Za-z0-9_-]{1,128}$/);
 /** Not `int`: some network file systems report more bytes than JavaScript can count exactly. */
 const bytes = z.number().nonnegative();
 
+/** The pools of a host, by name. Pools with the same `disk` share their free space. */
+export const hostPoolsShape = z.record(
+  z.string(),
+  z.object({ sizeBytes: bytes, freeBytes: bytes, disk: z.string().optional() }),
+);
+
 /** How full a volume was when a host measured it, with the epoch of that host's attachment. */
 const spaceReport = z.object({
   epoch: z.int().nonnegative(),
@@ -340,11 +346,7 @@ export const records = {
     address: z.string(),
     engineVersion: z.string(),
     pluginVersion: z.string(),
-    /** Pools with the same `disk` share their free space. */
-    pools: z.record(
-      z.string(),
-      z.object({ sizeBytes: bytes, freeBytes: bytes, disk: z.string().optional() }),
-    ),
+    pools: hostPoolsShape,
     /** Its pools whose image or device is not mounted. */
     unmountedPools: z.array(z.string()).optional(),
     labels: z.record(z.string(), z.string()),

@@ -55,7 +55,7 @@ import type { ServiceDeps } from './service-deps.js';
 import { Autogrow } from './space/autogrow.js';
 import { Balloons } from './space/balloons.js';
 import { serveIo } from './space/io-query.js';
-import { servePoolSpace } from './space/pool-query.js';
+import { serveHostPools, servePoolSpace } from './space/pool-query.js';
 import { SnapshotSpace } from './space/snapshot-space.js';
 import { TrashService } from './trash/trash-service.js';
 import { Trash } from './trash/trash.js';
@@ -163,10 +163,7 @@ export async function buildVolumes(ctx: Ctx, parts: VolumesParts): Promise<Volum
   const plane = buildDataPlane(ctx, parts, bootId);
   void plane.freezer.thawLeftovers();
   const helpers = await buildHelpers(ctx, parts, plane, bootId);
-  serveMountCounts(ctx, parts.link, helpers.counts);
-  serveReplicas(ctx, parts.link, plane.store);
-  servePoolSpace(ctx, parts.link, { node, records, store: plane.store });
-  serveIo(ctx, parts.link, { node, use: helpers.use });
+  serveOtherHosts(ctx, parts, plane, helpers);
   const deps = collectDeps(ctx, parts, plane, helpers);
   const { access, ceph, fileSystems, hostPathOf, store, targets } = plane;
   const { balloons, hidden, scheduler, snapshotSpace, trash, use } = helpers;
@@ -206,6 +203,15 @@ export async function buildVolumes(ctx: Ctx, parts: VolumesParts): Promise<Volum
     scheduling: createScheduling(ctx, deps),
     findOrphanedItems: (caller) => findOrphanedItems(caller, searched),
   };
+}
+
+function serveOtherHosts(ctx: Ctx, parts: VolumesParts, plane: DataPlane, helpers: Helpers): void {
+  const { link, node, paths, records } = parts;
+  serveMountCounts(ctx, link, helpers.counts);
+  serveReplicas(ctx, link, plane.store);
+  servePoolSpace(ctx, link, { node, records, store: plane.store });
+  serveHostPools(ctx, link, () => readPools(paths));
+  serveIo(ctx, link, { node, use: helpers.use });
 }
 
 function buildDataPlane(ctx: Ctx, parts: VolumesParts, bootId: string): DataPlane {

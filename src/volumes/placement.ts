@@ -1,4 +1,5 @@
 /** Chooses the host that stores a new volume. */
+import { isDeepStrictEqual } from 'node:util';
 import type { Ctx } from '../context.js';
 import type { PoolSpace } from '../dataplane/store/pool-space.js';
 import { AppError } from '../errors.js';
@@ -11,7 +12,7 @@ import {
 } from '../lib/placement.js';
 import { namesOfHosts } from '../lib/host-names.js';
 import { formatSize } from '../lib/size.js';
-import { hasName } from '../scheduler/built-in.js';
+import { findLackOfRoom, hasName } from '../scheduler/built-in.js';
 import type { Host, Verdict, Workload } from '../scheduler/scheduler.js';
 import type { FillingMark, NodeRecord, VolumeRecord } from '../state/records.js';
 import { parseOptions, type VolumeSpec } from '../volume-options/options.js';
@@ -19,10 +20,14 @@ import type { VolumeDeps } from './deps.js';
 import { checkRepositoryOption } from './records/backup-plan.js';
 import type { DeletedVolume } from './records/trash-records.js';
 import { activeReplica, isShared, isStoredOn } from './records/volume.js';
+import { queryHostPools } from './space/pool-query.js';
 import { drainedNodeError } from './volume-errors.js';
 
 /** What it takes to choose a host. */
-export type PlaceDeps = Pick<VolumeDeps, 'node' | 'records' | 'liveness' | 'scheduler' | 'inventory'>;
+export type PlaceDeps = Pick<
+  VolumeDeps,
+  'node' | 'records' | 'liveness' | 'scheduler' | 'inventory' | 'link'
+>;
 
 /** What it takes to read the options of a new volume. */
 export type OptionDeps = Pick<VolumeDeps, 'defaults' | 'isSharedPool' | 'placementDefaults' | 'records'>;
@@ -48,6 +53,20 @@ export interface NewFilling {
 /** What the scheduler says about a host, with the name that users see. */
 export interface RankedHost extends Verdict {
   readonly hostname: string;
+}
+
+/** The replicas of each node, with the names of their volumes. */
+type StoredByNode = ReadonlyMap<
+  string | null,
+  readonly { name: string; replica: VolumeRecord['replicas'][0] }[]
+>;
+
+/** What the caller of a ranking knows beyond the records. */
+export interface RankOptions {
+  /** Node -> the ports that its containers publish. */
+  readonly ports?: ReadonlyMap<string, readonly number[]>;
+  /** The nodes that the caller will not choose, whatever their verdict is. */
+  readonly ruledOut?: readonly string[];
 }
 
 /**
@@ -110,7 +129,7 @@ export async function chooseHost(
     if (records.isDrained(node)) throw drainedNodeError(name, records.nodeName(node));
     return node;
   }
-  const ranked = await rankHosts(ctx, deps, volume);
+  const ranked = await rankHosts(ctx, deps, volume, { ruledOut: [...failed.keys()] });
   const best = ranked.find(({ host, isPossible }) => isPossible && !failed.has(host));
   if (best) return best.host;
   const reasons = ranked.map(({ host, hostname, reason }) => `${hostname}: ${failed.get(host) ?? reason}`);
@@ -126,27 +145,28 @@ export async function rankHosts(
   ctx: Ctx,
   deps: PlaceDeps,
   volume: NewVolume,
+  options: RankOptions = {},
 ): Promise<readonly RankedHost[]> {
   const { name, spec } = volume;
-  return rankFor(ctx, deps, {
+  const workload: Workload = {
     kind: 'volume',
     name,
     from: deps.node,
     ...(volume.placement ?? anywhere),
     needs: { disk: { pool: spec.pool, bytes: spec.sizeBytes, atOnce: spec.provision === 'thick' } },
-  });
+  };
+  return rankFor(ctx, deps, workload, options);
 }
 
 /**
  * Ranks the hosts for a volume or a container, the best first.
- * @param ports node -> the ports that its containers publish
  * @throws what the scheduler throws; `invalid_argument` if the requested host does not exist
  */
 export async function rankFor(
   ctx: Ctx,
   deps: PlaceDeps,
   workload: Workload,
-  ports: ReadonlyMap<string, readonly number[]> = new Map(),
+  { ports = new Map(), ruledOut = [] }: RankOptions = {},
 ): Promise<readonly RankedHost[]> {
   const all = await hostsOf(ctx, deps, workload, ports);
   if (all.length === 0)
@@ -164,8 +184,35 @@ export async function rankFor(
     const text = `option node: there is no host ${String(node)} in the cluster; the hosts are: ${names}`;
     throw new AppError('invalid_argument', text);
   }
-  const verdicts = await deps.scheduler.rank(ctx, { ...workload, node }, hosts);
+  const verdicts = await askScheduler(ctx, deps, { ...workload, node }, { hosts, ruledOut });
   return verdicts.map((verdict) => ({ ...verdict, hostname: nameOf(verdict.host) }));
+}
+
+/** If the records leave no host, asks the scheduler again with the pools as they are now. */
+async function askScheduler(
+  ctx: Ctx,
+  deps: PlaceDeps,
+  workload: Workload,
+  { hosts, ruledOut }: { readonly hosts: readonly Host[]; readonly ruledOut: readonly string[] },
+): Promise<readonly Verdict[]> {
+  const verdicts = await deps.scheduler.rank(ctx, workload, hosts);
+  const open = verdicts.filter(({ host }) => !ruledOut.includes(host));
+  if (open.some(({ isPossible }) => isPossible)) return verdicts;
+  // A host that is unavailable, drained or unwanted has another reason, and is not asked.
+  const lacksRoom = (host: Host) =>
+    open.some((verdict) => verdict.host === host.id && verdict.reason === findLackOfRoom(workload, host));
+  const present = await Promise.all(
+    hosts.map(async (host) => (lacksRoom(host) ? withPresentPools(ctx, deps, host) : host)),
+  );
+  return isDeepStrictEqual(present, hosts) ? verdicts : deps.scheduler.rank(ctx, workload, present);
+}
+
+async function withPresentPools(ctx: Ctx, deps: PlaceDeps, host: Host): Promise<Host> {
+  const { records } = deps;
+  const record = records.nodeRecords().find(({ id }) => id === host.id);
+  if (!record) return host;
+  const pools = await queryHostPools(ctx, deps, record);
+  return { ...host, pools: poolsOf({ ...record, pools }, storedByNode(records), records.trash.all()) };
 }
 
 async function hostsOf(
@@ -174,20 +221,13 @@ async function hostsOf(
   { affinities }: Placement,
   ports: ReadonlyMap<string, readonly number[]>,
 ): Promise<Host[]> {
-  const replicas = records
-    .volumes()
-    .flatMap(({ name, replicas }) => replicas.map((replica) => ({ name, replica })));
-  const byNode = Map.groupBy(replicas, ({ replica }) => replica.node);
+  const byNode = storedByNode(records);
   const deleted = records.trash.all();
   const wantsContainers = affinities.some(({ key }) => key !== 'volume');
   return Promise.all(
     records.nodeRecords().map(async (record): Promise<Host> => {
       const known = wantsContainers ? await inventory.read(ctx, record.id) : null;
-      const { id, hostname, facts = {}, pools } = record;
-      const stored = byNode.get(id) ?? [];
-      const promisedIn = (pool: string) =>
-        stored.reduce((sum, { replica }) => sum + (replica.pool === pool ? replica.sizeBytes : 0), 0);
-      const trash = deleted.filter(({ volume }) => isStoredOn(volume, id));
+      const { id, hostname, facts = {} } = record;
       return {
         id,
         hostname,
@@ -196,16 +236,35 @@ async function hostsOf(
         ports: ports.get(id) ?? [],
         unavailableMs: id === node ? 0 : liveness.unavailableMs(id),
         isDrained: records.isDrained(id),
-        pools: Object.fromEntries(
-          Object.entries(pools).map(([name, pool]) => [
-            name,
-            { ...withEmptyTrash(pool, trashOnDiskOf(name, pools, trash)), promisedBytes: promisedIn(name) },
-          ]),
-        ),
-        volumes: stored.map(({ name }) => name),
+        pools: poolsOf(record, byNode, deleted),
+        volumes: (byNode.get(id) ?? []).map(({ name }) => name),
         containers: (known?.containers ?? []).map(({ volumes: _, ...container }) => container),
       };
     }),
+  );
+}
+
+function storedByNode(records: PlaceDeps['records']): StoredByNode {
+  const stored = records
+    .volumes()
+    .flatMap(({ name, replicas }) => replicas.map((replica) => ({ name, replica })));
+  return Map.groupBy(stored, ({ replica }) => replica.node);
+}
+
+function poolsOf(
+  { id, pools }: NodeRecord,
+  byNode: StoredByNode,
+  deleted: readonly DeletedVolume[],
+): Host['pools'] {
+  const stored = byNode.get(id) ?? [];
+  const promisedIn = (pool: string) =>
+    stored.reduce((sum, { replica }) => sum + (replica.pool === pool ? replica.sizeBytes : 0), 0);
+  const trash = deleted.filter(({ volume }) => isStoredOn(volume, id));
+  return Object.fromEntries(
+    Object.entries(pools).map(([name, pool]) => [
+      name,
+      { ...withEmptyTrash(pool, trashOnDiskOf(name, pools, trash)), promisedBytes: promisedIn(name) },
+    ]),
   );
 }
 

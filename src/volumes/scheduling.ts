@@ -46,7 +46,7 @@ export function createScheduling(ctx: Ctx, deps: VolumeDeps): Scheduling {
   return {
     explain: (request) => explain(ctx, deps, request),
     rankForContainer: (caller, container, ports) =>
-      rankFor(caller, deps, { kind: 'container', from: node, ...container }, ports),
+      rankFor(caller, deps, { kind: 'container', from: node, ...container }, { ports }),
     default: () => records.defaultPlacement(),
     async setDefault(options) {
       parsePlacementDefaults(options);

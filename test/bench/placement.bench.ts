@@ -61,6 +61,7 @@ test('measures the choice of a host for a volume', async () => {
     node: 'node-0',
     scheduler: builtInScheduler,
     inventory: emptyInventory,
+    link: { request: () => Promise.reject(new Error('no host listens')) },
     liveness: { unavailableMs: () => 0, isGoneSince: () => false, isStopped: () => false },
     records: new VolumeRecords(state, cache),
   };

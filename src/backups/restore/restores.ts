@@ -15,6 +15,7 @@ import type { VolumeDeps } from '../../volumes/deps.js';
 import { lineageOf } from '../../volumes/records/backup-plan.js';
 import { isShared, parseVolumeName, replicaOf, storingNode } from '../../volumes/records/volume.js';
 import type { VolumeService } from '../../volumes/service/volume-service.js';
+import { queryHostPools } from '../../volumes/space/pool-query.js';
 import { takenNameError } from '../../volumes/volume-errors.js';
 import type { Backup, VolumeDescription } from '../format.js';
 import type { Repositories } from '../repositories/repositories.js';
@@ -40,7 +41,7 @@ import type {
 } from './restore-requests.js';
 
 /** What restores work with. */
-export interface RestoreDeps extends RestoreKindDeps, Pick<VolumeDeps, 'isSharedPool' | 'defaults'> {
+export interface RestoreDeps extends RestoreKindDeps, Pick<VolumeDeps, 'isSharedPool' | 'defaults' | 'link'> {
   readonly operations: Pick<Operations, 'begin' | 'list'>;
   readonly restic: Pick<Restic, 'list' | 'listFiles' | 'readFile' | 'restore'>;
   readonly repositories: Repositories;
@@ -83,7 +84,7 @@ export class Restores implements RestoreRequests {
 
   async plan(ctx: Ctx, wish: RestoreWish): Promise<RestorePlan> {
     const { operations, records, repositories, restic } = this.#deps;
-    this.#rejectUnknownPlace(wish);
+    await this.#rejectUnknownPlace(ctx, wish);
     const repository = await repositories.get(ctx, wish.repository ?? this.#repositoryOf(wish));
     const presentOf = (name: string) => {
       const volume = records.readableVolume(name);
@@ -147,7 +148,7 @@ export class Restores implements RestoreRequests {
       name: target,
       node: wish.node,
       pool: wish.pool,
-      hasPool: (pool) => this.#hasPool(wish.node ?? node, pool),
+      hasPool: await this.#poolCheckOf(ctx, wish.node ?? node),
       repositories: (await repositories.list(ctx)).map(({ name }) => name),
       repository: repository.name,
     });
@@ -301,11 +302,13 @@ export class Restores implements RestoreRequests {
   }
 
   /** The creation would notice it, too, but only after other volumes of the project have been replaced. */
-  #rejectUnknownPlace({ node, pool }: RestoreWish): void {
+  async #rejectUnknownPlace(ctx: Ctx, { node, pool }: RestoreWish): Promise<void> {
     const { records } = this.#deps;
     if (node !== undefined && !records.nodeRecords().some((one) => hasName(one, node)))
       throw new AppError('not_found', `there is no host ${quote(node)}: "docker openebs node ls" lists all`);
-    if (pool === undefined || this.#hasPool(node ?? this.#deps.node, pool)) return;
+    if (pool === undefined) return;
+    const hasPool = await this.#poolCheckOf(ctx, node ?? this.#deps.node);
+    if (hasPool(pool)) return;
     const host = node ?? records.nodeName(this.#deps.node);
     throw new AppError(
       'not_found',
@@ -313,11 +316,13 @@ export class Restores implements RestoreRequests {
     );
   }
 
-  #hasPool(host: string, pool: string): boolean {
+  /** Returns a function that tells whether the host has a pool. One that it cannot read at the moment counts. */
+  async #poolCheckOf(ctx: Ctx, host: string): Promise<(pool: string) => boolean> {
     const { defaults, isSharedPool, records } = this.#deps;
     const found = records.nodeRecords().find((one) => hasName(one, host));
-    const pools = [...Object.keys(found?.pools ?? {}), ...(found?.unmountedPools ?? [])];
-    return pool === defaults.pool || isSharedPool(pool) || pools.includes(pool);
+    const present = found && (await queryHostPools(ctx, this.#deps, found));
+    const pools = [...Object.keys({ ...found?.pools, ...present }), ...(found?.unmountedPools ?? [])];
+    return (pool) => pool === defaults.pool || isSharedPool(pool) || pools.includes(pool);
   }
 }
 

@@ -1,11 +1,13 @@
-/** Asks for the space of a pool as it is now. The record of its host lags behind by some seconds. */
+/** Asks for pools and their space as they are now. The record of their host lags behind by up to half a minute. */
 import { z } from 'zod';
-import type { Ctx } from '../../context.js';
+import { type Ctx, withDeadline } from '../../context.js';
 import type { PoolSpace } from '../../dataplane/store/pool-space.js';
 import type { Store } from '../../dataplane/store/store.js';
 import { AppError } from '../../errors.js';
+import { reuseFor } from '../../lib/reuse.js';
+import { unlessAborted } from '../../lib/sleep.js';
 import type { LinkRoutes, RequestRoute } from '../../link/link.js';
-import type { VolumeRecord } from '../../state/records.js';
+import { hostPoolsShape, type NodeRecord, type VolumeRecord } from '../../state/records.js';
 import type { VolumeDeps } from '../deps.js';
 import { activeReplica } from '../records/volume.js';
 
@@ -19,6 +21,17 @@ const poolSpaceRoute: RequestRoute<string, PoolSpace | null> = {
     .nullable(),
   // Short, because a mount may wait for the answer.
   timeoutMs: 3000,
+};
+
+/** Short, because the other creates of the asking host wait meanwhile. */
+const HOST_POOLS_MS = 2000;
+
+const hostPoolsRoute: RequestRoute<null, NodeRecord['pools']> = {
+  name: 'host-pools',
+  action: 'measure the pools of',
+  input: z.null(),
+  output: hostPoolsShape,
+  timeoutMs: HOST_POOLS_MS,
 };
 
 interface PoolSource extends Pick<VolumeDeps, 'node' | 'records'> {
@@ -50,4 +63,24 @@ export async function queryPoolSpace(
   if (space) return space;
   const text = `host ${records.nodeName(host)} does not report its pool ${pool}: run "docker openebs status" there`;
   throw new AppError('unavailable', text);
+}
+
+/** Tells other hosts what the next record of this host will say about its pools. */
+export function serveHostPools(ctx: Ctx, link: LinkRoutes, read: () => Promise<NodeRecord['pools']>): void {
+  // One read at a time: on a disk that hangs, each would block threads.
+  link.serveRequest(ctx, hostPoolsRoute, reuseFor(0, read));
+}
+
+/**
+ * Returns the pools of a host, or those of its record if it does not answer. Call it before you refuse a request because of that
+ * record: the user may just have mounted a disk, or freed space.
+ */
+export function queryHostPools(
+  ctx: Ctx,
+  { link }: Pick<VolumeDeps, 'link'>,
+  { id, pools }: NodeRecord,
+): Promise<NodeRecord['pools']> {
+  // The link sets no time limit for a call to this host.
+  const { signal } = withDeadline(ctx, HOST_POOLS_MS);
+  return unlessAborted(link.request(ctx, id, hostPoolsRoute, null), signal).catch(() => pools);
 }

@@ -2,6 +2,8 @@
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
+import type { NodesMessage } from '../../../src/admin/messages/nodes.js';
+import { openebsOk, withCli } from '../../support/cli.js';
 import { type Cluster, startCluster, untilAlive } from '../../support/cluster.js';
 import { LONG_WAIT_MS, type Result, sleep, waitFor } from '../../support/exec.js';
 import type { LabHost } from '../../support/lab.js';
@@ -23,11 +25,15 @@ let two: LabHost;
 let three: LabHost;
 
 beforeAll(async () => {
-  cluster = await startCluster(['one', 'two', 'three'], (host) => ({
-    ...NO_TRASH,
-    NODE_ID: host.name,
-    NODE_LABELS: `name=${host.name}`,
-  }));
+  cluster = await startCluster(
+    ['one', 'two', 'three'],
+    (host) => ({
+      ...NO_TRASH,
+      NODE_ID: host.name,
+      NODE_LABELS: `name=${host.name}`,
+    }),
+    { bootScript: withCli() },
+  );
   [one, two, three] = cluster.hosts as [LabHost, LabHost, LabHost];
 });
 
@@ -55,7 +61,7 @@ afterAll(() => cluster.close());
 /** Lists files and containers of volumes. */
 function leftOn(host: LabHost): Promise<string> {
   return host.shellOk(
-    `ls /var/lib/openebs/pools/default; docker ps -a --format '{{.Names}}' | grep '^openebs-' | grep -vx openebs-keeper || true`,
+    `find /var/lib/openebs/pools -mindepth 2 -maxdepth 2 ! -name '.*'; docker ps -a --format '{{.Names}}' | grep '^openebs-' | grep -vx openebs-keeper || true`,
   );
 }
 
@@ -119,14 +125,8 @@ test('a host with a full pool rejects a volume, and another host stores it', asy
     waitFor(
       `host "one" knows the pool of "${node}"`,
       async () => {
-        const request = { options: { pool: 'small', size: '100M', node } };
-        const { hosts } = await admin<{ hosts: { isPossible: boolean }[] }>(
-          one,
-          'POST',
-          '/v1/schedule',
-          request,
-        );
-        return hosts[0]?.isPossible;
+        const { nodes } = await admin<NodesMessage>(one, 'GET', '/v1/nodes');
+        return nodes.some(({ id, pools }) => id === node && 'small' in pools);
       },
       { timeoutMs: LONG_WAIT_MS, everyMs: 1000, ignoreErrors: true },
     );
@@ -149,6 +149,22 @@ test('a host with a full pool rejects a volume, and another host stores it', asy
   await two.ok('plugin', 'enable', 'openebs');
   await untilAlive(three, 3);
   await three.shellOk(`rm -r ${pool}`);
+});
+
+test('creates and moves can use a new pool or a larger disk at once', async () => {
+  const [first, second] = ['/var/lib/openebs/pools/first', '/var/lib/openebs/pools/second'];
+  const onTwo = ['pool=first', 'constraint=name==two'];
+  expect((await create(one, 'db', ...onTwo)).stderr).toContain('two: has no pool first');
+  await two.shellOk(`mkdir ${first}; mount -t tmpfs -o size=80M first ${first}`);
+  expect((await create(one, 'db', ...onTwo)).stderr).toMatch(/two: has .* available in pool first/);
+  await two.shellOk(`mount -o remount,size=600M ${first}`);
+  await succeeds(create(one, 'db', ...onTwo));
+
+  await two.shellOk(`mkdir ${second}`);
+  await openebsOk(one, 'volume move db --pool second');
+  await three.shellOk(`mkdir ${second}`);
+  await openebsOk(one, 'volume move db');
+  expect(await statusOf(one, 'db')).toMatchObject({ node: 'three', pool: 'second' });
 });
 
 test('parallel creates of one name for different hosts create one volume, and repeated creates succeed', async () => {

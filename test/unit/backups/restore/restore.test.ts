@@ -8,6 +8,7 @@ import { RepositoryError } from '../../../../src/backups/restic/restic.js';
 import { reserveOf } from '../../../../src/dataplane/store/pool-space.js';
 import type { FailPoint } from '../../../../src/lib/fail-points.js';
 import { sleep } from '../../../../src/lib/sleep.js';
+import { serveHostPools } from '../../../../src/volumes/space/pool-query.js';
 import { recordRepository } from '../../../fakes/restic.js';
 import { LINEAGE, RestoreCluster } from '../../../fakes/restore-cluster.js';
 import { DISK_BYTES } from '../../../fakes/store.js';
@@ -47,6 +48,17 @@ const downloads = ({ restic }: RestoreCluster) => restic.calls.filter((call) => 
 
 describe('a volume that is missing', () => {
   const labels = { 'com.docker.compose.project': 'shop', team: 'a' };
+
+  it.each(['db --node two', 'db --node two --pool fast'])(
+    'goes into a pool that its host has not recorded yet: %s',
+    async (words) => {
+      const cluster = await start({ options: { pool: 'fast' } });
+      const fast = { sizeBytes: DISK_BYTES, freeBytes: DISK_BYTES };
+      serveHostPools(ctx, cluster.undo('two').link, () => Promise.resolve({ fast }));
+      await cluster.restore(words);
+      expect((await cluster.read('db'))?.replicas).toMatchObject([{ node: 'two', pool: 'fast' }]);
+    },
+  );
 
   it('comes back with its options, labels and series', async () => {
     const options = { size: '2 GiB', uid: '70', backup: 'daily:7' };

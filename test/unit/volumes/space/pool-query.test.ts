@@ -4,7 +4,7 @@ import { AppError } from '../../../../src/errors.js';
 import type { LinkCalls } from '../../../../src/link/link.js';
 import type { NodeRecord } from '../../../../src/state/records.js';
 import type { VolumeRecords } from '../../../../src/volumes/records/volume-records.js';
-import { queryPoolSpace } from '../../../../src/volumes/space/pool-query.js';
+import { queryHostPools, queryPoolSpace } from '../../../../src/volumes/space/pool-query.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { readyVolume } from '../../../fakes/volume.js';
 import { stub } from '../../../support/stub.js';
@@ -30,4 +30,10 @@ it('uses the record of a host that does not answer', async () => {
 it('fails for a pool that its host cannot read', async () => {
   const failing = () => Promise.reject(new AppError('unavailable', 'the disk does not answer'));
   await expect(query(failing, {})).rejects.toThrow('host web1 does not report its pool default');
+});
+
+it('uses the recorded pools of a host whose answer never comes', async () => {
+  const record = stub<NodeRecord>({ id: 'node-a', pools: { default: RECORDED } });
+  const link = { request: () => new Promise<never>(() => undefined) };
+  expect(await queryHostPools(ctx, { link }, record)).toEqual(record.pools);
 });
