@@ -14,7 +14,7 @@ const MARK = '.openebs-imported';
 const STAYING = new Set(['lost+found', UNFINISHED]);
 
 /**
- * Moves the files, or finishes an interrupted attempt. Leaves a file system alone that was a volume before.
+ * Moves the files, or finishes an interrupted attempt. A file system that was a volume before only gets the mark.
  * @throws `unavailable`
  */
 export async function gatherImportedFiles(root: string): Promise<void> {
@@ -26,6 +26,8 @@ export async function gatherImportedFiles(root: string): Promise<void> {
     const files = names.filter((name) => !STAYING.has(name));
     const mustGather = !names.includes(MARK) && (isBegun || !wasVolume);
     if (mustGather) await gather(root, files);
+    // The balloon is no lasting sign, because it may be deleted. A full file system gets the mark at a later mount.
+    else if (!names.includes(MARK)) await mark(root).catch(() => undefined);
     if (!mustGather && !isBegun) return;
     // The container that extends a file system has no capability to open a private directory.
     await chmod(root, 0o755);
@@ -72,6 +74,10 @@ async function gather(root: string, names: readonly string[]): Promise<void> {
   }
   await sync(unfinished);
   await sync(root);
+  await mark(root);
+}
+
+async function mark(root: string): Promise<void> {
   await (await open(path.join(root, MARK), 'wx', 0o600)).close();
   await sync(root);
 }

@@ -54,6 +54,15 @@ it('leaves a former volume as it is', async () => {
   expect(inData()).toEqual(['a']);
 });
 
+it('leaves a former volume as it is after its balloon was deleted', async () => {
+  write('.balloon', 'data/a');
+  await gatherImportedFiles(root);
+  rmSync(join(root, '.balloon'));
+  expect(await awaitsGathering(root)).toBe(false);
+  await gatherImportedFiles(root);
+  expect(inData()).toEqual(['a']);
+});
+
 it('follows no link out of the image', async () => {
   write('image/a', 'outside/b');
   symlinkSync(join(root, 'outside'), join(root, 'image/.openebs-importing'));
