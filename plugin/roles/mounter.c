@@ -754,6 +754,23 @@ static off_t next_step(off_t missing)
     return half > 0 ? half : missing;
 }
 
+static int open_balloon(const char *name)
+{
+    return open(name, O_RDWR | O_CREAT | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC, 0600);
+}
+
+/*
+ * A full btrfs may have no space to shorten a file, but it has a reserve to delete one. This is only for a balloon that is no
+ * longer needed: writers would take the freed space before a smaller balloon could.
+ */
+static int replace_with_empty_balloon(const char *name, int file)
+{
+    if (unlink(name) < 0 || close(file) < 0)
+        return -1;
+    const int empty = open_balloon(name);
+    return empty < 0 ? -1 : close(empty);
+}
+
 /*
  * Sets the size of a balloon (balloon.ts). If the space is not sufficient, it keeps all that was free, and fails with ENOSPC.
  * It does not sync a change: on a busy disk that takes many seconds, in which the balloon could not follow the pool.
@@ -761,17 +778,22 @@ static off_t next_step(off_t missing)
 static int resize_balloon(const char *name, off_t wanted)
 {
     struct stat found;
-    const int file = open(name, O_RDWR | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
+    const int file = open_balloon(name);
     /* An earlier resize that was killed may still be in its last system call. */
     if (file < 0 || flock(file, LOCK_EX) < 0 || fstat(file, &found) < 0)
         return -1;
+    /* That call has deleted the file. The plugin retries. */
+    if (found.st_nlink == 0) {
+        errno = ENOENT;
+        return -1;
+    }
     /* Starts again if the file has holes, because somebody has changed it. */
     off_t end = found.st_blocks * SECTOR_BYTES < found.st_size ? 0 : found.st_size;
     if (end > wanted)
         end = wanted;
     /* Also frees blocks behind the end of the file, which an interrupted call has left. */
     if (ftruncate(file, end) < 0)
-        return -1;
+        return errno == ENOSPC && wanted == 0 && found.st_blocks > 0 ? replace_with_empty_balloon(name, file) : -1;
     /* xfs allocates nothing at all if the space is not sufficient. So it is asked for less and less. */
     for (off_t step = wanted - end; end < wanted;) {
         if (step > next_step(wanted - end))

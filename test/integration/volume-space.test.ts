@@ -140,6 +140,41 @@ it.each(types)('a balloon in %s takes free space, and gives all of it back', asy
   expect((await stat(balloonFile)).blocks).toBe(0);
 });
 
+/** At this size, btrfs mixes data and metadata. So small writes also use up the space that it needs to shorten a file. */
+async function mountFull(type: Type) {
+  const volume = await mountNew(type, 400 * MIB);
+  await volume.write('kept', MIB);
+  await volume.resize((await volume.measure()).free - 8 * MIB);
+  const filling = run('dd', 'if=/dev/zero', `of=${volume.mountpoint}/big`, 'bs=4k');
+  await expect(filling).rejects.toThrow('No space left on device');
+  await volume.sync();
+  return volume;
+}
+
+it.each(types)(
+  'a completely full %s gets the space of its balloon back, and later a new one',
+  async (type) => {
+    const { measure, write, resize, balloonFile, mountpoint } = await mountFull(type);
+    await resize(0);
+    expect((await stat(balloonFile)).blocks).toBe(0);
+    await write('more', 20 * MIB);
+    expect((await readFile(path.join(mountpoint, 'kept'))).equals(Buffer.alloc(MIB, 1))).toBe(true);
+    await resize(100 * MIB);
+    expect((await measure()).balloon / MIB).toBeCloseTo(100, 0);
+  },
+);
+
+it('a completely full btrfs keeps a balloon that is still needed, and shrinks it after a file is deleted', async () => {
+  const { measure, resize, balloonFile, mountpoint } = await mountFull('btrfs');
+  const { ino } = await stat(balloonFile);
+  // Whether the kernel finds the space for this depends on its version.
+  await resize(100 * MIB).catch(() => undefined);
+  expect((await stat(balloonFile)).ino).toBe(ino);
+  await rm(path.join(mountpoint, 'big'));
+  await resize(100 * MIB);
+  expect((await measure()).balloon / MIB).toBeCloseTo(100, 0);
+});
+
 it.each<[type: Type, sizeBytes: number, mkfs: string[], keptBlocks?: number]>([
   ['ext4', 100 * GIB, []],
   ['ext4', 10 * GIB, ['-m', '5'], 200_000],

@@ -79,6 +79,12 @@ it('the container of the initiator resizes the balloon, up to the free space of 
   expect(balloonMib()).toBe(0);
 });
 
+it('the container of the initiator creates the balloon again after it was deleted', async () => {
+  rmSync(join(mountpoint, '.balloon'));
+  await fileSystems.resizeBalloon(within(20_000), mountpoint, 10 * MIB);
+  expect(balloonMib()).toBe(10);
+});
+
 it('a resize that waits for the disk blocks no process of the plugin', async () => {
   run('fsfreeze', '-f', pool);
   try {

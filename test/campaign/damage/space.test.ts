@@ -155,6 +155,26 @@ test('other volumes automatically get the space of deleted files', async () => {
   await expectWritable();
 });
 
+test.each(['auto', 'iscsi'])(
+  'a small btrfs that was filled to its last block gets its space back when the pool has it, with access=%s',
+  async (access) => {
+    await createVolume(host, 'small', { fs: 'btrfs', size: '400M', access });
+    await startIdle(host, 'on-small', 'small');
+    await inside(host, 'on-small', 'echo kept > /data/note; sync /data/note');
+    await host.shellOk(`cd ${pool}; fallocate -l $(($(df -m --output=avail . | tail -1) - 100))M filler`);
+    await waitFor('the volume has no space', async () => (await freeMib('small')) < 5);
+    // Small writes also use up the space that btrfs needs to shorten a file.
+    const fillUp = 'dd if=/dev/zero of=/data/rest bs=4k; sync -f /data';
+    const { stderr } = await host.docker('exec', 'on-small', 'sh', '-c', fillUp);
+    expect(stderr).toMatch(/No space left on device/);
+
+    await host.shellOk(`rm ${pool}/filler`);
+    await waitFor('the volume has its space again', async () => (await freeMib('small')) > 350);
+    await inside(host, 'on-small', 'dd if=/dev/zero of=/data/big bs=1M count=300 conv=fsync');
+    expect(await inside(host, 'on-small', 'cat /data/note')).toBe('kept');
+  },
+);
+
 test('volumes without free inodes or with reserved blocks report "no space" when they are full, and accept writes after a file is emptied', async () => {
   await createVolume(host, 'inodes', { size: '10G', mkfs: '-N 64' });
   await createVolume(host, 'reserved', { size: '10G', mkfs: '-m 10' });
