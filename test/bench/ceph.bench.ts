@@ -18,6 +18,7 @@ import {
   untilUsable,
 } from '../support/product.js';
 import { FILE_MIB, fio, type Job, JOBS, nameOf, unitOf, writeFile } from './fio.js';
+import { requestsPerSecond } from './qemu-img.js';
 import { atLeast, atMost, hasLongFigures, median, report, sized, timedMs } from './table.js';
 
 const MIB = 2 ** 20;
@@ -107,7 +108,7 @@ async function qemuBench(image: string, { rw, block, depth }: Job, requests: num
     ...(rw.includes('write') ? ['-w', '--pattern=165'] : []),
     `rbd:${RBD_POOL}/${image}:id=${ceph.login.user}:conf=/ceph.conf`,
   );
-  return requests / Number(/completed in ([\d.]+) seconds/.exec(output)?.[1]);
+  return requestsPerSecond(output, requests);
 }
 
 /** Requests per second. */

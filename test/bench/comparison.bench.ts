@@ -8,6 +8,7 @@ import type { LabHost } from '../support/lab.js';
 import { createVolume, NO_TRASH, startIdle, startProductHost } from '../support/product.js';
 import { FILE_MIB, writeFile } from './fio.js';
 import { drawPlot, type Panel } from './plot.js';
+import { requestsPerSecond } from './qemu-img.js';
 import { median, save, sized } from './table.js';
 
 const GANESHA = `
@@ -71,7 +72,7 @@ async function measure(options: string, requests: number): Promise<number> {
   const output = await host.shellOk(`
     for file in /var/lib/share/file /var/lib/openebs/pools/*/*/disk.img; do dd if=$file iflag=nocache count=0 status=none; done
     qemu-img bench -f raw -t none -c ${String(requests)} ${options}`);
-  return requests / Math.max(0.001, Number(/completed in ([\d.]+) seconds/.exec(output)?.[1]));
+  return requestsPerSecond(output, requests);
 }
 
 test('compares volumes with the local driver and with NFS', async () => {

@@ -17,6 +17,7 @@ import {
 } from '../support/product.js';
 import { FILE_MIB, fio, type Job, JOBS, nameOf, unitOf, writeBuffered, writeFile } from './fio.js';
 import { delayConnections } from './latency.js';
+import { requestsPerSecond } from './qemu-img.js';
 import { atLeast, atMost, median, percentile, report, sized, timedMs } from './table.js';
 
 const ROUNDS = sized(9, 1);
@@ -164,7 +165,7 @@ async function qemuBench({ rw, block, depth }: Job, requests: number): Promise<n
       lun,
     ],
   );
-  return requests / Number(/completed in ([\d.]+) seconds/.exec(output)?.[1]);
+  return requestsPerSecond(output, requests);
 }
 
 async function compareWithQemu(job: Job, condition = ''): Promise<void> {
