@@ -12,6 +12,7 @@ import variant from '@jitl/quickjs-wasmfile-release-sync';
 import {
   type DisposableResult,
   newQuickJSWASMModuleFromVariant,
+  newVariant,
   type QuickJSContext,
   type QuickJSHandle,
   type QuickJSRuntime,
@@ -57,9 +58,22 @@ interface Loaded {
   readonly handles: QuickJSHandle[];
 }
 
+/** TypeScript declares this global only in its library for browsers. */
+declare const WebAssembly: {
+  readonly Memory: new (pages: { initial: number; maximum: number }) => { readonly buffer: ArrayBuffer };
+};
+
 /** This build of QuickJS applies the limit to each single allocation, not to their sum. */
 const MEMORY_BYTES = 16 * 1024 * 1024;
 const ALL_MEMORY_BYTES = 128 * 1024 * 1024;
+/**
+ * The memory cannot grow beyond this size. QuickJS checks the limit above only every few thousand steps, in which a policy could
+ * allocate gigabytes. The margin exceeds the largest allocation, so the thread always counts as full before one fails.
+ */
+const MAX_MEMORY_BYTES = ALL_MEMORY_BYTES + 2 * MEMORY_BYTES;
+/** The size that this build of QuickJS requires at its start. */
+const INITIAL_MEMORY_BYTES = 16 * 1024 * 1024;
+const PAGE_BYTES = 64 * 1024;
 /** With a larger limit, the stack of the thread would overflow before QuickJS reports the overflow. */
 const STACK_BYTES = 128 * 1024;
 const MAX_RESULT_CHARS = 1024 * 1024;
@@ -97,8 +111,11 @@ const DESCRIBE = `
 `;
 
 let engine: Promise<QuickJSWASMModule> | undefined;
-/** The memory of all policies: a WebAssembly.Memory. TypeScript declares that type only in its library for browsers. */
-let memory: { readonly buffer: ArrayBuffer } | undefined;
+/** The memory of all policies. It never shrinks. */
+const memory = new WebAssembly.Memory({
+  initial: INITIAL_MEMORY_BYTES / PAGE_BYTES,
+  maximum: MAX_MEMORY_BYTES / PAGE_BYTES,
+});
 /** By file and source. A version that is no longer used stays until the thread is full. */
 const loaded = new Map<string, Loaded>();
 
@@ -115,6 +132,8 @@ async function answer({ module, call, limits }: SandboxRequest): Promise<Sandbox
     loaded.set(name, policy);
     return { ok: call ? run(policy, call, limits.runMs) : policy.described };
   } catch (reason) {
+    // Without memory, QuickJS can fail in any way. sandbox.ts reports this answer only if the policy alone has filled a new thread.
+    if (isFull()) return tooMuchMemory(ALL_MEMORY_BYTES);
     if (reason instanceof PolicyError) {
       // The policy's variables may use up its memory, so the next call loads it again.
       if (reason.message.includes('out of memory')) unload(name);
@@ -126,16 +145,16 @@ async function answer({ module, call, limits }: SandboxRequest): Promise<Sandbox
   }
 }
 
-async function compiled(): Promise<QuickJSWASMModule> {
+function compiled(): Promise<QuickJSWASMModule> {
   // The cast: the package declares this type for another module system.
-  engine ??= newQuickJSWASMModuleFromVariant(variant as unknown as QuickJSSyncVariant);
-  // The cast: TypeScript declares the type of the result only in its library for browsers.
-  memory = (await engine).getWasmMemory() as { readonly buffer: ArrayBuffer };
+  engine ??= newQuickJSWASMModuleFromVariant(
+    newVariant(variant as unknown as QuickJSSyncVariant, { wasmMemory: memory }),
+  );
   return engine;
 }
 
 function isFull(): boolean {
-  return memory !== undefined && memory.buffer.byteLength > ALL_MEMORY_BYTES;
+  return memory.buffer.byteLength > ALL_MEMORY_BYTES;
 }
 
 /** @throws PolicyError */
@@ -247,15 +266,13 @@ function messageOf(error: unknown): string {
 }
 
 function explained(error: string, limitMs: number): SandboxFailure {
-  const code = 'invalid_argument';
-  if (error.includes('interrupted') && isFull())
-    return { error: `all policies together use more than ${mebibytes(ALL_MEMORY_BYTES)} of memory`, code };
   if (error.includes('interrupted'))
     return { error: `the policy took longer than ${String(limitMs)} ms`, code: 'deadline_exceeded' };
-  if (!error.includes('out of memory')) return { error, code };
-  return { error: `the policy used more than ${mebibytes(MEMORY_BYTES)} of memory`, code };
+  if (error.includes('out of memory')) return tooMuchMemory(MEMORY_BYTES);
+  return { error, code: 'invalid_argument' };
 }
 
-function mebibytes(bytes: number): string {
-  return `${String(bytes / 1024 / 1024)} MiB`;
+function tooMuchMemory(limitBytes: number): SandboxFailure {
+  const mebibytes = String(limitBytes / 1024 / 1024);
+  return { error: `the policy used more than ${mebibytes} MiB of memory`, code: 'invalid_argument' };
 }

@@ -54,17 +54,12 @@ describe('the sandbox of policies', () => {
     ['return { key: 10n }', 'a bigint cannot be a value: key'],
     ['const a = {}; a.a = a; return a', 'circular'],
     ['for (;;);', 'the policy took longer than 100 ms'],
-    [
-      'const all = []; for (;;) all.push("x".repeat(100000) + all.length)',
-      /used more than 16 MiB of memory|took longer|was stopped/,
-    ],
+    ['return "x".repeat(2e7).length', 'the policy used more than 16 MiB of memory'],
     ['return { key: "x".repeat(2 ** 20) }', 'the policy returns 1048'],
     ['const deep = () => [deep()]; return deep()', 'stack'],
     ['return eval("for(;;);")', 'the policy took longer than 100 ms'],
   ])('reports why a call has no result: %s', async (body, reason) => {
-    const text = await result(body);
-    if (reason instanceof RegExp) expect(text).toMatch(reason);
-    else expect(text).toContain(reason);
+    expect(await result(body)).toContain(reason);
     expect(await result('return { ok: object.name }')).toEqual({ ok: 'web' });
   });
 
@@ -131,5 +126,38 @@ describe('the sandbox of policies', () => {
     const stuck = 'export const container = () => /^(a+)+$/.test("a".repeat(60) + "b")';
     await expect(run(stuck)).rejects.toThrow(/stopped|longer/);
     expect(await run(good)).toBe('web');
+  });
+});
+
+describe('a policy that allocates memory without end', () => {
+  // With the default limit for time, the speed of the machine would decide which limit ends the call.
+  const patient = new Sandbox({ runMs: 60_000 });
+  const call = (body: string) =>
+    patient.run({ file: 'p', source: `export function container(object) { ${body} }` }, 'container', input);
+
+  afterAll(async () => {
+    await patient.close();
+  });
+
+  it.each([
+    'for (;;) all.push("x".repeat(100000) + all.length)',
+    'for (;;) all.push(new Uint8Array(8e6))',
+    'for (;;) try { all.push(new Uint8Array(8e6)) } catch {}',
+    // No memory is left for the error itself.
+    'for (let list = null, size = 8e6; ; ) try { list = [list, new Uint8Array(size)] } catch (error) { if ((size >>= 1) === 0) throw error }',
+  ])('fails with the limit as the reason: %s', async (loop) => {
+    await expect(call(`const all = []; ${loop}`)).rejects.toMatchObject({
+      code: 'invalid_argument',
+      message: 'the policy used more than 128 MiB of memory',
+    });
+    expect(await call('return object.name')).toBe('web');
+  });
+
+  it('gets at most 160 MiB, even in so few steps that the engine does not check its limits', async () => {
+    const mebibytes = await call(
+      'const all = []; try { for (;;) all.push(new Uint8Array(8 * 2 ** 20)) } catch { return all.length * 8 }',
+    );
+    expect(mebibytes).toBeGreaterThan(100);
+    expect(mebibytes).toBeLessThanOrEqual(160);
   });
 });
