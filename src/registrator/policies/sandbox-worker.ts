@@ -77,6 +77,11 @@ const PAGE_BYTES = 64 * 1024;
 /** With a larger limit, the stack of the thread would overflow before QuickJS reports the overflow. */
 const STACK_BYTES = 128 * 1024;
 const MAX_RESULT_CHARS = 1024 * 1024;
+/** For each part of an error: name, message and stack. */
+const MAX_ERROR_CHARS = 1_000;
+/** How the errors of QuickJS itself begin. */
+const INTERRUPTED = 'InternalError: interrupted';
+const OUT_OF_MEMORY = 'InternalError: out of memory';
 
 /**
  * Removes the clock and random numbers, so that the same object gives the same keys on every host, at any time. Returns the
@@ -136,7 +141,7 @@ async function answer({ module, call, limits }: SandboxRequest): Promise<Sandbox
     if (isFull()) return tooMuchMemory(ALL_MEMORY_BYTES);
     if (reason instanceof PolicyError) {
       // The policy's variables may use up its memory, so the next call loads it again.
-      if (reason.message.includes('out of memory')) unload(name);
+      if (reason.message.startsWith(OUT_OF_MEMORY)) unload(name);
       return explained(reason.message, call ? limits.runMs : limits.loadMs);
     }
     // QuickJS failed, not the policy: sandbox.ts starts a new thread when this one exits.
@@ -209,6 +214,8 @@ function run(
 
 function textOf(context: QuickJSContext, value: QuickJSHandle): string {
   const text = context.getString(value);
+  // JSON is never empty: QuickJS had no memory for the copy.
+  if (text === '') throw new PolicyError(OUT_OF_MEMORY);
   if (text.length <= MAX_RESULT_CHARS) return text;
   throw new PolicyError(
     `the policy returns ${String(text.length)} characters; the limit is ${String(MAX_RESULT_CHARS)}`,
@@ -250,25 +257,32 @@ type Outcome = DisposableResult<QuickJSHandle, QuickJSHandle>;
 /** @throws PolicyError with the error that the policy threw */
 function valueOf(context: QuickJSContext, outcome: Outcome): QuickJSHandle {
   if (!outcome.error) return outcome.value;
-  const error: unknown = context.dump(outcome.error);
-  outcome.error.dispose();
-  throw new PolicyError(messageOf(error));
+  const message = outcome.error.consume((thrown) => messageOf(context, thrown));
+  throw new PolicyError(message === '' ? 'the policy threw a value without a message' : message);
 }
 
-/** The error that the policy threw, with its line. */
-function messageOf(error: unknown): string {
-  if (typeof error !== 'object' || error === null) return String(error);
-  const { name, message, stack } = error as Record<string, unknown>;
-  const [where] = typeof stack === 'string' ? stack.trim().split('\n') : [];
-  const place = /\(([^()]*:\d+)/.exec(where ?? '')?.[1];
-  const text = [name, message].filter((part) => typeof part === 'string' && part !== '').join(': ');
+/**
+ * The error that the policy threw, with its line. Does not use `context.dump`, which parses a text of the policy as JSON: that can
+ * overflow the heap of this thread, and V8 then ends the whole process.
+ */
+function messageOf(context: QuickJSContext, thrown: QuickJSHandle): string {
+  const shortText = (value: QuickJSHandle) => context.getString(value).slice(0, MAX_ERROR_CHARS);
+  if (context.typeof(thrown) !== 'object' || context.sameValue(thrown, context.null))
+    return shortText(thrown);
+  const part = (key: string) =>
+    context
+      .getProp(thrown, key)
+      .consume((value) => (context.typeof(value) === 'string' ? shortText(value) : ''));
+  const text = [part('name'), part('message')].filter((each) => each !== '').join(': ');
+  const [where = ''] = part('stack').trim().split('\n');
+  const place = /\(([^()]*:\d+)/.exec(where)?.[1];
   return place === undefined ? text : `${text} (${place})`;
 }
 
 function explained(error: string, limitMs: number): SandboxFailure {
-  if (error.includes('interrupted'))
+  if (error.startsWith(INTERRUPTED))
     return { error: `the policy took longer than ${String(limitMs)} ms`, code: 'deadline_exceeded' };
-  if (error.includes('out of memory')) return tooMuchMemory(MEMORY_BYTES);
+  if (error.startsWith(OUT_OF_MEMORY)) return tooMuchMemory(MEMORY_BYTES);
   return { error, code: 'invalid_argument' };
 }
 

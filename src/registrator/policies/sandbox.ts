@@ -72,8 +72,9 @@ export class Sandbox {
   async #ask(request: SandboxRequest): Promise<string> {
     const turn = this.#turn.then(async () => {
       const answer = await this.#answerOf(request);
-      // Other policies may have used up the memory of the thread, so a call that failed is repeated in a new one.
-      return answer.isFull === true && 'error' in answer ? this.#answerOf(request) : answer;
+      // Other policies may have used up the memory of the thread, so the call is repeated in a new one. That includes a call with a
+      // result: the policy may have caught the error of an allocation.
+      return answer.isFull === true ? this.#answerOf(request) : answer;
     });
     this.#turn = turn.catch(() => undefined);
     const answer = await turn;

@@ -4,7 +4,7 @@ import { Sandbox } from '../../../../src/registrator/policies/sandbox.js';
 let sandbox: Sandbox;
 
 beforeAll(() => {
-  sandbox = new Sandbox({ graceMs: 1_000 });
+  sandbox = new Sandbox();
 });
 
 afterAll(async () => {
@@ -49,6 +49,13 @@ describe('the sandbox of policies', () => {
     ['config.more = 1', 'object is not extensible'],
     ['throw new Error("so be it")', 'Error: so be it (p:1:'],
     ['throw "text"', 'text'],
+    ['throw null', 'null'],
+    ['throw new Error("job interrupted")', 'Error: job interrupted'],
+    ['throw new Error("disk out of memory")', 'Error: disk out of memory'],
+    ['throw ""', 'the policy threw a value without a message'],
+    ['throw [1]', 'the policy threw a value without a message'],
+    ['throw Promise.resolve(1)', 'the policy threw a value without a message'],
+    ['throw { get message() { for (;;); } }', 'the policy threw a value without a message'],
     ['return nothing.at.all', "'nothing' is not defined"],
     ['return { key: () => 1 }', 'a function cannot be a value: key'],
     ['return { key: 10n }', 'a bigint cannot be a value: key'],
@@ -129,7 +136,7 @@ describe('the sandbox of policies', () => {
   });
 });
 
-describe('a policy that allocates memory without end', () => {
+describe('a policy that uses much memory', () => {
   // With the default limit for time, the speed of the machine would decide which limit ends the call.
   const patient = new Sandbox({ runMs: 60_000 });
   const call = (body: string) =>
@@ -159,5 +166,25 @@ describe('a policy that allocates memory without end', () => {
     );
     expect(mebibytes).toBeGreaterThan(100);
     expect(mebibytes).toBeLessThanOrEqual(160);
+  });
+
+  it('does not change the result of another policy', async () => {
+    const allocate = (count: number) =>
+      `globalThis.all = []; try { while (all.length < ${String(count)}) all.push(new Uint8Array(2 ** 20)) } catch {} return all.length`;
+    expect(await call(allocate(100))).toBe(100);
+    expect(await call(allocate(80))).toBe(80);
+  });
+
+  it.each([
+    'throw "x".repeat(15e6)',
+    'const text = "x".repeat(15e6); throw { name: text, message: text, stack: text }',
+    // Parsed as JSON, this text would overflow the heap of the thread, which ends the whole process.
+    'throw Object.assign(() => 0, { toString: () => "[" + "[],".repeat(4e6) + "0]" })',
+  ])('fails with a short message if it throws a large value: %s', async (body) => {
+    await expect(call(body)).rejects.toMatchObject({
+      code: 'invalid_argument',
+      message: expect.stringMatching(/^.{1,2100}$/) as string,
+    });
+    expect(await call('return object.name')).toBe('web');
   });
 });
