@@ -7,11 +7,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { withCli } from '../../support/cli.js';
-import { exec } from '../../support/exec.js';
 import { LabDisk } from '../../support/lab-disk.js';
 import { DISK_IMAGE } from '../../support/lab-leftovers.js';
 import { seedEngineData } from '../../support/lab-seed.js';
 import { startLabHost } from '../../support/lab.js';
+import { runOwnKernel } from '../../support/own-kernel.js';
 import { PRINT_MIB } from '../../support/resize.js';
 
 const KERNEL_MS = 600_000;
@@ -78,9 +78,13 @@ test.runIf(process.arch === 'x64')(
     const init = join(root, 'init');
     const powerOff = 'echo o > /proc/sysrq-trigger; sleep 10';
     writeFileSync(init, `#!/bin/sh -ex\ntrap '${powerOff}' EXIT\n${boot()}\n${scenario}\n`, { mode: 0o755 });
-    const kernel = ['mem=1500M', 'rootfstype=hostfs', 'ro', `uml_dir=${root}`, 'con=null', 'con0=null,fd:1'];
-    const args = [...kernel, `ubd0=${join(root, DISK_IMAGE)}`, `init=${init}`];
-    const { stdout } = await exec('linux.uml', args, { timeoutMs: KERNEL_MS });
+    const stdout = await runOwnKernel({
+      directory: root,
+      memoryMib: 1500,
+      disk: join(root, DISK_IMAGE),
+      init,
+      timeoutMs: KERNEL_MS,
+    });
     const results = Array.from(stdout.matchAll(/^result: (\d+)/gm), ([, text]) => Number(text));
     const [before = 0, waits, after = 0, exitCode] = results;
     expect([before < 128, waits, after > 900, exitCode], stdout).toEqual([true, 0, true, 0]);

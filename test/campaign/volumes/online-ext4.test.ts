@@ -8,8 +8,9 @@ import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { mkfsArguments } from '../../../src/dataplane/file-systems/mkfs.js';
 import { defaultOptions } from '../../fakes/volume.js';
-import { exec, execOk } from '../../support/exec.js';
+import { execOk } from '../../support/exec.js';
 import { repository } from '../../support/lab-seed.js';
+import { runOwnKernel } from '../../support/own-kernel.js';
 
 const GIB = 2 ** 30;
 const mounter = join(repository, 'build/image/usr/local/lib/openebs/openebs-mounter');
@@ -50,8 +51,7 @@ test.runIf(process.arch === 'x64')(
     writeFileSync(script, init, { mode: 0o755 });
     await execOk('mkfs.ext4', [...mkfsArguments(defaultOptions), disk, '128M']);
     truncateSync(disk, GIB);
-    const kernel = ['mem=128M', 'rootfstype=hostfs', 'ro', `uml_dir=${root}`, 'con=null', 'con0=null,fd:1'];
-    const { stdout } = await exec('linux.uml', [...kernel, `ubd0=${disk}`, `init=${script}`]);
+    const stdout = await runOwnKernel({ directory: root, memoryMib: 128, disk, init: script });
     expect(
       Array.from(stdout.matchAll(/result: (.*)/g), ([, text = '']) => text.trim()),
       stdout,
