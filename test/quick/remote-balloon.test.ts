@@ -86,10 +86,10 @@ it('the container of the initiator creates the balloon again after it was delete
 });
 
 it('a resize that waits for the disk blocks no process of the plugin', async () => {
+  // A resize waits only if it happens to meet a commit of the journal. With this attribute, it waits for a commit of its own.
+  run('chattr', '+S', join(mountpoint, '.balloon'));
   run('fsfreeze', '-f', pool);
   try {
-    // The journal cannot write this change, and the resize has to wait for it.
-    run('sh', '-c', `mkdir ${mountpoint}/new; sync -f ${mountpoint}/new >/dev/null 2>&1 &`);
     await expect(fileSystems.resizeBalloon(within(3000), mountpoint, 20 * MIB)).rejects.toThrow();
     const pid = String(process.pid);
     expect(run('ps', '-L', '-o', 'stat=,comm=', '-p', pid, '--ppid', pid)).not.toMatch(/^D/m);
