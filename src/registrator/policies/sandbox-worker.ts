@@ -82,10 +82,13 @@ const MAX_ERROR_CHARS = 1_000;
 /** How the errors of QuickJS itself begin. */
 const INTERRUPTED = 'InternalError: interrupted';
 const OUT_OF_MEMORY = 'InternalError: out of memory';
+/** The file name of the two scripts below. Messages leave it out, because a user cannot look it up. */
+const OWN_FILE = '<sandbox>';
 
 /**
  * Removes the clock and random numbers, so that the same object gives the same keys on every host, at any time. Returns the
- * function that calls the policy.
+ * function that calls the policy. That function refuses objects such as a promise or a Map: as JSON they are `{}`, which would
+ * remove the registrations of the policy.
  */
 const PRELUDE = `
   delete globalThis.Date;
@@ -98,9 +101,12 @@ const PRELUDE = `
     };
     const [object, config] = freeze(JSON.parse(input));
     const result = module[kind](object, config);
+    if (result instanceof Promise) throw new TypeError('the policy returns a promise: remove "async", and return the keys');
+    const typeOf = (value) => (typeof value === 'object' ? Object.prototype.toString.call(value).slice(8, -1) : typeof value);
     return JSON.stringify([result], (name, value) => {
-      if (typeof value === 'function' || typeof value === 'symbol' || typeof value === 'bigint')
-        throw new TypeError('a ' + typeof value + ' cannot be a value' + (name === '' ? '' : ': ' + name));
+      const type = typeOf(value);
+      if (!['string', 'number', 'boolean', 'undefined', 'Null', 'Object', 'Array'].includes(type))
+        throw new TypeError('a ' + type + ' cannot be a value' + (value === result ? '' : ': ' + name));
       return value === undefined ? null : value;
     });
   })
@@ -109,6 +115,7 @@ const PRELUDE = `
 /** Lists the exports of a module: names of functions, and the values of everything else. */
 const DESCRIBE = `
   (function (module) {
+    if (module instanceof Promise) throw new TypeError('a policy cannot use "await": remove it');
     const kinds = Object.keys(module).filter((name) => typeof module[name] === 'function');
     const values = Object.keys(module).filter((name) => typeof module[name] !== 'function');
     return JSON.stringify({ kinds, exports: Object.fromEntries(values.map((name) => [name, module[name]])) });
@@ -179,9 +186,9 @@ function load(quickJs: QuickJSWASMModule, { source, file }: PolicyModule, limitM
     return value;
   };
   try {
-    const call = kept(context.evalCode(PRELUDE, 'prelude.js'));
+    const call = kept(context.evalCode(PRELUDE, OWN_FILE));
     const module = kept(context.evalCode(source, file, { type: 'module' }));
-    const describe = kept(context.evalCode(DESCRIBE, 'describe.js'));
+    const describe = kept(context.evalCode(DESCRIBE, OWN_FILE));
     const described = textOf(context, kept(context.callFunction(describe, context.undefined, module)));
     return { runtime, context, module, call, described, handles };
   } catch (reason) {
@@ -276,7 +283,7 @@ function messageOf(context: QuickJSContext, thrown: QuickJSHandle): string {
   const text = [part('name'), part('message')].filter((each) => each !== '').join(': ');
   const [where = ''] = part('stack').trim().split('\n');
   const place = /\(([^()]*:\d+)/.exec(where)?.[1];
-  return place === undefined ? text : `${text} (${place})`;
+  return place === undefined || place.startsWith(OWN_FILE) ? text : `${text} (${place})`;
 }
 
 function explained(error: string, limitMs: number): SandboxFailure {

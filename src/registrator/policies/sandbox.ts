@@ -22,8 +22,10 @@ const LIMITS = {
   /** Added to the limits. If the thread has not answered by then, it is stuck and is stopped. */
   graceMs: 3_000,
 };
-/** For the first call of a thread. Generous, because a thread starts slowly while the host boots, for example. */
+/** For the start of a thread. Generous, because a thread starts slowly while the host boots, for example. */
 const START_MS = 60_000;
+/** A new thread loads this first, so that no policy gets the time that is meant for the start. */
+const EMPTY_MODULE: PolicyModule = { file: '', source: '' };
 
 /**
  * Runs the policies of users in a thread of their own.
@@ -84,8 +86,12 @@ export class Sandbox {
 
   async #answerOf(request: SandboxRequest): Promise<SandboxAnswer> {
     const { loadMs, runMs, graceMs } = this.#limits;
+    if (!this.#worker) await this.#exchange({ module: EMPTY_MODULE, limits: this.#limits }, START_MS);
+    return this.#exchange(request, loadMs + runMs + graceMs);
+  }
+
+  async #exchange(request: SandboxRequest, timeoutMs: number): Promise<SandboxAnswer> {
     this.#closing.signal.throwIfAborted();
-    const timeoutMs = this.#worker ? loadMs + runMs + graceMs : START_MS;
     const worker = (this.#worker ??= this.#start());
     const over = new AbortController();
     const timeout = setTimeout(() => {

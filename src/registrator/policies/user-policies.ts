@@ -163,6 +163,7 @@ export function parseInstance(text: string, preset: Readonly<Record<string, unkn
 }
 
 const MAX_KEYS = 1000;
+const MAX_SCHEMA_CHARS = 16 * 1024;
 
 /**
  * Loads the source of a policy into the sandbox, and checks its exports.
@@ -203,7 +204,6 @@ function settingsOf(exports: SandboxExports['exports']): { merge: MergeRule; ove
   return { merge, overwrite };
 }
 
-/** Rejects schemas with patterns, because a regular expression would run here, without the time limit of the sandbox. */
 function schemaOf(declared: unknown): z.ZodType {
   if (
     typeof declared !== 'object' ||
@@ -211,12 +211,7 @@ function schemaOf(declared: unknown): z.ZodType {
     ((declared as { type?: unknown }).type ?? 'object') !== 'object'
   )
     throw invalidArgument('the exported config is not a JSON Schema of an object');
-  for (const keyword of ['pattern', 'patternProperties', '$ref']) {
-    if (JSON.stringify(declared).includes(`${JSON.stringify(keyword)}:`))
-      throw invalidArgument(
-        `the exported config uses "${keyword}", which is not supported: remove it, and validate the value in the policy's function instead`,
-      );
-  }
+  refuseCostlySchema(declared);
   try {
     const schema = z.fromJSONSchema({ type: 'object', ...declared });
     // Some mistakes in a schema are found only when it is used.
@@ -224,5 +219,25 @@ function schemaOf(declared: unknown): z.ZodType {
     return schema;
   } catch (cause) {
     throw AppError.from(cause, 'invalid_argument', 'the exported config is not a JSON Schema');
+  }
+}
+
+/** A schema is converted and used in this thread, without the limits of the sandbox for time and memory. */
+function refuseCostlySchema(declared: object): void {
+  const text = JSON.stringify(declared, (name, value: unknown) => {
+    // Each repetition converts the nested schemas again, so the work would grow exponentially with their depth.
+    if (name === 'type' && Array.isArray(value) && new Set(value).size < value.length)
+      throw invalidArgument('the exported config repeats a name in a list of types: list each type once');
+    return value;
+  });
+  if (text.length > MAX_SCHEMA_CHARS)
+    throw invalidArgument(
+      `the exported config has ${String(text.length)} characters as JSON; the limit is ${String(MAX_SCHEMA_CHARS)}`,
+    );
+  for (const keyword of ['pattern', 'patternProperties', '$ref']) {
+    if (text.includes(`${JSON.stringify(keyword)}:`))
+      throw invalidArgument(
+        `the exported config uses "${keyword}", which is not supported: remove it, and validate the value in the policy's function instead`,
+      );
   }
 }

@@ -391,6 +391,20 @@ describe('policies', () => {
     policyFile('nonsense.js', 'export function container() { return "text"; }');
     policyFile('records.js', 'export function container() { return { "/openebs/volumes/x": 1 }; }');
     policyFile('broken.js', 'export function (');
+    policyFile('async.js', 'export async function container() { return {}; }');
+    policyFile('greedy.js', 'const all = []; for (;;) all.push(new Uint8Array(8e6));');
+    // Each of the next two has to be refused before it overflows a heap, which would end the plugin.
+    policyFile(
+      'large.js',
+      'throw Object.assign(() => 0, { toString: () => "[" + "[],".repeat(4e6) + "0]" });',
+    );
+    policyFile(
+      'schema.js',
+      `let a = {};
+       for (let depth = 0; depth < 8; depth++) a = { type: Array(10).fill('array'), items: a };
+       export const config = { properties: { a } };
+       export function container() {}`,
+    );
     policyFile('skydns/broken.json', '{"domain":');
     policyFile('good.js', 'export const container = ({ name }) => ({ ["/test/good/" + name]: name });');
     await waitForRecords('the valid policy has registered its keys', '/test/', (found) => 'good/c2' in found);
@@ -405,6 +419,10 @@ describe('policies', () => {
       'nonsense/nonsense': expect.stringContaining('a string') as string,
       'records/records': expect.stringContaining('is reserved') as string,
       [`${dir}/broken.js`]: expect.stringContaining('SyntaxError') as string,
+      'async/async': expect.stringContaining('returns a promise') as string,
+      [`${dir}/greedy.js`]: expect.stringContaining('more than 128 MiB') as string,
+      [`${dir}/large.js`]: expect.stringContaining('[[],[],') as string,
+      [`${dir}/schema.js`]: expect.stringContaining('repeats a name') as string,
       'skydns/broken': expect.stringContaining('not JSON') as string,
       'good/good': '',
       'objects/objects': '',
@@ -412,6 +430,7 @@ describe('policies', () => {
     await waitFor('the error is logged', () => host.log().includes('so be it'));
     for (const name of ['loops', 'throws', 'mutates', 'nonsense', 'records', 'broken', 'good'])
       removePolicy(`${name}.js`);
+    for (const name of ['async', 'greedy', 'large', 'schema']) removePolicy(`${name}.js`);
     removePolicy('skydns/broken.json');
     await waitForRecords('all keys are removed', '/test/', (found) => Object.keys(found).length === 0);
     await host.ok('rm', '-f', 'c2');

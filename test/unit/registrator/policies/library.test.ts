@@ -244,6 +244,18 @@ describe('the library of policies', () => {
       'export const config = { properties: { a: { type: "string", pattern: "(a+)+b" } } }; export const container = () => ({})',
       '"pattern", which is not supported',
     ],
+    [
+      'bad.js',
+      `let a = {};
+       for (let depth = 0; depth < 8; depth++) a = { type: Array(10).fill('array'), items: a };
+       export const config = { properties: { a } }; export const container = () => ({})`,
+      'repeats a name in a list of types',
+    ],
+    [
+      'bad.js',
+      'export const config = { anyOf: Array(100000).fill({}) }; export const container = () => ({})',
+      'characters as JSON; the limit is 16384',
+    ],
     ['skydns/bad.json', '{"domain":', 'the configuration is not JSON'],
     ['skydns/bad.json', '{"domain":5}', 'domain'],
     ['skydns/bad.json', '{"dmain":"x"}', 'dmain'],

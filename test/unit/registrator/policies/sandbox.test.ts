@@ -59,6 +59,12 @@ describe('the sandbox of policies', () => {
     ['return nothing.at.all', "'nothing' is not defined"],
     ['return { key: () => 1 }', 'a function cannot be a value: key'],
     ['return { key: 10n }', 'a bigint cannot be a value: key'],
+    ['return (async () => ({ key: 1 }))()', 'the policy returns a promise: remove "async"'],
+    ['return (async () => { throw new Error("late") })()', 'the policy returns a promise'],
+    ['return { key: Promise.resolve(1) }', 'a Promise cannot be a value: key'],
+    ['return new Map([["/a/b", 1]])', 'a Map cannot be a value'],
+    ['return (function* () {})()', 'a Generator cannot be a value'],
+    ['return { key: new Set([1]) }', 'a Set cannot be a value: key'],
     ['const a = {}; a.a = a; return a', 'circular'],
     ['for (;;);', 'the policy took longer than 100 ms'],
     ['return "x".repeat(2e7).length', 'the policy used more than 16 MiB of memory'],
@@ -101,12 +107,13 @@ describe('the sandbox of policies', () => {
       'one file',
     );
     const late = await result('return import("node:fs").then((fs) => Object.keys(fs))');
-    expect(late).toEqual({});
+    expect(late).toContain('the policy returns a promise');
   });
 
   it('reports why a module cannot be loaded', async () => {
     await expect(load('export function {')).rejects.toThrow(/SyntaxError: .+/);
     await expect(load('throw new Error("at once")')).rejects.toThrow('at once');
+    await expect(load('await 1; export function container() {}')).rejects.toThrow(/"await": remove it$/);
     await expect(load('for (;;);')).rejects.toThrow('the policy took longer than 1000 ms');
   });
 
@@ -133,6 +140,13 @@ describe('the sandbox of policies', () => {
     const stuck = 'export const container = () => /^(a+)+$/.test("a".repeat(60) + "b")';
     await expect(run(stuck)).rejects.toThrow(/stopped|longer/);
     expect(await run(good)).toBe('web');
+  });
+
+  it('does not give the time for the start of a thread to a policy that is stuck in its first call', async () => {
+    const fresh = new Sandbox({ graceMs: 0 });
+    const source = 'export const container = () => Array.prototype.indexOf.call({ length: 2 ** 53 - 1 }, 1)';
+    await expect(fresh.run({ file: 'p', source }, 'container', input)).rejects.toThrow('within 1100 ms');
+    await fresh.close();
   });
 });
 
