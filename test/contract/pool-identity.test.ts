@@ -8,6 +8,7 @@ import type { Ctx } from '../../src/context.js';
 import { createHostPaths } from '../../src/dataplane/host-paths.js';
 import { createFileStore } from '../../src/dataplane/store/file/file-store.js';
 import { LostDataError, type Replica, type Store } from '../../src/dataplane/store/store.js';
+import { AppError } from '../../src/errors.js';
 import { createLog } from '../../src/log.js';
 import { storeMounter } from '../fakes/mounter.js';
 
@@ -62,6 +63,31 @@ it.each([
     sh('mount --bind ../disk one');
     await store.verify(db);
     await create(next);
+  },
+);
+
+it.each([
+  { when: 'stays', isUnmounted: false },
+  { when: 'is unmounted again', isUnmounted: true },
+])(
+  'a disk that covers a pool in use right after the check for that, and $when, does not become its disk',
+  async ({ isUnmounted }) => {
+    await create(db);
+    sh('cp -a one/. ../disk/');
+    const covered = new AppError('conflict', 'a disk hides files in use');
+    const checks: (() => void)[] = [
+      () => sh('mount --bind ../disk one'),
+      () => {
+        if (!isUnmounted) throw covered;
+        sh('umount -l one');
+      },
+    ];
+    const rejectCovered = () => Promise.resolve().then(checks.shift());
+    const paths = { ...createHostPaths(root, '/mnt'), rejectCovered };
+    const check = createFileStore({ paths, mounter: storeMounter }).requireDisk('one');
+    expect(await check.catch((reason: unknown) => reason)).toBe(isUnmounted ? undefined : covered);
+    sh('! mountpoint -q one || umount -l one');
+    await store.verify(db);
   },
 );
 

@@ -16,7 +16,7 @@ import { VOLUME_ID } from '../../volume-id.js';
 import { FORGET, LostDataError } from '../store.js';
 import { parseMovedName, parseTrashName, poolMarker, volumeOfSnapshots } from './layout.js';
 import { type Pools, probePool } from './pool-probe.js';
-import { onPool, poolError, requireDirectory } from './pools.js';
+import { onPool, poolError, readFromPool, requireDirectory } from './pools.js';
 
 /**
  * Which disk a pool is on: that of the state directory, one that is mounted at `pools`, or one that is mounted at the pool. Each hides
@@ -105,7 +105,7 @@ async function hasData(paths: HostPaths, pool: string): Promise<boolean> {
   );
 }
 
-async function rejectOtherDisk(paths: HostPaths, pool: string, facts: PoolFacts): Promise<void> {
+async function rejectOtherDisk(paths: Pools, pool: string, facts: PoolFacts): Promise<void> {
   await rejectMountpoint(paths, pool, facts);
   // A pool that the host does not know yet may be another one under a new name.
   if (facts.markedId === null || facts.knownId === null || isKnown(facts)) return;
@@ -120,10 +120,11 @@ async function rejectOtherDisk(paths: HostPaths, pool: string, facts: PoolFacts)
 }
 
 /** What containers write below the mountpoint of a missing disk vanishes when the disk is mounted again. */
-async function rejectMountpoint(paths: HostPaths, pool: string, { disk }: PoolFacts): Promise<void> {
+async function rejectMountpoint(paths: Pools, pool: string, { disk }: PoolFacts): Promise<void> {
   const file = path.join(paths.poolDisks, pool);
   const former = await readFormerDisk(paths.view(file));
-  if (DISKS.indexOf(disk) > DISKS.indexOf(former)) await rememberDisk(paths.view(file), disk);
+  const isNew = DISKS.indexOf(disk) > DISKS.indexOf(former);
+  if (isNew && (await confirmDisk(paths, pool, disk))) await rememberDisk(paths.view(file), disk);
   if (DISKS.indexOf(disk) >= DISKS.indexOf(former)) return;
   const mountpoint = former === 'own' ? paths.pool(pool) : paths.pools;
   throw new AppError(
@@ -131,6 +132,16 @@ async function rejectMountpoint(paths: HostPaths, pool: string, { disk }: PoolFa
     `the disk of pool ${pool} is not mounted: mount it at ${mountpoint}. If the pool no longer has a disk of its own, and this ` +
       `directory has the current data, delete ${file}`,
   );
+}
+
+/**
+ * Checks that a new disk hides no files in use. The check in `inspect` is not enough, because the disk may have been mounted just
+ * after it. Returns false if the disk has gone meanwhile: this check then says nothing about it.
+ * @throws like `rejectCovered`
+ */
+async function confirmDisk(paths: Pools, pool: string, disk: Disk): Promise<boolean> {
+  await paths.rejectCovered?.(pool);
+  return disk === (await readFromPool(pool, () => findDisk(paths, pool)));
 }
 
 /** A damaged file still shows that the pool was not on the disk of the state directory. */
