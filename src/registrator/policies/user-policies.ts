@@ -225,9 +225,10 @@ function schemaOf(declared: unknown): z.ZodType {
 /** A schema is converted and used in this thread, without the limits of the sandbox for time and memory. */
 function refuseCostlySchema(declared: object): void {
   const text = JSON.stringify(declared, (name, value: unknown) => {
-    // Each repetition converts the nested schemas again, so the work would grow exponentially with their depth.
-    if (name === 'type' && Array.isArray(value) && new Set(value).size < value.length)
-      throw invalidArgument('the exported config repeats a name in a list of types: list each type once');
+    if (name === 'type' && Array.isArray(value) && mayRepeatType(value))
+      throw invalidArgument(
+        'the exported config repeats a name in a list of types, or nests such lists: list each type once, in one list',
+      );
     return value;
   });
   if (text.length > MAX_SCHEMA_CHARS)
@@ -240,4 +241,12 @@ function refuseCostlySchema(declared: object): void {
         `the exported config uses "${keyword}", which is not supported: remove it, and validate the value in the policy's function instead`,
       );
   }
+}
+
+/**
+ * A list of types is the only place, apart from `$ref`, where the converter visits a nested schema twice: once for each repetition
+ * of a name, also in a nested list. The work would grow exponentially with the depth of the schema.
+ */
+function mayRepeatType(types: readonly unknown[]): boolean {
+  return types.some((type) => Array.isArray(type)) || new Set(types).size < types.length;
 }

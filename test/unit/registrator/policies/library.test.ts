@@ -253,6 +253,13 @@ describe('the library of policies', () => {
     ],
     [
       'bad.js',
+      `let a = {};
+       for (let depth = 0; depth < 30; depth++) a = { type: ['object', ['object']], properties: { a } };
+       export const config = { properties: { a } }; export const container = () => ({})`,
+      'nests such lists',
+    ],
+    [
+      'bad.js',
       'export const config = { anyOf: Array(100000).fill({}) }; export const container = () => ({})',
       'characters as JSON; the limit is 16384',
     ],
