@@ -1,5 +1,5 @@
 /** Corrects the mount counts of a volume. They go wrong when the engine or the plugin stops between a mount and its unmount. */
-import type { Ctx } from '../../context.js';
+import { type Ctx, withDeadline } from '../../context.js';
 import type { VolumeRecord } from '../../state/records.js';
 import { STALE_MOUNT_MS } from '../converge/volume-work.js';
 import type { ServiceDeps } from '../service-deps.js';
@@ -19,6 +19,9 @@ export type Users = 'counted' | 'uncertain' | 'unknown';
  * changes after 30 s.
  */
 const IDLE_MS: Readonly<Record<VolumeRecord['fs'], number>> = { ext4: 10_000, xfs: 40_000, btrfs: 40_000 };
+
+/** How long a check waits for the state of a container. Meanwhile, mounts and unmounts of the volume wait for its lock. */
+const INSPECT_MS = 5000;
 
 /** Brings the counts in line with the attachment and with the engine's containers. The caller holds the volume's lock. */
 export async function correctCounts(ctx: Ctx, deps: ServiceDeps, volume: VolumeRecord): Promise<Users> {
@@ -52,9 +55,32 @@ async function recount(ctx: Ctx, deps: ServiceDeps, volume: VolumeRecord): Promi
     ? await engine.volumeUsers(ctx, volume.name).catch(() => null)
     : null;
   if (users === null) return isCounted ? 'uncertain' : 'unknown';
-  if (users.length > 0) work.countHolders(volume, users.length);
+  if (users.length > 0) work.countHolders(volume, await holdersAmong(ctx, deps, volume, users));
   else if (isCounted && (await isStale(ctx, deps, volume, origin))) await work.clearStaleCounts(ctx, volume);
   return users.length === counts.total(volume.id) ? 'counted' : 'uncertain';
+}
+
+/**
+ * Returns how many of the listed containers to count. The engine lists a container that has unmounted this volume until it has
+ * unmounted all others and saved its state, and an inspection waits for that. So containers are inspected before a count rises.
+ * One that cannot be inspected counts: a count that is too high only delays the release, until the volume is quiet.
+ */
+async function holdersAmong(
+  ctx: Ctx,
+  { counts, engine }: ServiceDeps,
+  { id }: VolumeRecord,
+  users: readonly string[],
+): Promise<number> {
+  const counted = counts.total(id);
+  if (counted === 0 || users.length <= counted) return users.length;
+  const limited = withDeadline(ctx, INSPECT_MS);
+  const mayRun = (name: string) =>
+    engine.inspectContainer(limited, name).then(
+      (container) => container?.state === 'running',
+      () => true,
+    );
+  const running = (await Promise.all(users.map(mayRun))).filter(Boolean);
+  return Math.max(counted, running.length);
 }
 
 /** Returns true if a mount without a container is certainly not that of a container which the engine is still creating. */

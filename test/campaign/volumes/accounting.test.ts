@@ -1,6 +1,7 @@
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest';
 import { killAndWait } from '../../support/crash.js';
 import { LONG_WAIT_MS, waitFor } from '../../support/exec.js';
@@ -24,6 +25,10 @@ import {
   verifyWritten,
   type Writer,
 } from '../../support/product.js';
+import { startSlowDriver } from '../../support/slow-driver.js';
+
+/** After a restart of the engine, the plugin checks a volume 1 s after each unmount. So a check begins in this time. */
+const CHECKED_MS = 2000;
 
 let host: LabHost;
 let before: Traces;
@@ -254,6 +259,38 @@ describe('on an engine with live-restore', () => {
       await writer.waitForPasses(1);
     },
   );
+
+  test('a container that has unmounted the volume is not counted, although the engine still lists it as running', async () => {
+    const slow = await startSlowDriver(host, 'slow');
+    await host.ok('volume', 'create', '--driver', 'slow', 'slow');
+    const unmountsFirst = async () => {
+      const running = host.ok(
+        'run',
+        '--rm',
+        '--network=none',
+        '-v',
+        'db:/db',
+        '-v',
+        'slow:/slow',
+        'lab',
+        'true',
+      );
+      const answer = await slow.nextUnmount();
+      // The engine unmounts the volumes of a container in a random order.
+      const isFirst = (await mountsHere('db')) === 1;
+      if (isFirst) {
+        expect(await host.ok('ps', '-q', '--filter', 'volume=slow')).not.toBe('');
+        await sleep(CHECKED_MS);
+      }
+      answer();
+      await running;
+      return isFirst;
+    };
+    await waitFor('the engine unmounts volume db first', unmountsFirst, { timeoutMs: LONG_WAIT_MS });
+    expect(await mountsHere('db')).toBe(1);
+    await host.ok('volume', 'rm', 'slow');
+    await slow.close();
+  });
 
   test('a container keeps writing when engine and plugin die together, and its mount count is correct afterwards', async () => {
     const pid = await host.pluginPid();

@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import type { Ctx } from '../../../../src/context.js';
 import { createHostPaths } from '../../../../src/dataplane/host-paths.js';
+import type { ContainerState } from '../../../../src/docker/container-state.js';
 import { AppError } from '../../../../src/errors.js';
 import { sleep } from '../../../../src/lib/sleep.js';
 import { createLog } from '../../../../src/log.js';
@@ -20,6 +21,7 @@ import { VolumeRecords } from '../../../../src/volumes/records/volume-records.js
 import { createFakeDataPlane, fakeDevice, type FakeDataPlane } from '../../../fakes/data-plane.js';
 import { engineWith, volumeDeps } from '../../../fakes/volume-deps.js';
 import { eventually } from '../../../support/eventually.js';
+import { stub } from '../../../support/stub.js';
 
 const log = createLog('silent');
 const ctx: Ctx = { log, signal: new AbortController().signal, requestId: 'test' };
@@ -31,6 +33,8 @@ let plane: FakeDataPlane;
 let stateDown = false;
 /** Containers that have volumes mounted, from the engine; an error: the engine does not answer. */
 let users: string[] | AppError = [];
+/** What the inspection of a container finds, if it does not run; an error: the engine does not answer. */
+let notRunning: Record<string, 'stopped' | AppError>;
 /** How long the devices of volumes have been idle; null: unknown. */
 let idleMs: number | null;
 let engineUp = true;
@@ -50,6 +54,7 @@ beforeEach(() => {
   unavailableMs.clear();
   targetAddress = '0.0.0.0';
   users = [];
+  notRunning = {};
   engineUp = true;
   isBeingTakenDown = false;
   duplicate = { host: null };
@@ -104,6 +109,12 @@ async function start(node = 'node-a', here = plane): Promise<LocalVolumeService 
       ...engineWith(() => []),
       answers: () => Promise.resolve(engineUp),
       volumeUsers: () => (users instanceof AppError ? Promise.reject(users) : Promise.resolve(users)),
+      inspectContainer: (_ctx, name) => {
+        const state = notRunning[name] ?? 'running';
+        return state instanceof AppError
+          ? Promise.reject(state)
+          : Promise.resolve(stub<ContainerState>({ state }));
+      },
     },
     use: { of: () => null, measureOne: () => Promise.resolve(null), howLong: () => Promise.resolve(idleMs) },
     targetAddress,
@@ -1059,6 +1070,23 @@ describe('the timer that compares mount counts with containers', () => {
     await service.unmount(ctx, 'db', 'b');
     expect([plane.world.mounts.size, plane.world.devices.size]).toEqual([0, 0]);
   });
+
+  it.each([
+    ['has stopped', 'stopped', 1],
+    ['cannot be inspected', down, 2],
+    ['runs', null, 2],
+  ] as const)(
+    'raises a count only for a listed container that may run: the container %s',
+    async (_case, state, mountsHere) => {
+      const service = await start();
+      await service.create(ctx, 'db', {});
+      await service.mount(ctx, 'db', 'a');
+      users = ['web', 'job'];
+      if (state !== null) notRunning = { job: state };
+      await service.upkeep.reconcile(ctx);
+      expect(service.inspectAll()).toMatchObject([{ status: { mountsHere } }]);
+    },
+  );
 
   it('keeps a mount whose count was lost until the engine reports which containers use the volume', async () => {
     const earlier = await start();
