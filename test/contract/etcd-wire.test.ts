@@ -229,21 +229,25 @@ describe('state in etcd over a failing connection', () => {
     await until(() => mirror.known.has(`${prefix}more`));
     watch.close();
   });
+});
 
-  it('uses at most one new connection for all watches', async () => {
+describe('state in etcd over a working connection', () => {
+  // Not the proxy of the tests above: after a cut, gRPC can open connections that nothing uses (docs/decisions/shared-state.md).
+  const uncut = createFaultyConnection();
+
+  it('uses one connection for all reads, and one for all watches', async () => {
     const prefix = freshPrefix();
     const mirrors = Array.from({ length: 20 }, createMirror);
-    const before = wire.proxy.connections;
     const watches = mirrors.map((mirror, index) =>
-      wire.state.watch(`${prefix}${String(index)}/`, mirror.listener),
+      uncut.state.watch(`${prefix}${String(index)}/`, mirror.listener),
     );
     await until(() => mirrors.every((mirror) => mirror.snapshots() === 1));
-    await wire.direct.transact(ctx, {
+    await uncut.direct.transact(ctx, {
       if: [],
       then: mirrors.map((_, index) => ({ put: `${prefix}${String(index)}/a`, value: 'x' })),
     });
     await until(() => mirrors.every((mirror) => mirror.known.size === 1));
-    expect(wire.proxy.connections - before).toBeLessThanOrEqual(1);
+    expect(uncut.proxy.connections).toBe(2);
     for (const watch of watches) watch.close();
   });
 });
