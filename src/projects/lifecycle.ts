@@ -13,18 +13,21 @@ const SETTLE_POLL_MS = 500;
 /** An application may exit until its database answers. Docker's pauses before this many restarts add up to about 25 s. */
 const MOST_RESTARTS = 8;
 
-/** Stops each container after those that depend on it. */
+/** Stops each container after those that depend on it. After an abort it begins no more stops, but waits for those in progress. */
 export async function stopContainers(
   ctx: Ctx,
   engine: ProjectEngine,
   containers: readonly SavedContainer[],
 ): Promise<void> {
+  // The engine goes on with a stop whose caller is gone. An undo would find the container running, and would not start it again.
+  const lasting = { ...ctx, signal: new AbortController().signal };
   const stops = new Map<SavedContainer, Promise<void>>();
   for (const container of containers.toReversed()) {
     const dependants = [...stops].filter(([other]) => dependenciesOf(other, [container]).length > 0);
     const stop = async () => {
       await Promise.all(dependants.map(([, stopped]) => stopped));
-      await engine.stop(ctx, container.name);
+      ctx.signal.throwIfAborted();
+      await engine.stop(lasting, container.name);
       await failPoint('after project has stopped a container');
     };
     stops.set(container, stop());
