@@ -3,8 +3,11 @@ import type Docker from 'dockerode';
 import { asObject } from '../lib/json.js';
 import { volumesOf } from './containers.js';
 
-/** mount: a volume was not found or not mounted. dependency: a container that it needs did not run. */
-export type StartFailure = 'mount' | 'dependency';
+/**
+ * mount: a volume was not found or not mounted. dependency: a container that it needs did not run. canceled: the client that asked
+ * for the start has closed its connection.
+ */
+export type StartFailure = 'mount' | 'dependency' | 'canceled';
 
 /** A container that does not run, as the engine lists it. */
 export interface StoppedContainer {
@@ -49,6 +52,9 @@ const FAILED_MOUNT = new RegExp(
 
 /** The engine's words differ with its version, and with the kind of dependency. */
 const FAILED_DEPENDENCY = /non[- ]running container|container \S+ is (not running|restarting)/i;
+
+/** Docker 28 ends a start when its client is gone. Docker 20.10 completes it. */
+const CANCELED = 'context canceled';
 
 /** Reads what the plugin needs to know about a container from its inspection. */
 export function containerStateOf(inspected: Docker.ContainerInspectInfo): ContainerState {
@@ -114,7 +120,8 @@ export function isFailedMount(error: string): boolean {
 
 function failureOf(error: string): StartFailure | null {
   if (FAILED_MOUNT.test(error)) return 'mount';
-  return FAILED_DEPENDENCY.test(error) ? 'dependency' : null;
+  if (FAILED_DEPENDENCY.test(error)) return 'dependency';
+  return error.includes(CANCELED) ? 'canceled' : null;
 }
 
 /**

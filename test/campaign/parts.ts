@@ -44,6 +44,7 @@ const failover = (...names: string[]): Step => ({
 const engineTests = [
   ...['quick/volumes', 'quick/install', 'hosts/boot', 'hosts/seen-mounts', 'hosts/plugin-life'],
   ...[
+    'hosts/canceled-start',
     'damage/taken-for-ended',
     'volumes/later-disks',
     'volumes/hidden-files',

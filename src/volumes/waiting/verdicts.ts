@@ -69,10 +69,11 @@ function judge(container: ContainerState, evidence: Evidence, dependants: readon
     const verdict = other && judge(other, evidence, [...dependants, id]);
     return verdict ? [dependencyVerdict(other, verdict)] : [];
   });
-  const isAffected =
-    failure === 'mount'
-      ? names.length > 0
-      : ofDependencies.length > 0 || hasWaited(container, needed, evidence);
+  // The error of a canceled start does not say what the container has waited for.
+  const isAboutVolumes = failure === 'mount' || (failure === 'canceled' && needed.length === 0);
+  const isAffected = isAboutVolumes
+    ? names.length > 0
+    : ofDependencies.length > 0 || hasWaited(container, needed, evidence);
   if (!isAffected) return null;
   const all = [
     ...names.flatMap((name) => volumeVerdict(name, container, evidence) ?? []),
@@ -88,9 +89,10 @@ function isDown(
   { id, state, failure, hasRestartPolicy }: ContainerState,
   { failedStarts }: Evidence,
 ): boolean {
-  return (
-    state === 'stopped' && failure !== null && hasRestartPolicy && failedStarts.get(id)?.end !== 'stopped'
-  );
+  const note = failedStarts.get(id);
+  // A start is canceled if the plugin stops during it, which must not end a wait. Without a note, a user has canceled the start.
+  const hasFailed = failure === 'canceled' ? note !== undefined : failure !== null;
+  return state === 'stopped' && hasFailed && hasRestartPolicy && note?.end !== 'stopped';
 }
 
 function refusalVerdicts({ id }: ContainerState, { failedStarts }: Evidence): Verdict[] {

@@ -182,8 +182,9 @@ export class WaitingContainers {
     const kept = new Set<string>();
     for (const container of stopped) {
       const waits = this.#noteVerdict(container, evidence);
-      // A failed mount keeps its note even without a verdict: the container may get a restart policy, or the records may be incomplete.
-      if (waits || container.failure === 'mount' || container.state === 'starting') kept.add(container.id);
+      // These keep their notes even without a verdict: the container may get a restart policy, or the records may be incomplete.
+      const mayWaitLater = container.failure === 'mount' || container.failure === 'canceled';
+      if (waits || mayWaitLater || container.state === 'starting') kept.add(container.id);
     }
     await this.#failedStarts.keepOnly(ctx, kept);
   }

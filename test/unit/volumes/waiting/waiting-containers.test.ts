@@ -426,6 +426,61 @@ describe('after its volume was replaced by a new one of the same name, a contain
   });
 });
 
+describe('a container whose start was canceled', () => {
+  const CANCELED = 'Canceled: context canceled';
+
+  it.each([CANCELED, 'failed to create task for container: context canceled'])(
+    'with "%s" still waits, and starts after a restart of the plugin',
+    async (error) => {
+      await failStart('app');
+      await pass();
+      engine.get('app').error = error;
+      broken.clear();
+      await startPlugin();
+      await pass();
+      expect(engine.get('app').status).toBe('running');
+    },
+  );
+
+  it('stays down if it has never waited, or has run since', async () => {
+    await failStart('app');
+    await pass();
+    broken.clear();
+    vi.advanceTimersByTime(1000);
+    await engine.start('app');
+    await engine.stop('app');
+    engine.get('app').error = CANCELED;
+    engine.create('new', { volumes: ['db'], error: CANCELED });
+    await pass();
+    expect([starts(), reported()]).toEqual([['start app'], []]);
+  });
+
+  it('stays down if another host has used its volume meanwhile', async () => {
+    await failStart('app');
+    await pass();
+    engine.get('app').error = CANCELED;
+    broken.clear();
+    await useElsewhere('db');
+    await startPlugin();
+    await pass();
+    await pass();
+    expect(engine.get('app').status).toBe('exited');
+    expect(reported()).toEqual([expect.stringMatching(/^app, held back: /)]);
+  });
+
+  it('waits again when it gets its restart policy back', async () => {
+    await failStart('app');
+    await pass();
+    Object.assign(engine.get('app'), { error: CANCELED, policy: 'no' });
+    broken.clear();
+    await pass();
+    engine.get('app').policy = 'always';
+    announce('update', 'app');
+    await pass();
+    expect(engine.get('app').status).toBe('running');
+  });
+});
+
 describe('a container that needs a waiting one', () => {
   async function failDependant(
     name: string,
@@ -458,6 +513,18 @@ describe('a container that needs a waiting one', () => {
       expect(engine.get('last').status).toBe('running');
     },
   );
+
+  it('starts although its start was canceled when the plugin stopped', async () => {
+    await failStart('app');
+    await failDependant('side', 'app');
+    await pass();
+    broken.clear();
+    await engine.start('app');
+    engine.get('side').error = 'context canceled';
+    await startPlugin();
+    await pass();
+    expect(engine.get('side').status).toBe('running');
+  });
 
   it('stays down with it', async () => {
     await failStart('app');
