@@ -226,7 +226,7 @@ test('measures lookups of a thousand volumes while etcd is stopped', async () =>
     // Enough calls for a few seconds, so that one busy moment does not decide their p99.
     ['Get', sized(2000, 20), (round) => ({ Name: `many-${String(round % MANY)}` })],
     ['List', sized(200, 20), () => ({})],
-    ['Capabilities', sized(500, 20), () => ({})],
+    ['Capabilities', sized(2000, 20), () => ({})],
   ];
   for (const [method, rounds, body] of calls) {
     const times: number[] = [];
