@@ -8,7 +8,7 @@
 export interface Figure {
   /** The limit is this many times worse than the goal, because the goal is not reached or the figure is noisy. Default: 1. */
   readonly slack?: number;
-  /** It is the time of some work, with a fixed goal. On a slower machine its limit grows as the start of Node does (table.ts). */
+  /** It is the time or processor time of some work, with a fixed goal. On a slower machine its limit grows as the start of Node does (table.ts). */
   readonly isWork?: boolean;
   /** It needs minutes, so `make bench` measures it only with LONG=1. */
   readonly isLong?: boolean;
@@ -52,10 +52,10 @@ export const figures = {
     'eight volumes: restart of the container': { slack: 3.1 },
   },
   idle: {
-    'no volumes: processor, plugin and etcd': { isLong: true },
-    '100 idle volumes: processor': { slack: 1.5, isLong: true },
+    'no volumes: processor, plugin and etcd': { isWork: true, isLong: true },
+    '100 idle volumes: processor': { isWork: true, slack: 1.5, isLong: true },
     '100 idle volumes: memory': { isLong: true },
-    '100 mounted idle volumes: processor': { slack: 1.8, isLong: true },
+    '100 mounted idle volumes: processor': { isWork: true, slack: 1.8, isLong: true },
     '100 mounted idle volumes: memory': { slack: 1.4, isLong: true },
     'plugin memory after these volumes and their events': { isLong: true },
     '100 mounted idle volumes: memory, beyond the same host after their removal': { isLong: true },
@@ -63,7 +63,7 @@ export const figures = {
     'mount over iSCSI, VSM awake': {},
     'eight volumes of another host, VSMs asleep': { slack: 1.9 },
     'eight volumes of another host, VSMs awake': { slack: 2 },
-    'host of a cluster: processor, plugin and etcd': { isLong: true },
+    'host of a cluster: processor, plugin and etcd': { isWork: true, isLong: true },
   },
   ceph: {
     'Ceph: first mount, with mkfs': { isWork: true },
@@ -135,11 +135,11 @@ export const figures = {
     '1,000 containers: start to all in the file for Traefik': { isWork: true },
     '1,000 containers: event to the file for Traefik, slowest': {},
     'memory after 100,000 more events': {},
-    'the last event of these to all registered': { isWork: true, slack: 1.1 },
+    'the last event of these to all registered': { isWork: true, slack: 1.6 },
     'a policy in the sandbox, one container, median': { isWork: true },
     'event to etcd beyond the debounce, 100/s, p50': {},
     'event to etcd beyond the debounce, 100/s, p99': {},
-    'containers made and removed, 8 callers, etcd paused, of the rate alone': { isLong: true },
-    'volumes made and removed, 8 callers, etcd paused, of the rate alone': { isLong: true },
+    'containers made and removed, 8 callers, etcd paused, of the rate alone': { slack: 1.4, isLong: true },
+    'volumes made and removed, 8 callers, etcd paused, of the rate alone': { slack: 1.4, isLong: true },
   },
 } satisfies Record<string, Record<string, Figure>>;

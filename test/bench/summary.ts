@@ -28,7 +28,7 @@ for (const verdict of ['ok', 'goal missed', 'EMPTY', 'LIMIT BROKEN'] as const) {
 const slowness = median(rows.map((row) => row.slowness));
 if (slowness >= 1.1)
   console.log(
-    `This machine is about ${slowness.toFixed(1)} times slower than the one of the limits. The limits of fixed times are that much wider.`,
+    `This machine is about ${slowness.toFixed(1)} times slower than the one of the limits. The limits of fixed times and of processor time are that much wider.`,
   );
 if (!hasLongFigures)
   console.log(
