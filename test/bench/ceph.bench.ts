@@ -79,9 +79,12 @@ test('measures mounts', async () => {
     atMost(`Ceph: ${name}`, median(list), { goal: 1000, unit: 'ms', yardstick: 'fixed' });
 });
 
-/** The proportional memory of the processes of a container, in MB. */
-async function memoryOf(container: string): Promise<number> {
-  const pids = (await host.ok('top', container, '-o', 'pid')).match(/\d+/g) ?? [];
+async function processesOf(container: string): Promise<string[]> {
+  return (await host.ok('top', container, '-o', 'pid')).match(/\d+/g) ?? [];
+}
+
+/** The proportional memory of processes, in MB. */
+async function memoryOf(pids: readonly string[]): Promise<number> {
   const rollups = await host.shellOk(`cat ${pids.map((pid) => `/proc/${pid}/smaps_rollup`).join(' ')}`);
   return [...rollups.matchAll(/^Pss: +(\d+)/gm)].reduce((sum, [, kb]) => sum + Number(kb) / 1024, 0);
 }
@@ -144,8 +147,14 @@ async function measureJobs(name: string): Promise<Figures[]> {
 test('measures the memory', async () => {
   await createVolume(host, 'idle', { pool: 'ceph' });
   await startIdle(host, 'idle', 'idle');
-  const [client, volume] = [await memoryOf('openebs-ceph'), await memoryOf(await initiatorOf('idle'))];
-  const yardstick = `fixed; the client alone ${client.toFixed(0)} MB`;
+  // Each query to Ceph starts a program for a moment.
+  const idle = await waitFor('the client runs no query', async () => {
+    const pids = await processesOf('openebs-ceph');
+    return pids.length === 1 && pids;
+  });
+  const client = await memoryOf(idle);
+  const volume = await memoryOf(await processesOf(await initiatorOf('idle')));
+  const yardstick = `fixed; the client alone, between queries, ${client.toFixed(0)} MB`;
   atMost('Ceph: memory of the client and of one mounted volume', client + volume, {
     goal: 80,
     unit: 'MB',

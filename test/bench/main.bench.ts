@@ -169,12 +169,17 @@ async function qemuBench({ rw, block, depth }: Job, requests: number): Promise<n
 }
 
 async function compareWithQemu(job: Job, condition = ''): Promise<void> {
-  const ours = await fio(host, 'fio', job);
-  const theirs = await qemuBench(job, sized(Math.ceil(3 * ours), job.depth * 10));
-  atLeast(`iSCSI: ${nameOf(job)}${condition}`, ours, {
-    goal: 0.6 * theirs,
+  // A run has only a few hundred large requests, and the speed of a disk changes within seconds.
+  const rounds = job.block === '1M' ? sized(3, 1) : 1;
+  const [ours, theirs]: [number[], number[]] = [[], []];
+  for (let round = 0; round < rounds; round += 1) {
+    ours.push(await fio(host, 'fio', job));
+    theirs.push(await qemuBench(job, sized(Math.ceil(3 * median(ours)), job.depth * 10)));
+  }
+  atLeast(`iSCSI: ${nameOf(job)}${condition}`, median(ours), {
+    goal: 0.6 * median(theirs),
     unit: unitOf(job),
-    yardstick: `60 % of qemu-img bench (${theirs.toFixed(0)})`,
+    yardstick: `60 % of qemu-img bench (${median(theirs).toFixed(0)})`,
   });
 }
 
