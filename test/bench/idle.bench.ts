@@ -16,6 +16,8 @@ const EIGHT = VOLUMES.slice(0, 8);
 /** The Docker engine and Node return unused memory after some minutes. */
 const SETTLE_MS = sized(120_000, 0);
 const MEASURE_MS = sized(120_000, 100);
+/** The number of rounds of a measurement that takes about a second. */
+const QUICK_ROUNDS = sized(5, 1);
 const SETTINGS = { VSM_IDLE: `${String(sized(5, 1))}s` };
 const hosts: LabHost[] = [];
 let host: LabHost;
@@ -193,9 +195,9 @@ async function plainStartMs(other: LabHost, areAsleep: boolean): Promise<number>
   return ms;
 }
 
-async function medianOf(measure: () => Promise<number>): Promise<number> {
+async function medianOf(measure: () => Promise<number>, rounds = SLOW_ROUNDS): Promise<number> {
   const times: number[] = [];
-  for (let round = 0; round < SLOW_ROUNDS; round += 1) times.push(await measure());
+  for (let round = 0; round < rounds; round += 1) times.push(await measure());
   return median(times);
 }
 
@@ -211,12 +213,16 @@ test('measures mounts on another host', { timeout: 1_800_000 }, async () => {
   for (const name of EIGHT) await createVolume(host, name, { size: '100M' });
   const wake = await medianOf(() => wakeMs(other, 'idle-0'));
   atMost('mount on another host -> its VSM is awake', wake, { goal: 1000, unit: 'ms', yardstick: 'fixed' });
-  const runMs = await medianOf(() => timedMs(() => other.ok('run', '-d', '--rm', 'lab', 'true')));
+  // The mounts come first: the VSM would fall asleep during the yardstick.
   const mount = await medianOf(async () => {
     const ms = await timedMs(() => driverCall(other, 'Mount', { Name: 'idle-0', ID: 'bench' }));
     await driverCall(other, 'Unmount', { Name: 'idle-0', ID: 'bench' });
     return ms;
-  });
+  }, QUICK_ROUNDS);
+  const runMs = await medianOf(
+    () => timedMs(() => other.ok('run', '-d', '--rm', 'lab', 'true')),
+    QUICK_ROUNDS,
+  );
   atMost('mount over iSCSI, VSM awake', mount, {
     goal: 1.5 * runMs,
     unit: 'ms',
