@@ -5,8 +5,17 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import type { Ctx } from '../../src/context.js';
-import { createHostPaths } from '../../src/dataplane/host-paths.js';
+import { createHostPaths, type HostPaths } from '../../src/dataplane/host-paths.js';
 import { createFileStore } from '../../src/dataplane/store/file/file-store.js';
+import {
+  identifyBacking,
+  inodeOf,
+  markIfOlder,
+  markOutdated,
+  rejectReplaced,
+  releaseFile,
+} from '../../src/dataplane/store/file/identity.js';
+import { backingDirectory } from '../../src/dataplane/store/file/layout.js';
 import { LostDataError, type Replica, type Store } from '../../src/dataplane/store/store.js';
 import { AppError } from '../../src/errors.js';
 import { createLog } from '../../src/log.js';
@@ -82,12 +91,59 @@ it.each([
         sh('umount -l one');
       },
     ];
-    const rejectCovered = () => Promise.resolve().then(checks.shift());
+    const rejectCovered = () =>
+      Promise.resolve()
+        .then(checks.shift())
+        .then(() => 'clear' as const);
     const paths = { ...createHostPaths(root, '/mnt'), rejectCovered };
     const check = createFileStore({ paths, mounter: storeMounter }).requireDisk('one');
     expect(await check.catch((reason: unknown) => reason)).toBe(isUnmounted ? undefined : covered);
     sh('! mountpoint -q one || umount -l one');
     await store.verify(db);
+  },
+);
+
+it.each([
+  { search: 'unknown', isOwn: false },
+  { search: 'clear', isOwn: true },
+] as const)(
+  'a new disk becomes that of the pool: $isOwn, if the search for hidden files says $search',
+  async ({ search, isOwn }) => {
+    await create(db);
+    sh('cp -a one/. ../disk/; mount --bind ../disk one');
+    const paths = { ...createHostPaths(root, '/mnt'), rejectCovered: () => Promise.resolve(search) };
+    await createFileStore({ paths, mounter: storeMounter }).requireDisk('one');
+    sh('umount -l one');
+    if (isOwn) await expect(store.verify(db)).rejects.toThrow('is not mounted');
+    else await store.verify(db);
+  },
+);
+
+it.each([
+  { name: 'markOutdated', mark: markOutdated },
+  { name: 'releaseFile', mark: releaseFile },
+  {
+    name: 'markIfOlder',
+    mark: (paths: HostPaths, replica: Replica, inUse: string) =>
+      markIfOlder(paths, replica, { inode: inodeOf(inUse) }),
+  },
+])(
+  '$name marks a copy that covers the file in use, but not that file if the copy is unmounted meanwhile',
+  async ({ mark }) => {
+    const paths = createHostPaths(root, '/mnt');
+    await create(db);
+    const inUse = (await identifyBacking(paths, db))!;
+    sh('cp -a one/. ../disk/; mount --bind ../disk one');
+    await mark(paths, db, inUse);
+    await expect(rejectReplaced(paths, db)).rejects.toThrow('lacks the last writes');
+    // Only the marker needs the directory, so this comes after the comparison of the files.
+    const view = (file: string) => {
+      if (file === backingDirectory(paths, db)) sh('! mountpoint -q one || umount -l one');
+      return paths.view(file);
+    };
+    await mark({ ...paths, view }, db, inUse);
+    expect(await identifyBacking(paths, db)).toBe(inUse);
+    await rejectReplaced(paths, db);
   },
 );
 

@@ -86,12 +86,13 @@ export class HiddenFiles {
 
   /**
    * Checks that no mount hides a file of the pool that containers were using. Searches only if the host's mounts have changed.
+   * @returns `unknown` if the search has failed
    * @throws `conflict`
    */
-  async rejectCovered(pool: string): Promise<void> {
-    await this.#searchOnce(pool);
+  async rejectCovered(pool: string): Promise<'clear' | 'unknown'> {
+    const hasSearched = await this.#searchOnce(pool);
     const [hidden] = this.#hiddenIn(pool);
-    if (hidden === undefined) return;
+    if (hidden === undefined) return hasSearched ? 'clear' : 'unknown';
     const { mountpoint } = hidden;
     throw new AppError(
       'conflict',
@@ -125,17 +126,19 @@ export class HiddenFiles {
     (await watchMounts(table)).on('data', search).on('close', () => (this.#isWatching = false));
   }
 
-  /** Most changes of the mounts are those of containers, and need no search. Never rejects. After a failure, the next call searches again. */
-  async #searchOnce(pool: string): Promise<void> {
+  /** Most changes of the mounts are those of containers, and need no search. Returns false after a failure: the next call searches again. */
+  async #searchOnce(pool: string): Promise<boolean> {
     try {
       const mounts = await this.#deps.hostMounts.fingerprint();
       const known = this.#searches.get(pool);
       const search = known?.mounts === mounts ? known : { mounts, done: this.#search(pool, known) };
       this.#searches.set(pool, search);
       await search.done;
+      return true;
     } catch (err) {
       this.#searches.delete(pool);
       this.#noteFailure(err);
+      return false;
     }
   }
 

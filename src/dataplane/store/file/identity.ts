@@ -141,7 +141,7 @@ export function releaseFile(
       await rm(usedName(file, identity), { force: true });
       await rm(path.join(path.dirname(file), OUTDATED), { force: true });
     } else if (await isOutdated(file, lastFile, identity))
-      await writeMarker(paths, { pool, volumeId }, OUTDATED);
+      await markCopy(paths, { pool, volumeId }, async () => (await identify(file)) === lastFile);
     if (lastFile !== undefined) lastChanges.delete(lastFile);
   });
 }
@@ -160,8 +160,20 @@ export async function markOutdated(
   return onPool(pool, async () => {
     const identity = await identify(file);
     if (identity === null || identity === openFile) return;
-    if (await isOutdated(file, openFile, identity)) await writeMarker(paths, { pool, volumeId }, OUTDATED);
+    if (await isOutdated(file, openFile, identity))
+      await markCopy(paths, { pool, volumeId }, async () => (await identify(file)) === openFile);
   });
+}
+
+/** Marks disk.img as outdated, unless it then turns out to be the original: somebody may unmount the disk with the copy at any time. */
+async function markCopy(
+  paths: HostPaths,
+  replica: ReplicaKey,
+  isOriginal: () => Promise<boolean>,
+): Promise<void> {
+  await writeMarker(paths, replica, OUTDATED);
+  if (await isOriginal())
+    await rm(path.join(paths.view(backingDirectory(paths, replica)), OUTDATED), { force: true });
 }
 
 /** Whether a device with this file (`openFile`) uses disk.img through its second name. Then writes to disk.img are not its own. */
@@ -238,10 +250,12 @@ export async function hasLostFile(
 
 /** Refuses the next user if disk.img lacks the last writes of an initiator that has lost its file. A complete copy has them. */
 export async function markIfOlder(paths: Pools, replica: ReplicaKey, last: LastUse): Promise<void> {
-  const found = await statBacking(paths, replica);
-  if (isAsLeft(found, last) || hasChangedLater(found, last)) return;
+  const isCurrent = (found: BigIntStats) => isAsLeft(found, last) || hasChangedLater(found, last);
+  if (isCurrent(await statBacking(paths, replica))) return;
   await probePool(paths, replica.pool);
-  await onPool(replica.pool, () => writeMarker(paths, replica, OUTDATED));
+  const file = paths.view(backingFile(paths, replica));
+  const isOriginal = async () => isCurrent(await lstat(file, { bigint: true }));
+  await onPool(replica.pool, () => markCopy(paths, replica, isOriginal));
 }
 
 /** Whether the backing file is the file of this use, or a complete copy of it. False if the time of the last change is unknown. */

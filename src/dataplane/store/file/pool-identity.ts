@@ -136,11 +136,11 @@ async function rejectMountpoint(paths: Pools, pool: string, { disk }: PoolFacts)
 
 /**
  * Checks that a new disk hides no files in use. The check in `inspect` is not enough, because the disk may have been mounted just
- * after it. Returns false if the disk has gone meanwhile: this check then says nothing about it.
+ * after it. Returns false if this check fails, or the disk has gone meanwhile. The next use of the pool then checks again.
  * @throws like `rejectCovered`
  */
 async function confirmDisk(paths: Pools, pool: string, disk: Disk): Promise<boolean> {
-  await paths.rejectCovered?.(pool);
+  if ((await paths.rejectCovered?.(pool)) === 'unknown') return false;
   return disk === (await readFromPool(pool, () => findDisk(paths, pool)));
 }
 

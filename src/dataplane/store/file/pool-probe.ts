@@ -13,8 +13,11 @@ import { identify, poolError } from './pools.js';
 
 /** The pools of this host. Without the way to the keeper, nobody writes first. */
 export interface Pools extends HostPaths, Partial<Pick<Mounter, 'letKeeperWrite' | 'letKeeperWork'>> {
-  /** @throws `conflict` while a mount hides a file of the pool that containers were using (hidden-files.ts) */
-  readonly rejectCovered?: (pool: string) => Promise<void>;
+  /**
+   * Returns `unknown` if the check has failed.
+   * @throws `conflict` while a mount hides a file of the pool that containers were using (hidden-files.ts)
+   */
+  readonly rejectCovered?: (pool: string) => Promise<'clear' | 'unknown'>;
 }
 
 /** How long a success counts: a disk that fails within this time can still block the plugin. A sync is expensive. */

@@ -50,7 +50,7 @@ it('refuses the pool until the mount is gone, also after the containers and the 
   await files.rejectCovered('other');
   fingerprint.mockResolvedValue('unmounted');
   findCover.mockResolvedValue(null);
-  await files.rejectCovered('default');
+  expect(await files.rejectCovered('default')).toBe('clear');
 });
 
 it('does not look below the mounts while the path leads to the open file', async () => {
@@ -62,10 +62,10 @@ it('does not look below the mounts while the path leads to the open file', async
 it('stops nobody if the mounts cannot be read, and searches again', async () => {
   const files = start();
   fingerprint.mockRejectedValueOnce(new Error('EMFILE'));
-  await files.rejectCovered('default');
+  expect(await files.rejectCovered('default')).toBe('unknown');
   findCover.mockRejectedValueOnce(new Error('ENOMEM')).mockRejectedValueOnce(new Error('ENOMEM'));
   expect(await files.find(replica)).toBeNull();
-  await files.rejectCovered('default');
+  expect(await files.rejectCovered('default')).toBe('unknown');
   await expect(files.rejectCovered('default')).rejects.toMatchObject({ code: 'conflict' });
 });
 
