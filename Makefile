@@ -56,7 +56,7 @@ coverage: ## print which share of src/ the unit, contract and integration tests 
 	@$(VITEST) unit --project contract --project integration --coverage $(ONLY)
 	@node test/coverage.ts build/coverage/coverage-summary.json
 
-bench: ## measure the speed (13 to 20 minutes), and fail if a figure breaks its limit; LONG=1 adds the slow figures, ONLY=WORD selects files
+bench: ## measure the speed (15 minutes), and fail if a figure breaks its limit; LONG=1 adds the slow figures, ONLY=WORD selects files
 	@LONG='$(LONG)' ONLY='$(ONLY)' plugin/dev/bench.sh
 
 pictures: ## take the screenshot and record the terminal session of README.md: docs/pictures

@@ -27,7 +27,7 @@ const WRITES = sized(100, 20);
 let hosts: LabHost[];
 
 beforeAll(async () => {
-  hosts = await startHosts(['cb-a', 'cb-b', 'cb-c', ...(hasLongFigures ? ['cb-d'] : [])]);
+  hosts = await startHosts(['cb-a', 'cb-b', 'cb-c', 'cb-d']);
 });
 
 afterAll(async () => {
@@ -255,7 +255,7 @@ async function cutPower(host: LabHost): Promise<Loss> {
   return { beganMs, lostMs };
 }
 
-test('measures how fast a cluster forms', async () => {
+test.runIf(hasLongFigures)('measures how fast a cluster forms', async () => {
   const [a, b, c, d] = hosts as [LabHost, LabHost, LabHost, LabHost];
   await createVolume(a, 'kept', { size: '200M' });
   await runOn(a, 'kept', 'echo kept > /data/word');
@@ -265,12 +265,11 @@ test('measures how fast a cluster forms', async () => {
   const began = nowMs();
   await waitForVoters(a, 3);
   row('end of the second join -> three healthy voters', nowMs() - began, 30);
-  if (!hasLongFigures) return;
   await joinCluster(d, token);
   await waitForFormation(d, 'the host is a spare', ({ role }) => role === 'spare');
 });
 
-test('measures how long a move stops a container', async () => {
+test.runIf(hasLongFigures)('measures how long a move stops a container', async () => {
   const [a, b] = hosts as [LabHost, LabHost];
   await createVolume(a, 'moving', { size: '3G' });
   await startIdle(a, 'moving', 'moving', '--stop-timeout', '0');

@@ -5,14 +5,14 @@ import { test } from 'vitest';
 import { copyFile } from '../../src/dataplane/store/file/keeper-jobs.js';
 import { execOk } from '../support/exec.js';
 import { PoolHost, run } from '../support/real-pools.js';
-import { atLeast, median, report, sized } from './table.js';
+import { atLeast, BULK_MIB, median, report, sized } from './table.js';
 
 const host = new PoolHost({ isMeasured: true });
 const pool = 'default';
 const source = join(host.directoryOf(pool), 'source.img');
 const directory = join(host.directoryOf(pool), 'copy');
 const PIECES = sized(16, 1);
-const PIECE_MIB = sized(64, 8);
+const PIECE_MIB = BULK_MIB / PIECES;
 
 /** Times in ms. */
 interface Times {
@@ -65,7 +65,7 @@ test('measures a sparse copy', async () => {
     ours.push(await measure(copyByKeeper));
   }
   const speed = (all: Times[], step: keyof Times) =>
-    (PIECES * PIECE_MIB * 1000) / median(all.map((times) => times[step]));
+    (BULK_MIB * 1000) / median(all.map((times) => times[step]));
   const steps = { taken: 'until its source is free', synced: 'until it is on the disk' };
   for (const step of ['taken', 'synced'] as const)
     atLeast(`sparse copy: ${steps[step]}`, speed(ours, step), {

@@ -6,6 +6,8 @@ import { fio, type Job, JOBS, nameOf, unitOf, writeFile } from './fio.js';
 import { atLeast, atMost, median, report, sized, timedMs } from './table.js';
 
 const ROUNDS = sized(3, 1);
+/** Of each round of fio. */
+const SECONDS = 1;
 const EIGHT = Array.from({ length: sized(8, 1) }, (_, index) => index + 1);
 const DRIVERS = ['local', 'openebs'] as const;
 let host: LabHost;
@@ -30,8 +32,8 @@ async function compareWith(other: string, job: Job): Promise<[number, number]> {
   const ours: number[] = [];
   const theirs: number[] = [];
   for (let round = 0; round < ROUNDS; round += 1) {
-    ours.push(await fio(host, 'openebs', job));
-    theirs.push(await fio(host, other, job));
+    ours.push(await fio(host, 'openebs', job, SECONDS));
+    theirs.push(await fio(host, other, job, SECONDS));
   }
   return [median(ours), median(theirs)];
 }
@@ -51,7 +53,7 @@ test('measures reads and writes', async () => {
   for (const job of JOBS) {
     const other = job.depth === 1 ? 'loop' : 'local';
     const [ours, theirs] = await compareWith(other, job);
-    const directory = other === 'local' ? theirs : await fio(host, 'local', job);
+    const directory = other === 'local' ? theirs : await fio(host, 'local', job, SECONDS);
     const loop = other === 'loop' ? `a loop device made by hand (${theirs.toFixed(0)}); ` : '';
     atLeast(`own host: ${nameOf(job)}`, ours, {
       goal: 0.8 * theirs,

@@ -85,7 +85,7 @@ export const figures = {
   },
   transfer: {
     'move: first pass over the link': { slack: 1.1 },
-    'move: last pass over 2 GiB without changes': {},
+    'move: last pass without changes, per GiB': {},
   },
   placement: {
     'choice of a host, 1,000 volumes on 30 hosts': {},
@@ -106,8 +106,8 @@ export const figures = {
     'second backup of an unchanged volume: added': {},
   },
   cluster: {
-    'end of the second join -> three healthy voters': {},
-    'move of a quiet 2 GiB volume: its container is stopped': {},
+    'end of the second join -> three healthy voters': { isLong: true },
+    'move of a quiet 2 GiB volume: its container is stopped': { isLong: true },
     "leader's etcd killed -> first write, the worst": { isLong: true },
     "leader's host without power -> first write, the worst": { isLong: true },
     'end of the grace time -> a spare votes, three healthy': { isLong: true },

@@ -4,8 +4,6 @@ import { inside } from '../support/product.js';
 import { isShort, sized, timedMs } from './table.js';
 
 export const FILE_MIB = sized(256, 8);
-/** The short form counts requests: on a busy machine, a short time could end before the first one. */
-const LENGTH = isShort ? '--number_ios=100' : '--runtime=2 --time_based';
 
 export interface Job {
   readonly rw: string;
@@ -35,8 +33,15 @@ export async function writeFile(host: LabHost, container: string): Promise<void>
 }
 
 /** Runs one job with direct I/O, and returns its requests per second. */
-export async function fio(host: LabHost, container: string, { rw, block, depth }: Job): Promise<number> {
-  const job = `--rw=${rw} --bs=${block} --iodepth=${String(depth)} ${LENGTH}`;
+export async function fio(
+  host: LabHost,
+  container: string,
+  { rw, block, depth }: Job,
+  seconds = 2,
+): Promise<number> {
+  // The short form counts requests: on a busy machine, a short time could end before the first one.
+  const length = isShort ? '--number_ios=100' : `--runtime=${String(seconds)} --time_based`;
+  const job = `--rw=${rw} --bs=${block} --iodepth=${String(depth)} ${length}`;
   const file = `--name=job --filename=/data/file --size=${String(FILE_MIB)}M --direct=1 --ioengine=libaio --norandommap`;
   const text = await inside(host, container, `fio ${file} ${job} --output-format=json 2>/dev/null`);
   interface Side {

@@ -33,7 +33,7 @@ test('measures transactions per second', async () => {
   await host.ok('volume', 'create', 'on-local');
   await createVolume(host, 'on-openebs', { size: '5G' });
   await createVolume(host, 'on-iscsi', { size: '5G', access: 'iscsi' });
-  for (const driver of DRIVERS) {
+  const prepare = async (driver: string) => {
     const volume = ['-v', `on-${driver}:/data`];
     await host.ok('run', '--rm', '--network', 'none', ...volume, 'soak', 'chown', '1234', '/data');
     const database = [
@@ -53,7 +53,8 @@ test('measures transactions per second', async () => {
       return (await host.docker('exec', driver, `${bin}/pg_isready`, '-h', '/tmp')).code === 0;
     });
     await inside(host, driver, `${bin}/pgbench -h /tmp -i -q -s ${String(SCALE)} postgres 2>/dev/null`);
-  }
+  };
+  await Promise.all(DRIVERS.map(prepare));
   for (const clients of [1, 8]) {
     const sums = { local: 0, openebs: 0, iscsi: 0 };
     for (let round = 0; round < ROUNDS; round += 1) {

@@ -14,7 +14,7 @@ import {
   statusOf,
 } from '../support/product.js';
 import { heldMsOf, makeSharingPool, takeSnapshot } from '../support/snapshots.js';
-import { atLeast, atMost, median, report, sized, timedMs } from './table.js';
+import { atLeast, atMost, BULK_MIB, median, report, sized, timedMs } from './table.js';
 
 const ROUNDS = sized(5, 1);
 const DATA_MIB = sized(1024, 8);
@@ -96,7 +96,8 @@ test('measures a clone of the first of these snapshots', async () => {
 
 // Direct writes keep the files out of the page cache, which the snapshot could not use.
 test('measures a backup beside plain restic', async () => {
-  const [files, fileMib] = [sized(32, 1), sized(64, 1)];
+  const fileMib = sized(64, 8);
+  const files = BULK_MIB / fileMib;
   const repository = await addLocalRepository(host);
   await createVolume(host, 'saved', { size: '10G', pool: 'instant' });
   await startIdle(host, 'saved', 'saved');
@@ -106,7 +107,7 @@ test('measures a backup beside plain restic', async () => {
   const ownMs = await timedMs(() => backUp(host, 'saved'));
   await repository.run('restic -r /var/lib/plain init');
   const plainMs = await timedMs(() => repository.run(`cd ${directory}; restic -r /var/lib/plain backup .`));
-  const speed = (ms: number) => (files * fileMib * 1000) / ms;
+  const speed = (ms: number) => (BULK_MIB * 1000) / ms;
   atLeast('first backup of a volume in use', speed(ownMs), {
     unit: 'MiB/s',
     goal: 0.9 * speed(plainMs),

@@ -35,6 +35,8 @@ export const unlessShort = <T>(measure: () => Promise<T>): Promise<T | null> =>
 export const sized = (many: number, few: number): number => (isShort ? few : many);
 /** The number of rounds of a measurement that takes long. */
 export const SLOW_ROUNDS = process.env['BENCH'] === 'long' ? 3 : 1;
+/** How much data a copy, a move and a backup get. Their figures are rates, so that these sizes share a goal. */
+export const BULK_MIB = process.env['BENCH'] === 'long' ? 2048 : sized(512, 8);
 
 /** Gets a file for each bench. */
 export const FOLDER = isShort ? 'build/bench-short' : 'build/bench';

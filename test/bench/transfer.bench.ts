@@ -12,11 +12,11 @@ import type { Replica } from '../../src/dataplane/store/store.js';
 import { pullReplica } from '../../src/volumes/storing/replica-transfers.js';
 import { PoolHost, run } from '../support/real-pools.js';
 import { OTHER_HOST, startReplicaLinks } from '../support/replica-links.js';
-import { atLeast, atMost, median, report, sized, SLOW_ROUNDS, timedMs } from './table.js';
+import { atLeast, atMost, BULK_MIB, median, report, sized, SLOW_ROUNDS, timedMs } from './table.js';
 
 const MIB = 2 ** 20;
 const PIECES = sized(8, 1);
-const PIECE_MIB = sized(256, 8);
+const PIECE_MIB = BULK_MIB / PIECES;
 /** From the start of one piece of data to that of the next. */
 const STEP_MIB = 1024;
 const host = new PoolHost({ isMeasured: true });
@@ -71,16 +71,16 @@ test('measures the passes of a move', async () => {
     last.push(await timedMs(() => pullReplica(ctx, links, { ...pull, isLast: true })));
     await store.transfers.discard({ ...source, pool: 'new' });
   }
-  const speed = (times: number[]) => (PIECES * PIECE_MIB * 1000) / median(times);
+  const speed = (times: number[]) => (BULK_MIB * 1000) / median(times);
   atLeast('move: first pass over the link', speed(first), {
     unit: 'MiB/s',
     goal: 0.8 * speed(plain),
     yardstick: `80 % of a sparse copy over plain TLS (${speed(plain).toFixed(0)} MiB/s)`,
   });
-  atMost('move: last pass over 2 GiB without changes', median(last), {
+  atMost('move: last pass without changes, per GiB', (median(last) * 1024) / BULK_MIB, {
     unit: 'ms',
-    goal: 5000,
-    yardstick: 'half of the 10 s for which a move may stop containers',
+    goal: 2500,
+    yardstick: 'half of the 10 s for which a move of 2 GiB may stop containers',
   });
   report('transfer');
 });
