@@ -1,7 +1,7 @@
 /** Measures the calls of the driver, and volumes over iSCSI. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterAll, beforeAll, expect, test } from 'vitest';
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { writeSpec } from '../../src/dataplane/roles/role-directory.js';
 import { execOk, waitFor } from '../support/exec.js';
 import type { LabHost } from '../support/lab.js';
@@ -216,7 +216,7 @@ test('measures iSCSI on a network with latency', async () => {
   await host.ok('rm', '-f', 'fio', 'yardstick');
 });
 
-test('measures lookups of a thousand volumes while etcd is stopped', async () => {
+test('measures lookups of a thousand volumes while etcd is paused', async () => {
   await addManyVolumes(host, 'data', 'elsewhere', MANY);
   await waitFor(
     'the plugin lists all volumes',
@@ -226,18 +226,22 @@ test('measures lookups of a thousand volumes while etcd is stopped', async () =>
     },
     { ignoreErrors: true },
   );
-  await host.ok('kill', 'openebs-etcd');
+  // The plugin would restart an etcd that was killed, in the middle of the calls.
+  await host.ok('pause', 'openebs-etcd');
+  onTestFinished(async () => {
+    await host.ok('unpause', 'openebs-etcd');
+  });
   const calls: [method: string, rounds: number, body: (round: number) => unknown][] = [
     // Enough calls for a few seconds, so that one busy moment does not decide their p99.
     ['Get', sized(2000, 20), (round) => ({ Name: `many-${String(round % MANY)}` })],
-    ['List', sized(200, 20), () => ({})],
+    ['List', sized(1000, 20), () => ({})],
     ['Capabilities', sized(2000, 20), () => ({})],
   ];
   for (const [method, rounds, body] of calls) {
     const times: number[] = [];
     for (let round = 0; round < rounds; round += 1)
       times.push(await timedMs(() => call(method, body(round))));
-    const name = `${method}, 1,000 volumes, etcd stopped, p99`;
+    const name = `${method}, 1,000 volumes, etcd paused, p99`;
     atMost(name, percentile(times, 0.99), {
       goal: method === 'List' ? 25 : 5,
       unit: 'ms',
