@@ -22,7 +22,7 @@ const WORK = [
   {
     title: 'Commits: write 4 KiB and flush',
     unit: 'per second',
-    requests: 1500,
+    requests: 1000,
     options: `${WRITE} -d 1 -s 4k --flush-interval=1`,
   },
   {

@@ -169,12 +169,11 @@ async function qemuBench({ rw, block, depth }: Job, requests: number): Promise<n
 }
 
 async function compareWithQemu(job: Job, condition = ''): Promise<void> {
-  // A run has only a few hundred large requests, and the speed of a disk changes within seconds.
-  const rounds = job.block === '1M' ? sized(3, 1) : 1;
+  // They take turns, for about a second each, because the speed of a machine changes within seconds.
   const [ours, theirs]: [number[], number[]] = [[], []];
-  for (let round = 0; round < rounds; round += 1) {
-    ours.push(await fio(host, 'fio', job));
-    theirs.push(await qemuBench(job, sized(Math.ceil(3 * median(ours)), job.depth * 10)));
+  for (let round = 0; round < sized(3, 1); round += 1) {
+    ours.push(await fio(host, 'fio', job, 1));
+    theirs.push(await qemuBench(job, sized(Math.ceil(1.5 * median(ours)), job.depth * 10)));
   }
   atLeast(`iSCSI: ${nameOf(job)}${condition}`, median(ours), {
     goal: 0.6 * median(theirs),
