@@ -66,7 +66,7 @@ async function askForLists(ctx: Ctx, client: EngineClient, { query, version }: A
     path: `/containers/json?${withFilters(common, filtersFor(host, filters) ?? {}).toString()}`,
     version,
   });
-  return client.askAll(ctx, requestFor, hosts);
+  return client.askAll(ctx, requestFor, { hosts });
 }
 
 /** Another host can have the same image under another name, or under none. */

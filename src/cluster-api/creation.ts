@@ -151,7 +151,7 @@ async function rejectTaken(
 ): Promise<void> {
   const others = client.hosts().filter(({ node }) => node !== host.node);
   const request = { path: `/containers/${encodeURIComponent(name)}/json`, version: '' };
-  const { found, missing } = await client.askAll(ctx, request, others);
+  const { found, missing } = await client.askAll(ctx, request, { hosts: others });
   for (const answer of found) {
     const { Id, Name } = asObject(parseJson(answer.text));
     if (Name === `/${name}`) throw takenError(name, asText(Id), answer.host);

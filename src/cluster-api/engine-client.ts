@@ -4,6 +4,7 @@ import type { Duplex, Readable } from 'node:stream';
 import type { EngineHost, Engines, Hosts } from '../cluster/engines/engines.js';
 import { type Ctx, withDeadline } from '../context.js';
 import { AppError } from '../errors.js';
+import { BACKLOG_WAIT_MS } from '../lib/bounded-listener.js';
 import { type ApiVersions, closestVersion } from '../lib/engine-api.js';
 import { callHttp, type HttpAnswer, openHttp } from '../lib/http-call.js';
 import { parseJson } from '../lib/json.js';
@@ -14,6 +15,8 @@ export interface EngineClientDeps {
   readonly engines: Pick<Engines, 'hosts' | 'open'>;
   /** How long a host has been unavailable, in milliseconds; 0: it is available; null: unknown. */
   readonly unavailableMs: (node: string) => number | null;
+  /** How long a host with a heartbeat may take to connect, or to answer a patient call, in milliseconds. Default: 10 s. */
+  readonly busyMs?: number;
 }
 
 /** A request to the Docker engine of one host. */
@@ -38,7 +41,23 @@ export interface Answers {
   readonly missing: readonly { readonly host: EngineHost; readonly reason: string }[];
 }
 
-/** No other host delays a call for longer. */
+/** Whom `askAll` asks, and how long it waits. */
+export interface Asking {
+  /** Default: all hosts. */
+  readonly hosts?: readonly EngineHost[];
+  /** Also wait for hosts that are busy. This is for calls that would fail without their answer. */
+  readonly isPatient?: boolean;
+}
+
+interface Silence {
+  readonly reason: string;
+  /** The call was patient. Otherwise a patient one asks again. */
+  readonly isPatient: boolean;
+  /** Other calls leave the host out until then. By the monotonic clock. */
+  readonly until: number;
+}
+
+/** No other host delays a call for longer, unless the call needs its answer. */
 export const PATIENCE_MS = 1800;
 const SIZES_MS = 60_000;
 const VERSIONS_MS = 60_000;
@@ -77,11 +96,13 @@ export class EngineClient {
   /** Node -> the versions that its engine speaks. */
   readonly #versions = new Map<string, { readonly until: number; readonly found: Promise<ApiVersions> }>();
 
-  /** Node -> why it did not answer, and until when other calls leave it out. */
-  readonly #silent = new Map<string, { readonly until: number; readonly reason: string }>();
+  /** The hosts that did not answer, by node. */
+  readonly #silent = new Map<string, Silence>();
+  readonly #busyMs: number;
 
   constructor(deps: EngineClientDeps) {
     this.#deps = deps;
+    this.#busyMs = deps.busyMs ?? BACKLOG_WAIT_MS;
   }
 
   hosts(): Hosts {
@@ -108,7 +129,7 @@ export class EngineClient {
     let known = this.#versions.get(host.node);
     if (!known || performance.now() >= known.until) {
       // Other callers wait for it too, so it does not end with this one.
-      const signal = AbortSignal.timeout(PATIENCE_MS);
+      const signal = AbortSignal.timeout(this.isUnavailable(host) ? PATIENCE_MS : this.#busyMs);
       const found = this.#send({ ...ctx, signal }, host, { path: '/version', version: '' }).then(
         ({ text }) => (parseJson(text) ?? {}) as ApiVersions,
       );
@@ -128,27 +149,32 @@ export class EngineClient {
   async askAll(
     ctx: Ctx,
     request: EngineRequest | ((host: EngineHost) => EngineRequest),
-    hosts: readonly EngineHost[] = this.hosts(),
+    { hosts = this.hosts(), isPatient = false }: Asking = {},
   ): Promise<Answers> {
     const requestFor = typeof request === 'function' ? request : () => request;
     // `docker ps --size` reads all files of each container.
-    const patienceMs = /[?&]size=(1|true)/.test(requestFor(this.own()).path) ? SIZES_MS : PATIENCE_MS;
+    const hasSizes = /[?&]size=(1|true)/.test(requestFor(this.own()).path);
+    const usualMs = isPatient ? this.#busyMs : PATIENCE_MS;
+    const patienceMs = hasSizes ? SIZES_MS : usualMs;
     const limited = withDeadline(ctx, patienceMs);
     const answers = await Promise.all(
       hosts.map(async (host) => {
+        if (host.peer === null) return this.ask(ctx, host, requestFor(host));
         if (this.isUnavailable(host)) return { host, reason: `host ${host.name} is unavailable` };
         const silent = this.#silent.get(host.node);
-        if (silent && performance.now() < silent.until) return { host, reason: silent.reason };
-        return this.ask(host.peer === null ? ctx : limited, host, requestFor(host)).catch(
-          (reason: unknown) => {
-            if (host.peer === null) throw reason;
-            const late = `host ${host.name} did not answer within ${String(patienceMs / 1000)} s`;
-            const text = limited.signal.aborted ? late : AppError.from(reason).message;
-            if (!ctx.signal.aborted)
-              this.#silent.set(host.node, { until: performance.now() + SILENT_MS, reason: text });
-            return { host, reason: text };
-          },
-        );
+        if (silent && performance.now() < silent.until && (silent.isPatient || !isPatient))
+          return { host, reason: silent.reason };
+        try {
+          const answer = await this.ask(limited, host, requestFor(host));
+          this.#silent.delete(host.node);
+          return answer;
+        } catch (cause) {
+          const late = `host ${host.name} did not answer within ${String(patienceMs / 1000)} s`;
+          const reason = limited.signal.aborted ? late : AppError.from(cause).message;
+          if (!ctx.signal.aborted)
+            this.#silent.set(host.node, { reason, isPatient, until: performance.now() + SILENT_MS });
+          return { host, reason };
+        }
       }),
     );
     return {
@@ -165,12 +191,15 @@ export class EngineClient {
     body?: Readable,
   ): Promise<IncomingMessage> {
     const version = await this.versionFor(ctx, host, request.version);
-    return openHttp(send, this.#optionsOf(ctx, host, { ...request, version }), body ?? request.body);
+    const options = this.#optionsOf(ctx, host, { ...request, version });
+    return unlessAborted(openHttp(send, options, body ?? request.body), ctx.signal);
   }
 
   async #send(ctx: Ctx, host: EngineHost, request: EngineRequest): Promise<EngineAnswer> {
     const options = this.#optionsOf(ctx, host, request);
-    const call = () => callHttp(send, options, { body: request.body, maxBytes: MAX_ANSWER_BYTES });
+    // A request that waits for its connection would notice the signal only when that is open, or has failed.
+    const call = () =>
+      unlessAborted(callHttp(send, options, { body: request.body, maxBytes: MAX_ANSWER_BYTES }), ctx.signal);
     const answer = await call().catch((reason: unknown) => {
       // The other side may have ended the connection that was kept, for example with a restart of its host.
       const isKept = (reason as NodeJS.ErrnoException).code === 'ECONNRESET';
@@ -197,7 +226,9 @@ export class EngineClient {
     if (!agent) {
       const { engines } = this.#deps;
       // Later callers use the connection too, so it does not end with this one.
-      agent = new EngineAgent(() => engines.open({ ...ctx, signal: AbortSignal.timeout(PATIENCE_MS) }, host));
+      agent = new EngineAgent(() =>
+        engines.open({ ...ctx, signal: AbortSignal.timeout(this.#busyMs) }, host),
+      );
       this.#agents.set(key, agent);
     }
     return agent;

@@ -47,6 +47,12 @@ interface Match {
   readonly isUnavailable?: boolean;
 }
 
+interface Findings {
+  readonly matches: readonly Match[];
+  /** The hosts that did not answer, and whose answer could change the result. */
+  readonly needed: readonly EngineHost[];
+}
+
 const SINGULAR: Readonly<Record<string, string>> = { containers: 'container', volumes: 'volume' };
 const REMEMBERED = 10_000;
 const NOTHING: LastSeen = { containers: [], localVolumes: [] };
@@ -134,25 +140,35 @@ export class Lookup {
 
   /** @throws `unavailable` if a host that does not answer could change the result */
   async #searchOthers(ctx: Ctx, search: Search, own: Match | null): Promise<readonly Match[]> {
+    const prompt = await this.#askOthers(ctx, search, own, false);
+    if (prompt.needed.length === 0) return prompt.matches;
+    // The host may only be busy, for example with the other containers of the same project.
+    const { matches, needed } = await this.#askOthers(ctx, search, own, true);
+    const [silent] = needed;
+    if (silent) throw silentError(search.reference, silent, (own ?? matches[0])?.host ?? silent);
+    return matches;
+  }
+
+  async #askOthers(ctx: Ctx, search: Search, own: Match | null, isPatient: boolean): Promise<Findings> {
     const { client } = this.#deps;
     const { collection, reference, version = '', isRemoval = false } = search;
-    const others = client.hosts().filter(({ peer }) => peer !== null);
-    const { found, missing } = await client.askAll(ctx, { path: pathOf(search), version }, others);
+    const hosts = client.hosts().filter(({ peer }) => peer !== null);
+    const { found, missing } = await client.askAll(
+      ctx,
+      { path: pathOf(search), version },
+      { hosts, isPatient },
+    );
     const matches = found
       .filter(({ status }) => status === 200)
       .map((answer) => matchOf(collection, reference, answer));
     const lastSeen = missing.map(({ host }) => this.#matchLastSeen(ctx, host, search));
     matches.push(...(await Promise.all(lastSeen)).filter((match) => match !== null));
-    if (collection === 'containers') return matches;
+    if (collection === 'containers') return { matches, needed: [] };
     const guessed = collection === 'exec' ? this.#guessExec(missing) : [];
-    if (guessed.length > 0) return [...matches, ...guessed];
-    const all = [own, ...matches].filter((match) => match !== null);
-    if (!isClear(all, search))
-      rejectIfSilent(
-        `${reference}@${(all[0] ?? missing[0])?.host.name ?? ''}`,
-        missing.filter(({ host }) => isRemoval || !client.isUnavailable(host)),
-      );
-    return matches;
+    if (guessed.length > 0) return { matches: [...matches, ...guessed], needed: [] };
+    if (isClear(own ? [own, ...matches] : matches, search)) return { matches, needed: [] };
+    const silent = missing.map(({ host }) => host);
+    return { matches, needed: silent.filter((host) => isRemoval || !client.isUnavailable(host)) };
   }
 
   /** Call it before a host is asked to create an exec. */
@@ -277,12 +293,11 @@ function rejectPlaceholder(reference: string, hosts: readonly EngineHost[]): voi
     );
 }
 
-function rejectIfSilent(example: string, silent: readonly { readonly host: EngineHost }[]): void {
-  const [first] = silent;
-  if (!first) return;
-  throw new AppError(
+/** @param example a host that the user may mean */
+function silentError(reference: string, silent: EngineHost, example: EngineHost): AppError {
+  return new AppError(
     'unavailable',
-    `host ${first.host.name} does not answer, and may have ${example.replace(/@.*/, '')} too: try again, or name the host of the one that you mean, for example ${example}`,
+    `host ${silent.name} does not answer, and may have ${reference} too: try again, or name the host of the one that you mean, for example ${reference}@${example.name}`,
   );
 }
 

@@ -24,7 +24,9 @@ export class TunneledProjectHosts implements ProjectHosts {
   }
 
   async search(ctx: Ctx, project: string): Promise<ProjectSearch> {
-    const { found, missing } = await findMembers(ctx, this.#client, project);
+    const prompt = await findMembers(ctx, this.#client, project, false);
+    const isOpen = prompt.found.length === 0 && prompt.missing.length > 0;
+    const { found, missing } = isOpen ? await findMembers(ctx, this.#client, project, true) : prompt;
     return { nodes: found.map(({ host }) => host.node), failures: missing.map(({ reason }) => reason) };
   }
 

@@ -10,11 +10,19 @@ export interface Members extends Pick<Answers, 'missing'> {
   readonly found: readonly { readonly host: EngineHost; readonly ids: readonly string[] }[];
 }
 
-/** Asks all hosts for the containers of a Compose project. Stopped containers count too. */
-export async function findMembers(ctx: Ctx, client: EngineClient, project: string): Promise<Members> {
+/**
+ * Asks all hosts for the containers of a Compose project. Stopped containers count too.
+ * @param isPatient also wait for hosts that are busy
+ */
+export async function findMembers(
+  ctx: Ctx,
+  client: EngineClient,
+  project: string,
+  isPatient: boolean,
+): Promise<Members> {
   const filters = encodeURIComponent(JSON.stringify({ label: [`${PROJECT_LABEL}=${project}`] }));
   const path = `/containers/json?all=1&filters=${filters}`;
-  const { found, missing } = await client.askAll(ctx, { path, version: '' });
+  const { found, missing } = await client.askAll(ctx, { path, version: '' }, { isPatient });
   const hosts = await Promise.all(
     found.map(async (answer) => ({ host: answer.host, ids: await membersIn(ctx, client, answer) })),
   );

@@ -26,10 +26,18 @@ interface NewObject {
   readonly at: number;
 }
 
+interface Finding {
+  readonly host: EngineHost | null;
+  /** Why a host that may have the project has not answered. */
+  readonly doubt?: string;
+}
+
 interface Choosing {
   /** Of the containers that are being created. */
   readonly specs: Set<JsonObject>;
   readonly choice: Promise<Choice>;
+  /** When it began, by the monotonic clock. */
+  readonly at: number;
 }
 
 type Choose = (specs: readonly JsonObject[]) => Promise<Choice>;
@@ -60,22 +68,34 @@ export class Projects {
    * @throws `conflict` if several hosts have a project with this name, `unavailable` if its host is
    */
   async find(ctx: Ctx, project: string): Promise<EngineHost | null> {
+    const prompt = await this.#search(ctx, project, false);
+    const { host, doubt } = prompt.doubt === undefined ? prompt : await this.#search(ctx, project, true);
+    if (doubt === undefined) return host;
+    throw new AppError(
+      'unavailable',
+      `cannot find out on which host project ${project} is: ${doubt}; try again`,
+    );
+  }
+
+  async #search(ctx: Ctx, project: string, isPatient: boolean): Promise<Finding> {
     const label = [`${PROJECT_LABEL}=${project}`];
-    const { found, missing } = await findMembers(ctx, this.#client, project);
+    const { found, missing } = await findMembers(ctx, this.#client, project, isPatient);
     const host = chooseOne(project, found);
     if (host) {
       this.#new.delete(project);
-      return host;
+      return { host };
     }
-    for (const { host: silent } of missing) {
+    for (const { host: silent, reason } of missing) {
       const { containers, localVolumes } = await this.#lookup.lastSeen(ctx, silent);
       if (![...containers, ...localVolumes].some((one) => one.project === project)) continue;
       if (this.#client.isUnavailable(silent)) throw unavailableError(`project ${project}`, silent);
-      // The host is only slow, so the project stays there.
-      return silent;
+      // The project may have been removed there since. New containers would then lack its network, which Compose has created here.
+      return { host: null, doubt: reason };
     }
-    const volumes = await this.#list(ctx, '/volumes', { label, driver: ['local'] });
-    const networks = await this.#list(ctx, '/networks', { label });
+    const [volumes, networks] = await Promise.all([
+      this.#list(ctx, '/volumes', { label, driver: ['local'] }, isPatient),
+      this.#list(ctx, '/networks', { label }, isPatient),
+    ]);
     const isOld = (id: string) => !this.isNew(project, id);
     const rest =
       chooseOne(
@@ -87,13 +107,9 @@ export class Projects {
         networks.found.filter(({ ids }) => ids.some(isOld)),
       );
     // Its volumes could be on a host that is only slow. A new project must not get empty ones instead.
-    const slow = volumes.missing.find((one) => !this.#client.isUnavailable(one.host));
-    if (!rest && slow)
-      throw new AppError(
-        'unavailable',
-        `cannot find out on which host project ${project} is: ${slow.reason}; try again`,
-      );
-    return rest;
+    const unanswered = [...missing, ...volumes.missing, ...networks.missing];
+    const slow = unanswered.find((one) => !this.#client.isUnavailable(one.host));
+    return !rest && slow ? { host: null, doubt: slow.reason } : { host: rest };
   }
 
   /**
@@ -104,7 +120,7 @@ export class Projects {
     let choosing = this.#choices.get(project);
     if (!choosing) {
       const specs = new Set<JsonObject>();
-      choosing = { specs, choice: sleep(TOGETHER_MS).then(() => choose([...specs])) };
+      choosing = { specs, choice: sleep(TOGETHER_MS).then(() => choose([...specs])), at: performance.now() };
       this.#choices.set(project, choosing);
     }
     choosing.specs.add(spec);
@@ -128,12 +144,13 @@ export class Projects {
     if (choosing?.specs.size === 0) this.#choices.delete(project);
   }
 
-  async #list(ctx: Ctx, path: string, filters: object) {
+  async #list(ctx: Ctx, path: string, filters: object, isPatient: boolean) {
     const query = `filters=${encodeURIComponent(JSON.stringify(filters))}`;
-    const { found, missing } = await this.#client.askAll(ctx, {
-      path: `${path}${path.includes('?') ? '&' : '?'}${query}`,
-      version: '',
-    });
+    const { found, missing } = await this.#client.askAll(
+      ctx,
+      { path: `${path}?${query}`, version: '' },
+      { isPatient },
+    );
     const hosts = found.map((answer) => ({ host: answer.host, ids: idsIn(answer) }));
     return { found: hosts.filter(({ ids }) => ids.length > 0), missing };
   }
@@ -157,8 +174,9 @@ export class Projects {
   }
 
   #newOf(project: string): readonly NewObject[] {
-    const isEmpty = ({ collection, at }: NewObject) =>
-      collection === 'networks' || performance.now() - at < EMPTY_MS;
+    // The choice of a host can wait for busy ones. A volume that did not bind the project to this host must then move with it.
+    const now = this.#choices.get(project)?.at ?? performance.now();
+    const isEmpty = ({ collection, at }: NewObject) => collection === 'networks' || now - at < EMPTY_MS;
     return (this.#new.get(project) ?? []).filter(isEmpty);
   }
 
@@ -169,36 +187,55 @@ export class Projects {
 
   /** Call it if no host can run a new project: then nothing of it stays. Never rejects. */
   async discard(ctx: Ctx, project: string): Promise<void> {
-    const objects = this.#newOf(project);
-    this.#new.delete(project);
-    for (const { collection, id } of objects) {
-      const removal = { method: 'DELETE', path: `/${collection}/${encodeURIComponent(id)}`, version: '' };
-      await this.#client.ask(ctx, this.#client.own(), removal).catch(() => undefined);
+    await this.#remove(ctx, this.#takeNew(project));
+  }
+
+  /**
+   * Call it before the first container of a project is created on this host: its networks and volumes must be there too. After a
+   * failure they are removed here, because they would bind the project to the wrong host.
+   */
+  async move(ctx: Ctx, project: string, host: EngineHost): Promise<void> {
+    const objects = this.#takeNew(project);
+    if (host.peer === null) return;
+    try {
+      for (const object of objects) await this.#moveOne(ctx, project, object, host);
+    } catch (reason) {
+      await this.#remove(ctx, objects);
+      throw reason;
     }
   }
 
-  /** Call it before the first container of a project is created on this host: its networks and volumes must be there too. */
-  async move(ctx: Ctx, project: string, host: EngineHost): Promise<void> {
+  #takeNew(project: string): readonly NewObject[] {
     const objects = this.#newOf(project);
     this.#new.delete(project);
-    if (host.peer === null) return;
+    return objects;
+  }
+
+  async #moveOne(ctx: Ctx, project: string, object: NewObject, host: EngineHost): Promise<void> {
+    const { collection, name, body } = object;
     const own = this.#client.own();
-    for (const { collection, id, name, body } of objects) {
-      const path = `/${collection}/${encodeURIComponent(id)}`;
-      const { status: before } = await this.#client.ask(ctx, own, { path, version: '' });
-      // Compose has removed it again.
-      if (before === 404) continue;
-      const create = { method: 'POST', path: `/${collection}/create`, version: '', body };
-      const { status, text } = await this.#client.ask(ctx, host, create);
-      if (status !== 201)
-        throw new AppError(
-          'unavailable',
-          `cannot create ${name} of project ${project} on host ${host.name}: ${text.trim()}`,
-        );
-      await this.#client.ask(ctx, own, { method: 'DELETE', path, version: '' });
+    const { status: before } = await this.#client.ask(ctx, own, { path: pathOf(object), version: '' });
+    // Compose has removed it again.
+    if (before === 404) return;
+    const create = { method: 'POST', path: `/${collection}/create`, version: '', body };
+    const { status, text } = await this.#client.ask(ctx, host, create);
+    if (status !== 201)
+      throw new AppError(
+        'unavailable',
+        `cannot create ${name} of project ${project} on host ${host.name}: ${text.trim()}`,
+      );
+    await this.#client.ask(ctx, own, { method: 'DELETE', path: pathOf(object), version: '' });
+  }
+
+  async #remove(ctx: Ctx, objects: readonly NewObject[]): Promise<void> {
+    for (const object of objects) {
+      const removal = { method: 'DELETE', path: pathOf(object), version: '' };
+      await this.#client.ask(ctx, this.#client.own(), removal).catch(() => undefined);
     }
   }
 }
+
+const pathOf = ({ collection, id }: NewObject) => `/${collection}/${encodeURIComponent(id)}`;
 
 type Having = readonly { readonly host: EngineHost; readonly ids: readonly string[] }[];
 

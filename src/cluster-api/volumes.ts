@@ -98,7 +98,7 @@ async function askAllAndWaitFor(
   const others = client.hosts().filter(({ node }) => node !== needed.node);
   const [first, { found, missing }] = await Promise.all([
     client.ask(ctx, needed, request),
-    client.askAll(ctx, request, others),
+    client.askAll(ctx, request, { hosts: others }),
   ]);
   return { found: [first, ...found], missing };
 }
@@ -145,7 +145,7 @@ export async function answerVolume(
     version,
   });
   const others = client.hosts().filter(({ node }) => node !== host.node);
-  const askOthers = () => client.askAll(ctx, { path: pathOf(name), version }, others);
+  const askOthers = () => client.askAll(ctx, { path: pathOf(name), version }, { hosts: others });
   // An engine keeps the labels of a volume until it finds the volume missing. Otherwise a new one with this name would get them.
   if (isRemoval && answer.status === 204) await askOthers();
   const volume = asObject(parseJson(answer.text));

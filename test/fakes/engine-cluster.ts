@@ -9,7 +9,7 @@ import { connect } from 'node:net';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { text } from 'node:stream/consumers';
-import { EngineClient, type EngineClientDeps } from '../../src/cluster-api/engine-client.js';
+import { EngineClient, type EngineClientDeps, PATIENCE_MS } from '../../src/cluster-api/engine-client.js';
 import { filtersIn } from '../../src/cluster-api/filters.js';
 import { Lookup, type LookupDeps } from '../../src/cluster-api/lookup.js';
 import { Projects } from '../../src/cluster-api/projects.js';
@@ -17,6 +17,7 @@ import type { EngineHost, Hosts } from '../../src/cluster/engines/engines.js';
 import type { Ctx } from '../../src/context.js';
 import type { ListedContainer } from '../../src/docker/containers.js';
 import { asObject, asText, type JsonObject, parseJson } from '../../src/lib/json.js';
+import { sleep } from '../../src/lib/sleep.js';
 import { writeTar } from '../../src/lib/tar.js';
 import { createLog } from '../../src/log.js';
 import type { State } from '../../src/state/state.js';
@@ -35,8 +36,8 @@ export interface FakeHost extends EngineHost {
   readonly objects: Record<Collection, FakeObject[]>;
   /** `POST /containers/create` and its body, oldest first. */
   readonly calls: string[];
-  /** `slow`: accepts connections, and never answers. `unavailable`: has no heartbeat either. */
-  state: 'available' | 'slow' | 'unavailable';
+  /** `busy`: answers late. `slow`: accepts connections, and never answers. `unavailable`: has no heartbeat either. */
+  state: 'available' | 'busy' | 'slow' | 'unavailable';
   /** What it had when it was last seen. */
   lastSeen: Partial<ListedContainer>[];
   lastVolumes: { name: string; project?: string }[];
@@ -62,6 +63,10 @@ export interface EngineCluster {
   readonly socketPath: string;
   readonly close: () => void;
 }
+
+/** Longer than a list waits for a host. */
+const LATE_MS = PATIENCE_MS + 200;
+const BUSY_MS = 2 * LATE_MS;
 
 export async function startEngineCluster(...names: string[]): Promise<EngineCluster> {
   const directory = mkdtempSync(join(tmpdir(), 'cluster-'));
@@ -92,7 +97,7 @@ export async function startEngineCluster(...names: string[]): Promise<EngineClus
     },
   };
   const unavailableMs = (node: string) => (fakeOf(node).state === 'unavailable' ? 1 : 0);
-  const client = new EngineClient({ engines, unavailableMs });
+  const client = new EngineClient({ engines, unavailableMs, busyMs: BUSY_MS });
   const inventory = {
     read: (_ctx: unknown, node: string) =>
       Promise.resolve({
@@ -124,8 +129,9 @@ export async function startEngineCluster(...names: string[]): Promise<EngineClus
 
 async function serve(host: FakeHost, path: string): Promise<Server> {
   const server = createServer((request, response) => {
-    void text(request).then((body) => {
-      if (host.state !== 'available') return;
+    void text(request).then(async (body) => {
+      if (host.state === 'slow' || host.state === 'unavailable') return;
+      if (host.state === 'busy') await sleep(LATE_MS);
       const url = new URL(request.url ?? '', 'http://engine');
       const [status, answer] = answerOf(host, request.method ?? '', url, body);
       response.writeHead(status).end(Buffer.isBuffer(answer) ? answer : `${JSON.stringify(answer)}\n`);

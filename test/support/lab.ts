@@ -92,6 +92,8 @@ export interface LabHost {
   pluginPid(name?: string): Promise<number>;
   /** Sends SIGKILL to the plugin's main process; returns the pid that it had. */
   killPlugin(name?: string): Promise<number>;
+  /** Suspends or continues the engine. Its containers and the plugin keep running. */
+  signalEngine(signal: 'SIGSTOP' | 'SIGCONT'): void;
   stopEngine(options?: { signal?: 'SIGTERM' | 'SIGKILL' }): Promise<void>;
   startEngine(): Promise<void>;
   /** A power failure: writes that were not synced are lost. The host stays off until `powerOn`. */
@@ -247,6 +249,7 @@ class Host implements LabHost {
   private readonly cgroup: string;
   private readonly logFile: string;
   private holder: ChildProcess | undefined;
+  private engineGroup: number | undefined;
   private init = 0;
 
   constructor(options: LabOptions, lan: Switch, index: number) {
@@ -406,7 +409,14 @@ class Host implements LabHost {
     });
     closeSync(out);
     engine.unref();
+    this.engineGroup = engine.pid;
     return engine;
+  }
+
+  signalEngine(signal: 'SIGSTOP' | 'SIGCONT'): void {
+    if (this.engineGroup === undefined) throw new Error(`${this.name} has no engine: start it first`);
+    // nsenter stops when its child does. Without a SIGCONT of its own, the host could never be closed.
+    process.kill(-this.engineGroup, signal);
   }
 
   private enginePids(): string[] {

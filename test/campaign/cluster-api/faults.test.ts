@@ -221,3 +221,32 @@ it('a project whose host is lost while it starts is completed there', async () =
   }
   rmSync(folder, { recursive: true });
 });
+
+it.each(['engine', 'plugin'] as const)(
+  'a new project and a new local volume wait while the %s of their host is busy',
+  async (busy) => {
+    const folder = mkdtempSync(join(tmpdir(), 'busy-'));
+    const web = { image: 'lab', labels: { 'openebs.node': 'two' }, volumes: ['data:/data'] };
+    const file = { version: '3.7', services: { web }, volumes: { data: {} } };
+    writeFileSync(join(folder, 'docker-compose.yml'), JSON.stringify(file));
+    const plugin = String(await two.pluginPid());
+    const send = async (signal: 'SIGSTOP' | 'SIGCONT') => {
+      if (busy === 'engine') two.signalEngine(signal);
+      else await two.shellOk(`kill -s ${signal.slice('SIG'.length)} ${plugin}`);
+    };
+    for (const script of [
+      `cd ${folder}; compose -p ${busy} up -d`,
+      `docker run --rm --label openebs.node=two -v ${busy}_notes:/notes lab true`,
+    ]) {
+      // Longer than a list waits for a host, and shorter than a heartbeat lasts.
+      await send('SIGSTOP');
+      const continued = sleep(6000).then(() => send('SIGCONT'));
+      const [{ code, stderr }] = await Promise.all([onCluster(one, script), continued]);
+      expect.soft(code, stderr).toBe(0);
+    }
+    const volumesOn = (host: LabHost) => host.ok('volume', 'ls', '-q', '--filter', `name=${busy}_`);
+    expect(await Promise.all(hosts.map(volumesOn))).toEqual(['', `${busy}_data\n${busy}_notes`, '']);
+    await onClusterOk(one, `cd ${folder}; compose -p ${busy} down -v -t 0`);
+    rmSync(folder, { recursive: true });
+  },
+);

@@ -3,7 +3,9 @@ import { createServer, type IncomingMessage } from 'node:http';
 import { type AddressInfo, connect, type Socket } from 'node:net';
 import { expect, it } from 'vitest';
 import { EngineClient } from '../../../src/cluster-api/engine-client.js';
+import type { EngineHost, Hosts } from '../../../src/cluster/engines/engines.js';
 import type { Ctx } from '../../../src/context.js';
+import type { PeerRecord } from '../../../src/state/records.js';
 import { stub } from '../../support/stub.js';
 
 it('requests share a connection, also after the engine has ended it without notice', async () => {
@@ -29,4 +31,14 @@ it('requests share a connection, also after the engine has ended it without noti
   expect(await ask()).toMatchObject({ text: '"answer"' });
   expect(connections).toHaveLength(2);
   engine.close().closeAllConnections();
+});
+
+it('a list does not wait for a connection that takes long to open', async () => {
+  const other = stub<EngineHost>({ node: 'n2', name: 'two', peer: stub<PeerRecord>({ clientUrl: '' }) });
+  const open = () => Promise.withResolvers<Socket>().promise;
+  const engines = { hosts: (): Hosts => [{ node: 'n1', name: 'one', peer: null }, other], open };
+  const client = new EngineClient({ engines, unavailableMs: () => 0 });
+  const ctx = stub<Ctx>({ signal: new AbortController().signal });
+  const { missing } = await client.askAll(ctx, { path: '/info', version: '' }, { hosts: [other] });
+  expect(missing.map(({ reason }) => reason)).toEqual(['host two did not answer within 1.8 s']);
 });

@@ -32,7 +32,7 @@ it.each([
   const { objects } = cluster.hosts[1]!;
   if (inherited) objects.images.push({ Id: 'sha256:1', Name: 'shop-web', Config: { Labels: inherited } });
   objects.containers.push({ Id: 'c1', Name: 'web', ImageID: 'sha256:1', Labels });
-  const { found } = await findMembers(cluster.ctx, cluster.client, 'shop');
+  const { found } = await findMembers(cluster.ctx, cluster.client, 'shop', false);
   expect(found.map(({ host }) => host.name)).toEqual(isMember ? ['two'] : []);
 });
 

@@ -95,6 +95,29 @@ it('a slow host may have the volume or network that is asked for', async () => {
   }
 });
 
+it('a search waits for a busy host if its answer decides', async () => {
+  two.state = 'busy';
+  two.objects.volumes.push({ Id: '', Name: 'data', Driver: 'local' });
+  expect(await find('data', 'volumes')).toBe('data on two');
+  expect(await find('missing', 'networks')).toBe('missing on one');
+});
+
+it('the search for a project waits for a busy host, and fails without the answer of a slow one', async () => {
+  two.objects.containers.push({ Id: 'abcd', Name: 'web', Labels: { 'com.docker.compose.project': 'shop' } });
+  two.state = 'busy';
+  expect(await cluster.projects.find(cluster.ctx, 'shop')).toBe(two);
+  two.state = 'slow';
+  await expect(cluster.projects.find(cluster.ctx, 'shop')).rejects.toThrow(
+    'cannot find out on which host project shop is: host two did not answer',
+  );
+});
+
+it('a project that a busy host has removed since its last report is not there', async () => {
+  two.lastSeen = [{ id: 'abcd', name: 'web', project: 'shop' }];
+  two.state = 'busy';
+  expect(await cluster.projects.find(cluster.ctx, 'shop')).toBeNull();
+});
+
 it('each host has the volumes of the plugin, so this one answers', async () => {
   for (const host of [one, two]) host.objects.volumes.push({ Id: '', Name: 'db', Scope: 'global' });
   expect(await find('db', 'volumes', true)).toBe('db on one');

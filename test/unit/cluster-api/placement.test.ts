@@ -1,4 +1,4 @@
-import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import type { ContainerSpec } from '../../../src/docker/container-spec.js';
 import { FormerContainers } from '../../../src/cluster-api/former-containers.js';
 import { HostFiles } from '../../../src/cluster-api/host-files.js';
@@ -18,6 +18,7 @@ beforeEach(async () => {
 
 afterEach(() => {
   cluster.close();
+  vi.restoreAllMocks();
 });
 
 const storedOn = (volume: string) => (volume === 'db' ? 'node-three' : null);
@@ -195,4 +196,29 @@ describe('a Compose project', () => {
       await expect(cluster.projects.find(cluster.ctx, 'shop')).rejects.toThrow(/project shop is on host two/);
     }
   });
+});
+
+it('a new volume moves with its project, also if the choice of the host takes a minute', async () => {
+  const { ctx, projects } = cluster;
+  const volume = { Id: 'data', Name: 'data', Driver: 'local', Labels: shop };
+  const body = JSON.stringify(volume);
+  one.objects.volumes.push(volume);
+  projects.noteNew('shop', { collection: 'volumes', body }, { status: 201, text: body });
+  await projects.chooseOnce('shop', {}, async () => {
+    const now = performance.now.bind(performance);
+    vi.spyOn(performance, 'now').mockImplementation(() => now() + 60_000);
+    await projects.move(ctx, 'shop', two);
+    return { host: two, why: 'a label names that host' };
+  });
+  expect([one, two].map(({ objects }) => objects.volumes)).toEqual([[], [volume]]);
+});
+
+it('a project is not bound to this host if the chosen one is lost before it has the network', async () => {
+  const { client, ctx, projects } = cluster;
+  const body = JSON.stringify({ Name: 'shop_default', Labels: shop });
+  const request = { method: 'POST', path: '/networks/create', version: '', body };
+  projects.noteNew('shop', { collection: 'networks', body }, await client.ask(ctx, one, request));
+  vi.spyOn(cluster.engines, 'open').mockRejectedValueOnce(new Error('two is lost'));
+  await expect(projects.move(ctx, 'shop', two)).rejects.toThrow('two is lost');
+  expect(await projects.find(ctx, 'shop')).toBeNull();
 });
