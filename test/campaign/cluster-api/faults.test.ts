@@ -82,6 +82,17 @@ interface Fault {
   readonly isSudden: boolean;
 }
 
+/**
+ * `powerOff` cuts the network first, and can then take many seconds. A plugin that runs meanwhile counts its lines for syslog as
+ * sent, as in a failure of the network. So it stops here, when one second of lines is still in the kernel.
+ */
+async function losePower(): Promise<void> {
+  const plugin = await two.pluginPid();
+  await two.cut();
+  await two.shellOk(`sleep 1; kill -s STOP ${String(plugin)}`);
+  await two.powerOff();
+}
+
 const nothing = () => Promise.resolve();
 const faults: readonly Fault[] = [
   { what: 'is cut off', begin: () => two.cut(), end: () => two.mend(), isLost: true, isSudden: false },
@@ -94,7 +105,7 @@ const faults: readonly Fault[] = [
   },
   {
     what: 'loses its power',
-    begin: () => two.powerOff(),
+    begin: losePower,
     end: () => two.powerOn(),
     isLost: true,
     isSudden: true,
