@@ -415,8 +415,10 @@ class Host implements LabHost {
 
   signalEngine(signal: 'SIGSTOP' | 'SIGCONT'): void {
     if (this.engineGroup === undefined) throw new Error(`${this.name} has no engine: start it first`);
-    // nsenter stops when its child does. Without a SIGCONT of its own, the host could never be closed.
-    process.kill(-this.engineGroup, signal);
+    // nsenter stops itself when its child is stopped, so it needs a SIGCONT too. After a SIGSTOP of its own, it could stop a second time.
+    const group = String(this.engineGroup);
+    const engine = readFileSync(`/proc/${group}/task/${group}/children`, 'utf8');
+    process.kill(signal === 'SIGSTOP' ? parseInt(engine, 10) : -this.engineGroup, signal);
   }
 
   private enginePids(): string[] {
