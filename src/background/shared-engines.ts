@@ -12,6 +12,7 @@ import type { HostPaths } from '../dataplane/host-paths.js';
 import type { Engine } from '../docker/engine.js';
 import type { Inventory } from '../inventory/inventory.js';
 import { FOLLOWED_FOLDERS } from '../lib/docker-contexts.js';
+import { isEmptyOnHost } from '../lib/host-root.js';
 import { retryUntilDone } from '../lib/retry.js';
 import type { NodeIdentity } from '../startup/node-identity.js';
 import type { RecordCache } from '../state/record-cache.js';
@@ -73,6 +74,7 @@ async function serveEngines(ctx: Ctx, parts: SharedEngines, hostname: string): P
       nodes: () => engines.hosts().map((host) => host.node),
       socketPath: paths.view(paths.clusterSocket),
       unavailableMs,
+      isEmpty: (directory) => isEmptyOnHost(paths.view, directory),
       storedOn: (name) => {
         const volume = records.volume(name);
         return volume && storingNode(volume);

@@ -41,6 +41,14 @@ export interface Answers {
   readonly missing: readonly { readonly host: EngineHost; readonly reason: string }[];
 }
 
+/** Counts a host whose engine reports an error of its own as missing: that answer does not say that it has nothing. */
+export function withoutErrors({ found, missing }: Answers): Answers {
+  const failed = found
+    .filter(({ status }) => status >= 500)
+    .map(({ host, text }) => ({ host, reason: `the engine of host ${host.name} failed: ${text.trim()}` }));
+  return { found: found.filter(({ status }) => status < 500), missing: [...missing, ...failed] };
+}
+
 /** Whom `askAll` asks, and how long it waits. */
 export interface Asking {
   /** Default: all hosts. */

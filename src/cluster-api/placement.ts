@@ -76,8 +76,8 @@ async function projectNeed(ctx: Ctx, deps: PlacementDeps, container: NewContaine
   const { files, projects } = deps;
   const { isByCompose, name, spec } = container;
   const project = projectOf(spec);
-  const host = await projects.find(ctx, project);
-  if (!host)
+  const host = projects.isBeginning(project) ? null : await projects.find(ctx, project);
+  if (!host || projects.isBeginning(project))
     return { hosts: [await beginProject(ctx, deps, container)], why: `project ${project} begins there` };
   const need = { hosts: [host], why: `project ${project} is there` };
   // Compose stops at the first error, and does not start the containers that it has replaced until then.

@@ -3,7 +3,13 @@ import type { EngineHost } from '../cluster/engines/engines.js';
 import { type Ctx, withDeadline } from '../context.js';
 import { composeProjectOf, PROJECT_LABEL } from '../lib/container-labels.js';
 import { asObject, asText, parseJson } from '../lib/json.js';
-import { type Answers, type EngineAnswer, type EngineClient, PATIENCE_MS } from './engine-client.js';
+import {
+  type Answers,
+  type EngineAnswer,
+  type EngineClient,
+  PATIENCE_MS,
+  withoutErrors,
+} from './engine-client.js';
 
 /** The hosts with containers of a project, and those that did not answer. */
 export interface Members extends Pick<Answers, 'missing'> {
@@ -22,7 +28,7 @@ export async function findMembers(
 ): Promise<Members> {
   const filters = encodeURIComponent(JSON.stringify({ label: [`${PROJECT_LABEL}=${project}`] }));
   const path = `/containers/json?all=1&filters=${filters}`;
-  const { found, missing } = await client.askAll(ctx, { path, version: '' }, { isPatient });
+  const { found, missing } = withoutErrors(await client.askAll(ctx, { path, version: '' }, { isPatient }));
   const hosts = await Promise.all(
     found.map(async (answer) => ({ host: answer.host, ids: await membersIn(ctx, client, answer) })),
   );

@@ -1,13 +1,13 @@
 /** Where the Compose projects are. All containers of a project are on one host. */
 import type { EngineHost } from '../cluster/engines/engines.js';
-import type { Ctx } from '../context.js';
+import { type Ctx, withDeadline } from '../context.js';
 import { PROJECT_LABEL } from '../docker/containers.js';
 import { AppError } from '../errors.js';
 import type { HttpAnswer } from '../lib/http-call.js';
 import { asObject, asText, type JsonObject, parseJson } from '../lib/json.js';
 import { sleep } from '../lib/sleep.js';
 import type { Choice } from './choice.js';
-import type { EngineAnswer, EngineClient } from './engine-client.js';
+import { type Answers, type EngineAnswer, type EngineClient, withoutErrors } from './engine-client.js';
 import { unavailableError, type Lookup } from './lookup.js';
 import { findMembers } from './project-members.js';
 
@@ -40,17 +40,22 @@ interface Choosing {
   readonly at: number;
 }
 
+/** Whether a directory of this host has no entries. Rejects if it cannot be read. */
+export type IsEmpty = (directory: string) => Promise<boolean>;
+
 type Choose = (specs: readonly JsonObject[]) => Promise<Choice>;
 
 const TOGETHER_MS = 200;
 const CHECKED_MS = 3000;
-/** Compose creates the first container at once. Later, somebody may have stored data in a new volume, so it stays where it is. */
-const EMPTY_MS = 30_000;
+const REMOVAL_MS = 60_000;
+/** Compose creates the first container within this time, also on busy hosts. An older volume has another purpose, and stays where it is. */
+const NEW_MS = 600_000;
 
 /** Finds the host of a project, and makes sure that the host of a new one is chosen only once. */
 export class Projects {
   readonly #client: EngineClient;
   readonly #lookup: Lookup;
+  readonly #isEmpty: IsEmpty;
   readonly #new = new Map<string, readonly NewObject[]>();
 
   /** The choice of a host for each new project, while its first containers are being created. */
@@ -58,9 +63,10 @@ export class Projects {
 
   readonly #checks = new Map<string, Promise<void>>();
 
-  constructor(client: EngineClient, lookup: Lookup) {
+  constructor(client: EngineClient, lookup: Lookup, isEmpty: IsEmpty) {
     this.#client = client;
     this.#lookup = lookup;
+    this.#isEmpty = isEmpty;
   }
 
   /**
@@ -85,18 +91,17 @@ export class Projects {
       this.#new.delete(project);
       return { host };
     }
-    for (const { host: silent, reason } of missing) {
-      const { containers, localVolumes } = await this.#lookup.lastSeen(ctx, silent);
-      if (![...containers, ...localVolumes].some((one) => one.project === project)) continue;
-      if (this.#client.isUnavailable(silent)) throw unavailableError(`project ${project}`, silent);
-      // The project may have been removed there since. New containers would then lack its network, which Compose has created here.
-      return { host: null, doubt: reason };
-    }
+    const reported = await this.#findInReports(ctx, project, missing);
+    if (reported) return reported;
+    // They can move while a host is waited for.
+    const newBefore = this.#newOf(project).map(({ id }) => id);
     const [volumes, networks] = await Promise.all([
       this.#list(ctx, '/volumes', { label, driver: ['local'] }, isPatient),
       this.#list(ctx, '/networks', { label }, isPatient),
     ]);
-    const isOld = (id: string) => !this.isNew(project, id);
+    const reportedVolumes = await this.#findInReports(ctx, project, volumes.missing);
+    if (reportedVolumes) return reportedVolumes;
+    const isOld = (id: string) => !newBefore.includes(id) && !this.isNew(project, id);
     const rest =
       chooseOne(
         project,
@@ -113,6 +118,21 @@ export class Projects {
   }
 
   /**
+   * A doubt, if the last report of one of these hosts has the project.
+   * @throws `unavailable` if that host is
+   */
+  async #findInReports(ctx: Ctx, project: string, missing: Answers['missing']): Promise<Finding | null> {
+    for (const { host, reason } of missing) {
+      const { containers, localVolumes } = await this.#lookup.lastSeen(ctx, host);
+      if (![...containers, ...localVolumes].some((one) => one.project === project)) continue;
+      if (this.#client.isUnavailable(host)) throw unavailableError(`project ${project}`, host);
+      // The project may have been removed there since. New containers would then lack its network, which Compose has created here.
+      return { host: null, doubt: reason };
+    }
+    return null;
+  }
+
+  /**
    * Collects the containers that Compose creates at the same time, and chooses one host for them and for those that follow. Call
    * `finish` when the container exists or has failed.
    */
@@ -125,6 +145,11 @@ export class Projects {
     }
     choosing.specs.add(spec);
     return choosing.choice;
+  }
+
+  /** Whether a container must wait for `chooseOnce`: the chosen host may have only a part of the networks and volumes so far. */
+  isBeginning(project: string): boolean {
+    return this.#choices.has(project);
   }
 
   /** Checks a project once for all containers of one `compose up`. The next command checks again if this one has failed. */
@@ -146,11 +171,8 @@ export class Projects {
 
   async #list(ctx: Ctx, path: string, filters: object, isPatient: boolean) {
     const query = `filters=${encodeURIComponent(JSON.stringify(filters))}`;
-    const { found, missing } = await this.#client.askAll(
-      ctx,
-      { path: `${path}?${query}`, version: '' },
-      { isPatient },
-    );
+    const request = { path: `${path}?${query}`, version: '' };
+    const { found, missing } = withoutErrors(await this.#client.askAll(ctx, request, { isPatient }));
     const hosts = found.map((answer) => ({ host: answer.host, ids: idsIn(answer) }));
     return { found: hosts.filter(({ ids }) => ids.length > 0), missing };
   }
@@ -166,18 +188,23 @@ export class Projects {
     const isVolume = Driver === 'local' && asObject(Labels)[PROJECT_LABEL] === project;
     // Such a volume is a directory or a disk of this host. The device of NFS or CIFS names a server: `:/path`, `//server/share`.
     const isOfThisHost = /^\/(?!\/)/.test(asText(asObject(Options)['device']));
-    if (answer.status !== 201 || (collection === 'volumes' && (!isVolume || isOfThisHost))) return;
+    if (answer.status !== 201) return;
     const name = asText(Name ?? asObject(parseJson(body))['Name']);
     const id = asText(Id ?? Name);
-    if (this.isNew(project, id)) return;
-    this.#new.set(project, [...this.#newOf(project), { collection, id, name, body, at: performance.now() }]);
+    // An earlier volume with this name may have had other options.
+    const others = this.#newOf(project).filter((one) => one.id !== id);
+    const staysHere = collection === 'volumes' && (!isVolume || isOfThisHost);
+    this.#new.set(
+      project,
+      staysHere ? others : [...others, { collection, id, name, body, at: performance.now() }],
+    );
   }
 
   #newOf(project: string): readonly NewObject[] {
     // The choice of a host can wait for busy ones. A volume that did not bind the project to this host must then move with it.
     const now = this.#choices.get(project)?.at ?? performance.now();
-    const isEmpty = ({ collection, at }: NewObject) => collection === 'networks' || now - at < EMPTY_MS;
-    return (this.#new.get(project) ?? []).filter(isEmpty);
+    const isNew = ({ collection, at }: NewObject) => collection === 'networks' || now - at < NEW_MS;
+    return (this.#new.get(project) ?? []).filter(isNew);
   }
 
   /** Such a network or volume does not bind a container to this host. */
@@ -185,57 +212,60 @@ export class Projects {
     return this.#newOf(project).some(({ id, name }) => id === reference || name === reference);
   }
 
-  /** Call it if no host can run a new project: then nothing of it stays. Never rejects. */
+  /** Call it if no host can run a new project: then nothing of it stays, except volumes with data. Never rejects. */
   async discard(ctx: Ctx, project: string): Promise<void> {
-    await this.#remove(ctx, this.#takeNew(project));
+    for (const object of this.#newOf(project)) await this.#removeHere(ctx, object).catch(() => undefined);
+    this.#new.delete(project);
   }
 
   /**
-   * Call it before the first container of a project is created on this host: its networks and volumes must be there too. After a
-   * failure they are removed here, because they would bind the project to the wrong host.
+   * Call it before the first container of a project is created on this host: its networks and volumes must be there too. All are
+   * removed here first. So nothing binds the project to the wrong host if the other one fails, and nothing is removed after a wait for it.
+   * @throws `conflict` if a volume is in use or has data. It stays, and binds the project from then on
    */
   async move(ctx: Ctx, project: string, host: EngineHost): Promise<void> {
-    const objects = this.#takeNew(project);
-    if (host.peer === null) return;
+    const objects = host.peer === null ? [] : this.#newOf(project);
+    const removed: NewObject[] = [];
     try {
-      for (const object of objects) await this.#moveOne(ctx, project, object, host);
-    } catch (reason) {
-      await this.#remove(ctx, objects);
-      throw reason;
+      for (const object of objects) if (await this.#removeHere(ctx, object)) removed.push(object);
+    } finally {
+      this.#new.delete(project);
+    }
+    for (const { collection, name, body } of removed) {
+      const create = { method: 'POST', path: `/${collection}/create`, version: '', body };
+      const { status, text } = await this.#client.ask(ctx, host, create);
+      if (status !== 201)
+        throw new AppError(
+          'unavailable',
+          `cannot create ${name} of project ${project} on host ${host.name}: ${text.trim()}`,
+        );
     }
   }
 
-  #takeNew(project: string): readonly NewObject[] {
-    const objects = this.#newOf(project);
-    this.#new.delete(project);
-    return objects;
-  }
-
-  async #moveOne(ctx: Ctx, project: string, object: NewObject, host: EngineHost): Promise<void> {
-    const { collection, name, body } = object;
+  /**
+   * @returns false if Compose has removed it already
+   * @throws `conflict` for a volume that is in use or has data
+   */
+  async #removeHere(caller: Ctx, { collection, id, name }: NewObject): Promise<boolean> {
+    // Also if the client has gone: what is left would bind the project to this host.
+    const ctx = withDeadline({ ...caller, signal: new AbortController().signal }, REMOVAL_MS);
     const own = this.#client.own();
-    const { status: before } = await this.#client.ask(ctx, own, { path: pathOf(object), version: '' });
-    // Compose has removed it again.
-    if (before === 404) return;
-    const create = { method: 'POST', path: `/${collection}/create`, version: '', body };
-    const { status, text } = await this.#client.ask(ctx, host, create);
-    if (status !== 201)
-      throw new AppError(
-        'unavailable',
-        `cannot create ${name} of project ${project} on host ${host.name}: ${text.trim()}`,
-      );
-    await this.#client.ask(ctx, own, { method: 'DELETE', path: pathOf(object), version: '' });
-  }
-
-  async #remove(ctx: Ctx, objects: readonly NewObject[]): Promise<void> {
-    for (const object of objects) {
-      const removal = { method: 'DELETE', path: pathOf(object), version: '' };
-      await this.#client.ask(ctx, this.#client.own(), removal).catch(() => undefined);
-    }
+    const request = { path: `/${collection}/${encodeURIComponent(id)}`, version: '' };
+    const remove = () => this.#client.ask(ctx, own, { ...request, method: 'DELETE' });
+    if (collection === 'networks') return (await remove()).status !== 404;
+    const { status, text } = await this.#client.ask(ctx, own, request);
+    const { Driver, Mountpoint } = asObject(parseJson(text));
+    // A volume of another driver may have the name by now.
+    if (status === 404 || (status === 200 && Driver !== 'local')) return false;
+    const isEmpty = status === 200 && (await this.#isEmpty(asText(Mountpoint)).catch(() => false));
+    if (isEmpty && (await remove()).status === 204) return true;
+    throw new AppError(
+      'conflict',
+      `local volume ${name} on host ${own.name} is in use or may have data, so its project cannot begin on another host: ` +
+        `to keep it on ${own.name}, run the command again, without a label for another host. Or remove the volume`,
+    );
   }
 }
-
-const pathOf = ({ collection, id }: NewObject) => `/${collection}/${encodeURIComponent(id)}`;
 
 type Having = readonly { readonly host: EngineHost; readonly ids: readonly string[] }[];
 

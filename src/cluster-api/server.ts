@@ -14,7 +14,7 @@ import { HostFiles } from './host-files.js';
 import { Images } from './images.js';
 import { Lookup, type Place } from './lookup.js';
 import { nameLostHost } from './lost-host.js';
-import { Projects } from './projects.js';
+import { type IsEmpty, Projects } from './projects.js';
 import {
   type ApiRequest,
   formatTarget,
@@ -34,6 +34,7 @@ export interface ClusterApiDeps
     Pick<FormerDeps, 'state'>,
     Pick<AnswerDeps, 'inventory' | 'nodes' | 'reserveName' | 'scheduling' | 'storedOn'> {
   readonly socketPath: string;
+  readonly isEmpty: IsEmpty;
 }
 
 interface ClusterApi extends AnswerDeps {
@@ -44,7 +45,7 @@ interface ClusterApi extends AnswerDeps {
 export function serveClusterApi(ctx: Ctx, deps: ClusterApiDeps): Promise<void> {
   const client = new EngineClient(deps);
   const lookup = new Lookup({ ...deps, client });
-  const projects = new Projects(client, lookup);
+  const projects = new Projects(client, lookup, deps.isEmpty);
   const api = {
     ...deps,
     client,

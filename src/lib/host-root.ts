@@ -1,6 +1,6 @@
 /** Reaches files of the host that config.json does not mount, through the root directory of the process that has started the plugin. */
 import { constants } from 'node:fs';
-import { lstat, open, readdir, readFile, readlink } from 'node:fs/promises';
+import { lstat, open, opendir, readdir, readFile, readlink } from 'node:fs/promises';
 import path from 'node:path';
 import { unlessMissing } from './files.js';
 
@@ -33,6 +33,20 @@ export async function resolveLinks(root: string, file: string): Promise<string> 
     return target === null || ++links > MAX_LINKS ? here : resolve(path.resolve(parent, target));
   };
   return resolve(file);
+}
+
+/**
+ * Whether a directory of the host has no entry of any kind.
+ * @throws if it is missing
+ */
+export async function isEmptyOnHost(view: View, hostPath: string): Promise<boolean> {
+  const root = await findHostRoot(view);
+  const directory = await opendir(path.join(root, await resolveLinks(root, hostPath)));
+  try {
+    return (await directory.read()) === null;
+  } finally {
+    await directory.close();
+  }
 }
 
 /** Waits until the host's disk has a file or a small directory with its content, and the directories above it. */

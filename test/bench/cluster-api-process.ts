@@ -53,6 +53,7 @@ await serveClusterApi(ctx, {
   socketPath: settings.socketPath,
   inventory: { read: () => Promise.resolve(null) },
   unavailableMs: () => 0,
+  isEmpty: () => Promise.resolve(false),
   storedOn: () => null,
   nodes: () => engines.hosts().map(({ node }) => node),
   state: createMemoryState(),

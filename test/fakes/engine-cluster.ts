@@ -12,7 +12,7 @@ import { text } from 'node:stream/consumers';
 import { EngineClient, type EngineClientDeps, PATIENCE_MS } from '../../src/cluster-api/engine-client.js';
 import { filtersIn } from '../../src/cluster-api/filters.js';
 import { Lookup, type LookupDeps } from '../../src/cluster-api/lookup.js';
-import { Projects } from '../../src/cluster-api/projects.js';
+import { type IsEmpty, Projects } from '../../src/cluster-api/projects.js';
 import type { EngineHost, Hosts } from '../../src/cluster/engines/engines.js';
 import type { Ctx } from '../../src/context.js';
 import type { ListedContainer } from '../../src/docker/containers.js';
@@ -38,6 +38,8 @@ export interface FakeHost extends EngineHost {
   readonly calls: string[];
   /** `busy`: answers late. `slow`: accepts connections, and never answers. `unavailable`: has no heartbeat either. */
   state: 'available' | 'busy' | 'slow' | 'unavailable';
+  /** Its engine answers requests whose path contains this with status 500. */
+  failsAt?: string;
   /** What it had when it was last seen. */
   lastSeen: Partial<ListedContainer>[];
   lastVolumes: { name: string; project?: string }[];
@@ -59,6 +61,7 @@ export interface EngineCluster {
   readonly lookup: Lookup;
   readonly nodes: () => string[];
   readonly state: State;
+  readonly isEmpty: IsEmpty;
   readonly projects: Projects;
   readonly socketPath: string;
   readonly close: () => void;
@@ -107,6 +110,11 @@ export async function startEngineCluster(...names: string[]): Promise<EngineClus
       }),
   };
   const lookup = new Lookup({ client, inventory });
+  const isEmpty = (path: string) => {
+    const files = Object.keys(hosts[0]!.files);
+    if (!files.includes(path)) return Promise.reject(new Error(`${path} is missing`));
+    return Promise.resolve(!files.some((file) => dirname(file) === path));
+  };
   return {
     ctx,
     hosts,
@@ -117,7 +125,8 @@ export async function startEngineCluster(...names: string[]): Promise<EngineClus
     lookup,
     nodes: () => hosts.map(({ node }) => node),
     state: createMemoryState(),
-    projects: new Projects(client, lookup),
+    isEmpty,
+    projects: new Projects(client, lookup, isEmpty),
     socketPath: join(directory, 'docker.sock'),
     close() {
       stopping.abort();
@@ -133,7 +142,10 @@ async function serve(host: FakeHost, path: string): Promise<Server> {
       if (host.state === 'slow' || host.state === 'unavailable') return;
       if (host.state === 'busy') await sleep(LATE_MS);
       const url = new URL(request.url ?? '', 'http://engine');
-      const [status, answer] = answerOf(host, request.method ?? '', url, body);
+      const isBroken = host.failsAt !== undefined && url.pathname.includes(host.failsAt);
+      const [status, answer] = isBroken
+        ? [500, { message: 'broken' }]
+        : answerOf(host, request.method ?? '', url, body);
       response.writeHead(status).end(Buffer.isBuffer(answer) ? answer : `${JSON.stringify(answer)}\n`);
     });
   }).listen(path);
@@ -214,8 +226,14 @@ function create(host: FakeHost, objects: FakeObject[], url: URL, body: string): 
   host.calls.push(`${url.pathname}${url.search} ${body}`);
   const Id = `${host.name}${String(host.calls.length)}`;
   const spec = asObject(parseJson(body));
+  if (url.pathname.endsWith('/volumes/create')) {
+    const Name = asText(spec['Name']);
+    const Mountpoint = `/volumes/${Name}`;
+    host.files[Mountpoint] = null;
+    objects.push({ Id, Name, Mountpoint, ...spec });
+    return [201, { Id, ...spec, Options: spec['DriverOpts'] }];
+  }
   objects.push({ Id, Name: url.searchParams.get('name')?.replace(/^\//, '') ?? '', ...spec });
-  if (url.pathname.endsWith('/volumes/create')) return [201, { Id, ...spec, Options: spec['DriverOpts'] }];
   return url.pathname.endsWith('/load') ? [200, {}] : [201, { Id }];
 }
 

@@ -64,6 +64,7 @@ beforeAll(async () => {
       nodes: () => engineHosts.map(({ node }) => node),
       state: createMemoryState(),
       unavailableMs: () => 0,
+      isEmpty: async (directory) => (await hosts[0]!.shellOk(`ls -A ${directory}`)).trim() === '',
       storedOn: (volume) => (volume === 'far' ? 'n1' : null),
       scheduling: {
         rankForContainer: (_ctx, { needs, node }, ports) =>

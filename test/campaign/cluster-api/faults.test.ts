@@ -13,6 +13,8 @@ import { closeAll } from '../../support/forming.js';
 import type { LabHost, LabProcess } from '../../support/lab.js';
 
 const SYSLOG_PORT = 5514;
+/** For `run --rm` of a container that ends at once: the engine can fail to remove it while its log is opened (docs/docker-api.md). */
+const NO_SYSLOG = 'openebs.syslog=off';
 const names = ['one', 'two', 'three'];
 let hosts: LabHost[];
 let one: LabHost;
@@ -247,7 +249,7 @@ it.each(['engine', 'plugin'] as const)(
     };
     for (const script of [
       `cd ${folder}; compose -p ${busy} up -d`,
-      `docker run --rm --label openebs.node=two -v ${busy}_notes:/notes lab true`,
+      `docker run --rm --label ${NO_SYSLOG} --label openebs.node=two -v ${busy}_notes:/notes lab true`,
     ]) {
       // Longer than a list waits for a host, and shorter than a heartbeat lasts.
       await send('SIGSTOP');
@@ -261,3 +263,33 @@ it.each(['engine', 'plugin'] as const)(
     rmSync(folder, { recursive: true });
   },
 );
+
+it('a new project whose host hangs while it gets the volumes takes no data of this host with it', async () => {
+  const folder = mkdtempSync(join(tmpdir(), 'hangs-'));
+  const volumes = Array.from({ length: 30 }, (_, index) => `v${String(index + 10)}`);
+  const web = { image: 'lab', labels: { 'openebs.node': 'two' }, volumes: volumes.map((v) => `${v}:/${v}`) };
+  const file = {
+    version: '3.7',
+    services: { web },
+    volumes: Object.fromEntries(volumes.map((v) => [v, {}])),
+  };
+  writeFileSync(join(folder, 'docker-compose.yml'), JSON.stringify(file));
+  const events = two.spawn('docker', ['events', '--filter', 'type=volume']);
+  const starting = onCluster(one, `cd ${folder}; compose -p hangs up -d`);
+  const arrived = waitFor('the first volume on host two', () => events.output().includes('hangs_'), {
+    everyMs: 5,
+  });
+  expect(await Promise.race([arrived, starting])).toBe(true);
+  two.signalEngine('SIGSTOP');
+  const inLast = (script: string) =>
+    one.ok('run', '--rm', '--label', NO_SYSLOG, '-v', 'hangs_v39:/data', 'lab', 'sh', '-c', script);
+  await inLast('echo precious > /data/f');
+  await two.cut();
+  expect((await starting).code).not.toBe(0);
+  two.signalEngine('SIGCONT');
+  await two.mend();
+  await events.stop();
+  expect(await inLast('cat /data/f')).toBe('precious');
+  expect(await one.ok('volume', 'ls', '-q', '--filter', 'name=hangs_')).toBe('hangs_v39');
+  rmSync(folder, { recursive: true });
+});

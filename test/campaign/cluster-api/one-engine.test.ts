@@ -223,6 +223,37 @@ END`);
   });
 });
 
+describe('a local volume that a program has just created for a new project', () => {
+  const start = (project: string, fill: string) => {
+    const label = `com.docker.compose.project=${project}`;
+    const create = `docker.APIClient('${clusterSocket}', version='auto').create_volume('${project}', labels=dict(['${label}'.split('=')]))`;
+    return onCluster(
+      one,
+      `set -e
+      python3 -c "import docker; ${create}"
+      docker run --rm -v ${project}:/data lab sh -c '${fill}'
+      docker run --rm --label ${label} --label openebs.node=two -v ${project}:/data lab true`,
+    );
+  };
+  const having = (name: string) =>
+    Promise.all(hosts.map((host) => host.ok('volume', 'ls', '-q', '--filter', `name=${name}`)));
+
+  it('moves with the project while it is empty', async () => {
+    const { code, stderr } = await start('unused', 'true');
+    expect(code, stderr).toBe(0);
+    expect(await having('unused')).toEqual(['', 'unused']);
+    await docker('docker volume rm unused');
+  });
+
+  it('keeps its data, and the project does not get an empty one', async () => {
+    const { stderr } = await start('filled', 'echo precious > /data/f');
+    expect(await having('filled')).toEqual(['filled', '']);
+    expect(stderr).toContain('local volume filled on host one is in use or may have data');
+    expect(await docker('docker run --rm -v filled:/data lab cat /data/f')).toBe('precious');
+    await docker('docker volume rm filled');
+  });
+});
+
 it('lists show the containers and volumes of both hosts as those of one engine', async () => {
   await docker('docker create --name older lab; docker run -d --name newest -v far:/data lab');
   await two.ok('volume', 'create', '-d', 'openebs', '-o', 'size=200M', 'unused');

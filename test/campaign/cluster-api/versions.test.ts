@@ -55,6 +55,7 @@ beforeAll(async () => {
       nodes: () => engineHosts.map(({ node }) => node),
       state: createMemoryState(),
       unavailableMs: () => 0,
+      isEmpty: () => Promise.resolve(false),
       storedOn: (volume) => (volume === 'far' ? 'new' : null),
       scheduling: { rankForContainer: () => Promise.resolve([]) },
       reserveName: (_ctx, _name, action) => action(),

@@ -198,19 +198,110 @@ describe('a Compose project', () => {
   });
 });
 
-it('a new volume moves with its project, also if the choice of the host takes a minute', async () => {
-  const { ctx, projects } = cluster;
-  const volume = { Id: 'data', Name: 'data', Driver: 'local', Labels: shop };
-  const body = JSON.stringify(volume);
-  one.objects.volumes.push(volume);
-  projects.noteNew('shop', { collection: 'volumes', body }, { status: 201, text: body });
-  await projects.chooseOnce('shop', {}, async () => {
+describe('a new local volume of a project', () => {
+  const volumes = () => [one, two].map(({ objects }) => objects.volumes.map(({ Name }) => Name));
+
+  beforeEach(async () => {
+    const body = JSON.stringify({ Name: 'data', Driver: 'local', Labels: shop });
+    const request = { method: 'POST', path: '/volumes/create', version: '', body };
+    const answer = await cluster.client.ask(cluster.ctx, one, request);
+    cluster.projects.noteNew('shop', { collection: 'volumes', body }, answer);
+  });
+
+  it('moves with it, also if the choice of the host takes an hour', async () => {
+    const { ctx, projects } = cluster;
+    await projects.chooseOnce('shop', {}, async () => {
+      const now = performance.now.bind(performance);
+      vi.spyOn(performance, 'now').mockImplementation(() => now() + 3_600_000);
+      await projects.move(ctx, 'shop', two);
+      return { host: two, why: 'a label names that host' };
+    });
+    expect(volumes()).toEqual([[], ['data']]);
+  });
+
+  it('moves with it if Compose needs a minute to get to the first container', async () => {
     const now = performance.now.bind(performance);
     vi.spyOn(performance, 'now').mockImplementation(() => now() + 60_000);
-    await projects.move(ctx, 'shop', two);
-    return { host: two, why: 'a label names that host' };
+    await create({ Labels: { ...shop, 'openebs.node': 'two' }, HostConfig: { Binds: ['data:/data'] } });
+    expect(volumes()).toEqual([[], ['data']]);
   });
-  expect([one, two].map(({ objects }) => objects.volumes)).toEqual([[], [volume]]);
+
+  it.each([
+    ['/srv/data', [['data'], []]],
+    [':/export', [[], ['data']]],
+  ])('has the options of its last creation, with the device %s', async (device, expected) => {
+    const { client, ctx, projects } = cluster;
+    one.objects.volumes.length = 0;
+    const body = JSON.stringify({ Name: 'data', Driver: 'local', DriverOpts: { device }, Labels: shop });
+    const answer = await client.ask(ctx, one, { method: 'POST', path: '/volumes/create', version: '', body });
+    projects.noteNew('shop', { collection: 'volumes', body }, answer);
+    await projects.move(ctx, 'shop', two);
+    expect(volumes()).toEqual(expected);
+    expect([...one.objects.volumes, ...two.objects.volumes]).toMatchObject([{ DriverOpts: { device } }]);
+  });
+
+  it('is on the chosen host before a late container is', async () => {
+    const { ctx, projects } = cluster;
+    // The network has arrived, and the volume is still on its way.
+    two.objects.networks.push({ Id: '1', Name: 'shop_default', Labels: shop });
+    void projects.chooseOnce('shop', {}, async () => {
+      await projects.move(ctx, 'shop', two);
+      return { host: two, why: 'a label names that host' };
+    });
+    expect((await create({ Labels: shop })).host).toBe(two);
+    expect(volumes()).toEqual([[], ['data']]);
+  });
+
+  it('does not bind the project if it is removed during a search', async () => {
+    const { client, ctx, projects } = cluster;
+    const askAll = client.askAll.bind(client);
+    vi.spyOn(client, 'askAll').mockImplementation(async (...args) => {
+      const answers = await askAll(...args);
+      if (JSON.stringify(args[1]).includes('/volumes')) await projects.discard(ctx, 'shop');
+      return answers;
+    });
+    expect(await projects.find(ctx, 'shop')).toBeNull();
+  });
+
+  it('stays if it has got data, and binds the project from then on', async () => {
+    one.files['/volumes/data/notes'] = '';
+    await expect(cluster.projects.move(cluster.ctx, 'shop', two)).rejects.toThrow(
+      'local volume data on host one is in use or may have data',
+    );
+    expect(volumes()).toEqual([['data'], []]);
+    expect(await cluster.projects.find(cluster.ctx, 'shop')).toBe(one);
+  });
+
+  it.each([
+    ['has got data', () => (one.files['/volumes/data/notes'] = '')],
+    ['cannot be read', () => delete one.files['/volumes/data']],
+    ['belongs to another driver by now', () => Object.assign(one.objects.volumes[0]!, { Driver: 'openebs' })],
+  ])('is not discarded if it %s', async (_what, change) => {
+    change();
+    await cluster.projects.discard(cluster.ctx, 'shop');
+    expect(volumes()).toEqual([['data'], []]);
+  });
+
+  it('is discarded after the client has gone', async () => {
+    await cluster.projects.discard({ ...cluster.ctx, signal: AbortSignal.abort() }, 'shop');
+    expect(volumes()).toEqual([[], []]);
+  });
+});
+
+it.each(['/containers', '/volumes', '/networks'])(
+  'a project is not taken for a new one if an engine fails to list its %s',
+  async (path) => {
+    two.failsAt = path;
+    await expect(cluster.projects.find(cluster.ctx, 'shop')).rejects.toThrow(
+      'cannot find out on which host project shop is: the engine of host two failed',
+    );
+  },
+);
+
+it('an old network does not decide while the host that has reported the volumes cannot list them', async () => {
+  one.objects.networks.push({ Id: '1', Name: 'shop_default', Labels: shop });
+  Object.assign(two, { failsAt: '/volumes', lastVolumes: [{ name: 'data', project: 'shop' }] });
+  await expect(cluster.projects.find(cluster.ctx, 'shop')).rejects.toThrow('cannot find out');
 });
 
 it('a project is not bound to this host if the chosen one is lost before it has the network', async () => {

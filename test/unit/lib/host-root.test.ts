@@ -3,7 +3,7 @@ import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
-import { resolveLinks, syncOnHost } from '../../../src/lib/host-root.js';
+import { isEmptyOnHost, resolveLinks, syncOnHost } from '../../../src/lib/host-root.js';
 
 let root: string;
 const view = (hostPath: string) => join(root, hostPath);
@@ -30,4 +30,12 @@ it('syncs a directory behind a link, and opens no FIFO or link in it', async () 
   execFileSync('mkfifo', [view('/disk/shop/pipe')]);
   await syncOnHost(view, '/srv/shop');
   await expect(syncOnHost(view, '/srv/other')).rejects.toMatchObject({ code: 'ENOENT' });
+});
+
+it('a directory behind a link is empty only without an entry of any kind', async () => {
+  mkdirSync(view('/disk/shop/data'));
+  expect(await isEmptyOnHost(view, '/srv/shop/data')).toBe(true);
+  symlinkSync('/nowhere', view('/disk/shop/data/.link'));
+  expect(await isEmptyOnHost(view, '/srv/shop/data')).toBe(false);
+  await expect(isEmptyOnHost(view, '/srv/other')).rejects.toMatchObject({ code: 'ENOENT' });
 });
