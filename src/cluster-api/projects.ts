@@ -1,11 +1,12 @@
 /** Where the Compose projects are. All containers of a project are on one host. */
+import { isDeepStrictEqual } from 'node:util';
 import type { EngineHost } from '../cluster/engines/engines.js';
 import { type Ctx, withDeadline } from '../context.js';
 import { PROJECT_LABEL } from '../docker/containers.js';
 import { AppError } from '../errors.js';
 import type { HttpAnswer } from '../lib/http-call.js';
 import { asObject, asText, type JsonObject, parseJson } from '../lib/json.js';
-import { sleep } from '../lib/sleep.js';
+import { sleep, unlessAborted } from '../lib/sleep.js';
 import type { Choice } from './choice.js';
 import { type Answers, type EngineAnswer, type EngineClient, withoutErrors } from './engine-client.js';
 import { unavailableError, type Lookup } from './lookup.js';
@@ -102,15 +103,10 @@ export class Projects {
     const reportedVolumes = await this.#findInReports(ctx, project, volumes.missing);
     if (reportedVolumes) return reportedVolumes;
     const isOld = (id: string) => !newBefore.includes(id) && !this.isNew(project, id);
-    const rest =
-      chooseOne(
-        project,
-        volumes.found.filter(({ ids }) => ids.some(isOld)),
-      ) ??
-      chooseOne(
-        project,
-        networks.found.filter(({ ids }) => ids.some(isOld)),
-      );
+    // Only this host has new ones. Another host's volume with the same name may have data.
+    const binding = (having: Having) =>
+      having.filter(({ host, ids }) => host.peer !== null || ids.some(isOld));
+    const rest = chooseOne(project, binding(volumes.found)) ?? chooseOne(project, binding(networks.found));
     // Its volumes could be on a host that is only slow. A new project must not get empty ones instead.
     const unanswered = [...missing, ...volumes.missing, ...networks.missing];
     const slow = unanswered.find((one) => !this.#client.isUnavailable(one.host));
@@ -186,14 +182,12 @@ export class Projects {
     const { Driver, Id, Labels, Name, Options } = asObject(parseJson(answer.text));
     // The engine also answers with a volume that existed before. Volumes of other drivers are on all hosts.
     const isVolume = Driver === 'local' && asObject(Labels)[PROJECT_LABEL] === project;
-    // Such a volume is a directory or a disk of this host. The device of NFS or CIFS names a server: `:/path`, `//server/share`.
-    const isOfThisHost = /^\/(?!\/)/.test(asText(asObject(Options)['device']));
     if (answer.status !== 201) return;
     const name = asText(Name ?? asObject(parseJson(body))['Name']);
     const id = asText(Id ?? Name);
     // An earlier volume with this name may have had other options.
     const others = this.#newOf(project).filter((one) => one.id !== id);
-    const staysHere = collection === 'volumes' && (!isVolume || isOfThisHost);
+    const staysHere = collection === 'volumes' && (!isVolume || !worksOnAnyHost(asObject(Options)));
     this.#new.set(
       project,
       staysHere ? others : [...others, { collection, id, name, body, at: performance.now() }],
@@ -246,7 +240,7 @@ export class Projects {
    * @returns false if Compose has removed it already
    * @throws `conflict` for a volume that is in use or has data
    */
-  async #removeHere(caller: Ctx, { collection, id, name }: NewObject): Promise<boolean> {
+  async #removeHere(caller: Ctx, { collection, id, name, body }: NewObject): Promise<boolean> {
     // Also if the client has gone: what is left would bind the project to this host.
     const ctx = withDeadline({ ...caller, signal: new AbortController().signal }, REMOVAL_MS);
     const own = this.#client.own();
@@ -254,17 +248,33 @@ export class Projects {
     const remove = () => this.#client.ask(ctx, own, { ...request, method: 'DELETE' });
     if (collection === 'networks') return (await remove()).status !== 404;
     const { status, text } = await this.#client.ask(ctx, own, request);
-    const { Driver, Mountpoint } = asObject(parseJson(text));
+    const { Driver, Mountpoint, Options } = asObject(parseJson(text));
     // A volume of another driver may have the name by now.
     if (status === 404 || (status === 200 && Driver !== 'local')) return false;
-    const isEmpty = status === 200 && (await this.#isEmpty(asText(Mountpoint)).catch(() => false));
-    if (isEmpty && (await remove()).status === 204) return true;
+    // The user may have replaced it with a volume whose data is elsewhere. The directory of such a volume is empty.
+    const isSame = isDeepStrictEqual(asObject(Options), asObject(asObject(parseJson(body))['DriverOpts']));
+    const isEmpty = () => unlessAborted(this.#isEmpty(asText(Mountpoint)), ctx.signal).catch(() => false);
+    if (status === 200 && isSame && (await isEmpty()) && (await remove()).status === 204) return true;
     throw new AppError(
       'conflict',
       `local volume ${name} on host ${own.name} is in use or may have data, so its project cannot begin on another host: ` +
         `to keep it on ${own.name}, run the command again, without a label for another host. Or remove the volume`,
     );
   }
+}
+
+/**
+ * Whether a local volume with these options is a plain directory, memory, or a share of a server (`:/path`, `//server/share`). Any other
+ * device is a directory or a disk of this host.
+ */
+function worksOnAnyHost(options: JsonObject): boolean {
+  const [device, flags] = [asText(options['device']), asText(options['o'])];
+  // The kernel ignores the type of a bind mount.
+  if (/(^|,)r?bind(,|$)/.test(flags)) return false;
+  if (device === '' || options['type'] === 'tmpfs') return true;
+  const isShare = /^(\/\/|[^/]*:\/)/.test(device);
+  const loopback = /(^|\/\/|addr=)\[?(localhost|127\.[\d.]+|::1)([\]:/,]|$)/;
+  return isShare && !loopback.test(device) && !loopback.test(flags);
 }
 
 type Having = readonly { readonly host: EngineHost; readonly ids: readonly string[] }[];

@@ -230,8 +230,10 @@ function create(host: FakeHost, objects: FakeObject[], url: URL, body: string): 
     const Name = asText(spec['Name']);
     const Mountpoint = `/volumes/${Name}`;
     host.files[Mountpoint] = null;
-    objects.push({ Id, Name, Mountpoint, ...spec });
-    return [201, { Id, ...spec, Options: spec['DriverOpts'] }];
+    const volume = { ...spec, Name, Mountpoint, Options: spec['DriverOpts'] };
+    // In Docker, a volume has only its name.
+    objects.push({ Id: Name, ...volume });
+    return [201, volume];
   }
   objects.push({ Id, Name: url.searchParams.get('name')?.replace(/^\//, '') ?? '', ...spec });
   return url.pathname.endsWith('/load') ? [200, {}] : [201, { Id }];

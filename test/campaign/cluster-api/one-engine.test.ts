@@ -224,14 +224,14 @@ END`);
 });
 
 describe('a local volume that a program has just created for a new project', () => {
-  const start = (project: string, fill: string) => {
+  const start = (project: string, meanwhile: string, options = 'None') => {
     const label = `com.docker.compose.project=${project}`;
-    const create = `docker.APIClient('${clusterSocket}', version='auto').create_volume('${project}', labels=dict(['${label}'.split('=')]))`;
+    const create = `docker.APIClient('${clusterSocket}', version='auto').create_volume('${project}', driver_opts=${options}, labels=dict(['${label}'.split('=')]))`;
     return onCluster(
       one,
       `set -e
       python3 -c "import docker; ${create}"
-      docker run --rm -v ${project}:/data lab sh -c '${fill}'
+      ${meanwhile}
       docker run --rm --label ${label} --label openebs.node=two -v ${project}:/data lab true`,
     );
   };
@@ -239,18 +239,42 @@ describe('a local volume that a program has just created for a new project', () 
     Promise.all(hosts.map((host) => host.ok('volume', 'ls', '-q', '--filter', `name=${name}`)));
 
   it('moves with the project while it is empty', async () => {
-    const { code, stderr } = await start('unused', 'true');
+    const { code, stderr } = await start('unused', 'docker run --rm -v unused:/data lab true');
     expect(code, stderr).toBe(0);
     expect(await having('unused')).toEqual(['', 'unused']);
     await docker('docker volume rm unused');
   });
 
+  it('keeps its options when it moves', async () => {
+    const { code, stderr } = await start('memory', '', `dict(type='tmpfs', device='tmpfs', o='size=1m')`);
+    expect(code, stderr).toBe(0);
+    expect(await having('memory')).toEqual(['', 'memory']);
+    expect(await two.ok('volume', 'inspect', '--format', '{{.Options.o}}', 'memory')).toBe('size=1m');
+    await docker('docker volume rm memory');
+  });
+
   it('keeps its data, and the project does not get an empty one', async () => {
-    const { stderr } = await start('filled', 'echo precious > /data/f');
+    const { stderr } = await start(
+      'filled',
+      `docker run --rm -v filled:/data lab sh -c 'echo precious > /data/f'`,
+    );
     expect(await having('filled')).toEqual(['filled', '']);
     expect(stderr).toContain('local volume filled on host one is in use or may have data');
     expect(await docker('docker run --rm -v filled:/data lab cat /data/f')).toBe('precious');
     await docker('docker volume rm filled');
+  });
+
+  it('stays if the user has replaced it with a directory of the host', async () => {
+    const bind = '-o type=none -o o=bind -o device=/var/lib/replaced';
+    const { stderr } = await start(
+      'replaced',
+      `mkdir /var/lib/replaced; echo precious > /var/lib/replaced/f
+      docker volume rm replaced; docker volume create ${bind} replaced`,
+    );
+    expect(await having('replaced')).toEqual(['replaced', '']);
+    expect(stderr).toContain('local volume replaced on host one is in use or may have data');
+    expect(await docker('docker run --rm -v replaced:/data lab cat /data/f')).toBe('precious');
+    await docker('docker volume rm replaced');
   });
 });
 

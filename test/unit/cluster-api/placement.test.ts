@@ -227,17 +227,35 @@ describe('a new local volume of a project', () => {
   });
 
   it.each([
-    ['/srv/data', [['data'], []]],
-    [':/export', [[], ['data']]],
-  ])('has the options of its last creation, with the device %s', async (device, expected) => {
+    [{ device: '/srv/data' }, [['data'], []]],
+    [{ device: '/srv/data', type: 'tmpfs', o: 'ro,bind' }, [['data'], []]],
+    [{ device: 'tank/db' }, [['data'], []]],
+    [{ device: 'localhost:/export' }, [['data'], []]],
+    [{ device: '//127.0.0.1/share' }, [['data'], []]],
+    [{ device: ':/export', o: 'addr=127.0.0.1,rw' }, [['data'], []]],
+    [{ device: ':/export', o: 'addr=10.0.127.1,rw' }, [[], ['data']]],
+    [{ device: '//files/share' }, [[], ['data']]],
+    [{ device: 'none', type: 'tmpfs' }, [[], ['data']]],
+  ])('has the options of its last creation: %o', async (DriverOpts, expected) => {
     const { client, ctx, projects } = cluster;
     one.objects.volumes.length = 0;
-    const body = JSON.stringify({ Name: 'data', Driver: 'local', DriverOpts: { device }, Labels: shop });
+    const body = JSON.stringify({ Name: 'data', Driver: 'local', DriverOpts, Labels: shop });
     const answer = await client.ask(ctx, one, { method: 'POST', path: '/volumes/create', version: '', body });
     projects.noteNew('shop', { collection: 'volumes', body }, answer);
     await projects.move(ctx, 'shop', two);
     expect(volumes()).toEqual(expected);
-    expect([...one.objects.volumes, ...two.objects.volumes]).toMatchObject([{ DriverOpts: { device } }]);
+    expect([...one.objects.volumes, ...two.objects.volumes]).toMatchObject([{ DriverOpts }]);
+  });
+
+  it('is not replaced if somebody has created it again with other options', async () => {
+    Object.assign(one.objects.volumes[0]!, { Options: { type: 'none', o: 'bind', device: '/srv/db' } });
+    await expect(cluster.projects.move(cluster.ctx, 'shop', two)).rejects.toThrow('may have data');
+    expect(volumes()).toEqual([['data'], []]);
+  });
+
+  it('does not hide a volume with its name on another host', async () => {
+    two.objects.volumes.push({ Id: '1', Name: 'data', Driver: 'local', Labels: shop });
+    expect(await cluster.projects.find(cluster.ctx, 'shop')).toBe(two);
   });
 
   it('is on the chosen host before a late container is', async () => {
