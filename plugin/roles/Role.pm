@@ -51,7 +51,7 @@ my %ALLOWED = (
     address => qr/[0-9a-fA-F.:]+/, portal => qr/[0-9a-fA-F.:\[\]]+/, port => qr/\d+/, size => qr/\d+/,
     drain => qr/\d+(?:\.\d+)?/, file => qr/[a-z][a-z0-9]*\.img/, user => $ACCOUNT, secret => $SECRET_FILE,
     admit => qr/$NAME $ACCOUNT $SECRET_FILE/, from => qr/[0-9a-fA-F.:]+/, direct => qr/yes/, local => qr/yes/, thick => qr/yes/,
-    link => qr/used-\d+\.img/, refused => qr/yes/, mingeneration => qr/\d+/,
+    link => qr/used-\d+\.img/, refused => qr/yes/, mingeneration => qr/\d+/, identity => qr/\d+:\d+/,
     epoch => qr/\d+/, formed => qr/yes|no/, after => qr/\d+-\d+/, gate => qr/[0-9a-fA-F.:]+/, arg => qr/--[a-z-]+=\S+/,
 );
 

@@ -5,6 +5,7 @@ package Target;
 # INVARIANTS
 # - The plugin decides which file is valid (store/file/identity.ts). The spec names that file, its least size and its least
 #   generation; "link" is the name under which the admitted initiator gets it. This role never creates a file in the pool.
+#   A new initiator gets only the very file that the plugin has checked ("identity").
 # - If the pool is full, writers get ENOSPC, and their file system stays writable (space.c).
 # - bstype is rdwr: tgt's aio backing store answers SYNCHRONIZE CACHE with success without flushing.
 # - The portal opens after the target is complete, and before an initiator is admitted. Until then tgtd listens on a random
@@ -230,6 +231,17 @@ sub birth_of {
 
 sub birth_of_open { my ($file) = @_; return birth_of('/proc/self/fd/' . fileno $file) }
 
+# "identity <device>:<inode>" in the spec: the file that the plugin has checked for a new initiator. This container keeps the directory
+# of its start, which can be a copy with the same names. From the first admission on, `served` says which file is right.
+sub check_identity {
+    my ($self) = @_;
+    my $checked = $self->{spec}{identity};
+    return if !defined $checked || $self->last_use;
+    my ($device, $inode) = stat $self->{data};
+    die "this container has another backing file than the volume's pool: the plugin replaces it\n" if "$device:$inode" ne $checked;
+    return;
+}
+
 # Called before an initiator is admitted.
 sub record_use {
     my ($self, $user) = @_;
@@ -302,6 +314,7 @@ sub admit {
         return $self->is_disconnected;
     }
     return 1 if !defined $user;
+    $self->check_identity;
     $self->record_use($user);
     $self->record_account($user);
     my $secret = $self->read_secret($secret_file);

@@ -123,7 +123,8 @@ async function chooseFile(
   }
   try {
     await verify(paths, spec);
-    return { name: await holdForTarget(paths, spec) };
+    const name = await holdForTarget(paths, spec);
+    return { name, identity: (await identifyBacking(paths, spec)) ?? undefined };
   } catch (reason) {
     return { refusal: AppError.from(reason) };
   }

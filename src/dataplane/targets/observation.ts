@@ -100,8 +100,10 @@ export function matchesSpec(
   spec: TargetSpec,
   { status, specHash, settings, mayRest }: TargetObservation & { readonly mayRest: boolean },
 ): boolean {
-  const name = servesInitiator(spec) ? settings.get('link') : undefined;
-  const wanted = specHashOf(targetRoleSpec(spec, { name }, drainSeconds));
+  const file = servesInitiator(spec)
+    ? { name: settings.get('link'), identity: settings.get('identity') }
+    : {};
+  const wanted = specHashOf(targetRoleSpec(spec, file, drainSeconds));
   const isReady = status?.state === 'ready';
   // A target that fails, for example because its port is taken, can fall asleep too.
   const mayBeDown = spec.isDirect ? status === null : mayRest && !isReady;

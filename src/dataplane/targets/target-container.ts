@@ -27,6 +27,8 @@ export interface TargetOptions {
 export interface ServedFile {
   /** Its name in the directory of the replica. Without it, the backing file. */
   readonly name?: string | undefined;
+  /** For a new initiator: identifies the file that the plugin has checked. The target may still have an earlier directory or disk. */
+  readonly identity?: string | undefined;
   /** Why it gets none. The spec still names the initiator, because it is also this host's record of the last attachment. */
   readonly refusal?: AppError;
 }
@@ -65,11 +67,7 @@ export function targetContainer(
 }
 
 /** Returns the settings that Target.pm reads. */
-export function targetRoleSpec(
-  spec: TargetSpec,
-  { name = BACKING_FILE, refusal }: ServedFile,
-  drainSeconds: number,
-): RoleSpec {
+export function targetRoleSpec(spec: TargetSpec, file: ServedFile, drainSeconds: number): RoleSpec {
   const { admit } = spec;
   const secretFile = admit ? `secret-${String(admit.epoch)}` : '';
   return {
@@ -81,8 +79,7 @@ export function targetRoleSpec(
       ['size', String(spec.sizeBytes)],
       ['file', BACKING_FILE],
       ['mingeneration', String(spec.generation)],
-      ...(name === BACKING_FILE ? [] : [['link', name] as const]),
-      ...(refusal === undefined ? [] : [['refused', 'yes'] as const]),
+      ...fileLines(file),
       ['drain', String(drainSeconds)],
       ...(admit ? admissionLines(admit, secretFile) : []),
       ...(spec.isThick ? [['thick', 'yes'] as const] : []),
@@ -90,6 +87,14 @@ export function targetRoleSpec(
     ],
     secrets: admit ? { [secretFile]: admit.chapSecret } : {},
   };
+}
+
+function fileLines({ name = BACKING_FILE, identity, refusal }: ServedFile): RoleSpec['lines'] {
+  return [
+    ...(name === BACKING_FILE ? [] : [['link', name] as const]),
+    ...(identity === undefined ? [] : [['identity', identity] as const]),
+    ...(refusal === undefined ? [] : [['refused', 'yes'] as const]),
+  ];
 }
 
 function admissionLines(
