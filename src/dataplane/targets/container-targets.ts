@@ -31,7 +31,7 @@ import {
   targetContainer,
   type TargetOptions,
 } from './target-container.js';
-import type { TargetObservation, Targets, TargetSpec } from './targets.js';
+import type { Targets, TargetSpec } from './targets.js';
 
 /** Creates the targets of this host. */
 export function createTargets(options: TargetOptions): Targets {
@@ -166,19 +166,30 @@ async function recreate(
   const recreated = roles.recreate(ctx, targetContainer(options, spec, file), rejectLast);
   await recreated.catch(() => undefined);
   if ((await observeTarget(ctx, options, spec)).hasOtherFile === true) {
+    // Somebody may have mounted or unmounted a disk meanwhile. Then the next attempt can succeed.
+    if (backing !== (await identifyBacking(paths, spec))) throw changedDisk(spec);
     staleFiles.set(volumeId, backing);
     throw otherDisk(spec);
   }
+  staleFiles.delete(volumeId);
   if (file.refusal !== undefined) throw file.refusal;
   await recreated;
 }
 
 /** `before`: the target that served the former disk. A complete copy of that disk can be used at once. */
-async function markIfOlderDisk(paths: Pools, spec: TargetSpec, before: TargetObservation): Promise<void> {
+async function markIfOlderDisk(paths: Pools, spec: TargetSpec, before: DetailedObservation): Promise<void> {
   const { admitted, changed, file } = before.status ?? {};
-  if (typeof admitted !== 'string' && spec.admit?.chapUser !== before.lastAccount) return;
-  const last = { inode: inodeOf(file), changedAt: changed ?? undefined };
+  const isServing = typeof admitted === 'string';
+  if (!isServing && spec.admit?.chapUser !== before.lastAccount) return;
+  // A target that admits nobody may have started with a copy, so its own file says nothing about the last write.
+  const recorded = isServing ? undefined : before.served.use;
+  const last = recorded ?? { inode: inodeOf(file), changedAt: changed ?? undefined };
   if (!(await hasLastWrite(paths, spec, last))) await markOutdated(paths, spec, file ?? '');
+}
+
+function changedDisk({ pool, volume }: TargetSpec): AppError {
+  const text = `the disk of pool ${pool} has changed while the VSM of volume ${volume} started: try again`;
+  return new AppError('unavailable', text);
 }
 
 function otherDisk({ pool, volume }: TargetSpec): AppError {

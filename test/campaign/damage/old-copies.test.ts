@@ -146,6 +146,22 @@ test('a running container does not get an older disk with its thick volume after
   await expectDecision(volume);
 });
 
+test('the right disk is not taken for an older one because the target has started with a copy', async () => {
+  const volume = await createOnDisk('late');
+  const { disk, name, pool, target } = volume;
+  await writeAround(volume, `cp ${disk} ${disk}.copy`);
+  const before = await containerIdOf(target);
+  await disablePlugin(stores);
+  await stores.ok('stop', target);
+  await stores.shellOk(`mount -o loop ${disk}.copy ${pool}`);
+  await stores.ok('start', target);
+  await stores.shellOk(`umount ${pool}`);
+  await enablePlugin();
+  await untilRecreated(target, before);
+  await uses.ok('rm', '-f', 'user');
+  expect(await runOn(uses, name, 'ls /data')).toBe('new\nold');
+});
+
 test('an older disk is refused although the plugin is killed while it replaces the target', async () => {
   const volume = await createOnDisk('killed');
   const { disk, pool } = volume;
