@@ -85,18 +85,20 @@ const MAX_ANSWER_BYTES = 65_536;
 /**
  * Sends a command to a role over the control socket in its directory, and returns the role's status. Null if the role is not
  * running. This works without the Docker engine, which does not answer while it starts.
+ * @throws `deadline_exceeded` if the role runs, but is silent for `timeoutMs`
  */
 export async function askRole(
   ctx: Ctx,
   directory: string,
   command: 'status' | 'wait' | 'reload' | 'abandon' | 'end',
+  timeoutMs = TIMEOUT_MS,
 ): Promise<RoleStatus | null> {
   const socketPath = path.join(directory, 'ctl');
   const socket = connectUntrusted(socketPath).setEncoding('utf8');
   // Not the timeout of the socket: a compromised role could extend that with each byte.
   const timer = setTimeout(() => {
     socket.destroy(new AppError('deadline_exceeded', `${path.basename(directory)} ${NO_ANSWER}`));
-  }, TIMEOUT_MS);
+  }, timeoutMs);
   const abort = () => {
     socket.destroy(new AppError('canceled', 'the request took too long or was canceled'));
   };

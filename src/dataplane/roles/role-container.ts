@@ -96,6 +96,8 @@ const ENGINE_RETRY_MS = 100;
  * this time after each start, so that it starts a role that keeps failing less and less often.
  */
 const GONE_MS = 2000;
+/** A role does not answer while it applies a spec. A target waits up to 10 s for tgtd in that time (plugin/roles/Target.pm). */
+const APPLY_MS = 15_000;
 
 /** The role containers of this host. */
 export interface RoleContainers extends RoleObserver {
@@ -228,7 +230,7 @@ async function apply(ctx: Ctx, { container, spec }: RoleContainer, paths: HostPa
   let status = await askRole(ctx, directory, 'status');
   if (status && (rewritten || status.specHash !== specHash)) {
     await failPoint('before container reload');
-    status = await askRole(ctx, directory, 'reload');
+    status = await askRole(ctx, directory, 'reload', APPLY_MS);
     await failPoint('after container reload');
   }
   return { status, specHash, directory, existed };
@@ -308,7 +310,8 @@ async function waitReady(
   let command: 'status' | 'wait' = 'status';
   while (!ctx.signal.aborted && performance.now() - errorAt < ERROR_PATIENCE_MS) {
     if (performance.now() - answeredAt > goneMs) return null;
-    const status: RoleStatus | null = await askRole(ctx, directory, command).catch(ignoreAfterAbort(ctx));
+    const answer = askRole(ctx, directory, command, APPLY_MS);
+    const status: RoleStatus | null = await answer.catch(ignoreAfterAbort(ctx));
     command = nextCommand(status);
     if (status) {
       if (isReadyAt(status, specHash)) return status;

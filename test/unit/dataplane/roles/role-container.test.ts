@@ -54,6 +54,8 @@ class FakeRole {
   applies = true;
   /** Commands that it does not support. */
   unknown: readonly string[] = [];
+  /** How long it works before it answers a command, in milliseconds. */
+  delays: Readonly<Record<string, number>> = {};
   readonly commands: string[] = [];
   #ending: NodeJS.Timeout | undefined;
   readonly #server = net.createServer((socket) => {
@@ -66,9 +68,10 @@ class FakeRole {
       if (command === 'end') this.#ending ??= setTimeout(() => void this.stop(), 20);
       if (command === 'reload' && this.applies) this.#apply();
       const { state, error, code, generation } = this;
-      socket.end(
-        `${JSON.stringify({ role: 'target', image: 'i', state, error, code, generation, device: null })}\n`,
-      );
+      const status = { role: 'target', image: 'i', state, error, code, generation, device: null };
+      const answer = () => socket.end(`${JSON.stringify(status)}\n`);
+      if (command in this.delays) setTimeout(answer, this.delays[command]);
+      else answer();
     });
   });
 
@@ -264,6 +267,20 @@ describe('a role', () => {
     await expect(over(engine).ensure(ctx, wanted(1))).resolves.toMatchObject({ state: 'ready' });
     expect(started).toHaveLength(2);
     expect(repairs).toHaveLength(1);
+  });
+
+  it('may be silent for seconds while it starts, as a target on a busy host is', async () => {
+    const { engine, role, started } = runningEngine();
+    role.delays = { status: 5500 };
+    await expect(over(engine).ensure(within(20_000), wanted(1))).resolves.toMatchObject({ state: 'ready' });
+    expect(started).toHaveLength(1);
+  });
+
+  it('may be silent for seconds while it applies a new spec', async () => {
+    const { engine, role } = runningEngine();
+    await over(engine).ensure(within(20_000), wanted(1));
+    role.delays = { reload: 5500 };
+    await expect(over({}).ensure(within(20_000), wanted(2))).resolves.toMatchObject({ state: 'ready' });
   });
 
   it('is started less and less often if it keeps failing', async () => {
