@@ -13,23 +13,19 @@ import {
   startHosts,
   waitForVoters,
 } from '../../support/forming.js';
-import type { LabHost, LabProcess } from '../../support/lab.js';
+import type { LabHost } from '../../support/lab.js';
 import { createVolume, runOn, statusOf } from '../../support/product.js';
 
 const FLOOD = join(import.meta.dirname, '../../support/flood.ts');
 const FLOOD_SECONDS = '240';
 const MEASURED_MS = 20_000;
 let hosts: LabHost[] = [];
-let floods: LabProcess[] = [];
 
 beforeAll(async () => {
   hosts = await startHosts(['victim', 'peer', 'late'], { ...GRACE, CLUSTER_API: 'on', VSM_IDLE: 'never' });
 });
 
-afterAll(async () => {
-  await Promise.all(floods.map((one) => one.stop()));
-  await closeAll(hosts);
-});
+afterAll(() => closeAll(hosts));
 
 interface Cost {
   /** Hundredths of a second. */
@@ -77,10 +73,14 @@ test('strangers cost little, and hosts still join, mount and use the engine', as
 
   const before = await measure(victim, target);
   const args = [FLOOD, FLOOD_SECONDS, victim.address, '23790,23791,23792', portal.replace(/.*:/, '')];
-  floods = [
+  const floods = [
     peer.spawn('nsenter', ['--net', '--target', pid, process.execPath, ...args]),
     late.spawn(process.execPath, [...args, ...sources]),
   ];
+  const stopFloods = async () => {
+    await Promise.all(floods.map((one) => one.stop()));
+  };
+  onTestFinished(stopFloods);
   await sleep(MEASURED_MS);
   const during = await measure(victim, target);
   console.log(JSON.stringify({ before, during }), ...floods.map((one) => one.output()));
@@ -105,7 +105,7 @@ test('strangers cost little, and hosts still join, mount and use the engine', as
   await waitForVoters(peer, 3);
   await createVolume(late, 'new', { size: '64M' });
 
-  await Promise.all(floods.map((one) => one.stop()));
+  await stopFloods();
   await waitFor(
     'the connections of the strangers are gone',
     async () => {
