@@ -284,7 +284,7 @@ async function startContainer(
       await failPoint('after container run');
       return;
     }
-    if (await askRole(ctx, directory, 'status').catch(ignoreAfterAbort(ctx))) return;
+    if (await askRole(ctx, directory, 'status', APPLY_MS).catch(ignoreAfterAbort(ctx))) return;
     if (ctx.signal.aborted) {
       throw new AppError(
         'unavailable',

@@ -11,7 +11,7 @@ import {
 import net from 'node:net';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
-import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import type { Ctx } from '../../../../src/context.js';
 import { createHostPaths } from '../../../../src/dataplane/host-paths.js';
 import { createRoleContainers, type RoleContainer } from '../../../../src/dataplane/roles/role-container.js';
@@ -274,6 +274,21 @@ describe('a role', () => {
     role.delays = { status: 5500 };
     await expect(over(engine).ensure(within(20_000), wanted(1))).resolves.toMatchObject({ state: 'ready' });
     expect(started).toHaveLength(1);
+  });
+
+  it('may be silent for seconds while the engine starts it after a reboot', async () => {
+    const role = new FakeRole();
+    role.delays = { status: 5500 };
+    const booting: Partial<Engine> = {
+      answers: async () => {
+        await role.start();
+        return new Promise<boolean>(() => undefined);
+      },
+    };
+    const ready = over(booting).ensure(within(20_000), wanted(1));
+    await vi.waitUntil(() => role.commands.length > 0);
+    role.delays = {};
+    await expect(ready).resolves.toMatchObject({ state: 'ready' });
   });
 
   it('may be silent for seconds while it applies a new spec', async () => {
