@@ -39,6 +39,7 @@ my $SOCKET = '/run/tgtd';
 my $BACKING_DIR = '/pool';
 # Built from space.c, writer.c and portal.c.
 my $LIBRARIES = join ':', map { "/usr/local/lib/openebs/libopenebs-$_.so" } qw(space writer portal);
+# Must be shorter than APPLY_MS in src/dataplane/roles/role-container.ts.
 my $START_SECONDS = 10;
 my $RETRY_SECONDS = 1;
 my $DISCONNECT_SECONDS = 0.2;
@@ -125,6 +126,8 @@ sub start {
         die "tgtd has stopped while starting: $self->{exit_text}\n" if !$self->{tgtd};
         if (now() > $deadline) {
             $self->stop_tgtd;
+            # The pause before the next attempt lets the plugin fetch this error.
+            $self->{retry_at} = now() + $RETRY_SECONDS;
             die "tgtd does not answer after $START_SECONDS s\n";
         }
         nap(0.005);
