@@ -1,0 +1,71 @@
+/**
+ * Finds the snapshots or backups that retention must keep because the volume has shrunk sharply after them. Otherwise a schedule
+ * replaces the last copy of the data with copies of an emptied volume. Pure functions.
+ *
+ * A decline is a row of copies of which each is at least a tenth smaller than the one before. It is a sharp drop if it ends at half
+ * of its first size, or below.
+ *
+ * INVARIANTS
+ * - The copies themselves are the only memory. So the small copy that ends a drop stays too: it still shows the drop after the
+ *   volume has been filled with other data.
+ * - At most two drops count, so the copies of a volume that is emptied every day do not pile up.
+ * - To release the copies of a drop, delete its large ones, or pass only the copies from its end on.
+ */
+
+/** Returns the bytes of data in a copy. Leave out what an empty volume has too, such as the metadata of its file system. */
+export type SizeOf<Copy> = (copy: Copy) => number;
+
+/** Copies in a row that have become smaller and smaller. */
+export interface Decline<Copy> {
+  /** The last copy with the former size. */
+  readonly before: Copy;
+  /** The smallest copy. */
+  readonly after: Copy;
+  /** From `before` to `after`, both included. */
+  readonly copies: readonly Copy[];
+}
+
+const DECLINING_SHARE = 0.9;
+const SHARP_SHARE = 0.5;
+/** A lock file or a short log that disappears from a tiny volume is no loss of data. */
+const MIN_LOSS_BYTES = 4096;
+
+/**
+ * Returns the sharp drops that users should know of, the oldest first: the one from the largest size, and the newest one.
+ * @param copies only complete ones, the oldest first
+ */
+export function sharpDrops<Copy>(copies: readonly Copy[], sizeOf: SizeOf<Copy>): Decline<Copy>[] {
+  const drops = declinesOf(copies, sizeOf).filter(
+    ({ before, after }) => sizeOf(after) <= sizeOf(before) * SHARP_SHARE,
+  );
+  const largestBytes = Math.max(...drops.map(({ before }) => sizeOf(before)));
+  const largest = drops.find(({ before }) => sizeOf(before) === largestBytes);
+  return drops.filter((drop) => drop === largest || drop === drops.at(-1));
+}
+
+/**
+ * Returns the copies that must not expire: those of `sharpDrops`, and those of a decline that reaches the newest copy, because the
+ * next copy may turn that into a sharp drop.
+ * @param copies only complete ones, the oldest first
+ */
+export function copiesKeptForDrops<Copy>(copies: readonly Copy[], sizeOf: SizeOf<Copy>): Set<Copy> {
+  const ongoing = declinesOf(copies, sizeOf).filter(({ after }) => after === copies.at(-1));
+  return new Set([...sharpDrops(copies, sizeOf), ...ongoing].flatMap((decline) => decline.copies));
+}
+
+function declinesOf<Copy>(copies: readonly Copy[], sizeOf: SizeOf<Copy>): Decline<Copy>[] {
+  const declines: Decline<Copy>[] = [];
+  for (const [index, after] of copies.entries()) {
+    const previous = copies[index - 1];
+    if (previous === undefined || !hasShrunk(sizeOf(previous), sizeOf(after))) continue;
+    const continued = declines.at(-1)?.after === previous ? declines.pop() : undefined;
+    const earlier = continued?.copies ?? [previous];
+    declines.push({ before: continued?.before ?? previous, after, copies: [...earlier, after] });
+  }
+  return declines;
+}
+
+function hasShrunk(fromBytes: number, toBytes: number): boolean {
+  if (toBytes === 0) return fromBytes > 0;
+  return toBytes <= fromBytes * DECLINING_SHARE && fromBytes - toBytes >= MIN_LOSS_BYTES;
+}
