@@ -5,7 +5,8 @@
  *
  * INVARIANTS
  * - It deletes only data that has a mark, or that was never accepted. So no record, however wrong, makes it delete what is in use.
- * - Marked data is deleted only after the records say that its successor was accepted, and only while the host of the volume is alive.
+ * - Marked data is deleted only after the records say that its successor was accepted, and only while the host of the volume is alive
+ *   and does not report its data as lost.
  * - It removes a mark only if nobody can have written to the successor.
  * - All hosts see what a move has left in a shared pool. Unless a move asks another one, the controller of the volume takes care of it.
  */
@@ -207,11 +208,12 @@ export class MoveRemains {
     return records.isOfCluster(node) && liveness.unavailableMs(node) === 0;
   }
 
-  /** If the host of the volume is lost, the marked data is the last copy. */
+  /** If the host of the volume is lost, or its disk, the marked data is the last copy. */
   async #deleteIfReplaced(ctx: Ctx, volume: VolumeRecord, moved: MovedReplica): Promise<void> {
-    const { snapshotSpace, store } = this.#deps;
+    const { records, snapshotSpace, store } = this.#deps;
     const { generation, node } = activeReplica(volume);
     if (generation < moved.successor.generation || !this.#isAlive(node)) return;
+    if ((await records.reportedProblem(ctx, volume))?.isLost === true) return;
     await store.moveMarks.delete(moved);
     snapshotSpace.released(moved.pool);
     ctx.log.info(

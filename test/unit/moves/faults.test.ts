@@ -225,6 +225,23 @@ it('keeps the old data while the new host is unavailable, and reports it when th
   ]);
 });
 
+it('keeps the old data while the new host reports that it has lost the volume', async () => {
+  await moveUntil('one', 'before move record');
+  const marks = vi.spyOn(cluster.hosts.one.plane.store.moveMarks, 'list').mockResolvedValue([]);
+  await restart('one');
+  await vi.waitUntil(() => cluster.partsOf(id).includes('two: target'), PATIENCE);
+  const report = vi
+    .spyOn(cluster.plugin('one').deps.records, 'reportedProblem')
+    .mockResolvedValue({ node: 'two', problem: 'disk.img is missing', isLost: true });
+  marks.mockRestore();
+  await vi.waitUntil(async () => (await cluster.read('db'))?.replicas[0].state === 'ready', PATIENCE);
+  await cluster.tidy('one');
+  expect(cluster.partsOf(id)).toEqual(['one: marked', ...MOVED]);
+  report.mockRestore();
+  await cluster.tidy('one');
+  expect(cluster.partsOf(id)).toEqual(MOVED);
+});
+
 it('fails at once if it is repeated while older records have forgotten the mark', async () => {
   const restore = await cluster.saveRecords();
   await moveUntil('one', 'before move record');
