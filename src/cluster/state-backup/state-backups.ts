@@ -49,7 +49,12 @@ export class StateBackups {
     const { keep, paths, read } = this.#deps;
     const made = await writeStateBackup(paths, await read(withDeadline(ctx, MAKE_TIMEOUT_MS)));
     const byAge = (await this.list()).toSorted((one, other) => ageOf(one) - ageOf(other));
-    for (const { file } of byAge.slice(keep)) await rm(paths.view(file), { force: true });
+    // A host that has lost its state begins a new cluster, whose backups do not know the volumes of the former one.
+    const expired = byAge
+      .slice(keep)
+      .filter((one) => byAge.find(({ cluster }) => cluster === one.cluster) !== one);
+    for (const { file } of expired.filter((one) => one.file !== made))
+      await rm(paths.view(file), { force: true });
     return made;
   }
 

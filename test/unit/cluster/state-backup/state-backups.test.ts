@@ -144,6 +144,18 @@ describe('a backup', () => {
     expect([left.length, left.includes(future)]).toEqual([3, false]);
   });
 
+  it('does not replace the last one of another cluster', async () => {
+    await backups(2).make(ctx);
+    await put('/openebs/more', 'the newest record of the former cluster');
+    const last = await backups(2).make(ctx);
+    await put(keys.cluster, records.cluster.encode({ schema: 1, id: 'c2', createdAt: '' }));
+    for (let count = 0; count < 3; count++) {
+      await put('/openebs/more', String(count));
+      await backups(2).make(ctx);
+    }
+    expect(await backups().list()).toMatchObject([{ cluster: 'c2' }, { cluster: 'c2' }, { file: last }]);
+  });
+
   it('replaces the oldest one if there are more than the configured number', async () => {
     const made = [];
     for (let count = 0; count < 5; count++) {
