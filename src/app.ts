@@ -194,6 +194,7 @@ function buildHostVolumes(
 function createTrashRequests(ctx: Ctx, trash: TrashService, service: StartingService): TrashRequests {
   return {
     list: () => trash.list(),
+    earlyDeletions: () => trash.earlyDeletions(),
     restore: (name, newName) => service.unlessPaused(name, () => trash.restore(ctx, name, newName)),
     remove: (name, now) => trash.remove(ctx, name, { now }),
   };

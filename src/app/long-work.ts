@@ -71,7 +71,11 @@ export function startLongWork(ctx: Ctx, parts: ProjectParts, volumes: Volumes): 
   const projectMoves = buildProjectMoves(ctx, parts, projects, moves);
   const backups = buildBackups(ctx, parts, events);
   const watch = buildBackupWatch({ ...deps, ...backups, events, fillings, operations, state });
-  const { reports } = watch;
+  const { notifications, reports } = watch;
+  volumes.trash.earlyDeletions.start(ctx, {
+    events,
+    notify: (caller, text) => notifications.send(caller, { outcome: 'failure', text, otherProblems: [] }),
+  });
   const making = { ...deps, ...backups, privateSnapshots, projects, reports, snapshots: service, users };
   const backupRuns = startBackupRuns(ctx, parts, making);
   const restoring = { ...deps, ...filling, ...backups, operations, reports };

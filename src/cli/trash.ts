@@ -14,11 +14,16 @@ export const removeVolumes: Run<{ readonly now: boolean }> = ({ names, options: 
 /** The command `volume restore`. */
 export const restoreVolume: Run = async ({ names: [name, newName] }, { admin }) => {
   const answer = await admin.post<RestoreMessage>('/v1/trash/restore', { name, newName }, TIMEOUT_MS);
-  const { restored, others } = answer;
+  const { restored, others, purged } = answer;
   const note =
     `this is the volume ${restored.name} that was deleted last (${restored.deletedAt}). The trash still has ` +
     `${count(others.length, 'older one')}: "docker openebs volume ls --deleted" lists the IDs by which you can restore them`;
-  return { document: answer, text: `${answer.name}\n`, notes: others.length === 0 ? [] : [note] };
+  const notes = others.length === 0 ? [] : [note];
+  if (purged !== undefined)
+    notes.push(
+      `this volume was removed at ${restored.deletedAt}. Another one with its name is gone: ${purged}`,
+    );
+  return { document: answer, text: `${answer.name}\n`, notes };
 };
 
 /** Formats deleted volumes for people. */

@@ -63,6 +63,8 @@ export interface HostPaths {
   readonly recordCache: string;
   /** How long each deleted volume has been in the trash. */
   readonly trashAges: string;
+  /** Reports about purges that are not delivered yet. */
+  readonly earlyDeletions: string;
   /** Where the plugin mounts a volume: a path in the plugin, below the `propagatedMount` of config.json. */
   readonly mountpoint: (volumeId: string) => string;
 }
@@ -120,6 +122,7 @@ export function createHostPaths(
     cache: path.join(state, 'cache'),
     recordCache: path.join(state, 'cache', 'records.json'),
     trashAges: path.join(state, 'cache', 'trash-ages.json'),
+    earlyDeletions: path.join(state, 'cache', 'early-deletions.json'),
     mountpoint: (volumeId: string) => path.join(mountRoot, volumeId),
   };
 }

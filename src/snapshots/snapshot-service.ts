@@ -16,7 +16,7 @@ export interface SnapshotService {
   /** Returns what one snapshot of all these volumes costs. `holdMs` is 0 if no host uses any of them. */
   estimate(ctx: Ctx, volumes: readonly string[]): Promise<SnapshotCost>;
   /**
-   * Checks that the pools have the space for one snapshot of all these volumes now. Like a snapshot, it can take space from the trash.
+   * Checks that the pools have the space for one snapshot of all these volumes now.
    * @throws `no_space`
    */
   checkSpace(ctx: Ctx, volumes: readonly string[]): Promise<void>;

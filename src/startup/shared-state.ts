@@ -165,6 +165,7 @@ export async function openRecords(
       keys.targets,
       keys.attachments,
       keys.trash,
+      keys.earlyDeletions,
       keys.cluster,
       keys.nodes,
       keys.formerNodes,

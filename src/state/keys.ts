@@ -71,6 +71,9 @@ export const keys = {
   /** The record of a deleted volume that can still be restored. Several can have had the same name. */
   deletedVolume: (volumeId: string) => `${root}/trash/${volumeId}`,
   trash: `${root}/trash/`,
+  /** Says when and why a volume was purged from the trash before its time. */
+  earlyDeletion: (volumeId: string) => `${root}/early-deletions/${volumeId}`,
+  earlyDeletions: `${root}/early-deletions/`,
   target: (volumeId: string) => `${root}/targets/${volumeId}`,
   targets: `${root}/targets/`,
   /** Marks the ID of a volume in a shared pool as in use, as the key of its target does for other volumes. */

@@ -136,7 +136,25 @@ const deletion = z.object({
   allocatedBytes: bytes,
   /** Its host deletes the data now, so it cannot be restored any more. */
   isPurging: z.boolean(),
+  /** Why its host has begun the purge. Missing if a user has asked for it. */
+  cause: z.object({ why: z.string(), isEarly: z.boolean() }).optional(),
 });
+
+/** A volume that the plugin has purged from the trash before its time. */
+export const earlyDeletionShape = z.object({
+  volumeId: id,
+  name: z.string(),
+  pool: z.string(),
+  /** The name of the host that has purged it. */
+  host: z.string(),
+  allocatedBytes: bytes,
+  /** RFC 3339. */
+  purgedAt: z.string(),
+  why: z.string(),
+});
+
+/** See `earlyDeletionShape`. */
+export type EarlyDeletion = z.infer<typeof earlyDeletionShape>;
 
 /** The part of a volume's record that is about its time in the trash. */
 export type Deletion = z.infer<typeof deletion>;
@@ -399,6 +417,7 @@ export const records = {
     /** When a user has last changed it, RFC 3339. */
     since: z.string(),
   }),
+  earlyDeletion: codec('earlyDeletion', earlyDeletionShape.shape),
   prune: codec('prune', { at: z.string() }),
   notification: codec('notification', {
     kind: z.enum(notificationKinds),

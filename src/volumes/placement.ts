@@ -1,7 +1,7 @@
 /** Chooses the host that stores a new volume. */
 import { isDeepStrictEqual } from 'node:util';
 import type { Ctx } from '../context.js';
-import type { PoolSpace } from '../dataplane/store/pool-space.js';
+import { reserveOf } from '../dataplane/store/pool-space.js';
 import { AppError } from '../errors.js';
 import {
   anywhere,
@@ -18,9 +18,9 @@ import type { FillingMark, NodeRecord, VolumeRecord } from '../state/records.js'
 import { parseOptions, type VolumeSpec } from '../volume-options/options.js';
 import type { VolumeDeps } from './deps.js';
 import { checkRepositoryOption } from './records/backup-plan.js';
-import type { DeletedVolume } from './records/trash-records.js';
 import { activeReplica, isShared, isStoredOn } from './records/volume.js';
 import { queryHostPools } from './space/pool-query.js';
+import { trashHint } from './trash/deleted-volumes.js';
 import { drainedNodeError } from './volume-errors.js';
 
 /** What it takes to choose a host. */
@@ -204,7 +204,32 @@ async function askScheduler(
   const present = await Promise.all(
     hosts.map(async (host) => (lacksRoom(host) ? withPresentPools(ctx, deps, host) : host)),
   );
-  return isDeepStrictEqual(present, hosts) ? verdicts : deps.scheduler.rank(ctx, workload, present);
+  const last = isDeepStrictEqual(present, hosts)
+    ? verdicts
+    : await deps.scheduler.rank(ctx, workload, present);
+  const full = new Set(hosts.filter(lacksRoom).map(({ id }) => id));
+  return last.map((verdict) => {
+    const host = present.find(({ id }) => id === verdict.host && full.has(id));
+    if (verdict.isPossible || host === undefined) return verdict;
+    return { ...verdict, reason: verdict.reason + trashHintFor(deps, workload, host) };
+  });
+}
+
+/** Names the trash on the disk that lacks room for the workload. */
+function trashHintFor({ records }: PlaceDeps, { needs: { disk } }: Workload, { id, pools }: Host): string {
+  const pool = disk && pools[disk.pool];
+  if (!pool) return '';
+  const recorded = records.nodeRecords().find((record) => record.id === id)?.pools;
+  const diskOf = (name: string) => recorded?.[name]?.disk ?? `pool ${name}`;
+  const trash = records.trash
+    .all()
+    .filter(
+      ({ volume }) => isStoredOn(volume, id) && diskOf(activeReplica(volume).pool) === diskOf(disk.pool),
+    );
+  return trashHint(
+    trash.map(({ deletion }) => deletion),
+    disk.bytes + reserveOf(pool) - pool.freeBytes,
+  );
 }
 
 async function withPresentPools(ctx: Ctx, deps: PlaceDeps, host: Host): Promise<Host> {
@@ -212,7 +237,7 @@ async function withPresentPools(ctx: Ctx, deps: PlaceDeps, host: Host): Promise<
   const record = records.nodeRecords().find(({ id }) => id === host.id);
   if (!record) return host;
   const pools = await queryHostPools(ctx, deps, record);
-  return { ...host, pools: poolsOf({ ...record, pools }, storedByNode(records), records.trash.all()) };
+  return { ...host, pools: poolsOf({ ...record, pools }, storedByNode(records)) };
 }
 
 async function hostsOf(
@@ -222,7 +247,6 @@ async function hostsOf(
   ports: ReadonlyMap<string, readonly number[]>,
 ): Promise<Host[]> {
   const byNode = storedByNode(records);
-  const deleted = records.trash.all();
   const wantsContainers = affinities.some(({ key }) => key !== 'volume');
   return Promise.all(
     records.nodeRecords().map(async (record): Promise<Host> => {
@@ -236,7 +260,7 @@ async function hostsOf(
         ports: ports.get(id) ?? [],
         unavailableMs: id === node ? 0 : liveness.unavailableMs(id),
         isDrained: records.isDrained(id),
-        pools: poolsOf(record, byNode, deleted),
+        pools: poolsOf(record, byNode),
         volumes: (byNode.get(id) ?? []).map(({ name }) => name),
         containers: (known?.containers ?? []).map(({ volumes: _, ...container }) => container),
       };
@@ -251,35 +275,14 @@ function storedByNode(records: PlaceDeps['records']): StoredByNode {
   return Map.groupBy(stored, ({ replica }) => replica.node);
 }
 
-function poolsOf(
-  { id, pools }: NodeRecord,
-  byNode: StoredByNode,
-  deleted: readonly DeletedVolume[],
-): Host['pools'] {
+function poolsOf({ id, pools }: NodeRecord, byNode: StoredByNode): Host['pools'] {
   const stored = byNode.get(id) ?? [];
   const promisedIn = (pool: string) =>
     stored.reduce((sum, { replica }) => sum + (replica.pool === pool ? replica.sizeBytes : 0), 0);
-  const trash = deleted.filter(({ volume }) => isStoredOn(volume, id));
   return Object.fromEntries(
-    Object.entries(pools).map(([name, pool]) => [
+    Object.entries(pools).map(([name, { sizeBytes, freeBytes }]) => [
       name,
-      { ...withEmptyTrash(pool, trashOnDiskOf(name, pools, trash)), promisedBytes: promisedIn(name) },
+      { sizeBytes, freeBytes, promisedBytes: promisedIn(name) },
     ]),
   );
-}
-
-/** Returns the part of a host's trash that is in this pool, or in another one on the same disk. */
-function trashOnDiskOf(
-  name: string,
-  pools: NodeRecord['pools'],
-  trash: readonly DeletedVolume[],
-): DeletedVolume[] {
-  const diskOf = (pool: string) => pools[pool]?.disk ?? `pool ${pool}`;
-  return trash.filter(({ volume }) => diskOf(activeReplica(volume).pool) === diskOf(name));
-}
-
-/** A pool takes the space of the trash back for a new volume, so that space counts as free. */
-function withEmptyTrash({ sizeBytes, freeBytes }: PoolSpace, trash: readonly DeletedVolume[]): PoolSpace {
-  const trashBytes = trash.reduce((sum, { deletion }) => sum + deletion.allocatedBytes, 0);
-  return { sizeBytes, freeBytes: Math.min(sizeBytes, freeBytes + trashBytes) };
 }

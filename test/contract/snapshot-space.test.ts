@@ -18,13 +18,10 @@ class World {
   readonly store = host.startStore();
   readonly space: SnapshotSpace;
 
-  constructor(
-    fs: PoolFileSystem,
-    reclaim: SnapshotSpaceDeps['trash']['reclaim'] = () => Promise.resolve(false),
-  ) {
+  constructor(fs: PoolFileSystem, hint: SnapshotSpaceDeps['trash']['hint'] = () => Promise.resolve('')) {
     host.addPool(this.pool, fs, '512M');
     const balloons = { adjust: () => Promise.resolve(), claimsFell: () => undefined };
-    this.space = new SnapshotSpace({ store: this.store, trash: { reclaim }, balloons });
+    this.space = new SnapshotSpace({ store: this.store, trash: { hint }, balloons });
   }
 
   record(provision: VolumeRecord['provision'] = 'thin'): VolumeRecord {
@@ -175,20 +172,16 @@ it('neither a clone nor a thick volume gets claimed space, but a rollback needs 
   (await world.space.reserve(ctx, { action: 'rollback', volume, source })).release();
 });
 
-it('a schedule takes at most half of the free space, and only a user gets space from the trash', async () => {
-  const demands: number[] = [];
-  const world: World = new World('xfs', async (_ctx, pool, demand) => {
-    const disk = await world.store.diskOf(pool);
-    demands.push(Math.round(demand(disk, 100 * MIB) / MIB), demand(disk, MIB));
-    return false;
-  });
+it('a schedule takes at most half of the free space, and a refusal names the trash', async () => {
+  const world = new World('xfs', (_pool, missingBytes) =>
+    Promise.resolve(`. Free ${String(Math.round(missingBytes / MIB))} MiB in the trash`),
+  );
   const [small, large] = [await world.addVolume(16), await world.addVolume(32)];
   await world.leave(24);
   const routine = world.space.reserve(ctx, { action: 'snapshot', volume: small, isRoutine: true });
   await expect(routine).rejects.toThrow('at most half');
-  expect(demands).toEqual([]);
-  await expect(world.snapshot(large, 'one')).rejects.toMatchObject({ code: 'no_space' });
-  // A trash that is too small stays.
-  expect(demands).toEqual([8, 0]);
+  const refused = world.snapshot(large, 'one');
+  await expect(refused).rejects.toMatchObject({ code: 'no_space' });
+  await expect(refused).rejects.toThrow('Free 8 MiB in the trash');
   await world.snapshot(small, 'one');
 });

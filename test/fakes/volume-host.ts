@@ -267,6 +267,7 @@ export function createVolumeHost(accessMode: AccessMode = 'iscsi', cluster?: Sha
             keys.targets,
             keys.attachments,
             keys.trash,
+            keys.earlyDeletions,
             keys.backupDefault,
             keys.repositories,
             keys.cephPools,

@@ -26,7 +26,7 @@ export async function startReplicaLinks({ ctx, root }: PoolHost, store: Store): 
   serveReplicas(ctx, await startAuthorityLink(ctx, { ...shared, node: OTHER_HOST, port }), store);
   const snapshotSpace = new SnapshotSpace({
     store,
-    trash: { reclaim: () => Promise.resolve(false) },
+    trash: { hint: () => Promise.resolve('') },
     balloons: { adjust: () => Promise.resolve(), claimsFell: () => undefined },
   });
   return { link, store, snapshotSpace, certificates };

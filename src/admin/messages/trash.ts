@@ -1,4 +1,5 @@
 /** Messages about deleted volumes. */
+import type { EarlyDeletion } from '../../state/records.js';
 import type { DeletedVolumeView } from '../../volumes/trash/deleted-volumes.js';
 import type { RestoredVolume } from '../../volumes/trash/trash-service.js';
 
@@ -9,6 +10,11 @@ export interface TrashMessage {
 
 /** A volume that can be restored. */
 export type DeletedVolumeMessage = DeletedVolumeView;
+
+/** GET /v1/trash/early-deletions. The most recent one comes first. */
+export interface EarlyDeletionsMessage {
+  readonly deletions: readonly EarlyDeletion[];
+}
 
 /** POST /v1/trash/restore */
 export type RestoreMessage = RestoredVolume;

@@ -11,7 +11,7 @@ import { failoverFindings } from './failover-findings.js';
 import { type Documents, type Finding, note, taskNames, wrong } from './finding.js';
 import { isOnlyVoter, ownMemberFailure } from './member-failure.js';
 import { nodeFindings, removedHostFindings } from './host-findings.js';
-import { volumeFindings, remoteUseFindings } from './volume-findings.js';
+import { earlyDeletionFindings, volumeFindings, remoteUseFindings } from './volume-findings.js';
 import { observationFindings } from './registrator-findings.js';
 import { projectFindings } from './project-findings.js';
 
@@ -25,6 +25,7 @@ export function findingsOf(documents: Documents): Finding[] {
     ...removedHostFindings(documents),
     ...cephFindings(documents),
     ...volumeFindings(documents),
+    ...earlyDeletionFindings(documents),
     ...backupFindings(documents),
     ...waitingContainerFindings(documents),
     ...projectFindings(documents),

@@ -1,5 +1,10 @@
 /** Asks the plugin for all that `status` and the dashboard draw their findings from. */
-import type { FailoversMessage, NotificationsMessage, OperationsMessage } from '../../admin/messages.js';
+import type {
+  EarlyDeletionsMessage,
+  FailoversMessage,
+  NotificationsMessage,
+  OperationsMessage,
+} from '../../admin/messages.js';
 import type { AdminClient } from '../clients.js';
 import type { Documents } from './finding.js';
 
@@ -18,12 +23,13 @@ export async function readDocuments(admin: AdminClient, askedCeph = readCeph(adm
   ]);
   const fromEtcd = async <Message>(path: string) =>
     cluster.etcd.usable ? admin.get<Message>(path).catch(() => undefined) : undefined;
-  const [failovers, operations, notifications] = await Promise.all([
+  const [earlyDeletions, failovers, operations, notifications] = await Promise.all([
+    admin.get<EarlyDeletionsMessage>('/v1/trash/early-deletions').catch(() => undefined),
     admin.get<FailoversMessage>('/v1/failovers').catch(() => undefined),
     fromEtcd<OperationsMessage>('/v1/operations'),
     fromEtcd<NotificationsMessage>('/v1/notifications'),
   ]);
-  return { health, cluster, nodes, volumes, ceph, failovers, operations, notifications };
+  return { health, cluster, nodes, volumes, ceph, earlyDeletions, failovers, operations, notifications };
 }
 
 /** Lets each host ask Ceph, which can take 20 s. Never rejects. */

@@ -2,6 +2,7 @@
 import type {
   CephPoolsMessage,
   ClusterMessage,
+  EarlyDeletionsMessage,
   FailoversMessage,
   HealthMessage,
   NodesMessage,
@@ -18,6 +19,8 @@ export interface Documents {
   readonly volumes: VolumesMessage;
   /** Missing if the plugin only lists volumes. */
   readonly failovers?: FailoversMessage | undefined;
+  /** Missing if the plugin only lists volumes. */
+  readonly earlyDeletions?: EarlyDeletionsMessage | undefined;
   /** Missing if the plugin is older, or only lists volumes. */
   readonly ceph?: CephPoolsMessage | undefined;
   /** This and the next are missing if etcd does not answer. */

@@ -3,7 +3,7 @@ import type { NodeMessage, VolumeMessage } from '../../admin/messages.js';
 import type { NameOf } from '../../lib/host-names.js';
 import { few } from '../../lib/text.js';
 import { namesOfNodes } from '../nodes.js';
-import { count } from '../output/table.js';
+import { count, size } from '../output/table.js';
 import { type Documents, type Finding, note, wrong } from './finding.js';
 
 /** The finding about a host that is unavailable or was removed stands for all of its volumes. */
@@ -75,4 +75,25 @@ export function* remoteUseFindings({ nodes, volumes }: Documents): Generator<Fin
       `${count(remote.length, 'volume is', 'volumes are')} used over the network: ${few(remote)}`,
       'to get the full speed of the disk, run the containers on the host with the data',
     );
+}
+
+/** As long as the journal keeps the event. */
+const EARLY_DELETION_MS = 7 * 86_400_000;
+
+/** Reports the volumes that the plugin has lately purged before their time: one note for each host and cause. */
+export function* earlyDeletionFindings({ earlyDeletions }: Documents): Generator<Finding> {
+  const recent = (earlyDeletions?.deletions ?? []).filter(
+    ({ purgedAt }) => Date.now() - Date.parse(purgedAt) < EARLY_DELETION_MS,
+  );
+  for (const newest of recent) {
+    const { host, purgedAt, why } = newest;
+    const group = recent.filter((one) => one.host === host && one.why === why);
+    if (group[0] !== newest) continue;
+    const volumes = few(group.map(({ name, allocatedBytes }) => `${name} (${size(allocatedBytes)})`));
+    yield note(
+      'trash',
+      `host ${host} purged ${count(group.length, 'removed volume')} early, last at ${purgedAt}: ${volumes}. Cause: ${why}`,
+      'to keep removed volumes for their whole time, free some space there',
+    );
+  }
 }

@@ -17,7 +17,7 @@ export interface SpaceNeed {
 }
 
 /**
- * Checks that the pools have room for the files of all volumes together. The trash counts as free, as it does for every write.
+ * Checks that the pools have room for the files of all volumes together. The trash does not count as free: its user decides about it.
  * @param otherwise what the user can do in place of freeing space
  * @throws `no_space`
  */
@@ -42,12 +42,10 @@ export async function rejectUnlessRoom(
     neededByDisk.set(disk.id, needed);
     // A rollback must stay clear of the reserve.
     const usableBytes = needsRoomToUndo(volume) ? -shortfallOf(disk) : disk.freeBytes - reserveOf(disk);
-    const room = Math.max(0, usableBytes + (await trash.bytesOnDiskOf(pool)));
-    if (needed > room)
-      throw new AppError(
-        'no_space',
-        `${what} need about ${formatSize(needed)} more, but pool ${pool} has room for ${formatSize(room)}: free space on its disk, or ${otherwise}`,
-      );
+    const room = Math.max(0, usableBytes);
+    if (needed <= room) continue;
+    const text = `${what} need about ${formatSize(needed)} more, but pool ${pool} has room for ${formatSize(room)}: free space on its disk, or ${otherwise}`;
+    throw new AppError('no_space', text + (await trash.hint(pool, needed - usableBytes)));
   }
 }
 

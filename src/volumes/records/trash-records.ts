@@ -5,7 +5,13 @@
 import type { Ctx } from '../../context.js';
 import { keys } from '../../state/keys.js';
 import type { RecordCache, RecordedChange } from '../../state/record-cache.js';
-import { type Deletion, records, type TargetRecord, type VolumeRecord } from '../../state/records.js';
+import {
+  type Deletion,
+  type EarlyDeletion,
+  records,
+  type TargetRecord,
+  type VolumeRecord,
+} from '../../state/records.js';
 import type { Comparison } from '../../state/state.js';
 import { unchanged } from '../../state/transaction.js';
 import { deleteIdKey, idKeys, putIdKey } from './id-keys.js';
@@ -27,6 +33,9 @@ export interface Decision {
 
 /** Writes to shared state and to the cache. Returns false if a condition was false. */
 type Transact = (ctx: Ctx, decision: Decision) => Promise<boolean>;
+
+/** Each host has these records in memory. They go by their number, so that a wrong clock does not remove them. */
+const MAX_EARLY_DELETIONS = 200;
 
 /** Reads from the cache. Each write returns false if another host has changed the records first. */
 export class TrashRecords {
@@ -107,8 +116,29 @@ export class TrashRecords {
   }
 
   /** Forbids the restore of a volume, so that its host can delete the data. */
-  markPurging(ctx: Ctx, known: DeletedVolume): Promise<boolean> {
-    return this.write(ctx, known, known.volume, { ...known.deletion, isPurging: true });
+  markPurging(ctx: Ctx, known: DeletedVolume, cause?: Deletion['cause']): Promise<boolean> {
+    return this.write(ctx, known, known.volume, { ...known.deletion, isPurging: true, cause });
+  }
+
+  /** Lists the volumes of all hosts that were purged before their time, the most recently purged first. */
+  earlyDeletions(): EarlyDeletion[] {
+    return records.earlyDeletion
+      .decodeAll(this.#cache.list(keys.earlyDeletions))
+      .sort((one, other) => other.purgedAt.localeCompare(one.purgedAt));
+  }
+
+  /** Records an early deletion. If there are many, it replaces the oldest one. */
+  async addEarlyDeletion(ctx: Ctx, deletion: EarlyDeletion): Promise<void> {
+    const others = this.earlyDeletions().filter(({ volumeId }) => volumeId !== deletion.volumeId);
+    const surplus = others.slice(MAX_EARLY_DELETIONS - 1);
+    const value = records.earlyDeletion.encode({ schema: 1, ...deletion });
+    await this.#transact(ctx, {
+      if: [],
+      then: [
+        { put: keys.earlyDeletion(deletion.volumeId), value },
+        ...surplus.map(({ volumeId }) => ({ delete: keys.earlyDeletion(volumeId) })),
+      ],
+    });
   }
 
   /** Removes a record from the trash. Without `known`, it confirms that shared state has no record of the volume at all. */

@@ -7,7 +7,7 @@
  * changes for another reason, even while the plugin does not run.
  */
 import type { Space } from '../../dataplane/file-systems/balloon.js';
-import { type PoolSpace, reserveOf, shortfallOf } from '../../dataplane/store/pool-space.js';
+import { type PoolSpace, reserveOf } from '../../dataplane/store/pool-space.js';
 import type { ReplicaUsage } from '../../dataplane/store/store.js';
 
 /** How much space a mounted volume offers, and how much of the disk it can still take. */
@@ -16,6 +16,8 @@ export interface VolumeSpace extends Pick<Space, 'free' | 'balloon'> {
   readonly pending: number;
   /** How much disk space it can take besides that. Less than `free` if its backing file is allocated in advance. */
   readonly growth: number;
+  /** What its writers will take before the balloons can change again. Only a disk with a trash measures that. */
+  readonly urgent?: number;
 }
 
 const MIB = 2 ** 20;
@@ -24,6 +26,8 @@ const GIB = 2 ** 30;
 const GIVEN = 0.9;
 const LOW = 0.7;
 const STEP_BYTES = 4 * MIB;
+/** Writers get at most this part of the space in advance, because an idle volume can begin to write at any time. */
+const MOST_URGENT = 0.75;
 
 /**
  * Returns the free space above which no volume needs a balloon, however much space the volumes promise in total. Nothing fills
@@ -71,8 +75,9 @@ export function planAround(
 
 /** Returns the balloon sizes in the order of the volumes. */
 export function planBalloons(disk: PoolSpace, volumes: readonly VolumeSpace[]): number[] {
-  const share = disk.freeBytes < enoughFreeBytes(disk) ? shareOf(disk, volumes) : Infinity;
-  return volumes.map(({ free, balloon, growth }) => {
+  const shares = disk.freeBytes < enoughFreeBytes(disk) ? sharesOf(disk, volumes) : [];
+  return volumes.map(({ free, balloon, growth }, index) => {
+    const share = shares[index] ?? Infinity;
     if (Math.min(free + balloon, growth) <= share * (balloon > 0 ? GIVEN : 1)) return 0;
     const wanted = Math.min(free + balloon, Math.floor((share * GIVEN) / STEP_BYTES) * STEP_BYTES);
     const isEnough = free >= Math.min(free + balloon, share * LOW) || wanted - free < STEP_BYTES;
@@ -80,12 +85,22 @@ export function planBalloons(disk: PoolSpace, volumes: readonly VolumeSpace[]): 
   });
 }
 
-/** The free space that each volume may have: equal shares, but large volumes also get what small ones cannot use. */
-function shareOf(disk: PoolSpace, volumes: readonly VolumeSpace[]): number {
-  let left = volumes.reduce((total, { pending }) => total - pending, disk.freeBytes - reserveOf(disk));
-  const sizes = volumes
-    .map(({ free, balloon, growth }) => Math.min(free + balloon, growth))
-    .sort((one, other) => one - other);
+/** The free space that each volume may have: what its writers need now, and an equal share of the rest. */
+function sharesOf(disk: PoolSpace, volumes: readonly VolumeSpace[]): number[] {
+  const usable = Math.max(0, usableBytes(disk, volumes));
+  const scale = Math.min(1, (usable * MOST_URGENT) / Math.max(1, sum(volumes.map(urgentBytes))));
+  const advanceOf = (volume: VolumeSpace) => urgentBytes(volume) * scale;
+  const share = equalShare(
+    usable - sum(volumes.map(advanceOf)),
+    volumes.map((volume) => capacityOf(volume) - advanceOf(volume)),
+  );
+  return volumes.map((volume) => advanceOf(volume) + share);
+}
+
+/** Large volumes also get what small ones cannot use. Infinity if all get their whole capacity. */
+function equalShare(bytes: number, capacities: readonly number[]): number {
+  const sizes = capacities.toSorted((one, other) => one - other);
+  let left = bytes;
   for (const [index, size] of sizes.entries()) {
     const share = Math.max(0, left) / (sizes.length - index);
     if (size > share) return share;
@@ -101,12 +116,35 @@ export function unclaimedBytes(disk: PoolSpace, volumes: readonly VolumeSpace[])
 }
 
 /**
- * Returns how much space the trash has to give back, so that the volumes need no balloons and the disk stays clear of its reserve.
- * A trash that is smaller than what balloons hold back in any case (`GIVEN`) limits no volume, so it stays until the disk is fuller.
+ * Returns how many more free bytes the disk needs, so that no write to its volumes fails. What the volumes could take later does not
+ * count, because their balloons hold that back. The result is 0 or less if even the whole trash would give them no space.
+ * @param leastBytes what the volumes need together even if none writes
  */
-export function demandOnTrash(disk: PoolSpace, volumes: readonly VolumeSpace[], trashBytes: number): number {
-  const withoutBalloons = volumes.map((volume) => ({ ...volume, free: volume.free + volume.balloon }));
-  const missing = Math.min(-unclaimedBytes(disk, withoutBalloons), enoughFreeBytes(disk) - disk.freeBytes);
-  const matters = trashBytes > (1 - GIVEN) * (disk.freeBytes - reserveOf(disk));
-  return Math.max(shortfallOf(disk), matters ? missing : 0);
+export function demandOnTrash(
+  disk: PoolSpace,
+  volumes: readonly VolumeSpace[],
+  { leastBytes, trashBytes }: { readonly leastBytes: number; readonly trashBytes: number },
+): number {
+  const usable = usableBytes(disk, volumes);
+  const needed = Math.min(sum(volumes.map(capacityOf)), leastBytes + sum(volumes.map(urgentBytes)));
+  if (needed === 0 || usable + trashBytes <= 0) return 0;
+  return Math.min(needed / GIVEN - usable, enoughFreeBytes(disk) - disk.freeBytes);
+}
+
+/** Returns the space that the disk can give to its volumes; negative if it lacks a part of its reserve. */
+export function usableBytes(disk: PoolSpace, volumes: readonly VolumeSpace[]): number {
+  return disk.freeBytes - reserveOf(disk) - sum(volumes.map(({ pending }) => pending));
+}
+
+/** What the volume could take from the disk without a balloon. */
+function capacityOf({ free, balloon, growth }: VolumeSpace): number {
+  return Math.min(free + balloon, growth);
+}
+
+function urgentBytes(volume: VolumeSpace): number {
+  return Math.min(volume.urgent ?? 0, capacityOf(volume));
+}
+
+function sum(numbers: readonly number[]): number {
+  return numbers.reduce((total, one) => total + one, 0);
 }

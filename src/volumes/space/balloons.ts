@@ -6,6 +6,8 @@
  *
  * The host that stores the data decides the size of each balloon. It resizes the balloons of volumes that it has mounted
  * itself, and records the size for volumes that other hosts have mounted (remote-balloons.ts).
+ *
+ * The trash keeps its space until writes need it. So on a disk with balloons and a trash, each check also measures the volumes.
  */
 import { type Ctx, withDeadline } from '../../context.js';
 import type { Space } from '../../dataplane/file-systems/balloon.js';
@@ -14,9 +16,11 @@ import type { Store } from '../../dataplane/store/store.js';
 import { forEachConcurrently } from '../../lib/concurrently.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import { msToBeat, unlessAborted } from '../../lib/sleep.js';
+import { few } from '../../lib/text.js';
 import type { TargetRecord, VolumeRecord } from '../../state/records.js';
 import { fileSystemBytesOf } from '../records/growth.js';
 import { replicaOf, isStoredOn, activeReplica } from '../records/volume.js';
+import type { Demand } from '../trash/demand.js';
 import type { Trash } from '../trash/trash.js';
 import {
   demandOnTrash,
@@ -24,21 +28,25 @@ import {
   planAround,
   planBalloons,
   unclaimedBytes,
+  usableBytes,
   volumeSpace,
   type VolumeSpace,
 } from './balloon-plan.js';
 import { BalloonResizes, RESIZE_MS } from './balloon-resizes.js';
+import { RecentWrites } from './recent-writes.js';
 import { RemoteBalloons, type RemoteBalloonsDeps } from './remote-balloons.js';
 import { ReturningSpace } from './returning-space.js';
 
 /** What the balloons work with. */
 export interface BalloonsDeps extends RemoteBalloonsDeps {
   readonly store: Pick<Store, 'claims' | 'diskOf' | 'usage'>;
-  readonly trash: Pick<Trash, 'reclaim' | 'pools'>;
+  readonly trash: Pick<Trash, 'reclaim' | 'relieve' | 'pools'>;
 }
 
 interface MountedVolume extends VolumeSpace {
   readonly id: string;
+  readonly name: string;
+  readonly urgent: number;
   /** False if another host has mounted it. */
   readonly isMountedHere: boolean;
   /** The disk has not got back the space of deleted files yet. */
@@ -51,6 +59,10 @@ interface Plan {
   /** Smaller changes of the free space need no new plan. */
   readonly toleranceBytes: number;
   readonly hasBalloons: boolean;
+  /** The sum of `VolumeSpace.urgent`. */
+  readonly urgentBytes: number;
+  /** The pause between checks while the disk has a trash: a volume that begins to write must not use up its share in that time. */
+  readonly watchPauseMs: number;
   /** No balloon had to change. */
   readonly isComplete: boolean;
   /** By the monotonic clock. */
@@ -64,6 +76,15 @@ const MIN_PAUSE_MS = 100;
 const MAX_PAUSE_MS = 1000;
 /** Pause between checks of a disk with little space. If another program fills the disk, the pool's reserve lasts this long. */
 const LOW_PAUSE_MS = 250;
+/** The shortest pause between checks of a disk with a trash. It grows with the number of volumes that each check measures. */
+const WATCH = { minPauseMs: 40, msForEachVolume: 5 };
+/**
+ * The plugin cannot see a write that has failed. So the mounted volumes need this much space, in which a writer shows itself. The writes
+ * of another host show only when they leave its memory.
+ */
+const LEAST_BYTES = { local: 32 * 2 ** 20, remote: 128 * 2 ** 20, forEachVolume: 8 * 2 ** 20 };
+/** The balloon of another host changes later, because its size goes through shared state. */
+const REMOTE_DELAY_FACTOR = 2;
 /** Pause after a change of the records: another host may have mounted or unmounted a volume. */
 const CHANGED_MS = 1000;
 const MIN_TOLERANCE_BYTES = 2 ** 20;
@@ -87,6 +108,8 @@ export class Balloons {
   readonly #resizes = new Map<string, BalloonResizes>();
   readonly #turns = new KeyedMutex();
   readonly #returning = new ReturningSpace();
+  /** By volume ID. */
+  readonly #writes = new RecentWrites(RESIZE_MS);
   #timer: NodeJS.Timeout | undefined;
   /** The context of `start`. Checks cannot use the context of a call, because that ends with the call. */
   #life: Ctx | null = null;
@@ -223,7 +246,13 @@ export class Balloons {
     // A disk that returns needs a new plan, which also counts its claims.
     for (const id of this.#plans.keys()) if (!disks.has(id)) this.#plans.delete(id);
     const pauses = [...disks.values()].map(async (disk) => {
-      if (!this.#isPlanned(disk, hasChanged)) await this.#keep(ctx, disk.pool);
+      const hasFreed = this.#hasTrash() && (await this.#deps.trash.relieve(ctx, disk.pool, disk));
+      if (
+        hasFreed ||
+        !this.#isPlanned(disk, hasChanged) ||
+        (await this.#haveWritersChanged(disk.id, disk.pool))
+      )
+        await this.#keep(ctx, disk.pool);
       return this.#pauseAfter(disk);
     });
     return Math.min(MAX_PAUSE_MS, ...(await Promise.all(pauses)));
@@ -239,10 +268,24 @@ export class Balloons {
     return isSame && !hasChanged && performance.now() < plan.validUntilMs;
   }
 
+  #hasTrash(): boolean {
+    return this.#deps.trash.pools().size > 0;
+  }
+
+  /** The free space of the disk does not show writes that are still in memory, nor that a writer has stopped. */
+  async #haveWritersChanged(diskId: string, pool: string): Promise<boolean> {
+    const plan = this.#plans.get(diskId);
+    if (plan?.hasBalloons !== true || !this.#hasTrash()) return false;
+    const { volumes } = await this.#measureDisk(pool);
+    return Math.abs(urgentBytesOf(volumes) - plan.urgentBytes) >= plan.toleranceBytes;
+  }
+
   /** Returns how long the next check can wait, in milliseconds: until then, the disk cannot fill up. */
   #pauseAfter(disk: PoolDisk): number {
     const spare = disk.freeBytes - enoughFreeBytes(disk);
-    if (spare < 0 || this.#plans.get(disk.id)?.hasBalloons === true) return LOW_PAUSE_MS;
+    const plan = this.#plans.get(disk.id);
+    if (plan?.hasBalloons === true) return this.#hasTrash() ? plan.watchPauseMs : LOW_PAUSE_MS;
+    if (spare < 0) return LOW_PAUSE_MS;
     return Math.min(MAX_PAUSE_MS, Math.max(MIN_PAUSE_MS, spare / BYTES_PER_MS));
   }
 
@@ -269,12 +312,10 @@ export class Balloons {
     });
   }
 
-  /** The trash gives its space back before any volume has to. */
+  /** The trash gives its space back before a writer runs out of it. */
   async #measureAfterReclaim(ctx: Ctx, pool: string): Promise<{ disk: PoolDisk; volumes: MountedVolume[] }> {
     const measured = await this.#measureDisk(pool);
-    const hasFreed = await this.#deps.trash.reclaim(ctx, pool, (disk, trashBytes) =>
-      demandOnTrash(disk, measured.volumes, trashBytes),
-    );
+    const hasFreed = await this.#deps.trash.reclaim(ctx, pool, demandOf(pool, measured.volumes));
     return hasFreed ? this.#measureDisk(pool) : measured;
   }
 
@@ -345,7 +386,12 @@ export class Balloons {
   ): Promise<MountedVolume | null> {
     const { node, records, store } = this.#deps;
     const { volumeId: id, pool, sizeBytes } = replicaOf(volume);
-    if (!space && !records.isAttachedElsewhere(id, node)) return null;
+    const { name } = volume;
+    if (!space && !records.isAttachedElsewhere(id, node)) {
+      this.#writes.forget(id);
+      return null;
+    }
+    const recentBytes = (usedBytes: number) => (this.#hasTrash() ? this.#writes.note(id, usedBytes) : 0);
     const file = await store.usage({ pool, volumeId: id });
     if (!file) return null;
     const { allocatedBytes: allocated, idleBytes: idle } = file;
@@ -353,13 +399,15 @@ export class Balloons {
       // Its file system cannot be measured from here. What is allocated contains all that it has written.
       const free = Math.max(0, sizeBytes - idle - allocated - balloon);
       const claim = volumeSpace({ free, balloon, used: 0 }, file, sizeBytes);
-      return { ...claim, id, isMountedHere: false, isReturning: false };
+      const urgent = REMOTE_DELAY_FACTOR * recentBytes(idle + allocated);
+      return { ...claim, id, name, urgent, isMountedHere: false, isReturning: false };
     }
     const claim = volumeSpace(space, file, sizeBytes);
     const returning = claim.growth > 0 ? this.#returning.of(id, allocated + idle - space.used) : 0;
     // The volume can write to these blocks again without taking more space from the disk.
     const free = Math.max(0, space.free - returning);
-    return { ...claim, free, id, isMountedHere: true, isReturning: returning > 0 };
+    const urgent = recentBytes(space.used);
+    return { ...claim, free, id, name, urgent, isMountedHere: true, isReturning: returning > 0 };
   }
 
   #measure(volumes: readonly VolumeRecord[]): Promise<(Space | null)[]> {
@@ -397,6 +445,28 @@ function changesOf(
   return changesOf(disk, volumes, stuck);
 }
 
+/** Returns what the writers of the mounted volumes need from the trash. */
+function demandOf(pool: string, volumes: readonly MountedVolume[]): Demand {
+  const growing = volumes.filter(({ growth }) => growth > 0);
+  const leastBytes = Math.max(
+    growing.every(({ isMountedHere }) => isMountedHere) ? LEAST_BYTES.local : LEAST_BYTES.remote,
+    growing.length * LEAST_BYTES.forEachVolume,
+  );
+  const writers = growing.filter(({ urgent }) => urgent >= MIN_TOLERANCE_BYTES);
+  const namesOf = (some: readonly MountedVolume[]) => few(some.map(({ name }) => name));
+  return {
+    bytesOn: (disk, trashBytes) => demandOnTrash(disk, volumes, { leastBytes, trashBytes }),
+    why:
+      writers.length > 0
+        ? `pool ${pool} was running out of space during writes to ${namesOf(writers)}`
+        : `pool ${pool} had no space left for writes to its mounted volumes (${namesOf(growing)})`,
+  };
+}
+
+function urgentBytesOf(volumes: readonly MountedVolume[]): number {
+  return volumes.reduce((total, { urgent }) => total + urgent, 0);
+}
+
 function planOf(
   disk: PoolDisk,
   volumes: readonly MountedVolume[],
@@ -404,7 +474,12 @@ function planOf(
 ): Omit<Plan, 'validUntilMs'> {
   // A volume gets more space after it has used a part of its share.
   const smallestShare = Math.max(0, disk.freeBytes - reserveOf(disk)) / Math.max(1, volumes.length);
+  // It takes several checks to notice a writer and to give it more.
+  const fillMs = usableBytes(disk, volumes) / Math.max(1, volumes.length) / BYTES_PER_MS / ROUNDS;
+  const leastPauseMs = Math.max(WATCH.minPauseMs, WATCH.msForEachVolume * volumes.length);
   return {
+    urgentBytes: urgentBytesOf(volumes),
+    watchPauseMs: Math.min(LOW_PAUSE_MS, Math.max(leastPauseMs, fillMs)),
     freeBytes: disk.freeBytes,
     toleranceBytes: Math.max(MIN_TOLERANCE_BYTES, smallestShare / 10),
     hasBalloons: volumes.some(({ balloon }) => balloon > 0),

@@ -22,7 +22,7 @@ import type { Balloons } from './balloons.js';
 /** What the space for snapshots works with. */
 export interface SnapshotSpaceDeps {
   readonly store: Pick<Store, 'claims' | 'diskOf' | 'snapshots'>;
-  readonly trash: Pick<Trash, 'reclaim'>;
+  readonly trash: Pick<Trash, 'hint'>;
   readonly balloons: Pick<Balloons, 'adjust' | 'claimsFell'>;
 }
 
@@ -33,7 +33,7 @@ export interface SpaceNeed {
   readonly volume: VolumeRecord;
   /** The snapshot from which a rollback or a clone takes its data. */
   readonly source?: Pick<Snapshot, 'allocatedBytes'>;
-  /** Nobody has asked for it just now, so it may take at most half of the pool's free space, not counting the trash. */
+  /** Nobody has asked for it just now, so it may take at most half of the pool's free space. */
   readonly isRoutine?: boolean;
 }
 
@@ -99,7 +99,7 @@ export class SnapshotSpace {
     const { replica } = need;
     const { pool } = replica;
     const { id } = await store.diskOf(pool);
-    const claim = await this.#turns.run(id, ctx.signal, async () => this.#claim(ctx, need, await measure()));
+    const claim = await this.#turns.run(id, ctx.signal, async () => this.#claim(need, await measure()));
     const release = () => {
       claim.release();
       // A clone that has failed has no data to count, and a move has none yet.
@@ -123,20 +123,16 @@ export class SnapshotSpace {
     this.#deps.balloons.claimsFell(pool);
   }
 
-  async #claim(ctx: Ctx, need: Request, { newBytes, ...bytes }: Demand): Promise<Claim> {
-    const { store, trash } = this.#deps;
+  async #claim(need: Request, { newBytes, ...bytes }: Demand): Promise<Claim> {
+    const { store } = this.#deps;
     const { replica } = need;
     const { pool } = replica;
     const missingOn = (disk: PoolDisk) => neededBytes(need, disk, newBytes) - disk.freeBytes;
     const before = await store.diskOf(pool);
     // Counting takes time, and the last counts can only be too high.
     if (missingOn(before) > -enoughFreeBytes(before)) await store.claims.recount(pool);
-    if (need.isRoutine !== true)
-      await trash.reclaim(ctx, pool, (disk, trashBytes) =>
-        missingOn(disk) > trashBytes ? 0 : missingOn(disk),
-      );
     const disk = await store.diskOf(pool);
-    if (missingOn(disk) > 0) throw refusal(need, bytes, missingOn(disk));
+    if (missingOn(disk) > 0) throw await this.#refusal(need, bytes, missingOn(disk));
     return store.claims.add(replica, bytes);
   }
 
@@ -160,7 +156,12 @@ export class SnapshotSpace {
     await balloons.adjust(ctx, replica.pool);
     const disk = await store.diskOf(replica.pool);
     if (disk.freeBytes < leastFreeBytes(disk))
-      throw refusal(need, { sharedBytes, copyBytes: 0 }, shortfallOf(disk));
+      throw await this.#refusal(need, { sharedBytes, copyBytes: 0 }, shortfallOf(disk));
+  }
+
+  async #refusal(need: Request, bytes: ClaimedBytes, missingBytes: number): Promise<AppError> {
+    const { code, message } = refusal(need, bytes, missingBytes);
+    return new AppError(code, message + (await this.#deps.trash.hint(need.replica.pool, missingBytes)));
   }
 }
 

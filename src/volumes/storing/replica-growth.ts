@@ -45,7 +45,7 @@ export async function growReplica(ctx: Ctx, deps: ReplicaGrowthDeps, volume: Vol
 }
 
 /**
- * Extends the data to the wanted size if its file system can follow, with space from the trash if it needs some.
+ * Extends the data to the wanted size if its file system can follow.
  * @throws `invalid_argument`; what `Store.grow` throws
  */
 async function extend(
@@ -58,7 +58,7 @@ async function extend(
   await store.verify(replica);
   // Another host may grow the file system, but which one is not known yet. If it lacks the capability, it checks the size again.
   rejectExcessiveGrowth(await store.readHead(replica), wantedBytes, await grower.canGrow(fs));
-  return trash.withRoomFor(ctx, { ...replica, sizeBytes: wantedBytes }, () =>
+  return trash.withHint(ctx, { ...replica, sizeBytes: wantedBytes }, () =>
     store.grow(ctx, replica, wantedBytes),
   );
 }

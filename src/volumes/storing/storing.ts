@@ -177,7 +177,7 @@ export class Storing {
     if (!isShared(volume) && (await engine.answers(ctx))) await targets.startKeeper(ctx);
     if (records.isPoolUsed(node, replica.pool)) await store.requirePool(replica.pool);
     const format = (file: string) => fileSystems.makeBeforeFirstMount(ctx, file, optionsOf(volume));
-    const formatted = await trash.withRoomFor(ctx, replica, () => store.create(ctx, replica, format));
+    const formatted = await trash.withHint(ctx, replica, () => store.create(ctx, replica, format));
     // An earlier attempt may have recorded a file system that was deleted with its file.
     if (formatted !== volume.formatted) await records.change(ctx, volume, (now) => ({ ...now, formatted }));
   }
@@ -199,7 +199,7 @@ export class Storing {
 
   async #trashReplica(ctx: Ctx, volume: VolumeRecord): Promise<void> {
     await this.#markDeleting(ctx, volume);
-    await this.#deps.trash.put(ctx, volume);
+    await this.#deps.trash.put(volume);
   }
 
   async #deleteReplica(ctx: Ctx, volume: VolumeRecord): Promise<void> {

@@ -1,12 +1,17 @@
 /** Finds deleted volumes for users, and describes them. Answers from the cache. */
 import type { FileSystem } from '../../config/values.js';
 import { AppError } from '../../errors.js';
+import { formatSize } from '../../lib/size.js';
 import { quote } from '../../lib/text.js';
-import type { VolumeDeps } from '../deps.js';
 import type { DeletedVolume } from '../records/trash-records.js';
+import type { VolumeRecords } from '../records/volume-records.js';
 import { activeReplica, storingNode } from '../records/volume.js';
+import { describeEarlyDeletion } from './early-deletions.js';
 
-type Deps = Pick<VolumeDeps, 'node' | 'records'>;
+interface Deps {
+  readonly node: string;
+  readonly records: VolumeRecords;
+}
 
 /** A volume in the trash, as `docker openebs volume ls --deleted` shows it. */
 export interface DeletedVolumeView {
@@ -23,7 +28,7 @@ export interface DeletedVolumeView {
   readonly host: string;
   /** RFC 3339. */
   readonly deletedAt: string;
-  /** RFC 3339. It goes earlier if its pool needs the space. */
+  /** RFC 3339. It goes earlier if writes to its pool need the space. */
   readonly expiresAt: string;
 }
 
@@ -58,15 +63,34 @@ export function restoreHint(name: string, restorable: readonly DeletedVolume[]):
   const { deletedAt, expiresAt } = newest.deletion;
   const more = older.length === 0 ? '' : '. "docker openebs volume ls --deleted" also lists older ones';
   return (
-    `an earlier volume ${name} was deleted at ${deletedAt}, and can be restored until ${expiresAt} unless its pool needs the ` +
+    `an earlier volume ${name} was deleted at ${deletedAt}, and can be restored until ${expiresAt} unless writes need its ` +
     `space: docker openebs volume restore ${newest.volume.id} NEW_NAME${more}`
   );
 }
 
-/** The error for a name or ID that the trash does not have. */
-export function notInTrashError(nameOrId: string): AppError {
-  return new AppError(
-    'not_found',
-    `the trash has no volume ${quote(nameOrId)}: "docker openebs volume ls --deleted" lists those that can be restored`,
-  );
+/**
+ * Returns the end of a message about a pool that lacks `missingBytes`; empty if its disk has no trash. It recommends a purge only if
+ * that frees enough.
+ */
+export function trashHint(
+  trash: readonly { readonly allocatedBytes: number }[],
+  missingBytes: number,
+): string {
+  if (trash.length === 0) return '';
+  const bytes = trash.reduce((sum, { allocatedBytes }) => sum + allocatedBytes, 0);
+  const has = `. The trash has ${formatSize(bytes)} on that disk`;
+  if (bytes < missingBytes) return `${has}, which alone is not enough ("docker openebs volume ls --deleted")`;
+  return `${has}: list it with "docker openebs volume ls --deleted", and delete what you no longer need with "docker openebs volume rm --now ID"`;
+}
+
+/** The error for a name or ID that the trash does not have. It says so if the plugin has purged such a volume before its time. */
+export function notInTrashError({ records }: Deps, nameOrId: string): AppError {
+  const early = records.trash
+    .earlyDeletions()
+    .find(({ name, volumeId }) => [name, volumeId].includes(nameOrId));
+  const detail =
+    early === undefined
+      ? '"docker openebs volume ls --deleted" lists those that can be restored'
+      : `${describeEarlyDeletion(early)}. If it has a backup, restore that ("docker openebs backup ls")`;
+  return new AppError('not_found', `the trash has no volume ${quote(nameOrId)}: ${detail}`);
 }

@@ -5,14 +5,17 @@
  * - A purge first marks the record, which excludes a restore. Only a pool of this host that needs space does not wait for an unavailable etcd.
  * - Nobody waits for etcd while it has the turn of a volume. A pool that needs space would wait too.
  * - A purge never touches data outside of the trash, whatever the records say.
+ * - The mark says why the purge has begun. So whoever finishes it, also after a kill, reports the true reason.
  */
 import { type Ctx, withDeadline } from '../../context.js';
-import type { ReplicaKey, Store } from '../../dataplane/store/store.js';
+import type { ReplicaKey, Store, TrashedReplica } from '../../dataplane/store/store.js';
 import { failPoint } from '../../lib/fail-points.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
+import { type Deletion, records as codecs } from '../../state/records.js';
 import type { DeletedVolume } from '../records/trash-records.js';
 import type { VolumeRecords } from '../records/volume-records.js';
-import { activeReplica, isReachableFrom } from '../records/volume.js';
+import { activeReplica, isReachableFrom, replicaOf } from '../records/volume.js';
+import type { EarlyDeletions } from './early-deletions.js';
 
 /** What purges work with. */
 export interface PurgesDeps {
@@ -23,7 +26,11 @@ export interface PurgesDeps {
 }
 
 /** Purges one volume for a pool that needs space. Returns false if the data stays, so that the caller can go on with the next one. */
-export type UrgentPurge = (replica: ReplicaKey) => Promise<boolean>;
+export type UrgentPurge = (data: TrashedReplica) => Promise<boolean>;
+
+type Cause = NonNullable<Deletion['cause']>;
+
+const REQUESTED: Cause = { why: 'a user has asked for it', isEarly: false };
 
 /** How long a pool that needs space waits for etcd. */
 const MARK_MS = 1000;
@@ -35,13 +42,15 @@ export class Purges {
   /** IDs of the volumes whose data this process has purged, until their records are gone. */
   readonly stillRecorded = new Set<string>();
   readonly #deps: PurgesDeps;
+  readonly #earlyDeletions: Pick<EarlyDeletions, 'report'>;
   /** By volume ID: a purge and a restore of the same data never overlap. */
   readonly #turns = new KeyedMutex();
   /** IDs of the volumes whose purge has failed. A full pool retries often, and the log says it only once. */
   readonly #undeletable = new Set<string>();
 
-  constructor(deps: PurgesDeps) {
+  constructor(deps: PurgesDeps, earlyDeletions: Pick<EarlyDeletions, 'report'>) {
     this.#deps = deps;
+    this.#earlyDeletions = earlyDeletions;
   }
 
   /**
@@ -53,36 +62,52 @@ export class Purges {
   }
 
   /**
-   * Purges a volume unless somebody restores it first. Returns false then.
+   * Purges a volume that is due, unless somebody restores it first. Returns false then.
+   * @param why counts unless its record is marked already
    * @throws if etcd or the pool is unavailable
    */
-  async purge(ctx: Ctx, replica: ReplicaKey): Promise<boolean> {
-    return (await this.#mark(ctx, replica)) && this.#delete(ctx, replica, 'it was due');
+  async purge(ctx: Ctx, data: TrashedReplica, why: string): Promise<boolean> {
+    const cause = await this.#mark(ctx, data, { why, isEarly: false });
+    if (cause === null || !(await this.#delete(ctx, data))) return false;
+    await this.#finish(ctx, data, cause);
+    return true;
   }
 
-  /** Begins a series of purges for a pool that needs space. An unavailable etcd delays the series only once. */
-  urgently(ctx: Ctx): UrgentPurge {
+  /** Begins a series of purges for writes that need space. An unavailable etcd delays the series only once. */
+  urgently(ctx: Ctx, why: string): UrgentPurge {
+    const early: Cause = { why, isEarly: true };
     let hasEtcd = true;
     const mark = async (replica: ReplicaKey) => {
       try {
-        if (hasEtcd) return await this.#mark(withDeadline(ctx, MARK_MS), replica);
+        if (hasEtcd) return await this.#mark(withDeadline(ctx, MARK_MS), replica, early);
       } catch {
         hasEtcd = false;
       }
       // In a shared pool, a host that still has etcd may be restoring the volume.
-      return !this.#deps.isSharedPool(replica.pool);
+      return this.#deps.isSharedPool(replica.pool) ? null : early;
     };
-    return async (replica) => {
-      const wasRestorable = this.#deps.records.trash.get(replica.volumeId)?.deletion.isPurging === false;
-      if (!(await mark(replica))) return false;
+    return async (data) => {
+      const wasRestorable = this.#deps.records.trash.get(data.volumeId)?.deletion.isPurging === false;
+      const cause = await mark(data);
+      if (cause === null) return false;
       try {
-        return await this.#delete(ctx, replica, 'its pool needs the space');
+        if (!(await this.#delete(ctx, data))) return false;
       } catch (err) {
-        this.#logFailure(ctx, replica, err);
-        if (wasRestorable) await this.#unmark(ctx, replica).catch(() => undefined);
+        this.#logFailure(ctx, data, err);
+        if (wasRestorable) await this.#unmark(ctx, data).catch(() => undefined);
         return false;
       }
+      // A writer waits for the space, and this takes long on a busy disk. It also outlasts the call that has needed the space.
+      void this.#finish({ ...ctx, signal: new AbortController().signal }, data, cause);
+      return true;
     };
+  }
+
+  /** Reports the purge of a volume whose data is gone, if its mark says that it was early. Call it before the record goes. */
+  async reportInterrupted(ctx: Ctx, { volume, deletion }: DeletedVolume): Promise<void> {
+    if (deletion.cause?.isEarly !== true) return;
+    const data = { ...replicaOf(volume), allocatedBytes: deletion.allocatedBytes };
+    await this.#report(ctx, data, volume.name, deletion.cause.why);
   }
 
   /** Returns the IDs of the volumes that exist according to the cache. What the trash has of them is about to leave it. */
@@ -97,18 +122,19 @@ export class Purges {
   }
 
   /**
-   * Makes sure that nobody restores the data. Returns false if somebody was faster.
+   * Makes sure that nobody restores the data. Returns the cause of the first mark, or null if a restore was faster.
    * @throws if etcd is unavailable
    */
-  async #mark(ctx: Ctx, replica: ReplicaKey): Promise<boolean> {
+  async #mark(ctx: Ctx, replica: ReplicaKey, cause: Cause): Promise<Cause | null> {
     const { trash } = this.#deps.records;
     for (let attempt = 0; attempt < MARK_ATTEMPTS; attempt++) {
       const known = await trash.fetch(ctx, replica.volumeId);
-      if (known !== null && (known.deletion.isPurging || !this.describes(known, replica))) return true;
-      const marking = known ? trash.markPurging(ctx, known) : trash.drop(ctx, replica.volumeId, null);
-      if (await marking) return true;
+      if (known?.deletion.isPurging === true) return known.deletion.cause ?? REQUESTED;
+      if (known !== null && !this.describes(known, replica)) return cause;
+      const marking = known ? trash.markPurging(ctx, known, cause) : trash.drop(ctx, replica.volumeId, null);
+      if (await marking) return cause;
     }
-    return false;
+    return null;
   }
 
   /** Allows the restore of data that has survived a purge. Otherwise a pool that is read-only for a while would lose its whole trash. */
@@ -116,26 +142,48 @@ export class Purges {
     const { records, store } = this.#deps;
     const known = records.trash.get(replica.volumeId);
     if (known?.deletion.isPurging !== true || (await store.findInTrash(replica))?.hasData !== true) return;
-    const deletion = { ...known.deletion, isPurging: false };
+    const deletion = { ...known.deletion, isPurging: false, cause: undefined };
     await records.trash.write(withDeadline(ctx, MARK_MS), known, known.volume, deletion);
   }
 
   /** Returns false if the volume exists again. */
-  async #delete(ctx: Ctx, replica: ReplicaKey, why: string): Promise<boolean> {
-    const { records, store } = this.#deps;
-    const { volumeId, pool } = replica;
+  async #delete(ctx: Ctx, replica: ReplicaKey): Promise<boolean> {
+    const { volumeId } = replica;
     await failPoint('before purge');
     const isDeleted = await this.#turns.run(volumeId, ctx.signal, async () => {
       if (this.wantedIds().has(volumeId)) return false;
-      await store.purge(replica);
+      await this.#deps.store.purge(replica);
       return true;
     });
-    if (!isDeleted) return false;
-    await failPoint('after purge');
-    const known = records.trash.get(volumeId);
-    ctx.log.info({ volume: known?.volume.name, volumeId, pool, why }, 'purged a volume from the trash');
-    if (known !== null && this.describes(known, replica)) await this.#dropRecord(ctx, known);
-    return true;
+    if (isDeleted) await failPoint('after purge');
+    return isDeleted;
+  }
+
+  /** Reports a purge, and removes the record. Never rejects. */
+  async #finish(ctx: Ctx, data: TrashedReplica, { why, isEarly }: Cause): Promise<void> {
+    const { volumeId, pool, location, label } = data;
+    const known = this.#deps.records.trash.get(volumeId);
+    const volume = known?.volume ?? codecs.volume.decodeOrNull({ key: location, value: label ?? '' });
+    const name = volume?.name ?? volumeId;
+    ctx.log[isEarly ? 'warn' : 'info'](
+      { volume: name, volumeId, pool, why },
+      'purged a volume from the trash',
+    );
+    // The volume itself can still be restored: this was a copy of it.
+    if (known !== null && !this.describes(known, data)) return;
+    if (isEarly) await this.#report(ctx, data, name, why);
+    if (known !== null) await this.#dropRecord(ctx, known);
+  }
+
+  #report(
+    ctx: Ctx,
+    { volumeId, pool, allocatedBytes }: Pick<TrashedReplica, 'volumeId' | 'pool' | 'allocatedBytes'>,
+    name: string,
+    why: string,
+  ): Promise<void> {
+    const { node, records } = this.#deps;
+    const [host, purgedAt] = [records.nodeName(node), new Date().toISOString()];
+    return this.#earlyDeletions.report(ctx, { volumeId, name, pool, host, allocatedBytes, purgedAt, why });
   }
 
   /** An unmarked record means that etcd is unavailable. tidying.ts removes what stays. */

@@ -102,8 +102,9 @@ export class Tidying {
     if (data === null) return;
     if (!this.#isDue(data)) return this.#record(ctx, data);
     const before = await store.diskOf(data.pool);
+    const why = data.hasData ? 'its time was over' : 'its data was missing';
     // Otherwise the pool would purge the next volume for space that is about to return.
-    if (await purges.purge(ctx, data))
+    if (await purges.purge(ctx, data, why))
       await store.awaitRelease(ctx, data.pool, { before, purgedBytes: data.allocatedBytes });
   }
 
@@ -126,8 +127,9 @@ export class Tidying {
     const isObsolete = this.#isOwn(known)
       ? await this.#isGone(known)
       : !records.isOfCluster(controllerOf(volume) ?? '') && Date.parse(deletion.expiresAt) <= Date.now();
-    if (isObsolete && (await records.trash.drop(ctx, volume.id, known)))
-      purges.stillRecorded.delete(volume.id);
+    if (!isObsolete) return;
+    await purges.reportInterrupted(ctx, known);
+    if (await records.trash.drop(ctx, volume.id, known)) purges.stillRecorded.delete(volume.id);
   }
 
   async #isGone(known: DeletedVolume): Promise<boolean> {

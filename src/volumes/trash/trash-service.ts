@@ -8,7 +8,7 @@
 import { type Ctx, withDeadline } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { sleep } from '../../lib/sleep.js';
-import type { VolumeRecord } from '../../state/records.js';
+import type { EarlyDeletion, VolumeRecord } from '../../state/records.js';
 import type { ServiceDeps } from '../service-deps.js';
 import { isUnavailable } from '../records/liveness.js';
 import type { DeletedVolume } from '../records/trash-records.js';
@@ -32,6 +32,7 @@ import {
   restorableVolumes,
   viewDeleted,
 } from './deleted-volumes.js';
+import { describeEarlyDeletion } from './early-deletions.js';
 
 const COMMAND_MS = 50_000;
 const POLL_MS = 25;
@@ -43,6 +44,8 @@ export interface RestoredVolume {
   readonly restored: DeletedVolumeView;
   /** Volumes with the same former name that are still in the trash. */
   readonly others: readonly DeletedVolumeView[];
+  /** Describes a volume with the same former name that the plugin has purged since this one was removed. */
+  readonly purged?: string | undefined;
 }
 
 /** Lists, restores and purges deleted volumes. */
@@ -58,6 +61,11 @@ export class TrashService {
     return restorableVolumes(this.#deps).map((deleted) => viewDeleted(this.#deps, deleted));
   }
 
+  /** Lists the volumes that the plugin has purged before their time, the most recently purged first. */
+  earlyDeletions(): EarlyDeletion[] {
+    return this.#deps.records.trash.earlyDeletions();
+  }
+
   /**
    * Restores a deleted volume; of several with one name, the most recently deleted.
    * @throws `not_found`; `conflict` if the name is taken; `unavailable` if the host with the data is
@@ -71,7 +79,7 @@ export class TrashService {
     // The volume that the user means has not arrived in the trash yet.
     if (current?.status === 'removing') throw removalPending(this.#deps, current);
     const [deleted, ...others] = findDeleted(this.#deps, nameOrId);
-    if (deleted === undefined) throw notInTrashError(nameOrId);
+    if (deleted === undefined) throw notInTrashError(this.#deps, nameOrId);
     const name = newName ?? deleted.volume.name;
     await this.#rejectIfHidden(ctx, deleted, name);
     await work.locks.run(ctx, name, async () => {
@@ -79,7 +87,11 @@ export class TrashService {
     });
     ctx.log.info({ volume: name, formerName: deleted.volume.name }, 'volume restored');
     const view = (one: DeletedVolume) => viewDeleted(this.#deps, one);
-    return { name, restored: view(deleted), others: others.map(view) };
+    const early = this.earlyDeletions().find(
+      (one) => one.name === nameOrId && one.purgedAt > deleted.deletion.deletedAt,
+    );
+    const purged = early && describeEarlyDeletion(early);
+    return { name, restored: view(deleted), others: others.map(view), purged };
   }
 
   /**
@@ -181,7 +193,7 @@ export class TrashService {
     }
     await records.rejectDuringTeardown(ctx, name);
     const deleted = await records.trash.fetch(ctx, id);
-    throw deleted?.deletion.isPurging === false ? recordsChangedError(name) : notInTrashError(id);
+    throw deleted?.deletion.isPurging === false ? recordsChangedError(name) : notInTrashError(this.#deps, id);
   }
 
   async #waitUntilRestored(ctx: Ctx, restored: VolumeRecord): Promise<void> {

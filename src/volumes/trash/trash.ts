@@ -1,12 +1,14 @@
 /**
- * The trash of this host: takes removed volumes, and gives their space back when a pool needs it. storing/plan.ts says when a volume
+ * The trash of this host: takes removed volumes, and gives their space back when writes need it. storing/plan.ts says when a volume
  * moves into the trash and out of it.
  *
- * INVARIANT: the pools say what is in the trash, and the records follow them (tidying.ts). So space can be reclaimed without etcd.
+ * INVARIANTS
+ * - The pools say what is in the trash, and the records follow them (tidying.ts). So space can be reclaimed without etcd.
+ * - Only a write takes space from the trash (`Demand`). A command that lacks room fails, and names the trash (`hint`).
  */
 import { type Ctx, withDeadline } from '../../context.js';
 import type { HostPaths } from '../../dataplane/host-paths.js';
-import { type PoolDisk, reserveOf, shortfallOf } from '../../dataplane/store/pool-space.js';
+import { type PoolDisk, reserveOf } from '../../dataplane/store/pool-space.js';
 import type { PoolScope, Replica, ReplicaKey, TrashedReplica } from '../../dataplane/store/store.js';
 import { AppError, hasCode } from '../../errors.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
@@ -14,48 +16,51 @@ import { unlessAborted } from '../../lib/sleep.js';
 import { records as codecs, type VolumeRecord } from '../../state/records.js';
 import type { DeletedVolume } from '../records/trash-records.js';
 import { isShared, isStoredOn, replicaOf } from '../records/volume.js';
+import { RecentWrites } from '../space/recent-writes.js';
 import { isDuplicateNode } from '../volume-errors.js';
+import { trashHint } from './deleted-volumes.js';
+import { chooseForPurge, type Demand, demandOfDisk, unwrittenBytes } from './demand.js';
+import { EarlyDeletions } from './early-deletions.js';
 import { Expiry } from './expiry.js';
-import { Purges, type PurgesDeps, type UrgentPurge } from './purges.js';
+import { Purges, type PurgesDeps } from './purges.js';
 import { deletionOf, Tidying } from './tidying.js';
 
 /** What the trash works with. */
 export interface TrashDeps extends PurgesDeps {
-  readonly paths: Pick<HostPaths, 'view' | 'trashAges'>;
+  readonly paths: Pick<HostPaths, 'view' | 'trashAges' | 'earlyDeletions'>;
   /** TRASH_KEEP. */
   readonly trashKeepMs: number;
   readonly duplicate?: { readonly host: string | null };
   readonly isBeingTakenDown?: () => boolean;
 }
 
-/** Returns how many more free bytes a disk needs, if the trash occupies `trashBytes` of it. Nothing is purged for 0 or less. */
-export type Demand = (disk: PoolDisk, trashBytes: number) => number;
-
 const TIDY_MS = 60_000;
-/** What the pool needs for a replica besides its data. */
-const REPLICA_OVERHEAD = { bytes: 2 ** 20, files: 8 };
-/** A purge frees at least a directory and a backing file. */
-const FREED_FILES = 2;
+/** Covers three measurements of a shared pool on an idle host. */
+const WRITES_MS = 150_000;
 /** A fast writer always needs more. After this many rounds the caller goes on, because the balloons must not wait for it. */
 const ROUNDS = 2;
 
 /** The trash of all pools of this host. */
 export class Trash {
+  readonly earlyDeletions: EarlyDeletions;
   readonly #deps: TrashDeps;
   readonly #expiry: Expiry;
   readonly #purges: Purges;
   readonly #tidying: Tidying;
   /** By disk ID: two callers that need the same space do not both purge for it. */
   readonly #purgeTurns = new KeyedMutex();
-  /** By disk ID: no thick replica takes the space that was freed for another one. */
+  /** By disk ID: two thick replicas do not both count on the same free space. */
   readonly #thickTurns = new KeyedMutex();
+  /** By disk ID. */
+  readonly #writes = new RecentWrites(WRITES_MS);
   #pools = new Set<string>();
 
   constructor(deps: TrashDeps) {
     const { node, paths, records, store } = deps;
     this.#deps = deps;
     this.#expiry = new Expiry(deps.trashKeepMs, paths.view(paths.trashAges));
-    this.#purges = new Purges(deps);
+    this.earlyDeletions = new EarlyDeletions(records.trash, paths.view(paths.earlyDeletions));
+    this.#purges = new Purges(deps, this.earlyDeletions);
     this.#tidying = new Tidying({ node, records, store, purges: this.#purges, expiry: this.#expiry });
   }
 
@@ -64,43 +69,21 @@ export class Trash {
     return this.#pools;
   }
 
-  /** Returns how much space `reclaim` could free on the disk of a pool. */
-  async bytesOnDiskOf(pool: string): Promise<number> {
-    return (await this.#trashOnDiskOf(pool)).reduce((sum, { allocatedBytes }) => sum + allocatedBytes, 0);
+  /** Returns the end of a message about a pool that lacks `missingBytes`: what its trash has. Empty if it has nothing. Never rejects. */
+  async hint(pool: string, missingBytes: number): Promise<string> {
+    return trashHint(await this.#trashOnDiskOf(pool).catch(() => []), missingBytes);
   }
 
   /**
-   * Moves the data of a volume into the trash. If its pool is too full even for that, it purges the oldest volumes, and deletes the
-   * data only when the trash is empty.
-   * @throws `no_space` if the trash has volumes that cannot be purged, or if the pool is shared
+   * Moves the data of a volume into the trash.
+   * @throws `no_space` if its pool is too full even for that
    */
-  async put(ctx: Ctx, volume: VolumeRecord): Promise<void> {
-    const replica = replicaOf(volume);
-    const { pool } = replica;
+  async put(volume: VolumeRecord): Promise<void> {
+    const { pool } = replicaOf(volume);
     if (!isShared(volume)) this.#pools.add(pool);
     if (await this.#tryPut(volume)) return;
-    const { store } = this.#deps;
-    const purge = this.#purges.urgently(ctx);
-    for (const data of await this.#trashOnDiskOf(pool)) {
-      const before = await store.diskOf(pool);
-      if (!(await purge(data))) continue;
-      await store.awaitRelease(ctx, pool, { before, purgedBytes: data.allocatedBytes });
-      if (await this.#tryPut(volume)) return;
-    }
-    // Other users of a shared pool can fill it at any time, and free it again.
-    if (isShared(volume)) {
-      const text = `volume ${volume.name} waits for its move to the trash, because pool ${pool} is full: free some space there, or delete it for good with "docker openebs volume rm --now ${volume.name}"`;
-      throw new AppError('no_space', text);
-    }
-    if ((await this.#trashOnDiskOf(pool)).length > 0) {
-      const text = `volume ${volume.name} cannot move to the trash, because pool ${pool} is full: free some space on its disk`;
-      throw new AppError('no_space', text);
-    }
-    ctx.log.warn(
-      { volume: volume.name, pool },
-      'deleting the volume for good: its pool is too full for a trash',
-    );
-    await store.delete(replica);
+    const text = `volume ${volume.name} waits for its move to the trash, because pool ${pool} is full: free some space there, or delete it for good with "docker openebs volume rm --now ${volume.name}"`;
+    throw new AppError('no_space', text);
   }
 
   /** Returns false if the pool is too full. */
@@ -138,55 +121,42 @@ export class Trash {
   }
 
   /**
-   * Creates or extends a replica with `work`, which may run more than once, and purges as much as that needs. Purges nothing if even the
-   * whole trash is too small.
+   * Creates or extends a replica with `work`. If the pool lacks room for that, the error names the trash.
    * @param replica with the size that it gets
    */
-  async withRoomFor<T>(ctx: Ctx, replica: Replica, work: () => Promise<T>): Promise<T> {
-    if (!replica.isThick) return this.#runWithRoom(ctx, replica, work);
+  async withHint<T>(ctx: Ctx, replica: Replica, work: () => Promise<T>): Promise<T> {
+    const { store } = this.#deps;
+    const { pool, isThick, sizeBytes } = replica;
     // `work` explains a pool that cannot be read.
-    const disk = await this.#deps.store.diskOf(replica.pool).catch(() => null);
-    return this.#thickTurns.run(disk?.id ?? replica.pool, ctx.signal, () =>
-      this.#runWithRoom(ctx, replica, work),
-    );
-  }
-
-  async #runWithRoom<T>(ctx: Ctx, replica: Replica, work: () => Promise<T>): Promise<T> {
-    await this.#makeRoom(ctx, replica);
-    for (;;) {
-      try {
-        return await work();
-      } catch (reason) {
-        // A container or another program may have taken the space meanwhile.
-        if (!hasCode(reason, 'no_space') || !(await this.#makeRoom(ctx, replica))) throw reason;
-      }
+    const turn = isThick ? ((await store.diskOf(pool).catch(() => null))?.id ?? pool) : null;
+    try {
+      return await (turn === null ? work() : this.#thickTurns.run(turn, ctx.signal, work));
+    } catch (cause) {
+      if (!hasCode(cause, 'no_space')) throw cause;
+      const disk = await store.diskOf(pool);
+      const bytes = isThick ? sizeBytes - ((await store.usage(replica))?.allocatedBytes ?? 0) : 0;
+      const hint = await this.hint(pool, reserveOf(disk) + bytes - disk.freeBytes);
+      throw new AppError('no_space', cause.message + hint, { cause });
     }
   }
 
-  /** Returns true if it has freed space. */
-  async #makeRoom(ctx: Ctx, replica: Replica): Promise<boolean> {
-    const bytes = replica.isThick ? await this.#unallocatedBytes(replica) : 0;
-    return this.reclaim(ctx, replica.pool, (disk, trashBytes) => {
-      const missingBytes = reserveOf(disk) + bytes + REPLICA_OVERHEAD.bytes - disk.freeBytes;
-      if (missingBytes > trashBytes) return 0;
-      return (disk.freeFiles ?? Infinity) < REPLICA_OVERHEAD.files ? Math.max(1, missingBytes) : missingBytes;
-    });
-  }
-
-  /** An attempt that was interrupted may already have taken the space. */
-  async #unallocatedBytes(replica: Replica): Promise<number> {
-    const usage = await this.#deps.store.usage(replica);
-    return Math.max(0, replica.sizeBytes - (usage?.allocatedBytes ?? 0));
+  /**
+   * Purges for the writers that no balloon holds back, if the disk of a pool is full or about to be. Call it with each regular measurement
+   * of the disk. Returns true if it has freed space. Never rejects.
+   */
+  async relieve(ctx: Ctx, pool: string, disk: PoolDisk): Promise<boolean> {
+    const demand = demandOfDisk(pool, this.#writes.note(disk.id, disk.sizeBytes - unwrittenBytes(disk)));
+    return demand.bytesOn(disk, Infinity) > 0 && this.reclaim(ctx, pool, demand);
   }
 
   /**
-   * Purges the oldest volumes on the disk of a pool while `demand` asks for more. Returns true if it has freed space. Never throws:
-   * the caller finds out by itself that the pool is full or has failed.
+   * Purges as many volumes on the disk of a pool as `demand` needs. Returns true if it has freed space. Never throws: the caller finds
+   * out by itself that the pool is full or has failed.
    */
   async reclaim(ctx: Ctx, pool: string, demand: Demand): Promise<boolean> {
     try {
       const disk = await this.#deps.store.diskOf(pool);
-      if (demand(disk, Infinity) <= 0) return false;
+      if (demand.bytesOn(disk, Infinity) <= 0) return false;
       const purging = this.#purgeTurns.run(disk.id, ctx.signal, () => this.#reclaim(ctx, pool, demand));
       return await unlessAborted(purging, ctx.signal);
     } catch (err) {
@@ -196,38 +166,27 @@ export class Trash {
   }
 
   async #reclaim(ctx: Ctx, pool: string, demand: Demand): Promise<boolean> {
-    const queue = await this.#trashOnDiskOf(pool);
-    const purge = this.#purges.urgently(ctx);
-    let hasFreed = false;
-    for (let round = 1; queue.length > 0; round++) {
-      const disk = await this.#deps.store.diskOf(pool);
+    const { store } = this.#deps;
+    const left = new Set(await this.#trashOnDiskOf(pool));
+    const purge = this.#purges.urgently(ctx, demand.why);
+    let rounds = 0;
+    while (left.size > 0 && !ctx.signal.aborted) {
+      const before = await store.diskOf(pool);
       // ext4 shows no free space until it has the blocks for root back, so a round can end without a visible gain.
-      if (round > ROUNDS && disk.freeBytes > 0) break;
-      if (!(await this.#purgeOldest(ctx, { pool, disk, demand, queue, purge }))) break;
-      hasFreed = true;
+      if (rounds >= ROUNDS && before.freeBytes > 0) break;
+      const chosen = chooseForPurge([...left], demand.bytesOn(before, bytesOf([...left])));
+      if (chosen.length === 0) break;
+      const purged: TrashedReplica[] = [];
+      for (const data of chosen) {
+        left.delete(data);
+        if (await purge(data)) purged.push(data);
+      }
+      if (purged.length === 0) continue;
+      // To wait after each volume would be too slow for a trash of many small ones.
+      await store.awaitRelease(ctx, pool, { before, purgedBytes: bytesOf(purged) });
+      rounds += 1;
     }
-    return hasFreed;
-  }
-
-  /**
-   * Purges until the sizes of the purged volumes cover the demand, and then waits once for the disk to count them. To measure after each
-   * one would be too slow for a trash of many small volumes. Returns false if it has purged nothing.
-   */
-  async #purgeOldest(ctx: Ctx, { pool, disk, demand, queue, purge }: Round): Promise<boolean> {
-    let trashBytes = queue.reduce((sum, { allocatedBytes }) => sum + allocatedBytes, 0);
-    let expected = disk;
-    while (!ctx.signal.aborted && demand(expected, trashBytes) > 0) {
-      const data = queue.shift();
-      if (data === undefined) break;
-      trashBytes -= data.allocatedBytes;
-      if (await purge(data)) expected = afterPurge(expected, data);
-    }
-    if (expected === disk) return false;
-    await this.#deps.store.awaitRelease(ctx, pool, {
-      before: disk,
-      purgedBytes: expected.freeBytes - disk.freeBytes,
-    });
-    return true;
+    return rounds > 0;
   }
 
   /** The oldest comes first. Several pools can share one disk. */
@@ -259,23 +218,16 @@ export class Trash {
     const stored = await store.listTrash(scope);
     const pools = new Set(stored.map(({ pool }) => pool));
     this.#pools = new Set([...pools].filter((pool) => !isSharedPool(pool)));
-    for (const pool of pools) await this.reclaim(ctx, pool, shortfallOf);
+    // What is due goes first, because its space may be enough.
     if (records.current) await this.#tidying.run(ctx, stored, scope);
+    for (const pool of pools) {
+      const disk = await store.diskOf(pool).catch(() => null);
+      if (disk !== null) await this.relieve(ctx, pool, disk);
+    }
+    void this.earlyDeletions.deliver();
   }
 }
 
-/** One round of purges for a disk that needs space. */
-interface Round {
-  readonly pool: string;
-  /** As it was measured before the round. */
-  readonly disk: PoolDisk;
-  readonly demand: Demand;
-  /** What the trash has on that disk, the oldest first. The round removes what it has tried to purge. */
-  readonly queue: TrashedReplica[];
-  readonly purge: UrgentPurge;
-}
-
-function afterPurge(disk: PoolDisk, { allocatedBytes }: TrashedReplica): PoolDisk {
-  const freeFiles = (disk.freeFiles ?? Infinity) + FREED_FILES;
-  return { ...disk, freeBytes: disk.freeBytes + allocatedBytes, freeFiles };
+function bytesOf(trash: readonly TrashedReplica[]): number {
+  return trash.reduce((sum, { allocatedBytes }) => sum + allocatedBytes, 0);
 }

@@ -63,26 +63,31 @@ test('a host brings its trash into the cluster that it joins', async () => {
   await expectRestorable(first);
 });
 
-test('another host gets the space of the trash of all pools on a disk, for a thick volume and for writes', async () => {
-  await home.shellOk(`cd /var/lib; truncate -s 1G disk.img; mkfs.ext4 -q disk.img; mkdir disk; mount -o loop disk.img disk
+test('the writes of another host get the space of the trash of all pools on a disk, but a thick volume does not', async () => {
+  await home.shellOk(`cd /var/lib; truncate -s 2G disk.img; mkfs.ext4 -q disk.img; mkdir disk; mount -o loop disk.img disk
     for pool in old new; do mkdir disk/$pool ${POOLS}/$pool; mount --bind disk/$pool ${POOLS}/$pool; done`);
   for (const name of ['oldest', 'newer'])
-    await createVolume(home, name, { pool: 'old', size: '300M', provision: 'thick' });
+    await createVolume(home, name, { pool: 'old', size: '650M', provision: 'thick' });
   await waitFor(
     'the other host knows that the disk is almost full',
     async () => {
       const { nodes } = JSON.parse(await command(first, 'node ls --format json')) as NodesMessage;
-      return nodes.some(({ pools }) => (pools['new']?.freeBytes ?? Infinity) < 400 * 2 ** 20);
+      return nodes.some(({ pools }) => (pools['new']?.freeBytes ?? Infinity) < 700 * 2 ** 20);
     },
     { timeoutMs: LONG_WAIT_MS, everyMs: 2000 },
   );
   await first.ok('volume', 'rm', 'oldest', 'newer');
-  await createVolume(first, 'thick', { pool: 'new', size: '300M', provision: 'thick', node: 'home' });
-  await untilDeleted(first, 'newer', 'db');
+  const thick = { pool: 'new', size: '800M', provision: 'thick', node: 'home' };
+  await expect(createVolume(first, 'thick', thick)).rejects.toThrow('volume rm --now ID');
   await createVolume(first, 'thin', { pool: 'new', node: 'home' });
-  await runOn(first, 'thin', 'dd if=/dev/zero of=/data/big bs=1M count=250 conv=fsync');
+  await runOn(first, 'thin', 'echo small > /data/note');
+  expect(await deletedNames(first)).toHaveLength(3);
+  await runOn(first, 'thin', 'dd if=/dev/zero of=/data/big bs=1M count=1300 conv=fsync');
   await untilDeleted(first, 'db');
-  await command(first, 'volume rm --now thick thin');
+  await waitFor('the other host reports the purges', async () =>
+    (await openebs(first, 'status')).stdout.includes('host home purged'),
+  );
+  await command(first, 'volume rm --now thin');
 });
 
 test('the trash survives the restore of a backup, and a recovery', async () => {

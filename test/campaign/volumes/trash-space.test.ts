@@ -1,8 +1,10 @@
-/** No create and no write fails because of the trash, whatever takes the space of a pool. */
+/** The trash keeps its space until writes need it, and no write fails because of it. */
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
+import { openebs, openebsOk, withCli } from '../../support/cli.js';
+import { waitFor } from '../../support/exec.js';
 import type { LabHost } from '../../support/lab.js';
-import { cleanUp, createVolume, runOn, startProductHost } from '../../support/product.js';
-import { deletedNames, emptyTrash, untilDeleted } from '../../support/trash.js';
+import { cleanUp, createVolume, runOn, startIdle, startProductHost } from '../../support/product.js';
+import { deletedNames, deletedVolumes, emptyTrash, untilDeleted } from '../../support/trash.js';
 
 const POOLS = '/var/lib/openebs/pools';
 
@@ -10,7 +12,7 @@ let host: LabHost;
 let pools = 0;
 
 beforeAll(async () => {
-  host = await startProductHost({ name: 'trash-space' });
+  host = await startProductHost({ name: 'trash-space', bootScript: withCli() });
 });
 
 afterEach(async () => {
@@ -20,11 +22,11 @@ afterEach(async () => {
 
 afterAll(() => host.close());
 
-/** Returns the name of a new pool on a disk of 1 GiB. */
-async function newPool(fs: string, mkfsOptions = ''): Promise<string> {
+/** Returns the name of a new pool on a disk of its own. */
+async function newPool(fs: string, size = '1G'): Promise<string> {
   const pool = `${fs}-${String(++pools)}`;
   const image = `/var/lib/${pool}.img`;
-  await host.shellOk(`truncate -s 1G ${image} && mkfs.${fs} -q ${mkfsOptions} ${image} >/dev/null
+  await host.shellOk(`truncate -s ${size} ${image} && mkfs.${fs} -q ${image} >/dev/null
     mkdir ${POOLS}/${pool} && mount -o loop,discard ${image} ${POOLS}/${pool}`);
   return pool;
 }
@@ -43,45 +45,56 @@ async function fillTrash(pool: string, size: string, ...names: string[]): Promis
 
 const write = (mib: number) => `dd if=/dev/zero of=/data/big bs=1M count=${String(mib)} conv=fsync`;
 
-test.each(['ext4', 'xfs', 'btrfs'])(
-  'a pool on %s purges the oldest volume for a thick one, and the next for writes',
-  async (fs) => {
-    const pool = await newPool(fs);
-    await fillTrash(pool, '280M', 'oldest', 'newer');
-    await expect(createThick(pool, 'huge', '2G')).rejects.toThrow('available');
-    expect(await deletedNames(host)).toEqual(['newer', 'oldest']);
-    await createThick(pool, 'thick', '350M');
-    await untilDeleted(host, 'newer');
-    await createVolume(host, 'thin', { pool });
-    await runOn(host, 'thin', write(220));
-    await untilDeleted(host);
-  },
-);
-
-test('each of several thick volumes that are created at once gets its space', async () => {
-  const pool = await newPool('ext4');
-  await fillTrash(pool, '220M', 'one', 'two', 'three');
-  await Promise.all(['aa', 'bb', 'cc'].map((name) => createThick(pool, name, '200M')));
+test('a removed volume stays beside idle volumes, and while their writes fit', async () => {
+  await openebsOk(host, 'pool create small --size 2G');
+  for (const name of ['other', 'db', 'new']) await createVolume(host, name, { pool: 'small' });
+  await startIdle(host, 'idle', 'other');
+  await runOn(host, 'db', `${write(500)}; echo kept > /data/note`);
+  await host.ok('volume', 'rm', 'db');
+  await runOn(host, 'new', write(300));
+  await openebsOk(host, 'volume restore db');
+  expect(await runOn(host, 'db', 'cat /data/note')).toBe('kept');
 });
 
 test.each(['ext4', 'xfs', 'btrfs'])(
-  'a volume is created in a pool on %s that another program has filled',
+  'a pool on %s refuses a thick volume, purges the oldest volume for a fast writer, and reports that',
   async (fs) => {
-    const pool = await newPool(fs);
-    await fillTrash(pool, '280M', 'oldest', 'newer');
-    // All at once, so that the plugin cannot make room before. It also takes most of what ext4 keeps for root.
-    await host.shellOk(`cd ${POOLS}/${pool}
-    fallocate -l $(( $(stat -f -c '%a * %S' .) + ${fs === 'ext4' ? '40' : '-4'} * 1048576 )) foreign`);
-    await createVolume(host, 'new', { pool, size: '100M' });
-    await runOn(host, 'new', write(20));
-    await untilDeleted(host, 'newer');
+    const pool = await newPool(fs, '2G');
+    await fillTrash(pool, '700M', `oldest-${fs}`, 'newer');
+    await expect(createThick(pool, 'thick', '600M')).rejects.toThrow('volume rm --now ID');
+    await createVolume(host, 'thin', { pool });
+    await startIdle(host, 'idle', 'thin');
+    expect(await deletedNames(host)).toEqual(['newer', `oldest-${fs}`]);
+    await runOn(host, 'thin', write(500));
+    expect(await deletedNames(host)).not.toContain(`oldest-${fs}`);
+    const why = `pool ${pool} was running out of space during writes to thin`;
+    await waitFor('the purge is reported', async () => {
+      expect((await openebs(host, 'status')).stdout).toContain(why);
+      expect(await openebsOk(host, 'events --since 10m --action purge')).toContain(`oldest-${fs}`);
+      return true;
+    });
+    expect((await openebs(host, `volume restore oldest-${fs}`)).stderr).toContain(why);
   },
 );
 
-test('a volume is created in a pool whose last inodes the trash has', async () => {
-  const pool = await newPool('ext4', '-N 128');
-  await fillTrash(pool, '64M', 'one', 'two', 'three');
-  await host.shellOk(`cd ${POOLS}/${pool}; n=0; while touch foreign-$n; do n=$((n + 1)); done`);
+test('a create in a full pool names the trash, and works after its advice was followed', async () => {
+  const pool = await newPool('xfs');
+  await fillTrash(pool, '280M', 'oldest', 'newer');
+  await host.shellOk(`cd ${POOLS}/${pool}
+    fallocate -l $(( $(stat -f -c '%a * %S' .) - 100 * 1048576 )) foreign`);
+  await expect(createVolume(host, 'new', { pool, size: '100M' })).rejects.toThrow('volume rm --now ID');
+  const [newer] = await deletedVolumes(host);
+  await openebsOk(host, `volume rm --now ${newer?.id ?? ''}`);
   await createVolume(host, 'new', { pool, size: '100M' });
-  await runOn(host, 'new', write(1));
+  await runOn(host, 'new', write(20));
+  expect(await deletedNames(host)).toEqual(['oldest']);
+});
+
+test.each(['ext4', 'xfs', 'btrfs'])('a disk with %s that another program has filled purges', async (fs) => {
+  const pool = await newPool(fs);
+  await fillTrash(pool, '280M', 'oldest', 'newer');
+  // All at once, so that the plugin cannot make room before. It also takes most of what ext4 keeps for root.
+  await host.shellOk(`cd ${POOLS}/${pool}
+    fallocate -l $(( $(stat -f -c '%a * %S' .) + ${fs === 'ext4' ? '40' : '-4'} * 1048576 )) foreign`);
+  await untilDeleted(host, 'newer');
 });

@@ -249,7 +249,7 @@ it('moves and purges volumes of hosts without a question to the pool', async () 
   expect(await cluster.move()).toMatchObject({ state: 'succeeded' });
   await cluster.on('two', async ({ trash, trashService }) => {
     await trashService.remove(ctx, 'db', { now: true });
-    await trash.bytesOnDiskOf('default');
+    await trash.hint('default', 1);
     await trash.tidy(ctx, 'host');
   });
   expect(away).not.toHaveBeenCalled();

@@ -218,7 +218,10 @@ it.each([
 
 it('is purged for space only by a host that has etcd, because another one may be restoring it', async () => {
   await remove('one');
-  const reclaim = (node: Node) => cluster.on(node, ({ trash }) => trash.reclaim(ctx, SHARED_POOL, () => GIB));
+  const reclaim = (node: Node) =>
+    cluster.on(node, ({ trash }) =>
+      trash.reclaim(ctx, SHARED_POOL, { bytesOn: () => GIB, why: 'it is full' }),
+    );
   cluster.hosts.one.stateAway = true;
   expect([await reclaim('one'), await reclaim('two')]).toEqual([false, true]);
 });

@@ -136,8 +136,12 @@ export async function awaitRelease(
   const directory = paths.view(paths.pool(pool));
   if ((await onPool(pool, () => statfs(directory))).type === BTRFS_MAGIC)
     await runCommand(ctx, 'sync', ['--file-system', directory]);
+  let lastBytes = 0;
   for (let poll = 0; poll < RELEASE.polls; poll++) {
-    if ((await diskOf(paths, pool)).rootFreeBytes >= before.rootFreeBytes + 0.9 * purgedBytes) return;
+    const gainedBytes = (await diskOf(paths, pool)).rootFreeBytes - before.rootFreeBytes;
+    // A fast writer takes a part of the space meanwhile, and it waits for the rest.
+    if (gainedBytes >= 0.9 * purgedBytes || (lastBytes > 0 && gainedBytes < lastBytes)) return;
+    lastBytes = gainedBytes;
     await sleep(RELEASE.pauseMs, ctx.signal);
   }
 }

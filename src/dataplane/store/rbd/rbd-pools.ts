@@ -115,7 +115,7 @@ export class RbdPools {
   async requireSpace(name: string): Promise<void> {
     const disk = await this.diskOf(name);
     if (disk.freeBytes >= reserveOf(disk)) return;
-    const text = `Ceph pool ${name} is full (it has less than ${formatSize(reserveOf(disk))} free): remove volumes or snapshots, raise its quota, or add disks to Ceph`;
+    const text = `Ceph pool ${name} is full (it has less than ${formatSize(reserveOf(disk))} free): remove volumes or snapshots, empty its trash ("docker openebs volume ls --deleted"), raise its quota, or add disks to Ceph`;
     throw new AppError('no_space', text);
   }
 

@@ -243,6 +243,17 @@ describe('a pool with room for 1 GiB', () => {
     return cluster;
   }
 
+  it('does not take the space of the trash, but names it', async () => {
+    const cluster = await startWithLarge(4 * 2 ** 30);
+    const { world } = cluster.hosts.one.plane;
+    world.trash.set('v000000000', { sizeBytes: 8 * 2 ** 30, deletedAtMs: 1, label: '' });
+    world.otherBytes -= 8 * 2 ** 30;
+    expect((await cluster.restore('db --as copy')).notes).toEqual([
+      expect.stringMatching(/The trash has 8 ?GiB on that disk: .*volume rm --now ID/),
+    ]);
+    expect([downloads(cluster), world.trash.size]).toEqual([0, 1]);
+  });
+
   it.each(['--restart', '--as copy'])('gets no download that cannot fit, with %s', async (words) => {
     const cluster = await startWithLarge(4 * 2 ** 30);
     expect((await cluster.restore(`db ${words}`)).notes).toEqual([

@@ -51,3 +51,21 @@ it('names the pool of another host that is not mounted', () => {
     'wrong host web2: pool fast is not mounted',
   ]);
 });
+
+it('names the volumes that were purged before their time, for a week', () => {
+  const ago = (days: number) => new Date(Date.now() - days * 86_400_000).toISOString();
+  const purged = (name: string, purgedAt: string, why = 'the disk was full') => {
+    return { volumeId: name, name, pool: 'default', host: 'web2', allocatedBytes: 2 ** 30, purgedAt, why };
+  };
+  const [last, earlier] = [ago(1), ago(6)];
+  const deletions = [
+    purged('db', last),
+    purged('logs', earlier, 'shop wrote'),
+    purged('files', earlier),
+    purged('old', ago(8)),
+  ];
+  expect(findings({ earlyDeletions: { deletions } })).toEqual([
+    `note trash: host web2 purged 2 removed volumes early, last at ${last}: db (1 GiB), files (1 GiB). Cause: the disk was full`,
+    `note trash: host web2 purged 1 removed volume early, last at ${earlier}: logs (1 GiB). Cause: shop wrote`,
+  ]);
+});

@@ -18,6 +18,7 @@ const space = fc.record({
   balloon: bytes(100 * GIB),
   pending: bytes(GIB),
   growth: bytes(200 * GIB),
+  urgent: fc.oneof(fc.constant(0), bytes(4 * GIB)),
 });
 const disk = fc.record({ sizeBytes: bytes(500 * GIB), freeBytes: bytes(80 * GIB) });
 

@@ -1,5 +1,5 @@
 /** Balloons of volumes on one disk: the host that stores them has mounted some, other hosts have mounted others. */
-import { afterEach, beforeEach, expect, it, vi } from 'vitest';
+import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import type { PoolDisk } from '../../../../src/dataplane/store/pool-space.js';
 import { AppError } from '../../../../src/errors.js';
 import { Balloons } from '../../../../src/volumes/space/balloons.js';
@@ -8,6 +8,7 @@ import { ctx } from '../../../fakes/volume-host.js';
 import { readyVolumeWith } from '../../../fakes/volume.js';
 import { noClaims } from '../../../fakes/store.js';
 
+const MIB = 2 ** 20;
 const GIB = 2 ** 30;
 
 /** A volume with a file system. */
@@ -32,9 +33,13 @@ const volumes = new Map<string, Volume>();
 /** Volume id -> balloon size in its target record. */
 const requested = new Map<string, number>();
 const order: string[] = [];
+/** The pools whose disks the trash was told to check. */
+const relieved = new Set<string>();
 let otherData: number;
 /** The bytes of each deleted volume, the oldest first. */
 let trash: number[];
+/** Why each of them was purged. */
+let reasons: string[];
 let keptForRoot: number;
 /** Number of volumes that were measured. */
 let measured: number;
@@ -49,8 +54,10 @@ beforeEach(() => {
   volumes.clear();
   requested.clear();
   order.length = 0;
+  relieved.clear();
   otherData = 0;
   trash = [];
+  reasons = [];
   keptForRoot = 0;
   measured = 0;
   isEtcdAvailable = true;
@@ -98,8 +105,15 @@ function start(node: string): Balloons {
       pools: () => new Set(trash.length > 0 ? ['default'] : []),
       reclaim(_ctx, _pool, demand) {
         const before = trash.length;
-        while (trash.length > 0 && demand(disk(), trashBytes()) > 0) trash.shift();
+        while (trash.length > 0 && demand.bytesOn(disk(), trashBytes()) > 0) {
+          trash.shift();
+          reasons.push(demand.why);
+        }
         return Promise.resolve(trash.length < before);
+      },
+      relieve(_ctx, pool) {
+        relieved.add(pool);
+        return Promise.resolve(false);
       },
     },
     store: {
@@ -155,34 +169,137 @@ function start(node: string): Balloons {
 
 const promised = () => [...volumes.values()].reduce((sum, volume) => sum + freeIn(volume), 0);
 
-it('the trash gives back as much as is needed, before any volume gets a balloon', async () => {
-  const balloons = start('host');
-  trash = [5 * GIB, 5 * GIB, 5 * GIB];
-  put('one', 'host');
-  await balloons.mounted(ctx, recordOf('one'));
-  expect([trash.length, order]).toEqual([2, []]);
-});
+describe('a disk with a trash', () => {
+  const RESERVE = GIB;
+  const TICK_MS = 20;
 
-it('the trash of a pool without volumes makes room for another program', async () => {
-  trash = [5 * GIB, 5 * GIB];
-  start('host').start({ ...ctx, signal: stopping.signal });
-  await vi.advanceTimersByTimeAsync(1000);
-  expect(trash).toHaveLength(2);
-  otherData = 9 * GIB;
-  await vi.advanceTimersByTimeAsync(1000);
-  expect(trash).toHaveLength(1);
-});
+  /** Leaves the volumes `usableBytes`, and starts the host that stores them. */
+  async function startWith(usableBytes: number): Promise<void> {
+    otherData = 0;
+    otherData = disk().freeBytes - RESERVE - usableBytes;
+    start('host').start({ ...ctx, signal: stopping.signal });
+    await vi.advanceTimersByTimeAsync(1000);
+    await applyRemoteSizes();
+  }
 
-it('a trash that is too small to matter stays until the disk is almost full', async () => {
-  const balloons = start('host');
-  balloons.start({ ...ctx, signal: stopping.signal });
-  [trash, otherData] = [[GIB / 8], 15 * GIB];
-  const volume = put('one', 'host');
-  await balloons.mounted(ctx, recordOf('one'));
-  expect([trash.length, order]).toEqual([1, ['take one']]);
-  volume.used = 3 * GIB;
-  await vi.advanceTimersByTimeAsync(1000);
-  expect(trash).toEqual([]);
+  async function applyRemoteSizes(): Promise<void> {
+    const other = start('other');
+    for (const [id, { node }] of volumes) if (node === 'other') await other.mounted(ctx, recordOf(id));
+  }
+
+  /** Returns the bytes that fitted. Another host applies the sizes of its balloons twice a second. */
+  async function write(volume: Volume, bytes: number, bytesPerSecond: number): Promise<number> {
+    const step = (bytesPerSecond * TICK_MS) / 1000;
+    for (let tick = 0; tick * step < bytes; tick++) {
+      if (freeIn(volume) < step) return tick * step;
+      volume.used += step;
+      await vi.advanceTimersByTimeAsync(TICK_MS);
+      if (tick % 25 === 0) await applyRemoteSizes();
+      expect(disk().freeBytes).toBeGreaterThanOrEqual(RESERVE);
+    }
+    return bytes;
+  }
+
+  it.each([
+    [1, 6 * GIB, 'host'],
+    [1, 100 * MIB, 'host'],
+    [1, 200 * MIB, 'other'],
+    [20, 300 * MIB, 'host'],
+  ])('keeps it beside %i idle volumes with %i bytes for them, mounted on %s', async (count, usable, node) => {
+    trash = [5 * GIB];
+    for (let index = 0; index < count; index++) put(`idle-${String(index)}`, node);
+    await startWith(usable);
+    await vi.advanceTimersByTimeAsync(2000);
+    expect(trash).toHaveLength(1);
+    expect(promised()).toBeLessThanOrEqual(usable);
+  });
+
+  it.each(['host', 'other'])(
+    'keeps it while the writes of %s fit into the space of idle volumes',
+    async (node) => {
+      trash = [5 * GIB];
+      const writer = put('writer', node);
+      for (let index = 0; index < 9; index++) put(`idle-${String(index)}`, 'host');
+      await startWith(6 * GIB);
+      expect(await write(writer, 3 * GIB, 400 * MIB)).toBe(3 * GIB);
+      expect(trash).toHaveLength(1);
+      await vi.advanceTimersByTimeAsync(6000);
+      await applyRemoteSizes();
+      // The writer has stopped, so it has no more than the others.
+      expect(freeIn(writer)).toBeLessThanOrEqual((3 * GIB) / 10);
+      expect(promised()).toBeLessThanOrEqual(3 * GIB);
+    },
+  );
+
+  it('keeps it after a single large allocation, and after slow growth that nobody has watched', async () => {
+    trash = [2 * GIB];
+    const volume = put('db', 'host');
+    const balloons = start('host');
+    for (const used of [GIB, 4 * GIB, 7 * GIB]) {
+      await vi.advanceTimersByTimeAsync(3_600_000);
+      [volume.used, otherData] = [used, 8 * GIB];
+      await balloons.mounted(ctx, recordOf('db'));
+    }
+    balloons.start({ ...ctx, signal: stopping.signal });
+    await vi.advanceTimersByTimeAsync(2000);
+    volume.used += 1.5 * GIB;
+    await vi.advanceTimersByTimeAsync(2000);
+    expect(trash).toHaveLength(1);
+  });
+
+  it.each([
+    ['a slow writer', 'host', 100 * MIB, 20 * MIB, 200 * MIB],
+    ['a fast writer', 'host', 400 * MIB, 1000 * MIB, 1200 * MIB],
+    ['a writer on another host', 'other', 1000 * MIB, 300 * MIB, 1500 * MIB],
+  ])('gives %s as much of it as that needs, in time', async (_, node, usable, bytesPerSecond, bytes) => {
+    trash = [4 * GIB, 4 * GIB];
+    const writer = put('db', node);
+    put('idle', 'host');
+    await startWith(usable);
+    expect(trash).toHaveLength(2);
+    expect(await write(writer, bytes, bytesPerSecond)).toBe(bytes);
+    expect(reasons).toEqual(['pool default was running out of space during writes to db']);
+  });
+
+  it('notices writes that are still in memory', async () => {
+    trash = [4 * GIB];
+    const writer = put('db', 'host');
+    await startWith(500 * MIB);
+    for (let step = 0; step < 40 && trash.length > 0; step++) {
+      writer.used += 10 * MIB;
+      writer.deleted -= 10 * MIB;
+      await vi.advanceTimersByTimeAsync(TICK_MS);
+    }
+    expect(trash).toEqual([]);
+  });
+
+  it('purges for a mounted volume that cannot write at all', async () => {
+    trash = [GIB, GIB];
+    const volume = put('db', 'host');
+    await startWith(0);
+    expect(reasons).toEqual(['pool default had no space left for writes to its mounted volumes (db)']);
+    expect(freeIn(volume)).toBeGreaterThan(GIB / 2);
+  });
+
+  it('purges nothing if that would give the volumes no space', async () => {
+    trash = [100 * MIB];
+    put('db', 'host');
+    await startWith(-500 * MIB);
+    expect(trash).toHaveLength(1);
+  });
+
+  it('purges nothing for a volume that has all its blocks', async () => {
+    trash = [GIB];
+    put('thick', 'host').lost = 10 * GIB;
+    await startWith(-100 * MIB);
+    expect(trash).toHaveLength(1);
+  });
+
+  it('is checked for other programs, even if it has no volumes', async () => {
+    trash = [5 * GIB];
+    await startWith(-500 * MIB);
+    expect([[...relieved], trash.length]).toEqual([['default'], 1]);
+  });
 });
 
 it('a disk is still checked after the call that has mounted a volume is over', async () => {

@@ -1,8 +1,12 @@
 /** The trash on two hosts in memory. `home` stores the volumes, and `other` only sends commands. */
+import { mkdirSync } from 'node:fs';
+import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import type { OwnEvent } from '../../../../src/docker/own-events.js';
 import { AppError } from '../../../../src/errors.js';
 import type { FailPoint } from '../../../../src/lib/fail-points.js';
 import { sleep } from '../../../../src/lib/sleep.js';
+import { createLog } from '../../../../src/log.js';
 import { keys } from '../../../../src/state/keys.js';
 import { type NodeRecord, records } from '../../../../src/state/records.js';
 import type { Entry, State } from '../../../../src/state/state.js';
@@ -374,47 +378,137 @@ describe('a removed volume', () => {
   });
 });
 
-describe('a pool that runs short', () => {
-  const leaveFree = (bytes: number) => (world().otherBytes = DISK_BYTES - inTrash().length * GIB - bytes);
-  const makeRoom = (sizeBytes: number, work = () => Promise.resolve()) =>
-    home.trash.withRoomFor(
-      ctx,
-      { pool: 'default', volumeId: 'v000000000', sizeBytes, generation: 1, isThick: true },
-      work,
-    );
+const leaveFree = (bytes: number) => (world().otherBytes = DISK_BYTES - inTrash().length * GIB - bytes);
+/** Purges as for a writer that needs this much free space. */
+const reclaim = (freeBytes: number, pool = 'default') =>
+  home.call(() =>
+    home.trash.reclaim(ctx, pool, { bytesOn: (disk) => freeBytes - disk.freeBytes, why: 'db needed it' }),
+  );
+
+describe('a command that lacks room', () => {
   const full = new AppError('no_space', 'pool default is full');
+  const ADVICE = /The trash has 2 ?GiB on that disk: .*volume rm --now ID/;
 
-  it('purges more if another writer takes the space that it has freed', async () => {
-    const ids = [await deleted('one'), await deleted('two'), await deleted('three')];
-    leaveFree(RESERVE);
-    const work = vi.fn(() => Promise.resolve());
-    work.mockImplementationOnce(() => {
-      leaveFree(RESERVE);
-      return Promise.reject(full);
+  it('does not purge for a new volume, and works after its advice was followed', async () => {
+    const ids = [await deleted('one'), await deleted('two')];
+    leaveFree(RESERVE / 2);
+    const { store } = host.plane;
+    vi.spyOn(store, 'requireSpace').mockImplementation(async (pool) => {
+      if ((await store.diskOf(pool)).freeBytes < RESERVE) throw full;
     });
-    await home.call(() => makeRoom(GIB / 2, work));
-    expect([inTrash(), work.mock.calls.length]).toEqual([ids.slice(2), 2]);
-    await expect(home.call(() => makeRoom(GIB / 2, () => Promise.reject(full)))).rejects.toBe(full);
-    expect(inTrash()).toEqual(ids.slice(2));
+    await expect(create('thin')).rejects.toThrow(ADVICE);
+    await expect(create('thick', { provision: 'thick' })).rejects.toThrow(ADVICE);
+    await expect(create('huge', { provision: 'thick', size: '2G' })).rejects.toThrow('alone is not enough');
+    expect(inTrash()).toEqual(ids);
+    await removeNow(ids[1]!);
+    await create('thin');
+    expect(inTrash()).toEqual(ids.slice(0, 1));
   });
 
-  it('gives each of two thick volumes at once its own space', async () => {
-    const ids = [await deleted('one'), await deleted('two'), await deleted('three')];
-    leaveFree(RESERVE + MIB);
-    const allocate = async () => {
-      await host.plane.store.diskOf('default');
-      world().otherBytes += GIB;
+  it('does not purge for a thick volume that grows', async () => {
+    const ids = [await deleted('one'), await deleted('two')];
+    await create('thick', { size: '1G', provision: 'thick' });
+    vi.spyOn(host.plane.store, 'usage').mockResolvedValue({ allocatedBytes: GIB, idleBytes: 0 });
+    vi.spyOn(host.plane.store, 'grow').mockRejectedValue(full);
+    leaveFree(RESERVE + GIB);
+    const key = keys.volume('thick');
+    const read = async () => records.volume.decode(key, (await memory.get(ctx, key))!.value);
+    const value = records.volume.encode(withWantedSize(await read(), 3.5 * GIB));
+    await memory.transact(ctx, { if: [], then: [{ put: key, value }] });
+    await eventually(async () => {
+      await home.call(() => home.upkeep.reconcile(ctx));
+      expect((await read()).growthFailure).toMatch(ADVICE);
+    });
+    expect(inTrash()).toEqual(ids);
+  });
+
+  it('is not placed on the space of the trash, and names that for all pools of its disk', async () => {
+    await recordNode('home', RESERVE + GIB / 2);
+    const ids = [await deleted('one'), await deleted('two')];
+    const place = (options: Record<string, string>) =>
+      other.call(() =>
+        other.service.create(ctx, 'new', { size: '1G', provision: 'thick', node: 'home-host', ...options }),
+      );
+    await expect(place({})).rejects.toThrow(ADVICE);
+    await expect(place({ pool: 'beside' })).rejects.toThrow(ADVICE);
+    await expect(place({ pool: 'apart' })).rejects.toThrow(/is needed$/);
+    await expect(place({ size: '3G' })).rejects.toThrow('alone is not enough');
+    expect(inTrash()).toEqual(ids);
+  });
+
+  it('deletes nothing if a removed volume does not fit into the trash, until the user says so', async () => {
+    const [earlier, id] = [await deleted('earlier'), await create('db')];
+    vi.spyOn(host.plane.store, 'trash').mockRejectedValue(full);
+    await expect(remove('db')).rejects.toThrow('docker openebs volume rm --now db');
+    expect([inTrash(), [...world().backing.keys()]]).toEqual([[earlier], [id]]);
+    await removeNow('db');
+    expect([inTrash(), world().backing.size]).toEqual([[earlier], 0]);
+  });
+
+  it('keeps a volume that has reached the trash before the error', async () => {
+    const id = await create('db');
+    const { store } = host.plane;
+    const move = store.trash.bind(store);
+    vi.spyOn(store, 'trash').mockImplementationOnce((...args) =>
+      move(...args).then(() => Promise.reject(full)),
+    );
+    await remove('db');
+    expect(listed()).toEqual([id]);
+  });
+});
+
+describe('a disk that runs short', () => {
+  it('keeps its trash below its reserve while nobody writes, also after one large allocation', async () => {
+    const id = await deleted('db');
+    for (const freeBytes of [9 * GIB, 9 * GIB, 100 * MIB, 100 * MIB, 100 * MIB]) {
+      leaveFree(freeBytes);
+      await tidy();
+    }
+    expect(inTrash()).toEqual([id]);
+  });
+
+  it('keeps its trash if only claims have taken its free space', async () => {
+    const id = await deleted('db');
+    const disk = { id: 'disk', sizeBytes: DISK_BYTES, freeBytes: 0, claimedBytes: GIB, rootFreeBytes: GIB };
+    vi.spyOn(host.plane.store, 'diskOf').mockResolvedValue(disk);
+    await tidy();
+    expect(inTrash()).toEqual([id]);
+  });
+
+  it('purges for another program before that has filled it', async () => {
+    const ids = [await deleted('one'), await deleted('two')];
+    const afterWrites = async (freeBytes: number) => {
+      leaveFree(freeBytes);
+      await tidy();
+      return inTrash();
     };
-    await home.call(() => Promise.all([makeRoom(GIB, allocate), makeRoom(GIB, allocate)]));
-    expect(inTrash()).toEqual(ids.slice(2));
+    for (const freeMib of [1900, 1500, 1100]) expect(await afterWrites(freeMib * MIB)).toEqual(ids);
+    expect(await afterWrites(700 * MIB)).toEqual(ids.slice(1));
   });
 
-  it('waits for the disk once, however many volumes it purges', async () => {
+  it('purges the oldest volumes, and waits for the disk once', async () => {
     const ids = [await deleted('one'), await deleted('two'), await deleted('three')];
     leaveFree(0);
     const awaitRelease = vi.spyOn(host.plane.store, 'awaitRelease');
-    await tidy();
-    expect([inTrash(), awaitRelease.mock.calls.length]).toEqual([ids.slice(2), 1]);
+    await reclaim(2 * GIB);
+    expect([inTrash(), listed(), awaitRelease.mock.calls.length]).toEqual([ids.slice(2), ids.slice(2), 1]);
+  });
+
+  it('spares small volumes if a later one must go anyway', async () => {
+    const small = await deleted('small');
+    await create('large', { size: '5G' });
+    await remove('large');
+    const newest = await deleted('newest');
+    world().otherBytes = DISK_BYTES - 7 * GIB;
+    await reclaim(3 * GIB);
+    expect(inTrash()).toEqual([small, newest]);
+  });
+
+  it('purges once for two callers that need the same space', async () => {
+    const ids = [await deleted('one'), await deleted('two')];
+    leaveFree(0);
+    await Promise.all([reclaim(GIB), reclaim(GIB)]);
+    expect(inTrash()).toEqual(ids.slice(1));
   });
 
   it('does not wait for a regular check that waits for etcd', async () => {
@@ -428,8 +522,8 @@ describe('a pool that runs short', () => {
     const tidying = tidy();
     await isAsked.promise;
     host.stateAway = true;
-    leaveFree(RESERVE);
-    await home.call(() => makeRoom(GIB / 2));
+    leaveFree(0);
+    await reclaim(GIB);
     expect(inTrash()).toEqual([]);
     answer.reject(new AppError('unavailable', 'etcd is unavailable'));
     await tidying;
@@ -441,118 +535,146 @@ describe('a pool that runs short', () => {
     const copies = (await store.listTrash()).map((data) => ({ ...data, pool: 'copy' }));
     vi.spyOn(store, 'listTrash').mockResolvedValueOnce(copies);
     const purge = vi.spyOn(store, 'purge').mockResolvedValueOnce();
-    await home.call(() => home.trash.reclaim(ctx, 'copy', () => 1));
+    await reclaim(Infinity, 'copy');
     await tidy();
     expect(purge.mock.calls).toMatchObject([[{ pool: 'copy' }]]);
     await restore('db');
     await expectRestored('db', id);
   });
 
-  it('purges the oldest volumes for a thick one, and only as many as it needs', async () => {
-    const ids = [await deleted('one'), await deleted('two'), await deleted('three')];
-    leaveFree(RESERVE + GIB);
-    await create('thick', { size: '2500M', provision: 'thick' });
-    expect([inTrash(), listed()]).toEqual([ids.slice(2), ids.slice(2)]);
-  });
-
-  it('purges for a thick volume that grows', async () => {
-    const ids = [await deleted('one'), await deleted('two')];
-    await create('thick', { size: '1G', provision: 'thick' });
-    vi.spyOn(host.plane.store, 'usage').mockResolvedValue({
-      allocatedBytes: GIB,
-      idleBytes: 0,
-    });
-    leaveFree(RESERVE + GIB);
-    const key = keys.volume('thick');
-    const volume = records.volume.decode(key, (await host.memory.get(ctx, key))!.value);
-    const value = records.volume.encode(withWantedSize(volume, 2.5 * GIB));
-    await host.memory.transact(ctx, { if: [], then: [{ put: key, value }] });
-    await vi.waitFor(
-      async () => {
-        await home.call(() => home.upkeep.reconcile(ctx));
-        expect(host.plane.world.backing.get(volume.id)).toBe(2.5 * GIB);
-      },
-      { timeout: 20_000 },
-    );
-    expect(inTrash()).toEqual(ids.slice(1));
-  });
-
-  it('purges nothing for a thick volume that has grown already, as after a restore of older records', async () => {
-    const ids = [await deleted('one'), await deleted('two')];
-    const id = await create('thick', { size: '1G', provision: 'thick' });
-    leaveFree(RESERVE + GIB);
-    host.plane.world.backing.set(id, 2.5 * GIB);
-    const hasLearned = async () => {
-      await home.call(() => home.upkeep.reconcile(ctx));
-      return (await home.call(() => home.service.get(ctx, 'thick'))).status.sizeBytes === 2.5 * GIB;
-    };
-    await vi.waitUntil(hasLearned, { timeout: 20_000 });
-    expect(inTrash()).toEqual(ids);
-  });
-
-  it('purges the oldest volume if it has no room to move another one to the trash', async () => {
-    const ids = [await deleted('one'), await deleted('two'), await create('three')];
-    vi.spyOn(host.plane.store, 'trash').mockRejectedValueOnce(full);
-    await remove('three');
-    expect(inTrash()).toEqual(ids.slice(1));
-  });
-
-  it('keeps a volume that has reached the trash before the error', async () => {
-    const id = await create('db');
-    const { store } = host.plane;
-    const move = store.trash.bind(store);
-    vi.spyOn(store, 'trash').mockImplementationOnce((...args) =>
-      move(...args).then(() => Promise.reject(full)),
-    );
-    await remove('db');
-    expect(listed()).toEqual([id]);
-  });
-
-  it('deletes a volume that does not even fit into the empty trash', async () => {
-    await create('db');
-    vi.spyOn(host.plane.store, 'trash').mockRejectedValue(full);
-    await remove('db');
-    await expectNothingLeft();
-  });
-
   it('goes on after a volume that it cannot purge, which can still be restored', async () => {
     const [stuck] = [await deleted('one'), await deleted('two')];
     vi.spyOn(host.plane.store, 'purge').mockRejectedValueOnce(new AppError('unavailable', 'immutable'));
-    leaveFree(RESERVE);
-    await home.call(() => makeRoom(GIB - MIB));
+    leaveFree(0);
+    await reclaim(GIB);
     expect([inTrash(), listed()]).toEqual([[stuck], [stuck]]);
-  });
-
-  it('purges nothing for a volume that would not fit anyway', async () => {
-    const id = await deleted('db');
-    leaveFree(RESERVE + GIB);
-    await home.call(() => makeRoom(3 * GIB));
-    expect(inTrash()).toEqual([id]);
   });
 
   it('purges without etcd, and corrects the records later', async () => {
     const ids = [await deleted('one'), await deleted('two')];
-    leaveFree(RESERVE);
+    leaveFree(0);
     host.stateAway = true;
     await tidy();
     expect(inTrash()).toEqual(ids.slice(1));
     host.stateAway = false;
-    await tidy();
-    expect(listed()).toEqual(ids.slice(1));
+    await eventually(async () => {
+      await tidy();
+      expect(listed()).toEqual(ids.slice(1));
+    });
+  });
+});
+
+describe('a purge before its time', () => {
+  let events: OwnEvent[];
+  let notices: string[];
+
+  function listen(): void {
+    home.trash.earlyDeletions.start(ctx, {
+      events: { note: (event) => void events.push(event) },
+      notify: (_ctx, text) => Promise.resolve(void notices.push(text)),
+    });
+  }
+
+  beforeEach(() => {
+    [events, notices] = [[], []];
+    mkdirSync(join(host.directory, 'var/lib/openebs/cache'), { recursive: true });
+    listen();
   });
 
-  it('offers the space of its trash to the scheduler, also for other pools on its disk', async () => {
-    await recordNode('home', RESERVE + GIB / 2);
+  async function expectReported(id: string): Promise<void> {
+    await eventually(async () => {
+      await tidy();
+      const report = {
+        volumeId: id,
+        name: 'db',
+        host: 'home-host',
+        allocatedBytes: GIB,
+        why: 'db needed it',
+      };
+      expect(other.trashService.earlyDeletions()).toMatchObject([report]);
+      expect(events).toMatchObject([
+        { type: 'volume', action: 'purge', actorId: 'db', attributes: { reason: 'db needed it' } },
+      ]);
+      expect(notices).toEqual([expect.stringMatching(/volume db .* before its time.*: db needed it/)]);
+      expect(host.leftFiles().filter((name) => name.includes('early'))).toEqual([]);
+    });
+  }
+
+  it('is reported once, and a restore on any host says when and why', async () => {
+    const id = await deleted('db');
+    leaveFree(0);
+    await reclaim(GIB);
+    await expectReported(id);
+    await restartHome();
+    listen();
+    await expectReported(id);
+    for (const name of ['db', id])
+      await expect(restore(name, undefined, other)).rejects.toThrow(
+        /home-host purged .* at 20.*db needed it/,
+      );
+    await expect(restore('never')).rejects.toThrow('lists those that can be restored');
+  });
+
+  it('is reported after a restart if etcd was unavailable', async () => {
+    const id = await deleted('db');
+    leaveFree(0);
+    host.stateAway = true;
+    await reclaim(GIB);
+    await eventually(() => {
+      expect(host.leftFiles()).toContain('var/lib/openebs/cache/early-deletions.json');
+    });
+    expect(events).toEqual([]);
+    home.die();
+    host.stateAway = false;
+    await restartHome();
+    listen();
+    await expectReported(id);
+  });
+
+  it.each(['before purge', 'after purge'])('is reported with its true reason after a kill %s', async (at) => {
+    const id = await deleted('db');
+    leaveFree(0);
+    host.atPoint = (point) => point === at;
+    void reclaim(GIB);
+    await home.died;
+    host.atPoint = null;
+    world().otherBytes = 0;
+    await restartHome();
+    listen();
+    await expectReported(id);
+    expect(inTrash()).toEqual([]);
+  });
+
+  it('is named when a restore brings another volume with that name', async () => {
     await deleted('db');
-    const options = { size: '1G', provision: 'thick', node: 'home-host' };
-    await other.call(() => other.service.create(ctx, 'fits', options));
-    await other.call(() => other.service.create(ctx, 'beside', { ...options, pool: 'beside' }));
-    await expect(
-      other.call(() => other.service.create(ctx, 'apart', { ...options, pool: 'apart' })),
-    ).rejects.toThrow('no host can store');
-    await expect(
-      other.call(() => other.service.create(ctx, 'large', { ...options, size: '2G' })),
-    ).rejects.toThrow('no host can store');
+    await create('db', { size: '5G' });
+    await remove('db');
+    world().otherBytes = DISK_BYTES - 6 * GIB;
+    await reclaim(3 * GIB);
+    await eventually(() => {
+      expect(home.trashService.earlyDeletions()).toHaveLength(1);
+    });
+    expect((await restore('db')).purged).toContain('db needed it');
+  });
+
+  it('is not reported if a user has asked for it, if the time is over, or if it has failed', async () => {
+    const [asked] = [await deleted('asked'), await deleted('stuck')];
+    const log = createLog('silent');
+    const info = vi.spyOn(log, 'info');
+    await home.call(() => home.trashService.remove({ ...ctx, log }, asked, { now: true }));
+    vi.spyOn(host.plane.store, 'purge').mockRejectedValueOnce(new AppError('unavailable', 'immutable'));
+    await reclaim(Infinity);
+    await restartHome({ trashKeepMs: 0 });
+    listen();
+    await home.call(() => home.trash.tidy({ ...ctx, log }));
+    await expectNothingLeft();
+    expect([events, notices]).toEqual([[], []]);
+    expect(info.mock.calls.map(([fields]) => fields)).toEqual(
+      expect.arrayContaining([
+        expect.objectContaining({ volume: 'asked', why: 'a user has asked for it' }),
+        expect.objectContaining({ volume: 'stuck', why: 'its time was over' }),
+      ]),
+    );
   });
 });
 
