@@ -1,10 +1,10 @@
 /** The part of a rollback on the host that stores a volume: builds the new data, switches to it, and records that. */
 import { z } from 'zod';
 import { type Ctx, withDeadline } from '../context.js';
-import type { Progress, Snapshot } from '../dataplane/store/snapshots.js';
+import type { ExchangedSnapshot, Progress, Snapshot } from '../dataplane/store/snapshots.js';
 import { LostDataError } from '../dataplane/store/store.js';
 import type { OwnEvents } from '../docker/own-events.js';
-import { AppError } from '../errors.js';
+import { AppError, hasCode } from '../errors.js';
 import { failPoint } from '../lib/fail-points.js';
 import { SNAPSHOT_NAME } from '../lib/snapshot-names.js';
 import type { LinkRoutes, RequestRoute } from '../link/link.js';
@@ -47,8 +47,13 @@ export const replicaRollbackShape = z.object({
 /** The input of each route below. */
 export type ReplicaRollback = z.infer<typeof replicaRollbackShape>;
 
-function route(name: string, action: string): RequestRoute<ReplicaRollback, null> {
-  return { name, action, input: replicaRollbackShape, output: z.null() };
+const resultShape = z.literal('exchanged').nullable();
+
+/** The answer of each route below. `exchanged`: the snapshot has become the data of the volume, and no longer exists. */
+export type ReplicaResult = z.infer<typeof resultShape>;
+
+function route(name: string, action: string): RequestRoute<ReplicaRollback, ReplicaResult> {
+  return { name, action, input: replicaRollbackShape, output: resultShape };
 }
 
 /** Each calls the method of `RollbackReplicas` that has its name. */
@@ -70,16 +75,34 @@ const ABANDONED_MS = 60_000;
 export function chooseSnapshot(snapshots: readonly Snapshot[], rollback: ReplicaRollback): Snapshot {
   const { volume, snapshot, keepAs } = rollback;
   const source = snapshots.find(({ name }) => name === snapshot);
-  if (source === undefined) throw missingSnapshotError({ volume, name: snapshot });
+  if (source === undefined) throw explainMissing(snapshots, rollback);
   if (snapshots.every(({ name, operation }) => name !== keepAs || operation === rollback.operation))
     return source;
   throw new AppError('conflict', `volume ${volume} already has a snapshot ${keepAs}: repeat the command`);
+}
+
+function explainMissing(snapshots: readonly Snapshot[], { volume, snapshot }: ReplicaRollback): AppError {
+  const kept = snapshots.findLast(({ exchangedWith }) => exchangedWith?.name === snapshot);
+  if (kept === undefined) return missingSnapshotError({ volume, name: snapshot });
+  const text =
+    `snapshot ${volume}@${snapshot} no longer exists: the rollback of ${kept.createdAt} had no room for a copy, and made it the data of ` +
+    `the volume. "docker openebs snapshot ls ${volume}" lists the other snapshots`;
+  return new AppError('not_found', text);
+}
+
+function describeSource({ name, fileSystemBytes, sizeBytes }: Snapshot): ExchangedSnapshot {
+  return { name, fileSystemBytes: fileSystemBytes ?? sizeBytes };
 }
 
 /** The space that prepared data will need when containers overwrite it. No volume may take that before the switch. */
 interface Claim {
   readonly room: Room;
   readonly timer: NodeJS.Timeout;
+}
+
+/** Only the user can bring lost data back, so a retry would wait for ever. */
+function rethrowAsFinal(cause: unknown): never {
+  throw cause instanceof LostDataError ? new AppError('conflict', cause.message, { cause }) : cause;
 }
 
 /** Rolls back the volumes that this host stores. Each method can be repeated. */
@@ -95,36 +118,42 @@ export class RollbackReplicas {
   /** Lets the host of an operation call the methods. */
   serve(ctx: Ctx, link: LinkRoutes): void {
     for (const method of ['prepare', 'replace', 'discard'] as const)
-      link.serveRequest(ctx, rollbackRoutes[method], async (caller, { input }) => {
-        await this[method](caller, input, () => undefined);
-        return null;
-      });
+      link.serveRequest(ctx, rollbackRoutes[method], (caller, { input }) => this[method](caller, input, () => undefined));
   }
 
   /**
-   * Builds the new data beside the present one, which containers may still use.
+   * Builds the new data beside the present one, which containers may still use. If the pool copies snapshots and has no room for
+   * that, it builds nothing: `replace` then exchanges the data with the snapshot.
    * @throws `no_space`; what `chooseSnapshot` throws; `conflict` if the data is lost
    */
-  async prepare(ctx: Ctx, rollback: ReplicaRollback, progress: Progress): Promise<void> {
+  async prepare(ctx: Ctx, rollback: ReplicaRollback, progress: Progress): Promise<null> {
+    await this.#prepare(ctx, await this.#reserved(ctx, rollback), rollback, progress);
+    return null;
+  }
+
+  /** Returns how the volume gets its new data. */
+  async #prepare(ctx: Ctx, volume: VolumeRecord, rollback: ReplicaRollback, progress: Progress): Promise<'copy' | 'exchange' | 'done'> {
     const { snapshotSpace, store, targets } = this.#deps;
-    const volume = await this.#reserved(ctx, rollback);
+    if (await this.#hasSwitched(volume, rollback)) return 'done';
     const replica = replicaOf(volume);
     const source = chooseSnapshot(await store.snapshots.list(replica), rollback);
-    if (await this.#hasSwitched(volume, rollback)) return;
     await this.#requireData(volume);
     await targets.startKeeper(ctx);
     this.#release(volume);
-    const room = await snapshotSpace.reserve(ctx, { action: 'rollback', volume, source });
-    const preparing = store.snapshots.prepareRollBack(ctx, replica, source.name, (doneBytes, totalBytes) => {
-      room.progress(doneBytes, totalBytes);
-      progress(doneBytes, totalBytes);
-    });
-    await preparing.catch((cause: unknown) => {
-      room.release();
-      // Only the user can bring the data back, so a retry would wait for ever.
-      throw cause instanceof LostDataError ? new AppError('conflict', cause.message, { cause }) : cause;
-    });
-    this.#keep(ctx, volume, room);
+    const canExchange = await store.snapshots.canExchange(ctx, replica, source.name).catch(rethrowAsFinal);
+    let room: Room | undefined;
+    try {
+      room = await snapshotSpace.reserve(ctx, { action: 'rollback', volume, source });
+      await store.snapshots.prepareRollBack(ctx, replica, source.name, (doneBytes, totalBytes) => {
+        room?.progress(doneBytes, totalBytes);
+        progress(doneBytes, totalBytes);
+      });
+      this.#keep(ctx, volume, room);
+      return 'copy';
+    } catch (reason) {
+      room?.release();
+      return canExchange && hasCode(reason, 'no_space') ? 'exchange' : rethrowAsFinal(reason);
+    }
   }
 
   /**
@@ -132,12 +161,16 @@ export class RollbackReplicas {
    * @throws `unavailable` for any failure after the switch, so that the operation repeats the call. After other errors the data is as
    * it was
    */
-  async replace(ctx: Ctx, rollback: ReplicaRollback, progress: Progress): Promise<void> {
-    const { events, summaries, work } = this.#deps;
+  async replace(ctx: Ctx, rollback: ReplicaRollback, progress: Progress): Promise<ReplicaResult> {
+    const { events, store, summaries, work } = this.#deps;
     const volume = await this.#reserved(ctx, rollback);
     if (!isHeldExclusively(volume)) throw new AppError('conflict', `volume ${volume.name} may be in use`);
+    // The pool may have room by now, or a restart has discarded the new data.
+    const mayExchange = !this.#claims.has(volume.id) && !(await store.snapshots.sharesBlocks(replicaOf(volume).pool));
+    const isExchange = mayExchange && (await this.#prepare(ctx, volume, rollback, progress)) === 'exchange';
+    let result: ReplicaResult;
     try {
-      await work.locks.run(ctx, volume.name, () => this.#switch(ctx, volume, rollback, progress));
+      result = await work.locks.run(ctx, volume.name, () => this.#switch(ctx, volume, rollback, { isExchange, progress }));
     } catch (cause) {
       if (!(await this.#hasSwitched(volume, rollback))) throw cause;
       throw new AppError('unavailable', AppError.from(cause).message, { cause });
@@ -149,9 +182,10 @@ export class RollbackReplicas {
       type: 'snapshot',
       action: 'rollback',
       actorId: `${volume.name}@${snapshot}`,
-      attributes: { keptAs: keepAs },
+      attributes: { keptAs: keepAs, ...(result === 'exchanged' && { exchanged: 'true' }) },
     });
     await summaries.refresh(ctx, volume);
+    return result;
   }
 
   /** Destroys the present data of a volume that the operation holds exclusively, so that `prepare` has its space. */
@@ -163,16 +197,17 @@ export class RollbackReplicas {
     if (isShared(volume)) return;
     await work.locks.run(ctx, volume.name, async () => {
       const replica = replicaOf(volume);
-      chooseSnapshot(await store.snapshots.list(replica), rollback);
       if (await this.#hasSwitched(volume, rollback)) return;
+      chooseSnapshot(await store.snapshots.list(replica), rollback);
       await work.converge(withDeadline(ctx, TARGET_MS), volume.name, { detachNow: true });
       await store.snapshots.wipe(ctx, replica);
     });
   }
 
   /** Deletes what `prepare` has built, unless it has become the data of the volume. */
-  async discard(ctx: Ctx, rollback: ReplicaRollback, _progress: Progress): Promise<void> {
+  async discard(ctx: Ctx, rollback: ReplicaRollback, _progress: Progress): Promise<null> {
     await this.#discard(await this.#reserved(ctx, rollback));
+    return null;
   }
 
   /**
@@ -217,12 +252,14 @@ export class RollbackReplicas {
     ctx: Ctx,
     volume: VolumeRecord,
     rollback: ReplicaRollback,
-    progress: Progress,
-  ): Promise<void> {
+    { isExchange, progress }: { readonly isExchange: boolean; readonly progress: Progress },
+  ): Promise<ReplicaResult> {
     const { records, store, targets, work } = this.#deps;
     const { operation, keepAs, project } = rollback;
     const replica = replicaOf(volume);
-    const source = chooseSnapshot(await store.snapshots.list(replica), rollback);
+    const snapshots = await store.snapshots.list(replica);
+    const earlier = snapshots.find((one) => one.operation === operation);
+    const source = earlier?.exchangedWith ?? describeSource(chooseSnapshot(snapshots, rollback));
     // This makes the target close the backing file.
     await work.converge(withDeadline(ctx, TARGET_MS), volume.name, { detachNow: true });
     await targets.startKeeper(ctx);
@@ -233,6 +270,7 @@ export class RollbackReplicas {
       project,
       operation,
       fileSystemBytes: volume.formatted ? fileSystemBytesOf(volume) : 0,
+      ...(isExchange && { exchangedWith: source }),
     } as const;
     const confirm = () => this.#reserved(ctx, rollback);
     const generation = await store.snapshots.rollBack(ctx, replica, {
@@ -243,9 +281,10 @@ export class RollbackReplicas {
     });
     await failPoint('before rollback record');
     await records.change(ctx, volume, (now) => ({
-      ...withActiveReplica(withReplacedData(now, source.fileSystemBytes ?? source.sizeBytes), { generation }),
+      ...withActiveReplica(withReplacedData(now, source.fileSystemBytes), { generation }),
       filling: undefined,
     }));
+    return isExchange || earlier?.exchangedWith !== undefined ? 'exchanged' : null;
   }
 
   async #hasSwitched(volume: VolumeRecord, { operation }: ReplicaRollback): Promise<boolean> {

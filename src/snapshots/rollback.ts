@@ -21,11 +21,12 @@ import { isHeldExclusively, storingNode } from '../volumes/records/volume.js';
 import { reservedError } from '../volumes/volume-errors.js';
 import {
   chooseSnapshot,
+  type ReplicaResult,
   type RollbackReplicas,
   replicaRollbackShape,
   rollbackRoutes,
 } from './rollback-replicas.js';
-import { PREPARED, type RollbackRequest } from './rollbacks.js';
+import { describeExchange, PREPARED, type RollbackRequest } from './rollbacks.js';
 import type { SnapshotService } from './snapshot-service.js';
 
 /** What a rollback works with. */
@@ -50,6 +51,8 @@ const checkpointShape = z.object({
   nodes: z.array(z.string()).default([]),
   /** Names of the volumes that have the data of the snapshot. */
   replaced: z.array(z.string()).default([]),
+  /** Those of them whose snapshot has become their data. */
+  exchanged: z.array(z.string()).default([]),
 });
 
 type Checkpoint = z.infer<typeof checkpointShape>;
@@ -169,10 +172,11 @@ async function replace(ctx: Ctx, deps: RollbackDeps, rollback: Rollback): Promis
   for (const { name } of rollback.volumes) {
     const checkpoint = checkpointOf(rollback);
     if (checkpoint.replaced.includes(name)) continue;
-    await onStoringHost(ctx, deps, rollback, ['replace', name]).catch((reason: unknown) => {
+    const result = await onStoringHost(ctx, deps, rollback, ['replace', name]).catch((reason: unknown) => {
       throw checkpoint.replaced.length === 0 ? reason : explainHalfway(rollback, AppError.from(reason));
     });
-    await rollback.saveCheckpoint(ctx, { ...checkpoint, replaced: [...checkpoint.replaced, name] });
+    const exchanged = result === 'exchanged' ? [...checkpoint.exchanged, name] : checkpoint.exchanged;
+    await rollback.saveCheckpoint(ctx, { ...checkpoint, replaced: [...checkpoint.replaced, name], exchanged });
   }
 }
 
@@ -188,9 +192,11 @@ function explainHalfway(rollback: Rollback, cause: AppError): AppError {
 async function finish(ctx: Ctx, deps: RollbackDeps, rollback: Rollback): Promise<void> {
   const { id, volumes, parameters } = rollback;
   const kept = few(volumes.map(({ name }) => `${name}@${parameters.keepAs}`));
-  await rollback.remark(ctx, `the replaced data is kept as ${kept}`);
+  const { exchanged, nodes } = checkpointOf(rollback);
+  const consumed = exchanged.length === 0 ? '' : `. ${describeExchange(exchanged, parameters.snapshot)}`;
+  await rollback.remark(ctx, `the replaced data is kept as ${kept}${consumed}`);
   await endExclusiveHold(ctx, deps, rollback);
-  const problems = await deps.users.start(ctx, id, checkpointOf(rollback).nodes);
+  const problems = await deps.users.start(ctx, id, nodes);
   if (problems.length === 0) return;
   const text = `the data is rolled back, and the replaced data is kept as ${kept}. But ${problems.join('. Also, ')}`;
   throw new AppError('conflict', text);
@@ -221,7 +227,7 @@ async function onStoringHost(
   { link, node, records, replicas }: RollbackDeps,
   rollback: Rollback,
   [method, name]: readonly [method: keyof typeof rollbackRoutes, volume: string],
-): Promise<void> {
+): Promise<ReplicaResult> {
   const { snapshot, keepAs, project } = rollback.parameters;
   const input = { operation: rollback.id, volume: name, snapshot, keepAs, project };
   const volume: VolumeRecord | null = await records.fetch(ctx, name);
@@ -230,7 +236,7 @@ async function onStoringHost(
     return replicas[method](ctx, input, (doneBytes, totalBytes) => {
       rollback.reportProgress(doneBytes, totalBytes);
     });
-  await link.request(ctx, host, rollbackRoutes[method], input).catch((cause: unknown) => {
+  return link.request(ctx, host, rollbackRoutes[method], input).catch((cause: unknown) => {
     if (!hasCode(cause, 'unavailable') || records.isOfCluster(host)) throw cause;
     const text = `volume ${name} is stored on host ${records.nodeName(host)}, which was removed from the cluster`;
     throw new AppError('conflict', text, { cause });

@@ -1,5 +1,6 @@
 /** The contract of rollbacks, for commands and for projects. rollback.ts implements it. */
 import type { Ctx } from '../context.js';
+import { few } from '../lib/text.js';
 import type { OperationRecord } from '../state/records.js';
 import type { AwaitedStep } from '../operations/operations.js';
 
@@ -33,4 +34,10 @@ export interface RollbackRequest {
   readonly restart: boolean;
   /** An operation that stops the containers itself. The rollback stays in the step `PREPARED` until that one is in this step. */
   readonly after?: AwaitedStep | undefined;
+}
+
+/** Tells the user that a rollback has made the snapshot of these volumes their data. */
+export function describeExchange(volumes: readonly string[], snapshot: string): string {
+  const names = few(volumes.map((volume) => `${volume}@${snapshot}`));
+  return `The pool had no room for a copy, so ${names} became the live data, and is no longer a snapshot`;
 }

@@ -1,6 +1,7 @@
 /** The calls between hosts for snapshots. A host calls itself in the same way. */
 import { z } from 'zod';
 import {
+  exchangedShape,
   type Snapshot,
   SNAPSHOT_KINDS,
   type SnapshotCost,
@@ -69,6 +70,7 @@ const label = z.object({
   fileSystemBytes: z.number().optional(),
 });
 const snapshot = label.extend({
+  exchangedWith: exchangedShape.optional(),
   sequence: z.number(),
   sizeBytes: z.number(),
   allocatedBytes: z.number(),

@@ -231,6 +231,34 @@ export function describeSnapshots(title: string, ctx: Ctx, start: () => Snapshot
       expect([await world.read(one), await contentOf('kept')]).toEqual(['a', 'the last write']);
     });
 
+    it('exchange the data with a snapshot in a full pool, in both directions, unless they share blocks', async () => {
+      const exchange = (name: string, keepAs: string, replica: Replica) => {
+        const kept = labelOf(keepAs, { kind: 'rollback', exchangedWith: { name, fileSystemBytes: MIB } });
+        return store.snapshots.rollBack(ctx, replica, { name, kept, progress: ignore });
+      };
+      for (const name of ['a', 'b']) await take(name);
+      expect(await store.snapshots.canExchange(ctx, one, 'a')).toBe(!world.sharesBlocks);
+      if (world.sharesBlocks) return;
+      await expect(store.snapshots.canExchange(ctx, one, 'missing')).rejects.toMatchObject({ code: 'not_found' });
+      const larger = { ...one, sizeBytes: 16 * MIB, generation: await store.grow(ctx, one, 16 * MIB) };
+      await world.write(one, 'live');
+      await using _ = await world.fillPool();
+
+      const generation = await exchange('a', 'kept', larger);
+      await store.verify({ ...larger, generation });
+      expect(await world.read(one)).toBe('a');
+      expect(await names()).toEqual(['b', 'kept']);
+      expect((await store.snapshots.list(one)).at(-1)?.exchangedWith).toEqual({ name: 'a', fileSystemBytes: MIB });
+      await world.write(one, 'after a');
+      expect(await exchange('a', 'kept', larger), 'a repeated step').toBe(generation);
+
+      await exchange('kept', 'second', { ...larger, generation });
+      expect(await world.read(one)).toBe('live');
+      await exchange('second', 'third', { ...larger, generation: generation + 1 });
+      expect(await world.read(one)).toBe('after a');
+      expect(await names()).toEqual(['b', 'third']);
+    });
+
     it('wipe only data that nobody uses, and can still roll it back', async () => {
       await take('a');
       {

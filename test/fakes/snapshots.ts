@@ -121,6 +121,10 @@ export function createFakeSnapshots(world: SnapshotWorld, effect: Effect, store:
       const others = () => all(volumeId).filter(({ snapshot }) => snapshot.name !== name);
       await effect(`deleteSnapshot ${volumeId}`, () => world.snapshots.set(volumeId, others()));
     },
+    canExchange(_ctx, { volumeId }, name) {
+      if (world.sharesBlocks) return Promise.resolve(false);
+      return find(volumeId, name) ? Promise.resolve(true) : Promise.reject(missingSnapshot(name));
+    },
     async prepareRollBack(_ctx, { pool, volumeId }, name, progress) {
       const wanted = find(volumeId, name)?.data;
       if (wanted === undefined) throw missingSnapshot(name);
@@ -140,11 +144,13 @@ export function createFakeSnapshots(world: SnapshotWorld, effect: Effect, store:
       const wanted = find(volumeId, name)?.data;
       if (wanted === undefined) throw missingSnapshot(name);
       if (world.hasWriter(volumeId)) throw new AppError('in_use', "the volume's data is in use");
-      if (world.captures.get(volumeId) !== wanted) await copy(pool, wanted, progress);
+      const isExchange = kept.exchangedWith !== undefined;
+      if (!isExchange && world.captures.get(volumeId) !== wanted) await copy(pool, wanted, progress);
       await effect(`rollBack ${volumeId}`, () => {
         world.captures.delete(volumeId);
         const live = readData(world, volumeId);
         add(volumeId, kept, live);
+        if (isExchange) world.snapshots.set(volumeId, all(volumeId).filter(({ snapshot }) => snapshot.name !== name));
         writeData(world, volumeId, { ...wanted, sizeBytes: Math.max(live.sizeBytes, wanted.sizeBytes) });
         world.generations.set(volumeId, generationOf(volumeId) + 1);
       });

@@ -6,7 +6,7 @@ import { afterEach, beforeAll, expect, it, onTestFinished } from 'vitest';
 import { reserveOf } from '../../src/dataplane/store/pool-space.js';
 import type { Progress } from '../../src/dataplane/store/snapshots.js';
 import { LostDataError, type Replica } from '../../src/dataplane/store/store.js';
-import { hookFailPoints } from '../../src/lib/fail-points.js';
+import { type FailPoint, hookFailPoints } from '../../src/lib/fail-points.js';
 import { ignore, labelOf } from '../contract/snapshots-contract.js';
 import { waitFor } from '../support/exec.js';
 import { PoolHost, readText, run } from '../support/real-pools.js';
@@ -19,6 +19,7 @@ const { snapshots } = store;
 
 beforeAll(() => {
   for (const type of ['ext4', 'xfs', 'btrfs'] as const) host.addPool(type, type);
+  host.addPool('small', 'ext4', '200M');
 });
 afterEach(() => {
   hookFailPoints(null);
@@ -50,6 +51,10 @@ async function take(replica: Replica, name: string, progress: Progress = ignore)
 
 const rollBack = (replica: Replica, name: string, kept = 'kept') =>
   snapshots.rollBack(ctx, replica, { name, kept: labelOf(kept), progress: ignore });
+const exchange = (replica: Replica, name: string, by = snapshots) => {
+  const kept = labelOf('kept', { exchangedWith: { name, fileSystemBytes: 0 } });
+  return by.rollBack(ctx, replica, { name, kept, progress: ignore });
+};
 const fileOf = ({ pool, volumeId }: Replica, name: string, file = 'disk.img') =>
   join(host.directoryOf(pool), `snapshots-${volumeId}`, name, file);
 const unfinishedIn = (pool: string) =>
@@ -375,4 +380,98 @@ it('a volume that has lost its backing file offers its snapshots, and keeps them
   await expect(store.verify(replica)).rejects.toThrow('has 0 bytes');
   await rollBack(replica, 'good');
   await store.verify(replica);
+});
+
+/** Makes a pool with the files that another one has now, as a crash would leave them. Returns the store of the next process. */
+function afterCrash(pool: string, copy: string) {
+  host.addCopyOf(pool, copy);
+  onTestFinished(() => {
+    host.removePool(copy);
+  });
+  return host.startStore();
+}
+
+it.each([
+  ['copy', rollBack],
+  ['exchange', exchange],
+] as const)('a rollback by %s has the kept data on the disk before it switches', async (_how, replace) => {
+  const replica = await create('ext4');
+  await take(replica, 'a');
+  // Not synced, and in blocks that the file system has not allocated yet.
+  writeAt(replica, Buffer.from('last write'), 20 * MIB);
+  let extents = '';
+  hookFailPoints((point) => {
+    if (point === 'before rollback switch') extents = run('filefrag', '-v', fileOf(replica, 'kept'));
+    return undefined;
+  });
+  await replace(replica, 'a');
+  expect(extents).toMatch(/^ +\d+: +5120\.\./m);
+  expect(extents).not.toMatch(/delalloc|unwritten/);
+});
+
+it.each<[FailPoint, hasSwitched: boolean]>([
+  ['before snapshot rename', false],
+  ['after snapshot rename', false],
+  ['before rollback switch', false],
+  ['after rollback switch', true],
+  ['before snapshot withdrawal', true],
+  ['after snapshot withdrawal', true],
+  ['before growth of exchanged data', true],
+  ['before file rename', true],
+])('an exchange that is interrupted %s keeps both versions, and can be repeated', async (wanted, hasSwitched) => {
+  const small = await create('small');
+  host.write(small, 'old');
+  await take(small, 'a');
+  host.write(small, 'live');
+  const grown = { ...small, sizeBytes: 40 * MIB, generation: await store.grow(ctx, small, 40 * MIB) };
+  let restarted = store;
+  hookFailPoints((point) => {
+    if (point !== wanted) return undefined;
+    run('sync', '--file-system', host.directoryOf('small'));
+    restarted = afterCrash('small', 'rebooted');
+    return undefined;
+  });
+  await exchange(grown, 'a');
+  hookFailPoints(null);
+
+  const replica = { ...grown, pool: 'rebooted' };
+  const state = async () => {
+    const all = await restarted.snapshots.list(replica);
+    return { live: host.read(replica), ...Object.fromEntries(all.map(({ name }) => [name, readText(fileOf(replica, name))])) };
+  };
+  expect(await state()).toEqual(hasSwitched ? { live: 'old', kept: 'live' } : { live: 'live', a: 'old' });
+  if (!hasSwitched) expect(await restarted.snapshots.canExchange(ctx, replica, 'a')).toBe(true);
+  await restarted.verify({ ...replica, generation: await exchange(replica, 'a', restarted.snapshots) });
+  expect(await state()).toEqual({ live: 'old', kept: 'live' });
+  expect(fs.readdirSync(dirname(dirname(fileOf(replica, 'kept'))))).toEqual(['kept']);
+  expect(fs.statSync(fileOf(replica, 'kept')).ino, 'no copy').toBe(fs.statSync(fileOf(grown, 'kept')).ino);
+});
+
+it('a snapshot is not exchanged if it is damaged, or if its file has another name', async () => {
+  const replica = await create('ext4');
+  for (const name of ['a', 'b']) await take(replica, name);
+  fs.truncateSync(fileOf(replica, 'a'), MIB);
+  await expect(snapshots.canExchange(ctx, replica, 'a')).rejects.toThrow('snapshot a is damaged');
+  run('cp', '-al', dirname(fileOf(replica, 'b')), dirname(fileOf(replica, 'b.keep')));
+  expect(await snapshots.canExchange(ctx, replica, 'b')).toBe(false);
+});
+
+it('an exchange waits for a clone that copies its snapshot', async () => {
+  const replica = await create('ext4');
+  await take(replica, 'a');
+  const clone = replicaIn('ext4', { volumeId: 'v222222222' });
+  const [copying, mayEnd] = [Promise.withResolvers<undefined>(), Promise.withResolvers<undefined>()];
+  const prepare = () => {
+    copying.resolve(undefined);
+    return mayEnd.promise;
+  };
+  const cloning = snapshots.clone(ctx, clone, { origin: replica, name: 'a', progress: ignore, prepare });
+  await copying.promise;
+  const exchanging = exchange(replica, 'a');
+  // This would have its turn after the exchange, if that did not wait.
+  await take(replica, 'b');
+  expect(await names(replica)).toEqual(['a', 'b']);
+  mayEnd.resolve(undefined);
+  await Promise.all([cloning, exchanging]);
+  expect(await names(replica)).toEqual(['b', 'kept']);
 });

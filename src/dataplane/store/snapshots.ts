@@ -10,6 +10,7 @@
  * - A copy stops with `no_space` before it takes the reserve of the pool.
  * - A copy may take any time while it makes progress. It ends with its context, or with `unavailable` if the disk stops answering.
  */
+import { z } from 'zod';
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
 import type { Replica, ReplicaKey } from './replica.js';
@@ -59,6 +60,12 @@ export interface Snapshots {
   list(replica: ReplicaKey): Promise<Snapshot[]>;
   /** Deletes a snapshot. A missing one counts as deleted. The pool may get the space back later. */
   delete(ctx: Ctx, replica: ReplicaKey, name: string): Promise<void>;
+  /**
+   * True if `rollBack` can exchange the data with this snapshot instead of copying it, which needs no space (`exchangedWith`). False
+   * in a pool that shares blocks.
+   * @throws in other pools, `not_found` if the snapshot is missing; `conflict` if it is damaged
+   */
+  canExchange(ctx: Ctx, replica: Replica, name: string): Promise<boolean>;
   /**
    * Builds the new data for `rollBack` beforehand, while the replica may still have a writer, so that the rollback itself is quick and
    * needs no more space. Changes nothing that is visible. A restart of the plugin discards the result, and so does the next call.
@@ -119,7 +126,18 @@ export interface SnapshotLabel {
   readonly operation: string;
   /** The size of the file system in the data, as the record of the volume had it. */
   readonly fileSystemBytes?: number | undefined;
+  /** A rollback without room for a copy has kept this data. The snapshot named here became the live data, and no longer exists. */
+  readonly exchangedWith?: ExchangedSnapshot | undefined;
 }
+
+/** What a rollback that is repeated after a crash must still know of a snapshot that has become the live data. */
+export interface ExchangedSnapshot {
+  readonly name: string;
+  readonly fileSystemBytes: number;
+}
+
+/** Checks an `ExchangedSnapshot`. */
+export const exchangedShape = z.object({ name: z.string(), fileSystemBytes: z.number() });
 
 /** A point in time of a replica. */
 export interface Snapshot extends SnapshotLabel {
@@ -150,7 +168,7 @@ export type Progress = (doneBytes: number, totalBytes: number) => void;
 export interface Rollback {
   /** The snapshot whose data the replica gets. */
   readonly name: string;
-  /** The label for the data that is replaced. */
+  /** The label for the data that is replaced. With `exchangedWith`, the snapshot itself becomes the data, in the same atomic step. */
   readonly kept: SnapshotLabel;
   /** Rejects unless the operation still has the volume. In a shared pool, other hosts may have gone on while this one was suspended. */
   readonly confirm?: (() => Promise<unknown>) | undefined;

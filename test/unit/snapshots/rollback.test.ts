@@ -341,3 +341,55 @@ it.each<[Node, FailPoint]>([
     }
   },
 );
+
+/** The pools copy snapshots, and that of host one has no room for a third copy of `db`. */
+async function startWithoutRoom(): Promise<UndoCluster> {
+  const cluster = await start();
+  for (const { plane } of Object.values(cluster.hosts)) plane.world.sharesBlocks = false;
+  cluster.hosts.one.plane.world.fullPool = true;
+  return cluster;
+}
+
+it('exchanges only a volume without room for a copy with its snapshot, says so, and can return', async () => {
+  const cluster = await startWithoutRoom();
+  const reclaim = vi.spyOn(cluster.plugin('one').deps.trash, 'reclaim');
+  const volumes = ['files', 'db'];
+  expect(await rollBack(cluster, { volumes })).toMatchObject({
+    state: 'succeeded',
+    remark: expect.stringContaining('no room for a copy, so db@first became the live data, and is no longer a snapshot') as string,
+  });
+  expect(reclaim, 'the trash stays').not.toHaveBeenCalled();
+  expect(await contents(cluster)).toEqual(['old', 'old']);
+  expect(await cluster.snapshotsOf('db')).toEqual(['kept']);
+  expect(await cluster.snapshotsOf('files')).toEqual(['first', 'kept']);
+  await expect(begin(cluster, { keepAs: 'again' })).rejects.toThrow(/db@first no longer exists.*no room for a copy/);
+  await rollBack(cluster, { volumes, snapshot: 'kept', keepAs: 'second' });
+  expect(await contents(cluster)).toEqual(['new', 'new']);
+  await rollBack(cluster, { volumes, snapshot: 'second', keepAs: 'third' });
+  expect(await contents(cluster)).toEqual(['old', 'old']);
+});
+
+it('keeps the snapshot if the copy fails for another reason than space', async () => {
+  const cluster = await startWithoutRoom();
+  cluster.hosts.one.plane.world.fullPool = false;
+  const { snapshots } = cluster.hosts.one.plane.store;
+  vi.spyOn(snapshots, 'prepareRollBack').mockRejectedValue(new AppError('conflict', 'the snapshot is damaged'));
+  expect(await rollBack(cluster)).toMatchObject({ state: 'failed' });
+  expect(await cluster.snapshotsOf('db')).toEqual(['first']);
+});
+
+it.each<FailPoint>([...steps.map((step): FailPoint => `after rollback: ${step}`), 'before rollback record'])(
+  'exchanges once, and reports it, after its host was killed %s',
+  async (point) => {
+    const cluster = await startWithoutRoom();
+    cluster.hosts.one.atPoint = (reached) => reached === point;
+    const operation = await begin(cluster);
+    await cluster.restart('one');
+    const { state, remark } = await cluster.ended(operation);
+    expect({ state, remark }).toEqual({ state: 'succeeded', remark: expect.stringContaining('db@first became') as string });
+    const { id, replicas } = (await cluster.read('db'))!;
+    expect(await cluster.contentOf('db')).toBe('old');
+    expect(cluster.world.snapshots.get(id)?.map(({ data }) => data.content)).toEqual(['new']);
+    expect(replicas[0].generation).toBe(2);
+  },
+);

@@ -25,7 +25,7 @@ import { type Copy, copyFile } from './keeper-jobs.js';
 import { BACKING_FILE, backingFile } from './layout.js';
 import { requireDisk } from './pool-identity.js';
 import { checkPool, onPool, requireDirectory } from './pools.js';
-import { buildNextData, dropPendingRollbacks, rollBack, type RollbackParts, wipe } from './rollback.js';
+import { buildNextData, canExchange, dropPendingRollbacks, rollBack, type RollbackParts, wipe } from './rollback.js';
 import {
   directoryOf,
   type Draft,
@@ -66,6 +66,8 @@ export class FileSnapshots implements Snapshots {
   readonly #captures = new Shelf<Capture>();
   /** One change of the snapshots of a volume at a time. */
   readonly #turns = new KeyedMutex();
+  /** By the directory of a snapshot. An exchange waits for clones: they would copy what containers write afterwards. */
+  readonly #readers = new KeyedMutex();
   /** IDs of the volumes that have no remains of a rollback, as far as this process knows. */
   readonly #tidied = new Set<string>();
   /** Pool -> bytes per ms of its last large copy. */
@@ -192,6 +194,11 @@ export class FileSnapshots implements Snapshots {
     await workshop.erase(replica.pool, remains);
   }
 
+  async canExchange(ctx: Ctx, replica: Replica, name: string): Promise<boolean> {
+    if (await this.sharesBlocks(replica.pool)) return false;
+    return this.#turns.run(replica.volumeId, ctx.signal, () => canExchange(this.#parts, replica, name));
+  }
+
   async prepareRollBack(ctx: Ctx, replica: Replica, name: string, progress: Progress): Promise<void> {
     await this.discardRollBack(replica);
     const next = await buildNextData(ctx, this.#parts, replica, { name, progress });
@@ -211,15 +218,18 @@ export class FileSnapshots implements Snapshots {
     const { volumeId } = replica;
     // The cleanup after a failure can fail too.
     this.#tidied.delete(volumeId);
-    const work = () => rollBack(ctx, this.#parts, replica, rollback);
-    const generation = await this.#turns.run(volumeId, ctx.signal, work);
+    const work = () => this.#turns.run(volumeId, ctx.signal, () => rollBack(ctx, this.#parts, replica, rollback));
+    const generation = await (rollback.kept.exchangedWith === undefined
+      ? work()
+      : this.#readers.run(directoryOf(this.#parts.paths, replica, rollback.name), ctx.signal, work));
     // The new data shares all of its blocks, even if the replaced data shared none.
     await this.#claims.count(replica);
     return generation;
   }
 
-  clone(ctx: Ctx, replica: Replica, source: CloneSource): Promise<void> {
-    return this.#turns.run(replica.volumeId, ctx.signal, () => clone(ctx, this.#parts, replica, source));
+  async clone(ctx: Ctx, replica: Replica, source: CloneSource): Promise<void> {
+    const work = () => this.#turns.run(replica.volumeId, ctx.signal, () => clone(ctx, this.#parts, replica, source));
+    await this.#readers.run(directoryOf(this.#parts.paths, source.origin, source.name), ctx.signal, work);
   }
 
   /** Frees the space that a crash has left taken, for a replica and in its pool. Reads the pool only once. Never rejects. */

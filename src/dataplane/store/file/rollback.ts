@@ -4,6 +4,9 @@
  * The snapshot that keeps the replaced data is published with the new data in its directory (`NEXT_FILE`), and does not count while
  * that file is there. So one rename, of that file to the backing file, both switches the data and makes the snapshot exist. After a
  * crash before it, the directory is only a leftover. After a crash behind it, only the generation may be missing.
+ *
+ * In an exchange, the new data is no copy but a second name of the snapshot's file. A snapshot whose file is the backing file does not
+ * count either, so the same rename also ends that snapshot. Nothing changes its file before that.
  */
 import { constants, link, lstat, open, rename, rm } from 'node:fs/promises';
 import path from 'node:path';
@@ -11,15 +14,16 @@ import type { Ctx } from '../../../context.js';
 import { AppError } from '../../../errors.js';
 import { failPoint } from '../../../lib/fail-points.js';
 import { syncPath } from '../../../lib/files.js';
+import { openUntrusted } from '../../../lib/untrusted-files.js';
 import type { Mounter } from '../../mounts/mounter.js';
-import type { Rollback } from '../snapshots.js';
+import type { Rollback, Snapshot } from '../snapshots.js';
 import { LostDataError, type Replica, type ReplicaKey } from '../store.js';
 import { raiseGeneration, readPlausibleGeneration } from './generation.js';
 import { readBackingSize, removeSecondName } from './identity.js';
 import { copyFile } from './keeper-jobs.js';
 import { BACKING_FILE, backingDirectory, backingFile } from './layout.js';
 import { type Pools, writeToPool } from './pool-probe.js';
-import { identify, onPool } from './pools.js';
+import { identify, onPool, readFromPool } from './pools.js';
 import {
   directoryOf,
   eraseSnapshot,
@@ -68,11 +72,38 @@ export async function rollBack(
   };
   await writeToPool(paths, replica.pool, sync, 'sync');
   await parts.prepared.discard(replica.volumeId);
+  const kept = await findOwnEntry(paths, replica, rollback.kept);
+  if (kept?.snapshot.exchangedWith !== undefined) await finishExchange(paths, replica, kept.snapshot);
   const isRaised = generation > (earlier?.replacedGeneration ?? generation);
   return isRaised ? generation : raiseGeneration(paths, replica);
 }
 
-/** Deletes what rollbacks have left that never switched the data. No rollback of the replica may run meanwhile. */
+/** The file of the snapshot still has its former name, and the size that the replica had then. */
+async function finishExchange(paths: Pools, replica: Replica, kept: Snapshot): Promise<void> {
+  await dropPendingRollbacks(paths, replica);
+  await failPoint('before growth of exchanged data');
+  const sizeBytes = Math.max(kept.sizeBytes, replica.sizeBytes);
+  const grow = async () => {
+    const live = paths.view(backingFile(paths, replica));
+    await using file = await openUntrusted(live, constants.O_WRONLY);
+    if ((await file.stat()).size < sizeBytes) await file.truncate(sizeBytes);
+    await file.sync();
+  };
+  await writeToPool(paths, replica.pool, grow, 'sync');
+}
+
+/** Checks a snapshot for an exchange (`Snapshots.canExchange`). No rollback of the replica may run meanwhile. */
+export async function canExchange(parts: RollbackParts, replica: Replica, name: string): Promise<boolean> {
+  const { paths, workshop } = parts;
+  const { source } = await readOrder(paths, replica, name);
+  // What a crash has left takes space, and may have other names for both files.
+  await dropPendingRollbacks(paths, replica);
+  await workshop.sweep(replica.pool);
+  // Containers would also write into a copy that somebody has made with hard links.
+  return (await readFromPool(replica.pool, () => lstat(source))).nlink === 1;
+}
+
+/** Deletes the directories that rollbacks have left, and that are no snapshots. No rollback of the replica may run meanwhile. */
 export async function dropPendingRollbacks(paths: Pools, replica: ReplicaKey): Promise<void> {
   for (const { isPending, snapshot } of await readEntries(paths, replica))
     if (isPending) await eraseSnapshot(paths, replica, snapshot.name);
@@ -144,8 +175,16 @@ async function takeNextData(
   replica: Replica,
   wanted: Switch,
 ): Promise<NextData> {
-  const { recipe } = await readOrder(parts.paths, replica, wanted.name);
+  const { paths, workshop } = parts;
+  const { recipe, source } = await readOrder(paths, replica, wanted.name);
   const prepared = parts.prepared.take(replica.volumeId);
+  if (wanted.kept.exchangedWith !== undefined) {
+    await prepared?.workplace[Symbol.asyncDispose]();
+    return workshop.build(replica, async (directory) => {
+      await writeToPool(paths, replica.pool, () => link(source, path.join(directory, NEXT_FILE)));
+      return { recipe };
+    });
+  }
   if (prepared?.recipe === recipe) return prepared;
   await prepared?.workplace[Symbol.asyncDispose]();
   return buildNextData(ctx, parts, replica, wanted);

@@ -4,7 +4,7 @@ import path from 'node:path';
 import { z } from 'zod';
 import { attempt } from '../../../lib/attempt.js';
 import { unlessMissing } from '../../../lib/files.js';
-import { SNAPSHOT_KINDS } from '../snapshots.js';
+import { exchangedShape, SNAPSHOT_KINDS } from '../snapshots.js';
 
 /** The name of the description in the directory of a snapshot. */
 export const DESCRIPTION_FILE = 'snapshot.json';
@@ -19,6 +19,7 @@ export const description = z.object({
   periods: z.array(z.string()).optional(),
   operation: z.string(),
   fileSystemBytes: z.number().optional(),
+  exchangedWith: exchangedShape.optional(),
   sequence: z.number(),
   sizeBytes: z.number(),
   allocatedBytes: z.number(),

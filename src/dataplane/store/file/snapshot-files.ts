@@ -12,10 +12,10 @@ import { parseSnapshotName, SNAPSHOT_NAME } from '../../../lib/snapshot-names.js
 import type { HostPaths } from '../../host-paths.js';
 import { missingSnapshot, type Snapshot, type SnapshotLabel, takenName } from '../snapshots.js';
 import type { ReplicaKey } from '../store.js';
-import { BACKING_FILE, newUnfinishedDirectory, snapshotsDirectory, volumeOfUnfinished } from './layout.js';
+import { BACKING_FILE, backingFile, newUnfinishedDirectory, snapshotsDirectory, volumeOfUnfinished } from './layout.js';
 import { eraseDirectory } from './keeper-jobs.js';
 import { type Pools, writeToPool } from './pool-probe.js';
-import { readFromPool } from './pools.js';
+import { identify, readFromPool } from './pools.js';
 import {
   description,
   DESCRIPTION_FILE,
@@ -32,7 +32,7 @@ const READS_AT_ONCE = 4;
 /** What the directory of a snapshot says. */
 export interface SnapshotEntry {
   readonly snapshot: Snapshot;
-  /** The directory belongs to a rollback that has not switched the data. */
+  /** The directory is no snapshot: a rollback has not switched the data yet, or has made its file the live data. */
   readonly isPending: boolean;
   /** If a rollback has kept this data: the generation that it had. */
   readonly replacedGeneration?: number | undefined;
@@ -57,7 +57,7 @@ export async function readEntries(paths: HostPaths, replica: ReplicaKey): Promis
   forgetDescriptions(directory, new Set(names));
   const entries: SnapshotEntry[] = [];
   await forEachConcurrently(names, READS_AT_ONCE, async (name) => {
-    const entry = await readEntryIn(replica.pool, path.join(directory, name));
+    const entry = await readEntry(paths, replica, name);
     if (entry !== null) entries.push(entry);
   });
   return entries.sort(byAge);
@@ -74,8 +74,19 @@ export async function readSnapshots(paths: HostPaths, replica: ReplicaKey): Prom
   return entries.filter(({ isPending }) => !isPending).map(({ snapshot }) => snapshot);
 }
 
-function readEntry(paths: HostPaths, replica: ReplicaKey, name: string): Promise<SnapshotEntry | null> {
-  return readEntryIn(replica.pool, directoryOf(paths, replica, name));
+async function readEntry(paths: HostPaths, replica: ReplicaKey, name: string): Promise<SnapshotEntry | null> {
+  const directory = directoryOf(paths, replica, name);
+  const entry = await readEntryIn(replica.pool, directory);
+  const live = paths.view(backingFile(paths, replica));
+  const isLive = () => isSameFile(path.join(directory, BACKING_FILE), live);
+  return entry && { ...entry, isPending: entry.isPending || (await readFromPool(replica.pool, isLive)) };
+}
+
+async function isSameFile(file: string, other: string): Promise<boolean> {
+  const found = await unlessMissing(lstat(file));
+  if (found === null || found.nlink === 1) return false;
+  const identity = await identify(file);
+  return identity !== null && identity === (await identify(other));
 }
 
 function readEntryIn(pool: string, directory: string): Promise<SnapshotEntry | null> {

@@ -25,8 +25,8 @@ export class Workshop {
   readonly #paths: Pools;
   /** Names of the directories that are in use, or that are being erased. */
   readonly #busy = new Set<string>();
-  /** Pools that have no remains, as far as this process knows. */
-  readonly #swept = new Set<string>();
+  /** By pool: the sweep after which it has no remains, as far as this process knows. */
+  readonly #swept = new Map<string, Promise<void>>();
 
   constructor(paths: Pools) {
     this.#paths = paths;
@@ -68,9 +68,13 @@ export class Workshop {
   }
 
   /** Erases the remains in a pool. It reads the pool only at the first call, and after a failure. Never rejects. */
-  async sweep(pool: string): Promise<void> {
-    if (this.#swept.has(pool)) return;
-    this.#swept.add(pool);
+  sweep(pool: string): Promise<void> {
+    const sweep = this.#swept.get(pool) ?? this.#sweep(pool);
+    this.#swept.set(pool, sweep);
+    return sweep;
+  }
+
+  async #sweep(pool: string): Promise<void> {
     const parent = this.#paths.view(this.#paths.pool(pool));
     try {
       for (const name of await readFromPool(pool, () => readdir(parent)))

@@ -148,6 +148,10 @@ export class RbdSnapshots implements Snapshots {
     await unlessAbsent(pool.snap('rm', image, found.rbdName));
   }
 
+  canExchange(): Promise<boolean> {
+    return Promise.resolve(false);
+  }
+
   /** Ceph rolls back in place, so there is nothing to build. But if it becomes full meanwhile, all its writers wait. */
   async prepareRollBack(ctx: Ctx, replica: Replica, name: string): Promise<void> {
     const { pools } = this.#parts;
