@@ -1,4 +1,5 @@
 /** The commands `pool ...`. */
+import path from 'node:path';
 import type {
   RemarksMessage,
   CephPoolRequest,
@@ -19,6 +20,7 @@ const CHANGE_MS = 20 * 60_000;
 
 interface CreateOptions {
   readonly size: string | undefined;
+  readonly directory: string | undefined;
   readonly device: string | undefined;
   readonly rbdPool: string | undefined;
   readonly namespace: string | undefined;
@@ -56,7 +58,8 @@ function row(pool: PoolMessage): readonly string[] {
 export const createPool: Run<CreateOptions> = async (call, context) => {
   const [name = ''] = call.names;
   const { cephConf, device, force, keyring, namespace, rbdPool, size: wanted, user } = call.options;
-  const isLocal = wanted !== undefined || device !== undefined;
+  const directory = call.options.directory === undefined ? undefined : path.resolve(call.options.directory);
+  const isLocal = [wanted, device, directory].some((value) => value !== undefined);
   const namesCeph = [cephConf, keyring, namespace, rbdPool, user].some((value) => value !== undefined);
   if (isLocal && (namesCeph || force || call.options.default))
     throw new Failure(
@@ -64,7 +67,7 @@ export const createPool: Run<CreateOptions> = async (call, context) => {
       '--size and --device make a pool of this host: the other options are for a Ceph pool',
     );
   if (!isLocal && (namesCeph || name === 'ceph')) return createCephPool(call, context);
-  await context.admin.post('/v1/pools', { name, size: wanted, device }, CHANGE_MS);
+  await context.admin.post('/v1/pools', { name, size: wanted, device, directory }, CHANGE_MS);
   return { document: { name }, text: `${name}\n` };
 };
 
@@ -87,10 +90,10 @@ async function createCephPool(
 
 /** The command `pool default`. */
 export const defaultPool: Run = async ({ names: [name] }, { admin }) => {
-  const path = '/v1/pools/default';
+  const route = '/v1/pools/default';
   const document = await (name === undefined
-    ? admin.get<DefaultPoolMessage>(path)
-    : admin.post<DefaultPoolMessage>(path, { name }));
+    ? admin.get<DefaultPoolMessage>(route)
+    : admin.post<DefaultPoolMessage>(route, { name }));
   return { document, text: `${document.name}\n` };
 };
 

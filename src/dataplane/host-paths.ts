@@ -24,8 +24,10 @@ export interface HostPaths {
   readonly poolIds: string;
   /** Has a file for each volume whose blocks the plugin has shared (store/file/claims.ts). */
   readonly poolClaims: string;
-  /** Has the image of each pool that is one. */
+  /** Has the image of each pool that is one, or a symbolic link to it. */
   readonly poolImages: string;
+  /** Has a file for each pool image, which identifies the file that was mounted last (pools/image-identity.ts). */
+  readonly poolImageIds: string;
   /** Has a file for each pool whose device the plugin mounts, with the UUID of its file system. */
   readonly poolDevices: string;
   /** Directory of one data-plane container: its spec, secrets and control socket. */
@@ -101,6 +103,7 @@ export function createHostPaths(
     poolIds: path.join(state, 'pool-ids'),
     poolClaims: path.join(state, 'pool-claims'),
     poolImages: path.join(state, 'pool-images'),
+    poolImageIds: path.join(state, 'pool-image-ids'),
     poolDevices: path.join(state, 'pool-devices'),
     container: (name: string) => path.join(state, 'containers', name),
     containers: path.join(state, 'containers'),

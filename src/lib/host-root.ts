@@ -35,6 +35,21 @@ export async function resolveLinks(root: string, file: string): Promise<string> 
   return resolve(file);
 }
 
+/** A file of the host, which may be missing. */
+export interface HostFile {
+  /** Without symbolic links. */
+  readonly onHost: string;
+  /** Leads to the file that the host sees, whatever this process has mounted. */
+  readonly inPlugin: string;
+}
+
+/** Follows a path as the host would. */
+export async function locateOnHost(view: View, hostPath: string): Promise<HostFile> {
+  const root = await findHostRoot(view);
+  const onHost = await resolveLinks(root, hostPath);
+  return { onHost, inPlugin: path.join(root, onHost) };
+}
+
 /**
  * Whether a directory of the host has no entry of any kind.
  * @throws if it is missing

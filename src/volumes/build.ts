@@ -291,6 +291,7 @@ function buildPools(ctx: Ctx, parts: VolumesParts, mounter: Mounter): LocalPools
     paths,
     hostMounts,
     watchMounts: mounter.watchMounts,
+    findMovedImage: (pool) => parts.poolMounts.findMovedImage(pool),
     usedReplicas: () => records.volumes().filter(isUsed).map(replicaOf),
     findOpenFile: async (id) => (await direct.observe(ctx, id)).file ?? findServedFile(ctx, roles, id),
   });

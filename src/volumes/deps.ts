@@ -53,7 +53,7 @@ export interface VolumeDeps extends Pick<Config, Settings> {
   readonly isSharedPool: (pool: string) => boolean;
   readonly trash: Trash;
   readonly protection: FileProtection;
-  readonly hiddenFiles: Pick<HiddenFiles, 'find' | 'watch'>;
+  readonly hiddenFiles: Pick<HiddenFiles, 'find' | 'watch' | 'checkImages'>;
   readonly targets: Targets;
   readonly access: Access;
   readonly isDeviceInUse: IsDeviceInUse;

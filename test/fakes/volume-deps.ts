@@ -46,7 +46,7 @@ export function volumeDeps(
     store: plane.store,
     isSharedPool: () => false,
     protection: plane.protection,
-    hiddenFiles: { find: () => Promise.resolve(null), watch: () => undefined },
+    hiddenFiles: { find: () => Promise.resolve(null), watch: () => undefined, checkImages: () => Promise.resolve() },
     targets: plane.targets,
     access: plane.access,
     isDeviceInUse: () => Promise.resolve(false),

@@ -7,6 +7,11 @@ export interface PoolsMessage {
   readonly pools: readonly PoolMessage[];
 }
 
+/** GET /v1/pools/problems: what is wrong with the pools of this host just now, each with its remedy. */
+export interface PoolProblemsMessage {
+  readonly problems: readonly string[];
+}
+
 /** A pool of a host. */
 export type PoolMessage = PoolView;
 

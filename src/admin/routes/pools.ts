@@ -10,6 +10,7 @@ import type {
   RemarksMessage,
   CephPoolsMessage,
   DefaultPoolMessage,
+  PoolProblemsMessage,
   PoolRemovalMessage,
   PoolsMessage,
 } from '../messages.js';
@@ -19,7 +20,7 @@ import type { OwnEvents } from '../../docker/own-events.js';
 export interface PoolRouteDeps {
   /** Lives as long as the process, so a change goes on after its caller has disconnected. */
   readonly ctx: Ctx;
-  readonly pools: Pick<PoolService, 'list' | 'create' | 'resize' | 'remove'>;
+  readonly pools: Pick<PoolService, 'list' | 'problems' | 'create' | 'resize' | 'remove'>;
   readonly cephPools: Pick<CephPools, 'create' | 'defaultPool' | 'list' | 'setDefault'>;
   readonly importImage: (ctx: Ctx, request: ImageImport) => Promise<string[]>;
   readonly events: Pick<OwnEvents, 'note'>;
@@ -42,9 +43,10 @@ export function addPoolRoutes(app: Express, deps: PoolRouteDeps): void {
     return publish();
   };
   get(app, '/v1/pools', async (): Promise<PoolsMessage> => ({ pools: await pools.list(ctx) }));
+  get(app, '/v1/pools/problems', async (): Promise<PoolProblemsMessage> => ({ problems: await pools.problems() }));
   const name = z.string().min(1).max(255);
   const text = z.string().max(4096).optional();
-  post(app, '/v1/pools', z.strictObject({ name, size: text, device: text }), async (body) => {
+  post(app, '/v1/pools', z.strictObject({ name, size: text, device: text, directory: text }), async (body) => {
     await pools.create(ctx, body);
     await report('create', body);
     return {};

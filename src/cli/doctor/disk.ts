@@ -9,14 +9,15 @@ const STATE = '/var/lib/openebs';
 /** etcd allocates log files of this size, and exits if there is no space for the next one. */
 const MIN_FREE_BYTES = 64 * 2 ** 20;
 const LOW_FREE_BYTES = 2 ** 30;
-const TMPFS = 0x01021994;
+/** The types that statfs(2) reports for tmpfs and ramfs. The plugin also looks below overlays and devices (`checkPools`). */
+const MEMORY_TYPES = [0x01021994, 0x858458f6];
 
 /** Checks the free space in the state directory, or in its parent before the first start. */
 export async function checkStateDirectory(): Promise<Check> {
   const directory = await existingDirectory();
   try {
     const { bavail, bsize, type } = await statfs(directory);
-    return judgeSpace({ exists: directory === STATE, freeBytes: bavail * bsize, isMemory: type === TMPFS });
+    return judgeSpace({ exists: directory === STATE, freeBytes: bavail * bsize, isMemory: MEMORY_TYPES.includes(type) });
   } catch (reason) {
     const found = `cannot read ${directory}: ${(reason as Error).message}`;
     return fail(

@@ -6,7 +6,7 @@ import { type Check, fail, ok } from './check.js';
 import { checkDisk, checkStateDirectory } from './disk.js';
 import { checkEngine } from './engine.js';
 import { checkCgroups, checkFuse, checkKernel, checkLoopDevices } from './kernel.js';
-import { checkAdminSocket, checkMember, checkNeighbours, checkPlugin, checkVolumes } from './plugin.js';
+import { checkAdminSocket, checkMember, checkNeighbours, checkPlugin, checkPools, checkVolumes } from './plugin.js';
 import { checkPorts } from './ports.js';
 
 /** Runs `doctor`. */
@@ -37,6 +37,7 @@ async function runChecks({ admin, engine, isRoot }: CommandContext): Promise<rea
       ? [
           await checkAdminSocket(admin),
           ...(await checkMember(admin)),
+          ...(await checkPools(admin)),
           ...(await checkVolumes(admin)),
           ...(await checkNeighbours(admin)),
         ]

@@ -4,6 +4,7 @@ import type {
   HealthMessage,
   NeighbourMessage,
   NeighboursMessage,
+  PoolProblemsMessage,
   VolumesMessage,
 } from '../../admin/messages.js';
 import { few } from '../../lib/text.js';
@@ -60,6 +61,13 @@ export async function checkMember(admin: Pick<AdminClient, 'get'>): Promise<Chec
   if (!failure) return [];
   const check = cluster.etcd.usable ? warn : fail;
   return [check('etcd member', failure.what, failure.meanwhile, failure.todo)];
+}
+
+/** Checks the pools of this host. It returns a result only for each problem. */
+export async function checkPools(admin: Pick<AdminClient, 'get'>): Promise<Check[]> {
+  const answer = await admin.get<PoolProblemsMessage>('/v1/pools/problems').catch(() => null);
+  const means = 'volumes are unavailable, or a reboot can lose their data';
+  return (answer?.problems ?? []).map((problem) => fail('pools', problem, means, 'fix the cause that is named above'));
 }
 
 /** Checks for volumes with errors. It returns nothing if the plugin does not answer: `checkAdminSocket` reports that. */

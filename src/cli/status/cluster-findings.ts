@@ -63,10 +63,14 @@ function etcdUnusable({ etcd }: ClusterMessage, cause: string): Finding {
 }
 
 /** Reports the tasks of the plugin that fail, except those that fail only because etcd is unusable. */
-function* taskFindings({ health, cluster }: Documents): Generator<Finding> {
+function* taskFindings({ health, cluster, pools }: Documents): Generator<Finding> {
+  // The task that checks the pools runs only once a minute on an idle host, and reports only one of them.
+  const poolProblems = pools?.problems ?? [];
+  for (const problem of poolProblems) yield wrong('pools', problem, 'fix the cause that is named above');
   const { etcd } = cluster;
   const needsEtcd = new Set(['etcd', ...(health.blockedByEtcd ?? [])]);
   for (const [task, why] of Object.entries(health.problems)) {
+    if (task === 'pools' && poolProblems.length > 0) continue;
     if (task === 'etcd' && ownMemberFailure(cluster)) continue;
     if (!etcd.usable && (needsEtcd.has(task) || why === etcd.problem)) continue;
     const todo = `fix the cause that is named above; the plugin's log shows more: ${LOG_COMMAND}`;

@@ -14,12 +14,13 @@ import type { Documents } from './finding.js';
  * @throws Failure if the plugin does not answer
  */
 export async function readDocuments(admin: AdminClient, askedCeph = readCeph(admin)): Promise<Documents> {
-  const [health, cluster, nodes, volumes, ceph] = await Promise.all([
+  const [health, cluster, nodes, volumes, ceph, pools] = await Promise.all([
     admin.get<Documents['health']>('/v1/health'),
     admin.get<Documents['cluster']>('/v1/cluster'),
     admin.get<Documents['nodes']>('/v1/nodes'),
     admin.get<Documents['volumes']>('/v1/volumes'),
     askedCeph,
+    admin.get<Documents['pools']>('/v1/pools/problems').catch(() => undefined),
   ]);
   const fromEtcd = async <Message>(path: string) =>
     cluster.etcd.usable ? admin.get<Message>(path).catch(() => undefined) : undefined;
@@ -29,7 +30,7 @@ export async function readDocuments(admin: AdminClient, askedCeph = readCeph(adm
     fromEtcd<OperationsMessage>('/v1/operations'),
     fromEtcd<NotificationsMessage>('/v1/notifications'),
   ]);
-  return { health, cluster, nodes, volumes, ceph, earlyDeletions, failovers, operations, notifications };
+  return { health, cluster, nodes, volumes, ceph, pools, earlyDeletions, failovers, operations, notifications };
 }
 
 /** Lets each host ask Ceph, which can take 20 s. Never rejects. */

@@ -8,6 +8,7 @@ import type {
   NodesMessage,
   NotificationsMessage,
   OperationsMessage,
+  PoolProblemsMessage,
   VolumesMessage,
 } from '../../admin/messages.js';
 
@@ -23,6 +24,8 @@ export interface Documents {
   readonly earlyDeletions?: EarlyDeletionsMessage | undefined;
   /** Missing if the plugin is older, or only lists volumes. */
   readonly ceph?: CephPoolsMessage | undefined;
+  /** Missing if the plugin only lists volumes. */
+  readonly pools?: PoolProblemsMessage | undefined;
   /** This and the next are missing if etcd does not answer. */
   readonly operations?: OperationsMessage | undefined;
   readonly notifications?: NotificationsMessage | undefined;

@@ -62,9 +62,9 @@ function* poolFindings(
   for (const pool of self ? [] : unmountedPools)
     yield wrong(
       host,
-      `pool ${pool} is not mounted`,
+      `pool ${pool} is not mounted, or has lost its image`,
       'run "docker openebs pool ls", which shows the cause',
-      'its volumes are unavailable, and the plugin keeps trying to mount it',
+      'its volumes are unavailable',
     );
   for (const pool of fullPools) {
     const names = volumes

@@ -90,9 +90,14 @@ function mountsOnTheWay(mounts: readonly MountEntry[], target: string): MountEnt
   }
 }
 
+/** Returns the mount that has the file with this path. */
+export function mountOf(mounts: readonly MountEntry[], target: string): MountEntry | undefined {
+  return mountsOnTheWay(mounts, target).at(-1);
+}
+
 /** Returns the mount that is visible at this directory; undefined if the directory is not a mountpoint. */
 export function mountAt(mounts: readonly MountEntry[], directory: string): MountEntry | undefined {
-  const visible = mountsOnTheWay(mounts, directory).at(-1);
+  const visible = mountOf(mounts, directory);
   return visible?.mountpoint === directory ? visible : undefined;
 }
 

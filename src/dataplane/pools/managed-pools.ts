@@ -10,21 +10,23 @@ import { failPoint } from '../../lib/fail-points.js';
 import { exists, unlessMissing } from '../../lib/files.js';
 import { formatSize } from '../../lib/size.js';
 import { few } from '../../lib/text.js';
+import { hasEntry } from '../../lib/untrusted-files.js';
 import { mustRun, reportsErrno, runCommand } from '../command.js';
 import { makeDirectory } from '../directories.js';
 import { poolMarker, volumeOfUnfinished } from '../store/file/layout.js';
 import { dropLedger } from '../store/file/ledger.js';
 import { forgetPool, markPool, requireDisk } from '../store/file/pool-identity.js';
 import { onPool } from '../store/file/pools.js';
-import { fileOfLoop } from './block-devices.js';
 import { eraseDevice, formatDevice, isDeviceOf, resolveDevice } from './device.js';
-import { createImage, extendImage, isSparse, sizeOfImage } from './image.js';
+import { findImage, identifyLoopFile } from './image-identity.js';
+import { createImage, deleteImage, extendImage, type ImageMedium, isSparse, resolveDirectory, sizeOfImage } from './image.js';
+import { rejectMediumInMemory } from './memory.js';
 import type { PoolMounts } from './pool-mounts.js';
-import { type PoolSource, sourceFile, syncSources } from './sources.js';
+import { imageNote, type PoolSource, sourceFile, syncSources } from './sources.js';
 import { growXfs } from './xfs.js';
 
 /** What a new pool is made of. */
-export type PoolMedium = { readonly sizeBytes: number } | { readonly device: string };
+export type PoolMedium = ImageMedium | { readonly device: string };
 
 /** Throws if the records name volumes in the pool. It is called while no volume can be created there. */
 export type RejectUsed = () => void;
@@ -46,9 +48,10 @@ export class ManagedPools {
   async create(ctx: Ctx, pool: string, given: PoolMedium, rejectUsed: RejectUsed): Promise<void> {
     const mounts = this.#mounts;
     const { paths } = mounts;
-    const medium = 'device' in given ? { device: await resolveDevice(given.device) } : given;
+    const medium = await this.#resolve(given);
     const existing = mounts.sourceOf(pool);
     if (existing !== undefined) return this.#createAgain(ctx, existing, medium);
+    await rejectMediumInMemory(paths, pool, 'device' in medium ? medium : { directory: medium.directory ?? paths.poolImages });
     // The volumes of a pool that is in use must not notice the attempt.
     rejectUsed();
     await mounts.whileClosed(ctx, pool, async () => {
@@ -56,12 +59,18 @@ export class ManagedPools {
       await this.#requireEmptyDirectory(pool);
       const source: PoolSource = { pool, kind: 'device' in medium ? 'device' : 'image' };
       if ('device' in medium) await formatDevice(ctx, paths, source, medium.device);
-      else await createImage(ctx, paths, source, medium.sizeBytes);
+      else await createImage(ctx, paths, source, medium);
       await this.#mountNew(ctx, source, medium);
       this.#complete.add(pool);
       await failPoint('after pool mount');
       await markPool(paths, pool);
     });
+  }
+
+  async #resolve(given: PoolMedium): Promise<PoolMedium> {
+    if ('device' in given) return { device: await resolveDevice(given.device) };
+    if (given.directory === undefined) return given;
+    return { ...given, directory: await resolveDirectory(this.#mounts.paths, given.directory) };
   }
 
   /** A host that cannot mount the new pool, for example without XFS, gets its space or its blank device back. */
@@ -82,13 +91,16 @@ export class ManagedPools {
   async #createAgain(ctx: Ctx, source: PoolSource, medium: PoolMedium): Promise<void> {
     const { paths } = this.#mounts;
     const { pool, kind } = source;
-    const isSame =
-      'device' in medium
-        ? kind === 'device' && (await isDeviceOf(ctx, paths, source, medium.device))
-        : kind === 'image' && (await sizeOfImage(paths, source)) === medium.sizeBytes;
-    if (isSame) return this.#mounts.require(paths.pool(pool));
-    const what =
-      kind === 'image' ? `an image of ${formatSize(await sizeOfImage(paths, source))}` : 'a device';
+    let what = 'a device';
+    if (kind === 'image') {
+      await this.#mounts.require(paths.pool(pool));
+      await this.#rejectMovedImage(pool);
+      const sizeBytes = await sizeOfImage(paths, source);
+      const directory = path.dirname((await findImage(paths, source)).onHost);
+      if ('sizeBytes' in medium && medium.sizeBytes === sizeBytes && (medium.directory ?? directory) === directory) return;
+      what = `an image of ${formatSize(sizeBytes)} in ${directory}`;
+    } else if ('device' in medium && (await isDeviceOf(ctx, paths, source, medium.device)))
+      return this.#mounts.require(paths.pool(pool));
     throw new AppError(
       'conflict',
       `pool ${pool} exists already, as ${what}: choose another name. "docker openebs pool resize" makes it larger`,
@@ -155,16 +167,25 @@ export class ManagedPools {
   async #ownDevice(ctx: Ctx, source: PoolSource): Promise<string> {
     const { paths } = this.#mounts;
     const device = this.#mounts.deviceAt(source.pool) ?? '';
-    const isOwn =
-      source.kind === 'device'
-        ? await isDeviceOf(ctx, paths, source, device)
-        : (await fileOfLoop(device)).endsWith(`/${path.basename(sourceFile(paths, source))}`);
+    await this.#rejectMovedImage(source.pool);
+    const isOwn = source.kind === 'device' ? await isDeviceOf(ctx, paths, source, device) : await this.#isLoopOf(ctx, source, device);
     if (isOwn) return device;
+    const files = [sourceFile(paths, source), ...(source.kind === 'image' ? [imageNote(paths, source)] : [])];
     throw new AppError(
       'conflict',
       `${device} is mounted at ${paths.pool(source.pool)}, but is not the ${source.kind} of pool ${source.pool}: unmount it. If the ` +
-        `pool has moved there, delete ${sourceFile(paths, source)}, and restart the plugin`,
+        `pool has moved there, delete ${files.join(' and ')}, and restart the plugin`,
     );
+  }
+
+  async #isLoopOf(ctx: Ctx, source: PoolSource, device: string): Promise<boolean> {
+    const { identity } = await findImage(this.#mounts.paths, source);
+    return identity !== null && identity === (await identifyLoopFile(ctx, device));
+  }
+
+  async #rejectMovedImage(pool: string): Promise<void> {
+    const error = await this.#mounts.findMovedImage(pool);
+    if (error !== null) throw error;
   }
 
   /**
@@ -185,6 +206,8 @@ export class ManagedPools {
     if (source.kind !== 'image') return;
     await mounts.inTurn(ctx, pool, async () => {
       if (mounts.sourceOf(pool)?.kind !== 'image') return;
+      await this.#rejectMovedImage(pool);
+      await mounts.renewNote(source);
       if (this.#complete.has(pool) && !(await isSparse(paths, source))) return;
       await this.#growImage(
         ctx,
@@ -217,7 +240,7 @@ export class ManagedPools {
     await failPoint('after pool unmount');
     await this.#forget(source);
     if (device === null)
-      return `the disk of pool ${source.pool} cannot be mounted, so it keeps its file system`;
+      return source.kind === 'image' ? '' : `the disk of pool ${source.pool} cannot be mounted, so it keeps its file system`;
     if (source.kind === 'image') {
       // If this fails, the next image gets the device.
       await runCommand(ctx, 'openebs-mounter', ['pool', 'remove-loop', device.replace('/dev/loop', '')]);
@@ -234,18 +257,20 @@ export class ManagedPools {
     const { paths } = this.#mounts;
     await this.#removeDirectory(source.pool);
     await failPoint('before pool deletion');
+    if (source.kind === 'image') return deleteImage(paths, source);
     await rm(paths.view(sourceFile(paths, source)));
     await syncSources(paths, source);
   }
 
-  /** Returns the device that was mounted; null for a disk that cannot be mounted. Nobody knows whether such an image is empty. */
+  /** Returns the device that was mounted; null for a disk that cannot be mounted, or a deleted image. Nobody knows whether an image that cannot be mounted is empty. */
   async #unmountEmpty(ctx: Ctx, source: PoolSource): Promise<string | null> {
     const { pool } = source;
     try {
       await this.#mounts.mount(ctx, source);
     } catch (reason) {
-      if (source.kind === 'device') return null;
-      const file = sourceFile(this.#mounts.paths, source);
+      const { paths } = this.#mounts;
+      const file = sourceFile(paths, source);
+      if (source.kind === 'device' || !(await hasEntry(paths.view(file)))) return null;
       const text = `${AppError.from(reason).message}. If nobody needs its data, delete ${file}, and run the command again`;
       throw new AppError('unavailable', text, { cause: reason });
     }

@@ -5,10 +5,10 @@
  * INVARIANT: each use of a pool passes `require` first (`HostPaths.awaitMounts`). So nothing is written to the mountpoint of a
  * pool that is not mounted.
  */
-import { rm } from 'node:fs/promises';
 import path from 'node:path';
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
+import { exists } from '../../lib/files.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import { onDisk } from '../../lib/on-disk.js';
 import { sleep } from '../../lib/sleep.js';
@@ -18,7 +18,9 @@ import type { HostPaths } from '../host-paths.js';
 import type { HostView } from '../mounts/host-view.js';
 import { listDisks } from './block-devices.js';
 import { findDevice } from './device.js';
-import { listSources, type PoolSource, sourceFile, unfinishedFile } from './sources.js';
+import { findImage, identifyLoopFile, isImageDevice, movedImageError, noteImage, rejectOtherImage } from './image-identity.js';
+import { discardUnfinishedImage } from './image.js';
+import { imageNote, listSources, type PoolSource } from './sources.js';
 
 /** What the mounts of pools work with. */
 export interface PoolMountsDeps {
@@ -32,13 +34,13 @@ interface Failure {
   readonly error: AppError;
   /** By the monotonic clock. */
   readonly atMs: number;
-  /** The disks that the host had then. */
+  /** The disks that the host had then, or the state of the image. */
   readonly disks: string;
 }
 
 /** After this time the plugin starts without a pool whose disk is slow. The volumes of that pool wait longer. */
 const START_MS = 5000;
-/** Pause after a failure, unless a disk appears or disappears. The search for a device reads each disk. */
+/** Pause after a failure, unless a disk or an image appears or disappears. The search for a device reads each disk. */
 const RETRY_MS = 30_000;
 
 /** Mounts and unmounts the images and devices of pools. */
@@ -51,6 +53,10 @@ export class PoolMounts {
   readonly #failures = new Map<string, Failure>();
   /** Pools that are being created or removed. */
   readonly #closed = new Set<string>();
+  /** By pool: the file of its loop device, as `ImageFile.identity`. To ask for it costs a process. */
+  readonly #mountedFiles = new Map<string, string | null>();
+  /** Pools for which the last `findMovedImage` has found that. */
+  readonly #moved = new Set<string>();
   #sources: readonly PoolSource[] = [];
 
   /** @param life lives as long as the process */
@@ -64,7 +70,10 @@ export class PoolMounts {
   async start(): Promise<void> {
     const { paths } = this;
     for (const source of await listSources(paths, { isUnfinished: true }))
-      if (source.kind === 'image') await rm(paths.view(unfinishedFile(paths, source)), { force: true });
+      if (source.kind === 'image') 
+        await onDisk(`the disk with the image of pool ${source.pool}`, () => discardUnfinishedImage(paths, source)).catch((err: unknown) => {
+          this.#life.log.warn({ pool: source.pool, err }, 'cannot delete the unfinished image of the pool');
+        });
     await this.reload();
     const mounts = this.#sources.map(({ pool }) =>
       this.require(paths.pool(pool)).catch((err: unknown) => {
@@ -94,6 +103,51 @@ export class PoolMounts {
   /** Returns the device that the host has mounted at a pool, as of the last `awaitMounts`. */
   deviceAt(pool: string): string | undefined {
     return this.#hostView.mountAt(this.paths.pool(pool))?.source;
+  }
+
+  /** True if the pool is mounted, and from its image, as far as that is known in memory. */
+  isAvailable(pool: string): boolean {
+    return this.deviceAt(pool) !== undefined && !this.#moved.has(pool);
+  }
+
+  /** Returns why the last attempt to mount a pool has failed, unless it is mounted. */
+  failureOf(pool: string): AppError | undefined {
+    return this.deviceAt(pool) === undefined ? this.#failures.get(pool)?.error : undefined;
+  }
+
+  /**
+   * Returns the error for a pool that is mounted from a file which is no longer at the path of its image; null for any other pool.
+   * @throws if that is unknown
+   */
+  async findMovedImage(pool: string): Promise<AppError | null> {
+    const source = this.sourceOf(pool);
+    const device = source?.kind === 'image' ? await this.#findDeviceOfMovedImage(source) : null;
+    if (source === undefined || device === null) {
+      this.#moved.delete(pool);
+      return null;
+    }
+    this.#moved.add(pool);
+    return movedImageError(this.paths, source, device);
+  }
+
+  /** Notes which file a mounted image is, if that has failed or somebody has deleted the note. Call it after `findMovedImage`. */
+  async renewNote(source: PoolSource): Promise<void> {
+    const image = await findImage(this.paths, source);
+    if (image.identity !== null && image.identity === this.#mountedFiles.get(source.pool))
+      await noteImage(this.paths, source, image);
+  }
+
+  async #findDeviceOfMovedImage(source: PoolSource): Promise<string | null> {
+    const { paths } = this;
+    const { pool } = source;
+    const { identity } = await findImage(paths, source);
+    if (identity !== null && identity === this.#mountedFiles.get(pool)) return null;
+    // A false alarm would be an outage, so all facts are read again.
+    await paths.awaitMounts(paths.pool(pool));
+    const device = this.deviceAt(pool) ?? '';
+    const mounted = isImageDevice(device) ? await identifyLoopFile(this.#life, device) : null;
+    this.#mountedFiles.set(pool, mounted);
+    return mounted === null || mounted === (await findImage(paths, source)).identity ? null : device;
   }
 
   /**
@@ -129,7 +183,7 @@ export class PoolMounts {
   async #retry(pool: string): Promise<void> {
     const source = this.sourceOf(pool);
     if (source === undefined) return;
-    const disks = source.kind === 'device' ? (await listDisks()).join() : '';
+    const disks = source.kind === 'device' ? (await listDisks()).join() : await this.#stateOfImage(source);
     const last = this.#failures.get(pool);
     if (last?.disks === disks && performance.now() - last.atMs < RETRY_MS) throw last.error;
     try {
@@ -140,6 +194,12 @@ export class PoolMounts {
       this.#failures.set(pool, { error, atMs: performance.now(), disks });
       throw error;
     }
+  }
+
+  async #stateOfImage(source: PoolSource): Promise<string> {
+    const { paths } = this;
+    const { identity } = await findImage(paths, source);
+    return JSON.stringify([identity, await exists(paths.view(imageNote(paths, source)))]);
   }
 
   /**
@@ -153,13 +213,26 @@ export class PoolMounts {
     if (this.deviceAt(source.pool) !== undefined) return;
     try {
       await makeDirectory(paths, directory);
-      const from = source.kind === 'image' ? sourceFile(paths, source) : await findDevice(ctx, paths, source);
-      await this.#run(ctx, `mount-${source.kind}`, from, directory);
+      if (source.kind === 'image') await this.#mountImage(ctx, source);
+      else await this.#run(ctx, 'mount-device', await findDevice(ctx, paths, source), directory);
     } catch (cause) {
       const text = `pool ${source.pool} cannot be mounted: ${AppError.from(cause).message}. See "A pool is not mounted" in troubleshooting.md`;
       throw new AppError('unavailable', text, { cause });
     }
     await paths.awaitMounts(directory);
+  }
+
+  async #mountImage(ctx: Ctx, source: PoolSource): Promise<void> {
+    const { paths } = this;
+    const { pool } = source;
+    this.#mountedFiles.delete(pool);
+    const image = await findImage(paths, source);
+    await rejectOtherImage(paths, source, image);
+    await this.#run(ctx, 'mount-image', image.onHost, paths.pool(pool));
+    // A full system disk must not stop the volumes of an image. `renewNote` retries.
+    await noteImage(paths, source, image).catch((err: unknown) => {
+      ctx.log.warn({ pool, err }, 'cannot note which file the image of the pool is: retrying');
+    });
   }
 
   /**

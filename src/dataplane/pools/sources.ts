@@ -3,7 +3,8 @@
  * directories like any other pool.
  *
  * INVARIANT: one file is the truth about each of them, the image itself or a file with the UUID of the device. It gets its name
- * when the file system is complete, and it is the last thing that a removal deletes.
+ * when the file system is complete, and it is the last thing that a removal deletes. For an image in another directory, it is a
+ * symbolic link. A pool whose image somebody has taken away still exists, by the note of image-identity.ts.
  */
 import { link, readdir, readFile, unlink } from 'node:fs/promises';
 import path from 'node:path';
@@ -20,6 +21,7 @@ export interface PoolSource {
 /** Not `.img`, by which the plugin recognizes the loop devices of volumes. */
 const ENDINGS = { image: '.xfs', device: '.uuid' } as const;
 const UNFINISHED = '.new';
+const NOTE = '.id';
 
 function directoryOf(paths: HostPaths, kind: PoolSource['kind']): string {
   return kind === 'image' ? paths.poolImages : paths.poolDevices;
@@ -28,6 +30,11 @@ function directoryOf(paths: HostPaths, kind: PoolSource['kind']): string {
 /** Returns the path on the host of the image, or of the file with the UUID of the device. */
 export function sourceFile(paths: HostPaths, { pool, kind }: PoolSource): string {
   return path.join(directoryOf(paths, kind), `${pool}${ENDINGS[kind]}`);
+}
+
+/** Returns the path on the host of the note that identifies the image. */
+export function imageNote(paths: HostPaths, { pool }: PoolSource): string {
+  return path.join(paths.poolImageIds, `${pool}${NOTE}`);
 }
 
 /** Returns the path that `sourceFile` has until its file system is complete. */
@@ -40,11 +47,17 @@ export async function listSources(paths: HostPaths, { isUnfinished = false } = {
   const sources: PoolSource[] = [];
   for (const kind of ['image', 'device'] as const) {
     const ending = `${ENDINGS[kind]}${isUnfinished ? UNFINISHED : ''}`;
-    const names = (await unlessMissing(readdir(paths.view(directoryOf(paths, kind))))) ?? [];
-    const pools = names.filter((name) => name.endsWith(ending)).map((name) => name.slice(0, -ending.length));
-    sources.push(...pools.filter((pool) => poolPattern.test(pool)).map((pool) => ({ pool, kind })));
+    const present = await listPools(paths, directoryOf(paths, kind), ending);
+    const noted = kind === 'image' && !isUnfinished ? await listPools(paths, paths.poolImageIds, NOTE) : [];
+    for (const pool of new Set([...present, ...noted])) sources.push({ pool, kind });
   }
   return sources;
+}
+
+async function listPools(paths: HostPaths, directory: string, ending: string): Promise<string[]> {
+  const names = (await unlessMissing(readdir(paths.view(directory)))) ?? [];
+  const pools = names.filter((name) => name.endsWith(ending)).map((name) => name.slice(0, -ending.length));
+  return pools.filter((pool) => poolPattern.test(pool));
 }
 
 /** Returns the UUID in a file of a device pool. */

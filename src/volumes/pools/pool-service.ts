@@ -4,7 +4,9 @@ import { z } from 'zod';
 import { poolPattern } from '../../config/values.js';
 import type { Ctx } from '../../context.js';
 import type { HostPaths } from '../../dataplane/host-paths.js';
+import { findImage } from '../../dataplane/pools/image-identity.js';
 import { ManagedPools } from '../../dataplane/pools/managed-pools.js';
+import { findMemoryProblems } from '../../dataplane/pools/memory.js';
 import type { PoolMounts } from '../../dataplane/pools/pool-mounts.js';
 import { sourceFile } from '../../dataplane/pools/sources.js';
 import { MIN_POOL_BYTES } from '../../dataplane/pools/xfs.js';
@@ -44,7 +46,7 @@ const poolFacts = z.object({
   claimedBytes: z.number(),
   /** Null if that is not known. */
   hasInstantSnapshots: z.boolean().nullable(),
-  /** Why it cannot be used; empty if it can. */
+  /** Why it cannot be used, or gets no new volumes; empty if all is well. */
   problem: z.string(),
 });
 
@@ -63,6 +65,8 @@ export interface PoolRequest {
   readonly name: string;
   readonly size?: string | undefined;
   readonly device?: string | undefined;
+  /** Gets the image. Only root of this host names it, through the admin socket: it is in no record. */
+  readonly directory?: string | undefined;
 }
 
 const poolsRoute: RequestRoute<null, PoolFacts[]> = {
@@ -146,7 +150,8 @@ export class PoolService {
   }
 
   async #describe(name: string): Promise<PoolFacts> {
-    const { cephPools, store } = this.#deps;
+    const { cephPools, paths, store } = this.#deps;
+    const origin = await this.#originOf(name);
     try {
       if (cephPools.has(name)) throw new AppError('conflict', 'the Ceph pool of the same name hides it');
       await store.requireDisk(name);
@@ -155,31 +160,32 @@ export class PoolService {
       const hasInstantSnapshots = await store.snapshots.sharesBlocks(name);
       return {
         name,
-        ...this.#originOf(name),
+        ...origin,
         sizeBytes,
         freeBytes,
         claimedBytes,
         hasInstantSnapshots,
-        problem: '',
+        problem: (await findMemoryProblems(paths, [name]))[0] ?? '',
       };
     } catch (reason) {
-      return { ...UNKNOWN, name, ...this.#originOf(name), problem: AppError.from(reason).message };
+      return { ...UNKNOWN, name, ...origin, problem: AppError.from(reason).message };
     }
   }
 
-  #originOf(name: string): Pick<PoolFacts, 'kind' | 'source'> {
+  async #originOf(name: string): Promise<Pick<PoolFacts, 'kind' | 'source'>> {
     const { mounts, paths } = this.#deps;
     const source = mounts.sourceOf(name);
     if (source === undefined) return { kind: 'directory', source: paths.pool(name) };
-    const place = source.kind === 'image' ? sourceFile(paths, source) : mounts.deviceAt(name);
-    return { kind: source.kind, source: place ?? '' };
+    if (source.kind === 'device') return { kind: 'device', source: mounts.deviceAt(name) ?? '' };
+    const image = await findImage(paths, source).catch(() => null);
+    return { kind: 'image', source: image?.onHost ?? sourceFile(paths, source) };
   }
 
   /**
    * Creates a pool on this host. Succeeds if the same pool exists already.
    * @throws `invalid_argument`, and what `ManagedPools.create` throws
    */
-  async create(ctx: Ctx, { name, size, device }: PoolRequest): Promise<void> {
+  async create(ctx: Ctx, { name, size, device, directory }: PoolRequest): Promise<void> {
     if (!poolPattern.test(name))
       throw new AppError(
         'invalid_argument',
@@ -189,7 +195,9 @@ export class PoolService {
       throw new AppError('conflict', `pool ${name} exists, and is in Ceph: choose another name`);
     if ((size === undefined) === (device === undefined))
       throw new AppError('invalid_argument', `pool ${name} needs either --size, for an image, or --device`);
-    const medium = device === undefined ? { sizeBytes: parsePoolSize(size ?? '') } : { device };
+    if (device !== undefined && directory !== undefined)
+      throw new AppError('invalid_argument', `--directory is the place of an image: for pool ${name}, give --size instead of --device`);
+    const medium = device === undefined ? { sizeBytes: parsePoolSize(size ?? ''), directory } : { device };
     await this.#inTurn(ctx, () => this.#managed.create(ctx, name, medium, this.#usageCheck(name)));
   }
 
@@ -232,15 +240,30 @@ export class PoolService {
     });
   }
 
-  /** Returns the pools of this host whose image or device is not mounted, from memory. */
+  /** Returns the pools of this host whose image or device is not mounted, or whose image was moved, from memory. */
   unmounted(): string[] {
     const { mounts } = this.#deps;
-    return mounts.sources().flatMap(({ pool }) => (mounts.deviceAt(pool) === undefined ? [pool] : []));
+    return mounts.sources().flatMap(({ pool }) => (mounts.isAvailable(pool) ? [] : [pool]));
   }
 
-  /** Repairs the images and devices. A timer calls it. Costs nothing on a host that has none. */
-  maintain(ctx: Ctx): Promise<void> {
-    return this.#managed.maintain(ctx);
+  /** Says which pools of this host cannot be mounted, have lost their image, or are in memory. Each text has its remedy. */
+  async problems(): Promise<string[]> {
+    const { mounts, paths } = this.#deps;
+    const ofSources = mounts.sources().map(async ({ pool }) => {
+      const error = await mounts.findMovedImage(pool).catch((reason: unknown) => AppError.from(reason));
+      return (error ?? mounts.failureOf(pool))?.message ?? [];
+    });
+    return [...(await Promise.all(ofSources)).flat(), ...(await findMemoryProblems(paths, await this.#names()))];
+  }
+
+  /**
+   * Repairs the images and devices. A timer calls it.
+   * @throws the first problem of a pool
+   */
+  async maintain(ctx: Ctx): Promise<void> {
+    await this.#managed.maintain(ctx);
+    const [problem] = await findMemoryProblems(this.#deps.paths, await this.#names());
+    if (problem !== undefined) throw new AppError('conflict', problem);
   }
 
   #inTurn<T>(ctx: Ctx, work: () => Promise<T>): Promise<T> {

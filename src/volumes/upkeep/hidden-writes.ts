@@ -1,6 +1,6 @@
-/** Ends the writes to a backing file that a mount hides (dataplane/store/file/hidden-files.ts). */
+/** Ends the writes to a backing file that a mount hides, or whose pool has lost its image (dataplane/store/file/hidden-files.ts). */
 import { type Ctx, withDeadline } from '../../context.js';
-import type { HiddenFile } from '../../dataplane/store/file/hidden-files.js';
+import type { LostWrites } from '../../dataplane/store/file/hidden-files.js';
 import type { VolumeRecord } from '../../state/records.js';
 import { requirePlanned, targetSpec, wantedOf } from '../converge/wanted.js';
 import { isStoredOn, replicaOf } from '../records/volume.js';
@@ -23,9 +23,9 @@ export async function stopHiddenWrites(ctx: Ctx, deps: ServiceDeps, volume: Volu
     if (hidden === null || !(await cutOff(ctx, deps, volume, hidden))) return;
     ctx.log.warn(
       { volume: volume.name, mountpoint: hidden.mountpoint },
-      'a mount hides the backing file of the volume: its containers get I/O errors from now on',
+      `${hidden.mountpoint === null ? 'the image of the pool was moved' : 'a mount hides the backing file of the volume'}: its containers get I/O errors from now on`,
     );
-    await protection.markOutdated(hidden, hidden.identity);
+    if (hidden.mountpoint !== null) await protection.markOutdated(hidden, hidden.identity);
   } catch (err) {
     ctx.log.warn(
       { volume: volume.name, err },
@@ -39,7 +39,7 @@ async function cutOff(
   ctx: Ctx,
   deps: ServiceDeps,
   volume: VolumeRecord,
-  { mountpoint }: HiddenFile,
+  { mountpoint }: LostWrites,
 ): Promise<boolean> {
   const { access, converger, fileSystems, paths, targets } = deps;
   const { kind, state, path: device } = await access.observe(ctx, volume.id);
@@ -51,7 +51,7 @@ async function cutOff(
   }
   if (device === null) return false;
   const { deadDevices } = converger.using;
-  deadDevices.note(volume.id, device, hiddenBy(mountpoint));
+  deadDevices.note(volume.id, device, mountpoint === null ? 'was stopped because the image of its pool was moved' : hiddenBy(mountpoint));
   await fileSystems.flush(withDeadline(ctx, FLUSH_MS), paths.mountpoint(volume.id)).catch(() => undefined);
   // This comes first, because the file system must still work if the plugin has to mount it for that.
   await endCachedReads(ctx, deps, volume.id, deadDevices.fileSystemOf(volume));

@@ -238,8 +238,9 @@ export class Upkeep {
     return this.#files.isServing;
   }
 
-  /** Looks for replaced backing files, and checks their volumes at once. A timer calls this often. */
+  /** Looks for replaced backing files and pool images, and checks their volumes at once. A timer calls this often. */
   async checkBackingFiles(ctx: Ctx): Promise<void> {
+    void this.#deps.hiddenFiles.checkImages();
     await forEachConcurrently(await this.#files.check(), RECONCILED_AT_ONCE, ({ id, name }) =>
       this.#reconcileNamed(ctx, name, new Set([id]), 'all'),
     );

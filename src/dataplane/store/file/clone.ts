@@ -6,6 +6,7 @@ import { AppError } from '../../../errors.js';
 import { failPoint } from '../../../lib/fail-points.js';
 import { syncPath } from '../../../lib/files.js';
 import { formatSize } from '../../../lib/size.js';
+import { rejectNewVolumeInMemory } from '../../pools/memory.js';
 import type { CloneSource } from '../snapshots.js';
 import type { Replica } from '../store.js';
 import { readBackingSize } from './identity.js';
@@ -43,6 +44,7 @@ async function build(ctx: Ctx, parts: CloneParts, replica: Replica, from: CloneS
   const { prepare, progress } = from;
   const source = await findSource(paths, replica, from);
   await checkPool(paths, pool);
+  await rejectNewVolumeInMemory(paths, pool);
   await using workplace = await workshop.open(replica);
   const { directory } = workplace;
   const mode = replica.isThick ? 'thick' : 'share';

@@ -9,6 +9,7 @@ import { formatSize } from '../../../lib/size.js';
 import { openUntrusted, pathOfOpenFile } from '../../../lib/untrusted-files.js';
 import { mustSucceed, runCommand, reportsErrno } from '../../command.js';
 import type { Mounter } from '../../mounts/mounter.js';
+import { rejectNewVolumeInMemory } from '../../pools/memory.js';
 import { VOLUME_ID } from '../../volume-id.js';
 import { reserveOf } from '../pool-space.js';
 import type { Store, Replica, StoredReplica, ReplicaKey } from '../store.js';
@@ -204,6 +205,7 @@ const MAKE_OR_GROW = constants.O_WRONLY | constants.O_CREAT | constants.O_APPEND
 
 async function createBacking(ctx: Ctx, paths: Pools, { pool, volumeId, sizeBytes }: Replica): Promise<void> {
   await requireSpace(paths, pool);
+  await rejectNewVolumeInMemory(paths, pool);
   await createReplicaDirectory(ctx, paths, { pool, volumeId });
   const file = paths.view(backingFile(paths, { pool, volumeId }));
   const handle = await openUntrusted(file, MAKE_OR_GROW).catch((reason: unknown) => {

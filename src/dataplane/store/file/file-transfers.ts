@@ -10,6 +10,7 @@ import type { Ctx } from '../../../context.js';
 import { failPoint } from '../../../lib/fail-points.js';
 import { syncPath, unlessMissing } from '../../../lib/files.js';
 import { KeyedMutex } from '../../../lib/keyed-mutex.js';
+import { rejectPoolInMemory } from '../../pools/memory.js';
 import type { ClaimedBytes } from '../claims.js';
 import type { Snapshot } from '../snapshots.js';
 import type { Replica, ReplicaKey } from '../store.js';
@@ -109,9 +110,10 @@ export class FileTransfers implements Transfers {
   }
 
   receive(ctx: Ctx, destination: Destination, pass: Pass): Promise<Received> {
-    return this.#inTurn(destination, ctx.signal, () =>
-      new Reception(ctx, this.#parts, destination, pass).run(),
-    );
+    return this.#inTurn(destination, ctx.signal, async () => {
+      await rejectPoolInMemory(this.#parts.paths, destination.pool);
+      return new Reception(ctx, this.#parts, destination, pass).run();
+    });
   }
 
   adopt(ctx: Ctx, destination: ReplicaKey): Promise<void> {

@@ -1,5 +1,6 @@
 /**
- * Finds backing files that a mount hides while containers use them. A device or a target keeps the file that it has opened.
+ * Finds backing files that a mount hides while containers use them. A device or a target keeps the file that it has opened. All files
+ * of a pool count as hidden while it is mounted from a file that is no longer its image (pools/image-identity.ts).
  *
  * INVARIANTS
  * - A file counts as hidden only on proof: its path leads elsewhere, and below a mount the same path leads to this very file. A false
@@ -28,10 +29,18 @@ export interface HiddenFile extends ReplicaKey {
   readonly mountpoint: string;
 }
 
+/** A backing file in use whose writes the next boot would not find. */
+export interface LostWrites extends Omit<HiddenFile, 'mountpoint'> {
+  /** Null: no mount hides it, but the image of its pool was moved. */
+  readonly mountpoint: string | null;
+}
+
 /** What is needed to find hidden files. */
 export interface HiddenFilesDeps extends Pick<Mounter, 'watchMounts'> {
   readonly paths: HostPaths;
   readonly hostMounts: HostMounts;
+  /** See `PoolMounts.findMovedImage`. */
+  readonly findMovedImage: (pool: string) => Promise<AppError | null>;
   /** The replicas of this host that are attached to any host. */
   readonly usedReplicas: () => readonly ReplicaKey[];
   /** Identifies the file that a direct device or an admitted initiator uses. Empty: a deleted one. */
@@ -58,6 +67,8 @@ export class HiddenFiles {
   readonly #hidden: Map<string, HiddenFile>;
   /** By pool, so that a disk that hangs delays no other pool. */
   readonly #searches = new Map<string, Search>();
+  /** Pools with a moved image, of which the listener has heard. */
+  readonly #moved = new Set<string>();
   #isWatching = false;
   #listener: (volumeId: string) => void = () => undefined;
 
@@ -71,11 +82,37 @@ export class HiddenFiles {
   }
 
   /** Returns the file that containers of the volume use, if a mount hides it now. Null also if that is unknown. Never rejects. */
-  async find(replica: ReplicaKey): Promise<HiddenFile | null> {
-    return this.#checkOpenFile(replica).catch((err: unknown) => {
+  async find(replica: ReplicaKey): Promise<LostWrites | null> {
+    const { pool, volumeId } = replica;
+    try {
+      if (!((await this.#checkImage(pool)) instanceof AppError)) return await this.#checkOpenFile(replica);
+      const identity = await this.#deps.findOpenFile(volumeId);
+      return identity === undefined ? null : { pool, volumeId, identity, mountpoint: null };
+    } catch (err) {
       this.#noteFailure(err);
       return null;
-    });
+    }
+  }
+
+  /** Checks the images of the pools in use. Call it often: no event tells that a file was moved. Never rejects. */
+  async checkImages(): Promise<void> {
+    const pools = new Set(this.#deps.usedReplicas().map(({ pool }) => pool));
+    await Promise.all([...pools].map((pool) => this.#checkImage(pool)));
+  }
+
+  async #checkImage(pool: string): Promise<AppError | 'clear' | 'unknown'> {
+    const { findMovedImage, usedReplicas } = this.#deps;
+    try {
+      const error = await findMovedImage(pool);
+      const hasChanged = this.#moved.has(pool) !== (error !== null);
+      if (error === null) this.#moved.delete(pool);
+      else this.#moved.add(pool);
+      if (hasChanged) for (const replica of usedReplicas()) if (replica.pool === pool) this.#listener(replica.volumeId);
+      return error ?? 'clear';
+    } catch (err) {
+      this.#noteFailure(err);
+      return 'unknown';
+    }
   }
 
   /** Returns the pool in which a mount hides this file of the volume. Never rejects. */
@@ -85,14 +122,17 @@ export class HiddenFiles {
   }
 
   /**
-   * Checks that no mount hides a file of the pool that containers were using. Searches only if the host's mounts have changed.
+   * Checks that no mount hides a file of the pool that containers were using, and that its image was not moved. Searches only if the
+   * host's mounts have changed.
    * @returns `unknown` if the search has failed
    * @throws `conflict`
    */
   async rejectCovered(pool: string): Promise<'clear' | 'unknown'> {
     const hasSearched = await this.#searchOnce(pool);
+    const image = await this.#checkImage(pool);
+    if (image instanceof AppError) throw image;
     const [hidden] = this.#hiddenIn(pool);
-    if (hidden === undefined) return hasSearched ? 'clear' : 'unknown';
+    if (hidden === undefined) return hasSearched ? image : 'unknown';
     const { mountpoint } = hidden;
     throw new AppError(
       'conflict',
@@ -122,6 +162,7 @@ export class HiddenFiles {
     const search = () => {
       const pools = new Set([...usedReplicas(), ...this.#hidden.values()].map(({ pool }) => pool));
       for (const pool of pools) void this.#searchOnce(pool);
+      void this.checkImages();
     };
     (await watchMounts(table)).on('data', search).on('close', () => (this.#isWatching = false));
   }

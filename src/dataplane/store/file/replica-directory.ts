@@ -35,15 +35,15 @@ async function rejectLink(directory: string, hostDirectory: string): Promise<voi
 
 /**
  * btrfs writes changed blocks to new places, so a volume in a full pool could not even overwrite its own files. This disables
- * that for all files that are created in the directory later, and with it their checksums and compression.
+ * that for an empty file, or for all files that are created in a directory later, and with it their checksums and compression.
  */
-export async function overwriteInPlace(ctx: Ctx, directory: string): Promise<void> {
-  if ((await statfs(directory)).type !== BTRFS_MAGIC) return;
+export async function overwriteInPlace(ctx: Ctx, file: string): Promise<void> {
+  if ((await statfs(file)).type !== BTRFS_MAGIC) return;
   try {
-    // The directory may have inherited the attribute for compression, which excludes the other one.
-    await mustRun(ctx, 'chattr', ['-c', directory]);
-    await mustRun(ctx, 'chattr', ['+C', directory]);
+    // It may have inherited the attribute for compression, which excludes the other one.
+    await mustRun(ctx, 'chattr', ['-c', file]);
+    await mustRun(ctx, 'chattr', ['+C', file]);
   } catch (err) {
-    ctx.log.warn({ err, directory }, 'the volume needs free space in its pool even to overwrite files');
+    ctx.log.warn({ err, file }, 'the volume needs free space in its pool even to overwrite files');
   }
 }

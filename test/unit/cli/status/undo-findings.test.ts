@@ -48,7 +48,7 @@ it('names the pool of another host that is not mounted', () => {
     aliveNode('b', 'web2', { unmountedPools: ['fast'] }),
   ];
   expect(findings({ nodes: { nodes, problem: null } })).toEqual([
-    'wrong host web2: pool fast is not mounted',
+    'wrong host web2: pool fast is not mounted, or has lost its image',
   ]);
 });
 
