@@ -80,6 +80,7 @@ function combineSnapshots(of: (pool: string) => Snapshots): Snapshots {
   return {
     sharesBlocks: (pool) => of(pool).sharesBlocks(pool),
     estimate: (ctx, replica) => of(replica.pool).estimate(ctx, replica),
+    estimateIn: (pool, dataBytes) => of(pool).estimateIn(pool, dataBytes),
     capture: (ctx, replica, name, progress) => of(replica.pool).capture(ctx, replica, name, progress),
     commit: (ctx, replica, label) => of(replica.pool).commit(ctx, replica, label),
     keepPrivate: (ctx, replica, name, prepare) => of(replica.pool).keepPrivate(ctx, replica, name, prepare),

@@ -2,9 +2,11 @@
 import { z } from 'zod';
 import { type Ctx, withDeadline } from '../context.js';
 import type { Progress } from '../dataplane/store/snapshots.js';
+import type { Offer } from '../dataplane/store/transfers.js';
 import { AppError } from '../errors.js';
 import { isAborted, sleep } from '../lib/sleep.js';
 import type { LinkCalls, RequestRoute } from '../link/link.js';
+import { checkScheduleOfMove } from '../snapshots/schedule-limits.js';
 import { isAt, withArrivingReplica } from '../volumes/records/moving.js';
 import { replicaOf, storingNode } from '../volumes/records/volume.js';
 import { ownPlace } from '../volumes/storing/arrivals.js';
@@ -108,6 +110,7 @@ async function receive(ctx: Ctx, deps: MoveDeps, request: PassRequest, progress:
     );
   await targets.startKeeper(ctx);
   const from = storingNode(volume) ?? node;
-  const pull = { volume: name, from, source: replicaOf(volume), pool, isLast, progress };
+  const checkOffer = ({ dataBytes }: Offer) => checkScheduleOfMove(store.snapshots, volume, pool, dataBytes);
+  const pull = { volume: name, from, source: replicaOf(volume), pool, isLast, progress, checkOffer };
   return (await pullReplica(ctx, deps, pull)).generation;
 }

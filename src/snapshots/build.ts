@@ -6,12 +6,14 @@ import { parseSnapshotName } from '../lib/snapshot-names.js';
 import type { Link } from '../link/link.js';
 import type { OperationKind } from '../operations/operation.js';
 import type { OperationRecord } from '../state/records.js';
+import type { CheckSchedule } from '../volumes/service/update.js';
 import { reservedError } from '../volumes/volume-errors.js';
 import { attemptPrivateSnapshot } from './attempt.js';
 import type { SnapshotDeps } from './deps.js';
 import { findVolume, keyOf, listSnapshots, runningController, runningUser } from './hosts.js';
 import type { PrivateRequest, PrivateSnapshot, PrivateSnapshots } from './private-snapshots.js';
 import { checkSpaceRoute, deleteRoute, estimateRoute, flushRoute } from './routes.js';
+import { checkNewSchedule } from './schedule-limits.js';
 import { RETRY_PAUSES_MS, retryAttempts, snapshotKind, type SnapshotParameters } from './snapshot-kind.js';
 import type { SnapshotRequest, SnapshotService } from './snapshot-service.js';
 import { serveStore } from './storing-host.js';
@@ -25,6 +27,7 @@ export interface BuiltSnapshots {
   readonly kind: OperationKind<SnapshotParameters>;
   readonly summaries: Summaries;
   readonly privateSnapshots: PrivateSnapshots;
+  readonly checkSchedule: CheckSchedule;
 }
 
 /** What snapshots get from the rest of the plugin. */
@@ -49,7 +52,8 @@ export function buildSnapshots(life: Ctx, parts: SnapshotParts): BuiltSnapshots 
     remove: (ctx, volume, name) => remove(ctx, parts, volume, name),
   };
   const take = (ctx: Ctx, request: PrivateRequest) => takePrivate(ctx, parts, request);
-  return { service, kind, summaries, privateSnapshots: { take, read } };
+  const checkSchedule: CheckSchedule = (ctx, volume, schedule) => checkNewSchedule(ctx, parts, volume, schedule);
+  return { service, kind, summaries, privateSnapshots: { take, read }, checkSchedule };
 }
 
 function takePrivate(ctx: Ctx, parts: SnapshotParts, request: PrivateRequest): Promise<PrivateSnapshot> {

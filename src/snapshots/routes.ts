@@ -123,6 +123,15 @@ export const checkSpaceRoute: RequestRoute<VolumeKey[], undefined> = {
   timeoutMs: 60_000,
 };
 
+/** Checks that the pool has the space for a scheduled snapshot of the volume. */
+export const checkRoutineSpaceRoute: RequestRoute<VolumeKey, undefined> = {
+  name: 'snapshot-check-routine-space',
+  action: 'check the space for a snapshot on',
+  input: volume,
+  output: nothing,
+  timeoutMs: ANSWER_MS,
+};
+
 /** Lists up to `PAGE_LENGTH` snapshots. */
 export const listRoute: RequestRoute<Listing, Snapshot[]> = {
   name: 'snapshot-list',

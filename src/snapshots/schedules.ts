@@ -10,7 +10,6 @@ import type { Ctx } from '../context.js';
 import type { Snapshot } from '../dataplane/store/snapshots.js';
 import type { OwnEvents } from '../docker/own-events.js';
 import { AppError } from '../errors.js';
-import { formatDuration } from '../lib/duration.js';
 import { sleep } from '../lib/sleep.js';
 import {
   duePeriods,
@@ -26,6 +25,7 @@ import type { VolumeDeps } from '../volumes/deps.js';
 import { isControlledBy, isRestoring } from '../volumes/records/volume.js';
 import { isBeingCopied } from '../volumes/service/cloning.js';
 import { isDuplicateNode } from '../volumes/volume-errors.js';
+import { describeLongHold, MAX_HOLD_MS, remedyForLongHold } from './schedule-limits.js';
 import type { SnapshotService } from './snapshot-service.js';
 
 /** What the schedules work with. */
@@ -46,7 +46,6 @@ interface Check {
 const RETRY_MS = 600_000;
 /** One volume after the other keeps the holds short. But one that takes longer than this must not delay the others. */
 const TURN_MS = 300_000;
-const MAX_HOLD_MS = 1000;
 
 /** Follows the schedules of the volumes that this host controls. */
 export class SnapshotSchedules {
@@ -137,8 +136,8 @@ export class SnapshotSchedules {
 
   async #take(ctx: Ctx, name: string, periods: readonly Period[]): Promise<void> {
     const { operations, snapshots } = this.#deps;
-    const { holdMs, isInstant } = await snapshots.estimate(ctx, [name]);
-    if (holdMs > MAX_HOLD_MS) throw longHoldError(holdMs, isInstant);
+    const cost = await snapshots.estimate(ctx, [name]);
+    if (cost.holdMs > MAX_HOLD_MS) throw new AppError('conflict', `${describeLongHold(cost)}. ${remedyForLongHold(name, cost)}`);
     const request = {
       volumes: [name],
       subject: name,
@@ -192,15 +191,4 @@ export class SnapshotSchedules {
 /** Each longer period begins with an hour, so nothing becomes due while this stays the same. */
 function subjectOf({ snapshotSchedule }: VolumeRecord): string {
   return `${snapshotSchedule} ${String(periodNumber('hourly', new Date()))}`;
-}
-
-function longHoldError(holdMs: number, isInstant: boolean): AppError {
-  const remedy = isInstant
-    ? 'Take snapshots by hand, at a quiet time'
-    : 'Its pool copies snapshots: take them by hand, or use a pool with instant snapshots ("docker openebs pool ls")';
-  const hold = formatDuration(Math.ceil(holdMs / 1000) * 1000);
-  return new AppError(
-    'conflict',
-    `its containers could not write for about ${hold}, and a schedule allows ${formatDuration(MAX_HOLD_MS)}. ${remedy}`,
-  );
 }

@@ -15,6 +15,7 @@ import { findVolume } from './hosts.js';
 import {
   type AttemptKey,
   captureRoute,
+  checkRoutineSpaceRoute,
   checkSpaceRoute,
   type Commit,
   commitRoute,
@@ -48,6 +49,11 @@ export function serveStore(life: Ctx, link: LinkRoutes, deps: StoringDeps): Priv
     snapshots.estimate(ctx, replicaOf(await findVolume(ctx, deps, input))),
   );
   link.serveRequest(life, checkSpaceRoute, (ctx, { input }) => checkSpace(ctx, deps, input).then(nothing));
+  link.serveRequest(life, checkRoutineSpaceRoute, async (ctx, { input }) => {
+    const volume = await findVolume(ctx, deps, input);
+    (await deps.snapshotSpace.reserve(ctx, { action: 'snapshot', volume, isRoutine: true })).release();
+    return undefined;
+  });
   link.serveRequest(life, listRoute, async (ctx, { input: { volume, after } }) => {
     const all = await snapshots.list(replicaOf(await findVolume(ctx, deps, volume)));
     return all.filter(({ sequence }) => sequence > after).slice(0, PAGE_LENGTH);

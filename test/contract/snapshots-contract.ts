@@ -231,6 +231,11 @@ export function describeSnapshots(title: string, ctx: Ctx, start: () => Snapshot
       expect([await world.read(one), await contentOf('kept')]).toEqual(['a', 'the last write']);
     });
 
+    it('predict that writers wait long for much data only if it is copied', async () => {
+      const { isInstant, holdMs } = await store.snapshots.estimateIn(one.pool, 2 ** 40);
+      expect({ isInstant, isLong: holdMs > 1000 }).toEqual({ isInstant: world.sharesBlocks, isLong: !world.sharesBlocks });
+    });
+
     it('exchange the data with a snapshot in a full pool, in both directions, unless they share blocks', async () => {
       const exchange = (name: string, keepAs: string, replica: Replica) => {
         const kept = labelOf(keepAs, { kind: 'rollback', exchangedWith: { name, fileSystemBytes: MIB } });

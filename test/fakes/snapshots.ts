@@ -73,14 +73,18 @@ export function createFakeSnapshots(world: SnapshotWorld, effect: Effect, store:
     await store().requireSpace(pool);
     progress(sizeBytes, sizeBytes);
   };
+  const costOf = (dataBytes: number) => {
+    const copyBytes = world.sharesBlocks ? 0 : dataBytes;
+    return { isInstant: world.sharesBlocks, copyBytes, holdMs: Math.ceil(copyBytes / COPY_BYTES_PER_MS) };
+  };
   const generationOf = (volumeId: string) => world.generations.get(volumeId) ?? 1;
   return {
     sharesBlocks: () => Promise.resolve(world.sharesBlocks),
     async estimate(_ctx, replica) {
       await store().verify(replica);
-      const copyBytes = world.sharesBlocks ? 0 : readData(world, replica.volumeId).sizeBytes;
-      return { isInstant: world.sharesBlocks, copyBytes, holdMs: Math.ceil(copyBytes / COPY_BYTES_PER_MS) };
+      return costOf(readData(world, replica.volumeId).sizeBytes);
     },
+    estimateIn: (_pool, dataBytes) => Promise.resolve(costOf(dataBytes)),
     async capture(_ctx, replica, name, progress) {
       const { pool, volumeId } = replica;
       await store().verify(replica);

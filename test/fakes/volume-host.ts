@@ -164,7 +164,7 @@ export function createVolumeHost(accessMode: AccessMode = 'iscsi', cluster?: Sha
     },
     leftFiles: () =>
       readdirSync(directory, { recursive: true, encoding: 'utf8' }).filter(
-        (name) => statSync(join(directory, name)).isFile() && !/(records|mounts|devices)\.json$/.test(name),
+        (name) => !/(records|mounts|devices)\.json$|records\.json\.\w+\.tmp$/.test(name) && statSync(join(directory, name)).isFile(),
       ),
     async close() {
       hooks.delete(atFailPoint);

@@ -33,7 +33,7 @@ beforeAll(async () => {
   await host.ok('volume', 'rm', 'first');
   // While the plugin runs, as docs/volumes.md describes it.
   const small = '/var/lib/openebs/pools/small';
-  await host.shellOk(`mkdir ${small} && mount -t tmpfs -o size=800M pool ${small}`);
+  await host.shellOk(`mkdir ${small} && mount -t tmpfs -o size=800M openebs-volatile ${small}`);
   before = await tracesOf(host);
 });
 

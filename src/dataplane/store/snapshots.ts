@@ -27,6 +27,8 @@ export interface Snapshots {
    * @throws what `Store.verify` throws
    */
   estimate(ctx: Ctx, replica: Replica): Promise<SnapshotCost>;
+  /** Like `estimate`, for this much data that is about to come into a pool. */
+  estimateIn(pool: string, dataBytes: number): Promise<SnapshotCost>;
   /**
    * Takes the data as it is now. Nobody may write to the replica meanwhile, and this is the only step that needs that. The capture
    * stays invisible until `commit`, and replaces an earlier one of the same name. A restart of the plugin discards it.

@@ -32,6 +32,8 @@ export interface Pull extends Transfer {
   /** As in `Pass`. */
   readonly isLast: boolean;
   readonly progress: Progress;
+  /** Can refuse the data before any of it is copied. */
+  readonly checkOffer?: (offer: Offer) => Promise<void>;
 }
 
 const bytes = z.int().nonnegative();
@@ -117,6 +119,7 @@ export async function pullReplica(ctx: Ctx, deps: PullDeps, pull: Pull): Promise
 }
 
 async function reserve(ctx: Ctx, deps: PullDeps, transfer: Transfer, offer: Offer): Promise<Room> {
+  await transfer.checkOffer?.(offer);
   const replica = destinationOf(transfer);
   const claimed = await deps.store.transfers.spaceFor(replica, offer);
   return deps.snapshotSpace.reserveForMove(ctx, transfer.volume, replica, claimed);

@@ -132,7 +132,7 @@ test('a host with a full pool rejects a volume, and another host stores it', asy
     );
   await three.shellOk(`mkdir ${pool}`);
   await disablePlugin(two);
-  await two.shellOk(`mkdir ${pool}; mount -t tmpfs -o size=200M small ${pool}`);
+  await two.shellOk(`mkdir ${pool}; mount -t tmpfs -o size=200M openebs-volatile ${pool}`);
   await two.ok('plugin', 'enable', 'openebs');
   await untilKnown('two');
   await succeeds(create(one, 'early', 'pool=small', 'node=two'));
@@ -155,7 +155,7 @@ test('creates and moves can use a new pool or a larger disk at once', async () =
   const [first, second] = ['/var/lib/openebs/pools/first', '/var/lib/openebs/pools/second'];
   const onTwo = ['pool=first', 'constraint=name==two'];
   expect((await create(one, 'db', ...onTwo)).stderr).toContain('two: has no pool first');
-  await two.shellOk(`mkdir ${first}; mount -t tmpfs -o size=80M first ${first}`);
+  await two.shellOk(`mkdir ${first}; mount -t tmpfs -o size=80M openebs-volatile ${first}`);
   expect((await create(one, 'db', ...onTwo)).stderr).toMatch(/two: has .* available in pool first/);
   await two.shellOk(`mount -o remount,size=600M ${first}`);
   await succeeds(create(one, 'db', ...onTwo));

@@ -54,7 +54,7 @@ async function fill(host: LabHost, volume: string): Promise<void> {
 
 test('a pool that a container has filled stays a problem until it has space', async () => {
   const pool = '/var/lib/openebs/pools/small';
-  await first.shellOk(`mkdir ${pool}; mount -t tmpfs -o size=220M small ${pool}`);
+  await first.shellOk(`mkdir ${pool}; mount -t tmpfs -o size=220M openebs-volatile ${pool}`);
   await createVolume(first, 'thin', { size: '500M', pool: 'small' });
   await fill(first, 'thin');
   await untilFound(second, /pool small is full/);

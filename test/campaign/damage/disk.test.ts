@@ -63,9 +63,9 @@ describe('full and read-only pools', () => {
     for (const pool of ['archive', 'aging']) mkdirSync(join(host.lib, 'openebs/pools', pool));
     await host.shellOk(`
       cd /var/lib/openebs/pools
-      mount -t tmpfs -o size=400M pool default
-      mount -t tmpfs -o ro pool archive
-      mount -t tmpfs -o size=200M pool aging`);
+      mount -t tmpfs -o size=400M openebs-volatile default
+      mount -t tmpfs -o ro openebs-volatile archive
+      mount -t tmpfs -o size=200M openebs-volatile aging`);
     await installPlugin(host, { settings: NO_TRASH });
   });
 
@@ -528,7 +528,7 @@ test('no volume is lost while the root disk is full, and all volumes work again 
   host = await startLabHost({ name: 'root', plugin: true });
   try {
     mkdirSync(join(host.lib, 'openebs'), { recursive: true });
-    await host.shellOk('mount -t tmpfs -o size=700M root /var/lib/openebs');
+    await host.shellOk('mount -t tmpfs -o size=700M openebs-volatile /var/lib/openebs');
     await installPlugin(host, { settings: NO_TRASH });
     await createVolume(host, 'early', { size: '100M' });
     await runOn(host, 'early', 'echo kept > /data/kept; sync /data/kept');

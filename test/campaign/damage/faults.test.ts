@@ -124,7 +124,7 @@ test('a target skips a port that is in use, and changes its port if another prog
 test('a full pool rejects new volumes until there is space again', async () => {
   host = await startLabHost({ name: 'pool', plugin: true });
   mkdirSync(join(host.lib, 'openebs/pools'), { recursive: true });
-  await host.shellOk('mount -t tmpfs -o size=300M pool /var/lib/openebs/pools');
+  await host.shellOk('mount -t tmpfs -o size=300M openebs-volatile /var/lib/openebs/pools');
   await installPlugin(host, { settings: NO_TRASH });
   await createVolume(host, 'early', { size: '1G' });
   await untilAlive(host, 1);

@@ -22,7 +22,7 @@ test.each([
   try {
     const data = join(host.lib, 'openebs/etcd');
     mkdirSync(data, { recursive: true, mode: 0o700 });
-    await host.shellOk(`mount -t tmpfs -o size=${size},mode=700 etcd /var/lib/openebs/etcd`);
+    await host.shellOk(`mount -t tmpfs -o size=${size},mode=700 openebs-volatile /var/lib/openebs/etcd`);
     await installPlugin(host, { skipsWait: true });
     const problem = await waitFor(
       'the plugin reports that etcd does not run',

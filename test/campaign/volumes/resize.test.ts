@@ -175,7 +175,7 @@ test('a backing file from before a resize works after the command in the error, 
 
 test('a volume that outgrows its pool promises no more space than the pool has', async () => {
   const pool = '/var/lib/openebs/pools/small';
-  await storing.shellOk(`mkdir ${pool} && mount -t tmpfs -o size=800M pool ${pool}`);
+  await storing.shellOk(`mkdir ${pool} && mount -t tmpfs -o size=800M openebs-volatile ${pool}`);
   await createVolume(storing, 'large', { fs: 'xfs', size: '320M', pool: 'small' });
   const writer = await startWriter(other, 'writer', 'large');
   await resize(storing, 'large', '5G');

@@ -216,7 +216,7 @@ test('snapshots survive the trash and a power failure, and a purge that is kille
 });
 
 test('uninstall.sh --purge also deletes the trash and the snapshots on the disk of a pool', async () => {
-  await host.shellOk(`mkdir ${POOLS}/own && mount -t tmpfs -o size=800M pool ${POOLS}/own`);
+  await host.shellOk(`mkdir ${POOLS}/own && mount -t tmpfs -o size=800M openebs-volatile ${POOLS}/own`);
   for (const name of ['removed', 'existing']) {
     await createVolume(host, name, { pool: 'own', size: '100M' });
     await command(`snapshot create ${name}`);

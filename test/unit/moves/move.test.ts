@@ -3,7 +3,7 @@ import { beforeEach, expect, it, vi } from 'vitest';
 import { COPIED } from '../../../src/moves/moves.js';
 import { keys } from '../../../src/state/keys.js';
 import { newOperationRecord } from '../../../src/state/operation-record.js';
-import { records } from '../../../src/state/records.js';
+import { records, type VolumeRecord } from '../../../src/state/records.js';
 import { MoveCluster } from '../../fakes/move-cluster.js';
 import { ctx } from '../../fakes/volume-host.js';
 
@@ -52,6 +52,19 @@ it('moves an unused volume with its snapshots in one pass, and leaves nothing be
   );
   await cluster.run('one', 'app', 'db');
   expect(cluster.worldOf('one').devices.get(id)?.kind).toBe('iscsi');
+});
+
+it('refuses a pool in which the schedule would take no snapshot, unless it skips already', async () => {
+  const change = (changes: Partial<VolumeRecord>) =>
+    cluster.on('one', ({ deps }) => deps.records.change(ctx, { name: 'db', id }, (now) => ({ ...now, ...changes })));
+  await change({ snapshotSchedule: 'daily:7' });
+  cluster.worldOf('two').sharesBlocks = false;
+  const { state, error } = await cluster.move();
+  expect(state).toBe('failed');
+  expect(error).toMatch(/the schedule of volume db would take none.*volume update db -o snapshots=none/);
+  expect(passesOn('two')).toEqual([]);
+  await change({ snapshotSkip: { at: '2026-03-01T01:00:00Z', reason: 'too slow' } });
+  expect(await cluster.move()).toMatchObject({ state: 'succeeded' });
 });
 
 it('moves a volume back to a host that it has left', async () => {

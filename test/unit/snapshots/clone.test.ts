@@ -121,6 +121,17 @@ it('does not hold the writers of its origin for long, but copies one that nobody
   expect(await cluster.contentOf('copy')).toBe('new');
 });
 
+it('refuses a schedule that would take no snapshot of the copied data, and leaves no volume', async () => {
+  const cluster = await start({ size: '10G' });
+  cluster.world.sharesBlocks = false;
+  await expect(create(cluster, { from: 'db', snapshots: 'daily:7' })).rejects.toThrow(
+    /would take no snapshot of volume copy.*Create it without the option snapshots/,
+  );
+  expect(await cluster.read('copy')).toBeNull();
+  cluster.world.sharesBlocks = true;
+  await create(cluster, { from: 'db', snapshots: 'daily:7' });
+});
+
 it('creates two clones of one volume at once', async () => {
   const cluster = await start();
   await Promise.all([

@@ -90,10 +90,19 @@ export class FileSnapshots implements Snapshots {
     await verify(paths, replica);
     const canShare = await this.sharesBlocks(pool);
     const { dataBytes, extents } = await mounter.measureFile(ctx, paths.view(backingFile(paths, replica)));
+    if (!canShare) return this.#costOfCopy(pool, dataBytes);
+    const holdMs = LEAST_HOLD_MS + Math.round(extents / SHARED_EXTENTS_PER_MS);
+    return { isInstant: !isThick, copyBytes: isThick ? dataBytes : 0, holdMs };
+  }
+
+  async estimateIn(pool: string, dataBytes: number): Promise<SnapshotCost> {
+    const canShare = await this.sharesBlocks(pool);
+    return canShare ? { isInstant: true, copyBytes: 0, holdMs: LEAST_HOLD_MS } : this.#costOfCopy(pool, dataBytes);
+  }
+
+  #costOfCopy(pool: string, copyBytes: number): SnapshotCost {
     const speed = this.#speeds.get(pool) ?? COPIED_BYTES_PER_MS;
-    const workMs = canShare ? extents / SHARED_EXTENTS_PER_MS : dataBytes / speed;
-    const isInstant = canShare && !isThick;
-    return { isInstant, copyBytes: isInstant ? 0 : dataBytes, holdMs: LEAST_HOLD_MS + Math.round(workMs) };
+    return { isInstant: false, copyBytes, holdMs: LEAST_HOLD_MS + Math.round(copyBytes / speed) };
   }
 
   async capture(ctx: Ctx, replica: Replica, name: string, progress: Progress): Promise<void> {

@@ -61,6 +61,10 @@ export class RbdSnapshots implements Snapshots {
     return { isInstant: true, copyBytes: 0, holdMs: HOLD_MS };
   }
 
+  estimateIn(): Promise<SnapshotCost> {
+    return Promise.resolve({ isInstant: true, copyBytes: 0, holdMs: HOLD_MS });
+  }
+
   /** Leaves the checks of the image to `commit`, because writers wait. */
   async capture(ctx: Ctx, replica: Replica, name: string, progress: Progress): Promise<void> {
     const { pools, temporaries } = this.#parts;

@@ -5,15 +5,17 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { createHostPaths, type HostPaths } from '../../../../src/dataplane/host-paths.js';
 import type { HostMounts } from '../../../../src/dataplane/mounts/host-view.js';
-import { HiddenFiles } from '../../../../src/dataplane/store/file/hidden-files.js';
+import { HiddenFiles, type HiddenFilesDeps } from '../../../../src/dataplane/store/file/hidden-files.js';
 import { identifyBacking } from '../../../../src/dataplane/store/file/identity.js';
 import { backingDirectory, backingFile } from '../../../../src/dataplane/store/file/layout.js';
+import { AppError } from '../../../../src/errors.js';
 import { createLog } from '../../../../src/log.js';
 
 const replica = { pool: 'default', volumeId: 'v1' };
 const ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
 const fingerprint = vi.fn<HostMounts['fingerprint']>();
 const findCover = vi.fn<HostMounts['findCover']>();
+const findMovedImage = vi.fn<HiddenFilesDeps['findMovedImage']>();
 let paths: HostPaths;
 let openFile: string | undefined;
 let table: Socket;
@@ -25,6 +27,7 @@ beforeEach(() => {
   writeFileSync(paths.view(backingFile(paths, replica)), '');
   fingerprint.mockReset().mockResolvedValue('mounted');
   findCover.mockReset().mockResolvedValue(paths.pools);
+  findMovedImage.mockReset().mockResolvedValue(null);
   [openFile, table] = ['1:1', new Socket()];
 });
 
@@ -37,6 +40,7 @@ function start(): HiddenFiles {
     paths,
     hostMounts: { fingerprint, findCover, findTable: () => Promise.resolve('mountinfo') },
     watchMounts: () => Promise.resolve(table),
+    findMovedImage,
     usedReplicas: () => [replica],
     findOpenFile: () => Promise.resolve(openFile),
   });
@@ -75,4 +79,29 @@ it('reports a hidden file after a change of the mounts, without a check of its v
   await vi.waitUntil(() => table.emit('data'));
   await vi.waitUntil(() => listener.mock.calls.length > 0, { timeout: 10_000 });
   expect(listener).toHaveBeenCalledWith('v1');
+});
+
+it('stops the writers of a pool whose image was moved, and refuses the pool until it is back', async () => {
+  openFile = (await identifyBacking(paths, replica))!;
+  const [files, listener] = [start(), vi.fn()];
+  files.watch(listener);
+  await files.checkImages();
+  expect(listener).not.toHaveBeenCalled();
+
+  findMovedImage.mockResolvedValue(new AppError('conflict', 'the image was moved'));
+  await files.checkImages();
+  expect(listener.mock.calls).toEqual([['v1']]);
+  expect(await files.find(replica)).toEqual({ ...replica, identity: openFile, mountpoint: null });
+  await expect(files.rejectCovered('default')).rejects.toThrow('the image was moved');
+
+  findMovedImage.mockResolvedValue(null);
+  expect(await files.rejectCovered('default')).toBe('clear');
+  expect(await files.find(replica)).toBeNull();
+});
+
+it('stops nobody if the image cannot be checked', async () => {
+  openFile = (await identifyBacking(paths, replica))!;
+  findMovedImage.mockRejectedValue(new AppError('unavailable', 'the disk does not answer'));
+  expect(await start().rejectCovered('default')).toBe('unknown');
+  expect(await start().find(replica)).toBeNull();
 });
