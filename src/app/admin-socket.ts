@@ -68,7 +68,8 @@ export function openAdminSocket(ctx: Ctx, parts: AdminParts, mode: Serving | Ref
     records: async (prefix) => (await shared.state.range(ctx, prefix === '' ? keys.root : prefix)).entries,
     volumes: () => listVolumes(volumes.service.inspectAll(), volumes.deps),
     forget: (volume) => forgetVolume(ctx, records, volume),
-    update: ({ volume, options }) => updateVolume(ctx, records, volume, options, serving?.longWork.snapshots.checkSchedule),
+    update: ({ volume, options }) =>
+      updateVolume(ctx, records, volume, options, serving?.longWork.snapshots.checkSchedule),
     events: (query) => readJournal(ctx, shared.state, query),
     registry: () => maintenance.registry(),
     metrics: () => maintenance.metrics(),

@@ -10,6 +10,7 @@ import { areSameContainers, areSameServices, bestDescription, changedServices } 
 import { restartedDependants, withRunning } from './dependants.js';
 import type { ProjectDeps } from './deps.js';
 import { saveDraft } from './draft.js';
+import { findExchanged } from './exchanges.js';
 import { recordDeployment, releaseImages } from './kept-images.js';
 import {
   type Deployment,
@@ -171,8 +172,11 @@ export class ProjectService implements ProjectRequests {
     return this.#turns.run(ctx, project, async () => {
       const target = await this.#complete(project, snapshot);
       const firstKeptAs = await this.#keptByFailed(ctx, target);
-      await prepareRollback(ctx, deps, target, await observeContainers(ctx, deps, project));
-      const objects = await observeProject(ctx, deps, project, { required: ownVolumeNames(target) });
+      // The rollback that has failed may have used up snapshots. This one completes it.
+      const finished = firstKeptAs === undefined ? [] : await findExchanged(ctx, deps, target);
+      await prepareRollback(ctx, deps, target, await observeContainers(ctx, deps, project), finished);
+      const found = await observeProject(ctx, deps, project, { required: ownVolumeNames(target) });
+      const objects = { ...found, volumes: found.volumes.filter(({ name }) => !finished.includes(name)) };
       const deployment = await withImages(ctx, deps, configuration);
       const { name: keptAs } = await saveDraft(ctx, deps, { project, kind: 'rollback', objects, deployment });
       const parameters = { project, snapshot, keptAs, firstKeptAs };

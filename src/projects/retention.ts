@@ -45,7 +45,12 @@ export async function makeRoom(
     } catch (reason) {
       if (!hasCode(reason, 'no_space')) throw reason;
       const oldest = expendable.shift();
-      if (oldest === undefined) throw noRoomError(reason, removed, spared);
+      if (oldest === undefined) {
+        const { manifests } = await deps.files.list(project);
+        // After a rollback without room for a copy, the snapshot that it has kept is the one that takes space.
+        const kept = manifests.filter(({ kind, state }) => kind === 'rollback' && state === 'complete');
+        throw noRoomError(reason, project, removed, [...(spared ? [spared] : []), ...kept]);
+      }
       await removeSnapshot(ctx, deps, oldest);
       removed.push(oldest.name);
     }
@@ -65,12 +70,17 @@ function firstOfLastSeries(automatic: readonly Manifest[]): Manifest | undefined
   });
 }
 
-function noRoomError(cause: AppError, removed: readonly string[], spared: Manifest | undefined): AppError {
+function noRoomError(
+  cause: AppError,
+  project: string,
+  removed: readonly string[],
+  spared: readonly Manifest[],
+): AppError {
   const sentences = [cause.message];
   if (removed.length > 0) sentences.push(`The plugin has already deleted ${few(removed)}`);
-  if (spared)
+  if (spared.length > 0)
     sentences.push(
-      `If the project works now, you can run "docker openebs project rm ${spared.project} ${spared.name}"`,
+      `If the project works now, you can run "docker openebs project rm ${project} ${spared.map(({ name }) => name).join(' ')}"`,
     );
   return new AppError('no_space', sentences.join('. '), { cause });
 }

@@ -10,6 +10,7 @@ import { findSnapshot } from './volume-operations.js';
 
 /**
  * Checks that all that the snapshot needs exists, and that nothing is in its way. Restores its volumes from the trash.
+ * @param finished volumes that have the data of the snapshot already, and stay as they are
  * @throws `conflict` or `in_use`, with the remedy
  */
 export async function prepareRollback(
@@ -17,15 +18,19 @@ export async function prepareRollback(
   deps: ProjectDeps,
   target: Manifest,
   now: Pick<Manifest, 'containers'>,
+  finished: readonly string[],
 ): Promise<void> {
   await checkContainers(ctx, deps, target, now);
   for (const network of target.networks.filter((one) => !isOwnNetwork(target.project, one)))
     if ((await deps.engine.inspect(ctx, 'networks', network.name)) === null)
       throw refusal(target, `the external network ${network.name} no longer exists: create it again`);
-  for (const volume of target.volumes.filter(({ id }) => id !== null)) {
+  for (const volume of target.volumes.filter(({ id, name }) => id !== null && !finished.includes(name))) {
     if (!(await provideVolume(ctx, deps, target, volume))) continue;
     if ((await findSnapshot(ctx, deps, target, volume)) === null)
-      throw refusal(target, `the snapshot ${volume.name}@${target.name} was removed: use another snapshot`);
+      throw refusal(
+        target,
+        `the snapshot ${volume.name}@${target.name} was removed, or a rollback without room for a copy has made it the live data: use another snapshot ("docker openebs project ls ${target.project}")`,
+      );
     const users = await deps.containers.volumeUsers(ctx, volume.name);
     const others = users.filter((user) => !now.containers.some(({ name }) => name === user));
     if (others.length > 0)

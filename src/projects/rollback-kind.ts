@@ -22,8 +22,9 @@ import {
   subjectOf,
 } from './volume-operations.js';
 import { few } from '../lib/text.js';
-import { PREPARED } from '../snapshots/rollbacks.js';
+import { describeExchange, PREPARED } from '../snapshots/rollbacks.js';
 import { noteEvent } from './events.js';
+import { findExchanged } from './exchanges.js';
 import { observeContainers } from './observation.js';
 
 /** The name of this kind of operation. */
@@ -80,10 +81,16 @@ export function projectRollbackKind(deps: ProjectDeps): OperationKind<RollbackPa
       await run(ctx, { target, kept }, operation);
     },
   });
-  const files = step(FILES_HANDOVER, async (ctx, { kept, target }, { id }) => {
+  const files = step(FILES_HANDOVER, async (ctx, { kept, target }, operation) => {
     await completeSnapshot(deps, kept);
+    const exchanged = await findExchanged(ctx, deps, target);
+    if (exchanged.length > 0)
+      await operation.remark(
+        ctx,
+        `${describeExchange(exchanged, target.name)}: the project cannot return to ${target.name} a second time`,
+      );
     await deps.files.addDeployment(target.project, target.deployment);
-    await awaitFiles(ctx, deps, id);
+    await awaitFiles(ctx, deps, operation.id);
   });
   return {
     name: PROJECT_ROLLBACK,

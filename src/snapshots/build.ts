@@ -52,7 +52,8 @@ export function buildSnapshots(life: Ctx, parts: SnapshotParts): BuiltSnapshots 
     remove: (ctx, volume, name) => remove(ctx, parts, volume, name),
   };
   const take = (ctx: Ctx, request: PrivateRequest) => takePrivate(ctx, parts, request);
-  const checkSchedule: CheckSchedule = (ctx, volume, schedule) => checkNewSchedule(ctx, parts, volume, schedule);
+  const checkSchedule: CheckSchedule = (ctx, volume, schedule) =>
+    checkNewSchedule(ctx, parts, volume, schedule);
   return { service, kind, summaries, privateSnapshots: { take, read }, checkSchedule };
 }
 

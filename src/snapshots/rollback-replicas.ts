@@ -118,7 +118,9 @@ export class RollbackReplicas {
   /** Lets the host of an operation call the methods. */
   serve(ctx: Ctx, link: LinkRoutes): void {
     for (const method of ['prepare', 'replace', 'discard'] as const)
-      link.serveRequest(ctx, rollbackRoutes[method], (caller, { input }) => this[method](caller, input, () => undefined));
+      link.serveRequest(ctx, rollbackRoutes[method], (caller, { input }) =>
+        this[method](caller, input, () => undefined),
+      );
   }
 
   /**
@@ -132,7 +134,12 @@ export class RollbackReplicas {
   }
 
   /** Returns how the volume gets its new data. */
-  async #prepare(ctx: Ctx, volume: VolumeRecord, rollback: ReplicaRollback, progress: Progress): Promise<'copy' | 'exchange' | 'done'> {
+  async #prepare(
+    ctx: Ctx,
+    volume: VolumeRecord,
+    rollback: ReplicaRollback,
+    progress: Progress,
+  ): Promise<'copy' | 'exchange' | 'done'> {
     const { snapshotSpace, store, targets } = this.#deps;
     if (await this.#hasSwitched(volume, rollback)) return 'done';
     const replica = replicaOf(volume);
@@ -166,11 +173,14 @@ export class RollbackReplicas {
     const volume = await this.#reserved(ctx, rollback);
     if (!isHeldExclusively(volume)) throw new AppError('conflict', `volume ${volume.name} may be in use`);
     // The pool may have room by now, or a restart has discarded the new data.
-    const mayExchange = !this.#claims.has(volume.id) && !(await store.snapshots.sharesBlocks(replicaOf(volume).pool));
+    const mayExchange =
+      !this.#claims.has(volume.id) && !(await store.snapshots.sharesBlocks(replicaOf(volume).pool));
     const isExchange = mayExchange && (await this.#prepare(ctx, volume, rollback, progress)) === 'exchange';
     let result: ReplicaResult;
     try {
-      result = await work.locks.run(ctx, volume.name, () => this.#switch(ctx, volume, rollback, { isExchange, progress }));
+      result = await work.locks.run(ctx, volume.name, () =>
+        this.#switch(ctx, volume, rollback, { isExchange, progress }),
+      );
     } catch (cause) {
       if (!(await this.#hasSwitched(volume, rollback))) throw cause;
       throw new AppError('unavailable', AppError.from(cause).message, { cause });

@@ -176,7 +176,11 @@ async function replace(ctx: Ctx, deps: RollbackDeps, rollback: Rollback): Promis
       throw checkpoint.replaced.length === 0 ? reason : explainHalfway(rollback, AppError.from(reason));
     });
     const exchanged = result === 'exchanged' ? [...checkpoint.exchanged, name] : checkpoint.exchanged;
-    await rollback.saveCheckpoint(ctx, { ...checkpoint, replaced: [...checkpoint.replaced, name], exchanged });
+    await rollback.saveCheckpoint(ctx, {
+      ...checkpoint,
+      replaced: [...checkpoint.replaced, name],
+      exchanged,
+    });
   }
 }
 

@@ -40,17 +40,26 @@ export function remedyForLongHold(volume: string, { copyBytes, isInstant }: Snap
  * frees space. Also accepts it while a host of the volume is unavailable.
  * @throws `conflict`; `no_space`
  */
-export async function checkNewSchedule(ctx: Ctx, deps: SnapshotDeps, volume: VolumeRecord, schedule: string): Promise<void> {
+export async function checkNewSchedule(
+  ctx: Ctx,
+  deps: SnapshotDeps,
+  volume: VolumeRecord,
+  schedule: string,
+): Promise<void> {
   const present = parseSchedule(volume.snapshotSchedule);
   const wanted = [...(parseSchedule(schedule) ?? [])];
-  if (volume.status !== 'ready' || wanted.every(([period, count]) => count <= (present?.get(period) ?? 0))) return;
+  if (volume.status !== 'ready' || wanted.every(([period, count]) => count <= (present?.get(period) ?? 0)))
+    return;
   const refusal = `a schedule would take no snapshot of volume ${volume.name}`;
   try {
     const controller = runningController(deps, volume);
     await flush(ctx, deps, volume).catch(() => undefined);
     const cost = await deps.link.request(ctx, controller, estimateRoute, keyOf(volume));
     if (cost.holdMs > MAX_HOLD_MS)
-      throw new AppError('conflict', `${refusal} while it is in use: ${describeLongHold(cost)}. ${remedyForLongHold(volume.name, cost)}`);
+      throw new AppError(
+        'conflict',
+        `${refusal} while it is in use: ${describeLongHold(cost)}. ${remedyForLongHold(volume.name, cost)}`,
+      );
     await deps.link.request(ctx, controller, checkRoutineSpaceRoute, keyOf(volume));
   } catch (reason) {
     if (!hasCode(reason, 'unavailable', 'deadline_exceeded')) throw reason;
@@ -68,7 +77,11 @@ async function flush(ctx: Ctx, deps: SnapshotDeps, volume: VolumeRecord): Promis
  * Checks the schedule of a clone, on the host that is about to copy `dataBytes` for it.
  * @throws `conflict`
  */
-export async function checkScheduleOfClone(snapshots: Snapshots, clone: VolumeRecord, dataBytes: number): Promise<void> {
+export async function checkScheduleOfClone(
+  snapshots: Snapshots,
+  clone: VolumeRecord,
+  dataBytes: number,
+): Promise<void> {
   if (clone.snapshotSchedule === '') return;
   const cost = await snapshots.estimateIn(activeReplica(clone).pool, dataBytes);
   if (cost.holdMs <= MAX_HOLD_MS) return;
@@ -83,7 +96,12 @@ export async function checkScheduleOfClone(snapshots: Snapshots, clone: VolumeRe
  * Checks that a move into a pool of this host does not stop the schedule of the volume. One that skips already is no obstacle.
  * @throws `conflict`
  */
-export async function checkScheduleOfMove(snapshots: Snapshots, volume: VolumeRecord, pool: string, dataBytes: number): Promise<void> {
+export async function checkScheduleOfMove(
+  snapshots: Snapshots,
+  volume: VolumeRecord,
+  pool: string,
+  dataBytes: number,
+): Promise<void> {
   if (volume.snapshotSchedule === '' || volume.snapshotSkip !== undefined) return;
   const cost = await snapshots.estimateIn(pool, dataBytes);
   if (cost.holdMs <= MAX_HOLD_MS) return;

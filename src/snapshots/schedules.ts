@@ -137,7 +137,8 @@ export class SnapshotSchedules {
   async #take(ctx: Ctx, name: string, periods: readonly Period[]): Promise<void> {
     const { operations, snapshots } = this.#deps;
     const cost = await snapshots.estimate(ctx, [name]);
-    if (cost.holdMs > MAX_HOLD_MS) throw new AppError('conflict', `${describeLongHold(cost)}. ${remedyForLongHold(name, cost)}`);
+    if (cost.holdMs > MAX_HOLD_MS)
+      throw new AppError('conflict', `${describeLongHold(cost)}. ${remedyForLongHold(name, cost)}`);
     const request = {
       volumes: [name],
       subject: name,

@@ -233,7 +233,10 @@ export function describeSnapshots(title: string, ctx: Ctx, start: () => Snapshot
 
     it('predict that writers wait long for much data only if it is copied', async () => {
       const { isInstant, holdMs } = await store.snapshots.estimateIn(one.pool, 2 ** 40);
-      expect({ isInstant, isLong: holdMs > 1000 }).toEqual({ isInstant: world.sharesBlocks, isLong: !world.sharesBlocks });
+      expect({ isInstant, isLong: holdMs > 1000 }).toEqual({
+        isInstant: world.sharesBlocks,
+        isLong: !world.sharesBlocks,
+      });
     });
 
     it('exchange the data with a snapshot in a full pool, in both directions, unless they share blocks', async () => {
@@ -244,7 +247,9 @@ export function describeSnapshots(title: string, ctx: Ctx, start: () => Snapshot
       for (const name of ['a', 'b']) await take(name);
       expect(await store.snapshots.canExchange(ctx, one, 'a')).toBe(!world.sharesBlocks);
       if (world.sharesBlocks) return;
-      await expect(store.snapshots.canExchange(ctx, one, 'missing')).rejects.toMatchObject({ code: 'not_found' });
+      await expect(store.snapshots.canExchange(ctx, one, 'missing')).rejects.toMatchObject({
+        code: 'not_found',
+      });
       const larger = { ...one, sizeBytes: 16 * MIB, generation: await store.grow(ctx, one, 16 * MIB) };
       await world.write(one, 'live');
       await using _ = await world.fillPool();
@@ -253,7 +258,10 @@ export function describeSnapshots(title: string, ctx: Ctx, start: () => Snapshot
       await store.verify({ ...larger, generation });
       expect(await world.read(one)).toBe('a');
       expect(await names()).toEqual(['b', 'kept']);
-      expect((await store.snapshots.list(one)).at(-1)?.exchangedWith).toEqual({ name: 'a', fileSystemBytes: MIB });
+      expect((await store.snapshots.list(one)).at(-1)?.exchangedWith).toEqual({
+        name: 'a',
+        fileSystemBytes: MIB,
+      });
       await world.write(one, 'after a');
       expect(await exchange('a', 'kept', larger), 'a repeated step').toBe(generation);
 

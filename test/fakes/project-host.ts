@@ -88,6 +88,8 @@ export class ProjectHost {
   holdMs = 1;
   /** How many snapshots of `data` fit into the pool. */
   room = Infinity;
+  /** Volumes whose rollback has no room for a copy. */
+  exchanges: readonly string[] = [];
   /** Runs where a rollback copies the data. */
   whileCopying: (signal: AbortSignal) => unknown = () => undefined;
   /** Runs in each operation on volumes before it changes them. */
@@ -214,8 +216,13 @@ export class ProjectHost {
               if (from !== undefined && this.engine.usersOf(volume).length > 0)
                 throw new AppError('in_use', 'in use');
               const kind = from === undefined ? 'project' : 'rollback';
-              const snapshot = stub<Snapshot>({ name, project, kind, operation: id });
-              this.snapshots.set(volume, [...all, { snapshot, content: this.contents.get(volume)! }]);
+              const exchangedWith =
+                from !== undefined && this.exchanges.includes(volume)
+                  ? { name: from, fileSystemBytes: 0 }
+                  : undefined;
+              const snapshot = stub<Snapshot>({ name, project, kind, operation: id, exchangedWith });
+              const others = all.filter((one) => one.snapshot.name !== exchangedWith?.name);
+              this.snapshots.set(volume, [...others, { snapshot, content: this.contents.get(volume)! }]);
               const older = all.find((one) => one.snapshot.name === from);
               if (older) this.contents.set(volume, older.content);
             }

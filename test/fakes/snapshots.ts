@@ -154,7 +154,11 @@ export function createFakeSnapshots(world: SnapshotWorld, effect: Effect, store:
         world.captures.delete(volumeId);
         const live = readData(world, volumeId);
         add(volumeId, kept, live);
-        if (isExchange) world.snapshots.set(volumeId, all(volumeId).filter(({ snapshot }) => snapshot.name !== name));
+        if (isExchange)
+          world.snapshots.set(
+            volumeId,
+            all(volumeId).filter(({ snapshot }) => snapshot.name !== name),
+          );
         writeData(world, volumeId, { ...wanted, sizeBytes: Math.max(live.sizeBytes, wanted.sizeBytes) });
         world.generations.set(volumeId, generationOf(volumeId) + 1);
       });

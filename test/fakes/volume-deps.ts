@@ -46,7 +46,11 @@ export function volumeDeps(
     store: plane.store,
     isSharedPool: () => false,
     protection: plane.protection,
-    hiddenFiles: { find: () => Promise.resolve(null), watch: () => undefined, checkImages: () => Promise.resolve() },
+    hiddenFiles: {
+      find: () => Promise.resolve(null),
+      watch: () => undefined,
+      checkImages: () => Promise.resolve(),
+    },
     targets: plane.targets,
     access: plane.access,
     isDeviceInUse: () => Promise.resolve(false),

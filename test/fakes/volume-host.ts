@@ -164,7 +164,9 @@ export function createVolumeHost(accessMode: AccessMode = 'iscsi', cluster?: Sha
     },
     leftFiles: () =>
       readdirSync(directory, { recursive: true, encoding: 'utf8' }).filter(
-        (name) => !/(records|mounts|devices)\.json$|records\.json\.\w+\.tmp$/.test(name) && statSync(join(directory, name)).isFile(),
+        (name) =>
+          !/(records|mounts|devices)\.json$|records\.json\.\w+\.tmp$/.test(name) &&
+          statSync(join(directory, name)).isFile(),
       ),
     async close() {
       hooks.delete(atFailPoint);

@@ -20,7 +20,7 @@ const readMounts = () => parseMountInfo(readFileSync('/proc/self/mountinfo', 'ut
 let root: string;
 let paths: HostPaths;
 
-beforeAll(() => provideKeeperPrograms(programs, true));
+beforeAll(() => provideKeeperPrograms(programs));
 afterAll(() => {
   rmSync(programs, { recursive: true });
 });
@@ -29,9 +29,13 @@ beforeEach(() => {
   // The temporary directory may be in memory.
   root = mkdtempSync('/var/tmp/pool-images-');
   const usual = createHostPaths('/', '/mnt');
-  const moved = Object.entries(usual).map(([name, value]: [string, unknown]) => [name, typeof value === 'string' ? root + value : value]);
+  const moved = Object.entries(usual).map(([name, value]: [string, unknown]) => [
+    name,
+    typeof value === 'string' ? root + value : value,
+  ]);
   paths = { ...(Object.fromEntries(moved) as HostPaths), pool: (name) => root + usual.pool(name) };
-  for (const directory of [paths.pools, join(root, 'disk')]) mkdirSync(directory, { recursive: true, mode: 0o700 });
+  for (const directory of [paths.pools, join(root, 'disk')])
+    mkdirSync(directory, { recursive: true, mode: 0o700 });
 });
 
 afterEach(() => {
@@ -48,7 +52,11 @@ function unmount(directory: string): void {
 
 /** `$IMAGES` has the images, and `$DISK` stands for another disk. */
 function sh(script: string): string {
-  return run('sh', '-ec', `IMAGES=${paths.poolImages}; DISK=${root}/disk; POOL=${paths.pool('fast')}; ${script}`);
+  return run(
+    'sh',
+    '-ec',
+    `IMAGES=${paths.poolImages}; DISK=${root}/disk; POOL=${paths.pool('fast')}; ${script}`,
+  );
 }
 
 async function startPlugin(): Promise<{ mounts: PoolMounts; pools: ManagedPools }> {
@@ -73,7 +81,8 @@ it.each([
   await pools.create(ctx, 'fast', { sizeBytes }, isUnused);
   expect(await mounts.findMovedImage('fast')).toBeNull();
   sh(script);
-  const moved = /pool fast is mounted from a file that is no longer at .*fast\.xfs.*\/dev\/loop\d+ may have the only/;
+  const moved =
+    /pool fast is mounted from a file that is no longer at .*fast\.xfs.*\/dev\/loop\d+ may have the only/;
   expect((await mounts.findMovedImage('fast'))?.message).toMatch(moved);
   expect(mounts.isAvailable('fast')).toBe(false);
   const restarted = await startPlugin();
@@ -82,7 +91,9 @@ it.each([
 
   unmount(paths.pool('fast'));
   const booted = await startPlugin();
-  await expect(booted.mounts.require(paths.pool('fast'))).rejects.toThrow(/may lack the last writes|fast\.xfs is missing/);
+  await expect(booted.mounts.require(paths.pool('fast'))).rejects.toThrow(
+    /may lack the last writes|fast\.xfs is missing/,
+  );
   expect(booted.mounts.deviceAt('fast')).toBeUndefined();
 });
 
@@ -95,7 +106,9 @@ it('accepts the same file under a new path at once, and a copy when its note is 
   expect(await mounts.findMovedImage('fast')).toBeNull();
   expect(mounts.isAvailable('fast')).toBe(true);
 
-  sh('fsfreeze -f $POOL; cp --sparse=always $DISK/first $DISK/second; fsfreeze -u $POOL; ln -sf $DISK/second $IMAGES/fast.xfs');
+  sh(
+    'fsfreeze -f $POOL; cp --sparse=always $DISK/first $DISK/second; fsfreeze -u $POOL; ln -sf $DISK/second $IMAGES/fast.xfs',
+  );
   unmount(paths.pool('fast'));
   const booted = (await startPlugin()).mounts;
   rmSync(/delete (\S+)\. See/.exec(booted.failureOf('fast')?.message ?? '')![1]!);
@@ -127,7 +140,9 @@ it('creates, extends and removes an image in another directory, and replaces no 
   sh('chmod 755 $DISK; echo mine > $DISK/fast.xfs');
   await expect(create()).rejects.toThrow('fast.xfs exists already');
   expect(sh('cat $DISK/fast.xfs; rm $DISK/fast.xfs')).toBe('mine');
-  hookFailPoints((point) => (point === 'before pool link' ? Promise.reject(new Error('on purpose')) : undefined));
+  hookFailPoints((point) =>
+    point === 'before pool link' ? Promise.reject(new Error('on purpose')) : undefined,
+  );
   await expect(create()).rejects.toThrow('on purpose');
   hookFailPoints(null);
   expect(sh('ls -A $DISK; ls -A $IMAGES')).toBe('');

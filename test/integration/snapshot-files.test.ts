@@ -418,34 +418,40 @@ it.each<[FailPoint, hasSwitched: boolean]>([
   ['after snapshot withdrawal', true],
   ['before growth of exchanged data', true],
   ['before file rename', true],
-])('an exchange that is interrupted %s keeps both versions, and can be repeated', async (wanted, hasSwitched) => {
-  const small = await create('small');
-  host.write(small, 'old');
-  await take(small, 'a');
-  host.write(small, 'live');
-  const grown = { ...small, sizeBytes: 40 * MIB, generation: await store.grow(ctx, small, 40 * MIB) };
-  let restarted = store;
-  hookFailPoints((point) => {
-    if (point !== wanted) return undefined;
-    run('sync', '--file-system', host.directoryOf('small'));
-    restarted = afterCrash('small', 'rebooted');
-    return undefined;
-  });
-  await exchange(grown, 'a');
-  hookFailPoints(null);
+])(
+  'an exchange that is interrupted %s keeps both versions, and can be repeated',
+  async (wanted, hasSwitched) => {
+    const small = await create('small');
+    host.write(small, 'old');
+    await take(small, 'a');
+    host.write(small, 'live');
+    const grown = { ...small, sizeBytes: 40 * MIB, generation: await store.grow(ctx, small, 40 * MIB) };
+    let restarted = store;
+    hookFailPoints((point) => {
+      if (point !== wanted) return undefined;
+      run('sync', '--file-system', host.directoryOf('small'));
+      restarted = afterCrash('small', 'rebooted');
+      return undefined;
+    });
+    await exchange(grown, 'a');
+    hookFailPoints(null);
 
-  const replica = { ...grown, pool: 'rebooted' };
-  const state = async () => {
-    const all = await restarted.snapshots.list(replica);
-    return { live: host.read(replica), ...Object.fromEntries(all.map(({ name }) => [name, readText(fileOf(replica, name))])) };
-  };
-  expect(await state()).toEqual(hasSwitched ? { live: 'old', kept: 'live' } : { live: 'live', a: 'old' });
-  if (!hasSwitched) expect(await restarted.snapshots.canExchange(ctx, replica, 'a')).toBe(true);
-  await restarted.verify({ ...replica, generation: await exchange(replica, 'a', restarted.snapshots) });
-  expect(await state()).toEqual({ live: 'old', kept: 'live' });
-  expect(fs.readdirSync(dirname(dirname(fileOf(replica, 'kept'))))).toEqual(['kept']);
-  expect(fs.statSync(fileOf(replica, 'kept')).ino, 'no copy').toBe(fs.statSync(fileOf(grown, 'kept')).ino);
-});
+    const replica = { ...grown, pool: 'rebooted' };
+    const state = async () => {
+      const all = await restarted.snapshots.list(replica);
+      return {
+        live: host.read(replica),
+        ...Object.fromEntries(all.map(({ name }) => [name, readText(fileOf(replica, name))])),
+      };
+    };
+    expect(await state()).toEqual(hasSwitched ? { live: 'old', kept: 'live' } : { live: 'live', a: 'old' });
+    if (!hasSwitched) expect(await restarted.snapshots.canExchange(ctx, replica, 'a')).toBe(true);
+    await restarted.verify({ ...replica, generation: await exchange(replica, 'a', restarted.snapshots) });
+    expect(await state()).toEqual({ live: 'old', kept: 'live' });
+    expect(fs.readdirSync(dirname(dirname(fileOf(replica, 'kept'))))).toEqual(['kept']);
+    expect(fs.statSync(fileOf(replica, 'kept')).ino, 'no copy').toBe(fs.statSync(fileOf(grown, 'kept')).ino);
+  },
+);
 
 it('a snapshot is not exchanged if it is damaged, or if its file has another name', async () => {
   const replica = await create('ext4');

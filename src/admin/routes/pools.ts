@@ -43,14 +43,21 @@ export function addPoolRoutes(app: Express, deps: PoolRouteDeps): void {
     return publish();
   };
   get(app, '/v1/pools', async (): Promise<PoolsMessage> => ({ pools: await pools.list(ctx) }));
-  get(app, '/v1/pools/problems', async (): Promise<PoolProblemsMessage> => ({ problems: await pools.problems() }));
+  get(app, '/v1/pools/problems', async (): Promise<PoolProblemsMessage> => ({
+    problems: await pools.problems(),
+  }));
   const name = z.string().min(1).max(255);
   const text = z.string().max(4096).optional();
-  post(app, '/v1/pools', z.strictObject({ name, size: text, device: text, directory: text }), async (body) => {
-    await pools.create(ctx, body);
-    await report('create', body);
-    return {};
-  });
+  post(
+    app,
+    '/v1/pools',
+    z.strictObject({ name, size: text, device: text, directory: text }),
+    async (body) => {
+      await pools.create(ctx, body);
+      await report('create', body);
+      return {};
+    },
+  );
   post(app, '/v1/pools/resize', z.strictObject({ name, size: text }), async (body) => {
     await pools.resize(ctx, body.name, body.size);
     await report('resize', body);

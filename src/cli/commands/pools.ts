@@ -32,7 +32,10 @@ export const poolCommands: readonly Command[] = [
         text('SIZE'),
         'Create an image of this size, such as 100G, which takes its space at once',
       ),
-      directory: optional(text('DIRECTORY'), 'Put the image into this directory, for example on another disk'),
+      directory: optional(
+        text('DIRECTORY'),
+        'Put the image into this directory, for example on another disk',
+      ),
       device: optional(text('DEVICE'), 'Use this empty disk or partition, such as /dev/sdb'),
       rbdPool: optional(text('POOL'), 'Use this pool of Ceph'),
       namespace: optional(text('NAMESPACE'), 'Use only this namespace of the RBD pool'),

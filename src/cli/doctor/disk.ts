@@ -17,7 +17,11 @@ export async function checkStateDirectory(): Promise<Check> {
   const directory = await existingDirectory();
   try {
     const { bavail, bsize, type } = await statfs(directory);
-    return judgeSpace({ exists: directory === STATE, freeBytes: bavail * bsize, isMemory: MEMORY_TYPES.includes(type) });
+    return judgeSpace({
+      exists: directory === STATE,
+      freeBytes: bavail * bsize,
+      isMemory: MEMORY_TYPES.includes(type),
+    });
   } catch (reason) {
     const found = `cannot read ${directory}: ${(reason as Error).message}`;
     return fail(

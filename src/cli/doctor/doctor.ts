@@ -6,7 +6,14 @@ import { type Check, fail, ok } from './check.js';
 import { checkDisk, checkStateDirectory } from './disk.js';
 import { checkEngine } from './engine.js';
 import { checkCgroups, checkFuse, checkKernel, checkLoopDevices } from './kernel.js';
-import { checkAdminSocket, checkMember, checkNeighbours, checkPlugin, checkPools, checkVolumes } from './plugin.js';
+import {
+  checkAdminSocket,
+  checkMember,
+  checkNeighbours,
+  checkPlugin,
+  checkPools,
+  checkVolumes,
+} from './plugin.js';
 import { checkPorts } from './ports.js';
 
 /** Runs `doctor`. */

@@ -93,7 +93,7 @@ export const rollBackProject: Run = async ({ names: [project = '', name] }, cont
   await followOperation(context, operation, OPERATION_TIMEOUT_MS, begun.handover);
   const { changed, problems } = await restoreFiles(begun.files);
   if (problems.length === 0) await context.admin.post(`${PATH}/restored-files`, { operation });
-  await followOperation(context, operation, OPERATION_TIMEOUT_MS);
+  const { remark } = await followOperation(context, operation, OPERATION_TIMEOUT_MS);
   const missing = `the snapshot has no containers of ${few(missingServices)}: "docker compose up -d" creates them`;
   return {
     document: { project, snapshot: snapshot.name, keptAs, firstKeptAs, changedFiles: changed },
@@ -103,6 +103,7 @@ export const rollBackProject: Run = async ({ names: [project = '', name] }, cont
       ...changed.map((file) => `rolled back ${file}`),
       ...snapshot.notes,
       ...(missingServices.length > 0 ? [missing] : []),
+      ...(remark ? [remark] : []),
       ...waysBack(project, begun),
       ...problems,
     ],

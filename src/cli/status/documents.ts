@@ -30,7 +30,18 @@ export async function readDocuments(admin: AdminClient, askedCeph = readCeph(adm
     fromEtcd<OperationsMessage>('/v1/operations'),
     fromEtcd<NotificationsMessage>('/v1/notifications'),
   ]);
-  return { health, cluster, nodes, volumes, ceph, pools, earlyDeletions, failovers, operations, notifications };
+  return {
+    health,
+    cluster,
+    nodes,
+    volumes,
+    ceph,
+    pools,
+    earlyDeletions,
+    failovers,
+    operations,
+    notifications,
+  };
 }
 
 /** Lets each host ask Ceph, which can take 20 s. Never rejects. */

@@ -39,7 +39,8 @@ export function findImage(paths: HostPaths, source: PoolSource): Promise<ImageFi
   return onDisk(`the disk with the image of pool ${source.pool}`, async () => {
     const file = await locateOnHost(paths.view, sourceFile(paths, source));
     const found = await unlessMissing(lstat(file.inPlugin, { bigint: true }));
-    const identity = found && `${deviceNumbers(found.dev).join(':')} ${String(BigInt.asUintN(64, found.ino))}`;
+    const identity =
+      found && `${deviceNumbers(found.dev).join(':')} ${String(BigInt.asUintN(64, found.ino))}`;
     return { ...file, identity, birth: found === null ? '' : birthOf(found) };
   });
 }
@@ -52,7 +53,12 @@ export function isImageDevice(device: string): boolean {
 
 /** Identifies the file of a loop device, as in `ImageFile`. Null if it has none. */
 export async function identifyLoopFile(ctx: Ctx, device: string): Promise<string | null> {
-  const { stdout } = await runCommand(ctx, 'losetup', ['--noheadings', '--output', 'BACK-MAJ:MIN,BACK-INO', device]);
+  const { stdout } = await runCommand(ctx, 'losetup', [
+    '--noheadings',
+    '--output',
+    'BACK-MAJ:MIN,BACK-INO',
+    device,
+  ]);
   return /^\s*(\d+:\d+)\s+(\d+)\s*$/.exec(stdout)?.slice(1).join(' ') ?? null;
 }
 
@@ -70,7 +76,11 @@ export function movedImageError(paths: HostPaths, source: PoolSource, device: st
  * Checks that an image may be mounted.
  * @throws `unavailable` if it is missing, or is not the file that was mounted last
  */
-export async function rejectOtherImage(paths: HostPaths, source: PoolSource, image: ImageFile): Promise<void> {
+export async function rejectOtherImage(
+  paths: HostPaths,
+  source: PoolSource,
+  image: ImageFile,
+): Promise<void> {
   if (image.identity === null)
     throw new AppError('unavailable', `its image ${image.onHost} is missing: mount its disk, or see ${HELP}`);
   const note = imageNote(paths, source);

@@ -23,7 +23,14 @@ import { identify } from '../store/file/pools.js';
 import { overwriteInPlace } from '../store/file/replica-directory.js';
 import { allocatedBytesOf } from '../store/file/usage.js';
 import { shortfallOf } from '../store/pool-space.js';
-import { commitSource, imageNote, type PoolSource, sourceFile, syncSources, unfinishedFile } from './sources.js';
+import {
+  commitSource,
+  imageNote,
+  type PoolSource,
+  sourceFile,
+  syncSources,
+  unfinishedFile,
+} from './sources.js';
 import { makeXfs } from './xfs.js';
 
 /** ext4 needs some seconds for each TiB. */
@@ -51,7 +58,8 @@ export async function resolveDirectory(paths: HostPaths, given: string): Promise
   if (!path.isAbsolute(given)) throw reject('is not allowed: give its absolute path');
   const { onHost, inPlugin } = await locateOnHost(paths.view, path.resolve(given));
   const found = await onDisk(onHost, () => unlessMissing(stat(inPlugin)));
-  if (found?.isDirectory() !== true) throw reject('does not exist on this host: mount its disk, and create it');
+  if (found?.isDirectory() !== true)
+    throw reject('does not exist on this host: mount its disk, and create it');
   if (contains((await locateOnHost(paths.view, paths.state)).onHost, onHost))
     throw reject(`is in ${paths.state}: choose a directory outside of it, or leave the option out`);
   return onHost;
@@ -103,7 +111,10 @@ async function linkUnfinished(paths: HostPaths, source: PoolSource, directory: s
     );
   for (const file of [finished, unfinished])
     if (await hasEntry(path.join(inPlugin, path.basename(file))))
-      throw new AppError('conflict', `${there(file)} exists already: choose another directory or another name for the pool`);
+      throw new AppError(
+        'conflict',
+        `${there(file)} exists already: choose another directory or another name for the pool`,
+      );
   await symlink(there(unfinished), paths.view(unfinished));
   await syncSources(paths, source);
 }

@@ -19,7 +19,15 @@ import { forgetPool, markPool, requireDisk } from '../store/file/pool-identity.j
 import { onPool } from '../store/file/pools.js';
 import { eraseDevice, formatDevice, isDeviceOf, resolveDevice } from './device.js';
 import { findImage, identifyLoopFile } from './image-identity.js';
-import { createImage, deleteImage, extendImage, type ImageMedium, isSparse, resolveDirectory, sizeOfImage } from './image.js';
+import {
+  createImage,
+  deleteImage,
+  extendImage,
+  type ImageMedium,
+  isSparse,
+  resolveDirectory,
+  sizeOfImage,
+} from './image.js';
 import { rejectMediumInMemory } from './memory.js';
 import type { PoolMounts } from './pool-mounts.js';
 import { imageNote, type PoolSource, sourceFile, syncSources } from './sources.js';
@@ -51,7 +59,11 @@ export class ManagedPools {
     const medium = await this.#resolve(given);
     const existing = mounts.sourceOf(pool);
     if (existing !== undefined) return this.#createAgain(ctx, existing, medium);
-    await rejectMediumInMemory(paths, pool, 'device' in medium ? medium : { directory: medium.directory ?? paths.poolImages });
+    await rejectMediumInMemory(
+      paths,
+      pool,
+      'device' in medium ? medium : { directory: medium.directory ?? paths.poolImages },
+    );
     // The volumes of a pool that is in use must not notice the attempt.
     rejectUsed();
     await mounts.whileClosed(ctx, pool, async () => {
@@ -97,7 +109,12 @@ export class ManagedPools {
       await this.#rejectMovedImage(pool);
       const sizeBytes = await sizeOfImage(paths, source);
       const directory = path.dirname((await findImage(paths, source)).onHost);
-      if ('sizeBytes' in medium && medium.sizeBytes === sizeBytes && (medium.directory ?? directory) === directory) return;
+      if (
+        'sizeBytes' in medium &&
+        medium.sizeBytes === sizeBytes &&
+        (medium.directory ?? directory) === directory
+      )
+        return;
       what = `an image of ${formatSize(sizeBytes)} in ${directory}`;
     } else if ('device' in medium && (await isDeviceOf(ctx, paths, source, medium.device)))
       return this.#mounts.require(paths.pool(pool));
@@ -168,7 +185,10 @@ export class ManagedPools {
     const { paths } = this.#mounts;
     const device = this.#mounts.deviceAt(source.pool) ?? '';
     await this.#rejectMovedImage(source.pool);
-    const isOwn = source.kind === 'device' ? await isDeviceOf(ctx, paths, source, device) : await this.#isLoopOf(ctx, source, device);
+    const isOwn =
+      source.kind === 'device'
+        ? await isDeviceOf(ctx, paths, source, device)
+        : await this.#isLoopOf(ctx, source, device);
     if (isOwn) return device;
     const files = [sourceFile(paths, source), ...(source.kind === 'image' ? [imageNote(paths, source)] : [])];
     throw new AppError(
@@ -240,7 +260,9 @@ export class ManagedPools {
     await failPoint('after pool unmount');
     await this.#forget(source);
     if (device === null)
-      return source.kind === 'image' ? '' : `the disk of pool ${source.pool} cannot be mounted, so it keeps its file system`;
+      return source.kind === 'image'
+        ? ''
+        : `the disk of pool ${source.pool} cannot be mounted, so it keeps its file system`;
     if (source.kind === 'image') {
       // If this fails, the next image gets the device.
       await runCommand(ctx, 'openebs-mounter', ['pool', 'remove-loop', device.replace('/dev/loop', '')]);

@@ -66,7 +66,9 @@ class HostStorage {
   /** The kernel shows the path that somebody has used, maybe in another mount namespace. It counts only if the host has it. */
   async #ofLowerPath(file: string, depth: number): Promise<string | null> {
     if (!path.isAbsolute(file) || !(await exists(path.join(this.#root, file)))) return null;
-    return file.startsWith('/dev/') && !file.startsWith('/dev/shm/') ? this.ofDevice(file, depth + 1) : this.ofPath(file, depth + 1);
+    return file.startsWith('/dev/') && !file.startsWith('/dev/shm/')
+      ? this.ofDevice(file, depth + 1)
+      : this.ofPath(file, depth + 1);
   }
 
   #sys(...names: string[]): string {
@@ -77,7 +79,10 @@ class HostStorage {
 /** Returns what is wrong if the state directory or one of these pools is in memory, each with its remedy. */
 export async function findMemoryProblems(paths: HostPaths, pools: readonly string[]): Promise<string[]> {
   const storage = await HostStorage.read(paths);
-  const problems = await Promise.all([checkState(paths, storage), ...pools.map((pool) => checkPool(paths, storage, pool))]);
+  const problems = await Promise.all([
+    checkState(paths, storage),
+    ...pools.map((pool) => checkPool(paths, storage, pool)),
+  ]);
   return problems.filter((problem) => problem !== null);
 }
 
@@ -124,10 +129,16 @@ export async function rejectPoolInMemory(paths: HostPaths, pool: string): Promis
  * Checks the device of a new pool, or the directory for its image.
  * @throws `invalid_argument`
  */
-export async function rejectMediumInMemory(paths: HostPaths, pool: string, medium: { readonly device: string } | { readonly directory: string }): Promise<void> {
+export async function rejectMediumInMemory(
+  paths: HostPaths,
+  pool: string,
+  medium: { readonly device: string } | { readonly directory: string },
+): Promise<void> {
   const storage = await HostStorage.read(paths);
   const [place, memory] =
-    'device' in medium ? [medium.device, await storage.ofDevice(medium.device)] : [medium.directory, await storage.ofPath(medium.directory)];
+    'device' in medium
+      ? [medium.device, await storage.ofDevice(medium.device)]
+      : [medium.directory, await storage.ofPath(medium.directory)];
   if (memory === null) return;
   throw new AppError(
     'invalid_argument',

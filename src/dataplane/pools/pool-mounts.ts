@@ -18,7 +18,14 @@ import type { HostPaths } from '../host-paths.js';
 import type { HostView } from '../mounts/host-view.js';
 import { listDisks } from './block-devices.js';
 import { findDevice } from './device.js';
-import { findImage, identifyLoopFile, isImageDevice, movedImageError, noteImage, rejectOtherImage } from './image-identity.js';
+import {
+  findImage,
+  identifyLoopFile,
+  isImageDevice,
+  movedImageError,
+  noteImage,
+  rejectOtherImage,
+} from './image-identity.js';
 import { discardUnfinishedImage } from './image.js';
 import { imageNote, listSources, type PoolSource } from './sources.js';
 
@@ -70,8 +77,10 @@ export class PoolMounts {
   async start(): Promise<void> {
     const { paths } = this;
     for (const source of await listSources(paths, { isUnfinished: true }))
-      if (source.kind === 'image') 
-        await onDisk(`the disk with the image of pool ${source.pool}`, () => discardUnfinishedImage(paths, source)).catch((err: unknown) => {
+      if (source.kind === 'image')
+        await onDisk(`the disk with the image of pool ${source.pool}`, () =>
+          discardUnfinishedImage(paths, source),
+        ).catch((err: unknown) => {
           this.#life.log.warn({ pool: source.pool, err }, 'cannot delete the unfinished image of the pool');
         });
     await this.reload();

@@ -196,7 +196,10 @@ export class PoolService {
     if ((size === undefined) === (device === undefined))
       throw new AppError('invalid_argument', `pool ${name} needs either --size, for an image, or --device`);
     if (device !== undefined && directory !== undefined)
-      throw new AppError('invalid_argument', `--directory is the place of an image: for pool ${name}, give --size instead of --device`);
+      throw new AppError(
+        'invalid_argument',
+        `--directory is the place of an image: for pool ${name}, give --size instead of --device`,
+      );
     const medium = device === undefined ? { sizeBytes: parsePoolSize(size ?? ''), directory } : { device };
     await this.#inTurn(ctx, () => this.#managed.create(ctx, name, medium, this.#usageCheck(name)));
   }
@@ -253,7 +256,10 @@ export class PoolService {
       const error = await mounts.findMovedImage(pool).catch((reason: unknown) => AppError.from(reason));
       return (error ?? mounts.failureOf(pool))?.message ?? [];
     });
-    return [...(await Promise.all(ofSources)).flat(), ...(await findMemoryProblems(paths, await this.#names()))];
+    return [
+      ...(await Promise.all(ofSources)).flat(),
+      ...(await findMemoryProblems(paths, await this.#names())),
+    ];
   }
 
   /**

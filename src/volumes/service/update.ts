@@ -25,7 +25,8 @@ export async function updateVolume(
 ): Promise<void> {
   const volume = await records.fetch(ctx, name);
   if (!volume) throw new AppError('not_found', `volume ${name} does not exist`);
-  const changesOf = (now: VolumeRecord) => parseChanges(options, { ...optionsOf(now), sizeBytes: now.wantedBytes });
+  const changesOf = (now: VolumeRecord) =>
+    parseChanges(options, { ...optionsOf(now), sizeBytes: now.wantedBytes });
   const { snapshotSchedule } = changesOf(volume);
   if (snapshotSchedule !== undefined) await checkSchedule?.(ctx, volume, snapshotSchedule);
   await records.change(ctx, volume, (now) => {

@@ -106,6 +106,7 @@ export async function pullReplica(ctx: Ctx, deps: PullDeps, pull: Pull): Promise
   const { link, store } = deps;
   const { from, source: replica, isLast } = pull;
   const offer = await link.request(ctx, from, offerRoute, replica);
+  await pull.checkOffer?.(offer);
   using room = await reserve(ctx, deps, pull, offer);
   return await store.transfers.receive(ctx, destinationOf(pull), {
     offer,
@@ -119,7 +120,6 @@ export async function pullReplica(ctx: Ctx, deps: PullDeps, pull: Pull): Promise
 }
 
 async function reserve(ctx: Ctx, deps: PullDeps, transfer: Transfer, offer: Offer): Promise<Room> {
-  await transfer.checkOffer?.(offer);
   const replica = destinationOf(transfer);
   const claimed = await deps.store.transfers.spaceFor(replica, offer);
   return deps.snapshotSpace.reserveForMove(ctx, transfer.volume, replica, claimed);

@@ -51,7 +51,11 @@ async function cutOff(
   }
   if (device === null) return false;
   const { deadDevices } = converger.using;
-  deadDevices.note(volume.id, device, mountpoint === null ? 'was stopped because the image of its pool was moved' : hiddenBy(mountpoint));
+  deadDevices.note(
+    volume.id,
+    device,
+    mountpoint === null ? 'was stopped because the image of its pool was moved' : hiddenBy(mountpoint),
+  );
   await fileSystems.flush(withDeadline(ctx, FLUSH_MS), paths.mountpoint(volume.id)).catch(() => undefined);
   // This comes first, because the file system must still work if the plugin has to mount it for that.
   await endCachedReads(ctx, deps, volume.id, deadDevices.fileSystemOf(volume));

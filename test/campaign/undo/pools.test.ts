@@ -320,3 +320,18 @@ test.each<FailPoint>(['after pool unmount', 'before pool deletion'])(
     expect(await poolNamed('fast')).toMatchObject({ kind: 'image', problem: '', volumes: 1 });
   },
 );
+
+test('a schedule that a pool with copies cannot run is refused, and runs after the remedy', async () => {
+  await createVolume(host, 'db');
+  await startIdle(host, 'app', 'db');
+  await inside(host, 'app', 'head -c 250M /dev/urandom > /data/rows');
+  const refusal = await refusalOf('volume update db -o snapshots=daily:7');
+  const remedies = [...refusal.matchAll(/"docker openebs (.*?)"/g)].map(([, words = '']) => words);
+  expect(remedies).toHaveLength(2);
+  for (const words of remedies) await ok(words);
+  await ok('volume update db -o snapshots=daily:7');
+  await waitFor('the schedule has run', async () => (await ok('snapshot ls db')).includes('schedule'), {
+    everyMs: 2000,
+  });
+  expect(await refusalOf('volume move db --pool default --restart')).toContain('would take none');
+});

@@ -60,10 +60,6 @@ it('refuses or makes room before it stops a container, and copies for a rollback
   await leave(215);
   const before = await states();
   expect((await up(5)).stdout).toContain(`docker openebs project rm shop ${good}`);
-  expect((await shop.try('docker openebs project rollback shop')).stdout).toContain('more free space');
-  expect(await shop.run('docker openebs status || true')).toMatch(
-    /project shop: a project rollback on host \S+ failed/,
-  );
   expect([await states(), await snapshots()]).toEqual([before, [good]]);
   await host.shellOk(`rm ${POOL}/filler; sync -f ${POOL}`);
 
@@ -87,4 +83,21 @@ it('refuses or makes room before it stops a container, and copies for a rollback
   await waitFor('the journal has the rollback', async () =>
     (await shop.run('docker openebs events --type project --action rollback')).includes(`shop@${good}`),
   );
+
+  // Without room for a copy, a rollback exchanges the data with its snapshot, also in a pool that is full.
+  const rollBack = (name: string) => shop.run(`docker openebs project rollback shop ${name}`);
+  const wayBack = (output: string) => /to return to it: .* (\S+)$/m.exec(output)?.[1] ?? '';
+  await inDb('echo newest > /data/word; sync /data/word');
+  await leave(20);
+  const exchange = await rollBack(good);
+  expect(exchange).toContain(`shop_data@${good} became the live data`);
+  expect(await inDb('cat /data/word')).toBe('old');
+  const back = await rollBack(wayBack(exchange));
+  expect(await inDb('cat /data/word')).toBe('newest');
+  await rollBack(wayBack(back));
+  expect(await inDb('cat /data/word')).toBe('old');
+  await leave(215);
+  const [, remedy = 'false'] = /you can run "(.*?)"/.exec((await up(6)).stdout) ?? [];
+  await shop.run(remedy);
+  expect((await up(6)).stdout).toContain('took snapshot');
 }, 900_000);

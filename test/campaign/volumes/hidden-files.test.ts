@@ -1,9 +1,12 @@
 /** A mount hides the backing files of volumes while containers on two hosts write. The tests print how long the writes went on. */
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
-import { openebs, withCli } from '../../support/cli.js';
+import { checksOf, openebs, openebsOk, withCli } from '../../support/cli.js';
 import { type Cluster, startCluster } from '../../support/cluster.js';
 import { LONG_WAIT_MS, waitFor } from '../../support/exec.js';
 import type { LabHost } from '../../support/lab.js';
+import { repository } from '../../support/lab-seed.js';
 import {
   cleanUp,
   createVolume,
@@ -15,6 +18,7 @@ import {
   startIdle,
   statusOf,
   tryOn,
+  untilUsable,
 } from '../../support/product.js';
 
 const STATE = '/var/lib/openebs';
@@ -47,13 +51,13 @@ interface Writer {
   readonly name: string;
 }
 
-async function startWriters(): Promise<Writer[]> {
+async function startWriters(pool = 'default'): Promise<Writer[]> {
   const writers = [
     { host: stores, name: 'near' },
     { host: uses, name: 'far' },
   ];
   for (const { host, name } of writers) {
-    await createVolume(stores, name, { size: '64M' });
+    await createVolume(stores, name, { size: '64M', pool });
     await host.ok(
       'run',
       '-d',
@@ -206,4 +210,81 @@ test('a copy over the whole state directory ends the writes too', async () => {
   await stores.shellOk(`umount ${STATE}`);
   await untilWriting(writers);
   for (const writer of writers) await expectNoLoss(writer);
+});
+
+/** Runs the commands of a page that follow this text, while Docker is stopped. `/mnt/disk` is the other disk. */
+async function followSteps(page: string, text: string): Promise<void> {
+  const below = readFileSync(join(repository, 'docs', page), 'utf8').split(text)[1] ?? '';
+  const [, steps = 'false'] =
+    /```sh\nsystemctl stop .*\n([^]*?) &&\nsystemctl start docker\n```/.exec(below) ?? [];
+  await stores.stopEngine();
+  await stores.shellOk(steps);
+  await stores.startEngine();
+  await untilUsable(stores);
+}
+
+async function expectReported(text: string): Promise<void> {
+  expect((await openebs(stores, 'status')).stdout).toContain(text);
+  expect(await openebsOk(stores, 'pool ls')).toContain(text);
+  expect((await checksOf(stores)).get('pools')).toContain(text);
+}
+
+test('a pool whose image is hidden or moved ends the writes on both hosts, and the documented steps lose none', async () => {
+  const images = `${STATE}/pool-images`;
+  const moved = `pool fast is mounted from a file that is no longer at ${images}/fast.xfs`;
+  await stores.shellOk(`truncate -s 3G /var/lib/second; mkfs.ext4 -q /var/lib/second
+    mount -t tmpfs -o mode=755 mnt /mnt; mkdir /mnt/disk; mount /var/lib/second /mnt/disk`);
+  await openebsOk(stores, 'pool create fast --size 600M');
+  const writers = await startWriters('fast');
+  const expectAllWrites = async () => {
+    await untilWriting(writers);
+    for (const writer of writers) await expectNoLoss(writer);
+  };
+
+  await stores.shellOk(
+    `mkdir /mnt/disk/copy; cp -a ${images}/. /mnt/disk/copy; mount --bind /mnt/disk/copy ${images}`,
+  );
+  for (const writer of writers) await untilStopped(writer);
+  await expectReported(moved);
+  await expect(createVolume(stores, 'new', { pool: 'fast', node: 'stores' })).rejects.toThrow(moved);
+  await stores.shellOk(`umount ${images}; rm -r /mnt/disk/copy`);
+  await expectAllWrites();
+
+  await stores.shellOk(
+    `mv ${images}/fast.xfs /mnt/disk/stale.xfs; ln -s /mnt/disk/stale.xfs ${images}/fast.xfs`,
+  );
+  for (const writer of writers) await untilStopped(writer);
+  await expectReported(moved);
+  await followSteps('troubleshooting.md', '## The image of a pool was moved');
+  await expectAllWrites();
+
+  for (const { host, name } of writers) await host.ok('stop', '-t', '0', name);
+  await followSteps('volumes.md', '### Move an image');
+  for (const { host, name } of writers) await host.ok('start', name);
+  await expectAllWrites();
+
+  await openebsOk(stores, 'pool create other --size 512M --directory /mnt/disk');
+  await openebsOk(stores, 'pool resize other 600M');
+  await openebsOk(stores, 'pool rm other');
+  expect(await stores.shellOk('ls /mnt/disk')).not.toContain('other');
+}, 1_200_000);
+
+test('a pool in memory gets no new volume, and its volumes can move to a disk', async () => {
+  const pool = `${POOLS}/memory`;
+  await stores.shellOk(`mkdir ${pool}`);
+  await createVolume(stores, 'db', { size: '64M', pool: 'memory' });
+  await runOn(stores, 'db', 'echo kept >/data/file');
+  await stores.shellOk(
+    `mv ${pool} /var/lib/former; mkdir ${pool}; mount -t tmpfs none ${pool}; cp -a /var/lib/former/. ${pool}`,
+  );
+  const inMemory = 'pool memory is in memory (tmpfs)';
+  await expect(createVolume(stores, 'new', { pool: 'memory' })).rejects.toThrow(inMemory);
+  await expectReported(inMemory);
+  expect((await openebs(stores, 'pool create ram --size 512M --directory /run')).stderr).toContain(
+    '/run is in memory',
+  );
+  await openebsOk(stores, 'volume move db --pool default');
+  expect(await runOn(stores, 'db', 'cat /data/file')).toBe('kept');
+  expect((await openebs(stores, 'volume move db --pool memory')).stderr).toContain(inMemory);
+  await stores.shellOk(`umount -l ${pool}; rmdir ${pool}`);
 });

@@ -56,7 +56,9 @@ it('moves an unused volume with its snapshots in one pass, and leaves nothing be
 
 it('refuses a pool in which the schedule would take no snapshot, unless it skips already', async () => {
   const change = (changes: Partial<VolumeRecord>) =>
-    cluster.on('one', ({ deps }) => deps.records.change(ctx, { name: 'db', id }, (now) => ({ ...now, ...changes })));
+    cluster.on('one', ({ deps }) =>
+      deps.records.change(ctx, { name: 'db', id }, (now) => ({ ...now, ...changes })),
+    );
   await change({ snapshotSchedule: 'daily:7' });
   cluster.worldOf('two').sharesBlocks = false;
   const { state, error } = await cluster.move();

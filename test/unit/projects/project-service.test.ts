@@ -312,6 +312,44 @@ describe('a rollback', () => {
     expect(stateOf()).toEqual(after);
   });
 
+  it('without room for a copy says that it has used up the snapshot, and has a way back', async () => {
+    await succeeded(beginSnapshot('good'));
+    const before = stateOf();
+    await update();
+    const after = stateOf();
+    shop.exchanges = ['data'];
+    const { keptAs, operation } = await succeeded(beginRollback('good'));
+    expect(stateOf()).toEqual(before);
+    expect((await shop.service.deps.operations.get(ctx, operation)).remark).toMatch(
+      /so data@good became the live data/,
+    );
+    await expect(beginRollback('good')).rejects.toThrow(
+      'a rollback without room for a copy has made it the live data',
+    );
+    shop.room = 0;
+    await expect(beginUpdate(second)).rejects.toThrow(new RegExp(`project rm shop .*${keptAs}`));
+    const back = await succeeded(beginRollback(keptAs));
+    expect(stateOf()).toEqual(after);
+    await succeeded(beginRollback(back.keptAs));
+    expect(stateOf()).toEqual(before);
+  });
+
+  it('that has failed after it used up a snapshot can be repeated', async () => {
+    await succeeded(beginSnapshot('good'));
+    const before = stateOf();
+    await update();
+    const after = stateOf();
+    shop.exchanges = ['data'];
+    shop.engine.failing = 'create shop-web';
+    const { keptAs } = await beginRollback('good');
+    await shop.settled();
+    shop.engine.failing = '';
+    expect(await succeeded(beginRollback('good'))).toMatchObject({ firstKeptAs: keptAs });
+    expect(stateOf()).toEqual(before);
+    await succeeded(beginRollback(keptAs));
+    expect(stateOf()).toEqual(after);
+  });
+
   it('whose command was killed ends without the files, and the next command restores only these', async () => {
     await succeeded(beginSnapshot('good'));
     await update();

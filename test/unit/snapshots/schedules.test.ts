@@ -38,7 +38,9 @@ async function snapshotsOf(cluster: UndoCluster): Promise<string[]> {
 }
 
 async function update(cluster: UndoCluster, options: Record<string, string>): Promise<void> {
-  await cluster.on('two', ({ deps, snapshots }) => updateVolume(ctx, deps.records, 'db', options, snapshots.checkSchedule));
+  await cluster.on('two', ({ deps, snapshots }) =>
+    updateVolume(ctx, deps.records, 'db', options, snapshots.checkSchedule),
+  );
   await cluster.on('one', ({ deps }) => deps.records.fetch(ctx, 'db'));
 }
 
@@ -154,17 +156,20 @@ it('follows an update from another host, and keeps the snapshots when the schedu
   expect(await cluster.read('db')).toMatchObject({ snapshotSchedule: '', autogrowBytes: 5 * 2 ** 30 });
 });
 
-it.each([true, false])('refuses a schedule whose copies would hold the writers for long; in use: %s', async (isUsed) => {
-  const cluster = await start('', '1G');
-  cluster.world.sharesBlocks = false;
-  if (isUsed) await cluster.run('two', 'app', 'db');
-  await expect(update(cluster, { snapshots: 'daily:7', autogrow: '5G' })).rejects.toThrow(
-    /would take no snapshot of volume db.*about 5s.*pool create instant --size 5G.*volume move db --pool instant --restart/,
-  );
-  expect(await cluster.read('db')).toMatchObject({ snapshotSchedule: '', autogrowBytes: 0 });
-  cluster.world.sharesBlocks = true;
-  await update(cluster, { snapshots: 'daily:7' });
-});
+it.each([true, false])(
+  'refuses a schedule whose copies would hold the writers for long; in use: %s',
+  async (isUsed) => {
+    const cluster = await start('', '1G');
+    cluster.world.sharesBlocks = false;
+    if (isUsed) await cluster.run('two', 'app', 'db');
+    await expect(update(cluster, { snapshots: 'daily:7', autogrow: '5G' })).rejects.toThrow(
+      /would take no snapshot of volume db.*about 5s.*pool create instant --size 5G.*volume move db --pool instant --restart/,
+    );
+    expect(await cluster.read('db')).toMatchObject({ snapshotSchedule: '', autogrowBytes: 0 });
+    cluster.world.sharesBlocks = true;
+    await update(cluster, { snapshots: 'daily:7' });
+  },
+);
 
 it('accepts a schedule for little data in a pool that copies, and runs it', async () => {
   const cluster = await start('', '200M');
@@ -187,7 +192,9 @@ it('accepts a schedule while the host with the data is unavailable', async () =>
   const cluster = await start('');
   cluster.plugin('one').die();
   cluster.away.add('one');
-  await cluster.on('two', ({ deps, snapshots }) => updateVolume(ctx, deps.records, 'db', { snapshots: 'daily:1' }, snapshots.checkSchedule));
+  await cluster.on('two', ({ deps, snapshots }) =>
+    updateVolume(ctx, deps.records, 'db', { snapshots: 'daily:1' }, snapshots.checkSchedule),
+  );
   expect(await cluster.read('db')).toMatchObject({ snapshotSchedule: 'daily:1' });
 });
 

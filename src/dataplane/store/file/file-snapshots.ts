@@ -25,7 +25,14 @@ import { type Copy, copyFile } from './keeper-jobs.js';
 import { BACKING_FILE, backingFile } from './layout.js';
 import { requireDisk } from './pool-identity.js';
 import { checkPool, onPool, requireDirectory } from './pools.js';
-import { buildNextData, canExchange, dropPendingRollbacks, rollBack, type RollbackParts, wipe } from './rollback.js';
+import {
+  buildNextData,
+  canExchange,
+  dropPendingRollbacks,
+  rollBack,
+  type RollbackParts,
+  wipe,
+} from './rollback.js';
 import {
   directoryOf,
   type Draft,
@@ -97,7 +104,9 @@ export class FileSnapshots implements Snapshots {
 
   async estimateIn(pool: string, dataBytes: number): Promise<SnapshotCost> {
     const canShare = await this.sharesBlocks(pool);
-    return canShare ? { isInstant: true, copyBytes: 0, holdMs: LEAST_HOLD_MS } : this.#costOfCopy(pool, dataBytes);
+    return canShare
+      ? { isInstant: true, copyBytes: 0, holdMs: LEAST_HOLD_MS }
+      : this.#costOfCopy(pool, dataBytes);
   }
 
   #costOfCopy(pool: string, copyBytes: number): SnapshotCost {
@@ -227,7 +236,8 @@ export class FileSnapshots implements Snapshots {
     const { volumeId } = replica;
     // The cleanup after a failure can fail too.
     this.#tidied.delete(volumeId);
-    const work = () => this.#turns.run(volumeId, ctx.signal, () => rollBack(ctx, this.#parts, replica, rollback));
+    const work = () =>
+      this.#turns.run(volumeId, ctx.signal, () => rollBack(ctx, this.#parts, replica, rollback));
     const generation = await (rollback.kept.exchangedWith === undefined
       ? work()
       : this.#readers.run(directoryOf(this.#parts.paths, replica, rollback.name), ctx.signal, work));
@@ -237,7 +247,8 @@ export class FileSnapshots implements Snapshots {
   }
 
   async clone(ctx: Ctx, replica: Replica, source: CloneSource): Promise<void> {
-    const work = () => this.#turns.run(replica.volumeId, ctx.signal, () => clone(ctx, this.#parts, replica, source));
+    const work = () =>
+      this.#turns.run(replica.volumeId, ctx.signal, () => clone(ctx, this.#parts, replica, source));
     await this.#readers.run(directoryOf(this.#parts.paths, source.origin, source.name), ctx.signal, work);
   }
 

@@ -107,7 +107,8 @@ export class HiddenFiles {
       const hasChanged = this.#moved.has(pool) !== (error !== null);
       if (error === null) this.#moved.delete(pool);
       else this.#moved.add(pool);
-      if (hasChanged) for (const replica of usedReplicas()) if (replica.pool === pool) this.#listener(replica.volumeId);
+      if (hasChanged)
+        for (const replica of usedReplicas()) if (replica.pool === pool) this.#listener(replica.volumeId);
       return error ?? 'clear';
     } catch (err) {
       this.#noteFailure(err);

@@ -12,7 +12,13 @@ import { parseSnapshotName, SNAPSHOT_NAME } from '../../../lib/snapshot-names.js
 import type { HostPaths } from '../../host-paths.js';
 import { missingSnapshot, type Snapshot, type SnapshotLabel, takenName } from '../snapshots.js';
 import type { ReplicaKey } from '../store.js';
-import { BACKING_FILE, backingFile, newUnfinishedDirectory, snapshotsDirectory, volumeOfUnfinished } from './layout.js';
+import {
+  BACKING_FILE,
+  backingFile,
+  newUnfinishedDirectory,
+  snapshotsDirectory,
+  volumeOfUnfinished,
+} from './layout.js';
 import { eraseDirectory } from './keeper-jobs.js';
 import { type Pools, writeToPool } from './pool-probe.js';
 import { identify, readFromPool } from './pools.js';

@@ -4,7 +4,11 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import { createHostPaths, type HostPaths } from '../../../../src/dataplane/host-paths.js';
-import { findMemoryProblems, rejectMediumInMemory, rejectPoolInMemory } from '../../../../src/dataplane/pools/memory.js';
+import {
+  findMemoryProblems,
+  rejectMediumInMemory,
+  rejectPoolInMemory,
+} from '../../../../src/dataplane/pools/memory.js';
 import { createFileStore, type FileStoreOptions } from '../../../../src/dataplane/store/file/file-store.js';
 import type { Pass } from '../../../../src/dataplane/store/transfers.js';
 import { createLog } from '../../../../src/log.js';
@@ -34,7 +38,14 @@ beforeEach(() => {
   write('/proc/self/status', 'PPid:\t1\n');
   mount();
   symlinkSync(paths.view('/'), paths.view('/proc/1/root'));
-  for (const file of [`${POOL}/.keep`, '/run/upper/.keep', '/srv/upper/.keep', '/run/fast.xfs', '/srv/fast.xfs']) write(file);
+  for (const file of [
+    `${POOL}/.keep`,
+    '/run/upper/.keep',
+    '/srv/upper/.keep',
+    '/run/fast.xfs',
+    '/srv/fast.xfs',
+  ])
+    write(file);
   write('/sys/class/block/loop1/loop/backing_file', '/run/fast.xfs\n');
   write('/sys/class/block/loop2/loop/backing_file', '/srv/fast.xfs\n');
   write('/sys/class/block/md0/slaves/ram0');
@@ -54,7 +65,9 @@ it.each([
   [`${POOL} overlay overlay rw,lowerdir=/srv,upperdir=/run/upper`, 'tmpfs'],
 ])('finds the pool in memory with the mount %s', async (row, memory) => {
   mount(row);
-  expect(await findMemoryProblems(paths, ['fast'])).toEqual([expect.stringContaining(`pool fast is in memory (${memory})`)]);
+  expect(await findMemoryProblems(paths, ['fast'])).toEqual([
+    expect.stringContaining(`pool fast is in memory (${memory})`),
+  ]);
 });
 
 it.each([
@@ -75,7 +88,9 @@ it.each(['/ rootfs rootfs', '/var/lib tmpfs none', '/var/lib/openebs/etcd tmpfs 
   'finds the records in memory with the mount %s, and still lets volumes move to a pool on a disk',
   async (row) => {
     mount(row, `${POOL} ext4 /dev/sdb`);
-    expect(await findMemoryProblems(paths, ['fast'])).toEqual([expect.stringContaining('a reboot deletes the records')]);
+    expect(await findMemoryProblems(paths, ['fast'])).toEqual([
+      expect.stringContaining('a reboot deletes the records'),
+    ]);
     await rejectPoolInMemory(paths, 'fast');
   },
 );
@@ -83,8 +98,11 @@ it.each(['/ rootfs rootfs', '/var/lib tmpfs none', '/var/lib/openebs/etcd tmpfs 
 it('refuses a device or a directory in memory for a new pool, also behind a link', async () => {
   symlinkSync('/run/upper', paths.view('/srv/link'));
   for (const medium of [{ device: '/dev/zram0' }, { device: '/dev/loop1' }, { directory: '/srv/link' }])
-    await expect(rejectMediumInMemory(paths, 'new', medium)).rejects.toThrow('a reboot would delete pool new');
-  for (const medium of [{ device: '/dev/sdb' }, { directory: '/srv' }]) await rejectMediumInMemory(paths, 'new', medium);
+    await expect(rejectMediumInMemory(paths, 'new', medium)).rejects.toThrow(
+      'a reboot would delete pool new',
+    );
+  for (const medium of [{ device: '/dev/sdb' }, { directory: '/srv' }])
+    await rejectMediumInMemory(paths, 'new', medium);
 });
 
 it('a pool in memory gets no volume by a create or a move, and keeps those that it has usable', async () => {
