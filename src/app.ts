@@ -122,7 +122,7 @@ async function startServing(ctx: Ctx, opened: Opened): Promise<Running> {
   service.waitsForImage(() => host.engine.imageState() === 'importing');
   service.ready(volumes.service);
   const trashRequests = createTrashRequests(ctx, volumes.trashService, service);
-  const longWork = startLongWork(ctx, { host, cluster, trashRequests }, volumes);
+  const longWork = startLongWork(ctx, { host, cluster, trashRequests, driver: service }, volumes);
   background = startBackground(ctx, { plugin, host, cluster, volumes, longWork });
   const { clustering, maintenance } = background;
   // In a cluster, the other members may answer before this host's etcd has started.

@@ -12,6 +12,7 @@ import { ProjectMoves } from '../projects/move/project-moves.js';
 import { ProjectService } from '../projects/project-service.js';
 import type { Rollbacks } from '../snapshots/rollbacks.js';
 import type { SnapshotService } from '../snapshots/snapshot-service.js';
+import type { StartingService } from '../volumes/service/starting-service.js';
 import type { ClusterState } from './cluster-state.js';
 import type { Host } from './host.js';
 import type { OwnEvents } from '../docker/own-events.js';
@@ -24,6 +25,7 @@ export interface ProjectParts {
   readonly host: Host;
   readonly cluster: ClusterState;
   readonly trashRequests: TrashRequests;
+  readonly driver: Pick<StartingService, 'denyOnce'>;
 }
 
 /** Builds the service. Its kinds of operations must be given to the runner. */
@@ -72,6 +74,7 @@ export function buildProjectMoves(
     records,
     settleMs: SETTLE_MS,
     syncOnHost: (hostPath: string) => syncOnHost(paths.view, hostPath),
+    denyVolumeOnce: (name: string, call: () => Promise<void>) => parts.driver.denyOnce(name, call),
     sharesEngine: config.clusterApi,
   };
   const projectMoves = new ProjectMoves({ ...projects.deps, ...more }, projects.turns);

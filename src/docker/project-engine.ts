@@ -13,6 +13,13 @@ import { call, CALL_TIMEOUT_MS, openEngine, orAbsent, request, statusOf } from '
 /** The kinds of objects, as the paths of the engine's API name them. */
 export type ObjectKind = 'containers' | 'images' | 'networks' | 'volumes';
 
+/** One of the networks that have the same name. */
+export interface NamedNetwork {
+  readonly id: string;
+  /** True if a container needs this very network, also one that has stopped. */
+  readonly isUsed: boolean;
+}
+
 /**
  * Reads and changes the objects of users. Each change succeeds if it was made before, except the creation of a container or a network.
  *
@@ -25,7 +32,9 @@ export interface ProjectEngine {
   labeledVolumes(ctx: Ctx, project: string): Promise<string[]>;
   /** Returns all tags of a repository, each with the repository in front. */
   tagsOf(ctx: Ctx, repository: string): Promise<string[]>;
-  /** Returns what `docker inspect` shows for a name or an ID, or null if there is no such object. */
+  /** Returns the networks with exactly this name: those that containers use first, then the oldest. Engines before version 25 allow several. */
+  networksNamed(ctx: Ctx, name: string): Promise<NamedNetwork[]>;
+  /** Returns what `docker inspect` shows for a name or an ID, or null if there is no such object. Of `networksNamed`, it shows the first. */
   inspect(ctx: Ctx, kind: ObjectKind, key: string): Promise<JsonObject | null>;
   /**
    * Removes an object without force. A container leaves its volumes, and an image with other tags loses only this one.
@@ -91,12 +100,36 @@ class DockerProjectEngine implements ProjectEngine {
     return tags.filter((tag) => tag.startsWith(`${repository}:`));
   }
 
+  async networksNamed(ctx: Ctx, name: string): Promise<NamedNetwork[]> {
+    const list = (path: string, options: object) =>
+      call(ctx, `find network ${name}`, async (signal) =>
+        asList(await request(this.#docker, path, signal, { options })).map(asObject),
+      );
+    const networks = (await list('/networks?', {})).filter(({ Name }) => Name === name);
+    if (networks.length === 0) return [];
+    const used = (await list('/containers/json?', { all: true }))
+      .flatMap(({ NetworkSettings }) => Object.values(asObject(asObject(NetworkSettings)['Networks'])))
+      .map((endpoint) => asObject(endpoint)['NetworkID']);
+    const createdMs = ({ Created }: JsonObject) => Date.parse(asText(Created));
+    return networks
+      .toSorted((one, other) => createdMs(one) - createdMs(other) || asText(one['Id']).localeCompare(asText(other['Id'])))
+      .map(({ Id }) => ({ id: asText(Id), isUsed: used.includes(Id) }))
+      .toSorted((one, other) => Number(other.isUsed) - Number(one.isUsed));
+  }
+
   async inspect(ctx: Ctx, kind: ObjectKind, key: string): Promise<JsonObject | null> {
     if (await this.#isUnknownName(ctx, kind, key)) return null;
     const path = pathOf(kind, key) + (kind === 'containers' || kind === 'images' ? '/json' : '');
-    return call(ctx, `inspect ${nounOf(kind)} ${key}`, (signal) =>
-      orAbsent(async () => asObject(await request(this.#docker, path, signal)), null),
-    );
+    try {
+      return await call(ctx, `inspect ${nounOf(kind)} ${key}`, (signal) =>
+        orAbsent(async () => asObject(await request(this.#docker, path, signal)), null),
+      );
+    } catch (reason) {
+      const isAmbiguous = kind === 'networks' && statusOf(AppError.from(reason).cause) === 400;
+      const [first] = isAmbiguous ? await this.networksNamed(ctx, key) : [];
+      if (!first) throw reason;
+      return this.inspect(ctx, kind, first.id);
+    }
   }
 
   async remove(ctx: Ctx, kind: ObjectKind, key: string): Promise<void> {

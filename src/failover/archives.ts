@@ -1,5 +1,6 @@
 /** Compares the tar archives of the files that go to a standby. */
 import { createHash } from 'node:crypto';
+import { isDeepStrictEqual } from 'node:util';
 import { readFilesAndLinks } from '../lib/tar.js';
 
 /** Returns a hash of the names, contents and links in an archive. Times, owners and modes differ between hosts, so they do not count. */
@@ -12,6 +13,12 @@ export function digestOf(archive: Buffer): string {
 /** Lists the regular files and the links in an archive. */
 export function namesIn(archive: Buffer): string[] {
   return readFilesAndLinks(archive).map(({ name }) => name);
+}
+
+/** True if the whole has each file and link of the part, with the same content. */
+export function isPartOf(part: Buffer, whole: Buffer): boolean {
+  const all = readFilesAndLinks(whole, 'latin1');
+  return readFilesAndLinks(part, 'latin1').every((entry) => all.some((one) => isDeepStrictEqual(one, entry)));
 }
 
 /**

@@ -1,16 +1,21 @@
 /** Creates a project on this host from the parcel that it has received as a standby. No step calls another host. */
 import type { Ctx } from '../context.js';
 import { AppError, hasCode } from '../errors.js';
+import { KeyedMutex } from '../lib/keyed-mutex.js';
 import type { SavedContainer } from '../projects/manifest.js';
 import { createContainers, createNetworks } from '../projects/replacement.js';
-import { sparingNewerTags } from '../projects/sending/images.js';
-import { introduceVolumes, type Parcel } from '../projects/sending/parcel.js';
+import { newerThanOwn, sparingNewerTags } from '../projects/sending/images.js';
+import type { Parcel } from '../projects/sending/parcel.js';
 import { syncCopies } from '../projects/sending/routes.js';
+import { introduceVolumes } from '../projects/sending/volume-labels.js';
 import type { FailoverRecord } from '../state/failover-record.js';
-import { digestOf, isReplaceable, namesIn } from './archives.js';
+import { digestOf, isPartOf, isReplaceable, namesIn } from './archives.js';
 import type { FailoverDeps } from './deps.js';
 import type { StandbyParcel } from './parcels.js';
 import { titleOf } from './records.js';
+
+/** Projects that arrive together can share files and directories. The second one must not replace what the first one has mounted. */
+const fileTurns = new KeyedMutex();
 
 /**
  * Creates what is missing of the files, networks and containers, and leaves the containers stopped. It can be repeated. Returns the
@@ -26,10 +31,10 @@ export async function unpackReceived(
   const received = await deps.parcels.get({ name, version: version ?? '' });
   const parcel = await sparingNewerTags(ctx, engine, received.parcel);
   await requireVolumes(ctx, deps, parcel);
-  await placeFiles(ctx, deps, received);
-  await introduceVolumes(ctx, engine, parcel);
+  await fileTurns.run(deps.node, ctx.signal, () => placeFiles(ctx, deps, received));
+  await introduceVolumes(ctx, deps, deps.node, parcel);
   await createNetworks(ctx, deps, parcel.networks);
-  await createContainers(ctx, deps, parcel);
+  await createContainers(ctx, { engine, isTagKept: newerThanOwn(parcel) }, parcel);
   return parcel.containers.map((one) => ({ ...one, wasRunning: running.includes(one.name) }));
 }
 
@@ -47,7 +52,7 @@ async function requireVolumes(ctx: Ctx, { records }: FailoverDeps, { volumes }: 
 async function placeFiles(ctx: Ctx, deps: FailoverDeps, received: StandbyParcel): Promise<void> {
   const placed = new Set(received.placed);
   for (const file of received.files.filter(({ path }) => !placed.has(path)))
-    if (await mustPlace(ctx, deps, received.name, file)) placed.add(file.path);
+    if (await mustPlace(ctx, deps, received, file)) placed.add(file.path);
   if (placed.size > (received.placed?.length ?? 0))
     await deps.parcels.save({ ...received, placed: [...placed] });
   for (const { path, base64 } of received.files.filter((one) => placed.has(one.path)))
@@ -60,7 +65,7 @@ async function placeFiles(ctx: Ctx, deps: FailoverDeps, received: StandbyParcel)
 async function mustPlace(
   ctx: Ctx,
   { hosts, node, parcels }: FailoverDeps,
-  name: string,
+  { name, placed }: StandbyParcel,
   { path, base64 }: StandbyParcel['files'][number],
 ): Promise<boolean> {
   if ((await hosts.kindOf(ctx, node, path)) === 'missing') return true;
@@ -72,6 +77,8 @@ async function mustPlace(
     throw reason;
   });
   if (present && digestOf(present) === digestOf(archive)) return false;
+  // Another project has created the directory for its own files. After the first try, a user may have deleted the others.
+  if (present && placed === undefined && isPartOf(present, archive)) return true;
   if (present && isReplaceable(present, (await parcels.formerFiles(name))[path], names)) return true;
   ctx.log.warn(
     { project: titleOf(name), path },

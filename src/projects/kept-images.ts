@@ -1,12 +1,21 @@
 /** Tags the images of project snapshots, so that `docker image prune` leaves them, and gives them their own tags back. */
 import type { Ctx } from '../context.js';
 import { hasCode } from '../errors.js';
-import { asText } from '../lib/json.js';
+import { asText, type JsonObject } from '../lib/json.js';
 import type { ProjectDeps } from './deps.js';
 import { type Deployment, imagesOf, type Manifest, type SavedImage } from './manifest.js';
+import { changeShared } from './shared-objects.js';
 
 type Deps = Pick<ProjectDeps, 'engine' | 'files'>;
 type EngineDeps = Pick<ProjectDeps, 'engine'>;
+
+/** Gets two inspected images. Returns true if the first one keeps a tag that the second one wants. */
+export type IsTagKept = (tagged: JsonObject, wanting: JsonObject) => boolean;
+
+/** The engine, and which images keep their tags. By default, none does. */
+export interface TaggingDeps extends EngineDeps {
+  readonly isTagKept?: IsTagKept;
+}
 
 /** The images of snapshots. */
 const KEPT = 'openebs-kept';
@@ -104,7 +113,7 @@ export function releaseSentImages(ctx: Ctx, deps: EngineDeps, project: string): 
 /** Gives the images of a snapshot that still exist their tags back. */
 export async function restoreReferences(
   ctx: Ctx,
-  deps: EngineDeps,
+  deps: TaggingDeps,
   manifest: Pick<Manifest, 'containers' | 'deployment'>,
 ): Promise<void> {
   const byReference = new Map(imagesOf(manifest).map((image) => [image.reference, image]));
@@ -112,12 +121,18 @@ export async function restoreReferences(
     if (await deps.engine.inspect(ctx, 'images', image.id)) await restoreReference(ctx, deps, image);
 }
 
-/** Lets the reference of an image mean that image again. Returns the reference, or the ID if a digest no longer finds the image. */
-export async function restoreReference(ctx: Ctx, { engine }: EngineDeps, image: SavedImage): Promise<string> {
-  const { id, reference } = image;
-  const current = await engine.inspect(ctx, 'images', reference);
-  if (asText(current?.['Id']) === id) return reference;
-  if (reference.includes('@')) return id;
-  await engine.tag(ctx, id, reference);
-  return reference;
+/**
+ * Lets the reference of an image mean that image again. Returns the reference, or the ID if a digest no longer finds the image, or
+ * another image keeps the tag.
+ */
+export function restoreReference(ctx: Ctx, deps: TaggingDeps, { id, reference }: SavedImage): Promise<string> {
+  const { engine, isTagKept } = deps;
+  return changeShared(ctx, engine, `tag ${reference}`, async () => {
+    const current = await engine.inspect(ctx, 'images', reference);
+    if (asText(current?.['Id']) === id) return reference;
+    if (reference.includes('@')) return id;
+    if (current && isTagKept?.(current, (await engine.inspect(ctx, 'images', id)) ?? {})) return id;
+    await engine.tag(ctx, id, reference);
+    return reference;
+  });
 }

@@ -10,6 +10,7 @@
  * fails for another reason, the connection is closed without an answer. Docker then repeats the call up to four times within 15
  * s, WITHOUT its body. Docker also repeats the call without the body after a timeout of its own, which this process may not
  * notice. So this process always closes the connection of a Get without a body, and sends no answer.
+ * The one exception is `StartingService.denyOnce`, which wants Docker to forget a volume that has no containers.
  *
  * The signal of a call aborts after the time limit, or if the client disconnects before the answer. The call must then undo
  * what it has done (see VolumeService.mount).

@@ -137,6 +137,7 @@ export class ProjectCluster {
       hosts: this.#hostsOf(node),
       link: this.#linkOf(node),
       syncOnHost: () => Promise.resolve(),
+      denyVolumeOnce: (name: string, call: () => Promise<void>) => this[node].engine.forgetting(name, call),
       sharesEngine: !this.unshared.has(node),
     };
     const service = new ProjectMoves(

@@ -1,6 +1,6 @@
 /** An engine in memory for the containers, images, networks and volumes of Compose projects. */
 import { createHash } from 'node:crypto';
-import type { ObjectKind, ProjectEngine } from '../../src/docker/project-engine.js';
+import type { NamedNetwork, ObjectKind, ProjectEngine } from '../../src/docker/project-engine.js';
 import { AppError } from '../../src/errors.js';
 import { labelsOf, PROJECT_LABEL } from '../../src/lib/container-labels.js';
 import { asList, asObject, asText, type JsonObject } from '../../src/lib/json.js';
@@ -25,6 +25,7 @@ export class FakeProjectEngine implements ProjectEngine {
   readonly images = new Map<string, JsonObject>();
   /** reference -> ID */
   readonly tags = new Map<string, string>();
+  /** By name. As before Docker 25, a name can have several networks: the further ones have their ID as the key. */
   readonly networks = new Map<string, JsonObject>();
   readonly volumes = new Map<string, JsonObject>();
   /** Such as `stop shop-db`, in their order. */
@@ -56,6 +57,16 @@ export class FakeProjectEngine implements ProjectEngine {
     return Promise.resolve([...this.tags.keys()].filter((tag) => tag.startsWith(`${repository}:`)));
   }
 
+  networksNamed(_ctx: unknown, name: string): Promise<NamedNetwork[]> {
+    return Promise.resolve(this.#networksNamed(name));
+  }
+
+  /** Runs a call after the driver has denied a volume. */
+  forgetting(volume: string, call: () => Promise<void>): Promise<void> {
+    this.volumes.delete(volume);
+    return call();
+  }
+
   inspect(_ctx: unknown, kind: ObjectKind, key: string): Promise<JsonObject | null> {
     const imageId = this.tags.get(key) ?? key;
     const [container, volume] = [this.#container(key), this.volumes.get(key)];
@@ -70,11 +81,12 @@ export class FakeProjectEngine implements ProjectEngine {
 
   async remove(_ctx: unknown, kind: ObjectKind, key: string): Promise<void> {
     const container = this.#container(key);
-    const name = container?.name ?? key;
+    const network = kind === 'networks' ? this.#network(key) : undefined;
+    const name = container?.name ?? asText(network?.['Name'] ?? key);
     await this.#change(`remove ${name}`);
     if (container?.isRunning) throw new AppError('conflict', `container ${name} is running`);
     if (kind === 'containers') this.containers.delete(name);
-    if (kind === 'networks') this.networks.delete(asText(this.#network(key)?.['Name']));
+    for (const [place, one] of this.networks) if (one === network) this.networks.delete(place);
     if (kind === 'volumes') this.volumes.delete(key);
     if (kind === 'images') this.tags.delete(key);
   }
@@ -83,8 +95,8 @@ export class FakeProjectEngine implements ProjectEngine {
     await this.#change(`create ${name}`);
     created += 1;
     const id = createHash('sha256').update(String(created)).digest('hex');
-    if (kind === 'volumes') this.volumes.set(name, { ...spec, Name: name });
-    if (kind === 'networks') this.networks.set(name, { ...spec, Id: id, Name: name });
+    if (kind === 'volumes' && !this.volumes.has(name)) this.volumes.set(name, { ...spec, Name: name });
+    if (kind === 'networks') this.networks.set(this.networks.has(name) ? id : name, { ...spec, Id: id, Name: name });
     if (kind !== 'containers') return;
     const imageId = this.tags.get(asText(spec['Image'])) ?? asText(spec['Image']);
     if (!this.images.has(imageId) || this.containers.has(name))
@@ -121,8 +133,11 @@ export class FakeProjectEngine implements ProjectEngine {
   async start(_ctx: unknown, name: string): Promise<void> {
     await this.#change(`start ${name}`);
     const container = this.#container(name)!;
-    for (const network of container.networks.keys())
-      if (!this.networks.has(network)) throw new AppError('conflict', `network ${network} not found`);
+    for (const network of container.networks.keys()) {
+      const { length } = this.#networksNamed(network);
+      if (length !== 1)
+        throw new AppError('conflict', `network ${network} ${length === 0 ? 'not found' : 'is ambiguous'}`);
+    }
     container.isRunning = true;
   }
 
@@ -161,7 +176,16 @@ export class FakeProjectEngine implements ProjectEngine {
   }
 
   #network(key: string): JsonObject | undefined {
-    return [...this.networks.values()].find(({ Id, Name }) => key === Id || key === Name);
+    const id = this.#networksNamed(key)[0]?.id ?? key;
+    return [...this.networks.values()].find(({ Id }) => Id === id);
+  }
+
+  #networksNamed(name: string): NamedNetwork[] {
+    const endpoints = [...this.containers.values()].flatMap(({ networks }) => [...networks.values()]);
+    return [...this.networks.values()]
+      .filter(({ Name }) => Name === name)
+      .map(({ Id }) => ({ id: asText(Id), isUsed: endpoints.some((one) => asObject(one)['NetworkID'] === Id) }))
+      .toSorted((one, other) => Number(other.isUsed) - Number(one.isUsed));
   }
 
   #change(change: string): Promise<void> {

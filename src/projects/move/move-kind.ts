@@ -19,12 +19,12 @@ import { imagesOf, type SavedContainer } from '../manifest.js';
 import { observeContainers } from '../observation.js';
 import { sendImages, sparingNewerTags, withImageIds, withSentImages } from '../sending/images.js';
 import {
-  introduceVolumes,
   mountedVolumesOf,
   packProject,
   removeProject,
   unpackProject,
 } from '../sending/parcel.js';
+import { introduceVolumes } from '../sending/volume-labels.js';
 import { sendHistory, syncRoute, volumesRoute } from '../sending/routes.js';
 import { readComposeTexts, withoutAutomaticSubnets } from '../sending/subnets.js';
 import { isUpdatedThere } from './changes.js';
@@ -115,7 +115,7 @@ function rejectIfRemoved({ records }: MoveDeps, { node }: Plan): void {
 async function prepare(ctx: Ctx, deps: MoveDeps, plan: Plan, operation: Running): Promise<void> {
   const { parcel, node } = plan;
   const { project } = parcel;
-  await introduceVolumes(ctx, deps.hosts.engineOf(node), parcel).catch(naming(deps, plan, 'cannot move to'));
+  await introduceVolumes(ctx, deps, node, parcel).catch(naming(deps, plan, 'cannot move to'));
   const { manifests } = await deps.files.list(project);
   const [deployed] = await deps.files.deployments(project);
   const images = [...(deployed?.images ?? []), ...[...manifests, parcel].flatMap(imagesOf)];

@@ -11,6 +11,8 @@ export interface SendingDeps extends ProjectDeps {
   readonly records: Pick<VolumeRecords, 'fetch' | 'nodeName' | 'usedBy' | 'isOfCluster'>;
   /** Waits until the disk of this host has a file or a small directory. */
   readonly syncOnHost: (hostPath: string) => Promise<void>;
+  /** Runs a call of the engine, during which the driver answers once that it does not have this volume. */
+  readonly denyVolumeOnce: (name: string, call: () => Promise<void>) => Promise<void>;
   /** The setting CLUSTER_API of this host. */
   readonly sharesEngine: boolean;
 }

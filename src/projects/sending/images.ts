@@ -5,8 +5,8 @@ import type { ProjectEngine } from '../../docker/project-engine.js';
 import { failPoint } from '../../lib/fail-points.js';
 import { asText, type JsonObject } from '../../lib/json.js';
 import type { RunningOperation } from '../../operations/operation.js';
-import { sentTagOf } from '../kept-images.js';
-import type { Deployment, Manifest, SavedImage } from '../manifest.js';
+import { type IsTagKept, sentTagOf } from '../kept-images.js';
+import { type Deployment, imagesOf, type Manifest, type SavedImage } from '../manifest.js';
 import type { SendingDeps } from './deps.js';
 
 /** The ID of an image on this host -> its ID on the other one. They differ if the engines store images in different ways. */
@@ -96,6 +96,12 @@ export async function sparingNewerTags<Described extends WithImages>(
   return withImagesChanged(described, (image) =>
     spared.has(image) ? { ...image, reference: image.id } : image,
   );
+}
+
+/** Spares the tags that other projects give to newer images after `sparingNewerTags`, because they arrive at the same time. */
+export function newerThanOwn(described: WithImages): IsTagKept {
+  const own = imagesOf(described).map(({ id }) => id);
+  return (tagged, arriving) => !own.includes(asText(tagged['Id'])) && keepsTag(tagged, arriving);
 }
 
 /** True if an image keeps its tag when another one arrives that had the same tag on its host. */

@@ -2,14 +2,13 @@
 import type { z } from 'zod';
 import type { Ctx } from '../../context.js';
 import type { ProjectEngine } from '../../docker/project-engine.js';
-import { AppError } from '../../errors.js';
-import { asObject } from '../../lib/json.js';
 import type { ProjectDeps } from '../deps.js';
 import { withCopiedFiles } from '../draft.js';
 import { type Configuration, manifestShape } from '../manifest.js';
 import { observeProject, withImages } from '../observation.js';
 import { stopContainers, switchRestartPolicies } from '../lifecycle.js';
-import { createContainers, createNetworks, isOwnNetwork, removeIfUnused } from '../replacement.js';
+import { createContainers, createNetworks, isOwnNetwork, removeDuplicates, removeIfUnused } from '../replacement.js';
+import { newerThanOwn } from './images.js';
 
 /** Checks a `Parcel`. */
 export const parcelShape = manifestShape.pick({
@@ -38,19 +37,6 @@ export async function packProject(
 }
 
 /**
- * Gives an engine the labels and options of the project's openebs volumes, by which Compose knows them. An engine that has seen a
- * volume before ignores them.
- * @throws `conflict` if the name means another volume there
- */
-export async function introduceVolumes(ctx: Ctx, engine: ProjectEngine, { volumes }: Parcel): Promise<void> {
-  for (const { name, id, spec } of volumes.filter((one) => one.id !== null)) {
-    await engine.create(ctx, 'volumes', name, spec);
-    if (asObject((await engine.inspect(ctx, 'volumes', name))?.['Status'])['id'] !== id)
-      throw new AppError('conflict', `it has another volume with the name ${name}: remove that one`);
-  }
-}
-
-/**
  * Creates what is missing of a project, and leaves its containers stopped. No other host may use its volumes, because an engine
  * mounts them when it creates a container.
  * @param parcel with the IDs that the images have on that engine
@@ -58,7 +44,8 @@ export async function introduceVolumes(ctx: Ctx, engine: ProjectEngine, { volume
 export async function unpackProject(ctx: Ctx, engine: ProjectEngine, parcel: Parcel): Promise<void> {
   const own = parcel.networks.filter((network) => isOwnNetwork(parcel.project, network));
   await createNetworks(ctx, { engine }, own);
-  await createContainers(ctx, { engine }, parcel);
+  for (const network of parcel.networks.filter((one) => !own.includes(one))) await removeDuplicates(ctx, { engine }, network);
+  await createContainers(ctx, { engine, isTagKept: newerThanOwn(parcel) }, parcel);
 }
 
 /** Stops the containers of a project for good, and removes them with its networks. Its volumes stay. */

@@ -14,6 +14,7 @@ import { keepImages, recordDeployment } from '../kept-images.js';
 import { deploymentShape, manifestShape, parseProjectName } from '../manifest.js';
 import type { SendingDeps } from './deps.js';
 import { problemOfPort } from './ports.js';
+import { relabelRoute, relabelVolume } from './volume-labels.js';
 
 /** Asks a host what is in the way of a project. */
 interface Question {
@@ -93,6 +94,11 @@ export function serveReceiving(ctx: Ctx, link: LinkRoutes, deps: SendingDeps): v
   link.serveRequest(ctx, syncRoute, async (caller, { input }) => {
     requireSharedEngine(deps);
     await syncCopies(caller, deps, input);
+    return null;
+  });
+  link.serveRequest(ctx, relabelRoute, async (caller, { input }) => {
+    requireSharedEngine(deps);
+    await relabelVolume(caller, deps, input);
     return null;
   });
   link.serveStream(ctx, historyRoute, async (caller, { input, body }) => {

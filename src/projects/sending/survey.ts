@@ -179,7 +179,7 @@ async function surveyUsers(
   return [];
 }
 
-/** Checks an openebs volume of another project. `introduceVolumes` checks the others, because an engine must not see them before. */
+/** Checks an openebs volume of another project. `introduceVolumes` checks the others. */
 async function surveyBorrowed(
   ctx: Ctx,
   { engine, host }: Subject,

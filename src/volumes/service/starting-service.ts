@@ -24,6 +24,8 @@ export class StartingService implements VolumeService {
   #paused: string | null = null;
   /** Names of the volumes that are being created or mounted. */
   readonly #inProgress = new Map<symbol, string>();
+  /** Names of the volumes whose next `get` is denied. */
+  readonly #denied = new Set<string>();
 
   get waitingFor(): string | null {
     return this.#service ? null : this.#waitingFor;
@@ -108,8 +110,22 @@ export class StartingService implements VolumeService {
   }
 
   async get(ctx: Ctx, name: string): Promise<VolumeView> {
+    if (this.#denied.delete(name)) throw new AppError('not_found', `volume ${name} gets new labels`);
     const service = await this.#waitForService(ctx, 'to read');
     return this.#withRefusal(await service.get(ctx, name));
+  }
+
+  /**
+   * Answers the next `get` of a volume with `not_found`, if it comes during this call. Docker then forgets the labels and the
+   * containers of the volume.
+   */
+  async denyOnce(name: string, call: () => Promise<void>): Promise<void> {
+    this.#denied.add(name);
+    try {
+      await call();
+    } finally {
+      this.#denied.delete(name);
+    }
   }
 
   list(): readonly ListedVolume[] {

@@ -139,6 +139,14 @@ describe('a move', () => {
     expect(JSON.stringify(await cluster.memory.range(ctx, keys.root))).not.toContain('top-secret');
   });
 
+  it('gives a volume its labels although the new engine has seen it without them', async () => {
+    await cluster.two.engine.create(ctx, 'volumes', 'data', { Driver: 'openebs' });
+    await moved();
+    expect(cluster.two.engine.volumes.get('data')).toMatchObject({
+      Labels: { 'com.docker.compose.project': 'shop' },
+    });
+  });
+
   it('leaves containers stopped that the user has stopped, also during the first pass', async () => {
     const held = holdPass('first');
     const begun = await begin();
@@ -265,7 +273,7 @@ describe('before anything stops, a move', () => {
     'host two has a local volume with the name assets': async () => {
       await cluster.one.createVolume('assets', '');
       const Labels = { 'com.docker.compose.project': 'blog' };
-      await cluster.one.engine.create(ctx, 'volumes', 'assets', { Driver: 'openebs', Labels });
+      cluster.one.engine.volumes.set('assets', { Name: 'assets', Driver: 'openebs', Labels });
       await cluster.two.engine.create(ctx, 'volumes', 'assets', { Driver: 'local' });
       mount('assets:/assets:ro');
     },

@@ -145,3 +145,15 @@ describe('a pause of the service', () => {
     expect(await starting.mount(caller(), 'db', 'a')).toBe('/mnt/data');
   });
 });
+
+it('denies a volume once, and only during the call that has asked for that', async () => {
+  const starting = new StartingService();
+  starting.ready(realService().service);
+  await starting.denyOnce('db', async () => {
+    expect(await starting.get(caller(), 'other')).toEqual(view);
+    await expect(starting.get(caller(), 'db')).rejects.toMatchObject({ code: 'not_found' });
+    expect(await starting.get(caller(), 'db')).toEqual(view);
+  });
+  await expect(starting.denyOnce('db', () => Promise.reject(new Error('no engine')))).rejects.toThrow();
+  expect(await starting.get(caller(), 'db')).toEqual(view);
+});
