@@ -163,6 +163,7 @@ function nodeOf(
     // Volume problems that an earlier process of the node's plugin reported are outdated.
     ...(problems?.since === state.since && { problems: problems.volumes }),
     ...(problems?.since === state.since && problems.containers && { containers: problems.containers }),
+    ...(problems?.since === state.since && problems.disk !== undefined && { diskProblem: problems.disk }),
     ...poolProblemsOf(record ?? noRecord),
     ...(duplicate && { duplicate: `${duplicate.hostname} (${duplicate.address})` }),
   };

@@ -94,6 +94,7 @@ function maintainHost(ctx: Ctx, parts: BackgroundParts, clustering: Clustering):
     problems: () => ({ ...volumes.service.problems(), ...hostProblem(parts) }),
     lostVolumes: () => volumes.service.lostVolumes(),
     clustering,
+    disks: parts.longWork.failover.disks,
     takeovers: parts.longWork.takeovers,
     syslog: startSyslog(ctx, { config, engine, paths }),
     seenMounts: createMountCheck({ engine, paths, fileSystems: volumes.fileSystems, restart }),

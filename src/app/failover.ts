@@ -1,5 +1,7 @@
 /** Connects the failover of projects with the engines and the records. */
+import path from 'node:path';
 import type { Ctx } from '../context.js';
+import { DiskWatch, writeTestByte } from '../dataplane/disk-watch.js';
 import { identifyEngineRun } from '../docker/engine-run.js';
 import type { FailoverDeps } from '../failover/deps.js';
 import { ReceivedParcels } from '../failover/parcels.js';
@@ -9,6 +11,7 @@ import { BootHold } from '../failover/takeover/boot-hold.js';
 import { Takeovers } from '../failover/takeover/takeovers.js';
 import type { SendingDeps } from '../projects/sending/deps.js';
 import type { Volumes } from '../volumes/build.js';
+import type { Host } from './host.js';
 import type { ProjectParts } from './projects.js';
 import { startProtection } from './protection.js';
 
@@ -33,7 +36,7 @@ export function startFailover(
   const protection = startProtection(ctx, parts, {
     ...failover,
     isSettled,
-    reachesPool: (caller, pool) => cephPools.isReadable(caller, pool),
+    reachesPool: (caller, pool) => cephPools.isReachable(caller, pool),
     scheduling,
   });
   takeovers.onSettled((name) => {
@@ -69,5 +72,14 @@ function startTakeovers(
 function buildFailoverDeps({ host, cluster }: ProjectParts, sending: SendingDeps): FailoverDeps {
   const { cache, liveness, ownState, records } = cluster;
   const parcels = new ReceivedParcels(host.paths.view(host.paths.standby));
-  return { ...sending, records, liveness, parcels, failovers: new FailoverRecords(ownState, cache) };
+  return { ...sending, disks: createDiskWatch(host), records, liveness, parcels, failovers: new FailoverRecords(ownState, cache) };
+}
+
+/** The plugin's own files are in Docker's data directory, so that test needs no answer of the engine. */
+function createDiskWatch({ appDirectory, paths }: Host): DiskWatch {
+  const testIn = (directory: string) => () => writeTestByte(path.join(directory, 'disk-test'));
+  return new DiskWatch([
+    { name: paths.state, write: testIn(paths.view(paths.cache)) },
+    { name: "Docker's data directory", write: testIn(appDirectory) },
+  ]);
 }

@@ -40,7 +40,7 @@ export interface PluginProcess {
 }
 
 /** This host: its settings, its directories, its engine and its identity. */
-export interface Host {
+export interface Host extends Pick<PluginProcess, 'appDirectory'> {
   readonly config: Config;
   readonly paths: HostPaths;
   readonly engine: Engine;
@@ -86,7 +86,7 @@ export async function openHost(ctx: Ctx, plugin: PluginProcess): Promise<Host> {
   service.waitsFor('its certificates and settings');
   const shared = await connectState(ctx, config, { paths, roles, image, cluster: identity.cluster });
   const jobs = new ContainerJobs({ engine, paths, cluster: identity.cluster });
-  return { config, paths, engine, roles, jobs, repairs, identity, image, version, shared };
+  return { appDirectory, config, paths, engine, roles, jobs, repairs, identity, image, version, shared };
 }
 
 /** Returns an error handler that adds to the answers of `service` what the start waits for, and throws the error again. */

@@ -32,6 +32,8 @@ export interface HeartbeatOptions {
   lostVolumes: () => readonly string[];
   spaces: Pick<SpaceReports, 'forRecord'>;
   containerProblems: () => readonly ContainerProblem[];
+  /** Returns null while the disks of this host work. */
+  diskProblem: () => string | null;
   log: Log;
   intervalMs: number;
   /** How long the heartbeat outlives this process if that is killed. */
@@ -92,6 +94,7 @@ export class Heartbeat {
    * them, a host whose engine does not start is not alive, so that others can use its volumes.
    */
   #hostname: string | undefined;
+  #lastDescription: NodeDescription | undefined;
   readonly #loop: Promise<void>;
   #refreshing: Promise<boolean> | null = null;
 
@@ -207,9 +210,12 @@ export class Heartbeat {
   }
 
   async #describe({ signal }: Ctx): Promise<NodeDescription> {
+    // The engine and the pools may not answer without the disk, but other hosts must learn of its failure.
+    if (this.#lastDescription && this.#options.diskProblem() !== null) return this.#lastDescription;
     // A pool on a dead network file system never answers.
     const described = await unlessAborted(this.#options.describe(), signal);
     this.#hostname = described.hostname;
+    this.#lastDescription = described;
     return described;
   }
 
@@ -240,13 +246,15 @@ export class Heartbeat {
     try {
       const volumes = this.#options.problems();
       const containers = this.#options.containerProblems();
-      if (Object.keys(volumes).length + containers.length === 0) return undefined;
+      const disk = this.#options.diskProblem();
+      if (Object.keys(volumes).length + containers.length === 0 && disk === null) return undefined;
       const lost = this.#options.lostVolumes();
       return {
         since: this.#since,
         volumes,
         ...(lost.length > 0 && { lost }),
         ...(containers.length > 0 && { containers }),
+        ...(disk !== null && { disk }),
       };
     } catch {
       return undefined;

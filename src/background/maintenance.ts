@@ -1,11 +1,12 @@
 /** Starts the background work: repairs of etcd and of volumes, and reports about this host. No Docker call waits for it. */
 import type { RegistryMessage, HealthReport } from '../admin/messages.js';
 import type { Ctx } from '../context.js';
+import type { DiskWatch } from '../dataplane/disk-watch.js';
 import type { MountCheck } from '../dataplane/mounts/mount-check.js';
 import type { RoleContainers } from '../dataplane/roles/role-container.js';
 import type { Engine } from '../docker/engine.js';
 import type { Takeovers } from '../failover/takeover/takeovers.js';
-import { sleep } from '../lib/sleep.js';
+import { sleep, sleepToBeat } from '../lib/sleep.js';
 import type { Summaries } from '../snapshots/summaries.js';
 import type { SharedState } from '../startup/shared-state.js';
 import type { RecordCache } from '../state/record-cache.js';
@@ -37,6 +38,7 @@ export interface MaintenanceDeps extends ReporterDeps, VolumeTasksDeps {
   readonly waiting: Pick<WaitingContainers, 'check' | 'hear' | 'problems'>;
   readonly pools: Pick<PoolService, 'maintain' | 'unmounted'>;
   readonly summaries: Pick<Summaries, 'check' | 'all'>;
+  readonly disks: Pick<DiskWatch, 'problem' | 'require'>;
   readonly repairs: Pick<RepairLog, 'all'>;
   readonly seenMounts: MountCheck;
   readonly clustering: { close(): Promise<void> };
@@ -82,6 +84,7 @@ export function startMaintenance(ctx: Ctx, deps: MaintenanceDeps): StartedMainte
     etcd.run(ctx),
     volumes.run(),
     checkMounts(ctx, deps, results),
+    watchDisks(ctx, deps, reporter),
     serveMetrics(ctx, deps, { results, reporter }),
   ]);
   return {
@@ -119,6 +122,23 @@ async function checkMounts(ctx: Ctx, deps: MaintenanceDeps, results: TaskResults
     await sleep(pace.mountCheckMs, ctx.signal);
     if (await engine.answers(ctx))
       await results.attempt({ name: 'mounts', run: (limited) => seenMounts.run(limited) });
+  }
+}
+
+/** Tells the other hosts when a disk of this one fails or recovers. The test is a write, so a host without a cluster skips it. */
+async function watchDisks(ctx: Ctx, deps: MaintenanceDeps, reporter: Reporter): Promise<void> {
+  const { disks, isAlone, pace = PACE } = deps;
+  let reported: string | null = null;
+  while (!isAlone && !ctx.signal.aborted) {
+    await disks.require(ctx).catch(() => undefined);
+    const problem = disks.problem();
+    if (problem !== reported) {
+      if (problem === null) ctx.log.info('the disks of this host work again');
+      else ctx.log.error({ problem }, 'a disk of this host fails');
+      await reporter.publishNode();
+    }
+    reported = problem;
+    await sleepToBeat(pace.checks.slowMs, ctx.signal);
   }
 }
 
@@ -164,8 +184,10 @@ function healthOf(deps: MaintenanceDeps, { results, volumes, reporter }: Running
 function problemsOf(deps: MaintenanceDeps, results: TaskResults): Record<string, string> {
   const { host } = deps.duplicate;
   const lost = findLostAddress(deps);
+  const disk = deps.disks.problem();
   return {
-    // A lost address comes first, because it causes the other problems.
+    // A dead disk and a lost address come first, because they cause the other problems.
+    ...(disk !== null && { disk }),
     ...(lost !== null && { address: lost }),
     ...results.problems(),
     ...deps.syslog.problems(),

@@ -1,6 +1,7 @@
 /** Reports about this host in shared state: heartbeat, containers, events, registrations. Also provides the metrics. */
 import type { ObservedMessage, RegistryMessage } from '../admin/messages.js';
 import type { Ctx } from '../context.js';
+import type { DiskWatch } from '../dataplane/disk-watch.js';
 import { readPools } from '../dataplane/store/file/pools.js';
 import type { Engine } from '../docker/engine.js';
 import type { DockerEvent } from '../docker/docker-event.js';
@@ -53,6 +54,7 @@ export interface ReporterDeps {
   readonly cache: Pick<RecordCache, 'get' | 'onChange'>;
   readonly liveness: Pick<Liveness, 'onHeartbeat'>;
   readonly roles: Pick<RoleContainers, 'observe' | 'isAsleep'>;
+  readonly disks: Pick<DiskWatch, 'problem'>;
   readonly use: Pick<VolumeUse, 'all' | 'pools'>;
   readonly pools: Pick<PoolService, 'unmounted'>;
   readonly spaces: Pick<SpaceReports, 'forRecord'>;
@@ -210,6 +212,7 @@ function keepNodeRecord(ctx: Ctx, deps: ReporterDeps): Heartbeat {
     problems: deps.problems,
     lostVolumes: deps.lostVolumes,
     containerProblems: () => deps.waiting.problems(),
+    diskProblem: () => deps.disks.problem(),
     isInUse: () => deps.upkeep.hasMounts(),
     isLeaving: () => shared.cluster?.isLeaving === true,
     describe: async () => ({ ...(await describeNode(ctx, deps)), unmountedPools: deps.pools.unmounted() }),

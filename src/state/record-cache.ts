@@ -20,6 +20,7 @@ import { z } from 'zod';
 import type { Ctx } from '../context.js';
 import { AppError } from '../errors.js';
 import { writeFileAtomic } from '../lib/files.js';
+import { onDisk } from '../lib/on-disk.js';
 import type { Log } from '../log.js';
 import type { Entry, State, Watch, WatchEvent } from './state.js';
 
@@ -126,7 +127,10 @@ export class RecordCache {
     return entry;
   }
 
-  /** Remembers the result of our own transaction, and saves it to disk. Never rejects: retries a failed save later. */
+  /**
+   * Remembers the result of our own transaction, and saves it to disk. Never rejects: retries a failed save later. It stops waiting for
+   * a disk that hangs, because such a host must still give its projects away.
+   */
   async record(revision: number, changes: readonly RecordedChange[]): Promise<void> {
     for (const change of changes) {
       const key = 'delete' in change ? change.delete : change.put;
@@ -137,7 +141,8 @@ export class RecordCache {
         'put' in change ? { key, value: change.value, createRevision, modRevision: revision } : null;
       this.#advance(key, revision, entry);
     }
-    await this.#save();
+    const saving = this.#save();
+    await onDisk(this.#options.file, () => saving).catch(() => undefined);
   }
 
   /**

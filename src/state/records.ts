@@ -382,6 +382,8 @@ export const records = {
         /** Those of `volumes` whose data is missing. */
         lost: z.array(z.string()).readonly().optional(),
         containers: z.array(containerProblem).readonly().optional(),
+        /** How the disk of its state, or that of Docker's data, fails. */
+        disk: z.string().optional(),
       })
       .optional(),
     /** Volumes that this node stores or has had mounted, by their id (volumes/space/space-reports.ts). */

@@ -37,6 +37,8 @@ export interface NodeMessage extends Readonly<Pick<NodeRecord, NodeFact>> {
   readonly problems?: Readonly<Record<string, string>>;
   /** As in `HealthReport`. */
   readonly containers?: readonly ContainerProblem[];
+  /** How the disk of the node's state, or that of Docker's data, fails. It is missing while both work. */
+  readonly diskProblem?: string;
   /** Another host that runs with the same node ID, as "NAME (ADDRESS)". */
   readonly duplicate?: string;
   /** Set by `docker openebs node drain`. */

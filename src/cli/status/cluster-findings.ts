@@ -10,14 +10,15 @@ import { formationFindings, majorityLost } from './etcd-findings.js';
 import { failoverFindings } from './failover-findings.js';
 import { type Documents, type Finding, note, taskNames, wrong } from './finding.js';
 import { isOnlyVoter, ownMemberFailure } from './member-failure.js';
-import { nodeFindings, removedHostFindings } from './host-findings.js';
 import { earlyDeletionFindings, volumeFindings, remoteUseFindings } from './volume-findings.js';
+import { diskFindings, nodeFindings, removedHostFindings } from './host-findings.js';
 import { observationFindings } from './registrator-findings.js';
 import { projectFindings } from './project-findings.js';
 
 /** Returns the problems first, then the notes. In each group the most serious finding is first, because it may cause the others. */
 export function findingsOf(documents: Documents): Finding[] {
   const found = [
+    ...diskFindings(documents),
     ...etcdFindings(documents),
     ...formationFindings(documents),
     ...taskFindings(documents),
@@ -71,7 +72,8 @@ function* taskFindings({ health, cluster, pools }: Documents): Generator<Finding
   const needsEtcd = new Set(['etcd', ...(health.blockedByEtcd ?? [])]);
   for (const [task, why] of Object.entries(health.problems)) {
     if (task === 'pools' && poolProblems.length > 0) continue;
-    if (task === 'etcd' && ownMemberFailure(cluster)) continue;
+    // These have findings of their own.
+    if (task === 'disk' || (task === 'etcd' && ownMemberFailure(cluster))) continue;
     if (!etcd.usable && (needsEtcd.has(task) || why === etcd.problem)) continue;
     const todo = `fix the cause that is named above; the plugin's log shows more: ${LOG_COMMAND}`;
     const impact =

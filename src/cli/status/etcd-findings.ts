@@ -5,6 +5,7 @@ import { namesOfNodes } from '../nodes.js';
 import { count, span } from '../output/table.js';
 import { LOG_COMMAND } from '../unreachable.js';
 import { type Documents, type Finding, note, wrong } from './finding.js';
+import { diskProblemOf } from './host-findings.js';
 import { isOnlyVoter, ownMemberFailure, remedyWithMajority } from './member-failure.js';
 
 /** The facts that several findings about the members need. */
@@ -193,6 +194,8 @@ function* memberFindings(analysis: Analysis): Generator<Finding> {
 }
 
 function remedyFor({ documents, hasSpare, nameOf }: Analysis, member: MemberMessage): string {
+  if (diskProblemOf(documents, member.node) !== undefined)
+    return 'repair the disk of that host: its member then continues automatically';
   const isAlive = documents.nodes.nodes.some(({ id, state }) => id === member.node && state === 'alive');
   const restart = isAlive
     ? 'the host still has a heartbeat: check there that the container openebs-etcd runs (docker logs openebs-etcd), and that ' +

@@ -58,6 +58,7 @@ export function note(object: string, what: string, todo = ''): Finding {
 /** What users call the maintenance tasks of the plugin. */
 export const taskNames: Readonly<Record<string, string>> = {
   address: 'address of this host',
+  disk: 'disk of this host',
   containers: 'containers of volumes',
   image: 'image for the containers of the plugin',
   ceph: 'Ceph client',

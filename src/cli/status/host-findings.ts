@@ -6,6 +6,28 @@ import { count, span } from '../output/table.js';
 import { LOG_COMMAND } from '../unreachable.js';
 import { type Documents, type Finding, note, wrong } from './finding.js';
 
+/** Reports the hosts whose own disk fails. This host knows that of itself also without etcd. */
+export function* diskFindings(documents: Documents): Generator<Finding> {
+  const { nodes } = documents.nodes;
+  const nameOf = namesOfNodes(nodes);
+  for (const id of new Set([documents.cluster.node, ...nodes.map((node) => node.id)])) {
+    const problem = diskProblemOf(documents, id);
+    if (problem === undefined) continue;
+    yield wrong(
+      `host ${nameOf(id)}`,
+      problem,
+      'run "dmesg" on that host. Repair or replace the disk, then reboot the host. If its file system is frozen, thaw it (fsfreeze -u)',
+      'its projects that have a standby fail over after FAILOVER_AFTER (a setting, default 45 s). Other problems of that host may have the same cause',
+    );
+  }
+}
+
+/** Returns how a disk of a host fails; undefined if none is known to. */
+export function diskProblemOf({ cluster, health, nodes }: Documents, node: string | null): string | undefined {
+  if (node === cluster.node) return health.problems['disk'];
+  return nodes.nodes.find(({ id }) => id === node)?.diskProblem;
+}
+
 /** Reports hosts that are unavailable, stopped, duplicated or drained, pools that are full or not mounted, and different versions of the plugin. */
 export function* nodeFindings({ nodes: { nodes }, volumes: { volumes } }: Documents): Generator<Finding> {
   const nameOf = namesOfNodes(nodes);

@@ -3,9 +3,11 @@ import { BlockList, isIPv6 } from 'node:net';
 import { posix } from 'node:path';
 import type { Ctx } from '../../context.js';
 import { runsOn } from '../../docker/images.js';
+import { AppError } from '../../errors.js';
 import { INSTALL_CEPH_CLIENT } from '../../lib/ceph-client.js';
 import { labelsOf, PROJECT_LABEL } from '../../lib/container-labels.js';
 import { asList, asObject, asText, type JsonObject } from '../../lib/json.js';
+import { ambiguousNetworkText } from '../../projects/replacement.js';
 import { problemOfPort } from '../../projects/sending/ports.js';
 import { digestOf, isReplaceable } from '../archives.js';
 import { membersOf } from '../members.js';
@@ -16,9 +18,14 @@ import type { Needs, NetworkNeed, PathNeed } from './routes.js';
 
 const GIB = 2 ** 30;
 
-/** Returns why this host cannot be the standby. Each text follows "host NAME ". */
+/**
+ * Returns why this host cannot be the standby. Each text follows "host NAME ".
+ * @throws `unavailable` if its disk fails, which may pass
+ */
 export async function obstaclesTo(ctx: Ctx, deps: ProtectionDeps, needs: Needs): Promise<string[]> {
   const { name } = needs;
+  const diskProblem = deps.disks.problem();
+  if (diskProblem !== null) throw new AppError('unavailable', diskProblem);
   if (!deps.sharesEngine)
     return ['has the setting CLUSTER_API off: run "sudo ./install.sh CLUSTER_API=on" there'];
   if (!deps.isSettled(name)) return ['has not removed the containers from before the last failover yet'];
@@ -93,6 +100,9 @@ async function networkObstacles(
 ): Promise<string[]> {
   const { name, isOwn, driver, addresses } = need;
   const here = await deps.engine.inspect(ctx, 'networks', name);
+  // The takeover removes the duplicates that no container uses.
+  if (here && (await deps.engine.networksNamed(ctx, name)).filter(({ isUsed }) => isUsed).length > 1)
+    return [ambiguousNetworkText(name)];
   if (here && isOwn && labelsOf(here)[PROJECT_LABEL] !== project)
     return [`has another network with the name ${name}: remove it`];
   if (here) return addresses.flatMap((address) => addressObstacles(here, address));

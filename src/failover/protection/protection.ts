@@ -4,6 +4,8 @@
  *
  * INVARIANTS
  * - A record names a version only after the standby has that parcel and its images.
+ * - A dead disk ends containers, and hides files and images. So what this host observes counts only if its disks work afterwards. The
+ *   exception is a new container, whose data the older parcel may not understand.
  * - Only the chosen standby gets the parcel.
  * - A record with an arrival belongs to the takeover, unless its host is lost and a user has started the project elsewhere.
  */
@@ -27,7 +29,7 @@ import type { ProtectionDeps } from './deps.js';
 import { type ComposeFiles, readComposeFiles } from './files.js';
 import { assess, type Assessment } from './needs.js';
 import { FAILOVER_LABEL, isInterrupted, observe, type Observed } from './observation.js';
-import { type Cover, type Presence, presenceOf, withCover, withPresence } from './record-changes.js';
+import { type Cover, hasNewContainer, type Presence, presenceOf, withCover, withPresence } from './record-changes.js';
 import { Rounds } from './rounds.js';
 import { Standby } from './standby.js';
 
@@ -125,6 +127,7 @@ export class Protection {
     const before = deps.failovers.get(name);
     const observed = await observe(ctx, deps, name);
     const presence = observed && (await presenceNow(ctx, deps, observed, before));
+    if (before?.node === deps.node && !hasNewContainer(before, presence)) await deps.disks.require(ctx);
     if (presence) await adoptIfStartedByHand(ctx, deps, presence);
     const isConcerned = presence !== null || this.#isAboutThisHost(before);
     const record = isConcerned ? await this.#write(name, presence, before) : null;
@@ -174,6 +177,7 @@ export class Protection {
       if (hasCode(reason, 'unavailable', 'canceled')) throw reason;
       return { standby: record.standby, version: record.version, problems: [AppError.from(reason).message] };
     });
+    await this.#deps.disks.require(this.#ctx);
     const after = await failovers.change(this.#ctx, name, (now) =>
       now?.number === record.number ? withCover(now, presence, cover, node) : now,
     );

@@ -77,6 +77,11 @@ function updated(record: FailoverRecord, now: Presence): FailoverRecord {
   return unlessEqual(record, { ...record, running, volumes, observed, version, problems });
 }
 
+/** True if the host has created a container since it has last written the record. */
+export function hasNewContainer({ node, observed }: FailoverRecord, now: Presence | null): boolean {
+  return observed?.node === node && now?.containers.some((id) => !observed.containers.includes(id)) === true;
+}
+
 function describes({ observed }: FailoverRecord, { containers }: Presence): boolean {
   return isDeepStrictEqual(observed?.containers, containers);
 }

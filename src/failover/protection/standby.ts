@@ -75,7 +75,7 @@ export class Standby {
     const isInDoubt = obstacles.length === 0;
     for (const pool of isInDoubt ? needs.cephPools : [])
       if (!(await this.#deps.reachesPool(ctx, pool)))
-        obstacles.push(`cannot read pool ${pool}: run "docker openebs status" there`);
+        obstacles.push(`cannot use pool ${pool}: run "docker openebs status" there`);
     if (obstacles.length > 0) return { obstacles, isInDoubt, missingDirectories: [], versions: [] };
     if (!this.#expected.has(name)) this.#tidying?.request('');
     this.#expected.set(name, {

@@ -16,7 +16,7 @@ export interface TakeoverDeps
   readonly bootHold: Pick<BootHold, 'held' | 'read' | 'save'>;
   readonly volumes: Pick<LocalVolumeService, 'mount' | 'unmount'>;
   readonly engineInfo: Engine['info'];
-  /** Resolves with true if a Ceph pool does not answer this host, but works for the other one. */
+  /** Resolves with true if this host cannot write to a Ceph pool, but the other one can. */
   readonly isCutOffFromPool: (ctx: Ctx, pool: string, other: string) => Promise<boolean>;
   /** Returns a text that changes when the engine restarts. */
   readonly engineRun: () => string;

@@ -1,14 +1,20 @@
 /**
- * Hands projects to their standbys if this host is alive, but cut off from Ceph. If Ceph fails for all hosts, nothing moves.
+ * Hands projects to their standbys if this host is alive, but its disk is dead, or it is cut off from Ceph. If Ceph fails for all hosts,
+ * nothing moves.
  *
  * INVARIANTS
  * - A live host loses a project or a volume only by its own decision.
+ * - Giving them away needs only memory and etcd: neither a disk nor the engine.
  */
 import type { Ctx } from '../../context.js';
+import { AppError } from '../../errors.js';
+import { attempt } from '../../lib/attempt.js';
 import type { FailoverRecord } from '../../state/failover-record.js';
-import { activeReplica, isShared } from '../../volumes/records/volume.js';
+import type { AttachmentRecord } from '../../state/records.js';
+import { activeReplica, isShared, isStoredOn } from '../../volumes/records/volume.js';
 import { areMountable, successorOf, transfer } from './decision.js';
 import type { TakeoverDeps } from './deps.js';
+import { isEvicted } from './evictions.js';
 
 /** Measures for how long the projects of this host have been cut off. */
 export class Handovers {
@@ -56,14 +62,58 @@ export class Handovers {
   }
 
   #canMove(record: FailoverRecord): boolean {
-    const { liveness, node } = this.#deps;
-    if (record.node !== node || record.arrival) return false;
-    const standby = successorOf(record);
-    return standby !== null && liveness.unavailableMs(standby) === 0 && areMountable(this.#deps, record);
+    return !record.arrival && receiverOf(this.#deps, record) !== null;
   }
 
   #poolsOf({ volumes }: FailoverRecord): string[] {
     const found = volumes.flatMap((name) => this.#deps.records.readableVolume(name) ?? []);
     return found.filter(isShared).map((volume) => activeReplica(volume).pool);
   }
+}
+
+/** Returns the host that can take a project of this one now, or null. */
+function receiverOf(deps: TakeoverDeps, record: FailoverRecord): string | null {
+  const { liveness, node, records } = deps;
+  const to = successorOf(record);
+  if (record.node !== node || to === null || liveness.unavailableMs(to) !== 0) return null;
+  const hasDeadDisk = records.nodeRecords().some(({ id, problems }) => id === to && problems?.disk !== undefined);
+  return !hasDeadDisk && areMountable(deps, record) ? to : null;
+}
+
+/** True if a disk of this host has failed for FAILOVER_AFTER, and another host can take this project. It answers from memory. */
+export function mustLeaveDeadDisk(deps: TakeoverDeps, record: FailoverRecord): boolean {
+  const { disks, failoverAfterMs, heartbeatMs } = deps;
+  return disks.failingMs() >= heartbeatMs + failoverAfterMs && receiverOf(deps, record) !== null;
+}
+
+/** Hands over each project for which `mustLeaveDeadDisk` holds, also one that is still starting here. */
+export async function leaveDeadDisk(ctx: Ctx, deps: TakeoverDeps): Promise<void> {
+  // The disk may have recovered since its last test.
+  await deps.disks.require(ctx).catch(() => undefined);
+  for (const known of deps.failovers.all()) {
+    const to = receiverOf(deps, known);
+    if (to === null) continue;
+    const isDue = (now: FailoverRecord) => mustLeaveDeadDisk(deps, now) && successorOf(now) === to;
+    await transfer(ctx, deps, known, { to, isDue, if: [], cause: 'has a dead disk' });
+  }
+}
+
+/** Returns the attachments that this host still has of a project which is starting on its new host. It answers from memory. */
+export function attachmentsLeftBehind({ node, records }: TakeoverDeps, record: FailoverRecord): AttachmentRecord[] {
+  if (record.arrival?.from !== node) return [];
+  const volumes = record.volumes.flatMap((name) => records.readableVolume(name) ?? []);
+  // No other host can fence a device on the host that stores the data.
+  const remote = volumes.filter((volume) => !isStoredOn(volume, node));
+  return remote.flatMap(({ id }) => attempt(() => records.attachment(id)) ?? []).filter((one) => one.node === node);
+}
+
+/** Without its disk or Ceph, this host can neither stop the containers nor release their volumes. The new host fences it instead. */
+export async function handOverVolumes(ctx: Ctx, deps: TakeoverDeps, name: string): Promise<void> {
+  const { failovers, records } = deps;
+  const record = await failovers.fetch(ctx, name);
+  if (record === null || !(await isEvicted(ctx, deps, name))) return;
+  for (const volume of record.volumes) await records.fetch(ctx, volume);
+  for (const attachment of attachmentsLeftBehind(deps, record))
+    if (!(await records.handOver(ctx, attachment, record.node)))
+      throw new AppError('unavailable', `the records of volume ${attachment.volume} have changed`);
 }

@@ -1,16 +1,14 @@
 /** What a host does about a project that has failed over to another one while it was unavailable. */
 import type { Ctx } from '../../context.js';
 import { networksOf } from '../../docker/container-spec.js';
-import { AppError } from '../../errors.js';
 import { failPoint } from '../../lib/fail-points.js';
 import { stopContainers } from '../../projects/lifecycle.js';
 import type { SavedContainer } from '../../projects/manifest.js';
 import { observeNetwork } from '../../projects/observation.js';
 import { isOwnNetwork, removeIfUnused } from '../../projects/replacement.js';
 import { inDependencyOrder, saveContainer } from '../../projects/saved-container.js';
-import type { FailoverRecord, ProjectEviction } from '../../state/failover-record.js';
+import type { ProjectEviction } from '../../state/failover-record.js';
 import { keys } from '../../state/keys.js';
-import { isShared } from '../../volumes/records/volume.js';
 import type { FailoverDeps } from '../deps.js';
 import { membersOf } from '../members.js';
 import { asksForFailover } from '../protection/observation.js';
@@ -33,7 +31,6 @@ export async function giveUp(ctx: Ctx, deps: TakeoverDeps, eviction: ProjectEvic
   const { cache, engine, events, failovers, node, state } = deps;
   if (!(await isEvicted(ctx, deps, name))) return;
   const record = await failovers.fetch(ctx, name);
-  if (record?.arrival?.from === node) await handOverVolumes(ctx, deps, record);
   const containers = await evictedContainers(ctx, deps, eviction);
   if (containers.some(({ wasRunning }) => wasRunning)) await stopContainers(ctx, engine, containers);
   if (record && successorOf(record) === node) return;
@@ -72,18 +69,4 @@ async function removeWithNetworks(
   for (const key of new Set(containers.flatMap(({ spec }) => networksOf(spec))))
     for (const network of await observeNetwork(ctx, deps, key))
       if (isOwnNetwork(name, network)) await removeIfUnused(ctx, deps, network.id);
-}
-
-/** Without Ceph, this host could neither stop the containers nor release their volumes. The new host fences it instead. */
-async function handOverVolumes(
-  ctx: Ctx,
-  { node, records }: TakeoverDeps,
-  record: FailoverRecord,
-): Promise<void> {
-  for (const name of record.volumes) {
-    const volume = await records.fetch(ctx, name);
-    const attachment = volume && isShared(volume) ? records.attachment(volume.id) : null;
-    if (attachment?.node === node && !(await records.handOver(ctx, attachment, record.node)))
-      throw new AppError('unavailable', `the records of volume ${name} have changed`);
-  }
 }

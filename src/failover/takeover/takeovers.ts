@@ -11,7 +11,7 @@ import { Arrivals } from './arrivals.js';
 import { decide, isTakeoverDue, successorOf } from './decision.js';
 import type { TakeoverDeps } from './deps.js';
 import { evictionsOf } from './evictions.js';
-import { Handovers } from './handover.js';
+import { attachmentsLeftBehind, Handovers, handOverVolumes, leaveDeadDisk, mustLeaveDeadDisk } from './handover.js';
 import { canFailOverFrom, HeldProjects } from './held-projects.js';
 import { giveUp } from './old-host.js';
 
@@ -29,7 +29,7 @@ const PAUSE_WRITE_MS = 4000;
 
 interface Task {
   readonly kind:
-    'release' | 'decide' | 'start' | 'give up' | 'save the list' | 'end the pause' | 'check Ceph';
+    'release' | 'decide' | 'start' | 'give up' | 'save the list' | 'end the pause' | 'check Ceph' | 'leave the dead disk' | 'hand over volumes';
   /** The name of the record. The tasks of the host have keys that no record can have. */
   readonly key: string;
   /** Tells this work from earlier work of the same kind. */
@@ -97,8 +97,9 @@ export class Takeovers {
 
   /** Tells the standbys that this host stops on purpose. Call it after the signal has aborted. Never rejects. */
   async close(): Promise<void> {
-    const { duplicate, failoverPauseMs, failovers, node, state } = this.#deps;
-    if (failoverPauseMs === 0 || duplicate.host !== null) return;
+    const { disks, duplicate, failoverPauseMs, failovers, node, state } = this.#deps;
+    // A host with a dead disk will not be back soon.
+    if (failoverPauseMs === 0 || duplicate.host !== null || disks.problem() !== null) return;
     if (!failovers.all().some((record) => canFailOverFrom(node, record))) return;
     const ctx = withDeadline({ ...this.#ctx, signal: new AbortController().signal }, PAUSE_WRITE_MS);
     try {
@@ -131,15 +132,13 @@ export class Takeovers {
   #plan(): Task[] {
     const known = [...this.#deps.failovers.all(), ...evictionsOf(this.#deps)].map(({ name }) => name);
     const names = [...new Set([...this.#held.names(), ...known])];
-    return [...this.#planForHost(), ...names.flatMap((name) => this.#planFor(name) ?? [])];
+    return [...this.#planForHost(), ...this.#planHandovers(), ...names.flatMap((name) => this.#planFor(name) ?? [])];
   }
 
   *#planForHost(): Generator<Task> {
     const { cache, liveness, node, state } = this.#deps;
     if (this.#held.isOutdated())
       yield { kind: 'save the list', key: '/list', run: (ctx) => this.#held.save(ctx) };
-    if (this.#handovers.isNeeded())
-      yield { kind: 'check Ceph', key: '/ceph', run: (ctx) => this.#handovers.check(ctx) };
     const key = keys.failoverPause(node);
     const pause = cache.get(key);
     if (pause === null || liveness.unavailableMs(node) !== 0) return;
@@ -149,6 +148,19 @@ export class Takeovers {
       await state.transact(ctx, { if: [{ key, modRevision: pause.modRevision }], then: [{ delete: key }] });
     };
     yield { kind: 'end the pause', key, run };
+  }
+
+  /** These have keys of their own, because the task of a project may wait for the disk or the engine. */
+  *#planHandovers(): Generator<Task> {
+    const deps = this.#deps;
+    if (!deps.sharesEngine) return;
+    const all = deps.failovers.all();
+    if (this.#handovers.isNeeded())
+      yield { kind: 'check Ceph', key: '/ceph', run: (ctx) => this.#handovers.check(ctx) };
+    if (all.some((record) => mustLeaveDeadDisk(deps, record)))
+      yield { kind: 'leave the dead disk', key: '/disk', run: (ctx) => leaveDeadDisk(ctx, deps) };
+    for (const { name } of all.filter((record) => attachmentsLeftBehind(deps, record).length > 0))
+      yield { kind: 'hand over volumes', key: `/volumes/${name}`, run: (ctx) => handOverVolumes(ctx, deps, name) };
   }
 
   #planFor(key: string): Task | null {

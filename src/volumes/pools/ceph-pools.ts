@@ -6,6 +6,7 @@ import type { CephClient } from '../../dataplane/ceph/client.js';
 import { type CephHealth, cephHealthShape, CHECK_MS, checkHealth } from '../../dataplane/ceph/health.js';
 import { Ownership } from '../../dataplane/ceph/ownership.js';
 import { leastRights, listImages, logIn, readOwner, tryRights } from '../../dataplane/ceph/trial.js';
+import { canWrite, WRITE_TEST_MS } from '../../dataplane/ceph/write-test.js';
 import { AppError } from '../../errors.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import { few, quote } from '../../lib/text.js';
@@ -71,6 +72,15 @@ const healthRoute: RequestRoute<string, CephHealth> = {
   timeoutMs: CHECK_MS + 3000,
 };
 
+/** Answers true if the host finds the pool healthy, and its writes reach all OSDs. */
+const writeTestRoute: RequestRoute<string, boolean> = {
+  name: 'ceph-write-test',
+  action: 'test a Ceph pool on',
+  input: cephPoolShape.shape.name,
+  output: z.boolean(),
+  timeoutMs: WRITE_TEST_MS + 3000,
+};
+
 /** A client that has just started needs some seconds. */
 const READABLE_MS = 20_000;
 
@@ -87,6 +97,10 @@ export class CephPools {
   readonly #turns = new KeyedMutex();
   /** By pool. Callers share a check that is in progress, so that they do not wait for each other. */
   readonly #checks = new Map<string, Promise<CephHealth>>();
+  /** Like `#checks`. All write tests of this host use the same image. */
+  readonly #writeTests = new Map<string, Promise<boolean>>();
+  /** The pools whose last write test has failed on this host. */
+  readonly #unwritable = new Set<string>();
 
   /** @param life other hosts can ask this one until its signal aborts */
   constructor(life: Ctx, deps: CephPoolsDeps) {
@@ -96,6 +110,12 @@ export class CephPools {
       const record = this.#known(name) ?? (await deps.records.cephPools.fetch(ctx, name));
       if (record === null) throw missingPoolError(name);
       return this.#checkHere(record);
+    });
+    deps.link.serveRequest(life, writeTestRoute, async (_ctx, { input: name }) => {
+      const pool = this.#known(name);
+      if (!pool) return false;
+      const [health, writes] = await Promise.all([this.#checkHere(pool), this.#testWrites(pool)]);
+      return health.state === 'ok' && writes;
     });
   }
 
@@ -137,10 +157,11 @@ export class CephPools {
     });
   }
 
-  /** True if this host can read from a pool. It costs one call, much less than the health. */
-  async isReadable(ctx: Ctx, name: string): Promise<boolean> {
+  /** True if this host can read from a pool. It costs one call, unless this host has to show that its writes work again. */
+  async isReachable(ctx: Ctx, name: string): Promise<boolean> {
     const pool = this.#known(name);
     if (!pool) return false;
+    if (this.#unwritable.has(name)) return this.#testWrites(pool);
     const reading = new Ownership(this.#deps.ceph, cephPoolOf(pool)).read(withDeadline(ctx, READABLE_MS));
     return (await reading.catch(() => null)) !== null;
   }
@@ -163,18 +184,25 @@ export class CephPools {
     });
   }
 
-  /** Resolves with true if the pool does not answer this host, but works for the other one. While it answers, this costs one read. */
+  /**
+   * Resolves with true if this host cannot write to the pool, but the other one can. Both run the same test at the same time, so a fault
+   * of Ceph or of one image moves nothing. While no volume stalls and the pool answers, this costs one read.
+   */
   async isCutOff(ctx: Ctx, name: string, other: string): Promise<boolean> {
     const { ceph, link } = this.#deps;
     const pool = this.#known(name);
     if (!pool) return false;
-    const reading = new Ownership(ceph, cephPoolOf(pool)).read(withDeadline(ctx, CUT_OFF_MS));
-    if ((await reading.catch(() => null)) !== null) return false;
-    const [here, there] = await Promise.all([
+    if (this.#stalledVolumes(name).length === 0) {
+      const reading = new Ownership(ceph, cephPoolOf(pool)).read(withDeadline(ctx, CUT_OFF_MS));
+      if ((await reading.catch(() => null)) !== null) return false;
+    }
+    const [here, writesHere, writesThere] = await Promise.all([
       this.#checkHere(pool),
-      link.request(ctx, other, healthRoute, name).catch(() => null),
+      this.#testWrites(pool),
+      link.request(ctx, other, writeTestRoute, name).catch(() => false),
     ]);
-    return ['unreachable', 'slow'].includes(here.state) && there?.state === 'ok';
+    // In the state `unusable`, only the Ceph client or its key may be broken, while the mounted volumes work.
+    return ['unreachable', 'slow'].includes(here.state) && !writesHere && writesThere;
   }
 
   /** The pool of new volumes on hosts that do not set DEFAULT_POOL. */
@@ -317,10 +345,28 @@ export class CephPools {
     return { name, source: sourceOf(pool), isDefault, volumes, hosts: (await Promise.all(answers)).flat() };
   }
 
+  #stalledVolumes(pool: string): string[] {
+    return this.#deps.use.all().flatMap((one) => (one.pool === pool && isStalled(one) ? one.volume : []));
+  }
+
+  #testWrites(pool: CephPoolRecord): Promise<boolean> {
+    const { ceph, node } = this.#deps;
+    const { name } = pool;
+    const run = async () => {
+      const writes = await canWrite(this.#life, ceph, cephPoolOf(pool), node);
+      if (writes) this.#unwritable.delete(name);
+      else this.#unwritable.add(name);
+      this.#writeTests.delete(name);
+      return writes;
+    };
+    const test = this.#writeTests.get(name) ?? run();
+    this.#writeTests.set(name, test);
+    return test;
+  }
+
   #checkHere(pool: CephPoolRecord): Promise<CephHealth> {
-    const { ceph, records, use } = this.#deps;
-    const stalled = use.all().flatMap((one) => (one.pool === pool.name && isStalled(one) ? one.volume : []));
-    const known = { cluster: records.clusterId(), stalled };
+    const { ceph, records } = this.#deps;
+    const known = { cluster: records.clusterId(), stalled: this.#stalledVolumes(pool.name) };
     const check =
       this.#checks.get(pool.name) ??
       checkHealth(this.#life, ceph, cephPoolOf(pool), known).finally(() => this.#checks.delete(pool.name));

@@ -5,7 +5,8 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, beforeEach, expect, test } from 'vitest';
-import { sleep, waitFor } from '../../support/exec.js';
+import { openebs, untilStatus } from '../../support/cli.js';
+import { execOk, sleep, waitFor } from '../../support/exec.js';
 import { dropOutgoing, type FailoverLab, type Places } from '../../support/failover-lab.js';
 import { requireSoakImage, SHOP_PORT } from '../../support/failover-shop.js';
 import type { LabHost } from '../../support/lab.js';
@@ -132,6 +133,44 @@ export function testLostHost(lab: FailoverLab, places: () => Places): void {
     await lab.untilCleared(active);
     await expectShop(lab, standby, number + 1);
   });
+}
+
+/** Each returns the function that lets the lab reboot the host. */
+const diskFaults: Record<string, (host: LabHost) => Promise<() => Promise<unknown>>> = {
+  'fails with I/O errors': async (host) => {
+    await execOk('xfs_io', ['-x', '-c', 'shutdown', host.lib]);
+    return () => Promise.resolve();
+  },
+  'does not answer': async (host) => {
+    await execOk('fsfreeze', ['--freeze', host.lib]);
+    return () => execOk('fsfreeze', ['--unfreeze', host.lib]);
+  },
+};
+
+/** Declares the tests in which the disk with /var/lib fails, while the network works. */
+export function testDeadDisk(lab: FailoverLab, places: () => Places): void {
+  test.each(Object.entries(diskFaults))(
+    'the disk of the host %s: it hands the shop over, and status names the disk',
+    async (fault, begin) => {
+      const { active, standby, third, number } = places();
+      const end = await begin(active);
+      try {
+        await expectShop(lab, standby, number + 1);
+        await untilStatus(third, 'it names the disk', ({ findings }) =>
+          findings.some(({ object, what }) => object === `host ${active.name}` && what.includes(fault)),
+        );
+        expect((await openebs(third, 'status')).stdout).not.toContain('TCP 23790');
+      } finally {
+        await end();
+        await lab.powerOff(active);
+      }
+      const starts = lab.shop.watchStarts();
+      await lab.powerOn(active);
+      await lab.untilCleared(active);
+      await expectShop(lab, standby, number + 1);
+      expect(starts()).toEqual([]);
+    },
+  );
 }
 
 /** Declares the tests in which several hosts fail. */

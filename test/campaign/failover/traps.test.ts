@@ -6,7 +6,7 @@ import { FailoverLab } from '../../support/failover-lab.js';
 import { SHOP_DIRECTORY } from '../../support/failover-shop.js';
 import type { LabHost } from '../../support/lab.js';
 import { askAdmin, disablePlugin, recordsOf, untilUsable } from '../../support/product.js';
-import { BEYOND_FAILOVER_MS, expectShop, SETTINGS, useLab } from './faults.js';
+import { BEYOND_FAILOVER_MS, expectShop, SETTINGS, testDeadDisk, useLab } from './faults.js';
 
 const lab = new FailoverLab({
   hasDatabase: false,
@@ -185,6 +185,55 @@ test('trap 4: single containers fail over too, each to one host', async () => {
     async () => (await active.ok('ps', '-aq', '-f', 'name=single')) === '',
   );
   await standby.ok('rm', '-f', ...names);
+});
+
+test('containers that arrive together share one network, and their volumes keep their labels', async () => {
+  const { active, standby, third } = places();
+  const names = ['a', 'b', 'c', 'd'].map((letter) => `together-${letter}`);
+  for (const network of ['fresh', 'doubled']) await active.ok('network', 'create', network);
+  const createDoubled = `curl -fsS --unix-socket /run/docker.sock -H 'Content-Type: application/json' -d '{"Name":"doubled"}' http://engine/networks/create`;
+  // Docker 25 and newer refuse the second one.
+  await standby.shellOk(`${createDoubled}; ${createDoubled} || true`);
+  const storingHost = `node=${lab.hosts[2]!.name}`;
+  for (const name of names) {
+    const volume = ['-d', 'openebs', '-o', 'size=16M', '-o', storingHost, '--label', 'owner=compose', name];
+    await active.ok('volume', 'create', ...volume);
+    const options = ['-l', 'openebs.failover=true', '--stop-timeout=0', '-v', `${name}:/data`];
+    await active.ok('create', '--name', name, '--network=fresh', ...options, 'lab');
+    await active.ok('network', 'connect', 'doubled', name);
+    await active.ok('start', name);
+  }
+  // From now on, that engine knows these two without labels.
+  await standby.ok('volume', 'inspect', ...names.slice(0, 2));
+  for (const name of names)
+    await lab.untilRecord(third, 'it has a standby', (one) => one.version !== null, `container.${name}`);
+  await lab.powerOff(active);
+  for (const name of names) await waitFor(`${name} runs`, () => isRunning(standby, name), { everyMs: 1000 });
+  const networks = (await standby.ok('network', 'ls', '--format', '{{.Name}}')).split('\n');
+  expect(networks.filter((name) => ['fresh', 'doubled'].includes(name))).toEqual(['doubled', 'fresh']);
+  const labels = await standby.ok('volume', 'inspect', '-f', '{{json .Labels}}', ...names);
+  expect(labels.split('\n')).toEqual(names.map(() => '{"owner":"compose"}'));
+  await standby.ok('rm', '-f', ...names);
+  await lab.powerOn(active);
+  await waitFor('the old ones are gone', async () => (await active.ok('ps', '-aq', '-f', 'name=together')) === '');
+});
+
+testDeadDisk(lab, places);
+
+test("only the disk with Docker's data becomes read-only: the host hands the shop over", async () => {
+  const { active, standby, number } = places();
+  // The lab has that directory on the disk of this machine, so only the plugin's mount of it can become read-only.
+  const pid = String(await active.pluginPid());
+  const remount = (mode: string) =>
+    active.shellOk(`mount --namespace ${pid} --options-mode ignore -o remount,bind,${mode} none /`);
+  await remount('ro');
+  try {
+    await expectShop(lab, standby, number + 1);
+    expect((await openebs(active, 'status')).stdout).toContain("Docker's data directory has become read-only");
+  } finally {
+    await remount('rw');
+  }
+  await lab.untilCleared(active);
 });
 
 /** Runs a container that mounts a path, until its host has looked for a standby. Returns why it has found none. */

@@ -32,7 +32,7 @@ function start(
 ) {
   const { log, lines } = createLogLines();
   const duplicate: DuplicateNode = { host: null, isChecked: false };
-  const host = { now, asked: 0, broken: now.broken === true, leaving: false };
+  const host = { now, asked: 0, broken: now.broken === true, leaving: false, disk: null as string | null };
   const heartbeat = new Heartbeat({
     state,
     node: now.id,
@@ -46,6 +46,7 @@ function start(
     problems: () => ({}),
     lostVolumes: () => [],
     spaces: { forRecord: () => ({}) },
+    diskProblem: () => host.disk,
     containerProblems: () => [],
     isLeaving: () => host.leaving,
     describe: () => {
@@ -446,4 +447,13 @@ test('refresh reads the description again, even if an update is already running'
   await Promise.all([first, heartbeat.refresh()]);
   expect((await node())?.labels).toEqual({ rack: 'b' });
   expect(host.asked).toBeGreaterThan(asked);
+});
+
+test('reports a dead disk although the engine no longer answers', async () => {
+  const { host, node, settled } = start();
+  await settled();
+  [host.disk, host.broken] = ['the disk fails', true];
+  await expect.poll(async () => (await node())?.problems?.disk).toBe('the disk fails');
+  [host.disk, host.broken] = [null, false];
+  await expect.poll(async () => (await node())?.problems).toBeUndefined();
 });

@@ -10,6 +10,7 @@ import {
 import { parseConfig } from '../../../src/config/config.js';
 import type { Ctx } from '../../../src/context.js';
 import { createHostPaths } from '../../../src/dataplane/host-paths.js';
+import { DiskWatch } from '../../../src/dataplane/disk-watch.js';
 import type { Engine } from '../../../src/docker/engine.js';
 import { AppError } from '../../../src/errors.js';
 import { createLog } from '../../../src/log.js';
@@ -60,7 +61,7 @@ function done(what: string): Promise<void> {
   return reason === undefined ? Promise.resolve() : Promise.reject(new AppError('unavailable', reason));
 }
 
-function start(duplicate: DuplicateNode = { host: null, isChecked: true }): Maintenance {
+function start(duplicate: DuplicateNode = { host: null, isChecked: true }, more: Partial<MaintenanceDeps> = {}): Maintenance {
   const ctx: Ctx = { log: createLog('silent'), signal: stopping.signal, requestId: 'test' };
   const refuse = () => Promise.reject(new AppError('unavailable', 'no engine'));
   const { promise: synced, resolve } = Promise.withResolvers<undefined>();
@@ -105,6 +106,7 @@ function start(duplicate: DuplicateNode = { host: null, isChecked: true }): Main
     duplicate,
     boot: 'boot1',
     isAlone: true,
+    disks: new DiskWatch([]),
     clustering: { close: () => Promise.resolve() },
     syslog: { problems: () => ({}), closed: Promise.resolve() },
     probeCluster: () =>
@@ -168,7 +170,7 @@ function start(duplicate: DuplicateNode = { host: null, isChecked: true }): Main
     version: '1.2.3',
     pace: { ...PACE, checks: OFTEN, repairs: OFTEN, searches: OFTEN, engineStartMs: 200, mountCheckMs: 5 },
   };
-  maintenance = startMaintenance(ctx, deps);
+  maintenance = startMaintenance(ctx, { ...deps, ...more });
   return maintenance;
 }
 
@@ -176,6 +178,15 @@ const until = (what: string) =>
   eventually(() => {
     expect(calls).toContain(what);
   });
+
+it('keeps testing the disks of a host in a cluster, and reports one that fails', async () => {
+  let failure: Error | null = Object.assign(new Error('failed'), { code: 'EROFS' });
+  const write = () => (failure ? Promise.reject(failure) : Promise.resolve());
+  const running = start(undefined, { isAlone: false, disks: new DiskWatch([{ name: '/state', write }]) });
+  await expect.poll(() => running.health().problems['disk']).toBe('the disk of /state has become read-only');
+  failure = null;
+  await expect.poll(() => running.health().problems['disk']).toBeUndefined();
+});
 
 it('removes old images, and reports containers that still use one', async () => {
   const running = start();

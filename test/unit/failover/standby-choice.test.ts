@@ -36,6 +36,7 @@ class Host {
   isAway = false;
   isDrained = false;
   isFull = false;
+  diskProblem: string | null = null;
   copies = 0;
 }
 
@@ -84,6 +85,7 @@ function depsOf(node: string): ProtectionDeps {
     engine: hosts[node]!.engine,
     hosts: filesOf(node),
     sharesEngine: true,
+    disks: stub<ProtectionDeps['disks']>({ problem: () => hosts[node]!.diskProblem }),
     isSettled: () => true,
     etcdHosts: () => etcdHosts,
     freeMemoryBytes: () => 2 ** 30,
@@ -148,6 +150,22 @@ describe('the choice of a standby', () => {
       ...before,
       problems: ['host two is unavailable', expect.stringContaining('host three lacks the runtime runsc')],
     });
+  });
+
+  it('replaces a standby whose disk fails', async () => {
+    two.diskProblem = 'the disk of /var/lib/openebs has become read-only';
+    expect(await coverOf({}, { standby: 'two', version: VERSION })).toMatchObject({ standby: 'three' });
+  });
+
+  it('accepts a host with several networks of one name, unless containers use two of them', async () => {
+    for (const { engine } of [one, two, two]) await engine.create(ctx, 'networks', 'proxy', { Driver: 'bridge' });
+    two.engine.images.set('other', {});
+    for (const [index, { Id }] of [...two.engine.networks.values()].entries()) {
+      expect(await coverOf({ NetworkMode: 'proxy' }, { standby: 'two' })).toMatchObject({ standby: 'two' });
+      const NetworkingConfig = { EndpointsConfig: { proxy: { NetworkID: Id } } };
+      await two.engine.create(ctx, 'containers', `user${String(index)}`, { Image: 'other', NetworkingConfig });
+    }
+    expect(await coverOf({ NetworkMode: 'proxy' }, { standby: 'two' })).toMatchObject({ standby: 'three' });
   });
 
   it('replaces a standby that is drained', async () => {

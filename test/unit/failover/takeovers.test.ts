@@ -20,7 +20,7 @@ import { saveContainer } from '../../../src/projects/saved-container.js';
 import { type FailoverRecord, failoverRecord } from '../../../src/state/failover-record.js';
 import { keys } from '../../../src/state/keys.js';
 import { openRecordCache } from '../../../src/state/record-cache.js';
-import type { AttachmentRecord, VolumeRecord } from '../../../src/state/records.js';
+import type { AttachmentRecord, NodeRecord, VolumeRecord } from '../../../src/state/records.js';
 import type { State } from '../../../src/state/state.js';
 import { Liveness } from '../../../src/volumes/records/liveness.js';
 import { createMemoryState } from '../../fakes/memory-state.js';
@@ -42,11 +42,25 @@ let three: Host;
 const put = (key: string, value: string) => state.transact(ctx, { if: [], then: [{ put: key, value }] });
 const drop = (key: string) => state.transact(ctx, { if: [], then: [{ delete: key }] });
 
+function recordsWith(more: Partial<TakeoverDeps['records']>): TakeoverDeps['records'] {
+  const recordOf = ({ diskFailingMs, node }: Host) =>
+    stub<NodeRecord>({ id: node, problems: { since: '', volumes: {}, ...(diskFailingMs > 0 && { disk: 'fails' }) } });
+  return stub<TakeoverDeps['records']>({
+    nodeName: (id) => id,
+    nodeRecords: () => [one, two, three].map(recordOf),
+    readableVolume: () => null,
+    fetch: () => Promise.resolve(null),
+    ...more,
+  });
+}
+
 class Host {
   readonly node: string;
   readonly engine = new FakeProjectEngine();
   readonly parcels: ReceivedParcels;
   list: HoldList | null = null;
+  /** For how long its disk has failed. */
+  diskFailingMs = 0;
   readonly pace = { pollMs: 4, slotMs: Infinity };
   deps!: TakeoverDeps;
   takeovers!: Takeovers;
@@ -84,11 +98,12 @@ class Host {
       failoverAfterMs: 1,
       failoverPauseMs: 60_000,
       failovers: new FailoverRecords(state, cache),
-      records: stub<TakeoverDeps['records']>({
-        nodeName: (id) => id,
-        readableVolume: () => null,
-        fetch: () => Promise.resolve(null),
-      }),
+      records: recordsWith({}),
+      disks: {
+        failingMs: () => this.diskFailingMs,
+        problem: () => (this.diskFailingMs > 0 ? 'the disk fails' : null),
+        require: () => Promise.resolve(),
+      },
       bootHold: {
         read: () => Promise.resolve(this.list),
         save: (list) => Promise.resolve(void (this.list = list)),
@@ -241,8 +256,7 @@ describe('a host with a project in Ceph', () => {
   /** Returns the spy on the handover of its volume. */
   async function useCeph(isCutOffFromPool: TakeoverDeps['isCutOffFromPool']) {
     const handOver = vi.fn(() => Promise.resolve(true));
-    const records = stub<TakeoverDeps['records']>({
-      nodeName: (id) => id,
+    const records = recordsWith({
       readableVolume: () => volume,
       fetch: () => Promise.resolve(volume),
       attachment: () => attachment,
@@ -259,7 +273,7 @@ describe('a host with a project in Ceph', () => {
     const mount = vi.fn<() => Promise<string>>().mockRejectedValue(new AppError('in_use', 'it is in use'));
     const unmount = vi.fn(() => Promise.resolve());
     await two.fail();
-    const records = stub<TakeoverDeps['records']>({ nodeName: (id) => id, readableVolume: () => volume });
+    const records = recordsWith({ readableVolume: () => volume });
     await two.start({ records, volumes: { mount, unmount } });
     await protect('web', {}, { HostConfig: { Binds: ['data:/data'] } });
     await one.fail();
@@ -288,6 +302,108 @@ describe('a host with a project in Ceph', () => {
       expect(checks).toBeGreaterThan(6);
     });
     expect((await record()).node).toBe('one');
+  });
+});
+
+describe('a host whose disk fails', () => {
+  /** The hosts of this file wait for an hour. */
+  const LONG_ENOUGH_MS = 3_600_001;
+  const never = () => new Promise<never>(() => undefined);
+
+  /** Gives the project a volume that this host stores, or Ceph. Returns the spy on its handover. */
+  async function useVolume(storingNode: string | null) {
+    const replica = stub<VolumeRecord['replicas'][0]>({ node: storingNode, pool: 'pool' });
+    const volume = stub<VolumeRecord>({ id: 'id', replicas: [replica] });
+    let attachment = stub<AttachmentRecord>({ node: 'one' });
+    const handOver = vi.fn<TakeoverDeps['records']['handOver']>((_ctx, _from, node) => {
+      attachment = { ...attachment, node };
+      return Promise.resolve(true);
+    });
+    const records = recordsWith({ readableVolume: () => volume, attachment: () => attachment, handOver });
+    await one.fail();
+    await one.start({ records, isCutOffFromPool: never });
+    await protect('web');
+    return handOver;
+  }
+
+  it.each([null, 'three'])('hands over its project, and a volume stored on %s, without its engine', async (node) => {
+    const handOver = await useVolume(node);
+    const starts = failStarts(two, "error while mounting volume 'data'");
+    for (const method of ['inspect', 'stop'] as const) vi.spyOn(one.engine, method).mockImplementation(never);
+    one.diskFailingMs = LONG_ENOUGH_MS;
+    await eventually(() => {
+      expect(handOver).toHaveBeenCalledWith(expect.anything(), { node: 'one' }, 'two');
+    });
+    starts.mockRestore();
+    await untilRunsOn(two);
+    expect(handOver).toHaveBeenCalledOnce();
+  });
+
+  it('never gives away a volume that it stores itself', async () => {
+    const handOver = await useVolume('one');
+    failStarts(two, "error while mounting volume 'data'");
+    one.diskFailingMs = LONG_ENOUGH_MS;
+    await untilArrival({ from: 'one' });
+    await quiet();
+    expect(handOver).not.toHaveBeenCalled();
+  });
+
+  it.each<[string, () => unknown]>([
+    ['FAILOVER_AFTER has not passed', () => (one.diskFailingMs = LONG_ENOUGH_MS - 1)],
+    ['the disk of the standby fails too', () => (two.diskFailingMs = 1)],
+    [
+      'a last test finds that it works again',
+      () => vi.spyOn(one.deps.disks, 'require').mockImplementation(() => Promise.resolve(void (one.diskFailingMs = 0))),
+    ],
+  ])('keeps its project if %s', async (_, change) => {
+    await protect('web');
+    one.diskFailingMs = LONG_ENOUGH_MS;
+    change();
+    await quiet();
+    expect([(await record()).node, one.runs()]).toEqual(['one', true]);
+  });
+
+  it('keeps its project until the standby is back, and does not take it again when the disk works', async () => {
+    await protect('web');
+    await two.fail();
+    await quiet();
+    one.diskFailingMs = LONG_ENOUGH_MS;
+    await quiet();
+    expect((await record()).node).toBe('one');
+    await two.start();
+    await untilRunsOn(two);
+    one.diskFailingMs = 0;
+    await quiet();
+    expect([(await record()).number, one.runs()]).toEqual([1, false]);
+  });
+
+  it('gives a project back that it was starting', async () => {
+    await protect('web');
+    const starts = vi.spyOn(two.engine, 'start').mockImplementation(never);
+    await one.fail();
+    await eventually(() => {
+      expect(starts).toHaveBeenCalled();
+    });
+    await one.start();
+    two.diskFailingMs = LONG_ENOUGH_MS;
+    await untilRunsOn(one);
+  });
+
+  it('takes no project', async () => {
+    await protect('web');
+    two.diskFailingMs = 1;
+    await one.fail();
+    await quiet();
+    expect((await record()).node).toBe('one');
+  });
+
+  it('does not pause the failover when it shuts down', async () => {
+    await protect('web');
+    await two.fail();
+    await one.fail();
+    one.diskFailingMs = 1;
+    await one.takeovers.close();
+    expect(await state.get(ctx, keys.failoverPause('one'))).toBeNull();
   });
 });
 

@@ -1,7 +1,8 @@
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { type FileHandle, open as openFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import type { Ctx } from '../../../src/context.js';
 import { createLog } from '../../../src/log.js';
 import { createMemoryState } from '../../fakes/memory-state.js';
@@ -275,4 +276,24 @@ describe('the cache', () => {
     await cache.close();
     await state.close();
   });
+});
+
+it('waits only once for a disk that hangs, and still remembers the writes of this host', async () => {
+  const cache = await openRecordCache({ state: scripted().state, prefixes: ['/'], file, log });
+  await using handle = await openFile(directory);
+  const disk = Promise.withResolvers<undefined>();
+  // The cast: Node does not export the class of the handles.
+  const sync = vi.spyOn(Object.getPrototypeOf(handle) as FileHandle, 'sync').mockReturnValue(disk.promise);
+  vi.useFakeTimers({ toFake: ['setTimeout'] });
+  onTestFinished(() => {
+    vi.useRealTimers();
+    sync.mockRestore();
+  });
+  const first = cache.record(1, [{ put: '/a', value: '1' }]);
+  await vi.runOnlyPendingTimersAsync();
+  await first;
+  await cache.record(2, [{ put: '/b', value: '2' }]);
+  expect(cache.list('/').map(({ value }) => value)).toEqual(['1', '2']);
+  disk.resolve(undefined);
+  await cache.assume('/c', 'saved');
 });

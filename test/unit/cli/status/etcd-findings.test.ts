@@ -144,6 +144,20 @@ const cases: readonly Case[] = [
     ],
   },
   {
+    name: 'a voter is down, because the disk of its host fails',
+    formation: { members: oneDown },
+    nodes: [node('a'), node('b', { diskProblem: 'the disk of /var/lib/openebs does not answer' }), node('c')],
+    wrong: [
+      ['host b: the disk of /var/lib/openebs does not answer', 'fail over', 'dmesg'],
+      ['host b: its etcd member', '| repair the disk of that host'],
+    ],
+  },
+  {
+    name: 'the disk of this host fails',
+    problems: { disk: 'the disk of /var/lib/openebs has become read-only' },
+    wrong: [['host a: the disk of /var/lib/openebs has become read-only']],
+  },
+  {
     name: 'a voter is down, with a spare host',
     formation: { members: oneDown },
     nodes: withSpare,

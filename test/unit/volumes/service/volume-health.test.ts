@@ -79,6 +79,7 @@ async function start(name: Name, isFollowing = true): Promise<void> {
     isAlone: true,
     duplicate: { host: null, isChecked: true },
     isInUse: () => measured.has(name),
+    diskProblem: () => null,
     isLeaving: () => false,
     describe: () => Promise.resolve({ id, hostname: name, ...facts, pools: pools() }),
     problems: () => process.service.problems(),
