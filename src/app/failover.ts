@@ -72,7 +72,14 @@ function startTakeovers(
 function buildFailoverDeps({ host, cluster }: ProjectParts, sending: SendingDeps): FailoverDeps {
   const { cache, liveness, ownState, records } = cluster;
   const parcels = new ReceivedParcels(host.paths.view(host.paths.standby));
-  return { ...sending, disks: createDiskWatch(host), records, liveness, parcels, failovers: new FailoverRecords(ownState, cache) };
+  return {
+    ...sending,
+    disks: createDiskWatch(host),
+    records,
+    liveness,
+    parcels,
+    failovers: new FailoverRecords(ownState, cache),
+  };
 }
 
 /** The plugin's own files are in Docker's data directory, so that test needs no answer of the engine. */

@@ -112,7 +112,10 @@ class DockerProjectEngine implements ProjectEngine {
       .map((endpoint) => asObject(endpoint)['NetworkID']);
     const createdMs = ({ Created }: JsonObject) => Date.parse(asText(Created));
     return networks
-      .toSorted((one, other) => createdMs(one) - createdMs(other) || asText(one['Id']).localeCompare(asText(other['Id'])))
+      .toSorted(
+        (one, other) =>
+          createdMs(one) - createdMs(other) || asText(one['Id']).localeCompare(asText(other['Id'])),
+      )
       .map(({ Id }) => ({ id: asText(Id), isUsed: used.includes(Id) }))
       .toSorted((one, other) => Number(other.isUsed) - Number(one.isUsed));
   }

@@ -125,7 +125,11 @@ export async function restoreReferences(
  * Lets the reference of an image mean that image again. Returns the reference, or the ID if a digest no longer finds the image, or
  * another image keeps the tag.
  */
-export function restoreReference(ctx: Ctx, deps: TaggingDeps, { id, reference }: SavedImage): Promise<string> {
+export function restoreReference(
+  ctx: Ctx,
+  deps: TaggingDeps,
+  { id, reference }: SavedImage,
+): Promise<string> {
   const { engine, isTagKept } = deps;
   return changeShared(ctx, engine, `tag ${reference}`, async () => {
     const current = await engine.inspect(ctx, 'images', reference);

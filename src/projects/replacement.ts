@@ -141,9 +141,14 @@ async function createNetwork(ctx: Ctx, deps: EngineDeps, network: SavedNetwork):
  * Leaves one network with this name, because the engine starts no container in a network whose name is ambiguous.
  * @throws `conflict` if containers use several of them
  */
-export async function removeDuplicates(ctx: Ctx, { engine }: EngineDeps, { name }: SavedNetwork): Promise<void> {
+export async function removeDuplicates(
+  ctx: Ctx,
+  { engine }: EngineDeps,
+  { name }: SavedNetwork,
+): Promise<void> {
   const [, ...duplicates] = await engine.networksNamed(ctx, name);
-  if (duplicates.some(({ isUsed }) => isUsed)) throw new AppError('conflict', `the host ${ambiguousNetworkText(name)}`);
+  if (duplicates.some(({ isUsed }) => isUsed))
+    throw new AppError('conflict', `the host ${ambiguousNetworkText(name)}`);
   for (const { id } of duplicates) await engine.remove(ctx, 'networks', id);
 }
 
@@ -153,7 +158,11 @@ export function ambiguousNetworkText(name: string): string {
 }
 
 /** The container gets the reference, which users and Compose expect, unless another project takes the tag at that moment. */
-async function createFromImage(ctx: Ctx, deps: TaggingDeps, { name, spec, image }: SavedContainer): Promise<void> {
+async function createFromImage(
+  ctx: Ctx,
+  deps: TaggingDeps,
+  { name, spec, image }: SavedContainer,
+): Promise<void> {
   const { engine } = deps;
   await engine.create(ctx, 'containers', name, { ...spec, Image: await restoreReference(ctx, deps, image) });
   const created = await engine.inspect(ctx, 'containers', name);

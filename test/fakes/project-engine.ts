@@ -96,7 +96,8 @@ export class FakeProjectEngine implements ProjectEngine {
     created += 1;
     const id = createHash('sha256').update(String(created)).digest('hex');
     if (kind === 'volumes' && !this.volumes.has(name)) this.volumes.set(name, { ...spec, Name: name });
-    if (kind === 'networks') this.networks.set(this.networks.has(name) ? id : name, { ...spec, Id: id, Name: name });
+    if (kind === 'networks')
+      this.networks.set(this.networks.has(name) ? id : name, { ...spec, Id: id, Name: name });
     if (kind !== 'containers') return;
     const imageId = this.tags.get(asText(spec['Image'])) ?? asText(spec['Image']);
     if (!this.images.has(imageId) || this.containers.has(name))
@@ -184,7 +185,10 @@ export class FakeProjectEngine implements ProjectEngine {
     const endpoints = [...this.containers.values()].flatMap(({ networks }) => [...networks.values()]);
     return [...this.networks.values()]
       .filter(({ Name }) => Name === name)
-      .map(({ Id }) => ({ id: asText(Id), isUsed: endpoints.some((one) => asObject(one)['NetworkID'] === Id) }))
+      .map(({ Id }) => ({
+        id: asText(Id),
+        isUsed: endpoints.some((one) => asObject(one)['NetworkID'] === Id),
+      }))
       .toSorted((one, other) => Number(other.isUsed) - Number(one.isUsed));
   }
 

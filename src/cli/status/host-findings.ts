@@ -23,7 +23,10 @@ export function* diskFindings(documents: Documents): Generator<Finding> {
 }
 
 /** Returns how a disk of a host fails; undefined if none is known to. */
-export function diskProblemOf({ cluster, health, nodes }: Documents, node: string | null): string | undefined {
+export function diskProblemOf(
+  { cluster, health, nodes }: Documents,
+  node: string | null,
+): string | undefined {
   if (node === cluster.node) return health.problems['disk'];
   return nodes.nodes.find(({ id }) => id === node)?.diskProblem;
 }

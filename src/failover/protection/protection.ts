@@ -29,7 +29,14 @@ import type { ProtectionDeps } from './deps.js';
 import { type ComposeFiles, readComposeFiles } from './files.js';
 import { assess, type Assessment } from './needs.js';
 import { FAILOVER_LABEL, isInterrupted, observe, type Observed } from './observation.js';
-import { type Cover, hasNewContainer, type Presence, presenceOf, withCover, withPresence } from './record-changes.js';
+import {
+  type Cover,
+  hasNewContainer,
+  type Presence,
+  presenceOf,
+  withCover,
+  withPresence,
+} from './record-changes.js';
 import { Rounds } from './rounds.js';
 import { Standby } from './standby.js';
 

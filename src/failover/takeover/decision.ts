@@ -23,7 +23,8 @@ import { evictionFrom } from './evictions.js';
 /** True if this host is next, and the host of the project has been unavailable for long enough, or cannot start it. It answers from memory. */
 export function isTakeoverDue(deps: TakeoverDeps, record: FailoverRecord): boolean {
   const { cache, disks, failoverAfterMs, liveness, node } = deps;
-  if (successorOf(record) !== node || liveness.unavailableMs(node) !== 0 || disks.problem() !== null) return false;
+  if (successorOf(record) !== node || liveness.unavailableMs(node) !== 0 || disks.problem() !== null)
+    return false;
   const isLost =
     isUnavailable(liveness, record.node, failoverAfterMs) &&
     cache.get(keys.failoverPause(record.node)) === null;

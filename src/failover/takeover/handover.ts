@@ -76,7 +76,9 @@ function receiverOf(deps: TakeoverDeps, record: FailoverRecord): string | null {
   const { liveness, node, records } = deps;
   const to = successorOf(record);
   if (record.node !== node || to === null || liveness.unavailableMs(to) !== 0) return null;
-  const hasDeadDisk = records.nodeRecords().some(({ id, problems }) => id === to && problems?.disk !== undefined);
+  const hasDeadDisk = records
+    .nodeRecords()
+    .some(({ id, problems }) => id === to && problems?.disk !== undefined);
   return !hasDeadDisk && areMountable(deps, record) ? to : null;
 }
 
@@ -99,12 +101,17 @@ export async function leaveDeadDisk(ctx: Ctx, deps: TakeoverDeps): Promise<void>
 }
 
 /** Returns the attachments that this host still has of a project which is starting on its new host. It answers from memory. */
-export function attachmentsLeftBehind({ node, records }: TakeoverDeps, record: FailoverRecord): AttachmentRecord[] {
+export function attachmentsLeftBehind(
+  { node, records }: TakeoverDeps,
+  record: FailoverRecord,
+): AttachmentRecord[] {
   if (record.arrival?.from !== node) return [];
   const volumes = record.volumes.flatMap((name) => records.readableVolume(name) ?? []);
   // No other host can fence a device on the host that stores the data.
   const remote = volumes.filter((volume) => !isStoredOn(volume, node));
-  return remote.flatMap(({ id }) => attempt(() => records.attachment(id)) ?? []).filter((one) => one.node === node);
+  return remote
+    .flatMap(({ id }) => attempt(() => records.attachment(id)) ?? [])
+    .filter((one) => one.node === node);
 }
 
 /** Without its disk or Ceph, this host can neither stop the containers nor release their volumes. The new host fences it instead. */

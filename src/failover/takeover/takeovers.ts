@@ -11,7 +11,13 @@ import { Arrivals } from './arrivals.js';
 import { decide, isTakeoverDue, successorOf } from './decision.js';
 import type { TakeoverDeps } from './deps.js';
 import { evictionsOf } from './evictions.js';
-import { attachmentsLeftBehind, Handovers, handOverVolumes, leaveDeadDisk, mustLeaveDeadDisk } from './handover.js';
+import {
+  attachmentsLeftBehind,
+  Handovers,
+  handOverVolumes,
+  leaveDeadDisk,
+  mustLeaveDeadDisk,
+} from './handover.js';
 import { canFailOverFrom, HeldProjects } from './held-projects.js';
 import { giveUp } from './old-host.js';
 
@@ -29,7 +35,15 @@ const PAUSE_WRITE_MS = 4000;
 
 interface Task {
   readonly kind:
-    'release' | 'decide' | 'start' | 'give up' | 'save the list' | 'end the pause' | 'check Ceph' | 'leave the dead disk' | 'hand over volumes';
+    | 'release'
+    | 'decide'
+    | 'start'
+    | 'give up'
+    | 'save the list'
+    | 'end the pause'
+    | 'check Ceph'
+    | 'leave the dead disk'
+    | 'hand over volumes';
   /** The name of the record. The tasks of the host have keys that no record can have. */
   readonly key: string;
   /** Tells this work from earlier work of the same kind. */
@@ -132,7 +146,11 @@ export class Takeovers {
   #plan(): Task[] {
     const known = [...this.#deps.failovers.all(), ...evictionsOf(this.#deps)].map(({ name }) => name);
     const names = [...new Set([...this.#held.names(), ...known])];
-    return [...this.#planForHost(), ...this.#planHandovers(), ...names.flatMap((name) => this.#planFor(name) ?? [])];
+    return [
+      ...this.#planForHost(),
+      ...this.#planHandovers(),
+      ...names.flatMap((name) => this.#planFor(name) ?? []),
+    ];
   }
 
   *#planForHost(): Generator<Task> {
@@ -160,7 +178,11 @@ export class Takeovers {
     if (all.some((record) => mustLeaveDeadDisk(deps, record)))
       yield { kind: 'leave the dead disk', key: '/disk', run: (ctx) => leaveDeadDisk(ctx, deps) };
     for (const { name } of all.filter((record) => attachmentsLeftBehind(deps, record).length > 0))
-      yield { kind: 'hand over volumes', key: `/volumes/${name}`, run: (ctx) => handOverVolumes(ctx, deps, name) };
+      yield {
+        kind: 'hand over volumes',
+        key: `/volumes/${name}`,
+        run: (ctx) => handOverVolumes(ctx, deps, name),
+      };
   }
 
   #planFor(key: string): Task | null {

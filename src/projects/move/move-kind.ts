@@ -18,12 +18,7 @@ import { startContainers, stopContainers, switchRestartPolicies, untilSettled } 
 import { imagesOf, type SavedContainer } from '../manifest.js';
 import { observeContainers } from '../observation.js';
 import { sendImages, sparingNewerTags, withImageIds, withSentImages } from '../sending/images.js';
-import {
-  mountedVolumesOf,
-  packProject,
-  removeProject,
-  unpackProject,
-} from '../sending/parcel.js';
+import { mountedVolumesOf, packProject, removeProject, unpackProject } from '../sending/parcel.js';
 import { introduceVolumes } from '../sending/volume-labels.js';
 import { sendHistory, syncRoute, volumesRoute } from '../sending/routes.js';
 import { readComposeTexts, withoutAutomaticSubnets } from '../sending/subnets.js';

@@ -7,7 +7,13 @@ import { withCopiedFiles } from '../draft.js';
 import { type Configuration, manifestShape } from '../manifest.js';
 import { observeProject, withImages } from '../observation.js';
 import { stopContainers, switchRestartPolicies } from '../lifecycle.js';
-import { createContainers, createNetworks, isOwnNetwork, removeDuplicates, removeIfUnused } from '../replacement.js';
+import {
+  createContainers,
+  createNetworks,
+  isOwnNetwork,
+  removeDuplicates,
+  removeIfUnused,
+} from '../replacement.js';
 import { newerThanOwn } from './images.js';
 
 /** Checks a `Parcel`. */
@@ -44,7 +50,8 @@ export async function packProject(
 export async function unpackProject(ctx: Ctx, engine: ProjectEngine, parcel: Parcel): Promise<void> {
   const own = parcel.networks.filter((network) => isOwnNetwork(parcel.project, network));
   await createNetworks(ctx, { engine }, own);
-  for (const network of parcel.networks.filter((one) => !own.includes(one))) await removeDuplicates(ctx, { engine }, network);
+  for (const network of parcel.networks.filter((one) => !own.includes(one)))
+    await removeDuplicates(ctx, { engine }, network);
   await createContainers(ctx, { engine, isTagKept: newerThanOwn(parcel) }, parcel);
 }
 

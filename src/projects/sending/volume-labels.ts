@@ -54,7 +54,11 @@ export async function introduceVolumes(
  * Replaces the labels that the engine of this host has for a volume. An engine ignores new labels once it has seen a volume, even in a
  * `docker volume inspect`. It forgets one only if the driver denies it, and then also forgets its containers: so it must have none.
  */
-export async function relabelVolume(ctx: Ctx, deps: SendingDeps, { name, spec }: LabeledVolume): Promise<void> {
+export async function relabelVolume(
+  ctx: Ctx,
+  deps: SendingDeps,
+  { name, spec }: LabeledVolume,
+): Promise<void> {
   if ((await deps.containers.volumeUsers(ctx, name, 'all')).length > 0) return;
   await deps.denyVolumeOnce(name, () => deps.engine.create(ctx, 'volumes', name, spec));
 }

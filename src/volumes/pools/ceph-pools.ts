@@ -196,13 +196,13 @@ export class CephPools {
       const reading = new Ownership(ceph, cephPoolOf(pool)).read(withDeadline(ctx, CUT_OFF_MS));
       if ((await reading.catch(() => null)) !== null) return false;
     }
-    const [here, writesHere, writesThere] = await Promise.all([
-      this.#checkHere(pool),
+    // A full pool stops all hosts. In an unusable one, only the Ceph client or its key may be broken, while the mounted volumes work.
+    if (!['unreachable', 'slow'].includes((await this.#checkHere(pool)).state)) return false;
+    const [writesHere, writesThere] = await Promise.all([
       this.#testWrites(pool),
       link.request(ctx, other, writeTestRoute, name).catch(() => false),
     ]);
-    // In the state `unusable`, only the Ceph client or its key may be broken, while the mounted volumes work.
-    return ['unreachable', 'slow'].includes(here.state) && !writesHere && writesThere;
+    return !writesHere && writesThere;
   }
 
   /** The pool of new volumes on hosts that do not set DEFAULT_POOL. */

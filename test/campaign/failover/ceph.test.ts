@@ -4,7 +4,15 @@ import { RBD_POOL } from '../../support/ceph.js';
 import { sleep } from '../../support/exec.js';
 import { dropOutgoing, FailoverLab } from '../../support/failover-lab.js';
 import type { LabHost } from '../../support/lab.js';
-import { BEYOND_FAILOVER_MS, expectShop, SETTINGS, testDeadDisk, testLostHost, testLostHosts, useLab } from './faults.js';
+import {
+  BEYOND_FAILOVER_MS,
+  expectShop,
+  SETTINGS,
+  testDeadDisk,
+  testLostHost,
+  testLostHosts,
+  useLab,
+} from './faults.js';
 
 const lab = new FailoverLab({ ceph: { osds: 3, isDurable: true }, hasDatabase: true, settings: SETTINGS });
 const places = useLab(lab);

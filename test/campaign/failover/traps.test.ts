@@ -215,7 +215,10 @@ test('containers that arrive together share one network, and their volumes keep 
   expect(labels.split('\n')).toEqual(names.map(() => '{"owner":"compose"}'));
   await standby.ok('rm', '-f', ...names);
   await lab.powerOn(active);
-  await waitFor('the old ones are gone', async () => (await active.ok('ps', '-aq', '-f', 'name=together')) === '');
+  await waitFor(
+    'the old ones are gone',
+    async () => (await active.ok('ps', '-aq', '-f', 'name=together')) === '',
+  );
 });
 
 testDeadDisk(lab, places);
@@ -229,7 +232,9 @@ test("only the disk with Docker's data becomes read-only: the host hands the sho
   await remount('ro');
   try {
     await expectShop(lab, standby, number + 1);
-    expect((await openebs(active, 'status')).stdout).toContain("Docker's data directory has become read-only");
+    expect((await openebs(active, 'status')).stdout).toContain(
+      "Docker's data directory has become read-only",
+    );
   } finally {
     await remount('rw');
   }

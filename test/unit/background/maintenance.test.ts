@@ -61,7 +61,10 @@ function done(what: string): Promise<void> {
   return reason === undefined ? Promise.resolve() : Promise.reject(new AppError('unavailable', reason));
 }
 
-function start(duplicate: DuplicateNode = { host: null, isChecked: true }, more: Partial<MaintenanceDeps> = {}): Maintenance {
+function start(
+  duplicate: DuplicateNode = { host: null, isChecked: true },
+  more: Partial<MaintenanceDeps> = {},
+): Maintenance {
   const ctx: Ctx = { log: createLog('silent'), signal: stopping.signal, requestId: 'test' };
   const refuse = () => Promise.reject(new AppError('unavailable', 'no engine'));
   const { promise: synced, resolve } = Promise.withResolvers<undefined>();

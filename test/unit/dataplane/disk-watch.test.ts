@@ -33,12 +33,15 @@ it.each([
   expect([disks.problem(), disks.failingMs()]).toEqual([null, 0]);
 });
 
-it.each(['ENOSPC', 'EDQUOT', 'EMFILE', 'ENOENT'])('takes %s for the answer of a working disk', async (code) => {
-  const { disks, write } = watch();
-  write.mockRejectedValue(errorWith({ code }));
-  await disks.require(ctx);
-  expect([disks.problem(), disks.failingMs()]).toEqual([null, 0]);
-});
+it.each(['ENOSPC', 'EDQUOT', 'EMFILE', 'ENOENT'])(
+  'takes %s for the answer of a working disk',
+  async (code) => {
+    const { disks, write } = watch();
+    write.mockRejectedValue(errorWith({ code }));
+    await disks.require(ctx);
+    expect([disks.problem(), disks.failingMs()]).toEqual([null, 0]);
+  },
+);
 
 it('begins one write on a disk that hangs, and forgets the failure when a slow write ends', async () => {
   const { disks, write } = watch(5);

@@ -55,7 +55,11 @@ async function openHost() {
     link: stub<ProtectionDeps['link']>({ serveRequest: () => undefined, serveStream: () => undefined }),
     liveness: stub<ProtectionDeps['liveness']>({ unavailableMs: () => 0 }),
     operations: stub<ProtectionDeps['operations']>({ list: () => Promise.resolve([]) }),
-    records: stub<ProtectionDeps['records']>({ nodeName: (id) => id, nodes: () => [], isOfCluster: () => true }),
+    records: stub<ProtectionDeps['records']>({
+      nodeName: (id) => id,
+      nodes: () => [],
+      isOfCluster: () => true,
+    }),
     standbyEngine: stub<ProtectionDeps['standbyEngine']>({ usedMemoryBytes: () => Promise.resolve(0) }),
   });
   const protection = new Protection({ ...ctx, signal: stopping.signal }, deps);

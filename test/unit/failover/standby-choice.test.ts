@@ -158,12 +158,16 @@ describe('the choice of a standby', () => {
   });
 
   it('accepts a host with several networks of one name, unless containers use two of them', async () => {
-    for (const { engine } of [one, two, two]) await engine.create(ctx, 'networks', 'proxy', { Driver: 'bridge' });
+    for (const { engine } of [one, two, two])
+      await engine.create(ctx, 'networks', 'proxy', { Driver: 'bridge' });
     two.engine.images.set('other', {});
     for (const [index, { Id }] of [...two.engine.networks.values()].entries()) {
       expect(await coverOf({ NetworkMode: 'proxy' }, { standby: 'two' })).toMatchObject({ standby: 'two' });
       const NetworkingConfig = { EndpointsConfig: { proxy: { NetworkID: Id } } };
-      await two.engine.create(ctx, 'containers', `user${String(index)}`, { Image: 'other', NetworkingConfig });
+      await two.engine.create(ctx, 'containers', `user${String(index)}`, {
+        Image: 'other',
+        NetworkingConfig,
+      });
     }
     expect(await coverOf({ NetworkMode: 'proxy' }, { standby: 'two' })).toMatchObject({ standby: 'three' });
   });

@@ -44,7 +44,10 @@ const drop = (key: string) => state.transact(ctx, { if: [], then: [{ delete: key
 
 function recordsWith(more: Partial<TakeoverDeps['records']>): TakeoverDeps['records'] {
   const recordOf = ({ diskFailingMs, node }: Host) =>
-    stub<NodeRecord>({ id: node, problems: { since: '', volumes: {}, ...(diskFailingMs > 0 && { disk: 'fails' }) } });
+    stub<NodeRecord>({
+      id: node,
+      problems: { since: '', volumes: {}, ...(diskFailingMs > 0 && { disk: 'fails' }) },
+    });
   return stub<TakeoverDeps['records']>({
     nodeName: (id) => id,
     nodeRecords: () => [one, two, three].map(recordOf),
@@ -326,18 +329,22 @@ describe('a host whose disk fails', () => {
     return handOver;
   }
 
-  it.each([null, 'three'])('hands over its project, and a volume stored on %s, without its engine', async (node) => {
-    const handOver = await useVolume(node);
-    const starts = failStarts(two, "error while mounting volume 'data'");
-    for (const method of ['inspect', 'stop'] as const) vi.spyOn(one.engine, method).mockImplementation(never);
-    one.diskFailingMs = LONG_ENOUGH_MS;
-    await eventually(() => {
-      expect(handOver).toHaveBeenCalledWith(expect.anything(), { node: 'one' }, 'two');
-    });
-    starts.mockRestore();
-    await untilRunsOn(two);
-    expect(handOver).toHaveBeenCalledOnce();
-  });
+  it.each([null, 'three'])(
+    'hands over its project, and a volume stored on %s, without its engine',
+    async (node) => {
+      const handOver = await useVolume(node);
+      const starts = failStarts(two, "error while mounting volume 'data'");
+      for (const method of ['inspect', 'stop'] as const)
+        vi.spyOn(one.engine, method).mockImplementation(never);
+      one.diskFailingMs = LONG_ENOUGH_MS;
+      await eventually(() => {
+        expect(handOver).toHaveBeenCalledWith(expect.anything(), { node: 'one' }, 'two');
+      });
+      starts.mockRestore();
+      await untilRunsOn(two);
+      expect(handOver).toHaveBeenCalledOnce();
+    },
+  );
 
   it('never gives away a volume that it stores itself', async () => {
     const handOver = await useVolume('one');
@@ -353,7 +360,10 @@ describe('a host whose disk fails', () => {
     ['the disk of the standby fails too', () => (two.diskFailingMs = 1)],
     [
       'a last test finds that it works again',
-      () => vi.spyOn(one.deps.disks, 'require').mockImplementation(() => Promise.resolve(void (one.diskFailingMs = 0))),
+      () =>
+        vi
+          .spyOn(one.deps.disks, 'require')
+          .mockImplementation(() => Promise.resolve(void (one.diskFailingMs = 0))),
     ],
   ])('keeps its project if %s', async (_, change) => {
     await protect('web');

@@ -26,7 +26,10 @@ let deps: FailoverDeps;
 const filesAt = (path: string) => [...files].filter(([one]) => `${one}/`.startsWith(`${path}/`));
 
 beforeEach(() => {
-  [engine, received, files, written] = [new FakeProjectEngine(), new Map(), new Map(), []];
+  engine = new FakeProjectEngine();
+  received = new Map();
+  files = new Map();
+  written = [];
   for (const [id, Created] of Object.entries({ old: '2026-01-01', new: '2026-02-01' })) {
     engine.images.set(id, {});
     engine.imageFacts.set(id, { Created });
@@ -38,7 +41,9 @@ beforeEach(() => {
     syncOnHost: () => Promise.resolve(),
     denyVolumeOnce: (name, call) => engine.forgetting(name, call),
     containers: stub<FailoverDeps['containers']>({ volumeUsers: () => Promise.resolve([]) }),
-    records: stub<FailoverDeps['records']>({ fetch: () => Promise.resolve(stub<VolumeRecord>({ id: 'id' })) }),
+    records: stub<FailoverDeps['records']>({
+      fetch: () => Promise.resolve(stub<VolumeRecord>({ id: 'id' })),
+    }),
     parcels: stub<FailoverDeps['parcels']>({
       get: ({ name }) => Promise.resolve(received.get(name)!),
       save: (parcel) => Promise.resolve(void received.set(parcel.name, parcel)),
@@ -76,7 +81,11 @@ async function failOver(parcel: Parcel, archives: Readonly<Record<string, Buffer
   const { project: name } = parcel;
   const sent = Object.entries(archives).map(([path, one]) => ({ path, base64: one.toString('base64') }));
   if (!received.has(name)) received.set(name, { name, version: VERSION, parcel, tags: [], files: sent });
-  await startContainers(ctx, engine, await unpackReceived(ctx, deps, { name, version: VERSION, running: [name] }));
+  await startContainers(
+    ctx,
+    engine,
+    await unpackReceived(ctx, deps, { name, version: VERSION, running: [name] }),
+  );
 }
 
 const networkIds = () => [...engine.networks.values()].map(({ Id }) => asText(Id));
@@ -96,17 +105,20 @@ describe('a shared network', () => {
     expect(engine.changes.filter((change) => change.endsWith(' proxy'))).toEqual(['create proxy']);
   });
 
-  it.each([true, false])('is there once if another host creates it too. The engine refuses: %s', async (refuses) => {
-    const create = engine.create.bind(engine);
-    vi.spyOn(engine, 'create').mockImplementationOnce(async (...request) => {
-      await create(...request);
-      if (refuses) throw new AppError('conflict', 'it exists');
-      await create(...request);
-    });
-    await failOver(parcelOf('a'));
-    expect(networkIds()).toHaveLength(1);
-    expect(engine.changes.includes('remove proxy')).toBe(!refuses);
-  });
+  it.each([true, false])(
+    'is there once if another host creates it too. The engine refuses: %s',
+    async (refuses) => {
+      const create = engine.create.bind(engine);
+      vi.spyOn(engine, 'create').mockImplementationOnce(async (...request) => {
+        await create(...request);
+        if (refuses) throw new AppError('conflict', 'it exists');
+        await create(...request);
+      });
+      await failOver(parcelOf('a'));
+      expect(networkIds()).toHaveLength(1);
+      expect(engine.changes.includes('remove proxy')).toBe(!refuses);
+    },
+  );
 
   it.each([failOver, (parcel: Parcel) => unpackProject(ctx, engine, parcel)])(
     'loses the duplicates that no container uses, in a failover and in a move',

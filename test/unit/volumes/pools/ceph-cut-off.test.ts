@@ -65,7 +65,9 @@ class Host {
       start: () => (this.finds.hasClient ? Promise.resolve() : late()),
       ask: (_ctx, _pool, { prefix }) => {
         const { checks, flags } = this.finds;
-        return Promise.resolve(prefix === 'health' ? { checks } : [{ pool_name: 'docker', flags_names: flags }]);
+        return Promise.resolve(
+          prefix === 'health' ? { checks } : [{ pool_name: 'docker', flags_names: flags }],
+        );
       },
       run: (_ctx, _pool, [program = '', verb = '']) => {
         const { hasClient, reads, writeCode, writes } = this.finds;
