@@ -3,6 +3,7 @@
  *
  * - The backup of a volume is one restic snapshot with the host `VOLUME`. It has the files in `/data`, and `/openebs/volume.json`.
  * - The backup of a project's files has the host `project-NAME`. It has `/openebs/project.json`, and the same files below `/files`.
+ * - A snapshot that has fewer files than its tag `files=N` says is incomplete.
  * - A snapshot with the tag `incomplete=ID` only says that the snapshot with this ID lacks files.
  * - Tags say the rest. A volume can be called `project-shop`, so only the tag `type` tells the two apart.
  */
@@ -13,6 +14,8 @@ import { configurationShape } from '../projects/manifest.js';
 export const DATA_PATH = '/data';
 /** Where the backup of a volume has its `VolumeDescription`. */
 export const VOLUME_FILE = '/openebs/volume.json';
+/** Where the backup of a volume lists its sparse files, if it has any (plugin/roles/BackupFiles.pm). */
+export const SPARSE_LIST_FILE = '/openebs/sparse-files';
 /** Where the backup of a project has its `ProjectDescription`. */
 export const PROJECT_FILE = '/openebs/project.json';
 /** The backup of a project has each of its files here, followed by its absolute path. */
@@ -21,6 +24,8 @@ export const PROJECT_FILES_PATH = '/files';
 export const OWN_TAG = 'openebs';
 /** Begins the tag of a snapshot that disowns another one, whose ID follows. An append-only repository allows no other way. */
 export const INCOMPLETE_TAG = 'incomplete=';
+/** Begins the tag that says how many regular files a snapshot must have. */
+export const FILES_TAG = 'files=';
 
 /** Checks a `VolumeDescription`. */
 export const volumeDescriptionShape = z.object({
@@ -34,6 +39,10 @@ export const volumeDescriptionShape = z.object({
   dockerOptions: z.record(z.string(), z.string()).optional(),
   /** What the volume took from its pool. Unlike the size of the backup, it leaves holes out. */
   allocatedBytes: z.number().optional(),
+  /** The values of `backup` and `backup-verify` that applied to it, also those from the cluster's default. */
+  schedules: z.record(z.string(), z.string()).optional(),
+  /** The kinds of services that the cluster called after a backup. Their URLs are in no backup. */
+  notifications: z.array(z.string()).optional(),
 });
 /** What is needed to create a volume again. */
 export type VolumeDescription = z.infer<typeof volumeDescriptionShape>;
@@ -73,8 +82,10 @@ export const identityShape = z.object({
   sequence: z.int().optional(),
   /** With `periods`: when it was found to be due, by the clock of the host that follows the schedule. RFC 3339. */
   due: z.string().optional(),
-  /** The ID of the volume. A restored copy in another cluster has the same lineage, but not this. */
+  /** The ID of the volume; for a project, that of its first one. A restored copy in another cluster has the same lineage, but not this. */
   source: z.string().optional(),
+  /** It has all files of the volume, but something else has failed, such as a dump or the files of its project. */
+  isOfFailedRun: z.literal(true).optional(),
 });
 /** Says what a backup contains, and why it was made. No value contains a comma, which restic takes for the end of a tag. */
 export type BackupIdentity = z.infer<typeof identityShape>;
@@ -95,6 +106,12 @@ export const backupShape = identityShape.extend({
 export type Backup = z.infer<typeof backupShape>;
 
 const PROJECT_PREFIX = 'project-';
+const FAILED_RUN_TAG = 'failed-run';
+
+/** False for a backup that has only its description: that of an empty volume, or of a project whose files were not found. */
+export function hasFiles({ fileCount }: Backup): boolean {
+  return fileCount > 1;
+}
 
 /** Returns restic's host of a backup. restic reads only the files that have changed since the last snapshot with the same host. */
 export function resticHostOf({ type, name }: Pick<BackupIdentity, 'type' | 'name'>): string {
@@ -108,7 +125,7 @@ export function tagsOf(identity: BackupIdentity): string[] {
   const tags = Object.entries(values).flatMap(([key, value]) =>
     value === undefined ? [] : `${key}=${String(value)}`,
   );
-  return [OWN_TAG, ...tags];
+  return [OWN_TAG, ...tags, ...(identity.isOfFailedRun ? [FAILED_RUN_TAG] : [])];
 }
 
 /** Reads the host and the tags of a restic snapshot. Returns null if the plugin has not made it. */
@@ -130,6 +147,7 @@ export function identityOf(host: string, tags: readonly string[]): BackupIdentit
       due: valueOf('due'),
     }),
     ...(source !== undefined && { source }),
+    ...(tags.includes(FAILED_RUN_TAG) && { isOfFailedRun: true }),
   });
   return parsed.success ? parsed.data : null;
 }

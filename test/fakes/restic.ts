@@ -87,6 +87,8 @@ export class FakeRestic implements Restic {
   before: (method: keyof Restic, ctx: Ctx) => Promise<void> | void = () => undefined;
   /** Whether the last check has asked for a lock. */
   isLocked = false;
+  /** The IDs of the backups that lack data. A check fails while the repository has one of them. */
+  readonly damaged = new Set<string>();
   now: () => Date = () => new Date();
   #count = 0;
 
@@ -107,7 +109,7 @@ export class FakeRestic implements Restic {
       id: sha256(String(this.#count)),
       time: this.now().toISOString(),
       sizeBytes,
-      fileCount: Object.keys(data).length,
+      fileCount: Object.keys(data).length + request.files.length,
       addedBytes: sizeBytes,
     };
     request.onProgress?.(sizeBytes, sizeBytes);
@@ -148,9 +150,16 @@ export class FakeRestic implements Restic {
     );
   }
 
-  check(ctx: Ctx, _repository: Repository, { locks }: CheckRequest): Promise<void> {
+  async check(ctx: Ctx, repository: Repository, { locks }: CheckRequest): Promise<void> {
     this.isLocked = locks;
-    return this.#begin('check', ctx);
+    await this.#begin('check', ctx);
+    if (this.#damagedIn(repository).length > 0)
+      throw new RepositoryError('damaged', `repository ${repository.name} is damaged`);
+  }
+
+  async repair(ctx: Ctx, repository: Repository): Promise<string[]> {
+    await this.#begin('repair', ctx);
+    return this.#damagedIn(repository).map(({ backup }) => backup.id.slice(0, 8));
   }
 
   async disown(ctx: Ctx, _repository: Repository, id: string): Promise<boolean> {
@@ -161,7 +170,7 @@ export class FakeRestic implements Restic {
 
   async forget(ctx: Ctx, _repository: Repository, ids: readonly string[]): Promise<void> {
     await this.#begin('forget', ctx);
-    this.stored = this.stored.filter(({ backup }) => !ids.includes(backup.id));
+    this.stored = this.stored.filter(({ backup }) => !ids.some((id) => backup.id.startsWith(id)));
   }
 
   prune(ctx: Ctx): Promise<void> {
@@ -172,6 +181,10 @@ export class FakeRestic implements Restic {
     this.calls.push(method);
     await this.before(method, ctx);
     ctx.signal.throwIfAborted();
+  }
+
+  #damagedIn({ name }: Repository): StoredBackup[] {
+    return this.stored.filter(({ backup, repository }) => repository === name && this.damaged.has(backup.id));
   }
 
   #find({ name }: Repository, id: string): StoredBackup {

@@ -4,7 +4,7 @@ import type { Ctx } from '../../context.js';
 import { type Job, type JobEnd, type Jobs, MissingSourceError } from '../../dataplane/jobs/jobs.js';
 import { AppError } from '../../errors.js';
 import { accessOf, type RepositoryAccess } from './access.js';
-import { type Attempt, failureOf, repositoryError } from './failures.js';
+import { type Attempt, failureOf, repositoryError, showsDamage } from './failures.js';
 import { Retries } from './retries.js';
 import { CANNOT_MOUNT, MOUNTER, unreadableImageError } from './image.js';
 
@@ -25,6 +25,8 @@ export interface ResticCommand extends Pick<Job, Passed> {
   readonly words: readonly string[];
   /** The words before `restic`: a program that prepares the job (image.ts). */
   readonly prefix?: readonly string[];
+  /** A program that starts restic, and has no more rights than that (backup-files.ts). */
+  readonly wrapper?: readonly string[];
   /** Lets it read and write the extended attributes `trusted.*`, which the kernel hides otherwise. */
   readonly keepsAttributes?: boolean;
   /** Without it, the command takes no lock. */
@@ -134,7 +136,8 @@ export class ResticCommands {
   }
 
   async #jobOf(repository: RepositoryAccess, command: ResticCommand): Promise<Omit<Job, 'name'>> {
-    const { prefix = [], words, writes = false, avoidsCache, isProbe, keepsAttributes, ...passed } = command;
+    const { prefix = [], wrapper = [], words, writes = false, ...others } = command;
+    const { avoidsCache, isProbe, keepsAttributes, ...passed } = others;
     const { capabilities = [], files = [], mounts = [] } = passed;
     const access = accessOf(repository, writes);
     const cache = [avoidsCache, isProbe].includes(true) ? null : await this.#deps.cacheDirectory();
@@ -142,7 +145,7 @@ export class ResticCommands {
     const options = [...access.options, ...modeOptions(writes, cache !== null)];
     return {
       ...passed,
-      command: [...prefix, ...rights.prefix, 'restic', ...options, ...words],
+      command: [...prefix, ...rights.prefix, ...wrapper, 'restic', ...options, ...words],
       environment: { ...ENVIRONMENT, ...access.environment },
       files: [...access.files, ...files],
       mounts: [...access.mounts, ...mounts].concat(
@@ -161,13 +164,17 @@ export class ResticCommands {
     };
     const probeTimer = isProbe ? setTimeout(giveUp, probeMs).unref() : undefined;
     const retries = new Retries(isProbe ? probeRetryMs : retryMs);
+    // After a damaged pack, restic names each file that it could not write. These lines push the cause out of the last ones.
+    const damage: string[] = [];
     const onErrorLine = (line: string) => {
+      if (damage.length === 0 && showsDamage(line)) damage.push(line);
       if (retries.isHopelessAfter(line)) giveUp();
       job.onErrorLine?.(line);
     };
     try {
       const signal = AbortSignal.any([ctx.signal, givenUp.signal]);
-      return await this.#deps.jobs.run({ ...ctx, signal }, { ...job, onErrorLine });
+      const { code, errors } = await this.#deps.jobs.run({ ...ctx, signal }, { ...job, onErrorLine });
+      return { code, errors: [...damage, ...errors] };
     } catch (reason) {
       throw givenUp.signal.aborted && !ctx.signal.aborted
         ? failureOf(attempt, null, [retries.lastError])

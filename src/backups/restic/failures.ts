@@ -1,6 +1,7 @@
 /** Turns what restic says about a failure into an error with a cause and a remedy. */
 import { asObject, asText, parseJson } from '../../lib/json.js';
-import { plain } from '../../lib/text.js';
+import { plain, quote } from '../../lib/text.js';
+import { DATA_PATH } from '../format.js';
 import { REPOSITORY_MOUNT, type RepositoryAccess, withoutSecrets } from './access.js';
 import { RepositoryError, type RepositoryProblem } from './restic.js';
 
@@ -12,10 +13,14 @@ export interface Attempt {
 }
 
 const BY_EXIT_CODE: Readonly<Record<number, RepositoryProblem>> = {
+  3: 'incomplete',
   10: 'missing',
   11: 'locked',
   12: 'wrong password',
 };
+
+const DAMAGE =
+  /ciphertext verification failed|invalid data returned|not found in (?:repository|index)|is damaged|contains errors|hash does not match|too short|Unknown blob|^pack [0-9a-f]+: |Load\(<(?:data|index)\/.*(?:no such file|not exist)/i;
 
 /** Texts of restic, ssh and servers. The first pattern that matches any line decides. */
 const BY_TEXT: readonly (readonly [RepositoryProblem, RegExp])[] = [
@@ -32,21 +37,31 @@ const BY_TEXT: readonly (readonly [RepositoryProblem, RegExp])[] = [
     'unreachable',
     /dial tcp|connection (?:refused|reset|lost|timed out)|timeout|no route to host|sftp session|ssh command exited|x509:|tls:|\((?:40[13]|50[234])\)|access denied|forbidden|signature|access key/i,
   ],
-  [
-    'damaged',
-    /ciphertext verification failed|invalid data returned|not found in (?:repository|index)|is damaged|contains errors|hash does not match|too short|Load\(<(?:data|index)\/.*(?:no such file|not exist)/i,
-  ],
+  ['damaged', DAMAGE],
 ];
 
-/** restic could not read some files. Their names could match any of the patterns. */
-const EXIT_INCOMPLETE = 3;
 const MAX_DETAIL_CHARS = 400;
+const MAX_PATH_CHARS = 300;
 
 /** Returns the text of a line of restic's standard error, which is JSON for some errors. */
 export function textOfErrorLine(line: string): string {
-  const { error, item, message } = asObject(parseJson(line));
-  const text = asText(message) || asText(asObject(error)['message']) || line;
-  return text.includes(asText(item)) ? text : `${asText(item)}: ${text}`;
+  const [text, item] = [messageOf(line), asText(asObject(parseJson(line))['item'])];
+  return text.includes(item) ? text : `${item}: ${text}`;
+}
+
+function messageOf(line: string): string {
+  const { error, message } = asObject(parseJson(line));
+  return asText(message) || asText(asObject(error)['message']) || line;
+}
+
+/** Leaves out the path of a restored file, whose name could match any of the patterns. */
+function causeOf(line: string): string {
+  return messageOf(line).replace(/ \/target\/.*: /s, ' ');
+}
+
+/** True for a line of standard error that says that the repository has lost data. */
+export function showsDamage(line: string): boolean {
+  return DAMAGE.test(causeOf(line));
 }
 
 /** Finds the problem in the lines of standard error. `code` is null if the plugin has ended restic. */
@@ -54,12 +69,45 @@ export function failureOf(attempt: Attempt, code: number | null, lines: readonly
   const texts = lines.map(textOfErrorLine);
   const byCode = BY_EXIT_CODE[code ?? 0];
   if (byCode) return repositoryError(attempt, byCode, byCode === 'locked' ? texts.join(' ') : '');
-  for (const [problem, pattern] of code === EXIT_INCOMPLETE ? [] : BY_TEXT) {
-    const text = texts.find((one) => pattern.test(one));
-    if (text !== undefined) return repositoryError(attempt, problem, text);
+  for (const [problem, pattern] of BY_TEXT) {
+    const line = lines.find((one) => pattern.test(causeOf(one)));
+    if (line !== undefined) return repositoryError(attempt, problem, textOfErrorLine(line));
   }
   const detail = texts.slice(-3).join(' ') || `exit code ${String(code)}`;
   return repositoryError(attempt, code === null ? 'unreachable' : 'failed', detail);
+}
+
+/** What restic has said about a file that it has left out of a backup. */
+export interface UnreadFile {
+  /** The path in the job. */
+  readonly path: string;
+  readonly cause: string;
+}
+
+/** Reads a line of standard error of `backup`. Returns null unless restic has left a file out. */
+export function unreadFileOf(line: string): UnreadFile | null {
+  const { during, error, item } = asObject(parseJson(line));
+  if (during !== 'archival' || isHealed(line)) return null;
+  // The message repeats the path, and ends with the cause.
+  return { path: asText(item), cause: asText(asObject(error)['message']).split(': ').at(-1) ?? '' };
+}
+
+/** True if restic says that it has uploaded something again which the repository had lost. It counts that as an error. */
+export function isHealed(line: string): boolean {
+  return /(?:storing the file again|the repository could be damaged, run .*)$/.test(textOfErrorLine(line));
+}
+
+/** Creates the error for a backup that lacks files. The volume is the cause, not the repository. */
+export function incompleteError(volume: string, first: UnreadFile | undefined): RepositoryError {
+  const incomplete = `the backup of ${volume} is incomplete, and does not count`;
+  if (first === undefined)
+    return new RepositoryError('incomplete', `${incomplete}: restic has saved too few files. Try again`);
+  const file = quote(first.path.slice(DATA_PATH.length) || '/', MAX_PATH_CHARS);
+  const remedy = 'Rename, replace or delete that in the volume';
+  return new RepositoryError(
+    'incomplete',
+    `${incomplete}: cannot read ${file}: ${plain(first.cause.slice(0, MAX_DETAIL_CHARS))}. ${remedy}`,
+  );
 }
 
 /** Creates the error for a problem. `detail` is what restic or the server has said. */
@@ -90,7 +138,7 @@ function wordsFor(attempt: Attempt): Record<RepositoryProblem, readonly [cause: 
     ],
     'wrong password': ['has another password', `give the right one to ${update} with --password-file`],
     full: ['is full', 'give it more space, or keep fewer backups'],
-    damaged: ['is damaged', 'run "restic check", which says how to repair it'],
+    damaged: ['is damaged', `run "docker openebs backup repo repair ${repository.name}"`],
     'append-only': [
       'does not let this cluster delete backups',
       'run "restic forget --prune" with a login that may delete',
@@ -101,6 +149,7 @@ function wordsFor(attempt: Attempt): Record<RepositoryProblem, readonly [cause: 
         ? 'mount the same directory there on each host that stores volumes'
         : `check the server, or give the new URL to ${update}`,
     ],
+    incomplete: ['has got an incomplete backup', 'remove that cause, and try again'],
     failed: [`could not be used on host ${host}`, 'remove that cause, and try again'],
   };
 }

@@ -4,25 +4,36 @@ import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { failPoint } from '../../lib/fail-points.js';
 import { parseJson } from '../../lib/json.js';
-import { type Backup, DATA_PATH, INCOMPLETE_TAG, OWN_TAG, resticHostOf, tagsOf } from '../format.js';
+import {
+  type Backup,
+  DATA_PATH,
+  INCOMPLETE_TAG,
+  OWN_TAG,
+  resticHostOf,
+  SPARSE_LIST_FILE,
+  tagsOf,
+} from '../format.js';
+import {
+  MAX_SPARSE_LIST_BYTES,
+  parseSparseFiles,
+  type SparseFile,
+  sparseFilesCommand,
+  surveyWrapper,
+  worthwhileAmong,
+} from './backup-files.js';
+import { BackupOutput } from './backup-output.js';
 import type { ResticCommand, ResticCommands } from './commands.js';
 import { failureOf, repositoryError, textOfErrorLine } from './failures.js';
 import { imageAccessOf } from './image.js';
 import type { RepositoryLocks } from './locks.js';
-import {
-  backupStatus,
-  type BackupSummary,
-  backupSummary,
-  parseBackups,
-  parseEntries,
-  restoreStatus,
-  sizesOf,
-} from './messages.js';
+import { parseBackups, parseDamagedIds, parseEntries, restoreStatus, sizesOf } from './messages.js';
 import {
   type BackupEntry,
   type BackupRequest,
   type CheckRequest,
   type FileRequest,
+  hasProblem,
+  NoRoomError,
   type Repository,
   RepositoryError,
   type Restic,
@@ -71,37 +82,70 @@ export class JobRestic implements Restic {
 
   async backup(ctx: Ctx, repository: Repository, request: BackupRequest): Promise<Backup> {
     await this.#rejectOther(ctx, repository);
-    const summaries: BackupSummary[] = [];
-    const onLine = (line: string) => {
-      const message = parseJson(line);
-      const status = backupStatus.safeParse(message).data;
-      if (status) request.onProgress?.(status.bytes_done, Math.max(status.bytes_done, status.total_bytes));
-      const { data } = backupSummary.safeParse(message);
-      if (data) summaries.push(data);
-    };
-    try {
-      await this.#parts.locks.run(
-        ctx,
-        repository,
-        { ...backupCommand(request), onLine },
-        BACKUP_WAIT_MINUTES,
-      );
-    } catch (reason) {
-      const [saved] = summaries;
-      if (!saved || !(reason instanceof RepositoryError)) throw reason;
-      // restic saves a snapshot even if it cannot read some files.
-      await failPoint('after incomplete backup');
-      if (await this.disown(ctx, repository, saved.snapshot_id)) throw reason;
-      ctx.signal.throwIfAborted();
-      const warning = `The incomplete backup ${saved.snapshot_id.slice(0, 8)} could not be removed: do not restore it`;
-      throw new RepositoryError(reason.problem, `${reason.message}. ${warning}`);
-    }
-    const [summary] = summaries;
+    const output = new BackupOutput(request);
+    const command = { ...backupCommand(request), onLine: output.onLine, onErrorLine: output.onErrorLine };
+    const failure = await this.#parts.locks.run(ctx, repository, command, BACKUP_WAIT_MINUTES).then(
+      () => null,
+      (reason: unknown) => {
+        if (output.summary === undefined || !(reason instanceof RepositoryError)) throw reason;
+        return reason;
+      },
+    );
+    const { summary } = output;
     if (!summary) throw this.#error(repository, 'restic has not named the backup that it made');
-    return { ...request.identity, id: summary.snapshot_id, time: summary.backup_start, ...sizesOf(summary) };
+    const reason = output.errorAfter(failure);
+    if (reason === null)
+      return {
+        ...request.identity,
+        id: summary.snapshot_id,
+        time: summary.backup_start,
+        ...sizesOf(summary),
+      };
+    await failPoint('after incomplete backup');
+    if (await this.disown(ctx, repository, summary.snapshot_id)) throw reason;
+    ctx.signal.throwIfAborted();
+    const warning = `The incomplete backup ${summary.snapshot_id.slice(0, 8)} could not be removed: do not restore it`;
+    throw new RepositoryError(reason.problem, `${reason.message}. ${warning}`);
   }
 
   async restore(ctx: Ctx, repository: Repository, request: RestoreRequest): Promise<Restored> {
+    const sparse = await this.#listSparseFiles(ctx, repository, request);
+    const worthwhile = worthwhileAmong(sparse);
+    try {
+      return await this.#restoreWith(ctx, repository, request, worthwhile);
+    } catch (reason) {
+      if (!(reason instanceof NoRoomError) || worthwhile.length === sparse.length) throw reason;
+      return this.#restoreWith(ctx, repository, request, sparse);
+    }
+  }
+
+  async #listSparseFiles(
+    ctx: Ctx,
+    repository: Repository,
+    { id, paths }: RestoreRequest,
+  ): Promise<SparseFile[]> {
+    const request = { id, path: SPARSE_LIST_FILE, maxBytes: MAX_SPARSE_LIST_BYTES };
+    const text = await this.readFile(ctx, repository, request).catch((reason: unknown) => {
+      // Most backups have no list. And a damaged repository must still give the files that it has.
+      if (hasProblem(reason, 'failed', 'damaged')) return '';
+      throw reason;
+    });
+    return parseSparseFiles(text, paths);
+  }
+
+  async #restoreWith(
+    ctx: Ctx,
+    repository: Repository,
+    request: RestoreRequest,
+    sparse: readonly SparseFile[],
+  ): Promise<Restored> {
+    const { commands } = this.#parts;
+    const command = restoreCommand(request);
+    if (sparse.length > 0)
+      await commands.run(ctx, repository, {
+        ...command,
+        ...sparseFilesCommand(request.id, sparse, `${RESTORE_ROOT}${DATA_PATH}`),
+      });
     let restored: Restored = { fileCount: 0, sizeBytes: 0 };
     const onLine = (line: string) => {
       const { data } = restoreStatus.safeParse(parseJson(line));
@@ -113,11 +157,9 @@ export class JobRestic implements Restic {
     // restic would go on, and download all other files in vain.
     const onErrorLine = (line: string) => {
       const text = textOfErrorLine(line);
-      if (!text.includes(RESTORE_ROOT) || !text.includes('no space left on device')) return;
-      const cause = 'the volume or its pool has no room for the files of the backup';
-      throw new AppError('no_space', `${cause}: make the volume larger, or free space in the pool`);
+      if (text.includes(RESTORE_ROOT) && text.includes('no space left on device')) throw new NoRoomError();
     };
-    await this.#parts.commands.run(ctx, repository, { ...restoreCommand(request), onLine, onErrorLine });
+    await commands.run(ctx, repository, { ...command, onLine, onErrorLine });
     return restored;
   }
 
@@ -136,15 +178,23 @@ export class JobRestic implements Restic {
     return parseEntries(await this.#parts.commands.read(ctx, repository, command, MAX_LIST_BYTES));
   }
 
-  async check(ctx: Ctx, repository: Repository, { locks, readsData }: CheckRequest): Promise<void> {
+  async check(ctx: Ctx, repository: Repository, request: CheckRequest): Promise<void> {
+    const { locks, readsData, usesCache = false } = request;
     await this.#rejectOther(ctx, repository);
-    const command = { words: ['check', `--read-data=${String(readsData)}`], avoidsCache: true };
+    const words = ['check', `--read-data=${String(readsData)}`, `--with-cache=${String(usesCache)}`];
+    const command = { words, avoidsCache: !usesCache };
     if (locks) await this.#parts.locks.run(ctx, repository, command, BACKUP_WAIT_MINUTES);
     else await this.#parts.commands.run(ctx, repository, command);
   }
 
+  async repair(ctx: Ctx, repository: Repository): Promise<string[]> {
+    await this.#remove(ctx, repository, { words: ['repair', 'index'], avoidsCache: true });
+    const command = { words: ['repair', 'snapshots', '--dry-run', `--tag=${OWN_TAG}`], avoidsCache: true };
+    return parseDamagedIds(await this.#parts.commands.read(ctx, repository, command, MAX_LIST_BYTES));
+  }
+
   async forget(ctx: Ctx, repository: Repository, ids: readonly string[]): Promise<void> {
-    if (ids.length > 0) await this.#remove(ctx, repository, ['forget', '--', ...ids]);
+    if (ids.length > 0) await this.#remove(ctx, repository, { words: ['forget', '--', ...ids] });
   }
 
   /** The mark comes first, because a removal waits for all other backups, and the repository may refuse it. */
@@ -165,13 +215,13 @@ export class JobRestic implements Restic {
   }
 
   prune(ctx: Ctx, repository: Repository): Promise<void> {
-    return this.#remove(ctx, repository, ['prune']);
+    return this.#remove(ctx, repository, { words: ['prune'] });
   }
 
-  async #remove(ctx: Ctx, repository: Repository, words: readonly string[]): Promise<void> {
+  async #remove(ctx: Ctx, repository: Repository, command: ResticCommand): Promise<void> {
     const { commands, locks } = this.#parts;
     await this.#rejectOther(ctx, repository);
-    const errors = await locks.run(ctx, repository, { words }, REMOVAL_WAIT_MINUTES);
+    const errors = await locks.run(ctx, repository, command, REMOVAL_WAIT_MINUTES);
     if (errors.some((line) => line.includes(NOT_REMOVED)))
       throw failureOf(commands.attemptOn(repository), 0, errors);
   }
@@ -212,7 +262,7 @@ function backupCommand({ dataDirectory, files, identity, image }: BackupRequest)
     files,
     mounts,
     ...(image && imageAccessOf(image)),
-    keepsAttributes: tops.includes(DATA_PATH),
+    ...(tops.includes(DATA_PATH) && { keepsAttributes: true, wrapper: surveyWrapper(files.length) }),
     capabilities: READING.concat(hasOwners ? 'CHOWN' : [], image ? 'MKNOD' : []),
   };
 }

@@ -1,7 +1,7 @@
 /** Reads what restic prints with `--json`. */
 import { z } from 'zod';
 import { asList, parseJson } from '../../lib/json.js';
-import { type Backup, DATA_PATH, identityOf, INCOMPLETE_TAG } from '../format.js';
+import { type Backup, DATA_PATH, FILES_TAG, identityOf, INCOMPLETE_TAG } from '../format.js';
 import type { BackupEntry } from './restic.js';
 
 /** restic leaves out numbers that are 0. */
@@ -16,6 +16,9 @@ const totals = z.object({
 
 /** The answer to `cat config`. */
 export const configMessage = z.object({ id });
+
+/** The first line of the backup of a volume: how many files it must save (backup-files.ts). */
+export const surveyMessage = z.object({ message_type: z.literal('survey'), files: z.int() });
 
 /** The progress of `backup`. */
 export const backupStatus = z.object({
@@ -68,10 +71,25 @@ export function parseBackups(text: string): Backup[] {
   const snapshots = asList(parseJson(text)).flatMap((value) => snapshot.safeParse(value).data ?? []);
   const tags = new Set(snapshots.flatMap((one) => one.tags));
   const backups = snapshots.flatMap((one) => {
-    const identity = tags.has(`${INCOMPLETE_TAG}${one.id}`) ? null : identityOf(one.hostname, one.tags);
+    const isIncomplete = lacksFiles(one) || tags.has(`${INCOMPLETE_TAG}${one.id}`);
+    const identity = isIncomplete ? null : identityOf(one.hostname, one.tags);
     return identity ? [{ ...identity, id: one.id, time: one.time, ...sizesOf(one.summary) }] : [];
   });
   return backups.toSorted((one, other) => Date.parse(one.time) - Date.parse(other.time));
+}
+
+/** `restic repair snapshots` gives its tag to a copy from which it has removed the damaged parts. */
+function lacksFiles({ summary, tags }: z.infer<typeof snapshot>): boolean {
+  const expected = tags.find((tag) => tag.startsWith(FILES_TAG))?.slice(FILES_TAG.length) ?? 0;
+  return summary.total_files_processed < Number(expected) || tags.includes('repaired');
+}
+
+/** Reads the answer to `repair snapshots --dry-run`. Returns the short IDs of the snapshots that lack data. */
+export function parseDamagedIds(text: string): string[] {
+  return text.split(/^(?=snapshot [0-9a-f]{8} of )/m).flatMap((part) => {
+    const [, shortId] = /^snapshot ([0-9a-f]{8}) of /.exec(part) ?? [];
+    return shortId !== undefined && /^would (?:save new|delete empty) snapshot/m.test(part) ? shortId : [];
+  });
 }
 
 /** Reads the answer to `ls`. */

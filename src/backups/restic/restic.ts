@@ -33,7 +33,9 @@ const codes = {
   'append-only': 'conflict',
   /** There is no repository at the URL, or another one. */
   missing: 'conflict',
-  /** Any other failure, such as a file that cannot be read or written. */
+  /** A file of the volume cannot be read. */
+  incomplete: 'conflict',
+  /** Any other failure, such as a file that cannot be written. */
   failed: 'internal',
 } as const satisfies Record<string, ErrorCode>;
 
@@ -62,6 +64,14 @@ export async function twiceIfDamaged(work: () => Promise<void>): Promise<void> {
   } catch (reason) {
     if (!hasProblem(reason, 'damaged')) throw reason;
     await work();
+  }
+}
+
+/** The files of a restore do not fit into their volume, or into its pool. */
+export class NoRoomError extends AppError {
+  constructor() {
+    const cause = 'the volume or its pool has no room for the files of the backup';
+    super('no_space', `${cause}: make the volume larger, or free space in the pool`);
   }
 }
 
@@ -123,13 +133,15 @@ export interface FileRequest {
 export interface CheckRequest {
   /** Also downloads all data, and compares it with its checksums. */
   readonly readsData: boolean;
+  /** Takes directories and indexes from the cache of this host. It still finds files that the repository has lost, or cut short. */
+  readonly usesCache?: boolean;
   /** Waits for all that write, and makes them wait. Otherwise the repository can look damaged while old backups are removed. */
   readonly locks: boolean;
 }
 
 /** Runs restic on this host. */
 export interface Restic {
-  /** Lists the backups of the plugin, the oldest first. */
+  /** Lists the complete backups of the plugin, the oldest first. */
   list(ctx: Ctx, repository: Repository): Promise<Backup[]>;
   /** Makes a backup. If a file cannot be read, it fails, and `list` does not show what it has saved. */
   backup(ctx: Ctx, repository: Repository, request: BackupRequest): Promise<Backup>;
@@ -139,8 +151,13 @@ export interface Restic {
   readFile(ctx: Ctx, repository: Repository, request: FileRequest): Promise<string>;
   /** Returns those of these paths in the volume that its backup has, and for a directory also what is directly in it. */
   listFiles(ctx: Ctx, repository: Repository, id: string, paths: readonly string[]): Promise<BackupEntry[]>;
-  /** Checks, without a cache, that the repository has everything that any of its backups needs. */
+  /** Checks that the repository has everything that any of its backups needs. */
   check(ctx: Ctx, repository: Repository, request: CheckRequest): Promise<void>;
+  /**
+   * Takes lost files out of the index, so that the next backups upload their data again. Deletes no backup.
+   * @returns the first 8 digits of the ID of each backup that lacks data
+   */
+  repair(ctx: Ctx, repository: Repository): Promise<string[]>;
   /** Takes a backup that may lack files out of `list`, also in an append-only repository. Returns false if that fails. */
   disown(ctx: Ctx, repository: Repository, id: string): Promise<boolean>;
   /** Removes these backups. Their data stays until `prune`. Waits up to 10 minutes for running backups. */

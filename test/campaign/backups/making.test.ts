@@ -95,7 +95,10 @@ test.skipIf(whyNoConda !== null)(
       openebs(host, 'backup create rotten --repo vault --yes'),
     );
     const { error, state } = await lastOperationEnded(host);
-    expect([state, error]).toEqual(['failed', expect.stringContaining('/data/file: input/output error')]);
+    expect([state, error]).toEqual([
+      'failed',
+      expect.stringContaining('cannot read "/file": input/output error'),
+    ]);
     // Each of the two runs has left a backup and its mark.
     expect(await host.shellOk(`ls ${server.directory}/cluster/snapshots | wc -l`)).toBe('4');
     expect(await openebsOk(host, 'backup ls -q --repo vault')).toBe('');

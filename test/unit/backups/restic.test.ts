@@ -52,11 +52,11 @@ function run({ signal }: Ctx, job: Job): Promise<JobEnd> {
   const [, script] = Object.entries(scripts).find(([words]) => wordsOf(job).startsWith(words))!;
   const { code, errors = [], output = '' } = script(job);
   job.onOutput?.(Buffer.from(output));
-  job.onLine?.(output);
+  for (const line of output.split('\n')) job.onLine?.(line);
   for (const line of errors) job.onErrorLine?.(line);
   return code === undefined
     ? unlessAborted(new Promise(() => undefined), signal)
-    : Promise.resolve({ code, errors });
+    : Promise.resolve({ code, errors: errors.slice(-20).map((line) => line.slice(0, 2000)) });
 }
 
 beforeEach(() => {
@@ -136,12 +136,13 @@ it('writes nothing to another repository at the same URL', async () => {
 it('removes a backup that lacks files, and says so if it cannot', async () => {
   const error = JSON.stringify({
     message_type: 'error',
-    error: { message: 'input/output error' },
+    error: { message: 'read /data/timeout: input/output error' },
+    during: 'archival',
     item: '/data/timeout',
   });
   scripts['backup'] = () => ({ code: 3, output: SUMMARY, errors: [error] });
   await expect(restic.backup(ctx, repository, request)).rejects.toThrow(
-    /could not be used.*timeout: input\/output error/,
+    'the backup of db is incomplete, and does not count: cannot read "/timeout": input/output error',
   );
   expect(jobsOf('forget').map(wordsOf)).toEqual([`forget ${ID}`]);
   scripts['forget'] = () => ({ code: 0, errors: ['unable to remove snapshot/aaaaaaaa from the repository'] });
@@ -160,10 +161,110 @@ it('does not list a backup that lacks files, even if the repository keeps it', a
   };
   scripts['forget'] = () => ({ code: 0, errors: ['unable to remove snapshot/aaaaaaaa from the repository'] });
   scripts['snapshots'] = () => ({ code: 0, output: JSON.stringify(snapshots) });
-  await expect(restic.backup(ctx, repository, request)).rejects.toThrow('could not be used');
+  await expect(restic.backup(ctx, repository, request)).rejects.toThrow('is incomplete');
   expect(await restic.list(ctx, repository)).toEqual([]);
   snapshots.pop();
   expect(await restic.list(ctx, repository)).toMatchObject([{ id: ID }]);
+});
+
+const errorLine = (during: string, item: string, message: string) =>
+  JSON.stringify({ message_type: 'error', error: { message }, during, item });
+
+it.each([
+  ['fewer files than its tag says', ['files=4'], 0],
+  ['all of its files', ['files=3'], 1],
+  ['no number from an earlier version', [], 1],
+  ['lost its damaged parts', ['files=3', 'repaired'], 0],
+])('judges a snapshot that has %s from the repository alone', async (_title, more, listed) => {
+  const summary = { total_files_processed: 3 };
+  const snapshot = { id: ID, time: '2026-01-01T00:00:00Z', hostname: 'db', summary };
+  scripts['snapshots'] = () => ({
+    code: 0,
+    output: JSON.stringify([{ ...snapshot, tags: [...tagsOf(identity), ...more] }]),
+  });
+  expect(await restic.list(ctx, repository)).toHaveLength(listed);
+});
+
+it('fails if restic saves fewer files than the job has counted, although it reports no error', async () => {
+  scripts['backup'] = () => ({ code: 0, output: `{"message_type":"survey","files":1}\n${SUMMARY}` });
+  await expect(restic.backup(ctx, repository, request)).rejects.toMatchObject({ problem: 'incomplete' });
+  expect(jobsOf('backup')[0]?.command.join(' ')).toMatch(/confine perl .*BackupFiles::survey.* restic /);
+});
+
+it('names a path that is too long, without JSON', async () => {
+  const path = `/data/${'deep/'.repeat(900)}`;
+  const errors = [errorLine('archival', path, `${path}: lstat ${path}: file name too long`)];
+  scripts['backup'] = () => ({ code: 3, output: SUMMARY, errors });
+  await expect(restic.backup(ctx, repository, request)).rejects.toThrow(
+    /^the backup of db [^{]*cannot read "\/deep\/deep[^{]*: file name too long\. Rename/,
+  );
+});
+
+it('counts a backup that has uploaded lost data again, unless it also lacks something', async () => {
+  const errors = [
+    errorLine(
+      'archival',
+      '/data/a',
+      'parts of /data/a not found in the repository index; storing the file again',
+    ),
+    errorLine(
+      'archival',
+      '/',
+      'tree 1 is not known; the repository could be damaged, run `repair index` to try',
+    ),
+  ];
+  scripts['backup'] = () => ({ code: 3, output: SUMMARY, errors });
+  expect(await restic.backup(ctx, repository, request)).toMatchObject({ id: ID });
+  errors.push(errorLine('archival', '/data/b', 'incomplete metadata for /data/b: input/output error'));
+  await expect(restic.backup(ctx, repository, request)).rejects.toThrow('cannot read "/b"');
+});
+
+it('says "damaged" after a lost pack, however many files follow, and whatever their names', async () => {
+  const lchown = errorLine(
+    'restore',
+    '/data/timeout',
+    'lchown /target/data/timeout: no such file or directory',
+  );
+  const load =
+    'Load(<data/1dc045d8ce>, 9, 0) failed: open /repository/data/1d/1dc0: no such file or directory';
+  scripts['dump'] = () => ({ code: 1, errors: [load] });
+  scripts['restore'] = () => ({ code: 1, errors: [load, ...Array<string>(50).fill(lchown)] });
+  await expect(restic.restore(ctx, repository, { id: ID, dataDirectory: '/volume' })).rejects.toThrow(
+    /main is damaged .*"docker openebs backup repo repair main"/,
+  );
+  expect(jobsOf('restore')).toHaveLength(1);
+});
+
+it('writes large sparse files before restic does, and the small ones too if the volume is full otherwise', async () => {
+  const [large, small] = ['5000000 6000000 2f61\n', '9000 20000 2f62\n'];
+  scripts[`dump ${ID} /openebs/sparse-files`] = () => ({ code: 0, output: small + large });
+  scripts['dump'] = () => ({ code: 0 });
+  const full = errorLine('restore', '/data/b', 'write /target/data/b: no space left on device');
+  scripts['restore'] = () => ({ code: 0, errors: jobsOf('restore').length === 1 ? [full] : [] });
+  await restic.restore(ctx, repository, { id: ID, dataDirectory: '/volume' });
+  const listOf = ({ files }: Job) => files?.find(({ path }) => path === '/sparse/list')?.content;
+  expect(jobs.slice(1).map((job) => listOf(job) ?? wordsOf(job))).toEqual([
+    large,
+    `restore ${ID}`,
+    large + small,
+    `restore ${ID}`,
+  ]);
+});
+
+it('repairs the index, and names the backups that lack data without changing them', async () => {
+  scripts['repair index'] = () => ({ code: 0 });
+  scripts['repair snapshots'] = () => ({
+    code: 0,
+    output: [
+      'snapshot 11111111 of [/data] at 2026\n  file "/data/f2": removed missing content\nwould save new snapshot',
+      'snapshot 22222222 of [/data] at 2026',
+      'snapshot 33333333 of [/data] at 2026\n  dir "/": not readable\nwould delete empty snapshot',
+      'snapshot 44444444 of [/data] at 2026',
+      'would modify 2 snapshots',
+    ].join('\n\n'),
+  });
+  expect(await restic.repair(ctx, repository)).toEqual(['11111111', '33333333']);
+  expect(jobs.at(-1)?.command).toEqual(expect.arrayContaining(['--dry-run', '--no-lock']));
 });
 
 it('gives up on a server that never answers, and on one that restic keeps retrying', async () => {

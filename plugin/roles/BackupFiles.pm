@@ -1,0 +1,124 @@
+# Runs in the job of restic, and adds what restic lacks (src/backups/restic/backup-files.ts).
+#
+# A list of sparse files has one line for each: the bytes in its holes, its size, and its path in hexadecimal.
+package BackupFiles;
+use strict;
+use warnings;
+use Fcntl qw(O_CREAT O_EXCL O_WRONLY SEEK_SET);
+
+my $MIN_HOLE_BYTES = 8192;
+my $MAX_LIST_BYTES = 16 * 2**20;
+my $CHUNK_BYTES = 2**20;
+my $MAX_BLOCK_BYTES = 4096;
+
+# Lists the sparse files below $directory in the file $list, and starts restic with a tag that says how many files it must save.
+sub survey {
+    my ($directory, $list, $other_files, @restic) = @_;
+    my ($files, $lines) = walk($directory);
+    $files += $other_files;
+    if ($lines ne '' && $other_files > 0) {
+        open my $handle, '>', $list or die "cannot create $list: $!\n";
+        print {$handle} $lines;
+        close $handle or die "cannot write $list: $!\n";
+        $files++;
+    }
+    local $| = 1;
+    print qq({"message_type":"survey","files":$files}\n);
+    exec { $restic[0] } @restic, "--tag=files=$files" or die "cannot run restic: $!\n";
+}
+
+# Returns the number of regular files, and the list of the sparse ones. What cannot be read counts as one file, which restic then lacks.
+# It goes in restic's order, because restic restores the content into the first of several hard links.
+sub walk {
+    my ($top) = @_;
+    my @pending = ($top);
+    my ($files, $lines, %is_listed) = (0, '');
+    while (defined(my $path = pop @pending)) {
+        my ($inode, $size, $blocks) = (lstat $path)[1, 7, 12];
+        if (!defined $inode) {
+            $files++;
+        } elsif (-d _) {
+            if (opendir my $handle, $path) {
+                push @pending, map { "$path/$_" } reverse sort grep { $_ ne '.' && $_ ne '..' } readdir $handle;
+            } else {
+                $files++;
+            }
+        } elsif (-f _) {
+            $files++;
+            my $hole_bytes = $size - $blocks * 512;
+            next if $hole_bytes < $MIN_HOLE_BYTES || $is_listed{$inode}++ || length $lines > $MAX_LIST_BYTES;
+            $lines .= "$hole_bytes $size " . unpack('H*', substr $path, length $top) . "\n";
+        }
+    }
+    return ($files, $lines);
+}
+
+# Writes the files in $list below $directory, with a hole for each block of zeros. @dump prints a file if it gets $source and its path.
+# A file that fails is left to `restic restore`, which reports why.
+sub write_sparse {
+    my ($directory, $list, $source, @dump) = @_;
+    open my $handle, '<', $list or die "cannot read $list: $!\n";
+    my @files = map { +{ size => $_->[1], path => pack('H*', $_->[2]) } } map { [split] } readline $handle;
+    @files = grep { make_parents($directory, $_->{path}) } @files;
+    # An earlier attempt may have filled the volume with them.
+    unlink map { $directory . $_->{path} } @files;
+    for my $file (@files) {
+        my $target = $directory . $file->{path};
+        sysopen my $output, $target, O_WRONLY | O_CREAT | O_EXCL, oct 600 or next;
+        open my $input, '-|', @dump, $source . $file->{path} or die "cannot run restic: $!\n";
+        # Otherwise xfs allocates blocks ahead of each write that extends the file.
+        my $is_written = truncate($output, $file->{size}) && copy_blocks($input, $output);
+        my $is_read = close $input;
+        unlink $target if !$is_written || !$is_read;
+    }
+    return;
+}
+
+# Returns false if the way to the file leads through anything but directories, such as a symbolic link.
+sub make_parents {
+    my ($directory, $path) = @_;
+    my (undef, @names) = split m{/}, $path, -1;
+    return 0 if $path !~ m{\A/} || grep { /\A\.{0,2}\z/ } @names;
+    pop @names;
+    for my $name (@names) {
+        $directory .= "/$name";
+        mkdir $directory, oct 700;
+        return 0 if !lstat $directory || !-d _;
+    }
+    return 1;
+}
+
+# Returns false if a write fails.
+sub copy_blocks {
+    my ($input, $output) = @_;
+    my $block_bytes = (stat $output)[11];
+    $block_bytes = $MAX_BLOCK_BYTES if $block_bytes > $MAX_BLOCK_BYTES;
+    my $offset = 0;
+    while (my $length = read $input, my $chunk, $CHUNK_BYTES) {
+        for my $run (runs_of_data($chunk, $block_bytes)) {
+            my ($start, $end) = @{$run};
+            sysseek $output, $offset + $start, SEEK_SET or return 0;
+            return 0 if (syswrite($output, $chunk, $end - $start, $start) // 0) != $end - $start;
+        }
+        $offset += $length;
+    }
+    return 1;
+}
+
+# Returns the start and the end of each row of blocks that are not all zeros.
+sub runs_of_data {
+    my ($chunk, $block_bytes) = @_;
+    my @runs;
+    my $start = 0;
+    for my $block (unpack "(a$block_bytes)*", $chunk) {
+        my $end = $start + length $block;
+        if ($block ne "\0" x length $block) {
+            push @runs, [$start, $start] if !@runs || $runs[-1][1] != $start;
+            $runs[-1][1] = $end;
+        }
+        $start = $end;
+    }
+    return @runs;
+}
+
+1;

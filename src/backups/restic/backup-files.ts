@@ -1,0 +1,67 @@
+/**
+ * Adds to restic what it lacks, with plugin/roles/BackupFiles.pm.
+ *
+ * - restic saves a snapshot even if it cannot read some files, and that does not show in the repository. So the job counts the files
+ *   first, and a tag has that number.
+ * - restic restores only long holes, so a file with many short ones may not fit into its volume again. So the job lists the sparse
+ *   files, and a restore writes these itself. restic then finds their content in place, and sets only their owners and attributes.
+ */
+import { DATA_PATH, SPARSE_LIST_FILE } from '../format.js';
+import type { ResticCommand } from './commands.js';
+
+/** A line of `SPARSE_LIST_FILE`. */
+export interface SparseFile {
+  readonly holeBytes: number;
+  readonly sizeBytes: number;
+  /** The path in the volume, in hexadecimal, because it need not be UTF-8. */
+  readonly hexPath: string;
+}
+
+/** More than BackupFiles.pm writes. */
+export const MAX_SPARSE_LIST_BYTES = 17 * 2 ** 20;
+
+const LIST_IN_JOB = '/sparse/list';
+const MANY_HOLE_BYTES = 2 ** 20;
+const MOST_WORTHWHILE_FILES = 100;
+
+function perlCalling(name: string): string[] {
+  return ['perl', '-I/usr/local/lib/openebs', '-MBackupFiles', '-e', `BackupFiles::${name}(@ARGV)`, '--'];
+}
+
+/** Returns the program that starts `restic backup` of `/data` and of this many other files. */
+export function surveyWrapper(otherFiles: number): string[] {
+  return [...perlCalling('survey'), DATA_PATH, SPARSE_LIST_FILE, String(otherFiles)];
+}
+
+/**
+ * Reads the list of a backup, and returns the sparse files at or below these paths of the volume. The most holes come first.
+ * @param paths by default all
+ */
+export function parseSparseFiles(text: string, paths: readonly string[] = ['/']): SparseFile[] {
+  const hexOf = (path: string) => Buffer.from(path).toString('hex');
+  const isChosen = ({ hexPath }: SparseFile) =>
+    paths.some((path) => path === '/' || hexPath === hexOf(path) || hexPath.startsWith(hexOf(`${path}/`)));
+  return Array.from(
+    text.matchAll(/^(\d{1,15}) (\d{1,15}) ([0-9a-f]+)$/gm),
+    ([, holes, size, hexPath = '']) => {
+      return { holeBytes: Number(holes), sizeBytes: Number(size), hexPath };
+    },
+  )
+    .filter(isChosen)
+    .toSorted((one, other) => other.holeBytes - one.holeBytes);
+}
+
+/** Each file costs a start of restic. Returns those for which that pays also if the volume has room for them without holes. */
+export function worthwhileAmong(files: readonly SparseFile[]): SparseFile[] {
+  return files.filter(({ holeBytes }) => holeBytes >= MANY_HOLE_BYTES).slice(0, MOST_WORTHWHILE_FILES);
+}
+
+/** Returns the command that writes these files of a backup below `target`, a directory of its job. */
+export function sparseFilesCommand(id: string, files: readonly SparseFile[], target: string): ResticCommand {
+  const lines = files.map((file) => `${String(file.holeBytes)} ${String(file.sizeBytes)} ${file.hexPath}\n`);
+  return {
+    wrapper: [...perlCalling('write_sparse'), target, LIST_IN_JOB, DATA_PATH],
+    words: ['dump', '--', id],
+    files: [{ path: LIST_IN_JOB, content: lines.join('') }],
+  };
+}
