@@ -71,14 +71,24 @@ export function startLongWork(ctx: Ctx, parts: ProjectParts, volumes: Volumes): 
   const projectMoves = buildProjectMoves(ctx, parts, projects, moves);
   const backups = buildBackups(ctx, parts, events);
   const watch = buildBackupWatch({ ...deps, ...backups, events, fillings, operations, state });
-  const { notifications, reports } = watch;
+  const { integrity, notifications, reports } = watch;
   volumes.trash.earlyDeletions.start(ctx, {
     events,
     notify: (caller, text) => notifications.send(caller, { outcome: 'failure', text, otherProblems: [] }),
   });
-  const making = { ...deps, ...backups, privateSnapshots, projects, reports, snapshots: service, users };
+  const making = {
+    ...deps,
+    ...backups,
+    integrity,
+    notifications,
+    privateSnapshots,
+    projects,
+    reports,
+    snapshots: service,
+    users,
+  };
   const backupRuns = startBackupRuns(ctx, parts, making);
-  const restoring = { ...deps, ...filling, ...backups, operations, reports };
+  const restoring = { ...deps, ...filling, ...backups, notifications, operations, reports };
   const restores = new Restores({ ...restoring, jobs: host.jobs, service: volumes.service });
   const backupKinds = [...backupRuns.kinds, ...restores.kinds, watch.verifications.kind];
   const higherKinds = [imports.kind, ...projects.kinds, ...projectMoves.kinds, ...backupKinds];

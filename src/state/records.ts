@@ -186,6 +186,24 @@ export type KnownBackup = z.infer<typeof knownBackup>;
 /** When (RFC 3339) and why a run has failed. */
 const failedRun = z.object({ at: z.string(), reason: z.string() });
 
+/** Names one scheduled backup of a volume. */
+const seriesPosition = z.object({ repositoryId: z.string(), sequence: z.int() });
+
+/** A sharp drop in the size of a volume (lib/sharp-drops.ts). */
+const sizeDrop = z.object({
+  /** The last backup with the former size. */
+  before: knownBackup,
+  fromBytes: z.number(),
+  toBytes: z.number(),
+  /** The backup with the smaller size. */
+  after: seriesPosition,
+  /** The first 8 digits of the ID of each backup that stays because of it. */
+  kept: z.array(z.string()),
+});
+
+/** One entry of `drops` in the summary of a volume. */
+export type SizeDrop = z.infer<typeof sizeDrop>;
+
 /** What the last runs have reported about the backups of a volume. Only for showing and warning: the repository is the truth. */
 const backupSummary = z.object({
   /** The last one that succeeded, or the one from which the volume was restored. */
@@ -198,6 +216,14 @@ const backupSummary = z.object({
   verifyFailure: failedRun.optional(),
   /** Why its schedule could not remove old backups, and in how many runs in a row. */
   retentionFailure: failedRun.extend({ count: z.int() }).optional(),
+  /** What the last check of this repository has found. Missing once a check has passed. */
+  damage: failedRun.extend({ repository: z.string() }).optional(),
+  /** The sharp drops for which its schedule keeps backups. */
+  drops: z.array(sizeDrop).optional(),
+  /** The user has released the drops up to this backup, or with `all` also the future ones. */
+  releasedDrops: z.union([seriesPosition, z.literal('all')]).optional(),
+  /** For a restored volume: the values of `backup` and `backup-verify` at the time of its backup. */
+  formerSchedules: z.record(z.string(), z.string()).optional(),
   /** When the user has last changed the volume's schedules, RFC 3339. Nothing is overdue right after that. */
   plannedAt: z.string().optional(),
 });
@@ -423,8 +449,8 @@ export const records = {
   prune: codec('prune', { at: z.string() }),
   notification: codec('notification', {
     kind: z.enum(notificationKinds),
-    /** Whoever knows it can report a success. Its name keeps it out of all listings (admin/redact.ts). */
-    secretUrl: z.url(),
+    /** Whoever knows it can report a success. Its name keeps it out of all listings (admin/redact.ts). Missing after a restore. */
+    secretUrl: z.url().optional(),
     isForFailuresOnly: z.boolean(),
     /** Missing once a call has succeeded again. */
     failure: failedRun.optional(),

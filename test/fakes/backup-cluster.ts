@@ -2,12 +2,15 @@
 import type { BackupResult, NewBackup } from '../../src/backups/making/backup-service.js';
 import { type Making, startMaking } from '../../src/backups/making/build.js';
 import type { MakingDeps } from '../../src/backups/making/deps.js';
+import { Integrity } from '../../src/backups/repositories/integrity.js';
 import type { BackupRequest, Repository } from '../../src/backups/restic/restic.js';
 import type { BackupReports } from '../../src/backups/watch/backup-reports.js';
+import { Notifications } from '../../src/backups/watch/notifications.js';
 import { Reports } from '../../src/backups/watch/reports.js';
 import type { Ctx } from '../../src/context.js';
 import { type Job, MissingSourceError } from '../../src/dataplane/jobs/jobs.js';
 import type { ProjectEngine } from '../../src/docker/project-engine.js';
+import type { ComposeSource } from '../../src/lib/compose-source.js';
 import { PROJECT_LABEL } from '../../src/lib/container-labels.js';
 import type { JsonObject } from '../../src/lib/json.js';
 import type { OperationKind } from '../../src/operations/operation.js';
@@ -38,6 +41,16 @@ export class BackupCluster extends UndoCluster {
   readonly reported: string[] = [];
   /** The same for each removal of old backups: null, or why it has failed. */
   readonly retentions: (string | null)[] = [];
+  /** The texts of the notifications about failures. */
+  readonly alarms: string[] = [];
+  /** What the labels of the containers say about the files of their project. */
+  source: ComposeSource = { directory: '/srv/shop', files: ['/srv/shop/compose.yml'], envFiles: [] };
+  /** The paths of the host that each container mounts. */
+  readonly binds: string[] = [];
+  /** The labels of each volume. */
+  readonly volumeLabels: Labels = {};
+  /** By host. */
+  readonly integrities = new Map<string, Integrity>();
   readonly #making = new Map<string, Making>();
 
   static override start(): Promise<BackupCluster> {
@@ -68,7 +81,10 @@ export class BackupCluster extends UndoCluster {
   protected override kindsOf(life: Ctx, parts: PluginParts, built: BuiltSnapshots): OperationKind[] {
     const kinds = super.kindsOf(life, parts, built);
     const { node } = parts;
-    const source = { directory: '/srv/shop', files: ['/srv/shop/compose.yml'], envFiles: [] };
+    const reports = this.#reports(parts);
+    const repositories = fakeRepositories(this.repositories);
+    const integrity = new Integrity({ restic: this.restic, repositories, reports });
+    this.integrities.set(node, integrity);
     const making = startMaking(life, {
       ...parts,
       state: this.memory,
@@ -77,10 +93,13 @@ export class BackupCluster extends UndoCluster {
         backup: (caller, repository, request) => this.restic.backup(caller, repository, this.#mount(request)),
         forget: (caller, repository, ids) => this.restic.forget(caller, repository, ids),
         disown: (caller, repository, id) => this.restic.disown(caller, repository, id),
+        readFile: (caller, repository, request) => this.restic.readFile(caller, repository, request),
         prune: (caller) => this.restic.prune(caller),
       }),
-      repositories: fakeRepositories(this.repositories),
-      reports: this.#reports(parts),
+      repositories,
+      reports,
+      integrity,
+      notifications: new Notifications(this.memory),
       snapshots: built.service,
       privateSnapshots: built.privateSnapshots,
       users: new VolumeUsers(parts),
@@ -90,7 +109,7 @@ export class BackupCluster extends UndoCluster {
         this.actions.push(`${text} in ${container}${user && ` as ${user}`}`);
         return Promise.resolve(text === 'false' ? 1 : 0);
       },
-      projects: { describe: () => Promise.resolve(stub<ProjectView>({ source })) },
+      projects: { describe: () => Promise.resolve(stub<ProjectView>({ source: this.source })) },
       jobs: { run: (_ctx, job) => Promise.resolve().then(() => this.#readFiles(job)) },
       maxHoldMs: 30_000,
     });
@@ -111,7 +130,12 @@ export class BackupCluster extends UndoCluster {
   #reports({ records }: PluginParts): BackupReports {
     const real = new Reports({
       records,
-      notifications: { send: () => Promise.resolve() },
+      notifications: {
+        send: (_ctx, { outcome, text }) => {
+          if (outcome === 'failure') this.alarms.push(text);
+          return Promise.resolve();
+        },
+      },
       events: { note: () => undefined },
     });
     const note = (lines: readonly string[]) => Promise.resolve(void this.reported.push(...lines));
@@ -120,6 +144,8 @@ export class BackupCluster extends UndoCluster {
         await real.backedUp(caller, subject, backups);
         await note(backups.map(({ volume }) => `ok ${volume.name}`));
       },
+      repositoryChecked: real.repositoryChecked.bind(real),
+      dropsFound: real.dropsFound.bind(real),
       retentionEnded: (_ctx, _volumes, failure) => Promise.resolve(void this.retentions.push(failure)),
       backupFailed: async (caller, run) => {
         await real.backupFailed(caller, run);
@@ -144,20 +170,26 @@ export class BackupCluster extends UndoCluster {
 
   #projectEngine(node: string): ProjectEngine {
     return stub<ProjectEngine>({
-      labeledVolumes: () => Promise.resolve([]),
+      labeledVolumes: (_ctx, name) =>
+        Promise.resolve(this.volumeLabels[PROJECT_LABEL] === name ? ['db'] : []),
       labeledContainers: (_ctx, name) =>
         Promise.resolve(this.#listed(node).flatMap(({ id, project }) => (project === name ? id : []))),
       inspect: async (_ctx, kind, key): Promise<JsonObject | null> => {
         if (kind === 'images' && !this.hasImage) return null;
         if (kind === 'images') return { Config: { Labels: this.imageLabels }, RepoDigests: ['app@sha256:1'] };
         if (kind === 'volumes')
-          return { Driver: 'openebs', Labels: { host: node }, Status: { id: (await this.read(key))?.id } };
+          return {
+            Driver: 'openebs',
+            Labels: { host: node, ...this.volumeLabels },
+            Status: { id: (await this.read(key))?.id },
+          };
         const Config = { Image: 'app', Labels: { ...this.imageLabels, ...this.labels.get(key) } };
         return {
           Id: key,
           Name: key,
           Image: 'sha256:2',
           Config,
+          HostConfig: { Binds: this.binds.map((file) => `${file}:/bound`) },
           Mounts: [{ Name: this.containers.get(key)?.volume }],
         };
       },

@@ -3,6 +3,7 @@ import { type Backup, type BackupIdentity, VOLUME_FILE } from '../../src/backups
 import type { Repository, Restored, RestoreRequest } from '../../src/backups/restic/restic.js';
 import { beginRequestShape, restoreWishShape } from '../../src/backups/restore/restore-requests.js';
 import { Restores } from '../../src/backups/restore/restores.js';
+import { Notifications } from '../../src/backups/watch/notifications.js';
 import { Reports } from '../../src/backups/watch/reports.js';
 import type { AdminClient, Engine } from '../../src/cli/clients.js';
 import { parseCommandLine } from '../../src/cli/command-line/parser.js';
@@ -118,6 +119,7 @@ export class RestoreCluster extends UndoCluster {
       dockerVolumes: { register },
       restic: this.restic,
       repositories: fakeRepositories(),
+      notifications: new Notifications(this.memory),
       reports: new Reports({ ...parts, notifications: { send: () => Promise.resolve() } }),
     });
     this.#restores.set(parts.node, restores);

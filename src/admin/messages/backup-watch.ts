@@ -8,3 +8,6 @@ export type { VerificationRequest } from '../../backups/watch/verification.js';
 export interface NotificationsMessage {
   readonly notifications: readonly NotificationView[];
 }
+
+/** The answer to POST /v1/repositories/repair. */
+export type { RepairResult as RepairMessage } from '../../backups/repositories/integrity.js';

@@ -19,6 +19,8 @@ export interface AddedRepositoryMessage {
 /** A backup, with the name of its repository. */
 export interface BackupMessage extends Backup {
   readonly repository: string;
+  /** It does not expire, because its volume has shrunk sharply. */
+  readonly isKept: boolean;
 }
 
 /** GET /v1/repositories/backups, the oldest first. */

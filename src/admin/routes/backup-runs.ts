@@ -23,7 +23,10 @@ const newBackup = z.strictObject({
   name: z.string(),
   repository: z.string().optional(),
   maxHoldMs: z.number().nonnegative().optional(),
+  allowsMissingFiles: z.boolean().optional(),
 });
+
+const release = z.strictObject({ volume: z.string(), isForGood: z.boolean() });
 
 const change = z.strictObject({ options: z.record(z.string(), z.string()) });
 
@@ -35,6 +38,10 @@ export function addBackupRunRoutes(app: Express, deps: BackupRunRouteDeps): void
   });
   post(app, '/v1/backup-runs', newBackup, async (request): Promise<BegunMessage> => {
     return { id: (await service.begin(ctx, request)).id };
+  });
+  post(app, '/v1/backup-runs/release', release, async ({ volume, isForGood }) => {
+    await service.release(ctx, volume, isForGood);
+    return {};
   });
   get(app, '/v1/backup-runs/:id', ({ params }): Promise<BackupResultMessage> => {
     return service.resultOf(ctx, String(params['id']));

@@ -1,23 +1,25 @@
 /** The routes that verify backups, and that set the URLs which are called after each one. */
 import type { Express } from 'express';
 import { z } from 'zod';
+import type { Integrity } from '../../backups/repositories/integrity.js';
 import type { Notifications } from '../../backups/watch/notifications.js';
 import type { Verifications } from '../../backups/watch/verification.js';
 import type { Ctx } from '../../context.js';
 import { notificationKinds } from '../../lib/notification-kinds.js';
 import { get, post } from '../endpoints.js';
-import type { BegunMessage, NotificationsMessage } from '../messages.js';
+import type { BegunMessage, NotificationsMessage, RepairMessage } from '../messages.js';
 
 /** What the routes for verifications and notifications need. */
 export interface BackupWatchRouteDeps {
   readonly ctx: Ctx;
   readonly notifications: Pick<Notifications, 'list' | 'set' | 'remove'>;
+  readonly integrity: Pick<Integrity, 'repair'>;
   readonly verifications: Pick<Verifications, 'begin'>;
 }
 
-/** Adds `/v1/verifications` and `/v1/notifications`. */
+/** Adds `/v1/verifications`, `/v1/repositories/repair` and `/v1/notifications`. */
 export function addBackupWatchRoutes(app: Express, deps: BackupWatchRouteDeps): void {
-  const { ctx, notifications, verifications } = deps;
+  const { ctx, integrity, notifications, verifications } = deps;
   const verification = z.strictObject({
     volume: z.string(),
     node: z.string().optional(),
@@ -27,6 +29,10 @@ export function addBackupWatchRoutes(app: Express, deps: BackupWatchRouteDeps): 
   post(app, '/v1/verifications', verification, async (request): Promise<BegunMessage> => {
     const { id } = await verifications.begin(ctx, request);
     return { id };
+  });
+  const repair = z.strictObject({ name: z.string().min(1), removesDamaged: z.boolean() });
+  post(app, '/v1/repositories/repair', repair, ({ name, removesDamaged }): Promise<RepairMessage> => {
+    return integrity.repair(ctx, name, removesDamaged);
   });
   get(app, '/v1/notifications', async (): Promise<NotificationsMessage> => {
     return { notifications: await notifications.list(ctx) };

@@ -67,11 +67,13 @@ async function listBackups(
   const all = await deps.repositories.list(ctx);
   const chosen = name === undefined && all.length > 0 ? all : [chooseRepository(all, name)];
   const problems: string[] = [];
+  const kept = deps.service.keptBackups();
   const lists = chosen.map(async (repository): Promise<BackupMessage[]> => {
     try {
       return (await catalog.list(ctx, repository)).map((backup) => ({
         ...backup,
         repository: repository.name,
+        isKept: kept.has(backup.id.slice(0, 8)),
       }));
     } catch (reason) {
       problems.push(AppError.from(reason).message);

@@ -10,6 +10,7 @@ import type { OperationKind } from '../../operations/operation.js';
 import { parseProjectName } from '../../projects/manifest.js';
 import { findVolume, runningController } from '../../snapshots/hosts.js';
 import type { OperationRecord } from '../../state/records.js';
+import { withReleasedDrops } from '../../volumes/records/backup-health.js';
 import { backupPlanOf } from '../../volumes/records/backup-plan.js';
 import { isUnavailable } from '../../volumes/records/liveness.js';
 import type { MakingDeps } from './deps.js';
@@ -28,6 +29,8 @@ export interface NewBackup extends BackupSubject {
   readonly repository?: string | undefined;
   /** The backup fails if writers are expected to wait for longer. */
   readonly maxHoldMs?: number | undefined;
+  /** A project may lack files that its last backup has. */
+  readonly allowsMissingFiles?: boolean | undefined;
 }
 
 /** What a backup has made. */
@@ -76,10 +79,15 @@ export class BackupService {
    * @throws `not_found` for a missing volume, project or repository; `unavailable` if the host with the data does not run
    */
   async begin(ctx: Ctx, request: NewBackup): Promise<OperationRecord> {
-    const { maxHoldMs, name, type } = request;
+    const { allowsMissingFiles, maxHoldMs, name, type } = request;
     const { node, volumes } = await this.#locate(ctx, request);
     const repository = await this.#repositoryFor(ctx, request, volumes);
-    const parameters = { repository, maxHoldMs, project: type === 'project' ? name : undefined };
+    const parameters = {
+      repository,
+      maxHoldMs,
+      allowsMissingFiles,
+      project: type === 'project' ? name : undefined,
+    };
     return this.#turns.run(name, ctx.signal, async () => {
       const running = await this.#findRunning(ctx, request, repository);
       return (
@@ -96,6 +104,19 @@ export class BackupService {
     const { checkpoint, parameters } = await this.#deps.operations.get(ctx, id);
     const { backups, notes } = parseCheckpoint(checkpoint);
     return { repository: backupParameters.parse(parameters).repository, backups, notes };
+  }
+
+  /**
+   * Lets the schedule of a volume remove the backups that it keeps because of a sharp drop in size. Removes nothing itself.
+   * @param isForGood later drops do not count either
+   * @throws `not_found`
+   */
+  async release(ctx: Ctx, name: string, isForGood: boolean): Promise<void> {
+    const volume = await findVolume(ctx, this.#deps, { name });
+    await this.#deps.records.change(ctx, volume, (now) => ({
+      ...now,
+      backups: withReleasedDrops(now.backups, isForGood),
+    }));
   }
 
   async #findRunning(

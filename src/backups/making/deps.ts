@@ -11,9 +11,11 @@ import type { PrivateSnapshots } from '../../snapshots/private-snapshots.js';
 import type { SnapshotService } from '../../snapshots/snapshot-service.js';
 import type { State } from '../../state/state.js';
 import type { VolumeDeps } from '../../volumes/deps.js';
+import type { Integrity } from '../repositories/integrity.js';
 import type { Repositories } from '../repositories/repositories.js';
 import type { Restic } from '../restic/restic.js';
 import type { BackupReports } from '../watch/backup-reports.js';
+import type { Notifications } from '../watch/notifications.js';
 
 /** The parts of this host. */
 export interface MakingDeps extends Pick<
@@ -25,7 +27,9 @@ export interface MakingDeps extends Pick<
   readonly operations: Operations;
   readonly restic: Restic;
   readonly repositories: Repositories;
+  readonly integrity: Pick<Integrity, 'check'>;
   readonly reports: BackupReports;
+  readonly notifications: Pick<Notifications, 'list'>;
   readonly snapshots: Pick<SnapshotService, 'estimate'>;
   readonly privateSnapshots: PrivateSnapshots;
   readonly users: Pick<VolumeUsers, 'stop' | 'start'>;

@@ -6,12 +6,13 @@ import type { OperationKind, RunningOperation } from '../../operations/operation
 import { keys } from '../../state/keys.js';
 import { records as codecs } from '../../state/records.js';
 import { unchanged } from '../../state/transaction.js';
+import { releasedUpTo } from '../../volumes/records/backup-health.js';
 import { backupPlanOf } from '../../volumes/records/backup-plan.js';
 import type { Backup } from '../format.js';
 import { hasProblem, type Repository } from '../restic/restic.js';
 import { isRestoringFrom } from '../restore/restore-kinds.js';
 import type { MakingDeps } from './deps.js';
-import { dueBackup, expiredBackups, type ScheduledVolume } from './retention.js';
+import { dropsOf, dueBackup, expiredBackups, type ScheduledVolume } from './retention.js';
 import { type BackupParameters, backupParameters, BackupRun, type RunVolume } from './run.js';
 
 type Running = RunningOperation<BackupParameters>;
@@ -44,7 +45,10 @@ export function scheduledBackupKind(deps: MakingDeps): OperationKind<BackupParam
     name: 'scheduled backup',
     steps: [
       { name: 'backing up', run: (ctx, running) => backUpDue(ctx, deps, running) },
-      { name: 'removing old backups', run: (ctx, running) => removeOld(ctx, deps, running) },
+      {
+        name: 'checking the repository, and removing old backups',
+        run: (ctx, running) => removeOld(ctx, deps, running),
+      },
     ],
     undo: (ctx, running) => undo(ctx, deps, running),
   };
@@ -57,7 +61,7 @@ async function backUpDue(ctx: Ctx, deps: MakingDeps, running: Running): Promise<
   const now = new Date(dueAt ?? Date.now());
   await new BackupRun(deps, running, 'schedule').backUp(ctx, async () => {
     const earlier = (await deps.restic.list(ctx, repository)).filter((backup) => !isOf(running, backup));
-    return (await scheduledVolumes(ctx, deps, running)).flatMap((scheduled): RunVolume[] => {
+    return (await scheduledVolumes(ctx, deps, running, repository)).flatMap((scheduled): RunVolume[] => {
       const { id, name } = scheduled.volume;
       const place = dueBackup(earlier, scheduled, now, project !== undefined);
       return place ? [{ key: { id, name }, place }] : [];
@@ -96,8 +100,20 @@ async function removeExpired(ctx: Ctx, deps: MakingDeps, running: Running, run: 
   const all = await restic.list(ctx, repository);
   // Only a new backup makes an old one expire.
   if (!all.some((backup) => backup.run === run.id)) return false;
-  const isReplaced = (backup: Backup) => isOf(running, backup) && backup.run !== run.id;
-  const expired = expiredBackups(all, await scheduledVolumes(ctx, deps, running), isReplaced);
+  for (const scheduled of await scheduledVolumes(ctx, deps, running, repository))
+    await deps.reports.dropsFound(ctx, scheduled.volume, repository, dropsOf(all, scheduled));
+  // In a damaged repository, an old backup may be the only one that can be restored.
+  await deps.integrity.check(ctx, repository);
+  const hasReplaced = (backup: Backup) => isOf(running, backup) && backup.run !== run.id;
+  const volumes = await scheduledVolumes(ctx, deps, running, repository);
+  // Only a verification finds changed bytes, which new backups can share with the one that has failed it.
+  const unverified = volumes.filter(({ volume }) => volume.backups?.verifyFailure !== undefined);
+  await run.note(
+    ctx,
+    unverified.map(({ volume }) => `old backups of ${volume.name} stay, because its verification has failed`),
+  );
+  const trusted = volumes.filter((one) => !unverified.includes(one));
+  const expired = expiredBackups(all, trusted, { id: run.id, hasReplaced });
   if (expired.length === 0) return true;
   // A restore takes no lock, and may be reading the oldest backup.
   if ((await operations.list(ctx)).some((one) => isRestoringFrom(one, repository.name))) {
@@ -128,13 +144,18 @@ async function scheduledVolumes(
   ctx: Ctx,
   { records, state }: MakingDeps,
   running: Running,
+  repository: Repository,
 ): Promise<ScheduledVolume[]> {
   const entry = await state.get(ctx, keys.backupDefault);
   const defaults = entry && codecs.backupDefault.decode(entry.key, entry.value);
   const found = await Promise.all(running.volumes.map(({ name }) => records.fetch(ctx, name)));
   return found.flatMap((volume, index) =>
     volume && volume.id === running.volumes[index]?.id
-      ? { volume, schedule: backupPlanOf(volume, defaults).schedule }
+      ? {
+          volume,
+          schedule: backupPlanOf(volume, defaults).schedule,
+          releasedUpTo: releasedUpTo(volume.backups, repository.id),
+        }
       : [],
   );
 }

@@ -4,7 +4,6 @@ import path from 'node:path';
 import { z } from 'zod';
 import type { Ctx } from '../../context.js';
 import { boundPathsOf } from '../../docker/container-spec.js';
-import { AppError } from '../../errors.js';
 import type { ComposeSource } from '../../lib/compose-source.js';
 import { labelsOf, PROJECT_LABEL } from '../../lib/container-labels.js';
 import { readJsonFile, writeFileAtomic } from '../../lib/files.js';
@@ -34,9 +33,17 @@ export interface FoundProject {
 /** What the backup of a project has besides its volumes. It contains secrets. */
 export interface ReadProject {
   readonly description: Omit<ProjectDescription, 'volumes'>;
+  /** The paths that the project names or may have, and that are missing, too large, or no regular files. */
+  readonly unreadFiles: readonly string[];
   /** What the backup does not have, for users. */
   readonly notes: readonly string[];
 }
+
+const projectSourceShape = configurationShape.shape.source.extend({
+  /** The paths of the host that its containers mount. */
+  boundPaths: z.array(z.string()).default([]),
+});
+type ProjectSource = z.infer<typeof projectSourceShape>;
 
 /** As for project snapshots, whose command also restores these files. */
 const MAX_BYTES = 2 * 2 ** 20;
@@ -68,12 +75,11 @@ export async function projectOfVolume(
 /** Reads the files and the images of a project. */
 export async function readProject(ctx: Ctx, deps: MakingDeps, name: string): Promise<ReadProject> {
   const objects = await observeProject(ctx, deps, name);
-  const source = await findSource(ctx, deps, name);
+  const { boundPaths, ...source } = await findSource(ctx, deps, name, objects);
   const reader = new FileReader(deps);
-  await reader.readProject(ctx, source, objects);
+  await reader.readProject(ctx, source, boundPaths);
   const { files, notes } = reader;
   const isKept = (file: string) => files.some((one) => one.path === file);
-  await rejectVanishedFiles(deps, name, source, isKept);
   const missing = [...source.files, ...source.envFiles].filter((file) => !isKept(file));
   const configuration = {
     source,
@@ -84,6 +90,7 @@ export async function readProject(ctx: Ctx, deps: MakingDeps, name: string): Pro
   const images = await imagesOf(ctx, deps, objects);
   return {
     description: { schema: 1, name, host: deps.records.nodeName(deps.node), configuration, images },
+    unreadFiles: [...reader.tried].filter((file) => !isKept(file)),
     notes: [
       ...notesOnData(objects, isKept),
       ...(source.files.length === 0 ? ['not kept: the Compose files, which no container names'] : []),
@@ -93,31 +100,21 @@ export async function readProject(ctx: Ctx, deps: MakingDeps, name: string): Pro
   };
 }
 
-/** After `compose down`, no container names the files. Without a memory of them, retention would remove their last backup. */
-async function findSource(ctx: Ctx, { paths, projects }: MakingDeps, name: string): Promise<ComposeSource> {
+/** After `compose down`, no container names the files. So this host remembers what its containers have last said. */
+async function findSource(
+  ctx: Ctx,
+  { paths, projects }: MakingDeps,
+  name: string,
+  { containers }: ProjectObjects,
+): Promise<ProjectSource> {
   const { source } = await projects.describe(ctx, name);
   const file = paths.view(path.join(paths.cache, 'project-sources', `${name}.json`));
-  if (source.files.length === 0)
-    return (await readJsonFile(file, configurationShape.shape.source, 'damaged').catch(() => null)) ?? source;
-  await remember(file, source);
-  return source;
-}
-
-/** Otherwise retention would remove the last copy of a Compose file. Files that were never on this host, as with Portainer, do not count. */
-async function rejectVanishedFiles(
-  { paths }: MakingDeps,
-  name: string,
-  { files }: ComposeSource,
-  isKept: (file: string) => boolean,
-): Promise<void> {
-  const memory = paths.view(path.join(paths.cache, 'project-files-found', `${name}.json`));
-  const found = await readJsonFile(memory, z.array(z.string()), 'damaged').catch(() => null);
-  const vanished = files.find((file) => found?.includes(file) === true && !isKept(file));
-  if (vanished !== undefined) {
-    const text = `${vanished} is gone or too large: put it back, or run "docker compose up -d --force-recreate" in the project's new directory`;
-    throw new AppError('conflict', text);
-  }
-  await remember(memory, files.filter(isKept));
+  const known = await readJsonFile(file, projectSourceShape, 'damaged').catch(() => null);
+  if (source.files.length === 0) return known ?? { ...source, boundPaths: [] };
+  const boundPaths =
+    containers.length > 0 ? containers.flatMap(({ spec }) => boundPathsOf(spec)) : (known?.boundPaths ?? []);
+  await remember(file, { ...source, boundPaths });
+  return { ...source, boundPaths };
 }
 
 /** Ignores failures: a full disk is no reason to skip a backup. */
@@ -145,8 +142,8 @@ async function imagesOf(
 class FileReader {
   readonly files: SavedFile[] = [];
   readonly notes: string[] = [];
+  readonly tried = new Set<string>();
   readonly #deps: MakingDeps;
-  readonly #tried = new Set<string>();
   #leftBytes = MAX_BYTES;
 
   constructor(deps: MakingDeps) {
@@ -156,7 +153,7 @@ class FileReader {
   async readProject(
     ctx: Ctx,
     { directory, envFiles, files }: ComposeSource,
-    { containers }: ProjectObjects,
+    boundPaths: readonly string[],
   ): Promise<void> {
     if (files.length === 0) return;
     const others = envFiles.length > 0 ? [...envFiles] : [path.resolve('/', directory, '.env')];
@@ -170,13 +167,13 @@ class FileReader {
       composeFiles = references.flatMap((one) => one.composeFiles);
     }
     // Such as the configuration of a web server.
-    const bound = containers.flatMap(({ spec }) => boundPathsOf(spec));
-    await this.#read(ctx, [...others, ...bound.filter((file) => file.startsWith(`${directory}/`))]);
+    const bound = boundPaths.filter((file) => file.startsWith(`${directory}/`));
+    await this.#read(ctx, [...others, ...bound]);
   }
 
   async #read(ctx: Ctx, paths: readonly string[]): Promise<readonly SavedFile[]> {
-    const fresh = [...new Set(paths)].filter((file) => !this.#tried.has(file));
-    for (const file of fresh) this.#tried.add(file);
+    const fresh = [...new Set(paths)].filter((file) => !this.tried.has(file));
+    for (const file of fresh) this.tried.add(file);
     const { files, tooLarge } = await readHostFiles(ctx, this.#deps.jobs, fresh, this.#leftBytes);
     for (const { copy } of files) this.#leftBytes -= Buffer.byteLength(copy?.base64 ?? '', 'base64');
     this.files.push(...files);

@@ -2,24 +2,38 @@
  * Decides which scheduled backups are due and which have expired, from what a repository has. Pure functions.
  *
  * INVARIANTS
- * - Only scheduled backups that the volume itself has made expire, and those of a project's files with the last volume of their run.
- *   The volume from which it was restored may still be in use in another cluster.
- * - One hour, day, week or month takes one place, however often it was backed up.
- * - Their sequence says which are the oldest, never their time (lib/time-schedule.ts).
+ * - A volume removes only the scheduled backups that it has made itself. The volume from which it was restored may still be in use in
+ *   another cluster.
+ * - Each hour, day, week or month counts once, however often it was backed up.
+ * - The sequence numbers of a volume's backups say which are the oldest, never their times (lib/time-schedule.ts).
+ * - A backup of a failed run never makes a complete one expire.
+ * - The backups around a sharp drop in size stay until the user releases them (lib/sharp-drops.ts).
+ * - The files of a project stay while their run has a backup of a volume, and until a later backup has replaced them.
  */
+import { copiesKeptForDrops, type Decline, sharpDrops } from '../../lib/sharp-drops.js';
 import { duePeriods, expiredCopies, periodNumber, periods, type Schedule } from '../../lib/time-schedule.js';
 import type { VolumeRecord } from '../../state/records.js';
 import { lineageOf } from '../../volumes/records/backup-plan.js';
-import type { Backup, BackupIdentity } from '../format.js';
+import { type Backup, type BackupIdentity, hasFiles } from '../format.js';
 
 /** A volume with its schedule. */
 export interface ScheduledVolume {
   readonly volume: VolumeRecord;
   readonly schedule: Schedule;
+  /** The user has released the sharp drops before the backup with this sequence number. */
+  readonly releasedUpTo: number;
 }
 
-/** The place of a new backup in its series. */
-export type SeriesPlace = Pick<BackupIdentity, 'periods' | 'sequence' | 'due'>;
+/** The run that has just succeeded. */
+export interface FinishedRun {
+  /** Its tag `run`. */
+  readonly id: string;
+  /** True for a backup of an interrupted attempt, which this run has made again. */
+  readonly hasReplaced: (backup: Backup) => boolean;
+}
+
+/** The place of a new backup in its series. `project` is that of the last one, which counts while no container names another. */
+export type SeriesPlace = Pick<BackupIdentity, 'periods' | 'sequence' | 'due' | 'project'>;
 
 interface SeriesBackup extends Backup {
   readonly createdAt: string;
@@ -39,56 +53,120 @@ export function dueBackup(
   const runsWithFiles = new Set(all.filter(({ type }) => type === 'project').map(({ run }) => run));
   const finished = series
     .filter(({ project, run }) => !needsFiles || !project || runsWithFiles.has(run))
-    .filter((backup) => !isOfFailedRun(backup, volume));
+    .filter((backup) => !isAfterLastSuccess(backup, volume));
   const due = duePeriods(schedule, finished, now);
-  const sequence = (series.at(-1)?.sequence ?? 0) + 1;
-  return due.length === 0 ? null : { periods: due, sequence, due: now.toISOString() };
+  if (due.length === 0) return null;
+  const last = series.at(-1);
+  return {
+    periods: due,
+    sequence: (last?.sequence ?? 0) + 1,
+    due: now.toISOString(),
+    project: last?.project,
+  };
 }
 
 /** A run can save a volume and still fail, for example without its dump. Its retry must make a new backup. */
-function isOfFailedRun({ id, time }: Backup, { backups }: VolumeRecord): boolean {
+function isAfterLastSuccess({ id, time }: Backup, { backups }: VolumeRecord): boolean {
   if (backups?.failure === undefined) return false;
   const { last } = backups;
   return last === undefined || (id !== last.id && Date.parse(time) > Date.parse(last.at));
 }
 
 /**
- * Returns the backups to remove.
- * @param isReplaced true for a backup of an interrupted attempt, which must not take the place of an older one
+ * Returns the backups to remove after a run of these volumes.
+ * @param all the complete backups in the repository, the oldest first
  */
 export function expiredBackups(
   all: readonly Backup[],
   volumes: readonly ScheduledVolume[],
-  isReplaced: (backup: Backup) => boolean,
+  run: FinishedRun,
 ): Backup[] {
-  const expired = volumes.flatMap(({ schedule, volume }) => {
-    const series = seriesOf(all, volume);
-    const counted = withoutRepeats(series.filter((one) => !isReplaced(one)));
-    const repeated = counted.filter((one) => one.periods?.length === 0);
-    return [...series.filter(isReplaced), ...repeated, ...expiredCopies(schedule, counted)];
-  });
-  const ids = new Set(expired.map(({ id }) => id));
-  const endedRuns = new Set(expired.map(({ run }) => run));
-  for (const { id, run, type } of all) if (type === 'volume' && !ids.has(id)) endedRuns.delete(run);
-  return all.filter(({ id, run }) => ids.has(id) || endedRuns.has(run));
+  const ofVolumes = volumes.flatMap((scheduled) => expiredOfVolume(all, scheduled, run));
+  const ofProjects = expiredProjectFiles(all, volumes, ofVolumes, run);
+  const ids = new Set([...ofVolumes, ...ofProjects].map(({ id }) => id));
+  return all.filter(({ id }) => ids.has(id));
 }
 
-/** Takes from each backup the periods for which a later one stands, such as the retry of a run that has failed halfway. */
-function withoutRepeats(series: readonly SeriesBackup[]): SeriesBackup[] {
-  const placeOf = ({ createdAt }: SeriesBackup, name: string) => {
+/** Returns the sharp drops for which backups of the volume stay, the oldest first. */
+export function dropsOf(all: readonly Backup[], scheduled: ScheduledVolume): Decline<Backup>[] {
+  return sharpDrops(unreleased(seriesOf(all, scheduled.volume), scheduled), dataBytesOf);
+}
+
+function expiredOfVolume(all: readonly Backup[], scheduled: ScheduledVolume, run: FinishedRun): Backup[] {
+  const series = seriesOf(all, scheduled.volume);
+  const counted = series.filter((one) => !run.hasReplaced(one));
+  const complete = counted.filter(({ isOfFailedRun }) => isOfFailedRun !== true);
+  const expired = [
+    ...series.filter((one) => run.hasReplaced(one)),
+    ...surplusOf(scheduled.schedule, complete),
+    ...surplusOf(scheduled.schedule, counted).filter(({ isOfFailedRun }) => isOfFailedRun === true),
+  ];
+  const kept = copiesKeptForDrops(unreleased(series, scheduled), dataBytesOf);
+  const keptIds = new Set(Array.from(kept, ({ id }) => id));
+  return expired.filter(({ id }) => !keptIds.has(id));
+}
+
+/** Returns the backups beyond the numbers of the schedule, and those that a later one of the same hour, day... has replaced. */
+function surplusOf(schedule: Schedule, series: readonly SeriesBackup[]): SeriesBackup[] {
+  const counted = withoutRepeatedPeriods(series);
+  return [...counted.filter((one) => one.periods?.length === 0), ...expiredCopies(schedule, counted)];
+}
+
+/** If two backups count for the same day, only the later one keeps `daily` in its periods. The same goes for the other periods. */
+function withoutRepeatedPeriods(series: readonly SeriesBackup[]): SeriesBackup[] {
+  const keyOf = ({ createdAt }: SeriesBackup, name: string) => {
     const period = periods.find((one) => one === name);
     return `${name} ${period ? String(periodNumber(period, new Date(createdAt))) : createdAt}`;
   };
   const newest = new Map(
-    series.flatMap((one) => one.periods?.map((name) => [placeOf(one, name), one] as const) ?? []),
+    series.flatMap((one) => one.periods?.map((name) => [keyOf(one, name), one] as const) ?? []),
   );
   return series.map((one) => ({
     ...one,
-    periods: one.periods?.filter((name) => newest.get(placeOf(one, name)) === one),
+    periods: one.periods?.filter((name) => newest.get(keyOf(one, name)) === one),
   }));
 }
 
-/** The oldest comes first. Their periods go by `due`, because the host that uploads may have another clock. */
+/**
+ * Returns the backups of projects' files that are no longer needed. A run has no such backup after `compose down`, and one with fewer
+ * files while containers are missing. Neither replaces the older ones.
+ */
+function expiredProjectFiles(
+  all: readonly Backup[],
+  volumes: readonly ScheduledVolume[],
+  expired: readonly Backup[],
+  run: FinishedRun,
+): Backup[] {
+  const expiredIds = new Set(expired.map(({ id }) => id));
+  const staying = all.filter(({ id, type }) => type === 'volume' && !expiredIds.has(id));
+  const runsInUse = new Set(staying.map((one) => one.run));
+  const isOwn = (files: Backup) =>
+    volumes.some(({ volume }) => volume.id === files.source) || expired.some((one) => one.run === files.run);
+  const ofProjects = all.filter(({ kind, type }) => type === 'project' && kind === 'schedule');
+  const newest = ofProjects.find((files) => files.run === run.id);
+  const own = ofProjects.filter((files) => files !== newest && isOwn(files));
+  return own.filter((files, index) => {
+    if (runsInUse.has(files.run)) return false;
+    if (!hasFiles(files)) return true;
+    if (newest?.name !== files.name) return false;
+    return [...own.slice(index + 1), newest].some((later) => replaces(later, files));
+  });
+}
+
+function replaces(later: Backup, earlier: Backup): boolean {
+  const hasDropped = sharpDrops([earlier, later], dataBytesOf).length > 0;
+  return later.name === earlier.name && later.fileCount >= earlier.fileCount && !hasDropped;
+}
+
+function unreleased(series: readonly SeriesBackup[], { releasedUpTo }: ScheduledVolume): SeriesBackup[] {
+  return series.filter(({ sequence = 0 }) => sequence >= releasedUpTo);
+}
+
+function dataBytesOf(backup: Backup): number {
+  return hasFiles(backup) ? backup.sizeBytes : 0;
+}
+
+/** Returns the scheduled backups of a volume, the oldest first. `due` dates them, because the host that uploads may have another clock. */
 function seriesOf(all: readonly Backup[], volume: VolumeRecord): SeriesBackup[] {
   const isOwn = ({ kind, lineage, source, type }: Backup) =>
     type === 'volume' && kind === 'schedule' && source === volume.id && lineage === lineageOf(volume);

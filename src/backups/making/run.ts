@@ -27,6 +27,7 @@ import { prepareContainers, resumeContainers, usingHostShape, usingHostsOf } fro
 import { type ReadProject, readProject } from './projects.js';
 import type { SeriesPlace } from './retention.js';
 import { filesOfProject, findDockerFacts, uploadCopy } from './upload.js';
+import { rejectVanishedFiles } from './vanished-files.js';
 
 /** Checks `BackupParameters`. */
 export const backupParameters = z.object({
@@ -36,6 +37,8 @@ export const backupParameters = z.object({
   project: z.string().optional(),
   /** It fails if writers are expected to wait for longer. */
   maxHoldMs: z.number().optional(),
+  /** The project may lack files that its last backup has. */
+  allowsMissingFiles: z.boolean().optional(),
   /** When a schedule has found the backup to be due. */
   dueAt: z.string().optional(),
 });
@@ -188,7 +191,12 @@ export class BackupRun {
   /** A file that cannot be read must not leave the volumes without a backup. */
   async #readProject(ctx: Ctx, project: string): Promise<ReadProject | null> {
     try {
-      return await readProject(ctx, this.#deps, project);
+      const { allowsMissingFiles = false, repository: name } = this.#operation.parameters;
+      const read = await readProject(ctx, this.#deps, project);
+      if (allowsMissingFiles) return read;
+      const repository = await this.#deps.repositories.get(ctx, name);
+      await this.note(ctx, await rejectVanishedFiles(ctx, this.#deps, repository, read));
+      return read;
     } catch (reason) {
       ctx.signal.throwIfAborted();
       if (hasCode(reason, ...TEMPORARY) && this.#saved.runs < MOST_RUNS) throw reason;
@@ -258,7 +266,9 @@ export class BackupRun {
     const { parameters } = this.#operation;
     try {
       const docker = await findDockerFacts(ctx, this.#deps, volume);
-      const project = [parameters.project ?? docker.labels[PROJECT_LABEL] ?? ''].find(isProjectName);
+      const project = [parameters.project ?? docker.labels[PROJECT_LABEL] ?? place?.project ?? ''].find(
+        isProjectName,
+      );
       const identity = {
         type: 'volume',
         name,
@@ -266,8 +276,9 @@ export class BackupRun {
         source: volume.id,
         run: this.id,
         kind: this.#kind,
-        project,
         ...place,
+        project,
+        ...(this.#saved.flaws.length > 0 && { isOfFailedRun: true as const }),
       } as const;
       const upload = { ...copy, repository: parameters.repository, identity, docker };
       await this.#save(ctx, { openUpload: { run: this.id, volume: name } });
@@ -287,9 +298,9 @@ export class BackupRun {
   async #uploadProject(ctx: Ctx, { description }: ReadProject, uploaded: readonly Backup[]): Promise<void> {
     const { repositories, restic } = this.#deps;
     const { name } = description;
-    const lineage = uploaded[0]?.lineage ?? '';
+    const { lineage = '', source } = uploaded[0] ?? {};
     await restic.backup(ctx, await repositories.get(ctx, this.#operation.parameters.repository), {
-      identity: { type: 'project', name, lineage, run: this.id, kind: this.#kind, project: name },
+      identity: { type: 'project', name, lineage, source, run: this.id, kind: this.#kind, project: name },
       files: filesOfProject({ ...description, volumes: uploaded.map((backup) => backup.name) }),
     });
   }

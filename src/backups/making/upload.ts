@@ -10,6 +10,7 @@ import type { PlacedCopy } from '../../snapshots/private-snapshots.js';
 import { type AttemptKey, attemptKey } from '../../snapshots/routes.js';
 import type { VolumeRecord } from '../../state/records.js';
 import { formatOptions } from '../../volume-options/options.js';
+import { backupPlanOf, schedulesOf } from '../../volumes/records/backup-plan.js';
 import { isUnavailable } from '../../volumes/records/liveness.js';
 import { controllerOf, optionsOf, replicaOf } from '../../volumes/records/volume.js';
 import {
@@ -142,6 +143,8 @@ async function uploadHere(
       options: formatOptions(optionsOf(volume)),
       ...docker,
       allocatedBytes: (await deps.store.allocatedBytes(replicaOf(volume))) ?? undefined,
+      schedules: schedulesOf(backupPlanOf(volume, deps.records.backupDefault())),
+      notifications: (await deps.notifications.list(ctx)).map(({ kind }) => kind),
     };
     const image = { file, fs, sectorBytes, isFormatted: formatted, owner: { uid, gid, mode } };
     return deps.restic.backup(ctx, repository, {

@@ -128,6 +128,12 @@ export class RepositoryService {
     await this.#write(ctx, 'destroy', repository, unchanged(keys.repository(name), entry));
   }
 
+  /** Returns the first 8 digits of the ID of each backup that does not expire because its volume has shrunk. */
+  keptBackups(): Set<string> {
+    const drops = this.#deps.records.volumes().flatMap(({ backups }) => backups?.drops ?? []);
+    return new Set(drops.flatMap(({ kept }) => kept));
+  }
+
   /** Returns the ID of the repository at the URL, or null if there is none. */
   async #find(ctx: Ctx, access: RepositoryAccess): Promise<string | null> {
     try {
@@ -211,7 +217,16 @@ async function forgetBackupsIn(
   for (const volume of records.volumes().filter(({ backups }) => backups?.last?.repository === name))
     await records.change(ctx, volume, (now) =>
       now.backups?.last?.repository === name
-        ? { ...now, backups: { ...now.backups, last: undefined, verifiedAt: undefined } }
+        ? {
+            ...now,
+            backups: {
+              ...now.backups,
+              last: undefined,
+              verifiedAt: undefined,
+              damage: undefined,
+              drops: undefined,
+            },
+          }
         : now,
     );
 }

@@ -2,7 +2,7 @@
 import { AppError } from '../../errors.js';
 import { formatSize } from '../../lib/size.js';
 import { few, nearest, quote } from '../../lib/text.js';
-import type { Backup } from '../format.js';
+import { type Backup, hasFiles } from '../format.js';
 import type { RestoreWish } from './restore-requests.js';
 
 /** What the user wants back. */
@@ -223,7 +223,8 @@ function describeDoubt(name: string, backups: readonly Backup[]): string {
 
 /** Prefers the files that were saved with the data: newer ones may name a version of the application that does not fit it. */
 function filesFor(volumes: readonly Backup[], backups: readonly Backup[]): Backup | undefined {
-  return backups.findLast((files) => volumes.some((one) => isSameRun(one, files))) ?? backups.at(-1);
+  const usable = backups.some(hasFiles) ? backups.filter(hasFiles) : backups;
+  return usable.findLast((files) => volumes.some((one) => isSameRun(one, files))) ?? usable.at(-1);
 }
 
 function describeMixedRuns(volumes: readonly Backup[]): string[] {

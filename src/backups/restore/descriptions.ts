@@ -73,6 +73,7 @@ export interface Destination {
   /** What the user has chosen. */
   readonly node: string | undefined;
   readonly pool: string | undefined;
+  readonly size?: string | undefined;
   /** The pools of the host that will store it. */
   readonly hasPool: (pool: string) => boolean;
   /** The repositories that this cluster has, and the one that has the backup. */
@@ -107,6 +108,7 @@ export function recreationOf(backup: Backup, description: VolumeDescription, to:
   const repositoryOption = volumeOptions.backupRepository.name;
   if (repositoryOption in description.options) options[repositoryOption] ??= to.repository;
   if (to.pool !== undefined) options['pool'] = to.pool;
+  if (to.size !== undefined) options['size'] = to.size;
   // Compose and `volume prune` must not take a copy for the original.
   const isCopy = to.name !== backup.name;
   const labels = Object.entries(description.labels).filter(

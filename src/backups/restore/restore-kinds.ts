@@ -6,6 +6,7 @@ import { VOLUME_ID } from '../../dataplane/volume-id.js';
 import { AppError } from '../../errors.js';
 import { failPoint } from '../../lib/fail-points.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
+import { formatSize } from '../../lib/size.js';
 import { plain } from '../../lib/text.js';
 import type { OperationKind, RunningOperation } from '../../operations/operation.js';
 import {
@@ -18,7 +19,7 @@ import { rejectUnlessRoom, type RoomDeps } from '../../snapshots/filling/space.j
 import type { OperationRecord } from '../../state/records.js';
 import { backupShape, DATA_PATH } from '../format.js';
 import type { Repositories } from '../repositories/repositories.js';
-import { type Restic, twiceIfDamaged } from '../restic/restic.js';
+import { NoRoomError, type Restic, twiceIfDamaged } from '../restic/restic.js';
 import type { BackupReports } from '../watch/backup-reports.js';
 
 /** What these operations work with. */
@@ -37,6 +38,8 @@ export const restoreSourceShape = z.object({
   paths: z.array(z.string()).readonly(),
   /** About what the files will take in the pool. Missing: unknown. */
   neededBytes: z.number().optional(),
+  /** The values of `backup` and `backup-verify` at the time of the backup. */
+  schedules: z.record(z.string(), z.string()).optional(),
   /** A host runs one job at a time for each value: `--all` must not start a hundred at once. */
   queue: z.string(),
 });
@@ -48,6 +51,12 @@ export interface Extraction {
   readonly directory: string;
   readonly source: RestoreSource;
 }
+
+const MIB = 2 ** 20;
+/** This and the next two are about what a file system needs beyond the content of its files. */
+const BLOCK_BYTES = 4096;
+const FILE_SYSTEM_FACTOR = 1.15;
+const JOURNAL_BYTES = 128 * MIB;
 
 const withSource = z.object({ source: restoreSourceShape });
 
@@ -72,7 +81,9 @@ export function restoreKind(deps: RestoreKindDeps): FillingKind<RestoreSource> {
           await checkRoom(ctx, deps, operation);
           if (source.paths.length === 0) await empty(ctx, deps, operation, directory);
           await failPoint('before restore downloads');
-          await download(ctx, deps, operation, directory);
+          await download(ctx, deps, operation, directory).catch(async (reason: unknown) => {
+            throw reason instanceof NoRoomError ? await explainNoRoom(ctx, deps, operation) : reason;
+          });
         }),
       );
     },
@@ -106,6 +117,33 @@ function checkRoom(ctx: Ctx, deps: RoomDeps, { parameters }: RunningFilling<Rest
     ? 'choose another place with --pool or --node'
     : 'choose another place with --as and --pool or --node, or a directory with --to';
   return rejectUnlessRoom(ctx, deps, [{ name: volume, bytes: source.neededBytes ?? 0 }], otherwise);
+}
+
+/** Names a size that has room for the files even without holes. */
+async function explainNoRoom(
+  ctx: Ctx,
+  { records }: RestoreKindDeps,
+  { parameters: { source, target, volume: name } }: RunningFilling<RestoreSource>,
+): Promise<AppError> {
+  const { wantedBytes } = (await records.fetch(ctx, name)) ?? { wantedBytes: 0 };
+  const filesBytes = source.backup.sizeBytes + source.backup.fileCount * BLOCK_BYTES;
+  // The other files of the volume stay if only some paths are restored.
+  const keptBytes = source.paths.length > 0 && !target.isNew ? wantedBytes : 0;
+  const neededMib = Math.ceil((keptBytes + filesBytes * FILE_SYSTEM_FACTOR + JOURNAL_BYTES) / MIB);
+  const has = `volume ${name} has ${formatSize(wantedBytes)}`;
+  if (neededMib * MIB <= wantedBytes)
+    return new AppError(
+      'no_space',
+      `${has}, but no room for the files of the backup: free space in its pool ("docker openebs pool ls")`,
+    );
+  const size = `${String(neededMib)}M`;
+  const remedy = target.isNew
+    ? `restore it with "docker openebs backup restore ${source.backup.name} --size ${size}" and your other options`
+    : `run "docker openebs volume resize ${name} ${size}", and repeat the command`;
+  return new AppError(
+    'no_space',
+    `${has}, and no room for the files of the backup, which need up to ${size}: check that its pool has space, then ${remedy}`,
+  );
 }
 
 /**
@@ -160,5 +198,6 @@ async function adoptSeries(
   if (volume === null || !continuesSeries(name, source)) return;
   const { id, lineage, time } = source.backup;
   await records.change(ctx, volume, (now) => ({ ...now, lineage }));
-  await reports.restored(ctx, { volume, backup: { id, repository: source.repository, at: time } });
+  const backup = { id, repository: source.repository, at: time };
+  await reports.restored(ctx, { volume, backup, formerSchedules: source.schedules });
 }

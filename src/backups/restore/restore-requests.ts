@@ -23,6 +23,8 @@ export const restoreWishShape = z.strictObject({
   /** The host and the pool of new volumes. */
   node: z.string().optional(),
   pool: z.string().optional(),
+  /** The size of a new volume, as for the option `size`. By default, the former one. */
+  size: z.string().optional(),
   /** Stops the containers that use the volume, and starts them again afterwards. */
   restart: z.boolean(),
 });

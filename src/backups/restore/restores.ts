@@ -4,6 +4,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { z } from 'zod';
 import { type Ctx, withDeadline } from '../../context.js';
 import { AppError, hasCode } from '../../errors.js';
+import { notificationKinds } from '../../lib/notification-kinds.js';
 import { formatSize, parseSize } from '../../lib/size.js';
 import { few, quote } from '../../lib/text.js';
 import type { OperationKind } from '../../operations/operation.js';
@@ -12,7 +13,7 @@ import { hasName } from '../../scheduler/built-in.js';
 import type { FillingKind } from '../../snapshots/filling/filling-kind.js';
 import type { OperationRecord, VolumeRecord } from '../../state/records.js';
 import type { VolumeDeps } from '../../volumes/deps.js';
-import { lineageOf } from '../../volumes/records/backup-plan.js';
+import { lineageOf, lostSchedulesOf, parseSchedules } from '../../volumes/records/backup-plan.js';
 import { isShared, parseVolumeName, replicaOf, storingNode } from '../../volumes/records/volume.js';
 import type { VolumeService } from '../../volumes/service/volume-service.js';
 import { queryHostPools } from '../../volumes/space/pool-query.js';
@@ -20,6 +21,7 @@ import { takenNameError } from '../../volumes/volume-errors.js';
 import type { Backup, VolumeDescription } from '../format.js';
 import type { Repositories } from '../repositories/repositories.js';
 import type { Repository, Restic } from '../restic/restic.js';
+import type { Notifications } from '../watch/notifications.js';
 import { chooseBackups, newerBackups, subjectOf, wantsAll } from './choice.js';
 import { type OpenBackup, readProjectBackup, readVolumeDescription, recreationOf } from './descriptions.js';
 import {
@@ -45,6 +47,7 @@ export interface RestoreDeps extends RestoreKindDeps, Pick<VolumeDeps, 'isShared
   readonly operations: Pick<Operations, 'begin' | 'list'>;
   readonly restic: Pick<Restic, 'list' | 'listFiles' | 'readFile' | 'restore'>;
   readonly repositories: Repositories;
+  readonly notifications: Pick<Notifications, 'noteFormer'>;
   readonly service: Pick<VolumeService, 'get'>;
 }
 
@@ -135,29 +138,66 @@ export class Restores implements RestoreRequests {
     const reading = readVolumeDescription(ctx, { restic, repository, backup });
     if (action === 'replace') {
       // An existing volume can do without a description.
-      const sized = withNeededBytes(source, await reading.catch(() => undefined));
+      const description = await reading.catch(() => undefined);
       const request = {
         volume: target,
-        source: sized,
+        source: withDescription(source, description),
         target: { isNew: false, restart: wish.restart },
       } as const;
-      return { operation: (await this.#restore.begin(ctx, request)).id, notes: [] };
+      const { id } = await this.#restore.begin(ctx, request);
+      return { operation: id, notes: await this.#noteLostSettings(ctx, planned, source, description) };
     }
     const description = await reading;
     const { notes, ...creation } = recreationOf(backup, description, {
       name: target,
       node: wish.node,
       pool: wish.pool,
+      size: wish.size,
       hasPool: await this.#poolCheckOf(ctx, wish.node ?? node),
       repositories: (await repositories.list(ctx)).map(({ name }) => name),
       repository: repository.name,
     });
     const { id } = await this.#restore.begin(ctx, {
       volume: target,
-      source: withNeededBytes(source, description),
+      source: withDescription(source, description),
       target: { isNew: true, ...creation },
     });
-    return { operation: id, notes };
+    const lost = await this.#noteLostSettings(ctx, planned, source, description);
+    return { operation: id, notes: [...notes, ...lost] };
+  }
+
+  /** Says which settings of the former cluster this one lacks. It sets none of them: they would apply to other volumes, too. */
+  async #noteLostSettings(
+    ctx: Ctx,
+    { action, backup, target }: PlannedRestore,
+    { paths, repository }: RestoreSource,
+    description: VolumeDescription | undefined,
+  ): Promise<string[]> {
+    const { notifications, records, repositories } = this.#deps;
+    const volume = action === 'replace' ? records.readableVolume(target) : null;
+    const isBackupOfThisVolume = volume !== null && volume.id === backup.source;
+    if (description === undefined || target !== backup.name || paths.length > 0 || isBackupOfThisVolume)
+      return [];
+    const own = volume ?? {
+      backupSchedule: description.options['backup'] ?? '',
+      backupVerification: description.options['backup-verify'] ?? '',
+    };
+    const defaults = records.backupDefault();
+    const lost = lostSchedulesOf(parseSchedules(description.schedules), own, defaults);
+    const notes: string[] = [];
+    if (lost.length > 0) {
+      const { name } = await repositories.get(ctx, defaults?.backupRepository);
+      const options = [...lost, ...(name === repository ? [] : [`backup-repo=${repository}`])].join(' ');
+      notes.push(
+        `restored volumes have lost their schedule. To set it again: docker openebs backup default ${options}`,
+      );
+    }
+    for (const kind of notificationKinds.filter((one) => description.notifications?.includes(one)))
+      if (await notifications.noteFormer(ctx, kind))
+        notes.push(
+          `the backups were reported to ${kind}, whose URL is in no backup. To set it again: docker openebs backup notify set ${kind}`,
+        );
+    return notes;
   }
 
   async readProject(ctx: Ctx, repository: string, backup: Backup): Promise<ProjectBackup> {
@@ -293,6 +333,10 @@ export class Restores implements RestoreRequests {
       const text = `volume ${name} exists, and a restore does not move it: leave --node and --pool out, or add --as`;
       throw new AppError('invalid_argument', text);
     }
+    if (wish.size !== undefined) {
+      const text = `volume ${name} exists: leave --size out, and first run "docker openebs volume resize ${name} SIZE"`;
+      throw new AppError('invalid_argument', text);
+    }
     await this.#deps.users.check(ctx, [volume], wish.restart).catch((cause: unknown) => {
       if (wish.project === undefined || !hasCode(cause, 'in_use')) throw cause;
       const text = `containers use volume ${name}: stop them first, for example with "docker compose -p ${wish.project} down"`;
@@ -327,10 +371,12 @@ export class Restores implements RestoreRequests {
 }
 
 /** The size of a backup includes holes, and what its volume took includes deleted files. So the smaller one is nearer to the truth. */
-function withNeededBytes(source: RestoreSource, description: VolumeDescription | undefined): RestoreSource {
-  const allocatedBytes = description?.allocatedBytes;
-  if (allocatedBytes === undefined || source.paths.length > 0) return source;
-  return { ...source, neededBytes: Math.min(source.backup.sizeBytes, allocatedBytes) };
+function withDescription(source: RestoreSource, description: VolumeDescription | undefined): RestoreSource {
+  if (description === undefined || source.paths.length > 0) return source;
+  const { allocatedBytes } = description;
+  const neededBytes =
+    allocatedBytes === undefined ? undefined : Math.min(source.backup.sizeBytes, allocatedBytes);
+  return { ...source, neededBytes, schedules: parseSchedules(description.schedules) };
 }
 
 function isBeingCreated({ filling }: VolumeRecord): boolean {

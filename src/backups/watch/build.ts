@@ -2,6 +2,8 @@
 import type { Operations } from '../../operations/operations.js';
 import type { State } from '../../state/state.js';
 import type { VolumeDeps } from '../../volumes/deps.js';
+import { Integrity } from '../repositories/integrity.js';
+import type { Restic } from '../restic/restic.js';
 import { Notifications } from './notifications.js';
 import { Reports, type ReportsDeps } from './reports.js';
 import { VerificationSchedules } from './verification-schedules.js';
@@ -10,6 +12,7 @@ import { type VerificationDeps, Verifications } from './verification.js';
 /** What these parts need from the rest of the plugin. */
 export interface WatchParts
   extends Omit<VerificationDeps, 'reports'>, Pick<VolumeDeps, 'duplicate'>, Pick<ReportsDeps, 'events'> {
+  readonly restic: Restic;
   readonly state: State;
   readonly operations: Operations;
 }
@@ -18,6 +21,7 @@ export interface WatchParts
 export interface BackupWatch {
   readonly notifications: Notifications;
   readonly reports: Reports;
+  readonly integrity: Integrity;
   readonly verifications: Verifications;
   readonly schedules: VerificationSchedules;
 }
@@ -28,5 +32,6 @@ export function buildBackupWatch(parts: WatchParts): BackupWatch {
   const reports = new Reports({ ...parts, notifications });
   const verifications = new Verifications({ ...parts, reports });
   const schedules = new VerificationSchedules({ ...parts, reports, verifications });
-  return { notifications, reports, verifications, schedules };
+  const integrity = new Integrity({ ...parts, reports });
+  return { notifications, reports, integrity, verifications, schedules };
 }

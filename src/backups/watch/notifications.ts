@@ -19,8 +19,8 @@ export interface NotificationRequest {
 /** A notification without its secret. */
 export interface NotificationView {
   readonly kind: NotificationKind;
-  /** The host of its URL. */
-  readonly server: string;
+  /** The host of its URL. Missing if a restore has found that the former cluster had one. */
+  readonly server?: string;
   readonly isForFailuresOnly: boolean;
   /** When and why the last call has failed; missing if it has not. */
   readonly failure?: NotificationRecord['failure'];
@@ -55,6 +55,14 @@ export class Notifications {
     await this.#state.transact(ctx, { if: [], then: [{ put: keys.notification(kind), value }] });
   }
 
+  /** Records that a former cluster had a URL of this kind, unless this one has one. Returns true if the URL is missing. */
+  async noteFormer(ctx: Ctx, kind: NotificationKind): Promise<boolean> {
+    const key = keys.notification(kind);
+    const value = records.notification.encode({ schema: 1, kind, isForFailuresOnly: false });
+    await this.#state.transact(ctx, { if: [unchanged(key, null)], then: [{ put: key, value }] });
+    return (await this.list(ctx)).some((one) => one.kind === kind && one.server === undefined);
+  }
+
   /** @throws `not_found` */
   async remove(ctx: Ctx, kind: string): Promise<void> {
     const key = keys.notification(kind);
@@ -69,7 +77,8 @@ export class Notifications {
   async list(ctx: Ctx): Promise<NotificationView[]> {
     const { entries } = await this.#state.range(ctx, keys.notifications);
     return records.notification.decodeAll(entries).map(({ kind, secretUrl, isForFailuresOnly, failure }) => {
-      return { kind, server: new URL(secretUrl).host, isForFailuresOnly, failure };
+      const server = secretUrl === undefined ? {} : { server: new URL(secretUrl).host };
+      return { kind, ...server, isForFailuresOnly, failure };
     });
   }
 
@@ -81,10 +90,11 @@ export class Notifications {
 
   async #sendTo(ctx: Ctx, entry: Entry, notice: Notice): Promise<void> {
     const notification = records.notification.decodeOrNull(entry);
-    if (notification === null || (notification.isForFailuresOnly && notice.outcome !== 'failure')) return;
+    if (notification?.secretUrl === undefined) return;
+    if (notification.isForFailuresOnly && notice.outcome !== 'failure') return;
     let failure: NotificationRecord['failure'];
     try {
-      await this.#callWithRetries(ctx, notification, notice);
+      await this.#callWithRetries(ctx, notification.kind, new URL(notification.secretUrl), notice);
     } catch (reason) {
       ctx.signal.throwIfAborted();
       failure = { at: new Date().toISOString(), reason: AppError.from(reason).message };
@@ -96,8 +106,8 @@ export class Notifications {
     await this.#state.transact(ctx, { if: [unchanged(entry.key, entry)], then: [{ put: entry.key, value }] });
   }
 
-  async #callWithRetries(ctx: Ctx, { kind, secretUrl }: NotificationRecord, notice: Notice): Promise<void> {
-    const call = () => callService(ctx, kind, new URL(secretUrl), notice);
+  async #callWithRetries(ctx: Ctx, kind: NotificationKind, url: URL, notice: Notice): Promise<void> {
+    const call = () => callService(ctx, kind, url, notice);
     for (const pauseMs of this.#retryPausesMs) {
       try {
         await call();

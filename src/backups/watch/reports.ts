@@ -2,10 +2,13 @@
 import type { Ctx } from '../../context.js';
 import type { OwnEvents } from '../../docker/own-events.js';
 import { hasCode } from '../../errors.js';
-import type { BackupSummary } from '../../state/records.js';
-import { backupHealthOfAll } from '../../volumes/records/backup-health.js';
+import type { Decline } from '../../lib/sharp-drops.js';
+import type { BackupSummary, SizeDrop } from '../../state/records.js';
+import { backupHealthOfAll, describeDrop, releasedUpTo } from '../../volumes/records/backup-health.js';
 import type { VolumeKey, VolumeRecords } from '../../volumes/records/volume-records.js';
-import type { BackupReports, FailedRun, VolumeBackup } from './backup-reports.js';
+import type { Backup } from '../format.js';
+import type { Repository } from '../restic/restic.js';
+import type { BackupReports, FailedRun, RestoredVolume, VolumeBackup } from './backup-reports.js';
 import type { Notifications } from './notifications.js';
 
 /** Where the reports go. */
@@ -52,9 +55,47 @@ export class Reports implements BackupReports {
       });
   }
 
-  async restored(ctx: Ctx, { volume, backup }: VolumeBackup): Promise<void> {
+  async repositoryChecked(ctx: Ctx, repository: string, reason: string | null): Promise<void> {
+    const volumes = this.#deps.records.volumes();
+    if (reason === null) {
+      for (const volume of volumes.filter(({ backups }) => backups?.damage?.repository === repository))
+        await this.#change(ctx, volume, (now) => ({ ...now, damage: undefined }));
+      return;
+    }
+    const damage = { ...failureOf(reason), repository };
+    for (const volume of volumes.filter(({ backups }) => backups?.last?.repository === repository))
+      await this.#change(ctx, volume, (now) => ({ ...now, damage }));
+    const attributes = { reason: damage.reason };
+    this.#deps.events.note({ type: 'repository', action: 'damage', actorId: repository, attributes });
+    await this.#announce(ctx, 'failure', `Backups may not be restorable: ${damage.reason}`);
+  }
+
+  async dropsFound(
+    ctx: Ctx,
+    volume: VolumeKey,
+    repository: Pick<Repository, 'id' | 'name'>,
+    found: readonly Decline<Backup>[],
+  ): Promise<void> {
+    const known = this.#deps.records.volumes().find(({ id }) => id === volume.id)?.backups?.drops ?? [];
+    if (known.length + found.length === 0) return;
+    const drops = found.map((drop) => sizeDropOf(drop, repository));
+    // The record comes last: after a crash, a second message is better than none.
+    for (const drop of drops.filter(({ before }) => !known.some((one) => one.before.id === before.id))) {
+      this.#note('keep', volume, { backup: drop.before.id, repository: repository.name });
+      const remedy = '"docker openebs status" says how to restore or release it';
+      await this.#announce(ctx, 'failure', `Volume ${volume.name}: ${describeDrop(drop)}. ${remedy}.`);
+    }
+    await this.#change(ctx, volume, (now) => {
+      const open = drops.filter(({ after }) => after.sequence > releasedUpTo(now, repository.id));
+      return { ...now, drops: open.length > 0 ? open : undefined };
+    });
+  }
+
+  async restored(ctx: Ctx, { volume, backup, formerSchedules }: RestoredVolume): Promise<void> {
     await this.#change(ctx, volume, (now) =>
-      now.last && Date.parse(now.last.at) > Date.parse(backup.at) ? now : { ...now, last: backup },
+      now.last && Date.parse(now.last.at) > Date.parse(backup.at)
+        ? now
+        : { ...now, last: backup, formerSchedules },
     );
     this.#note('restore', volume, { backup: backup.id, repository: backup.repository });
   }
@@ -62,7 +103,12 @@ export class Reports implements BackupReports {
   /** Call it when this backup was restored and compared. */
   async verified(ctx: Ctx, { volume, backup }: VolumeBackup): Promise<void> {
     const verifiedAt = new Date().toISOString();
-    await this.#change(ctx, volume, (now) => ({ ...now, verifiedAt, verifyFailure: undefined }));
+    await this.#change(ctx, volume, (now) => ({
+      ...now,
+      verifiedAt,
+      verifyFailure: undefined,
+      damage: undefined,
+    }));
     this.#note('verify', volume, { backup: backup.id, repository: backup.repository });
     await this.#announce(ctx, 'success', `The verification of the backup of ${volume.name} has succeeded.`);
   }
@@ -95,6 +141,19 @@ export class Reports implements BackupReports {
   #note(action: string, { name }: VolumeKey, attributes: Record<string, string>): void {
     this.#deps.events.note({ type: 'backup', action, actorId: name, attributes });
   }
+}
+
+function sizeDropOf(
+  { after, before, copies }: Decline<Backup>,
+  repository: Pick<Repository, 'id' | 'name'>,
+): SizeDrop {
+  return {
+    before: { id: before.id, repository: repository.name, at: before.time },
+    fromBytes: before.sizeBytes,
+    toBytes: after.sizeBytes,
+    after: { repositoryId: repository.id, sequence: after.sequence ?? 0 },
+    kept: copies.map(({ id }) => id.slice(0, 8)),
+  };
 }
 
 function failureOf(reason: string): NonNullable<BackupSummary['failure']> {

@@ -21,8 +21,9 @@ import { backupPlanOf, lineageOf } from '../../volumes/records/backup-plan.js';
 import type { VolumeRecords } from '../../volumes/records/volume-records.js';
 import { activeReplica, isReachableFrom, replicaOf, storingNode } from '../../volumes/records/volume.js';
 import { type Backup, backupShape, VOLUME_FILE, volumeDescriptionShape } from '../format.js';
+import { throwUnlessIntact } from '../repositories/integrity.js';
 import type { Repositories } from '../repositories/repositories.js';
-import { hasProblem, type Repository, type Restic } from '../restic/restic.js';
+import type { Repository, Restic } from '../restic/restic.js';
 import type { Reports } from './reports.js';
 import { withinHalfOfPool } from './verification-space.js';
 
@@ -144,16 +145,11 @@ export class Verifications {
     }
   }
 
-  /** A repository also looks damaged while old backups are removed. So a second check waits for that, and keeps it away. */
   async #throwUnlessIntact(ctx: Ctx, failure: unknown, { repository, readsAll }: Parameters): Promise<void> {
-    if (!hasProblem(failure, 'damaged')) throw failure;
     const { repositories, restic } = this.#deps;
-    try {
-      await restic.check(ctx, await repositories.get(ctx, repository), { readsData: readsAll, locks: true });
-    } catch (reason) {
-      // A repository that takes no lock must not hide its damage.
-      throw hasProblem(reason, 'full', 'failed', 'unreachable') ? failure : reason;
-    }
+    await throwUnlessIntact(ctx, restic, await repositories.get(ctx, repository), failure, {
+      readsData: readsAll,
+    });
   }
 
   async #restore(ctx: Ctx, verification: Verification): Promise<void> {

@@ -8,6 +8,7 @@ import type {
 } from '../../admin/messages.js';
 import { splitPair } from '../../lib/text.js';
 import { exitCodes, Failure, type Run } from '../command.js';
+import { forEachName } from '../inspect.js';
 import { followOperation } from '../operations.js';
 import { size, table } from '../output/table.js';
 import { confirmSnapshotCost, UNASKED_HOLD_MS, type YesOption } from '../snapshot-cost.js';
@@ -15,6 +16,7 @@ import { confirmSnapshotCost, UNASKED_HOLD_MS, type YesOption } from '../snapsho
 interface CreateOptions extends YesOption {
   readonly project: string | undefined;
   readonly repo: string | undefined;
+  readonly allowMissingFiles: boolean;
 }
 
 const PATH = '/v1/backup-runs';
@@ -30,8 +32,15 @@ export const createBackup: Run<CreateOptions> = async ({ names: [volume], option
   const name = volume ?? options.project;
   if (name === undefined || (volume !== undefined && options.project !== undefined))
     throw new Failure(exitCodes.usage, 'name either a volume, or a project with --project');
+  if (volume !== undefined && options.allowMissingFiles)
+    throw new Failure(exitCodes.usage, '--allow-missing-files works only with --project');
   const type = volume === undefined ? 'project' : 'volume';
-  const request: NewBackupRequest = { type, name, repository: options.repo };
+  const request: NewBackupRequest = {
+    type,
+    name,
+    repository: options.repo,
+    allowsMissingFiles: options.allowMissingFiles,
+  };
   const { cost } = await admin.post<BackupCostMessage>(`${PATH}/cost`, request, BEGIN_TIMEOUT_MS);
   const maxHoldMs = cost
     ? await confirmSnapshotCost(context, `${type} ${name}`, cost, options)
@@ -55,6 +64,12 @@ export const createBackup: Run<CreateOptions> = async ({ names: [volume], option
     notes: result.notes,
   };
 };
+
+/** Runs `backup release`. */
+export const releaseBackups: Run<{ readonly always: boolean }> = ({ names, options }, { admin }) =>
+  forEachName(names, 'released', (volume) =>
+    admin.post(`${PATH}/release`, { volume, isForGood: options.always }),
+  );
 
 /** Runs `backup default`. */
 export const backupDefault: Run = async ({ names }, { admin }) => {

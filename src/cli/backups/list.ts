@@ -34,8 +34,9 @@ function shortId({ id }: BackupMessage): string {
 }
 
 function row(backup: BackupMessage): readonly string[] {
-  const { addedBytes, kind, name, project = '-', repository, sizeBytes, time, type } = backup;
+  const { addedBytes, isKept, kind, name, project = '-', repository, sizeBytes, time, type } = backup;
   const content = type === 'volume' ? name : '(project files)';
   const toSecond = time.replace(/\.\d+Z$/, 'Z');
-  return [shortId(backup), content, project, toSecond, kind, size(sizeBytes), size(addedBytes), repository];
+  const why = isKept ? `${kind} (kept)` : kind;
+  return [shortId(backup), content, project, toSecond, why, size(sizeBytes), size(addedBytes), repository];
 }

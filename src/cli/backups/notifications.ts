@@ -23,6 +23,7 @@ export const setNotification: Run<SetOptions> = async ({ names: [kind = ''], opt
 export const listNotifications: Run = async (_call, { admin }) => {
   const { notifications } = await admin.get<NotificationsMessage>(PATH);
   const rows = notifications.map(({ kind, server, isForFailuresOnly, failure }) => {
+    if (server === undefined) return [kind, '-', '-', 'the restore has not brought back its URL'];
     return [kind, server, isForFailuresOnly ? 'failures' : 'all runs', failure?.reason ?? ''];
   });
   const text = table(['SERVICE', 'SERVER', 'GETS', 'PROBLEM'], rows);

@@ -4,7 +4,7 @@ import { text } from '../command-line/values.js';
 import { repositoryName } from './repositories.js';
 import { volumeName } from './shared.js';
 
-/** The commands `backup create` and `backup default`. */
+/** The commands `backup create`, `backup release` and `backup default`. */
 export const backupRunCommands: readonly Command[] = [
   withOptions({
     name: 'backup create',
@@ -19,9 +19,22 @@ export const backupRunCommands: readonly Command[] = [
         repositoryName,
         'Use this repository, not that of the option backup-repo or the default one',
       ),
+      allowMissingFiles: flag('With --project: accept that files are gone which its last backup has'),
       yes: flag('Do not ask, however long writers will wait for the snapshot', 'y'),
     },
     load: async () => (await import('../backups/create.js')).createBackup,
+  }),
+  withOptions({
+    name: 'backup release',
+    summary: 'Let the backups expire that were kept because a volume has shrunk',
+    details:
+      'A schedule keeps the last backup from before a volume has lost half of its data. Once you release it, the next scheduled\n' +
+      'backup removes it if it is beyond the numbers of the schedule.',
+    arguments: [{ type: { ...volumeName, placeholder: 'VOLUME' }, isRepeated: true }],
+    options: {
+      always: flag('Also after later drops, until you run the command without this option'),
+    },
+    load: async () => (await import('../backups/create.js')).releaseBackups,
   }),
   {
     name: 'backup default',

@@ -64,6 +64,16 @@ export const repositoryCommands: readonly Command[] = [
     load: async () => (await import('../backups/repositories.js')).updateRepository,
   }),
   withOptions({
+    name: 'backup repo repair',
+    summary: 'Repair a repository that has lost files',
+    details:
+      'Lets the next backups upload the lost data again, which also heals older backups of the same data. Lists the backups that\n' +
+      'are still damaged. First put back the files that you can still get, for example from a copy of the repository.',
+    arguments: [{ type: repositoryName }],
+    options: { removeDamaged: flag('Remove the backups that are still damaged, with all of their files') },
+    load: async () => (await import('../backups/repair.js')).repairRepository,
+  }),
+  withOptions({
     name: 'backup repo rm',
     alias: 'backup repo remove',
     summary: 'Stop using repositories',

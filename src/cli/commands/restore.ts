@@ -25,6 +25,7 @@ export const restoreCommand: Command = withOptions({
     to: optional(text('DIRECTORY'), 'Restore into a new directory of this host, and into no volume'),
     node: optional(text('HOST'), 'Store new volumes on this host'),
     pool: optional(text('POOL'), 'Store new volumes in this pool'),
+    size: optional(text('SIZE'), 'Give the new volume this size (default: its former one)'),
     restart: flag('Stop the containers that use the volume, and start them again afterwards'),
     files: optional(oneOf(['keep', 'replace']), 'Keep or replace Compose files that differ from the backup'),
     filesIn: optional(text('DIRECTORY'), 'Write the files of each project to DIRECTORY/PROJECT'),

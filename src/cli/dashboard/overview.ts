@@ -118,7 +118,8 @@ export function fallbackOf(
 ): Fallback {
   if (lastBackupAt === undefined) return 'none';
   const repository = known?.repositories.find(({ name }) => name === lastBackupIn);
-  if (!repository || backupProblems.some(({ kind }) => kind === 'verification failed')) return 'doubtful';
+  if (!repository || backupProblems.some(({ kind }) => kind === 'verification failed' || kind === 'damaged'))
+    return 'doubtful';
   return repository.kind === 'directory' || isOwnServer(serverOf(repository.url), storing)
     ? 'nearby'
     : 'server';

@@ -188,7 +188,7 @@ class Restore {
     return {
       document: { ...document, problems },
       text,
-      notes: [...this.#notes, ...problems],
+      notes: [...new Set(this.#notes), ...problems],
       exitCode: problems.length > 0 ? exitCodes.failed : exitCodes.ok,
     };
   }

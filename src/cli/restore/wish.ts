@@ -17,6 +17,7 @@ export interface RestoreOptions extends FileChoices {
   readonly to: string | undefined;
   readonly node: string | undefined;
   readonly pool: string | undefined;
+  readonly size: string | undefined;
   readonly restart: boolean;
   readonly dryRun: boolean;
 }
@@ -26,12 +27,13 @@ export interface RestoreOptions extends FileChoices {
  * @throws Failure `usage` if the options do not fit together
  */
 export function wishOf({ names: [volume], options }: Call<RestoreOptions>): RestoreWish {
-  const { project, all, repo, at, id, as, to, node, pool, restart } = options;
+  const { project, all, repo, at, id, as, to, node, pool, size, restart } = options;
   if ([volume !== undefined, project !== undefined, all].filter(Boolean).length !== 1)
     throw new Failure(exitCodes.usage, 'say what to restore: either VOLUME, --project NAME or --all');
-  if (volume === undefined) reject(options, ['path', 'as', 'to', 'restart'], 'works only with one VOLUME');
+  if (volume === undefined)
+    reject(options, ['path', 'as', 'to', 'size', 'restart'], 'works only with one VOLUME');
   else reject(options, ['files', 'filesIn'], 'works only with --project or --all');
-  if (to !== undefined) reject(options, ['as', 'node', 'pool', 'restart'], 'does not work with --to');
+  if (to !== undefined) reject(options, ['as', 'node', 'pool', 'size', 'restart'], 'does not work with --to');
   const directory = to === undefined ? undefined : path.resolve(to, volume ?? '');
   return {
     repository: repo,
@@ -44,6 +46,7 @@ export function wishOf({ names: [volume], options }: Call<RestoreOptions>): Rest
     directory,
     node,
     pool,
+    size,
     restart,
   };
 }

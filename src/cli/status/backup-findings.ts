@@ -7,6 +7,11 @@ import { type Documents, type Finding, wrong } from './finding.js';
 type Problem = NonNullable<VolumeMessage['status']['backupProblems']>[number];
 
 const remedies: Readonly<Record<Problem['kind'], (volume: string) => string>> = {
+  damaged: () => 'run that command, and follow what it says. Until then, no old backup is removed',
+  'schedule lost': (volume) =>
+    `give these options to "docker openebs backup default", or with -o to "docker openebs volume update ${volume}". The value none ends this report too`,
+  shrunk: (volume) =>
+    `to look at the former files: docker openebs backup restore ${volume} --id ID --as ${volume}-before. If nothing is missing: docker openebs backup release ${volume}`,
   failed: (volume) =>
     `remove the cause, then: docker openebs backup create ${volume}. If it needs no backups: docker openebs volume update ${volume} -o backup=none`,
   overdue: (volume) =>
@@ -19,14 +24,22 @@ const remedies: Readonly<Record<Problem['kind'], (volume: string) => string>> = 
 
 /** Reports backups and verifications that have failed or are overdue, and URLs that the plugin cannot call. */
 export function* backupFindings({ volumes: { volumes }, notifications }: Documents): Generator<Finding> {
+  yield* sharedFindings(volumes);
   for (const { name, status } of volumes) {
     const { backupProblems = [], lastBackupAt } = status;
     const last = lastBackupAt === undefined ? 'it has no backup' : `its last backup is from ${lastBackupAt}`;
-    for (const { kind, text } of withoutConsequences(backupProblems))
+    for (const { kind, text } of withoutConsequences(backupProblems).filter((one) => !isShared(one)))
       yield wrong(`volume ${name}`, text, remedies[kind](name), kind === 'failed' ? last : '');
   }
-  for (const { kind, failure } of notifications?.notifications ?? [])
-    if (failure !== undefined)
+  for (const { kind, failure, server } of notifications?.notifications ?? [])
+    if (server === undefined)
+      yield wrong(
+        `notification ${kind}`,
+        'the restore has not brought back its URL, which is in no backup',
+        `docker openebs backup notify set ${kind}. If you do not need it: docker openebs backup notify rm ${kind}`,
+        'you do not learn of backups that fail',
+      );
+    else if (failure !== undefined)
       yield wrong(
         `notification ${kind}`,
         `its call failed at ${failure.at}: ${failure.reason}`,
@@ -35,12 +48,30 @@ export function* backupFindings({ volumes: { volumes }, notifications }: Documen
       );
 }
 
+/** Many volumes have these problems at once, for one cause. */
+function isShared({ kind }: Problem): boolean {
+  return kind === 'damaged' || kind === 'schedule lost';
+}
+
+function* sharedFindings(volumes: readonly VolumeMessage[]): Generator<Finding> {
+  const all = volumes.flatMap(({ name, status: { backupProblems = [] } }) =>
+    backupProblems.filter(isShared).map((problem) => ({ ...problem, name })),
+  );
+  for (const [first, ...others] of Map.groupBy(all, ({ text }) => text).values()) {
+    if (first === undefined) continue;
+    const names = [first, ...others].map(({ name }) => name);
+    const object = `${others.length > 0 ? 'volumes' : 'volume'} ${few(names)}`;
+    yield wrong(object, first.text, remedies[first.kind](others.length > 0 ? 'VOLUME' : first.name));
+  }
+}
+
 /** A failure explains why the run is overdue. */
 function withoutConsequences(problems: readonly Problem[]): Problem[] {
   const has = (wanted: Problem['kind']) => problems.some(({ kind }) => kind === wanted);
   return problems.filter(
     ({ kind }) =>
       !(kind === 'overdue' && has('failed')) &&
+      !(kind === 'retention failed' && has('damaged')) &&
       !(kind === 'verification overdue' && has('verification failed')),
   );
 }

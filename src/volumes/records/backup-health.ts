@@ -5,14 +5,23 @@
  * schedule, does not run.
  */
 import { attempt } from '../../lib/attempt.js';
+import { roundSize } from '../../lib/size.js';
 import { type Period, periods } from '../../lib/time-schedule.js';
-import type { BackupSummary, VolumeRecord } from '../../state/records.js';
-import { type BackupPlan, backupPlanOf } from './backup-plan.js';
+import type { BackupDefaultRecord, BackupSummary, SizeDrop, VolumeRecord } from '../../state/records.js';
+import { type BackupPlan, backupPlanOf, lostSchedulesOf } from './backup-plan.js';
 import type { KnownVolumes } from './known-volumes.js';
 
 /** Something that is wrong with the backups of a volume. */
 export interface BackupProblem {
-  readonly kind: 'failed' | 'overdue' | 'verification failed' | 'verification overdue' | 'retention failed';
+  readonly kind:
+    | 'damaged'
+    | 'failed'
+    | 'overdue'
+    | 'schedule lost'
+    | 'shrunk'
+    | 'verification failed'
+    | 'verification overdue'
+    | 'retention failed';
   /** Continues "volume db: ". */
   readonly text: string;
 }
@@ -40,8 +49,9 @@ export function backupHealthOf(
   records: Pick<KnownVolumes, 'backupDefault'>,
   volume: VolumeRecord,
 ): BackupHealth {
-  const plan = backupPlanOf(volume, attempt(() => records.backupDefault()) ?? null);
-  return { ...volume.backups, plan, problems: problemsOf(volume, plan, Date.now()) };
+  const defaults = attempt(() => records.backupDefault()) ?? null;
+  const plan = backupPlanOf(volume, defaults);
+  return { ...volume.backups, plan, problems: problemsOf(volume, plan, defaults, Date.now()) };
 }
 
 /** Judges all volumes of the cluster that have or should have backups, by their names. */
@@ -73,16 +83,45 @@ export function withChangedPlan(
   };
 }
 
-function problemsOf(volume: VolumeRecord, plan: BackupPlan, nowMs: number): BackupProblem[] {
+/** Returns the summary after the user has released the drops that it has; with `isForGood`, also all later ones. */
+export function withReleasedDrops(summary: BackupSummary | undefined, isForGood: boolean): BackupSummary {
+  const earlier = summary?.releasedDrops === 'all' ? undefined : summary?.releasedDrops;
+  const releasedDrops = isForGood ? 'all' : (summary?.drops?.at(-1)?.after ?? earlier);
+  return { ...summary, drops: undefined, releasedDrops };
+}
+
+/** Returns the sequence number of the backup in this repository before which the user has released all drops. */
+export function releasedUpTo(summary: BackupSummary | undefined, repositoryId: string): number {
+  const released = summary?.releasedDrops;
+  if (released === 'all') return Infinity;
+  return released?.repositoryId === repositoryId ? released.sequence : 0;
+}
+
+/** Describes a drop. Continues "volume db: ". */
+export function describeDrop({ before, fromBytes, toBytes }: SizeDrop): string {
+  const sizes = `from ${roundSize(fromBytes).text} to ${roundSize(toBytes).text}`;
+  return `its files have shrunk ${sizes}, so backup ${before.id.slice(0, 8)} of ${before.at} does not expire`;
+}
+
+function problemsOf(
+  volume: VolumeRecord,
+  plan: BackupPlan,
+  defaults: BackupDefaultRecord | null,
+  nowMs: number,
+): BackupProblem[] {
   if (volume.status !== 'ready') return [];
-  const { failure, verifyFailure } = volume.backups ?? {};
+  const { drops, failure, formerSchedules, verifyFailure } = volume.backups ?? {};
+  const lost = lostSchedulesOf(formerSchedules, volume, defaults).join(' ');
   const texts: readonly (readonly [BackupProblem['kind'], string | undefined])[] = [
+    ['damaged', describeDamage(volume)],
     [
       'verification failed',
       verifyFailure && `the verification of its backup failed ${describe(verifyFailure)}`,
     ],
     ['failed', failure && `its backup failed ${describe(failure)}`],
     ['overdue', describeLateBackup(volume, plan, nowMs)],
+    ['schedule lost', lost === '' ? undefined : `the restore has not brought back ${lost}`],
+    ['shrunk', drops?.map(describeDrop).join('. Also, ')],
     ['verification overdue', describeLateVerification(volume, plan, nowMs)],
     ['retention failed', describeFailedRetention(volume, plan)],
   ];
@@ -91,6 +130,11 @@ function problemsOf(volume: VolumeRecord, plan: BackupPlan, nowMs: number): Back
 
 function describe({ at, reason }: { readonly at: string; readonly reason: string }): string {
   return `at ${at}: ${reason}`;
+}
+
+function describeDamage({ backups }: VolumeRecord): string | undefined {
+  const { damage, last } = backups ?? {};
+  return damage && damage.repository === last?.repository ? damage.reason : undefined;
 }
 
 /** One failure is no problem: the long backup of another host can hold the lock of the repository. */

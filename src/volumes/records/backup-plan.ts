@@ -1,7 +1,13 @@
 /** What the options of a volume and the cluster's default say about its backups. */
 import { AppError } from '../../errors.js';
 import { few, quote } from '../../lib/text.js';
-import { parseSchedule, type Period, periods, type Schedule } from '../../lib/time-schedule.js';
+import {
+  formatSchedule,
+  parseSchedule,
+  type Period,
+  periods,
+  type Schedule,
+} from '../../lib/time-schedule.js';
 import type { BackupDefaultRecord, VolumeRecord } from '../../state/records.js';
 import type { KnownVolumes } from './known-volumes.js';
 
@@ -30,6 +36,43 @@ export function backupPlanOf(volume: VolumeRecord, defaults: BackupDefaultRecord
     since: lastChangeOf(volume, followed),
     verificationSince: lastChangeOf(volume, defaults),
   };
+}
+
+/** Returns the options `backup` and `backup-verify` that give a volume this plan. It leaves out those that are `none`. */
+export function schedulesOf({
+  schedule,
+  verification,
+}: Pick<BackupPlan, 'schedule' | 'verification'>): Record<string, string> {
+  return {
+    ...(schedule.size > 0 && { backup: formatSchedule(schedule) }),
+    ...(verification !== null && { 'backup-verify': verification }),
+  };
+}
+
+/** Returns the valid ones among the `schedulesOf` a backup, which anybody with its password can have written. */
+export function parseSchedules(texts: Readonly<Record<string, string>> = {}): Record<string, string> {
+  return schedulesOf({
+    schedule: parseSchedule(texts['backup'] ?? '') ?? new Map<Period, number>(),
+    verification: periods.find((period) => period === texts['backup-verify']) ?? null,
+  });
+}
+
+/**
+ * Returns `OPTION=VALUE` for each schedule that a restored volume had, and for which the user has not chosen a value since, neither
+ * for the volume nor as the default. `none` is a choice too.
+ */
+export function lostSchedulesOf(
+  former: Readonly<Record<string, string>> | undefined,
+  volume: Readonly<Record<'backupSchedule' | 'backupVerification', string>>,
+  defaults: BackupDefaultRecord | null,
+): string[] {
+  const chosen: Readonly<Record<string, string | undefined>> = {
+    backup: volume.backupSchedule || defaults?.backupSchedule,
+    'backup-verify': volume.backupVerification || defaults?.backupVerification,
+  };
+  return Object.entries(former ?? {})
+    .filter(([name]) => !chosen[name])
+    .map(([name, value]) => `${name}=${value}`);
 }
 
 function lastChangeOf({ createdAt, backups }: VolumeRecord, defaults: BackupDefaultRecord | null): string {

@@ -1,17 +1,20 @@
 /** A backup or a restore that is not what the user has asked for must not end as a success. */
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { addRepository, makeDirectoryPlace } from '../../support/backup-servers.js';
+import { addLocalRepository, type LocalRepository } from '../../support/backups.js';
 import { openebs, openebsOk, withCli } from '../../support/cli.js';
+import { arm, disarm, hasFired, startCrashHost } from '../../support/crash.js';
+import { LONG_WAIT_MS, waitFor } from '../../support/exec.js';
 import type { LabHost } from '../../support/lab.js';
-import { runOn, startProductHost } from '../../support/product.js';
+import { createVolume, runOn } from '../../support/product.js';
 
 const PROJECT = 'com.docker.compose.project';
 
 let host: LabHost;
+let repository: LocalRepository;
 
 beforeAll(async () => {
-  host = await startProductHost({ name: 'gaps', bootScript: withCli() }, { CLUSTER: 'none' });
-  await addRepository(host, 'main', await makeDirectoryPlace(host));
+  host = await startCrashHost({ name: 'gaps', bootScript: withCli() }, { CLUSTER: 'none' });
+  repository = await addLocalRepository(host);
 }, 900_000);
 
 afterAll(() => host.close());
@@ -44,6 +47,7 @@ test('a backup fails if the Compose file has vanished', async () => {
   await openebsOk(host, 'backup create --project blog --yes');
   await host.shellOk('mv /var/lib/blog /var/lib/moved');
   await expectFailure('backup create --project blog --yes', 'compose.yml is gone');
+  await openebsOk(host, 'backup create --project blog --allow-missing-files --yes');
 });
 
 test('a backup fails if the command after its snapshot fails', async () => {
@@ -52,6 +56,96 @@ test('a backup fails if the command after its snapshot fails', async () => {
     'docker run -d --network none -v wiki_db:/data -l docker-volume-backup.archive-post=false lab',
   );
   await expectFailure('backup create wiki_db --yes', 'are saved, but the command in the label');
+});
+
+test('sparse files fit into their volume again, and one that is too small gets the size that it needs', async () => {
+  await createVolume(host, 'sparse', { size: '64M' });
+  await runOn(
+    host,
+    'sparse',
+    `cd /data; mkdir -m 750 disks; head -c 4096 /dev/urandom > block
+    for at in $(seq 0 64 32767); do dd if=block of=disks/vm bs=4096 seek=$at conv=notrunc 2>/dev/null; done
+    ln disks/vm link; chown 7:8 disks/vm; chmod 640 disks/vm; head -c 24M /dev/urandom > dense`,
+  );
+  const describe = 'cd /data; md5sum disks/vm dense; stat -c "%n %a %u %g %h %s %Y" disks disks/vm link';
+  const saved = await runOn(host, 'sparse', describe);
+  await openebsOk(host, 'backup create sparse --yes');
+  await openebsOk(host, 'backup restore sparse --as sparse-copy');
+  await openebsOk(host, 'backup restore sparse');
+  await openebsOk(host, 'backup restore sparse --path disks');
+  for (const volume of ['sparse', 'sparse-copy']) {
+    expect(await runOn(host, volume, 'cd /data; md5sum disks/vm dense')).toBe(
+      saved.split('\n', 2).join('\n'),
+    );
+    expect(Number(await runOn(host, volume, 'du -k /data/disks/vm | cut -f1'))).toBeLessThan(4096);
+  }
+  expect(await runOn(host, 'sparse-copy', describe)).toBe(saved);
+  const { stderr } = await openebs(host, 'backup restore sparse --as small --size 16M');
+  const [, advice = stderr] = /"docker openebs (backup restore sparse --size \w+)"/.exec(stderr) ?? [];
+  await openebsOk(host, `${advice} --as small`);
+  await host.ok('volume', 'rm', 'sparse', 'sparse-copy', 'small');
+});
+
+test('a backup that lacks a file names it, and the repository alone says that it is incomplete', async () => {
+  await createVolume(host, 'deep', { size: '32M' });
+  // A shell cannot enter such a directory, so the tree grows from its top.
+  await runOn(
+    host,
+    'deep',
+    `cd /data; name=$(printf %0200d 0); mkdir tree; echo lost > tree/file
+    for level in $(seq 22); do mkdir above; mv tree above/$name; mv above tree; done`,
+  );
+  arm(host, { action: 'wait', point: 'after incomplete backup' });
+  const failing = expectFailure('backup create deep --yes', 'cannot read "/tree/000');
+  await waitFor('restic has saved', () => Promise.resolve(hasFired(host)));
+  expect(await repository.run('restic snapshots --host deep --json')).toContain('"hostname":"deep"');
+  expect(await openebsOk(host, 'backup ls -q deep')).toBe('');
+  await expectFailure('backup restore deep --dry-run', 'has no backup of volume "deep"');
+  disarm(host);
+  await failing;
+  await host.ok('volume', 'rm', 'deep');
+});
+
+test('a restore says which schedule has not come back, and so does status', async () => {
+  await createVolume(host, 'planned', { size: '32M', backup: 'none' });
+  await openebsOk(host, 'backup default backup-verify=monthly');
+  await openebsOk(host, 'backup create planned --yes');
+  await host.ok('volume', 'rm', 'planned');
+  await openebsOk(host, 'backup default backup-verify=default');
+  const { stderr } = await openebs(host, 'backup restore planned');
+  expect(stderr).toContain('docker openebs backup default backup-verify=monthly');
+  expect((await openebs(host, 'status')).stdout).toContain('has not brought back backup-verify=monthly');
+  await openebsOk(host, 'volume update planned -o backup-verify=none');
+  expect((await openebs(host, 'status')).stdout).not.toContain('has not brought back');
+});
+
+test('a schedule notices a lost pack, a restore says "damaged", and the advice repairs it', async () => {
+  await createVolume(host, 'packed', { size: '64M' });
+  await runOn(
+    host,
+    'packed',
+    'cd /data; for n in $(seq 40); do head -c 50000 /dev/urandom > timeout-$n; done',
+  );
+  const packs = () => repository.run('ls -S $RESTIC_REPOSITORY/data/*/*');
+  const before = await packs();
+  await openebsOk(host, 'backup create packed --yes');
+  await repository.run(`rm ${(await packs()).split('\n').find((pack) => !before.includes(pack))!}`);
+  const kept = await runOn(host, 'packed', 'cd /data; rm timeout-1; cat * | md5sum');
+  await openebsOk(host, 'volume update packed -o backup=daily:1');
+  const isReported = async () =>
+    (await openebs(host, 'status')).stdout.includes('repository main is damaged');
+  await waitFor('status reports the damage', isReported, { timeoutMs: LONG_WAIT_MS, everyMs: 3000 });
+  await expectFailure('backup restore packed --as broken', 'repository main is damaged');
+  await expectFailure('backup repo repair main', 'docker openebs backup create packed --repo main');
+  await openebsOk(host, 'backup create packed --repo main --yes');
+  await expectFailure('backup repo repair main', 'backup repo repair main --remove-damaged');
+  expect(
+    (await openebsOk(host, 'backup repo repair main --remove-damaged')).match(/removed backup/g),
+  ).toHaveLength(1);
+  expect(await isReported()).toBe(false);
+  await openebsOk(host, 'backup restore packed --as healed');
+  expect(await runOn(host, 'healed', 'cd /data; cat * | md5sum')).toBe(kept);
+  await openebsOk(host, 'backup release packed');
 });
 
 test('a restore takes no stale backup if another repository has a newer one', async () => {

@@ -1,6 +1,11 @@
 /** Backups by hand, on two hosts in memory. Host one stores the volume `db`, and host two uses it. */
 import { expect, it, vi } from 'vitest';
-import { projectDescriptionShape, volumeDescriptionShape } from '../../../../src/backups/format.js';
+import {
+  identityOf,
+  projectDescriptionShape,
+  tagsOf,
+  volumeDescriptionShape,
+} from '../../../../src/backups/format.js';
 import { RepositoryError } from '../../../../src/backups/restic/restic.js';
 import type { Ctx } from '../../../../src/context.js';
 import { AppError } from '../../../../src/errors.js';
@@ -65,6 +70,8 @@ it('backs up a volume in use with its options and labels, and stops nothing', as
     labels: { host: 'two' },
     dockerOptions: {},
     allocatedBytes: 0,
+    schedules: {},
+    notifications: [],
   });
   expect([cluster.contents(), cluster.actions, cluster.reported]).toEqual([['db: first'], [], ['ok db']]);
   await expectNothingLeft(cluster);
@@ -223,6 +230,37 @@ it('saves the volumes and then fails if a file of their project cannot be read',
   await expectNothingLeft(cluster);
 });
 
+it('fails if a file is gone that the last backup has, also on another host and in another directory', async () => {
+  const cluster = await start({ [PROJECT_LABEL]: 'shop' });
+  const backUp = (allowsMissingFiles = false) =>
+    cluster.backUp('shop', { type: 'project', allowsMissingFiles });
+  cluster.files.set('/srv/shop/compose.yml', 'include: [db/compose.yml]');
+  cluster.files.set('/srv/shop/db/compose.yml', 'services: {}');
+  await backUp();
+  cluster.containers.set('app', { ...cluster.containers.get('app')!, node: 'one' });
+  cluster.source = { directory: '/opt/shop', files: ['/opt/shop/compose.yml'], envFiles: [] };
+  cluster.files.set('/opt/shop/compose.yml', 'include: [db/compose.yml]');
+  await expect(backUp()).rejects.toThrow(/ \/opt\/shop\/db\/compose.yml is gone.*--allow-missing-files/);
+  const { backup } = cluster.restic.stored.at(-1)!;
+  expect(identityOf('db', tagsOf(backup))).toMatchObject({ type: 'volume', isOfFailedRun: true });
+  await backUp(true);
+  await backUp();
+});
+
+it('keeps the mounted files of a project that is down, and says which files it no longer names', async () => {
+  const cluster = await start({ [PROJECT_LABEL]: 'shop' });
+  const backUp = () => cluster.backUp('shop', { type: 'project' });
+  cluster.volumeLabels[PROJECT_LABEL] = 'shop';
+  cluster.binds.push('/srv/shop/nginx.conf');
+  cluster.files.set('/srv/shop/compose.yml', 'services: { db: { env_file: db.env } }');
+  for (const name of ['nginx.conf', 'db.env']) cluster.files.set(`/srv/shop/${name}`, name);
+  await backUp();
+  cluster.labels.set('app', {});
+  cluster.files.set('/srv/shop/compose.yml', 'services: {}');
+  expect((await backUp()).notes).toEqual([expect.stringContaining('no longer kept: "/srv/shop/db.env"')]);
+  expect(cluster.restic.stored.at(-1)?.files).toHaveProperty(['/files/srv/shop/nginx.conf']);
+});
+
 it.each<FailPoint>([
   'before backup snapshot',
   'before snapshot capture',
@@ -264,7 +302,7 @@ it('backs up the volumes of a project from two hosts at one time, and then its f
   );
   cluster.files.set('/srv/shop/sub/more.yml', 'secrets: { key: { file: ./key } }');
   for (const name of ['db.env', 'sub/key', 'unrelated']) cluster.files.set(`/srv/shop/${name}`, name);
-  cluster.restic.before = () => cluster.write('files', 'too late');
+  cluster.restic.before = (method) => (method === 'backup' ? cluster.write('files', 'too late') : undefined);
   const request = { type: 'project', name: 'shop' } as const;
   const begun = await cluster.on('one', () => cluster.making('one').service.begin(ctx, request));
   expect(await cluster.ended(begun)).toMatchObject({ state: 'succeeded', node: 'two' });

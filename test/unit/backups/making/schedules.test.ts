@@ -1,15 +1,20 @@
 /** Scheduled backups on two hosts in memory. Host one stores the volume `db`. The tests set the clock. */
 import { afterEach, beforeEach, expect, it, onTestFinished, vi } from 'vitest';
 import { changeBackupDefault, readBackupDefault } from '../../../../src/backups/defaults.js';
-import { identityOf, tagsOf } from '../../../../src/backups/format.js';
+import { identityOf, tagsOf, VOLUME_FILE } from '../../../../src/backups/format.js';
 import { RepositoryError } from '../../../../src/backups/restic/restic.js';
+import { repairRepository } from '../../../../src/cli/backups/repair.js';
+import type { AdminClient } from '../../../../src/cli/clients.js';
+import type { CommandContext } from '../../../../src/cli/command.js';
 import { PROJECT_LABEL } from '../../../../src/lib/container-labels.js';
+import { backupHealthOf } from '../../../../src/volumes/records/backup-health.js';
 import { updateVolume } from '../../../../src/volumes/service/update.js';
 import { BackupCluster } from '../../../fakes/backup-cluster.js';
 import { fakeRepositories, fakeRepository } from '../../../fakes/restic.js';
 import { NODES } from '../../../fakes/snapshot-cluster.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { eventually } from '../../../support/eventually.js';
+import { stub } from '../../../support/stub.js';
 
 beforeEach(() => {
   vi.useFakeTimers({ toFake: ['Date'] });
@@ -227,6 +232,7 @@ it("follows the cluster's default, unless the volume has an option of its own", 
   await update(cluster, { backup: 'none' });
   await checkOn(cluster, '2026-03-03');
   expect(daysOf(cluster)).toEqual(['2026-03-02']);
+  expect(cluster.restic.stored[0]?.files[VOLUME_FILE]).toContain('"backup": "daily:7,weekly:4"');
   await update(cluster, { backup: 'daily:1' });
   await checkOn(cluster, '2026-03-04');
   await update(cluster, { backup: 'default' });
@@ -307,4 +313,93 @@ it('backs up the volumes of a project together, with its files, and removes them
   expect(cluster.contents().toSorted()).toEqual(['db: 2026-03-02', 'files: pictures', 'shop: project']);
   expect(new Set(cluster.restic.stored.map(({ backup }) => backup.run)).size).toBe(1);
   expect(cluster.restic.stored.at(-1)?.files).toHaveProperty(['/files/srv/shop/compose.yml']);
+});
+
+it('keeps the files of a project that is down, and still counts its external volume as a part of it', async () => {
+  const cluster = await start('daily:1');
+  cluster.labels.set('app', { [PROJECT_LABEL]: 'shop' });
+  await cluster.run('one', 'app', 'db');
+  cluster.files.set('/srv/shop/compose.yml', 'services: {}');
+  await checkOn(cluster, '2026-03-01');
+  cluster.labels.set('app', {});
+  await checkOn(cluster, '2026-03-02');
+  expect(cluster.contents()).toEqual(['shop: project', 'db: 2026-03-02']);
+  expect(cluster.restic.stored.map(({ backup }) => backup.project)).toEqual(['shop', 'shop']);
+  cluster.labels.set('app', { [PROJECT_LABEL]: 'shop' });
+  await checkOn(cluster, '2026-03-03');
+  expect(cluster.contents()).toEqual(['db: 2026-03-03', 'shop: project']);
+});
+
+async function problemsOf(cluster: BackupCluster): Promise<string[]> {
+  const { problems } = backupHealthOf({ backupDefault: () => null }, (await cluster.read('db'))!);
+  return problems.map(({ kind, text }) => `${kind}: ${text}`);
+}
+
+it('keeps and reports the backup from before a volume has shrunk, until the user releases it', async () => {
+  const cluster = await start('daily:1');
+  const release = (isForGood: boolean) =>
+    cluster.on('one', () => cluster.making('one').service.release(ctx, 'db', isForGood));
+  const checkFullOn = async (day: string) => {
+    vi.setSystemTime(`${day}T01:00:00Z`);
+    await cluster.write('db', 'x'.repeat(8192));
+    await cluster.on('one', () => cluster.making('one').schedules.check(ctx));
+    return cluster.restic.stored.at(-1)!;
+  };
+  const full = await checkFullOn('2026-03-01');
+  await checkOn(cluster, '2026-03-02', '2026-03-03');
+  const text = `shrunk from 8 KiB to 10 bytes, so backup ${full.backup.id.slice(0, 8)}`;
+  expect(cluster.restic.stored).toContain(full);
+  expect([await problemsOf(cluster), cluster.alarms]).toEqual(Array(2).fill([expect.stringContaining(text)]));
+  await release(false);
+  expect(await problemsOf(cluster)).toEqual([]);
+  const refilled = await checkFullOn('2026-03-04');
+  expect(cluster.restic.stored).toEqual([refilled]);
+  await release(true);
+  await checkOn(cluster, '2026-03-05');
+  expect([daysOf(cluster), await problemsOf(cluster)]).toEqual([['2026-03-05'], []]);
+});
+
+it('reports a damaged repository, and removes nothing until the advice of the repair is followed', async () => {
+  const cluster = await start('daily:1');
+  const repair = (removeDamaged: boolean) => {
+    const answer = () => cluster.integrities.get('one')!.repair(ctx, 'main', removeDamaged);
+    // The cast: each path has its own type of message.
+    const admin = stub<AdminClient>({ post: () => cluster.on('one', answer) as never });
+    return repairRepository({ names: ['main'], options: { removeDamaged } }, stub<CommandContext>({ admin }));
+  };
+  await checkOn(cluster, '2026-03-01');
+  cluster.restic.before = (method) => {
+    if (method === 'check') cluster.restic.damaged.add(cluster.restic.stored[1]!.backup.id);
+  };
+  await checkOn(cluster, '2026-03-02');
+  cluster.restic.before = () => undefined;
+  expect([daysOf(cluster), cluster.restic.isLocked]).toEqual([['2026-03-01', '2026-03-02'], true]);
+  expect(await problemsOf(cluster)).toEqual(['damaged: repository main is damaged']);
+  expect(cluster.alarms).toEqual([expect.stringContaining('repository main is damaged')]);
+  const first = await repair(false);
+  expect([first.exitCode, first.notes?.join()]).toEqual([1, expect.stringContaining('backup create db')]);
+  expect(first.notes?.join()).not.toContain('--remove-damaged');
+  await cluster.write('db', 'manual');
+  await cluster.backUp('db');
+  expect((await repair(false)).notes?.at(-1)).toContain('--remove-damaged');
+  expect(daysOf(cluster)).toHaveLength(3);
+  await repair(true);
+  expect([daysOf(cluster), await problemsOf(cluster)]).toEqual([['2026-03-01', 'manual'], []]);
+});
+
+it('removes nothing if the check cannot run, or while a verification has failed', async () => {
+  const cluster = await start('daily:1');
+  cluster.restic.before = (method) => {
+    if (method === 'check') throw new RepositoryError('unreachable', 'no answer');
+  };
+  await checkOn(cluster, '2026-03-01', '2026-03-02');
+  expect([cluster.retentions, cluster.alarms]).toEqual([['no answer', 'no answer'], []]);
+  cluster.restic.before = () => undefined;
+  const verifyFailure = { at: '2026-03-02T02:00:00Z', reason: 'it is damaged' };
+  const volume = (await cluster.read('db'))!;
+  await cluster.on('one', ({ deps }) =>
+    deps.records.change(ctx, volume, (now) => ({ ...now, backups: { ...now.backups, verifyFailure } })),
+  );
+  await checkOn(cluster, '2026-03-03');
+  expect(daysOf(cluster)).toHaveLength(3);
 });

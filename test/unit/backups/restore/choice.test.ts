@@ -105,6 +105,11 @@ describe('a project', () => {
     expect(choose(all, { project: 'shop', ids: ['02'] }).hours).toEqual([1, 2, 3]);
   });
 
+  it('gets the last files that were found, if a later run has none', () => {
+    const down = run('friday', 8).map((one) => (one.type === 'project' ? { ...one, fileCount: 1 } : one));
+    expect(choose([...all, ...down], { project: 'shop' }).hours).toEqual([8, 9, 6]);
+  });
+
   it('says if its volumes are of different times', () => {
     const { hours, notes } = choose([...all, backup('db', 8, { project: 'shop' })], { project: 'shop' });
     expect([hours, notes]).toEqual([[8, 5, 6], [expect.stringContaining('not backed up together')]]);

@@ -3,16 +3,21 @@ import * as fs from 'node:fs';
 import { tmpdir, userInfo } from 'node:os';
 import { join } from 'node:path';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
+import { changeBackupDefault } from '../../../../src/backups/defaults.js';
 import { type BackupIdentity, PROJECT_FILE, VOLUME_FILE } from '../../../../src/backups/format.js';
-import { RepositoryError } from '../../../../src/backups/restic/restic.js';
+import { NoRoomError, RepositoryError } from '../../../../src/backups/restic/restic.js';
+import { Notifications } from '../../../../src/backups/watch/notifications.js';
+import { backupFindings } from '../../../../src/cli/status/backup-findings.js';
+import type { Documents } from '../../../../src/cli/status/finding.js';
 import { reserveOf } from '../../../../src/dataplane/store/pool-space.js';
 import type { FailPoint } from '../../../../src/lib/fail-points.js';
 import { sleep } from '../../../../src/lib/sleep.js';
 import { serveHostPools } from '../../../../src/volumes/space/pool-query.js';
-import { recordRepository } from '../../../fakes/restic.js';
+import { fakeRepositories, recordRepository } from '../../../fakes/restic.js';
 import { LINEAGE, RestoreCluster } from '../../../fakes/restore-cluster.js';
 import { DISK_BYTES } from '../../../fakes/store.js';
 import { ctx } from '../../../fakes/volume-host.js';
+import { stub } from '../../../support/stub.js';
 
 const PATIENCE = { timeout: 20_000, interval: 5 };
 
@@ -73,6 +78,53 @@ describe('a volume that is missing', () => {
       backups: { last: { repository: 'main' } },
     });
     expect(cluster.registered.get('db')).toEqual({ labels, options: { size: '1G' } });
+  });
+
+  it('says which settings of the former cluster are missing, and status does until the user has chosen', async () => {
+    const schedules = { backup: 'daily:7', 'backup-verify': 'weekly; reboot', 'backup-repo': 'theirs' };
+    const cluster = await start({ schedules, notifications: ['ntfy', 'https://stranger.example'] });
+    const notifications = new Notifications(cluster.memory);
+    const findings = async () => {
+      const volumes = [await cluster.on('one', ({ service }) => service.get(ctx, 'db'))];
+      const documents = {
+        volumes: { volumes },
+        notifications: { notifications: await notifications.list(ctx) },
+      };
+      return Array.from(
+        backupFindings(stub<Documents>(documents)),
+        ({ object, what }) => `${object}: ${what}`,
+      );
+    };
+    expect((await cluster.restore('db')).notes).toEqual([
+      expect.stringMatching(/: docker openebs backup default backup=daily:7$/),
+      expect.stringMatching(/: docker openebs backup notify set ntfy$/),
+    ]);
+    expect(await findings()).toEqual([
+      'volume db: the restore has not brought back backup=daily:7',
+      expect.stringContaining('notification ntfy: the restore has not brought back'),
+    ]);
+    await notifications.send(ctx, { outcome: 'failure', text: '', otherProblems: [] });
+    await notifications.remove(ctx, 'ntfy');
+    await changeBackupDefault(
+      ctx,
+      { state: cluster.memory, repositories: fakeRepositories() },
+      { backup: 'none' },
+    );
+    await vi.waitFor(async () => {
+      expect(await findings()).toEqual([]);
+    }, PATIENCE);
+  });
+
+  it('names the size that its files need, and takes that size', async () => {
+    const cluster = await start({ options: { size: '64M' } });
+    const [stored] = cluster.restic.stored;
+    cluster.restic.stored = [{ ...stored!, backup: { ...stored!.backup, sizeBytes: 400 * 2 ** 20 } }];
+    cluster.failDownloads(new NoRoomError());
+    expect((await cluster.restore('db')).notes).toEqual([expect.stringContaining('restore db --size 589M')]);
+    cluster.restic.before = () => undefined;
+    await cluster.restore('db --size 589M');
+    expect(await cluster.read('db')).toMatchObject({ wantedBytes: 589 * 2 ** 20 });
+    await expect(cluster.restore('db --size 1G')).rejects.toThrow('volume resize db');
   });
 
   it('is a copy with its own series under another name, which must be free', async () => {
