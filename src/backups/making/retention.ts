@@ -6,7 +6,7 @@
  *   another cluster.
  * - Each hour, day, week or month counts once, however often it was backed up.
  * - The sequence numbers of a volume's backups say which are the oldest, never their times (lib/time-schedule.ts).
- * - A backup of a failed run never makes a complete one expire.
+ * - The newest backup of a volume never expires. A backup of a failed run never makes a complete one expire.
  * - The backups around a sharp drop in size stay until the user releases them (lib/sharp-drops.ts).
  * - The files of a project stay while their run has a backup of a volume, and until a later backup has replaced them.
  */
@@ -103,7 +103,7 @@ function expiredOfVolume(all: readonly Backup[], scheduled: ScheduledVolume, run
   ];
   const kept = copiesKeptForDrops(unreleased(series, scheduled), dataBytesOf);
   const keptIds = new Set(Array.from(kept, ({ id }) => id));
-  return expired.filter(({ id }) => !keptIds.has(id));
+  return expired.filter(({ id }) => !keptIds.has(id) && id !== series.at(-1)?.id);
 }
 
 /** Returns the backups beyond the numbers of the schedule, and those that a later one of the same hour, day... has replaced. */

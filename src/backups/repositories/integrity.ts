@@ -1,5 +1,6 @@
 /** Checks that repositories have all that their backups need, and repairs them. */
 import type { Ctx } from '../../context.js';
+import { AppError } from '../../errors.js';
 import type { Backup } from '../format.js';
 import { type CheckRequest, hasProblem, type Repository, type Restic } from '../restic/restic.js';
 import type { BackupReports } from '../watch/backup-reports.js';
@@ -105,7 +106,11 @@ export class Integrity {
     // Besides `damaged`, these are only incomplete backups and their marks, which nobody restores.
     await restic.forget(ctx, repository, shortIds);
     this.#intactUntilMs.delete(repository.id);
-    await this.check(ctx, repository);
+    await this.check(ctx, repository).catch((cause: unknown) => {
+      if (!hasProblem(cause, 'damaged')) throw cause;
+      const text = `repository ${name} has other damage, for example in the snapshots of another program: run "restic check", which says how to repair it`;
+      throw new AppError('conflict', text, { cause });
+    });
     return { damaged: [], removed: damaged };
   }
 }

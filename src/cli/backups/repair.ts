@@ -42,6 +42,7 @@ function adviceFor(repository: string, damaged: Damaged): string[] {
       'Make new backups, which upload the lost data again. Then repeat this command.',
       ...new Set(commands),
       rescue,
+      'For a volume that no longer exists, save its files, and see "docker openebs backup repo repair --help"',
     ];
   return [
     'These backups lack data that no volume has any more. Each has a later one that is intact.',

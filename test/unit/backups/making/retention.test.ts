@@ -70,6 +70,12 @@ describe('the backups of a volume', () => {
     ['those of another volume', 'daily:1', [cache(1), cache(2), db(3)], 'cache1 cache2 db3'],
     ['the highest number, whatever the times', 'daily:1', [db(1, { sequence: 9 }), db(2)], 'db1'],
     ['the later one of a day', 'daily:2', [db(1), db(2), db(3, { due: timeOf(2) })], 'db1 db3'],
+    [
+      'an interrupted one that was not made again',
+      'none',
+      [db(1, { run: '2-interrupted' }), cache(2)],
+      'db1 cache2',
+    ],
     ['none of an interrupted attempt', 'daily:2', [db(1), db(2, { run: '3-interrupted' }), db(3)], 'db1 db3'],
     [
       'complete ones beside failed runs',
