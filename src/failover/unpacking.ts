@@ -7,6 +7,7 @@ import { createContainers, createNetworks } from '../projects/replacement.js';
 import { newerThanOwn, sparingNewerTags } from '../projects/sending/images.js';
 import type { Parcel } from '../projects/sending/parcel.js';
 import { syncCopies } from '../projects/sending/routes.js';
+import { hasFixedAddress } from '../projects/sending/subnets.js';
 import { introduceVolumes } from '../projects/sending/volume-labels.js';
 import type { FailoverRecord } from '../state/failover-record.js';
 import { digestOf, isPartOf, isReplaceable, namesIn } from './archives.js';
@@ -33,9 +34,28 @@ export async function unpackReceived(
   await requireVolumes(ctx, deps, parcel);
   await fileTurns.run(deps.node, ctx.signal, () => placeFiles(ctx, deps, received));
   await introduceVolumes(ctx, deps, deps.node, parcel);
+  await reserveFixedSubnets(ctx, deps, name);
   await createNetworks(ctx, deps, parcel.networks);
   await createContainers(ctx, { engine, isTagKept: newerThanOwn(parcel) }, parcel);
   return parcel.containers.map((one) => ({ ...one, wasRunning: running.includes(one.name) }));
+}
+
+/**
+ * First creates the networks of the other projects of the same host that need their subnets. The engine could otherwise give one of
+ * these to a network of this project.
+ */
+async function reserveFixedSubnets(ctx: Ctx, deps: FailoverDeps, own: string): Promise<void> {
+  const { failovers, node, parcels } = deps;
+  const from = failovers.get(own)?.arrival?.from;
+  const arrives = (record: FailoverRecord) =>
+    record.arrival ? record.node === node : record.node === from && record.standby === node;
+  for (const { name, running, version } of failovers.all().filter(arrives)) {
+    if (name === own || version === null || running.length === 0) continue;
+    const received = await parcels.find({ name, version });
+    // That project reports its own failures.
+    if (received && hasFixedAddress(received.parcel))
+      await createNetworks(ctx, deps, received.parcel.networks).catch(() => undefined);
+  }
 }
 
 /** The engine would create an empty volume in place of a missing one. */

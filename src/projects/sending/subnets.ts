@@ -32,7 +32,8 @@ function withoutSubnets({ spec, ...network }: SavedNetwork): SavedNetwork {
   return { ...network, spec: { ...spec, IPAM: { ...asObject(spec['IPAM']), Config: [] } } };
 }
 
-function hasFixedAddress({ containers }: Parcel): boolean {
+/** True if a container asks for a certain IP address, so that its network needs its subnet. */
+export function hasFixedAddress({ containers }: Parcel): boolean {
   return containers
     .flatMap(({ spec }) => Object.values(asObject(asObject(spec['NetworkingConfig'])['EndpointsConfig'])))
     .flatMap((endpoint) => Object.values(asObject(asObject(endpoint)['IPAMConfig'])))

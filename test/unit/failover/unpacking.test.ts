@@ -9,6 +9,7 @@ import { asText } from '../../../src/lib/json.js';
 import { readTar, writeTar } from '../../../src/lib/tar.js';
 import { startContainers } from '../../../src/projects/lifecycle.js';
 import { type Parcel, unpackProject } from '../../../src/projects/sending/parcel.js';
+import type { FailoverRecord } from '../../../src/state/failover-record.js';
 import type { VolumeRecord } from '../../../src/state/records.js';
 import { FakeProjectEngine } from '../../fakes/project-engine.js';
 import { ctx } from '../../fakes/volume-host.js';
@@ -21,6 +22,7 @@ let received: Map<string, StandbyParcel>;
 /** Path -> content. */
 let files: Map<string, string>;
 let written: string[];
+let records: FailoverRecord[];
 let deps: FailoverDeps;
 
 const filesAt = (path: string) => [...files].filter(([one]) => `${one}/`.startsWith(`${path}/`));
@@ -30,6 +32,7 @@ beforeEach(() => {
   received = new Map();
   files = new Map();
   written = [];
+  records = [];
   for (const [id, Created] of Object.entries({ old: '2026-01-01', new: '2026-02-01' })) {
     engine.images.set(id, {});
     engine.imageFacts.set(id, { Created });
@@ -44,7 +47,12 @@ beforeEach(() => {
     records: stub<FailoverDeps['records']>({
       fetch: () => Promise.resolve(stub<VolumeRecord>({ id: 'id' })),
     }),
+    failovers: stub<FailoverDeps['failovers']>({
+      all: () => records,
+      get: (name) => records.find((one) => one.name === name) ?? null,
+    }),
     parcels: stub<FailoverDeps['parcels']>({
+      find: ({ name }) => Promise.resolve(received.get(name) ?? null),
       get: ({ name }) => Promise.resolve(received.get(name)!),
       save: (parcel) => Promise.resolve(void received.set(parcel.name, parcel)),
       formerFiles: () => Promise.resolve({}),
@@ -134,6 +142,31 @@ describe('a shared network', () => {
     await expect(failOver(parcelOf('a'))).rejects.toThrow('several networks with the name proxy: connect');
     expect(networkIds()).toEqual(ids);
   });
+});
+
+it('creates the networks with fixed addresses first, of the projects that arrive from the same host', async () => {
+  const arrival = { from: 'one', state: 'starting' } as const;
+  const places: Record<string, Partial<FailoverRecord>> = {
+    a: { node: 'two', arrival },
+    decided: { node: 'two', arrival },
+    next: { node: 'one', standby: 'two' },
+    stopped: { node: 'one', standby: 'two', running: [] },
+    elsewhere: { node: 'three', standby: 'two' },
+  };
+  for (const [name, place] of Object.entries(places)) {
+    records.push(stub<FailoverRecord>({ name, version: VERSION, running: [name], ...place }));
+    if (name === 'a') continue;
+    const plain = parcelOf(name);
+    const EndpointsConfig = { [name]: { IPAMConfig: { IPv4Address: '172.18.0.10' } } };
+    const containers = plain.containers.map((one) => ({
+      ...one,
+      spec: { NetworkingConfig: { EndpointsConfig } },
+    }));
+    const parcel = { ...plain, containers, networks: [{ id: name, name, spec: {} }] };
+    received.set(name, { name, version: VERSION, parcel, tags: [], files: [] });
+  }
+  await failOver(parcelOf('a'));
+  expect([...engine.networks.keys()]).toEqual(['decided', 'next', 'proxy']);
 });
 
 describe('a shared tag', () => {
