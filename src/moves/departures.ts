@@ -169,7 +169,11 @@ export class Departures {
     const { store, targets } = this.#deps;
     const replica = replicaOf(volume);
     const marked = await store.moveMarks.find(replica);
-    if (marked !== null) return marked.successor.generation;
+    if (marked !== null) {
+      // The mark of an interrupted attempt may not be on the disk yet.
+      await store.moveMarks.mark(replica, marked.successor);
+      return marked.successor.generation;
+    }
     const generation = this.#complete.get(operation);
     if (generation === undefined) throw new AppError('unavailable', 'the move has to repeat its last pass');
     if (from.isShared !== true) await targets.remove(withDeadline(ctx, TARGET_MS), volume.id, replica.pool);

@@ -10,6 +10,7 @@ import { linkBuiltProgram, provideProgram, rolesFolder } from './sanitizers.js';
 
 /** A keeper that runs. */
 export interface RunningKeeper {
+  readonly pid: number;
   /** Ends it with all of its jobs, as the end of its container would. */
   kill(): Promise<void>;
 }
@@ -41,6 +42,7 @@ export async function startKeeper(paths: HostPaths, programs: string): Promise<R
   // It logs its first line when it listens.
   await once(keeper.stdout, 'data');
   return {
+    pid: keeper.pid!,
     async kill() {
       process.kill(-keeper.pid!, 'SIGKILL');
       await ended;

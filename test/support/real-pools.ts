@@ -1,5 +1,6 @@
 /** The file store with its real programs, on a real file system in a file. It needs no engine. */
-import { execFileSync } from 'node:child_process';
+import { execFileSync, spawn } from 'node:child_process';
+import { once } from 'node:events';
 import {
   closeSync,
   fsyncSync,
@@ -74,6 +75,20 @@ export class PoolHost {
       return mounter.letKeeperWork(job, directory, file);
     };
     return createFileStore({ paths: { ...this.pools, letKeeperWork }, mounter });
+  }
+
+  /** Returns these system calls of the keeper's jobs during `work`, one line of strace for each. */
+  async traceKeeper(calls: string, work: () => Promise<unknown>): Promise<string[]> {
+    const file = join(this.root, 'trace');
+    const options = ['-f', '-y', '-e', `trace=${calls}`, '-o', file, '-p', String(this.#keeper?.pid)];
+    const strace = spawn('strace', options, { stdio: ['ignore', 'ignore', 'pipe'] });
+    const ended = once(strace, 'exit');
+    // It says that it is attached, or why not.
+    const [said] = (await once(strace.stderr, 'data')) as [Buffer];
+    if (!said.includes('attached')) throw new Error(said.toString());
+    await work().finally(() => strace.kill());
+    await ended;
+    return readFileSync(file, 'utf8').split('\n');
   }
 
   /** True while a process of the keeper does such a job. */

@@ -34,10 +34,13 @@ export function createMoveMarks(
 ): MoveMarks {
   return {
     async mark(replica, successor) {
-      if ((await findMoved(paths, replica)) !== null) return;
+      const isMarked = (await findMoved(paths, replica)) !== null;
       const marked = movedDirectory(paths, { ...replica, successor });
+      // An earlier call may have ended between its rename and its sync.
       await changePool(paths, replica.pool, () =>
-        renameDurably(paths, backingDirectory(paths, replica), marked),
+        isMarked
+          ? syncPath(paths.view(paths.pool(replica.pool)))
+          : renameDurably(paths, backingDirectory(paths, replica), marked),
       );
       await claims.forget(replica);
     },

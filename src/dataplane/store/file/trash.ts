@@ -16,7 +16,7 @@ import { LostDataError, type Release, type ReplicaKey, type TrashedReplica } fro
 import { isBackingFile } from './identity.js';
 import { BACKING_FILE, backingDirectory, parseTrashName, trashDirectory } from './layout.js';
 import { requireDisk, requirePool } from './pool-identity.js';
-import { type Pools, probePool } from './pool-probe.js';
+import { type Pools, probePool, writeToPool } from './pool-probe.js';
 import { BTRFS_MAGIC, diskOf, onPool, poolError, readFromPool } from './pools.js';
 import { addSnapshotBytes, eraseSnapshots, readSnapshots } from './snapshot-files.js';
 import { allocatedBytesOf } from './usage.js';
@@ -71,6 +71,8 @@ export async function restoreFromTrash(paths: Pools, replica: ReplicaKey): Promi
   const found = await findInTrash(paths, replica);
   if ((await onPool(replica.pool, () => unlessMissing(readdir(directory)))) !== null) {
     if (found?.hasData === true) throw twoDirectories(found.location, backingDirectory(paths, replica));
+    // An earlier call may have ended between its rename and its sync.
+    await writeToPool(paths, replica.pool, () => syncPath(path.dirname(directory)), 'sync');
     return;
   }
   if (found?.hasData !== true)
