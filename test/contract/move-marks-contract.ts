@@ -44,6 +44,14 @@ export function describeMoveMarks(
       expect(await store.moveMarks.list()).toEqual([]);
     });
 
+    it('takes the mark of one volume for that of no other', async () => {
+      const other = { ...one, volumeId: 'v222222222' };
+      await store.moveMarks.mark(one, successor);
+      expect(await store.moveMarks.find(other)).toBeNull();
+      await store.moveMarks.delete(other);
+      expect(await store.moveMarks.list()).toEqual([marked]);
+    });
+
     it('deletes only marked data', async () => {
       await store.moveMarks.delete(one);
       await store.verify(one);

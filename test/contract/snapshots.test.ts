@@ -1,8 +1,12 @@
-/** The snapshots and transfers of the file store on each file system, and those of the fake, pass the same suites. */
+/** The snapshots, transfers and freezes on each file system, and those of the fakes, pass the same suites. */
+import { spawnSync } from 'node:child_process';
 import { beforeAll } from 'vitest';
+import { createFreezer } from '../../src/dataplane/file-systems/freezer.js';
 import { createFakeDataPlane } from '../fakes/data-plane.js';
-import { PoolHost } from '../support/real-pools.js';
+import { createFakeFreezer } from '../fakes/freezer.js';
+import { PoolHost, run } from '../support/real-pools.js';
 import { startFiles } from './file-pools.js';
+import { describeFreezer, type FreezerUnderTest } from './freezer-contract.js';
 import { describeSnapshots, type SnapshotsUnderTest } from './snapshots-contract.js';
 import { describeTransfers } from './transfers-contract.js';
 
@@ -52,3 +56,37 @@ function startFake(sharesBlocks: boolean): SnapshotsUnderTest {
 describeSnapshots('in memory', ctx, () => startFake(true));
 describeSnapshots('in memory, as copies', ctx, () => startFake(false));
 describeTransfers('in memory', ctx, () => [startFake(true), startFake(false)]);
+
+/** The file system of a pool stands in for that of a volume. */
+function startFreezer(fs: string): FreezerUnderTest {
+  const directory = host.directoryOf(fs);
+  const device = run('findmnt', '--noheadings', '--output=SOURCE', directory);
+  const fsfreeze = (option: string) => spawnSync('fsfreeze', [option, directory]).status === 0;
+  return {
+    freezer: createFreezer(ctx, {
+      mounter: host.mounter,
+      paths: { ...host.paths, mountpoint: () => directory },
+    }),
+    volume: { id: 'v111111111', name: 'db', device, fs },
+    freezeAsOther: () => fsfreeze('--freeze'),
+    thawAsOther: () => fsfreeze('--unfreeze'),
+  };
+}
+
+function startFakeFreezer(): FreezerUnderTest {
+  const frozen = new Map<string, symbol>();
+  const volume = { id: 'v111111111', name: 'db', device: '/dev/fake', fs: 'ext4' };
+  return {
+    freezer: createFakeFreezer({ frozen }, (_name, change) => Promise.resolve().then(change)),
+    volume,
+    freezeAsOther() {
+      if (frozen.has(volume.id)) return false;
+      frozen.set(volume.id, Symbol('other'));
+      return true;
+    },
+    thawAsOther: () => frozen.delete(volume.id),
+  };
+}
+
+for (const fs of ['ext4', 'xfs']) describeFreezer(`on ${fs}`, ctx, () => startFreezer(fs));
+describeFreezer('in memory', ctx, startFakeFreezer);

@@ -1,4 +1,4 @@
-/** Freezes in memory. test/quick/snapshots.test.ts and test/campaign/undo/ run the real ones. */
+/** Freezes in memory. They pass the same contract as the real ones (contract/freezer-contract.ts). */
 import { type Freezer, InterruptedError } from '../../src/dataplane/file-systems/freezer.js';
 import { AppError } from '../../src/errors.js';
 import type { Effect } from './snapshots.js';
@@ -13,6 +13,7 @@ export function createFakeFreezer({ frozen }: FreezeWorld, effect: Effect): Free
     thawLeftovers: () => Promise.resolve(),
     open(_ctx, { id, name }) {
       const own = Symbol(name);
+      let isClosed = false;
       const isOwn = () => frozen.get(id) === own;
       return Promise.resolve({
         sync: () => effect(`sync ${id}`, () => undefined),
@@ -20,12 +21,15 @@ export function createFakeFreezer({ frozen }: FreezeWorld, effect: Effect): Free
           if (frozen.has(id)) throw new AppError('conflict', 'another program has frozen it');
           await effect(`freeze ${id}`, () => frozen.set(id, own));
         },
-        renew: () => undefined,
+        renew() {
+          if (isClosed) throw new InterruptedError(name, 'the process that holds its freeze has ended');
+        },
         async thaw() {
           if (!isOwn()) throw new InterruptedError(name, 'another program has thawed its file system');
           await effect(`thaw ${id}`, () => frozen.delete(id));
         },
         close() {
+          isClosed = true;
           if (isOwn()) frozen.delete(id);
           return Promise.resolve();
         },

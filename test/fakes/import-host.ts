@@ -1,16 +1,16 @@
 /** A host in memory with local volumes of Docker, their containers, and the operation that imports them. */
-import { basename, dirname } from 'node:path';
 import type { Ctx } from '../../src/context.js';
 import type { ListedContainer } from '../../src/docker/containers.js';
 import type { DockerVolumes, ListedVolume, VolumeMetadata } from '../../src/docker/docker-volumes.js';
 import type { ObjectKind } from '../../src/docker/project-engine.js';
 import { AppError } from '../../src/errors.js';
-import type { Copying, Directories } from '../../src/imports/directories.js';
+import type { Directories } from '../../src/imports/directories.js';
 import { Imports } from '../../src/imports/imports.js';
 import { asList, asObject, asText, type JsonObject } from '../../src/lib/json.js';
 import type { OperationKind } from '../../src/operations/operation.js';
 import type { BuiltSnapshots } from '../../src/snapshots/build.js';
 import { stub } from '../support/stub.js';
+import { createFakeDirectories, type DirectoryWorld } from './directories.js';
 import { FakeProjectEngine } from './project-engine.js';
 import type { PluginParts } from './snapshot-cluster.js';
 import { UndoCluster } from './undo-cluster.js';
@@ -18,12 +18,9 @@ import { UndoCluster } from './undo-cluster.js';
 export const directoryOf = (volume: string): string => `/docker/volumes/${volume}/_data`;
 
 /** Follows Docker's rules: a container keeps the driver of its volume, and a volume that a container has cannot be removed. */
-export class LocalVolumesEngine extends FakeProjectEngine {
-  /** Path on the host -> what the directory holds. */
+export class LocalVolumesEngine extends FakeProjectEngine implements DirectoryWorld {
   readonly directories = new Map<string, string>();
-  /** Path on the host -> what tells its directory from others, if that is not the path. */
   readonly identities = new Map<string, string>();
-  /** Path on the host -> the mountpoints below it. */
   readonly mounts = new Map<string, string[]>();
   #made = 0;
   /** Container ID -> the local volumes that it has. */
@@ -142,52 +139,11 @@ export class ImportHost extends UndoCluster {
   }
 
   #directories(): Directories {
-    const { directories, identities, mounts } = this.engine;
-    const { contents } = this.world;
-    const read = (directory: string) => {
-      const content = directories.get(directory);
-      if (content === undefined) throw new AppError('not_found', `the directory ${directory} does not exist`);
-      return content;
-    };
-    const idOf = ({ to }: Copying) => basename(dirname(to));
-    const rename = (from: string, to: string) => {
-      if ((directories.get(to) ?? '') !== '') throw new AppError('conflict', `${to} is not empty`);
-      directories.set(to, read(from)).delete(from);
-      identities.set(to, identities.get(from) ?? from).delete(from);
-    };
-    const job = async <T>(name: keyof Directories, ctx: Ctx, work: () => T): Promise<T> => {
+    return createFakeDirectories(this.engine, this.world.contents, async (name, ctx, work) => {
       this.beforeJob(name);
       const result = work();
       await this.afterJob(name, ctx);
       return result;
-    };
-    const look = (directory: string) => {
-      if (!directories.has(directory)) return null;
-      const below = mounts.get(directory) ?? [];
-      const identity = [identities.get(directory) ?? directory, ...below].join();
-      return { identity, isEmpty: read(directory) === '', mounts: below };
-    };
-    const readOrigin = ({ from }: Copying) => {
-      if (look(from.directory)?.identity !== from.identity)
-        throw new AppError('not_found', 'another directory');
-      return read(from.directory);
-    };
-    return {
-      look: (ctx, directory) => job('look', ctx, () => look(directory)),
-      measure: (ctx, directory) => job('measure', ctx, () => ({ bytes: read(directory).length, files: 1 })),
-      copy: (ctx, pair) => job('copy', ctx, () => void contents.set(idOf(pair), readOrigin(pair))),
-      compare: (ctx, pair) =>
-        job('compare', ctx, () => (contents.get(idOf(pair)) === readOrigin(pair) ? null : 'file')),
-      setAside: (ctx, { from, to }) =>
-        job('setAside', ctx, () => {
-          if (directories.has(from)) rename(from, to);
-        }),
-      putBack: (ctx, { from, to }) =>
-        job('putBack', ctx, () => {
-          if (directories.has(to) && (!directories.has(from) || read(to) !== '')) rename(to, from);
-          return directories.has(from);
-        }),
-      syncVolumes: (ctx) => job('syncVolumes', ctx, () => undefined),
-    };
+    });
   }
 }

@@ -1,4 +1,4 @@
-/** An engine in memory for the containers, images, networks and volumes of Compose projects. */
+/** An engine in memory for the containers, images, networks and volumes of Compose projects. It passes contract/project-engine-contract.ts. */
 import { createHash } from 'node:crypto';
 import type { NamedNetwork, ObjectKind, ProjectEngine } from '../../src/docker/project-engine.js';
 import { AppError } from '../../src/errors.js';
@@ -80,11 +80,14 @@ export class FakeProjectEngine implements ProjectEngine {
   }
 
   async remove(_ctx: unknown, kind: ObjectKind, key: string): Promise<void> {
-    const container = this.#container(key);
+    const container = kind === 'containers' ? this.#container(key) : undefined;
     const network = kind === 'networks' ? this.#network(key) : undefined;
     const name = container?.name ?? asText(network?.['Name'] ?? key);
     await this.#change(`remove ${name}`);
     if (container?.isRunning) throw new AppError('conflict', `container ${name} is running`);
+    const mounts = [...this.containers.values()].flatMap(mountsOf);
+    if (kind === 'volumes' && mounts.some(({ Name }) => Name === key))
+      throw new AppError('conflict', `volume ${key} is in use`);
     if (kind === 'containers') this.containers.delete(name);
     for (const [place, one] of this.networks) if (one === network) this.networks.delete(place);
     if (kind === 'volumes') this.volumes.delete(key);
@@ -108,12 +111,13 @@ export class FakeProjectEngine implements ProjectEngine {
 
   async tag(_ctx: unknown, imageId: string, reference: string): Promise<void> {
     await this.#change(`tag ${reference}`);
+    if (!this.images.has(imageId)) throw new AppError('conflict', `no such image: ${imageId}`);
     this.tags.set(reference, imageId);
   }
 
   async connect(_ctx: unknown, network: string, name: string, endpoint: JsonObject): Promise<void> {
     await this.#change(`connect ${name}`);
-    this.#container(name)!.networks.set(network, endpoint);
+    this.#existing(name).networks.set(network, endpoint);
   }
 
   readFile(): Promise<null> {
@@ -125,7 +129,7 @@ export class FakeProjectEngine implements ProjectEngine {
   }
 
   async setRestartPolicy(_ctx: unknown, id: string, RestartPolicy: JsonObject): Promise<void> {
-    const container = this.#container(id)!;
+    const container = this.#existing(id);
     await this.#change(`restart ${container.name} ${asText(RestartPolicy['Name'])}`);
     const HostConfig = { ...asObject(container.spec['HostConfig']), RestartPolicy };
     container.spec = { ...container.spec, HostConfig };
@@ -133,7 +137,7 @@ export class FakeProjectEngine implements ProjectEngine {
 
   async start(_ctx: unknown, name: string): Promise<void> {
     await this.#change(`start ${name}`);
-    const container = this.#container(name)!;
+    const container = this.#existing(name);
     for (const network of container.networks.keys()) {
       const { length } = this.#networksNamed(network);
       if (length !== 1)
@@ -174,6 +178,12 @@ export class FakeProjectEngine implements ProjectEngine {
 
   #container(key: string): FakeContainer | undefined {
     return [...this.containers.values()].find(({ id, name }) => key === id || key === name);
+  }
+
+  #existing(key: string): FakeContainer {
+    const container = this.#container(key);
+    if (container === undefined) throw new AppError('conflict', `no such container: ${key}`);
+    return container;
   }
 
   #network(key: string): JsonObject | undefined {

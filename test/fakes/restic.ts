@@ -1,4 +1,4 @@
-/** restic and its repositories in memory. Several hosts of a test can share one. */
+/** restic and its repositories in memory. Several hosts of a test can share one. It passes contract/restic-contract.ts. */
 import { createHash } from 'node:crypto';
 import { expect } from 'vitest';
 import type { Backup } from '../../src/backups/format.js';
@@ -15,6 +15,7 @@ import {
   type RestoreRequest,
 } from '../../src/backups/restic/restic.js';
 import type { Ctx } from '../../src/context.js';
+import { AppError } from '../../src/errors.js';
 import { keys } from '../../src/state/keys.js';
 import { repositoryRecord } from '../../src/state/repository-record.js';
 import type { State } from '../../src/state/state.js';
@@ -120,6 +121,7 @@ export class FakeRestic implements Restic {
   async restore(ctx: Ctx, repository: Repository, request: RestoreRequest): Promise<Restored> {
     await this.#begin('restore', ctx);
     const { dataDirectory, deletesOthers = false, id, paths = ['/'] } = request;
+    if (paths.length === 0) throw new AppError('invalid_argument', 'a restore needs at least one path');
     const isChosen = ([path]: readonly [string, string]) => paths.some((top) => isBelow(path, top));
     const chosen = Object.fromEntries(Object.entries(this.#find(repository, id).data).filter(isChosen));
     const before = Object.entries(this.directories.get(dataDirectory) ?? {});
@@ -129,10 +131,11 @@ export class FakeRestic implements Restic {
     return { fileCount: Object.keys(chosen).length, sizeBytes: sizeOf(chosen) };
   }
 
-  async readFile(ctx: Ctx, repository: Repository, { id, path }: FileRequest): Promise<string> {
+  async readFile(ctx: Ctx, repository: Repository, { id, maxBytes, path }: FileRequest): Promise<string> {
     await this.#begin('readFile', ctx);
     const text = this.#find(repository, id).files[path];
     if (text === undefined) throw new RepositoryError('failed', `the backup has no file ${path}`);
+    if (Buffer.byteLength(text) > maxBytes) throw new RepositoryError('failed', `${path} is too large`);
     return text;
   }
 

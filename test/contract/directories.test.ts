@@ -1,0 +1,179 @@
+/** The fake directories of imports, and the real ones with the rsync of the image, pass the same suite. */
+import * as fs from 'node:fs';
+import { tmpdir } from 'node:os';
+import { dirname, join } from 'node:path';
+import { beforeAll, describe, expect, it, onTestFinished } from 'vitest';
+import type { Ctx } from '../../src/context.js';
+import type { Jobs } from '../../src/dataplane/jobs/jobs.js';
+import { type Copying, JobDirectories } from '../../src/imports/directories.js';
+import { createLog } from '../../src/log.js';
+import { createFakeDirectories, type DirectoryWorld } from '../fakes/directories.js';
+import { BUILD_MS, buildImage, createImageJobs } from '../support/image-jobs.js';
+import { run } from '../support/real-pools.js';
+import { describeDirectories, type DirectoriesUnderTest } from './directories-contract.js';
+
+const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
+
+function startFake(): DirectoriesUnderTest {
+  const world: DirectoryWorld = { directories: new Map(), identities: new Map(), mounts: new Map() };
+  const copies = new Map<string, string>();
+  const copy = '/mnt/v1/data';
+  let made = 0;
+  return {
+    directories: createFakeDirectories(world, copies, (_method, _ctx, work) => Promise.resolve().then(work)),
+    pathOf: (volume) => `/volumes/${volume}/_data`,
+    copy,
+    make(directory, text) {
+      world.directories.set(directory, text);
+      world.identities.set(directory, String(++made));
+    },
+    write: (directory, text) => world.directories.set(directory, text),
+    changeUnnoticed: (directory) =>
+      world.directories.set(directory, world.directories.get(directory)!.toUpperCase()),
+    read: (directory) => (directory === copy ? copies.get('v1') : world.directories.get(directory)) ?? null,
+  };
+}
+
+describeDirectories('in memory', ctx, startFake);
+
+function startReal(wrap = (jobs: Jobs) => jobs): DirectoriesUnderTest {
+  const folder = fs.mkdtempSync(join(tmpdir(), 'import-'));
+  onTestFinished(() => {
+    fs.rmSync(folder, { recursive: true });
+  });
+  const copy = join(folder, 'copy');
+  fs.mkdirSync(copy);
+  const fileIn = (directory: string) => join(directory, 'file');
+  // All writes of a test are within one second.
+  let writes = 0;
+  const stamp = (directory: string) => {
+    fs.utimesSync(fileIn(directory), 0, 1_000_000_000 + writes / 100);
+  };
+  const write = (directory: string, text: string) => {
+    writes += 1;
+    fs.writeFileSync(fileIn(directory), text);
+    stamp(directory);
+    if (text === '') fs.rmSync(fileIn(directory));
+  };
+  return {
+    directories: new JobDirectories(wrap(createImageJobs(folder)), 'test'),
+    pathOf(volume) {
+      fs.mkdirSync(join(folder, 'volumes', volume), { recursive: true });
+      return join(folder, 'volumes', volume, '_data');
+    },
+    copy,
+    make(directory, text) {
+      fs.rmSync(directory, { recursive: true, force: true });
+      fs.mkdirSync(directory);
+      write(directory, text);
+    },
+    write,
+    changeUnnoticed(directory) {
+      fs.writeFileSync(fileIn(directory), fs.readFileSync(fileIn(directory), 'utf8').toUpperCase());
+      stamp(directory);
+    },
+    read(directory) {
+      if (!fs.existsSync(directory)) return null;
+      return fs.existsSync(fileIn(directory)) ? fs.readFileSync(fileIn(directory), 'utf8') : '';
+    },
+  };
+}
+
+/** Returns an origin with one file, and the place of its copy. */
+async function prepareCopy(host: DirectoriesUnderTest): Promise<Copying> {
+  const directory = host.pathOf('db');
+  host.make(directory, 'rows');
+  const { identity } = (await host.directories.look(ctx, directory))!;
+  return { from: { directory, identity, volume: undefined }, to: host.copy };
+}
+
+/** Saves the package with setfattr. */
+const XATTR = 'require "syscall.ph"; my ($file, $name, $value) = @ARGV;';
+const setAttribute = (file: string, name: string, value: Buffer) =>
+  run(
+    'perl',
+    '-e',
+    `${XATTR} $value = pack "H*", $value; syscall(SYS_setxattr(), $file, $name, $value, length $value, 0) == 0 or die $!`,
+    file,
+    name,
+    value.toString('hex'),
+  );
+
+/** user::rw-, user:1234:r--, group::r--, mask::r--, other::r--, as the kernel stores it. */
+const ACL = Buffer.from(
+  '0200000001000600ffffffff02000400d204000004000400ffffffff10000400ffffffff20000400ffffffff',
+  'hex',
+);
+
+describe('with real programs', () => {
+  beforeAll(buildImage, BUILD_MS);
+
+  describeDirectories('in jobs', ctx, startReal);
+
+  it('notices and copies each change of owners, modes, links, attributes and ACLs', async () => {
+    const host = startReal();
+    const pair = await prepareCopy(host);
+    const file = join(pair.from.directory, 'file');
+    const twin = join(pair.from.directory, 'twin');
+    run('cp', '--archive', file, twin);
+    const copy = () => host.directories.copy(ctx, pair, 'contents', () => undefined);
+    await copy();
+    const changes = {
+      owner: () => run('chown', '1234:5678', file),
+      mode: () => run('chmod', '4644', file),
+      attribute: () => setAttribute(file, 'trusted.note', Buffer.from('kept')),
+      acl: () => setAttribute(file, 'system.posix_acl_access', ACL),
+      'hard link': () => run('ln', '--force', file, twin),
+    };
+    for (const [name, change] of Object.entries(changes)) {
+      change();
+      expect(await host.directories.compare(ctx, pair, 'contents'), name).not.toBeNull();
+      await copy();
+    }
+    expect(await host.directories.compare(ctx, pair, 'contents')).toBeNull();
+    expect(fs.statSync(join(pair.to, 'twin'))).toMatchObject({ uid: 1234, gid: 5678, nlink: 2 });
+  });
+
+  it('keeps holes, and reports a volume that is too small', async () => {
+    const host = startReal();
+    const pair = await prepareCopy(host);
+    run('mount', '-t', 'tmpfs', '-o', 'size=1M', 'copy', pair.to);
+    // Lazy, because a lab host that has started meanwhile has a copy of the mount.
+    onTestFinished(() => void run('umount', '--lazy', pair.to));
+    const copy = () => host.directories.copy(ctx, pair, 'times', () => undefined);
+    run('truncate', '--size=8M', join(pair.from.directory, 'sparse'));
+    await copy();
+    fs.writeFileSync(join(pair.from.directory, 'large'), Buffer.alloc(2 ** 21, 1));
+    await expect(copy()).rejects.toMatchObject({ code: 'no_space' });
+  });
+
+  it('takes an origin with other mounts below it for another directory', async () => {
+    const host = startReal();
+    const pair = await prepareCopy(host);
+    const below = join(pair.from.directory, 'nas');
+    run('mount', '--mkdir', '-t', 'tmpfs', 'nas', below);
+    onTestFinished(() => void run('umount', '--lazy', below));
+    expect(await host.directories.look(ctx, pair.from.directory)).toMatchObject({ mounts: ['nas'] });
+    await expect(host.directories.compare(ctx, pair, 'times')).rejects.toMatchObject({ code: 'not_found' });
+  });
+
+  it('syncs the directories of both volumes after each rename', async () => {
+    const synced: string[] = [];
+    const sync = { path: '/spies/sync', mode: 0o755, content: '#!/bin/sh\necho "$1:" $(ls "$1")' };
+    const spying = {
+      files: [sync],
+      environment: { PATH: '/spies:/usr/bin' },
+      onLine: (line: string) => synced.push(line),
+    };
+    const host = startReal((jobs) => ({ run: (caller, job) => jobs.run(caller, { ...job, ...spying }) }));
+    const pair = { from: host.pathOf('db'), to: host.pathOf('kept') };
+    host.make(pair.from, 'rows');
+    await host.directories.setAside(ctx, pair);
+    expect(synced.splice(0)).toEqual(['/volumes/db:', '/volumes/kept: _data', '/volumes: db kept']);
+    await host.directories.putBack(ctx, pair);
+    expect(synced.splice(0)).toEqual(['/volumes/db: _data', '/volumes/kept:', '/volumes: db kept']);
+    fs.rmSync(dirname(pair.from), { recursive: true });
+    await host.directories.syncVolumes(ctx, pair.from);
+    expect(synced).toEqual(['/volumes: kept']);
+  });
+});

@@ -1,0 +1,120 @@
+/** What `Restic` must do. restic.test.ts runs it with the fake, and campaign/backups/restic-contract.test.ts with the real program. */
+import { beforeEach, describe, expect, it } from 'vitest';
+import { type BackupIdentity, VOLUME_FILE } from '../../src/backups/format.js';
+import { type Repository, RepositoryError, type Restic } from '../../src/backups/restic/restic.js';
+import type { Ctx } from '../../src/context.js';
+import type { FakeFiles } from '../fakes/restic.js';
+
+/** An empty repository, and the directory of a volume. */
+export interface ResticUnderTest {
+  readonly restic: Restic;
+  readonly repository: Repository;
+  readonly dataDirectory: string;
+  /** Replaces all files of the volume. Each gets the same time. */
+  write(files: FakeFiles): void;
+  read(): FakeFiles;
+}
+
+const FILES = { '/top': 'one', '/logs/a': 'two', '/logs/old/b': 'three', '/logs*/c': 'four' };
+const IDENTITY: BackupIdentity = {
+  type: 'volume',
+  name: 'db',
+  lineage: 'v111111111',
+  run: 'op1',
+  kind: 'schedule',
+  project: 'shop',
+  periods: ['daily', 'weekly'],
+  sequence: 7,
+  due: '2026-01-02T03:04:05.000Z',
+  source: 'v222222222',
+};
+
+export function describeRestic(title: string, ctx: Ctx, start: () => Promise<ResticUnderTest>): void {
+  describe(`restic ${title}`, () => {
+    let world: ResticUnderTest;
+    let restic: Restic;
+    let repository: Repository;
+    let dataDirectory: string;
+
+    beforeEach(async () => {
+      world = await start();
+      ({ restic, repository, dataDirectory } = world);
+    });
+
+    function backUp(data: FakeFiles) {
+      world.write(data);
+      const files = [{ path: VOLUME_FILE, content: '{"name":"db"}' }];
+      return restic.backup(ctx, repository, { identity: IDENTITY, dataDirectory, files });
+    }
+    const listIds = async () => (await restic.list(ctx, repository)).map(({ id }) => id);
+
+    it('lists each backup with all of its identity, the oldest first', async () => {
+      const made = [await backUp(FILES), await backUp({})];
+      const listed = await restic.list(ctx, repository);
+      expect(listed).toMatchObject(made.map(({ id, sizeBytes }) => ({ ...IDENTITY, id, sizeBytes })));
+      expect(listed[0]!.sizeBytes - listed[1]!.sizeBytes).toBe(Object.values(FILES).join('').length);
+      expect(listed[0]!.fileCount - listed[1]!.fileCount).toBe(Object.keys(FILES).length);
+    });
+
+    it('restores files whatever their size and time say, and deletes others only on request', async () => {
+      const { id } = await backUp(FILES);
+      world.write({ '/top': 'ONE', '/new': 'five' });
+      await restic.restore(ctx, repository, { id, dataDirectory });
+      expect(world.read()).toEqual({ ...FILES, '/new': 'five' });
+      await restic.restore(ctx, repository, { id, dataDirectory, deletesOthers: true, verifies: true });
+      expect(world.read()).toEqual(FILES);
+    });
+
+    it('restores and deletes only below the chosen paths, which are no patterns', async () => {
+      const { id } = await backUp(FILES);
+      world.write({ '/top': 'newer', '/logs/a': 'newer', '/logs/new': 'kept', '/logs*/new': 'deleted' });
+      await restic.restore(ctx, repository, { id, dataDirectory, paths: ['/logs*'], deletesOthers: true });
+      expect(world.read()).toEqual({
+        '/top': 'newer',
+        '/logs/a': 'newer',
+        '/logs/new': 'kept',
+        '/logs*/c': 'four',
+      });
+    });
+
+    it('changes nothing without a path, or for a backup that does not exist', async () => {
+      const { id } = await backUp(FILES);
+      const request = { id, dataDirectory, deletesOthers: true };
+      await expect(restic.restore(ctx, repository, { ...request, paths: [] })).rejects.toMatchObject({
+        code: 'invalid_argument',
+      });
+      await expect(restic.restore(ctx, repository, { ...request, id: 'f'.repeat(64) })).rejects.toThrow(
+        RepositoryError,
+      );
+      expect(world.read()).toEqual(FILES);
+    });
+
+    it('reads a file up to a limit, and lists the chosen files with what is directly in them', async () => {
+      const { id } = await backUp(FILES);
+      const read = (path: string, maxBytes: number) =>
+        restic.readFile(ctx, repository, { id, path, maxBytes });
+      expect(await read(VOLUME_FILE, 100)).toBe('{"name":"db"}');
+      await expect(read(VOLUME_FILE, 5)).rejects.toThrow(RepositoryError);
+      await expect(read('/openebs/missing', 100)).rejects.toThrow(RepositoryError);
+      const entries = await restic.listFiles(ctx, repository, id, ['/logs', '/top', '/missing']);
+      expect(entries.toSorted((one, other) => (one.path < other.path ? -1 : 1))).toEqual([
+        { path: '/logs', type: 'dir', sizeBytes: 0 },
+        { path: '/logs/a', type: 'file', sizeBytes: 3 },
+        { path: '/logs/old', type: 'dir', sizeBytes: 0 },
+        { path: '/top', type: 'file', sizeBytes: 3 },
+      ]);
+    });
+
+    it('removes only the backups that it is given, and a prune leaves the others complete', async () => {
+      const [first, kept, third] = [await backUp(FILES), await backUp(FILES), await backUp({})];
+      await restic.forget(ctx, repository, []);
+      await restic.forget(ctx, repository, [first.id]);
+      expect(await restic.disown(ctx, repository, third.id)).toBe(true);
+      await restic.prune(ctx, repository);
+      expect(await listIds()).toEqual([kept.id]);
+      await restic.check(ctx, repository, { readsData: true, locks: true });
+      await restic.restore(ctx, repository, { id: kept.id, dataDirectory });
+      expect(world.read()).toEqual(FILES);
+    });
+  });
+}

@@ -1,0 +1,16 @@
+/** The fake restic passes the suite of the real one. */
+import { fakeRepository, FakeRestic } from '../fakes/restic.js';
+import { ctx } from '../fakes/volume-host.js';
+import { describeRestic } from './restic-contract.js';
+
+describeRestic('in memory', ctx, () => {
+  const restic = new FakeRestic();
+  const dataDirectory = '/mnt/db';
+  return Promise.resolve({
+    restic,
+    repository: fakeRepository(),
+    dataDirectory,
+    write: (files) => restic.directories.set(dataDirectory, files),
+    read: () => restic.directories.get(dataDirectory) ?? {},
+  });
+});

@@ -1,0 +1,77 @@
+/**
+ * The directories of a host in memory, for imports. They pass the same contract as the real ones (contract/directories-contract.ts).
+ *
+ * A directory has one file with a text, or none if the text is empty. Texts that differ only in their case have the same size and time,
+ * as after a write through a mapping.
+ */
+import { basename, dirname } from 'node:path';
+import type { Ctx } from '../../src/context.js';
+import { AppError } from '../../src/errors.js';
+import type { Copying, Directories, Equality } from '../../src/imports/directories.js';
+
+export interface DirectoryWorld {
+  /** Path on the host -> what the directory holds. */
+  readonly directories: Map<string, string>;
+  /** Path on the host -> what tells its directory from others, if that is not the path. */
+  readonly identities: Map<string, string>;
+  /** Path on the host -> the mountpoints below it. */
+  readonly mounts: Map<string, string[]>;
+}
+
+/** Runs the work of a method. It can fail before or after that. */
+export type RunJob = <T>(method: keyof Directories, ctx: Ctx, work: () => T) => Promise<T>;
+
+const isEqual = (one: string, other: string, equality: Equality) =>
+  equality === 'times' ? one.toLowerCase() === other.toLowerCase() : one === other;
+
+/** @param copies volume ID -> what the volume holds. Its path is `ID/data`, in any directory. */
+export function createFakeDirectories(
+  { directories, identities, mounts }: DirectoryWorld,
+  copies: Map<string, string>,
+  job: RunJob,
+): Directories {
+  const read = (directory: string) => {
+    const content = directories.get(directory);
+    if (content === undefined) throw new AppError('not_found', `the directory ${directory} does not exist`);
+    return content;
+  };
+  const idOf = ({ to }: Copying) => basename(dirname(to));
+  const rename = (from: string, to: string) => {
+    if ((directories.get(to) ?? '') !== '') throw new AppError('conflict', `${to} is not empty`);
+    directories.set(to, read(from)).delete(from);
+    identities.set(to, identities.get(from) ?? from).delete(from);
+  };
+  const look = (directory: string) => {
+    if (!directories.has(directory)) return null;
+    const below = mounts.get(directory) ?? [];
+    const identity = [identities.get(directory) ?? directory, ...below].join();
+    return { identity, isEmpty: read(directory) === '', mounts: below };
+  };
+  const readOrigin = ({ from }: Copying) => {
+    if (look(from.directory)?.identity !== from.identity)
+      throw new AppError('not_found', 'another directory');
+    return read(from.directory);
+  };
+  const differs = (pair: Copying, equality: Equality) =>
+    !isEqual(copies.get(idOf(pair)) ?? '', readOrigin(pair), equality);
+  return {
+    look: (ctx, directory) => job('look', ctx, () => look(directory)),
+    measure: (ctx, directory) => job('measure', ctx, () => ({ bytes: read(directory).length, files: 1 })),
+    copy: (ctx, pair, equality) =>
+      job('copy', ctx, () => {
+        if (differs(pair, equality)) copies.set(idOf(pair), readOrigin(pair));
+      }),
+    compare: (ctx, pair, equality) => job('compare', ctx, () => (differs(pair, equality) ? 'file' : null)),
+    setAside: (ctx, { from, to }) =>
+      job('setAside', ctx, () => {
+        if (directories.has(from)) rename(from, to);
+      }),
+    putBack: (ctx, { from, to }) =>
+      job('putBack', ctx, () => {
+        if (directories.has(from) && directories.get(to) === '') directories.delete(to);
+        if (directories.has(to)) rename(to, from);
+        return directories.has(from);
+      }),
+    syncVolumes: (ctx) => job('syncVolumes', ctx, () => undefined),
+  };
+}
