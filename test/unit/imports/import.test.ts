@@ -178,6 +178,57 @@ it.each([
   await expectImported(host, 'newer');
 });
 
+it('has a change that keeps the size and the time of its file', async () => {
+  const host = await start();
+  after(host, 'copy', 1, () => void host.engine.directories.set(directoryOf('shop_db'), 'DB'));
+  await end(host, importShop(host));
+  await expectImported(host, 'DB');
+});
+
+it('has what a container writes while it stops, also if it has started just before the rename', async () => {
+  const host = await start();
+  const { engine } = host;
+  after(host, 'setAside', 1, () => {
+    engine.containers.get('db')!.isRunning = true;
+    engine.onChange = (change) => {
+      if (change.startsWith('stop') && engine.containers.get('db')?.isRunning === true)
+        engine.directories.set(directoryOf('shop_db-original'), 'last words');
+    };
+    return undefined;
+  });
+  await end(host, importShop(host));
+  await expectImported(host, 'last words');
+});
+
+it('syncs the removal of the local volumes before containers can use the new ones', async () => {
+  const host = await start();
+  let seen: unknown;
+  after(host, 'syncVolumes', 1, async () => {
+    seen = {
+      hasLocal: host.engine.volumes.has('shop_files'),
+      isClosed: 'filling' in (await host.read('shop_db'))!,
+    };
+  });
+  await end(host, importShop(host));
+  expect(seen).toEqual({ hasLocal: false, isClosed: true });
+});
+
+it('never moves the original into a volume that somebody else has created with its name', async () => {
+  const host = await start();
+  const { engine } = host;
+  after(host, 'compare', 2, () => engine.create(ctx, 'volumes', 'shop_db-original', { Driver: 'local' }));
+  expect((await end(host, importShop(host))).error).toContain('another volume has it now');
+  expect(engine.directories.get(directoryOf('shop_db'))).toBe('db');
+  expect(engine.volumes.has('shop_db-original')).toBe(true);
+});
+
+it('keeps the copy if the directory of the original vanishes while it is aside', async () => {
+  const host = await start();
+  after(host, 'setAside', 2, () => void host.engine.directories.delete(directoryOf('shop_db-original')));
+  expect((await end(host, importShop(host))).remark).toContain('the original of shop_db was removed');
+  expect(await host.contentOf('shop_db')).toBe('db');
+});
+
 it('fails if the files keep changing', async () => {
   const host = await start();
   host.engine.directories.set('/srv/log', '');

@@ -2,6 +2,7 @@ import { describe, expect, it } from 'vitest';
 import type { AttachmentRecord, TargetRecord } from '../../../../src/state/records.js';
 import { type ConvergeStep, planSteps, type ObservedVolume } from '../../../../src/volumes/converge/plan.js';
 import type { WantedVolume } from '../../../../src/volumes/converge/wanted.js';
+import { withActiveReplica } from '../../../../src/volumes/records/volume.js';
 import { readyVolume } from '../../../fakes/volume.js';
 
 const volume = readyVolume;
@@ -129,6 +130,30 @@ describe('a plan', () => {
       { volume: { ...volume, status: 'creating' } },
       { hasData: false },
       ['createReplica', 'updateTarget', 'markReady'],
+    ],
+    [
+      'no empty data for a volume that is made from existing data',
+      { volume: { ...volume, status: 'creating', from: 'other' } },
+      { hasData: false },
+      ['updateTarget', 'markReady'],
+    ],
+    [
+      'the decision of the store if a restored volume has data in the trash and in its place',
+      { volume: withActiveReplica(volume, { state: 'restoring' }) },
+      { isInTrash: true },
+      ['restoreReplica'],
+    ],
+    [
+      'the unmount of a file system that the kernel has made read-only',
+      { ...direct, ...attached },
+      { target: released, device: usable, mount: { ...mount, readOnly: true } },
+      ['unmountFileSystem'],
+    ],
+    [
+      'the unmount from a device that is cut off',
+      { ...direct, ...attached },
+      { target: released, device: { ...usable, isCutOff: true }, mount },
+      ['unmountFileSystem'],
     ],
     [
       'the remaining steps of an interrupted create',
