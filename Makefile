@@ -5,7 +5,7 @@ export PATH := $(CURDIR)/node_modules/.bin:$(PATH)
 VITEST = node_modules/.bin/node node_modules/vitest/vitest.mjs run --config test/vitest.config.ts --project
 
 .DEFAULT_GOAL := help
-.PHONY: help up down test hosts campaign check unit integration contract quick coverage bench pictures image ceph plugin registrator cli release push clean
+.PHONY: help up down test hosts campaign check unit integration contract quick coverage mutate bench pictures image ceph plugin registrator cli release push clean
 
 help: ## list the targets
 	@echo 'usage: make TARGET'
@@ -55,6 +55,10 @@ coverage: ## print which share of src/ the unit, contract and integration tests 
 	@plugin/dev/setup.sh test
 	@$(VITEST) unit --project contract --project integration --coverage $(ONLY)
 	@node test/coverage.ts build/coverage/coverage-summary.json
+
+mutate: ## plant small defects in the code that decides about data, and list those that no test notices; ONLY=WORD selects source files
+	@plugin/dev/setup.sh test
+	@ONLY='$(ONLY)' AGAIN='$(AGAIN)' REPORT='$(REPORT)' node --import tsx test/mutate.ts
 
 bench: ## measure the speed (15 minutes), and fail if a figure breaks its limit; LONG=1 adds the slow figures, ONLY=WORD selects files
 	@LONG='$(LONG)' ONLY='$(ONLY)' plugin/dev/bench.sh

@@ -1,0 +1,110 @@
+/**
+ * Plants small defects (mutants) in the code of mutation/targets.ts, and lists those that no test notices. `make mutate` runs it.
+ *
+ *   ONLY=WORD   only the source files with that word in their path; separate several words by spaces
+ *   AGAIN=1     only the mutants that the last run has not killed
+ *   REPORT=1    runs nothing, and prints the results so far
+ *
+ * The tests first run unchanged, to find out which mutants each of them reaches. Then each mutant gets its fastest tests, more of them in
+ * each round, until one fails.
+ */
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { globSync, mkdirSync, openSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  type Baseline,
+  BASELINES,
+  DIRECTORY,
+  isKilled,
+  readBaselines,
+  readTrials,
+  ROUND,
+  type Round,
+  TRIALS,
+} from './mutation/journal.js';
+import { instrument, type Mutant } from './mutation/mutants.js';
+import { TARGETS } from './mutation/targets.js';
+
+/** How many more tests each living mutant gets in each round. */
+const ROUNDS = [2, 6, 24, Infinity];
+
+const { ONLY = '', AGAIN = '', REPORT = '' } = process.env;
+const isChosen = (file: string) => ONLY.split(' ').some((word) => file.includes(word));
+const targets = TARGETS.map(({ sources, tests }) => ({
+  sources: globSync(sources.map((pattern) => `src/${pattern}`)).filter(isChosen),
+  tests: tests.map((name) => `test/${name}`),
+})).filter(({ sources }) => sources.length > 0);
+const files = targets.flatMap(({ sources }) => sources).sort();
+const mutants = files.flatMap((file) => instrument(file, readFileSync(file, 'utf8')).mutants);
+
+async function runTests(tests: readonly string[]): Promise<void> {
+  const log = openSync(`${DIRECTORY}/vitest.log`, 'w');
+  const vitest = ['node_modules/vitest/vitest.mjs', 'run', '--config', 'test/mutation/vitest.config.ts'];
+  const child = spawn(process.execPath, [...vitest, '--reporter=dot', ...new Set(tests)], {
+    env: { ...process.env, MUTATED_FILES: files.join(' ') },
+    stdio: ['ignore', log, log],
+  });
+  await once(child, 'exit');
+}
+
+/** Returns the tests that reach a mutant and have not run with it, the fastest first. */
+function untriedTests({ id }: Mutant, baselines: readonly Baseline[]): Baseline[] {
+  const tried = new Set(readTrials(id).map(({ test }) => test));
+  return baselines
+    .filter((baseline) => baseline.hasPassed && baseline.mutants.includes(id) && !tried.has(baseline.test))
+    .sort((one, other) => one.durationMs - other.durationMs);
+}
+
+async function runRound(testsPerMutant: number, baselines: readonly Baseline[]): Promise<void> {
+  const living = mutants.filter(({ id }) => !isKilled(id));
+  const round: Round = {};
+  for (const mutant of living) {
+    for (const { test, durationMs } of untriedTests(mutant, baselines).slice(0, testsPerMutant)) {
+      round[test] ??= { timeoutMs: 2500 + 3 * durationMs, mutants: [] };
+      round[test].mutants.push(mutant.id);
+    }
+  }
+  const tests = baselines.filter(({ test }) => test in round);
+  if (tests.length === 0) return;
+  console.log(`${String(living.length)} mutants are alive; running ${String(tests.length)} tests`);
+  writeFileSync(ROUND, JSON.stringify(round));
+  await runTests(tests.map(({ file }) => file));
+}
+
+async function run(): Promise<void> {
+  for (const file of [BASELINES, ROUND]) rmSync(file, { force: true });
+  for (const { id } of mutants) if (AGAIN === '' || !isKilled(id)) rmSync(`${TRIALS}/${id}`, { force: true });
+  mkdirSync(TRIALS, { recursive: true });
+  await runTests(targets.flatMap(({ tests }) => tests));
+  const baselines = readBaselines();
+  if (baselines.length === 0) throw new Error(`no test has run: see ${DIRECTORY}/vitest.log`);
+  for (const { file, title } of baselines.filter(({ hasPassed }) => !hasPassed))
+    console.log(`not used, because it fails without a mutant: ${file}: ${title}`);
+  for (const testsPerMutant of ROUNDS) await runRound(testsPerMutant, baselines);
+}
+
+function verdictOf(mutant: Mutant, baselines: readonly Baseline[]): string {
+  const outcomes = readTrials(mutant.id).map(({ outcome }) => outcome);
+  const count = (wanted: string) => outcomes.filter((outcome) => outcome === wanted).length;
+  if (count('failed') > 0) return 'killed';
+  if (count('timeout') > 0) return 'killed by a timeout';
+  // Its test process has ended, or its test cannot be repeated.
+  if (count('started') > count('passed')) return 'unclear';
+  if (untriedTests(mutant, baselines).length > 0) return 'unfinished';
+  return outcomes.length === 0 ? 'not reached' : 'survived';
+}
+
+function report(): void {
+  const baselines = readBaselines();
+  const verdicts = Map.groupBy(mutants, (mutant) => verdictOf(mutant, baselines));
+  for (const mutant of mutants.filter(({ id }) => !isKilled(id))) {
+    const { file, line, change } = mutant;
+    console.log(`${file}:${String(line)}: ${verdictOf(mutant, baselines)}: ${change.slice(0, 120)}`);
+  }
+  const counts = [...verdicts].map(([verdict, found]) => `${String(found.length)} ${verdict}`);
+  console.log(`${String(mutants.length)} mutants: ${counts.join(', ')}`);
+}
+
+if (mutants.length === 0) throw new Error(`no file of test/mutation/targets.ts matches ONLY=${ONLY}`);
+if (REPORT === '') await run();
+report();

@@ -1,0 +1,32 @@
+/** How test/mutate.ts runs the tests. It changes the sources only in memory. */
+import { relative } from 'node:path';
+import { defineConfig, type Plugin } from 'vitest/config';
+import { instrument } from './mutants.js';
+
+const sources = new Set(process.env['MUTATED_FILES']?.split(' '));
+
+const mutate: Plugin = {
+  name: 'mutate',
+  enforce: 'pre',
+  transform(source, path) {
+    const file = relative('.', path);
+    return sources.has(file) ? { code: instrument(file, source).code, map: null } : null;
+  },
+};
+
+export default defineConfig({
+  plugins: [mutate],
+  test: {
+    include: ['test/{unit,contract,integration}/**/*.test.ts'],
+    runner: 'test/mutation/runner.ts',
+    expect: { poll: { timeout: 10_000 } },
+    testTimeout: 90_000,
+    hookTimeout: 600_000,
+    // Many mutants make a test wait for its timeout.
+    maxWorkers: 6,
+    isolate: false,
+    // The cache does not know which files have mutants.
+    fsModuleCache: false,
+    dangerouslyIgnoreUnhandledErrors: true,
+  },
+});
