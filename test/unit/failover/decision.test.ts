@@ -46,6 +46,7 @@ async function takes(): Promise<boolean> {
   const failovers = new FailoverRecords(state, cache);
   const deps = stub<TakeoverDeps>({
     cache,
+    disks: stub<TakeoverDeps['disks']>({ problem: () => null }),
     engine,
     failovers,
     node: 'one',
