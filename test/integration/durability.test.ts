@@ -133,11 +133,15 @@ const CHANGES: readonly Change[] = [
     title: 'a rollback by an exchange, of a volume that has grown',
     before: createWithSnapshot,
     change: (replica) =>
-      store.snapshots.rollBack(ctx, { ...replica, sizeBytes: 8 * MIB }, {
-        name: 'first',
-        kept: labelOf('kept', { exchangedWith: { name: 'first', fileSystemBytes: 0 } }),
-        progress: ignore,
-      }),
+      store.snapshots.rollBack(
+        ctx,
+        { ...replica, sizeBytes: 8 * MIB },
+        {
+          name: 'first',
+          kept: labelOf('kept', { exchangedWith: { name: 'first', fileSystemBytes: 0 } }),
+          progress: ignore,
+        },
+      ),
     interruptions: ['after rollback switch'],
   },
   { title: 'a wipe', before: create, change: (replica) => store.snapshots.wipe(ctx, replica) },

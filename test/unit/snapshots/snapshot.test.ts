@@ -223,6 +223,18 @@ describe('a capture does not count', () => {
     expect(await contentAfter(id, 'snapshot-capture', () => mount('db', 'two'))).toEqual(['whole']);
   });
 
+  it('if another host has taken the frozen volume over', async () => {
+    const id = await create('db', 'one', 'one');
+    const noteUse = () =>
+      cluster.on('two', ({ deps }) =>
+        deps.records.change(ctx, { name: 'db', id }, (now) => ({
+          ...now,
+          lastUse: { ...now.lastUse!, number: now.lastUse!.number + 1 },
+        })),
+      );
+    expect(await contentAfter(id, 'snapshot-capture', noteUse)).toEqual(['whole']);
+  });
+
   it('if a container has stopped, which does not fail', async () => {
     const id = await create('db', 'one', 'one');
     cluster.hosts.one.users = () => [];

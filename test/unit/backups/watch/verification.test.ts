@@ -141,6 +141,19 @@ it('takes no older backup for the last one if that is lost', async () => {
   expect((await cluster.verify()).error).toMatch(/^repository main has lost the last backup of volume db/);
 });
 
+it('takes no newer backup of another volume for the last one either', async () => {
+  const cluster = await start();
+  const lost = cluster.restic.stored.pop()!;
+  const backup = {
+    ...lost.backup,
+    id: 'f'.repeat(64),
+    lineage: 'v222222222',
+    time: '2100-01-01T00:00:00.000Z',
+  };
+  cluster.restic.stored.push({ ...lost, backup });
+  expect((await cluster.verify()).error).toContain('has lost the last backup of volume db');
+});
+
 describe('the space of the pool', () => {
   it('is not touched for a backup that needs more than half of it', async () => {
     const cluster = await start({ size: '4G' });
