@@ -54,10 +54,18 @@ own_containers() {
 check_engine() {
     have docker || return 0
     endpoint=${DOCKER_HOST:-$(docker context inspect --format '{{.Endpoints.docker.Host}}' 2>/dev/null || true)}
+    remedy='run this script on that host, or set DOCKER_HOST=unix:///var/run/docker.sock'
     case $endpoint in
-    '' | unix://*) ;;
-    *) die "docker uses the engine at $endpoint, not the one on this host" 'run this script on that host, or set DOCKER_HOST=unix:///var/run/docker.sock' ;;
+    # The plugin's own sockets lead to other hosts, and end with the plugin.
+    unix://*) case $(readlink -m "${endpoint#unix://}") in "$run_dir"/*) is_own= ;; *) is_own=1 ;; esac ;;
+    '') is_own=1 ;;
+    *) is_own= ;;
     esac
+    [ -n "$is_own" ] || die "docker uses the engine at $endpoint, not the one on this host" "$remedy"
+    # A socket can be the end of a tunnel.
+    engine_host=$(docker info --format '{{.Name}}' 2>/dev/null || true)
+    [ -z "$engine_host" ] || [ "$engine_host" = "$(uname -n)" ] ||
+        die "docker uses the engine of host $engine_host, not the one on this host" "$remedy"
     docker plugin inspect openebs >/dev/null 2>&1 || ! "$command" node ls >/dev/null 2>&1 ||
         die "the plugin is running on this host, but docker does not find it in the engine at $endpoint" \
             'start that engine, or set DOCKER_HOST to the engine that runs the plugin. Then run the same command again'

@@ -1,5 +1,5 @@
 /** Runs one command line and returns its exit code. */
-import type { AdminClient, Engine } from './clients.js';
+import type { AdminClient } from './clients.js';
 import { createAdminClient, DEFAULT_SOCKET } from './admin-client.js';
 import { parseCommandLine } from './command-line/parser.js';
 import { type CommandContext, type ExitCode, exitCodes, Failure, type ProcessContext } from './command.js';
@@ -13,6 +13,7 @@ import {
 import { createEngine } from './engine-client.js';
 import { formatterFor } from './output/format.js';
 import { plainLines } from './output/table.js';
+import { requireOwnEngine } from './own-host.js';
 
 /** The process, with its arguments and environment. */
 export interface Program extends ProcessContext {
@@ -47,8 +48,9 @@ async function run(program: Program): Promise<ExitCode> {
   const { globals, rest } = splitGlobals(program.args);
   const [first = '', ...more] = rest;
   if (first.startsWith('__complete')) {
-    const { admin } = createContext(program, globals, socketOf(more), COMPLETION_MS);
-    await program.print(await complete(more, admin));
+    const get: AdminClient['get'] = async (path, query) =>
+      (await createContext(program, globals, socketOf(more), COMPLETION_MS)).admin.get(path, query);
+    await program.print(await complete(more, { get }));
     return exitCodes.ok;
   }
   if (first === 'compose') return answerCompose(program, more);
@@ -61,7 +63,9 @@ async function run(program: Program): Promise<ExitCode> {
   // An invalid format must fail before the command changes anything.
   const format = formatterFor(call.options.format);
   const runCommand = await command.load();
-  const output = await runCommand(call, createContext(program, globals, call.options.socket));
+  // The script for completion is the same on all hosts, and each new shell asks for it.
+  const target = command.name === 'completion' ? { context: 'default' } : globals;
+  const output = await runCommand(call, await createContext(program, target, call.options.socket));
   await program.print(format(output));
   for (const note of output.notes ?? []) program.printError(`${note}\n`);
   return output.exitCode ?? exitCodes.ok;
@@ -72,36 +76,27 @@ async function answerCompose(program: Program, args: readonly string[]): Promise
   const { findCompose, readComposeCall } = await import('./projects/compose-call.js');
   const { runProvider } = await import('./projects/provider.js');
   const compose = await findCompose();
-  const context = createContext(program, splitGlobals(compose?.args ?? []).globals);
-  return runProvider(args, context, compose && readComposeCall(compose, program.env));
+  const connect = () => createContext(program, splitGlobals(compose?.args ?? []).globals);
+  return runProvider(
+    args,
+    { print: program.print.bind(program), connect },
+    compose && readComposeCall(compose, program.env),
+  );
 }
 
-function createContext(
+/**
+ * @param givenSocket the value of `--socket`, which names the plugin whatever engine docker uses
+ * @throws Failure if docker uses the engine of another host
+ */
+async function createContext(
   program: Program,
   globals: DockerGlobals,
   givenSocket?: string,
   timeoutMs?: number,
-): CommandContext {
-  const engine = createEngine(engineEndpoint(globals, program.env));
-  const dockerConfig = configFolder(globals, program.env);
-  return { ...program, engine, dockerConfig, admin: createAdmin(engine, givenSocket, timeoutMs) };
-}
-
-/**
- * Creates the client of the admin socket, which refuses all requests if docker uses a remote engine.
- * @param givenSocket the value of `--socket`
- */
-function createAdmin(engine: Engine, givenSocket?: string, timeoutMs?: number): AdminClient {
-  // The user means the host of the remote engine, but the admin socket belongs to this host.
-  if (givenSocket === undefined && engine.socketPath === null) {
-    const text =
-      `docker uses the engine at ${engine.endpoint}, but docker openebs can manage only the host on which it runs: ` +
-      `run the command on the host of that engine, or add --socket ${DEFAULT_SOCKET} to manage this host`;
-    const refuse = () => Promise.reject(new Failure(exitCodes.unreachable, text));
-    return { get: refuse, post: refuse, remove: refuse };
-  }
-  return createAdminClient(
-    { socketPath: givenSocket ?? DEFAULT_SOCKET, isGiven: givenSocket !== undefined, engine },
-    timeoutMs,
-  );
+): Promise<CommandContext> {
+  const isGiven = givenSocket !== undefined;
+  const chosen = createEngine(engineEndpoint(globals, program.env));
+  const engine = isGiven ? chosen : await requireOwnEngine(chosen);
+  const admin = createAdminClient({ socketPath: givenSocket ?? DEFAULT_SOCKET, isGiven, engine }, timeoutMs);
+  return { ...program, engine, dockerConfig: configFolder(globals, program.env), admin };
 }

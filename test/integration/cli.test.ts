@@ -374,6 +374,25 @@ describe('docker openebs', () => {
     expect((await runRaw('-H', 'ssh://far', 'openebs', 'volume', 'ls', '--socket', socketPath)).code).toBe(0);
   });
 
+  it.each(['cluster leave --force', 'pool create fast --size 1G', 'doctor', 'version', 'logs', 'install .'])(
+    'refuses "%s" with the socket of another host',
+    async (words) => {
+      const ran = await runRaw('-H', 'unix:///run/openebs/hosts/far.sock', 'openebs', ...words.split(' '));
+      expect(ran).toMatchObject({ code: 3, out: '' });
+      expect(ran.err).toMatch(/^docker uses the engine of host far, .*: run the command on far, or run/);
+    },
+  );
+
+  it('refuses the provider service with the engine of another host, but only for up', async () => {
+    const compose = (command: string) => runRaw('compose', '--project-name=shop', command, 'undo');
+    expect((await compose('up')).out).toMatch(/^\{"type":"error".*can manage only the host on which it runs/);
+    expect((await compose('down')).code).toBe(0);
+  });
+
+  it('prints the script for completion with any engine', async () => {
+    expect((await runRaw('-H', 'ssh://far', 'openebs', 'completion', 'bash')).code).toBe(0);
+  });
+
   it('prints the error of the plugin', async () => {
     await restartWith({ nodes: () => Promise.reject(new AppError('unavailable', 'etcd is unavailable')) });
     expect(await run('node', 'ls')).toEqual({ code: 1, out: '', err: 'etcd is unavailable\n' });

@@ -7,6 +7,8 @@ import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { parseArgs } from 'node:util';
 import { attempt } from '../../lib/attempt.js';
+import { quote } from '../../lib/text.js';
+import { exitCodes, Failure } from '../command.js';
 
 /** The flags of docker that select an engine. */
 export interface DockerGlobals {
@@ -18,7 +20,8 @@ export interface DockerGlobals {
 
 type Environment = Readonly<Record<string, string | undefined>>;
 
-const DEFAULT_ENGINE = 'unix:///var/run/docker.sock';
+/** Where docker finds the engine if nothing names another one. */
+export const DEFAULT_ENGINE = 'unix:///var/run/docker.sock';
 const NAME = 'openebs';
 
 const text = { type: 'string' } as const;
@@ -65,7 +68,10 @@ export function splitGlobals(args: readonly string[]): SplitArguments {
   return { globals, rest: words };
 }
 
-/** Returns the address of the engine that docker uses: from its flags, else the environment, else the current context. */
+/**
+ * Returns the address of the engine that docker uses: from its flags, else the environment, else the current context.
+ * @throws Failure `usage` if that context does not exist. Newer versions of docker leave this check to the plugin.
+ */
 export function engineEndpoint(globals: DockerGlobals, env: Environment): string {
   const named = firstGiven(globals.host, globals.context === undefined ? env['DOCKER_HOST'] : undefined);
   return named ?? contextEndpoint(globals, env) ?? DEFAULT_ENGINE;
@@ -82,7 +88,14 @@ function contextEndpoint(globals: DockerGlobals, env: Environment): string | und
   const directory = configFolder(globals, env);
   const settings = readJson(path.join(directory, 'config.json')) as { currentContext?: string } | undefined;
   const name = firstGiven(context, env['DOCKER_CONTEXT'], settings?.currentContext);
-  return name === undefined || name === 'default' ? undefined : contextHost(directory, name);
+  if (name === undefined || name === 'default') return undefined;
+  const host = contextHost(directory, name);
+  if (host !== undefined) return host;
+  throw new Failure(
+    exitCodes.usage,
+    `cannot find the Docker context ${quote(name)} in ${directory}: see "docker context ls", ` +
+      'or run "docker --context default openebs ..." to manage this host',
+  );
 }
 
 function firstGiven(...settings: readonly (string | undefined)[]): string | undefined {

@@ -7,9 +7,9 @@ import type { BegunUpdate, PreparedUpdate, Service, ProjectUpdateRequest } from 
 import { asObject, asText, type JsonObject } from '../../lib/json.js';
 import { few, quote } from '../../lib/text.js';
 import { duration, type ValueType, wholeNumber } from '../command-line/values.js';
-import { type CommandContext, type ExitCode, exitCodes, Failure } from '../command.js';
+import { type CommandContext, type ExitCode, exitCodes, Failure, type ProcessContext } from '../command.js';
 import { followOperation } from '../operations.js';
-import { size, span } from '../output/table.js';
+import { plainLines, size, span } from '../output/table.js';
 import { CHANGE_TIMEOUT_MS, describeProject, OPERATION_TIMEOUT_MS } from './commands.js';
 import type { ComposeCall } from './compose-call.js';
 import { readConfiguration } from './configuration.js';
@@ -49,6 +49,12 @@ interface Update {
   readonly caller: ComposeCall | null;
 }
 
+/** The process that Compose has started. */
+export interface ProviderProcess extends Pick<ProcessContext, 'print'> {
+  /** Rejects with a Failure if Compose uses the engine of another host. Only `up` needs the plugin. */
+  connect(): Promise<CommandContext>;
+}
+
 /**
  * Answers a call of Compose. An error makes Compose stop before it changes the services that depend on the provider.
  * @param args the arguments after `compose`
@@ -56,16 +62,16 @@ interface Update {
  */
 export async function runProvider(
   args: readonly string[],
-  context: CommandContext,
+  provider: ProviderProcess,
   caller: ComposeCall | null,
 ): Promise<ExitCode> {
   const send = (type: 'info' | 'error', message: string) =>
-    context.print(`${JSON.stringify({ type, message })}\n`);
+    provider.print(`${JSON.stringify({ type, message: plainLines(message) })}\n`);
   const text = { type: 'string' } as const;
   const options = { 'project-name': text, keep: text, 'max-hold': text };
   const { values, positionals } = parseArgs({ args: [...args], options, strict: false });
   const [command = '', service = ''] = positionals;
-  if (command === 'metadata') await context.print(`${JSON.stringify(metadata)}\n`);
+  if (command === 'metadata') await provider.print(`${JSON.stringify(metadata)}\n`);
   // The snapshots outlive `compose down`.
   if (['metadata', 'down', 'stop'].includes(command) || caller?.isDryRun) return exitCodes.ok;
   if (command !== 'up')
@@ -77,6 +83,7 @@ export async function runProvider(
     const keep = parseOption('keep', wholeNumber(1), values.keep);
     const maxHoldMs = parseOption('max-hold', duration, values['max-hold']);
     const update = { project: asText(values['project-name']), service, keep, maxHoldMs, caller };
+    const context = await provider.connect();
     await prepareUpdate({ ...context, printError: (line) => void send('info', line.trimEnd()) }, update);
     return exitCodes.ok;
   } catch (reason) {

@@ -9,6 +9,7 @@ import { condaProgram, whyNoConda } from '../../support/conda.js';
 import { waitFor } from '../../support/exec.js';
 import { closeAll, GRACE, initCluster, joinCluster } from '../../support/forming.js';
 import type { LabHost } from '../../support/lab.js';
+import { repository } from '../../support/lab-seed.js';
 import { blockOf } from '../../support/pages.js';
 import { startProductHost } from '../../support/product.js';
 
@@ -296,6 +297,19 @@ it('lists show the containers and volumes of both hosts as those of one engine',
   );
   await docker('docker stop -t 0 newest; docker container prune -f');
   expect(await names('-a')).toBe('');
+});
+
+it('docker openebs and uninstall.sh refuse the context of another host, and change nothing', async () => {
+  const inContext = (context: string, words: string) =>
+    one.shell(`${OWN_CONFIG}; unset DOCKER_HOST; DOCKER_CONTEXT=${context} ${words}`);
+  const create = await inContext('two', 'docker openebs pool create fast --size 512M');
+  expect(create).toMatchObject({ code: 3, stderr: expect.stringContaining('run the command on two') as string });
+  const uninstall = await inContext('two', `${repository}/plugin/release/uninstall.sh --force`);
+  expect(uninstall.stderr).toContain('not the one on this host');
+  for (const context of ['one', 'openebs', 'default']) {
+    const pools = await inContext(context, 'docker openebs pool ls');
+    expect(pools).toMatchObject({ code: 0, stdout: expect.not.stringContaining('fast') as string });
+  }
 });
 
 it('a new volume does not get the labels of a removed one', async () => {

@@ -57,7 +57,9 @@ describe('engineEndpoint', () => {
     expect(of({ context: 'far' }, { DOCKER_HOST: 'unix:///b' })).toBe('ssh://far');
     expect(of({ context: 'default' }, { DOCKER_CONTEXT: 'far' })).toBe(local);
     expect(of({}, { DOCKER_CONTEXT: 'far' })).toBe('ssh://far');
-    expect(of({}, { DOCKER_HOST: '', DOCKER_CONTEXT: 'unknown' })).toBe(local);
+    expect(of({}, { DOCKER_HOST: '', DOCKER_CONTEXT: '' })).toBe(local);
+    expect(() => of({ context: 'typo' })).toThrow('cannot find the Docker context "typo"');
+    expect(() => of({}, { DOCKER_CONTEXT: 'typo' })).toThrow('cannot find the Docker context "typo"');
     writeFileSync(join(home, '.docker/config.json'), '{"currentContext":"far"}');
     expect(of({})).toBe('ssh://far');
     expect(of({}, { DOCKER_CONFIG: join(home, 'other') })).toBe(local);

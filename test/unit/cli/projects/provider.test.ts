@@ -12,6 +12,12 @@ it.each([
   const lines: unknown[] = [];
   const print = (line: string) => Promise.resolve(void lines.push(JSON.parse(line)));
   const args = ['--project-name=shop', 'up', ...options, 'undo'];
-  expect(await runProvider(args, stub<CommandContext>({ isRoot, print }), null)).not.toBe(0);
+  expect(
+    await runProvider(
+      args,
+      { print, connect: () => Promise.resolve(stub<CommandContext>({ isRoot })) },
+      null,
+    ),
+  ).not.toBe(0);
   expect(lines).toEqual([{ type: 'error', message: expect.stringContaining(message) as string }]);
 });
