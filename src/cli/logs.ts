@@ -5,9 +5,10 @@ import { type LogLine, type LogQuery, readJson, readLogs } from '../lib/containe
 import { parseDuration } from '../lib/duration.js';
 import { MISSING_HOSTS } from '../lib/engine-api.js';
 import { asObject, asText, type JsonObject, parseJson } from '../lib/json.js';
-import { quote, splitPair } from '../lib/text.js';
+import { plain, quote, splitPair } from '../lib/text.js';
 import { type Call, type ExitCode, exitCodes, Failure, type Run } from './command.js';
 import { askCluster } from './cluster-engine.js';
+import { jsonLine } from './output/table.js';
 
 interface LogsOptions {
   readonly follow: boolean;
@@ -28,7 +29,6 @@ export const showLogs: Run<LogsOptions> = async (call, context) => {
   const info = asObject(parseJson(await text(await ask('/info', signal))));
   const missing = Array.isArray(info[MISSING_HOSTS]) ? info[MISSING_HOSTS].map(String) : [];
   for (const reason of missing) context.printError(`WARNING: openebs: ${reason}\n`);
-  const format = call.options.format === 'json' ? (line: LogLine) => JSON.stringify(line) : plainLine(call);
   let exitCode: ExitCode = exitCodes.ok;
   const fail = (problem: string) => {
     context.printError(`${problem}\n`);
@@ -46,7 +46,8 @@ export const showLogs: Run<LogsOptions> = async (call, context) => {
   // While the plugin restarts, no connection keeps this process alive.
   const alive = setInterval(() => undefined, 60_000);
   try {
-    for await (const line of readLogs(ask, query, signal)) await context.print(`${format(line)}\n`);
+    for await (const line of readLogs(ask, query, signal))
+      await context.print(formatLine(call.options, line));
   } finally {
     clearInterval(alive);
   }
@@ -115,5 +116,17 @@ function parseSince(given: string): string {
   );
 }
 
-const plainLine = (call: Call<LogsOptions>) => (line: LogLine) =>
-  `${call.options.timestamps ? `${line.time} ` : ''}${line.container} | ${line.text}`;
+const COLOURS = /\x1b\[[\d;:]*m/g;
+
+/**
+ * Formats a line with its line break. It drops colours and escapes all other control characters except tabs: with a carriage
+ * return or an escape sequence, a container could overwrite its name and pose as another one.
+ */
+export function formatLine(
+  { format, timestamps }: Pick<Call<LogsOptions>['options'], 'format' | 'timestamps'>,
+  line: LogLine,
+): string {
+  if (format === 'json') return jsonLine(line);
+  const shown = `${timestamps ? `${line.time} ` : ''}${line.container} | ${line.text.replaceAll(COLOURS, '')}`;
+  return `${shown.split('\t').map(plain).join('\t')}\n`;
+}

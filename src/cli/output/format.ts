@@ -1,7 +1,7 @@
 /** Formats the output of a command as `--format` says. */
 import { quote } from '../../lib/text.js';
 import { exitCodes, Failure, type Output } from '../command.js';
-import { json, plainLines } from './table.js';
+import { json, jsonLine, plainLines } from './table.js';
 import { parseTemplate } from './template.js';
 
 /** Turns the output of a command into the text that is printed. */
@@ -15,7 +15,7 @@ export function formatterFor(format = 'table'): Formatter {
   if (format === 'table') return ({ text }) => plainLines(text);
   if (format === 'json')
     return ({ document, items = [] }) =>
-      document === undefined ? items.map((item) => `${JSON.stringify(item)}\n`).join('') : json(document);
+      document === undefined ? items.map(jsonLine).join('') : json(document);
   if (!format.includes('{{'))
     throw new Failure(
       exitCodes.usage,

@@ -37,12 +37,21 @@ function pad(text: string, width: number): string {
 
 /** Formats a value as indented JSON. It escapes invisible characters as JSON does, so that `plainLines` leaves the text alone. */
 export function json(value: unknown): string {
+  return `${escapeInvisible(JSON.stringify(value, null, 2))}\n`;
+}
+
+/** Like `json`, but in one line. */
+export function jsonLine(value: unknown): string {
+  return `${escapeInvisible(JSON.stringify(value))}\n`;
+}
+
+function escapeInvisible(jsonText: string): string {
   const escape = (character: string) =>
     Array.from(
       { length: character.length },
       (_, index) => `\\u${character.charCodeAt(index).toString(16).padStart(4, '0')}`,
     ).join('');
-  return `${JSON.stringify(value, null, 2).replaceAll(/[^\P{C}\n]|[\p{Zl}\p{Zp}]/gu, escape)}\n`;
+  return jsonText.replaceAll(/[^\P{C}\n]|[\p{Zl}\p{Zp}]/gu, escape);
 }
 
 /** Formats a size in bytes, for example `73.42 GiB`. */
