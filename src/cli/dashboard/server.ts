@@ -2,11 +2,9 @@
  * The HTTP server of the dashboard. Each user of the host and each site in the browser can reach its port, so all data needs the secret.
  * The page sends that in a header. A cookie would also go to other ports of 127.0.0.1, and with the requests of other sites.
  */
-import { createHash, timingSafeEqual } from 'node:crypto';
-import { once } from 'node:events';
-import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
-import type { AddressInfo, Socket } from 'node:net';
+import type { IncomingMessage, ServerResponse } from 'node:http';
 import { gzipSync } from 'node:zlib';
+import { serveOnLoopback } from '../../lib/loopback-server.js';
 import { newSecret } from '../../lib/secrets.js';
 import { exitCodes, Failure } from '../command.js';
 
@@ -35,7 +33,7 @@ export interface Dashboard {
 interface Answer {
   readonly status: number;
   readonly type: string;
-  readonly body: string;
+  readonly body: string | Buffer;
 }
 
 const PAGE = `<!doctype html>
@@ -62,7 +60,7 @@ const HEADERS = {
 
 /** Excludes a site whose own name resolves to 127.0.0.1. The port is free, because an SSH tunnel can have another one. */
 const LOOPBACK = /^(127\.0\.0\.1|localhost|\[::1\])(:\d+)?$/;
-const MAX_STRANGERS = 128;
+const SECRET_HEADER = /^authorization: Bearer (\S+)\r$/im;
 /** Larger answers are compressed, because an SSH tunnel can be slow. */
 const LARGE_CHARACTERS = 100_000;
 
@@ -72,54 +70,51 @@ const LARGE_CHARACTERS = 100_000;
  */
 export async function serveDashboard(settings: DashboardSettings): Promise<Dashboard> {
   const secret = newSecret();
-  const server = createServer();
-  const strangers = limitStrangers(server);
-  await once(server.listen(settings.port, '127.0.0.1'), 'listening').catch((cause: unknown) => {
+  const files = filesOf(settings);
+  const server = await serveOnLoopback({
+    port: settings.port,
+    secret,
+    secretPattern: SECRET_HEADER,
+    answer(request, response, isAllowed) {
+      if (isAllowed) idle.refresh();
+      void answerTo(request, { api: settings.api, files }, isAllowed)
+        .catch((reason: unknown) => refusal(502, (reason as Error).message))
+        .then((answer) => {
+          send(response, answer, isAllowed && /\bgzip\b/.test(request.headers['accept-encoding'] ?? ''));
+        });
+    },
+  }).catch((cause: unknown) => {
     const text = `the dashboard cannot listen (${(cause as Error).message}): choose another --port, or leave it out`;
     throw new Failure(exitCodes.failed, text, { cause });
   });
   const idle = setTimeout(() => {
-    server.close().closeAllConnections();
+    server.close();
   }, settings.idleMs);
-  server.on('request', (request, response) => {
-    const isAllowed = isEqual(request.headers.authorization ?? '', `Bearer ${secret}`);
-    if (isAllowed) {
-      idle.refresh();
-      strangers.delete(request.socket);
-    }
-    void answerTo(request, settings, isAllowed)
-      .catch((reason: unknown) => refusal(502, (reason as Error).message))
-      .then((answer) => {
-        send(response, answer, isAllowed && /\bgzip\b/.test(request.headers['accept-encoding'] ?? ''));
-      });
-  });
-  const { port } = server.address() as AddressInfo;
-  return { link: `http://127.0.0.1:${String(port)}/#secret=${secret}`, port, ended: once(server, 'close') };
+  const { port, ended } = server;
+  return { link: `http://127.0.0.1:${String(port)}/#secret=${secret}`, port, ended };
 }
 
-/** Returns the connections that have not shown the secret. The oldest one gives way to a new one, so nobody can lock the owner out. */
-function limitStrangers(server: Server): Set<Socket> {
-  const strangers = new Set<Socket>();
-  server.on('connection', (socket) => {
-    strangers.add(socket.once('close', () => strangers.delete(socket)));
-    const [oldest = socket] = strangers;
-    if (strangers.size > MAX_STRANGERS) strangers.delete(oldest.destroy());
-  });
-  return strangers;
+/** Returns the answers that need no secret. Slow readers share their buffers: Node would copy a string for each of them. */
+function filesOf({ script, style }: DashboardSettings): ReadonlyMap<string, Answer> {
+  const file = (type: string, text: string) => ({ status: 200, type, body: Buffer.from(text) });
+  return new Map([
+    ['GET /', file('text/html', PAGE)],
+    ['GET /script.js', file('text/javascript', script)],
+    ['GET /style.css', file('text/css', style)],
+  ]);
 }
 
 async function answerTo(
   { headers: { host = '' }, method, url }: IncomingMessage,
-  { api, script, style }: DashboardSettings,
+  { api, files }: { readonly api: Api; readonly files: ReadonlyMap<string, Answer> },
   isAllowed: boolean,
 ): Promise<Answer> {
   if (!LOOPBACK.test(host))
     return refusal(403, 'The dashboard answers only at 127.0.0.1: use an SSH tunnel.');
   const { pathname, searchParams } = new URL(String(url), 'http://127.0.0.1');
   const call = `${String(method)} ${pathname}`;
-  if (call === 'GET /') return { status: 200, type: 'text/html', body: PAGE };
-  if (call === 'GET /script.js') return { status: 200, type: 'text/javascript', body: script };
-  if (call === 'GET /style.css') return { status: 200, type: 'text/css', body: style };
+  const file = files.get(call);
+  if (file) return file;
   if (!isAllowed)
     return refusal(
       401,
@@ -140,10 +135,4 @@ function send(response: ServerResponse, { status, type, body }: Answer, mayCompr
   if (isCompressed) response.setHeader('content-encoding', 'gzip');
   response.writeHead(status, { ...HEADERS, 'content-type': `${type}; charset=utf-8` });
   response.end(isCompressed ? gzipSync(body, { level: 1 }) : body);
-}
-
-/** Takes the same time for each guess. */
-function isEqual(one: string, other: string): boolean {
-  const digest = (text: string) => createHash('sha256').update(text).digest();
-  return timingSafeEqual(digest(one), digest(other));
 }

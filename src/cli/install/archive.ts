@@ -4,10 +4,10 @@
  */
 import { createReadStream } from 'node:fs';
 import { readFile, stat } from 'node:fs/promises';
-import { createServer } from 'node:http';
-import type { AddressInfo } from 'node:net';
-import { createHash } from 'node:crypto';
+import type { IncomingMessage, ServerResponse } from 'node:http';
+import { createHash, randomBytes } from 'node:crypto';
 import path from 'node:path';
+import { serveOnLoopback } from '../../lib/loopback-server.js';
 import { exitCodes, Failure } from '../command.js';
 
 /** The plugin of a release. */
@@ -56,6 +56,7 @@ const TAG = 'release';
 /**
  * Serves this plugin from a registry while `act` runs, because Docker can replace a plugin that is in use only from a registry.
  * The registry listens on loopback, where Docker requires no TLS. Protocol: OCI distribution specification, pull.
+ * The name of the repository contains a secret, so that other users of the host cannot keep the registry busy.
  * @param act gets the argument for `docker plugin install`
  */
 export async function whileServed(
@@ -64,9 +65,9 @@ export async function whileServed(
 ): Promise<void> {
   const digest = `sha256:${createHash('sha256').update(manifest).digest('hex')}`;
   const { mediaType } = JSON.parse(manifest.toString()) as Manifest;
-  const server = createServer((request, response) => {
+  const answer = (request: IncomingMessage, response: ServerResponse, hasSecret: boolean) => {
     const [, kind, name = ''] =
-      /^\/v2\/openebs\/(manifests|blobs)\/([\w.:-]+)$/.exec(request.url ?? '') ?? [];
+      /^\/v2\/\w+\/openebs\/(manifests|blobs)\/([\w.:-]+)$/.exec(request.url ?? '') ?? [];
     const send = (type: string, length: number, id: string) =>
       response.writeHead(200, {
         'content-type': type,
@@ -74,6 +75,7 @@ export async function whileServed(
         'docker-content-digest': id,
       });
     if (request.url === '/v2/') response.writeHead(200).end('{}');
+    else if (!hasSecret) response.writeHead(404).end();
     else if (kind === 'manifests' && [TAG, digest].includes(name)) {
       send(mediaType, manifest.length, digest).end(request.method === 'HEAD' ? undefined : manifest);
     } else if (kind === 'blobs') {
@@ -90,15 +92,13 @@ export async function whileServed(
         () => response.writeHead(404).end(),
       );
     } else response.writeHead(404).end();
-  });
-  await new Promise<void>((resolve, reject) => {
-    server.on('error', reject).listen(0, '127.0.0.1', resolve);
-  });
-  const { port } = server.address() as AddressInfo;
+  };
+  // Docker allows only lower case in the name of a repository.
+  const secret = randomBytes(16).toString('hex');
+  const server = await serveOnLoopback({ port: 0, secret, secretPattern: /^[A-Z]+ \/v2\/(\w+)\//, answer });
   try {
-    await act(`127.0.0.1:${String(port)}/openebs:${TAG}`);
+    await act(`127.0.0.1:${String(server.port)}/${secret}/openebs:${TAG}`);
   } finally {
     server.close();
-    server.closeAllConnections();
   }
 }

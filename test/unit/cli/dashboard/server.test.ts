@@ -69,10 +69,42 @@ it.each(['snapshot', 'backup'])('lets a %s hold writers for long only with conse
 });
 
 it('closes the silent connections of a stranger, and answers the owner', async () => {
-  const silent = Array.from({ length: 300 }, () => connect(dashboard.port, '127.0.0.1').resume());
-  await once(silent[0]!, 'close');
+  const silent = Array.from({ length: 100 }, () => connect(dashboard.port, '127.0.0.1').resume());
+  await Promise.all(silent.map((socket) => once(socket, 'connect')));
   expect(await statusOf('GET /api/services')).toBe(200);
-  for (const socket of silent) socket.destroy();
+  vi.advanceTimersByTime(15_000);
+  await Promise.all(silent.map((socket) => once(socket, 'close')));
+});
+
+/** Sends the parts one after the other, and returns the number of answers. */
+async function countAnswers(...parts: string[]): Promise<number> {
+  const socket = connect(dashboard.port, '127.0.0.1').setNoDelay();
+  let received = '';
+  socket.on('error', () => undefined).on('data', (data) => (received += String(data)));
+  const closed = new Promise((resolve) => socket.once('close', resolve));
+  for (const part of parts) {
+    await new Promise((resolve) => socket.write(part, resolve));
+    // The server has read the part when it answers a later connection.
+    await statusOf('GET /api/services');
+  }
+  await closed;
+  return received.split('HTTP/1.1 ').length - 1;
+}
+
+const get = (path: string, more = '') => `GET ${path} HTTP/1.1\r\nHost: 127.0.0.1\r\n${more}\r\n`;
+const LAST = 'Connection: close\r\n';
+
+it.each(['/script.js', '/api/services'])('answers a stranger only once on a connection: %s', async (path) => {
+  expect(await countAnswers(get(path).repeat(100) + get(path, LAST))).toBe(1);
+  expect(await countAnswers(get(path).repeat(1400) + get(path, LAST))).toBe(0);
+});
+
+it('sets no bounds for the owner, also if the secret arrives late', async () => {
+  const secret = `Authorization: ${allowed.authorization}\r\n`;
+  const first = get('/api/services', secret);
+  const others = first.repeat(200) + get('/api/services', secret + LAST);
+  expect(await countAnswers(first, others)).toBe(202);
+  expect(await countAnswers(first.slice(0, 20), first.slice(20), others)).toBe(202);
 });
 
 it('names the remedy if the port is taken', async () => {
@@ -80,6 +112,7 @@ it('names the remedy if the port is taken', async () => {
 });
 
 it('stays for a visitor, but not for a stranger', async () => {
+  await statusOf('GET /api/services');
   vi.advanceTimersByTime(IDLE_MS - 1);
   await statusOf('GET /api/services');
   vi.advanceTimersByTime(IDLE_MS - 1);
