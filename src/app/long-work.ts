@@ -57,7 +57,7 @@ export function startLongWork(ctx: Ctx, parts: ProjectParts, volumes: Volumes): 
   const { node } = deps;
   const events = new OwnEvents();
   const resizing = { liveness, node, operations, records, store, upkeep };
-  const snapshots = buildSnapshots(ctx, { ...deps, events, link, operations, work });
+  const snapshots = buildSnapshots(ctx, { ...deps, events, link, operations, spaces: volumes.spaces, work });
   const { privateSnapshots, service, summaries } = snapshots;
   const given = { engine, events, link, operations, releaseFromUnavailableHost, summaries, work };
   const undo = startUndo(ctx, { ...deps, ...given, service: volumes.service, snapshots: service });

@@ -28,6 +28,7 @@ import {
   commitRoute,
   discardRoute,
   keepRoute,
+  measureDataRoute,
   type PauseAction,
   pauseRoute,
   prepareRoute,
@@ -37,7 +38,7 @@ import {
 /** What to take. */
 export interface AttemptPlan {
   readonly volumes: readonly VolumeKey[];
-  readonly label: Omit<SnapshotLabel, 'createdAt' | 'fileSystemBytes'>;
+  readonly label: Omit<SnapshotLabel, 'createdAt' | 'fileSystemBytes' | 'dataBytes'>;
   readonly maxHoldMs: number | undefined;
   /** Tells users how to allow a longer hold, such as `take it with --yes`. */
   readonly consent: string;
@@ -58,6 +59,7 @@ interface Part {
   /** Null until its capture is prepared. */
   cost: SnapshotCost | null;
   doneBytes: number;
+  dataBytes?: number | undefined;
 }
 
 /** When the captures were taken, and for how long their writers have waited. */
@@ -211,6 +213,8 @@ class Attempt {
     part.pause = 'held';
     const preparation = { ...part.key, name, isRoutine: kind === 'schedule' };
     part.cost = await link.request(this.#ctx, part.controller, prepareRoute, preparation);
+    part.dataBytes =
+      (await link.request(this.#ctx, part.pausedOn, measureDataRoute, part.key.volume)) ?? undefined;
   }
 
   #rejectLongHold(mounted: readonly Part[]): void {
@@ -259,9 +263,9 @@ class Attempt {
       throw new InterruptedError(volume.name, 'a container has started');
   }
 
-  async #commit({ controller, key, volume }: Part, { createdAt, heldMs }: Taken): Promise<void> {
+  async #commit({ controller, dataBytes, key, volume }: Part, { createdAt, heldMs }: Taken): Promise<void> {
     const fileSystemBytes = volume.formatted ? fileSystemBytesOf(volume) : 0;
-    const label = { ...this.#plan.label, createdAt, fileSystemBytes };
+    const label = { ...this.#plan.label, createdAt, fileSystemBytes, dataBytes };
     await this.#deps.link.request(this.#ctx, controller, commitRoute, { ...key, label, heldMs });
   }
 

@@ -4,6 +4,7 @@ import type { LinkCalls } from '../link/link.js';
 import type { Operations } from '../operations/operations.js';
 import type { VolumeWork } from '../volumes/converge/volume-work.js';
 import type { VolumeDeps } from '../volumes/deps.js';
+import type { SpaceReports } from '../volumes/space/space-reports.js';
 
 type OfVolumes =
   | 'node'
@@ -20,6 +21,7 @@ type OfVolumes =
 /** The parts of this host. */
 export interface SnapshotDeps extends Pick<VolumeDeps, OfVolumes> {
   readonly link: Pick<LinkCalls, 'request'>;
+  readonly spaces: Pick<SpaceReports, 'of'>;
   readonly work: Pick<VolumeWork, 'locks'>;
   readonly operations: Pick<Operations, 'begin'>;
   readonly events: Pick<OwnEvents, 'note'>;

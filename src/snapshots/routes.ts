@@ -68,6 +68,7 @@ const label = z.object({
   periods: z.array(z.string()).readonly().optional(),
   operation: z.string(),
   fileSystemBytes: z.number().optional(),
+  dataBytes: z.number().optional(),
 });
 const snapshot = label.extend({
   exchangedWith: exchangedShape.optional(),
@@ -94,6 +95,15 @@ export const beginPauseRoute: RequestRoute<AttemptKey, boolean> = {
   action: 'pause the writers on',
   input: attemptKey,
   output: z.boolean(),
+};
+
+/** For the host that has begun a pause: the size of the files in the volume. Null if it is unknown. */
+export const measureDataRoute: RequestRoute<VolumeKey, number | null> = {
+  name: 'snapshot-measure-data',
+  action: 'measure a volume on',
+  input: volume,
+  output: z.number().nullable(),
+  timeoutMs: ANSWER_MS,
 };
 
 /** For the host that has begun a pause. */

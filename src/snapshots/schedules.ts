@@ -3,13 +3,14 @@
  *
  * INVARIANTS
  * - The store says what is due, so nothing is saved here, and a host that was off takes one snapshot, not all that it has missed.
- * - Only snapshots of the kind `schedule` are deleted, and never to make room for a new one.
+ * - Only snapshots of the kind `schedule` are deleted, and never to make room for a new one. Those around a sharp drop in size stay.
  * - Between two full hours, a check reads only from memory.
  */
 import type { Ctx } from '../context.js';
-import type { Snapshot } from '../dataplane/store/snapshots.js';
+import { dataBytesOf, type Snapshot } from '../dataplane/store/snapshots.js';
 import type { OwnEvents } from '../docker/own-events.js';
 import { AppError } from '../errors.js';
+import { copiesKeptForDrops } from '../lib/sharp-drops.js';
 import { sleep } from '../lib/sleep.js';
 import {
   duePeriods,
@@ -180,8 +181,11 @@ export class SnapshotSchedules {
         .filter(isBeingCopied)
         .map(({ from }) => from),
     );
-    for (const expired of expiredCopies(schedule, await this.#scheduled(ctx, name)))
-      if (!origins.has(`${name}@${expired.name}`)) await snapshots.remove(ctx, name, expired.name);
+    const scheduled = await this.#scheduled(ctx, name);
+    const kept = copiesKeptForDrops(scheduled, dataBytesOf);
+    for (const expired of expiredCopies(schedule, scheduled))
+      if (!kept.has(expired) && !origins.has(`${name}@${expired.name}`))
+        await snapshots.remove(ctx, name, expired.name);
   }
 
   async #scheduled(ctx: Ctx, name: string): Promise<Snapshot[]> {

@@ -1,8 +1,9 @@
 /** Keeps the summary in the record of each volume true that this host controls, also after older records were restored. */
 import { isDeepStrictEqual } from 'node:util';
 import type { Ctx } from '../context.js';
-import type { Snapshot } from '../dataplane/store/snapshots.js';
+import { dataBytesOf, type Snapshot } from '../dataplane/store/snapshots.js';
 import { KeyedMutex } from '../lib/keyed-mutex.js';
+import { sharpDrops } from '../lib/sharp-drops.js';
 import type { SnapshotSummary, VolumeRecord } from '../state/records.js';
 import { isControlledBy, isShared, replicaOf } from '../volumes/records/volume.js';
 import type { SnapshotDeps } from './deps.js';
@@ -94,5 +95,17 @@ export class Summaries {
 
 function summaryOf(snapshots: readonly Snapshot[]): SnapshotSummary | undefined {
   const newest = snapshots.at(-1);
-  return newest && { count: snapshots.length, newest: newest.name, newestAt: newest.createdAt };
+  if (newest === undefined) return undefined;
+  const scheduled = snapshots.filter(({ kind }) => kind === 'schedule');
+  const drops = sharpDrops(scheduled, dataBytesOf).map(({ before, after }) => ({
+    snapshot: before.name,
+    fromBytes: dataBytesOf(before),
+    toBytes: dataBytesOf(after),
+  }));
+  return {
+    count: snapshots.length,
+    newest: newest.name,
+    newestAt: newest.createdAt,
+    ...(drops.length > 0 && { drops }),
+  };
 }

@@ -2,9 +2,11 @@
 import { type Ctx, withDeadline } from '../context.js';
 import type { LinkRoutes } from '../link/link.js';
 import { sleep } from '../lib/sleep.js';
+import type { VolumeRecord } from '../state/records.js';
+import { fileSystemBytesOf } from '../volumes/records/growth.js';
 import type { SnapshotDeps } from './deps.js';
 import { findVolume } from './hosts.js';
-import { type AttemptKey, beginPauseRoute, flushRoute, pauseRoute } from './routes.js';
+import { type AttemptKey, beginPauseRoute, flushRoute, measureDataRoute, pauseRoute } from './routes.js';
 
 /** A flush only makes an estimate more exact, and a user waits for that. */
 const FLUSH_MS = 3000;
@@ -19,6 +21,9 @@ export function servePauses(life: Ctx, link: LinkRoutes, deps: SnapshotDeps): vo
     return undefined;
   });
   link.serveRequest(life, beginPauseRoute, (ctx, { input }) => beginPause(ctx, deps, input));
+  link.serveRequest(life, measureDataRoute, async (ctx, { input }) =>
+    measureData(deps, await findVolume(ctx, deps, input)),
+  );
   link.serveRequest(life, pauseRoute, async (ctx, { input: { action, attempt, volume } }) => {
     const key = { volume: volume.name, id: attempt };
     await (action === 'cancel' ? pauses.cancel(key) : pauses[action](ctx, key));
@@ -34,4 +39,15 @@ async function beginPause(ctx: Ctx, deps: SnapshotDeps, input: AttemptKey): Prom
   const isMounted = await work.locks.run(ctx, volume.name, () => pauses.begin(ctx, volume, input.attempt));
   await pauses.sync(ctx, { volume: volume.name, id: input.attempt });
   return isMounted;
+}
+
+/** A volume that is not mounted has not changed since its last report. */
+async function measureData(
+  { fileSystems, paths, records, spaces }: SnapshotDeps,
+  volume: VolumeRecord,
+): Promise<number | null> {
+  const [measured] = await fileSystems.measure([
+    { mountpoint: paths.mountpoint(volume.id), sizeBytes: fileSystemBytesOf(volume) },
+  ]);
+  return (measured ?? spaces.of(volume, records.nodeRecords()))?.data ?? null;
 }

@@ -35,6 +35,8 @@ export const hostPoolsShape = z.record(
 const spaceReport = z.object({
   epoch: z.int().nonnegative(),
   used: bytes,
+  /** The part of `used` that files take. */
+  data: bytes.optional(),
   free: bytes,
   /** Null if the file system has no limit on the number of files. */
   files: z.object({ used: z.number(), free: z.number() }).nullable(),
@@ -165,6 +167,11 @@ const snapshotSummary = z.object({
   /** Name of the one that was taken last, and its time (RFC 3339). */
   newest: z.string(),
   newestAt: z.string(),
+  /** Scheduled snapshots that do not expire, because the files of the volume have shrunk sharply after them. */
+  drops: z
+    .array(z.object({ snapshot: z.string(), fromBytes: bytes, toBytes: bytes }))
+    .readonly()
+    .optional(),
 });
 
 /** The part of a volume's record that is about its snapshots. */

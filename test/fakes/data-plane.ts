@@ -66,6 +66,8 @@ export interface World extends StoreWorld, FreezeWorld {
   readonly silent: Set<string>;
   /** Volume ids whose device does not answer because a user has removed its container. */
   readonly removedByHand: Set<string>;
+  /** volume id -> the size of its files. Only these volumes can be measured, while they are mounted. */
+  readonly dataBytes: Map<string, number>;
 }
 
 const same = (one: unknown, other: unknown) => JSON.stringify(one) === JSON.stringify(other);
@@ -94,6 +96,7 @@ export function createFakeDataPlane(hosting?: World): FakeDataPlane {
     mounts: new Map(),
     formatted: new Map(),
     fileSystemBytes: new Map(),
+    dataBytes: new Map(),
     hasSysResource: false,
     heldDevices: new Set(),
     readOnlyDevices: new Set(),
@@ -342,7 +345,17 @@ export function createFakeDataPlane(hosting?: World): FakeDataPlane {
     },
     isEmpty: () => Promise.resolve(false),
     restoreOwner: () => Promise.resolve(),
-    measure: (mounts) => Promise.resolve(mounts.map(() => null)),
+    measure: (mounts) =>
+      Promise.resolve(
+        mounts.map(({ mountpoint, sizeBytes }) => {
+          const device = world.mounts.get(mountpoint);
+          const data = device === undefined ? undefined : world.dataBytes.get(volumeOf(device));
+          if (device === undefined || data === undefined) return null;
+          // A tenth is metadata.
+          const used = sizeBytes / 10 + data;
+          return { device, data, used, free: sizeBytes - used, balloon: 0, files: null };
+        }),
+      ),
     resizeBalloon: () => Promise.resolve(),
     suspendBalloon: () => Promise.resolve(() => undefined),
     observe: (mountpoint) => {

@@ -23,6 +23,8 @@ export interface Space {
 
 /** The space and the files of a mounted file system. */
 export interface Measured extends Space {
+  /** The part of `used` that files take, as far as the file system tells it from its own metadata. */
+  readonly data?: number | undefined;
   /** Null if the file system has no limit on the number of files. */
   readonly files: Files | null;
   /** The block device that is mounted. */
@@ -115,12 +117,13 @@ export async function measureSpace(mount: MountEntry, deviceBytes: number): Prom
   const balloon = (file?.blocks ?? 0) * 512;
   if (mount.type === 'btrfs') return measureBtrfs(mount, deviceBytes, balloon);
   const space = await statfs(mount.mountpoint);
-  const { bavail, bfree, bsize, files, ffree } = space;
+  const { bavail, bfree, blocks, bsize, files, ffree } = space;
   // Includes the blocks that only root may use, because many containers run as root.
   const { dev } = await lstat(mount.mountpoint, { bigint: true });
   const free = (mount.type === 'ext4' ? await ext4BlocksForRoot(dev, space) : bavail) * bsize;
   const used = Math.max(0, deviceBytes - bfree * bsize - balloon);
-  return { free, balloon, used, files: { used: files - ffree, free: ffree }, device: mount.source };
+  const data = Math.max(0, (blocks - bfree) * bsize - balloon);
+  return { free, balloon, used, data, files: { used: files - ffree, free: ffree }, device: mount.source };
 }
 
 /** Does not use statfs(2): on btrfs it lags by one transaction, and reports space for metadata as free. */
@@ -129,7 +132,8 @@ async function measureBtrfs({ source }: MountEntry, deviceBytes: number, balloon
   const entries = await readdir(allocation, { withFileTypes: true });
   const kinds = entries.filter((entry) => entry.isDirectory()).map(({ name }) => name);
   const groups = await Promise.all(kinds.map((kind) => readGroup(path.join(allocation, kind))));
-  return { ...sumGroups(groups, deviceBytes, balloon), files: null, device: source };
+  const data = Math.max(0, (groups.find(({ isForData }) => isForData)?.usedOnDevice ?? 0) - balloon);
+  return { ...sumGroups(groups, deviceBytes, balloon), data, files: null, device: source };
 }
 
 /**

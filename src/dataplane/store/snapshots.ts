@@ -130,6 +130,8 @@ export interface SnapshotLabel {
   readonly fileSystemBytes?: number | undefined;
   /** A rollback without room for a copy has kept this data. The snapshot named here became the live data, and no longer exists. */
   readonly exchangedWith?: ExchangedSnapshot | undefined;
+  /** The size of the files in the data. Missing if it is unknown. */
+  readonly dataBytes?: number | undefined;
 }
 
 /** What a rollback that is repeated after a crash must still know of a snapshot that has become the live data. */
@@ -151,6 +153,14 @@ export interface Snapshot extends SnapshotLabel {
   readonly allocatedBytes: number;
   /** True if it shares no blocks, so that it takes all of `allocatedBytes` from the pool. */
   readonly isCopy: boolean;
+}
+
+/**
+ * Estimates the size of the files in a snapshot. Both figures can be too high: deleted files can stay allocated, and XFS counts its
+ * reserves as files.
+ */
+export function dataBytesOf({ allocatedBytes, dataBytes = Infinity }: Snapshot): number {
+  return Math.min(allocatedBytes, dataBytes);
 }
 
 /** What a snapshot would cost. */

@@ -1,5 +1,6 @@
 /** The contract between Docker's driver protocol (volume-driver/) and the volumes. */
 import type { Ctx } from '../../context.js';
+import type { SnapshotSummary } from '../../state/records.js';
 import type { VolumeOptions } from '../../volume-options/options.js';
 import type { BackupProblem } from '../records/backup-health.js';
 
@@ -67,6 +68,8 @@ export interface VolumeStatus extends Partial<Omit<VolumeOptions, 'access'>> {
   readonly resize?: string;
   /** When and why its schedule has taken no snapshot; missing: it has taken the last one that was due. */
   readonly skippedSnapshot?: string;
+  /** Scheduled snapshots that do not expire, because the files have shrunk sharply after them; missing: none. */
+  readonly snapshotDrops?: NonNullable<SnapshotSummary['drops']>;
   /** Why a clone has no data yet; missing: it has, or the volume is no clone. */
   readonly clone?: string;
   /** Why its files are incomplete, during a restore or an import; missing: they are complete. */

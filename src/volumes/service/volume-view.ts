@@ -95,9 +95,15 @@ function growthOf(volume: VolumeRecord): Pick<VolumeStatus, 'resize'> {
 
 function snapshotsOf({
   snapshots,
-}: VolumeRecord): Pick<VolumeStatus, 'snapshots' | 'lastSnapshot' | 'lastSnapshotAt'> {
+}: VolumeRecord): Pick<VolumeStatus, 'snapshots' | 'lastSnapshot' | 'lastSnapshotAt' | 'snapshotDrops'> {
   if (snapshots === undefined) return {};
-  return { snapshots: snapshots.count, lastSnapshot: snapshots.newest, lastSnapshotAt: snapshots.newestAt };
+  const { count, drops, newest, newestAt } = snapshots;
+  return {
+    snapshots: count,
+    lastSnapshot: newest,
+    lastSnapshotAt: newestAt,
+    ...(drops && { snapshotDrops: drops }),
+  };
 }
 
 function backupsOf(

@@ -24,6 +24,8 @@ export type Spaces = NonNullable<NodeRecord['spaces']>;
 
 /** A smaller change of the used space is not reported. */
 const LEAST_CHANGE = 0.01;
+/** The files can be tiny beside the metadata. Their size only has to show a sharp drop. */
+const LEAST_DATA_CHANGE = 0.05;
 /** Time between two reports about a volume that is written all the time. */
 const BUSY_MS = 30_000;
 
@@ -108,7 +110,11 @@ export class SpaceReports {
     const atMs = performance.now();
     if (known?.full === report.full) {
       const isRecent = atMs - (this.#own.get(volume.id)?.atMs ?? -Infinity) < BUSY_MS;
-      if (Math.abs(report.used - known.used) <= LEAST_CHANGE * known.used) return;
+      if (
+        isSimilar(report.used, known.used) &&
+        isSimilar(report.data ?? 0, known.data ?? 0, LEAST_DATA_CHANGE)
+      )
+        return;
       if (measured.isBusy && isRecent) return;
     }
     this.#own.set(volume.id, { report, atMs });
@@ -127,7 +133,11 @@ export class SpaceReports {
   }
 }
 
+function isSimilar(bytes: number, knownBytes: number, share = LEAST_CHANGE): boolean {
+  return Math.abs(bytes - knownBytes) <= share * knownBytes;
+}
+
 function reportOf({ epoch }: VolumeRecord, use: Use): SpaceReport {
-  const { used, free, files } = use;
-  return { epoch, used, free, files, full: fullnessOf(use) };
+  const { used, data, free, files } = use;
+  return { epoch, used, ...(data !== undefined && { data }), free, files, full: fullnessOf(use) };
 }

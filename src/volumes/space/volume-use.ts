@@ -144,11 +144,11 @@ export class VolumeUse {
 
   #useOf(volume: VolumeRecord, found: Measured, isBusy: boolean): Use {
     const [{ pool }, sizeBytes] = [activeReplica(volume), fileSystemBytesOf(volume)];
-    const { free, balloon, used, files, device } = found;
+    const { free, balloon, used, data, files, device } = found;
     const stalledMs = this.#howLong('stalled', device) ?? 0;
     const isStoredHere = isStoredOn(volume, this.#deps.node);
     const isPoolFull = balloon > FULL_BYTES && (!isStoredHere || this.#isPoolFull(pool));
-    const space = { sizeBytes, free, balloon, used, files };
+    const space = { sizeBytes, free, balloon, used, data, files };
     const place = { pool, isStoredHere, isShared: isShared(volume) };
     return { volume: volume.name, ...place, ...space, stalledMs, isPoolFull, isBusy };
   }

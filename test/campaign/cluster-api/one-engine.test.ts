@@ -303,7 +303,10 @@ it('docker openebs and uninstall.sh refuse the context of another host, and chan
   const inContext = (context: string, words: string) =>
     one.shell(`${OWN_CONFIG}; unset DOCKER_HOST; DOCKER_CONTEXT=${context} ${words}`);
   const create = await inContext('two', 'docker openebs pool create fast --size 512M');
-  expect(create).toMatchObject({ code: 3, stderr: expect.stringContaining('run the command on two') as string });
+  expect(create).toMatchObject({
+    code: 3,
+    stderr: expect.stringContaining('run the command on two') as string,
+  });
   const uninstall = await inContext('two', `${repository}/plugin/release/uninstall.sh --force`);
   expect(uninstall.stderr).toContain('not the one on this host');
   for (const context of ['one', 'openebs', 'default']) {

@@ -3,6 +3,7 @@ import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { volumeFindings } from '../../../src/cli/status/volume-findings.js';
 import type { Documents } from '../../../src/cli/status/finding.js';
 import { updateVolume } from '../../../src/volumes/service/update.js';
+import { VolumeUse } from '../../../src/volumes/space/volume-use.js';
 import { UndoCluster } from '../../fakes/undo-cluster.js';
 import { ctx } from '../../fakes/volume-host.js';
 import { stub } from '../../support/stub.js';
@@ -65,6 +66,54 @@ it('takes one snapshot an hour, and deletes only the scheduled ones beyond their
     '20260302-01',
     '20260302-02',
   ]);
+});
+
+it.each([
+  ['on the host with the data', 'one'],
+  ['on another host', 'two'],
+] as const)('keeps the last snapshot before a volume is emptied %s, until it is removed', async (_, user) => {
+  const cluster = await start('hourly:1');
+  await cluster.run(user, 'app', 'db');
+  const { id } = cluster.plugin('one').deps.records.volume('db')!;
+  const { dataBytes } = cluster.hosts[user].plane.world;
+  dataBytes.set(id, 500_000);
+  await checkAt(cluster, '2026-03-01T01', '2026-03-01T02');
+  // The blocks of the deleted files stay allocated, as in a thick volume.
+  dataBytes.set(id, 1000);
+  await checkAt(cluster, '2026-03-01T03', '2026-03-01T04', '2026-03-01T05');
+  expect(await snapshotsOf(cluster)).toEqual(['20260301-02', '20260301-03', '20260301-05']);
+  const [kept = ''] = await cluster.snapshotsOf('db');
+  expect(findingsOf(cluster)).toContain(
+    `note: its files have shrunk from 488.28 KiB to 1000 bytes, so snapshot ${kept} does not expire`,
+  );
+
+  await cluster.on('two', ({ snapshots }) => snapshots.service.remove(ctx, 'db', kept));
+  await checkAt(cluster, '2026-03-01T06');
+  expect(await snapshotsOf(cluster)).toEqual(['20260301-06']);
+  expect(findingsOf(cluster).join()).not.toContain('shrunk');
+});
+
+it('notices that a volume was emptied although it is no longer mounted', async () => {
+  const cluster = await start('hourly:1');
+  const { deps } = cluster.plugin('one');
+  const { id } = deps.records.volume('db')!;
+  const use = new VolumeUse({
+    ...deps,
+    readPools: () => Promise.resolve({}),
+    readActivities: () => Promise.resolve(new Map()),
+  });
+  deps.use.measureOne = use.measureOne.bind(use);
+  for (const [hour, bytes] of [
+    ['01', 500_000],
+    ['02', 1000],
+    ['03', 1000],
+  ] as const) {
+    await cluster.run('one', `app-${hour}`, 'db');
+    cluster.hosts.one.plane.world.dataBytes.set(id, bytes);
+    await cluster.stop(`app-${hour}`);
+    await checkAt(cluster, `2026-03-01T${hour}`);
+  }
+  expect(await snapshotsOf(cluster)).toEqual(['20260301-01', '20260301-02', '20260301-03']);
 });
 
 it('takes one snapshot after the host was off or the clock has jumped, in either direction', async () => {

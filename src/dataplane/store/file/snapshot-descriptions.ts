@@ -20,6 +20,7 @@ export const description = z.object({
   operation: z.string(),
   fileSystemBytes: z.number().optional(),
   exchangedWith: exchangedShape.optional(),
+  dataBytes: z.number().optional(),
   sequence: z.number(),
   sizeBytes: z.number(),
   allocatedBytes: z.number(),

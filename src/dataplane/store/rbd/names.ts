@@ -67,6 +67,7 @@ const descriptionShape = z.object({
     .transform((text) => (text === '' ? [] : text.split(' ')))
     .optional(),
   fileSystemBytes: count.optional(),
+  dataBytes: count.optional(),
   replaces: count.optional(),
 });
 
