@@ -100,12 +100,12 @@ refuse_in_cluster() {
         grep -q '"advertise":"' "$state_dir/membership.json" 2>/dev/null ||
             docker plugin inspect openebs --format '{{.Settings.Env}}' 2>/dev/null | grep -q 'ETCD_ENDPOINTS=[^] ]' || return 0
         die 'this host is in a cluster, and the plugin does not answer: other hosts may use its volumes' \
-            'enable the plugin (docker plugin enable openebs) and run docker openebs cluster leave first. If the plugin does not start, use --force'
+            'enable the plugin (docker plugin enable openebs) and run docker openebs cluster leave first. If the plugin does not start, use --force: the other hosts then lose the volumes that this host stores'
     fi
     # Hosts without a heartbeat count, too: their containers can still use volumes.
     others=$(printf '%s\n' "$nodes" | grep -c '^false') || return 0
     die "this host is in a cluster with $others other host(s), which may use its volumes" \
-        'run docker openebs cluster leave first, or take down the whole cluster: docker openebs cluster down. If the other hosts no longer exist, remove them: docker openebs node rm NODE. If the cluster uses your own etcd, run this script with --force, and then remove this host on another one: docker openebs node rm NODE'
+        'run docker openebs cluster leave first, or take down the whole cluster: docker openebs cluster down. If the other hosts no longer exist, remove them: docker openebs node rm NODE. If the cluster uses your own etcd, move the volumes of this host away (docker openebs node drain --move NODE), run this script with --force, and then remove this host on another one: docker openebs node rm NODE'
 }
 
 # Running containers would lose their volumes without the plugin. So --purge removes these containers; without it, the script

@@ -134,7 +134,7 @@ export async function rejectMissingPaths(
     throw new AppError(
       'conflict',
       `host ${own.name} has the ${here} ${path}, but the container belongs on host ${host.name} (${why}), which does not have it. ` +
-        `Copy it there, or ${inProject ? 'run "compose down" and give the services' : 'give the container'} the label openebs.node=${own.name}`,
+        `Copy it there, or ${inProject ? 'run "compose down", which deletes the files of its containers outside of volumes, and give the services' : 'give the container'} the label openebs.node=${own.name}`,
     );
   }
 }

@@ -317,7 +317,8 @@ function rejectUnclearPath(name: string, need: Need | undefined, possible: reado
 }
 
 const FIRST_DECIDES =
-  'All containers of a project run on one host. To choose another one, run "compose down", and give each service the label';
+  'All containers of a project run on one host. To take it and its data to another one, use "docker openebs project move". ' +
+  'To start it anew there, without its local volumes and directories, run "compose down", and give each service the label';
 
 interface Labeled extends Pick<Successors, 'forecast'> {
   /** Its project has a host already. */

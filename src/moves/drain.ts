@@ -212,7 +212,7 @@ class Emptying {
     const { failoverAfterMs, liveness, node, records } = this.#deps;
     if (other === node || !isUnavailable(liveness, other, failoverAfterMs)) return;
     const host = records.nodeName(other);
-    const text = `its move waits for host ${host}, which is unavailable: bring it back, or run "docker openebs node rm ${host}"`;
+    const text = `its move waits for host ${host}, which is unavailable: bring it back. If it is permanently lost, run "docker openebs node rm ${host}"`;
     throw new AppError('conflict', text);
   }
 

@@ -128,6 +128,7 @@ async function takeVolume(ctx: Ctx, deps: MoveKindDeps, move: Move): Promise<voi
     );
   await users.takeVolumes(ctx, move, {
     restart,
+    offersRestart: after === undefined,
     async beforeStop(node) {
       const nodes = checkpointShape.parse(move.checkpoint());
       if (!nodes.includes(node)) await move.saveCheckpoint(ctx, [...nodes, node]);

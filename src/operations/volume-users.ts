@@ -70,6 +70,8 @@ export interface VolumeUsersDeps extends Pick<VolumeDeps, 'records' | 'liveness'
 export interface Takeover {
   /** True: stops them. False: fails with their names. */
   readonly restart: boolean;
+  /** False if the user's command has no option `--restart`, so that no error may recommend it. */
+  readonly offersRestart?: boolean;
   /** Saves the node for `start`, before it stops containers there. */
   readonly beforeStop: (node: string) => Promise<void>;
 }
@@ -108,12 +110,14 @@ export class VolumeUsers {
    * @throws `in_use`
    */
   async takeVolumes(ctx: Ctx, operation: RunningOperation<unknown>, takeover: Takeover): Promise<void> {
+    const { restart, offersRestart = true } = takeover;
     let stops = 0;
     let deadline = performance.now() + RELEASE_MS;
     for (;;) {
       const volumes = await this.#fetch(ctx, operation);
       const found = await this.#find(ctx, volumes);
-      for (const users of found) this.#rejectUnlessStoppable(users, takeover.restart && stops < MOST_STOPS);
+      for (const users of found)
+        this.#rejectUnlessStoppable(users, restart && stops < MOST_STOPS, offersRestart && !restart);
       for (const { node, volumes: names } of found) {
         await takeover.beforeStop(node);
         await this.#deps.link.request(ctx, node, stopRoute, { operation: operation.id, volumes: names });
@@ -171,7 +175,11 @@ export class VolumeUsers {
     return (await Promise.all(found)).flat();
   }
 
-  #rejectUnlessStoppable({ node, volumes, containers }: UsersOnHost, restart: boolean): void {
+  #rejectUnlessStoppable(
+    { node, volumes, containers }: UsersOnHost,
+    restart: boolean,
+    offersRestart = true,
+  ): void {
     const place = ` on host ${this.#deps.records.nodeName(node)}`;
     if (restart) {
       rejectUnlessRestartable(containers, place);
@@ -181,7 +189,7 @@ export class VolumeUsers {
     const names = few(containers.map(({ name }) => name).toSorted(), 10);
     throw new AppError(
       'in_use',
-      `${what} in use by ${names}${place}: stop the containers first, or use --restart`,
+      `${what} in use by ${names}${place}: stop the containers first${offersRestart ? ', or use --restart' : ''}`,
     );
   }
 }

@@ -160,6 +160,7 @@ async function takeVolumes(ctx: Ctx, { operations, users }: RollbackDeps, rollba
     );
   await users.takeVolumes(ctx, rollback, {
     restart,
+    offersRestart: after === undefined,
     async beforeStop(node) {
       const checkpoint = checkpointOf(rollback);
       if (checkpoint.nodes.includes(node)) return;

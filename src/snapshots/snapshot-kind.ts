@@ -143,7 +143,7 @@ function rejectTakenName(lists: readonly Listed[], name: string, operation: stri
   const isInTheWay = (snapshot: Snapshot) => snapshot.name === name && snapshot.operation !== operation;
   const volume = lists.find(({ snapshots }) => snapshots.some(isInTheWay))?.volume.name;
   if (volume === undefined) return;
-  const text = `volume ${volume} already has a snapshot ${name}: choose another name, or run "docker openebs snapshot rm ${volume}@${name}"`;
+  const text = `volume ${volume} already has a snapshot ${name}: choose another name`;
   throw new AppError('conflict', text);
 }
 

@@ -209,20 +209,24 @@ describe('the documentation', () => {
       ),
     );
     expect(shown.length).toBeGreaterThan(30);
-    const refused = shown.filter((line) => {
-      const words = Array.from(
-        line.matchAll(/'([^']*)'|([^\s']+)/g),
-        ([, quoted, plain]) => quoted ?? plain ?? '',
-      );
-      try {
-        parseCommandLine(words);
-        return false;
-      } catch (reason) {
-        // A command without its arguments is correct: the text only names it.
-        return !(reason as Error).message.includes(' needs ');
-      }
-    });
-    expect(refused).toEqual([]);
+    expect(shown.filter(isRefused)).toEqual([]);
+  });
+
+  it('advises in messages only commands and options of docker openebs that exist', () => {
+    const files = [...globSync('src/**/*.{ts,tsx}'), ...globSync('plugin/{release/*.sh,roles/*.pm}')];
+    const sources = files.map(textOf).filter((source) => source.includes('docker openebs '));
+    // A command ends at punctuation, or at a word of the sentence around it.
+    const advised = sources.flatMap((source) =>
+      Array.from(
+        messagesOf(source).matchAll(
+          /docker openebs(?! (?:and|can|failed) ) ([a-z](?:(?![.:,] )[^"'`();|\\\n])*)/g,
+        ),
+        ([, words = '']) =>
+          words.replace(/ (first|there|on|for|in|is|shows|lists|and|or)\b.*|[.:]$/, '').trim(),
+      ),
+    );
+    expect(advised.length).toBeGreaterThan(100);
+    expect([...new Set(advised)].filter(isRefused)).toEqual([]);
   });
 
   it('quotes messages exactly as the code writes them', () => {
@@ -238,6 +242,21 @@ describe('the documentation', () => {
     expect(quoted.filter((text) => !written.includes(text))).toEqual([]);
   });
 });
+
+/** True if the parser rejects these arguments of `docker openebs`. */
+function isRefused(line: string): boolean {
+  const words = Array.from(
+    line.matchAll(/'([^']*)'|([^\s']+)/g),
+    ([, quoted, plain]) => quoted ?? plain ?? '',
+  );
+  try {
+    parseCommandLine(words);
+    return false;
+  } catch (reason) {
+    // A command without its arguments is correct: the text only names it. So is one whose inserted value is unknown here.
+    return !/ needs |"…"/.test((reason as Error).message);
+  }
+}
 
 /** Returns the anchors of a page's headings, as GitHub creates them. */
 function anchorsOf(markdown: string): string[] {

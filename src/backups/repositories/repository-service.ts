@@ -190,7 +190,8 @@ function rejectIfUsed(records: RepositoryServiceDeps['records'], name: string, i
   if (defaults && isUsedBy(defaults.backupRepository, !['', 'none'].includes(defaults.backupSchedule)))
     users.unshift('"docker openebs backup default"');
   if (users.length === 0) return;
-  const remedy = 'give them another backup-repo or end their schedules, or use --force';
+  const remedy =
+    'give them another backup-repo or end their schedules. With --force they get no more backups, and the cluster forgets the password of the repository';
   throw new AppError('conflict', `repository ${name} is in use by ${few(users)}: ${remedy}`);
 }
 

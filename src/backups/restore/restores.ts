@@ -314,11 +314,12 @@ export class Restores implements RestoreRequests {
     const remove = `remove its containers, run "docker volume rm ${name}"`;
     const remedy =
       state === 'unavailable'
-        ? `host ${host} is unavailable. If it is lost for good, run "docker openebs node rm --force ${host}", ${remove}`
+        ? `host ${host} is unavailable. If it is lost for good, run "docker openebs node rm --force ${host}", which gives up all its volumes, ${remove}`
         : `its data ${place} is lost. First ${records.isOfCluster(node) ? `run "docker openebs volume forget ${name}"` : remove}`;
     throw new AppError(
       'conflict',
-      `cannot restore into volume ${name}: ${remedy}, and repeat the command. Or restore it under another name with --as`,
+      `cannot restore into volume ${name}: ${remedy}, and repeat the command. ` +
+        'That gives up all that is newer than the backup. To check the backup first, restore it under another name with --as',
     );
   }
 
@@ -339,7 +340,7 @@ export class Restores implements RestoreRequests {
     }
     await this.#deps.users.check(ctx, [volume], wish.restart).catch((cause: unknown) => {
       if (wish.project === undefined || !hasCode(cause, 'in_use')) throw cause;
-      const text = `containers use volume ${name}: stop them first, for example with "docker compose -p ${wish.project} down"`;
+      const text = `containers use volume ${name}: stop them first, for example with "docker compose -p ${wish.project} stop"`;
       throw new AppError('in_use', text, { cause });
     });
     if (pathsOf(wish).length === 0) await rejectIfTooSmall(ctx, open, volume);

@@ -2,6 +2,7 @@
 import type { FormationMessage, MemberMessage, NodeMessage } from '../../admin/messages.js';
 import { few } from '../../lib/text.js';
 import { namesOfNodes } from '../nodes.js';
+import { adviseOnSilentHost } from '../../lib/silent-hosts.js';
 import { count, span } from '../output/table.js';
 import { LOG_COMMAND } from '../unreachable.js';
 import { type Documents, type Finding, note, wrong } from './finding.js';
@@ -140,7 +141,7 @@ function* ownMemberFindings(
       'etcd member',
       `needs a restart for a new plugin version or certificate authority, but has to wait: ${memberRestart.why}`,
       'nothing: the plugin checks again every few seconds. If the reason cannot be fixed, run "docker rm -f openebs-etcd": ' +
-        'the plugin then recreates the member at once',
+        'the plugin then recreates the member at once. Until that runs, etcd can lack its majority, and no volume can be created or attached',
     );
 }
 
@@ -201,9 +202,10 @@ function remedyFor({ documents, hasSpare, nameOf }: Analysis, member: MemberMess
     ? 'the host still has a heartbeat: check there that the container openebs-etcd runs (docker logs openebs-etcd), and that ' +
       'TCP 23790 and 23791 are open ("docker openebs doctor" on another host)'
     : 'start the host again: its member then continues automatically';
-  return hasSpare
-    ? `${restart}. If the host is permanently lost, do nothing: a spare host replaces its member`
-    : `${restart}. Or let another host join to replace it. If the host is permanently lost: docker openebs node rm ${nameOf(member)}`;
+  if (hasSpare)
+    return `${restart}. If the host is permanently lost, do nothing: a spare host replaces its member`;
+  const remedy = `${restart}. Or let another host join to replace it`;
+  return isAlive ? remedy : `${remedy}. ${adviseOnSilentHost(nameOf(member), member.unreachableSeconds)}`;
 }
 
 function impactOf(

@@ -1,5 +1,6 @@
 /** Finds the problems of the hosts of a cluster and of their pools. */
 import type { NodeMessage, VolumeMessage } from '../../admin/messages.js';
+import { adviseOnSilentHost } from '../../lib/silent-hosts.js';
 import { few } from '../../lib/text.js';
 import { namesOfNodes } from '../nodes.js';
 import { count, span } from '../output/table.js';
@@ -37,7 +38,7 @@ export function* nodeFindings({ nodes: { nodes }, volumes: { volumes } }: Docume
   for (const node of nodes) {
     const { id, duplicate, state, error, drained } = node;
     const host = `host ${nameOf(id)}`;
-    if (state === 'unavailable') yield unavailableNode(node, host, volumes);
+    if (state === 'unavailable') yield unavailableNode(node, nameOf(id), volumes);
     if (node.isStopped === true) yield stoppedPlugin(node, host, volumes);
     else if (state === 'alive') yield* poolFindings(node, host, volumes);
     if (duplicate !== undefined)
@@ -105,7 +106,7 @@ function* poolFindings(
 
 function unavailableNode(
   { id, self, unavailableSeconds }: NodeMessage,
-  host: string,
+  name: string,
   volumes: readonly VolumeMessage[],
 ): Finding {
   const since = unavailableSeconds === null ? '' : ` for at least ${span(unavailableSeconds)}`;
@@ -126,10 +127,10 @@ function unavailableNode(
       ? `other hosts can mount ${names(held)} when that host has been unavailable for FAILOVER_AFTER (a setting, default 45 s)`
       : '';
   return wrong(
-    host,
+    `host ${name}`,
     `is unavailable: no heartbeat${since}${data}`,
     'start that host again: Docker must run there, and the plugin must be enabled. "docker openebs doctor" on that host shows problems. ' +
-      'If the host is permanently lost, remove it with "docker openebs node rm"',
+      adviseOnSilentHost(name, unavailableSeconds),
     takeover,
   );
 }

@@ -84,7 +84,7 @@ async function askPlugin(ctx: Ctx, deps: SendingDeps, parcel: Parcel, node: stri
   const { snapshots, portProblems } = await deps.link.request(ctx, node, surveyRoute, { project, ports });
   const findings = portProblems.map((problem) => obstacle(`${problem} on host ${host}`));
   if (snapshots.length === 0) return findings;
-  const text = `host ${host} has snapshots of another project ${project}: run "docker openebs project rm ${project} ${snapshots.join(' ')}" there`;
+  const text = `host ${host} has snapshots of another project ${project}. If nobody needs their data, delete them there for good: "docker openebs project rm ${project} ${snapshots.join(' ')}"`;
   return [...findings, obstacle(text)];
 }
 
@@ -92,7 +92,9 @@ async function surveyContainers(ctx: Ctx, { deps, parcel, engine, host }: Subjec
   const { containers: namesakes } = await observeContainers(ctx, { ...deps, engine }, parcel.project);
   if (namesakes.length > 0)
     return [
-      obstacle(`host ${host} has a project ${parcel.project} too: run "docker compose down" for one of them`),
+      obstacle(
+        `host ${host} has a project ${parcel.project} too, and a host can have only one of that name: choose another host, or remove that project's containers there, which deletes their logs and their files outside of volumes`,
+      ),
     ];
   const findings: Finding[] = [];
   for (const { name } of parcel.containers)

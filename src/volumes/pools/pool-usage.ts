@@ -14,7 +14,7 @@ export function rejectIfUsed(pool: string, volumes: readonly VolumeRecord[], hin
   if (existing.length > 0)
     throw new AppError(
       'in_use',
-      `pool ${pool} has volumes: ${few(existing.map(({ name }) => name))}. Remove them first${hint}`,
+      `pool ${pool} has volumes: ${few(existing.map(({ name }) => name))}. Move them to another pool ("docker openebs volume move"), or remove them with their data${hint}`,
     );
   if (volumes.length === 0) return;
   throw new AppError(

@@ -14,6 +14,7 @@ import { SameNodeIdError } from '../../dataplane/roles/role-client.js';
 import type { Admission } from '../../dataplane/targets/targets.js';
 import { AppError, hasCode } from '../../errors.js';
 import { isLoopback } from '../../lib/addresses.js';
+import { adviseOnSilentHost } from '../../lib/silent-hosts.js';
 import { sleep } from '../../lib/sleep.js';
 import type { AttachmentRecord, TargetRecord, VolumeRecord } from '../../state/records.js';
 import { type WantedVolume, deviceSpec, targetSpec } from '../converge/wanted.js';
@@ -231,10 +232,10 @@ function unavailableHostProblem(
   if (unavailableMs === 0) return null;
   const where = records.nodeName(target.node);
   if (!records.isOfCluster(target.node))
-    return `its data is on host ${where}, which was removed from the cluster: bring that host back, or remove the volume`;
+    return `its data is on host ${where}, which was removed from the cluster: bring that host back, or remove the volume to give up its data`;
   return (
-    `its data is on host ${where}, which has been unavailable for ${seconds(unavailableMs)}: bring that host back. If it is lost, run ` +
-    `"docker openebs node rm ${where}"`
+    `its data is on host ${where}, which has been unavailable for ${seconds(unavailableMs)}: bring that host back. ` +
+    adviseOnSilentHost(where, unavailableMs / 1000)
   );
 }
 

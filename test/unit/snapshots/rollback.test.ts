@@ -119,6 +119,22 @@ it.each([
   },
 );
 
+it('does not advise --restart to the user of another operation, whose command has no such option', async () => {
+  const cluster = await start();
+  await cluster.run('one', 'app', 'db');
+  const operations = await cluster.on('two', (plugin) => Promise.resolve(plugin.operations));
+  const kind = { name: 'parent', parameters: z.null(), steps: [] };
+  const { id } = await operations.begin(ctx, kind, {
+    subject: 'shop',
+    volumes: [],
+    node: 'three',
+    parameters: null,
+  });
+  await operations.change(ctx, id, (now) => ({ ...now, step: 'switch' }));
+  const rollback = await begin(cluster, { restart: false, after: { id, step: 'switch' } });
+  expect((await cluster.ended(rollback)).error).toMatch(/stop the containers first$/);
+});
+
 it('lets no host stop containers for an operation that has not reserved their volume', async () => {
   const cluster = await start();
   await cluster.run('one', 'app', 'db');

@@ -417,7 +417,7 @@ describe('a project', () => {
     await cluster.restore('--project shop');
     await cluster.write('db', 'newer');
     await cluster.run('one', 'app', 'uploads');
-    await expect(cluster.restore('--project shop')).rejects.toThrow('docker compose -p shop down');
+    await expect(cluster.restore('--project shop')).rejects.toThrow('docker compose -p shop stop');
     await cluster.stop('app');
     fs.writeFileSync(file, 'newer');
     await expect(cluster.restore('--project shop')).rejects.toThrow('--files replace');

@@ -295,7 +295,7 @@ const cases: readonly Case[] = [
   {
     name: 'a member is down on a host that runs',
     formation: { members: oneDown },
-    wrong: [['host b: ', 'still has a heartbeat', 'docker logs openebs-etcd', 'node rm b']],
+    wrong: [['host b: ', 'still has a heartbeat', 'docker logs openebs-etcd']],
   },
   {
     name: 'the member of another host has damaged data',
@@ -508,6 +508,18 @@ describe('the status of a cluster', () => {
     expect(text).toMatch(/^voters +1 of 3; 1 down; no answer from 1 yet$/m);
     expect(text).toMatch(/^c +voter +no answer yet/m);
     expect(text).toMatch(/^\S+ +learner +starting/m);
+  });
+
+  it.each([
+    ['alive', 3600, false],
+    ['unavailable', 20, false],
+    ['unavailable', 3600, true],
+  ] as const)('advises to remove a host that is %s and silent for %i s: %s', (state, seconds, isAdvised) => {
+    const members = [member('a'), member('b', { ...silent, unreachableSeconds: seconds }), member('c')];
+    const nodes = [node('a'), node('b', { state, unavailableSeconds: seconds }), node('c')];
+    const advice = findingsOf(documentsOf({ formation: { members }, nodes })).map(({ todo }) => todo);
+    expect(advice.map((todo) => todo.includes('node rm b'))).toEqual(advice.map(() => isAdvised));
+    expect(advice).not.toEqual([]);
   });
 
   it('shows what is unknown', () => {
