@@ -327,6 +327,8 @@ export const records = {
     balloonBytes: z.int().nonnegative().optional(),
     /** Its container does not run, because no other host needs it (VSM_IDLE). Only for showing: its host does not read it. */
     isAsleep: z.boolean().optional(),
+    /** Its container still has the volume's former name in its label. */
+    isRenamed: z.boolean().optional(),
   }),
   sharedVolume: codec('shared volume', { volume: z.string() }),
   attachment: codec('attachment', {

@@ -209,6 +209,34 @@ export class VolumeRecords extends KnownVolumes {
   }
 
   /**
+   * Gives a volume another name, in one transaction. Its data and its snapshots are stored by its ID, so they stay where they are.
+   * @throws `not_found`; `conflict` if the name is taken; `in_use` while it is attached; `unavailable` while an operation has it
+   */
+  async rename(ctx: Ctx, { name, id }: VolumeKey, newName: string): Promise<void> {
+    const [key, newKey] = [keys.volume(name), keys.volume(newName)];
+    await this.#retry(ctx, [key, newKey, keys.target(id), keys.attachment(id)], () => {
+      const volume = this.#existing(name, id);
+      if (volume.reservation) throw this.#reservedError(name, volume.reservation, 'unavailable');
+      this.rejectIfBusy(volume);
+      if (isArriving(volume)) throw unfinishedMoveError(name);
+      const user = this.usedBy(volume);
+      if (user !== undefined) throw volumeInUseError(name, this.nodeName(user));
+      if (this.volume(newName))
+        throw new AppError('conflict', `cannot rename volume ${name}: volume ${newName} already exists`);
+      const [renamed, target] = [{ ...volume, name: newName }, this.target(id)];
+      const unchangedKeys = [key, keys.target(id)].map((one) => this.#unchanged(one));
+      return {
+        if: [...unchangedKeys, isAbsent(newKey), isAbsent(keys.attachment(id)), noTeardown],
+        then: [
+          { delete: key },
+          { put: newKey, value: records.volume.encode(renamed) },
+          putIdKey(renamed, target && { ...target, volume: newName, isRenamed: true }),
+        ],
+      };
+    });
+  }
+
+  /**
    * Reserves the volume for an operation, or changes how that operation holds it.
    * @throws `not_found`; `conflict` if another operation has the volume, or if it is not ready; `in_use` for an exclusive hold of a
    * volume that is attached
@@ -268,7 +296,7 @@ export class VolumeRecords extends KnownVolumes {
   async changeTarget(
     ctx: Ctx,
     volumeId: string,
-    to: Partial<Pick<TargetRecord, 'address' | 'port' | 'balloonBytes' | 'isAsleep'>>,
+    to: Partial<Pick<TargetRecord, 'address' | 'port' | 'balloonBytes' | 'isAsleep' | 'isRenamed'>>,
   ): Promise<void> {
     const key = keys.target(volumeId);
     await this.#retry(ctx, [key], () => {

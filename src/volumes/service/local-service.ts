@@ -18,6 +18,7 @@ import type { VolumeWork } from '../converge/volume-work.js';
 import type { ServiceDeps } from '../service-deps.js';
 import { type NewVolume, readNewVolume } from '../placement.js';
 import { parseVolumeName, isControlledBy } from '../records/volume.js';
+import type { VolumeKey } from '../records/volume-records.js';
 import { restorableVolumes } from '../trash/deleted-volumes.js';
 import { mountFailure, beingRemovedError, fillingError } from '../volume-errors.js';
 import { describeCloning, readNewClone, waitUntilCopied } from './cloning.js';
@@ -95,6 +96,28 @@ export class LocalVolumeService implements VolumeService {
     this.#work.forget(name);
     this.#releases.interrupt(name);
     caller.log.info({ volume: name }, 'volume removed');
+  }
+
+  /**
+   * Gives a volume that no running container uses another name. Docker has no such call: a container that names the volume loses it.
+   * @throws what `VolumeRecords.rename` throws
+   */
+  async rename(caller: Ctx, { name, id }: VolumeKey, newName: string): Promise<void> {
+    const ctx = withDeadline(caller, REMOVE_MS);
+    const { node, records } = this.#deps;
+    parseVolumeName(newName);
+    await this.#work.locks.run(ctx, name, async () => {
+      const volume = await records.fetch(ctx, name);
+      if (volume?.id === id && records.usedBy(volume) === node) {
+        await this.#work.dropStaleCounts(ctx, volume);
+        await this.#work.converge(ctx, name, { detachNow: true });
+      }
+      await records.rename(ctx, { name, id }, newName);
+      this.#work.forget(name);
+    });
+    this.#releases.interrupt(name);
+    ctx.log.info({ volume: newName, formerName: name }, 'volume renamed');
+    await this.#work.locks.run(ctx, newName, () => this.#work.tryConverge(newName, SETTLE_MS));
   }
 
   mount(caller: Ctx, name: string, mountId: string): Promise<string> {

@@ -63,8 +63,7 @@ export class Storing {
     createReplica: (ctx, { wanted }) => this.#createReplica(ctx, wanted.volume),
     growReplica: (ctx, { wanted }) => growReplica(ctx, this.#deps, wanted.volume),
     updateTarget: (ctx, situation) => this.#updateTarget(ctx, situation),
-    recreateTarget: (ctx, { wanted }) =>
-      this.#deps.targets.recreate(ctx, targetSpec(wanted, wanted.attachment)),
+    recreateTarget: (ctx, { wanted }) => this.#recreateTarget(ctx, wanted),
     sleepTarget: (ctx, { wanted }) => this.#deps.targets.sleep(ctx, targetSpec(wanted, wanted.attachment)),
     markReady: (ctx, { wanted }) => this.#markReady(ctx, wanted.volume),
     replaceAttachment: (ctx, situation) => replaceAttachment(ctx, this.#deps.records, situation),
@@ -144,10 +143,11 @@ export class Storing {
   }
 
   async #observedTarget(ctx: Ctx, seen: SeenTarget): Promise<ObservedStorage['target']> {
-    const { targets, engine } = this.#deps;
+    const { engine, records, targets } = this.#deps;
     const { wanted, target, options } = seen;
     const mayRest = this.#mayRest(seen);
-    const canRecreate = targets.canRecreate(target);
+    const needsNewLabel = wanted.target?.isRenamed === true && wanted.isStoredHere && records.current;
+    const canRecreate = needsNewLabel && wanted.attachment === null ? 'at once' : targets.canRecreate(target);
     const isBusy = options.inBackground !== true || target.status?.holding === 'yes';
     const isDue = mayRest && target.asleep !== 'yes' && !isBusy && (await engine.answers(ctx));
     return {
@@ -180,6 +180,12 @@ export class Storing {
     const formatted = await trash.withHint(ctx, replica, () => store.create(ctx, replica, format));
     // An earlier attempt may have recorded a file system that was deleted with its file.
     if (formatted !== volume.formatted) await records.change(ctx, volume, (now) => ({ ...now, formatted }));
+  }
+
+  async #recreateTarget(ctx: Ctx, wanted: WantedVolume): Promise<void> {
+    const { records, targets } = this.#deps;
+    await targets.recreate(ctx, targetSpec(wanted, wanted.attachment));
+    if (wanted.target?.isRenamed) await records.changeTarget(ctx, wanted.volume.id, { isRenamed: undefined });
   }
 
   async #markReady(ctx: Ctx, volume: VolumeRecord): Promise<void> {
