@@ -67,7 +67,7 @@ export function startLongWork(ctx: Ctx, parts: ProjectParts, volumes: Volumes): 
   const moves = startMoves(ctx, { ...deps, ...given });
   const drains = createDrains({ ...deps, moves, operations, state });
   const imports = buildImports(parts, { ...deps, ...filling });
-  const projects = buildProjects(parts, snapshots.service, rollbacks, events);
+  const projects = buildProjects(parts, { events, rollbacks, snapshots: service, volumes: volumes.service });
   const projectMoves = buildProjectMoves(ctx, parts, projects, moves);
   const backups = buildBackups(ctx, parts, events);
   const watch = buildBackupWatch({ ...deps, ...backups, events, fillings, operations, state });

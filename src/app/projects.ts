@@ -13,6 +13,7 @@ import { ProjectService } from '../projects/project-service.js';
 import type { Rollbacks } from '../snapshots/rollbacks.js';
 import type { SnapshotService } from '../snapshots/snapshot-service.js';
 import type { StartingService } from '../volumes/service/starting-service.js';
+import type { LocalVolumeService } from '../volumes/service/local-service.js';
 import type { ClusterState } from './cluster-state.js';
 import type { Host } from './host.js';
 import type { OwnEvents } from '../docker/own-events.js';
@@ -28,12 +29,18 @@ export interface ProjectParts {
   readonly driver: Pick<StartingService, 'denyOnce'>;
 }
 
+/** The services on which projects build. */
+export interface ProjectServices {
+  readonly snapshots: SnapshotService;
+  readonly rollbacks: Rollbacks;
+  readonly volumes: Pick<LocalVolumeService, 'rename'>;
+  readonly events: OwnEvents;
+}
+
 /** Builds the service. Its kinds of operations must be given to the runner. */
 export function buildProjects(
   parts: ProjectParts,
-  snapshots: SnapshotService,
-  rollbacks: Rollbacks,
-  events: OwnEvents,
+  { events, rollbacks, snapshots, volumes }: ProjectServices,
 ): ProjectService {
   const { config, engine, identity, paths } = parts.host;
   return new ProjectService({
@@ -42,11 +49,13 @@ export function buildProjects(
     containers: engine,
     files: new ManifestFiles(paths.view(paths.projects)),
     records: parts.cluster.records,
+    liveness: parts.cluster.liveness,
     operations: parts.cluster.operations,
     events,
     snapshots,
     beginRollback: (ctx, request) => rollbacks.begin(ctx, request),
-    restoreVolume: (_ctx, id) => parts.trashRequests.restore(id, undefined),
+    restoreVolume: (_ctx, id, name) => parts.trashRequests.restore(id, name),
+    renameVolume: (ctx, volume, newName) => volumes.rename(ctx, volume, newName),
   });
 }
 

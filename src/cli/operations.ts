@@ -22,16 +22,16 @@ export const cancelOperations: Run = (call, context) => removeEach(call, context
 
 /**
  * Prints the steps of an operation, and returns it when it has succeeded.
- * @param lastStep a step in which the caller's part is done: the function then returns earlier
+ * @param lastSteps steps in which the caller's part is done: the function then returns earlier
  * @throws Failure if it has ended in another way, or not in time
  */
 export function followOperation(
   context: CommandContext,
   id: string,
   timeoutMs: number,
-  lastStep?: string,
+  ...lastSteps: string[]
 ): Promise<OperationMessage> {
-  return follow(context, id, { timeoutMs, lastStep });
+  return follow(context, id, { timeoutMs, lastSteps });
 }
 
 /**
@@ -55,14 +55,14 @@ export async function followMove(context: CommandContext, id: string): Promise<O
 
 interface Following {
   readonly timeoutMs: number;
-  readonly lastStep?: string | undefined;
+  readonly lastSteps?: readonly string[];
   readonly onSeen?: (operation: OperationMessage) => void;
 }
 
 async function follow(
   context: CommandContext,
   id: string,
-  { timeoutMs, lastStep, onSeen }: Following,
+  { timeoutMs, lastSteps = [], onSeen }: Following,
 ): Promise<OperationMessage> {
   const printProgress = progressPrinter(context);
   const operation = await waitFor(context, {
@@ -74,7 +74,7 @@ async function follow(
       if (seen) onSeen?.(seen);
       return seen;
     },
-    missing: (seen) => (seen?.state === 'running' && seen.step !== lastStep ? stepOf(seen) : null),
+    missing: (seen) => (seen?.state === 'running' && !lastSteps.includes(seen.step) ? stepOf(seen) : null),
     reason: (seen) => (seen === undefined || seen.error === '' ? null : seen.error),
   });
   if (operation === undefined) {
@@ -82,7 +82,7 @@ async function follow(
     throw new Failure(exitCodes.failed, text);
   }
   const { state, error, kind, subject } = operation;
-  if (state === 'succeeded' || operation.step === lastStep) return operation;
+  if (state === 'succeeded' || lastSteps.includes(operation.step)) return operation;
   throw new Failure(exitCodes.failed, error || `the ${kind} of ${subject} was canceled`);
 }
 

@@ -86,10 +86,13 @@ export const inspectSnapshots: Run<InspectOptions> = async (call, { admin }) => 
 };
 
 /** Runs `snapshot rm`. */
-export const removeSnapshots: Run = ({ names }, { admin }) => {
+export const removeSnapshots: Run<{ readonly force: boolean }> = (
+  { names, options: { force } },
+  { admin },
+) => {
   for (const text of names) asUsage(() => parseSnapshotReference(text));
   return forEachName(names, 'removed', (snapshot) =>
-    admin.post(`${PATH}/remove`, { snapshot }, REMOVE_TIMEOUT_MS),
+    admin.post(`${PATH}/remove`, { snapshot, force }, REMOVE_TIMEOUT_MS),
   );
 };
 

@@ -44,3 +44,12 @@ export function nameByTime(time: Date, taken: ReadonlySet<string>, prefix = ''):
   for (let number = 2; taken.has(name); number += 1) name = `${stamp}-${String(number)}`;
   return name;
 }
+
+/**
+ * Says how to get back the data of a project snapshot that cannot be used. Empty without any reference.
+ * @param references the snapshots of its volumes, as `VOLUME@NAME`
+ */
+export function adviseOnData(references: readonly string[]): string {
+  const commands = references.map((reference) => `"docker openebs snapshot rollback --restart ${reference}"`);
+  return commands.length === 0 ? '' : `To roll back only the data, run ${commands.join(' and ')}`;
+}

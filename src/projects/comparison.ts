@@ -1,6 +1,6 @@
 /** Compares the files of a project with its containers. These functions only read their arguments. */
 import { labelsOf } from '../lib/container-labels.js';
-import type { Configuration, Deployment, SavedContainer, Service } from './manifest.js';
+import type { Configuration, Deployment, SavedContainer, SavedFile, Service } from './manifest.js';
 import { HASH_LABEL } from './saved-container.js';
 
 /** Returns the services whose containers were created from other files or variables. None if that is unknown. */
@@ -72,6 +72,13 @@ export function areSameContainers(one: readonly SavedContainer[], other: readonl
       .map(({ name, image, spec }) => JSON.stringify([name, image.id, labelsOf(spec)[HASH_LABEL]]))
       .toSorted();
   return describe(one).join() === describe(other).join();
+}
+
+/** Returns the paths of the wanted files that have another content among the present ones, or are missing there. */
+export function differingFiles(wanted: readonly SavedFile[], present: readonly SavedFile[]): string[] {
+  const differs = ({ copy, path }: SavedFile) =>
+    present.find((one) => one.path === path)?.copy?.base64 !== copy?.base64;
+  return wanted.filter(differs).map(({ path }) => path);
 }
 
 function isSameIn(deployment: Deployment, service: Service, imageId: string | undefined): boolean {

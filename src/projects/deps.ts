@@ -6,7 +6,8 @@ import type { Operations } from '../operations/operations.js';
 import type { RollbackRequest } from '../snapshots/rollbacks.js';
 import type { SnapshotService } from '../snapshots/snapshot-service.js';
 import type { OperationRecord } from '../state/records.js';
-import type { VolumeRecords } from '../volumes/records/volume-records.js';
+import type { Liveness } from '../volumes/records/liveness.js';
+import type { VolumeKey, VolumeRecords } from '../volumes/records/volume-records.js';
 import type { ManifestFiles } from './manifest-files.js';
 import type { OwnEvents } from '../docker/own-events.js';
 
@@ -17,7 +18,8 @@ export interface ProjectDeps {
   readonly engine: ProjectEngine;
   readonly containers: Pick<Engine, 'containers' | 'volumeUsers'>;
   readonly files: ManifestFiles;
-  readonly records: Pick<VolumeRecords, 'fetch' | 'nodeName'>;
+  readonly records: VolumeRecords;
+  readonly liveness: Pick<Liveness, 'unavailableMs'>;
   readonly operations: Operations;
   readonly events: Pick<OwnEvents, 'note'>;
   readonly snapshots: Pick<SnapshotService, 'begin' | 'checkSpace' | 'estimate' | 'list' | 'remove'>;
@@ -26,5 +28,10 @@ export interface ProjectDeps {
    * Restores the volume with this ID from the trash.
    * @throws `not_found`
    */
-  readonly restoreVolume: (ctx: Ctx, id: string) => Promise<unknown>;
+  readonly restoreVolume: (ctx: Ctx, id: string, name: string) => Promise<unknown>;
+  /**
+   * Gives a volume another name.
+   * @throws `conflict` if the name is taken; `in_use`
+   */
+  readonly renameVolume: (ctx: Ctx, volume: VolumeKey, newName: string) => Promise<void>;
 }

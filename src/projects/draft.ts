@@ -11,10 +11,12 @@ import {
   type Deployment,
   imagesOf,
   type Manifest,
-  ownVolumeNames,
   type ProjectObjects,
   type SavedContainer,
+  type SavedVolume,
+  volumesWithSnapshot,
 } from './manifest.js';
+import { savedImageOf } from './observation.js';
 
 /** What a new project snapshot consists of. */
 export interface DraftRequest {
@@ -25,6 +27,8 @@ export interface DraftRequest {
   readonly objects: ProjectObjects;
   readonly deployment: Deployment;
   readonly next?: Deployment;
+  readonly incoming?: SavedVolume[];
+  readonly finished?: SavedVolume[];
 }
 
 const PREFIXES = { manual: '', update: 'before-update-', rollback: 'before-rollback-' };
@@ -34,10 +38,12 @@ const PREFIXES = { manual: '', update: 'before-update-', rollback: 'before-rollb
  * @throws `conflict` if the project or one of its volumes has a snapshot of that name
  */
 export async function saveDraft(ctx: Ctx, deps: ProjectDeps, request: DraftRequest): Promise<Manifest> {
-  const { project, kind, objects, deployment, next } = request;
+  const { project, kind, objects, deployment, next, incoming = [], finished } = request;
   const { containers, networks, volumes } = objects;
   const { manifests, damaged } = await deps.files.list(project);
-  const ofVolumes = await Promise.all(ownVolumeNames(objects).map((name) => deps.snapshots.list(ctx, name)));
+  const ofVolumes = await Promise.all(
+    volumesWithSnapshot({ volumes, incoming }).map(({ name }) => deps.snapshots.list(ctx, name)),
+  );
   const taken = new Set([...damaged, ...[...manifests, ...ofVolumes.flat()].map(({ name }) => name)]);
   const now = new Date();
   const name = request.name ?? nameByTime(now, taken, PREFIXES[kind]);
@@ -55,15 +61,28 @@ export async function saveDraft(ctx: Ctx, deps: ProjectDeps, request: DraftReque
     kind,
     createdAt: now.toISOString(),
     state: 'draft',
-    containers: await Promise.all(containers.map((one) => withCopiedFiles(ctx, deps, one, deployment))),
+    containers: await Promise.all(
+      containers.map(async (one) => withCopiedFiles(ctx, deps, await withDigest(ctx, deps, one), deployment)),
+    ),
     networks,
     volumes,
+    incoming,
+    finished,
     deployment,
     notes: [...notesOnData(objects), ...notesOnFiles(objects, deployment), ...lost],
     next,
   };
   await deps.files.save(draft);
   return draft;
+}
+
+async function withDigest(
+  ctx: Ctx,
+  { engine }: ProjectDeps,
+  container: SavedContainer,
+): Promise<SavedContainer> {
+  const inspected = await engine.inspect(ctx, 'images', container.image.id);
+  return inspected ? { ...container, image: savedImageOf(container.image.reference, inspected) } : container;
 }
 
 /** Adds the secrets and configs that Compose has copied into a container. */

@@ -4,19 +4,17 @@
  */
 import type { Ctx } from '../context.js';
 import type { ProjectDeps } from './deps.js';
-import type { Manifest } from './manifest.js';
+import type { Manifest, SavedVolume } from './manifest.js';
+import { findVolume } from './volume-operations.js';
 
-/** Returns the names of the volumes whose last rollback has made their part of this snapshot their data. */
-export async function findExchanged(
-  ctx: Ctx,
-  { records, snapshots }: ProjectDeps,
-  target: Manifest,
-): Promise<string[]> {
-  const found: string[] = [];
-  for (const { id, name } of target.volumes) {
-    if (id === null || (await records.fetch(ctx, name))?.id !== id) continue;
-    const kept = (await snapshots.list(ctx, name)).findLast(({ kind }) => kind === 'rollback');
-    if (kept?.project === target.project && kept.exchangedWith?.name === target.name) found.push(name);
+/** Returns the volumes whose last rollback has made their part of this snapshot their data. */
+export async function findExchanged(ctx: Ctx, deps: ProjectDeps, target: Manifest): Promise<SavedVolume[]> {
+  const found: SavedVolume[] = [];
+  for (const volume of target.volumes) {
+    const record = await findVolume(ctx, deps, volume);
+    if (record === null) continue;
+    const kept = (await deps.snapshots.list(ctx, record.name)).findLast(({ kind }) => kind === 'rollback');
+    if (kept?.project === target.project && kept.exchangedWith?.name === target.name) found.push(volume);
   }
   return found;
 }

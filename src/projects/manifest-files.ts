@@ -11,8 +11,18 @@ const PREFIX = 'snapshot-';
 const SUFFIX = '.json';
 const DEPLOYMENTS = 'deployments.json';
 const MOVE = 'move.json';
+const INTERRUPTED = 'interrupted-rollback.json';
 /** Each `compose up` that fails adds one. The one that made the containers must still be there afterwards. */
 const KEPT_DEPLOYMENTS = 10;
+
+const interruptedShape = z.object({
+  operation: z.string(),
+  snapshot: z.string(),
+  keptAs: z.string(),
+  firstKeptAs: z.string().optional(),
+});
+/** A rollback that has ended without its command, which restores the files. */
+export type InterruptedRollback = z.infer<typeof interruptedShape>;
 
 /** What a directory of a project holds. */
 export interface ProjectFiles {
@@ -111,6 +121,21 @@ export class ManifestFiles {
   /** Deletes that plan if it exists. */
   deleteMove(project: string): Promise<void> {
     return rm(path.join(this.#directory, project, MOVE), { force: true });
+  }
+
+  /** Returns null if the last rollback was not interrupted. */
+  async findInterruptedRollback(project: string): Promise<InterruptedRollback | null> {
+    return interruptedShape.safeParse(parseJson((await this.#text(project, INTERRUPTED)) ?? '')).data ?? null;
+  }
+
+  /** Notes an interrupted rollback. */
+  saveInterruptedRollback(project: string, rollback: InterruptedRollback): Promise<void> {
+    return this.#write(project, INTERRUPTED, rollback);
+  }
+
+  /** Deletes that note if it exists. */
+  deleteInterruptedRollback(project: string): Promise<void> {
+    return rm(path.join(this.#directory, project, INTERRUPTED), { force: true });
   }
 
   #text(project: string, file: string): Promise<string | null> {

@@ -50,7 +50,12 @@ export const configurationShape = z.object({
 /** The files of a project at one time, and what they mean. The command reads them: the plugin cannot see them. */
 export type Configuration = z.infer<typeof configurationShape>;
 
-const image = z.object({ reference: z.string(), id: z.string() });
+const image = z.object({
+  reference: z.string(),
+  id: z.string(),
+  /** What `docker pull` takes to get this version again, such as `postgres@sha256:…`. Missing if no registry is known to have it. */
+  digest: z.string().optional(),
+});
 /** An image, with the reference by which a project uses it. */
 export type SavedImage = z.infer<typeof image>;
 
@@ -109,6 +114,13 @@ export const manifestShape = z.object({
   containers: z.array(container),
   networks: z.array(savedNetworkShape),
   volumes: z.array(volume),
+  /**
+   * Only in the kind `rollback`: the volumes that it has brought back into the project, by the names that they had then. They have a
+   * snapshot of this name too, but are no part of the state that this manifest describes.
+   */
+  incoming: z.array(volume).optional(),
+  /** Only in the kind `rollback`: the volumes whose data an earlier attempt has rolled back already. They get no snapshot. */
+  finished: z.array(volume).optional(),
   deployment: deploymentShape,
   /** What a rollback cannot bring back, for users. */
   notes: z.array(z.string()),
@@ -124,6 +136,14 @@ export type ProjectObjects = Pick<Manifest, 'containers' | 'networks' | 'volumes
 /** Returns the names of the openebs volumes. */
 export function ownVolumeNames({ volumes }: Pick<Manifest, 'volumes'>): string[] {
   return volumes.filter(({ id }) => id !== null).map(({ name }) => name);
+}
+
+/** Returns the openebs volumes that have a snapshot with the name of the manifest. */
+export function volumesWithSnapshot({
+  volumes,
+  incoming = [],
+}: Pick<Manifest, 'volumes' | 'incoming'>): SavedVolume[] {
+  return [...volumes, ...incoming].filter(({ id }) => id !== null);
 }
 
 /**

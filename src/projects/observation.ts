@@ -5,7 +5,14 @@ import { type ComposeSource, composeSourceOf } from '../lib/compose-source.js';
 import { composeProjectOf, type InspectImage, labelsOf, PROJECT_LABEL } from '../lib/container-labels.js';
 import { asList, asObject, asText, type JsonObject } from '../lib/json.js';
 import type { ProjectDeps } from './deps.js';
-import type { Configuration, Deployment, ProjectObjects, SavedNetwork, SavedVolume } from './manifest.js';
+import type {
+  Configuration,
+  Deployment,
+  ProjectObjects,
+  SavedImage,
+  SavedNetwork,
+  SavedVolume,
+} from './manifest.js';
 import { inDependencyOrder, saveContainer } from './saved-container.js';
 
 type Deps = Pick<ProjectDeps, 'engine' | 'records'>;
@@ -132,6 +139,22 @@ async function observeVolume(ctx: Ctx, deps: Deps, name: string, isMounted: bool
   return [{ name, id: isOwn ? record.id : null, isMounted, spec: { Driver, DriverOpts: Options, Labels } }];
 }
 
+/** Describes an inspected image. It takes only a digest of the reference's repository, because the plugin's own tags can have one too. */
+export function savedImageOf(reference: string, inspected: JsonObject): SavedImage {
+  const id = asText(inspected['Id']);
+  const digests = asList(inspected['RepoDigests']).map(asText);
+  const digest = digests.find((one) => repositoryOf(one) === repositoryOf(reference));
+  return digest === undefined ? { reference, id } : { reference, id, digest };
+}
+
+/** The engine leaves out the default registry. */
+function repositoryOf(reference: string): string {
+  return reference
+    .replace(/@.*/, '')
+    .replace(/:[^/]*$/, '')
+    .replace(/^(docker\.io\/)?(library\/)?/, '');
+}
+
 /** Adds the images that the references of a configuration mean now. */
 export async function withImages(
   ctx: Ctx,
@@ -142,7 +165,7 @@ export async function withImages(
   const images = await Promise.all(
     [...references].map(async (reference) => {
       const image = await engine.inspect(ctx, 'images', reference);
-      return image === null ? [] : [{ reference, id: asText(image['Id']) }];
+      return image === null ? [] : [savedImageOf(reference, image)];
     }),
   );
   return { ...configuration, images: images.flat() };

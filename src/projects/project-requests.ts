@@ -9,8 +9,10 @@ import type { Configuration, Manifest, SavedFile } from './manifest.js';
  * throws `conflict`. Each method throws `invalid_argument` for a wrong name.
  */
 export interface ProjectRequests {
-  /** Lists the projects that have containers or snapshots. */
-  list(ctx: Ctx): Promise<ProjectView[]>;
+  /** Lists the projects that have containers or snapshots, and checks whether each snapshot can be used. */
+  list(ctx: Ctx): Promise<ListedProject[]>;
+  /** Returns the interrupted rollbacks, and the snapshots on which users rely although they cannot be used, or soon will not. */
+  problems(ctx: Ctx): Promise<ProjectProblem[]>;
   /** Describes a project, also one that does not exist. */
   describe(ctx: Ctx, project: string): Promise<ProjectView>;
   /** Returns what a snapshot of its volumes costs now. */
@@ -22,7 +24,7 @@ export interface ProjectRequests {
   snapshot(ctx: Ctx, request: ProjectSnapshotRequest): Promise<BegunSnapshot>;
   /**
    * Begins a snapshot if Compose is about to change something, and records what Compose applies.
-   * @throws `conflict` if writers would wait for too long, or `no_space`; it has then stopped nothing
+   * @throws `conflict` if writers would wait for too long or a rollback lacks its files, or `no_space`; it has then stopped nothing
    */
   prepareUpdate(ctx: Ctx, request: ProjectUpdateRequest): Promise<PreparedUpdate>;
   /**
@@ -31,7 +33,7 @@ export interface ProjectRequests {
    */
   rollBack(ctx: Ctx, request: ProjectRollbackRequest): Promise<BegunRollback>;
   /** Tells a rollback that the command has restored the files. */
-  confirmFiles(ctx: Ctx, operation: string): Promise<void>;
+  confirmFiles(ctx: Ctx, project: string, operation: string): Promise<void>;
   /**
    * Removes a snapshot for good.
    * @throws `not_found`
@@ -60,6 +62,35 @@ export interface ProjectSnapshotView extends Pick<Manifest, 'name' | 'kind' | 'c
   readonly boundPaths: readonly string[];
   /** The paths that a rollback may write or delete. */
   readonly files: readonly string[];
+}
+
+/** Whether a rollback to a snapshot would find all that it needs. */
+export interface Usability {
+  /** `unknown`: the host or the pool of a volume does not answer. */
+  readonly usable: 'yes' | 'no' | 'unknown';
+  /** What is missing, each with its remedy if there is one. */
+  readonly obstacles: readonly string[];
+  /** What will be missing soon, would be skipped, or could not be checked. */
+  readonly warnings: readonly string[];
+  /** The snapshots of its volumes that still exist, as `VOLUME@NAME`. */
+  readonly intactParts: readonly string[];
+}
+
+/** A project in the list. */
+export interface ListedProject extends ProjectView {
+  readonly snapshots: readonly ListedSnapshot[];
+}
+
+/** A project snapshot in the list. */
+export interface ListedSnapshot extends ProjectSnapshotView, Usability {}
+
+/** Something about a project that its user must know. */
+export interface ProjectProblem {
+  readonly project: string;
+  readonly kind: 'rollback' | 'snapshot';
+  readonly what: string;
+  /** May be empty. */
+  readonly todo: string;
 }
 
 /** Asks for a snapshot. */
@@ -106,8 +137,6 @@ export interface BegunUpdate extends BegunSnapshot {
   readonly cost: SnapshotCost;
   /** How long the containers that keep running will wait. */
   readonly holdMs: number;
-  /** The automatic snapshots that were deleted to make room for this one. */
-  readonly removed: readonly string[];
   /** The names of the containers that stop before the snapshot. */
   readonly stopped: readonly string[];
   /** The step of the operation in which the snapshot is complete, and Compose must go on. */
@@ -122,15 +151,32 @@ export interface ProjectRollbackRequest {
   readonly configuration: Configuration;
 }
 
-/** A rollback whose operation runs. */
+/** A newer volume that a rollback has renamed, because a volume of the snapshot needs its name. */
+export interface SetAsideVolume {
+  readonly name: string;
+  readonly newName: string;
+}
+
+/** A rollback whose operation runs, or lacks only its files. */
 export interface BegunRollback {
   readonly operation: string;
+  /** True if the operation has ended: an earlier command has rolled back the data and the containers. */
+  readonly lacksOnlyFiles: boolean;
+  /** What the plugin has done before it began the operation. */
+  readonly preparations: readonly string[];
+  /** The volumes that get the data of the snapshot. */
+  readonly volumes: readonly string[];
+  /** The volumes of the snapshot that no longer exist. No container had them then. */
+  readonly skippedVolumes: readonly string[];
+  readonly setAside: readonly SetAsideVolume[];
   /** The snapshot with the newer state. */
   readonly keptAs: string;
   /** The snapshot with the state before an attempt that has failed. `keptAs` then has what that attempt has left. */
   readonly firstKeptAs?: string | undefined;
   /** The step of the operation that waits for the files. */
   readonly handover: string;
+  /** The step that begins when the containers run again. */
+  readonly lastStep: string;
   /** The command writes them in that step. They can contain secrets. */
   readonly files: readonly SavedFile[];
   /** The services of these files that had no container at the time of the snapshot. */

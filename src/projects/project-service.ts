@@ -6,13 +6,20 @@ import { AppError } from '../errors.js';
 import { failPoint } from '../lib/fail-points.js';
 import { parseSnapshotName } from '../lib/snapshot-names.js';
 import type { OperationKind } from '../operations/operation.js';
-import { areSameContainers, areSameServices, bestDescription, changedServices } from './comparison.js';
+import { areSameServices, bestDescription, changedServices } from './comparison.js';
 import { restartedDependants, withRunning } from './dependants.js';
 import type { ProjectDeps } from './deps.js';
 import { saveDraft } from './draft.js';
 import { findExchanged } from './exchanges.js';
+import {
+  confirmFiles,
+  findInterruption,
+  rejectEditedFiles,
+  settleBeforeUpdate,
+} from './interrupted-rollback.js';
 import { recordDeployment, releaseImages } from './kept-images.js';
 import {
+  type Configuration,
   type Deployment,
   imagesOf,
   isProjectName,
@@ -20,12 +27,16 @@ import {
   ownVolumeNames,
   parseProjectName,
   type ProjectObjects,
+  type SavedVolume,
 } from './manifest.js';
 import { observeContainers, observeProject, withImages } from './observation.js';
 import type {
   BegunRollback,
   BegunSnapshot,
+  ListedProject,
+  ListedSnapshot,
   PreparedUpdate,
+  ProjectProblem,
   ProjectRequests,
   ProjectRollbackRequest,
   ProjectSnapshotRequest,
@@ -33,24 +44,29 @@ import type {
   ProjectView,
   ProjectUpdateRequest,
 } from './project-requests.js';
+import { problemsOf } from './problems.js';
 import { ProjectTurns } from './project-turns.js';
 import { removeSnapshot } from './removal.js';
+import type { Rollback } from './replacement.js';
 import { prepareRollback } from './rollback-checks.js';
 import {
+  FILES_CHECK,
   FILES_HANDOVER,
-  hasRestoredFiles,
-  PROJECT_ROLLBACK,
-  withRestoredFiles,
   projectRollbackKind,
   type RollbackParameters,
   rollbackParameters,
 } from './rollback-kind.js';
 import { HANDOVER, projectSnapshotKind, type SnapshotParameters } from './snapshot-kind.js';
-import { makeRoom } from './retention.js';
+import { requireRoom } from './retention.js';
 import { checkHold, costOf } from './update-cost.js';
+import { UsabilityCheck } from './usability.js';
+import { rolledBackVolumes, setAsideVolumes } from './volume-names.js';
+import { knownVolume } from './volume-operations.js';
 
 /** After this time, a snapshot is too old to stand for the same update. */
 const SAME_UPDATE_MS = 3_600_000;
+/** How long a list waits for the hosts and pools of the volumes. */
+const CHECK_MS = 4000;
 
 /** Implements `ProjectRequests`. */
 export class ProjectService implements ProjectRequests {
@@ -81,13 +97,25 @@ export class ProjectService implements ProjectRequests {
     return this.#turns;
   }
 
-  async list(ctx: Ctx): Promise<ProjectView[]> {
+  async list(ctx: Ctx): Promise<ListedProject[]> {
     const { containers, files } = this.#deps;
     const running = (await containers.containers(ctx)).flatMap(({ project }) => project ?? []);
     const names = [...new Set([...running, ...(await files.projects())])].filter(isProjectName).toSorted();
     const views: ProjectView[] = [];
     for (const name of names) views.push(await this.describe(ctx, name));
-    return views.filter((view) => view.containers.length + view.snapshots.length + view.damaged.length > 0);
+    const check = new UsabilityCheck(ctx, this.#deps, CHECK_MS);
+    const shown = views.filter(
+      (view) => view.containers.length + view.snapshots.length + view.damaged.length > 0,
+    );
+    return Promise.all(
+      shown.map(async (view) => ({ ...view, snapshots: await this.#listSnapshots(check, view.name) })),
+    );
+  }
+
+  async problems(ctx: Ctx): Promise<ProjectProblem[]> {
+    const projects = (await this.#deps.files.projects()).filter(isProjectName).toSorted();
+    const check = new UsabilityCheck(ctx, this.#deps, CHECK_MS);
+    return (await Promise.all(projects.map((project) => problemsOf(ctx, this.#deps, check, project)))).flat();
   }
 
   async describe(ctx: Ctx, project: string): Promise<ProjectView> {
@@ -123,6 +151,9 @@ export class ProjectService implements ProjectRequests {
         objects.containers,
       );
       const draft = await saveDraft(ctx, deps, { project, kind: 'manual', name, objects, deployment });
+      // The user has gone on with the project.
+      if ((await findInterruption(ctx, deps, project))?.lacksOnlyFiles === false)
+        await deps.files.deleteInterruptedRollback(project);
       return this.#beginSnapshot(ctx, draft, { stop: [], keep: null, maxHoldMs });
     });
   }
@@ -131,6 +162,7 @@ export class ProjectService implements ProjectRequests {
     const deps = this.#deps;
     const { project, configuration, recreatesAll, starts, keep, maxHoldMs } = request;
     return this.#turns.run(ctx, project, async (): Promise<PreparedUpdate> => {
+      await settleBeforeUpdate(ctx, deps, project, configuration);
       const earlier = await deps.files.deployments(project);
       const next = await withImages(ctx, deps, configuration);
       const [last = next, ...older] = earlier;
@@ -151,14 +183,14 @@ export class ProjectService implements ProjectRequests {
       const ending = new Set([...dependants, ...replaced.filter((one) => one.wasRunning && !cost.isInstant)]);
       const stopped = containers.filter((one) => ending.has(one) && starts.includes(one.service));
       const holdMs = await checkHold(ctx, deps, { volumes, cost, stopped, maxHoldMs });
-      const removed = await makeRoom(ctx, deps, project, volumes);
+      await requireRoom(ctx, deps, request, volumes);
       const deployment = bestDescription([last, ...older, next], containers);
       const kept = withRunning(objects, dependants);
       const draft = await saveDraft(ctx, deps, { project, kind: 'update', objects: kept, deployment, next });
       const how = { stop: stopped.map(({ id }) => id), keep, maxHoldMs };
       const begun = await this.#beginSnapshot(ctx, draft, how);
       const names = stopped.map(({ name }) => name);
-      return { ...begun, cost, holdMs, removed, stopped: names, handover: HANDOVER };
+      return { ...begun, cost, holdMs, stopped: names, handover: HANDOVER };
     });
   }
 
@@ -167,27 +199,36 @@ export class ProjectService implements ProjectRequests {
     { project, snapshot, configuration }: ProjectRollbackRequest,
   ): Promise<BegunRollback> {
     const deps = this.#deps;
-    const unfinished = await this.#unfinishedRollback(ctx, parseProjectName(project), snapshot);
-    if (unfinished) return unfinished;
+    const running = await this.#runningRollback(ctx, parseProjectName(project), snapshot);
+    if (running) return running;
     return this.#turns.run(ctx, project, async () => {
       const target = await this.#complete(project, snapshot);
+      // A command that is repeated after Ctrl-C must not roll back again: the project may have written new data since.
+      const interruption = await findInterruption(ctx, deps, project);
+      if (interruption?.snapshot === snapshot && interruption.lacksOnlyFiles) {
+        rejectEditedFiles(interruption, configuration);
+        const { operation, firstKeptAs } = interruption;
+        return { ...begunRollback(operation, interruption, firstKeptAs), lacksOnlyFiles: true };
+      }
       const firstKeptAs = await this.#keptByFailed(ctx, target);
       // The rollback that has failed may have used up snapshots. This one completes it.
       const finished = firstKeptAs === undefined ? [] : await findExchanged(ctx, deps, target);
-      await prepareRollback(ctx, deps, target, await observeContainers(ctx, deps, project), finished);
-      const found = await observeProject(ctx, deps, project, { required: ownVolumeNames(target) });
-      const objects = { ...found, volumes: found.volumes.filter(({ name }) => !finished.includes(name)) };
-      const deployment = await withImages(ctx, deps, configuration);
-      const { name: keptAs } = await saveDraft(ctx, deps, { project, kind: 'rollback', objects, deployment });
-      const parameters = { project, snapshot, keptAs, firstKeptAs };
-      return begunRollback(await this.#begin(ctx, this.#rollbackKind, parameters), target, parameters);
+      const rest = { ...target, volumes: target.volumes.filter((volume) => !finished.includes(volume)) };
+      const preparations = await prepareRollback(
+        ctx,
+        deps,
+        rest,
+        await observeContainers(ctx, deps, project),
+      );
+      const kept = await this.#saveNewerState(ctx, target, configuration, finished);
+      const parameters = { project, snapshot, keptAs: kept.name, firstKeptAs };
+      const operation = await this.#begin(ctx, this.#rollbackKind, parameters);
+      return { ...begunRollback(operation, { target, kept }, firstKeptAs), preparations };
     });
   }
 
-  async confirmFiles(ctx: Ctx, operation: string): Promise<void> {
-    await this.#deps.operations.change(ctx, operation, (now) =>
-      now.kind === PROJECT_ROLLBACK ? withRestoredFiles(now) : now,
-    );
+  confirmFiles(ctx: Ctx, project: string, operation: string): Promise<void> {
+    return confirmFiles(ctx, this.#deps, parseProjectName(project), operation);
   }
 
   async remove(ctx: Ctx, project: string, snapshot: string): Promise<void> {
@@ -204,25 +245,56 @@ export class ProjectService implements ProjectRequests {
     });
   }
 
-  /** A command that is repeated after Ctrl-C must not roll back again: the project may have written new data since. */
-  async #unfinishedRollback(ctx: Ctx, project: string, snapshot: string): Promise<BegunRollback | null> {
+  async #listSnapshots(check: UsabilityCheck, project: string): Promise<ListedSnapshot[]> {
+    const { manifests } = await this.#deps.files.list(project);
+    const complete = manifests.filter(({ state }) => state === 'complete');
+    return Promise.all(
+      complete.map(async (manifest) => ({ ...viewOf(manifest), ...(await check.of(manifest)) })),
+    );
+  }
+
+  async #runningRollback(ctx: Ctx, project: string, snapshot: string): Promise<BegunRollback | null> {
     const newest = await this.#turns.newest(ctx, project);
     const { data: begun } = rollbackParameters.safeParse(newest?.parameters);
-    if (!newest || begun?.snapshot !== snapshot) return null;
-    const target = await this.#complete(project, snapshot);
-    const { containers } = await observeContainers(ctx, this.#deps, project);
-    const lacksOnlyFiles =
-      newest.state === 'succeeded' &&
-      !hasRestoredFiles(newest) &&
-      areSameContainers(containers, target.containers);
-    return newest.state === 'running' || lacksOnlyFiles ? begunRollback(newest.id, target, begun) : null;
+    if (newest?.state !== 'running' || begun?.snapshot !== snapshot) return null;
+    const [target, kept] = [
+      await this.#complete(project, snapshot),
+      await this.#deps.files.find(project, begun.keptAs),
+    ];
+    // Without that draft, the rollback has failed and is about to end.
+    return kept && begunRollback(newest.id, { target, kept }, begun.firstKeptAs);
+  }
+
+  /**
+   * Saves the draft with what a rollback replaces.
+   * @param finished volumes that have the data of the snapshot already
+   */
+  async #saveNewerState(
+    ctx: Ctx,
+    target: Manifest,
+    configuration: Configuration,
+    finished: SavedVolume[],
+  ): Promise<Manifest> {
+    const deps = this.#deps;
+    const { project } = target;
+    const found = await observeProject(ctx, deps, project, { required: ownVolumeNames(target) });
+    const volumes = found.volumes.filter(({ id }) => !finished.some((one) => one.id === id));
+    const incoming = target.volumes.flatMap((volume) => {
+      const record = finished.includes(volume) ? null : knownVolume(deps, volume);
+      const isOutside = record !== null && !volumes.some(({ id }) => id === record.id);
+      return isOutside ? { ...volume, name: record.name } : [];
+    });
+    const deployment = await withImages(ctx, deps, configuration);
+    const objects = { ...found, volumes };
+    return saveDraft(ctx, deps, { project, kind: 'rollback', objects, deployment, incoming, finished });
   }
 
   /** Returns the snapshot with the newer data if the last rollback has failed after it had replaced that data. */
   async #keptByFailed(ctx: Ctx, { project, name: target }: Manifest): Promise<string | undefined> {
     const newest = await this.#turns.newest(ctx, project);
     const { data: failed } = rollbackParameters.safeParse(newest?.parameters);
-    if (failed === undefined || newest?.state === 'succeeded') return undefined;
+    if (failed === undefined || newest?.state === 'succeeded' || newest?.step === FILES_CHECK)
+      return undefined;
     const kept = await this.#deps.files.find(project, failed.firstKeptAs ?? failed.keptAs);
     return kept?.name === target ? undefined : kept?.name;
   }
@@ -299,17 +371,26 @@ function viewOf(manifest: Manifest): ProjectSnapshotView {
 
 function begunRollback(
   operation: string,
-  { containers, deployment }: Manifest,
-  { keptAs, firstKeptAs }: RollbackParameters,
+  rollback: Rollback,
+  firstKeptAs: string | undefined,
 ): BegunRollback {
+  const { kept, target } = rollback;
+  const { containers, deployment } = target;
   const missing = (deployment.services ?? []).filter(
     ({ name, isDefault }) => isDefault && !containers.some(({ service }) => service === name),
   );
+  const volumes = rolledBackVolumes(rollback).map(({ name }) => name);
   return {
     operation,
-    keptAs,
+    lacksOnlyFiles: false,
+    preparations: [],
+    volumes,
+    skippedVolumes: ownVolumeNames(target).filter((name) => !volumes.includes(name)),
+    setAside: setAsideVolumes(rollback),
+    keptAs: kept.name,
     firstKeptAs,
     handover: FILES_HANDOVER,
+    lastStep: FILES_CHECK,
     files: deployment.files,
     missingServices: missing.map(({ name }) => name),
   };

@@ -1,65 +1,145 @@
-/** Decides which of the snapshots that the provider service has taken are deleted: by their number, or for space. */
+/**
+ * Decides which of the snapshots that the provider service has taken are deleted because of their number. The user's own
+ * snapshots, and those that rollbacks have kept, are never deleted here.
+ */
 import type { Ctx } from '../context.js';
 import { AppError, hasCode } from '../errors.js';
-import { few } from '../lib/text.js';
+import { copiesKeptForDrops } from '../lib/sharp-drops.js';
 import type { ProjectDeps } from './deps.js';
-import type { Manifest } from './manifest.js';
+import { type Manifest, type SavedVolume, volumesWithSnapshot } from './manifest.js';
+import type { ProjectUpdateRequest } from './project-requests.js';
 import { removeSnapshot } from './removal.js';
+import { findInTrash, UsabilityCheck } from './usability.js';
+import { isPartOf, knownVolume } from './volume-operations.js';
 
 /** Updates that follow each other within this time are a series, such as a bad update and the attempts to repair it. */
 const SERIES_GAP_MS = 6 * 3_600_000;
 
-/** Removes the oldest automatic snapshots. The newest `keep` stay, and so does the first of the last series. */
+/** The automatic snapshots of a project, each list with the oldest first. */
+interface Automatic {
+  readonly all: readonly Manifest[];
+  readonly usable: readonly Manifest[];
+  /** Those with data that the later ones lack, and the reason for users. */
+  readonly irreplaceable: ReadonlyMap<Manifest, string>;
+}
+
+/**
+ * Removes the oldest automatic snapshots. The newest `keep` stay, and so do the newest usable one, the first of the last series, and
+ * those that are irreplaceable.
+ * @returns one sentence for each that stays only because it is irreplaceable
+ * @throws `unavailable` if the host of a volume is; it has then removed nothing
+ */
 export async function removeOldUpdates(
   ctx: Ctx,
   deps: ProjectDeps,
   project: string,
   keep: number,
-): Promise<void> {
-  const automatic = await listAutomatic(deps, project);
-  const spared = firstOfLastSeries(automatic);
-  for (const manifest of automatic.slice(0, -keep))
-    if (manifest !== spared) await removeSnapshot(ctx, deps, manifest);
+): Promise<string[]> {
+  const automatic = await surveyAutomatic(ctx, deps, project);
+  const notes: string[] = [];
+  for (const manifest of beyondNumber(automatic, keep)) {
+    const reason = automatic.irreplaceable.get(manifest);
+    if (reason === undefined) await removeSnapshot(ctx, deps, manifest);
+    else notes.push(`snapshot ${manifest.name} stays until you remove it, because ${reason}`);
+  }
+  return notes;
 }
 
 /**
- * Removes automatic snapshots, the oldest first, until the pools have the space for a snapshot of the volumes. The first of the last
- * series stays.
- * @returns the names of the removed snapshots
- * @throws `no_space`
+ * Checks that the pools have the space for a snapshot of the volumes. A lack of space deletes no snapshot before its time: only those
+ * beyond `keep` go, which the user may just have lowered.
+ * @throws `no_space` with the remedy
  */
-export async function makeRoom(
+export async function requireRoom(
   ctx: Ctx,
   deps: ProjectDeps,
-  project: string,
+  { project, keep }: Pick<ProjectUpdateRequest, 'project' | 'keep'>,
   volumes: readonly string[],
-): Promise<string[]> {
-  const automatic = await listAutomatic(deps, project);
-  const spared = firstOfLastSeries(automatic);
-  const expendable = automatic.filter((manifest) => manifest !== spared);
-  const removed: string[] = [];
-  for (;;) {
-    try {
-      await deps.snapshots.checkSpace(ctx, volumes);
-      return removed;
-    } catch (reason) {
-      if (!hasCode(reason, 'no_space')) throw reason;
-      const oldest = expendable.shift();
-      if (oldest === undefined) {
-        const { manifests } = await deps.files.list(project);
-        // After a rollback without room for a copy, the snapshot that it has kept is the one that takes space.
-        const kept = manifests.filter(({ kind, state }) => kind === 'rollback' && state === 'complete');
-        throw noRoomError(reason, project, removed, [...(spared ? [spared] : []), ...kept]);
-      }
-      await removeSnapshot(ctx, deps, oldest);
-      removed.push(oldest.name);
-    }
+): Promise<void> {
+  if ((await findShortage(ctx, deps, volumes)) === null) return;
+  await removeOldUpdates(ctx, deps, project, keep);
+  const cause = await findShortage(ctx, deps, volumes);
+  if (cause === null) return;
+  const { manifests } = await deps.files.list(project);
+  const ofRollbacks = manifests.filter(({ kind, state }) => kind === 'rollback' && state === 'complete');
+  const remedy = adviseOnRoom(project, await surveyAutomatic(ctx, deps, project), ofRollbacks);
+  throw new AppError('no_space', [cause.message, ...remedy].join('. '), { cause });
+}
+
+async function findShortage(
+  ctx: Ctx,
+  { snapshots }: ProjectDeps,
+  volumes: readonly string[],
+): Promise<AppError | null> {
+  try {
+    await snapshots.checkSpace(ctx, volumes);
+    return null;
+  } catch (reason) {
+    if (!hasCode(reason, 'no_space')) throw reason;
+    return reason;
   }
 }
 
-async function listAutomatic({ files }: ProjectDeps, project: string): Promise<Manifest[]> {
-  const { manifests } = await files.list(project);
-  return manifests.filter(({ kind, state }) => kind === 'update' && state === 'complete');
+/** Advises the smallest loss: a lower number if that deletes something, and only otherwise a snapshot that retention spares. */
+function adviseOnRoom(project: string, automatic: Automatic, ofRollbacks: readonly Manifest[]): string[] {
+  const { all, irreplaceable } = automatic;
+  const expendable = beyondNumber(automatic, 1).find((one) => !irreplaceable.has(one));
+  if (expendable) {
+    const keep = all.length - all.indexOf(expendable) - 1;
+    return [
+      `Or set the option keep of the provider to ${String(keep)} or less, which deletes snapshot ${expendable.name}`,
+    ];
+  }
+  const oldest = all.find((one) => !irreplaceable.has(one)) ?? all[0];
+  // After a rollback without room for a copy, the snapshot that it has kept is the one that takes space.
+  const names = [...(oldest ? [oldest] : []), ...ofRollbacks].map(({ name }) => name).join(' ');
+  if (names === '') return [];
+  return [
+    `Only if the project works now and has all its data, give up its ways back for good: "docker openebs project rm ${project} ${names}"`,
+  ];
+}
+
+/** Returns those before the newest `keep`, without the first of the last series and the newest usable one. */
+function beyondNumber({ all, usable }: Automatic, keep: number): Manifest[] {
+  const spared = [firstOfLastSeries(all), usable.at(-1)];
+  return all.slice(0, -keep).filter((one) => !spared.includes(one));
+}
+
+async function surveyAutomatic(ctx: Ctx, deps: ProjectDeps, project: string): Promise<Automatic> {
+  const { manifests } = await deps.files.list(project);
+  const all = manifests.filter(({ kind, state }) => kind === 'update' && state === 'complete');
+  const check = new UsabilityCheck(ctx, deps);
+  const usable: Manifest[] = [];
+  for (const manifest of all) if ((await check.of(manifest)).usable === 'yes') usable.push(manifest);
+  const volumes = new Map(all.flatMap(volumesWithSnapshot).map((volume) => [volume.id, volume]));
+  const irreplaceable = new Map<Manifest, string>();
+  for (const volume of volumes.values())
+    for (const [manifest, reason] of await irreplaceableFor(deps, check, all, volume))
+      irreplaceable.set(manifest, reason);
+  return { all, usable, irreplaceable };
+}
+
+/** Finds the snapshots around a sharp drop in the size of a volume, and the last one of a volume that has left the project. */
+async function irreplaceableFor(
+  deps: ProjectDeps,
+  check: UsabilityCheck,
+  all: readonly Manifest[],
+  volume: SavedVolume,
+): Promise<[Manifest, string][]> {
+  const record = knownVolume(deps, volume);
+  if (record === null && findInTrash(deps, volume) === undefined) return [];
+  const parts = record === null ? [] : await check.snapshotsOf(record.name);
+  const copies = all.flatMap((manifest) => {
+    const part = parts.find((snapshot) => isPartOf(manifest, snapshot));
+    return part ? { manifest, bytes: part.allocatedBytes } : [];
+  });
+  const found = [...copiesKeptForDrops(copies, ({ bytes }) => bytes)].map(
+    ({ manifest }): [Manifest, string] => [manifest, `volume ${volume.name} has shrunk sharply at that time`],
+  );
+  const last = all.findLast(({ volumes }) => volumes.some(({ id }) => id === volume.id));
+  if (last && last !== all.at(-1))
+    found.push([last, `it is the last one with the former volume ${volume.name}`]);
+  return found;
 }
 
 /** It has the last state that has run for long, so it is the way back from the whole series. */
@@ -68,19 +148,4 @@ function firstOfLastSeries(automatic: readonly Manifest[]): Manifest | undefined
     const previous = automatic[index - 1];
     return previous === undefined || Date.parse(createdAt) - Date.parse(previous.createdAt) > SERIES_GAP_MS;
   });
-}
-
-function noRoomError(
-  cause: AppError,
-  project: string,
-  removed: readonly string[],
-  spared: readonly Manifest[],
-): AppError {
-  const sentences = [cause.message];
-  if (removed.length > 0) sentences.push(`The plugin has already deleted ${few(removed)}`);
-  if (spared.length > 0)
-    sentences.push(
-      `If the project works now, you can run "docker openebs project rm ${project} ${spared.map(({ name }) => name).join(' ')}"`,
-    );
-  return new AppError('no_space', sentences.join('. '), { cause });
 }

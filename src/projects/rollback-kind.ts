@@ -11,7 +11,7 @@ import type { OperationRecord } from '../state/records.js';
 import type { ProjectDeps } from './deps.js';
 import { keepImages } from './kept-images.js';
 import { startAgain, startContainers, stopContainers, switchRestartPolicies } from './lifecycle.js';
-import type { Manifest, SavedVolume } from './manifest.js';
+import { type Manifest, type SavedVolume, volumesWithSnapshot } from './manifest.js';
 import { completeSnapshot, holdsReplacedData, settleUnfinished } from './removal.js';
 import { replaceContainers, type Rollback, unchangedContainers } from './replacement.js';
 import {
@@ -21,6 +21,8 @@ import {
   snapshotVolumes,
   subjectOf,
 } from './volume-operations.js';
+import { restoreVolumeNames } from './volume-names.js';
+import { differingFiles } from './comparison.js';
 import { few } from '../lib/text.js';
 import { describeExchange, PREPARED } from '../snapshots/rollbacks.js';
 import { noteEvent } from './events.js';
@@ -45,13 +47,17 @@ type Running = RunningOperation<RollbackParameters>;
 
 /** The step in which the command restores the files. That comes before the start, because containers can mount them. */
 export const FILES_HANDOVER = 'restoring the files';
+/** The last step. It fails the rollback if the command has not restored files that differ. */
+export const FILES_CHECK = 'checking the files';
 const SWITCH = 'rolling back the volumes';
 const FILES_MS = 10_000;
 const FILES_POLL_MS = 25;
 
-/** Records that the command has restored the files of this rollback. */
+/** Records that the command has restored the files of this rollback. If it lacked only these, it has succeeded now. */
 export function withRestoredFiles(rollback: OperationRecord): OperationRecord {
-  return { ...rollback, checkpoint: true };
+  const restored = { ...rollback, checkpoint: true };
+  const lackedOnlyFiles = rollback.state === 'failed' && rollback.step === FILES_CHECK;
+  return lackedOnlyFiles ? { ...restored, state: 'succeeded', error: '' } : restored;
 }
 
 /** True after `withRestoredFiles`. */
@@ -83,12 +89,13 @@ export function projectRollbackKind(deps: ProjectDeps): OperationKind<RollbackPa
   });
   const files = step(FILES_HANDOVER, async (ctx, { kept, target }, operation) => {
     await completeSnapshot(deps, kept);
-    const exchanged = await findExchanged(ctx, deps, target);
+    const exchanged = (await findExchanged(ctx, deps, target)).map(({ name }) => name);
     if (exchanged.length > 0)
       await operation.remark(
         ctx,
         `${describeExchange(exchanged, target.name)}: the project cannot return to ${target.name} a second time`,
       );
+    await deps.files.deleteInterruptedRollback(target.project);
     await deps.files.addDeployment(target.project, target.deployment);
     await awaitFiles(ctx, deps, operation.id);
   });
@@ -105,13 +112,15 @@ export function projectRollbackKind(deps: ProjectDeps): OperationKind<RollbackPa
         }),
       ),
       { ...files, isPointOfNoReturn: true },
-      step('restoring the containers', (ctx, rollback) =>
-        replaceContainers(ctx, deps, rollback).catch(askToRepeat),
-      ),
+      step('restoring the containers', async (ctx, rollback) => {
+        await restoreVolumeNames(ctx, deps, rollback).catch(askToRepeat);
+        await replaceContainers(ctx, deps, rollback).catch(askToRepeat);
+      }),
       step('starting the containers', async (ctx, { kept, target }) => {
         await startContainers(ctx, deps.engine, target.containers).catch(askToRepeat);
         noteEvent(deps, 'rollback', target, { keptAs: kept.name });
       }),
+      step(FILES_CHECK, (ctx, rollback, operation) => checkFiles(ctx, deps, rollback, operation)),
     ],
     undo: (ctx, operation) => undo(ctx, deps, operation),
   };
@@ -120,12 +129,12 @@ export function projectRollbackKind(deps: ProjectDeps): OperationKind<RollbackPa
 /** The openebs volumes that the project has now. */
 interface RollbackVolumes {
   readonly replaced: readonly SavedVolume[];
-  /** The update has added them, and they stay as they are. */
+  /** They are newer than the snapshot, and keep their data. */
   readonly added: readonly SavedVolume[];
 }
 
 function volumesOf({ target, kept }: Rollback): RollbackVolumes {
-  const own = kept.volumes.filter(({ id }) => id !== null);
+  const own = volumesWithSnapshot(kept);
   const isInTarget = (volume: SavedVolume) => target.volumes.some(({ id }) => id === volume.id);
   return { replaced: own.filter(isInTarget), added: own.filter((volume) => !isInTarget(volume)) };
 }
@@ -148,6 +157,9 @@ async function prepare(ctx: Ctx, deps: ProjectDeps, rollback: Rollback, operatio
     begin: (volumes) => deps.beginRollback(ctx, { ...request, volumes }),
     untilStep: PREPARED,
   });
+  // Their snapshots come after the stop. A pool without room for them must not cost that interruption.
+  const added = volumesOf(rollback).added.map(({ name }) => name);
+  if (added.length > 0) await deps.snapshots.checkSpace(ctx, added);
 }
 
 async function stop(ctx: Ctx, deps: ProjectDeps, rollback: Rollback, operation: Running): Promise<void> {
@@ -173,8 +185,30 @@ async function rejectNewContainers(ctx: Ctx, deps: ProjectDeps, kept: Manifest):
   );
 }
 
+/** Leaves a file on this host if the command is gone, because the record of the operation is soon forgotten. */
+async function checkFiles(
+  ctx: Ctx,
+  deps: ProjectDeps,
+  { kept, target }: Rollback,
+  operation: Running,
+): Promise<void> {
+  const { project } = target;
+  if (hasRestoredFiles(await deps.operations.get(ctx, operation.id))) return;
+  await deps.files.saveInterruptedRollback(project, { ...operation.parameters, operation: operation.id });
+  const files = differingFiles(target.deployment.files, kept.deployment.files);
+  if (files.length > 0) throw new AppError('conflict', describeUnrestoredFiles(target, files));
+}
+
+/** Says what an interrupted rollback has left undone, and how to finish it. */
+export function describeUnrestoredFiles({ project, name }: Manifest, files: readonly string[]): string {
+  return (
+    `the data and the containers are rolled back, but not ${few(files)}, so "docker compose up" would repeat the update: ` +
+    `run "docker openebs project rollback ${project} ${name}" to restore the files`
+  );
+}
+
 function askToRepeat(reason: unknown): never {
-  if (!hasCode(reason, 'conflict', 'internal')) throw reason;
+  if (!hasCode(reason, 'conflict', 'internal', 'in_use')) throw reason;
   const text = `${reason.message.trim()}. The volumes are rolled back already: remove the cause, and repeat the command`;
   throw new AppError(reason.code, text, { cause: reason });
 }

@@ -88,9 +88,10 @@ async function save(ctx: Ctx, deps: ProjectDeps, draft: Manifest, operation: Run
   if (draft.next) await recordDeployment(ctx, deps, project, draft.next);
   await completeSnapshot(deps, draft);
   if (keep === null) return;
-  await removeOldUpdates(ctx, deps, project, keep).catch((reason: unknown) =>
-    operation.remark(ctx, `cannot remove an older snapshot: ${AppError.from(reason).message}`),
-  );
+  const notes = await removeOldUpdates(ctx, deps, project, keep).catch((reason: unknown) => [
+    `cannot remove an older snapshot: ${AppError.from(reason).message}`,
+  ]);
+  if (notes.length > 0) await operation.remark(ctx, notes.join('; '));
 }
 
 /** Compose can fail, and Ctrl-C kills it together with its provider. Only the plugin can then start the containers again. */

@@ -7,7 +7,7 @@ import type { Snapshot } from '../dataplane/store/snapshots.js';
 import { AppError, hasCode } from '../errors.js';
 import { failPoint } from '../lib/fail-points.js';
 import type { RunningOperation } from '../operations/operation.js';
-import type { OperationRecord } from '../state/records.js';
+import type { OperationRecord, VolumeRecord } from '../state/records.js';
 import type { ProjectDeps } from './deps.js';
 import type { Manifest, SavedVolume } from './manifest.js';
 import type { AwaitedStep } from '../operations/operations.js';
@@ -147,14 +147,44 @@ async function runningOnVolumes(ctx: Ctx, deps: ProjectDeps, project: string): P
   return all.filter(({ state, subject }) => state === 'running' && subject === subjectOf(deps, project));
 }
 
-/** Returns the snapshot of a volume that belongs to a project snapshot. Null also if the volume is gone, or another one has its name. */
+/** Returns the record of a saved volume under the name that it has now, from the cache. Null if it was removed. */
+export function knownVolume(
+  { records }: Pick<ProjectDeps, 'records'>,
+  { id }: SavedVolume,
+): VolumeRecord | null {
+  return records.volumes().find((one) => one.id === id && one.status !== 'removing') ?? null;
+}
+
+/** Like `knownVolume`, but asks shared state about the saved name first. */
+export async function findVolume(
+  ctx: Ctx,
+  deps: ProjectDeps,
+  volume: SavedVolume,
+): Promise<VolumeRecord | null> {
+  if (volume.id === null) return null;
+  await deps.records.fetch(ctx, volume.name);
+  return knownVolume(deps, volume);
+}
+
+/** Returns the snapshot of a volume that belongs to a project snapshot. Null also if the volume was removed. */
 export async function findSnapshot(
   ctx: Ctx,
-  { records, snapshots }: ProjectDeps,
+  deps: ProjectDeps,
   manifest: Pick<Manifest, 'project' | 'name'>,
   volume: SavedVolume,
-): Promise<Snapshot | null> {
-  if (volume.id === null || (await records.fetch(ctx, volume.name))?.id !== volume.id) return null;
-  const all = await snapshots.list(ctx, volume.name);
-  return all.find(({ name, project }) => name === manifest.name && project === manifest.project) ?? null;
+): Promise<FoundSnapshot | null> {
+  const record = await findVolume(ctx, deps, volume);
+  if (record === null) return null;
+  const found = (await deps.snapshots.list(ctx, record.name)).find((one) => isPartOf(manifest, one));
+  return found ? { ...found, volume: record.name } : null;
+}
+
+/** A snapshot, with the name that its volume has now. */
+export interface FoundSnapshot extends Snapshot {
+  readonly volume: string;
+}
+
+/** True if the snapshot of a volume belongs to this project snapshot. */
+export function isPartOf(manifest: Pick<Manifest, 'project' | 'name'>, { name, project }: Snapshot): boolean {
+  return name === manifest.name && project === manifest.project;
 }

@@ -56,3 +56,21 @@ export function missingSnapshotError({ volume, name }: SnapshotReference): AppEr
   const text = `volume ${volume} has no snapshot ${name}: "docker openebs snapshot ls ${volume}" lists its snapshots`;
   return new AppError('not_found', text);
 }
+
+/**
+ * Checks that a user's deletion of a snapshot breaks no project snapshot.
+ * @param snapshots those of the volume
+ * @throws `conflict`
+ */
+export function rejectPartOfProject(
+  snapshots: readonly Snapshot[],
+  { volume, name }: SnapshotReference,
+): void {
+  const project = snapshots.find((one) => one.name === name)?.project;
+  if (project === undefined) return;
+  throw new AppError(
+    'conflict',
+    `${volume}@${name} is a part of snapshot ${name} of project ${project}, which cannot be rolled back without it. To delete that whole ` +
+      `snapshot, run "docker openebs project rm ${project} ${name}" on the host of the project. To delete only this part, use --force`,
+  );
+}

@@ -34,6 +34,8 @@ export class FakeProjectEngine implements ProjectEngine {
   failing = '';
   /** Returns what the driver says about a volume. */
   statusOf: (volume: string) => JsonObject = () => ({});
+  /** True if the driver does not know a volume. The engine then forgets it, with its labels. */
+  isGone: (volume: string) => boolean = () => false;
   /** ID -> more fields of the inspection of an image. */
   readonly imageFacts = new Map<string, JsonObject>();
   /** Name -> fields that replace those in the inspection of a container. */
@@ -68,6 +70,8 @@ export class FakeProjectEngine implements ProjectEngine {
   }
 
   inspect(_ctx: unknown, kind: ObjectKind, key: string): Promise<JsonObject | null> {
+    if (kind === 'volumes' && this.volumes.get(key)?.['Driver'] === 'openebs' && this.isGone(key))
+      this.volumes.delete(key);
     const imageId = this.tags.get(key) ?? key;
     const [container, volume] = [this.#container(key), this.volumes.get(key)];
     const found = {
@@ -161,10 +165,10 @@ export class FakeProjectEngine implements ProjectEngine {
     for (const id of this.images.keys()) if (!used.has(id)) this.images.delete(id);
   }
 
-  /** The names of the running containers that mount a volume. */
-  usersOf(volume: string): string[] {
-    const running = [...this.containers.values()].filter(({ isRunning }) => isRunning);
-    return running.filter((one) => mountsOf(one).some(({ Name }) => Name === volume)).map(({ name }) => name);
+  /** The names of the containers that mount a volume; by default only of those that run. */
+  usersOf(volume: string, withStopped = false): string[] {
+    const counted = [...this.containers.values()].filter(({ isRunning }) => isRunning || withStopped);
+    return counted.filter((one) => mountsOf(one).some(({ Name }) => Name === volume)).map(({ name }) => name);
   }
 
   #image(id: string): JsonObject {

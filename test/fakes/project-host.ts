@@ -86,6 +86,8 @@ export class ProjectHost {
   isInstant = true;
   /** How long a snapshot holds the writers of each volume. */
   holdMs = 1;
+  /** The size of the data in each volume. */
+  usedBytes = 2 ** 30;
   /** How many snapshots of `data` fit into the pool. */
   room = Infinity;
   /** Volumes whose rollback has no room for a copy. */
@@ -155,6 +157,34 @@ export class ProjectHost {
     return created;
   }
 
+  /** Does what `docker compose down -v` does. In the trash, the data is kept under the ID of its volume. */
+  async downWithVolumes(): Promise<void> {
+    for (const objects of [this.engine.containers, this.engine.networks]) objects.clear();
+    for (const name of await this.engine.labeledVolumes(ctx, 'shop')) await this.removeVolume(name);
+  }
+
+  /** Does what `docker volume rm` does. Returns the ID of the volume. */
+  async removeVolume(name: string): Promise<string> {
+    const { id } = this.service.deps.records.volume(name)!;
+    await this.process.service.remove(ctx, name);
+    this.engine.volumes.delete(name);
+    this.#moveData(name, id);
+    return id;
+  }
+
+  /** Does what `docker openebs volume restore` does. */
+  async restoreVolume(id: string, name: string): Promise<void> {
+    await this.process.trashService.restore(ctx, id, name);
+    this.#moveData(id, name);
+  }
+
+  #moveData(from: string, to: string): void {
+    const [content, snapshots = []] = [this.contents.get(from), this.snapshots.get(from)];
+    if (content === undefined) return;
+    this.contents.set(to, content).delete(from);
+    this.snapshots.set(to, snapshots).delete(from);
+  }
+
   /** Waits until no operation runs, and returns the last one of a project. */
   async settled(): Promise<OperationRecord | undefined> {
     const operations = this.process.operations;
@@ -220,7 +250,14 @@ export class ProjectHost {
                 from !== undefined && this.exchanges.includes(volume)
                   ? { name: from, fileSystemBytes: 0 }
                   : undefined;
-              const snapshot = stub<Snapshot>({ name, project, kind, operation: id, exchangedWith });
+              const snapshot = stub<Snapshot>({
+                name,
+                project,
+                kind,
+                operation: id,
+                exchangedWith,
+                allocatedBytes: this.usedBytes,
+              });
               const others = all.filter((one) => one.snapshot.name !== exchangedWith?.name);
               this.snapshots.set(volume, [...others, { snapshot, content: this.contents.get(volume)! }]);
               const older = all.find((one) => one.snapshot.name === from);
@@ -233,13 +270,14 @@ export class ProjectHost {
   }
 
   #depsOf(
-    { node, records }: VolumeDeps,
+    { liveness, node, records }: VolumeDeps,
     operations: Operations,
     kind: OperationKind<z.infer<typeof labelShape>>,
   ): ProjectDeps {
     const all = (volume: string) => this.snapshots.get(volume) ?? [];
     return {
       node,
+      liveness,
       records,
       operations,
       events: { note: (event) => void this.events.push(event) },
@@ -247,7 +285,7 @@ export class ProjectHost {
       files: new ManifestFiles(this.directory),
       containers: {
         containers: () => Promise.resolve([]),
-        volumeUsers: (_ctx, volume) => Promise.resolve(this.engine.usersOf(volume)),
+        volumeUsers: (_ctx, volume, which) => Promise.resolve(this.engine.usersOf(volume, which === 'all')),
       },
       snapshots: {
         estimate: (_ctx, { length }) =>
@@ -274,7 +312,12 @@ export class ProjectHost {
           node,
           parameters: { name, project, from, after },
         }),
-      restoreVolume: (caller, id) => this.process.trashService.restore(caller, id),
+      restoreVolume: (_caller, id, name) => this.restoreVolume(id, name),
+      renameVolume: async (caller, volume, newName) => {
+        await this.process.service.rename(caller, volume, newName);
+        this.#moveData(volume.name, newName);
+        this.engine.isGone = (name) => records.volume(name) === null;
+      },
     };
   }
 }

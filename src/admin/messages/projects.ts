@@ -1,6 +1,6 @@
 /** Messages about the snapshots of Compose projects. */
 import type { FailoverView } from '../../failover/view.js';
-import type { ProjectView } from '../../projects/project-requests.js';
+import type { ListedProject, ProjectProblem } from '../../projects/project-requests.js';
 
 export type { FailoverView };
 export type { Configuration, SavedFile, Service } from '../../projects/manifest.js';
@@ -9,6 +9,8 @@ export type {
   BegunRollback,
   BegunSnapshot,
   BegunUpdate,
+  ListedProject,
+  ListedSnapshot,
   PreparedUpdate,
   ProjectMoveRequest,
   ProjectRollbackRequest,
@@ -20,7 +22,13 @@ export type {
 
 /** GET /v1/projects */
 export interface ProjectsMessage {
-  readonly projects: readonly ProjectView[];
+  readonly projects: readonly ListedProject[];
+}
+
+/** GET /v1/project-problems */
+export interface ProjectProblemsMessage {
+  /** Of this host. */
+  readonly problems: readonly ProjectProblem[];
 }
 
 /** GET /v1/failovers */

@@ -5,7 +5,7 @@ import type { Ctx } from '../../context.js';
 import { configurationShape as configuration } from '../../projects/manifest.js';
 import type { ProjectMoveRequests, ProjectRequests } from '../../projects/project-requests.js';
 import { get, post, postFiles } from '../endpoints.js';
-import type { FailoversMessage, ProjectsMessage } from '../messages.js';
+import type { FailoversMessage, ProjectProblemsMessage, ProjectsMessage } from '../messages.js';
 
 /** What the routes for projects need. */
 export interface ProjectRouteDeps {
@@ -38,13 +38,16 @@ const moveShape = z.strictObject({
   configuration: configuration.optional(),
 });
 
-/** Adds `/v1/projects` and `/v1/failovers`. */
+/** Adds `/v1/projects`, `/v1/project-problems` and `/v1/failovers`. */
 export function addProjectRoutes(
   app: Express,
   { ctx, failovers, projects, projectMoves }: ProjectRouteDeps,
 ): void {
   get(app, '/v1/failovers', failovers);
   get(app, '/v1/projects', async (): Promise<ProjectsMessage> => ({ projects: await projects.list(ctx) }));
+  get(app, '/v1/project-problems', async (): Promise<ProjectProblemsMessage> => ({
+    problems: await projects.problems(ctx),
+  }));
   get(app, '/v1/projects/:name', ({ params }) => projects.describe(ctx, String(params['name'])));
   get(app, '/v1/projects/:name/cost', ({ params }) => projects.estimate(ctx, String(params['name'])));
   postFiles(app, '/v1/projects/snapshots', snapshotShape, (request) => projects.snapshot(ctx, request));
@@ -54,9 +57,9 @@ export function addProjectRoutes(
   post(
     app,
     '/v1/projects/restored-files',
-    z.strictObject({ operation: z.string() }),
-    async ({ operation }) => {
-      await projects.confirmFiles(ctx, operation);
+    z.strictObject({ project, operation: z.string() }),
+    async (request) => {
+      await projects.confirmFiles(ctx, request.project, request.operation);
       return {};
     },
   );

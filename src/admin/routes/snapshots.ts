@@ -6,7 +6,7 @@ import { AppError } from '../../errors.js';
 import { parseSnapshotReference } from '../../lib/snapshot-names.js';
 import type { Operations } from '../../operations/operations.js';
 import type { Rollbacks } from '../../snapshots/rollbacks.js';
-import type { SnapshotService } from '../../snapshots/snapshot-service.js';
+import { rejectPartOfProject, type SnapshotService } from '../../snapshots/snapshot-service.js';
 import { get, parametersOf, post } from '../endpoints.js';
 import type { BegunMessage, SnapshotCostMessage, SnapshotsMessage } from '../messages.js';
 
@@ -63,8 +63,10 @@ export function addSnapshotRoutes(
       return { id };
     },
   );
-  post(app, '/v1/snapshots/remove', z.strictObject({ snapshot: z.string() }), async ({ snapshot }) => {
+  const removal = z.strictObject({ snapshot: z.string(), force: z.boolean().default(false) });
+  post(app, '/v1/snapshots/remove', removal, async ({ snapshot, force }) => {
     const { volume, name } = parseSnapshotReference(snapshot);
+    if (!force) rejectPartOfProject(await snapshots.list(ctx, volume), { volume, name });
     await snapshots.remove(ctx, volume, name);
     return {};
   });

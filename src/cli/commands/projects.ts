@@ -52,7 +52,8 @@ export const projectCommands: readonly Command[] = [
     summary: 'List Compose projects with their standbys, or the snapshots of one',
     details:
       'Lists the projects of this host, and all projects and containers of the cluster with the label openebs.failover=true.\n' +
-      'KIND is manual, update (taken by "docker compose up") or rollback (the state that a rollback has replaced).',
+      'KIND is manual, update (taken by "docker compose up") or rollback (the state that a rollback has replaced).\n' +
+      'USABLE says whether the images and the data of a snapshot still exist.',
     arguments: [{ type: project, isOptional: true }],
     options: { quiet: flag('Only display names', 'q') },
     load: async () => (await import('../projects/commands.js')).listProjects,

@@ -56,13 +56,16 @@ export const snapshotCommands: readonly Command[] = [
     options: { restart: flag('Stop the containers that use the volume, and start them again afterwards') },
     load: async () => (await import('../snapshots.js')).rollBack,
   }),
-  {
+  withOptions({
     name: 'snapshot rm',
     alias: 'snapshot remove',
     summary: 'Delete snapshots',
     details:
       'Deletes them for good: snapshots do not go to the trash. The volume and its other snapshots do not change.',
     arguments: [{ type: snapshotReference, isRepeated: true }],
+    options: {
+      force: flag('Also delete a part of a project snapshot, which can then no longer be rolled back'),
+    },
     load: async () => (await import('../snapshots.js')).removeSnapshots,
-  },
+  }),
 ];

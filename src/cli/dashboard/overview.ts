@@ -14,7 +14,7 @@ import { detailsOf } from '../operations.js';
 import { standbyOf } from '../projects/standbys.js';
 import { spaceOf } from '../status/ceph-findings.js';
 import { findingsOf } from '../status/cluster-findings.js';
-import { readCeph, readDocuments } from '../status/documents.js';
+import { readCeph, readDocuments, readProjectProblems } from '../status/documents.js';
 import type { Documents } from '../status/finding.js';
 import type { Fallback, HostView, Overview, ProjectRow, VolumeRow } from './messages.js';
 import { keepRecent, shareCalls } from './shared-calls.js';
@@ -31,15 +31,18 @@ type Container = Inventory['containers'][number];
 
 /** Each check of Ceph starts programs on all hosts, and takes long while Ceph is unreachable. */
 const CEPH_EVERY_MS = 15_000;
+/** Each check lists the snapshots of volumes, also in Ceph. */
+const PROJECTS_EVERY_MS = 15_000;
 /** The loopback addresses, and Docker's default bridge. */
 const ON_EACH_HOST = /^(localhost$|::1$|127\.|172\.17\.)/i;
 
 /** Returns a function that reads the overview. That rejects with a Failure if the plugin does not answer. */
 export function createOverviewReader(admin: AdminClient): () => Promise<Overview> {
   const recentCeph = keepRecent(() => readCeph(admin), CEPH_EVERY_MS);
+  const recentProjects = keepRecent(() => readProjectProblems(admin), PROJECTS_EVERY_MS);
   const ifAnswered = <Message>(path: string) => admin.get<Message>(path).catch(() => undefined);
   return shareCalls(async () => {
-    const documents = await readDocuments(admin, recentCeph());
+    const documents = await readDocuments(admin, recentCeph(), recentProjects());
     const { usable } = documents.cluster.etcd;
     const [trash, inventory, repositories] = await Promise.all([
       ifAnswered<TrashMessage>('/v1/trash'),

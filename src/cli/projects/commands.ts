@@ -4,6 +4,8 @@ import type {
   BegunRollback,
   BegunSnapshot,
   FailoversMessage,
+  ListedProject,
+  ListedSnapshot,
   ProjectRollbackRequest,
   ProjectsMessage,
   ProjectSnapshotRequest,
@@ -13,6 +15,7 @@ import type {
 } from '../../admin/messages.js';
 import { PROJECT_LABEL } from '../../lib/container-labels.js';
 import { asList, asObject, asText } from '../../lib/json.js';
+import { adviseOnData } from '../../lib/snapshot-names.js';
 import { few } from '../../lib/text.js';
 import {
   type CommandContext,
@@ -27,7 +30,7 @@ import { followOperation } from '../operations.js';
 import { span, table } from '../output/table.js';
 import { confirmSnapshotCost, type YesOption } from '../snapshot-cost.js';
 import { type ComposeProject, readConfiguration } from './configuration.js';
-import { restoreFiles } from './project-files.js';
+import { type Restored, restoreFiles } from './project-files.js';
 import { withStandbys } from './standbys.js';
 
 const PATH = '/v1/projects';
@@ -82,27 +85,36 @@ export const snapshotProject: Run<YesOption> = async ({ names: [project = '', na
 export const rollBackProject: Run = async ({ names: [project = '', name] }, context) => {
   const view = await describeProject(context, project);
   const snapshot = chooseSnapshot(view, name);
-  rejectMissingPaths(project, snapshot);
+  const [obstacle] = missingPaths(snapshot);
+  if (obstacle !== undefined)
+    throw new Failure(
+      exitCodes.failed,
+      `cannot roll project ${project} back to ${snapshot.name}: ${obstacle}`,
+    );
   const { configuration } = await readConfiguration(composeProjectOf(view), snapshot.files);
   const request: ProjectRollbackRequest = { project, snapshot: snapshot.name, configuration };
   const begun = await context.admin.post<BegunRollback>(`${PATH}/rollbacks`, request, CHANGE_TIMEOUT_MS);
-  const { operation, keptAs, firstKeptAs, missingServices } = begun;
-  context.printError(
-    `rolling ${project} back to ${snapshot.name} of ${ageOf(snapshot)}; if this command is interrupted, repeat it\n`,
-  );
-  await followOperation(context, operation, OPERATION_TIMEOUT_MS, begun.handover);
-  const { changed, problems } = await restoreFiles(begun.files);
-  if (problems.length === 0) await context.admin.post(`${PATH}/restored-files`, { operation });
-  const { remark } = await followOperation(context, operation, OPERATION_TIMEOUT_MS);
-  const missing = `the snapshot has no containers of ${few(missingServices)}: "docker compose up -d" creates them`;
+  const { keptAs, firstKeptAs, volumes, skippedVolumes, setAside } = begun;
+  for (const done of begun.preparations) context.printError(`${done}\n`);
+  if (!begun.lacksOnlyFiles)
+    context.printError(
+      `rolling ${project} back to ${snapshot.name} of ${ageOf(snapshot)}; if this command is interrupted, repeat it\n`,
+    );
+  const { changed, problems, remark } = await finishRollback(context, project, begun);
+  const done = {
+    volumes: begun.lacksOnlyFiles ? [] : volumes,
+    skippedVolumes,
+    setAside,
+    changedFiles: changed,
+  };
   return {
-    document: { project, snapshot: snapshot.name, keptAs, firstKeptAs, changedFiles: changed },
+    document: { project, snapshot: snapshot.name, keptAs, firstKeptAs, ...done },
     text: `${snapshot.name}\n`,
     notes: [
-      ...snapshot.volumes.map((volume) => `rolled back volume ${volume}`),
+      ...notesOnVolumes(begun),
       ...changed.map((file) => `rolled back ${file}`),
       ...snapshot.notes,
-      ...(missingServices.length > 0 ? [missing] : []),
+      ...notesOnContainers(begun, snapshot, changed),
       ...(remark ? [remark] : []),
       ...waysBack(project, begun),
       ...problems,
@@ -111,18 +123,73 @@ export const rollBackProject: Run = async ({ names: [project = '', name] }, cont
   };
 };
 
+/** Restores the files when the operation waits for them, and follows it to its end. */
+async function finishRollback(
+  context: CommandContext,
+  project: string,
+  begun: BegunRollback,
+): Promise<Restored & { readonly remark?: string }> {
+  const { operation, handover, lastStep, lacksOnlyFiles } = begun;
+  const follow = (...steps: string[]) => followOperation(context, operation, OPERATION_TIMEOUT_MS, ...steps);
+  // A slow or repeated command can miss the handover.
+  if (!lacksOnlyFiles) await follow(handover, lastStep);
+  const restored = await restoreFiles(begun.files);
+  const isComplete = restored.problems.length === 0;
+  if (isComplete) await context.admin.post(`${PATH}/restored-files`, { project, operation });
+  if (lacksOnlyFiles) return restored;
+  // Without its files the last step fails, and the command still has to say what was done.
+  const { remark } = await (isComplete ? follow() : follow(lastStep));
+  return { ...restored, remark };
+}
+
+function notesOnVolumes({ lacksOnlyFiles, volumes, skippedVolumes, setAside }: BegunRollback): string[] {
+  const earlier =
+    'the interrupted rollback had finished the data and the containers, so they stay as they are now. To roll them back again, repeat the command';
+  return [
+    ...setAside.map(
+      ({ name, newName }) =>
+        `the newer volume ${name} was another one than that of the snapshot: it is now ${newName}, and stays until you remove it`,
+    ),
+    ...(lacksOnlyFiles ? [earlier] : volumes.map((volume) => `rolled back volume ${volume}`)),
+    ...skippedVolumes.map(
+      (volume) => `not rolled back: volume ${volume}, which was removed and is no longer in the trash`,
+    ),
+  ];
+}
+
+function notesOnContainers(
+  { lacksOnlyFiles, missingServices }: BegunRollback,
+  { boundPaths }: ProjectSnapshotView,
+  changed: readonly string[],
+): string[] {
+  const notes: string[] = [];
+  if (missingServices.length > 0)
+    notes.push(
+      `the snapshot has no containers of ${few(missingServices)}: "docker compose up -d" creates them`,
+    );
+  const mounted = changed.filter((file) => boundPaths.includes(file));
+  if (lacksOnlyFiles && mounted.length > 0)
+    notes.push(`containers still have the newer ${few(mounted)}: run "docker compose restart"`);
+  return notes;
+}
+
 function waysBack(project: string, { keptAs, firstKeptAs }: BegunRollback): string[] {
   const newer = `the newer state is kept; to return to it: docker openebs project rollback ${project} ${firstKeptAs ?? keptAs}`;
   if (firstKeptAs === undefined) return [newer];
   return [`what the project has written since the rollback that failed is in snapshot ${keptAs}`, newer];
 }
 
-/** Docker would refuse such a container, or mount an empty directory, after the newer containers are gone. */
-function rejectMissingPaths(project: string, { name, boundPaths, files }: ProjectSnapshotView): void {
+/** Docker would refuse such a container, or mount an empty directory, after the newer containers are gone. The plugin cannot see that. */
+function missingPaths({ boundPaths, files }: ProjectSnapshotView): string[] {
   const missing = boundPaths.filter((path) => !files.includes(path) && !existsSync(path));
-  if (missing.length === 0) return;
-  const text = `cannot roll project ${project} back to ${name}: its containers mount ${few(missing)}, which no longer exists: put it back`;
-  throw new Failure(exitCodes.failed, text);
+  return missing.length === 0
+    ? []
+    : [`its containers mount ${few(missing)}, which no longer exists: put it back`];
+}
+
+function withMissingPaths(snapshot: ListedSnapshot): ListedSnapshot {
+  const obstacles = [...snapshot.obstacles, ...missingPaths(snapshot)];
+  return obstacles.length === 0 ? snapshot : { ...snapshot, usable: 'no', obstacles };
 }
 
 /** Without a name, it skips what rollbacks have kept: a command that is repeated must mean the same snapshot. */
@@ -149,12 +216,13 @@ function chooseSnapshot(
 }
 
 function damagedNote(project: string, damaged: readonly string[]): string {
-  return `the file of snapshot ${few(damaged)} in /var/lib/openebs/projects/${project} is damaged: delete it with "docker openebs project rm"`;
+  return `the file of snapshot ${few(damaged)} in /var/lib/openebs/projects/${project} is damaged: delete it with "docker openebs project rm ${project} ${damaged.join(' ')}", which leaves the snapshots of its volumes`;
 }
 
 /** Runs `project ls`. */
 export const listProjects: Run<QuietOption> = async ({ names: [project], options }, context) => {
-  const { projects } = await context.admin.get<ProjectsMessage>(PATH);
+  const listed = await context.admin.get<ProjectsMessage>(PATH);
+  const projects = listed.projects.map((one) => ({ ...one, snapshots: one.snapshots.map(withMissingPaths) }));
   const names = projects.map(({ name }) => name);
   if (project !== undefined) {
     const view = projects.find(({ name }) => name === project);
@@ -163,9 +231,9 @@ export const listProjects: Run<QuietOption> = async ({ names: [project], options
   }
   if (options.quiet) return { document: { projects }, items: projects, text: lines(names) };
   const standbys = await context.admin.get<FailoversMessage>('/v1/failovers');
-  const rows = projects.map(({ name, containers, snapshots }) => {
-    const newest = snapshots.at(-1);
-    return [name, String(containers.length), String(snapshots.length), newest ? ageOf(newest) : ''];
+  const rows = projects.map((one) => {
+    const newest = one.snapshots.at(-1);
+    return [one.name, String(one.containers.length), countSnapshots(one), newest ? ageOf(newest) : ''];
   });
   const text = table(
     ['PROJECT', 'CONTAINERS', 'SNAPSHOTS', 'NEWEST', 'HOST', 'STANDBY'],
@@ -174,16 +242,38 @@ export const listProjects: Run<QuietOption> = async ({ names: [project], options
   return { document: { projects, failovers: standbys.failovers }, items: projects, text };
 };
 
-function listSnapshots({ name, snapshots, damaged }: ProjectView, { quiet }: QuietOption): Output {
-  const rows = snapshots.map((one) => [one.name, ageOf(one), one.kind, few(one.volumes), few(one.images)]);
+function listSnapshots({ name, snapshots, damaged }: ListedProject, { quiet }: QuietOption): Output {
+  const rows = snapshots.map((one) => [
+    one.name,
+    ageOf(one),
+    one.kind,
+    one.usable,
+    few(one.volumes),
+    few(one.images),
+  ]);
   return {
     document: { snapshots },
     items: snapshots,
     text: quiet
       ? lines(snapshots.map((one) => one.name))
-      : table(['SNAPSHOT', 'CREATED', 'KIND', 'VOLUMES', 'IMAGES'], rows),
-    notes: damaged.length > 0 ? [damagedNote(name, damaged)] : [],
+      : table(['SNAPSHOT', 'CREATED', 'KIND', 'USABLE', 'VOLUMES', 'IMAGES'], rows),
+    notes: [
+      ...snapshots.flatMap(notesOnUsability),
+      ...(damaged.length > 0 ? [damagedNote(name, damaged)] : []),
+    ],
   };
+}
+
+function notesOnUsability(snapshot: ListedSnapshot): string[] {
+  const { name, obstacles, usable, warnings } = snapshot;
+  const onData = usable === 'no' ? adviseOnData(snapshot.intactParts) : '';
+  return [...obstacles, onData, ...warnings].filter(Boolean).map((text) => `${name}: ${text}`);
+}
+
+function countSnapshots({ snapshots, damaged }: ListedProject): string {
+  const unusable = snapshots.filter(({ usable }) => usable === 'no').length + damaged.length;
+  const all = String(snapshots.length + damaged.length);
+  return unusable === 0 ? all : `${all} (${String(unusable)} unusable)`;
 }
 
 /** Runs `project rm`. */

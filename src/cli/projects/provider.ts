@@ -147,9 +147,7 @@ async function prepareUpdate(
 }
 
 async function awaitSnapshot(context: CommandContext, project: string, begun: BegunUpdate): Promise<void> {
-  const { cost, removed, snapshot, operation, handover } = begun;
-  if (removed.length > 0)
-    context.printError(`deleted ${few(removed)}, because the pool had no room for another snapshot`);
+  const { cost, snapshot, operation, handover } = begun;
   if (!cost.isInstant) context.printError(describeCopy(begun));
   const { remark } = await followOperation(context, operation, OPERATION_TIMEOUT_MS, handover);
   for (const note of [...snapshot.notes, remark]) if (note !== '') context.printError(note);

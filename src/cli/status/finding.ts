@@ -9,6 +9,7 @@ import type {
   NotificationsMessage,
   OperationsMessage,
   PoolProblemsMessage,
+  ProjectProblemsMessage,
   VolumesMessage,
 } from '../../admin/messages.js';
 
@@ -22,6 +23,8 @@ export interface Documents {
   readonly failovers?: FailoversMessage | undefined;
   /** Missing if the plugin only lists volumes. */
   readonly earlyDeletions?: EarlyDeletionsMessage | undefined;
+  /** Missing also if Docker does not answer. */
+  readonly projects?: ProjectProblemsMessage | undefined;
   /** Missing if the plugin is older, or only lists volumes. */
   readonly ceph?: CephPoolsMessage | undefined;
   /** Missing if the plugin only lists volumes. */

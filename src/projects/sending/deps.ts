@@ -1,6 +1,5 @@
 /** What it takes to send a project to another host. */
 import type { LinkCalls } from '../../link/link.js';
-import type { VolumeRecords } from '../../volumes/records/volume-records.js';
 import type { ProjectDeps } from '../deps.js';
 import type { ProjectHosts } from './project-hosts.js';
 
@@ -8,7 +7,6 @@ import type { ProjectHosts } from './project-hosts.js';
 export interface SendingDeps extends ProjectDeps {
   readonly hosts: ProjectHosts;
   readonly link: Pick<LinkCalls, 'request' | 'stream'>;
-  readonly records: Pick<VolumeRecords, 'fetch' | 'nodeName' | 'usedBy' | 'isOfCluster'>;
   /** Waits until the disk of this host has a file or a small directory. */
   readonly syncOnHost: (hostPath: string) => Promise<void>;
   /** Runs a call of the engine, during which the driver answers once that it does not have this volume. */

@@ -20,7 +20,7 @@ function composeFile(version: number, maxHold: string): object {
   };
 }
 
-it('refuses or makes room before it stops a container, and copies for a rollback while the project runs', async ({
+it('refuses before it stops a container, and copies for a rollback while the project runs', async ({
   skip,
 }) => {
   if (whyNoConda !== null) skip(whyNoConda);
@@ -55,8 +55,9 @@ it('refuses or makes room before it stops a container, and copies for a rollback
   // A snapshot must leave about 192 MiB free, so this is room for less than half a copy.
   await leave(215);
   const [good = '', second = ''] = await snapshots();
-  expect((await up(4)).stdout).toMatch(new RegExp(`deleted ${second}, because[^]*took snapshot`));
-  await shop.run(`docker openebs project rm shop ${(await snapshots()).at(-1)!}`);
+  expect((await up(4)).stdout).toContain('more free space');
+  expect(await snapshots()).toEqual([good, second]);
+  await shop.run(`docker openebs project rm shop ${second}`);
   await leave(215);
   const before = await states();
   expect((await up(5)).stdout).toContain(`docker openebs project rm shop ${good}`);
@@ -97,7 +98,7 @@ it('refuses or makes room before it stops a container, and copies for a rollback
   await rollBack(wayBack(back));
   expect(await inDb('cat /data/word')).toBe('old');
   await leave(215);
-  const [, remedy = 'false'] = /you can run "(.*?)"/.exec((await up(6)).stdout) ?? [];
+  const [, remedy = 'false'] = /ways back for good: "(.*?)"/.exec((await up(6)).stdout) ?? [];
   await shop.run(remedy);
   expect((await up(6)).stdout).toContain('took snapshot');
 }, 900_000);

@@ -289,3 +289,89 @@ it('finishes a rollback after the plugin or the command was killed, or the engin
   await interrupted;
   expect([await inspectAll(), await readData()]).toEqual([before, 'old old']);
 }, 900_000);
+
+/** Returns the first command in the output that begins with these words. */
+function advised(output: string, start: string): string {
+  const [command] = new RegExp(`${start}[^"\\n]*`).exec(output) ?? [];
+  expect(command, output).toBeDefined();
+  return command ?? '';
+}
+
+async function openSmallShop(name: string): Promise<void> {
+  const db = { image: 'shop-db', environment: { WORD: '${WORD}' }, volumes: ['data:/data'] };
+  await openShop(name, { services: { db, mail: { image: 'lab' } }, volumes: { data: volume } });
+  await pull();
+  await shop.run('docker-compose up -d');
+  await inService('db', 'echo old > /data/word');
+}
+
+it('sets a new volume aside, and each way back that it prints returns to the newer data', async () => {
+  await openSmallShop('replaced');
+  const word = () => inService('db', 'cat /data/word');
+  await shop.run(
+    'docker openebs project snapshot shop good --yes; docker-compose down -v; docker-compose up -d',
+  );
+  await inService('db', 'echo new > /data/word');
+  const said = await shop.run('docker openebs project rollback shop');
+  const aside = /it is now (\S+),/.exec(said)?.[1] ?? said;
+  expect(await word()).toBe('old');
+  expect(await shop.run(`docker run --rm -v ${aside}:/data lab cat /data/word`)).toBe('new');
+  expect(await shop.run('docker volume ls -q --filter label=com.docker.compose.project=shop')).toBe(
+    'shop_data',
+  );
+  await waitFor('each target has the new name of its volume', async () => {
+    const labels = await shop.run(
+      `docker ps -a --filter label=openebs.role=target --format '{{.Label "openebs.volume"}}'`,
+    );
+    expect(labels.split('\n').toSorted()).toEqual(['shop_data', aside]);
+  });
+  await inService('db', 'echo later > /data/word');
+  const back = await shop.run(advised(said, 'docker openebs project rollback shop before'));
+  expect(await word()).toBe('new');
+  await shop.run(advised(back, 'docker openebs project rollback shop before'));
+  expect(await word()).toBe('later');
+
+  await shop.run(
+    'docker-compose down -v; docker volume create shop_data; docker run --rm -v shop_data:/d lab touch /d/local',
+  );
+  const refused = await shop.try('docker openebs project rollback shop');
+  await shop.run(advised(refused.stdout, 'docker openebs volume import'));
+  await shop.run('docker openebs project rollback shop');
+  expect(await word()).toBe('old');
+  await shop.run('docker volume rm $(docker volume ls -q | grep ^shop_data-)');
+}, 900_000);
+
+it('reports an interrupted rollback, and a snapshot that cannot be used', async () => {
+  await openSmallShop('reported');
+  await shop.run('docker openebs project snapshot shop good --yes');
+  shop.write('.env', 'WORD=new\n');
+  await shop.run('docker-compose up -d');
+  arm(host, { action: 'wait', point: 'before project rollback: stopping the containers' });
+  const command = host.spawn(`${cliFolder}/docker-openebs`, ['project', 'rollback', 'shop']);
+  await waitFor('the rollback has begun', () => command.output().includes('repeat it'));
+  await command.stop();
+  disarm(host);
+  await waitFor('the rollback has ended', async () => {
+    expect(await shop.run('docker openebs operation ls')).toMatch(/project rollback .* failed .*\.env/);
+  });
+  await inService('db', 'echo since > /data/word');
+  const status = await shop.try('docker openebs status');
+  expect(status.stdout).toContain('was interrupted');
+  expect(await shop.run(advised(status.stdout, 'docker openebs project rollback'))).not.toContain(
+    'rolled back volume',
+  );
+  expect([shop.read('.env'), await inService('db', 'cat /data/word')]).toEqual(['WORD=old\n', 'since']);
+  expect((await shop.try('docker openebs status')).stdout).not.toContain('project shop');
+
+  expect((await shop.try('docker openebs snapshot rm shop_data@good')).stdout).toContain(
+    'a part of snapshot good',
+  );
+  const image = await shop.run('docker inspect --format {{.Id}} shop-db');
+  await pull();
+  await shop.run(`docker-compose up -d; docker rmi --force ${image}`);
+  const listed = await shop.run('docker openebs project ls shop');
+  expect(listed).toMatch(/^good .* manual +no /m);
+  expect((await shop.try('docker openebs status')).stdout).toContain('snapshot good cannot be used');
+  await shop.run(advised(listed, 'docker openebs snapshot rollback'));
+  expect(await inService('db', 'cat /data/word')).toBe('old');
+}, 900_000);

@@ -77,7 +77,7 @@ it('lists the snapshots of other volumes if one host does not answer', async () 
 
 it('removes nothing if one argument is wrong', () => {
   const { context, posted } = setUp({});
-  expect(() => removeSnapshots({ names: ['db@first', 'db'], options: {} }, context)).toThrow(
+  expect(() => removeSnapshots({ names: ['db@first', 'db'], options: { force: false } }, context)).toThrow(
     'use VOLUME@NAME',
   );
   expect(posted).toEqual([]);

@@ -187,7 +187,7 @@ describe('a move', () => {
       snapshot: 'good',
       configuration,
     });
-    await two.service.confirmFiles(ctx, operation);
+    await two.service.confirmFiles(ctx, 'shop', operation);
     expect(await two.settled()).toMatchObject({ kind: 'project rollback', state: 'succeeded' });
     expect(two.contents.get('data')).toBe('rows');
     await expectOnlyOn('two');

@@ -57,7 +57,7 @@ const beginWithoutFiles = (snapshot: string, file = second) =>
   shop.service.rollBack(ctx, { project: 'shop', snapshot, configuration: configurationOf(file) });
 async function beginRollback(snapshot: string, file = second): Promise<BegunRollback> {
   const begun = await beginWithoutFiles(snapshot, file);
-  await shop.service.confirmFiles(ctx, begun.operation);
+  await shop.service.confirmFiles(ctx, 'shop', begun.operation);
   return begun;
 }
 /** Lets each wait of an operation for the command or for Compose run out. */
@@ -344,22 +344,10 @@ describe('a rollback', () => {
     const { keptAs } = await beginRollback('good');
     await shop.settled();
     shop.engine.failing = '';
-    expect(await succeeded(beginRollback('good'))).toMatchObject({ firstKeptAs: keptAs });
+    expect(await succeeded(beginRollback('good'))).toMatchObject({ firstKeptAs: keptAs, skippedVolumes: [] });
     expect(stateOf()).toEqual(before);
     await succeeded(beginRollback(keptAs));
     expect(stateOf()).toEqual(after);
-  });
-
-  it('whose command was killed ends without the files, and the next command restores only these', async () => {
-    await succeeded(beginSnapshot('good'));
-    await update();
-    skipWaits();
-    const begun = await succeeded(beginWithoutFiles('good'));
-    shop.contents.set('data', 'written since');
-    expect(await succeeded(beginRollback('good'))).toEqual(begun);
-    expect(shop.contents.get('data')).toBe('written since');
-    await succeeded(beginRollback('good'));
-    expect(shop.contents.get('data')).toBe('old rows');
   });
 
   it('leaves the volume of another project alone', async () => {
@@ -381,6 +369,252 @@ describe('a rollback', () => {
     expect(await beginRollback('good')).toEqual(await beginRollback('good'));
     gate.resolve(undefined);
     await shop.settled();
+  });
+});
+
+const listed = async () => (await shop.service.list(ctx))[0]!.snapshots;
+const problems = async () => (await shop.service.problems(ctx)).map(({ what, todo }) => `${what} -> ${todo}`);
+const volumeNames = () =>
+  shop.service.deps.records
+    .volumes()
+    .map(({ name }) => name)
+    .toSorted();
+const inTrash = () =>
+  shop.process.trashService
+    .list()
+    .map(({ name }) => name)
+    .toSorted();
+const purge = (id: string) => shop.process.trashService.remove(ctx, id, { now: true });
+
+/** Runs `down -v` and `up`, which creates new volumes with the same names. */
+async function replaceVolumes(): Promise<void> {
+  await shop.downWithVolumes();
+  await shop.createVolume('data', 'new rows');
+  await shop.createVolume('files', 'new files');
+  await shop.up(first);
+}
+
+describe('a rollback after new volumes have taken the names', () => {
+  beforeEach(() => succeeded(beginSnapshot('good')));
+
+  it('sets them aside outside of the trash, and its way back returns to them, again and again', async () => {
+    const labels = { 'com.docker.compose.project': 'shop' };
+    await replaceVolumes();
+    shop.engine.volumes.set('data', { Driver: 'openebs', Labels: { ...labels, hash: 'of newer files' } });
+    const { keptAs, setAside, volumes } = await succeeded(beginRollback('good', first));
+    expect([stateOf().data, volumes, inTrash()]).toEqual([['old rows', 'old files'], ['data', 'files'], []]);
+    expect(setAside.map(({ newName }) => shop.contents.get(newName))).toEqual(['new rows', 'new files']);
+    expect(volumeNames()).toEqual(['data', `data-${keptAs}`, 'files', `files-${keptAs}`]);
+    expect(shop.engine.volumes.get('data')?.['Labels']).toEqual(labels);
+    expect(shop.engine.usersOf('data')).toEqual(['shop-db']);
+
+    shop.contents.set('data', 'written after the rollback');
+    const back = await succeeded(beginRollback(keptAs, first));
+    expect(stateOf().data).toEqual(['new rows', 'new files']);
+    await succeeded(beginRollback(back.keptAs, first));
+    expect(stateOf().data).toEqual(['written after the rollback', 'old files']);
+    expect((await listed()).map(({ usable }) => usable)).toEqual(['yes', 'yes', 'yes', 'yes']);
+  });
+
+  it('leaves the volumes that it has set aside when its snapshot is removed', async () => {
+    await replaceVolumes();
+    const { keptAs } = await succeeded(beginRollback('good', first));
+    await shop.service.remove(ctx, 'shop', keptAs);
+    expect([namesInVolume('data'), namesInVolume(`data-${keptAs}`)]).toEqual([['good'], []]);
+    expect(shop.contents.get(`data-${keptAs}`)).toBe('new rows');
+  });
+
+  it('changes nothing and advises no removal if one of the former volumes is no longer in the trash', async () => {
+    await replaceVolumes();
+    await purge(shop.process.trashService.list().find(({ name }) => name === 'files')!.id);
+    shop.engine.changes.length = 0;
+    await expect(beginRollback('good', first)).rejects.toThrow(
+      /its volume files was removed, and is no longer in the trash \(the present volume files is another one\)$/,
+    );
+    expect([shop.engine.changes, inTrash(), volumeNames()]).toEqual([[], ['data'], ['data', 'files']]);
+  });
+
+  it('finds a former volume that the user has restored under another name', async () => {
+    await replaceVolumes();
+    await shop.restoreVolume(
+      shop.process.trashService.list().find(({ name }) => name === 'data')!.id,
+      'look',
+    );
+    await succeeded(beginRollback('good', first));
+    expect(stateOf().data).toEqual(['old rows', 'old files']);
+  });
+
+  it('takes no volume from a stopped container outside of the project', async () => {
+    await replaceVolumes();
+    await shop.engine.create(ctx, 'containers', 'tool', {
+      Image: 'db:1',
+      HostConfig: { Binds: ['files:/f'] },
+    });
+    await expect(beginRollback('good', first)).rejects.toThrow('outside of the project have it: tool');
+    expect(inTrash()).toEqual(['data', 'files']);
+  });
+
+  it('stops nothing if the pool has no room for the snapshots of the new volumes', async () => {
+    await replaceVolumes();
+    shop.room = 0;
+    shop.engine.changes.length = 0;
+    await beginRollback('good', first);
+    expect(await shop.settled()).toMatchObject({ state: 'failed', error: 'no room' });
+    expect(shop.engine.changes.filter((change) => change.startsWith('stop'))).toEqual([]);
+    shop.room = Infinity;
+    await succeeded(beginRollback('good', first));
+    expect(stateOf().data).toEqual(['old rows', 'old files']);
+  });
+
+  it('refuses a local volume with the name, which would hide the data', async () => {
+    await shop.downWithVolumes();
+    await shop.engine.create(ctx, 'volumes', 'files', { Driver: 'local' });
+    await expect(beginRollback('good', first)).rejects.toThrow('volume import --recreate files');
+    expect(inTrash()).toEqual(['data', 'files']);
+  });
+});
+
+describe('a volume that no container had at the snapshot', () => {
+  let id = '';
+  beforeEach(async () => {
+    shop.engine.containers.delete('shop-db');
+    await succeeded(beginSnapshot('good'));
+    id = await shop.removeVolume('data');
+    await shop.createVolume('data', 'new rows');
+    await shop.up(first);
+  });
+
+  it('is rolled back too', async () => {
+    expect(await succeeded(beginRollback('good', first))).toMatchObject({
+      volumes: ['data', 'files'],
+      skippedVolumes: [],
+    });
+    expect(shop.contents.get('data')).toBe('old rows');
+  });
+
+  it('is reported as skipped if it is gone', async () => {
+    await purge(id);
+    expect(await listed()).toMatchObject([
+      { usable: 'yes', warnings: [expect.stringContaining('skips it')] },
+    ]);
+    expect(await succeeded(beginRollback('good', first))).toMatchObject({
+      volumes: ['files'],
+      skippedVolumes: ['data'],
+      setAside: [],
+    });
+    expect(shop.contents.get('data')).toBe('new rows');
+  });
+});
+
+describe('a snapshot that cannot be used', () => {
+  const pruneAll = () => {
+    for (const tag of [...shop.engine.tags.keys()].filter((one) => one.startsWith('openebs-')))
+      shop.engine.tags.delete(tag);
+    shop.engine.prune();
+  };
+
+  it('says so after a prune, with the pull and the rollbacks that still work', async () => {
+    const old = shop.engine.tags.get('web:latest')!;
+    shop.engine.imageFacts.set(old, { RepoDigests: ['openebs-kept@sha256:1', 'web@sha256:2'] });
+    await succeeded(beginSnapshot('good'));
+    expect([(await listed())[0]?.usable, await problems()]).toEqual(['yes', []]);
+    shop.pull('web:latest', 'new');
+    await shop.up(first);
+    pruneAll();
+    const advice = /"docker pull web@sha256:2".*snapshot rollback --restart data@good.*--restart files@good/;
+    expect(await listed()).toMatchObject([{ usable: 'no', intactParts: ['data@good', 'files@good'] }]);
+    expect(await problems()).toEqual([expect.stringMatching(advice)]);
+    await expect(beginRollback('good', first)).rejects.toThrow(advice);
+    shop.engine.images.set(old, {});
+    await succeeded(beginRollback('good', first));
+  });
+
+  it('says so also if it was taken without containers', async () => {
+    shop.engine.containers.clear();
+    await succeeded(beginSnapshot('good'));
+    shop.pull('web:latest', 'new');
+    pruneAll();
+    await expect(beginRollback('good', first)).rejects.toThrow('its image web:latest with the ID');
+  });
+
+  it('is reported if it has the state before a rollback, also while its volume is only in the trash', async () => {
+    await succeeded(beginSnapshot('good'));
+    await replaceVolumes();
+    const { keptAs } = await succeeded(beginRollback('good', first));
+    const id = await shop.removeVolume(`data-${keptAs}`);
+    expect(await problems()).toEqual([
+      expect.stringMatching(/before the last rollback, is at risk: its volume data is in the trash/),
+    ]);
+    await purge(id);
+    expect(await problems()).toEqual([expect.stringContaining('before the last rollback, cannot be used')]);
+  });
+
+  it('is listed with the part that it lacks, and is no problem once a newer one exists', async () => {
+    await succeeded(beginSnapshot('one'));
+    shop.snapshots.delete('files');
+    await succeeded(beginSnapshot('two'));
+    expect(await listed()).toMatchObject([
+      { usable: 'no', obstacles: ['the snapshot files@one was removed'], intactParts: ['data@one'] },
+      { usable: 'yes', obstacles: [] },
+    ]);
+    expect(await problems()).toEqual([]);
+  });
+
+  it('is not called usable while the host of a volume does not answer', async () => {
+    await succeeded(beginSnapshot('good'));
+    vi.spyOn(shop.service.deps.snapshots, 'list').mockRejectedValue(
+      new AppError('unavailable', 'host b is away'),
+    );
+    expect(await listed()).toMatchObject([{ usable: 'unknown' }]);
+    await expect(beginRollback('good')).rejects.toMatchObject({ code: 'unavailable' });
+  });
+});
+
+describe('a rollback whose command was killed', () => {
+  let begun: BegunRollback;
+  beforeEach(async () => {
+    await succeeded(beginSnapshot('good'));
+    await update();
+    skipWaits();
+    begun = await beginWithoutFiles('good');
+    await shop.settled();
+    shop.contents.set('data', 'written since');
+  });
+  const remedy = 'docker openebs project rollback shop good';
+
+  it('has failed and is a problem until the next command has restored the files, and only these', async () => {
+    expect((await shop.settled())?.state).toBe('failed');
+    expect((await shop.settled())?.error).toContain(remedy);
+    expect(await problems()).toEqual([expect.stringContaining(`restore the files: ${remedy}`)]);
+    expect(await succeeded(beginRollback('good'))).toEqual({ ...begun, lacksOnlyFiles: true });
+    expect([shop.contents.get('data'), await problems()]).toEqual(['written since', []]);
+    await succeeded(beginRollback('good'));
+    expect(shop.contents.get('data')).toBe('old rows');
+  });
+
+  it('stays a problem after its operation is forgotten, and after a snapshot', async () => {
+    await shop.host.memory.transact(ctx, { if: [], then: [{ delete: keys.operation(begun.operation) }] });
+    await succeeded(beginSnapshot('later', second));
+    expect(await problems()).toHaveLength(1);
+    expect(await beginRollback('good')).toMatchObject({ lacksOnlyFiles: true });
+    expect([shop.contents.get('data'), await problems()]).toEqual(['written since', []]);
+  });
+
+  it('lets the provider refuse the same update, but not one with other files', async () => {
+    await expect(beginUpdate(second)).rejects.toThrow(remedy);
+    await succeeded(beginUpdate({ ...first, db: { ...db, password: 'repaired' } }));
+    expect(await problems()).toEqual([]);
+  });
+
+  it('overwrites no file that was edited since', async () => {
+    await expect(beginRollback('good', { db })).rejects.toThrow('/srv/shop/compose.yaml was edited');
+  });
+
+  it('says that a repetition takes the data too once Compose has replaced the containers', async () => {
+    await shop.up(second);
+    expect(await problems()).toEqual([expect.stringContaining(`also the data: ${remedy}`)]);
+    await succeeded(beginSnapshot('later', second));
+    expect(await problems()).toEqual([]);
   });
 });
 
@@ -574,15 +808,62 @@ describe('an update', () => {
     expect(namesInVolume('data')).toEqual(['manual', d]);
   });
 
-  it('makes room in a pool that holds fewer copies than it keeps, or refuses before it stops anything', async () => {
-    shop.room = 3;
+  /** Lets the next update begin a new series. */
+  function nextDay(): void {
+    vi.setSystemTime(Date.now() + 24 * 3_600_000);
+    onTestFinished(() => void vi.useRealTimers());
+  }
+
+  it('never lets unusable snapshots push out the last usable one', async () => {
+    const [usable] = await applyUpdates(['a'], 1);
+    nextDay();
+    // A build with the containerd image store deletes the image of the running container.
+    const built = shop.pull(web.image, 'built');
+    await shop.up(edited('a'));
+    shop.pull(web.image, 'built again');
+    shop.engine.images.delete(built);
+    await applyUpdates(['b'], 1);
+    expect(await listed()).toMatchObject([{ name: usable, usable: 'yes' }, { usable: 'no' }]);
+  });
+
+  it('keeps the last snapshot before a volume was emptied, also if the pool is full', async () => {
+    const [full = ''] = await applyUpdates(['a'], 1);
+    shop.usedBytes = 2 ** 20;
+    for (const password of ['b', 'c', 'd']) {
+      nextDay();
+      await applyUpdates([password], 1);
+    }
+    expect((await shop.settled())?.remark).toContain(`snapshot ${full} stays until you remove it`);
+    shop.room = 1;
+    await expect(beginUpdate(edited('e'), { keep: 1 })).rejects.toThrow('no room');
+    expect(await snapshotNames()).toContain(full);
+    expect(await snapshotNames()).toHaveLength(3);
+  });
+
+  it('keeps the last snapshot of a volume that was replaced, as long as that volume exists', async () => {
+    const [former] = await applyUpdates(['a'], 1);
+    await replaceVolumes();
+    nextDay();
+    await applyUpdates(['b'], 1);
+    expect(await snapshotNames()).toContain(former);
+    for (const { id } of shop.process.trashService.list()) await purge(id);
+    await applyUpdates(['c'], 1);
+    expect(await snapshotNames()).not.toContain(former);
+  });
+
+  it('deletes nothing before its time in a full pool, and says what would help before it stops anything', async () => {
     await succeeded(beginSnapshot('manual'));
-    const [a = '', b] = await applyUpdates(['a', 'b'], 5);
-    expect(await succeeded(beginUpdate(edited('c')))).toMatchObject({ removed: [b] });
-    expect(await snapshotNames()).toEqual(['manual', a, expect.any(String)]);
-    [shop.room, shop.isInstant] = [2, false];
-    await expect(beginUpdate(edited('d'))).rejects.toThrow(`"docker openebs project rm shop ${a}"`);
-    expect(await snapshotNames()).toEqual(['manual', a]);
+    const [a = '', b = '', c] = await applyUpdates(['a', 'b', 'c'], 5);
+    [shop.room, shop.isInstant] = [4, false];
+    await expect(beginUpdate(edited('d'))).rejects.toThrow(
+      `keep of the provider to 1 or less, which deletes snapshot ${b}`,
+    );
+    expect(await snapshotNames()).toEqual(['manual', a, b, c]);
+    shop.room = 3;
+    await expect(beginUpdate(edited('d'), { keep: 1 })).rejects.toThrow(
+      `"docker openebs project rm shop ${a}"`,
+    );
+    expect(await snapshotNames()).toEqual(['manual', a, c]);
     expect(shop.engine.changes.filter((change) => change.startsWith('stop'))).toEqual([]);
   });
 
@@ -648,13 +929,14 @@ describe('a plugin that is killed', () => {
     prepare: () => Promise<unknown>,
     act: () => Promise<unknown>,
     check: () => Promise<void>,
+    points = /^(before|after) project/,
   ) {
     const killedAt: FailPoint[] = [];
     for (let count = 1; ; count += 1) {
       await prepare();
       let reached = 0;
       shop.host.atPoint = (point) =>
-        /^(before|after) project/.test(point) && (reached += 1) === count && killedAt.push(point) > 0;
+        points.test(point) && (reached += 1) === count && killedAt.push(point) > 0;
       await Promise.race([shop.process.call(() => act().then(() => shop.settled())), shop.process.died]);
       shop.host.atPoint = null;
       if (killedAt.length < count) return killedAt;
@@ -709,6 +991,20 @@ describe('a plugin that is killed', () => {
       'after project has created a container',
     );
   }, 120_000);
+
+  it('while a rollback renames volumes finishes it, and loses neither state', async () => {
+    const prepare = async () => {
+      await succeeded(beginSnapshot('good'));
+      await replaceVolumes();
+    };
+    const check = async () => {
+      expect([stateOf().data, inTrash()]).toEqual([['old rows', 'old files'], []]);
+      await succeeded(beginRollback((await snapshotNames())[1]!, first));
+      expect(stateOf().data).toEqual(['new rows', 'new files']);
+    };
+    const points = /^after project has (set a volume aside|renamed a volume)/;
+    expect(await atEachPoint(prepare, () => beginRollback('good', first), check, points)).toHaveLength(4);
+  });
 
   it('in a removal finishes it when the command is repeated', async () => {
     const remove = () => shop.service.remove(ctx, 'shop', 'good');

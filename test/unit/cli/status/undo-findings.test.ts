@@ -42,6 +42,18 @@ it('names projects whose last operation runs or has failed', () => {
   ]);
 });
 
+it('reports an interrupted rollback once, as a problem, and an unusable snapshot as a note', () => {
+  const problems = [
+    { project: 'shop', kind: 'rollback', what: 'its rollback was interrupted', todo: '' },
+    { project: 'wiki', kind: 'snapshot', what: 'its snapshot cannot be used', todo: '' },
+  ] as const;
+  const operations = [rollback('shop', 'failed', 'the files are not restored')];
+  expect(findings({ projects: { problems }, operations: { operations } })).toEqual([
+    'wrong project shop: its rollback was interrupted',
+    'note project wiki: its snapshot cannot be used',
+  ]);
+});
+
 it('names the pool of another host that is not mounted', () => {
   const nodes = [
     aliveNode('a', 'web1', { self: true }),
