@@ -9,6 +9,7 @@ import {
 import type { Ctx } from '../context.js';
 import { createInventory, type Inventory } from '../inventory/inventory.js';
 import type { HostLink } from '../link/host-link.js';
+import { LocalRequests } from '../operations/local-requests.js';
 import { Operations } from '../operations/operations.js';
 import { openLink } from '../startup/open-link.js';
 import { openRecords } from '../startup/shared-state.js';
@@ -28,6 +29,7 @@ export interface ClusterState {
   readonly cache: RecordCache;
   readonly records: VolumeRecords;
   readonly operations: Operations;
+  readonly localRequests: LocalRequests;
   readonly liveness: Liveness;
   readonly inventory: Inventory;
   readonly link: HostLink;
@@ -51,7 +53,8 @@ export async function openClusterState(ctx: Ctx, host: Host): Promise<ClusterSta
   const duplicate = isAlone ? { host: null, isChecked: true } : await findDuplicateAtStart(ctx, state, self);
   const ownState = rejectWritesOfClone(state, duplicate, self);
   const records = new VolumeRecords(ownState, cache);
-  const operations = new Operations({ state: ownState, records });
+  const localRequests = new LocalRequests(paths.view(paths.operations));
+  const operations = new Operations({ state: ownState, records, localRequests });
   const liveness = new Liveness(state);
   const inventory = createInventory(state);
   const { link, linkRecord } = await openLink(ctx, { node, config, cache, cluster: shared.cluster });
@@ -61,6 +64,7 @@ export async function openClusterState(ctx: Ctx, host: Host): Promise<ClusterSta
     cache,
     records,
     operations,
+    localRequests,
     liveness,
     inventory,
     link,

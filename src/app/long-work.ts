@@ -52,7 +52,7 @@ const SCHEDULES_MS = 60_000;
 export function startLongWork(ctx: Ctx, parts: ProjectParts, volumes: Volumes): LongWork {
   const { cluster, host } = parts;
   const { engine } = host;
-  const { link, liveness, operations, records, state } = cluster;
+  const { link, liveness, localRequests, operations, records, state } = cluster;
   const { deps, releaseFromUnavailableHost, store, upkeep, work } = volumes;
   const { node } = deps;
   const events = new OwnEvents();
@@ -94,7 +94,7 @@ export function startLongWork(ctx: Ctx, parts: ProjectParts, volumes: Volumes): 
   const higherKinds = [imports.kind, ...projects.kinds, ...projectMoves.kinds, ...backupKinds];
   void host.jobs.removeLeftovers(ctx);
   const allKinds = [resizeKind(resizing), snapshots.kind, ...kinds, moves.kind, drains.kind, ...higherKinds];
-  const running = { ...deps, state, operations, events, kinds: allKinds };
+  const running = { ...deps, state, operations, localRequests, events, kinds: allKinds };
   startRunner(ctx, { ...running, converge: (caller, name) => work.convergeInTurn(caller, name) });
   for (const { schedules } of [undo, watch, backupRuns]) void followSchedules(ctx, schedules);
   const ofRunner = { events, relieveLostHosts: (caller: Ctx) => relieveLostHosts(caller, running) };

@@ -1,6 +1,7 @@
 /** Names all files and directories that the plugin has on the host. */
 import { lstat, realpath } from 'node:fs/promises';
 import path from 'node:path';
+import { childOf } from '../lib/files.js';
 
 /**
  * The plugin's paths on the host. The Docker engine gets them as they are. The plugin opens the same files through `view`.
@@ -54,6 +55,10 @@ export interface HostPaths {
   readonly fillings: string;
   /** Has a file for each import that has stopped containers, with their configuration. */
   readonly imports: string;
+  /** Has a file for each unfinished operation that only this host may ask for, with its parameters. */
+  readonly operations: string;
+  /** Lists the directories that root on this host has allowed as repositories. */
+  readonly repositoryDirectories: string;
   /** The records, if this host runs without etcd. */
   readonly localState: string;
   /** Says whether the records are kept in etcd or in a file. */
@@ -89,7 +94,7 @@ export function createHostPaths(
   awaitMounts: AwaitMounts = () => Promise.resolve(),
 ): HostPaths {
   const state = '/var/lib/openebs';
-  const pool = (name: string) => path.join(state, 'pools', name);
+  const pool = (name: string) => childOf(path.join(state, 'pools'), name);
   return {
     view: (hostPath: string) => path.join(hostRoot, hostPath),
     awaitMounts,
@@ -105,7 +110,7 @@ export function createHostPaths(
     poolImages: path.join(state, 'pool-images'),
     poolImageIds: path.join(state, 'pool-image-ids'),
     poolDevices: path.join(state, 'pool-devices'),
-    container: (name: string) => path.join(state, 'containers', name),
+    container: (name: string) => childOf(path.join(state, 'containers'), name),
     containers: path.join(state, 'containers'),
     jobs: '/run/openebs/containers',
     etcdData: path.join(state, 'etcd'),
@@ -119,6 +124,8 @@ export function createHostPaths(
     standby: path.join(state, 'standby'),
     fillings: path.join(state, 'fillings'),
     imports: path.join(state, 'imports'),
+    operations: path.join(state, 'operations'),
+    repositoryDirectories: path.join(state, 'repository-directories'),
     localState: path.join(state, 'local'),
     keptIn: path.join(state, 'kept-in.json'),
     certificates: path.join(state, 'certificates'),
@@ -126,7 +133,7 @@ export function createHostPaths(
     recordCache: path.join(state, 'cache', 'records.json'),
     trashAges: path.join(state, 'cache', 'trash-ages.json'),
     earlyDeletions: path.join(state, 'cache', 'early-deletions.json'),
-    mountpoint: (volumeId: string) => path.join(mountRoot, volumeId),
+    mountpoint: (volumeId: string) => childOf(mountRoot, volumeId),
   };
 }
 

@@ -3,6 +3,7 @@ import { open, readdir, readFile, rename, rm, stat, unlink } from 'node:fs/promi
 import path from 'node:path';
 import { AppError } from '../errors.js';
 import { failPoint } from './fail-points.js';
+import { quote } from './text.js';
 
 /** Who owns a file, and who may use it. */
 export interface FileRights {
@@ -32,6 +33,15 @@ export async function writeFileAtomic(
     throw reason;
   }
   await syncPath(path.dirname(file));
+}
+
+/**
+ * Returns the path of an entry of a directory. Use it for a name that comes from a record or from another host.
+ * @throws `invalid_argument` if the name would lead anywhere else
+ */
+export function childOf(directory: string, name: string): string {
+  if (!['', '.', '..'].includes(name) && !name.includes('/')) return path.join(directory, name);
+  throw new AppError('invalid_argument', `${quote(name)} is not a valid name for a file in ${directory}`);
 }
 
 /** Waits until the disk has the content of a file, or the names in a directory. */

@@ -78,6 +78,7 @@ export function createDrains(deps: DrainDeps): Drains {
 function drainKind(deps: DrainDeps): OperationKind<Parameters> {
   return {
     name: DRAIN,
+    isForAnyHost: true,
     parameters: parametersShape,
     steps: [{ name: 'moving the volumes', run: (ctx, drain) => new Emptying(deps, drain).run(ctx) }],
     async undo(ctx, drain) {

@@ -9,6 +9,7 @@
  * - However it ends, the containers that it has stopped start again (operations/stopped-containers.ts).
  */
 import { z } from 'zod';
+import { poolPattern } from '../config/values.js';
 import { type Ctx, withDeadline } from '../context.js';
 import { AppError, hasCode } from '../errors.js';
 import type { OperationKind, RunningOperation } from '../operations/operation.js';
@@ -29,7 +30,11 @@ export interface MoveKindDeps extends MoveDeps {
   readonly departures: Departures;
 }
 
-const placeShape = z.object({ node: z.string(), pool: z.string(), isShared: z.boolean().optional() });
+const placeShape = z.object({
+  node: z.string(),
+  pool: z.string().regex(poolPattern),
+  isShared: z.boolean().optional(),
+});
 
 /** The parameters of a move. */
 export const moveShape = z.object({
@@ -61,6 +66,7 @@ export function moveKind(deps: MoveKindDeps): OperationKind<MoveParameters> {
   const failures: Failures = new Map();
   return {
     name: MOVE,
+    isForAnyHost: true,
     parameters: moveShape,
     waitsItsTurn: true,
     steps: [

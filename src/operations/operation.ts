@@ -13,6 +13,11 @@ export interface OperationKind<Parameters = unknown> {
   readonly name: string;
   /** Checks the parameters, which are stored as JSON. They must not contain secrets. */
   readonly parameters: z.ZodType<Parameters>;
+  /**
+   * Any host may ask for it. That is safe only if its parameters and its checkpoint name nothing but objects of the cluster, such as
+   * volumes: no path, image, command or container of its host. Without this, only the host that has begun it runs it (local-requests.ts).
+   */
+  readonly isForAnyHost?: boolean;
   /** It waits while another operation has one of its volumes. Otherwise it is refused then. */
   readonly waitsItsTurn?: boolean;
   /** Its steps call `reserve` and `release`, because it needs its volumes only for a part of its time. */

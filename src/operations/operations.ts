@@ -1,4 +1,4 @@
-/** Begins, lists and cancels operations, from any host. It only reads and writes records: runner.ts of their host does the work. */
+/** Begins, lists and cancels operations, from any host. It only records them: runner.ts of their host does the work. */
 import type { Ctx } from '../context.js';
 import { AppError } from '../errors.js';
 import { failPoint } from '../lib/fail-points.js';
@@ -10,12 +10,14 @@ import { type OperationRecord, records } from '../state/records.js';
 import { type Entry, putEntries, type State } from '../state/state.js';
 import { unchanged, maxOperations } from '../state/transaction.js';
 import type { VolumeRecords, VolumeKey } from '../volumes/records/volume-records.js';
+import type { LocalRequests } from './local-requests.js';
 import type { OperationKind, OperationRequest } from './operation.js';
 
 /** Where the records of operations and volumes are. */
 export interface OperationsDeps {
   readonly state: State;
   readonly records: VolumeRecords;
+  readonly localRequests: Pick<LocalRequests, 'add'>;
 }
 
 /** Names a step of an operation. */
@@ -57,6 +59,7 @@ export class Operations {
       node: request.node,
       parameters: request.parameters,
     });
+    if (!kind.isForAnyHost) await this.#deps.localRequests.add(operation);
     if (await this.#write(ctx, operation, null)) return operation;
     return this.begin(ctx, kind, request);
   }

@@ -39,6 +39,7 @@ export function resizeKind(deps: ResizeDeps): OperationKind<ResizeParameters> {
   return {
     name: 'resize',
     endsWithItsHost: true,
+    isForAnyHost: true,
     parameters: z.object({ sizeBytes: z.int().positive().max(sizeLimits.maxBytes) }),
     steps: [
       { name: 'checking the data', run: (_ctx, resize) => check(deps, resize) },

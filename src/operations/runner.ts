@@ -4,6 +4,7 @@
  * INVARIANTS
  * - The record names a step before that step runs, so a new process continues with it.
  * - Only the host that the record names runs a step. The transaction that enters a step can name another host.
+ * - Unless its kind `isForAnyHost`, neither a step nor the `undo` runs without the request that this host has saved.
  * - An operation reserves its volumes before its first step, unless it `reservesItself`. It frees them before its record says that it
  *   has ended.
  * - Its record says how it ends before it frees them. So no step runs again when others may already use the volumes.
@@ -21,6 +22,7 @@ import { records, type OperationRecord, type Reservation } from '../state/record
 import { type State, putEntries } from '../state/state.js';
 import type { VolumeKey, VolumeRecords } from '../volumes/records/volume-records.js';
 import { ReservedError } from '../volumes/volume-errors.js';
+import { type LocalRequests, UnrequestedError } from './local-requests.js';
 import type { OperationKind, RunningOperation, OperationStep } from './operation.js';
 import type { Operations } from './operations.js';
 import type { OwnEvents } from '../docker/own-events.js';
@@ -32,6 +34,7 @@ export interface RunnerDeps {
   readonly state: Pick<State, 'watch'>;
   readonly records: Pick<VolumeRecords, 'reserve' | 'unreserve'>;
   readonly operations: Operations;
+  readonly localRequests: LocalRequests;
   readonly events: Pick<OwnEvents, 'note'>;
   readonly kinds: readonly OperationKind[];
   /** Brings the volume with this name to its requested state on this host. */
@@ -47,12 +50,19 @@ const RETRY = { minMs: 500, maxMs: 30_000 };
 export function startRunner(ctx: Ctx, deps: RunnerDeps): void {
   const runs = new Map<string, Run>();
   const watch = deps.state.watch(keys.operations, (event) => {
-    for (const operation of records.operation.decodeAll(putEntries(event))) {
+    const changed = records.operation.decodeAll(putEntries(event));
+    if (event.type === 'snapshot') {
+      const unfinished = changed.filter(isUnfinished).map(({ id }) => id);
+      deps.localRequests.removeAllExcept(unfinished).catch((err: unknown) => {
+        ctx.log.warn({ err }, 'cannot remove the requests of operations that have ended');
+      });
+    }
+    for (const operation of changed) {
       const { id, node, state, ending } = operation;
       runs.get(id)?.noteChange();
       if (node !== deps.node) continue;
       if (state !== 'running' || ending === 'canceled') runs.get(id)?.interrupt();
-      if ((state !== 'running' && ending === null) || runs.has(id)) continue;
+      if (!isUnfinished(operation) || runs.has(id)) continue;
       const run = new Run(deps, operation);
       runs.set(id, run);
       void run.untilEnded(ctx).finally(() => runs.delete(id));
@@ -94,10 +104,12 @@ class Run {
     while (!ctx.signal.aborted) {
       try {
         const { state, error } = await this.#follow(ctx);
+        // Another host may have ended it.
+        await this.#deps.localRequests.remove(id);
         ctx.log.info({ operation: id, kind, subject, state, error }, 'operation ended');
         return;
       } catch (err) {
-        if (hasCode(err, 'not_found') && (await this.#freeVolumes(ctx))) return;
+        if (hasCode(err, 'not_found') && (await this.#endWithoutRecord(ctx))) return;
         ctx.log.debug({ operation: id, err }, 'the operation cannot continue yet: retrying');
       }
       // A cancellation ends one pause.
@@ -107,8 +119,10 @@ class Run {
   }
 
   /** For an operation whose record somebody has deleted, or has replaced with older records. Returns false if that fails. */
-  #freeVolumes(ctx: Ctx): Promise<boolean> {
-    return this.#deps.operations.freeVolumes(ctx, this.#begun.id).then(
+  #endWithoutRecord(ctx: Ctx): Promise<boolean> {
+    const { localRequests, operations } = this.#deps;
+    const { id } = this.#begun;
+    return Promise.all([localRequests.remove(id), operations.freeVolumes(ctx, id)]).then(
       () => true,
       () => false,
     );
@@ -132,6 +146,7 @@ class Run {
     const { ending } = operation;
     if (ending === null || operation.node !== node) return operation;
     if (ending !== 'succeeded') await this.#undo(ctx, operation);
+    await this.#deps.localRequests.remove(operation.id);
     const ended = await operations.end(ctx, operation, ending);
     const { kind, subject, error } = ended;
     if (ended.state === 'failed')
@@ -148,7 +163,7 @@ class Run {
   async #advance(life: Ctx, operation: OperationRecord): Promise<OperationRecord> {
     const ctx = { ...life, signal: AbortSignal.any([life.signal, this.#interruption.signal]) };
     try {
-      const { kind, running } = this.#prepare(operation);
+      const { kind, running } = await this.#prepare(operation);
       if (operation.step === '' && !kind.reservesItself) await this.#reserveInTurn(ctx, kind);
       for (const step of remainingSteps(kind, operation)) {
         const entered = await this.#change(life, (now) => enter(now, step, running));
@@ -180,20 +195,26 @@ class Run {
   async #undo(ctx: Ctx, operation: OperationRecord): Promise<void> {
     if (operation.step === '') return;
     try {
-      const { kind, running } = this.#prepare(operation);
+      const { kind, running } = await this.#prepare(operation);
       await kind.undo?.(ctx, running);
     } catch (reason) {
       ctx.signal.throwIfAborted();
+      // No step has run, or an earlier attempt has cleaned up.
+      if (reason instanceof UnrequestedError) return;
       const error = AppError.from(reason);
       await this.#change(ctx, (now) => ({ ...now, remark: `cannot clean up: ${error.message}` }));
       if (isTemporary(error)) throw error;
     }
   }
 
-  #prepare({ id, kind: name, parameters, volumes, checkpoint }: OperationRecord): Prepared {
+  async #prepare(operation: OperationRecord): Promise<Prepared> {
+    const { id, kind: name, volumes, checkpoint } = operation;
     const kind = this.#deps.kinds.find((one) => one.name === name);
     if (!kind)
       throw new AppError('conflict', `the plugin on its host cannot run a ${name}: upgrade it there`);
+    const parameters = kind.isForAnyHost
+      ? operation.parameters
+      : await this.#deps.localRequests.parametersOf(operation);
     let saved = checkpoint;
     const running: RunningOperation<unknown> = {
       id,
@@ -298,6 +319,10 @@ class Run {
 interface Prepared {
   readonly kind: OperationKind;
   readonly running: RunningOperation<unknown>;
+}
+
+function isUnfinished({ state, ending }: OperationRecord): boolean {
+  return state === 'running' || ending !== null;
 }
 
 function isAdvancing({ state, ending }: OperationRecord): boolean {

@@ -7,6 +7,7 @@
  * - A clone whose copy has failed stays, and says why. Without it, Docker would give its containers a new, empty volume.
  */
 import { z } from 'zod';
+import { poolPattern } from '../config/values.js';
 import type { Ctx } from '../context.js';
 import { prepareClone } from '../dataplane/file-systems/cloned.js';
 import type { Snapshot } from '../dataplane/store/snapshots.js';
@@ -46,11 +47,11 @@ type Clone = RunningOperation<VolumeKey>;
 /** Set for a clone of a volume as it is now. */
 const checkpointShape = z.object({
   /** Where its temporary snapshot is. The record of the clone may be gone when that has to be deleted. */
-  origin: z.object({ pool: z.string(), volumeId: z.string() }).optional(),
+  origin: z.object({ pool: z.string().regex(poolPattern), volumeId: z.string().regex(VOLUME_ID) }).optional(),
   /** The ID of the operation that takes it. */
   snapshotOperation: z.string().optional(),
   /** Set before the first data is written. */
-  pool: z.string().optional(),
+  pool: z.string().regex(poolPattern).optional(),
 });
 
 type Checkpoint = z.infer<typeof checkpointShape>;
@@ -64,6 +65,7 @@ export function cloneKind(deps: CloneDeps): OperationKind<VolumeKey> {
   const step = (work: CloneStep) => (ctx: Ctx, clone: Clone) => whileWanted(ctx, deps, clone, work);
   return {
     name: CLONE_OPERATION,
+    isForAnyHost: true,
     parameters: z.object({ name: z.string(), id: z.string().regex(VOLUME_ID) }),
     steps: [
       { name: 'taking a snapshot', run: step(takeSnapshot) },

@@ -61,6 +61,7 @@ type Checkpoint = z.infer<typeof checkpointShape>;
 export function rollbackKind(deps: RollbackDeps): OperationKind<z.infer<typeof parametersShape>> {
   return {
     name: KIND,
+    isForAnyHost: true,
     parameters: parametersShape,
     waitsItsTurn: true,
     steps: [

@@ -40,6 +40,7 @@ export function snapshotKind(
 ): OperationKind<SnapshotParameters> {
   return {
     name: 'snapshot',
+    isForAnyHost: true,
     waitsItsTurn: true,
     endsWithItsHost: true,
     parameters: z.object({

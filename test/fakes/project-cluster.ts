@@ -159,6 +159,7 @@ export class ProjectCluster {
     };
     return {
       name: MOVE,
+      isForAnyHost: true,
       parameters: moveShape,
       steps: [
         { name: 'copying', run: (caller, { volumes }) => pass(caller, 'first', volumes[0]!.name) },

@@ -6,7 +6,7 @@ import type { Snapshot } from '../../src/dataplane/store/snapshots.js';
 import { AppError } from '../../src/errors.js';
 import { labelsOf, PROJECT_LABEL } from '../../src/lib/container-labels.js';
 import type { OperationKind } from '../../src/operations/operation.js';
-import { Operations } from '../../src/operations/operations.js';
+import type { Operations } from '../../src/operations/operations.js';
 import type { ProjectDeps } from '../../src/projects/deps.js';
 import { ManifestFiles } from '../../src/projects/manifest-files.js';
 import type { Configuration } from '../../src/projects/manifest.js';
@@ -110,8 +110,7 @@ export class ProjectHost {
   async start(): Promise<void> {
     this.host.changed = { trashKeepMs: 3_600_000 };
     this.host.users = (volume) => this.engine.usersOf(volume);
-    this.host.kinds = (deps) => {
-      const operations = new Operations({ state: this.host.memory, records: deps.records });
+    this.host.kinds = (deps, { operations }) => {
       const kind = this.#volumeKind(operations);
       this.engine.statusOf = (name) => ({ id: deps.records.volume(name)?.id });
       const projectDeps = this.#depsOf(deps, operations, kind);

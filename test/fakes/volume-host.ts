@@ -17,6 +17,7 @@ import { removeUnfinished } from '../../src/lib/files.js';
 import { sleep } from '../../src/lib/sleep.js';
 import { AppError } from '../../src/errors.js';
 import { createLog } from '../../src/log.js';
+import { LocalRequests } from '../../src/operations/local-requests.js';
 import type { OperationKind } from '../../src/operations/operation.js';
 import { Operations } from '../../src/operations/operations.js';
 import { startRunner } from '../../src/operations/runner.js';
@@ -307,7 +308,8 @@ export function createVolumeHost(accessMode: AccessMode = 'iscsi', cluster?: Sha
         ...host.changed,
       });
       const connected = connectVolumes(deps);
-      const operations = new Operations({ state, records: volumeRecords });
+      const localRequests = new LocalRequests(deps.paths.view(deps.paths.operations));
+      const operations = new Operations({ state, records: volumeRecords, localRequests });
       if (host.kinds) {
         const stopping = new AbortController();
         closing.push(() => {
@@ -316,7 +318,15 @@ export function createVolumeHost(accessMode: AccessMode = 'iscsi', cluster?: Sha
         });
         const converge = (caller: Ctx, name: string) => connected.work.convergeInTurn(caller, name);
         const events = { note: (event: OwnEvent) => void host.ownEvents.push(event) };
-        const runner = { node: deps.node, state, records: volumeRecords, operations, events, converge };
+        const runner = {
+          node: deps.node,
+          state,
+          records: volumeRecords,
+          operations,
+          localRequests,
+          events,
+          converge,
+        };
         startRunner(
           { ...ctx, signal: stopping.signal },
           { ...runner, kinds: host.kinds(deps, { ...connected, operations }) },

@@ -19,6 +19,7 @@ type Running = RunningOperation<BackupParameters>;
 
 const common = {
   parameters: backupParameters,
+  isForAnyHost: true,
   waitsItsTurn: true,
   reservesItself: true,
   endsWithItsHost: true,

@@ -8,6 +8,7 @@
  * - It leaves the other volumes of the pool half of their space (verification-space.ts).
  */
 import { z } from 'zod';
+import { poolPattern } from '../../config/values.js';
 import type { Ctx } from '../../context.js';
 import type { Store } from '../../dataplane/store/store.js';
 import { AppError } from '../../errors.js';
@@ -69,7 +70,7 @@ const BLOCK_BYTES = 4096;
 const parametersShape = z.object({
   volume: z.object({ name: z.string(), id: z.string() }),
   repository: z.string(),
-  pool: z.string(),
+  pool: z.string().regex(poolPattern),
   readsAll: z.boolean(),
 });
 type Parameters = z.infer<typeof parametersShape>;
@@ -82,6 +83,7 @@ export class Verifications {
   /** The checkpoint of one that has succeeded is the backup that it has verified. */
   readonly kind: OperationKind<Parameters> = {
     name: VERIFICATION,
+    isForAnyHost: true,
     endsWithItsHost: true,
     parameters: parametersShape,
     steps: [

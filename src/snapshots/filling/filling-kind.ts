@@ -41,7 +41,7 @@ const targetShape = z.union([
 export interface FillingRequest<Source> {
   readonly volume: string;
   readonly target: z.infer<typeof targetShape>;
-  /** Says where the files come from. It must not contain secrets. */
+  /** Says where the files come from. It must not contain secrets, nor a path of the host: any host can ask for it. */
   readonly source: Source;
 }
 
@@ -90,6 +90,7 @@ export function fillingKind<Source>(
   const steps = new FillingSteps(deps, definition);
   const kind: FillingKind<Source> = {
     name: definition.name,
+    isForAnyHost: true,
     parameters: z.object({ volume: z.string(), target: targetShape, source: definition.source }),
     waitsItsTurn: true,
     steps: [

@@ -72,6 +72,7 @@ class DrainCluster extends UndoCluster {
     const { operations, records } = parts;
     const move: OperationKind = {
       name: MOVE,
+      isForAnyHost: true,
       parameters: z.null(),
       steps: [
         {

@@ -1,11 +1,14 @@
 /** Operations on two hosts in memory, with a kind that only these tests have. */
 import { once } from 'node:events';
-import { afterEach, beforeEach, expect, it, vi } from 'vitest';
+import { readdirSync } from 'node:fs';
+import { join } from 'node:path';
+import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { z } from 'zod';
 import type { Ctx } from '../../../src/context.js';
 import { AppError } from '../../../src/errors.js';
 import type { RunningOperation, OperationKind } from '../../../src/operations/operation.js';
 import { keys } from '../../../src/state/keys.js';
+import { newOperationRecord } from '../../../src/state/operation-record.js';
 import { records, type OperationRecord } from '../../../src/state/records.js';
 import type { State } from '../../../src/state/state.js';
 import type { VolumeRecords } from '../../../src/volumes/records/volume-records.js';
@@ -31,6 +34,7 @@ const run =
   };
 const polish: OperationKind<string> = {
   name: 'polish',
+  isForAnyHost: true,
   parameters: z.string(),
   steps: [
     { name: 'first', run: run('first') },
@@ -42,11 +46,20 @@ const polish: OperationKind<string> = {
 
 const patient: OperationKind<string> = { ...polish, name: 'patient', waitsItsTurn: true };
 
+/** Only the host that runs it may ask for it. */
+const local: OperationKind<string> = {
+  name: 'local',
+  parameters: z.string(),
+  steps: polish.steps,
+  undo: run('undo'),
+};
+
 /** Like `polish`, but its second step runs on host two. `ran` also gets the host of each step. */
 function relayOn(node: string): OperationKind<string> {
   const here = (name: string) => run(`${name} on ${node}`);
   return {
     name: 'relay',
+    isForAnyHost: true,
     parameters: z.string(),
     steps: [
       { name: 'first', run: here('first') },
@@ -63,7 +76,7 @@ beforeEach(async () => {
     const host = createVolumeHost('auto', { node, memory, unavailableMs: () => 0 });
     host.kinds = (deps) => {
       recordsOf.set(node, deps.records);
-      return [polish, patient, relayOn(node)];
+      return [polish, patient, local, relayOn(node)];
     };
     return host;
   };
@@ -353,4 +366,65 @@ it('an operation that waits for one volume leaves its other volumes free', async
   expect((await recordsOf.get('one')!.fetch(ctx, 'cache'))?.reservation).toBeUndefined();
   paused.goOn();
   await until(id, { state: 'succeeded', error: '' });
+});
+
+describe('a kind that is not for any host', () => {
+  const request = { subject: 'db', volumes: [], node: 'one', parameters: '/srv/mine' };
+  const REFUSED = {
+    state: 'failed',
+    error: expect.stringContaining('no command on that host') as string,
+  } as const;
+  const beginHere = () => one.operations.begin(ctx, local, request);
+  const savedRequests = () => readdirSync(join(hosts.one.directory, 'var/lib/openebs/operations'));
+  const forge = (record: OperationRecord) =>
+    memory.transact(ctx, {
+      if: [],
+      then: [{ put: keys.operation(record.id), value: records.operation.encode(record) }],
+    });
+
+  it('does not run for another host', async () => {
+    await until((await two.operations.begin(ctx, local, request)).id, REFUSED);
+    expect(ran).toEqual([]);
+  });
+
+  it('runs neither a later step nor its undo for a forged record', async () => {
+    const record = newOperationRecord({ ...request, kind: local.name });
+    await forge({ ...record, id: 'later', step: 'last' });
+    await forge({ ...record, id: 'undone', step: 'first', ending: 'canceled' });
+    await until('later', REFUSED);
+    await until('undone', { state: 'canceled' });
+    expect(ran).toEqual([]);
+  });
+
+  it('keeps its parameters if somebody changes the record, also after a restart', async () => {
+    const second = pauseIn('second');
+    const { id } = await beginHere();
+    await second.reached;
+    one.die();
+    await forge({ ...(await two.operations.get(ctx, id)), parameters: '/etc/cron.d' });
+    work = { last: (caller, operation) => operation.remark(caller, operation.parameters) };
+    await hosts.one.start();
+    await until(id, { state: 'succeeded', remark: '/srv/mine' });
+  });
+
+  it.each(['has ended', 'was deleted', 'was deleted while its host was down'])(
+    'does not run again for a record that %s',
+    async (fate) => {
+      const second = pauseIn('second');
+      const record = await beginHere();
+      await second.reached;
+      if (fate.endsWith('down')) one.die();
+      if (fate !== 'has ended')
+        await memory.transact(ctx, { if: [], then: [{ delete: keys.operation(record.id) }] });
+      if (fate.endsWith('down')) one = await hosts.one.start();
+      else second.goOn();
+      await expect.poll(savedRequests, { timeout: 20_000 }).toEqual([]);
+      one.die();
+      ran = [];
+      await forge(record);
+      await hosts.one.start();
+      await until(record.id, REFUSED);
+      expect(ran).toEqual([]);
+    },
+  );
 });
