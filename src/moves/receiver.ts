@@ -1,5 +1,6 @@
 /** The new host's part while a move copies: it pulls the data, and tells the host of the operation how far it is. */
 import { z } from 'zod';
+import { poolPattern } from '../config/values.js';
 import { type Ctx, withDeadline } from '../context.js';
 import type { Progress } from '../dataplane/store/snapshots.js';
 import type { Offer } from '../dataplane/store/transfers.js';
@@ -19,7 +20,7 @@ const passShape = z.object({
   /** The ID of the operation, which has reserved the volume. */
   operation: z.string(),
   volume: z.object({ name: z.string(), id: z.string() }),
-  pool: z.string(),
+  pool: z.string().regex(poolPattern),
   isLast: z.boolean(),
 });
 

@@ -11,6 +11,7 @@
  * - All hosts see what a move has left in a shared pool. Unless a move asks another one, the controller of the volume takes care of it.
  */
 import { z } from 'zod';
+import { poolPattern } from '../config/values.js';
 import { type Ctx, withDeadline } from '../context.js';
 import type { MovedReplica } from '../dataplane/store/move-marks.js';
 import type { PoolScope, ReplicaKey } from '../dataplane/store/replica.js';
@@ -44,7 +45,7 @@ interface SettleRequest extends VolumeKey {
 export const settleRoute: RequestRoute<SettleRequest, null> = {
   name: 'settle-move',
   action: 'finish the move on',
-  input: z.object({ name: z.string(), id: z.string(), pool: z.string().optional() }),
+  input: z.object({ name: z.string(), id: z.string(), pool: z.string().regex(poolPattern).optional() }),
   output: z.null(),
   timeoutMs: 120_000,
 };

@@ -6,6 +6,7 @@ import { z } from 'zod';
 import type { Ctx } from '../context.js';
 import { AppError, hasCode } from '../errors.js';
 import { sleep } from '../lib/sleep.js';
+import { SNAPSHOT_NAME } from '../lib/snapshot-names.js';
 import type { OperationKind, OperationStep, RunningOperation } from '../operations/operation.js';
 import type { OperationRecord } from '../state/records.js';
 import type { ProjectDeps } from './deps.js';
@@ -37,9 +38,9 @@ export const rollbackParameters = z.object({
   project: z.string(),
   snapshot: z.string(),
   /** The draft with the newer state. */
-  keptAs: z.string(),
+  keptAs: z.string().regex(SNAPSHOT_NAME),
   /** What the first attempt has kept, if this one repeats a rollback that failed after it had changed the data. */
-  firstKeptAs: z.string().optional(),
+  firstKeptAs: z.string().regex(SNAPSHOT_NAME).optional(),
 });
 /** The two snapshots of a rollback. */
 export type RollbackParameters = z.infer<typeof rollbackParameters>;

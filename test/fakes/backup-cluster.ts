@@ -31,6 +31,8 @@ export class BackupCluster extends UndoCluster {
   readonly repositories: Repository[] = [fakeRepository()];
   /** By the name of a container. All have the same image. */
   readonly labels = new Map<string, Labels>();
+  /** Replaces fields in the inspection of each volume. */
+  volumeFields: JsonObject = {};
   readonly imageLabels: Labels = {};
   hasImage = true;
   /** The paths in `files` that root may not read. */
@@ -182,6 +184,7 @@ export class BackupCluster extends UndoCluster {
             Driver: 'openebs',
             Labels: { host: node, ...this.volumeLabels },
             Status: { id: (await this.read(key))?.id },
+            ...this.volumeFields,
           };
         const Config = { Image: 'app', Labels: { ...this.imageLabels, ...this.labels.get(key) } };
         return {

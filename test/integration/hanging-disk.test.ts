@@ -25,7 +25,7 @@ import { signalAll } from '../support/suspension.js';
 const root = mkdtempSync(join(tmpdir(), 'hanging-'));
 const paths = createHostPaths(root, join(root, 'mnt'));
 const pool = paths.view(paths.pool('hanging'));
-const mountpoint = join(root, 'mnt/vhanging1');
+const mountpoint = join(root, 'mnt/vhanging01');
 const run = (program: string, ...args: string[]) => execFileSync(program, args, { encoding: 'utf8' }).trim();
 const within = (ms: number): Ctx => ({
   log: createLog('silent'),
@@ -42,7 +42,7 @@ beforeAll(async () => {
   run('truncate', '-s', '300M', join(root, 'pool.img'));
   run('mkfs.ext4', '-q', join(root, 'pool.img'));
   run('mount', '-o', 'loop', join(root, 'pool.img'), pool);
-  mkdirSync(join(pool, 'vhanging1'));
+  mkdirSync(join(pool, 'vhanging01'));
   run('truncate', '-s', '100M', join(pool, 'disk.img'));
   run('mkfs.ext4', '-q', join(pool, 'disk.img'));
   device = run('losetup', '--find', '--show', join(pool, 'disk.img'));
@@ -142,7 +142,7 @@ it('a flush waits for a frozen disk even if nothing has changed, and the file sy
 it('the plugin does not write to a pool while the keeper waits for its disk', async () => {
   const newVolume = {
     pool: 'hanging',
-    volumeId: 'vhanging2',
+    volumeId: 'vhanging02',
     sizeBytes: 2 ** 20,
     generation: 1,
     isThick: false,

@@ -60,7 +60,7 @@ async function mountNew(
   const mountpoint = path.join(root, 'mnt');
   await mkdir(mountpoint);
   const paths = createHostPaths(root, root);
-  const disk = paths.view(backingFile(paths, { pool: 'default', volumeId: 'vol' }));
+  const disk = paths.view(backingFile(paths, { pool: 'default', volumeId: 'v111111111' }));
   await mkdir(path.dirname(disk), { recursive: true });
   await writeFile(disk, '');
   await truncate(disk, sizeBytes);
@@ -77,7 +77,7 @@ async function mountNew(
     balloonFile: path.join(mountpoint, '.balloon'),
     measure: async () => {
       const [space] = await fileSystems.measure([{ mountpoint, sizeBytes }]);
-      const file = await readUsage(paths, { pool: 'default', volumeId: 'vol' });
+      const file = await readUsage(paths, { pool: 'default', volumeId: 'v111111111' });
       if (!space || !file) throw new Error('it cannot be measured');
       return volumeSpace(space, file, sizeBytes);
     },
@@ -89,7 +89,7 @@ async function mountNew(
 
 it.each<[type: Type, sizeBytes: number, mkfs: string[]]>([
   ['ext4', 64 * MIB, []],
-  ['ext4', 10 * GIB, ['-I', '512', '-N', '4000000', '-J', 'size=200']],
+  ['ext4', 10 * GIB, ['-I', '512', '-N', '4000000']],
   ['ext4', 2 * TIB, []],
   ['xfs', 512 * MIB, []],
   ['xfs', 100 * GIB, ['-m', 'reflink=0']],

@@ -138,7 +138,7 @@ for (const kind of ['iscsi', 'direct'] as const)
   describeAccess(kind, ctx, () => Promise.resolve(worlds[kind]));
 
 it('a target that is restricted to one address keeps its session and rejects logins from other addresses', async () => {
-  const id = 'vconfined';
+  const id = 'vconfined0';
   const access = worlds.iscsi.start();
   const wanted = await worlds.iscsi.serve(id, 1);
   const device = await access.attach(ctx, wanted);
@@ -159,7 +159,7 @@ it('a target that is restricted to one address keeps its session and rejects log
 });
 
 it('an initiator rejects a false target that listens in place of a stopped one', async () => {
-  const id = 'vmutual01';
+  const id = 'vmutual010';
   const access = worlds.iscsi.start();
   const wanted = await worlds.iscsi.serve(id, 1);
   const device = await access.attach(ctx, wanted);
@@ -185,7 +185,7 @@ it('an initiator rejects a false target that listens in place of a stopped one',
 });
 
 it('direct access ignores a loop device that another host on the same kernel has created', async () => {
-  const id = 'vanother1';
+  const id = 'vanother10';
   const former = worlds.direct.start();
   const device = await former.attach(ctx, await worlds.direct.serve(id, 1));
   const [here, elsewhere] = [host.root, mkdtempSync(join(tmpdir(), 'elsewhere-'))].map((root) => {
@@ -200,10 +200,10 @@ it('direct access ignores a loop device that another host on the same kernel has
 });
 
 it.each([
-  ['another volume, whose backing file has the same inode number on another disk', 'vreused02/used-7.img'],
+  ['another volume, whose backing file has the same inode number on another disk', 'vreused020/used-7.img'],
   ['another program', 'foreign.iso'],
 ])('direct access finds no device after the kernel has given its name to %s', async (_user, other) => {
-  const id = 'vreused01';
+  const id = 'vreused010';
   const pool = createHostPaths(host.root, '/mnt').pool('default');
   const own = `${id}/used-7.img`;
   await host.shellOk(`cd ${pool} && mkdir -p $(dirname ${own} ${other}) && truncate -s 1M ${own} ${other}`);
@@ -222,7 +222,7 @@ it.each([
 });
 
 it('direct access never loses a device or its data, whatever happens to the files of the volume', async () => {
-  const id = 'vreplaced';
+  const id = 'vreplaced0';
   const paths = createHostPaths(host.root, '/mnt');
   const file = { pool: 'default', volumeId: id };
   const spec = await worlds.direct.serve(id, 1);
@@ -274,7 +274,7 @@ it('direct access never loses a device or its data, whatever happens to the file
 });
 
 it('a volume keeps its data when its access mode changes', async () => {
-  const id = 'vmixed001';
+  const id = 'vmixed0010';
   const sum = async (device: string) => host.shellOk(`head -c 8M ${device} | sha256sum`);
   let written = '';
   for (const [index, kind] of (['iscsi', 'direct', 'iscsi', 'direct', 'direct'] as const).entries()) {

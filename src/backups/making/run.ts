@@ -34,7 +34,7 @@ export const backupParameters = z.object({
   /** Name of the repository. */
   repository: z.string(),
   /** The backup also has the files of this project, which is on the host of the operation. */
-  project: z.string().optional(),
+  project: z.string().refine(isProjectName).optional(),
   /** It fails if writers are expected to wait for longer. */
   maxHoldMs: z.number().optional(),
   /** The project may lack files that its last backup has. */

@@ -60,7 +60,7 @@ const progressRoute: RequestRoute<AttemptKey, Done | null> = {
 const labelsRoute: RequestRoute<string, DockerFacts> = {
   name: 'backup-labels',
   action: 'read the labels of a volume on',
-  input: z.string(),
+  input: identityShape.shape.name,
   output: dockerShape,
   timeoutMs: 30_000,
 };
@@ -81,7 +81,9 @@ export function serveUploads(life: Ctx, deps: MakingDeps): void {
     Promise.resolve(progress.get(idOf(input)) ?? null),
   );
   link.serveRequest(life, labelsRoute, async (ctx, { input }) => {
-    const { Labels, Options } = asObject(await engine.inspect(ctx, 'volumes', input));
+    const { Driver, Labels, Options } = asObject(await engine.inspect(ctx, 'volumes', input));
+    // The options of a local volume can have the password of a network share.
+    if (Driver === 'local') return { labels: {}, dockerOptions: {} };
     return dockerShape.parse({ labels: Labels ?? {}, dockerOptions: Options ?? {} });
   });
 }

@@ -9,6 +9,7 @@ import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import { onDisk } from '../../lib/on-disk.js';
 import { unlessAborted } from '../../lib/sleep.js';
 import type { Owner } from '../../lib/user-remap.js';
+import { parseMountOptions } from '../../volume-options/mount-options.js';
 import type { VolumeSpec } from '../../volume-options/options.js';
 import { isDeviceInUse, sequenceOf } from '../access/access.js';
 import { reportsErrno } from '../command.js';
@@ -58,7 +59,9 @@ const MOUNT_OPTIONS: Record<FileSystem, readonly string[]> = {
 };
 
 /** Discarded blocks of a thick volume would return to the pool. */
-function mountOptions({ fs, mountOptions: given, provision }: VolumeSpec): string[] {
+function mountOptions({ fs, mountOptions: recorded, provision }: VolumeSpec): string[] {
+  // Another host may have written the record, and options such as `journal_dev` name devices of this one.
+  const given = parseMountOptions(fs, recorded.join(','));
   return [...MOUNT_OPTIONS[fs], ...given, ...(provision === 'thick' ? ['nodiscard'] : [])];
 }
 

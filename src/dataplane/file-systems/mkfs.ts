@@ -2,6 +2,7 @@
 import { open, stat, statfs, truncate } from 'node:fs/promises';
 import type { Ctx } from '../../context.js';
 import { AppError, hasCode } from '../../errors.js';
+import { parseMkfsOptions } from '../../volume-options/mkfs-options.js';
 import type { VolumeSpec } from '../../volume-options/options.js';
 import { mustSucceed, runCommand, LongCommands, longCommand, reportsErrno } from '../command.js';
 import { type Mounter, readDeviceHead } from '../mounts/mounter.js';
@@ -110,7 +111,9 @@ const GIB = 2 ** 30;
  * No mkfs discards the blocks first: those of a new volume are free anyway, and on a large one that takes longer than Docker waits.
  */
 export function mkfsArguments(volume: VolumeSpec): string[] {
-  const { fs, mkfsOptions } = volume;
+  const { fs } = volume;
+  // Another host may have written the record, and `-d DIRECTORY` would copy files of this one into the volume.
+  const mkfsOptions = parseMkfsOptions(fs, volume.mkfsOptions.join(' '));
   if (fs === 'ext4') return [...ext4Arguments(volume), ...withFeatures(mkfsOptions)];
   if (fs === 'xfs') return [...xfsArguments(volume), ...mkfsOptions];
   return [...btrfsArguments(volume), ...mkfsOptions];

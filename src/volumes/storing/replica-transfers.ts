@@ -1,5 +1,6 @@
 /** Connects the store that receives a replica with the one that has it (dataplane/store/transfers.ts). The plugins only relay bytes. */
 import { z } from 'zod';
+import { poolPattern } from '../../config/values.js';
 import type { Ctx } from '../../context.js';
 import type { Replica } from '../../dataplane/store/replica.js';
 import { type Progress, type Snapshot, SNAPSHOT_KINDS } from '../../dataplane/store/snapshots.js';
@@ -39,7 +40,7 @@ export interface Pull extends Transfer {
 const bytes = z.int().nonnegative();
 
 const replicaShape: z.ZodType<Replica> = z.object({
-  pool: z.string().regex(/^[^./][^/]*$/),
+  pool: z.string().regex(poolPattern),
   volumeId: z.string().regex(VOLUME_ID),
   sizeBytes: bytes,
   generation: z.int().positive(),

@@ -155,7 +155,10 @@ it.each([
 ])(
   'the account with lost writes is $lostAccount if the last note of the target is $served',
   async ({ served, lostAccount, lastAccount }) => {
-    const observed = await start(false, served).targets.observe(ctx, { pool: 'default', volumeId: 'v1' });
+    const observed = await start(false, served).targets.observe(ctx, {
+      pool: 'default',
+      volumeId: 'v111111111',
+    });
     expect(observed).toMatchObject({ lostAccount, lastAccount });
   },
 );
@@ -163,7 +166,7 @@ it.each([
 it('an unreadable note says nothing, and an unreadable spec is an error: neither means that no host has used the volume', async () => {
   const root = mkdtempSync(join(tmpdir(), 'target-'));
   const paths = createHostPaths(root, '/mnt');
-  const directory = paths.view(paths.container('openebs-target-v1'));
+  const directory = paths.view(paths.container('openebs-target-v111111111'));
   const targets = createTargets({
     roles: createRoleObserver(paths, new Set()) as RoleContainers,
     paths,
@@ -174,15 +177,17 @@ it('an unreadable note says nothing, and an unreadable spec is an error: neither
     mounter: { fileOf: notUsed },
     recordsAreCurrent: () => true,
   });
-  expect(await targets.observe(ctx, { pool: 'default', volumeId: 'v1' })).toMatchObject({ lastAccount: '' });
-  expect(await targets.readAdmission('v1')).toBeNull();
+  expect(await targets.observe(ctx, { pool: 'default', volumeId: 'v111111111' })).toMatchObject({
+    lastAccount: '',
+  });
+  expect(await targets.readAdmission('v111111111')).toBeNull();
   // A directory in place of a file cannot be read, not even by root.
   mkdirSync(join(directory, 'served'), { recursive: true });
-  expect(await targets.observe(ctx, { pool: 'default', volumeId: 'v1' })).toMatchObject({
+  expect(await targets.observe(ctx, { pool: 'default', volumeId: 'v111111111' })).toMatchObject({
     lostAccount: null,
     lastAccount: null,
   });
   mkdirSync(join(directory, 'spec'));
-  await expect(targets.readAdmission('v1')).rejects.toThrow('cannot read');
+  await expect(targets.readAdmission('v111111111')).rejects.toThrow('cannot read');
   rmSync(root, { recursive: true });
 });

@@ -4,7 +4,14 @@ import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { createHostPaths } from '../../../src/dataplane/host-paths.js';
 import { specText } from '../../../src/dataplane/roles/role-directory.js';
-import { backingFile, backingDirectory } from '../../../src/dataplane/store/file/layout.js';
+import {
+  backingFile,
+  backingDirectory,
+  incomingDirectory,
+  movedDirectory,
+  snapshotsDirectory,
+} from '../../../src/dataplane/store/file/layout.js';
+import { VOLUME_ID } from '../../../src/dataplane/volume-id.js';
 import { AppError } from '../../../src/errors.js';
 import { quote } from '../../../src/lib/text.js';
 import { records } from '../../../src/state/records.js';
@@ -395,10 +402,19 @@ describe('a record', () => {
         try {
           read = records.volume.decode(
             'k',
-            JSON.stringify(field === 'pool' ? inPool(value) : { ...volume, [field]: value }),
+            JSON.stringify(
+              field === 'pool'
+                ? { ...inPool(value), id: 'v111111111' }
+                : { ...volume, id: 'v111111111', [field]: value },
+            ),
           );
         } catch (reason) {
           expect(reason).toMatchObject({ code: 'internal' });
+          return;
+        }
+        if (!VOLUME_ID.test(read.id)) {
+          const replica = { pool: 'default', volumeId: read.id };
+          expect(() => backingDirectory(paths, replica)).toThrow('is not the ID of a volume');
           return;
         }
         expect(
@@ -418,6 +434,23 @@ describe('a record', () => {
       }),
       { numRuns: 5000 },
     );
+  });
+
+  it('or a call of another host names no other directory in or outside of a pool', () => {
+    const replica = { pool: 'default', volumeId: 'v111111111' };
+    const successor = { node: '../n', pool: 'default', generation: 2 };
+    expect(movedDirectory(paths, { ...replica, successor })).toBe(
+      `${state}pools/default/moved-v111111111-2-default@..%2Fn`,
+    );
+    expect(() =>
+      movedDirectory(paths, { ...replica, successor: { ...successor, pool: '/../../../../etc/x' } }),
+    ).toThrow('not a valid name');
+    for (const directoryOf of [backingDirectory, snapshotsDirectory, incomingDirectory]) {
+      for (const volumeId of ['photos', 'v111111111/../..'])
+        expect(() => directoryOf(paths, { ...replica, volumeId })).toThrow('is not the ID of a volume');
+      for (const pool of ['', '.', '..', '../../docker'])
+        expect(() => directoryOf(paths, { ...replica, pool })).toThrow('not a valid name');
+    }
   });
 
   it.each([

@@ -1,17 +1,30 @@
 /** Where the file store keeps the data of a replica: `POOL/VOLUME-ID/disk.img`. All paths are those of the host. */
 import { randomBytes } from 'node:crypto';
 import path from 'node:path';
+import { AppError } from '../../../errors.js';
 import { attempt } from '../../../lib/attempt.js';
+import { childOf } from '../../../lib/files.js';
+import { quote } from '../../../lib/text.js';
 import type { HostPaths } from '../../host-paths.js';
+import { VOLUME_ID } from '../../volume-id.js';
 import type { MovedReplica } from '../move-marks.js';
 import type { ReplicaKey, TrashedReplica } from '../store.js';
 
 /** The name of the backing file in the directory of its replica. */
 export const BACKING_FILE = 'disk.img';
 
+/**
+ * Returns the path of a directory that belongs to a replica. The disk of a pool can have other directories of the user.
+ * @throws `invalid_argument` if a record or another host has given an ID or a name that the plugin never creates
+ */
+function inPool(paths: Pick<HostPaths, 'pool'>, { pool, volumeId }: ReplicaKey, name: string): string {
+  if (VOLUME_ID.test(volumeId)) return childOf(paths.pool(pool), name);
+  throw new AppError('invalid_argument', `${quote(volumeId)} is not the ID of a volume`);
+}
+
 /** The directory of a replica. Its target, which faces the network, can write to everything in it. */
 export function backingDirectory(paths: Pick<HostPaths, 'pool'>, { pool, volumeId }: ReplicaKey): string {
-  return path.join(paths.pool(pool), volumeId);
+  return inPool(paths, { pool, volumeId }, volumeId);
 }
 
 /** The file with the blocks of a replica. */
@@ -41,12 +54,12 @@ export function trashDirectory(
   { pool, volumeId }: ReplicaKey,
   deletedAtMs: number,
 ): string {
-  return path.join(paths.pool(pool), `deleted-${volumeId}-${String(deletedAtMs)}`);
+  return inPool(paths, { pool, volumeId }, `deleted-${volumeId}-${String(deletedAtMs)}`);
 }
 
 /** The directory with the snapshots of a replica. It stays in its place while the replica is in the trash. */
 export function snapshotsDirectory(paths: Pick<HostPaths, 'pool'>, { pool, volumeId }: ReplicaKey): string {
-  return path.join(paths.pool(pool), `snapshots-${volumeId}`);
+  return inPool(paths, { pool, volumeId }, `snapshots-${volumeId}`);
 }
 
 /** Returns the ID of the volume whose snapshots are in the directory of a pool with this name, or null. */
@@ -56,7 +69,7 @@ export function volumeOfSnapshots(name: string): string | null {
 
 /** The directory with what a pool has received of a volume that moves there (incoming-files.ts). */
 export function incomingDirectory(paths: Pick<HostPaths, 'pool'>, { pool, volumeId }: ReplicaKey): string {
-  return path.join(paths.pool(pool), `incoming-${volumeId}`);
+  return inPool(paths, { pool, volumeId }, `incoming-${volumeId}`);
 }
 
 /** Returns the ID of the volume that a pool receives into the directory with this name, or null. */
@@ -69,7 +82,7 @@ export function newUnfinishedDirectory(
   paths: Pick<HostPaths, 'pool'>,
   { pool, volumeId }: ReplicaKey,
 ): string {
-  return path.join(paths.pool(pool), `unfinished-${volumeId}-${randomBytes(6).toString('hex')}`);
+  return inPool(paths, { pool, volumeId }, `unfinished-${volumeId}-${randomBytes(6).toString('hex')}`);
 }
 
 /** Returns the ID of the volume whose unfinished data is in the directory of a pool with this name, or null. */
@@ -91,7 +104,7 @@ export function movedDirectory(
   { pool, volumeId, successor }: MovedReplica,
 ): string {
   const place = `${successor.pool}@${encodeURIComponent(successor.node)}`;
-  return path.join(paths.pool(pool), `moved-${volumeId}-${String(successor.generation)}-${place}`);
+  return inPool(paths, { pool, volumeId }, `moved-${volumeId}-${String(successor.generation)}-${place}`);
 }
 
 /** Reads the name of a directory in a pool. Null: it is no marked replica. */

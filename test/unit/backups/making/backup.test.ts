@@ -54,6 +54,13 @@ function holdUploads({ restic }: BackupCluster) {
   return { reached: reached.promise, goOn: held.abort.bind(held) };
 }
 
+it('takes no options from a local volume with the same name', async () => {
+  const cluster = await start();
+  cluster.volumeFields = { Driver: 'local', Options: { o: 'password=hidden' } };
+  await cluster.backUp('db');
+  expect(cluster.restic.stored[0]!.files['/openebs/volume.json']).not.toContain('hidden');
+});
+
 it('backs up a volume in use with its options and labels, and stops nothing', async () => {
   const cluster = await start();
   expect(await cluster.backUp('db')).toMatchObject({

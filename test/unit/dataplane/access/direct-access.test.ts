@@ -35,9 +35,11 @@ it('direct access searches for devices again if the first search has failed', as
 it('a backing file is not used while it is unknown whether it was replaced', async () => {
   const root = mkdtempSync(join(tmpdir(), 'direct-access-'));
   const paths = createHostPaths(root, '/mnt');
-  const volume = { pool: 'default', volumeId: 'v1' };
-  mkdirSync(paths.view(backingDirectory(paths, { pool: 'default', volumeId: 'v1' })), { recursive: true });
-  writeFileSync(paths.view(backingFile(paths, { pool: 'default', volumeId: 'v1' })), '');
+  const volume = { pool: 'default', volumeId: 'v111111111' };
+  mkdirSync(paths.view(backingDirectory(paths, { pool: 'default', volumeId: 'v111111111' })), {
+    recursive: true,
+  });
+  writeFileSync(paths.view(backingFile(paths, { pool: 'default', volumeId: 'v111111111' })), '');
   vi.spyOn(fs, 'readdir').mockRejectedValueOnce(new Error('EIO: i/o error'));
   syncBuiltinESMExports();
   await expect(rejectReplaced(paths, volume)).rejects.toThrow('EIO');

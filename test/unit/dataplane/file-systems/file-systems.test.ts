@@ -187,6 +187,14 @@ it.each([
   },
 );
 
+it('mounts nothing with an option that only a forged record can have', async () => {
+  const volume = { ...format('btrfs'), mountOptions: ['device=sda'] };
+  const mountpoint = join(directory, 'mnt');
+  await expect(fileSystems.mount(ctx(), { device: disk, mountpoint, volume })).rejects.toThrow(
+    'is not allowed',
+  );
+});
+
 // On a large thin volume, a discard takes longer than Docker waits.
 it.each([
   ['ext4', /-E (\S*,)?nodiscard\b/],

@@ -99,3 +99,12 @@ it('a small btrfs stores data and metadata in one area, unless the user chooses 
     expect(make('btrfs', 128 * MIB, options).facts).not.toContain('MIXED_GROUPS');
   expect(make('btrfs', GIB).facts).not.toContain('MIXED_GROUPS');
 });
+
+it.each([
+  ['ext4', ['-d', 'host']],
+  ['ext4', ['-z', 'undo']],
+  ['xfs', ['-p', 'host']],
+  ['btrfs', ['--rootdir=..']],
+] as const)('passes no option to mkfs.%s that only a forged record can have: %j', (fs, mkfsOptions) => {
+  expect(() => mkfsArguments({ ...defaultOptions, fs, mkfsOptions })).toThrow('is not allowed');
+});

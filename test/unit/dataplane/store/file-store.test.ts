@@ -25,8 +25,8 @@ function verifierWith(...directories: readonly ReplicaKey[]): (volumeId: string)
 const older = { pool: 'default', volumeId: 'volder0000' };
 
 it('a volume whose directory was moved to another pool names the way back', async () => {
-  await expect(verifierWith(older, { pool: 'fast', volumeId: 'v1' })('v1')).rejects.toThrow(
-    '"mv /var/lib/openebs/pools/fast/v1 /var/lib/openebs/pools/default/"',
+  await expect(verifierWith(older, { pool: 'fast', volumeId: 'v111111111' })('v111111111')).rejects.toThrow(
+    '"mv /var/lib/openebs/pools/fast/v111111111 /var/lib/openebs/pools/default/"',
   );
 });
 

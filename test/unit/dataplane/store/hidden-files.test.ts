@@ -11,7 +11,7 @@ import { backingDirectory, backingFile } from '../../../../src/dataplane/store/f
 import { AppError } from '../../../../src/errors.js';
 import { createLog } from '../../../../src/log.js';
 
-const replica = { pool: 'default', volumeId: 'v1' };
+const replica = { pool: 'default', volumeId: 'v111111111' };
 const ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
 const fingerprint = vi.fn<HostMounts['fingerprint']>();
 const findCover = vi.fn<HostMounts['findCover']>();
@@ -78,7 +78,7 @@ it('reports a hidden file after a change of the mounts, without a check of its v
   start().watch(listener);
   await vi.waitUntil(() => table.emit('data'));
   await vi.waitUntil(() => listener.mock.calls.length > 0, { timeout: 10_000 });
-  expect(listener).toHaveBeenCalledWith('v1');
+  expect(listener).toHaveBeenCalledWith('v111111111');
 });
 
 it('stops the writers of a pool whose image was moved, and refuses the pool until it is back', async () => {
@@ -90,7 +90,7 @@ it('stops the writers of a pool whose image was moved, and refuses the pool unti
 
   findMovedImage.mockResolvedValue(new AppError('conflict', 'the image was moved'));
   await files.checkImages();
-  expect(listener.mock.calls).toEqual([['v1']]);
+  expect(listener.mock.calls).toEqual([['v111111111']]);
   expect(await files.find(replica)).toEqual({ ...replica, identity: openFile, mountpoint: null });
   await expect(files.rejectCovered('default')).rejects.toThrow('the image was moved');
 
