@@ -3,6 +3,7 @@ import type { RepositoryRouteDeps } from '../admin/routes/repositories.js';
 import { type Catalog, createCatalog } from '../backups/repositories/catalog.js';
 import { createRepositories, type Repositories } from '../backups/repositories/repositories.js';
 import { RepositoryService } from '../backups/repositories/repository-service.js';
+import { AllowedDirectories } from '../backups/restic/allowed-directories.js';
 import { buildRestic } from '../backups/restic/build.js';
 import type { Restic } from '../backups/restic/restic.js';
 import type { Ctx } from '../context.js';
@@ -28,16 +29,30 @@ export interface Backups {
 export function buildBackups(ctx: Ctx, { cluster, host }: BackupParts, events: OwnEvents): Backups {
   const { cache, link, records, state } = cluster;
   const { node } = host.identity;
+  const directories = new AllowedDirectories(
+    host.paths.view(host.paths.repositoryDirectories),
+    host.config.clusterApi,
+  );
   const { restic, setup } = buildRestic(ctx, {
     node,
     cluster: host.identity.cluster,
     jobs: host.jobs,
+    directories,
     paths: host.paths,
     link,
     hostName: () => records.nodeName(node),
   });
   const repositories = createRepositories(state, cache);
   const catalog = createCatalog(ctx, { node, link, restic, repositories });
-  const service = new RepositoryService({ node, state, cache, records, repositories, setup, events });
+  const service = new RepositoryService({
+    node,
+    state,
+    cache,
+    records,
+    repositories,
+    setup,
+    directories,
+    events,
+  });
   return { restic, repositories, catalog, repositoryRoutes: { ctx, service, repositories, catalog } };
 }

@@ -14,6 +14,11 @@ export function plain(text: string): string {
   );
 }
 
+/** Quotes a word of a command that users paste into a shell, if it needs that. */
+export function forShell(word: string): string {
+  return /^[\w./-]+$/.test(word) ? word : `'${word.replaceAll("'", `'\\''`)}'`;
+}
+
 /** Joins the first names and adds the number of the others: `a, b and 3 more`. */
 export function few(names: readonly string[], most = 5): string {
   const rest = names.length - most;

@@ -1,5 +1,5 @@
 /** The commands `backup repo ...` and `backup ls`, from the command line to shared state, with repositories in memory. */
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { Readable } from 'node:stream';
@@ -10,6 +10,7 @@ import type { BackupIdentity } from '../../src/backups/format.js';
 import { createCatalog } from '../../src/backups/repositories/catalog.js';
 import { createRepositories, type Repositories } from '../../src/backups/repositories/repositories.js';
 import { RepositoryService } from '../../src/backups/repositories/repository-service.js';
+import { AllowedDirectories } from '../../src/backups/restic/allowed-directories.js';
 import { RepositoryError } from '../../src/backups/restic/restic.js';
 import type { RepositorySetup } from '../../src/backups/restic/setup.js';
 import { runProgram } from '../../src/cli/run.js';
@@ -19,6 +20,7 @@ import type { Link } from '../../src/link/link.js';
 import { createLog } from '../../src/log.js';
 import { keys } from '../../src/state/keys.js';
 import type { BackupDefaultRecord, VolumeRecord } from '../../src/state/records.js';
+import { repositoryRecord } from '../../src/state/repository-record.js';
 import type { State } from '../../src/state/state.js';
 import { createMemoryState } from '../fakes/memory-state.js';
 import { fakeRepositories, fakeRepository, FakeRestic } from '../fakes/restic.js';
@@ -71,7 +73,17 @@ beforeEach(async () => {
     backupDefault: () => defaults,
     change: () => Promise.reject(new Error('no volume has a backup')),
   };
-  const service = new RepositoryService({ node: 'n1', state, cache, records, repositories, setup, events });
+  const directories = new AllowedDirectories(path.join(folder, 'allowed'), false);
+  const service = new RepositoryService({
+    node: 'n1',
+    state,
+    cache,
+    records,
+    repositories,
+    setup,
+    directories,
+    events,
+  });
   const repositoryRoutes = { ctx, service, repositories, catalog: restic };
   const server = createUnixServer(createRouter(stub<AdminDeps>({ log: ctx.log, repositoryRoutes })));
   await server.listen(path.join(folder, 'admin.sock'));
@@ -249,4 +261,21 @@ it('lets the host that has added a directory list it for a host without it', asy
   const catalog = createCatalog(ctx, { node: 'n2', link, restic: without, repositories });
   createCatalog(ctx, { node: repository.node, link, restic, repositories: fakeRepositories() });
   expect(await catalog.list(ctx, repository)).toEqual([made]);
+});
+
+it('allows only the directories that a command has named, and none that only a record has', async () => {
+  const allowed = () => readFileSync(path.join(folder, 'allowed'), 'utf8');
+  expect(await backup('repo add nas /mnt//nas/')).toEqual(ends(0, 'backup repo update nas --url /mnt/nas'));
+  await backup('repo add s3 s3:https://host/bucket --user id --secret-file -', 'hidden');
+  const moved = { ...(await repositories.get(ctx, 'nas')), url: '/mnt/moved' };
+  places.set(moved.url, moved);
+  await state.transact(ctx, {
+    if: [],
+    then: [{ put: keys.repository('nas'), value: repositoryRecord.encode(moved) }],
+  });
+  await backup('repo update nas --limit-upload 1M --default');
+  await backup('repo update nas --password-file -', moved.password);
+  expect(allowed()).toBe('/mnt/nas\n');
+  expect(await backup('repo update nas --url /mnt/moved')).toEqual([0, 'nas\n']);
+  expect(allowed()).toBe('/mnt/nas\n/mnt/moved\n');
 });

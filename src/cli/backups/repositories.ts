@@ -1,6 +1,7 @@
 /** The commands `backup repo ...`. */
 import type { AddedRepositoryMessage, RepositoriesMessage, RepositoryMessage } from '../../admin/messages.js';
 import { newSecret } from '../../lib/secrets.js';
+import { forShell } from '../../lib/text.js';
 import { type CommandContext, exitCodes, Failure, type QuietOption, type Run } from '../command.js';
 import { forEachName } from '../inspect.js';
 import { size, table } from '../output/table.js';
@@ -67,9 +68,12 @@ export const addRepository: Run<AddOptions> = async ({ names: [name = '', url = 
   return { document, text: `${name}\n`, notes: notesOn(repository) };
 };
 
-function notesOn({ hostKeys, kind, url }: RepositoryMessage): string[] {
+function notesOn({ hostKeys, kind, name, url }: RepositoryMessage): string[] {
   if (kind === 'directory')
-    return [`Each host that stores volumes needs the same directory at ${url}, for example from NFS.`];
+    return [
+      `Each host that stores volumes needs the same directory at ${url}, for example from NFS.`,
+      `Allow it on each other host with CLUSTER_API=off: docker openebs backup repo update ${name} --url ${forShell(url)}`,
+    ];
   return hostKeys.length === 0
     ? []
     : [`The server must have one of these keys from now on: ${hostKeys.join(', ')}`];

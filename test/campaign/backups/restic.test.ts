@@ -72,7 +72,16 @@ beforeAll(async () => {
     },
     request: async (_ctx, _node, route, input) => route.output.parse(await isRunning(input)),
   });
-  ({ restic } = buildRestic(ctx, { jobs, link, paths, node: 'n1', cluster: 'c1', hostName: () => 'saver' }));
+  const directories = { rejectUnlessAllowed: () => Promise.resolve() };
+  ({ restic } = buildRestic(ctx, {
+    jobs,
+    directories,
+    link,
+    paths,
+    node: 'n1',
+    cluster: 'c1',
+    hostName: () => 'saver',
+  }));
   await host.shellOk(`
     mkdir -p ${SOURCE}/sub && cd ${SOURCE}
     head -c 3M /dev/urandom > random; echo one > 'a[1]*'; echo two > a1b; echo three > sub/file

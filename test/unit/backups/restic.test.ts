@@ -1,6 +1,10 @@
 /** The decisions around restic, with scripted jobs. campaign/backups/restic.test.ts runs the real program. */
-import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { type BackupIdentity, identityOf, resticHostOf, tagsOf } from '../../../src/backups/format.js';
+import { AllowedDirectories } from '../../../src/backups/restic/allowed-directories.js';
 import { buildRestic } from '../../../src/backups/restic/build.js';
 import { lockOwnerOf } from '../../../src/backups/restic/locks.js';
 import type { Restic } from '../../../src/backups/restic/restic.js';
@@ -34,6 +38,7 @@ interface Script {
 }
 
 let restic: Restic;
+let directories: AllowedDirectories;
 let jobs: Job[];
 /** By the first words of a command. */
 let scripts: Record<string, (job: Job) => Script>;
@@ -59,7 +64,13 @@ function run({ signal }: Ctx, job: Job): Promise<JobEnd> {
     : Promise.resolve({ code, errors: errors.slice(-20).map((line) => line.slice(0, 2000)) });
 }
 
-beforeEach(() => {
+beforeEach(async () => {
+  const folder = mkdtempSync(join(tmpdir(), 'restic-'));
+  onTestFinished(() => {
+    rmSync(folder, { recursive: true });
+  });
+  directories = new AllowedDirectories(join(folder, 'allowed'), false);
+  await directories.allow(repository.url);
   jobs = [];
   scripts = {
     'cat config': () => ({ code: 0, output: JSON.stringify({ id: repository.id }) }),
@@ -78,6 +89,7 @@ beforeEach(() => {
   const patience = { retryMs: 0, probeRetryMs: 0, probeMs: 5 };
   ({ restic } = buildRestic(ctx, {
     jobs: { run },
+    directories,
     link,
     paths,
     patience,
@@ -89,6 +101,44 @@ beforeEach(() => {
 
 afterEach(() => {
   vi.useRealTimers();
+});
+
+describe('a directory that root on this host has not named', () => {
+  it.each(['/etc', '/mnt/nas/below', '/mnt/nas/..', '/mnt/na', '/'])(
+    'is mounted into no job: %s',
+    async (url) => {
+      await directories.allow('/mnt/nas');
+      const forged = { ...repository, url };
+      for (const call of [
+        () => restic.list(ctx, forged),
+        () => restic.backup(ctx, forged, request),
+        () => restic.restore(ctx, forged, { id: ID, dataDirectory: '/volume' }),
+        () => restic.readFile(ctx, forged, { id: ID, path: '/file', maxBytes: 1 }),
+        () => restic.prune(ctx, forged),
+      ])
+        await expect(call()).rejects.toMatchObject({
+          problem: 'missing',
+          message: expect.stringContaining('root on host web1 has not allowed') as unknown,
+        });
+      expect(jobs).toEqual([]);
+    },
+  );
+
+  it('has a remedy that is safe to paste, and works', async () => {
+    const other = { ...repository, url: '/mnt/$(id)' };
+    await expect(restic.backup(ctx, other, request)).rejects.toThrow(
+      "backup repo update main --url '/mnt/$(id)'",
+    );
+    await directories.allow('/mnt//$(id)/');
+    expect((await restic.backup(ctx, other, request)).id).toBe(ID);
+  });
+
+  it('needs no permission with CLUSTER_API=on', async () => {
+    const attempt = { host: 'web1', repository: { ...repository, url: '/mnt/nas' } };
+    await expect(
+      new AllowedDirectories('/missing', true).rejectUnlessAllowed(attempt),
+    ).resolves.toBeUndefined();
+  });
 });
 
 it('reads its own tags back, tells a project from a volume of the same host, and ignores other snapshots', () => {
